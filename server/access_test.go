@@ -374,7 +374,7 @@ func TestOnlyCallersWithoutARoleAreStrangers(t *testing.T) {
 	n := startSecureServer(t)
 	security := succeed(openSecurity(n.dir, n.address, nil, slog.New(slog.DiscardHandler)))
 	all := listener.NewConnections(10, security.log)
-	l := security.grpcPort(&listener.Port{TCPListener: listenAnywhere(t).(*net.TCPListener), All: all}, nil)
+	l := security.grpcPort(&listener.Port{Socket: listenAnywhere(t).(*net.TCPListener), All: all}, nil)
 	defer l.Close()
 	for _, role := range []certs.Role{certs.Client, certs.Admin, certs.Node, certs.NoRole} {
 		raw := succeed(net.Dial("tcp", l.Addr().String()))

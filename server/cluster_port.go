@@ -29,7 +29,8 @@ func (s *server) newClusterRPC() *grpc.Server {
 	pb.RegisterClusterServer(s.control, memberInfo{service, s.node.Members()})
 	pb.RegisterClusterServer(s.console.control, service)
 	pb.RegisterAdminServer(s.control, service)
-	pb.RegisterPeerServer(s.control, &peerService{node: s.node, recorder: s.recorder})
+	pb.RegisterPeerServer(s.control,
+		&peerService{node: s.node, peers: s.peers, ofMembers: s.cfg.Peers != nil, recorder: s.recorder})
 	s.etcd.Register(registrars{s.etcdPort.sharing(rpc), s.gateway})
 	legacy.NewKV(client.FromRouter(s.node.Router()), s.etcd, s.node.Rates()).Register(rpc)
 	api.RegisterOperations(rpc, &clientStreams{node: s.node, authenticator: s.security.authenticator, log: s.log, stop: s.signals})

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/grpc"
 
+	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/env/memory"
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/server/node"
@@ -37,6 +38,8 @@ type Config struct {
 	// Member, if it is not nil, makes the node found and join a cluster as etcd does, in place of Join, and serve etcd's
 	// calls that change members. Advertise defaults to the address of its first peer URL.
 	Member *member.Config
+	// Peers, if it is not nil, replaces CertsDir and Insecure by etcd's ways to trust other members. It needs Member.
+	Peers *certs.PeerConfig
 	// AuditLog is the file that records changes and refusals; "": none.
 	AuditLog string
 	// HTTPOptional lets the node run without its HTTP port if it cannot listen there. It is for an address that nobody chose.
@@ -66,11 +69,16 @@ func (c *Config) check() error {
 		if err := member.CheckURLs(c.Member.PeerURLs); err != nil {
 			return err
 		}
-		if address, _ := member.Address(c.Member.PeerURLs[0]); !strings.HasSuffix(address, ":0") {
+		address, _ := member.Address(c.Member.PeerURLs[0])
+		if !strings.HasSuffix(address, ":0") && !strings.HasSuffix(c.Listen, ":0") {
 			c.Advertise = cmp.Or(c.Advertise, address)
 		}
 	}
 	switch {
+	case c.Peers != nil && (c.Member == nil || c.Insecure || c.CertsDir != ""):
+		return &shard.InvalidError{Field: "Config.Peers", Reason: "needs Member, and excludes Insecure and CertsDir"}
+	case c.Peers != nil:
+		return nil
 	case c.Insecure && c.CertsDir != "":
 		return &shard.InvalidError{Field: "--insecure", Reason: "excludes --certs-dir: set one of them"}
 	case !c.Insecure && c.CertsDir == "":

@@ -35,6 +35,8 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 		Partitioned:   s.node.Partitioned,
 		QuotaBytes:    s.quotaBytes,
 
+		ProgressInterval: s.cfg.EtcdPort.ProgressInterval,
+
 		MemoryBytes: s.cfg.MemoryBytes,
 		BytesMax:    s.cfg.CallBytesMax,
 		OnMemory:    s.cfg.OnCallMemory,

@@ -131,13 +131,16 @@ func (m etcdMembers) MoveLeader(ctx context.Context, target shard.NodeID) error 
 	return err
 }
 
-// memberCallOf returns the call that a request of Cluster.Info carries. With certificates only nodes can make one.
+// memberCallOf returns the call that a request of Cluster.Info carries. A client's certificate makes none.
 func memberCallOf(ctx context.Context, q *pb.InfoRequest) (call node.MemberCall, ok bool) {
-	if _, shown := certs.CallerFromContext(ctx); q.MemberCall == nil || (shown && !fromNode(ctx)) {
+	caller, shown := certs.CallerFromContext(ctx)
+	if q.MemberCall == nil || (shown && caller.Identity.Role != certs.Node) {
 		return call, false
 	}
 	cluster, err := api.ToClusterID(q.MemberCall.ClusterId)
-	return node.MemberCall{Cluster: cluster, Address: q.MemberCall.Address, Majority: q.MemberCall.Majority}, err == nil
+	call = node.MemberCall{Cluster: cluster, Address: q.MemberCall.Address, Majority: q.MemberCall.Majority}
+	call.Certified = shown
+	return call, err == nil
 }
 
 // memberInfo is the service Cluster of a node that has started. It tells the node of calls.
@@ -153,14 +156,35 @@ func (m memberInfo) Info(ctx context.Context, q *pb.InfoRequest) (*pb.InfoRespon
 	return m.ClusterServer.Info(ctx, q)
 }
 
-// announceMember calls Config.Ready for a member, unless ctx ends before it is ready.
+// checkAlone refuses --force-new-cluster unless it has nothing to do. Runbooks give it to a single member, too.
+func (s *server) checkAlone() error {
+	if s.cfg.Member == nil || !s.cfg.Member.Alone {
+		return nil
+	}
+	if roster, err := node.StoredRoster(s.engine); err != nil || len(roster) == 1 {
+		return err
+	}
+	return invalidFlag("--force-new-cluster", "works only in a cluster of one member; leave it out, and after the "+
+		"loss of a majority see `kiloraft debug recover --help`, or restore a snapshot")
+}
+
+// announceMember waits until a member is ready, writes the settings of its flags, and calls Config.Ready.
 func (s *server) announceMember(ctx context.Context) {
-	if s.cfg.Member == nil || s.cfg.Ready == nil {
+	if s.cfg.Member == nil {
 		return
 	}
 	select {
 	case <-s.node.Members().Ready():
-		s.cfg.Ready(s.identity)
 	case <-ctx.Done():
+		return
+	}
+	for name, value := range s.cfg.Member.Settings {
+		_ = retry.Do(ctx, memberChangeBackoff, func() (again bool, err error) {
+			_, err = s.admin.Load().SetSetting(ctx, &pb.SetSettingRequest{Name: name, Value: value})
+			return err != nil, err
+		})
+	}
+	if ctx.Err() == nil && s.cfg.Ready != nil {
+		s.cfg.Ready(s.identity)
 	}
 }

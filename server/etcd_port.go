@@ -26,6 +26,7 @@ import (
 // etcdPort is the port for etcd's clients. It has one socket for each URL.
 type etcdPort struct {
 	sockets   []etcdSocket
+	metrics   []etcdSocket       // of EtcdPortConfig.MetricsURLs
 	urls      []string           // advertised
 	certs     *certs.ForeignPort // nil: no socket has TLS
 	strangers *listener.Strangers

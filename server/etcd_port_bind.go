@@ -31,6 +31,9 @@ func (s *server) bindEtcdPort(plan *etcdPortPlan, all *listener.Connections) (er
 			}
 		}
 	}
+	if err := s.bindMemberURLs(plan, all); err != nil {
+		return err
+	}
 	ownHost, _, _ := net.SplitHostPort(s.advertise) // bind has checked it
 	for _, u := range advertisedURLs(plan.advertise, bound, ownHost) {
 		p.urls = append(p.urls, urlOf(u))
@@ -74,9 +77,13 @@ func (s *server) bindEtcdURL(u address.Address, all *listener.Connections) (port
 	if err != nil {
 		return 0, err
 	}
-	l.Callers = authn.Port{Kind: authn.EtcdPort, CommonNameIsUser: s.cfg.EtcdPort.ClientCertAuth, AllowAnonymous: s.cfg.EtcdPort.AllowAnonymous}
+	l.Callers = s.cfg.EtcdPort.callers()
 	s.etcdPort.sockets = append(s.etcdPort.sockets, etcdSocket{Port: l, tls: u.NeedsTLS()})
 	return l.Addr().(*net.TCPAddr).Port, nil
+}
+
+func (c *EtcdPortConfig) callers() authn.Port {
+	return authn.Port{Kind: authn.EtcdPort, CommonNameIsUser: c.ClientCertAuth, AllowAnonymous: c.AllowAnonymous}
 }
 
 // advertisedURLs returns the URLs that clients are told: those of the flag, or else those that are bound. Of the latter, loopback

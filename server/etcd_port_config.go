@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/input"
@@ -33,11 +34,21 @@ type EtcdPortConfig struct {
 
 	AllowPlaintext bool // permits http:// URLs
 	AllowAnonymous bool // while auth is off, callers without a certificate are root
+
+	// Only `kiloraft etcd` has flags for these.
+	SocketURLs   []string // unix://PATH, or unixs://PATH for TLS; they are served like ListenURLs
+	MetricsURLs  []string // serve only metrics and health checks, and ask for no user
+	AllowedHosts []string // the certificate of a caller names one of them; none: any
+	NoJSON       bool     // etcd's API is not served as JSON
+	// ProgressInterval is the time between two progress notifications of an idle watch; 0: five seconds.
+	ProgressInterval time.Duration
 }
 
 const (
 	listenURLsFlag    = "--listen-client-urls"
 	advertiseURLsFlag = "--advertise-client-urls"
+	allowedHostsFlag  = "--client-cert-allowed-hostname"
+	metricsURLsFlag   = "--listen-metrics-urls"
 	// etcdURLsMax bounds each list of URLs, and etcdHostBytesMax their hosts.
 	etcdURLsMax      = 16
 	etcdHostBytesMax = 255
@@ -45,9 +56,9 @@ const (
 
 // etcdPortPlan is a valid EtcdPortConfig, parsed.
 type etcdPortPlan struct {
-	listen, advertise []address.Address
-	tls               *certs.ForeignPortConfig // nil: no https:// URL
-	weakSuites        []string
+	listen, advertise, metrics []address.Address
+	tls                        *certs.ForeignPortConfig // nil: no https:// URL
+	weakSuites                 []string
 }
 
 // invalidFlag returns an error about a flag. The reason continues the flag's name.
@@ -65,8 +76,11 @@ func (c *Config) planEtcdPort() (*etcdPortPlan, error) {
 	if p.advertise, err = c.parseEtcdURLs(advertiseURLsFlag, flags.AdvertiseURLs); err != nil {
 		return nil, err
 	}
+	if p.metrics, err = c.parseEtcdURLs(metricsURLsFlag, flags.MetricsURLs); err != nil {
+		return nil, err
+	}
 	tlsFlag := flags.firstTLSFlag()
-	if len(p.listen) == 0 {
+	if len(p.listen)+len(flags.SocketURLs) == 0 {
 		other := cmp.Or(tlsFlag, flagIf(advertiseURLsFlag, len(p.advertise) > 0), flagIf("--allow-plaintext", flags.AllowPlaintext), flagIf("--allow-anonymous", flags.AllowAnonymous))
 		if other != "" {
 			return nil, invalidFlag(other, "is for the port of etcd's clients; open it with %s, like https://127.0.0.1:2379, or leave the flag out", listenURLsFlag)
@@ -77,7 +91,8 @@ func (c *Config) planEtcdPort() (*etcdPortPlan, error) {
 		return nil, invalidFlag(advertiseURLsFlag, "has %s, and no client reaches port 0; name the port, or leave the flag out", urlOf(p.advertise[i]))
 	}
 	switch {
-	case slices.ContainsFunc(p.listen, address.Address.NeedsTLS):
+	case slices.ContainsFunc(slices.Concat(p.listen, p.metrics), address.Address.NeedsTLS),
+		slices.ContainsFunc(flags.SocketURLs, socketNeedsTLS):
 		return p, p.planTLS(flags)
 	case tlsFlag != "":
 		return nil, invalidFlag(tlsFlag, "has no effect, because %s has no https:// URL; add one, or leave the flag out", listenURLsFlag)
@@ -89,7 +104,8 @@ func (c *Config) planEtcdPort() (*etcdPortPlan, error) {
 func (c *EtcdPortConfig) firstTLSFlag() string {
 	return cmp.Or(flagIf("--cert-file", c.CertFile != ""), flagIf("--key-file", c.KeyFile != ""), flagIf("--trusted-ca-file", c.TrustedCAFile != ""),
 		flagIf("--client-cert-auth", c.ClientCertAuth), flagIf("--client-crl-file", c.ClientCRLFile != ""), flagIf("--tls-min-version", c.TLSMinVersion != ""),
-		flagIf("--tls-max-version", c.TLSMaxVersion != ""), flagIf("--cipher-suites", len(splitLists(c.CipherSuites)) > 0))
+		flagIf("--tls-max-version", c.TLSMaxVersion != ""), flagIf("--cipher-suites", len(splitLists(c.CipherSuites)) > 0),
+		flagIf(allowedHostsFlag, len(c.AllowedHosts) > 0))
 }
 
 func flagIf(flag string, set bool) string {
@@ -141,8 +157,11 @@ func (p *etcdPortPlan) planTLS(flags *EtcdPortConfig) (err error) {
 		return invalidFlag("--client-cert-auth", "needs --trusted-ca-file, the authorities that sign the certificates of clients")
 	case flags.ClientCRLFile != "" && flags.TrustedCAFile == "":
 		return invalidFlag("--client-crl-file", "needs --trusted-ca-file; without it clients show no certificates")
+	case len(flags.AllowedHosts) > 0 && flags.TrustedCAFile == "":
+		return invalidFlag(allowedHostsFlag, "needs --trusted-ca-file; without it clients show no certificates")
 	}
-	t := &certs.ForeignPortConfig{CertFile: flags.CertFile, KeyFile: flags.KeyFile, AuthoritiesFile: flags.TrustedCAFile, RevocationsFile: flags.ClientCRLFile}
+	t := &certs.ForeignPortConfig{CertFile: flags.CertFile, KeyFile: flags.KeyFile, AuthoritiesFile: flags.TrustedCAFile, RevocationsFile: flags.ClientCRLFile,
+		AllowedHosts: flags.AllowedHosts}
 	if t.MinVersion, err = certs.ParseVersion(flags.TLSMinVersion); err != nil {
 		return invalidFlag("--tls-min-version", "%v", err)
 	}

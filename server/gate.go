@@ -30,6 +30,8 @@ import (
 // caller has every role.
 type gate struct {
 	secure        bool
+	source        *certs.Source // nil: plaintext
+	sharesSecret  bool
 	authenticator *authn.Authenticator
 	refusals      *certs.Refusals
 	hold          *foundingHold
@@ -105,6 +107,9 @@ func (g *gate) admit(ctx context.Context, method string) (authn.Caller, error) {
 // admitBy is admit under a rule. what is the RPC or the route.
 func (g *gate) admitBy(ctx context.Context, what string, r rpc.Rule) (authn.Caller, error) {
 	caller := g.authenticator.ByCertificate(ctx)
+	if _, shown := caller.Certificate(); g.sharesSecret && !shown && r.Has(rpc.Introduces) {
+		return caller, nil // no etcd port has these methods
+	}
 	byRole := !r.Has(rpc.Users) || (r.Has(rpc.UnlessInsecure) && caller.PortKind() == authn.InsecurePort)
 	switch {
 	case byRole && caller.PortKind() == authn.EtcdPort:
@@ -133,7 +138,7 @@ func (g *gate) admitBy(ctx context.Context, what string, r rpc.Rule) (authn.Call
 
 // callerHasRole reports whether a caller has one of the roles, or is on a port that asks for none.
 func callerHasRole(caller authn.Caller, need rpc.Rule) bool {
-	if caller.PortKind() != authn.ClusterPort {
+	if caller.PortKind() != authn.ClusterPort || caller.IsMember() {
 		return need.Has(rpc.Roles)
 	}
 	owner, _ := caller.Certificate()
@@ -185,7 +190,7 @@ func (g *gate) admitConn(conn net.Conn, protocol string, need rpc.Rule) error {
 	shown := false
 	if secure, ok := conn.(*tls.Conn); ok {
 		state := secure.ConnectionState()
-		caller, shown = certs.CallerFromTLS(&state)
+		caller, shown = g.source.Caller(&state)
 	}
 	if shown && need.Admits(caller.Identity.Role) {
 		return nil

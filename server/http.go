@@ -27,7 +27,7 @@ import (
 )
 
 // httpServers has a server for each port that is bound.
-type httpServers struct{ cluster, etcd, monitoring *httpport.Server }
+type httpServers struct{ cluster, etcd, monitoring, metrics *httpport.Server }
 
 // startHTTP starts the servers. The HTTP port answers from now until the end of the process. The other two get their connections
 // from the listeners of gRPC.
@@ -35,19 +35,20 @@ func (s *server) startHTTP() {
 	s.gateway = gateway.New(func(ctx context.Context) gateway.Reservation { return s.etcd.NewReservation(ctx) })
 	s.openConsole()
 	advertised := []string{(&url.URL{Host: s.advertise}).Hostname()}
-	s.http.cluster = httpport.New(httpport.Config{Handler: s.clientRoutes(advertised), AuthInfo: clusterAuthInfo, Log: s.log})
+	s.http.cluster = httpport.New(httpport.Config{Handler: s.clientRoutes(advertised), AuthInfo: s.clusterAuthInfo, Log: s.log})
 	if s.etcdPort != nil {
 		s.http.etcd = httpport.New(httpport.Config{Handler: s.clientRoutes(hostsOf(s.etcdPort.urls)), AuthInfo: certs.ForeignInfo, Log: s.log})
+		s.serveMetricsURLs()
 	}
 	if s.httpListener != nil {
 		routes := s.monitoringRoutes(append(advertised, (&url.URL{Host: s.cfg.HTTP}).Hostname()))
-		s.http.monitoring = httpport.New(httpport.Config{Handler: routes, AuthInfo: clusterAuthInfo, Log: s.log})
+		s.http.monitoring = httpport.New(httpport.Config{Handler: routes, AuthInfo: s.clusterAuthInfo, Log: s.log})
 		s.http.monitoring.Serve(s.security.httpPort(s.httpListener), s.stop)
 	}
 }
 
-func clusterAuthInfo(state *tls.ConnectionState) credentials.AuthInfo {
-	if caller, shown := certs.CallerFromTLS(state); shown {
+func (s *server) clusterAuthInfo(state *tls.ConnectionState) credentials.AuthInfo {
+	if caller, shown := s.security.source.Caller(state); shown {
 		return caller
 	}
 	return nil
@@ -66,7 +67,9 @@ func hostsOf(urls []string) (hosts []string) {
 func (s *server) clientRoutes(hosts []string) http.Handler {
 	mux := s.commonRoutes()
 	for _, prefix := range gateway.Prefixes {
-		mux.HandleFunc(prefix, s.serveJSON)
+		if !s.cfg.EtcdPort.NoJSON {
+			mux.HandleFunc(prefix, s.serveJSON)
+		}
 	}
 	s.addConsoleRoutes(mux, hosts)
 	return httpport.SameOrigin(hosts, mux)
@@ -166,7 +169,7 @@ func loopbackOnly(h http.Handler) http.Handler {
 func (all *httpServers) close() {
 	grace, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	for _, s := range []*httpport.Server{all.cluster, all.etcd, all.monitoring} {
+	for _, s := range []*httpport.Server{all.cluster, all.etcd, all.monitoring, all.metrics} {
 		if s != nil {
 			s.Shutdown(grace)
 		}

@@ -32,11 +32,12 @@ func (s *server) initialize(ctx context.Context) (storage.Identity, error) {
 		}
 	}
 	done := make(chan outcome, 1)
-	waiting := &uninitializedNode{gate: s.engine.Gate(), Initializer: node.NewInitializer(node.InitializerConfig{
+	waiting := &uninitializedNode{gate: s.engine.Gate(), secret: s.security.secret}
+	waiting.Initializer = node.NewInitializer(node.InitializerConfig{
 		Env: s.env, Engine: s.engine, Peers: s.peers, Advertise: s.advertise, Join: s.cfg.Join, Logger: s.log,
 		Member: s.cfg.Member,
 		Done:   func(id storage.Identity, err error) { done <- outcome{id, err} },
-	})}
+	})
 	defer waiting.Close()
 	if s.cfg.foundsAtStart() {
 		return s.foundAtStart(ctx, waiting)
@@ -72,7 +73,8 @@ type uninitializedNode struct {
 	pb.UnimplementedClusterServer
 	pb.UnimplementedAdminServer
 	*node.Initializer
-	gate *clusterversion.Gate // of the store
+	gate   *clusterversion.Gate // of the store
+	secret *clusterSecret       // may be nil
 }
 
 func (u *uninitializedNode) newRPC(s *security) (*grpc.Server, *rpc.Control) {
@@ -93,7 +95,9 @@ func (u *uninitializedNode) Info(ctx context.Context, q *pb.InfoRequest) (*pb.In
 	if call, ok := memberCallOf(ctx, q); ok {
 		u.Called(call)
 	}
-	return fromIntroduction(u.Introduce()), nil
+	r := fromIntroduction(u.Introduce())
+	r.Uninitialized.SecretKey = u.secret.publicKey()
+	return r, nil
 }
 
 func (u *uninitializedNode) Init(ctx context.Context, q *pb.InitRequest) (*pb.InitResponse, error) {

@@ -27,6 +27,11 @@ type peerClient struct {
 	creds   credentials.TransportCredentials
 	options []grpc.DialOption
 
+	// introducer makes the calls that a node without the cluster's secret can make or answer. Without a secret it is
+	// the client itself.
+	introducer *peerClient
+	secret     *clusterSecret // may be nil
+
 	mu    sync.Mutex
 	conns map[string]*peerConn
 }
@@ -40,11 +45,15 @@ type peerConn struct {
 func newPeerClient(creds credentials.TransportCredentials, options ...grpc.DialOption) *peerClient {
 	p := &peerClient{creds: creds, options: slices.Clip(append(dialer.Options(), options...)), conns: make(map[string]*peerConn)}
 	p.ctx, p.end = context.WithCancel(context.Background())
+	p.introducer = p
 	return p
 }
 
 // close ends all calls. Later ones fail.
 func (p *peerClient) close() {
+	if p.introducer != p {
+		p.introducer.close()
+	}
 	p.end()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -88,7 +97,7 @@ func ask[T any](p *peerClient, address string, timeout time.Duration, call func(
 }
 
 func (p *peerClient) Introduce(address string, timeout time.Duration, done func(node.Introduction, error)) {
-	ask(p, address, timeout, func(ctx context.Context, c grpc.ClientConnInterface) (node.Introduction, error) {
+	ask(p.introducer, address, timeout, func(ctx context.Context, c grpc.ClientConnInterface) (node.Introduction, error) {
 		r, err := pb.NewClusterClient(c).Info(ctx, &pb.InfoRequest{})
 		if err != nil {
 			return node.Introduction{}, err
@@ -99,10 +108,15 @@ func (p *peerClient) Introduce(address string, timeout time.Duration, done func(
 
 // CallMember implements node.MemberCaller.
 func (p *peerClient) CallMember(address string, call node.MemberCall, timeout time.Duration, done func()) {
-	ask(p, address, timeout, func(ctx context.Context, c grpc.ClientConnInterface) (*pb.InfoResponse, error) {
-		q := &pb.MemberCall{ClusterId: call.Cluster[:], Address: call.Address, Majority: call.Majority}
-		return pb.NewClusterClient(c).Info(ctx, &pb.InfoRequest{MemberCall: q})
-	}, func(*pb.InfoResponse, error) { done() })
+	q := &pb.MemberCall{ClusterId: call.Cluster[:], Address: call.Address, Majority: call.Majority}
+	p.info(address, &pb.InfoRequest{MemberCall: q}, timeout, func(*pb.InfoResponse, error) { done() })
+}
+
+func (p *peerClient) info(address string, q *pb.InfoRequest, timeout time.Duration, done func(*pb.InfoResponse, error)) {
+	call := func(ctx context.Context, c grpc.ClientConnInterface) (*pb.InfoResponse, error) {
+		return pb.NewClusterClient(c).Info(ctx, q)
+	}
+	ask(p.introducer, address, timeout, call, done)
 }
 
 // running is transport.Config.Running.
@@ -116,7 +130,7 @@ func (p *peerClient) running(address string, cluster shard.ClusterID, id shard.N
 }
 
 func (p *peerClient) Join(member, advertise string, token uint64, timeout time.Duration, done func(node.Membership, error)) {
-	ask(p, member, timeout, func(ctx context.Context, c grpc.ClientConnInterface) (node.Membership, error) {
+	ask(p.introducer, member, timeout, func(ctx context.Context, c grpc.ClientConnInterface) (node.Membership, error) {
 		r, err := pb.NewPeerClient(c).Join(ctx, &pb.JoinRequest{Address: advertise, Token: token})
 		if err != nil {
 			return node.Membership{}, err
@@ -126,6 +140,9 @@ func (p *peerClient) Join(member, advertise string, token uint64, timeout time.D
 		m.Active = min(api.ToClusterVersion(r.ActiveClusterVersion), m.Minimum)
 		if m.Cluster, err = api.ToClusterID(r.ClusterId); err == nil && m.Node == 0 {
 			err = &shard.InvalidError{Field: "answer", Reason: "has no node ID"}
+		}
+		if err == nil {
+			err = p.secret.adopt(r.SealedSecret)
 		}
 		return m, err
 	}, done)

@@ -18,15 +18,18 @@ import (
 // peerService serves the calls between nodes. etcdapi.Control makes statuses of its errors.
 type peerService struct {
 	pb.UnimplementedPeerServer
-	node     *node.Node
-	recorder *history.Recorder
+	node      *node.Node
+	peers     *peerClient
+	ofMembers bool // there is a Config.Peers
+	recorder  *history.Recorder
 }
 
 func (s *peerService) Join(ctx context.Context, q *pb.JoinRequest) (*pb.JoinResponse, error) {
 	if q.Address == "" {
 		return nil, &shard.InvalidError{Field: "address", Reason: "is empty; a joining node says where it can be reached"}
 	}
-	if err := coversAddress(ctx, q.Address); err != nil {
+	// A member's address is in the roster, and its certificate for calls may name none.
+	if err := coversAddress(ctx, q.Address); err != nil && !s.ofMembers {
 		return nil, err
 	}
 	if q.Token == 0 { // in commit f564b88 the field has bytes, which the decoder drops
@@ -36,7 +39,11 @@ func (s *peerService) Join(ctx context.Context, q *pb.JoinRequest) (*pb.JoinResp
 	if err != nil {
 		return nil, err
 	}
-	return &pb.JoinResponse{ClusterId: m.Cluster[:], NodeId: uint64(m.Node), Nodes: fromNodeAddresses(m.Nodes),
+	sealed, err := s.peers.secret.sealFor(ctx, s.peers, q)
+	if err != nil {
+		return nil, err
+	}
+	return &pb.JoinResponse{SealedSecret: sealed, ClusterId: m.Cluster[:], NodeId: uint64(m.Node), Nodes: fromNodeAddresses(m.Nodes),
 		MinimumClusterVersion: uint32(m.Minimum), ActiveClusterVersion: uint32(m.Active), Founding: m.Founding}, nil
 }
 

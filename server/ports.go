@@ -25,7 +25,11 @@ func (s *server) bind() error {
 		forEtcd = connections / 2 // in a table of their own, so that they never evict a connection of the cluster port
 	}
 	s.tablesOpenMax, s.connections = tables, listener.NewConnections(connections-forEtcd, s.log)
-	if s.listener, err = s.bindTo("--listen", s.cfg.Listen, s.connections); err != nil {
+	flag := "--listen"
+	if s.cfg.Member != nil {
+		flag = "--listen-peer-urls"
+	}
+	if s.listener, err = s.bindTo(flag, s.cfg.Listen, s.connections); err != nil {
 		return err
 	}
 	if s.advertise, err = advertisedAddress(s.cfg.Advertise, s.cfg.Listen, s.listener.Addr()); err != nil {
@@ -33,6 +37,12 @@ func (s *server) bind() error {
 	}
 	if s.security, err = openSecurity(s.cfg.CertsDir, s.advertise, s.audit, s.log); err != nil {
 		return err
+	}
+	if s.cfg.Peers != nil {
+		s.listener.Callers.OfMembers = true
+		if err := s.security.trustPeers(*s.cfg.Peers); err != nil {
+			return err
+		}
 	}
 	if err := s.bindHTTP(); err != nil || plan == nil {
 		return err
@@ -66,14 +76,14 @@ func (s *server) bindTo(flag, address string, all *listener.Connections) (*liste
 	if s.cfg.Insecure {
 		callers.Kind = authn.InsecurePort
 	}
-	return &listener.Port{TCPListener: l.(*net.TCPListener), All: all, Callers: callers, Audit: s.audit}, nil
+	return &listener.Port{Socket: l.(listener.Socket), All: all, Callers: callers, Audit: s.audit}, nil
 }
 
 // listeners returns the sockets of all ports that are bound.
 func (s *server) listeners() []*listener.Port {
 	all := []*listener.Port{s.listener, s.httpListener}
 	if s.etcdPort != nil {
-		for _, socket := range s.etcdPort.sockets {
+		for _, socket := range slices.Concat(s.etcdPort.sockets, s.etcdPort.metrics) {
 			all = append(all, socket.Port)
 		}
 	}

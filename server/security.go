@@ -20,7 +20,8 @@ import (
 // security protects a node's ports and connections: by certificates or, in plaintext, by the
 // restriction to loopback addresses.
 type security struct {
-	source        *certs.Source // nil: plaintext
+	source        *certs.Source  // nil: plaintext
+	secret        *clusterSecret // nil unless the source is one
 	refusals      *certs.Refusals
 	authenticator *authn.Authenticator
 	log           *slog.Logger
@@ -73,13 +74,14 @@ func (s *security) serverOptions() []grpc.ServerOption {
 	// The timeout covers the time from the connection to the first HTTP/2 frame.
 	options := append(api.ServerOptions(), grpc.ConnectionTimeout(certs.HandshakeTimeout))
 	if s.source != nil {
-		options = append(options, grpc.Creds(certs.ServerCredentials()))
+		options = append(options, grpc.Creds(s.source.ServerCredentials()))
 	}
 	return append(options, s.gate().options()...)
 }
 
 func (s *security) gate() *gate {
-	return &gate{secure: s.secure(), authenticator: s.authenticator, refusals: s.refusals, hold: &s.hold}
+	return &gate{secure: s.secure(), source: s.source, sharesSecret: s.secret != nil, authenticator: s.authenticator,
+		refusals: s.refusals, hold: &s.hold}
 }
 
 // grpcPort and httpPort wrap a listener so that it returns connections after their handshake. On
@@ -96,12 +98,18 @@ func (s *security) grpcPort(l net.Listener, servePeer func(net.Conn)) net.Listen
 	if s.source == nil {
 		return listener.NewStrangers().Bound(listener.Patient(certs.ListenPlaintext(l, others, s.log)), listener.Anybody)
 	}
-	return listener.NewStrangers().Bound(listener.Patient(s.source.ListenGRPC(l, others, s.log)), listener.HasRole)
+	return listener.NewStrangers().Bound(listener.Patient(s.source.ListenGRPC(l, others, s.log)), s.hasRole)
 }
 
 func (s *security) httpPort(l net.Listener) net.Listener {
 	if s.source == nil {
 		return listener.NewStrangers().Bound(certs.ListenPlaintext(l, nil, s.log), listener.Anybody)
 	}
-	return listener.NewStrangers().Bound(s.source.ListenHTTP(l, s.log), listener.HasRole)
+	return listener.NewStrangers().Bound(s.source.ListenHTTP(l, s.log), s.hasRole)
+}
+
+// hasRole reports whether the caller's certificate has a role in the cluster.
+func (s *security) hasRole(conn net.Conn) bool {
+	caller, _ := s.source.Caller(new(conn.(certs.TLSConn).ConnectionState()))
+	return rpc.Clients.Admits(caller.Identity.Role)
 }

@@ -536,6 +536,7 @@ type Uninitialized struct {
 	WaitsFor                  string                 `protobuf:"bytes,3,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
 	InitialCluster            string                 `protobuf:"bytes,4,opt,name=initial_cluster,json=initialCluster,proto3" json:"initial_cluster,omitempty"` // etcd's flag, sorted, if the node would found a cluster by it
 	InitialClusterTokenDigest uint64                 `protobuf:"fixed64,5,opt,name=initial_cluster_token_digest,json=initialClusterTokenDigest,proto3" json:"initial_cluster_token_digest,omitempty"`
+	SecretKey                 []byte                 `protobuf:"bytes,6,opt,name=secret_key,json=secretKey,proto3" json:"secret_key,omitempty"` // of a member without peer certificates: the public key for JoinResponse.sealed_secret
 	unknownFields             protoimpl.UnknownFields
 	sizeCache                 protoimpl.SizeCache
 }
@@ -603,6 +604,13 @@ func (x *Uninitialized) GetInitialClusterTokenDigest() uint64 {
 		return x.InitialClusterTokenDigest
 	}
 	return 0
+}
+
+func (x *Uninitialized) GetSecretKey() []byte {
+	if x != nil {
+		return x.SecretKey
+	}
+	return nil
 }
 
 type InitRequest struct {
@@ -6427,7 +6435,8 @@ type JoinResponse struct {
 	Nodes                 []*NodeAddress         `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	MinimumClusterVersion uint32                 `protobuf:"varint,5,opt,name=minimum_cluster_version,json=minimumClusterVersion,proto3" json:"minimum_cluster_version,omitempty"` // 0: version 1
 	ActiveClusterVersion  uint32                 `protobuf:"varint,6,opt,name=active_cluster_version,json=activeClusterVersion,proto3" json:"active_cluster_version,omitempty"`
-	Founding              bool                   `protobuf:"varint,7,opt,name=founding,proto3" json:"founding,omitempty"` // the new node serves no client until the cluster is replicated; cluster version 8
+	Founding              bool                   `protobuf:"varint,7,opt,name=founding,proto3" json:"founding,omitempty"`                            // the new node serves no client until the cluster is replicated; cluster version 8
+	SealedSecret          []byte                 `protobuf:"bytes,8,opt,name=sealed_secret,json=sealedSecret,proto3" json:"sealed_secret,omitempty"` // for the Uninitialized.secret_key that was read at the new member's address
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -6502,6 +6511,13 @@ func (x *JoinResponse) GetFounding() bool {
 		return x.Founding
 	}
 	return false
+}
+
+func (x *JoinResponse) GetSealedSecret() []byte {
+	if x != nil {
+		return x.SealedSecret
+	}
+	return nil
 }
 
 type NodeReportRequest struct {
@@ -11021,13 +11037,15 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12!\n" +
 	"\fhttp_address\x18\x03 \x01(\tR\vhttpAddress\x12 \n" +
-	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\"\xca\x01\n" +
+	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\"\xe9\x01\n" +
 	"\rUninitialized\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12\x1b\n" +
 	"\twaits_for\x18\x03 \x01(\tR\bwaitsFor\x12'\n" +
 	"\x0finitial_cluster\x18\x04 \x01(\tR\x0einitialCluster\x12?\n" +
-	"\x1cinitial_cluster_token_digest\x18\x05 \x01(\x06R\x19initialClusterTokenDigest\"j\n" +
+	"\x1cinitial_cluster_token_digest\x18\x05 \x01(\x06R\x19initialClusterTokenDigest\x12\x1d\n" +
+	"\n" +
+	"secret_key\x18\x06 \x01(\fR\tsecretKey\"j\n" +
 	"\vInitRequest\x12\x16\n" +
 	"\x06shards\x18\x01 \x01(\rR\x06shards\x12'\n" +
 	"\x0fcluster_version\x18\x02 \x01(\rR\x0eclusterVersion\x12\x1a\n" +
@@ -11546,7 +11564,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\"=\n" +
 	"\vJoinRequest\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x14\n" +
-	"\x05token\x18\x02 \x01(\x04R\x05token\"\x80\x02\n" +
+	"\x05token\x18\x02 \x01(\x04R\x05token\"\xa5\x02\n" +
 	"\fJoinResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x17\n" +
@@ -11554,7 +11572,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x05nodes\x18\x03 \x03(\v2\x18.kiloraft.v1.NodeAddressR\x05nodes\x126\n" +
 	"\x17minimum_cluster_version\x18\x05 \x01(\rR\x15minimumClusterVersion\x124\n" +
 	"\x16active_cluster_version\x18\x06 \x01(\rR\x14activeClusterVersion\x12\x1a\n" +
-	"\bfounding\x18\a \x01(\bR\bfounding\"\x89\x03\n" +
+	"\bfounding\x18\a \x01(\bR\bfounding\x12#\n" +
+	"\rsealed_secret\x18\b \x01(\fR\fsealedSecret\"\x89\x03\n" +
 	"\x11NodeReportRequest\x12\x1a\n" +
 	"\breplicas\x18\x01 \x01(\bR\breplicas\x12\x16\n" +
 	"\x06shards\x18\x02 \x03(\x04R\x06shards\x12\x1c\n" +

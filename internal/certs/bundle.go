@@ -18,7 +18,10 @@ type bundle struct {
 	cert     tls.Certificate // with its Leaf
 	identity Identity
 	file     string      // of the certificate
-	revoked  revocations // only of a ForeignPort
+	revoked  revocations // only of a ForeignPort and of OpenPeer
+
+	peers    *PeerConfig      // nil unless it is of OpenPeer
+	peerCert *tls.Certificate // shown to the members that are called
 }
 
 // load loads the certificate of a node, whose name is nodeName, or of a client. It returns an

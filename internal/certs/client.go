@@ -28,6 +28,7 @@ func (s *Source) ClientCredentials() credentials.TransportCredentials {
 type clientCredentials struct {
 	source   *Source
 	protocol string
+	stranger bool // see StrangerCredentials
 }
 
 // ForProtocol returns the credentials c, of this package, for connections that speak another
@@ -49,7 +50,13 @@ func (d *clientCredentials) ClientHandshake(ctx context.Context, authority strin
 	if h, _, err := net.SplitHostPort(authority); err == nil {
 		host = h
 	}
-	conn := tls.Client(raw, b.clientConfig(host, d.protocol))
+	config := b.clientConfig(host, d.protocol)
+	if d.stranger {
+		dialAsStranger(config)
+	} else if b.peers != nil {
+		b.dialMembers(config)
+	}
+	conn := tls.Client(raw, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = raw.Close()
 		return nil, nil, b.explain(ctx, address, d.protocol, err)
@@ -115,6 +122,14 @@ func (b *bundle) explain(ctx context.Context, address, protocol string, err erro
 	switch {
 	case errors.As(err, &alert) && alert.Op == "remote error" && alert.Err.Error() == "tls: no application protocol":
 		return errOtherProtocol(address, protocol)
+	case b.peers != nil && errors.As(err, &record):
+		return denied("%s does not speak TLS, as Kiloraft does on every peer URL; etcd itself may run there", address)
+	case b.peers != nil && b.peers.SecretFile != "" && errors.As(err, &verify):
+		return denied("the member at %s has another secret than %s: it is of another cluster, or of none yet",
+			address, b.file)
+	case b.peers != nil && errors.As(err, &verify):
+		return denied("the certificate of the member at %s %s", address,
+			problemOf(verify.Err, verify.UnverifiedCertificates[0], time.Now()))
 	case errors.As(err, &verify) && len(verify.UnverifiedCertificates) > 0:
 		c := verify.UnverifiedCertificates[0]
 		return denied("the certificate of the node at %s %s%s", address, problemOf(verify.Err, c, time.Now()), otherPortHint(IdentityOf(c)))

@@ -69,6 +69,11 @@
 // with ECDHE and an AEAD. It reloads like a Source, and may have a revocation list. Its callers never get an Info, and so no role:
 // otherwise a foreign authority could create nodes. ForeignClientConfig is the client's side, for a connection to etcd.
 //
+// # etcd's members
+//
+// OpenPeer returns a Source for `kiloraft etcd`. It trusts etcd's peer certificates (peers.go) or a secret that the
+// members share (secret.go). Roles in certificates count for nothing there: every member is a node.
+//
 // # Refusals
 //
 // Both sides get the reason as text: the server logs it with the address, and the client gets a

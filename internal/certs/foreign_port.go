@@ -3,7 +3,6 @@ package certs
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"io/fs"
 	"log/slog"
@@ -22,6 +21,8 @@ type ForeignPortConfig struct {
 	AuthoritiesFile string
 	// RevocationsFile, unless it is "", lists certificates that are refused.
 	RevocationsFile string
+	// AllowedHosts, unless it is empty, has hosts of which a caller's certificate must name one.
+	AllowedHosts []string
 	// MinVersion and MaxVersion bound the versions of TLS. 0: 1.2 and 1.3.
 	MinVersion, MaxVersion uint16
 	// CipherSuites are those of TLS 1.2, from ParseCipherSuites. nil: all with ECDHE and an AEAD.
@@ -65,12 +66,12 @@ func (c ForeignPortConfig) load(now time.Time) (_ *bundle, err error) {
 		return nil, err
 	}
 	leaf := pair.Leaf
-	switch usages := leaf.ExtKeyUsage; {
+	switch {
 	case now.Before(leaf.NotBefore):
 		return nil, invalidFile(c.CertFile, "is not valid before %s; check this machine's clock", date(leaf.NotBefore))
 	case now.After(leaf.NotAfter):
 		return nil, invalidFile(c.CertFile, "expired on %s; renew it", date(leaf.NotAfter))
-	case len(usages) > 0 && !slices.Contains(usages, x509.ExtKeyUsageServerAuth) && !slices.Contains(usages, x509.ExtKeyUsageAny):
+	case !allowsServerAuth(leaf):
 		return nil, invalidFile(c.CertFile, "is not a server's certificate; name one with the usage serverAuth")
 	}
 	b := &bundle{cert: pair, file: c.CertFile, identity: Identity{Name: leaf.Subject.CommonName}}
@@ -100,6 +101,11 @@ func (p *ForeignPort) Listen(l net.Listener, log *slog.Logger) *Listener {
 	return listen(l, foreignHandshaker{port: p}, nil, log, HandshakeTimeout, handshakesMax)
 }
 
+// ListenHTTP returns a listener for HTTP/1.1 alone.
+func (p *ForeignPort) ListenHTTP(l net.Listener, log *slog.Logger) *Listener {
+	return listen(l, foreignHandshaker{port: p, onlyHTTP: true}, nil, log, HandshakeTimeout, handshakesMax)
+}
+
 // serverConfig returns the configuration of one accepted connection.
 func (p *ForeignPort) serverConfig() *tls.Config {
 	b, clients := p.source.bundle(), tls.NoClientCert
@@ -108,7 +114,13 @@ func (p *ForeignPort) serverConfig() *tls.Config {
 	}
 	config := b.serverConfig(clients, []string{GRPC, HTTP})
 	config.MinVersion, config.MaxVersion, config.CipherSuites = max(p.cfg.MinVersion, tls.VersionTLS12), p.cfg.MaxVersion, p.cfg.CipherSuites
-	config.VerifyConnection = func(s tls.ConnectionState) error { return b.revoked.check(s.VerifiedChains) }
+	config.VerifyConnection = func(s tls.ConnectionState) error {
+		hosts := p.cfg.AllowedHosts
+		if len(hosts) > 0 && (len(s.VerifiedChains) == 0 || !coversAny(s.PeerCertificates[0], hosts)) {
+			return errors.New("its certificate has no host of --client-cert-allowed-hostname")
+		}
+		return b.revoked.check(s.VerifiedChains)
+	}
 	return config
 }
 
@@ -116,10 +128,15 @@ func (p *ForeignPort) serverConfig() *tls.Config {
 type foreignHandshaker struct {
 	tlsHandshaker // for explain
 	port          *ForeignPort
+	onlyHTTP      bool
 }
 
 func (h foreignHandshaker) handshake(ctx context.Context, raw net.Conn) (net.Conn, string, error) {
-	conn, protocol, err := acceptTLS(ctx, raw, h.port.serverConfig())
+	config := h.port.serverConfig()
+	if h.onlyHTTP {
+		config.NextProtos = []string{HTTP}
+	}
+	conn, protocol, err := acceptTLS(ctx, raw, config)
 	if errors.As(err, new(tls.RecordHeaderError)) {
 		err = &wordedError{err, "it does not speak TLS; it needs an https:// URL"}
 	}

@@ -216,7 +216,12 @@ type tlsHandshaker struct {
 }
 
 func (h tlsHandshaker) handshake(ctx context.Context, raw net.Conn) (net.Conn, string, error) {
-	return acceptTLS(ctx, raw, h.source.bundle().serverConfig(h.clients, h.protocols))
+	b := h.source.bundle()
+	config := b.serverConfig(h.clients, h.protocols)
+	if b.peers != nil {
+		b.restrictToMembers(ctx, config, raw.RemoteAddr())
+	}
+	return acceptTLS(ctx, raw, config)
 }
 
 // serverConfig returns the configuration of one accepted connection.
@@ -284,18 +289,27 @@ func drain(ctx context.Context, raw net.Conn) {
 // handlers can call CallerFromContext.
 func ServerCredentials() credentials.TransportCredentials { return serverCredentials{} }
 
-type serverCredentials struct{}
+// ServerCredentials is the function of that name, also for a Source of OpenPeer.
+func (s *Source) ServerCredentials() credentials.TransportCredentials { return serverCredentials{s} }
 
-func (serverCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+type serverCredentials struct{ source *Source }
+
+func (c serverCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	t, ok := conn.(TLSConn)
 	if !ok {
 		return nil, nil, errors.New("the connection is not from a listener with certificates")
 	}
 	state := t.ConnectionState()
-	if !state.HandshakeComplete || len(state.PeerCertificates) == 0 || SpeaksHTTP(conn) {
-		return nil, nil, errors.New("the connection is not for gRPC, or has no certificate")
+	if !state.HandshakeComplete || SpeaksHTTP(conn) {
+		return nil, nil, errors.New("the connection is not for gRPC")
 	}
-	return conn, infoOf(&state), nil
+	if caller, shown := c.source.Caller(&state); shown {
+		return conn, caller, nil
+	}
+	if c.source == nil || c.source.peers == nil {
+		return nil, nil, errors.New("the connection has no certificate")
+	}
+	return conn, nil, nil
 }
 
 func (serverCredentials) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
@@ -305,7 +319,7 @@ func (serverCredentials) ClientHandshake(context.Context, string, net.Conn) (net
 func (serverCredentials) Info() credentials.ProtocolInfo {
 	return credentials.ProtocolInfo{SecurityProtocol: "tls"}
 }
-func (serverCredentials) Clone() credentials.TransportCredentials { return serverCredentials{} }
+func (c serverCredentials) Clone() credentials.TransportCredentials { return c }
 
 // OverrideServerName implements credentials.TransportCredentials. It does nothing.
 func (serverCredentials) OverrideServerName(string) error { return nil }

@@ -27,6 +27,7 @@ type Source struct {
 	load  func(now time.Time) (*bundle, error)
 	log   *slog.Logger
 	now   func() time.Time
+	peers *PeerConfig // nil unless it is of OpenPeer
 
 	mu      sync.Mutex
 	checked time.Time   // when the files were checked
@@ -50,7 +51,7 @@ func OpenNode(dir, host string, log *slog.Logger) (*Source, error) {
 }
 
 // OpenClient loads the certificate of the named client, or of the only one in the folder if name
-// is "". log gets a message when it is reloaded.
+// is "". A folder without any may have the files of one of etcd's members. log gets a message when it is reloaded.
 func OpenClient(dir, name string, log *slog.Logger) (*Source, error) {
 	if name == "" {
 		names, err := ClientNames(dir)
@@ -58,6 +59,9 @@ func OpenClient(dir, name string, log *slog.Logger) (*Source, error) {
 		case err != nil:
 			return nil, err
 		case len(names) == 0:
+			if cfg, ok := peerIn(dir); ok {
+				return OpenPeer(cfg, log)
+			}
 			return nil, invalidFile(dir, "has no certificate of a client; kiloraft cert create-client NAME makes one")
 		case len(names) > 1:
 			return nil, &SeveralClientsError{Dir: dir, Names: names}

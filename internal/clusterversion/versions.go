@@ -117,6 +117,7 @@ var All = []Entry{
 			"the setting placement.replicas; a node's record may say that shards shrink for its decommission",
 			"a cluster that a list founds waits for its voters: a record of the meta shard, and a flag in each store",
 			"a cluster that etcd's flags found has a record of its members; introductions carry those flags, and calls",
+			"members without peer certificates share a secret, which a joining one gets sealed",
 			"a user's record may have the revision at which the password was set, which tokens sign",
 			"the record of the backup may say that its trouble is the break of a chain",
 			"the setting placement.leaders, and the record of the leaders' home; nodes report their round trips",

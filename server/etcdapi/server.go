@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"log/slog"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -29,6 +30,8 @@ type Config struct {
 	Log     *slog.Logger // for the progress of snapshots, and for connections that it closes
 	// Members, if it is not nil, serves etcd's calls that list and change members.
 	Members Members
+	// ProgressInterval is the time between two progress notifications of an idle watch; 0: five seconds.
+	ProgressInterval time.Duration
 	// BulkClient returns a second client with connections of its own, always the same. It is for the watches of connections that
 	// have many.
 	BulkClient func() *client.Client

@@ -11,6 +11,7 @@ package etcdapi
 //   - Requests, watches and their events count in the stream's reservation.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -132,7 +133,7 @@ func (s *Server) newWatchStream(ctx context.Context, memory *admission.Evictable
 func (s *watchStream) run() error {
 	defer s.closeWatches()
 	go s.receive()
-	ticks := time.Tick(notifyInterval)
+	ticks := time.Tick(cmp.Or(s.cfg.ProgressInterval, notifyInterval))
 	for s.ctx.Err() == nil && (!s.halfClosed || len(s.watches) > 0) {
 		select {
 		case <-s.ctx.Done():

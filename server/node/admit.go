@@ -19,6 +19,9 @@ const newNodeStartTime = 100 * time.Millisecond
 // binary is too old for the cluster, or if the cluster has a roster without the address.
 func (n *Node) Admit(address string, token uint64, done func(Membership, error)) {
 	n.members.Read(func(before catalog.Roster, err error) {
+		if err == nil {
+			err = n.members.checkListed(before, address) // before the address is dialled, because anybody may have named it
+		}
 		if err != nil {
 			done(Membership{}, err)
 			return

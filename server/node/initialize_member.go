@@ -61,16 +61,18 @@ func newMemberStart(cfg *etcdmember.Config, now time.Duration) *memberStart {
 		_, _ = digest.Write([]byte(cfg.Token)) // it never fails
 		m.said = InitialCluster{strings.Join(slices.Sorted(slices.Values(entries)), ","), digest.Sum64()}
 	}
-	if len(m.peers) == 0 && !cfg.IsLocal() {
+	if len(m.peers) == 0 && cfg.Remote {
 		m.foundsAt = now + loneListen
 	}
 	return m
 }
 
-// Called tells the Initializer that a cluster has a member at this node's address.
+// Called tells the Initializer that a cluster has a member at this node's address. A longer list
+// knows its cluster, and follows no caller.
 func (i *Initializer) Called(call MemberCall) {
 	i.queue.Submit(func() {
-		if m := i.member; m != nil && len(m.callers) < callersMax && !slices.Contains(m.callers, call.Address) {
+		m := i.member
+		if m != nil && len(m.peers) == 0 && len(m.callers) < callersMax && !slices.Contains(m.callers, call.Address) {
 			m.callers = append(m.callers, call.Address)
 		}
 	})

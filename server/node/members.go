@@ -12,6 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
 // rosterInterval is the time between two looks at the roster, once the member is ready.
@@ -44,15 +45,20 @@ func newMembers(n *Node) (*Members, error) {
 	m := &Members{node: n, cfg: n.cfg.Member, catalog: n.maintenance.catalog, ready: make(chan struct{})}
 	m.follower = follower{now: n.cfg.Env.Now, read: m.read, waitersMax: joinersMax}
 	m.calling = map[shard.NodeID]bool{}
-	v := n.cfg.Engine.NewView()
+	roster, err := StoredRoster(n.cfg.Engine)
+	m.roster.Store(&roster)
+	return m, err
+}
+
+// StoredRoster returns the roster of a store's replica of the meta shard, or nil.
+func StoredRoster(e *storage.Engine) (catalog.Roster, error) {
+	v := e.NewView()
 	defer v.Close()
 	value, _, _, err := v.Get(catalog.RosterKey(), shard.MaxRevision)
 	if err != nil {
 		return nil, err
 	}
-	roster, err := catalog.DecodeRoster(value)
-	m.roster.Store(&roster)
-	return m, err
+	return catalog.DecodeRoster(value)
 }
 
 // Members returns the node's part in the list of etcd's members.

@@ -7,8 +7,17 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
+// checkListed returns a DeniedError unless a node may join at an address.
+func (m *Members) checkListed(r catalog.Roster, address string) error {
+	if (r == nil && m.cfg == nil) || memberAt(r, address) != nil {
+		return nil
+	}
+	return &shard.DeniedError{Reason: fmt.Sprintf("no member of the cluster has a peer URL with %.300s; run "+
+		"`etcdctl member add`, and start this one with the flags that it prints", address)}
+}
+
 // admit returns the ID for an empty store. before is the roster from before the address was found to lead to the
-// process with that token. So a request that was delayed cannot displace a later process.
+// process with that token, and has passed checkListed. So a request that was delayed cannot displace a later process.
 //
 // Invariant: an ID is given to one process. An empty store at the address of a member that has had one has forgotten
 // that member's votes. So that member is removed, and the store joins as a new one.
@@ -17,9 +26,6 @@ func (m *Members) admit(before catalog.Roster, address string, token uint64, don
 	switch {
 	case before == nil:
 		m.catalog.AllocateNode(done)
-	case seen == nil:
-		done(0, &shard.DeniedError{Reason: fmt.Sprintf("no member of the cluster has a peer URL with %s; run "+
-			"`etcdctl member add`, and start this one with the flags that it prints", address)})
 	case seen.Leaving:
 		done(0, &shard.NotReadyError{Reason: "the member at " + address + " is being removed"})
 	case seen.Token == 0 || seen.Token == token: // the second: an answer was lost

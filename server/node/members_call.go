@@ -24,6 +24,8 @@ type MemberCall struct {
 	Cluster  shard.ClusterID
 	Address  string // of the caller
 	Majority bool   // its meta shard answers
+	// Certified is set by the callee if the caller has a node's certificate. Otherwise anybody may have sent the call.
+	Certified bool
 }
 
 // MemberCaller calls a member. The call returns at once. done is called exactly once, from any goroutine.
@@ -49,14 +51,20 @@ func (m *Members) callSilent() {
 }
 
 // Called ends the node for good if it is the only member of its cluster, and another cluster that works has a member
-// at its address. Clients would write to both. The store is kept, because it may have acknowledged writes.
+// at its address. Clients would write to both. The store is kept, because it may have acknowledged writes. A call
+// without a certificate is only logged.
 func (m *Members) Called(call MemberCall) {
 	n := m.node
-	if m.cfg == nil || m.cfg.IsLocal() || call.Cluster == n.cfg.Identity.Cluster || !call.Majority {
+	if m.cfg == nil || !m.cfg.Remote || call.Cluster == n.cfg.Identity.Cluster || !call.Majority {
 		return
 	}
 	if len(m.Known()) != 1 {
 		return // the address may have been reused, and a cluster of several members is no accident
+	}
+	if !call.Certified {
+		n.log.Error("a cluster says that it has a member at this address; if so, this member has founded a second " +
+			"one: stop it, move its data directory away, and start it again")
+		return
 	}
 	err := fmt.Errorf("%w: cluster %v, which has a majority at %s, has a member at this address. To rejoin that one, "+
 		"move the data directory away and start again. To keep this one, remove the member there, and see "+

@@ -31,7 +31,8 @@ type Certificate struct {
 
 // Options change a certificate. The zero value is a client's, with an ECDSA key, for an hour.
 type Options struct {
-	Server    bool // for 127.0.0.1 and localhost
+	Server    bool   // for 127.0.0.1 and localhost
+	IP        string // of a Server, in place of these
 	Authority bool
 	RSA       bool
 	URI       string
@@ -88,6 +89,9 @@ func (a *Certificate) template(name string, o Options) *x509.Certificate {
 	}
 	if o.Server {
 		c.DNSNames, c.IPAddresses, c.ExtKeyUsage = []string{"localhost"}, []net.IP{net.IPv4(127, 0, 0, 1)}, append(c.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
+	}
+	if o.IP != "" {
+		c.DNSNames, c.IPAddresses = nil, []net.IP{net.ParseIP(o.IP)}
 	}
 	if o.Authority {
 		c.IsCA, c.BasicConstraintsValid, c.KeyUsage, c.ExtKeyUsage = true, true, x509.KeyUsageCertSign|x509.KeyUsageCRLSign, nil

@@ -15,6 +15,9 @@ type Dir string
 // Store returns the folder of Kiloraft's store.
 func (d Dir) Store() string { return filepath.Join(string(d), "member", "kiloraft") }
 
+// File returns the path of a file beside the store.
+func (d Dir) File(name string) string { return filepath.Join(string(d), "member", name) }
+
 // Database returns the path of etcd's database, or of the decoy.
 func (d Dir) Database() string { return filepath.Join(string(d), "member", "snap", "db") }
 

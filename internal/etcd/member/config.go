@@ -16,8 +16,14 @@ type Config struct {
 	Name       string   // --name
 	PeerURLs   []string // --initial-advertise-peer-urls; the first leads to the cluster port
 	ClientURLs []string // --advertise-client-urls
+	// Remote says that the first peer URL is not IsLocal. So another cluster may have a member there.
+	Remote bool
 	// LearnersMax is --max-learners; 0: one.
 	LearnersMax int
+	// Alone is --force-new-cluster: the node starts only if it is the only member.
+	Alone bool
+	// Settings are the cluster's settings that flags have given, by name. They are written at each start.
+	Settings map[string]string
 
 	// These matter only to a store without an identity.
 	InitialCluster []Peer // --initial-cluster, with this member, sorted by name
@@ -120,10 +126,10 @@ func (c *Config) Check() error {
 	return CheckURLs(c.PeerURLs)
 }
 
-// IsLocal reports whether the member advertises an address that no other machine can have in its list: loopback, or
-// the unspecified one.
-func (c *Config) IsLocal() bool {
-	address, _ := Address(c.PeerURLs[0])
+// IsLocal reports whether a peer URL has an address that no other machine can have in its list: loopback, or the
+// unspecified one.
+func IsLocal(peerURL string) bool {
+	address, _ := Address(peerURL)
 	host, _, _ := net.SplitHostPort(address)
 	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }

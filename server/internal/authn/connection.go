@@ -28,6 +28,9 @@ type Port struct {
 	CommonNameIsUser bool
 	// AllowAnonymous lets callers without a certificate use an EtcdPort while authentication is off.
 	AllowAnonymous bool
+	// OfMembers marks the ClusterPort of `kiloraft etcd`, where one certificate is both a node's and an admin's. As on
+	// an InsecurePort, nodes say so in their streams.
+	OfMembers bool
 }
 
 // Connection is the local address of a connection to a node. The node's listeners provide it. gRPC shows handlers nothing else of a

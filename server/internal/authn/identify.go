@@ -117,13 +117,22 @@ func shownBy(ctx context.Context) Caller {
 	if c.port.Kind != ClusterPort {
 		c.certificate.Role = certs.NoRole
 	}
-	if c.port.Kind == InsecurePort {
-		if roles := metadata.ValueFromIncomingContext(ctx, RoleHeader); len(roles) == 1 && roles[0] == string(certs.Node) {
-			c.certificate.Role = certs.Node
-		}
+	switch {
+	case c.port.Kind == InsecurePort && claimsNodeRole(ctx):
+		c.certificate.Role = certs.Node
+	case c.port.OfMembers && c.certificate.Role == certs.Node && !claimsNodeRole(ctx):
+		c.certificate.Role = certs.Admin
 	}
 	return c
 }
+
+func claimsNodeRole(ctx context.Context) bool {
+	roles := metadata.ValueFromIncomingContext(ctx, RoleHeader)
+	return len(roles) == 1 && roles[0] == string(certs.Node)
+}
+
+// IsMember reports whether the caller has shown the certificate of one of etcd's members, which has every role.
+func (c Caller) IsMember() bool { return c.port.OfMembers && c.hasTrustedRole() }
 
 // identify returns the caller with its rights under a view, and admits its connection.
 func (c Caller) identify(ctx context.Context, view *auth.View) (Caller, error) {

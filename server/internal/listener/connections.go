@@ -40,9 +40,22 @@ func NewConnections(max int, log *slog.Logger) *Connections {
 // Max returns the bound.
 func (a *Connections) Max() int { return a.max }
 
+// Socket is a *net.TCPListener or a *net.UnixListener.
+type Socket interface {
+	net.Listener
+	SetDeadline(time.Time) error
+}
+
+// Stream is a connection of a Socket.
+type Stream interface {
+	net.Conn
+	syscall.Conn
+	CloseWrite() error
+}
+
 // Connection notes when the other side was last heard.
 type Connection struct {
-	*net.TCPConn
+	Stream
 	port    *Port
 	heardAt atomic.Int64 // Unix time in nanoseconds
 	closed  context.Context
@@ -83,12 +96,12 @@ func (c *Connection) Port() *Port { return c.port }
 
 // LocalAddr implements net.Conn.
 func (c *Connection) LocalAddr() net.Addr {
-	return localAddress{c.TCPConn.LocalAddr(), c}
+	return localAddress{c.Stream.LocalAddr(), c}
 }
 
 // Read implements net.Conn.
 func (c *Connection) Read(p []byte) (int, error) {
-	n, err := c.TCPConn.Read(p)
+	n, err := c.Stream.Read(p)
 	c.heardAt.Store(time.Now().UnixNano())
 	c.countRead(n)
 	return n, err
@@ -101,12 +114,12 @@ func (c *Connection) Close() error {
 	delete(all.open, c)
 	all.mu.Unlock()
 	c.end()
-	return c.TCPConn.Close()
+	return c.Stream.Close()
 }
 
 // Port is a socket whose connections are bounded together with those of others.
 type Port struct {
-	*net.TCPListener
+	Socket
 	All     *Connections
 	Callers authn.Port
 	Audit   *audit.Log // may be nil
@@ -115,19 +128,19 @@ type Port struct {
 // Accept implements net.Listener. If the process has no file descriptor left, it closes a
 // connection and returns the error, which is temporary: the server calls again after a pause.
 func (l *Port) Accept() (net.Conn, error) {
-	tcp, err := l.AcceptTCP()
+	conn, err := l.Socket.Accept()
 	if errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) {
 		l.All.closeSilent(0)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return l.Add(tcp), nil
+	return l.Add(conn.(Stream)), nil
 }
 
 // Add counts a connection among those of the port until it is closed.
-func (l *Port) Add(tcp *net.TCPConn) *Connection {
-	c := &Connection{TCPConn: tcp, port: l}
+func (l *Port) Add(conn Stream) *Connection {
+	c := &Connection{Stream: conn, port: l}
 	c.closed, c.end = context.WithCancel(context.Background())
 	c.settled, c.settle = context.WithCancel(c.closed)
 	c.heardAt.Store(time.Now().UnixNano())

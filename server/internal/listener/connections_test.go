@@ -13,7 +13,7 @@ import (
 func listenBounded(t *testing.T, all *Connections) *Port {
 	l := succeed(net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}))
 	t.Cleanup(func() { _ = l.Close() })
-	return &Port{TCPListener: l, All: all}
+	return &Port{Socket: l, All: all}
 }
 
 func succeed[T any](value T, err error) T {

@@ -1,10 +1,10 @@
 // Package listener bounds the connections of a node's ports. It wraps a socket below and above the handshakes of
 // package certs:
 //
-//	port := &listener.Port{TCPListener: socket, All: listener.NewConnections(max, log)}   // connections.go
+//	port := &listener.Port{Socket: socket, All: listener.NewConnections(max, log)}        // connections.go
 //	l := source.ListenGRPC(port, others, log)                                             // package certs
 //	l = listener.Patient(l)                                                               // patience.go
-//	l = listener.NewStrangers().Bound(l, listener.HasRole)                                // strangers.go
+//	l = listener.NewStrangers().Bound(l, hasRole)                                         // strangers.go
 //
 // When a table of connections is full, the one that has been silent longest is closed. A connection whose caller has
 // shown no identity is closed after 10 seconds. A client may be paused for long, and a node may not. While a node has

@@ -47,7 +47,11 @@ func ExpectNode(ctx context.Context) {
 
 // setPatience ignores errors: they mean that the connection is closed.
 func setPatience(local net.Addr, unacknowledgedMax time.Duration, keepAlive net.KeepAliveConfig) {
-	if c := ConnectionAt(local); c != nil {
+	conn := ConnectionAt(local)
+	if conn == nil {
+		return
+	}
+	if c, ok := conn.Stream.(*net.TCPConn); ok {
 		_ = c.SetKeepAliveConfig(keepAlive)
 		if raw, err := c.SyscallConn(); err == nil {
 			_ = dialer.ChangeUserTimeout(raw, unacknowledgedMax)

@@ -18,7 +18,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
 const (
@@ -125,12 +124,6 @@ func (s *Strangers) Bound(l net.Listener, known func(net.Conn) bool) net.Listene
 
 // Anybody is known on a plaintext port of --insecure.
 func Anybody(net.Conn) bool { return true }
-
-// HasRole reports whether the caller's certificate has a role in the cluster.
-func HasRole(conn net.Conn) bool {
-	caller, _ := certs.CallerFromTLS(new(conn.(certs.TLSConn).ConnectionState()))
-	return rpc.Clients.Admits(caller.Identity.Role)
-}
 
 type strangerBound struct {
 	net.Listener

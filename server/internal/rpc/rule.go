@@ -25,6 +25,7 @@ const (
 
 	WhileFounding  // a new cluster serves it before it is replicated, as it does with Nodes and NoIdentity
 	WithoutCluster // a node with an empty store serves it; this includes WhileFounding
+	Introduces     // members that share a secret serve it to callers without a certificate
 	Waits          // a unary method that waits for other clients
 	Lasting        // a stream of etcd's API that stays open as long as its client likes
 	Carries        // a stream that carries the operations of clients or of nodes; an orderly stop waits for it

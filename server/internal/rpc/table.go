@@ -16,7 +16,7 @@ var Table = map[string]Rule{
 	// The target of a relayed connection checks the caller itself, and ends its calls when it loses a right.
 	api.RelayMethod: Clients | AnyUser | UnlessInsecure | WhileFounding | Carries,
 
-	pb.Cluster_Info_FullMethodName:             Clients | AnyUser | UnlessInsecure | WithoutCluster,
+	pb.Cluster_Info_FullMethodName:             Clients | AnyUser | UnlessInsecure | WithoutCluster | Introduces,
 	pb.Cluster_Status_FullMethodName:           Clients | RootUser | UnlessInsecure | WhileFounding,
 	pb.Cluster_ListNodes_FullMethodName:        Clients | RootUser | UnlessInsecure | WhileFounding,
 	pb.Cluster_ListShards_FullMethodName:       Clients | RootUser | UnlessInsecure | WhileFounding,
@@ -135,7 +135,7 @@ var Table = map[string]Rule{
 	pb.KV_MultiGet_FullMethodName:    Clients | AnyUser,
 	pb.KV_MultiPut_FullMethodName:    Clients | AnyUser,
 
-	pb.Peer_Join_FullMethodName:             Nodes,
+	pb.Peer_Join_FullMethodName:             Nodes | Introduces,
 	pb.Peer_NodeReport_FullMethodName:       Nodes,
 	pb.Peer_NodeHistory_FullMethodName:      Nodes,
 	pb.Peer_ChangeMembership_FullMethodName: Nodes,

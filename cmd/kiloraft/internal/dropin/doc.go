@@ -3,7 +3,8 @@
 //	table.go           every flag of etcd 3.4 to 3.7, and what becomes of it
 //	flags.go           the command line and the variables ETCD_*
 //	config_file.go     --config-file, which replaces both
-//	translate.go       ports and limits
+//	translate.go       limits and settings
+//	ports.go           the ports for members and for clients, and their certificates
 //	member.go          the name, the flags --initial-* and the data directory
 //	log.go             etcd's format of the log, and the notification of systemd
 //

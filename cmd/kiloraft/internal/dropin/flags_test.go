@@ -1,6 +1,7 @@
 package dropin
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -49,9 +50,13 @@ func TestRefusals(t *testing.T) {
 		{"grpc-proxy start", "", "there is no grpc-proxy"},
 		{"--name a", "ETCD_NAME=b", "conflicting"},
 		{"", "ETCD_WAL_DIR=/w", "--wal-dir is not supported"},
-		{"--client-cert-auth", "", "to restrict access"},
-		{"", "ETCD_PEER_CERT_ALLOWED_CN=a", "to restrict access"},
-		{"--listen-peer-urls https://localhost:2380", "", "one http:// URL"},
+		{"--host-whitelist a", "", "is not supported"},
+		{"", "ETCD_PEER_CERT_ALLOWED_CN=a", "--peer-cert-allowed-cn needs an https://"},
+		{"--listen-peer-urls https://localhost:2380 --peer-auto-tls --peer-client-cert-auth", "", "needs an https://"},
+		{"--listen-peer-urls https://localhost:2380", "", "or else --peer-auto-tls"},
+		{"--auth-token jwt,pub-key=k", "", "only its own tokens"},
+		{"--auto-compaction-retention 1x", "", "must be a duration"},
+		{"--force-new-cluster --initial-cluster default=http://a:1,b=http://b:1", "", "contradicts"},
 		{"--max-txn-ops 1001", "", "limit, 1000"},
 		{"--initial-cluster a=http://localhost:2380", "", "lacks this member"},
 		{"--initial-cluster-state old", "", "new or existing"},
@@ -132,4 +137,55 @@ func FuzzParse(f *testing.F) {
 			t.Errorf("%v is accepted", flags.changed(refused))
 		}
 	})
+}
+
+func TestPeerAddresses(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, c := range []struct{ listen, advertise, wantListen, wantAdvertise string }{
+		{"http://localhost:0", "", "localhost:0", ""},
+		{"http://0.0.0.0:7", "", "0.0.0.0:7", "127.0.0.1:7"},
+		{"http://127.0.0.1:7,http://0.0.0.0:8", "http://a:8", "0.0.0.0:8", ""},
+		{"http://192.0.2.1:7,http://192.0.2.2:7", "http://192.0.2.2:7", "192.0.2.2:7", ""},
+	} {
+		n, err := translate("--listen-peer-urls=" + c.listen + " --initial-advertise-peer-urls=" + c.advertise)
+		if err != nil || n.Config.Listen != c.wantListen || n.Config.Advertise != c.wantAdvertise {
+			t.Errorf("%+v: got %+v, %v", c, n, err)
+		}
+	}
+}
+
+func TestSettingsOfFlags(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for args, want := range map[string]string{
+		"": "map[]",
+		"--auto-compaction-retention 8 --auth-token-ttl 30":                "map[auth.token_ttl:30s kv.retention:28800s]",
+		"--auto-compaction-retention 1000 --auto-compaction-mode revision": "map[]",
+		"--auth-token jwt,priv-key=k,ttl=10m":                              "map[auth.token_ttl:600s]",
+	} {
+		if n, err := translate(args); err != nil || fmt.Sprint(n.Config.Member.Settings) != want {
+			t.Errorf("%s: got %+v, %v", args, n, err)
+		}
+	}
+}
+
+// Each flag that restricts access changes the configuration, or is refused.
+func TestNoRestrictionIsIgnored(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const peers = "--listen-peer-urls https://localhost:1 --peer-cert-file c --peer-key-file k --peer-trusted-ca-file a "
+	describe := func(args string) string {
+		n, err := translate(args)
+		if err != nil {
+			return err.Error()
+		}
+		return fmt.Sprint(n.Config.EtcdPort, *n.Config.Peers, n.Config.Member.Settings)
+	}
+	for _, base := range []string{"", peers, "--listen-client-urls https://localhost:1 "} {
+		for flag := range strings.FieldsSeq("trusted-ca-file=x client-cert-auth client-crl-file=x host-whitelist=x " +
+			"client-cert-allowed-hostname=x enable-grpc-gateway=false auth-token-ttl=1 peer-trusted-ca-file=x " +
+			"peer-crl-file=x peer-cert-allowed-cn=x peer-cert-allowed-hostname=x") {
+			if describe(base+"--"+flag) == describe(base) {
+				t.Errorf("--%s is ignored after %q", flag, base)
+			}
+		}
+	}
 }

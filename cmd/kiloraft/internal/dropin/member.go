@@ -2,13 +2,21 @@ package dropin
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
+)
+
+const (
+	defaultPeerURL = "http://localhost:2380"
+	autoTLSName    = "auto-tls.pem"
 )
 
 // Dir returns the data directory.
@@ -20,7 +28,7 @@ func (f *Flags) Dir() datadir.Dir {
 // cluster only its own URLs can change, so that it can move.
 func (f *Flags) intent(saved datadir.Intent) datadir.Intent {
 	i := saved
-	i.PeerURLs = cmp.Or(strings.Join(f.list("initial-advertise-peer-urls"), ","), saved.PeerURLs, "http://localhost:2380")
+	i.PeerURLs = cmp.Or(strings.Join(f.list("initial-advertise-peer-urls"), ","), saved.PeerURLs, defaultPeerURL)
 	if saved.Fulfilled {
 		return i
 	}
@@ -35,7 +43,12 @@ func (f *Flags) intent(saved datadir.Intent) datadir.Intent {
 // member returns the member that has an intent. Without --initial-cluster it is the only one.
 func (f *Flags) member(i datadir.Intent) (*member.Config, error) {
 	m := &member.Config{Name: f.Text("name"), PeerURLs: strings.Split(i.PeerURLs, ","),
-		ClientURLs: f.list("advertise-client-urls"), Token: i.Token, Existing: i.State == "existing"}
+		ClientURLs: f.list("advertise-client-urls"), Token: i.Token, Existing: i.State == "existing",
+		Alone: f.On("force-new-cluster")}
+	m.Remote = !member.IsLocal(m.PeerURLs[0])
+	if len(m.ClientURLs) == 0 {
+		m.ClientURLs = f.list("listen-client-urls")
+	}
 	for _, u := range m.PeerURLs {
 		if _, err := member.Address(u); err != nil {
 			return nil, fmt.Errorf("--initial-advertise-peer-urls: %w", err)
@@ -53,6 +66,8 @@ func (f *Flags) member(i datadir.Intent) (*member.Config, error) {
 	}
 	switch {
 	case i.Fulfilled:
+	case m.Alone && len(m.InitialCluster) > 1:
+		return nil, errors.New("--force-new-cluster contradicts an --initial-cluster of several members; leave one out")
 	case !m.Existing && i.State != "new":
 		return nil, fmt.Errorf("--initial-cluster-state is %q, and must be new or existing", i.State)
 	case !slices.ContainsFunc(m.InitialCluster, func(p member.Peer) bool { return p.Name == m.Name }):
@@ -75,9 +90,24 @@ func (n *Node) Prepare() error {
 		return err
 	}
 	if state == datadir.Empty {
-		return n.dir.PlaceDecoy()
+		if err := n.dir.PlaceDecoy(); err != nil {
+			return err
+		}
 	}
-	return nil
+	return n.signCertificate()
+}
+
+// signCertificate makes the certificate of --auto-tls, once.
+func (n *Node) signCertificate() error {
+	path := n.dir.File(autoTLSName)
+	if _, err := os.Stat(path); n.selfSignedFor == nil || err == nil {
+		return nil
+	}
+	pem, err := certs.SelfSigned(n.selfSignedFor)
+	if err != nil {
+		return err
+	}
+	return datadir.WriteFile(path, pem)
 }
 
 // Fulfil records that the store has an identity.

@@ -29,13 +29,25 @@ type row struct {
 var table = []row{
 	{honoured, "name=default data-dir config-file version?", ""},
 	{honoured, "listen-client-urls=http://localhost:2379 listen-client-http-urls advertise-client-urls",
-		"all serve gRPC and HTTP, on loopback addresses"},
+		"all serve gRPC and HTTP; unix:// and unixs:// work"},
 	{honoured, "listen-peer-urls=http://localhost:2380 initial-advertise-peer-urls",
-		"the cluster port: one http:// URL on a loopback address"},
+		"the cluster port; members call the first advertised URL, and only the one that serves it is opened"},
+	{honoured, "listen-metrics-urls", "metrics and health checks, without a user"},
 	{honoured, "initial-cluster initial-cluster-state=new initial-cluster-token=etcd-cluster",
 		"saved at the first start, and ignored once the member has a cluster"},
 	{honoured, "max-learners=1", ""},
-	{honoured, "cert-file key-file tls-min-version tls-max-version cipher-suites", ""},
+	{honoured, "force-new-cluster?", "only in a cluster of one member, or on etcd's own data directory"},
+	{honoured, "cert-file key-file auto-tls? trusted-ca-file client-cert-auth? client-crl-file " +
+		"client-cert-allowed-hostname enable-grpc-gateway?=true", ""},
+	{honoured, "tls-min-version tls-max-version cipher-suites", "for clients; members speak TLS 1.3"},
+	{honoured, "peer-cert-file peer-key-file peer-client-cert-file peer-client-key-file peer-trusted-ca-file " +
+		"peer-client-cert-auth? peer-crl-file peer-cert-allowed-cn peer-cert-allowed-hostname " +
+		"peer-skip-client-san-verification? peer-auto-tls?", ""},
+	{honoured, "auth-token=simple auth-token-ttl", "the lifetime sets auth.token_ttl at each start, and counts from " +
+		"a token's last use; the keys of jwt are not used, and jwt without priv-key is refused"},
+	{honoured, "auto-compaction-mode=periodic auto-compaction-retention=0",
+		"a periodic retention sets kv.retention at each start; 0 and the mode revision leave that setting as it is"},
+	{honoured, "watch-progress-notify-interval", "the default is 5s"},
 	{honoured, "log-level=info debug? log-format=json log-outputs=default log-output", ""},
 	{honoured, "max-request-bytes max-txn-ops", "Kiloraft's limits apply, and higher values are refused"},
 
@@ -47,8 +59,6 @@ var table = []row{
 	{ignored, "backend-batch-interval backend-batch-limit backend-bbolt-freelist-type compaction-batch-limit " +
 		"compaction-sleep-interval bootstrap-defrag-threshold-megabytes memory-mlock?", "there is no bbolt"},
 	{ignored, "quota-backend-bytes", "the disk is the limit; `kiloraft limit` bounds a prefix"},
-	{ignored, "auto-compaction-mode=periodic auto-compaction-retention=0", "kv.retention is a setting"},
-	{ignored, "watch-progress-notify-interval", "it is 5s"},
 	{ignored, "unsafe-no-fsync?", "writes are always synced"},
 	{ignored, "feature-gates initial-corrupt-check? corrupt-check-time compact-hash-check-enabled? " +
 		"compact-hash-check-time enable-lease-checkpoint? enable-lease-checkpoint-persist? downgrade-check-time " +
@@ -74,13 +84,7 @@ var table = []row{
 		"max-retry-attempts peer-heartbeat-interval peer-election-timeout retry-interval snapshot? v? vv?",
 		"etcd ignores them, too"},
 
-	{refused, "trusted-ca-file client-cert-auth? client-crl-file client-cert-allowed-hostname auto-tls? " +
-		"host-whitelist=* enable-grpc-gateway?=true auth-token=simple auth-token-ttl peer-cert-file peer-key-file " +
-		"peer-client-cert-file peer-client-key-file peer-trusted-ca-file peer-client-cert-auth? peer-crl-file " +
-		"peer-cert-allowed-cn peer-cert-allowed-hostname peer-skip-client-san-verification? peer-auto-tls?",
-		"the peer port serves every local caller; to restrict access, run `kiloraft start --certs-dir`"},
-	{refused, "listen-metrics-urls", "the client URLs serve /metrics, /livez and /readyz"},
-	{refused, "force-new-cluster?", "`kiloraft debug recover` continues after the loss of a majority"},
+	{refused, "host-whitelist=*", "requests of browsers are checked against the advertised hosts; leave the flag out"},
 	{refused, "discovery discovery-srv discovery-srv-name discovery-endpoints discovery-token",
 		"list the members in --initial-cluster"},
 	{refused, "enable-v2? enable-v2v3", "only the API v3 is served; leave the flag out"},

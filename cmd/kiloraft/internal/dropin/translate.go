@@ -1,13 +1,15 @@
 package dropin
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
-	"github.com/kiloraft/kiloraft/internal/etcd/member"
+	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -18,6 +20,7 @@ type Node struct {
 
 	dir           datadir.Dir
 	intent, saved datadir.Intent
+	selfSignedFor []string // hosts of --auto-tls; nil: the flag has no effect
 }
 
 // Translate returns the node. It reads the data directory, and writes nothing.
@@ -34,21 +37,54 @@ func (f *Flags) Translate() (n *Node, err error) {
 	if err := f.checkLimits(); err != nil {
 		return nil, err
 	}
-	c.Store, c.AuditLog, c.Insecure = n.dir.Store(), f.Text("audit-log"), true
-	if urls := f.list("listen-peer-urls"); len(urls) != 1 || !strings.HasPrefix(urls[0], "http://") {
-		return nil, errors.New("--listen-peer-urls must be one http:// URL on a loopback address")
-	}
-	if c.Listen, err = member.Address(f.list("listen-peer-urls")[0]); err != nil {
+	c.Store, c.AuditLog = n.dir.Store(), f.Text("audit-log")
+	if c.Member.Settings, err = f.settings(); err != nil {
 		return nil, err
 	}
-	c.EtcdPort = server.EtcdPortConfig{
-		ListenURLs:    append(f.list("listen-client-urls"), f.list("listen-client-http-urls")...),
-		AdvertiseURLs: c.Member.ClientURLs,
-		CertFile:      f.Text("cert-file"), KeyFile: f.Text("key-file"),
-		TLSMinVersion: f.Text("tls-min-version"), TLSMaxVersion: f.Text("tls-max-version"),
-		CipherSuites: f.list("cipher-suites"), AllowPlaintext: true, AllowAnonymous: true,
+	if err := f.peerPort(n); err != nil {
+		return nil, err
 	}
-	return n, nil
+	return n, f.clientPort(n)
+}
+
+// settings returns the cluster's settings that flags have given.
+func (f *Flags) settings() (map[string]string, error) {
+	kind, options, _ := strings.Cut(f.Text("auth-token"), ",")
+	var tokenTTL string
+	switch {
+	case kind == "jwt" && strings.Contains(options, "priv-key="):
+		for option := range strings.SplitSeq(options, ",") {
+			if value, ok := strings.CutPrefix(option, "ttl="); ok {
+				tokenTTL = value
+			}
+		}
+	case kind != "simple":
+		return nil, errors.New("--auth-token must be simple, or jwt with a priv-key: Kiloraft accepts only its own tokens")
+	case f.Given("auth-token-ttl"):
+		tokenTTL = f.Text("auth-token-ttl") + "s"
+	}
+	retention := f.Text("auto-compaction-retention")
+	if _, err := strconv.Atoi(retention); err == nil {
+		retention += "h"
+	}
+	if f.Text("auto-compaction-mode") != "periodic" {
+		retention = ""
+	}
+	settings := map[string]string{}
+	for _, s := range []struct{ flag, name, value string }{
+		{"the lifetime of tokens", catalog.AuthTokenTTL, tokenTTL},
+		{"--auto-compaction-retention", catalog.KVRetention, retention},
+	} {
+		d, err := time.ParseDuration(cmp.Or(s.value, "0"))
+		if err != nil || d < 0 {
+			return nil, fmt.Errorf("%s is %q, and must be a duration, like 10m", s.flag, s.value)
+		}
+		if bounds, _ := catalog.FindSetting(s.name); d > 0 {
+			d = min(max(d, time.Duration(bounds.Min)), time.Duration(bounds.Max))
+			settings[s.name] = fmt.Sprintf("%ds", d/time.Second)
+		}
+	}
+	return settings, nil
 }
 
 // checkLimits refuses a limit that promises clients more than they would get.

@@ -26,7 +26,6 @@ func etcdCommand(cc *cli.Context, runServer func(context.Context, server.Config)
 		Long: "Run a node with the flags, the variables ETCD_* and the --config-file of etcd 3.4 to 3.7. " +
 			"This program does the same if its file, or a link to it, has the name etcd.\n\n" +
 			"Without any flag it serves a single node on localhost:2379, with its data in ./default.etcd. " +
-			"It listens on loopback addresses only, and its peer port trusts every local caller. " +
 			"Flags that tune etcd are ignored and logged, and those that cannot work are refused. " +
 			"--memory, --locality and --audit-log are those of `kiloraft start`.",
 		Example: `  kiloraft etcd
@@ -74,7 +73,10 @@ func runAsEtcd(ctx context.Context, cc *cli.Context, flags *dropin.Flags,
 	}
 	log.Info("Kiloraft runs in place of etcd", "version", c.Version, "name", c.Member.Name, "data-dir", flags.Dir())
 	flags.LogIgnored(log)
-	log.Warn("the peer port trusts every caller on this machine, also while authentication is on", "address", c.Listen)
+	if c.Peers.SecretFile != "" && c.Member.Remote {
+		log.Warn("without --peer-trusted-ca-file, whoever listens at a member's peer URL can join as that member, " +
+			"and gets all keys")
+	}
 	if err := node.Prepare(); err != nil {
 		return err
 	}

@@ -1,0 +1,140 @@
+package dropin
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/etcd/member"
+	"github.com/kiloraft/kiloraft/server"
+)
+
+// progressIntervalMin is etcd's.
+const progressIntervalMin = 100 * time.Millisecond
+
+// peerPort configures the cluster port.
+func (f *Flags) peerPort(n *Node) error {
+	c, own := &n.Config, n.Config.Member.PeerURLs[0]
+	listen, err := choosePeerURL(f.list("listen-peer-urls"), own)
+	if err != nil {
+		return fmt.Errorf("--listen-peer-urls: %w", err)
+	}
+	c.Listen = listen.Host
+	if listen.Port() == "0" || own == defaultPeerURL { // nobody has checked that the default leads here
+		if c.Advertise, _ = member.Address(listen.String()); listen.Port() == "0" {
+			c.Listen, c.Advertise = c.Advertise, ""
+		}
+	}
+	c.Peers = &certs.PeerConfig{
+		CertFile: f.Text("peer-cert-file"), KeyFile: f.Text("peer-key-file"),
+		ClientCertFile: f.Text("peer-client-cert-file"), ClientKeyFile: f.Text("peer-client-key-file"),
+		AuthoritiesFile: f.Text("peer-trusted-ca-file"), RevocationsFile: f.Text("peer-crl-file"),
+		AllowedNames: f.list("peer-cert-allowed-cn"), AllowedHosts: f.list("peer-cert-allowed-hostname"),
+		AnyAddress: f.On("peer-skip-client-san-verification"),
+	}
+	restriction := slices.IndexFunc(peerRestrictions, func(name string) bool { return f.Text(name) != f.known[name].fallback })
+	switch p, secure := c.Peers, listen.Scheme == "https"; {
+	case secure && p.CertFile != "" && p.KeyFile != "" && p.AuthoritiesFile != "":
+	case restriction >= 0:
+		return fmt.Errorf("--%s needs an https:// URL in --listen-peer-urls, with --peer-cert-file, --peer-key-file "+
+			"and --peer-trusted-ca-file; give these, or leave the flag out", peerRestrictions[restriction])
+	case secure && (p.CertFile != "" || !f.On("peer-auto-tls")):
+		return errors.New("an https:// peer URL needs --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, " +
+			"or else --peer-auto-tls alone")
+	default:
+		c.Peers = &certs.PeerConfig{SecretFile: n.dir.File(certs.SecretName)}
+	}
+	return nil
+}
+
+// peerRestrictions are the flags that only peer certificates can honour.
+var peerRestrictions = []string{"peer-trusted-ca-file", "peer-client-cert-auth", "peer-crl-file",
+	"peer-cert-allowed-cn", "peer-cert-allowed-hostname"}
+
+// choosePeerURL returns the URL to listen on. Members call only the first that is advertised, so one is enough: that
+// very one, or else the first that other machines reach.
+func choosePeerURL(urls []string, advertised string) (*url.URL, error) {
+	target, _ := member.Address(advertised)
+	var chosen string
+	best := -1
+	for _, u := range urls {
+		if _, err := member.Address(u); err != nil {
+			return nil, err
+		}
+		rank := 0
+		if parsed, _ := url.Parse(u); parsed.Hostname() != "localhost" && !net.ParseIP(parsed.Hostname()).IsLoopback() {
+			rank = 1
+		}
+		if member.IsAt(u, target) {
+			rank = 2
+		}
+		if rank > best {
+			chosen, best = u, rank
+		}
+	}
+	if chosen == "" {
+		return nil, errors.New("it has no URL")
+	}
+	return url.Parse(chosen)
+}
+
+// clientPort configures the port for etcd's clients.
+func (f *Flags) clientPort(n *Node) error {
+	p := server.EtcdPortConfig{
+		MetricsURLs: f.list("listen-metrics-urls"), TrustedCAFile: f.Text("trusted-ca-file"),
+		ClientCertAuth: f.On("client-cert-auth"), ClientCRLFile: f.Text("client-crl-file"),
+		AllowedHosts: f.list("client-cert-allowed-hostname"), NoJSON: !f.On("enable-grpc-gateway"),
+		AllowPlaintext: true,
+	}
+	urls := append(f.list("listen-client-urls"), f.list("listen-client-http-urls")...)
+	for _, u := range urls {
+		if isSocket(u) {
+			p.SocketURLs = append(p.SocketURLs, u)
+		} else {
+			p.ListenURLs = append(p.ListenURLs, u)
+		}
+	}
+	p.AdvertiseURLs = slices.DeleteFunc(f.list("advertise-client-urls"), func(u string) bool {
+		return isSocket(u) || strings.HasSuffix(u, ":0")
+	})
+	p.AllowAnonymous = p.TrustedCAFile == "" || slices.ContainsFunc(urls, func(u string) bool { return !needsTLS(u) })
+	if slices.ContainsFunc(append(urls, p.MetricsURLs...), needsTLS) { // as in etcd, these mean nothing otherwise
+		p.CertFile, p.KeyFile, p.CipherSuites = f.Text("cert-file"), f.Text("key-file"), f.list("cipher-suites")
+		p.TLSMinVersion, p.TLSMaxVersion = f.Text("tls-min-version"), f.Text("tls-max-version")
+		if p.CertFile == "" && f.On("auto-tls") {
+			p.CertFile, p.KeyFile = n.dir.File(autoTLSName), n.dir.File(autoTLSName)
+			n.selfSignedFor = hostsOf(append(urls, p.AdvertiseURLs...))
+		}
+	}
+	interval, err := time.ParseDuration(cmp.Or(f.Text("watch-progress-notify-interval"), "0"))
+	if err != nil {
+		return fmt.Errorf("--watch-progress-notify-interval: %w", err)
+	}
+	if interval > 0 {
+		p.ProgressInterval = max(interval, progressIntervalMin)
+	}
+	n.Config.EtcdPort = p
+	return nil
+}
+
+func isSocket(u string) bool { return strings.HasPrefix(u, "unix:") || strings.HasPrefix(u, "unixs:") }
+
+func needsTLS(u string) bool {
+	return strings.HasPrefix(strings.ToLower(u), "https:") || strings.HasPrefix(u, "unixs:")
+}
+
+func hostsOf(urls []string) []string {
+	hosts := []string{"localhost"}
+	for _, text := range urls {
+		if u, err := url.Parse(text); err == nil && u.Hostname() != "" && !slices.Contains(hosts, u.Hostname()) {
+			hosts = append(hosts, u.Hostname())
+		}
+	}
+	return hosts
+}

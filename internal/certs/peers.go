@@ -1,0 +1,167 @@
+package certs
+
+// etcd's members have no roles in their certificates. So the handshake decides who is a member, and whoever completes
+// it with a certificate is a node. There are two ways to trust: etcd's peer certificates, and a secret (secret.go).
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+)
+
+// PeerConfig is how etcd's members trust each other. Its fields are etcd's flags --peer-*.
+type PeerConfig struct {
+	// SecretFile, unless it is "", replaces all other fields; see NewSecret.
+	SecretFile string
+
+	CertFile, KeyFile             string
+	ClientCertFile, ClientKeyFile string // for connections to others; "": CertFile and KeyFile
+	AuthoritiesFile               string
+	RevocationsFile               string // "": none
+	// A member's certificate has one of the common names and one of the hosts, if there are any. If there are neither,
+	// it allows serverAuth. That excludes the clients of kubeadm, which have the same authority.
+	AllowedNames, AllowedHosts []string
+	// AnyAddress accepts a caller whose certificate names hosts, but not the one that it calls from.
+	AnyAddress bool
+}
+
+// OpenPeer loads the files of a member. log must not be nil.
+func OpenPeer(cfg PeerConfig, log *slog.Logger) (*Source, error) {
+	if secret := cfg.SecretFile; secret != "" {
+		cfg = PeerConfig{SecretFile: secret, CertFile: secret, KeyFile: secret, AuthoritiesFile: secret, AnyAddress: true}
+	}
+	cfg.ClientCertFile, cfg.ClientKeyFile = cmp.Or(cfg.ClientCertFile, cfg.CertFile), cmp.Or(cfg.ClientKeyFile, cfg.KeyFile)
+	paths := []string{cfg.CertFile, cfg.KeyFile, cfg.ClientCertFile, cfg.ClientKeyFile, cfg.AuthoritiesFile, cfg.RevocationsFile}
+	s, err := newSource(paths, cfg.load, log, time.Now)
+	if err == nil {
+		s.peers = &cfg
+	}
+	return s, err
+}
+
+// peerIn returns the configuration of a folder that has a member's files: the secret, or kubeadm's peer certificate.
+func peerIn(dir string) (cfg PeerConfig, ok bool) {
+	if _, err := os.Stat(certFile(dir, "peer")); err == nil {
+		cfg = PeerConfig{CertFile: certFile(dir, "peer"), KeyFile: keyFile(dir, "peer")}
+		cfg.AuthoritiesFile = certFile(dir, caName)
+		return cfg, true
+	}
+	cfg.SecretFile = filepath.Join(dir, SecretName)
+	_, err := os.Stat(cfg.SecretFile)
+	return cfg, err == nil
+}
+
+func (c *PeerConfig) load(now time.Time) (*bundle, error) {
+	b, err := ForeignPortConfig{CertFile: c.CertFile, KeyFile: c.KeyFile, AuthoritiesFile: c.AuthoritiesFile,
+		RevocationsFile: c.RevocationsFile}.load(now)
+	if err != nil {
+		return nil, err
+	}
+	client, err := readForeignKeyPair(c.ClientCertFile, c.ClientKeyFile)
+	if err != nil {
+		return nil, err
+	}
+	if len(c.AllowedNames)+len(c.AllowedHosts) == 0 && !allowsServerAuth(client.Leaf) {
+		return nil, invalidFile(c.ClientCertFile, "lacks the usage serverAuth, so the members would take it for a "+
+			"client's; name the members' certificates by --peer-cert-allowed-cn or --peer-cert-allowed-hostname")
+	}
+	b.peers, b.peerCert, b.identity.Role = c, &client, Node
+	return b, nil
+}
+
+func allowsServerAuth(c *x509.Certificate) bool {
+	return len(c.ExtKeyUsage)+len(c.UnknownExtKeyUsage) == 0 ||
+		slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageServerAuth) || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny)
+}
+
+func coversAny(c *x509.Certificate, hosts []string) bool {
+	return slices.ContainsFunc(hosts, func(host string) bool { return c.VerifyHostname(host) == nil })
+}
+
+// checkMember returns an error unless a verified certificate is that of a member.
+func (b *bundle) checkMember(s tls.ConnectionState) error {
+	leaf, names, hosts := s.PeerCertificates[0], b.peers.AllowedNames, b.peers.AllowedHosts
+	var why string
+	switch {
+	case len(names) > 0 && !slices.Contains(names, leaf.Subject.CommonName):
+		why = "has no name of --peer-cert-allowed-cn"
+	case len(hosts) > 0 && !coversAny(leaf, hosts):
+		why = "has no host of --peer-cert-allowed-hostname"
+	case len(names)+len(hosts) == 0 && !allowsServerAuth(leaf):
+		why = "is a client's, because it lacks the usage serverAuth; clients use the client URLs"
+	default:
+		return b.revoked.check(s.VerifiedChains)
+	}
+	return fmt.Errorf("the certificate of %v %s", Identity{Name: leaf.Subject.CommonName}, why)
+}
+
+// restrictToMembers changes the configuration of a connection that was accepted from an address.
+func (b *bundle) restrictToMembers(ctx context.Context, config *tls.Config, from net.Addr) {
+	if b.peers.SecretFile != "" {
+		config.ClientAuth = tls.VerifyClientCertIfGiven // a new member has no secret yet
+	}
+	config.VerifyConnection = func(s tls.ConnectionState) error {
+		if len(s.PeerCertificates) == 0 {
+			return nil
+		}
+		if err := b.checkMember(s); err != nil || b.peers.AnyAddress {
+			return err
+		}
+		return checkCallerAddress(ctx, s.PeerCertificates[0], from)
+	}
+}
+
+// checkCallerAddress returns an error if a certificate names hosts, and none of them is the caller's. Some installers
+// give clients certificates with both usages.
+func checkCallerAddress(ctx context.Context, c *x509.Certificate, from net.Addr) error {
+	source, err := netip.ParseAddrPort(from.String())
+	if err != nil || len(c.IPAddresses)+len(c.DNSNames) == 0 {
+		return err
+	}
+	ip := source.Addr().Unmap().WithZone("")
+	if c.VerifyHostname(ip.String()) == nil {
+		return nil
+	}
+	for _, name := range c.DNSNames {
+		if strings.HasPrefix(name, "*.") {
+			if names, _ := net.DefaultResolver.LookupAddr(ctx, ip.String()); coversAny(c, names) {
+				return nil
+			}
+			continue
+		}
+		found, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", name)
+		if slices.ContainsFunc(found, func(a netip.Addr) bool { return a.Unmap() == ip }) {
+			return nil
+		}
+	}
+	return fmt.Errorf("the certificate of %v is for %s, and not for the caller's address; add that, or give "+
+		"--peer-skip-client-san-verification", Identity{Name: c.Subject.CommonName}, hostsOf(c))
+}
+
+// dialMembers changes the configuration of a connection to a member.
+func (b *bundle) dialMembers(config *tls.Config) {
+	config.VerifyConnection = b.checkMember
+	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return b.peerCert, nil }
+	if b.peers.SecretFile != "" {
+		config.ServerName = secretHost
+	}
+}
+
+// Caller is CallerFromTLS for a connection of the Source.
+func (s *Source) Caller(state *tls.ConnectionState) (Info, bool) {
+	info, shown := CallerFromTLS(state)
+	if shown && s != nil && s.peers != nil {
+		info.Identity.Role = Node
+	}
+	return info, shown
+}
