@@ -65,7 +65,8 @@ func (p *Plan) rebalanceAll(healthy []*Shard, meta *Shard, busy, mayRebalance bo
 		}
 		all = append(all, meta)
 	}
-	steps = p.leadersHome(healthy, decided)
+	steps = p.gatherLeaders(healthy, meta, decided)
+	steps = append(steps, p.leadersHome(healthy, decided)...)
 	moveReplicas := p.rebalance && mayRebalance
 	if moveReplicas {
 		steps = append(steps, p.improveDiversity(all, decided)...)

@@ -44,7 +44,8 @@
 // For healthy shards, which need none of these steps, Decide looks for improvements in this order:
 //
 //  1. transfer leadership to View.Home, the meta shard's first. Only nodes there get leaders by the later rules. A
-//     HomeChooser decides where the home is (home.go);
+//     HomeChooser decides where the home is (home.go). The only shard of a cluster is led with the meta shard, and so are
+//     those that write much while a Gatherer allows it (gather.go). The later rules leave these leaders alone;
 //  2. improve diversity: move replicas to nodes whose localities are farther apart;
 //  3. move a replica home, if the shard has none there and keeps its diversity. No later rule takes the last one away;
 //  4. rebalance replicas: move them from the nodes that store the most for their disk space to

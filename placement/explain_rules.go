@@ -196,6 +196,12 @@ func (p *Plan) leaderText(s *Shard) string {
 		return "none is known"
 	}
 	text := fmt.Sprintf("on node %d it serves %.0f reads and %.0f writes per second", source.id, s.Load.Reads, s.Load.Writes)
+	switch stays := p.staysWithOracle(s); {
+	case stays && s.Descriptor.ID == shard.MetaID:
+		return text + "; it stays while shards write much, or there is only one (setting placement.leaders)"
+	case stays:
+		return text + "; it stays with the meta shard's leader, where writes cost less (setting placement.leaders)"
+	}
 	if source.away && p.atHome(s.Descriptor.Replicas) == 0 {
 		return text + "; it has no voter at home, and gets one by rebalancing unless that costs diversity or disk space"
 	}

@@ -28,7 +28,7 @@ func (p *Plan) leadersHome(healthy []*Shard, decided map[shard.ID]bool) (steps [
 		if !p.hasHome || p.AtStepLimit() {
 			break
 		}
-		if st, ok := p.leaderHome(s); ok {
+		if st, ok := p.leaderHome(s); ok && !decided[s.Descriptor.ID] {
 			p.Begin(&st)
 			steps = append(steps, st)
 			decided[s.Descriptor.ID] = true

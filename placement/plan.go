@@ -72,6 +72,10 @@ type Plan struct {
 	stepsInFlight int
 	pairs         int // of shards that are being merged
 
+	oracle      *nodeStats // leads the meta shard; nil: no leaders are drawn there
+	gather      bool       // View.Gather
+	oracleStays bool       // the meta shard's leader does not move to balance load
+
 	// Over candidates, when the plan was made.
 	meanReplicaCost, meanLeaderCost int64
 	scoreTolerance                  float64
@@ -140,6 +144,7 @@ func NewPlan(v View, limits Limits) *Plan {
 	}
 	slices.SortFunc(p.nodes, func(a, b nodeStats) int { return cmp.Compare(a.id, b.id) })
 	p.setHome(v.Home)
+	p.setOracle(&v)
 	p.setWeights(v.Nodes)
 	p.indexLocalities(v.Nodes)
 	for _, s := range v.Shards {

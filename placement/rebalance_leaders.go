@@ -7,7 +7,7 @@ import "github.com/kiloraft/kiloraft/shard"
 // tolerance, which is a part of the mean load. With 0 any gain is enough.
 func (p *Plan) rebalanceLeader(s *Shard, tolerance float64) (Step, bool) {
 	source := p.node(s.Leader)
-	if source == nil {
+	if source == nil || p.staysWithOracle(s) {
 		return Step{}, false
 	}
 	target, _ := p.transferTarget(s, nil)

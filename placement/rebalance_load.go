@@ -46,6 +46,9 @@ func (p *Plan) hotShards(healthy []*Shard, decided map[shard.ID]bool) []*Shard {
 	}
 	var hot []*Shard
 	for _, s := range healthy {
+		if p.staysWithOracle(s) {
+			continue
+		}
 		leader := p.node(s.Leader)
 		if leader != nil && leader.isCandidate() && s.leaderCost() >= 2*leaderBaseCost && p.isTransferWorthwhile(leader, idlest, s.leaderCost()) && !decided[s.Descriptor.ID] {
 			hot = append(hot, s)

@@ -26,6 +26,8 @@ type Processors struct {
 	// IdlestWorker is the part of the time, from 0 to 1, for which the least busy worker of raft groups
 	// has worked.
 	IdlestWorker float64
+	// Latest is the last measurement of Used, which is an average of several.
+	Latest float64
 }
 
 const (

@@ -20,11 +20,12 @@ import (
 //	  10:cpu=USED/COUNT[:idle=N][:idlest-worker=PART]
 //
 // where ! marks a node that does not answer, !! a dead one, and disks are in GiB. Lines with paused,
-// home=NODE,NODE, rebalance, awaiting-nodes, awaiting-initial-nodes or dead-after=DURATION set fields of the view. Each shard has
+// home=NODE,NODE, near-oracle, gather,
+// rebalance, awaiting-nodes, awaiting-initial-nodes or dead-after=DURATION set fields of the view. Each shard has
 // a line, or "shards FIRST-LAST …" stands for several alike:
 //
 //	shard ID epoch=V.C leader=NODE commit=N [bytes=MIB] [load=N] [split=KEY:REASON] [worker=PART] [initial=KEY,KEY]
-//	  [up-replicated] [spare-learners] [in-backoff]
+//	  [end=KEY] [up-replicated] [spare-learners] [in-backoff]
 //	  [inflight=add:NODE|transfer:NODE|leave|split] [relocate=[auto:]SOURCE>TARGET[!LEADER]] REPLICA…
 //
 // A replica is ID@NODE:ROLE:MATCH. It is a voter whose log equals the leader's unless the line
@@ -124,6 +125,8 @@ func parseView(t *testing.T, input string) (v View) {
 			for id := range strings.SplitSeq(value, ",") {
 				v.Home = append(v.Home, shard.NodeID(number(t, id)))
 			}
+		case "near-oracle", "gather":
+			v.NearOracle, v.Gather = true, name == "gather"
 		case "rebalance":
 			v.Rebalance = true
 		case "awaiting-nodes":
@@ -204,6 +207,9 @@ func parseShard(t *testing.T, id shard.ID, words []string) *Shard {
 			s.Bytes = number(t, value) << 20
 		case "load":
 			s.Load.Writes = float64(number(t, value))
+			s.RecentWrites = s.Load.Writes
+		case "end":
+			d.Span.End = shard.UserKey([]byte(value))
 		case "split":
 			key, reason, _ := strings.Cut(value, ":")
 			s.SplitKey, s.SplitReason = shard.UserKey([]byte(key)), reason

@@ -25,6 +25,9 @@ type View struct {
 	Merging   MergePolicy
 	// Home has the nodes on which leaders are to be; empty: all.
 	Home []shard.NodeID
+	// NearOracle keeps a cluster's only shard on the node of the meta shard's leader. Gather adds the shards that
+	// write much.
+	NearOracle, Gather bool
 }
 
 // Node is a node that may hold replicas.
@@ -64,6 +67,8 @@ type Shard struct {
 	// Bytes estimates the data of one replica. Load is what the leader serves.
 	Bytes uint64
 	Load  Load
+	// RecentWrites and RecentBytes are written per second. They follow a change within seconds, faster than Load.
+	RecentWrites, RecentBytes float64
 	// SplitKey is the full key at which the leader suggests a split; nil: none.
 	// SplitReason is SplitBySize or SplitByLoad.
 	SplitKey    []byte

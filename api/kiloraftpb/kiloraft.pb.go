@@ -1197,6 +1197,7 @@ type StatusResponse struct {
 	MayFail                *FaultTolerance        `protobuf:"bytes,22,opt,name=may_fail,json=mayFail,proto3" json:"may_fail,omitempty"`                                                 // absent if the node is too old to tell
 	ShardsWithoutRevisions uint64                 `protobuf:"varint,23,opt,name=shards_without_revisions,json=shardsWithoutRevisions,proto3" json:"shards_without_revisions,omitempty"` // they have a leader, which gets no revisions from the meta shard
 	Home                   []uint64               `protobuf:"varint,30,rep,packed,name=home,proto3" json:"home,omitempty"`                                                              // the nodes on which leaders are to be; empty: all
+	GatheredOn             uint64                 `protobuf:"varint,31,opt,name=gathered_on,json=gatheredOn,proto3" json:"gathered_on,omitempty"`                                       // the node that leads the only shard, or those that write much, with the meta shard; 0: none
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache
 }
@@ -1397,6 +1398,13 @@ func (x *StatusResponse) GetHome() []uint64 {
 		return x.Home
 	}
 	return nil
+}
+
+func (x *StatusResponse) GetGatheredOn() uint64 {
+	if x != nil {
+		return x.GatheredOn
+	}
+	return 0
 }
 
 // FaultTolerance is what may fail now, so that every shard keeps a majority of live and caught-up voters.
@@ -2078,6 +2086,7 @@ type Processors struct {
 	Used          float64                `protobuf:"fixed64,2,opt,name=used,proto3" json:"used,omitempty"`                                     // by the node
 	Idle          float64                `protobuf:"fixed64,3,opt,name=idle,proto3" json:"idle,omitempty"`                                     // that it could use besides
 	IdlestWorker  float64                `protobuf:"fixed64,4,opt,name=idlest_worker,json=idlestWorker,proto3" json:"idlest_worker,omitempty"` // part of the time for which the least busy worker of raft groups has worked
+	Latest        float64                `protobuf:"fixed64,5,opt,name=latest,proto3" json:"latest,omitempty"`                                 // the last measurement of used, which is an average of several
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2136,6 +2145,13 @@ func (x *Processors) GetIdle() float64 {
 func (x *Processors) GetIdlestWorker() float64 {
 	if x != nil {
 		return x.IdlestWorker
+	}
+	return 0
+}
+
+func (x *Processors) GetLatest() float64 {
+	if x != nil {
+		return x.Latest
 	}
 	return 0
 }
@@ -7150,6 +7166,7 @@ type PlacementReport struct {
 	FullSpace        uint32                 `protobuf:"varint,10,opt,name=full_space,json=fullSpace,proto3" json:"full_space,omitempty"`             // percent above which the node gets no replicas; 0: not known yet
 	InitialShards    uint64                 `protobuf:"varint,11,opt,name=initial_shards,json=initialShards,proto3" json:"initial_shards,omitempty"` // that a new cluster was asked for, while it has fewer; else 0
 	Home             []uint64               `protobuf:"varint,12,rep,packed,name=home,proto3" json:"home,omitempty"`                                 // as in StatusResponse
+	GatheredOn       uint64                 `protobuf:"varint,13,opt,name=gathered_on,json=gatheredOn,proto3" json:"gathered_on,omitempty"`          // as in StatusResponse
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -7266,6 +7283,13 @@ func (x *PlacementReport) GetHome() []uint64 {
 		return x.Home
 	}
 	return nil
+}
+
+func (x *PlacementReport) GetGatheredOn() uint64 {
+	if x != nil {
+		return x.GatheredOn
+	}
+	return 0
 }
 
 type PlacementNode struct {
@@ -11086,7 +11110,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x04node\x18\x02 \x01(\x04R\x04node\x12\x12\n" +
 	"\x04role\x18\x03 \x01(\rR\x04role\"'\n" +
 	"\rStatusRequest\x12\x16\n" +
-	"\x06shards\x18\x01 \x01(\bR\x06shards\"\x99\a\n" +
+	"\x06shards\x18\x01 \x01(\bR\x06shards\"\xba\a\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\ahealthy\x18\x01 \x01(\bR\ahealthy\x12\x1d\n" +
 	"\n" +
@@ -11118,7 +11142,9 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\breplicas\x18\x15 \x01(\x04R\breplicas\x126\n" +
 	"\bmay_fail\x18\x16 \x01(\v2\x1b.kiloraft.v1.FaultToleranceR\amayFail\x128\n" +
 	"\x18shards_without_revisions\x18\x17 \x01(\x04R\x16shardsWithoutRevisions\x12\x12\n" +
-	"\x04home\x18\x1e \x03(\x04R\x04homeB\x15\n" +
+	"\x04home\x18\x1e \x03(\x04R\x04home\x12\x1f\n" +
+	"\vgathered_on\x18\x1f \x01(\x04R\n" +
+	"gatheredOnB\x15\n" +
 	"\x13_compacted_revision\"F\n" +
 	"\x0eFaultTolerance\x12\x14\n" +
 	"\x05nodes\x18\x01 \x01(\x04R\x05nodes\x12\x1e\n" +
@@ -11185,13 +11211,14 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x1f\n" +
 	"\vage_seconds\x18\x04 \x01(\x04R\n" +
-	"ageSeconds\"o\n" +
+	"ageSeconds\"\x87\x01\n" +
 	"\n" +
 	"Processors\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x01R\x05count\x12\x12\n" +
 	"\x04used\x18\x02 \x01(\x01R\x04used\x12\x12\n" +
 	"\x04idle\x18\x03 \x01(\x01R\x04idle\x12#\n" +
-	"\ridlest_worker\x18\x04 \x01(\x01R\fidlestWorker\"2\n" +
+	"\ridlest_worker\x18\x04 \x01(\x01R\fidlestWorker\x12\x16\n" +
+	"\x06latest\x18\x05 \x01(\x01R\x06latest\"2\n" +
 	"\bLargeKey\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\xd0\x01\n" +
@@ -11633,7 +11660,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\vnanoseconds\x18\x02 \x01(\x04R\vnanoseconds\"8\n" +
 	"\bSlowPeer\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x04R\x04node\x12\x18\n" +
-	"\aseconds\x18\x02 \x01(\x01R\aseconds\"\xc0\x03\n" +
+	"\aseconds\x18\x02 \x01(\x01R\aseconds\"\xe1\x03\n" +
 	"\x0fPlacementReport\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x12\x1c\n" +
@@ -11650,7 +11677,9 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"full_space\x18\n" +
 	" \x01(\rR\tfullSpace\x12%\n" +
 	"\x0einitial_shards\x18\v \x01(\x04R\rinitialShards\x12\x12\n" +
-	"\x04home\x18\f \x03(\x04R\x04home\"\x99\x02\n" +
+	"\x04home\x18\f \x03(\x04R\x04home\x12\x1f\n" +
+	"\vgathered_on\x18\r \x01(\x04R\n" +
+	"gatheredOn\"\x99\x02\n" +
 	"\rPlacementNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x12\n" +

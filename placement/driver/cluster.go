@@ -111,4 +111,6 @@ type ReplicaReport struct {
 	SplitKey    []byte // where it suggests a split; nil: nowhere
 	SplitReason string
 	WorkerBusy  float64 // part of the time for which the worker of its group works
+
+	BytesWritten float64 // per second
 }

@@ -37,7 +37,8 @@
 // # The home
 //
 // The nodes on which leaders are to be are a record of the meta shard, too. A driver reads it before its first decision,
-// and follows another home only when it has stored that (home.go).
+// and follows another home only when it has stored that (home.go). Whether busy leaders are gathered is not stored: a
+// new driver begins with spread ones.
 //
 // # Steps and polls
 //

@@ -94,12 +94,14 @@ type Driver struct {
 	cleaning    cleaning
 	initial     initialShards
 	home        homeState
+	gatherer    placement.Gatherer
 	poll        poll
 
-	plan     *placement.Plan // of the last decision
-	deferred []*shardState   // shards whose steps exceed the plan's limit on steps
-	deciding bool            // decideWithin has armed a timer
-	eventSeq uint64          // numbers the starts of polls and the ends of steps
+	plan       *placement.Plan // of the last decision
+	deferred   []*shardState   // shards whose steps exceed the plan's limit on steps
+	deciding   bool            // decideWithin has armed a timer
+	gatheredOn shard.NodeID    // by plan
+	eventSeq   uint64          // numbers the starts of polls and the ends of steps
 }
 
 // leadership is this node's leadership of the meta shard.
@@ -232,7 +234,7 @@ func (d *Driver) reset() {
 	d.operations = map[shard.ID]*runningOperation{}
 	d.recordsRead, d.initial = recordsRead{}, initialShards{}
 	d.roster = rosterState{absent: d.roster.absent}
-	d.home = homeState{}
+	d.home, d.gatherer = homeState{}, placement.Gatherer{}
 	d.summary.Store(nil)
 	d.plan, d.deferred = nil, nil
 	d.merges, d.deciding = nil, false
@@ -266,6 +268,12 @@ func (d *Driver) decide() {
 	if d.advanceMerges(p, v.Shards, now) {
 		p = placement.NewPlan(v, limits)
 	}
+	if d.gatherer.Update(p, v.Shards, now) {
+		v.Gather = d.gatherer.Active()
+		d.log.info("gathering of busy leaders on this node", "active", v.Gather)
+		p = placement.NewPlan(v, limits)
+	}
+	d.gatheredOn = p.GatheredOn(v.Shards)
 	d.findSpareLearners(p, now)
 	d.plan = p
 	steps, deferred := p.Decide(v.Shards)
@@ -341,6 +349,8 @@ func (d *Driver) view(now time.Duration) placement.View {
 		DeadAfter:            d.tuning.DeadAfter,
 		Merging:              d.mergePolicy(),
 		Home:                 d.home.stored.Nodes,
+		NearOracle:           d.leaderPolicy() != placement.LeadersAny,
+		Gather:               d.gatherer.Active(),
 	}
 	d.shards.linkNeighbours()
 	d.countColdTime(&v.Merging, now)

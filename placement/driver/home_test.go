@@ -70,3 +70,43 @@ func TestLeadersGoHomeAndStay(t *testing.T) {
 	d.Tune(func(t *Tuning) { t.Leaders = placement.LeadersAny })
 	w.until(time.Minute, "leaders spread", func() bool { return w.leaderDifference() <= 2 })
 }
+
+func TestBusyLeadersGatherAndSpreadAgain(t *testing.T) {
+	w := newCluster(t, 3, 48)
+	cpu := func(used float64) placement.Processors {
+		return placement.Processors{Count: 2, Used: used, Latest: used, Idle: 2 - used}
+	}
+	w.processors = map[shard.NodeID]placement.Processors{1: cpu(0.4), 2: cpu(0.4), 3: cpu(0.4)}
+	d := w.startWithHome(&testHomeRecord{Catalog: w.records, supported: true})
+	w.until(10*time.Second, "up-replicated", w.upReplicated)
+	oracle := w.shards[0].leader
+	write := func(rate float64) {
+		for _, s := range w.shards[1:] {
+			s.load.Writes = rate
+		}
+	}
+	spread := func() bool { return w.leaderDifference() <= 3 }
+
+	write(100)
+	w.until(6*time.Second, "gathered", w.ledBy(oracle))
+	w.env.Advance(time.Second)
+	transfers := w.transfers
+	w.env.Advance(5 * time.Minute)
+	if w.transfers != transfers || d.Summary().GatheredOn != oracle {
+		t.Fatalf("%d further transfers; gathered on %d", w.transfers-transfers, d.Summary().GatheredOn)
+	}
+
+	w.processors[oracle] = cpu(1.9)
+	w.until(6*time.Second, "spread from a saturated node", spread)
+	w.processors[oracle] = cpu(0.4)
+	if took := w.until(70*time.Second, "gathered again", w.ledBy(oracle)); took < time.Minute {
+		t.Errorf("gathered again after %v", took)
+	}
+
+	write(0)
+	w.until(3*time.Minute, "spread without writes", spread)
+	write(100)
+	w.until(6*time.Second, "gathered without a pause", func() bool { return w.ledBy(w.shards[0].leader)() })
+	d.Tune(func(t *Tuning) { t.Leaders = placement.LeadersAny })
+	w.until(3*time.Second, "spread by the setting", func() bool { return slices.Max(w.leaders()) < 24 })
+}

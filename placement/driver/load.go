@@ -36,11 +36,13 @@ func (s *shardState) updateLoad(node shard.NodeID, r *ReplicaReport, now time.Du
 	case h.updatedAt == 0:
 		s.Load = r.Load
 	case h.leaderAt != 0 && now < h.leaderAt+newLeaderGrace:
+		s.RecentWrites, s.RecentBytes = max(s.RecentWrites, r.Load.Writes), max(s.RecentBytes, r.BytesWritten)
 		return
 	default:
 		weight := 1 - math.Exp(-float64(now-h.updatedAt)/float64(loadTimeConstant))
 		s.Load.Reads += weight * (r.Load.Reads - s.Load.Reads)
 		s.Load.Writes += weight * (r.Load.Writes - s.Load.Writes)
 	}
+	s.RecentWrites, s.RecentBytes = r.Load.Writes, r.BytesWritten
 	h.updatedAt = max(now, 1)
 }

@@ -24,6 +24,8 @@ type Summary struct {
 	Operations []OperationStatus
 	// Home has the nodes on which leaders are to be; empty: all.
 	Home []shard.NodeID
+	// GatheredOn is the node that leads the only shard, or those that write much, with the meta shard; 0: none.
+	GatheredOn shard.NodeID
 }
 
 // NodeSummary is what a driver knows of a node.
@@ -60,7 +62,7 @@ type OperationStatus struct {
 func (d *Driver) Summary() *Summary { return d.summary.Load() }
 
 func (d *Driver) publishSummary(now time.Duration) {
-	summary := &Summary{Term: d.leadership.term, Tuning: d.tuning, InitialShards: d.initial.wanted}
+	summary := &Summary{Term: d.leadership.term, Tuning: d.tuning, InitialShards: d.initial.wanted, GatheredOn: d.gatheredOn}
 	if d.plan.HasHome() {
 		summary.Home = d.home.stored.Nodes
 	}

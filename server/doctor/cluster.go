@@ -149,6 +149,9 @@ func checkBalance(s *clusterState) (found []Finding) {
 				most = n
 			}
 		}
+		if kind.leaders && s.now.GetGatheredOn() != 0 {
+			continue
+		}
 		if least == nil || kind.count(most) < kind.count(least)+minDifference || kind.count(most) < 2*kind.count(least) {
 			continue
 		}

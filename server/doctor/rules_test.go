@@ -289,6 +289,7 @@ func TestChecks(t *testing.T) {
 		{"an imbalance that stays", func(f *clusterState) { node(f, 1).Shards, f.settings[1].Value = 40, "false" }, []string{"note cluster|node 1 has 40 replicas, and node 2 has 2|placement.rebalance is false"}},
 		{"an imbalance of leaders without rebalancing of replicas", func(f *clusterState) { node(f, 1).Leaders, f.settings[1].Value = 40, "false" }, []string{"note cluster|node 1 has 40 leaders|placement rebalances them"}},
 		{"leaders at home", func(f *clusterState) { node(f, 1).Leaders, node(f, 1).Shards, f.now.Home = 40, 40, []uint64{1} }, nil},
+		{"gathered leaders", func(f *clusterState) { node(f, 1).Leaders, f.now.GatheredOn = 40, 1 }, nil},
 		{"a home without nodes", func(f *clusterState) {
 			node(f, 1).Locality = "region=eu,zone=a"
 			f.settings = append(f.settings, &pb.Setting{Name: "placement.leaders", Value: "zone=a region=ue"})

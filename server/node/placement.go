@@ -106,6 +106,7 @@ func toReport(r *pb.NodeReportResponse) driver.Report {
 		}
 		rep := driver.ReplicaReport{Descriptor: d, Term: info.Term, Leading: info.Leading, Commit: info.Commit, Bytes: info.Bytes, Restoring: info.Restoring,
 			Load: placement.Load{Reads: info.ReadsPerSecond, Writes: info.WritesPerSecond}, SplitKey: info.SplitKey, SplitReason: info.SplitReason, WorkerBusy: info.WorkerBusy}
+		rep.BytesWritten = info.BytesWrittenPerSecond
 		for _, p := range info.Progress {
 			rep.Progress = append(rep.Progress, placement.Progress{Replica: shard.ReplicaID(p.Replica), Match: p.Match, Active: p.Active, Snapshot: p.Snapshot})
 		}
@@ -116,7 +117,8 @@ func toReport(r *pb.NodeReportResponse) driver.Report {
 
 // ToProcessors converts what a node reports of its processors.
 func ToProcessors(p *pb.Processors) placement.Processors {
-	return placement.Processors{Count: p.GetCount(), Used: p.GetUsed(), Idle: p.GetIdle(), IdlestWorker: p.GetIdlestWorker()}
+	return placement.Processors{Count: p.GetCount(), Used: p.GetUsed(), Idle: p.GetIdle(), IdlestWorker: p.GetIdlestWorker(),
+		Latest: p.GetLatest()}
 }
 
 // The following methods ask the shard's leader, which is on the given node. They call this

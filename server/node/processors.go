@@ -18,7 +18,7 @@ type ProcessorTime struct {
 }
 
 // processors measures how busy the node's processors and the workers of its raft groups are. Placement
-// decides from that whether a split by load helps.
+// decides from that whether a split by load helps, and whether the node can afford more leaders.
 type processors struct {
 	now  func() time.Duration
 	time func() ProcessorTime
@@ -48,6 +48,7 @@ func (p *processors) measure() {
 	passed := (now - p.at).Seconds()
 	if p.lastBusy != nil && passed > 0 {
 		one := &processorUsage{Processors: placement.Processors{Count: total.Processors, Used: (total.Used - p.last.Used) / passed, IdlestWorker: 1}}
+		one.Latest = one.Used
 		one.Idle = max(total.Processors-one.Used, 0)
 		if total.Idle >= 0 {
 			one.Idle = min(one.Idle, (total.Idle-p.last.Idle)/passed)

@@ -166,6 +166,7 @@ func (n *Node) Explain(q ReportQuery, report *pb.NodeReportResponse, done func(*
 func describePlacement(s *driver.Summary) *pb.PlacementReport {
 	r := &pb.PlacementReport{Term: s.Term, Paused: s.Tuning.Paused, Rebalance: s.Tuning.Rebalance, DeadAfterSeconds: s.Tuning.DeadAfter.Seconds(),
 		LowSpace: uint32(s.Tuning.LowSpace), FullSpace: uint32(s.Tuning.FullSpace), InitialShards: uint64(s.InitialShards)}
+	r.GatheredOn = uint64(s.GatheredOn)
 	for _, id := range s.Home {
 		r.Home = append(r.Home, uint64(id))
 	}
@@ -195,7 +196,7 @@ func (n *Node) nodeInfo(engine *diskFigures) *pb.NodeInfo {
 	info.RecurringRefusals = describeRefusals(n.refusals)
 	info.CapacityBytes, info.AvailableBytes = engine.capacity, engine.available
 	if p := n.processors.current(); p.Count > 0 {
-		info.Processors = &pb.Processors{Count: p.Count, Used: p.Used, Idle: p.Idle, IdlestWorker: p.IdlestWorker}
+		info.Processors = &pb.Processors{Count: p.Count, Used: p.Used, Idle: p.Idle, IdlestWorker: p.IdlestWorker, Latest: p.Latest}
 	}
 	return info
 }

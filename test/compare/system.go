@@ -171,7 +171,7 @@ func (s status) ready() bool {
 	return s.NodesLive >= clusterNodes && s.Shards > 0 && s.UnderReplicated == 0 && s.Leaderless == 0
 }
 
-// balanced reports whether the nodes lead about the same number of shards.
+// balanced reports whether the nodes lead about the same number of shards, or placement keeps leaders together.
 func (s status) balanced() bool {
 	if !s.ready() {
 		return false
@@ -180,5 +180,5 @@ func (s status) balanced() bool {
 	for _, n := range s.Members {
 		least, most = min(least, n.Leaders), max(most, n.Leaders)
 	}
-	return most-least <= 1+s.Shards/20
+	return s.GatheredOn != 0 || (len(s.Home) == 1 && most == s.Shards) || most-least <= 1+s.Shards/20
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
@@ -52,6 +53,10 @@ type joinFigures struct {
 // join measures the time until a new node has its share of data and leaders.
 func join(ctx context.Context, cluster *testCluster, r *report) error {
 	f := joinFigures{Bytes: cluster.Scale.Bytes, BytesAt: -1, LeadersAt: -1, BothAt: -1}
+	// The load is light, so its leaders would otherwise be gathered on one node.
+	if err := cluster.setSetting(ctx, catalog.PlacementLeaders, "any"); err != nil {
+		return err
+	}
 	c := cluster.loadConfig()
 	c.ValueBytes, c.Keys, c.Clients = joinValueBytes, max(cluster.Scale.Bytes/joinValueBytes, 1), joinClients
 	if err := f.writeValues(ctx, cluster, c); err != nil {

@@ -25,7 +25,7 @@ func (v *clusterView) status() *pb.StatusResponse {
 	incomplete := v.metaSilent && s.NodesLive < s.Nodes
 	s.Replicas = uint64(v.limits().ReplicationFactor)
 	lacking := v.count(s, incomplete)
-	s.Home = v.placement().GetHome()
+	s.Home, s.GatheredOn = v.placement().GetHome(), v.placement().GetGatheredOn()
 	s.MayFail = v.faultTolerance(s)
 	if incomplete {
 		s.Problems = append(s.Problems, "the meta shard has no leader: shards whose nodes are all silent are missing here")

@@ -14,6 +14,8 @@ type Status struct {
 	NodesLive                 int `json:"nodes_live"`
 	UnderReplicated           int `json:"under_replicated"`
 	Problems                  []string
+	Home                      []int
+	GatheredOn                int      `json:"gathered_on"`
 	Members                   []Member `json:"node_details"`
 	Backup                    struct {
 		RestorableRevision shard.Revision `json:"restorable_revision"`

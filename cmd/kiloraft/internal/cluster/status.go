@@ -50,6 +50,8 @@ type statusRecord struct {
 	Replicas               uint64         `json:"replicas"` // the setting placement.replicas
 	MayFail                *mayFailRecord `json:"may_fail"` // null if the node is too old to tell
 	Home                   []uint64       `json:"home"`     // the nodes on which leaders are to be; empty: all
+	// GatheredOn is the node that leads the only shard, or those that write much, with the meta shard; 0: none.
+	GatheredOn uint64 `json:"gathered_on"`
 }
 
 // mayFailRecord is what may fail now, so that every shard keeps its majority.
@@ -79,7 +81,7 @@ func newStatusRecord(s *kiloraftpb.StatusResponse) statusRecord {
 	r.PrefixRestores = output.ConvertAll(s.GetBackup().GetPrefixRestores(), newPrefixRestoreRecord)
 	r.Limits = output.ConvertAll(s.GetLimits(), newLimitUseRecord)
 	r.ShardsWithoutRevisions = s.GetShardsWithoutRevisions()
-	r.Home = append([]uint64{}, s.GetHome()...)
+	r.Home, r.GatheredOn = append([]uint64{}, s.GetHome()...), s.GetGatheredOn()
 	r.Replicas = max(s.GetReplicas(), placement.ReplicationFactor)
 	if t := s.GetMayFail(); t != nil {
 		r.MayFail = &mayFailRecord{Nodes: t.GetNodes(), Localities: append([]string{}, t.GetLocalities()...)}
@@ -170,6 +172,9 @@ func writeHealth(cc *cli.Context, w io.Writer, r *statusRecord, backup *kiloraft
 	}
 	if len(r.Home) > 0 {
 		fmt.Fprintf(&b, "home      leaders are kept on %s\n", words.IDs("node", r.Home))
+	}
+	if r.GatheredOn != 0 && r.Shards > 2 && len(r.Home) != 1 {
+		fmt.Fprintf(&b, "leaders   of shards that write much are on node %d, while it has CPU to spare\n", r.GatheredOn)
 	}
 	revisions := output.Decimal(r.Revision)
 	if r.CompactedRevision != nil {

@@ -19,7 +19,7 @@ import (
 const BalanceTimeout = 5 * time.Second
 
 // LeadersBalanced reports whether the numbers of shards that the live nodes lead differ by 1 at most, or by a
-// tenth. If leaders have a home, only its nodes count.
+// tenth. If leaders have a home, only its nodes count. Leaders that placement has gathered are where they should be.
 func LeadersBalanced(s *kiloraftpb.StatusResponse) bool {
 	least, most := uint64(math.MaxUint64), uint64(0)
 	for _, n := range s.GetNodeInfos() {
@@ -27,7 +27,7 @@ func LeadersBalanced(s *kiloraftpb.StatusResponse) bool {
 			least, most = min(least, n.GetLeaders()), max(most, n.GetLeaders())
 		}
 	}
-	return most-min(least, most) <= max(1, most/10)
+	return s.GetGatheredOn() != 0 || most-min(least, most) <= max(1, most/10)
 }
 
 // FullyReplicated reports whether a node may be stopped: all nodes are live and have caught up, and all shards are
