@@ -2,7 +2,7 @@
 //
 // Its commands are in the packages below internal, by audience:
 //
-//   - keys: kv, txn, watch, lease, import
+//   - keys: kv, txn, watch, lease, import; keyfile has the formats of `kv export`
 //   - cluster: status, doctor, top, node, shard, ops, placement, settings, upgrade
 //   - users: user, role, auth
 //   - backups: backup, restore

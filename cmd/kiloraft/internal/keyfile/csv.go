@@ -1,0 +1,202 @@
+package keyfile
+
+import (
+	"bufio"
+	"encoding/base64"
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// titleLinesMax is the number of lines that may stand above the header.
+const titleLinesMax = 20
+
+var errNoHeader = errors.New("the file is neither JSON nor CSV with a header; begin it with the line key,value")
+
+// CSVWriter writes a header, and then records. The caller flushes it.
+type CSVWriter struct{ out *csv.Writer }
+
+// NewCSVWriter begins a file.
+func NewCSVWriter(w io.Writer) CSVWriter {
+	out := csv.NewWriter(w)
+	_ = out.Write([]string{keyField, valueField, base64Field}) // Flush reports it
+	return CSVWriter{out}
+}
+
+// Write adds a record.
+func (w CSVWriter) Write(key, value []byte) error {
+	text, encoded := string(value), ""
+	isControl := func(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\t' }
+	if !utf8.ValidString(text) || strings.ContainsFunc(text, isControl) {
+		text, encoded = "", base64.StdEncoding.EncodeToString(value)
+	}
+	return w.out.Write([]string{protect(shard.FormatUserKey(key)), protect(text), protect(encoded)})
+}
+
+// Flush writes what is buffered.
+func (w CSVWriter) Flush() error {
+	w.out.Flush()
+	return w.out.Error()
+}
+
+// isFormula reports whether a spreadsheet might run a cell. Apostrophes in front change nothing, so that unprotect
+// finds exactly the cells that protect has changed.
+func isFormula(cell string) bool {
+	cell = strings.TrimLeftFunc(cell, func(r rune) bool { return r == '\'' || unicode.IsSpace(r) })
+	first, _ := utf8.DecodeRuneInString(cell)
+	return strings.ContainsRune("=+-@＝＋－＠", first)
+}
+
+func protect(cell string) string {
+	if isFormula(cell) {
+		return "'" + cell
+	}
+	return cell
+}
+
+func unprotect(cell string) string {
+	if isFormula(cell) {
+		return strings.TrimPrefix(cell, "'")
+	}
+	return cell
+}
+
+// header describes the rows of a file.
+type header struct {
+	names     []string // in lower case
+	separator rune
+	spaced    bool // a blank follows each separator, and is no part of the cell
+}
+
+func readCSV(s *source) error {
+	text := bufio.NewReader(s)
+	h, err := findHeader(text)
+	if h == nil || err != nil {
+		return err
+	}
+	rows, above := h.newReader(text), s.line
+	for {
+		row, err := rows.Read()
+		var malformed *csv.ParseError
+		switch {
+		case err == io.EOF:
+			return nil
+		case errors.As(err, &malformed):
+			const rule = `a cell with " stands in quotes, and has "" in its place`
+			return &LineError{above + malformed.StartLine, fmt.Errorf("%w; %s", malformed.Err, rule)}
+		case err != nil:
+			return err
+		case h.isFiller(row):
+			continue
+		}
+		record, err := h.convert(row)
+		line, _ := rows.FieldPos(0)
+		record.Line = above + line
+		if err := s.yield(record, err); err != nil {
+			return err
+		}
+	}
+}
+
+// findHeader skips titles and Excel's line sep=;. It returns nil for an empty file.
+func findHeader(text *bufio.Reader) (*header, error) {
+	empty := true
+	for range titleLinesMax + 1 {
+		line, err := text.ReadString('\n')
+		if err != nil && err != io.EOF {
+			return nil, err
+		}
+		for _, separator := range ",;\t|" {
+			if h := headerOf(line, separator); h != nil {
+				return h, h.check()
+			}
+		}
+		empty = empty && strings.TrimSpace(line) == ""
+		if empty && err == io.EOF {
+			return nil, nil
+		}
+	}
+	return nil, &LineError{1, errNoHeader}
+}
+
+// headerOf returns nil if a line is no header with that separator.
+func headerOf(line string, separator rune) *header {
+	h := &header{separator: separator}
+	h.spaced = separator != '\t' && strings.Count(line, string(separator)+" ") == strings.Count(line, string(separator))
+	row, _ := h.newReader(strings.NewReader(line)).Read()
+	for _, cell := range row {
+		h.names = append(h.names, strings.ToLower(input.Clean(cell)))
+	}
+	hasValues := slices.Contains(h.names, valueField) || slices.Contains(h.names, base64Field)
+	if !hasValues || !slices.Contains(h.names, keyField) {
+		return nil
+	}
+	return h
+}
+
+func (h *header) check() error {
+	for _, name := range []string{keyField, valueField, base64Field} {
+		if slices.Contains(h.names[slices.Index(h.names, name)+1:], name) {
+			return fmt.Errorf("the header has the column %s twice", name)
+		}
+	}
+	return nil
+}
+
+func (h *header) newReader(text io.Reader) *csv.Reader {
+	r := csv.NewReader(text)
+	r.Comma, r.TrimLeadingSpace, r.FieldsPerRecord, r.ReuseRecord = h.separator, h.spaced, -1, true
+	return r
+}
+
+// isFiller reports whether a row is empty, is the end mark of DOS, or repeats the header, as in files that were joined.
+// With two columns that could be a record.
+func (h *header) isFiller(row []string) bool {
+	if len(row) == 1 {
+		return strings.Trim(row[0], " \t\x1a") == ""
+	}
+	isName := func(cell, name string) bool { return strings.EqualFold(input.Clean(cell), name) }
+	isHeader := len(row) > 2 && slices.EqualFunc(row, h.names, isName)
+	return isHeader || !slices.ContainsFunc(row, isFilled)
+}
+
+func isFilled(cell string) bool { return cell != "" }
+
+func (h *header) convert(row []string) (r Record, err error) {
+	cell := func(name string) (text string, present bool) {
+		if i := slices.Index(h.names, name); i >= 0 && i < len(row) {
+			return unprotect(row[i]), true
+		}
+		return "", false
+	}
+	key, _ := cell(keyField)
+	value, hasValue := cell(valueField)
+	encoded, hasEncoded := cell(base64Field)
+	switch {
+	case len(row) > len(h.names) && slices.ContainsFunc(row[len(h.names):], isFilled):
+		return r, fmt.Errorf("the row has %d cells, and the header %d; put a cell with %q in quotes",
+			len(row), len(h.names), h.separator)
+	case !hasValue && !hasEncoded:
+		return r, fmt.Errorf("the row ends before its value; the separator is %q", h.separator)
+	case !utf8.ValidString(key) || !utf8.ValidString(value):
+		return r, errNotUTF8
+	case value != "" && encoded != "":
+		return r, errTwoValues
+	case encoded != "":
+		r.Value, err = fromBase64(base64Field, encoded)
+	default:
+		r.Value = []byte(value)
+	}
+	if err == nil {
+		r.Key, err = shard.ParseUserKey(key)
+	}
+	return r, err
+}

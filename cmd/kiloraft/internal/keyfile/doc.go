@@ -1,0 +1,18 @@
+// Package keyfile reads and writes the files of `kv export` and `kv import`, one record at a time.
+//
+// Invariant: Read returns every byte that was exported. A text that could mean two things is an error that names
+// its line.
+//
+// # JSON
+//
+// A record is an object with "key", and "value" or "value_base64". A file has one on each line, or arrays of them, or
+// the answers of `etcdctl get -w json`, in which both key and value are base64. Other fields are ignored.
+//
+// # CSV
+//
+// The header names the columns key, value and value_base64, in any order and among others. Its separator is that of the
+// file. A value is in value_base64 if it is not text, or has a CR, which readers of CSV do not keep. A cell that a
+// spreadsheet would run as a formula gets a ' in front.
+//
+// In both formats keys are written as on the command line (shard.FormatUserKey).
+package keyfile

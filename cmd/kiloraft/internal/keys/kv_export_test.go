@@ -1,0 +1,110 @@
+package keys
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+func TestImportGivesBackEveryByteOfAnExport(t *testing.T) {
+	source := clitest.Command{Store: clitest.NewStore()}
+	source.Put("outside")
+	values := map[string]string{"in/empty": "", "in/=": "=cmd()", "in/\\,\"\n": "a\r\nb", "in/ü": "'-ü\n<\u2028"}
+	for b := range 256 {
+		values["in/"+string([]byte{byte(b), 0})] = string([]byte{byte(b)})
+	}
+	for key, value := range values {
+		source.Stdin = value
+		source.Run(t, "kv", "put", shard.FormatUserKey([]byte(key)), "--value-file", "-").Succeeds(t)
+	}
+	dir := t.TempDir()
+	files := []string{filepath.Join(dir, "a.jsonl"), filepath.Join(dir, "a.CSV"), filepath.Join(dir, "scan")}
+	for _, file := range files[:2] {
+		source.Run(t, "kv", "export", "--prefix", "in/", file, "-o", "json").HasJSON(t, `{"keys": 260}`)
+	}
+	scan := source.Run(t, "kv", "scan", "--prefix", "in/", "-o", "json").Stdout
+	if err := os.WriteFile(files[2], []byte(scan), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range files {
+		target := clitest.Command{Store: clitest.NewStore()}
+		target.Run(t, "kv", "import", file).Succeeds(t, "imported 260 keys")
+		if keys := target.Keys(t); len(keys) != len(values) {
+			t.Errorf("%s has %d keys", file, len(keys))
+		}
+		for key, want := range values {
+			if got := target.Value(key); got != want {
+				t.Errorf("%s: %q is %q, and was %q", file, key, got, want)
+			}
+		}
+	}
+}
+
+func TestExportToStandardOutput(t *testing.T) {
+	c := clitest.Command{Store: clitest.NewStore()}
+	c.Run(t, "kv", "put", "a", "-1").Succeeds(t)
+	c.Run(t, "kv", "put", "a", "2").Succeeds(t)
+	c.Run(t, "kv", "export", "--format", "csv", "--revision", "4").
+		Is(t, cli.ExitDone, "key,value,value_base64\na,'-1,\n", "exported 1 key (3 B), at revision 4\n")
+	c.Run(t, "kv", "export", "--dry-run").Prints(t, "would export 1 key (2 B), at revision 5\n")
+}
+
+func TestFailedExportKeepsTheOldFile(t *testing.T) {
+	c, dir := clitest.Command{Store: clitest.NewStore()}, t.TempDir()
+	file := filepath.Join(dir, "keys")
+	if err := os.WriteFile(file, []byte("old"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c.Run(t, "kv", "export", file, "--dry-run").Succeeds(t)
+	c.Fail(&shard.InvalidError{Field: "scan", Reason: "is refused"})
+	c.Run(t, "kv", "export", file).Fails(t, cli.ExitFailed, "is refused")
+	content, _ := os.ReadFile(file)
+	if entries, _ := os.ReadDir(dir); string(content) != "old" || len(entries) != 1 {
+		t.Errorf("the file has %q, and the folder %v", content, entries)
+	}
+}
+
+func TestImportWritesAllBeforeABadLine(t *testing.T) {
+	text := "key,value\n"
+	for i := range portionKeysMax + 2 {
+		text += fmt.Sprintf("k%d,%d\n", i%3, i)
+	}
+	c := clitest.Command{Stdin: text + "bad\nlater,1\n"}
+	c.Run(t, "kv", "import", "-", "--dry-run").Fails(t, cli.ExitFailed, "standard input: line 4100: the row ends")
+	c.Store = clitest.NewStore()
+	c.Run(t, "kv", "import", "-").Fails(t, cli.ExitFailed, "line 4100: ", "Written before it: 4,098 keys")
+	got := []string{strings.Join(c.Keys(t), " "), c.Value("k0"), c.Value("k1"), c.Value("k2")}
+	if !slices.Equal(got, []string{"k0 k1 k2", "4095", "4096", "4097"}) {
+		t.Errorf("keys and values: %q", got)
+	}
+}
+
+func TestImportNamesTheLineThatTheClusterRefuses(t *testing.T) {
+	c := clitest.Command{Store: clitest.NewStore(), Stdin: "key,value\na,1\nb,2\n"}
+	c.Intercept(func(command *shard.Command) error {
+		if shard.FormatKey(command.Key) == "b" {
+			return &shard.InvalidError{Field: "key", Reason: "is refused"}
+		}
+		return nil
+	})
+	c.Run(t, "kv", "import", "-").Fails(t, cli.ExitFailed, `line 3: put "b": `, "before line 2: 0 keys, and perhaps some")
+}
+
+func TestImportOfAnotherEncodingAndOfLeases(t *testing.T) {
+	c := clitest.Command{Store: clitest.NewStore(), Stdin: "{\"key\":\"a\",\"value\":\"\x80\",\"lease\":\"00ff\"}"}
+	c.Run(t, "kv", "import", "-").Fails(t, cli.ExitFailed, "--encoding windows-1252")
+	c.Run(t, "kv", "import", "-", "--encoding", "utf8").Fails(t, cli.ExitFailed, "not UTF-8")
+	c.Run(t, "kv", "import", "-", "--encoding", "runes").Fails(t, cli.ExitUsage, "--encoding")
+	c.Run(t, "kv", "import", "-", "--encoding", "CP1252").
+		Is(t, cli.ExitDone, "imported 1 key (4 B)\n", "keys that had a lease have none, and do not expire: 1\n")
+	if c.Value("a") != "€" {
+		t.Errorf("the value is %q", c.Value("a"))
+	}
+}

@@ -1,0 +1,209 @@
+package keys
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/text/encoding/htmlindex"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/keyfile"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/words"
+)
+
+// A portion is written while the next one is read.
+const portionKeysMax, portionBytesMax = 4096, 4 << 20
+
+// kvImport is one run of `kv import`.
+type kvImport struct {
+	*cli.Context
+	name string // of the file, for errors
+	in   io.Reader
+	done importedKeys
+}
+
+// importedKeys is the JSON output of `kv import`. A key counts as often as the file has it.
+type importedKeys struct {
+	Keys   uint64 `json:"keys"`
+	Bytes  uint64 `json:"bytes"`  // of keys and values
+	Leased uint64 `json:"leased"` // keys that had a lease, and have none now
+	DryRun bool   `json:"dry_run,omitzero"`
+}
+
+func kvImportCommand(cc *cli.Context) *cobra.Command {
+	var encoding string
+	var dryRun *bool
+	cmd := &cobra.Command{
+		Use:   "import FILE",
+		Short: "Put the keys and values of a file",
+		Long: "Put the keys of FILE, or of standard input if it is -. It may be JSON Lines, CSV with the columns key " +
+			"and value, or the output of `kv scan -o json` or `etcdctl get -w json`. Keys that exist are overwritten, " +
+			"and of a key that comes twice the last value stays.\n\nThe import is not atomic: it ends at a bad line, " +
+			"and may be repeated. --dry-run checks the whole file, and needs no cluster." + cli.KeyHelp,
+		Example: `  kiloraft kv import users.csv --dry-run
+  etcdctl get --prefix /config/ -w json | kiloraft kv import -`,
+		Args: cli.ArgumentNames(1, "FILE"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			m := &kvImport{Context: cc, name: "standard input", in: cc.Stdin, done: importedKeys{DryRun: *dryRun}}
+			if args[0] != "-" {
+				f, err := os.Open(cc.Path(args[0]))
+				if err != nil {
+					return err
+				}
+				defer f.Close()
+				m.name, m.in = f.Name(), f
+			}
+			if err := m.decodeFrom(encoding); err != nil {
+				return err
+			}
+			if *dryRun {
+				return m.run(cmd.Context(), nil)
+			}
+			return withClient(cmd.Context(), cc, "import", m.run)
+		},
+	}
+	cmd.Flags().Var(cli.WordFlag(&encoding), "encoding",
+		"`NAME` of the file's encoding, like windows-1252; UTF-8 and UTF-16 are recognized")
+	dryRun = cli.AddDryRunFlag(cmd)
+	return cmd
+}
+
+// decodeFrom converts the input from an encoding. Unicode is left to package keyfile, which replaces nothing.
+func (m *kvImport) decodeFrom(name string) error {
+	if name == "" {
+		return nil
+	}
+	encoding, err := htmlindex.Get(name)
+	if err != nil {
+		return cli.Usagef("--encoding: %q is not known; examples are windows-1252, latin2 and shift_jis", name)
+	}
+	if canonical, _ := htmlindex.Name(encoding); !strings.HasPrefix(canonical, "utf-") {
+		m.in = encoding.NewDecoder().Reader(m.in)
+	}
+	return nil
+}
+
+// run writes nothing if c is nil.
+func (m *kvImport) run(ctx context.Context, c *client.Client) error {
+	if err := m.copy(ctx, c); err != nil {
+		return err
+	}
+	verb, become := "imported", "have"
+	if c == nil {
+		verb, become = "would import", "would have"
+	}
+	if m.done.Leased > 0 {
+		m.PrintMessage("keys that had a lease %s none, and do not expire: %s", become, words.Count(m.done.Leased))
+	}
+	return m.PrintLine(m.done, "%s %s", verb, amountText(m.done.Keys, m.done.Bytes))
+}
+
+func (m *kvImport) copy(ctx context.Context, c *client.Client) error {
+	meter := m.StartMeter("reading " + m.name)
+	defer meter.Stop()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	portions := make(chan *portion)
+	go m.read(ctx, portions) // a pipe cannot be read with a context
+	for {
+		var p *portion
+		select {
+		case p = <-portions:
+		case <-ctx.Done():
+			return m.failed(ctx.Err(), "so far")
+		}
+		if err := p.write(ctx, c); err != nil {
+			err = m.failed(err, fmt.Sprintf("before line %d", p.firstLine))
+			return fmt.Errorf("%w, and perhaps some later ones", err)
+		}
+		m.done.Keys, m.done.Bytes, m.done.Leased = m.done.Keys+p.keys, m.done.Bytes+p.bytes, m.done.Leased+p.leased
+		meter.Show(output.ProgressUpdate{Text: m.name + ": " + amountText(m.done.Keys, m.done.Bytes)})
+		switch {
+		case p.end == io.EOF:
+			return nil
+		case p.end != nil:
+			return m.failed(p.end, "before it")
+		}
+	}
+}
+
+// failed adds to an error what has been written.
+func (m *kvImport) failed(err error, when string) error {
+	if m.done.DryRun {
+		return fmt.Errorf("%s: %w", m.name, err)
+	}
+	return fmt.Errorf("%s: %w. Written %s: %s", m.name, err, when, words.Plural(m.done.Keys, "key"))
+}
+
+// read sends the portions of the file. The last one has an end.
+func (m *kvImport) read(ctx context.Context, portions chan<- *portion) {
+	p := &portion{}
+	send := func() error {
+		select {
+		case portions <- p:
+			p = &portion{}
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	err := keyfile.Read(m.in, func(r keyfile.Record) error {
+		p.add(r)
+		if p.keys < portionKeysMax && p.bytes < portionBytesMax {
+			return nil
+		}
+		return send()
+	})
+	p.end = cmp.Or(err, io.EOF)
+	_ = send() // nobody waits after the end of ctx
+}
+
+// portion is records that are put at the same time. So it has only the last value of each key.
+type portion struct {
+	pairs []client.KeyValue
+	lines []int          // of the pairs
+	index map[string]int // of each key in pairs
+
+	firstLine           int
+	keys, bytes, leased uint64 // of all records
+	end                 error  // io.EOF, or what is wrong with the next record; nil: more portions follow
+}
+
+func (p *portion) add(r keyfile.Record) {
+	if p.index == nil {
+		p.index, p.firstLine = map[string]int{}, r.Line
+	}
+	p.keys++
+	p.bytes += uint64(len(r.Key) + len(r.Value))
+	if r.Leased {
+		p.leased++
+	}
+	if i, ok := p.index[string(r.Key)]; ok {
+		p.pairs[i].Value, p.lines[i] = r.Value, r.Line
+		return
+	}
+	p.index[string(r.Key)] = len(p.pairs)
+	p.pairs, p.lines = append(p.pairs, client.KeyValue{Key: r.Key, Value: r.Value}), append(p.lines, r.Line)
+}
+
+// write returns the first error. It does nothing if c is nil.
+func (p *portion) write(ctx context.Context, c *client.Client) error {
+	if c == nil {
+		return nil
+	}
+	_, errs := c.MultiPut(ctx, p.pairs)
+	for i, err := range errs {
+		if err != nil {
+			err = fmt.Errorf("%s: %w", operationOn("put", p.pairs[i].Key), cli.WithoutOperation(err))
+			return &keyfile.LineError{Line: p.lines[i], Err: err}
+		}
+	}
+	return nil
+}
