@@ -18,6 +18,9 @@ var (
 // lead to the right replica at once, but hints that lead in circles end in a backoff.
 const immediateRetriesMax = 4
 
+// reroutedMax is the number of requests that back off, up to which a change of a route ends their backoff early.
+const reroutedMax = 1024
+
 // jitter returns the wait before the n-th repetition, n from 0. It is uniform between half of its
 // bound and the bound: requests that failed together are spread out.
 func (r *Router) jitter(b retry.Backoff, n int) time.Duration {

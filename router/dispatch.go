@@ -229,7 +229,8 @@ func (r *Router) insertAll(e *shard.WrongShardError) {
 
 // reroute dispatches the requests that a changed route concerns: those that are still queued at
 // the old leader's node, and those that back off because the old route did not serve. It looks at
-// every such request, which is acceptable because elections and splits are rare.
+// every such request, which is acceptable because elections and splits are rare. But after a node's death thousands of
+// requests may wait for as many elections. Beyond reroutedMax they are left to their timers.
 func (r *Router) reroute(before *Route) {
 	d := &before.Descriptor
 	if d.ID == shard.MetaID {
@@ -249,7 +250,7 @@ func (r *Router) reroute(before *Route) {
 		}
 		n.mu.Unlock()
 	}
-	for q := r.backingOff.head; q != nil; {
+	for q := r.backingOff.head; q != nil && r.backingOff.len <= reroutedMax; {
 		next := q.next
 		if q.state != stateThrottled && q.routedInto(d.Span) {
 			r.backingOff.remove(q)

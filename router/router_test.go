@@ -841,3 +841,25 @@ func TestMeta(t *testing.T) {
 		t.Errorf("the router knows %v, led by node %d, %v", d, leader, ok)
 	}
 }
+
+// While thousands of requests back off, a new route looks at none of them. Their timers send them.
+func TestManyRequestsAreLeftToTheirTimers(t *testing.T) {
+	w := newWarmHarness(t, 2)
+	w.cluster.Change(func() { w.shardOf("a").Leader = 0 })
+	requests := []*pending{w.do(put("a", "v"), 0)}
+	for i := range 1500 {
+		requests = append(requests, w.do(put(fmt.Sprint("a", i), "v"), 0))
+	}
+	w.env.Advance(2 * time.Second)
+	w.cluster.Change(func() { w.shardOf("a").Lead(2) })
+	w.do(put("aa", "v"), 0).ok()
+	waits := func(p *pending) bool { return !p.done }
+	w.env.Advance(20 * time.Millisecond)
+	if !slices.ContainsFunc(requests, waits) {
+		t.Error("all were sent at once")
+	}
+	w.env.Advance(time.Second)
+	if slices.ContainsFunc(requests, waits) {
+		t.Error("one still waits")
+	}
+}
