@@ -20,6 +20,9 @@ const (
 	// between polls then, and idleFullPollInterval the one between polls for all shards.
 	idlePollInterval     = 5 * time.Second
 	idleFullPollInterval = 30 * time.Second
+	// briefWork is how long a cluster with shardsPerFullPoll shards still counts as idle after a replica has woken. With
+	// so many, a consistency check wakes one every few seconds.
+	briefWork = 10 * time.Second
 	// partialDecisionMin is the number of shards from which on a poll for some shards leads to
 	// decisions for these alone.
 	partialDecisionMin = 1_000
@@ -45,6 +48,7 @@ type poll struct {
 	fullSeq   uint64        // eventSeq of the last full poll that was answered
 	fullAt    time.Duration // when the last full poll started
 	askedAt   time.Duration // when the last poll of any kind started
+	idleUntil time.Duration // a large cluster counts as idle until then
 	recordsAt time.Duration // when the records were last read
 	overlapAt time.Duration // when the directory was last read because shards overlap
 }
@@ -79,7 +83,8 @@ func (d *Driver) pollWithin(pause time.Duration) {
 // only asked whether they are live, and whether any replica has something to do.
 func (d *Driver) fullPollInterval() time.Duration {
 	interval := fullPollIntervalMin * time.Duration(d.shards.weight())
-	if d.poll.idle && d.initial.wanted == 0 { // else new shards are to be split again
+	idle := d.poll.idle || d.env.Now() < d.poll.idleUntil
+	if idle && d.initial.wanted == 0 { // else new shards are to be split again
 		return max(interval, idleFullPollInterval)
 	}
 	return interval
@@ -149,7 +154,10 @@ func (d *Driver) startPoll() {
 		p.inFlight = false
 		d.mergeReports(reports, only, startedSeq)
 		p.once = true
-		if wasIdle && p.idle {
+		switch large := d.shards.weight() > 1; {
+		case p.idle && large:
+			p.idleUntil = d.env.Now() + idlePollInterval + briefWork
+		case p.idle && wasIdle:
 			only = nil // what is known of all shards still holds
 		}
 		d.decideAfterPoll(only)

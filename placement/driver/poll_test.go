@@ -47,3 +47,28 @@ func TestQuietCluster(t *testing.T) {
 		return false
 	})
 }
+
+// A replica that wakes for a moment makes nobody report on all of many shards. Lasting work does.
+func TestBriefWorkInLargeCluster(t *testing.T) {
+	w := newCluster(t, 1, shardsPerFullPoll)
+	w.recordsVersion, w.quiet = 1, true
+	w.newDriver().Start(1)
+	w.env.Advance(10 * time.Second)
+	before := w.reportedReplicas
+	for range 3 {
+		w.quiet = false
+		w.env.Advance(2 * time.Second)
+		w.quiet = true
+		w.env.Advance(8 * time.Second)
+	}
+	if full := (w.reportedReplicas - before) / shardsPerFullPoll; full != 1 {
+		t.Errorf("%d polls for all shards in %v", full, idleFullPollInterval)
+	}
+	w.quiet = false
+	w.env.Advance(idlePollInterval + briefWork)
+	before = w.reportedReplicas
+	w.env.Advance(5 * time.Second)
+	if full := (w.reportedReplicas - before) / shardsPerFullPoll; full < 2 {
+		t.Errorf("%d polls for all shards of a busy cluster", full)
+	}
+}

@@ -33,11 +33,28 @@ func (t *shardTable) get(d *shard.Descriptor) (s *shardState, added bool) {
 }
 
 func (t *shardTable) sort() {
-	slices.SortFunc(t.sorted, func(a, b *shardState) int { return cmp.Compare(a.Descriptor.ID, b.Descriptor.ID) })
-	slices.SortFunc(t.byStart, func(a, b *shardState) int {
-		x, y := &a.Descriptor, &b.Descriptor
-		return cmp.Or(bytes.Compare(x.Span.Start, y.Span.Start), cmp.Compare(y.Epoch.Version, x.Epoch.Version), cmp.Compare(x.ID, y.ID))
-	})
+	slices.SortFunc(t.sorted, compareIDs)
+	slices.SortFunc(t.byStart, compareStarts)
+}
+
+// sortLast is sort after one shard was added. It compares only a few others.
+func (t *shardTable) sortLast() {
+	place := func(list []*shardState, compare func(a, b *shardState) int) {
+		rest, s := list[:len(list)-1], list[len(list)-1]
+		i, _ := slices.BinarySearchFunc(rest, s, compare)
+		copy(list[i+1:], rest[i:])
+		list[i] = s
+	}
+	place(t.sorted, compareIDs)
+	place(t.byStart, compareStarts)
+}
+
+func compareIDs(a, b *shardState) int { return cmp.Compare(a.Descriptor.ID, b.Descriptor.ID) }
+
+func compareStarts(a, b *shardState) int {
+	x, y := &a.Descriptor, &b.Descriptor
+	return cmp.Or(bytes.Compare(x.Span.Start, y.Span.Start), cmp.Compare(y.Epoch.Version, x.Epoch.Version),
+		cmp.Compare(x.ID, y.ID))
 }
 
 // weight returns the factor by which the number of shards stretches the pauses between work on all of them.

@@ -72,6 +72,7 @@ func (d *Driver) addChildren(st *placement.Step, children []shard.Descriptor) {
 		s, added := d.shards.get(&children[i])
 		if added {
 			s.Leader, s.lastSeen, s.steps.endedSeq = st.Leader, now, d.eventSeq
+			d.shards.sortLast()
 		}
 		s.Load = parent.Load.Divided(1 + len(children))
 		s.loads.leaderAt, s.loads.updatedAt = now, now
@@ -79,7 +80,6 @@ func (d *Driver) addChildren(st *placement.Step, children []shard.Descriptor) {
 			s.Relocation, s.relocating = st.ChildRelocation, relocationProgress{epoch: s.Descriptor.Epoch, changedAt: now}
 		}
 	}
-	d.shards.sort()
 	if st.SplitReason == placement.SplitByLoad {
 		d.nodes.get(st.Leader).loadMovedAt = now
 		if st.ChildRelocation != nil {

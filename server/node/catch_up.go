@@ -35,6 +35,9 @@ const (
 	lagMax = 5 * time.Second
 	// leaderWait is longer than the elections after a start of all nodes.
 	leaderWait = 10 * time.Second
+	// A round reports on all shards. So the pauses grow with the node's replicas: by pausePerReplica if it has caught up,
+	// and by a tenth of that while it is behind.
+	pausePerReplica = time.Millisecond
 )
 
 var errNotCompared = errors.New("this node has not compared its replicas with their leaders yet")
@@ -184,7 +187,11 @@ func (c *CatchUp) isDue(now time.Duration) bool {
 	if c.lags.complete && c.idleSince != 0 && c.idleSince == n.host.IdleSince() {
 		return false
 	}
-	return now >= c.askedAt+max(lagMax, time.Duration(len(n.addresses.Nodes()))*time.Second)
+	return now >= c.askedAt+max(lagMax, time.Duration(len(n.addresses.Nodes()))*time.Second, c.pauseForReplicas())
+}
+
+func (c *CatchUp) pauseForReplicas() time.Duration {
+	return time.Duration(len(c.lags.voters)) * pausePerReplica
 }
 
 func (c *CatchUp) endRound(reports []driver.Report) {
@@ -200,7 +207,8 @@ func (c *CatchUp) endRound(reports []driver.Report) {
 		return id >= c.lags.self || n.addresses.Lookup(id) != n.cfg.Advertise
 	})
 	c.verdict.Store(&catchUpVerdict{since: c.lags.since, err: c.lags.judge(now, reports, local, lost)})
-	n.after(min(max((now-c.lags.since)/8, catchUpPauseMin), catchUpPauseMax), c.step)
+	pause := min(max((now-c.lags.since)/8, catchUpPauseMin), catchUpPauseMax)
+	n.after(max(pause, c.pauseForReplicas()/10), c.step)
 }
 
 func (c *CatchUp) gauge() Gauge {
