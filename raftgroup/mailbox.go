@@ -94,6 +94,17 @@ func (b *mailbox) take() {
 	b.mu.Unlock()
 }
 
+// shrink frees the memory of the slices that are empty. It is called on the turn.
+func (b *mailbox) shrink() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, m := range [...]*mail{&b.mail, &b.taken} {
+		if m.empty() {
+			*m = mail{}
+		}
+	}
+}
+
 // takeTicks takes the ticks, and leaves the other mail.
 func (b *mailbox) takeTicks() int {
 	b.mu.Lock()

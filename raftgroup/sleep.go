@@ -38,6 +38,8 @@ const (
 	// wakesPerTickMax bounds the groups that are woken with one tick of the host because support has
 	// ended or returned.
 	wakesPerTickMax = 512
+	// wakesPerTickMin is the rate while workers are behind. More elections at once would only make all of them time out.
+	wakesPerTickMin = 64
 	// sleeperAsksRequests is the number of requests for support between two inquiries of sleeping replicas. The
 	// two leave together, and wake the other node once.
 	sleeperAsksRequests = 2
@@ -54,6 +56,8 @@ type sleepState struct {
 	round   []byte // the context of the heartbeats
 	roundAt uint64 // the group's clock
 
+	fellAsleep bool // in this turn
+
 	listed bool // among sleepers.awake; guarded by its lock
 	waking bool // among sleepers.waking; used by its tick only
 }
@@ -69,9 +73,17 @@ func (g *Group) wakeUp() {
 }
 
 func (g *Group) fallAsleep() {
-	g.sleep.round, g.sleep.sleptAt = nil, g.clock
+	g.sleep.round, g.sleep.sleptAt, g.sleep.fellAsleep = nil, g.clock, true
 	g.sleep.asleep.Store(true)
 	g.host.stats.sleeps.Add(1)
+}
+
+// shrink frees the buffers of a replica that has fallen asleep. Reads may give it turns without waking it, and keep
+// theirs.
+func (g *Group) shrink() {
+	g.sleep.fellAsleep = false
+	g.mailbox.shrink()
+	g.proposals.waiting, g.proposals.pending = nil, nil
 }
 
 // isWork reports whether a message means that the group has something to do.
@@ -253,6 +265,10 @@ func (s *sleepers) tick() {
 	awake, nodes := slices.Clone(kept), s.nodes
 	s.nodes = nil
 	s.mu.Unlock()
+	backlog := 0
+	for _, w := range s.h.workers {
+		backlog = max(backlog, w.backlog())
+	}
 	s.crowded.Store(len(awake) > s.h.cfg.CrowdedGroups)
 	number := s.h.ticks.Load()
 	for _, g := range awake {
@@ -260,12 +276,12 @@ func (s *sleepers) tick() {
 			g.pushTick()
 		}
 	}
-	s.wake(nodes)
+	s.wake(nodes, max(wakesPerTickMax-backlog, wakesPerTickMin))
 }
 
-// wake wakes the groups that have a replica on one of the nodes, wakesPerTickMax with each tick. Those whose leader
+// wake wakes the groups that have a replica on one of the nodes, up to limit with this tick. Those whose leader
 // is there come first: they may serve nobody until they have elected another one.
-func (s *sleepers) wake(nodes []shard.NodeID) {
+func (s *sleepers) wake(nodes []shard.NodeID, limit int) {
 	if len(nodes) > 0 {
 		var orphans []*Group
 		for _, g := range s.h.sortedGroups() {
@@ -280,7 +296,7 @@ func (s *sleepers) wake(nodes []shard.NodeID) {
 		}
 		s.waking = append(orphans, s.waking...)
 	}
-	n := min(len(s.waking), wakesPerTickMax)
+	n := min(len(s.waking), limit)
 	for _, g := range s.waking[:n] {
 		g.sleep.waking = false
 		_ = g.push(func(m *mail) { m.wake = true }) // a stopped group needs no waking

@@ -239,3 +239,34 @@ func TestIdleSinceRemoval(t *testing.T) {
 		t.Error("the host seems to have slept all the time")
 	}
 }
+
+func TestSleeperKeepsNoBuffers(t *testing.T) {
+	c := newCluster(t, 89, 3)
+	c.startShard()
+	c.until("all sleep", c.allSleep)
+	g := c.waitLeader(5).group(5)
+	if n := cap(g.mailbox.messages) + cap(g.mailbox.taken.messages) + cap(g.proposals.pending); n > 0 {
+		t.Errorf("a leader that sleeps has buffers for %d messages and entries", n)
+	}
+}
+
+// A worker that is behind gets few further groups to wake.
+func TestWakingYieldsToBacklog(t *testing.T) {
+	const groups = wakesPerTickMax + 1
+	c := newCluster(t, 90, 1)
+	for id := range shard.ID(groups) {
+		c.bootstrap(5+id, 1)
+	}
+	c.start()
+	h := c.node(1).host
+	c.until("all sleep", h.Quiet)
+	for _, g := range h.Groups() {
+		g.RunOnTurn(func() {}, func(error) {})
+	}
+	h.WakeGroupsOf(1)
+	h.sleepers.tick()
+	if woken := groups - len(h.sleepers.waking); woken != wakesPerTickMin {
+		t.Errorf("%d groups are woken with one tick", woken)
+	}
+	c.until("all sleep again", h.Quiet)
+}

@@ -55,7 +55,7 @@ func (g *Group) Status() Status {
 	if s.promises == nil {
 		return s // only a leader needs the time, and reading the clock takes longer than the rest
 	}
-	now := g.host.env.Now()
+	now := g.host.support.latest()
 	s.Lease = g.host.support.hasQuorum(s.promises, now)
 	if s.Asleep && s.Leading {
 		s.Progress = g.progressAsleep(s.Progress, now)

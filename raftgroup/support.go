@@ -51,7 +51,7 @@ const (
 type nodeSupport struct {
 	h        *Host
 	duration time.Duration
-	// latest is never behind the clock, and cheaper to read. The clock decides whenever latest finds that a time is over.
+	// latest is never behind the clock, at most env.UpperBoundSlack ahead, and cheaper to read.
 	latest func() time.Duration
 	// silentUntil is the end of the time after a start in which the node neither votes nor
 	// campaigns. It is constant after Load.
@@ -117,7 +117,7 @@ func (s *nodeSupport) load() error {
 
 // silent reports whether the node may neither vote nor campaign, because it may have promised
 // something before it was started.
-func (s *nodeSupport) silent() bool { return s.h.env.Now() < s.silentUntil }
+func (s *nodeSupport) silent() bool { return s.nowFor(s.silentUntil) < s.silentUntil }
 
 // ask asks all other nodes for support, unless a worker hangs or the node has resigned.
 func (s *nodeSupport) ask() {
@@ -227,7 +227,7 @@ func (s *nodeSupport) lastsLocked(g *grant, now time.Duration) bool {
 
 // nowFor returns a time that is on the same side of a deadline as the clock.
 func (s *nodeSupport) nowFor(deadline time.Duration) time.Duration {
-	if latest := s.latest(); latest < deadline {
+	if latest := s.latest(); latest < deadline || latest >= deadline+env.UpperBoundSlack {
 		return latest
 	}
 	return s.h.env.Now()
@@ -271,10 +271,10 @@ func (h *Host) SupportedBy(node shard.NodeID) bool {
 
 // supportedBy reports whether a node supports this one now, and in which epoch.
 func (s *nodeSupport) supportedBy(node shard.NodeID) (epoch uint64, ok bool) {
-	if epoch, ok = s.supportedAt(node, s.latest()); ok || epoch == 0 {
-		return epoch, ok
-	}
-	return s.supportedAt(node, s.h.env.Now())
+	s.mu.Lock()
+	r := s.received[node]
+	s.mu.Unlock()
+	return r.epoch, r.epoch != 0 && s.nowFor(r.until) < r.until
 }
 
 // supportedAt is supportedBy for callers that ask for several nodes: reading the clock takes longer than the

@@ -177,6 +177,9 @@ func (g *Group) finishTurn() {
 	if g.sleep.asleep.Load() && (g.hasWork() || !g.mayRest()) {
 		g.wakeUp()
 	}
+	if g.sleep.asleep.Load() && g.sleep.fellAsleep {
+		g.shrink()
+	}
 	g.publishStatus()
 	g.settle()
 }

@@ -83,6 +83,13 @@ func (w *worker) takeGroups(groups []*Group) []*Group {
 	return groups
 }
 
+// backlog returns the number of groups in the run queue.
+func (w *worker) backlog() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.urgent.len() + w.ordinary.len()
+}
+
 func (w *worker) runRound() {
 	w.running.Lock()
 	if w.stopped {
