@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,8 @@ const (
 	// deathGoal is the time in which all shards must be served again. It includes the 2 s for which
 	// the other nodes have promised to support the one that dies.
 	deathGoal = 4 * time.Second
+	// deathShards is the default number of shards. Each further one adds deathGoalPerShard, so 50,000 have 10 s.
+	deathShards, deathGoalPerShard = 10_000, 150 * time.Microsecond
 	// deathTimeout bounds the wait for one shard, and balanceTimeout that for an even share of leaders.
 	deathTimeout, balanceTimeout = time.Minute, 2 * time.Minute
 )
@@ -29,12 +32,24 @@ type deathFigures struct {
 	Median float64 `json:"median_seconds"`
 	P99    float64 `json:"p99_seconds"`
 	Last   float64 `json:"last_seconds"`
+
+	Idle idleFigures `json:"idle"`
 }
 
-// death kills a node that leads its part of many idle shards, and measures when each of them answers again.
+func runDeath(ctx context.Context, p part, cfg config) *report {
+	p.shards = cmp.Or(cfg.scale.Shards, deathShards)
+	return p.runInDemo(ctx, cfg)
+}
+
+// death measures what many idle shards cost. Then it kills a node that leads its part of them, and measures when each
+// of those answers again.
 func death(ctx context.Context, cluster *testCluster, r *report) error {
 	address := cluster.endpoints[len(cluster.endpoints)-1]
 	node, err := cluster.awaitLeaders(ctx, address)
+	if err != nil {
+		return err
+	}
+	idle, err := cluster.measureIdle(ctx)
 	if err != nil {
 		return err
 	}
@@ -47,6 +62,9 @@ func death(ctx context.Context, cluster *testCluster, r *report) error {
 		if one.GetLeaderNode() == node {
 			keys = append(keys, one.GetDescriptor_().GetStart()[1:]) // without the byte of the keyspace
 		}
+	}
+	if _, err := cluster.awaitAnswers(ctx, keys); err != nil { // the client learns the routes
+		return err
 	}
 	process, err := findNode(address)
 	if err != nil {
@@ -62,11 +80,18 @@ func death(ctx context.Context, cluster *testCluster, r *report) error {
 	}
 	slices.Sort(seconds)
 	f := deathFigures{Shards: len(all), Led: len(keys), Median: seconds[len(seconds)/2], P99: seconds[len(seconds)*99/100], Last: seconds[len(seconds)-1]}
+	f.Idle = idle
 	r.setFigures(f)
 	r.Summary = fmt.Sprintf("shards=%d led=%d median=%.1fs p99=%.1fs last=%.1fs", f.Shards, f.Led, f.Median, f.P99, f.Last)
-	if cluster.Scale.Strict && f.Last > deathGoal.Seconds() {
-		r.fail("not all shards were served again within %v", deathGoal)
+	r.Summary += fmt.Sprintf(" idle_cpu=%.1f%% idle_memory=%.0fMiB", 100*slices.Max(idle.Cores), slices.Max(idle.MiB))
+	if !cluster.Scale.Strict {
+		return nil
 	}
+	goal := deathGoal + time.Duration(max(f.Shards-deathShards, 0))*deathGoalPerShard
+	if f.Last > goal.Seconds() {
+		r.fail("not all shards were served again within %v", goal)
+	}
+	idle.judge(r)
 	return nil
 }
 

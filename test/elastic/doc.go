@@ -10,7 +10,8 @@
 //   - spread: a uniform load on one shard, until every node serves its part of it. Shards split and
 //     leaders move by themselves.
 //   - join: a node joins three others that have data, until it has its share of bytes and leaders.
-//   - death: a node is killed that leads a third of 10,000 idle shards, until all answer again.
+//   - death: the CPU and memory of nodes with 10,000 idle shards, or -shards. Then a node is killed that leads a third of
+//     them, until all answer again.
 //   - leases: one client keeps 100,000 leases alive, each every 5 s, with at most 10 % of a core.
 //   - quota: 64 clients put new keys to a prefix until it is full, for three sizes of its quota. Then a delete frees it.
 //   - scale: the most writes that 3, 6 and 9 nodes take, each limited to the same CPU by a control group.

@@ -29,13 +29,14 @@ type config struct {
 type scale struct {
 	Peak     time.Duration `json:"peak"`  // measuring the peak
 	Quiet    time.Duration `json:"quiet"` // churn: load without events
-	Busy     time.Duration `json:"busy"`  // churn: load with splits and moves; leases: keep-alives
+	Busy     time.Duration `json:"busy"`  // churn: load with splits and moves; leases: keep-alives; death: idle
 	Splits   int           `json:"splits"`
 	Moves    int           `json:"moves"`
 	Spread   time.Duration `json:"spread"` // at most
 	Join     time.Duration `json:"join"`   // at most
 	Keys     uint64        `json:"keys"`   // churn, spread and leases
 	Bytes    uint64        `json:"bytes"`  // join: of values
+	Shards   int           `json:"shards"` // death; 0: those of the part
 	Settings settings      `json:"settings"`
 	// ScaleOut is for the part "scale".
 	ScaleOut scaleOutConfig `json:"scale_out"`
@@ -91,7 +92,9 @@ func readFlags(args []string) (config, error) {
 	part := f.String("part", strings.Join(names, ","), "run these `PARTS`: name,name,...")
 	output := f.String("o", "table", "`FORMAT` of the report: table or json")
 	tiny := f.Bool("quick", false, "only test that everything works: little data, short times, and no limits on latency")
-	duration := f.Duration("duration", 0, "churn: time with splits and moves; leases: time with keep-alives; 0 is 1m")
+	duration := f.Duration("duration", 0, "churn: time with splits and moves; leases: time with keep-alives; "+
+		"death: idle time; 0 is 1m")
+	shards := f.Int("shards", 0, "death: `N` idle shards; 0 is 10,000")
 	size := f.Float64("size", 0, "join: size of all values in `GIB`; 0 is 2")
 	nodes := f.String("nodes", "3,6,9", "scale: `SIZES` of the clusters, ascending: n,n,...")
 	loads := f.String("loads", strings.Join(loadNames(), ","), "scale: measure these `LOADS`: name,name,...")
@@ -118,6 +121,7 @@ func readFlags(args []string) (config, error) {
 	if *size != 0 {
 		c.scale.Bytes = uint64(max(*size, 0) * (1 << 30))
 	}
+	c.scale.Shards = *shards
 	c.parts, c.json, c.scale.Settings = strings.Split(*part, ","), *output == "json", set
 	for _, name := range c.parts {
 		if !slices.Contains(names, name) {
@@ -134,6 +138,8 @@ func readFlags(args []string) (config, error) {
 		return c, fmt.Errorf("-o: it is %q and must be table or json", *output)
 	case c.scale.Busy <= loadTail || c.scale.Busy > time.Hour:
 		return c, fmt.Errorf("-duration: it is %v and must be more than %v and at most 1h", *duration, loadTail)
+	case *shards != 0 && *shards < 3:
+		return c, fmt.Errorf("-shards: it is %d and must be at least 3", *shards)
 	case c.scale.Bytes < 1<<20 || c.scale.Bytes > 1<<40:
 		return c, fmt.Errorf("-size: it is %g and must be between 0.001 and 1024", *size)
 	}

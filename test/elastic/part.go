@@ -16,7 +16,7 @@ type part struct {
 	name          string
 	nodes, shards int
 	measure       func(context.Context, *testCluster, *report) error
-	// run starts the demos of a part that needs several. nil: one demo, with nodes and shards.
+	// run starts the demos of a part that needs several, or has flags for them. nil: one demo, with nodes and shards.
 	run func(context.Context, part, config) *report
 }
 
@@ -24,7 +24,7 @@ var parts = []part{
 	{name: "churn", nodes: 4, shards: 6, measure: churn}, // a move needs a node without a replica
 	{name: "spread", nodes: 4, shards: 1, measure: spread},
 	{name: "join", nodes: 3, shards: 16, measure: join},
-	{name: "death", nodes: 3, shards: 10_000, measure: death},
+	{name: "death", nodes: 3, measure: death, run: runDeath},
 	{name: "leases", nodes: 3, shards: 48, measure: leases},
 	{name: "quota", nodes: 3, shards: 1, measure: quota},
 	{name: "scale", measure: scaleOut, run: runScaleOut},
