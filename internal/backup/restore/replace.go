@@ -278,10 +278,16 @@ func (r *replacement) awaitBackup(ctx context.Context) error {
 		return err
 	}
 	r.Progress(Progress{Phase: phaseAwaiting})
+	// A timestamp is taken after its state was read. So only the second one since the begin is sure to have all changes.
+	var first int64
 	for deadline := time.Now().Add(backupWait); ; time.Sleep(backupPoll) {
 		got, err := bulkload.Call(ctx, r.Target, r.Target.Admin.GetBackup, &pb.GetBackupRequest{})
 		b := got.GetBackup()
-		hasState := b.GetRestorableUnixNanos() > r.began.UnixNano() || time.Since(r.began) > stateLag || b.GetOwner() == ""
+		restorable := b.GetRestorableUnixNanos()
+		if first == 0 && restorable > r.began.UnixNano() {
+			first = restorable
+		}
+		hasState := (first != 0 && restorable > first) || time.Since(r.began) > stateLag || b.GetOwner() == ""
 		switch {
 		case b == nil:
 			return err

@@ -11,6 +11,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
@@ -146,6 +147,22 @@ func TestReplaceInTheOwnCluster(t *testing.T) {
 	s.expectContent(after)
 }
 
+// lateStamp gives the first restorable timestamp the present time, as if the backup had paused after reading the state.
+type lateStamp struct {
+	pb.AdminClient
+	stamped time.Time
+}
+
+func (a *lateStamp) GetBackup(ctx context.Context, r *pb.GetBackupRequest, o ...grpc.CallOption) (
+	*pb.GetBackupResponse, error) {
+	got, err := a.AdminClient.GetBackup(ctx, r, o...)
+	if err == nil && a.stamped.IsZero() {
+		a.stamped = time.Now()
+		got.Backup.RestorableUnixNanos = a.stamped.UnixNano()
+	}
+	return got, err
+}
+
 // The last change before the restore takes no revision.
 func TestWayBackFromReplaceHasTheLastUser(t *testing.T) {
 	t.Parallel()
@@ -160,7 +177,12 @@ func TestWayBackFromReplaceHasTheLastUser(t *testing.T) {
 		}
 	}
 	must(s.auth.UserAdd(ctx, &etcdpb.AuthUserAddRequest{Name: "late", Options: &authpb.UserAddOptions{NoPassword: true}}))
+	admin := &lateStamp{AdminClient: c.Target.Admin}
+	c.Target.Admin = admin
 	must(s.replace(c))
+	if wayBack.Equal(admin.stamped) {
+		t.Error("the way back is the first timestamp after the begin, whose state may be older")
+	}
 	must(s.replace(s.asRoot(s.files, repository.Goal{Time: wayBack})))
 	if s.policy().User("late") == nil {
 		t.Errorf("the time %v lacks the user", wayBack)
