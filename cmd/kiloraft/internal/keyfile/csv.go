@@ -71,7 +71,7 @@ func unprotect(cell string) string {
 
 // header describes the rows of a file.
 type header struct {
-	names     []string // in lower case
+	names     []string // by nameOf
 	separator rune
 	spaced    bool // a blank follows each separator, and is no part of the cell
 }
@@ -133,13 +133,22 @@ func headerOf(line string, separator rune) *header {
 	h.spaced = separator != '\t' && strings.Count(line, string(separator)+" ") == strings.Count(line, string(separator))
 	row, _ := h.newReader(strings.NewReader(line)).Read()
 	for _, cell := range row {
-		h.names = append(h.names, strings.ToLower(input.Clean(cell)))
+		h.names = append(h.names, nameOf(cell))
 	}
 	hasValues := slices.Contains(h.names, valueField) || slices.Contains(h.names, base64Field)
 	if !hasValues || !slices.Contains(h.names, keyField) {
 		return nil
 	}
 	return h
+}
+
+// nameOf returns the column that a cell of the header names, however its words are written and joined.
+func nameOf(cell string) string {
+	name := strings.ToLower(input.Clean(cell))
+	if rest, ok := strings.CutPrefix(name, valueField); ok && strings.Trim(rest, " _-.()") == "base64" {
+		return base64Field
+	}
+	return name
 }
 
 func (h *header) check() error {
@@ -163,7 +172,7 @@ func (h *header) isFiller(row []string) bool {
 	if len(row) == 1 {
 		return strings.Trim(row[0], " \t\x1a") == ""
 	}
-	isName := func(cell, name string) bool { return strings.EqualFold(input.Clean(cell), name) }
+	isName := func(cell, name string) bool { return nameOf(cell) == name }
 	isHeader := len(row) > 2 && slices.EqualFunc(row, h.names, isName)
 	return isHeader || !slices.ContainsFunc(row, isFilled)
 }

@@ -37,6 +37,7 @@ func TestReadsFilesAsTheyAreSaved(t *testing.T) {
 		`{"header":{"revision":7}}`: "",
 
 		"key,value\r\na,1\r\nb,\"2\n\"\"3\"\"\"\r\nc,\r\n":                                "2:a=1 3:b=2\n\"3\" 5:c=",
+		"Key,Value,Value Base64\na,,MQ==":                                                 "2:a=1",
 		"key,value\ra,1\rb,2":                                                             "2:a=1 3:b=2",
 		"\ufeffsep=;\nUsers;;\n\nID;\"Value\"; KEY \n7;1,5;a;\n;;\n":                      "5:a=1,5",
 		"key\tvalue\na\t 1\nb\t\n\x1a":                                                    "2:a= 1 3:b=",
