@@ -91,7 +91,7 @@
 //
 // # Large values
 //
-// From cluster version 4 on Pebble keeps versions of 1 KiB and more in blob files, which compactions do not
+// From cluster version 4 on Pebble keeps versions of 512 bytes and more in blob files, which compactions do not
 // write again (blob.go). Counts, sizes and garbage collection read only the tables (version_outline.go). The caller
 // calls KeepUpBlobs when BlobsNeedUpkeep says so.
 //
