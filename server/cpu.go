@@ -27,7 +27,7 @@ func processCPUSeconds() float64 {
 	return seconds(u.Utime) + seconds(u.Stime)
 }
 
-// sweepRestFactor leaves two thirds of the time to other writes, if there are any.
+// sweepRestFactor leaves at least two thirds of the time to requests, if there are any.
 const sweepRestFactor = 2
 
 // sweepStepsMax returns how many steps of sweeps the node has in flight. A step keeps a CPU busy on each of its replicas. More steps

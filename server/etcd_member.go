@@ -10,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/internal/listener"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/replica"
 )
 
 // etcdMember implements etcdapi.Member.
@@ -92,4 +93,6 @@ func (m etcdMember) ClusterSize(ctx context.Context) (keys, bytes uint64, err er
 	return keys, bytes, err
 }
 
-func (m etcdMember) Retention() time.Duration { return m.node.Store().Retention() }
+func (m etcdMember) Retention() time.Duration {
+	return min(m.node.Store().Retention(), replica.CompactionGrace)
+}

@@ -29,7 +29,7 @@ type Member interface {
 	CanSpareDisk(bytes uint64) bool
 	// ClusterSize returns about how many keys the cluster has, and their bytes with those of their newest values.
 	ClusterSize(ctx context.Context) (keys, bytes uint64, err error)
-	// Retention returns how long a revision stays readable at present. It does not block.
+	// Retention returns how long a revision stays readable at present, even if a client compacts. It does not block.
 	Retention() time.Duration
 }
 

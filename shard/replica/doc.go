@@ -40,7 +40,8 @@
 //
 //	read.go:          Store.read                ask the raft group for a read index
 //	read.go:          stateMachine.Confirmed    the replica still led, and has applied enough
-//	read_queue.go:    readQueue.serve           look in the row cache; open one view for the others
+//	read_queue.go:    readQueue.begin           look in the row cache
+//	lookup_queue.go:  lookupQueue.step          open one view for the others; more steps if the disk is slow
 //	read.go:          read.serve                read, check that the view was valid, answer
 //
 // The last check is a seqlock (seqlock.go). If the descriptor changed or a snapshot was installed

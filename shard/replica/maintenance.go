@@ -31,8 +31,11 @@ const (
 	ReasonOtherIndex = maintenance.ReasonOtherIndex
 )
 
-// SetRetention sets how long a revision stays readable after it was allocated, at least. It applies at once, to earlier
-// revisions too, but a GC threshold never goes back. A negative d counts as 0.
+// CompactionGrace is how long a revision stays readable after a client has compacted it, within the retention.
+const CompactionGrace = maintenance.CompactionGrace
+
+// SetRetention sets how long a revision stays readable after it was allocated, unless a client compacts it. It applies
+// at once, to earlier revisions too, but a GC threshold never goes back. A negative d counts as 0.
 func (s *Store) SetRetention(d time.Duration) { s.maintenance.SetRetention(d) }
 
 // Retention returns what SetRetention has set.
@@ -140,6 +143,20 @@ type maintainedStore struct{ *Store }
 
 func (s maintainedStore) Trackers() []*maintenance.Tracker { return s.replicas.inOrder().trackers }
 func (s maintainedStore) AnyDiskFull() bool                { return s.disks.levels.Load() != nil }
+
+func (s maintainedStore) Activity() maintenance.Activity {
+	reads, _ := s.traffic.Reads.Total()
+	writes, delay := s.traffic.Writes.Total()
+	return maintenance.Activity{Newest: s.NewestRevision(), Reads: reads, Writes: writes, WriteDelay: delay}
+}
+
+func (s maintainedStore) RequestedCompaction() shard.Revision {
+	cutoffs, known := s.cfg.Cutoffs()
+	if !known || cutoffs.Requested == shard.MaxRevision || cutoffs.Requested == cutoffs.Restored {
+		return 0 // no record says so, or an import has asked
+	}
+	return cutoffs.Requested
+}
 
 func (s maintainedStore) Tick() {
 	s.trimCountIndexes()

@@ -73,7 +73,8 @@ func NewStore(cfg Config) *Store {
 	s.openView = func() view { return cfg.Engine.NewView() }
 	s.timerQueue = cfg.Env.NewQueue("replica/maintenance")
 	s.maintenance = maintenance.NewManager(maintenance.Config{Store: maintainedStore{s}, Revisions: cfg.Revisions, Env: cfg.Env, Engine: cfg.Engine,
-		Queue: s.timerQueue, DiskPool: cfg.MaintenancePool, Logger: cfg.Logger, Retention: cfg.Retention, CheckInterval: cfg.CheckInterval, GCRate: cfg.GCRate})
+		RestFactor: cfg.Sweeps.RestFactor,
+		Queue:      s.timerQueue, DiskPool: cfg.MaintenancePool, Logger: cfg.Logger, Retention: cfg.Retention, CheckInterval: cfg.CheckInterval, GCRate: cfg.GCRate})
 	return s
 }
 

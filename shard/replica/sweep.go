@@ -50,8 +50,8 @@ import (
 type SweepConfig struct {
 	StepKeys int // that one step deletes; default 1,000
 	StepsMax int // in flight for all leaders of the node; default 4
-	// RestFactor lets sweeps give way. While the cluster is written, a step has half the keys, and its room stays taken for this many
-	// times as long as the step took. Default: sweeps do not give way.
+	// RestFactor lets sweeps and garbage collection yield. While the cluster is in use, a step has a quarter of the keys,
+	// and a rest follows that is at least this many times as long as the step. Default: nothing yields.
 	RestFactor int
 }
 
@@ -64,8 +64,6 @@ const (
 	sweepRetryDelay = 100 * time.Millisecond
 	// sweepStepOverdue is how long a proposed step counts as in flight. A shard that cannot commit must not stop the others.
 	sweepStepOverdue = 250 * time.Millisecond
-	// sweepQuietTime is how long after the last new revision the cluster still counts as written. Sweeps take no revisions.
-	sweepQuietTime = 50 * time.Millisecond
 )
 
 // sweeper makes the steps of sweeps for all leaders of the node. A replica makes one step at a time, so an unrelated write waits for one
@@ -79,8 +77,6 @@ type sweeper struct {
 	mu             sync.Mutex
 	partial, whole []*Replica // wait for their turn; by whether a sweep covers all of the span
 	inFlight       int
-	newest         shard.Revision // when a step last looked
-	writtenUntil   time.Duration  // by the clock of the environment
 }
 
 // sweepState is a replica as the sweeper sees it.
@@ -153,12 +149,9 @@ func (x *sweeper) step(r *Replica) {
 	}
 	p := sweeps[r.sweeping.steps%len(sweeps)]
 	r.sweeping.steps++
-	began, keys, restFactor := x.store.cfg.Env.Now(), x.store.cfg.Sweeps.StepKeys, 0
-	if x.store.cfg.Sweeps.RestFactor > 0 && x.isClusterWritten(began) {
-		keys, restFactor = max(keys/2, 1), x.store.cfg.Sweeps.RestFactor
-	}
+	began, pacer := x.store.cfg.Env.Now(), x.store.maintenance.Pacer()
 	v := x.store.cfg.Engine.NewView()
-	c, err := v.NextSweepStep(p, keys)
+	c, err := v.NextSweepStep(p, pacer.StepKeys(x.store.cfg.Sweeps.StepKeys))
 	if err = errors.Join(err, v.Close()); err != nil {
 		x.store.cfg.Logger.Warn("listing the keys of a large delete", "shard", uint64(r.shardID), "error", err)
 		x.stepEnded(r, err)
@@ -166,23 +159,12 @@ func (x *sweeper) step(r *Replica) {
 		return
 	}
 	x.propose(r, l.Term, &c, func() {
-		if rest := time.Duration(restFactor) * (x.store.cfg.Env.Now() - began); rest > 0 {
-			x.store.cfg.Env.AfterFunc(min(rest, sweepStepOverdue), x.store.timerQueue, x.makeRoom)
+		if rest := pacer.Rest(x.store.cfg.Env.Now()-began, 0); rest > 0 {
+			x.store.cfg.Env.AfterFunc(rest, x.store.timerQueue, x.makeRoom)
 		} else {
 			x.makeRoom()
 		}
 	})
-}
-
-// isClusterWritten reports whether the node has lately learned of a new revision.
-func (x *sweeper) isClusterWritten(now time.Duration) bool {
-	newest := x.store.NewestRevision()
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if newest > x.newest {
-		x.newest, x.writtenUntil = newest, now+sweepQuietTime
-	}
-	return now < x.writtenUntil
 }
 
 // propose proposes a step. It calls inTime when the step has ended, unless it is overdue by then.

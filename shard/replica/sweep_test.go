@@ -254,6 +254,7 @@ func TestStepsOfANodeAreBounded(t *testing.T) {
 // Shard 8 commits nothing, and has the node's only step in flight.
 func TestSweepGivesWayToWrites(t *testing.T) {
 	h := newSweepTest(t, "", func(c *Config) { c.Sweeps.StepsMax, c.Sweeps.RestFactor = 1, 2 })
+	const sweepQuietTime = 50 * time.Millisecond
 	h.beginSweep(h.g, 50, deleteAllOf("f", "k"))
 	expect := func(after time.Duration, swept uint64, proposed int) {
 		t.Helper()

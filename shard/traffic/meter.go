@@ -75,6 +75,14 @@ func (r *Requests) Counts() (c Counts) {
 	return c
 }
 
+// Total returns the number of requests that were served, and the sum of their latencies.
+func (r *Requests) Total() (served uint64, took time.Duration) {
+	for i := range r.buckets {
+		served += r.buckets[i].Load()
+	}
+	return served, time.Duration(r.nanoseconds.Load())
+}
+
 // Served counts a request that has succeeded. If it returns true, the caller must pass the request to Sample or SampleKey.
 func (r *Requests) Served(took time.Duration) (sample bool) {
 	r.buckets[bucketOf(took)].Add(1)

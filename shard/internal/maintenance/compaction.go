@@ -14,7 +14,11 @@ import (
 //
 // A revision is due when a replica's sample of it is older than the retention (gc_threshold.go). If C holds
 // a leader's due revision back, the node advances C to its newest due one. The thresholds follow at the next
-// tick. A client's compaction makes nothing due: retried writes need the versions of the whole retention.
+// tick.
+//
+// A client's compaction makes its revision due, too: it is released when this node has known of it for CompactionGrace.
+// Until then retried writes find their earlier attempts, and scans and transactions that are under way can end.
+// Watches that are behind and the backup hold a released revision like any other.
 //
 // C is never above the newest revision, so the cluster's last write is held back until there is another. The
 // node with its leader reads C again once per retention. No other node of an idle cluster sends anything.
@@ -27,7 +31,15 @@ type compaction struct {
 	learned   shard.Revision // C in the last answer
 	learnedAt time.Duration
 	aged      shard.Revision // the newest C that thresholds may follow
+
+	requested   shard.Revision // by a client
+	requestedAt time.Duration  // when this node learned that
+	released    shard.Revision // the last requested one whose grace has passed
 }
+
+// CompactionGrace is how long a revision stays readable after a client has compacted it, unless the retention ends
+// first. Idle sessions learn a new start revision with each tick, so it is at least twice tickIntervalMax.
+const CompactionGrace = time.Minute
 
 // heldBackKeysMax is the number of deleted keys of a node whose versions may stay for as long as the cluster is idle.
 const heldBackKeysMax = 1000
@@ -37,19 +49,28 @@ func (c *compaction) advanceThresholds(now, retention time.Duration) {
 	if now-c.learnedAt >= c.m.interval()/2 {
 		c.aged = c.learned
 	}
+	c.followRequests(now, min(retention, CompactionGrace))
+	var written uint64
 	var due, dueOfLeaders shard.Revision
 	var heldBack uint64 // deleted keys that wait for C
 	for _, t := range c.m.cfg.Store.Trackers() {
-		t.history.record(t.replica, now, retention)
-		t.proposeThreshold(now-retention, c.aged)
+		s, _ := t.replica.State()
+		t.history.record(&s, now, retention)
+		t.history.noteRelease(&s, c.released)
+		written += t.history.newVersions(&s)
+		t.proposeThreshold(now-retention, c.released, c.aged)
 		if deleted := t.gc.deleted; deleted.UpTo == c.learned {
 			heldBack += deleted.Keys
 		}
 		own := t.history.revisionAt(now-retention, shard.MaxRevision)
+		if s.LastRevision == c.released && s.GCThreshold < c.released {
+			own = c.released
+		}
 		if due = max(due, own); t.replica.Status().Leading {
 			dueOfLeaders = max(dueOfLeaders, own)
 		}
 	}
+	c.m.pacer.tick(now, written)
 	switch {
 	case c.asking || c.aged != c.learned || due == 0:
 	case due == c.learned && (heldBack > heldBackKeysMax || c.m.diskPressure.Load() > 0 || c.m.cfg.Store.AnyDiskFull()):
@@ -58,6 +79,17 @@ func (c *compaction) advanceThresholds(now, retention time.Duration) {
 	case due > c.learned || now-c.learnedAt >= retention:
 		c.asking = true
 		c.m.cfg.Revisions.Compact(due, c.answered)
+	}
+}
+
+// followRequests releases the requested compaction when its grace has passed, and then takes the next one.
+func (c *compaction) followRequests(now, grace time.Duration) {
+	if now-c.requestedAt >= grace {
+		c.released = c.requested
+		c.learned, c.aged = max(c.learned, c.released), max(c.aged, c.released)
+	}
+	if c.released == c.requested {
+		c.requested, c.requestedAt = max(c.requested, c.m.cfg.Store.RequestedCompaction()), now
 	}
 }
 

@@ -88,3 +88,67 @@ func TestFullDiskOfAFollowerCollectsAfterTheLastWrite(t *testing.T) {
 	h.runFor(time.Minute)
 	expect(6, 5)
 }
+
+// newRequestTest returns the only shard of a cluster with a long retention. A client has compacted at revision 100.
+func newRequestTest(t *testing.T, write func(r *fakeReplica)) (*testStore, *fakeReplica) {
+	h := newTestStore(t, 24*time.Hour)
+	h.revisions.alone = true
+	r := h.addShard(7, "\x02b", "\x02m")
+	r.put("\x02k", "value")
+	h.runFor(time.Minute)
+	for range 99 {
+		r.put("\x02k", "value")
+	}
+	write(r)
+	h.requested, h.revisions.compacted = 100, 100
+	return h, r
+}
+
+func TestRequestedCompactionFreesVersionsAfterItsGrace(t *testing.T) {
+	h, r := newRequestTest(t, func(r *fakeReplica) { r.put("\x02k", "value") })
+	h.runFor(CompactionGrace)
+	if threshold, _ := r.revisions(); threshold != 0 {
+		t.Fatalf("threshold %d within the grace", threshold)
+	}
+	h.runFor(3 * tickIntervalMax)
+	if n := h.versions("\x02k"); n != 3 {
+		t.Fatalf("%d versions, want those from 99 to 101", n)
+	}
+	// Samples are over an hour apart, and the next compaction finds its garbage all the same.
+	for range 100 {
+		r.put("\x02k", "value")
+	}
+	h.requested, h.revisions.compacted = 200, 200
+	h.runFor(CompactionGrace + 3*tickIntervalMax)
+	if n := h.versions("\x02k"); n != 3 || h.revisions.compacted != 200 {
+		t.Errorf("%d versions, compacted revision %d", n, h.revisions.compacted)
+	}
+}
+
+func TestRequestedCompactionIsHeld(t *testing.T) {
+	for name, hold := range map[string]func(r *fakeReplica){
+		"by a watch": func(r *fakeReplica) { r.status.NeededByWatches = 40 },
+		"by the backup": func(r *fakeReplica) {
+			r.store.SetBackupPosition(40)
+			r.store.SetBackupHold(time.Hour)
+		},
+	} {
+		h, r := newRequestTest(t, hold)
+		h.runFor(5 * CompactionGrace)
+		if threshold, _ := r.revisions(); threshold != 40 {
+			t.Errorf("%s: threshold %d, want 40", name, threshold)
+		}
+	}
+}
+
+func TestRequestedCompactionAtTheLastWriteFreesALargeDelete(t *testing.T) {
+	h, r := newRequestTest(t, func(*fakeReplica) {})
+	r.overwrite(2*heldBackKeysMax, 2*heldBackKeysMax)
+	r.sweep(0, 2*heldBackKeysMax)
+	_, h.requested = r.revisions()
+	h.revisions.compacted = h.requested
+	h.runFor(5 * CompactionGrace)
+	if n := h.versions("\x02b key 00000"); n != 0 {
+		t.Errorf("%d versions of a deleted key", n)
+	}
+}

@@ -163,7 +163,7 @@ func (k *consistencyChecker) startDigest(t *Tracker, c machine.Check, applied ui
 	}
 }
 
-// step computes a part of the first digest. It runs on the read pool, one at a time.
+// step computes a part of the first digest. It runs on the pool, one at a time.
 func (k *consistencyChecker) step() {
 	k.mu.Lock()
 	if k.closed || len(k.jobs) == 0 {

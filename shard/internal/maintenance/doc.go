@@ -11,11 +11,18 @@
 // node advances the cluster's compacted revision above it (compaction.go). Stale entries of the index of leased keys are
 // removed, too (lease_sweep.go).
 //
+// A client's compaction raises the thresholds after CompactionGrace, without waiting for the retention.
+//
 // Watches that are behind, and the position of the continuous backup, hold a threshold back for a bounded time. They do not
 // hold the compacted revision back, which native watches and scans ignore.
 //
 // The GC threshold is published before anything below it is removed. All garbage of a key is removed together, or the
 // oldest first: a key's tombstone never before the versions that it hides.
+//
+// # Yielding
+//
+// Garbage collection, the sweep of leased keys and the large deletes of package replica share one [Pacer]. It shortens
+// their steps and lengthens their rests by the delay of the node's writes, as far as they still keep up (pacer.go).
 //
 // # Sizes
 //

@@ -23,7 +23,7 @@ import (
 // that has removed less. Suppose that a key was deleted, that its old value was removed here long
 // ago, and that its tombstone is garbage now. The snapshot brings the old value back. The batch
 // would remove the tombstone alone, and the old value would be read again. So the garbage is found
-// on the read pool and removed on the group's turn, during which no snapshot is installed. It is
+// on the pool and removed on the group's turn, during which no snapshot is installed. It is
 // removed only if the replica's seqlock has not changed since before the view was opened.
 //
 // Invariant: no version is removed before the GC threshold that allows it is published. A frozen replica
@@ -106,6 +106,7 @@ type gcState struct {
 	ran                     bool
 	reached                 revisionSample
 	versionsLeft, bytesLeft uint64              // after the run; bytes are estimated
+	bytesKept               uint64              // the same, but at least all that was written above the threshold, which a run skips
 	deleted                 storage.DeletedKeys // that the run had to leave
 	removed                 uint64              // versions, by all runs since the tables were compacted
 	emptied                 bool                // a run has removed most versions, and the replica was not compacted with its neighbours since
@@ -187,6 +188,8 @@ func (t *Tracker) gcNeed() gcNeed {
 		return gcWorthwhile
 	case threshold >= last:
 		return gcFinal
+	case threshold+1 == last && last == m.compaction.released:
+		return gcFinal
 	case threshold+1 == last && t.history.revisionAt(m.cfg.Env.Now()-m.Retention()-m.interval(), last) == last:
 		return gcFinal // the last write is overdue: the compacted revision holds it back
 	}
@@ -207,7 +210,7 @@ func (w *collector) submit() {
 	w.m.cfg.DiskPool.Submit(w.findGarbage)
 }
 
-// findGarbage is the first half of a part. It runs on the read pool.
+// findGarbage is the first half of a part. It runs on the pool.
 func (w *collector) findGarbage() {
 	run := w.run
 	t, status := run.t, run.t.replica.Status()
@@ -251,8 +254,9 @@ func (w *collector) findGarbage() {
 func (w *collector) partOptions(run *gcRun, span shard.Span) storage.GarbageOptions {
 	perPart := int64(float64(max(w.m.gcRate.Load(), 1)) * partInterval.Seconds())
 	removals := min(max(perPart, 1), partRemovalsMax)
+	// DeletesMax does not yield: it decides whether a key's many versions are deleted as a range.
 	return storage.GarbageOptions{Span: span, GCThreshold: run.threshold, DeletesMax: int(removals),
-		VisitsMax: int(min(removals*visitsPerRemoval, partVisitsMax))}
+		VisitsMax: w.m.pacer.StepKeys(int(min(removals*visitsPerRemoval, partVisitsMax)))}
 }
 
 // removeGarbage is the second half of a part. It runs on the group's turn.
@@ -279,13 +283,14 @@ func (w *collector) partEnded(outcome partOutcome) {
 	w.m.cfg.Queue.Submit(w.continueRun)
 }
 
-// continueRun begins the next part when the rate allows it, or ends the run.
+// continueRun begins the next part, or the next run, when the rate and the pacer allow it.
 func (w *collector) continueRun() {
 	run := w.run
 	pause := time.Duration(0)
 	switch run.outcome {
-	case partFailed:
+	case partFailed: // the next tick schedules a run, because it may fail again at once
 		w.end()
+		w.partPending = false
 		return
 	case partDiscarded:
 		pause = partInterval
@@ -296,12 +301,14 @@ func (w *collector) continueRun() {
 		run.deleted.Add(run.garbage.Deleted)
 		run.removals += run.partCost()
 		run.collected += uint64(run.removed)
+		took := w.m.cfg.Env.Now() - run.began
+		pause = w.m.pacer.Rest(took, run.partCost())
 		if run.garbage.Resume == nil {
 			w.finish()
-			return
+			break
 		}
 		run.next = run.garbage.Resume
-		pause = w.timeFor(run.partCost()) - (w.m.cfg.Env.Now() - run.began)
+		pause = max(pause, w.timeFor(run.partCost())-took)
 	}
 	if pause <= 0 {
 		w.resume()
@@ -332,6 +339,7 @@ func (w *collector) finish() {
 	s := &run.t.gc
 	s.ran, s.reached, s.versionsLeft, s.deleted = true, run.reached, run.versions, run.deleted
 	s.bytesLeft = run.bytes / max(run.keys, 1) * run.versions
+	s.bytesKept = max(s.bytesLeft, run.state.Bytes-min(run.reached.bytes, run.state.Bytes))
 	if e := s.estimate.Load(); !s.countsStale.Load() { // else the run has counted parts of other data
 		s.estimate.CompareAndSwap(e, newSizeEstimate(run.keys, run.bytes, fromCount, &run.state))
 	}
@@ -343,17 +351,13 @@ func (w *collector) finish() {
 	w.end()
 }
 
-// end ends a run and looks for the next one.
+// end ends a run.
 func (w *collector) end() {
 	w.after = w.run.t.shardID
-	failed := w.run.outcome == partFailed
 	if w.run.final {
 		w.delayFinalRuns(w.run)
 	}
-	w.run, w.partPending = nil, false
-	if !failed { // otherwise the next tick schedules it, because it may fail again at once
-		w.schedule()
-	}
+	w.run = nil
 }
 
 // delayFinalRuns sets when the next final run may begin. Runs that are worthwhile do not wait.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
 // revisionHistory records samples of a replica's last revision with their times, to propose the GC
@@ -25,6 +26,7 @@ import (
 type revisionHistory struct {
 	samples []revisionSample // oldest first; times and revisions strictly increase
 	reached revisionSample   // the newest sample that is not above the GC threshold
+	written uint64           // versions, at the last tick
 
 	proposing atomic.Bool // a threshold is in flight
 }
@@ -42,9 +44,8 @@ const revisionSamplesMax = 32
 
 // record takes a sample if the replica's last revision is newer than that of the last sample,
 // and drops the samples that the threshold has reached.
-func (h *revisionHistory) record(replica Replica, now, retention time.Duration) {
-	s, ok := replica.State()
-	if !ok || s.LastRevision <= shard.InitialRevision {
+func (h *revisionHistory) record(s *storage.ReplicaState, now, retention time.Duration) {
+	if s.LastRevision <= shard.InitialRevision {
 		return
 	}
 	h.forget(s.GCThreshold)
@@ -67,6 +68,28 @@ func (h *revisionHistory) record(replica Replica, now, retention time.Duration) 
 		}
 		h.samples = append(h.samples, revisionSample{takenAt: now, revision: s.LastRevision, versions: s.Versions, bytes: s.Bytes})
 	}
+}
+
+// noteRelease estimates what was written up to a threshold that has followed a client's compaction. That lies between
+// two samples, which may be hours apart.
+func (h *revisionHistory) noteRelease(s *storage.ReplicaState, released shard.Revision) {
+	r := &h.reached
+	if r.revision >= s.GCThreshold || s.GCThreshold >= s.LastRevision || s.GCThreshold > released ||
+		s.GCThreshold+1 < released {
+		return
+	}
+	fraction := float64(s.GCThreshold-r.revision) / float64(s.LastRevision-r.revision)
+	between := func(low, high uint64) uint64 { return low + uint64(fraction*float64(max(high, low)-low)) }
+	r.revision, r.versions, r.bytes = s.GCThreshold, between(r.versions, s.Versions), between(r.bytes, s.Bytes)
+}
+
+// newVersions returns how many versions the replica has written since the last call.
+func (h *revisionHistory) newVersions(s *storage.ReplicaState) (n uint64) {
+	if h.written > 0 && s.Versions > h.written {
+		n = s.Versions - h.written
+	}
+	h.written = s.Versions
+	return n
 }
 
 // thin drops the sample whose absence leaves the shortest gap. The oldest sample stays, because it
@@ -125,10 +148,11 @@ func (t *Tracker) allowedByBackup(until time.Duration, compacted shard.Revision)
 }
 
 // proposeThreshold proposes as the GC threshold the newest sample that was taken at or before
-// until, if this replica leads and the threshold is lower. It stays below compacted.
-func (t *Tracker) proposeThreshold(until time.Duration, compacted shard.Revision) {
+// until, or released if that is newer, if this replica leads and the threshold is lower. It stays below compacted.
+func (t *Tracker) proposeThreshold(until time.Duration, released, compacted shard.Revision) {
 	h, status := &t.history, t.replica.Status()
-	threshold := max(min(h.revisionAt(until, compacted), status.NeededByWatches), h.revisionAt(until-watchHoldMax, compacted))
+	due := max(h.revisionAt(until, compacted), min(released, status.LastRevision))
+	threshold := max(min(due, status.NeededByWatches), h.revisionAt(until-watchHoldMax, compacted))
 	threshold = min(threshold, t.allowedByBackup(until, compacted), max(compacted, 1)-1)
 	if !status.Leading || status.Descriptor == nil || status.Descriptor.IsFrozen() || threshold <= status.GCThreshold || !h.proposing.CompareAndSwap(false, true) {
 		return

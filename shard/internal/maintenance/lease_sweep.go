@@ -44,9 +44,15 @@ func (w *leaseSweeper) sweep(entries int) {
 		if w.m.closed.Load() {
 			return
 		}
+		began := w.m.cfg.Env.Now()
 		page, err := w.m.cfg.Engine.SweepLeaseIndex(resume)
 		w.m.cfg.Store.ReportOrphans(page.Valid)
-		w.m.cfg.Queue.Submit(func() { w.swept(&page, entries-len(page.Valid), err) })
+		next := func() { w.swept(&page, entries-len(page.Valid), err) }
+		if rest := w.m.pacer.Rest(w.m.cfg.Env.Now()-began, float64(len(page.Valid)+page.Removed)); rest > 0 {
+			w.m.cfg.Env.AfterFunc(rest, w.m.cfg.Queue, next)
+		} else {
+			w.m.cfg.Queue.Submit(next)
+		}
 	})
 }
 

@@ -19,6 +19,9 @@ type Config struct {
 	Queue     env.Queue // the maintenance queue; it runs one step at a time
 	DiskPool  env.Queue // a pool whose steps may read the disk
 	Logger    *slog.Logger
+	// RestFactor is the shortest rest after a step while requests are served, as a multiple of the step's duration. With
+	// 0 nothing yields.
+	RestFactor int
 
 	// Initial values of settings; see their setters.
 	Retention, CheckInterval time.Duration
@@ -31,6 +34,7 @@ type Manager struct {
 	openView func() view
 	checker  consistencyChecker
 	quotas   quotaCounter
+	pacer    Pacer
 	stats    struct{ gcThresholdsProposed, gcRuns, versionsCollected, digests, checksSame, checksDiffer atomic.Uint64 }
 
 	retention atomic.Int64 // nanoseconds
@@ -75,6 +79,7 @@ func NewManager(cfg Config) *Manager {
 	m.SetCheckInterval(cfg.CheckInterval)
 	m.collector.m, m.measurer.m, m.loadMonitor.m = m, m, m
 	m.compaction.m, m.leaseSweeper.m, m.checker.m, m.quotas.m = m, m, m, m
+	m.pacer.m = m
 	m.reclaimer.init(m)
 	m.cfg.Queue.Submit(m.arm)
 	return m

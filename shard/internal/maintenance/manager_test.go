@@ -27,6 +27,8 @@ type testStore struct {
 	replicas    []*fakeReplica
 	trackers    []*Tracker
 	anyDiskFull bool
+	activity    Activity
+	requested   shard.Revision
 }
 
 func newTestStore(t testing.TB, retention time.Duration) *testStore {
@@ -40,10 +42,12 @@ func newTestStore(t testing.TB, retention time.Duration) *testStore {
 	return h
 }
 
-func (h *testStore) Trackers() []*Tracker            { return h.trackers }
-func (h *testStore) AnyDiskFull() bool               { return h.anyDiskFull }
-func (h *testStore) ReportOrphans([]shard.LeasedKey) {}
-func (h *testStore) Tick()                           {}
+func (h *testStore) Trackers() []*Tracker                { return h.trackers }
+func (h *testStore) AnyDiskFull() bool                   { return h.anyDiskFull }
+func (h *testStore) ReportOrphans([]shard.LeasedKey)     {}
+func (h *testStore) Activity() Activity                  { return h.activity }
+func (h *testStore) RequestedCompaction() shard.Revision { return h.requested }
+func (h *testStore) Tick()                               {}
 
 func (h *testStore) check(err error) {
 	if h.t.Helper(); err != nil {

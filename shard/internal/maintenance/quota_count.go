@@ -172,7 +172,7 @@ func (t *Tracker) lane() int {
 
 func (c *quotaCounter) submit() { c.m.cfg.DiskPool.Submit(c.step) }
 
-// step reads one part. It runs on the read pool, one at a time.
+// step reads one part. It runs on the pool, one at a time.
 func (c *quotaCounter) step() {
 	began := c.m.cfg.Env.Now()
 	run := c.beginPart(began)

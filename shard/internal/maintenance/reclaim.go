@@ -78,7 +78,7 @@ func (c *reclaimer) startAny() {
 
 func (c *reclaimer) start(next *Tracker) {
 	c.running, c.after, next.gc.reclaim = true, next.shardID, false
-	removed, dense, bytesLeft := next.gc.removed, c.m.hasDenseGarbage(&next.gc), next.gc.bytesLeft
+	removed, dense, bytesLeft := next.gc.removed, c.m.hasDenseGarbage(&next.gc), next.gc.bytesKept
 	c.pool.Submit(func() { c.compact(next, removed, dense, bytesLeft) })
 }
 

@@ -86,7 +86,7 @@ func emptiedSpans(all []*Tracker) (spans []emptiedSpan) {
 			spans = append(spans, emptiedSpan{span: p.span})
 		}
 		s := &spans[len(spans)-1]
-		s.span.End, s.trackers, s.bytesLeft = shard.MaxKey(s.span.End, p.span.End), append(s.trackers, p.Tracker), s.bytesLeft+p.gc.bytesLeft
+		s.span.End, s.trackers, s.bytesLeft = shard.MaxKey(s.span.End, p.span.End), append(s.trackers, p.Tracker), s.bytesLeft+p.gc.bytesKept
 	}
 	return spans
 }

@@ -89,3 +89,20 @@ func TestEmptiedNeighboursAreCompactedTogether(t *testing.T) {
 		t.Errorf("compacted were %q", compacted)
 	}
 }
+
+// A run skips most versions above the threshold. The tables hold them all the same, and are not worth a compaction.
+func TestVersionsWithinTheRetentionAreNoGarbage(t *testing.T) {
+	h := newTestStore(t, 10*time.Second)
+	r := h.addShard(7, "\x02b", "\x02m")
+	c, compactions := &h.reclaimer, 0
+	const valueBytes = 32 << 10
+	c.spanBytes = func(shard.Span) (uint64, error) { return uint64(h.versions("\x02k") * valueBytes), nil }
+	c.compactReplica = func(context.Context, shard.ID, shard.Span) error { compactions++; return nil }
+	for range 200 {
+		r.put("\x02k", string(make([]byte, valueBytes)))
+		h.runFor(100 * time.Millisecond)
+	}
+	if runs := h.Stats().GCRuns; runs < 2 || compactions > 0 {
+		t.Errorf("%d runs, %d compactions", runs, compactions)
+	}
+}

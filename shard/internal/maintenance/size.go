@@ -146,7 +146,7 @@ func (t *Tracker) needsMeasurement(limit uint64) bool {
 
 func (z *sizeMeasurer) submit() { z.m.cfg.DiskPool.Submit(z.measurePart) }
 
-// measurePart runs on the read pool.
+// measurePart runs on the pool.
 func (z *sizeMeasurer) measurePart() {
 	run, m := z.run, z.m
 	began, status := m.cfg.Env.Now(), run.t.replica.Status()

@@ -44,6 +44,10 @@ type Status struct {
 type Store interface {
 	// Trackers returns those of all replicas, in order of shard ID. The slice is shared.
 	Trackers() []*Tracker
+	// Activity takes no lock of a replica.
+	Activity() Activity
+	// RequestedCompaction returns the newest compacted revision that somebody is known to have asked for, or 0.
+	RequestedCompaction() shard.Revision
 	// AnyDiskFull reports whether the disk of a node of the cluster is full.
 	AnyDiskFull() bool
 	// ReportOrphans gets the keys that a sweep has found with a lease. The lease may have lost its record.
