@@ -78,6 +78,11 @@ func (p *blobPolicy) garbageRatio() float64 {
 	return blobGarbageRatio * float64(max(100-p.diskPressure.Load(), 5)) / 100
 }
 
+// rewritesAreBehind reports whether the garbage exceeds what is tolerated by half.
+func (p *blobPolicy) rewritesAreBehind(m *pebble.Metrics) bool {
+	return blobGarbage(m) > 1.5*p.garbageRatio()
+}
+
 // versionsLower is the lower bound of all versions. Only they follow it.
 var versionsLower = appendDataKey(nil, []byte{shard.UserKeyspace})
 

@@ -14,6 +14,10 @@ const compactionLookInterval = 100 * time.Millisecond
 // compactionLoadInterval is the time between two readings of Pebble's metrics while compactions run.
 const compactionLoadInterval = 250 * time.Millisecond
 
+// rewriteSlots is how many more compactions may run while blob files have too much garbage. Pebble picks the rewrite of
+// a blob file only if no compaction of tables can start. Under steady writes that is so only while these all run.
+const rewriteSlots = 4
+
 // compactedDB is what the scheduler needs of a database.
 type compactedDB interface {
 	pebble.DBForCompaction
@@ -37,6 +41,8 @@ type compactionLoad struct {
 type CompactionScheduler struct {
 	db          compactedDB
 	DiskHasRoom func() bool // for the backlog of paced compactions; nil: always
+	// RewritesAreBehind reports whether blob files have far more garbage than is tolerated; nil: never.
+	RewritesAreBehind func(*pebble.Metrics) bool
 
 	granting sync.Mutex // held while waiting compactions are started, or the load is read
 	load     compactionLoad
@@ -46,6 +52,7 @@ type CompactionScheduler struct {
 	timer   *time.Timer // calls grant; nil while there is no need to look again
 	closed  bool
 	paced   bool // as of the last reading of the load
+	behind  bool // likewise
 	hurried int  // callers of Hurry that are not done
 }
 
@@ -90,6 +97,9 @@ func (s *CompactionScheduler) begin() bool {
 	limit := s.db.GetAllowedWithoutPermission()
 	if s.paced && s.hurried == 0 {
 		limit = min(limit, max(1, runtime.GOMAXPROCS(0)/2))
+	}
+	if s.behind {
+		limit += rewriteSlots
 	}
 	if s.running < limit {
 		s.running++
@@ -145,9 +155,9 @@ func (s *CompactionScheduler) restPerWork() float64 {
 	s.granting.Lock()
 	defer s.granting.Unlock()
 	s.mu.Lock()
-	awaited := s.closed || s.hurried > 0
+	closed, hurried := s.closed, s.hurried > 0
 	s.mu.Unlock()
-	if awaited {
+	if closed {
 		return 0
 	}
 	if elapsed := time.Since(s.load.at); elapsed >= compactionLoadInterval {
@@ -157,9 +167,13 @@ func (s *CompactionScheduler) restPerWork() float64 {
 		if s.DiskHasRoom == nil || s.DiskHasRoom() {
 			s.load.restPerWork = restPerWork(int(m.Levels[0].Sublevels), written)
 		}
+		behind := s.RewritesAreBehind != nil && s.RewritesAreBehind(m)
 		s.mu.Lock()
-		s.paced = s.load.restPerWork > 0
+		s.paced, s.behind = s.load.restPerWork > 0, behind
 		s.mu.Unlock()
+	}
+	if hurried {
+		return 0
 	}
 	return s.load.restPerWork
 }

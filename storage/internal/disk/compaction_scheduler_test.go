@@ -155,3 +155,31 @@ func TestCompactionsOfPebble(t *testing.T) {
 		t.Errorf("%d compactions at once, and the limit is %d", most.Load(), limit)
 	}
 }
+
+type measuredQueue struct{ compactionQueue }
+
+func (*measuredQueue) Metrics() *pebble.Metrics { return new(pebble.Metrics) }
+
+// One compaction of tables takes the only slot for good. What waits behind it starts once rewrites are behind.
+func TestRewritesOfBlobFilesAreNotStarved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q, behind := &measuredQueue{}, false
+		q.limit.Store(1)
+		s := &CompactionScheduler{RewritesAreBehind: func(*pebble.Metrics) bool { return behind }}
+		s.Register(1, q)
+		defer s.Unregister()
+		_, long := s.TrySchedule()
+		long.Started()
+		q.waiting.Store(2 * rewriteSlots)
+		s.TrySchedule()
+		for _, want := range []int32{0, rewriteSlots} {
+			time.Sleep(compactionLoadInterval)
+			long.CumulativeStats(pebble.CompactionGrantHandleStats{})
+			time.Sleep(2 * compactionLookInterval)
+			if got := q.started.Load(); got != want {
+				t.Errorf("behind: %v: %d compactions have started, want %d", behind, got, want)
+			}
+			behind = true
+		}
+	})
+}
