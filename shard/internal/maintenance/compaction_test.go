@@ -152,3 +152,13 @@ func TestRequestedCompactionAtTheLastWriteFreesALargeDelete(t *testing.T) {
 		t.Errorf("%d versions of a deleted key", n)
 	}
 }
+
+func TestRequestedCompactionLeavesAShardWithoutVersionsAlone(t *testing.T) {
+	h := newTestStore(t, longRetention)
+	r := h.addShard(7, "\x02b", "\x02m")
+	r.state.LastRevision, h.requested = shard.InitialRevision, 100
+	h.runFor(5 * CompactionGrace)
+	if n := h.Stats().GCThresholdsProposed; n > 0 {
+		t.Errorf("%d thresholds were proposed", n)
+	}
+}

@@ -151,7 +151,10 @@ func (t *Tracker) allowedByBackup(until time.Duration, compacted shard.Revision)
 // until, or released if that is newer, if this replica leads and the threshold is lower. It stays below compacted.
 func (t *Tracker) proposeThreshold(until time.Duration, released, compacted shard.Revision) {
 	h, status := &t.history, t.replica.Status()
-	due := max(h.revisionAt(until, compacted), min(released, status.LastRevision))
+	due := h.revisionAt(until, compacted)
+	if status.LastRevision > shard.InitialRevision { // else the shard has no versions, like the meta shard
+		due = max(due, min(released, status.LastRevision))
+	}
 	threshold := max(min(due, status.NeededByWatches), h.revisionAt(until-watchHoldMax, compacted))
 	threshold = min(threshold, t.allowedByBackup(until, compacted), max(compacted, 1)-1)
 	if !status.Leading || status.Descriptor == nil || status.Descriptor.IsFrozen() || threshold <= status.GCThreshold || !h.proposing.CompareAndSwap(false, true) {
