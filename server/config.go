@@ -38,6 +38,8 @@ type Config struct {
 	// Member, if it is not nil, makes the node found and join a cluster as etcd does, in place of Join, and serve etcd's
 	// calls that change members. Advertise defaults to the address of its first peer URL.
 	Member *member.Config
+	// EtcdFiles is needed if Member has data of etcd.
+	EtcdFiles EtcdFiles
 	// Peers, if it is not nil, replaces CertsDir and Insecure by etcd's ways to trust other members. It needs Member.
 	Peers *certs.PeerConfig
 	// AuditLog is the file that records changes and refusals; "": none.

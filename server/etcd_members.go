@@ -173,11 +173,11 @@ func (s *server) announceMember(ctx context.Context) {
 	if s.cfg.Member == nil {
 		return
 	}
-	select {
-	case <-s.node.Members().Ready():
-	case <-ctx.Done():
+	if err := (takeoverRunner{s, s.node.Members()}).awaitReady(ctx); err != nil {
+		s.stop(err)
 		return
 	}
+	s.security.hold.members.Store(nil)
 	for name, value := range s.cfg.Member.Settings {
 		_ = retry.Do(ctx, memberChangeBackoff, func() (again bool, err error) {
 			_, err = s.admin.Load().SetSetting(ctx, &pb.SetSettingRequest{Name: name, Value: value})

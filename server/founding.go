@@ -16,6 +16,7 @@ const foundingWait = 3 * time.Second
 // foundingHold holds clients' calls back while the cluster is being founded; see node.Founding.
 type foundingHold struct {
 	founding atomic.Pointer[node.Founding] // nil: the node has not started, and has no service to hold back
+	members  atomic.Pointer[node.Members]  // nil unless the node is a member of etcd, and not ready yet
 }
 
 // wait returns nil if the node may serve clients, perhaps after foundingWait. Its errors are statuses.
@@ -42,4 +43,23 @@ func (h *foundingHold) waitIn(ctx context.Context, r rpc.Rule) error {
 		return nil
 	}
 	return h.wait(ctx)
+}
+
+// waitOnEtcdPort is wait for node.Members.Hold. The cluster port is not held: the takeover needs it, and only members
+// and admins reach it.
+func (h *foundingHold) waitOnEtcdPort(ctx context.Context, r rpc.Rule) error {
+	m := h.members.Load()
+	if m == nil || m.Hold() == nil || r.Has(rpc.WithoutCluster) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, foundingWait)
+	defer cancel()
+	select {
+	case <-m.Ready():
+	case <-ctx.Done():
+	}
+	if err := m.Hold(); err != nil {
+		return api.Status(err)
+	}
+	return nil
 }

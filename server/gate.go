@@ -107,6 +107,11 @@ func (g *gate) admit(ctx context.Context, method string) (authn.Caller, error) {
 // admitBy is admit under a rule. what is the RPC or the route.
 func (g *gate) admitBy(ctx context.Context, what string, r rpc.Rule) (authn.Caller, error) {
 	caller := g.authenticator.ByCertificate(ctx)
+	if caller.PortKind() == authn.EtcdPort {
+		if err := g.hold.waitOnEtcdPort(ctx, r); err != nil {
+			return authn.Caller{}, err
+		}
+	}
 	if _, shown := caller.Certificate(); g.sharesSecret && !shown && r.Has(rpc.Introduces) {
 		return caller, nil // no etcd port has these methods
 	}

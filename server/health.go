@@ -63,7 +63,7 @@ func (h *health) inContact(ctx context.Context) error {
 	if err := h.serving(); err != nil {
 		return err
 	}
-	if err := h.node.Load().Founding().Err(); err != nil {
+	if err := cmp.Or(h.node.Load().Founding().Err(), h.node.Load().Members().Hold()); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, standingWait)

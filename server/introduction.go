@@ -7,6 +7,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -27,6 +28,8 @@ func fromIntroduction(said node.Introduction) *pb.InfoResponse {
 	if said.Cluster.IsZero() {
 		u := &pb.Uninitialized{Token: said.Token, Addresses: said.Addresses, WaitsFor: said.WaitsFor,
 			InitialCluster: said.InitialCluster.Members, InitialClusterTokenDigest: said.InitialCluster.TokenDigest}
+		etcd := said.InitialCluster.Etcd
+		u.EtcdApplied, u.EtcdLastWrite, u.EtcdDigest = etcd.Applied, etcd.LastWrite, etcd.Digest
 		return &pb.InfoResponse{Uninitialized: u, NewestClusterVersion: uint32(said.Newest)}
 	}
 	return &pb.InfoResponse{ClusterId: said.Cluster[:], NodeId: uint64(said.Node), Nodes: fromNodeAddresses(said.Nodes), NewestClusterVersion: uint32(said.Newest)}
@@ -38,8 +41,9 @@ func toIntroduction(r *pb.InfoResponse) (node.Introduction, error) {
 	}
 	newest := api.ToClusterVersion(r.NewestClusterVersion)
 	if u := r.Uninitialized; u != nil {
+		etcd := member.EtcdState{Applied: u.EtcdApplied, LastWrite: u.EtcdLastWrite, Digest: u.EtcdDigest}
 		return node.Introduction{Token: u.Token, Addresses: u.Addresses, WaitsFor: u.WaitsFor, Newest: newest,
-			InitialCluster: node.InitialCluster{Members: u.InitialCluster, TokenDigest: u.InitialClusterTokenDigest}}, nil
+			InitialCluster: node.InitialCluster{Members: u.InitialCluster, TokenDigest: u.InitialClusterTokenDigest, Etcd: etcd}}, nil
 	}
 	cluster, err := api.ToClusterID(r.ClusterId)
 	return node.Introduction{Cluster: cluster, Node: shard.NodeID(r.NodeId), Nodes: toNodeAddresses(r.Nodes), Newest: newest}, err

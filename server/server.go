@@ -221,6 +221,9 @@ func (s *server) serve(ctx context.Context) error {
 	all, ctx := errgroup.WithContext(ctx)
 	s.security.authenticator.Follow(s.node.Policy())
 	s.security.hold.founding.Store(s.node.Founding())
+	if s.cfg.Member != nil {
+		s.security.hold.members.Store(s.node.Members())
+	}
 	s.etcd = s.newEtcdAPI()
 	if s.etcdPort != nil {
 		s.etcdPort.rpc = newEtcdRPC(refuseOtherService)

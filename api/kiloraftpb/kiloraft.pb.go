@@ -537,8 +537,12 @@ type Uninitialized struct {
 	InitialCluster            string                 `protobuf:"bytes,4,opt,name=initial_cluster,json=initialCluster,proto3" json:"initial_cluster,omitempty"` // etcd's flag, sorted, if the node would found a cluster by it
 	InitialClusterTokenDigest uint64                 `protobuf:"fixed64,5,opt,name=initial_cluster_token_digest,json=initialClusterTokenDigest,proto3" json:"initial_cluster_token_digest,omitempty"`
 	SecretKey                 []byte                 `protobuf:"bytes,6,opt,name=secret_key,json=secretKey,proto3" json:"secret_key,omitempty"` // of a member without peer certificates: the public key for JoinResponse.sealed_secret
-	unknownFields             protoimpl.UnknownFields
-	sizeCache                 protoimpl.SizeCache
+	// Of the files that etcd has left in the member's data directory; see member.EtcdState.
+	EtcdApplied   uint64 `protobuf:"varint,7,opt,name=etcd_applied,json=etcdApplied,proto3" json:"etcd_applied,omitempty"`
+	EtcdLastWrite uint64 `protobuf:"varint,8,opt,name=etcd_last_write,json=etcdLastWrite,proto3" json:"etcd_last_write,omitempty"`
+	EtcdDigest    uint64 `protobuf:"fixed64,9,opt,name=etcd_digest,json=etcdDigest,proto3" json:"etcd_digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Uninitialized) Reset() {
@@ -611,6 +615,27 @@ func (x *Uninitialized) GetSecretKey() []byte {
 		return x.SecretKey
 	}
 	return nil
+}
+
+func (x *Uninitialized) GetEtcdApplied() uint64 {
+	if x != nil {
+		return x.EtcdApplied
+	}
+	return 0
+}
+
+func (x *Uninitialized) GetEtcdLastWrite() uint64 {
+	if x != nil {
+		return x.EtcdLastWrite
+	}
+	return 0
+}
+
+func (x *Uninitialized) GetEtcdDigest() uint64 {
+	if x != nil {
+		return x.EtcdDigest
+	}
+	return 0
 }
 
 type InitRequest struct {
@@ -11061,7 +11086,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12!\n" +
 	"\fhttp_address\x18\x03 \x01(\tR\vhttpAddress\x12 \n" +
-	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\"\xe9\x01\n" +
+	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\"\xd5\x02\n" +
 	"\rUninitialized\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12\x1b\n" +
@@ -11069,7 +11094,11 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x0finitial_cluster\x18\x04 \x01(\tR\x0einitialCluster\x12?\n" +
 	"\x1cinitial_cluster_token_digest\x18\x05 \x01(\x06R\x19initialClusterTokenDigest\x12\x1d\n" +
 	"\n" +
-	"secret_key\x18\x06 \x01(\fR\tsecretKey\"j\n" +
+	"secret_key\x18\x06 \x01(\fR\tsecretKey\x12!\n" +
+	"\fetcd_applied\x18\a \x01(\x04R\vetcdApplied\x12&\n" +
+	"\x0fetcd_last_write\x18\b \x01(\x04R\retcdLastWrite\x12\x1f\n" +
+	"\vetcd_digest\x18\t \x01(\x06R\n" +
+	"etcdDigest\"j\n" +
 	"\vInitRequest\x12\x16\n" +
 	"\x06shards\x18\x01 \x01(\rR\x06shards\x12'\n" +
 	"\x0fcluster_version\x18\x02 \x01(\rR\x0eclusterVersion\x12\x1a\n" +

@@ -118,6 +118,7 @@ var All = []Entry{
 			"a cluster that a list founds waits for its voters: a record of the meta shard, and a flag in each store",
 			"a cluster that etcd's flags found has a record of its members; introductions carry those flags, and calls",
 			"members without peer certificates share a secret, which a joining one gets sealed",
+			"introductions and the record of the members describe etcd's data directories while they are taken over",
 			"a user's record may have the revision at which the password was set, which tokens sign",
 			"the record of the backup may say that its trouble is the break of a chain",
 			"the setting placement.leaders, and the record of the leaders' home; nodes report their round trips",

@@ -28,9 +28,29 @@ type Member struct {
 	Started bool
 	// Leaving asks placement to decommission the node, and then to remove the member.
 	Leaving bool
+	// Takeover says what the member still has to do about etcd's files. Until no member has anything, none serves.
+	Takeover TakeoverStep
+	// EtcdDigest is that of these files, unless Takeover is TakenOver.
+	EtcdDigest uint64
 
 	Name                 string
 	PeerURLs, ClientURLs []string
+}
+
+// TakeoverStep is a member's next step in the takeover of etcd's data directories.
+type TakeoverStep byte
+
+// One member Loads while the others have AwaitsLoad. Then all get Fences, in one change.
+const (
+	TakenOver TakeoverStep = iota // or it never had etcd's files
+	Loads
+	AwaitsLoad
+	Fences
+)
+
+// IsTakingOver reports whether a member has a step of the takeover left.
+func (r Roster) IsTakingOver() bool {
+	return slices.ContainsFunc(r, func(m Member) bool { return m.Takeover != TakenOver })
 }
 
 // MemberRole says whether a member may vote, and whether tools may count on that.
@@ -109,7 +129,7 @@ func (r Roster) encode() []byte {
 		if m.Leaving {
 			flags |= 2
 		}
-		b = append(codec.AppendUvarints(b, uint64(m.ID), m.Token), byte(m.Role), flags)
+		b = append(codec.AppendUvarints(b, uint64(m.ID), m.Token, m.EtcdDigest), byte(m.Role), byte(m.Takeover), flags)
 		b = codec.AppendBytes(codec.AppendBytes(b, m.Address), m.Name)
 		for _, urls := range [][]string{m.PeerURLs, m.ClientURLs} {
 			b = codec.AppendUvarints(b, uint64(len(urls)))
@@ -136,10 +156,11 @@ func DecodeRoster(b []byte) (Roster, error) {
 	}
 	roster := Roster{}
 	for n := r.Uvarint(); n > 0 && r.Err() == nil; n-- {
-		m := Member{ID: shard.NodeID(r.Uvarint()), Token: r.Uvarint(), Role: MemberRole(r.Byte())}
+		m := Member{ID: shard.NodeID(r.Uvarint()), Token: r.Uvarint(), EtcdDigest: r.Uvarint()}
+		m.Role, m.Takeover = MemberRole(r.Byte()), TakeoverStep(r.Byte())
 		flags := r.Byte()
-		if m.Role > Promoted || flags > 3 {
-			r.Fail("a member with role %d and flags %d", m.Role, flags)
+		if m.Role > Promoted || m.Takeover > Fences || flags > 3 {
+			r.Fail("a member with role %d, step %d and flags %d", m.Role, m.Takeover, flags)
 		}
 		m.Started, m.Leaving = flags&1 != 0, flags&2 != 0
 		m.Address, m.Name = string(r.Bytes()), string(r.Bytes())

@@ -26,13 +26,16 @@ func (n *Node) Admit(address string, token uint64, done func(Membership, error))
 			done(Membership{}, err)
 			return
 		}
-		allocate := func(done func(shard.NodeID, error)) { n.members.admit(before, address, token, done) }
+		allocate := func(said Introduction, done func(shard.NodeID, error)) {
+			process := catalog.Member{Token: token, Address: address, EtcdDigest: said.InitialCluster.Etcd.Digest}
+			n.members.admit(before, process, done)
+		}
 		n.admitProcess(address, token, allocate, done)
 	})
 }
 
 // idAllocator gets the ID for a node that is admitted.
-type idAllocator func(done func(shard.NodeID, error))
+type idAllocator func(said Introduction, done func(shard.NodeID, error))
 
 func (n *Node) admitProcess(address string, token uint64, allocate idAllocator, done func(Membership, error)) {
 	n.cfg.Peers.Introduce(address, introduceTimeout, func(said Introduction, err error) {
@@ -42,23 +45,23 @@ func (n *Node) admitProcess(address string, token uint64, allocate idAllocator, 
 		case !said.Cluster.IsZero() || said.Token != token:
 			done(Membership{}, &shard.NotReadyError{Reason: fmt.Sprintf("at %s, which is the --advertise of the new node, node %d reaches another process", address, n.cfg.Identity.Node)})
 		default:
-			n.admitBinary(said.Newest, allocate, done)
+			n.admitBinary(said, allocate, done)
 		}
 	})
 }
 
-// admitBinary allocates an ID for a node whose binary has the given newest version.
-func (n *Node) admitBinary(newest clusterversion.Version, allocate idAllocator, done func(Membership, error)) {
+// admitBinary allocates an ID for a node if its binary is new enough.
+func (n *Node) admitBinary(said Introduction, allocate idAllocator, done func(Membership, error)) {
 	n.clusterVersion(func(cluster clusterversion.State, err error) {
 		if err != nil {
 			done(Membership{}, err)
 			return
 		}
-		if err := cluster.CheckBinary(newest); err != nil {
+		if err := cluster.CheckBinary(said.Newest); err != nil {
 			done(Membership{}, denied(err))
 			return
 		}
-		allocate(func(id shard.NodeID, err error) {
+		allocate(said, func(id shard.NodeID, err error) {
 			if err != nil {
 				done(Membership{}, err)
 				return

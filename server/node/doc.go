@@ -23,7 +23,7 @@
 // A cluster that a list of addresses has founded serves only once it is replicated (founding.go).
 //
 // With etcd's flags it founds and joins as etcd does (initialize_member.go), keeps its entry in the list of members, and
-// records the changes that etcd's calls ask for (members*.go).
+// records the changes that etcd's calls ask for (members*.go), and its steps in a takeover of etcd's data.
 //
 // It registers with the cluster and keeps its address book up to date (maintenance.go).
 // It follows the cluster's settings (settings.go) and the cluster version (cluster_version.go). While

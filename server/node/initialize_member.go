@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"hash/fnv"
 	"slices"
@@ -33,6 +34,7 @@ const (
 type InitialCluster struct {
 	Members     string // --initial-cluster in a canonical form; "": the node founds no cluster by that flag
 	TokenDigest uint64
+	Etcd        etcdmember.EtcdState
 }
 
 // memberStart is the part of an Initializer that etcd's flags configure. It belongs to the Initializer's queue, except
@@ -40,7 +42,8 @@ type InitialCluster struct {
 type memberStart struct {
 	cfg      *etcdmember.Config
 	said     InitialCluster
-	peers    []string // the addresses of the list's other members
+	peers    []string                        // the addresses of the list's other members
+	states   map[string]etcdmember.EtcdState // by name, from the last round in which all agreed
 	callers  []string
 	foundsAt time.Duration // not before
 }
@@ -52,14 +55,17 @@ func newMemberStart(cfg *etcdmember.Config, now time.Duration) *memberStart {
 		for _, url := range p.URLs {
 			entries = append(entries, p.Name+"="+url)
 		}
-		if address, err := etcdmember.Address(p.URLs[0]); err == nil && p.Name != cfg.Name {
+		if address, err := etcdmember.Address(p.URLs[0]); err == nil && p.Name != cfg.ListedName() {
 			m.peers = append(m.peers, address)
 		}
 	}
 	if !cfg.Existing {
 		digest := fnv.New64a()
 		_, _ = digest.Write([]byte(cfg.Token)) // it never fails
-		m.said = InitialCluster{strings.Join(slices.Sorted(slices.Values(entries)), ","), digest.Sum64()}
+		m.said = InitialCluster{Members: strings.Join(slices.Sorted(slices.Values(entries)), ","), TokenDigest: digest.Sum64()}
+	}
+	if cfg.Etcd != nil {
+		m.said.Etcd = cfg.Etcd.EtcdState
 	}
 	if len(m.peers) == 0 && cfg.Remote {
 		m.foundsAt = now + loneListen
@@ -111,7 +117,8 @@ func (m *memberStart) decide(now time.Duration, token uint64, answers map[string
 			}
 		}
 	}
-	switch founder := m.cfg.InitialCluster[0].Name; {
+	founder, refusal := m.chooseFounder(answers)
+	switch {
 	case d.err != nil || len(d.members) > 0:
 	case m.cfg.Existing:
 		d.waitsFor = "a cluster at a URL of --initial-cluster. It founds none, because --initial-cluster-state is existing"
@@ -119,8 +126,12 @@ func (m *memberStart) decide(now time.Duration, token uint64, answers map[string
 		d.waitsFor = "an answer from " + strings.Join(silent, ", ") + ", which may have the cluster's data. Start " +
 			"Kiloraft there: a new cluster needs all of its members, and none of them may run etcd itself"
 	case len(obstacles) > 0:
-		d.waitsFor = "the members to agree: " + strings.Join(obstacles, "; ") + ". Correct the flags, and restart"
-	case founder != m.cfg.Name:
+		d.waitsFor = "the members to agree: " + strings.Join(obstacles, "; ") + ". Correct that, and restart"
+	case refusal != nil && len(m.peers) == 0:
+		d.err = refusal
+	case refusal != nil: // the process stays, so that the others find the same
+		d.waitsFor = "an operator: " + refusal.Error()
+	case founder != m.cfg.ListedName():
 		d.waitsFor = "member " + founder + " to found the cluster"
 	case now < m.foundsAt:
 		d.waitsFor = "a few seconds, in which a cluster would call that has a member at this address"
@@ -130,8 +141,44 @@ func (m *memberStart) decide(now time.Duration, token uint64, answers map[string
 	return d
 }
 
+// chooseFounder returns the name of the member that founds: the first of those that have the most of etcd's data, if
+// any has some. Its results count only if all members have answered, and agree.
+func (m *memberStart) chooseFounder(answers map[string]introduced) (founder string, refusal error) {
+	m.states = map[string]etcdmember.EtcdState{}
+	founder = m.cfg.InitialCluster[0].Name
+	digests := map[uint64]uint64{} // by applied index
+	for _, p := range m.cfg.InitialCluster {
+		address, _ := etcdmember.Address(p.URLs[0])
+		state := answers[address].InitialCluster.Etcd
+		if p.Name == m.cfg.ListedName() {
+			state = m.said.Etcd
+		}
+		if m.states[p.Name] = state; state.Applied > m.states[founder].Applied {
+			founder = p.Name
+		}
+		if digest, seen := digests[state.Applied]; seen && digest != state.Digest {
+			refusal = errors.New("etcd's members have different keys at the same index; restore one snapshot on all")
+		}
+		digests[state.Applied] = state.Digest
+	}
+	ahead := 0
+	for _, p := range m.cfg.InitialCluster {
+		if m.states[p.Name].LastWrite > m.states[founder].Applied {
+			ahead++
+		}
+	}
+	if m.cfg.Etcd != nil && ahead > m.cfg.Etcd.Voters/2 {
+		refusal = errors.New("etcd's log has writes that its database lacks, as after kill -9; " + etcdmember.FlushAdvice)
+	}
+	return founder, refusal
+}
+
 func (m *memberStart) disagreement(other InitialCluster) string {
-	switch {
+	switch hasData := m.said.Etcd.Digest != 0; {
+	case hasData != (other.Etcd.Digest != 0):
+		return "has etcd's data directory and this member has none, or the reverse; restore or remove the data on all"
+	case hasData && (other.Members != m.said.Members || other.TokenDigest != m.said.TokenDigest):
+		return "has the data of another cluster of etcd, or another list of its members; " + etcdmember.FlushAdvice
 	case other.Members == "":
 		return "does not have --initial-cluster-state=new"
 	case other.Members != m.said.Members:
@@ -146,11 +193,20 @@ func (m *memberStart) disagreement(other InitialCluster) string {
 // because nobody sees the list before they are (Founding).
 func (m *memberStart) options(advertise string, token uint64) InitOptions {
 	o := InitOptions{Shards: 1}
-	for i, p := range m.cfg.InitialCluster {
-		o.roster = append(o.roster, catalog.Member{ID: firstNode + shard.NodeID(i), Name: p.Name, PeerURLs: p.URLs})
+	list := m.cfg.InitialCluster
+	own := slices.IndexFunc(list, func(p etcdmember.Peer) bool { return p.Name == m.cfg.ListedName() })
+	for i, p := range slices.Concat(list[own:], list[:own]) {
+		listed := catalog.Member{ID: firstNode + shard.NodeID(i), Name: p.Name, PeerURLs: p.URLs}
+		if listed.EtcdDigest = m.states[p.Name].Digest; listed.EtcdDigest != 0 {
+			listed.Takeover = catalog.AwaitsLoad
+		}
+		o.roster = append(o.roster, listed)
 	}
 	self := &o.roster[0]
-	self.Token, self.Address, self.Started = token, advertise, true
+	if m.cfg.Etcd != nil {
+		self.Takeover = catalog.Loads
+	}
+	self.Name, self.Token, self.Address, self.Started = m.cfg.Name, token, advertise, true
 	self.PeerURLs, self.ClientURLs = m.cfg.PeerURLs, m.cfg.ClientURLs
 	if len(o.roster) > 1 {
 		o.voters = catalog.VotersOfMembers(len(o.roster))

@@ -33,6 +33,7 @@ type Members struct {
 	follower follower
 	roster   atomic.Pointer[catalog.Roster]
 	ready    chan struct{}
+	fenced   atomic.Bool // this process has put the decoy in place of etcd's database
 
 	// These belong to the node's queue.
 	version uint64 // Node.metaVersion before the last read after which nothing was to do
@@ -134,6 +135,8 @@ func (m *Members) follow() {
 			switch {
 			case err != nil:
 				m.followLater()
+			case m.hasOtherEtcdData(self):
+				n.cfg.Stop(errOtherEtcdData)
 			case r != nil && self == nil:
 				m.findOutWhyUnlisted()
 			case r != nil && !(self.Started && self.Name == m.cfg.Name && slices.Equal(self.ClientURLs, m.cfg.ClientURLs)):
@@ -141,7 +144,7 @@ func (m *Members) follow() {
 			case m.isReady():
 				m.version = version
 				m.followLater()
-			case n.founding.Err() == nil && (r == nil || self.Role != catalog.Joining):
+			case n.founding.Err() == nil && !r.IsTakingOver() && (r == nil || self.Role != catalog.Joining):
 				close(m.ready)
 				m.followLater()
 			default:

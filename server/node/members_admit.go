@@ -21,22 +21,26 @@ func (m *Members) checkListed(r catalog.Roster, address string) error {
 //
 // Invariant: an ID is given to one process. An empty store at the address of a member that has had one has forgotten
 // that member's votes. So that member is removed, and the store joins as a new one.
-func (m *Members) admit(before catalog.Roster, address string, token uint64, done func(shard.NodeID, error)) {
-	seen := memberAt(before, address)
+func (m *Members) admit(before catalog.Roster, process catalog.Member, done func(shard.NodeID, error)) {
+	seen := memberAt(before, process.Address)
 	switch {
 	case before == nil:
 		m.catalog.AllocateNode(done)
+	case process.EtcdDigest != 0 && process.EtcdDigest != seen.EtcdDigest:
+		done(0, &shard.DeniedError{Reason: errOtherEtcdData.Error()})
 	case seen.Leaving:
-		done(0, &shard.NotReadyError{Reason: "the member at " + address + " is being removed"})
-	case seen.Token == 0 || seen.Token == token: // the second: an answer was lost
-		m.assign(*seen, catalog.Member{ID: seen.ID, Token: token, Address: address}, done)
+		done(0, &shard.NotReadyError{Reason: "the member at " + process.Address + " is being removed"})
+	case seen.Token == 0 || seen.Token == process.Token: // the second: an answer was lost
+		process.ID = seen.ID
+		m.assign(*seen, process, done)
 	default:
 		m.catalog.AllocateNode(func(id shard.NodeID, err error) {
 			if err != nil {
 				done(0, err)
 				return
 			}
-			m.assign(*seen, catalog.Member{ID: id, Token: token, Address: address}, done)
+			process.ID = id
+			m.assign(*seen, process, done)
 		})
 	}
 }
@@ -50,12 +54,18 @@ func (m *Members) assign(seen, admitted catalog.Member, done func(shard.NodeID, 
 			return nil, &shard.NotReadyError{Reason: "the member at " + admitted.Address + " has just changed"}
 		case own != nil:
 			own.Token, own.Address = admitted.Token, admitted.Address
+			if admitted.EtcdDigest == 0 { // it has lost etcd's files
+				own.Takeover, own.EtcdDigest = catalog.TakenOver, 0
+			}
 		default:
 			admitted.Role, admitted.PeerURLs = catalog.Joining, old.PeerURLs
 			if old.Role == catalog.Learning {
 				admitted.Role = catalog.Learning
 			}
-			old.Leaving = true
+			if admitted.EtcdDigest != 0 {
+				admitted.Takeover = old.Takeover
+			}
+			old.Leaving, old.Takeover, old.EtcdDigest = true, catalog.TakenOver, 0
 			return append(r, admitted), nil
 		}
 		return r, nil

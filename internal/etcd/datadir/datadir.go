@@ -83,6 +83,24 @@ func (d Dir) PlaceDecoy() error {
 	return WriteFile(d.Database(), []byte(decoy))
 }
 
+// Fence keeps etcd's database as db.etcd, and puts the decoy in its place. The caller has saved the intent.
+func (d Dir) Fence() error {
+	if state, err := d.Inspect(); err != nil || state != Etcd {
+		return err
+	}
+	kept := d.Database() + ".etcd"
+	if err := os.Remove(kept); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := os.Link(d.Database(), kept); err != nil {
+		return err
+	}
+	if err := syncDir(filepath.Dir(kept)); err != nil {
+		return err
+	}
+	return d.PlaceDecoy()
+}
+
 // WriteFile creates or replaces a private file, and its folders, atomically and durably.
 func WriteFile(path string, content []byte) error {
 	if err := makeDir(filepath.Dir(path)); err != nil {

@@ -5,6 +5,7 @@
 //	member/kiloraft.pem           the secret of members without peer certificates
 //	member/auto-tls.pem           the certificate of --auto-tls
 //	member/snap/db                the decoy: a line of text in place of etcd's database
+//	member/snap/db.etcd           etcd's database, after a takeover
 //	member/wal/                   empty, unless etcd has left files there
 //
 // Tools take snap/db and wal/ for the sign that a member has joined. etcd refuses the decoy; without it, etcd would

@@ -194,24 +194,33 @@ func (m *importer) count(kv *mvccpb.KeyValue, total int64) (bool, error) {
 	return ok, err
 }
 
-// admit reports whether a key can be stored. If it cannot and may not be skipped, the error is an ErrUnsupported.
-func (m *importer) admit(kv *mvccpb.KeyValue) (bool, error) {
-	var reason string
+// CheckKey returns an ErrUnsupported unless a key can be stored.
+func CheckKey(kv *mvccpb.KeyValue) error {
+	if reason := whyUnsupported(kv); reason != "" {
+		return fmt.Errorf("key %s %s: %w", quoted(kv.Key), reason, ErrUnsupported)
+	}
+	return nil
+}
+
+func whyUnsupported(kv *mvccpb.KeyValue) string {
 	switch {
 	case len(kv.Key) > client.KeyBytesMax:
-		reason = fmt.Sprintf("has %d bytes, the limit is %d", len(kv.Key), client.KeyBytesMax)
+		return fmt.Sprintf("has %d bytes, the limit is %d", len(kv.Key), client.KeyBytesMax)
 	case len(kv.Value) > client.ValueBytesMax:
-		reason = fmt.Sprintf("has a value of %d bytes, the limit is %d", len(kv.Value), client.ValueBytesMax)
+		return fmt.Sprintf("has a value of %d bytes, the limit is %d", len(kv.Value), client.ValueBytesMax)
 	case kv.Lease < 0:
-		reason = fmt.Sprintf("has a lease with the negative ID %d", kv.Lease)
-	default:
-		return true, nil
+		return fmt.Sprintf("has a lease with the negative ID %d", kv.Lease)
 	}
-	if !m.SkipUnsupported {
-		return false, fmt.Errorf("key %s %s: %w", quoted(kv.Key), reason, ErrUnsupported)
+	return ""
+}
+
+// admit reports whether a key can be stored. If it cannot and may not be skipped, the error is an ErrUnsupported.
+func (m *importer) admit(kv *mvccpb.KeyValue) (bool, error) {
+	if err := CheckKey(kv); err == nil || !m.SkipUnsupported {
+		return err == nil, err
 	}
 	m.result.Skipped++
-	m.Warn(fmt.Sprintf("skipped: key %s %s", quoted(kv.Key), reason))
+	m.Warn(fmt.Sprintf("skipped: key %s %s", quoted(kv.Key), whyUnsupported(kv)))
 	return false, nil
 }
 

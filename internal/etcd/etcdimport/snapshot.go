@@ -30,6 +30,11 @@ func FromSnapshot(ctx context.Context, cfg Config, s Snapshot) (Result, error) {
 		return Result{}, fmt.Errorf("snapshot %s: %w", s.Path, err)
 	}
 	defer r.Close()
+	return FromReader(ctx, cfg, r)
+}
+
+// FromReader is FromSnapshot for a file that is open.
+func FromReader(ctx context.Context, cfg Config, r *etcdsnapshot.Reader) (Result, error) {
 	return run(ctx, cfg, snapshot{r}, (*importer).firstCopy)
 }
 

@@ -20,7 +20,8 @@ const (
 	authEnabled     = "\x01"
 	authRevisionKey = "authRevision"
 
-	savedKey = "Kiloraft.saved" // sorts before compactionKeys
+	appliedKey = "consistent_index"
+	savedKey   = "Kiloraft.saved" // sorts before compactionKeys
 
 	tombstoneMark = 't'
 )

@@ -26,6 +26,7 @@ var ErrDamaged = errors.New("no intact snapshot of etcd")
 type Reader struct {
 	Revision int64           // of the store
 	Leases   map[int64]int64 // the time to live in seconds, by ID
+	Applied  uint64          // the index of the last entry of etcd's log that the database has
 	// Saved is when Kiloraft wrote this file, or the one from which its etcd was restored; zero: it did not.
 	Saved time.Time
 
@@ -135,19 +136,30 @@ func (r *Reader) readSummary(database io.ReaderAt, size int64) (err error) {
 	})
 }
 
-// Voters returns the number of etcd's members that are no learners.
-func (r *Reader) Voters() (voters int, err error) {
+// Member is one of etcd's members.
+type Member struct {
+	ID        uint64
+	PeerURLs  []string
+	IsLearner bool
+}
+
+// Members returns etcd's members.
+func (r *Reader) Members() (members []Member, err error) {
 	err = r.db.walk(r.buckets[memberBucket], func(member record) error {
-		var m struct{ IsLearner bool }
+		var m Member
 		if err := json.Unmarshal(member.value, &m); err != nil {
 			return damaged("a member's record: %v", err)
 		}
-		if !m.IsLearner {
-			voters++
-		}
+		members = append(members, m)
 		return nil
 	})
-	return voters, err
+	return members, err
+}
+
+// Voters returns the number of etcd's members that are no learners.
+func (r *Reader) Voters() (voters int, err error) {
+	members, err := r.Members()
+	return len(slices.DeleteFunc(members, func(m Member) bool { return m.IsLearner })), err
 }
 
 func (r *Reader) readRevision() error {
@@ -167,6 +179,9 @@ func (r *Reader) readRevision() error {
 	return r.db.walk(r.buckets[metaBucket], func(m record) error {
 		if string(m.key) == savedKey && len(m.value) == 8 {
 			r.Saved = time.Unix(0, int64(binary.BigEndian.Uint64(m.value)))
+		}
+		if string(m.key) == appliedKey && len(m.value) == 8 {
+			r.Applied = binary.BigEndian.Uint64(m.value)
 		}
 		if !slices.Contains(compactionKeys, string(m.key)) {
 			return nil

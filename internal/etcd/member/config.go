@@ -29,6 +29,9 @@ type Config struct {
 	InitialCluster []Peer // --initial-cluster, with this member, sorted by name
 	Token          string // --initial-cluster-token
 	Existing       bool   // --initial-cluster-state=existing: the member joins, and never founds
+
+	// Etcd, if it is not nil, says that the data directory is taken over. The fields above then describe etcd's cluster.
+	Etcd *EtcdData
 }
 
 // Peer is a member in --initial-cluster.
@@ -36,6 +39,9 @@ type Peer struct {
 	Name string
 	URLs []string // in the order of the flag
 }
+
+// ByName is the order of Config.InitialCluster.
+func ByName(a, b Peer) int { return cmp.Compare(a.Name, b.Name) }
 
 // ParseCluster parses the value of --initial-cluster, like "a=https://10.0.0.1:2380,b=https://10.0.0.2:2380". A name
 // that is repeated has several URLs. The peers are sorted by name. Its error is a shard.InvalidError.
@@ -56,7 +62,7 @@ func ParseCluster(text string) ([]Peer, error) {
 		}
 		peers[i].URLs = append(peers[i].URLs, peerURL)
 	}
-	slices.SortFunc(peers, func(a, b Peer) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(peers, ByName)
 	return peers, nil
 }
 
@@ -120,7 +126,7 @@ func (c *Config) Check() error {
 			return err
 		}
 	}
-	if !slices.ContainsFunc(c.InitialCluster, func(p Peer) bool { return p.Name == c.Name }) {
+	if !slices.ContainsFunc(c.InitialCluster, func(p Peer) bool { return p.Name == c.ListedName() }) {
 		return &shard.InvalidError{Field: "--initial-cluster", Reason: fmt.Sprintf("lacks this member's --name %q", c.Name)}
 	}
 	return CheckURLs(c.PeerURLs)

@@ -26,7 +26,7 @@ var layers = [][]string{
 	{"server/internal/authn", "internal/bulkload", "internal/backup/repository", "server/etcdapi/concurrencypb"},
 	{"server/internal/rpc"},
 	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "server/internal/httpport", "server/internal/listener", "internal/backup", "internal/etcd/etcdimport", "internal/backup/restore", "internal/format1"},
-	{"server/internal/gateway", "server/internal/legacy"},
+	{"server/internal/gateway", "server/internal/legacy", "internal/etcd/takeover"},
 	{"server/internal/console"},
 	{"server", "test/sim", "internal/bench"},
 	{"internal/testkit/clustertest"},
@@ -51,12 +51,12 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// Addresses need package net.
 	"internal/input/address": {imports: []string{"internal/input"}, importers: []string{"client", "server", "cmd"}},
 	// URLs need package net.
-	"internal/etcd/member": {imports: []string{"shard"}, importers: []string{"server", "server/node", "server/etcdapi", "server/internal/admin", "cmd", "test/sim", "internal/testkit/clustertest"}},
+	"internal/etcd/member": {imports: []string{"shard"}, importers: []string{"server", "server/node", "server/etcdapi", "server/internal/admin", "cmd", "test/sim", "internal/testkit/clustertest", "internal/etcd/takeover"}},
 	// The data directory of etcd consists of real files.
-	"internal/etcd/datadir": {importers: []string{"server", "cmd"}},
+	"internal/etcd/datadir": {importers: []string{"server", "cmd", "internal/etcd/takeover"}},
 	// Snapshots of etcd need real files.
 	"internal/etcd/spool":         {importers: []string{"internal/etcd/etcdsnapshot", "internal/etcd/etcdimport"}},
-	"internal/etcd/etcdsnapshot":  {imports: []string{"internal/etcd/spool"}, importers: []string{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "internal/etcd/etcdimport"}},
+	"internal/etcd/etcdsnapshot":  {imports: []string{"internal/etcd/spool"}, importers: []string{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "internal/etcd/etcdimport", "internal/etcd/takeover"}},
 	"internal/testkit/lint":       {},
 	"internal/testkit/cputest":    {},
 	"internal/testkit/porttest":   {imports: []string{"internal/env/child"}, importers: []string{"test/releases", "internal/testkit/clustertest"}},

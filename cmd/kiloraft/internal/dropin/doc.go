@@ -6,6 +6,7 @@
 //	translate.go       limits and settings
 //	ports.go           the ports for members and for clients, and their certificates
 //	member.go          the name, the flags --initial-* and the data directory
+//	takeover.go        a data directory that has etcd's files
 //	log.go             etcd's format of the log, and the notification of systemd
 //
 // Invariant: a flag that restricts access is honoured or refused, or Kiloraft is always stricter. It is never ignored.

@@ -1,7 +1,10 @@
 package dropin
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,7 +18,7 @@ func translate(args string, environment ...string) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return f.Translate()
+	return f.Translate(context.Background(), slog.New(slog.DiscardHandler))
 }
 
 func start(t *testing.T, args string, environment ...string) *Node {
@@ -74,7 +77,7 @@ func TestIntentOutlivesItsFlags(t *testing.T) {
 	if m := n.Config.Member; !m.Existing || len(m.InitialCluster) != 2 {
 		t.Fatalf("without the flags the member is %+v", m)
 	}
-	if err := n.Fulfil(); err != nil {
+	if err := errors.Join(n.Fulfil(), os.MkdirAll(n.Config.Store+"/table", 0o700)); err != nil {
 		t.Fatal(err)
 	}
 	if n, err := translate("--initial-cluster nonsense"); err != nil || !n.Config.Member.Existing {
@@ -82,16 +85,12 @@ func TestIntentOutlivesItsFlags(t *testing.T) {
 	}
 }
 
-func TestEtcdsDatabaseIsRefused(t *testing.T) {
+func TestADamagedDatabaseIsNoEmptyStore(t *testing.T) {
 	dir := datadir.Dir(t.TempDir())
 	if err := datadir.WriteFile(dir.Database(), make([]byte, 4096)); err != nil {
 		t.Fatal(err)
 	}
-	n, err := translate("", "ETCD_DATA_DIR="+string(dir))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := n.Prepare(); err == nil || !strings.Contains(err.Error(), "etcd's database") {
+	if _, err := translate("", "ETCD_DATA_DIR="+string(dir)); err == nil || !strings.Contains(err.Error(), "snap/db") {
 		t.Errorf("got %v", err)
 	}
 }

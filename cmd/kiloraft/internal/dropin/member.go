@@ -78,18 +78,13 @@ func (f *Flags) member(i datadir.Intent) (*member.Config, error) {
 
 // Prepare makes the data directory ready for server.Run.
 func (n *Node) Prepare() error {
-	state, err := n.dir.Inspect()
-	if err != nil {
-		return err
-	}
-	if state == datadir.Etcd {
-		return fmt.Errorf("%s is etcd's database; name a new --data-dir, and load the file with `kiloraft import etcd`",
-			n.dir.Database())
+	if n.state == datadir.Etcd {
+		return n.signCertificate()
 	}
 	if err := n.save(n.intent); err != nil {
 		return err
 	}
-	if state == datadir.Empty {
+	if n.state == datadir.Empty {
 		if err := n.dir.PlaceDecoy(); err != nil {
 			return err
 		}

@@ -2,13 +2,16 @@ package dropin
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
+	"github.com/kiloraft/kiloraft/internal/etcd/takeover"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/shard"
@@ -19,32 +22,46 @@ type Node struct {
 	Config server.Config
 
 	dir           datadir.Dir
+	state         datadir.State
+	etcd          *takeover.Files // nil unless the state is datadir.Etcd
 	intent, saved datadir.Intent
 	selfSignedFor []string // hosts of --auto-tls; nil: the flag has no effect
 }
 
-// Translate returns the node. It reads the data directory, and writes nothing.
-func (f *Flags) Translate() (n *Node, err error) {
-	n = &Node{dir: f.Dir()}
-	if n.saved, err = n.dir.Intent(); err != nil {
+// Translate returns the node. It reads the data directory, and writes nothing. The caller closes the Node.
+func (f *Flags) Translate(ctx context.Context, log *slog.Logger) (*Node, error) {
+	n := &Node{dir: f.Dir()}
+	if err := f.translate(ctx, n, log); err != nil {
+		n.Close()
 		return nil, err
 	}
-	n.intent = f.intent(n.saved)
-	c := &n.Config
-	if c.Member, err = f.member(n.intent); err != nil {
-		return nil, err
-	}
+	return n, nil
+}
+
+func (f *Flags) translate(ctx context.Context, n *Node, log *slog.Logger) (err error) {
 	if err := f.checkLimits(); err != nil {
-		return nil, err
+		return err
+	}
+	if n.state, err = n.dir.Inspect(); err != nil {
+		return err
+	}
+	if n.saved, err = n.dir.Intent(); err != nil {
+		return err
+	}
+	c := &n.Config
+	if n.intent = f.intent(n.saved); n.state == datadir.Etcd {
+		err = f.takeOver(ctx, n, log)
+	} else {
+		c.Member, err = f.member(n.intent)
+	}
+	if err != nil {
+		return err
 	}
 	c.Store, c.AuditLog = n.dir.Store(), f.Text("audit-log")
 	if c.Member.Settings, err = f.settings(); err != nil {
-		return nil, err
+		return err
 	}
-	if err := f.peerPort(n); err != nil {
-		return nil, err
-	}
-	return n, f.clientPort(n)
+	return cmp.Or(f.peerPort(n), f.clientPort(n))
 }
 
 // settings returns the cluster's settings that flags have given.

@@ -57,10 +57,11 @@ func runAsEtcd(ctx context.Context, cc *cli.Context, flags *dropin.Flags,
 	if err != nil {
 		return err
 	}
-	node, err := flags.Translate()
+	node, err := flags.Translate(ctx, log)
 	if err != nil {
 		return err
 	}
+	defer node.Close()
 	c := &node.Config
 	c.Version, c.Logger = cc.Build.String(), log
 	if c.Locality, err = parseLocality(flags.Text("locality"), log); err != nil {

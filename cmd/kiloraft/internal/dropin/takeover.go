@@ -1,0 +1,60 @@
+package dropin
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+
+	"github.com/kiloraft/kiloraft/internal/etcd/member"
+	"github.com/kiloraft/kiloraft/internal/etcd/takeover"
+)
+
+// etcdFiles implements server.EtcdFiles.
+type etcdFiles struct {
+	*takeover.Files
+	node *Node
+}
+
+// Fence first records that there is a store. So a directory that loses it is refused, and never served empty.
+func (e etcdFiles) Fence() error {
+	if err := e.node.Fulfil(); err != nil {
+		return err
+	}
+	return e.node.dir.Fence()
+}
+
+// takeOver makes the node a member of the cluster that etcd's files describe. The flags --initial-cluster* mean nothing
+// then, as in etcd.
+func (f *Flags) takeOver(ctx context.Context, n *Node, log *slog.Logger) (err error) {
+	if n.etcd, err = takeover.Open(ctx, n.dir, log); err != nil {
+		return err
+	}
+	files, own := n.etcd, n.etcd.OwnURLs()
+	if !f.Given("initial-advertise-peer-urls") {
+		n.intent.PeerURLs = strings.Join(own, ",")
+	}
+	n.intent.Cluster, n.intent.State, n.intent.Fulfilled = "", "existing", true // for the time after the fence
+	m, err := f.member(n.intent)
+	if err != nil {
+		return err
+	}
+	m.Etcd, m.InitialCluster, m.Token, m.Existing = &files.EtcdData, files.Members, fmt.Sprint(files.Cluster), false
+	address, _ := member.Address(m.PeerURLs[0])
+	switch {
+	case m.Alone || len(files.Members) == 1:
+		m.InitialCluster, m.Etcd.Voters = []member.Peer{{Name: files.Self, URLs: m.PeerURLs}}, 1
+	case !slices.ContainsFunc(own, func(url string) bool { return member.IsAt(url, address) }):
+		return fmt.Errorf("etcd lists this member at %s; give that as --initial-advertise-peer-urls", own[0])
+	}
+	n.Config.Member, n.Config.EtcdFiles = m, etcdFiles{files, n}
+	return nil
+}
+
+// Close releases etcd's files, if there are any.
+func (n *Node) Close() {
+	if n.etcd != nil {
+		n.etcd.Close()
+	}
+}
