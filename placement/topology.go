@@ -8,8 +8,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// siteRoundTrip is the round-trip time below which two nodes are in one site. The zones of a region form one.
-const siteRoundTrip = 5 * time.Millisecond
+// SiteRoundTrip is the round-trip time below which two nodes are in one site. The zones of a region form one.
+const SiteRoundTrip = 5 * time.Millisecond
 
 // Topology is where the nodes are.
 type Topology struct {
@@ -64,7 +64,7 @@ func (t *Topology) site(first ...shard.NodeID) []shard.NodeID {
 	for i := 0; i < len(site); i++ {
 		rest = slices.DeleteFunc(rest, func(id shard.NodeID) bool {
 			d := t.RoundTrip(site[i], id)
-			near := d > 0 && d < siteRoundTrip
+			near := d > 0 && d < SiteRoundTrip
 			if near {
 				site = append(site, id)
 			}
@@ -121,7 +121,7 @@ func (t *Topology) nearestSite() (nearest []shard.NodeID) {
 // isNearer reports whether site a is a third nearer to a majority than site b, and by more than zones are apart.
 func (t *Topology) isNearer(a, b []shard.NodeID) bool {
 	near, far := t.majorityRoundTrip(a), t.majorityRoundTrip(b)
-	return far-near >= max(far/3, siteRoundTrip)
+	return far-near >= max(far/3, SiteRoundTrip)
 }
 
 // majorityRoundTrip returns the time in which the first live node of a site hears from a majority of the nodes. The site

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
@@ -27,6 +28,8 @@ const (
 	handOverReportTimeout = 500 * time.Millisecond
 	// slowNodeLeaders is more than any node leads.
 	slowNodeLeaders = 1 << 32
+	// farNodeLeaders is more than any node leads, and less than slowNodeLeaders.
+	farNodeLeaders = 1 << 30
 )
 
 // handOver moves the leaders off a node that is about to stop, so that no shard waits for an
@@ -114,8 +117,8 @@ func (h *handOver) lookForSuccessors() {
 }
 
 // findTargets asks the other nodes who can take leaders. done gets them with the number of shards
-// that each leads. Slow nodes count as leading the most. late: a node did not answer in time, and may
-// the next time.
+// that each leads. Slow nodes count as leading the most, then those of other sites.
+// late: a node did not answer in time, and may the next time.
 func (h *handOver) findTargets(done func(leaders map[shard.NodeID]uint64, late bool)) {
 	leaders, late := make(map[shard.NodeID]uint64), false
 	slowPeers := [][]*pb.SlowPeer{h.prober.slowPeers()}
@@ -128,6 +131,7 @@ func (h *handOver) findTargets(done func(leaders map[shard.NodeID]uint64, late b
 		late = late || errors.Is(err, context.DeadlineExceeded)
 	}, func() {
 		avoidSlowNodes(leaders, slowPeers)
+		avoidOtherSites(leaders, h.prober.roundTrips())
 		done(leaders, late)
 	})
 }
@@ -144,6 +148,16 @@ func avoidSlowNodes(leaders map[shard.NodeID]uint64, slowPeers [][]*pb.SlowPeer)
 		}
 		if 2*votes > len(slowPeers)-1 { // the node has no say itself
 			leaders[id] += slowNodeLeaders
+		}
+	}
+}
+
+// avoidOtherSites makes near nodes the first choice, so that leaders stay at home if another node is there.
+func avoidOtherSites(leaders map[shard.NodeID]uint64, roundTrips []*pb.PeerRoundTrip) {
+	for _, peer := range roundTrips {
+		id := shard.NodeID(peer.Node)
+		if _, mayLead := leaders[id]; mayLead && time.Duration(peer.Nanoseconds) >= placement.SiteRoundTrip {
+			leaders[id] += farNodeLeaders
 		}
 	}
 }

@@ -67,3 +67,29 @@ func TestHomeOutlastsElectionsAndReturns(t *testing.T) {
 		}
 	})
 }
+
+func TestANodeThatStopsLeavesItsLeadersAtHome(t *testing.T) {
+	runDistant(t, usualRoundTrip, func(d *distant) {
+		d.Sleep(10 * time.Second)
+		home := d.run.cluster.placementReport().GetHome()
+		d.Require(len(home) == 2, "the home is %v", home)
+		stopping, near := d.nodes[0], d.nodes[1]
+		d.gather(stopping)
+		over := false
+		stopping.node.HandOver(10*time.Second, func(int) { over = true })
+		d.Until("the leaders are handed over", func() bool { return over })
+		d.Sleep(time.Second)
+		for _, s := range d.run.cluster.shards() {
+			d.Require(d.Leader(s.ID) == near, "the leader of shard %d has left the home", s.ID)
+		}
+		stopping.Crash(true, 0)
+		stopping.Start()
+	}, func(cfg *Config) {
+		cfg.RoundTrip = func(a, b int) time.Duration {
+			if max(a, b) < 2 {
+				return ms
+			}
+			return usualRoundTrip
+		}
+	})
+}
