@@ -17,13 +17,14 @@ import (
 //
 // A crash in between loses nothing: the entries are in the log, and are applied after the start.
 //
-// In three cases all entries that wait are applied in the same round:
+// In four cases all entries that wait are applied in the same round:
 //
 //   - The replica leads now. Until it has applied everything it cannot serve.
 //   - One of the entries is urgent: it changes the configuration, splits the shard, takes long to apply, or is the first
 //     one of a new leader. Others act on a new configuration at once. The child of a split needs a
 //     majority. And the callers of a former leader wait for what comes before its successor's
 //     first entry.
+//   - A reader waits for one of them (await_apply.go).
 //   - Many bytes wait, in this group or in all groups of the worker.
 //
 // Invariant: while entries wait, their group is on the worker's list and its timer is running, or it is
@@ -40,6 +41,8 @@ type committedEntries struct {
 	bytes  int64
 	urgent bool // one of the entries must not wait
 	listed bool // the group is on the worker's list
+
+	awaited Position // by a reader; see ApplyUpTo
 }
 
 // addCommitted adds the entries of a MsgStorageApply to those that wait. A replica that sleeps wakes: others are to
@@ -87,6 +90,7 @@ func (g *Group) stageApply(r *round) {
 	if len(c.msg.Entries) == 0 {
 		return
 	}
+	c.urgent = c.urgent || c.msg.Entries[0].Index <= c.awaited.Index
 	if _, leads := g.raft.leads(); !leads && !c.urgent && c.bytes < waitingBytesMax && g.worker.waitingBytes < waitingBytesMaxWorker {
 		g.worker.letWait(g)
 		return

@@ -2,6 +2,7 @@ package raftgroup
 
 import (
 	"fmt"
+	"sync/atomic"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -22,6 +23,8 @@ type Group struct {
 	mailbox mailbox
 	status  publishedStatus
 	settled settledState
+
+	appended atomic.Uint64 // see LastAppended
 
 	// Owned by the group's turn, except where a type says otherwise:
 

@@ -108,6 +108,7 @@ func (g *Group) stageAppend(r *round, m *raftpb.Message) {
 		}
 		// Append deletes every entry above the last one in the same batch.
 		g.log.Append(r.appendBatch(), m.Entries)
+		g.appended.Store(m.Entries[len(m.Entries)-1].Index)
 		if slices.ContainsFunc(m.Entries, func(e raftpb.Entry) bool { return e.Type == raftpb.EntryConfChangeV2 }) {
 			// The leader that proposed this change had applied the one before it, and the message
 			// says that the earlier one is committed. That must be durable too. A replica that

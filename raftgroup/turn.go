@@ -56,6 +56,7 @@ func (g *Group) turn(r *round) {
 	for _, q := range m.requests {
 		q.run()
 	}
+	g.commitAwaited()
 	g.proposals.accept(m.proposals)
 	g.proposals.propose(r)
 	g.reads.accept(m.reads)

@@ -72,7 +72,9 @@ func (q *Request) setTarget(route *Route, replica shard.ReplicaID) {
 		q.part.End = route.Descriptor.Span.End
 	}
 	part := *q.rangeCommand
-	part.Start, part.End = q.part.Start, q.part.End
+	if !q.stale || q.revision != 0 { // else the replica needs the whole range to choose a revision
+		part.Start, part.End = q.part.Start, q.part.End
+	}
 	q.command = shard.AppendCommand(q.command[:0], &part)
 }
 

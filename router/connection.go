@@ -21,11 +21,13 @@ type node struct {
 	address string
 
 	// Owned by the turn:
-	conn         *connection // nil: none is open, nor being opened
-	failures     int         // connections that failed since the last handshake
-	failedAt     time.Duration
-	retryAt      time.Duration
-	flushPending bool // the node is in Router.flushNodes
+	conn          *connection // nil: none is open, nor being opened
+	failures      int         // connections that failed since the last handshake
+	failedAt      time.Duration
+	retryAt       time.Duration
+	connectedAt   time.Duration // when conn was opened
+	handshakeTime time.Duration // the shortest from there to the server handshake; 0: there was none
+	flushPending  bool          // the node is in Router.flushNodes
 	pathChoice
 
 	// mu also guards the attempts that are queued or sent here, and the second half of
@@ -150,7 +152,7 @@ func (r *Router) connect(n *node) {
 	conn := &connection{router: r, node: n, number: r.streams, open: true, fillPending: true, outstanding: map[uint64]*Request{}, bundles: map[uint64]*bundle{}}
 	conn.fillFn = conn.fill
 	conn.handshakeTimer.owner, conn.healthTimer.owner = conn, timerFunc(func() { r.checkHealth(conn) })
-	n.conn = conn
+	n.conn, n.connectedAt = conn, r.now
 	r.stats.connections.Add(1)
 	r.openStream(conn)
 	conn.stream.Ready(conn.fillFn)
@@ -193,6 +195,9 @@ func (r *Router) handshakeReceived(conn *connection, h shard.ServerHandshake) {
 		return
 	}
 	conn.accepted, r.loginError = true, nil
+	if took := max(r.now-n.connectedAt, 1); n.handshakeTime == 0 || took < n.handshakeTime {
+		n.handshakeTime = took
+	}
 	r.pathWorks(conn)
 	n.mu.Lock()
 	conn.newest = h.NewestRevision

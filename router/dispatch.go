@@ -21,6 +21,9 @@ func (r *Router) dispatch(q *Request) {
 		r.dispatchToNode(q)
 		return
 	}
+	if r.dispatchLocally(q) {
+		return
+	}
 	route, ok := r.routeOf(q)
 	if !ok {
 		r.waitForRoute(q)
@@ -139,10 +142,15 @@ func (r *Router) ShardBoundaries(span shard.Span, reverse bool, n int, done func
 // chooseReplica returns the replica for the next attempt, and its node, which is nil if no
 // replica can be reached. It chooses the leader, unless it is not known, its node does not
 // answer, or it has just refused this request; then the voters in turn, one more at each backoff.
-// A read that any replica may serve goes to the voters in turn from the start.
+// A read that any replica may serve goes to the voters in turn from the start, a stale one to the nearest.
 func (r *Router) chooseReplica(q *Request, route *Route) (*node, shard.ReplicaID) {
 	avoid := q.avoid
 	q.avoid = 0
+	if q.anyReplica && q.stale {
+		if n, replica := r.nearestVoter(route, avoid); n != nil {
+			return n, replica
+		}
+	}
 	if q.anyReplica {
 		r.rotation++
 		if n, replica := r.nextVoter(route, r.rotation, func(m shard.Replica) bool { return m.ID != avoid }); n != nil {

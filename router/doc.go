@@ -32,6 +32,9 @@
 // One event loop (turn.go) does all of that. Callers put requests into its inbox, and streams put
 // events there. One turn processes all of them, and each node gets one frame.
 //
+// A node's router sends a read at a revision to the node's own replica, if that can serve it. A stale read goes to the
+// nearest replica (nearest.go).
+//
 // # How a write takes effect once
 //
 // The simple case: a write is sent, and its answer arrives. Most errors prove that the attempt

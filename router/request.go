@@ -25,12 +25,14 @@ type Request struct {
 	key []byte
 	// rangeCommand is a scan, usage or delete-range with the caller's bounds; nil for other kinds.
 	rangeCommand *shard.Command
-	system       bool         // in the system keyspace, which the meta shard holds
-	oneShard     bool         // see Options.OneShard
-	onlyRoute    bool         // the request ends when it has a route; see Locate
-	onlyNode     shard.NodeID // see Options.Node
-	size         int          // bytes that count against Config.QueueBytesMax; 0: not counted
-	deadline     timer        // set if the caller named a timeout
+	system       bool           // in the system keyspace, which the meta shard holds
+	oneShard     bool           // see Options.OneShard
+	stale        bool           // see shard.Command.Stale
+	revision     shard.Revision // of a get or a scan that the own node may serve; else 0
+	onlyRoute    bool           // the request ends when it has a route; see Locate
+	onlyNode     shard.NodeID   // see Options.Node
+	size         int            // bytes that count against Config.QueueBytesMax; 0: not counted
+	deadline     timer          // set if the caller named a timeout
 	completer    Completer
 	restore      *restoreProgress // nil for requests that belong to no restore
 	subscription *subscription    // of a watch; nil for other requests

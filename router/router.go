@@ -43,6 +43,9 @@ type Config struct {
 	RestoringIsFinal bool
 	// RoundTrip extends the timeouts of new connections. Only nodes measure it; nil: none is known.
 	RoundTrip *retry.RoundTrip
+	// LocalReplica returns the replica on the router's own node that serves a read at a revision without asking, and
+	// its descriptor, or nil. The read begins at a full key, or in reverse below it. Only nodes set it.
+	LocalReplica func(key []byte, reverse bool, revision shard.Revision) (shard.ReplicaID, *shard.Descriptor)
 	// DirectOnly keeps the router from reaching nodes through its endpoints, also with a RelayDialer.
 	// Nodes set it: they need each other's own addresses anyway.
 	DirectOnly bool
@@ -160,6 +163,9 @@ func (r *Router) Cluster() shard.ClusterID {
 	defer r.shared.Unlock()
 	return r.shared.cluster
 }
+
+// NewestRevision returns the newest revision that the router has received, or 0. No completed request has a newer one.
+func (r *Router) NewestRevision() shard.Revision { return shard.Revision(r.newest.Load()) }
 
 // Meta returns the meta shard as far as the router knows it, and the node that leads it (0:
 // not known). ok is false before the first contact.
@@ -297,7 +303,10 @@ func (r *Router) prepare(q *Request, cmd *shard.Command, options *Options) {
 		q.deadline.at = r.clock() + timeout
 	}
 	q.system, q.anyReplica, q.oneShard = cmd.System(), cmd.AnyReplica, options.OneShard
-	q.onlyNode = options.Node
+	q.onlyNode, q.stale = options.Node, cmd.Stale
+	if (cmd.Kind == shard.KindGet || cmd.Kind == shard.KindScan) && !q.system && !q.oneShard {
+		q.revision = cmd.Revision
+	}
 	if cmd.Retry {
 		q.outcome = marked
 	}

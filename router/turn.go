@@ -108,6 +108,9 @@ func (r *Router) finish(q *Request, res shard.Result, err error) {
 	}
 	q.state, q.result, q.err = stateDone, res, err
 	r.observeRevision(res.Revision)
+	if q.kind == shard.KindGet {
+		r.observeRevision(shard.Revision(res.Count))
+	}
 	if q.internal != nil {
 		q.internal(res, err)
 		return

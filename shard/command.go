@@ -163,7 +163,12 @@ type Command struct {
 	// AnyReplica lets a follower serve a read at a revision, if its last revision is not
 	// below that. Otherwise it returns a NotLeaderError.
 	AnyReplica bool
-	Revision   Revision // 0: the latest state
+	// Stale sends a get or a scan with AnyReplica to the nearest replica. Without a Revision that replica chooses one
+	// which it can serve. The End of such a scan is not cut to the shard.
+	Stale bool
+	// AtNewest lets the leader of a get without a Revision ask for the cluster's newest one, and read at it.
+	AtNewest bool
+	Revision Revision // 0: the latest state
 
 	// For KindCompareDigest: the log index of the KindComputeDigest, and the applied index of
 	// the view from which the leader computed its digest. The latter matters for unversioned
@@ -202,10 +207,15 @@ const (
 	flagNoWait    = 1 << 6
 	flagCount     = 1 << 7 // of KindScan
 	flagMergeable = 1 << 7 // of KindSplit
+	flagAtNewest  = 1 << 3 // of KindGet
+	flagStale     = 1 << 4 // of KindGet and KindScan
 )
 
 // MarkRetry sets the retry mark of an encoded command.
 func MarkRetry(command []byte) { command[1] |= flagRetry }
+
+// MarkAnyReplica sets AnyReplica in an encoded command.
+func MarkAnyReplica(command []byte) { command[1] |= flagAny }
 
 // AppendCommand appends the encoding of c to b.
 func AppendCommand(b []byte, c *Command) []byte {
@@ -220,6 +230,12 @@ func AppendCommand(b []byte, c *Command) []byte {
 	}
 	if c.Mergeable {
 		flags |= flagMergeable
+	}
+	if c.AtNewest {
+		flags |= flagAtNewest
+	}
+	if c.Stale {
+		flags |= flagStale
 	}
 	b = append(b, byte(c.Kind), flags)
 	b = binary.BigEndian.AppendUint64(b, uint64(c.Op.Session))
@@ -322,12 +338,15 @@ func DecodeCommand(b []byte, c *Command) error {
 		c.Expect = r.Bytes()
 		c.Value = r.Rest()
 	case KindGet:
+		c.ExpectAbsent, c.AtNewest = false, flags&flagAtNewest != 0
+		c.Remove, c.Stale = false, flags&flagStale != 0
 		c.Revision = r.revision()
 		c.Key = r.Rest()
 	case KindGetChanged:
 		c.Expect = r.Bytes()
 		c.Key = r.Rest()
 	case KindScan:
+		c.Remove, c.Stale = false, flags&flagStale != 0
 		c.Limit = r.Uvarint()
 		c.Bytes = r.Uvarint()
 		c.Revision = r.revision()

@@ -58,8 +58,24 @@ func (c *Command) Check() error {
 	default:
 		return unknownKind()
 	}
-	if c.AnyReplica && c.Revision == 0 {
+	if c.AnyReplica && c.Revision == 0 && !c.Stale {
 		return &InvalidError{Field: "revision", Reason: "is missing: only a read at a revision may be served by any replica"}
+	}
+	if c.Stale || c.AtNewest {
+		return c.checkChosenRevision()
+	}
+	return nil
+}
+
+// checkChosenRevision checks a read whose replica may choose the revision.
+func (c *Command) checkChosenRevision() error {
+	isGet := c.Kind == KindGet && c.Key[0] == UserKeyspace
+	isScan := c.Kind == KindScan && c.Start[0] == UserKeyspace
+	switch {
+	case c.Stale && (!c.AnyReplica || (!isGet && !isScan)):
+		return &InvalidError{Field: "command", Reason: "is stale, and no read of user keys at any replica"}
+	case c.AtNewest && (!isGet || c.AnyReplica || c.Revision != 0):
+		return &InvalidError{Field: "command", Reason: "is at the newest revision, and no get of a user key at its leader"}
 	}
 	return nil
 }

@@ -288,3 +288,12 @@ func TestLimitsOfFormats(t *testing.T) {
 	l.Add("lease %d", MaxLeaseID)
 	l.Check()
 }
+
+func TestFormatOfReadsAtAChosenRevision(t *testing.T) {
+	s := goldentest.NewSamples(t, "v8_chosen_revision", *update)
+	key := []byte("\x02key")
+	s.Bytes("a get at the newest revision", AppendCommand(nil, &Command{Kind: KindGet, Key: key, AtNewest: true}))
+	s.Bytes("a stale get", AppendCommand(nil, &Command{Kind: KindGet, Key: key, AnyReplica: true, Stale: true}))
+	s.Bytes("a stale scan", AppendCommand(nil, &Command{Kind: KindScan, Start: key, End: []byte{3}, AnyReplica: true, Stale: true}))
+	s.Check()
+}

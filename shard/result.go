@@ -33,6 +33,7 @@ type Result struct {
 	Resume []byte
 	// Count is the number of keys that a delete-range deleted or a scan counted, or of allocated revisions. From
 	// cluster version 4 on, a guarded write that its leader has answered as a read has the revision of that read here.
+	// So has a get with Stale or AtNewest, unless its node is older than cluster version 8.
 	Count uint64
 	// Results has one element for each operation of the executed list of a batch, in its order. They
 	// have no Results themselves.

@@ -39,7 +39,9 @@ func drawCommand(t *rapid.T) Command {
 		c.ExpectAbsent, c.Remove = rapid.Bool().Draw(t, "absent"), rapid.Bool().Draw(t, "remove")
 	case KindGet:
 		c.Key, c.Revision = drawBytes(t, "key"), drawRevision(t, "revision")
+		c.Stale, c.AtNewest = rapid.Bool().Draw(t, "stale"), rapid.Bool().Draw(t, "at newest")
 	case KindScan:
+		c.Stale = rapid.Bool().Draw(t, "stale")
 		c.Start, c.End = drawBytes(t, "start"), drawBytes(t, "end")
 		c.Limit, c.Bytes, c.Revision = rapid.Uint64().Draw(t, "limit"), rapid.Uint64().Draw(t, "bytes"), drawRevision(t, "revision")
 		c.Reverse, c.KeysOnly = rapid.Bool().Draw(t, "reverse"), rapid.Bool().Draw(t, "keys only")

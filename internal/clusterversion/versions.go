@@ -122,6 +122,8 @@ var All = []Entry{
 			"a user's record may have the revision at which the password was set, which tokens sign",
 			"the record of the backup may say that its trouble is the break of a chain",
 			"the setting placement.leaders, and the record of the leaders' home; nodes report their round trips",
+			"datagrams that close a follower up to a revision",
+			"flags of reads whose replica chooses the revision, which need no finalization",
 		},
 	},
 }

@@ -224,6 +224,9 @@ func (c *Cluster) check(n shard.NodeID, t shard.Target, cmd *shard.Command) erro
 		return err
 	}
 	wanted := shard.Span{Start: cmd.RoutingKey(), End: append(bytes.Clone(cmd.RoutingKey()), 0)}
+	if cmd.Stale && cmd.Kind == shard.KindScan { // its range is not cut to the shard
+		c.cutToShard(t.Shard, cmd)
+	}
 	if cmd.Kind.IsRange() {
 		wanted = shard.Span{Start: cmd.Start, End: cmd.End}
 	}
@@ -255,6 +258,16 @@ func (c *Cluster) check(n shard.NodeID, t shard.Target, cmd *shard.Command) erro
 		return shard.ErrCompacted
 	}
 	return nil
+}
+
+func (c *Cluster) cutToShard(id shard.ID, cmd *shard.Command) {
+	for _, s := range c.shards {
+		if span := s.Descriptor.Span; s.Descriptor.ID == id && cmd.Reverse {
+			cmd.Start = shard.MaxKey(cmd.Start, span.Start)
+		} else if s.Descriptor.ID == id {
+			cmd.End = shard.MinKey(cmd.End, span.End)
+		}
+	}
 }
 
 // isCompacted reports whether a compare needs versions that may have been removed.

@@ -316,11 +316,14 @@ func (c *Cluster) executeRead(cmd *shard.Command) shard.Result {
 	}
 	switch cmd.Kind {
 	case shard.KindGet:
-		v, ok := c.read(string(cmd.Key), revision)
-		if !ok {
-			return shard.Result{}
+		var res shard.Result
+		if v, ok := c.read(string(cmd.Key), revision); ok {
+			res = shard.Result{Found: true, Value: v.bytes, Revision: v.revision}
 		}
-		return shard.Result{Found: true, Value: v.bytes, Revision: v.revision}
+		if cmd.Stale || cmd.AtNewest {
+			res.Count = uint64(revision)
+		}
+		return res
 	case shard.KindScan:
 		res := c.scan(cmd, revision)
 		if !cmd.System() {

@@ -1,9 +1,12 @@
 package node
 
-import "github.com/kiloraft/kiloraft/shard"
+import (
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/replica"
+)
 
-// The first byte of a datagram between nodes says for which part of a node it is. Package revision
-// has all values that are not listed here.
+// The first byte of a datagram between nodes says for which part of a node it is. Package replica
+// has 48 and 49, and package revision all other values that are not listed here.
 const (
 	datagramProbe       byte = 16 // see prober
 	datagramProbeAnswer byte = 17
@@ -20,6 +23,10 @@ func (n *datagramSender) SendDatagram(target shard.NodeID, datagram []byte) bool
 // receiveDatagram is the host's Config.OnDatagram.
 func (n *Node) receiveDatagram(source shard.NodeID, datagram []byte) {
 	if len(datagram) == 0 {
+		return
+	}
+	if replica.IsCloseDatagram(datagram[0]) {
+		n.store.Closer().ReceiveDatagram(source, datagram)
 		return
 	}
 	switch datagram[0] {

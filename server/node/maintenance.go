@@ -21,6 +21,7 @@ const (
 	findInterval        = time.Second            // between questions to the addresses of --join
 	addressesInterval   = 5 * time.Second        // between reads of the nodes' records
 	supervisionInterval = 500 * time.Millisecond // between checks of who leads the meta shard
+	closeInterval       = 500 * time.Millisecond // between ticks of the store's closer
 )
 
 // maintenance is what a node does by itself, periodically, on its own queue: it registers
@@ -58,6 +59,7 @@ func (n *Node) startMaintenance() {
 	n.queue.Submit(n.maintenance.settings.refresh)
 	n.queue.Submit(n.disks.check)
 	n.queue.Submit(n.catchUp.step)
+	n.periodically(closeInterval, n.closeReplicas)
 	n.handOverQueue.Submit(n.leaveLeadersIfStalled)
 	n.handOverQueue.Submit(n.watchStanding)
 	if n.cfg.ProcessorTime != nil {
@@ -87,6 +89,11 @@ func (n *Node) afterOn(queue env.Queue, d time.Duration, step func()) {
 // an idle node at the same moments.
 func (n *Node) periodically(interval time.Duration, step func()) {
 	n.after(env.UntilNext(n.cfg.Env, interval), step)
+}
+
+func (n *Node) closeReplicas() {
+	n.store.Closer().Tick()
+	n.periodically(closeInterval, n.closeReplicas)
 }
 
 const notRegistered = "the node is not registered with the cluster yet, and tries again"

@@ -193,7 +193,7 @@ func New(cfg Config) (*Node, error) {
 	n.paths.init(&cfg, n.queue)
 	n.router = router.New(router.Config{
 		Env: cfg.Env, Dialer: cfg.Dialer, Endpoints: n.endpoints(), Cluster: cfg.Identity.Cluster, Logger: cfg.Logger, Timeout: requestTimeout, DirectOnly: true,
-		RestoringIsFinal: true, RoundTrip: &n.roundTrip,
+		RestoringIsFinal: true, RoundTrip: &n.roundTrip, LocalReplica: n.localReplica,
 	})
 	n.addresses.OnChange(n.router.AddNodeAddresses)
 	n.maintenance.catalog = catalog.New(n.router, cfg.Env, n.queue)
@@ -232,6 +232,7 @@ func New(cfg Config) (*Node, error) {
 		ScanPool: cfg.Env.NewPool("scans", cores), Counts: cfg.Counts, Sweeps: cfg.Sweeps, Rates: n.rates, WriteBytesMax: cfg.WriteBytesMax,
 		Lessor: n.lessor, Leases: n.leases, LeasesKnownAlive: n.leases.KnownAlive, MetaRecovered: n.metaRecovered, CommandVersion: cfg.CommandVersion,
 		DescriptorChanged: n.descriptorChanged, MetaLeaderChanged: n.metaLeaderChanged, RoundTrip: &n.roundTrip, Logger: cfg.Logger,
+		SendDatagram: (*datagramSender)(n).SendDatagram, RoutedRevision: n.router.NewestRevision,
 	})
 	n.disks = newDisks(n)
 	n.quotas.init(n)
@@ -332,6 +333,14 @@ func (n *Node) Host() *raftgroup.Host { return n.host }
 
 // Revisions returns what allocates revisions for the node's leaders.
 func (n *Node) Revisions() replica.RevisionClient { return n.revisions }
+
+// RoundTrip returns the measured round-trip time to the farthest node.
+func (n *Node) RoundTrip() *retry.RoundTrip { return &n.roundTrip }
+
+// localReplica is router.Config.LocalReplica. Nothing reads at a revision before n.store is set.
+func (n *Node) localReplica(key []byte, reverse bool, at shard.Revision) (shard.ReplicaID, *shard.Descriptor) {
+	return n.store.Closer().Serving(key, reverse, at)
+}
 
 // Router returns the node's own router to the cluster.
 func (n *Node) Router() *router.Router { return n.router }

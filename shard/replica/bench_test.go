@@ -19,6 +19,8 @@ func (instantGroup) Propose(p *raftgroup.Proposal) error {
 func (instantGroup) Read(raftgroup.ReadRequest) error                              { return nil }
 func (instantGroup) ProposeMembership(uint64, shard.MembershipChange, func(error)) {}
 func (instantGroup) Confirm(raftgroup.ReadRequest) error                           { return nil }
+func (instantGroup) ApplyUpTo(raftgroup.Position)                                  {}
+func (instantGroup) LastAppended() uint64                                          { return 0 }
 func (instantGroup) IsSettled(uint64) bool                                         { return false }
 func (instantGroup) RunOnTurn(func(), func(error))                                 {}
 

@@ -76,6 +76,10 @@ type Config struct {
 	Logger            *slog.Logger
 	// RoundTrip extends timeouts, and lets batches of writes overlap if it is long. nil: all nodes are near.
 	RoundTrip *retry.RoundTrip
+	// SendDatagram reaches Closer.ReceiveDatagram on another node, and does not keep the datagram. nil: all are lost.
+	SendDatagram func(target shard.NodeID, datagram []byte) bool
+	// RoutedRevision returns the newest revision that the node's router has received. nil: none.
+	RoutedRevision func() shard.Revision
 	// Rates has the buckets that the commands of clients draw from. nil: nothing is limited.
 	Rates *ratelimit.Limiter
 	// CommandVersion returns the cluster version that a command belongs to, for tests; default:
@@ -140,6 +144,12 @@ func (c *Config) setDefaults() {
 	if c.LeasesKnownAlive == nil {
 		c.LeasesKnownAlive = func([]shard.LeaseID, shard.Revision) bool { return false }
 	}
+	if c.SendDatagram == nil {
+		c.SendDatagram = func(shard.NodeID, []byte) bool { return false }
+	}
+	if c.RoutedRevision == nil {
+		c.RoutedRevision = func() shard.Revision { return 0 }
+	}
 	if c.Leases == nil {
 		c.Leases = noLeases{}
 	}
@@ -165,6 +175,8 @@ type group interface {
 	ProposeMembership(term uint64, m shard.MembershipChange, done func(error))
 	RunOnTurn(run func(), abandoned func(error))
 	IsSettled(term uint64) bool
+	ApplyUpTo(p raftgroup.Position)
+	LastAppended() uint64
 }
 
 // view is a consistent view of the engine; *storage.View is one.

@@ -53,7 +53,8 @@
 // has everything that can be read at R, and serves the read without asking other replicas, whether
 // it leads or not. If its last revision is below R, the leader waits for its own writes that may
 // have a revision up to R, and then serves the read like one of the latest state
-// (read_at_revision.go). A follower returns a NotLeaderError. No read writes to the log.
+// (read_at_revision.go). A follower serves it if its leader has closed it up to R (closure.go),
+// which the node's [Closer] asks for. Otherwise it returns a NotLeaderError. No read writes to the log.
 //
 // The first page of a scan of the latest state returns a revision that has its state, and the
 // client reads later pages at it. For a scan over several shards the client asks for the newest

@@ -39,6 +39,10 @@ func (s *Store) execute(q *shard.Request, trusted bool, st *Stream, reply func(s
 			return
 		}
 	}
+	if err == nil && trusted && c.Revision != 0 && !c.MayWrite() {
+		// A node's router has it from the cluster. The revision to read at may be a user's.
+		s.learnRevision(c.StartRevision)
+	}
 	var r *Replica
 	if err == nil {
 		r, err = s.admit(&q.Target, &c)

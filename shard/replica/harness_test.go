@@ -166,6 +166,10 @@ type turnRequest struct {
 	abandoned func(error)
 }
 
+func (g *fakeGroup) ApplyUpTo(raftgroup.Position) {}
+
+func (g *fakeGroup) LastAppended() uint64 { return 0 }
+
 func (g *fakeGroup) IsSettled(uint64) bool { return g.settled }
 
 func (g *fakeGroup) RunOnTurn(run func(), abandoned func(error)) {

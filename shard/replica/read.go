@@ -51,8 +51,16 @@ func (s *Store) read(r *Replica, q *shard.Request, c *shard.Command, reply func(
 	s.stats.read(c)
 	rd.measurement = s.measure(c, rd.arrivedAt)
 	rd.id, rd.epochVersion, rd.command = q.ID, q.Target.EpochVersion, *c
-	if c.Revision != 0 {
+	switch {
+	case c.Revision != 0:
 		rd.readAtRevision()
+		return
+	case c.Stale:
+		rd.command.Revision = r.staleRevision(c)
+		rd.readAtRevision()
+		return
+	case c.AtNewest:
+		rd.readAtNewest()
 		return
 	}
 	if c.Kind == shard.KindScan && s.gate.IsActive(clusterversion.V6) {
@@ -124,6 +132,9 @@ func (rd *read) begin() bool {
 		// A view that is opened from now on has all versions up to the last published revision.
 		rd.lastRevision = shard.Revision(r.lastRevision.Load())
 		rd.parts = r.parts.Load()
+		if rd.isClosed() {
+			rd.lastRevision, rd.parts = rd.command.Revision, nil
+		}
 		if c := &rd.command; c.Revision == 0 && c.Kind != shard.KindGet {
 			// The last revision is the one to read at, so the parts must be of the same state: one that has ended
 			// since may have written above it.
@@ -183,6 +194,9 @@ func (rd *read) serve(v view) {
 	}
 	if err == nil && rd.command.Kind != shard.KindFindLeased && rd.command.Kind != shard.KindUsage {
 		r.tracker.CountRead(&rd.command, res.Resume)
+	}
+	if c := &rd.command; c.Kind == shard.KindGet && (c.AtNewest || c.Stale) {
+		res.Count = uint64(c.Revision)
 	}
 	rd.finish(shard.Response{Err: err, Result: res})
 }

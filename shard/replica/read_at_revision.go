@@ -47,14 +47,14 @@ import "github.com/kiloraft/kiloraft/shard"
 //
 // The leader could propose an entry that makes R the shard's last revision. Writes with smaller
 // revisions that follow it in the log are then refused. But every read would cost a write in every
-// shard that it touches. A follower does not serve R until its last revision reaches it: it passes
-// the reader on to the leader.
+// shard that it touches. Instead the leader tells its followers what it has found out (closure.go). A follower
+// that has not been told passes the reader on to the leader.
 
 // readAtRevision carries out a read at a given revision.
 func (rd *read) readAtRevision() {
 	r := rd.r
 	switch rev := rd.command.Revision; {
-	case rd.coveredBy(shard.Revision(r.lastRevision.Load())):
+	case rd.coveredBy(shard.Revision(r.lastRevision.Load())) || rd.isClosed():
 		r.store.reads.add(rd)
 	case !r.leadership.Load().Leading:
 		rd.fail(r.notLeader())
@@ -74,6 +74,19 @@ func (rd *read) readAtRevision() {
 	}
 }
 
+// readAtNewest carries out a read at the newest revision, which this leader asks for. The question follows the read's
+// arrival, so the revision is not below any write that was acknowledged before the read began.
+func (rd *read) readAtNewest() {
+	rd.r.store.cfg.Revisions.Allocate(0, func(first shard.Revision, err error) {
+		if err != nil {
+			rd.fail(err)
+			return
+		}
+		rd.command.Revision = first - 1
+		rd.readAtRevision()
+	})
+}
+
 // ReadStale reads a full key from this node's replica and asks nobody. at is the newest revision that the replica can serve
 // so, however old that is. The row's Revision is 0 if the key had no value. done is called once, must not block, and owns the
 // row. The error is ErrUnavailable if no replica here has the key, or that of a get.
@@ -84,9 +97,9 @@ func (s *Store) ReadStale(key []byte, done func(row shard.Row, at shard.Revision
 		done(shard.Row{}, 0, shard.ErrUnavailable)
 		return
 	}
-	state, _ := r.State() // a replica with a span has one
-	c.Revision = max(state.LastFinalRevision(), shard.InitialRevision)
-	target := shard.Target{Shard: r.shardID, EpochVersion: state.Descriptor.Epoch.Version, Replica: r.replicaID}
+	d := r.descriptor.Load()
+	c.Revision = r.closedUpTo(d)
+	target := shard.Target{Shard: r.shardID, EpochVersion: d.Epoch.Version, Replica: r.replicaID}
 	s.Execute(shard.Request{Target: target, Command: shard.AppendCommand(nil, &c)}, func(p shard.Response) {
 		res := p.Result.Clone()
 		done(shard.Row{Key: key, Value: res.Value, Revision: res.Revision, KeyMeta: res.KeyMeta}, c.Revision, p.Err)

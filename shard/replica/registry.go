@@ -3,6 +3,7 @@ package replica
 import (
 	"bytes"
 	"cmp"
+	"iter"
 	"slices"
 	"sort"
 	"sync"
@@ -112,13 +113,7 @@ func (g *registry) overlapping(span shard.Span, except ...shard.ID) (shard.ID, b
 
 // covering returns the replica in whose span the command begins, or nil if there is none here.
 func (g *registry) covering(c *shard.Command) *Replica {
-	g.mu.Lock()
-	if g.stale.Swap(false) {
-		g.rebuild()
-	}
-	byStart := g.byStart
-	g.mu.Unlock()
-	first := c.RoutingKey()
+	byStart, first := g.index(), c.RoutingKey()
 	i := sort.Search(len(byStart), func(i int) bool { return bytes.Compare(byStart[i].start, first) > 0 })
 	// Spans may overlap while a replica lags behind a split: the replica that covers the key
 	// may be a little earlier in the index. If it is further away the client is told that the
@@ -129,6 +124,30 @@ func (g *registry) covering(c *shard.Command) *Replica {
 		}
 	}
 	return nil
+}
+
+// within yields the replicas that overlap a span, with their descriptors, in order of start. It may leave out one that
+// lags behind a split.
+func (g *registry) within(span shard.Span) iter.Seq2[*Replica, *shard.Descriptor] {
+	return func(yield func(*Replica, *shard.Descriptor) bool) {
+		byStart := g.index()
+		i := sort.Search(len(byStart), func(i int) bool { return bytes.Compare(byStart[i].start, span.Start) > 0 })
+		for _, e := range byStart[max(i-1, 0):] {
+			d := e.replica.descriptor.Load()
+			if bytes.Compare(e.start, span.End) >= 0 || (d.Span.Overlaps(span) && !yield(e.replica, d)) {
+				return
+			}
+		}
+	}
+}
+
+func (g *registry) index() []indexEntry {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.stale.Swap(false) {
+		g.rebuild()
+	}
+	return g.byStart
 }
 
 func (g *registry) rebuild() {

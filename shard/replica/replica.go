@@ -45,6 +45,11 @@ type Replica struct {
 	restoring    atomic.Bool                   // of the published state; changes during a write of seq (restore.go)
 	parts        atomic.Pointer[[]*shard.Part] // nil if there are none
 
+	applied     atomic.Uint64           // index of the published state
+	closure     atomic.Pointer[closure] // nil if it has never had one
+	closing     *closing                // nil unless it has asked for one; owned by the closer's queue
+	awaitsApply atomic.Bool             // closing has closures that are not applied yet
+
 	publishedMu sync.Mutex
 	published   storage.ReplicaState
 	initialized bool

@@ -247,6 +247,11 @@ func (r *Replica) publish() {
 	r.gcThreshold.Store(uint64(s.GCThreshold))
 	r.lastRevision.Store(uint64(s.LastRevision))
 	r.store.learnRevision(s.LastRevision)
+	if s.LastRevision > shard.InitialRevision && !r.store.written.Load() {
+		r.store.written.Store(true)
+	}
+	r.applied.Store(s.Applied)
+	r.store.closer.published(r)
 }
 
 // publishDescriptor is called during a write of the seqlock.

@@ -23,6 +23,8 @@ type Store struct {
 	replicas      registry
 	reservations  spanReservations
 	newestLearned atomic.Uint64 // see learnRevision
+	written       atomic.Bool   // a replica has had a write
+	closer        Closer
 	sessions      sessions
 	reads         readQueue
 	rows          rowCache
@@ -68,6 +70,7 @@ func NewStore(cfg Config) *Store {
 	s.slow.init(&cfg)
 	s.transactions.init(s)
 	s.sweeper.store = s
+	s.closer = Closer{store: s, queue: cfg.Env.NewQueue("replica/closer")}
 	s.disks.store = s
 	s.feeds = s.newHub()
 	s.openView = func() view { return cfg.Engine.NewView() }

@@ -9,6 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/replica"
 )
 
 // These tests count the round trips of operations in the simulation's clock, with the timeouts of production.
@@ -182,6 +183,89 @@ func TestRoundTripsOfWritesUnderLoad(t *testing.T) {
 		d.expect("an update", away, 2.3, updateOf(d.key(0)))
 		d.expect("a transaction", home, 2.5, transactionOf(d.key(0), d.key(1)))
 		d.expect("a transaction", away, 3.5, transactionOf(d.key(0), d.key(1)))
+	})
+}
+
+// rangeAt reads all keys as a node does for a client of etcd: at the newest revision, or at the newest that it knows.
+func (d *distant) rangeAt(n *Node, serializable bool) operation {
+	return func(wc *workloadClient, done func()) {
+		read := func(at shard.Revision) {
+			wc.closeAndScan(n, shard.UserSpan(), at, func(err error) {
+				if err != nil {
+					d.t.Errorf("a range through %s: %v", n.Name, err)
+				}
+				done()
+			})
+		}
+		if serializable {
+			read(n.store().Closer().Local(shard.UserSpan()).Newest)
+			return
+		}
+		wc.core.Do(shard.Command{Kind: shard.KindAllocate}, 0, func(res shard.Result, _ error) { read(res.Revision) })
+	}
+}
+
+func getWith(cmd shard.Command) operation {
+	return func(wc *workloadClient, done func()) { wc.getAtChosenRevision(cmd, patientTimeout, done) }
+}
+
+func twelveShards(cfg *Config) { cfg.UserShards = 12 }
+
+func TestRoundTripsOfReadsUnderLoad(t *testing.T) {
+	cputest.Long(t)
+	runDistant(t, usualRoundTrip, func(d *distant) {
+		home, away := d.nodes[0], d.nodes[1]
+		d.gather(home)
+		d.load()
+		get := shard.Command{Kind: shard.KindGet, Key: d.key(0), AtNewest: true}
+		d.expect("a get at the newest revision", home, 1.2, getWith(get))
+		d.expect("a get at the newest revision", away, 2.2, getWith(get))
+		d.expect("a range", home, 1.5, d.rangeAt(home, false))
+		d.expect("a range", away, 3.2, d.rangeAt(away, false))
+		d.expect("a serializable range", away, 2.2, d.rangeAt(away, true))
+		d.expect("a stale get", away, 0.1, getWith(shard.Command{Kind: shard.KindGet, Key: d.key(0), AnyReplica: true, Stale: true}))
+	}, twelveShards)
+}
+
+func TestRoundTripsOfReadsAtRest(t *testing.T) {
+	cputest.Long(t)
+	runDistant(t, usualRoundTrip, func(d *distant) {
+		home, away := d.nodes[0], d.nodes[1]
+		d.gather(home)
+		// The follower of the written shard would learn of the commit with the next heartbeat.
+		afterPut := func(then operation) operation {
+			return func(wc *workloadClient, done func()) { putOf(d.key(0))(wc, func() { then(wc, done) }) }
+		}
+		d.expect("a put and a serializable range", away, 2+1.2, afterPut(d.rangeAt(away, true)))
+
+		d.count(home, putOf(d.key(1)))
+		d.Sleep(1500 * ms)
+		newest := d.run.workload.observed.newestRevision()
+		local := func() replica.LocalState { return away.store().Closer().Local(shard.UserSpan()) }
+		d.Require(local().Closed == newest && local().Complete, "at revision %d: %+v", newest, local())
+		d.Until("no entry is on its way", func() bool { return !local().Behind })
+		d.expect("a range", away, 1.2, d.rangeAt(away, false))
+		d.expect("a serializable range", away, 0.2, d.rangeAt(away, true))
+
+		for _, other := range []*Node{home, d.nodes[2]} {
+			d.Partition(away.Name, other.Name, 7*time.Second)
+		}
+		d.Sleep(4 * time.Second)
+		d.expect("a serializable range without a majority", away, 0.2, d.rangeAt(away, true))
+	}, twelveShards)
+}
+
+// A leader that is not the oracle asks nobody about a revision that the reading node has got from the cluster.
+func TestRoundTripsOfAReadAtARevision(t *testing.T) {
+	runDistant(t, usualRoundTrip, func(d *distant) {
+		oracle, leader := d.nodes[0], d.nodes[1]
+		d.gather(oracle)
+		d.lead(d.run.cluster.shardOf(d.key(0)), leader)
+		d.expect("a get at a new revision", oracle, 1.1, func(wc *workloadClient, done func()) {
+			wc.core.Do(shard.Command{Kind: shard.KindAllocate, Limit: 1}, 0, func(res shard.Result, _ error) {
+				wc.getAtRevision(d.key(0), res.Revision, false, patientTimeout, done)
+			})
+		})
 	})
 }
 

@@ -13,7 +13,9 @@ import (
 func (wc *workloadClient) readRandomRevision(key []byte, timeout time.Duration, then func()) {
 	l := wc.workload.cluster.loop
 	anyReplica := l.rand.IntN(3) > 0
-	switch l.rand.IntN(10) {
+	switch l.rand.IntN(14) {
+	case 10, 11, 12, 13:
+		wc.readAtFollower(key, timeout, then)
 	case 0:
 		wc.allocateRevision(timeout, func(shard.Revision) { then() })
 	case 1, 2:

@@ -1,0 +1,40 @@
+package raftgroup
+
+import (
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+)
+
+// A follower learns of a commit with the next entry or heartbeat (commitCanWait), and applies it later still
+// (defer_apply.go). A reader that waits for the follower must wait for neither. It has asked the leader for its applied
+// position, so the follower can supply the empty append that the leader has left out.
+
+// ApplyUpTo makes a follower apply its log up to an entry as soon as it has that. A leader must have applied the entry.
+func (g *Group) ApplyUpTo(p Position) {
+	g.RunOnTurn(func() {
+		if p.Index > g.committed.awaited.Index {
+			g.committed.awaited = p
+		}
+	}, func(error) {})
+}
+
+// LastAppended returns the index of the last entry that this process has appended to the replica's log, or 0. It may be
+// called from any goroutine.
+func (g *Group) LastAppended() uint64 { return g.appended.Load() }
+
+// commitAwaited tells raft that the awaited entry is committed, once the log has it. It does so only while the replica
+// follows the leader of the entry's term, which may have sent the same message.
+func (g *Group) commitAwaited() {
+	p := g.committed.awaited
+	if p.Index <= g.raft.commit {
+		return
+	}
+	st := g.raft.BasicStatus()
+	if st.RaftState != raft.StateFollower || st.Term != p.Term || st.Lead == raft.None {
+		return
+	}
+	if term, err := g.log.Term(p.Index); err == nil && term == p.Term {
+		_ = g.raft.Step(raftpb.Message{Type: raftpb.MsgApp, From: st.Lead, To: st.ID, Term: st.Term,
+			Index: p.Index, LogTerm: p.Term, Commit: p.Index})
+	}
+}

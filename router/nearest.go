@@ -1,0 +1,58 @@
+package router
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// dispatchLocally sends a read at a revision to the replica on the router's own node, if that can serve it. It needs no
+// route, so it works on a node that is cut off from the directory. After a refusal the leader serves the read.
+func (r *Router) dispatchLocally(q *Request) bool {
+	if q.revision == 0 || r.cfg.LocalReplica == nil || (q.lastError != nil && !errors.Is(q.lastError, shard.ErrBusy)) {
+		return false
+	}
+	replica, d := r.cfg.LocalReplica(q.key, q.reverse(), q.revision)
+	if d == nil {
+		return false
+	}
+	m, _ := d.Replica(replica)
+	n := r.usableNode(m.Node)
+	if n == nil {
+		return false
+	}
+	q.setTarget(&Route{Descriptor: *d}, replica)
+	shard.MarkAnyReplica(q.command)
+	r.enqueue(n, q)
+	return true
+}
+
+// otherSite is the least time that a connection to another site takes.
+const otherSite = 5 * time.Millisecond
+
+// nearestVoter returns the usable voter whose node has accepted its connection fastest, or a nil node.
+func (r *Router) nearestVoter(route *Route, avoid shard.ReplicaID) (nearest *node, replica shard.ReplicaID) {
+	for _, m := range route.Descriptor.Replicas {
+		if m.Role == shard.Learner || m.ID == avoid {
+			continue
+		}
+		if n := r.usableNode(m.Node); n != nil && (nearest == nil || r.distance(n) < r.distance(nearest)) {
+			nearest, replica = n, m.ID
+		}
+	}
+	return nearest, replica
+}
+
+// distance returns the shortest time that a node has taken to accept a connection. Until it has, it counts as near if
+// it is an endpoint, and as farther the longer it takes.
+func (r *Router) distance(n *node) time.Duration {
+	switch {
+	case n.handshakeTime != 0:
+		return n.handshakeTime
+	case slices.Contains(r.cfg.Endpoints, n.address):
+		return r.now - n.connectedAt
+	}
+	return r.now - n.connectedAt + otherSite
+}

@@ -1,0 +1,240 @@
+package replica
+
+import (
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// Closer gets closures for the replicas of a node (closure.go), and says what the node can read without asking
+// (closer_local.go). Its exported methods are safe for concurrent use and do not block.
+//
+//	follower's node                            leader's node
+//	ask for X, for all shards of a range  ->   wait for the writes up to X, confirm the leadership
+//	apply up to the index, keep it        <-   closure
+//
+// Questions and answers are datagrams, which may be lost. Nothing depends on them: the leader serves what is not closed.
+// Neither wakes a group.
+type Closer struct {
+	store *Store
+	queue env.Queue
+
+	// Owned by the queue:
+	waits    []*closeWait
+	outbox   []outgoingDatagram
+	settling bool           // settle is queued
+	cursor   shard.ID       // the last shard that Tick has looked at
+	ticked   shard.Revision // the newest revision at the last Tick
+}
+
+// closing is a replica's way to a closure. It belongs to the closer's queue.
+type closing struct {
+	asked      shard.Revision // the highest
+	askedAt    time.Duration
+	progressAt time.Duration  // of the first question, or the last closure
+	refused    shard.Revision // the highest question that has got no closure up to it
+	unapplied  []closure
+}
+
+// closeWait is one call of Close.
+type closeWait struct {
+	revision shard.Revision
+	replicas []*Replica
+	timer    env.Timer
+	done     func()
+}
+
+const (
+	// closeShardsMax bounds the shards that one call of Close looks at. Leaders serve the others.
+	closeShardsMax = 1024
+	// closeWaitMax is how long a closure may take, besides three round trips: the question's, and those of a write
+	// that the leader waits for.
+	closeWaitMax = 100 * time.Millisecond
+	// unappliedMax bounds the closures that a lagging replica holds.
+	unappliedMax = 16
+	// tickShardsMax bounds the replicas that one Tick looks at.
+	tickShardsMax = 500
+)
+
+// Closer returns the closer of the store's replicas.
+func (s *Store) Closer() *Closer { return &s.closer }
+
+func (c *Closer) patience() time.Duration { return closeWaitMax + c.store.cfg.RoundTrip.Times(3) }
+
+// Close closes this node's replicas in a span of user keys up to a revision that the node has got from the cluster. It
+// calls done once, when each is closed, refused or late.
+func (c *Closer) Close(span shard.Span, revision shard.Revision, done func()) {
+	var open []*Replica
+	seen := 0
+	for r, d := range c.store.replicas.within(span) {
+		if r.closedUpTo(d) < revision {
+			open = append(open, r)
+		}
+		if seen++; seen == closeShardsMax {
+			break
+		}
+	}
+	if len(open) == 0 {
+		done()
+		return
+	}
+	c.queue.Submit(func() {
+		open = slices.DeleteFunc(open, func(r *Replica) bool { return !c.ask(r, revision) })
+		w := &closeWait{revision: revision, replicas: open, done: done}
+		w.timer = c.store.cfg.Env.AfterFunc(c.patience(), c.queue, func() {
+			w.replicas = nil
+			c.settleLater()
+		})
+		c.waits = append(c.waits, w)
+		c.settleLater()
+	})
+}
+
+// Tick closes some of the replicas that are behind the last tick, so that the node has a recent state to serve when it
+// is cut off. A shard with writes is not behind, and neither is any in an idle cluster. The node calls it periodically.
+func (c *Closer) Tick() {
+	c.queue.Submit(func() {
+		all, newest := c.store.replicas.all(), c.newest()
+		first := sort.Search(len(all), func(i int) bool { return all[i].shardID > c.cursor })
+		for i := range min(len(all), tickShardsMax) {
+			r := all[(first+i)%len(all)]
+			c.cursor = r.shardID
+			d := r.descriptor.Load()
+			if d != nil && d.ID != shard.MetaID && (r.closedUpTo(d) < c.ticked || r.closureRevision(d.Epoch.Version) == 0) {
+				c.ask(r, newest)
+			}
+		}
+		c.ticked = newest
+	})
+}
+
+// newest returns the newest revision that the node knows to be allocated.
+func (c *Closer) newest() shard.Revision {
+	return max(c.store.NewestRevision(), c.store.cfg.RoutedRevision(), shard.InitialRevision)
+}
+
+// ask asks the leader for a closure, unless that is under way. It reports whether one may come soon. So a replica that
+// lags, or has lost its leader, delays only the first readers.
+func (c *Closer) ask(r *Replica, revision shard.Revision) bool {
+	leader, now := r.leadership.Load().Node, c.store.cfg.Env.Now()
+	if leader == 0 || !c.store.gate.IsActive(clusterversion.V8) {
+		return false
+	}
+	if r.closing == nil {
+		r.closing = &closing{progressAt: now}
+	}
+	x := r.closing
+	if revision > x.asked || now-x.askedAt > c.patience() {
+		x.asked, x.askedAt = max(x.asked, revision), now
+		c.send(leader, datagramClose, closeMessage{shard: r.shardID, asked: x.asked})
+	}
+	return now-x.progressAt <= c.patience()
+}
+
+// ReceiveDatagram handles a datagram of another node's closer, and ignores a malformed one.
+func (c *Closer) ReceiveDatagram(source shard.NodeID, datagram []byte) {
+	messages, err := decodeCloseDatagram(datagram)
+	if err != nil {
+		return
+	}
+	kind := datagram[0]
+	c.queue.Submit(func() {
+		for _, m := range messages {
+			c.receive(source, kind, m)
+		}
+	})
+}
+
+func (c *Closer) receive(source shard.NodeID, kind byte, m closeMessage) {
+	r, here := c.store.replicas.get(m.shard)
+	switch {
+	case kind == datagramClose && !here:
+		c.send(source, datagramClosed, m)
+	case kind == datagramClose:
+		c.store.learnRevision(m.asked)
+		r.makeClosure(m.asked, func(made closure) {
+			m.closure = made
+			c.queue.Submit(func() { c.send(source, datagramClosed, m) })
+		})
+	case here && r.closing != nil:
+		c.answered(r, m)
+	}
+}
+
+func (c *Closer) answered(r *Replica, m closeMessage) {
+	x := r.closing
+	if m.revision < m.asked {
+		x.refused = max(x.refused, m.asked)
+	}
+	if m.revision != 0 {
+		c.store.learnRevision(m.revision)
+		x.unapplied = append(x.unapplied[:min(len(x.unapplied), unappliedMax-1)], m.closure)
+	}
+	if c.adopt(r); r.awaitsApply.Load() {
+		r.group.ApplyUpTo(m.position)
+	}
+}
+
+// published is called on the group's turn, after another state is visible.
+func (c *Closer) published(r *Replica) {
+	if r.awaitsApply.Load() {
+		c.queue.Submit(func() { c.adopt(r) })
+	}
+}
+
+// adopt gives a replica the closures whose entries it has applied.
+func (c *Closer) adopt(r *Replica) {
+	x := r.closing
+	if x == nil {
+		return
+	}
+	r.awaitsApply.Store(true) // before the state is loaded, or a later one could go unnoticed
+	s, _ := r.State()
+	version := s.Descriptor.Epoch.Version
+	x.unapplied = slices.DeleteFunc(x.unapplied, func(next closure) bool {
+		if next.position.Index > s.Applied {
+			return false
+		}
+		if next.epochVersion != version {
+			x.refused = max(x.refused, next.revision)
+		} else if next.revision > r.closureRevision(version) {
+			r.closure.Store(&next)
+		}
+		x.progressAt = c.store.cfg.Env.Now()
+		return true
+	})
+	r.awaitsApply.Store(len(x.unapplied) > 0)
+	if len(x.unapplied) == 0 && x.asked <= max(x.refused, r.closureRevision(version)) {
+		r.closing = nil
+	}
+	c.settleLater()
+}
+
+// settleLater lets one step follow all that is queued now.
+func (c *Closer) settleLater() {
+	if !c.settling {
+		c.settling = true
+		c.queue.Submit(c.settle)
+	}
+}
+
+// settle sends the datagrams, and ends the calls of Close that have nothing left to wait for.
+func (c *Closer) settle() {
+	c.settling = false
+	c.flush()
+	c.waits = slices.DeleteFunc(c.waits, func(w *closeWait) bool {
+		for ; len(w.replicas) > 0; w.replicas = w.replicas[1:] {
+			r := w.replicas[0]
+			if x := r.closing; x != nil && x.refused < w.revision && r.closedUpTo(r.descriptor.Load()) < w.revision {
+				return false
+			}
+		}
+		w.timer.Stop()
+		w.done()
+		return true
+	})
+}

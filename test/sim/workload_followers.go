@@ -1,0 +1,107 @@
+package sim
+
+import (
+	"time"
+
+	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// readAtFollower runs a random read whose revision a node chooses, or that a closure may serve. The model checks each
+// like any read at a revision.
+func (wc *workloadClient) readAtFollower(key []byte, timeout time.Duration, then func()) {
+	c := wc.workload.cluster
+	rest := shard.Span{Start: key, End: shard.UserSpan().End}
+	n := c.nodes[c.loop.rand.IntN(len(c.nodes))]
+	switch kind := c.loop.rand.IntN(8); {
+	case kind == 0:
+		wc.getAtChosenRevision(shard.Command{Kind: shard.KindGet, Key: key, AtNewest: true}, timeout, then)
+		return
+	case kind == 1:
+		wc.getAtChosenRevision(shard.Command{Kind: shard.KindGet, Key: key, AnyReplica: true, Stale: true}, timeout, then)
+		return
+	case kind == 2:
+		wc.scanStale(rest, timeout, then)
+		return
+	case !n.Serving():
+	case kind == 3:
+		future := shard.Command{Kind: shard.KindGet, Key: key, Revision: shard.MaxRevision}
+		n.node.Router().Do(future, timeout, func(_ shard.Result, err error) {
+			if err == nil {
+				c.checker.Fail("a node's read at revision %d, which was never allocated, was answered", future.Revision)
+			}
+		})
+	case kind == 4:
+		wc.scanThrough(n, rest, n.store().Closer().Local(rest).Closed, func(error) {})
+	default:
+		wc.closeAndScan(n, rest, n.store().Closer().Local(rest).Newest, func(error) {})
+	}
+	then() // the node may crash before it has the answer
+}
+
+// getAtChosenRevision runs a get that reports its revision. With AtNewest that is an answer of the oracle, too.
+func (wc *workloadClient) getAtChosenRevision(cmd shard.Command, timeout time.Duration, then func()) {
+	w, c := wc.workload, wc.workload.cluster
+	s := &RevisionRead{Shard: c.shardOf(cmd.Key), Key: string(cmd.Key), RevisionChosen: true, Client: wc.id,
+		Call: w.history.tick(), Time: c.loop.now}
+	known := w.observed.newestRevision()
+	wc.do(cmd, router.Options{Timeout: timeout}, 0, func(res shard.Result, err error) {
+		if err == nil {
+			s.Revision, s.Found, s.Value, s.FoundRevision = shard.Revision(res.Count), res.Found, string(res.Value), res.Revision
+			w.Reads++
+			w.history.AddRead(s)
+			if s.Revision == 0 || (cmd.AtNewest && s.Revision < known) {
+				c.checker.Fail("revisions do not follow real time: %v began after revision %d", s, known)
+			}
+		}
+		c.trace.Detail(c.loop.now, wc.env.name, "%v: %v", s, err)
+		then()
+	})
+}
+
+// scanStale reads a span at the revision that the replica of its first page chooses.
+func (wc *workloadClient) scanStale(span shard.Span, timeout time.Duration, then func()) {
+	w := wc.workload
+	cmd := shard.Command{Kind: shard.KindScan, Start: span.Start, End: span.End, AnyReplica: true, Stale: true}
+	call, began := w.history.tick(), w.cluster.loop.now
+	wc.do(cmd, router.Options{Timeout: timeout}, 0, func(res shard.Result, err error) {
+		next := cmd
+		if next.Revision = res.Revision; err == nil {
+			wc.recordPage(&next, &res, call, began)
+		}
+		if next.Start = res.Resume; next.Start == nil {
+			then()
+			return
+		}
+		wc.scanAllPages(next, timeout, then)
+	})
+}
+
+// closeAndScan reads a span as a node does for a client of etcd. done is not called if the node crashes.
+func (wc *workloadClient) closeAndScan(n *Node, span shard.Span, at shard.Revision, done func(error)) {
+	n.store().Closer().Close(span, at, func() { wc.scanThrough(n, span, at, done) })
+}
+
+// scanThrough reads one page after the other through a node's own router. It reads nothing at revision 0.
+func (wc *workloadClient) scanThrough(n *Node, span shard.Span, at shard.Revision, done func(error)) {
+	if at == 0 || !n.Serving() {
+		done(shard.ErrUnavailable)
+		return
+	}
+	w := wc.workload
+	cmd := shard.Command{Kind: shard.KindScan, Start: span.Start, End: span.End, Revision: at}
+	cmd.CountOnly = w.cluster.loop.rand.IntN(8) == 0
+	call, began := w.history.tick(), w.cluster.loop.now
+	n.node.Router().Do(cmd, time.Second, func(res shard.Result, err error) {
+		if err == nil {
+			wc.recordPage(&cmd, &res, call, began)
+		}
+		w.checkRefusedRead(at, err)
+		wc.traceScan(&cmd, &res, err)
+		if span.Start = res.Resume; span.Start == nil {
+			done(err)
+			return
+		}
+		wc.scanThrough(n, span, at, done)
+	})
+}
