@@ -143,11 +143,10 @@ type KeyValue struct {
 // if the key has no value. The result's key is the caller's slice; its value belongs to the
 // caller.
 func (c *Client) Get(ctx context.Context, key []byte, opts ...CallOption) (KeyValue, error) {
-	o, err := collectOptions(takesRevision|takesAnyReplica, opts)
+	o, err := collectOptions(takesRevision|takesAnyReplica|takesStale, opts)
 	var res shard.Result
 	if err == nil {
-		x := newCall(key)
-		res, err = c.do(ctx, x, &shard.Command{Kind: shard.KindGet, Key: x.key, Revision: o.readRevision(), AnyReplica: o.anyReplica}, &router.Options{})
+		res, err = c.get(ctx, key, o)
 	}
 	switch {
 	case err != nil:

@@ -16,7 +16,8 @@
 //
 // Get returns the latest value, including every write that was acknowledged before the call. Scan
 // reads one revision from end to end. AtRevision and ScanOptions.Revision read older states, as
-// far back as the cluster's retention; any replica may serve these (AnyReplica).
+// far back as the cluster's retention; any replica may serve these (AnyReplica). Stale and
+// ScanOptions.Stale read what the nearest replica has, also without a majority, and report its revision.
 //
 // # Writes
 //

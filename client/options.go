@@ -17,6 +17,8 @@ type callOptions struct {
 	operation   *Operation
 	revision    *Revision
 	anyReplica  bool
+	stale       bool
+	at          *Revision
 	progress    func(DeleteRangeResult)
 	hasProgress bool
 	lease       LeaseID
@@ -72,6 +74,20 @@ func AnyReplica() CallOption {
 	return func(o *callOptions) { o.anyReplica = true }
 }
 
+// Stale lets the nearest replica serve a Get, at the newest revision that it can serve without asking other nodes. So
+// the call needs no majority, and may miss any write, also one of this client. The state is usually less than a second
+// old; on a node that is cut off there is no bound. A later call may see an older one. With AtRevision it only chooses
+// the replica.
+func Stale() CallOption {
+	return func(o *callOptions) { o.stale = true }
+}
+
+// ReportRevision makes Get set *at to the revision whose state it has seen, also if it fails with ErrNotFound. A watch
+// or another read may go on from there. Without Stale and AtRevision that is the cluster's newest one during the call.
+func ReportRevision(at *Revision) CallOption {
+	return func(o *callOptions) { o.at = at }
+}
+
 // WithProgress makes DeleteRange call f with what it has done so far, on the goroutine that called DeleteRange: once at
 // the end, or after each piece where it deletes in pieces.
 func WithProgress(f func(DeleteRangeResult)) CallOption {
@@ -97,6 +113,7 @@ const (
 	takesAnyReplica
 	takesProgress
 	takesLease
+	takesStale // and ReportRevision
 
 	takesWrite = takesRetries | takesOperation | takesLease
 )
@@ -118,7 +135,8 @@ func applyOptions(taken int, opts []CallOption) (o callOptions, err error) {
 		option int
 		name   string
 	}{{o.retries != nil, takesRetries, "retries"}, {o.operation != nil, takesOperation, "operation"}, {o.revision != nil, takesRevision, "revision"},
-		{o.anyReplica, takesAnyReplica, "any replica"}, {o.hasProgress, takesProgress, "progress"}, {o.lease != 0, takesLease, "lease"}} {
+		{o.anyReplica, takesAnyReplica, "any replica"}, {o.hasProgress, takesProgress, "progress"}, {o.lease != 0, takesLease, "lease"},
+		{o.stale, takesStale, "stale"}, {o.at != nil, takesStale, "reported revision"}} {
 		if x.given && taken&x.option == 0 {
 			return o, &shard.InvalidError{Field: x.name, Reason: "is not an option of this call"}
 		}

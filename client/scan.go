@@ -25,6 +25,8 @@ type ScanOptions struct {
 	// AnyReplica lets any replica serve the scan; see the function AnyReplica. It has no effect on
 	// requests that are made before the revision of the scan is known.
 	AnyReplica bool
+	// Stale reads from the nearest replicas; see the function Stale. At reports the revision.
+	Stale bool
 	// At, if not nil, is set to the revision of all rows, before the first row. It is never 0: a
 	// scan at it returns the same rows.
 	At *Revision
@@ -33,8 +35,8 @@ type ScanOptions struct {
 const defaultPageRows = 1000
 
 // Scan returns the rows of a range in order of their keys, or in reverse. All rows are of one
-// revision, which includes every write that was acknowledged before the scan began. An error ends
-// the scan; one that takes longer than the retention ends with ErrCompacted. Rows belong to the
+// revision, which includes every write that was acknowledged before the scan began, unless it is Stale.
+// An error ends the scan; one that takes longer than the retention ends with ErrCompacted. Rows belong to the
 // caller. Pages are prefetched, from several shards at the same time.
 func (c *Client) Scan(ctx context.Context, o ScanOptions) iter.Seq2[KeyValue, error] {
 	return func(yield func(KeyValue, error) bool) {
@@ -136,7 +138,8 @@ func isEmpty(span shard.Span) bool { return bytes.Compare(span.Start, span.End) 
 // command returns the request for rows of a span.
 func (s *scan) command(span shard.Span, rows, size int) shard.Command {
 	return shard.Command{Kind: shard.KindScan, Start: span.Start, End: span.End, Limit: uint64(rows), Bytes: uint64(size),
-		Reverse: s.o.Reverse, KeysOnly: s.o.KeysOnly, CountOnly: s.countOnly, Revision: s.revision, AnyReplica: s.o.AnyReplica && s.revision != 0}
+		Reverse: s.o.Reverse, KeysOnly: s.o.KeysOnly, CountOnly: s.countOnly, Revision: s.revision,
+		AnyReplica: (s.o.AnyReplica || s.o.Stale) && s.revision != 0, Stale: s.o.Stale && s.revision != 0}
 }
 
 // advance removes from a span what a page with the given Resume has covered.

@@ -48,7 +48,11 @@ type segment struct {
 // all that it wants.
 func (s *scan) run(ctx context.Context, yield func([]shard.Row) bool) error {
 	if s.revision == 0 {
-		if more, err := s.readLatest(ctx, yield); err != nil || !more {
+		first := s.readLatest
+		if s.o.Stale && !isEmpty(s.unread) {
+			first = s.readStale
+		}
+		if more, err := first(ctx, yield); err != nil || !more {
 			return err
 		}
 	}
@@ -79,11 +83,7 @@ func (s *scan) readLatest(ctx context.Context, yield func([]shard.Row) bool) (mo
 		}
 		switch {
 		case err == nil && (!onePage || res.Resume == nil || len(res.Rows) >= s.rowsLeft):
-			s.revision = res.Revision
-			s.reportRevision()
-			more = s.take(&res, s.unread)
-			s.unsent = s.unread
-			return yield(res.Rows) && more && !isEmpty(s.unread), nil
+			return s.takeFirst(&res, yield), nil
 		case err == nil:
 			s.emptyShards = 1 // nearly: the first shard had fewer rows than a page
 		case !errors.Is(err, shard.ErrSpansShards):
@@ -94,6 +94,29 @@ func (s *scan) readLatest(ctx context.Context, yield func([]shard.Row) bool) (mo
 	}
 	s.revision, err = s.c.newestRevision(ctx)
 	return true, err
+}
+
+// readStale is readLatest for a stale scan. The replica of the first page chooses the revision.
+func (s *scan) readStale(ctx context.Context, yield func([]shard.Row) bool) (more bool, err error) {
+	cmd := s.command(s.unread, min(s.rowsLeft, s.pageRows), min(s.bytesLeft, shard.PageBytesMax))
+	cmd.AnyReplica, cmd.Stale = true, true
+	res, err := s.c.do(ctx, newCall(nil), &cmd, &router.Options{})
+	if lacksStaleReads(err) {
+		return s.readLatest(ctx, yield)
+	}
+	if err == nil {
+		err = checkPage(&res, s.unread, s.o.Reverse)
+	}
+	return err == nil && s.takeFirst(&res, yield), err
+}
+
+// takeFirst takes a first page, whose revision becomes that of the scan. It reports whether there is more to read.
+func (s *scan) takeFirst(res *shard.Result, yield func([]shard.Row) bool) bool {
+	s.revision = res.Revision
+	s.reportRevision()
+	more := s.take(res, s.unread)
+	s.unsent = s.unread
+	return yield(res.Rows) && more && !isEmpty(s.unread)
 }
 
 // readSegments reads what was not read yet at the revision of the scan.
@@ -138,10 +161,13 @@ func (s *scan) readSegments(ctx context.Context, yield func([]shard.Row) bool) e
 // more.
 func (s *scan) take(res *shard.Result, span shard.Span) (more bool) {
 	s.count += int64(res.Count)
-	n := 0
+	n, largest := 0, 0
 	for ; n < len(res.Rows) && s.rowsLeft > 0 && s.bytesLeft > 0; n++ {
-		s.rowsLeft--
-		s.bytesLeft -= len(res.Rows[n].Key) + len(res.Rows[n].Value)
+		size := len(res.Rows[n].Key) + len(res.Rows[n].Value)
+		s.rowsLeft, s.bytesLeft, largest = s.rowsLeft-1, s.bytesLeft-size, max(largest, size)
+	}
+	if s.bytesLeft < largest { // a shard ends its page before the row that does not fit, which is worth no request
+		s.bytesLeft = 0
 	}
 	resume := res.Resume
 	if n < len(res.Rows) {

@@ -126,6 +126,7 @@ func kvGetCommand(cc *cli.Context) *cobra.Command {
 			}
 			return withClient(cmd.Context(), cc, operationOn("get", key), func(ctx context.Context, c *client.Client) error {
 				kv, err := at.get(ctx, c, key)
+				at.reportSeen(cc)
 				if err != nil {
 					return at.explain(cli.WithoutOperation(err))
 				}
@@ -256,7 +257,9 @@ func visibleText(value []byte, kept string) string {
 // revisionFlag is the revision of a write. It is 0 if the flag is not given.
 type revisionFlag struct {
 	revision   shard.Revision
-	anyReplica bool // reads only
+	anyReplica bool // reads only, like the rest
+	stale      bool
+	seen       shard.Revision // by a stale read
 }
 
 func (f *revisionFlag) String() string {
@@ -273,15 +276,17 @@ func (f *revisionFlag) Set(s string) (err error) {
 	return err
 }
 
-// addTo adds --revision and --any-replica to a command that reads.
+// addTo adds --revision, --any-replica and --stale to a command that reads.
 func (f *revisionFlag) addTo(cmd *cobra.Command) {
 	cmd.Flags().Var(f, "revision", "read the state as of revision `R`")
 	cmd.Flags().BoolVar(&f.anyReplica, "any-replica", false, "let any replica answer, not only the leader; needs --revision")
+	cmd.Flags().BoolVar(&f.stale, "stale", false,
+		"read from the nearest replica, which may miss writes, and print the revision that it has to standard error")
 }
 
 // check refuses --any-replica without --revision: the latest state is the leader's.
 func (f *revisionFlag) check() error {
-	if f.anyReplica && f.revision == 0 {
+	if f.anyReplica && f.revision == 0 && !f.stale {
 		return cli.Usagef("--any-replica is for reads at a revision: give --revision, too")
 	}
 	return nil
@@ -289,13 +294,24 @@ func (f *revisionFlag) check() error {
 
 // get reads the value at the revision, or the latest one without a revision.
 func (f *revisionFlag) get(ctx context.Context, c *client.Client, key []byte) (client.KeyValue, error) {
-	if f.revision == 0 {
+	switch {
+	case f.stale && f.revision == 0:
+		return c.Get(ctx, key, client.Stale(), client.ReportRevision(&f.seen))
+	case f.stale:
+		return c.GetAt(ctx, key, f.revision, client.Stale(), client.ReportRevision(&f.seen))
+	case f.revision == 0:
 		return c.Get(ctx, key)
-	}
-	if f.anyReplica {
+	case f.anyReplica:
 		return c.GetAt(ctx, key, f.revision, client.AnyReplica())
 	}
 	return c.GetAt(ctx, key, f.revision)
+}
+
+// reportSeen prints the revision of a stale read, which may have found nothing.
+func (f *revisionFlag) reportSeen(cc *cli.Context) {
+	if f.seen != 0 {
+		_, _ = fmt.Fprintf(cc.Stderr, "read at revision %d\n", f.seen)
+	}
 }
 
 // explain adds the flag and the next step to an error about the revision.

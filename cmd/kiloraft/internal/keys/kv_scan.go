@@ -39,7 +39,11 @@ func kvScanCommand(cc *cli.Context) *cobra.Command {
 			}
 			o.Start, o.End = r.start, r.end
 			o.Revision, o.AnyReplica = at.revision, at.anyReplica
+			if at.stale {
+				o.Stale, o.At = true, &at.seen
+			}
 			return withClient(cmd.Context(), cc, "scan", func(ctx context.Context, c *client.Client) error {
+				defer at.reportSeen(cc)
 				return at.explain(cli.WithoutOperation(printScan(ctx, cc, c, o)))
 			})
 		},

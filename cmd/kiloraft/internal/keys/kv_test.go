@@ -175,6 +175,22 @@ func TestKVAtAnyReplica(t *testing.T) {
 	}
 }
 
+func TestKVStale(t *testing.T) {
+	c := clitest.Command{Store: clitest.NewStore()}
+	c.Run(t, "kv", "put", "a", "first")
+	c.Run(t, "kv", "put", "a", "second")
+	c.Intercept(func(cmd *shard.Command) error {
+		if !cmd.System() && !cmd.Stale {
+			t.Errorf("not stale: %+v", cmd)
+		}
+		return nil
+	})
+	c.Run(t, "kv", "get", "a", "--stale").Is(t, cli.ExitDone, "second", "read at revision 5\n")
+	c.Run(t, "kv", "get", "a", "--stale", "--revision", "4").Is(t, cli.ExitDone, "first", "read at revision 4\n")
+	c.Run(t, "kv", "get", "b", "--stale").Is(t, cli.ExitNotFound, "", "read at revision 5\nkiloraft: get \"b\": not found\n")
+	c.Run(t, "kv", "scan", "--stale").Is(t, cli.ExitDone, "a\tsecond\n", "read at revision 5\n")
+}
+
 // Errors about a revision name the flag and say what to do.
 func TestKVRevisionErrors(t *testing.T) {
 	c := clitest.Command{Store: clitest.NewStore()}
