@@ -32,6 +32,8 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 
 		KnownRevision: s.node.Store().NewestRevision,
 		SpansShards:   s.spansShards,
+		Closer:        s.node.Store().Closer(),
+		RoundTrip:     s.node.RoundTrip(),
 		Partitioned:   s.node.Partitioned,
 		QuotaBytes:    s.quotaBytes,
 

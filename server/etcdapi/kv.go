@@ -2,7 +2,6 @@ package etcdapi
 
 import (
 	"context"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -16,7 +15,7 @@ import (
 // kvService is etcd's KV service.
 //
 // Invariant: header.revision is not below the newest revision when the request arrived. A response is true at header.revision,
-// unless the request names a revision. A serializable get that finds no majority may have an older header.revision.
+// unless the request names a revision. A serializable read may have an older header.revision (kv_revision.go).
 type kvService struct {
 	*Server
 	pb.UnimplementedKVServer
@@ -43,48 +42,17 @@ func (s *kvService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 		return nil, err
 	}
 	return rpc.CollectAnswer(ctx, func() (*pb.RangeResponse, error) {
-		if r.Serializable && len(r.RangeEnd) == 0 && r.Revision <= 0 {
-			return s.getSerializable(ctx, r)
+		v, header, err := s.viewFor(ctx, r)
+		if err != nil {
+			return nil, err
 		}
-		return s.rangeLinearizable(ctx, r)
-	})
-}
-
-// majorityWait is how long a serializable get waits for a linearizable answer.
-const majorityWait = 500 * time.Millisecond
-
-// getSerializable falls back on the node's own replica. Ranges cannot: the replicas of several shards may have no revision in common.
-func (s *kvService) getSerializable(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	brief, cancel := context.WithTimeout(ctx, majorityWait)
-	defer cancel()
-	if response, err := s.rangeLinearizable(brief, r); err == nil {
+		response, err := v.readRange(ctx, r)
+		if err != nil {
+			return nil, err
+		}
+		response.Header = s.header(header)
 		return response, nil
-	}
-	kv, at, err := s.cfg.Member.ReadStale(ctx, r.Key)
-	if err != nil {
-		return s.rangeLinearizable(ctx, r)
-	}
-	v := kvView{s: s, at: at}
-	v.remember(kv)
-	response, err := v.readSorted(ctx, r) // reads only what the view remembers
-	if err != nil {
-		return nil, err
-	}
-	response.Header = s.header(at)
-	return response, nil
-}
-
-func (s *kvService) rangeLinearizable(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	v, newest, err := s.viewFor(ctx, r)
-	if err != nil {
-		return nil, err
-	}
-	response, err := v.readRange(ctx, r)
-	if err != nil {
-		return nil, err
-	}
-	response.Header = s.header(newest)
-	return response, nil
+	})
 }
 
 // RangeStream implements pb.KVServer. It holds one page at a time, unless it has to sort.
@@ -100,11 +68,11 @@ func (s *kvService) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServ
 		}
 		return stream.Send(&pb.RangeStreamResponse{RangeResponse: response})
 	}
-	v, newest, err := s.viewFor(ctx, r)
+	v, header, err := s.viewFor(ctx, r)
 	if err != nil {
 		return err
 	}
-	final := &pb.RangeResponse{Header: s.header(newest)}
+	final := &pb.RangeResponse{Header: s.header(header)}
 	final.Count, final.More, err = v.readInKeyOrder(ctx, r, func(rows []client.KeyValue, last bool) error {
 		if last {
 			return s.addRows(ctx, final, rows)
@@ -119,29 +87,6 @@ func (s *kvService) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServ
 		return err
 	}
 	return stream.Send(&pb.RangeStreamResponse{RangeResponse: final})
-}
-
-// viewFor returns the state that a request reads, and the newest revision.
-func (s *kvService) viewFor(ctx context.Context, r *pb.RangeRequest) (v kvView, newest client.Revision, err error) {
-	revisions, err := s.client.Revisions(ctx)
-	if err != nil {
-		return v, 0, err
-	}
-	at, err := revisionToRead(r.Revision, revisions)
-	return kvView{s: s, at: at}, revisions.Newest, err
-}
-
-func revisionToRead(requested int64, revisions client.Revisions) (client.Revision, error) {
-	switch at := client.Revision(requested); {
-	case requested <= 0:
-		return revisions.Newest, nil
-	case at > revisions.Newest:
-		return 0, rpctypes.ErrGRPCFutureRev
-	case at < revisions.Compacted:
-		return 0, rpctypes.ErrGRPCCompacted
-	default:
-		return at, nil
-	}
 }
 
 // Put implements pb.KVServer.

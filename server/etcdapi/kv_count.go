@@ -80,6 +80,9 @@ func (v *kvView) count(ctx context.Context, keys keySpan, large bool) (int64, er
 	if keys.kind == noKeys {
 		return 0, nil
 	}
+	if kv, ok := v.loaded[string(keys.start)]; ok && keys.kind == oneKey {
+		return int64(min(kv.Revision, 1)), nil
+	}
 	done, err := rpc.ReserveScanSlot(ctx)
 	if err != nil {
 		return 0, err

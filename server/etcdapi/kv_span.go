@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // keySpan is the set of keys that a request names. The zero value is empty.
@@ -49,6 +50,15 @@ func (s keySpan) bounds() (start, end []byte) {
 		return s.start, keyAfter(s.start)
 	}
 	return s.start, s.end
+}
+
+// full returns the span of full keys. It must not be empty.
+func (s keySpan) full() shard.Span {
+	start, end := s.bounds()
+	if end == nil {
+		return shard.Span{Start: shard.UserKey(start), End: shard.UserSpan().End}
+	}
+	return shard.Span{Start: shard.UserKey(start), End: shard.UserKey(end)}
 }
 
 // after returns what is left of the span when a scan has passed one of its keys.

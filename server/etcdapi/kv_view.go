@@ -25,10 +25,12 @@ type kvView struct {
 	s *kvService
 	// at is 0 for the latest state. That may change between two reads.
 	at client.Revision
+	// unclosed says that closeReplicas has yet to be called.
+	unclosed bool
+	loaded   map[string]client.KeyValue // Revision is 0 if the key has no value
 
 	// In a transaction:
-	loaded   map[string]client.KeyValue // Revision is 0 if the key has no value
-	reserved int                        // bytes, until close
+	reserved int // bytes, until close
 	overlay  kvOverlay
 }
 
@@ -100,6 +102,20 @@ func (v *kvView) remember(kv client.KeyValue) {
 	v.loaded[string(kv.Key)] = kv
 }
 
+// fetch reads a key and keeps it for get, unless that has been done.
+func (v *kvView) fetch(ctx context.Context, key []byte, options ...client.CallOption) error {
+	if _, ok := v.loaded[string(key)]; ok {
+		return nil
+	}
+	kv, err := v.s.client.Get(ctx, key, options...)
+	if err != nil && !errors.Is(err, client.ErrNotFound) {
+		return err
+	}
+	kv.Key = key
+	v.remember(kv)
+	return nil
+}
+
 // get returns a key, with Revision 0 if it has no value.
 func (v *kvView) get(ctx context.Context, key []byte) (client.KeyValue, error) {
 	if kv, ok := v.loaded[string(key)]; ok || len(key) > client.KeyBytesMax {
@@ -138,6 +154,9 @@ func (v *kvView) scan(ctx context.Context, o kvScan, visit pageVisitor) (rest ke
 		o.limit = max(o.limit, 0) - int64(len(rows))
 		if err := visit(rows, o.limit == 0); err != nil || o.limit == 0 || (o.isFull != nil && o.isFull()) {
 			return o.keys, err
+		}
+		if o.keys.kind != noKeys {
+			v.closeReplicas(ctx, o.keys)
 		}
 	}
 	return rest, nil

@@ -14,11 +14,13 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/replica"
 )
 
 // Config is what the services need from their node. Its functions are called concurrently.
@@ -66,6 +68,10 @@ type Config struct {
 	KnownRevision func() client.Revision
 	// SpansShards reports whether [start, end) is known to lie in more than n shards. A nil end is unbounded. If it is nil, no range does.
 	SpansShards func(start, end []byte, n int) bool
+	// Closer lets the node's own replicas serve reads. If it is nil, serializable ranges need a majority.
+	Closer *replica.Closer
+	// RoundTrip is the time to the farthest node. If it is nil, all are near.
+	RoundTrip *retry.RoundTrip
 	// Partitioned, if it is not nil, reports whether the node has no path to leaders that other nodes reach. It does not
 	// block. The services find out by themselves that the meta shard does not answer.
 	Partitioned func() bool

@@ -1,0 +1,159 @@
+package etcdapi
+
+// This file chooses the revision that a range reads. The node's router sends a read at a revision to the node's own
+// replica if that is closed up to there (replica.Closer), and otherwise to the leader.
+//
+//	linearizable   the cluster's newest revision
+//	serializable   the newest one that the node knows, so that its clients read their own writes
+//	               without an answer from the leaders: the newest one that the node's replicas can serve alone
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/shard/replica"
+)
+
+// majorityWait is how long a serializable read waits for other nodes, besides three round trips.
+const majorityWait = 500 * time.Millisecond
+
+// viewFor returns the state that a request reads, and the revision of its header.
+func (s *kvService) viewFor(ctx context.Context, r *pb.RangeRequest) (v kvView, header client.Revision, err error) {
+	keys := spanOf(r.Key, r.RangeEnd)
+	if r.Serializable {
+		if v, header, err = s.serializableView(ctx, r, keys); err != errNotLocal {
+			return v, header, err
+		}
+	}
+	return s.linearizableView(ctx, r, keys)
+}
+
+func (s *kvService) linearizableView(ctx context.Context, r *pb.RangeRequest, keys keySpan) (kvView, client.Revision, error) {
+	v := kvView{s: s}
+	if r.Revision <= 0 && s.leaderAsksForRevision(keys) {
+		err := v.fetch(ctx, keys.start, client.ReportRevision(&v.at))
+		return v, v.at, err
+	}
+	revisions, err := s.client.Revisions(ctx)
+	if err == nil {
+		v.at, err = revisionToRead(r.Revision, revisions)
+	}
+	if err != nil {
+		return v, 0, err
+	}
+	// Most ranges end within their first page of one shard. A near leader serves that faster than it closes a follower.
+	v.unclosed = keys.kind == manyKeys && s.cfg.Closer != nil
+	if v.unclosed && (s.cfg.RoundTrip.IsLong() || s.cfg.Closer.HasSeveral(keys.full())) {
+		v.closeReplicas(ctx, keys)
+	}
+	return v, revisions.Newest, nil
+}
+
+// leaderAsksForRevision reports whether a get saves a round trip if its leader asks for the newest revision. It does not
+// on the oracle's node, or if the own replica will probably serve it.
+func (s *kvService) leaderAsksForRevision(keys keySpan) bool {
+	if keys.kind != oneKey || s.cfg.Gate == nil || !s.cfg.Gate.IsActive(clusterversion.V8) {
+		return false
+	}
+	if oracle, _ := s.cfg.MetaLeader(); oracle == s.cfg.Node {
+		return false
+	}
+	local := s.local(keys)
+	return local.Behind || local.Closed < local.Newest
+}
+
+func revisionToRead(requested int64, revisions client.Revisions) (client.Revision, error) {
+	switch at := client.Revision(requested); {
+	case requested <= 0:
+		return revisions.Newest, nil
+	case at > revisions.Newest:
+		return 0, rpctypes.ErrGRPCFutureRev
+	case at < revisions.Compacted:
+		return 0, rpctypes.ErrGRPCCompacted
+	default:
+		return at, nil
+	}
+}
+
+var errNotLocal = errors.New("the node's replicas cannot serve the range")
+
+// serializableView fails with errNotLocal if the request has to be served as a linearizable one. So has one for keys
+// without a replica here: the node may not know of their writes.
+func (s *kvService) serializableView(ctx context.Context, r *pb.RangeRequest, keys keySpan) (kvView, client.Revision, error) {
+	local := s.local(keys)
+	if !local.Complete {
+		return kvView{}, 0, errNotLocal
+	}
+	current := r.Revision <= 0 && !local.Behind && local.Closed == local.Newest
+	if !current && !s.monitor.leaderless() {
+		brief, cancel := context.WithTimeout(ctx, majorityWait+s.cfg.RoundTrip.Times(3))
+		defer cancel()
+		v, header, err := s.recentView(brief, r, keys, local)
+		if err == nil || (r.Revision > 0 && brief.Err() == nil) {
+			return v, header, err
+		}
+		local = s.local(keys)
+	}
+	v := kvView{s: s, at: local.Closed}
+	switch {
+	case r.Revision <= 0 && keys.kind == oneKey: // needs no router, which may not have found the cluster
+		kv, at, err := s.cfg.Member.ReadStale(ctx, keys.start)
+		if err != nil {
+			return v, 0, errNotLocal
+		}
+		v.at = max(v.at, at)
+		v.remember(kv)
+	case local.Closed == 0 || r.Revision > int64(local.Closed):
+		return v, 0, errNotLocal
+	case r.Revision > 0:
+		return kvView{s: s, at: client.Revision(r.Revision)}, local.Closed, nil
+	}
+	return v, v.at, nil
+}
+
+// recentView returns a state that has the node's own writes, once it is known that all its shards serve it. Only the
+// oracle knows whether a requested revision is compacted.
+func (s *kvService) recentView(ctx context.Context, r *pb.RangeRequest, keys keySpan, local replica.LocalState) (
+	v kvView, header client.Revision, err error,
+) {
+	v, header = kvView{s: s, at: local.Newest, unclosed: true}, local.Newest
+	if r.Revision > 0 || local.Behind {
+		if v, header, err = s.linearizableView(ctx, r, keys); err != nil {
+			return v, 0, err
+		}
+	}
+	if keys.kind == oneKey {
+		return v, header, v.fetch(ctx, keys.start, v.getOptions()...)
+	}
+	if v.closeReplicas(ctx, keys); s.local(keys).Closed < v.at {
+		_, err = s.client.Count(ctx, keys.start, keys.end, v.at) // the cheapest read of all its leaders
+	}
+	return v, header, err
+}
+
+func (s *kvService) local(keys keySpan) replica.LocalState {
+	if s.cfg.Closer == nil || keys.kind == noKeys {
+		return replica.LocalState{Complete: keys.kind == oneKey, Behind: true}
+	}
+	return s.cfg.Closer.Local(keys.full())
+}
+
+// closeReplicas lets the node's replicas serve the rest of a range, as far as their leaders answer. It tries that once.
+func (v *kvView) closeReplicas(ctx context.Context, keys keySpan) {
+	if !v.unclosed {
+		return
+	}
+	v.unclosed = false
+	closed := make(chan struct{})
+	v.s.cfg.Closer.Close(keys.full(), v.at, func() { close(closed) })
+	select {
+	case <-closed:
+	case <-ctx.Done(): // the next read fails
+	}
+}
