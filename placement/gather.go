@@ -88,8 +88,8 @@ type gatherDemand struct {
 	workerBusy    float64 // the most of the leaders that are there already
 }
 
-// gatherDemand estimates that half of another node's CPU would move with all of its writes, since a follower costs about
-// half as much as a leader.
+// gatherDemand estimates that half of another node's CPU would move with all of its writes, since a follower costs
+// about half as much as a leader.
 func (p *Plan) gatherDemand(shards []*Shard) (demand gatherDemand) {
 	if p.oracle == nil {
 		return demand
@@ -124,8 +124,8 @@ func (p *Plan) gatherDemand(shards []*Shard) (demand gatherDemand) {
 
 // gatherUse returns the largest fraction of a bound that a demand takes.
 //
-// A busy machine alone is no reason to spread leaders. If the other nodes have no idle CPU either, as when they share the
-// machine, the cheapest arrangement is the fastest.
+// A busy machine alone is no reason to spread leaders. If the other nodes have no idle CPU either, as when they share
+// the machine, the cheapest arrangement is the fastest.
 func (p *Plan) gatherUse(demand *gatherDemand) float64 {
 	cpu := &p.oracle.processors
 	isIdle := func(n nodeStats) bool {

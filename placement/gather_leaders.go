@@ -37,8 +37,8 @@ func (p *Plan) belongsToOracle(s *Shard) bool {
 	return p.oracle != nil && (isOnlyShard(s) || (p.gather && p.isBusy(s)))
 }
 
-// staysWithOracle reports whether the shard's leader is exempt from balancing. The meta shard's is while any shard is busy:
-// its transfer would stop all writes for a moment, and the gathered leaders would have to follow.
+// staysWithOracle reports whether the shard's leader is exempt from balancing. The meta shard's is while any shard is
+// busy: its transfer would stop all writes for a moment, and the gathered leaders would have to follow.
 func (p *Plan) staysWithOracle(s *Shard) bool {
 	if s.Descriptor.ID == shard.MetaID {
 		return p.oracleStays

@@ -8,8 +8,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// LeaderPolicy is the value of the setting placement.leaders: LeadersAuto, LeadersAny, or localities with spaces between
-// them, the preferred one first.
+// LeaderPolicy is the value of the setting placement.leaders: LeadersAuto, LeadersAny, or localities with spaces
+// between them, the preferred one first.
 type LeaderPolicy string
 
 const (

@@ -75,8 +75,8 @@ func (t *Topology) site(first ...shard.NodeID) []shard.NodeID {
 	return site
 }
 
-// updatedSite returns today's nodes of a stored site. A node leaves it only if it is removed, or is reliably far from the
-// site's first live node.
+// updatedSite returns today's nodes of a stored site. A node leaves it only if it is removed, or is reliably far from
+// the site's first live node.
 func (t *Topology) updatedSite(stored []shard.NodeID) []shard.NodeID {
 	reliable, hasLive := t.reliable(), false
 	return t.site(t.selectNodes(func(n *Node) bool {
@@ -88,8 +88,8 @@ func (t *Topology) updatedSite(stored []shard.NodeID) []shard.NodeID {
 	})...)
 }
 
-// nearestSite returns the site that may lead and is nearest to a majority, or nil if that is not known. The oracle's site
-// is preferred, unless another is clearly nearer.
+// nearestSite returns the site that may lead and is nearest to a majority, or nil if that is not known. The oracle's
+// site is preferred, unless another is clearly nearer.
 func (t *Topology) nearestSite() (nearest []shard.NodeID) {
 	if !t.reliable() {
 		return nil
@@ -124,8 +124,8 @@ func (t *Topology) isNearer(a, b []shard.NodeID) bool {
 	return far-near >= max(far/3, SiteRoundTrip)
 }
 
-// majorityRoundTrip returns the time in which the first live node of a site hears from a majority of the nodes. The site
-// must have a live node.
+// majorityRoundTrip returns the time in which the first live node of a site hears from a majority of the nodes. The
+// site must have a live node.
 func (t *Topology) majorityRoundTrip(site []shard.NodeID) time.Duration {
 	live := t.live()
 	source := live[slices.IndexFunc(live, func(id shard.NodeID) bool { return slices.Contains(site, id) })]

@@ -48,8 +48,8 @@ func (c *Catalog) ReadHome(done func(placement.Home, error)) {
 	readRecord(c, "reading the home", homeKey(), decodeHome, done)
 }
 
-// ReplaceHome writes the home if the stored one is still the expected one. So a late write of a deposed driver replaces no
-// newer decision. done gets the home as it is then.
+// ReplaceHome writes the home if the stored one is still the expected one. So a late write of a deposed driver replaces
+// no newer decision. done gets the home as it is then.
 func (c *Catalog) ReplaceHome(expected, next placement.Home, done func(placement.Home, error)) {
 	changeRecord(c, "recording the home", homeKey(), decodeHome, func(old placement.Home) ([]byte, error) {
 		if !old.Equal(expected) {

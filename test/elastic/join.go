@@ -11,7 +11,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/internal/words"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
@@ -54,7 +53,7 @@ type joinFigures struct {
 func join(ctx context.Context, cluster *testCluster, r *report) error {
 	f := joinFigures{Bytes: cluster.Scale.Bytes, BytesAt: -1, LeadersAt: -1, BothAt: -1}
 	// The load is light, so its leaders would otherwise be gathered on one node.
-	if err := cluster.setSetting(ctx, catalog.PlacementLeaders, "any"); err != nil {
+	if err := cluster.setSetting(ctx, "placement.leaders", "any"); err != nil {
 		return err
 	}
 	c := cluster.loadConfig()
