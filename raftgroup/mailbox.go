@@ -19,6 +19,8 @@ type mailbox struct {
 	queued bool       // the group is in the run queue, in a round, or parked: see worker
 	closed error      // why no mail is accepted any more; nil while it is
 	mail
+	// idleAcknowledgements is the number of further acknowledgements that do not wake the group (steady.go).
+	idleAcknowledgements int
 	// nextAllowedReplica is the lowest replica ID that may follow this replica on the node; 0
 	// until there is evidence that this replica was removed. It is stored under mu, and only
 	// grows.
@@ -136,7 +138,7 @@ func (b *mailbox) takeSplitState() (written, campaign bool) {
 
 // release ends the group's turn: it clears the queued flag, unless something waits. removed
 // reports whether the replica's removal needs no turn now (removal.atRest).
-func (b *mailbox) release(removed bool) bool {
+func (b *mailbox) release(removed bool, idleAcknowledgements int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	// A stopped replica loads no state: that of a removed one is deleted, and that of another
@@ -144,7 +146,7 @@ func (b *mailbox) release(removed bool) bool {
 	if !b.mail.empty() || b.splitState && b.closed == nil || b.nextAllowedReplica.Load() != 0 && !removed {
 		return false
 	}
-	b.queued = false
+	b.queued, b.idleAcknowledgements = false, idleAcknowledgements
 	return true
 }
 
@@ -156,6 +158,16 @@ func (g *Group) unlockAndWake() {
 	if wake {
 		g.worker.enqueue(g)
 	}
+}
+
+// unlockAfterMessage is unlockAndWake for a message of raft.
+func (g *Group) unlockAfterMessage(m *raftpb.Message) {
+	if g.mailbox.idleAcknowledgements > 0 && isAcknowledgement(m) {
+		g.mailbox.idleAcknowledgements--
+		g.mailbox.mu.Unlock()
+		return
+	}
+	g.unlockAndWake()
 }
 
 // pushTick adds a tick. A stopped replica gets them too, for its inquiries.
@@ -177,8 +189,19 @@ func (g *Group) pushMessage(m incomingMessage) bool {
 		return false
 	}
 	g.mailbox.messages = append(g.mailbox.messages, m)
-	g.unlockAndWake()
+	g.unlockAfterMessage(&m.msg)
 	return true
+}
+
+// pushStorageResponse adds a response of this replica to itself. A group that has stopped needs none.
+func (g *Group) pushStorageResponse(instance uint64, m *raftpb.Message) {
+	g.mailbox.mu.Lock()
+	if g.mailbox.closed != nil {
+		g.mailbox.mu.Unlock()
+		return
+	}
+	g.mailbox.storageResponses = append(g.mailbox.storageResponses, storageResponse{instance, *m})
+	g.unlockAfterMessage(m)
 }
 
 // push calls add to put something into the mailbox. If the group has stopped it returns the

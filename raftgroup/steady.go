@@ -3,22 +3,27 @@ package raftgroup
 import (
 	"sync/atomic"
 
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // With thousands of busy groups each one has only a few entries in a second. Its ticks and heartbeats then cost more
 // turns than its entries do. So on a crowded host, which has more than Config.CrowdedGroups groups awake, a steady
-// replica does less. A leader is steady while it has a lease, and a follower while its promise is in force: nobody is to
-// be elected, so nothing depends on a single tick.
+// replica does less. A leader is steady while it has a lease, and a follower while its promise is in force: nobody is
+// to be elected, so nothing depends on a single tick.
 //
 //   - It gets one tick in each interval of heartbeats, which counts for all ticks of that interval.
 //   - A leader leaves out the heartbeat of an interval in which every member has acknowledged a new entry. Appends and
 //     their answers carry all that a heartbeat does. So the last commit reaches the followers up to one interval later.
-//   - A follower applies its committed entries with that tick, and not after applyDelay.
+//   - A leader takes no turn for an acknowledgement that cannot commit an entry. That one waits in the mailbox.
+//   - A follower applies its committed entries with its tick, and not after applyDelay.
 //
-// Invariant: a tick counts for several only if the replica is still steady when it takes the tick. So no election begins
-// early. None begins late, because whatever ends a promise or a term ends the steadiness. A leader that loses its lease
-// notices that with its next tick.
+// Invariant: a tick counts for several only if the replica is still steady when it takes the tick. So no election
+// begins early. None begins late, because whatever ends a promise or a term ends the steadiness. A leader that loses
+// its lease notices that with its next tick.
 //
 // Safety does not depend on any of this: leases are measured by the node's clock, and not in ticks.
 type steadiness struct {
@@ -53,6 +58,37 @@ func (g *Group) unsteady() {
 		g.stopWaiting()
 	}
 }
+
+// idleAcknowledgements returns how many acknowledgements may wait in the mailbox after this turn, because raft would do
+// nothing about them but note them. They wait until the next tick at most.
+func (g *Group) idleAcknowledgements() int {
+	steady := g.steadiness.steady.Load() && g.leadership.Leading
+	if !steady || g.sleep.asleep.Load() || g.transfer != nil || g.joint.active {
+		return 0
+	}
+	commit := g.raft.BasicStatus().Commit
+	last, _ := g.log.LastIndex() // it never fails
+	voters, ahead, allSent := 0, 0, true
+	g.raft.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
+		if kind == raft.ProgressTypePeer {
+			voters++
+			if pr.Match > commit {
+				ahead++
+			}
+		}
+		// raft does not advance Next of the leader itself before its acknowledgement.
+		allSent = allSent && pr.State == tracker.StateReplicate && (pr.Next > last || id == uint64(g.replica))
+	})
+	switch {
+	case !allSent:
+		return 0
+	case commit == last:
+		return voters
+	}
+	return max(voters/2-ahead, 0)
+}
+
+func isAcknowledgement(m *raftpb.Message) bool { return m.Type == raftpb.MsgAppResp && !m.Reject }
 
 // stepSteadyTick lets one interval of heartbeats pass.
 func (g *Group) stepSteadyTick() {

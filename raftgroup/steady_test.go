@@ -40,12 +40,16 @@ func TestSteadyGroupCostsItsEntries(t *testing.T) {
 		}
 	}
 	f.machine(5).ended = func(*testMachine) { applies++ }
+	leaderTurns := l.host.Stats().GroupsInRounds
 	turns, clock := f.host.Stats().GroupsInRounds, l.group(5).clock
 	const intervals = 20
 	entries := c.writeFor(intervals * 300 * time.Millisecond)
 	turns, clock = f.host.Stats().GroupsInRounds-turns, l.group(5).clock-clock
 	if heartbeats > 0 || applies > intervals+1 || turns > entries+intervals+1 {
 		t.Errorf("%d entries: %d heartbeats; a follower had %d turns, and applied in %d", entries, heartbeats, turns, applies)
+	}
+	if n := l.host.Stats().GroupsInRounds - leaderTurns; n > 2*entries+intervals+1 {
+		t.Errorf("the leader had %d turns for %d entries", n, entries)
 	}
 	if clock < 3*(intervals-1) || clock > 3*(intervals+1) {
 		t.Errorf("the clock has counted %d ticks in %d intervals", clock, intervals)
@@ -56,6 +60,23 @@ func TestSteadyGroupCostsItsEntries(t *testing.T) {
 	if !c.within(time.Second, c.allSleep) {
 		t.Error("the group does not sleep")
 	}
+}
+
+// Any two acknowledgements commit an entry at once, also with one of the entry before in the mailbox.
+func TestSteadyLeaderCommitsAtOnce(t *testing.T) {
+	c, l, f := newSteadyCluster(t, 147)
+	commit := func(what string) {
+		for range 5 {
+			if o := l.propose(5, "k=x"); !c.within(20*time.Millisecond, o.done) || o.err != nil {
+				t.Fatalf("%s: the entry is not committed: %v", what, o.err)
+			}
+		}
+	}
+	commit("all answer")
+	c.filter = func(from, _ shard.NodeID, e *envelope) bool { return from != f.id || !e.isRaft() }
+	commit("a follower is silent")
+	c.filter, l.env.stuck = nil, "storage sync"
+	commit("the leader's disk hangs")
 }
 
 // Heartbeats find a lost append that no other one follows.

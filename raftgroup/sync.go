@@ -109,25 +109,13 @@ func (w *syncWaiter) release() {
 	if g.removal.erased.Load() {
 		return // a removed replica sends nothing more
 	}
-	own := false
 	for i := range w.responses {
 		if shard.ReplicaID(w.responses[i].To) == g.replica {
-			own = true
+			g.pushStorageResponse(w.instance, &w.responses[i])
 		} else {
 			g.send(&w.responses[i], w.promise.promisedIn(&w.responses[i]))
 		}
 	}
-	if !own {
-		return
-	}
-	// An error means that the group has stopped, and needs no responses.
-	_ = g.push(func(m *mail) {
-		for _, msg := range w.responses {
-			if shard.ReplicaID(msg.To) == g.replica {
-				m.storageResponses = append(m.storageResponses, storageResponse{w.instance, msg})
-			}
-		}
-	})
 }
 
 // commitAppends commits the round's append batch, requests a sync if a response needs one, and

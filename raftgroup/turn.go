@@ -195,7 +195,7 @@ func (g *Group) release() {
 		g.worker.enqueue(g)
 		return
 	}
-	if !g.mailbox.release(g.removal.atRest()) {
+	if !g.mailbox.release(g.removal.atRest(), g.idleAcknowledgements()) {
 		g.worker.enqueue(g)
 	}
 }

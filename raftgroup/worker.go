@@ -16,7 +16,7 @@ import (
 // parked while a large snapshot is installed. Exactly then its mailbox's queued flag is set.
 // A goroutine that puts something into a mailbox whose flag is clear sets the flag and enqueues
 // the group. A round clears the flag under the mailbox's lock, and only if the mailbox is empty.
-// So no wake-up is lost or doubled.
+// So no wake-up is lost or doubled. Only some acknowledgements to a steady leader wait for other mail (steady.go).
 type worker struct {
 	host  *Host
 	lane  int // of the engine's sync completions: those of one lane are in order
