@@ -29,7 +29,8 @@ var (
 	ErrLoginFailed = router.ErrLoginFailed
 	// ErrFutureRevision: a read at, or a Compact to, a revision that was not allocated yet.
 	ErrFutureRevision = shard.ErrFutureRevision
-	// ErrCompacted: a read at a revision that is older than the retention or was compacted, or a Compact that changes nothing.
+	// ErrCompacted: a read at a revision that is older than the retention or was compacted, or a Compact that
+	// changes nothing.
 	ErrCompacted = shard.ErrCompacted
 	// ErrLeaseNotFound: the lease has expired, was revoked or was never granted. Nothing was done.
 	ErrLeaseNotFound = shard.ErrLeaseNotFound

@@ -24,8 +24,8 @@ import (
 //
 // disk/blob_damage.go finds damage to blob files. blob_upkeep.go does the work that Pebble does not begin by itself.
 const (
-	// separatedBytesMin is the length from which a version's record is separated. Kubernetes' leases and events are above
-	// it. In tables they would be nine tenths of what compactions write under its load.
+	// separatedBytesMin is the length from which a version's record is separated. Kubernetes' leases and events are
+	// above it. In tables they would be nine tenths of what compactions write under its load.
 	separatedBytesMin = 512
 	// blobDepthMax is the number of blob files with overlapping keys that a table may refer to. Beyond it a compaction writes the
 	// values anew, in order of key. Writes to random keys add one with each flush, so a store that is filled by n flushes writes

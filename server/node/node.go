@@ -228,8 +228,9 @@ func New(cfg Config) (*Node, error) {
 	n.store = replica.NewStore(replica.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Revisions: n.revisions, Shards: n.router, Router: n.router, Oracle: n.cutoffs, Cutoffs: n.cutoffs.Known,
 		DiskPool: cfg.Env.NewPool("reads", diskWorkers), Address: n.addresses.Lookup, FeedBytes: cfg.FeedBytes, RowCacheBytes: cfg.RowCacheBytes,
-		DiskWorkers: diskWorkers, ReadConcurrency: cores, MaintenancePool: cfg.Env.NewPool("maintenance", maintenanceWorkers),
-		ScanPool: cfg.Env.NewPool("scans", cores), Counts: cfg.Counts, Sweeps: cfg.Sweeps, Rates: n.rates, WriteBytesMax: cfg.WriteBytesMax,
+		DiskWorkers: diskWorkers, ReadConcurrency: cores,
+		MaintenancePool: cfg.Env.NewPool("maintenance", maintenanceWorkers),
+		ScanPool:        cfg.Env.NewPool("scans", cores), Counts: cfg.Counts, Sweeps: cfg.Sweeps, Rates: n.rates, WriteBytesMax: cfg.WriteBytesMax,
 		Lessor: n.lessor, Leases: n.leases, LeasesKnownAlive: n.leases.KnownAlive, MetaRecovered: n.metaRecovered, CommandVersion: cfg.CommandVersion,
 		DescriptorChanged: n.descriptorChanged, MetaLeaderChanged: n.metaLeaderChanged, RoundTrip: &n.roundTrip, Logger: cfg.Logger,
 		SendDatagram: (*datagramSender)(n).SendDatagram, RoutedRevision: n.router.NewestRevision,

@@ -42,7 +42,7 @@ func (f gatedFile) ReadAt(p []byte, offset int64) (int, error) {
 	return f.File.ReadAt(p, offset)
 }
 
-// While the disk answers nothing, all gets and writes of one shard wait for it side by side, and a cached key is served.
+// While the disk answers nothing, all gets and writes of one shard wait for it together. A cached key is served.
 func TestLookupsWaitForTheDiskTogether(t *testing.T) {
 	const cold = 16
 	key := func(i int) string { return fmt.Sprintf("\x02a%02d", i) }

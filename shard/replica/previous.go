@@ -43,8 +43,9 @@ type previousLookup struct {
 }
 
 func (p *previousReader) init(s *Store) {
-	p.lookupQueue.init(lookupConfig[previousLookup]{store: s, pool: s.cfg.Env.NewPool("previous values", s.cfg.DiskWorkers),
-		perStepMax: getsPerView, stepsMax: max(s.cfg.DiskWorkers/2, 1), lookUp: previousLookup.read, served: advanceRead})
+	pool := s.cfg.Env.NewPool("previous values", s.cfg.DiskWorkers)
+	p.lookupQueue.init(lookupConfig[previousLookup]{store: s, pool: pool, perStepMax: getsPerView,
+		stepsMax: max(s.cfg.DiskWorkers/2, 1), lookUp: previousLookup.read, served: advanceRead})
 }
 
 // previousValue is what the leader has found out about the key of a write.

@@ -76,8 +76,8 @@ func NewStore(cfg Config) *Store {
 	s.openView = func() view { return cfg.Engine.NewView() }
 	s.timerQueue = cfg.Env.NewQueue("replica/maintenance")
 	s.maintenance = maintenance.NewManager(maintenance.Config{Store: maintainedStore{s}, Revisions: cfg.Revisions, Env: cfg.Env, Engine: cfg.Engine,
-		RestFactor: cfg.Sweeps.RestFactor,
-		Queue:      s.timerQueue, DiskPool: cfg.MaintenancePool, Logger: cfg.Logger, Retention: cfg.Retention, CheckInterval: cfg.CheckInterval, GCRate: cfg.GCRate})
+		Queue: s.timerQueue, DiskPool: cfg.MaintenancePool, Logger: cfg.Logger, RestFactor: cfg.Sweeps.RestFactor,
+		Retention: cfg.Retention, CheckInterval: cfg.CheckInterval, GCRate: cfg.GCRate})
 	return s
 }
 

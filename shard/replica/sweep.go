@@ -50,8 +50,8 @@ import (
 type SweepConfig struct {
 	StepKeys int // that one step deletes; default 1,000
 	StepsMax int // in flight for all leaders of the node; default 4
-	// RestFactor lets sweeps and garbage collection yield. While the cluster is in use, a step has a quarter of the keys,
-	// and a rest follows that is at least this many times as long as the step. Default: nothing yields.
+	// RestFactor lets sweeps and garbage collection yield. While the cluster is in use, a step has a quarter of
+	// the keys, and a rest follows that is at least this many times as long as the step. Default: nothing yields.
 	RestFactor int
 }
 

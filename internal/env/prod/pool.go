@@ -5,8 +5,8 @@ import "sync"
 // pool runs steps on several goroutines. Each takes one step at a time: a step may wait for a
 // disk, and must not hold up those after it.
 //
-// A goroutine starts when a step finds none idle, and the one that was idle last is woken first. So a large pool that is
-// little used keeps few stacks, and these in the CPU's caches.
+// A goroutine starts when a step finds none idle, and the one that was idle last is woken first. So a large pool that
+// is little used keeps few stacks, and these in the CPU's caches.
 //
 // Invariant: a goroutine becomes idle only if no step is pending, both under mu.
 type pool struct {

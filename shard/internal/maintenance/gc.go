@@ -106,7 +106,7 @@ type gcState struct {
 	ran                     bool
 	reached                 revisionSample
 	versionsLeft, bytesLeft uint64              // after the run; bytes are estimated
-	bytesKept               uint64              // the same, but at least all that was written above the threshold, which a run skips
+	bytesKept               uint64              // likewise, with the versions above the threshold that a run skips
 	deleted                 storage.DeletedKeys // that the run had to leave
 	removed                 uint64              // versions, by all runs since the tables were compacted
 	emptied                 bool                // a run has removed most versions, and the replica was not compacted with its neighbours since

@@ -9,13 +9,13 @@ import (
 
 // Pacer makes background work yield to requests: garbage collection, the sweep of the lease index, and large deletes.
 //
-// Such work consists of steps. While the cluster is in use a step has a quarter of its keys, because a request may queue
-// behind it. A rest follows, which is a multiple of the step's duration. That duration includes the step's wait in the
+// Such work consists of steps. While the cluster is in use a step has a quarter of its keys, because a request may
+// queue behind it. A rest follows, which is a multiple of the step's duration. That includes the step's wait in the
 // queues of requests. The multiple doubles while the node's writes take longer than usual, and else falls slowly.
 //
 // Invariants:
 //   - No rest is longer than restMax.
-//   - Work that grows with the writes keeps up: rests leave it keepUpFactor times the rate at which versions are written.
+//   - Work that grows with the writes keeps up: rests leave it keepUpFactor times the rate of new versions.
 //   - Nothing yields while the disk is low on space.
 //
 // It is safe for concurrent use.

@@ -28,7 +28,7 @@ func (c *reclaimer) noteRun(run *gcRun) {
 // startEmptied begins to compact the emptied replicas. It waits for a pause between GC runs, because the next one may empty another
 // neighbour.
 func (c *reclaimer) startEmptied() {
-	if !c.anyEmptied || c.running || c.m.collector.run != nil {
+	if !c.anyEmptied || c.running || c.m.collector.run != nil || c.m.collector.partPending {
 		return
 	}
 	c.anyEmptied, c.running = false, true

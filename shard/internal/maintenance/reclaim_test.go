@@ -95,11 +95,12 @@ func TestVersionsWithinTheRetentionAreNoGarbage(t *testing.T) {
 	h := newTestStore(t, 10*time.Second)
 	r := h.addShard(7, "\x02b", "\x02m")
 	c, compactions := &h.reclaimer, 0
-	const valueBytes = 32 << 10
+	const valueBytes = tableBytesMin / 8
 	c.spanBytes = func(shard.Span) (uint64, error) { return uint64(h.versions("\x02k") * valueBytes), nil }
 	c.compactReplica = func(context.Context, shard.ID, shard.Span) error { compactions++; return nil }
 	for range 200 {
-		r.put("\x02k", string(make([]byte, valueBytes)))
+		r.put("\x02k", "")
+		r.state.Bytes += valueBytes
 		h.runFor(100 * time.Millisecond)
 	}
 	if runs := h.Stats().GCRuns; runs < 2 || compactions > 0 {

@@ -34,7 +34,8 @@ type compactionLoad struct {
 // CompactionScheduler runs as many compactions at once as Pebble allows, like Pebble's own
 // pebble.ConcurrencyLimitScheduler. The limit may grow while a compaction waits, so both look at it ten times per
 // second. This one does so only while compactions run: the looks would be a tenth of what wakes an idle node.
-// It also paces them (compaction_pacer.go), and gives them at most half of the cores meanwhile.
+// It also paces them (compaction_pacer.go), and gives them at most half of the cores meanwhile, unless
+// the rewrites of blob files are behind.
 //
 // Pebble holds its locks when it calls TrySchedule and UpdateGetAllowedWithoutPermission. So mu is taken after them.
 // granting is taken before them.
