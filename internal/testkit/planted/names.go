@@ -230,6 +230,7 @@ func Bugs() []Bug {
 		StaleScan, ReadAtRevisionSkipsWrites, ReadAtRevisionNotConfirmed, ReadAtRevisionNotKnown,
 		GCThresholdIgnoredByReads, StaleStreamNotDropped, StaleRevisionApplied, ProposedInLaterTerm, TombstoneCollectedFirst, NoMarkerForNoOp,
 		RetryGuardedByLeader, GuardIgnoresEarlierWrite, PreviousKeptOverEntries, PreviousInSpiteOfFlight, LowestOfNewestFlight,
+		RevisionOfReadBelieved, ClosureBeforeItsEntries, ClosureAboveParts, ClosureDuringWrites,
 		LeaseAtStart, LeaseEndNotNoted, EarlierLeaseEndsForgotten, ForeignRevoke, LeaseKeysUnchecked, BlindDelete, ClosedWithoutConfirming, ClosedDuringAllocation, ClosedDuringWrites, ClosedInSpiteOfParts, ClosedAfterSplit,
 		SettledWithoutLease, SettledWithUnappliedEntries, SettledInSpiteOfWrites, SettledInSpiteOfParts, TransactionTakenAsExclusive, BundleKeepsStalled,
 		HoldAfterAdvance, FloorNotRaised, FragmentRepeated, EndedWithoutClosing, ExclusiveBeyondSpan,
