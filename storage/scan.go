@@ -29,7 +29,7 @@ type PageMemory struct {
 
 // Bounds of what a PageMemory keeps after a large page.
 const (
-	keptRows       = 1024
+	keptRows       = 2 * shard.PageRowsMax // append may leave room for more than a page has
 	keptArenaBytes = 128 << 10
 )
 

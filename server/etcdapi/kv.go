@@ -46,6 +46,14 @@ func (s *kvService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 		if err != nil {
 			return nil, err
 		}
+		if c := rpc.CallOf(ctx); takesTail(c, r) {
+			tail, err := v.readTail(ctx, r)
+			if err != nil {
+				return nil, err
+			}
+			c.Tail = tail
+			return &pb.RangeResponse{Header: s.header(header)}, nil
+		}
 		response, err := v.readRange(ctx, r)
 		if err != nil {
 			return nil, err

@@ -14,7 +14,7 @@ import (
 
 // readRange returns the response to r without its header. Its memory stays reserved.
 func (v *kvView) readRange(ctx context.Context, r *pb.RangeRequest) (response *pb.RangeResponse, err error) {
-	if !r.CountOnly && (r.SortTarget != pb.RangeRequest_KEY || hasFilters(r)) || v.overlay.touches(spanOf(r.Key, r.RangeEnd)) {
+	if needsSorting(r) || v.overlay.touches(spanOf(r.Key, r.RangeEnd)) {
 		return v.readSorted(ctx, r)
 	}
 	response = &pb.RangeResponse{}
@@ -161,6 +161,11 @@ func (s *selection) response(ctx context.Context) *pb.RangeResponse {
 		}
 	}
 	return &pb.RangeResponse{Kvs: toKeyValues(s.rows), Count: s.count, More: s.more}
+}
+
+// needsSorting reports whether r has to read its whole range to select the rows.
+func needsSorting(r *pb.RangeRequest) bool {
+	return !r.CountOnly && (r.SortTarget != pb.RangeRequest_KEY || hasFilters(r))
 }
 
 func hasFilters(r *pb.RangeRequest) bool {

@@ -31,6 +31,7 @@ type Call struct {
 	Caller authn.Caller
 	Memory admission.Reservation
 	Paid   *ratelimit.Charge // nil unless Config.Admit has charged the request to a rate
+	Tail   TailedMessage     // more fields of the response, if the handler of a unary call has set it
 
 	cancel          context.CancelCauseFunc // nil until AllowCancel
 	requestBytesMax int

@@ -149,6 +149,9 @@ func (c *Call) send(response proto.Message) error {
 	}
 	size := proto.Size(response)
 	tailed, hasTail := response.(TailedMessage)
+	if c.Tail != nil {
+		tailed, hasTail = c.Tail, true
+	}
 	if hasTail {
 		size += tailed.TailSize()
 	}
