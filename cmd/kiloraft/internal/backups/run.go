@@ -77,7 +77,8 @@ Each cluster needs a location of its own; one that was restored may go on in the
 	f.Var((*rateFlag)(&b.config.Rate), "rate", "copy at most `BYTES` a second in a full backup; 0 is no limit; writes are saved at any rate")
 	f.BoolVar(&b.config.SkipUsers, "skip-users", false, "with --once, save no users and roles; for nodes of 0.5.0, which do not reveal them")
 	cli.AddLogLevelFlag(cmd, &b.logLevel)
-	cli.GiveVariables(cmd, "to", "keep", "rate", "log-level")
+	b.AddLogFormatFlag(cmd)
+	cli.GiveVariables(cmd, "to", "keep", "rate", "log-level", "log-format")
 	b.to.addS3Flags()
 	return cmd
 }
@@ -116,7 +117,7 @@ func (b *backupRun) save(ctx context.Context, c *client.Client, conn *connection
 	host, _ := os.Hostname() // without it the ID of the process has to do
 	config.Owner = fmt.Sprintf("%s, process %d", host, os.Getpid())
 	config.Log = b.Logger(b.logLevel)
-	if config.Once {
+	if config.Once && b.LogFormat != "json" {
 		m := b.StartMeter("beginning the backup")
 		defer m.Stop()
 		config.Log = (&output.Streams{Stderr: m}).Logger(b.logLevel)

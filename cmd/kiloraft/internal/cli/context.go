@@ -30,6 +30,9 @@ type Context struct {
 	user         user
 	interrupt    <-chan struct{} // closed by Ctrl-C
 	flagsFromEnv []string        // names of the flags that environment variables have set
+
+	configFile    string
+	flagsFromFile []configEntry
 }
 
 // globalFlags are the flags of all commands, but for --output.

@@ -78,14 +78,14 @@ func (cc *Context) finish(cmd *cobra.Command, err error) int {
 	case errors.As(err, &exit):
 		return exit.Code
 	case errors.As(err, &usage):
-		cc.PrintMessage("%s: %s (see %s --help)", commandName(cmd), cc.NameVariables(usage.text), cmd.CommandPath())
+		cc.PrintFailure("%s: %s (see %s --help)", commandName(cmd), cc.NameVariables(usage.text), cmd.CommandPath())
 		return ExitUsage
 	}
 	name := commandName(cmd)
 	if _, ok := errors.AsType[*OperationError](err); ok {
 		name = cmd.Root().Name()
 	}
-	cc.PrintMessage("%s: %s", name, cc.NameVariables(cc.ErrorText(err)))
+	cc.PrintFailure("%s: %s", name, cc.NameVariables(cc.ErrorText(err)))
 	if errors.As(err, new(notFoundError)) || errors.Is(err, client.ErrNotFound) || errors.Is(err, client.ErrLeaseNotFound) {
 		return ExitNotFound
 	}

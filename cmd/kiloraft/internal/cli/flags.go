@@ -63,12 +63,18 @@ func GiveVariables(cmd *cobra.Command, names ...string) {
 // suggestedCommand matches a command that an error offers.
 var suggestedCommand = regexp.MustCompile("`kiloraft [^`]*`")
 
-// NameVariables adds to an error the variables that have set the flags in it, but for those of a command that it offers.
+// NameVariables adds to an error the variables or lines of --config that have set the flags in it, but
+// for those of a command that it offers.
 func (cc *Context) NameVariables(text string) string {
 	fields := strings.FieldsFunc(suggestedCommand.ReplaceAllString(text, ""), func(r rune) bool { return r != '-' && !unicode.IsLetter(r) })
 	for _, flag := range cc.flagsFromEnv {
 		if slices.Contains(fields, "--"+flag) {
 			text += fmt.Sprintf(" (--%s comes from %s)", flag, EnvName(flag))
+		}
+	}
+	for _, e := range cc.flagsFromFile {
+		if slices.Contains(fields, "--"+e.flag) {
+			text += fmt.Sprintf(" (--%s comes from %s, line %d)", e.flag, cc.configFile, e.line)
 		}
 	}
 	return text
@@ -115,6 +121,13 @@ func AddDryRunFlag(cmd *cobra.Command) *bool {
 func AddLogLevelFlag(cmd *cobra.Command, level *string) {
 	*level = "info"
 	cmd.Flags().Var(&ChoiceFlag{Value: level, Choices: []string{"debug", "info", "warn", "error"}}, "log-level", "lowest `LEVEL` to log: debug, info, warn or error")
+}
+
+// AddLogFormatFlag adds --log-format to such a command.
+func (cc *Context) AddLogFormatFlag(cmd *cobra.Command) {
+	cc.LogFormat = "text"
+	formats := &ChoiceFlag{Value: &cc.LogFormat, Choices: []string{"text", "json"}}
+	cmd.Flags().Var(formats, "log-format", "`FORMAT` of the log: text, or json with one object on each line")
 }
 
 // ParseRevision returns the revision in the text of a flag, which is never 0.

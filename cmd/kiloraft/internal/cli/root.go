@@ -64,13 +64,16 @@ func (cc *Context) rootCommand(commands []*cobra.Command) *cobra.Command {
 	return root
 }
 
-// prepare runs before every command. It sets flags from the environment, then checks the
+// prepare runs before every command. It sets flags from the environment and from --config, then checks the
 // flags of all commands.
 func (cc *Context) prepare(cmd *cobra.Command, _ []string) error {
 	if cmd.Flags().Changed("timeout") {
 		cc.Global.waitLimit = cc.Global.Timeout
 	}
 	if err := cc.setFlagsFromEnv(cmd); err != nil {
+		return err
+	}
+	if err := cc.setFlagsFromFile(cmd); err != nil {
 		return err
 	}
 	if cc.Global.Timeout <= 0 {

@@ -236,7 +236,7 @@ func TestHelp(t *testing.T) {
 // prints. It never changes what the command reads, writes or deletes, but it may make a dry run.
 func TestOnlyGlobalFlagsHaveEnvironmentVariables(t *testing.T) {
 	global := []string{"certs-dir", "client", "endpoints", "output", "password", "password-file", "timeout", "user"}
-	supervised := []string{"to", "keep", "rate", "log-level"} // of `backup run`, which a supervisor runs like `start`
+	supervised := []string{"to", "keep", "rate", "log-level", "log-format"} // of `backup run`, which a supervisor runs like `start`
 	cc := cli.New(clitest.Build, nil, io.Discard, io.Discard, func(string) (string, bool) { return "", false })
 	all := All(cc, nil)
 	cc.Run(t.Context(), all, []string{"--help"}) // gives them their root

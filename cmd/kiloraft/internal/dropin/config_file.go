@@ -1,13 +1,13 @@
 package dropin
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/internal/input"
 )
 
@@ -50,7 +50,7 @@ func (f *Flags) readMapping(section string, mapping *yaml.Node) error {
 		return fmt.Errorf("line %d: expected keys with values, like `name: a`", mapping.Line)
 	}
 	for i := 0; i+1 < len(mapping.Content); i += 2 {
-		key, value := strings.ToLower(mapping.Content[i].Value), resolve(mapping.Content[i+1])
+		key, value := strings.ToLower(mapping.Content[i].Value), cli.Unaliased(mapping.Content[i+1])
 		var err error
 		switch {
 		case key == "<<" && value.Line < mapping.Line: // an anchor that stands earlier cannot lead back here
@@ -75,7 +75,7 @@ func (f *Flags) readKey(section, key string, value *yaml.Node) error {
 		if !known || d.name == "version" {
 			continue
 		}
-		text, err := textOf(value)
+		text, err := cli.FlagTextOf(value)
 		if err == nil && text != "" {
 			err = f.set(d, text)
 		}
@@ -86,29 +86,4 @@ func (f *Flags) readKey(section, key string, value *yaml.Node) error {
 	}
 	f.unknown = append(f.unknown, strings.TrimPrefix(section+"."+key, "."))
 	return nil
-}
-
-// textOf returns a value as a flag would have it.
-func textOf(value *yaml.Node) (string, error) {
-	elements := []*yaml.Node{value}
-	if value.Kind == yaml.SequenceNode {
-		elements = value.Content
-	}
-	var texts []string
-	for _, e := range elements {
-		if e = resolve(e); e.Kind != yaml.ScalarNode {
-			return "", errors.New("must be a value, or a list of values")
-		}
-		if e.Tag != "!!null" {
-			texts = append(texts, e.Value)
-		}
-	}
-	return strings.Join(texts, ","), nil
-}
-
-func resolve(n *yaml.Node) *yaml.Node {
-	if n.Kind == yaml.AliasNode {
-		return n.Alias
-	}
-	return n
 }

@@ -2,6 +2,7 @@ package output
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"strings"
 	"sync"
@@ -18,7 +19,18 @@ func (s *Streams) Logger(level string) *slog.Logger {
 	if err := l.UnmarshalText([]byte(level)); err != nil {
 		panic(err) // the flag accepts known levels only
 	}
+	if s.LogFormat == "json" {
+		return WithoutRepeats(slog.NewJSONHandler(s.Stderr, &slog.HandlerOptions{Level: l, ReplaceAttr: asInText}))
+	}
 	return WithoutRepeats(slog.NewTextHandler(s.Stderr, &slog.HandlerOptions{Level: l}))
+}
+
+// asInText keeps IDs and durations as the text log and all commands write them.
+func asInText(_ []string, a slog.Attr) slog.Attr {
+	if text, ok := a.Value.Any().(fmt.Stringer); ok && a.Value.Kind() != slog.KindTime {
+		a.Value = slog.StringValue(fmt.Sprint(text))
+	}
+	return a
 }
 
 // WithoutRepeats returns a logger that passes the same line to h at most once a minute.

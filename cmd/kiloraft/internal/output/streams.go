@@ -1,9 +1,11 @@
 package output
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 
 	"golang.org/x/term"
@@ -18,6 +20,7 @@ type Streams struct {
 	LookupEnv      func(string) (string, bool)
 	IsTerminal     func(any) bool // of Stdin, Stdout or Stderr
 	Format         string         // --output: "table" or "json"
+	LogFormat      string         // --log-format: "text" or "json"
 }
 
 // AsJSON reports whether the output is JSON.
@@ -40,8 +43,22 @@ func (s *Streams) UsesColor(w io.Writer) bool {
 	return !off && s.CanRedraw(w)
 }
 
-// PrintMessage prints a message on standard error: on one line, or on as many as a terminal needs.
+// PrintMessage prints a message on standard error: on one line, or on as many as a terminal needs. Beside a log
+// in JSON it is a line of that.
 func (s *Streams) PrintMessage(format string, args ...any) {
+	s.printMessage(slog.LevelWarn, format, args...)
+}
+
+// PrintFailure is PrintMessage for the error that ends a command.
+func (s *Streams) PrintFailure(format string, args ...any) {
+	s.printMessage(slog.LevelError, format, args...)
+}
+
+func (s *Streams) printMessage(level slog.Level, format string, args ...any) {
+	if s.LogFormat == "json" {
+		s.Logger("warn").Log(context.Background(), level, fmt.Sprintf(format, args...))
+		return
+	}
 	fmt.Fprintln(s.Stderr, Fold(fmt.Sprintf(format, args...), TerminalWidth(s.Stderr), 2))
 }
 
