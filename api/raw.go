@@ -14,9 +14,9 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// rawSubtype is the content-subtype of raw streams. A server chooses the codec of a stream by
+// RawSubtype is the content-subtype of raw streams. A server chooses the codec of a stream by
 // it, so that protobuf services on the same server keep theirs.
-const rawSubtype = "kiloraft-raw"
+const RawSubtype = "kiloraft-raw"
 
 func init() { encoding.RegisterCodecV2(rawCodec{}) }
 
@@ -34,7 +34,7 @@ type incoming struct {
 	frame []byte
 }
 
-func (rawCodec) Name() string { return rawSubtype }
+func (rawCodec) Name() string { return RawSubtype }
 
 // Marshal passes the frame's own buffer to gRPC. Nothing is copied until the connection's write
 // buffer.
@@ -156,7 +156,7 @@ func (s *RawStream) CloseSend() error {
 }
 
 func openRaw(ctx context.Context, conn grpc.ClientConnInterface, method string, opts []grpc.CallOption) (*RawStream, error) {
-	opts = append([]grpc.CallOption{grpc.ForceCodecV2(rawCodec{}), grpc.CallContentSubtype(rawSubtype)}, opts...)
+	opts = append([]grpc.CallOption{grpc.ForceCodecV2(rawCodec{}), grpc.CallContentSubtype(RawSubtype)}, opts...)
 	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, method, opts...)
 	if err != nil {
 		return nil, Error(err)

@@ -54,6 +54,11 @@ type Config struct {
 	InitialShards int
 	// Ready, if it is not nil, is called once, when the node serves. With Member, see node.Members.Ready.
 	Ready func(storage.Identity)
+	// Bound, if it is not nil, is told the advertised address before Ready is called. It shows what port 0 has become.
+	Bound func(address string)
+	// StoreFailed, if it is not nil, is called in place of ending the process when the disk fails. The node serves no
+	// more then, and Run may never return: the store stays open, and its goroutines wait.
+	StoreFailed func(error)
 	// CallBytesMax is etcdapi.Config.BytesMax.
 	CallBytesMax int64
 	// OnCallMemory is etcdapi.Config.OnMemory.

@@ -43,7 +43,7 @@ type etcdSocket struct {
 // newEtcdRPC returns a gRPC server for the etcd port, without services. unknown answers the calls of those that it does not get.
 func newEtcdRPC(unknown grpc.StreamHandler) *grpc.Server {
 	return grpc.NewServer(append(api.ServerOptions(), grpc.ConnectionTimeout(certs.HandshakeTimeout), grpc.Creds(certs.ForeignServerCredentials()),
-		grpc.NumStreamWorkers(callWorkers), grpc.UnknownServiceHandler(unknown))...)
+		rpc.CodecOption(), grpc.NumStreamWorkers(callWorkers), grpc.UnknownServiceHandler(unknown))...)
 }
 
 // errNotClusterPort is an error that clients and nodes of all releases take as final.

@@ -32,6 +32,9 @@ func (s *server) openStore(ctx context.Context) error {
 
 // storeFailed ends the process. After a failed write or sync, memory and disk no longer agree.
 func (s *server) storeFailed(err error) {
+	if s.cfg.StoreFailed != nil {
+		s.abandonStore(withReplaceAdvice(err))
+	}
 	time.AfterFunc(lastWordsTimeout, func() { os.Exit(1) })
 	s.log.Error("disk failed; the process ends", "store", s.cfg.Store, "err", err)
 	fmt.Fprintf(os.Stderr, "kiloraft: store %s: %v; the process ends\n", s.cfg.Store, err)
@@ -41,6 +44,18 @@ func (s *server) storeFailed(err error) {
 	}
 	fmt.Fprintf(os.Stderr, "kiloraft: %s%s\n", advice, storage.ReplaceAdvice)
 	os.Exit(1)
+}
+
+// abandonStore cuts the node off, and never returns: Pebble assumes that a failure is the end. All commits wait for it,
+// so none is acknowledged any more.
+func (s *server) abandonStore(err error) {
+	s.stop(err)
+	for _, l := range s.listeners() {
+		_ = l.Close()
+		l.CloseConnections()
+	}
+	s.cfg.StoreFailed(err)
+	select {}
 }
 
 // withReplaceAdvice adds to the refusal of a damaged store what to do.

@@ -72,7 +72,7 @@ func (s *security) credentials() credentials.TransportCredentials {
 // serverOptions returns the options of the gRPC server, including the check of callers.
 func (s *security) serverOptions() []grpc.ServerOption {
 	// The timeout covers the time from the connection to the first HTTP/2 frame.
-	options := append(api.ServerOptions(), grpc.ConnectionTimeout(certs.HandshakeTimeout))
+	options := append(api.ServerOptions(), rpc.CodecOption(), grpc.ConnectionTimeout(certs.HandshakeTimeout))
 	if s.source != nil {
 		options = append(options, grpc.Creds(s.source.ServerCredentials()))
 	}

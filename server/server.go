@@ -35,7 +35,7 @@ import (
 
 // Run runs a node until ctx ends, and returns nil then. It returns an error if the
 // configuration is invalid, if the store belongs to another cluster or is in use, or if the
-// cluster refuses the node. A failed write or sync ends the process.
+// cluster refuses the node. A failed write or sync ends the process; see Config.StoreFailed.
 func Run(ctx context.Context, cfg Config) error {
 	if err := cfg.check(); err != nil {
 		return err
@@ -49,6 +49,9 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	if err := s.bind(); err != nil {
 		return err
+	}
+	if cfg.Bound != nil {
+		cfg.Bound(s.advertise)
 	}
 	s.startHTTP()
 	if err := s.openStore(ctx); err != nil {

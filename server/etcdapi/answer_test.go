@@ -20,7 +20,6 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/test/bufconn"
 
-	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
@@ -147,7 +146,7 @@ func (a closableAddress) Close() error            { return a.close() }
 
 func TestAClientThatDoesNotReadLosesTheSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, served, l := newLargeKV(), grpc.NewServer(api.ServerOptions()...), bufconn.Listen(64<<10)
+		s, served, l := newLargeKV(), newGRPCServer(), bufconn.Listen(64<<10)
 		pb.RegisterKVServer(s.calls.Registrar(served), s)
 		go func() { _ = served.Serve(closableListener{l}) }()
 		defer served.Stop()

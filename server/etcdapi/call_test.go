@@ -69,7 +69,7 @@ func startCallRig(t *testing.T) *callRig {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	r := &callRig{Server: New(Config{Identify: admitAll}), t: t, ctx: ctx}
 	r.budget = admission.NewBudget(8 << 20)
-	served := grpc.NewServer(api.ServerOptions()...)
+	served := newGRPCServer()
 	pb.RegisterKVServer(r.calls.Registrar(served), r)
 	pb.RegisterLeaseServer(r.calls.Registrar(served), r)
 	pb.RegisterWatchServer(r.calls.Registrar(served), r)
@@ -365,4 +365,8 @@ func TestTheRefusalOfARateNamesItsLimit(t *testing.T) {
 	if rpctypes.Error(err) != rpctypes.ErrTooManyRequests || !strings.Contains(named.Description, `prefix "a/" is limited to 10 per second`) {
 		t.Errorf("%v with %v", err, named)
 	}
+}
+
+func newGRPCServer() *grpc.Server {
+	return grpc.NewServer(append(api.ServerOptions(), rpc.CodecOption())...)
 }

@@ -29,7 +29,7 @@ var layers = [][]string{
 	{"server/internal/gateway", "server/internal/legacy", "internal/etcd/takeover"},
 	{"server/internal/console"},
 	{"server", "test/sim", "internal/bench"},
-	{"internal/testkit/clustertest"},
+	{"internal/testkit/clustertest", "server/embedded"},
 	{"cmd", "bench", "node"}, // the last two are former import paths
 }
 

@@ -17,7 +17,11 @@ import (
 	protocodec "google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/peer"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
@@ -63,6 +67,7 @@ type encodedResponse struct {
 	references atomic.Int32
 	memory     admission.Reservation
 	inSlot     bool // it was collected in the slot for a large answer
+	copied     bool // gRPC never refers to it
 	call       *Call
 }
 
@@ -76,16 +81,42 @@ func (r *encodedResponse) Free() {
 	}
 }
 
-// responseCodec is gRPC's codec for protobuf, but passes an encodedResponse as it is.
-type responseCodec struct{ encoding.CodecV2 }
+// ProtoReflect is for a server without CodecOption, whose codec copies the response. The budget does not count that copy.
+func (r *encodedResponse) ProtoReflect() protoreflect.Message {
+	r.copied = true
+	m := new(emptypb.Empty).ProtoReflect()
+	m.SetUnknown(protoreflect.RawFields(r.SliceBuffer))
+	return m
+}
 
-func init() { encoding.RegisterCodecV2(responseCodec{encoding.GetCodecV2(protocodec.Name)}) }
+// CodecOption lets a server send responses without a copy. The codecs of the process stay as they are.
+func CodecOption() grpc.ServerOption {
+	return grpc.ForceServerCodecV2(serverCodec{encoding.GetCodecV2(protocodec.Name), encoding.GetCodecV2(api.RawSubtype)})
+}
+
+// serverCodec passes an encodedResponse as it is. For any other message its type chooses the codec.
+type serverCodec struct{ protobuf, raw encoding.CodecV2 }
+
+func (c serverCodec) of(message any) encoding.CodecV2 {
+	if _, ok := message.(proto.Message); ok {
+		return c.protobuf
+	}
+	return c.raw
+}
+
+// Name implements encoding.CodecV2.
+func (serverCodec) Name() string { return protocodec.Name }
+
+// Unmarshal implements encoding.CodecV2.
+func (c serverCodec) Unmarshal(data mem.BufferSlice, message any) error {
+	return c.of(message).Unmarshal(data, message)
+}
 
 // Marshal implements encoding.CodecV2.
-func (c responseCodec) Marshal(message any) (mem.BufferSlice, error) {
+func (c serverCodec) Marshal(message any) (mem.BufferSlice, error) {
 	r, ok := message.(*encodedResponse)
 	if !ok {
-		return c.CodecV2.Marshal(message)
+		return c.of(message).Marshal(message)
 	}
 	buffers := mem.BufferSlice{r}
 	if r.inSlot {

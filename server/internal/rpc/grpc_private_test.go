@@ -37,7 +37,7 @@ func (l markingListener) Accept() (net.Conn, error) {
 // callBareGRPC calls a handler that is described as a unary method is by Server.Registrar. It reads no response.
 func callBareGRPC(t *testing.T, request proto.Message, handle func(grpc.ServerStream), options ...grpc.CallOption) grpc.ClientStream {
 	l := bufconn.Listen(64 << 10)
-	served := grpc.NewServer(
+	served := grpc.NewServer(CodecOption(),
 		grpc.UnaryInterceptor(func(context.Context, any, *grpc.UnaryServerInfo, grpc.UnaryHandler) (any, error) {
 			return nil, errors.New("the unary interceptor is called")
 		}),

@@ -177,7 +177,7 @@ func (c *Call) send(response proto.Message) error {
 		c.Method.SentBytes.Add(uint64(size))
 		err = c.stream.SendMsg(out)
 	}
-	if err != nil || c.stream.Context().Err() != nil {
+	if err != nil || out.copied || c.stream.Context().Err() != nil {
 		out.memory.Close() // gRPC does not free what was queued after the stream was reset
 	}
 	return err
