@@ -114,7 +114,7 @@ func FuzzCSVKeepsEveryByte(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, key, value []byte) {
 		if (&Record{Key: key, Value: value}).check() != nil {
-			t.Skip()
+			return
 		}
 		var file bytes.Buffer
 		w := NewCSVWriter(&file)
