@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
@@ -13,6 +14,9 @@ import (
 
 // guardedClients replaces the default of -clients.
 const guardedClients = "1,64,256"
+
+// guardedWarmup is the same for all stores. Kiloraft moves its leaders about five seconds after a load begins.
+const guardedWarmup = 8 * time.Second
 
 // guardedConfig holds the flags of the part guarded.
 type guardedConfig struct {
@@ -31,7 +35,7 @@ func (c *config) measureGuarded(ctx context.Context, r *report, s system, round 
 		for i, clients := range c.guarded.clients {
 			t := c.task(cluster, load.Guarded, clients)
 			t.Keys, t.ValueBytes = c.guarded.keys, kubernetes.LeaseBytes
-			t.Fill, t.Settle, t.Warmup, t.Duration, t.Seed = i == 0, c.warmup(), c.warmup(), c.duration, uint64(2*round+1)
+			t.Fill, t.Settle, t.Warmup, t.Duration, t.Seed = i == 0, c.warmup(), guardedWarmup, c.duration, uint64(2*round+1)
 			result, err := runLoad(ctx, c.self, t)
 			if err := errors.Join(cluster.exitError(), err); err != nil {
 				return fmt.Errorf("%d clients: %w", clients, err)
