@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -20,6 +21,9 @@ import (
 const (
 	// listPatience is how long a list that need not be linearizable waits for the meta shard.
 	listPatience = 500 * time.Millisecond
+	// catchUpWait is how long a promotion waits for a learner that runs. Scripts promote as soon as it is ready, which
+	// is before it has its replicas.
+	catchUpWait = 1500 * time.Millisecond
 	// memberChangeWait bounds the wait of a call without a deadline. The change goes on, and the next call joins it.
 	memberChangeWait = time.Minute
 )
@@ -64,8 +68,18 @@ func (m etcdMembers) Update(ctx context.Context, id shard.NodeID, urls []string)
 }
 
 func (m etcdMembers) Promote(ctx context.Context, id shard.NodeID) (catalog.Roster, error) {
-	r, err := m.complete(ctx, id, m.node.Members().Promote, func(learner *catalog.Member) bool {
-		return learner == nil || learner.Leaving || learner.Role == catalog.Voting
+	var r catalog.Roster
+	deadline := time.Now().Add(catchUpWait)
+	err := retry.Do(ctx, memberChangeBackoff, func() (again bool, err error) {
+		r, err = m.complete(ctx, id, m.node.Members().Promote, func(learner *catalog.Member) bool {
+			return learner == nil || learner.Leaving || learner.Role == catalog.Voting
+		})
+		if !errors.Is(err, member.ErrNotInSync) || time.Now().After(deadline) {
+			return false, err
+		}
+		current, _ := m.List(ctx, false) // it does not fail
+		learner := current.Find(id)
+		return learner != nil && learner.Token != 0, err
 	})
 	if promoted := r.Find(id); err == nil && (promoted == nil || promoted.Role != catalog.Voting) {
 		return nil, member.ErrNotFound // a removal has overtaken it

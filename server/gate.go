@@ -101,6 +101,9 @@ func (g *gate) admit(ctx context.Context, method string) (authn.Caller, error) {
 	if err := g.hold.waitIn(ctx, r); err != nil {
 		return authn.Caller{}, err
 	}
+	if g.sharesSecret && r.Has(rpc.Introduces) { // only the cluster port has these methods
+		return g.authenticator.ByCertificate(ctx), nil
+	}
 	return g.admitBy(ctx, method, r)
 }
 
@@ -111,9 +114,6 @@ func (g *gate) admitBy(ctx context.Context, what string, r rpc.Rule) (authn.Call
 		if err := g.hold.waitOnEtcdPort(ctx, r); err != nil {
 			return authn.Caller{}, err
 		}
-	}
-	if _, shown := caller.Certificate(); g.sharesSecret && !shown && r.Has(rpc.Introduces) {
-		return caller, nil // no etcd port has these methods
 	}
 	byRole := !r.Has(rpc.Users) || (r.Has(rpc.UnlessInsecure) && caller.PortKind() == authn.InsecurePort)
 	switch {
