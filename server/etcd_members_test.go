@@ -167,6 +167,9 @@ func (n *etcdNode) awaitRefusal(text string) {
 	n.t.Helper()
 	clustertest.Eventually(n.t, "the node says what it waits for", func() error {
 		r, err := pb.NewClusterClient(n.conn).Info(n.t.Context(), &pb.InfoRequest{})
+		if len(r.GetClusterId()) > 0 {
+			n.t.Fatal("the node has a cluster")
+		}
 		if !strings.Contains(r.GetUninitialized().GetWaitsFor(), text) {
 			return fmt.Errorf("%v, %v", r, err)
 		}

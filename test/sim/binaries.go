@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -71,6 +72,8 @@ func (n *Node) stop(reason error) {
 	switch {
 	case errors.As(reason, &tooOld) && n.binary == clusterversion.V1:
 		// The real binary of version 1 does not read the record, and goes on.
+	case n.cluster.founders > 0 && errors.Is(reason, catalog.ErrRemoved):
+		n.endRefused(reason)
 	case errors.As(reason, &tooOld), n.fromImage && (errors.As(reason, new(*clusterversion.OldStoreError)) || errors.Is(reason, node.ErrOutdatedStore)):
 		n.endRefused(reason)
 	default:

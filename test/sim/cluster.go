@@ -34,6 +34,7 @@ type Cluster struct {
 	namedLeaseKeysMax  int                    // see node.Config
 	bootstrap          bool                   // see ClusterConfig
 	foundedByList      bool                   // see ClusterConfig
+	founders           int                    // see ClusterConfig
 	hasPolicy          bool                   // see Config.Policy
 	hasRelays          bool                   // see Config.Relays
 	drainRequested     map[shard.NodeID]bool  // nodes for which a drain was requested
@@ -60,6 +61,9 @@ type ClusterConfig struct {
 	// the same --join list. It begins with one user shard. Otherwise an operator creates it on the
 	// first node.
 	FoundedByList bool
+	// Founders, with FoundedByList: the nodes have etcd's flags, and the first so many list each other. The others
+	// stay down until a script adds them (members_test.go).
+	Founders int
 	// Binaries: see Config.
 	Binaries []clusterversion.Version
 	DriftPPM int // clock rates differ from the true one by up to this many millionths
@@ -83,7 +87,7 @@ const exactClockRate = 1_000_000
 func NewCluster(loop *Loop, trace *Trace, checker *Checker, cfg ClusterConfig) (*Cluster, error) {
 	c := &Cluster{loop: loop, trace: trace, checker: checker, raft: cfg.Raft, bootstrap: cfg.Bootstrap, initialShards: cfg.InitialShards, foundedByList: cfg.FoundedByList, drainRequested: make(map[shard.NodeID]bool),
 		advanceBoundBy: cfg.AdvanceBoundBy, syncsEarlyPerMille: cfg.SyncsEarlyPerMille, sweeps: replica.SweepConfig{StepKeys: sweepKeysMax}}
-	checker.cluster = c
+	checker.cluster, c.founders = c, cfg.Founders
 	c.net = &Network{loop: loop, trace: trace, checker: checker, cluster: c, onSend: func(*Node) {}, injected: new(FaultCounts),
 		peerFlows: make(map[link]flow)}
 	c.peers = transporttest.NewNetwork(loop.NewEnv("peers", exactClockRate), transporttest.NetworkConfig{Hook: c.net.fate})
@@ -169,8 +173,10 @@ func (c *Cluster) servingNodes(yield func(*Node) bool) {
 
 // Start starts all nodes.
 func (c *Cluster) Start() {
-	for _, n := range c.nodes {
-		n.Start()
+	for i, n := range c.nodes {
+		if n.staysDown = n.staysDown || (c.founders > 0 && i >= c.founders); !n.staysDown {
+			n.Start()
+		}
 	}
 }
 

@@ -61,6 +61,7 @@
 //   - Distance: how many round trips an operation takes (round_trips_test.go).
 //   - Stores: one that went back in time reaches no node, and stays refused (nemesis_roll_back.go).
 //   - Users and roles: no node serves by a policy from before a change that has returned (check_policy.go).
+//   - etcd's members: there is one cluster, and the list claims no more than the shards have (members_test.go).
 //   - Cluster versions: no node gets or stores what its binary does not support (binaries.go,
 //     check_versions.go).
 //

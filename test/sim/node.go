@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
@@ -138,6 +139,7 @@ func (n *Node) initIdentity() {
 		join = nil
 	}
 	n.initializer = node.NewInitializer(node.InitializerConfig{Env: n.env, Engine: n.engine, Peers: (*peerCalls)(n), Advertise: n.Address, Join: join,
+		Member: n.member(),
 		Logger: c.logger(n.Name), Done: func(id storage.Identity, err error) {
 			n.initializer = nil
 			if errors.As(err, new(*shard.DeniedError)) && n.binary < c.checker.versions.minimum {
@@ -225,6 +227,7 @@ func (n *Node) serve(id storage.Identity) {
 	started, err := node.New(node.Config{
 		Identity: id, Env: n.env, Engine: n.engine, Addresses: n.book, Transport: &checkedTransport{n.peers, n}, Witness: n.witness,
 		Dialer: &Dialer{net: c.net, name: n.Name, env: n.env, trusted: true, binary: n.binary}, Peers: (*peerCalls)(n), Advertise: n.Address, Join: c.addresses(), Version: "sim",
+		Member: n.member(), MemberCaller: (*peerCalls)(n),
 		Links: n.linksDialer(), Logger: c.logger(n.Name), Stop: n.stop, CommandVersion: commandVersion, IgnorePolicy: !c.hasPolicy,
 		Raft: c.raft, AdvanceBoundBy: c.advanceBoundBy, FeedBytes: c.feedBytes, Counts: c.countConfig(n), Sweeps: c.sweeps, NamedLeaseKeysMax: c.namedLeaseKeysMax,
 		WrapMachine: func(g *raftgroup.Group, m raftgroup.Machine) raftgroup.Machine {
@@ -287,6 +290,23 @@ func (n *Node) crashIfStoreFailed() {
 	}
 	n.Crash(false, 50*time.Millisecond)
 	n.cluster.onDiskFailure(n)
+}
+
+// member returns the node's flags of etcd, or nil. They never change, as those of kubeadm.
+func (n *Node) member() *etcdmember.Config {
+	c := n.cluster
+	if c.founders == 0 {
+		return nil
+	}
+	own := slices.Index(c.nodes, n)
+	m := &etcdmember.Config{Name: n.Name, PeerURLs: []string{"http://" + n.Address}, Remote: true, Existing: own >= c.founders}
+	for i, listed := range c.nodes {
+		if !m.Existing && i >= c.founders {
+			break
+		}
+		m.InitialCluster = append(m.InitialCluster, etcdmember.Peer{Name: listed.Name, URLs: []string{"http://" + listed.Address}})
+	}
+	return m
 }
 
 // changeAddress gives the node another port.

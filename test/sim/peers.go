@@ -76,6 +76,18 @@ func (p *peerCalls) Introduce(address string, timeout time.Duration, done func(n
 	}, func(err error) { done(node.Introduction{}, err) })
 }
 
+// CallMember implements node.MemberCaller.
+func (p *peerCalls) CallMember(address string, call node.MemberCall, timeout time.Duration, done func()) {
+	(*Node)(p).rpcToAny(address, timeout, func(callee *Node, answer func(func())) {
+		if call.Certified = true; callee.Serving() {
+			callee.node.Members().Called(call)
+		} else if callee.initializer != nil {
+			callee.initializer.Called(call)
+		}
+		answer(done)
+	}, func(error) { done() })
+}
+
 // Join implements node.Introducer.
 func (p *peerCalls) Join(member, advertise string, token uint64, timeout time.Duration, done func(node.Membership, error)) {
 	(*Node)(p).rpc(member, timeout, func(callee *Node, answer func(func())) {

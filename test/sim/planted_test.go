@@ -18,6 +18,8 @@ const wrongResult = "a result is none of|not linearizable|do not follow real tim
 
 const tooNew = "an operation of cluster version"
 
+const secondCluster = "has identity|have founded a cluster|has got the ID"
+
 const oldPolicy = "holds a valid copy"
 
 const wrongCount = "a count differs from a walk"
@@ -111,6 +113,13 @@ var plantedBugs = []struct {
 	{planted.ChildNotRestoring, 1, "nothing is served half restored", "rows are refused|" + wrongResult, "", "SplitWhileRestoring"},
 	{planted.RestoreAfterEnd, 1, "no row follows the end of a restore", "after the end of its restore", "", "EarlyClient"},
 	{planted.ThresholdAtRestored, 1, "old revisions are compacted", "can be read from", "", "OldWatcherIsTold"},
+	{planted.MajorityFounds, 1, "there is one cluster", secondCluster, "", "TwoLostDisksFoundNoCluster"},
+	{planted.LoneRefounds, 1, "there is one cluster", secondCluster, "", "LoneFounderLosesItsDisk"},
+	{planted.IDReused, 1, "an ID runs once", "has got the ID|restarted with|copied store", "", "LoneFounderLosesItsDisk"},
+	{planted.PromotedEarly, 3, "the list claims no more than shards have", "is listed as a voter", "", "MembersGrowAndShrink"},
+	{planted.UnlistedEarly, 3, "the list claims no more than shards have", "is unlisted while", "", "MembersGrowAndShrink"},
+	{planted.FiveMembersThreeVoters, 1, "the list claims no more than shards have", "is listed as a voter", "",
+		"FiveMembersSurviveTheLossOfTwo"},
 	{planted.SentBeforeGate, 1, "nothing new before it is active", tooNew, "", "RollForwardAndBack"},
 	{planted.NewestEncoding, 1, "nothing new before it is active", tooNew, "", "SnapshotBothWays"},
 	{planted.ClientPassesGate, 1, "nothing new before it is active", tooNew, "", "OldLeaderNewFollowers"},
@@ -195,7 +204,14 @@ var pendingBugs = map[planted.Bug]string{
 	planted.EtcdNestedTxn:               "likewise",
 	planted.LockUnchecked:               "likewise",
 	planted.ChargedBeforeCheck:          "runs have no rates; package server's tests cover it",
+	planted.RestrictionIgnored:          "runs have no flags; package dropin's tests cover it",
+	planted.NoDecoy:                     "likewise",
+	planted.IntentForgotten:             "likewise",
+	planted.WALIgnored:                  "runs have no files of etcd; package server's tests cover it",
+	planted.ServedBeforeFence:           "likewise",
 	planted.PeerOnEtcdPort:              "runs have no ports; package server's tests cover it",
+	planted.ClientAsNode:                "likewise",
+	planted.OpenPeerPort:                "likewise",
 	planted.ForeignRole:                 "likewise",
 	planted.DisableOpens:                "likewise",
 	planted.CutUnclosed:                 "runs have no backups; internal/backup's tests cover it",

@@ -34,6 +34,7 @@ type Config struct {
 	Faults        *Faults         // nil: random
 	Bootstrap     *bool           // see ClusterConfig; nil: random
 	FoundedByList bool            // see ClusterConfig; false: random, without a scenario
+	Founders      int             // see ClusterConfig; it needs a scenario
 	// Binaries are the newest cluster versions of the nodes at first, repeated for further nodes. nil:
 	// clusterversion.Newest, or older ones with the fault UpgradeNodes.
 	Binaries []clusterversion.Version
@@ -221,6 +222,7 @@ func newRun(cfg Config) (*run, error) {
 	if cfg.FoundedByList || bootstrap && nodes >= replicationFactor && cfg.Scenario == nil && r.loop.rand.IntN(2) == 0 {
 		c.FoundedByList, c.UserShards = true, 1
 	}
+	c.Founders = cfg.Founders
 	if c.Binaries = cfg.Binaries; c.Binaries == nil && faults.Has(UpgradeNodes) {
 		c.Binaries = initialBinaries(r.loop)
 	}

@@ -199,6 +199,19 @@ const (
 	ReturnsEarly                Bug = "returns-early: a silent node's lease still holds"
 	EnableSkipsNode             Bug = "enable-skips-node: a silent node counts as stale"
 	RecoverOpens                Bug = "recover-opens: the copy of the policy is ignored"
+	RestrictionIgnored          Bug = "restriction-ignored: a flag for peer certificates has no effect"
+	NoDecoy                     Bug = "no-decoy: etcd would start empty on the directory"
+	IntentForgotten             Bug = "intent-forgotten: the defaults replace the first flags"
+	ClientAsNode                Bug = "client-as-node: kubeadm's client is a member"
+	OpenPeerPort                Bug = "open-peer-port: it serves callers without the secret"
+	WALIgnored                  Bug = "wal-ignored: writes that only etcd's logs have are lost"
+	ServedBeforeFence           Bug = "served-before-fence: etcd could still start on another member"
+	MajorityFounds              Bug = "majority-founds: two lost disks found a cluster"
+	LoneRefounds                Bug = "lone-refounds: a list of one founds at once"
+	IDReused                    Bug = "id-reused: an empty store gets its member's ID"
+	PromotedEarly               Bug = "promoted-early: listed as a voter before it has the votes"
+	UnlistedEarly               Bug = "unlisted-early: a member leaves the list with its votes"
+	FiveMembersThreeVoters      Bug = "five-members-three-voters: two of them may not fail"
 	RoleByHeader                Bug = "role-by-header: a header makes a node on every port"
 	OpenEndAsKey                Bug = "open-end-as-key: a watch from a key on is checked as that key"
 	EtcdPrevKV                  Bug = "prev-kv: etcd's writes return values without the right to read"
@@ -255,6 +268,8 @@ func Bugs() []Bug {
 		GatewayAsNode, CrossSitePut, ReboundHost, KeyAsHTML,
 		SystemScan, DeleteRangeUnread, ElseUnchecked, SessionTaken, SessionOfUserTaken,
 		PeerOnEtcdPort, ForeignRole, DisableOpens,
+		RestrictionIgnored, NoDecoy, IntentForgotten, ClientAsNode, OpenPeerPort, WALIgnored, ServedBeforeFence,
+		MajorityFounds, LoneRefounds, IDReused, PromotedEarly, UnlistedEarly, FiveMembersThreeVoters,
 		SharedName, RestoreInsideCopy, ForeignCluster, ExpireToEnd, LeaseSinceListing,
 		SentBeforeGate, ClientPassesGate, ApplyReadsGate, NewestEncoding, NewDescriptorToClient, ReportBeforeSync, ActivateAfterCheck, MembersNotReread, OldPeerKept, RecoveryLowersVersion, JoinerAtNewest, OldStoreAccepted,
 		OldStoreAdmitted,
