@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
@@ -13,6 +14,7 @@ import (
 // The versions are those that docs/etcd/programs.md names. Debian's come with its release, which is 12 for that page.
 var (
 	kubernetes = conda{spec: "kubernetes-server=1.34.3", command: "kubeadm"}
+	kubectl    = conda{spec: "kubernetes-client=1.34.3", command: "kubectl"}
 	seaweedfs  = conda{spec: "seaweedfs=4.18", command: "weed"}
 	// basics are what all tests need.
 	basics = debian{packages: []string{"curl", "openssl", "iproute2"}, command: "curl"}
@@ -27,6 +29,11 @@ var apps = []suite{
 	app("node-etcd3", "TestNodeEtcd3", npm{spec: "etcd3@1.1.2"}),
 	app("kubeadm", "TestKubeadm", kubernetes),
 	app("kubernetes-faults", "TestKubernetesThroughFaults", kubernetes),
+	withTools(app("kubeadm-stacked", "TestKubeadmStacked", kubernetes, kubectl), etcdTools),
+	withTools(app("kwokctl", "TestKwokctl", kubernetes, kubectl,
+		goPrograms{module: "sigs.k8s.io/kwok", version: "v0.8.0", commands: []string{"kwok", "kwokctl"}}), etcdTools),
+	withTools(app("envtest", "TestEnvtest", kubernetes), goTests("kubernetes", "./envtest")),
+	app("systemd-unit", "TestSystemdUnit"),
 	app("patroni", "TestPatroni", debian{packages: []string{"patroni", "python3-etcd", "postgresql"}, command: "patroni"}),
 	app("vault", "TestVault", conda{spec: "vault=2.0.1", command: "vault"}),
 	app("coredns", "TestCoreDNS", conda{spec: "coredns=1.8.4", command: "coredns"}),
@@ -57,6 +64,29 @@ wait $!
 `
 
 var unshare = []string{"--user", "--map-root-user", "--net", "--ipc", "--pid", "--mount-proc", "--fork", "--kill-child"}
+
+// withTools returns a suite that also builds programs, and has their folder in its PATH.
+func withTools(s suite, tools builder) suite {
+	build := s.build
+	s.build = func(ctx context.Context, c *config) (*exec.Cmd, error) {
+		if _, err := tools(ctx, c); err != nil {
+			return nil, err
+		}
+		cmd, err := build(ctx, c)
+		for i := 0; err == nil && i < len(cmd.Env); i++ {
+			if path, ok := strings.CutPrefix(cmd.Env[i], "PATH="); ok {
+				cmd.Env[i] = "PATH=" + c.bin + ":" + path
+			}
+		}
+		return cmd, err
+	}
+	return s
+}
+
+func etcdTools(ctx context.Context, c *config) (*exec.Cmd, error) {
+	return nil, c.buildPrograms(ctx, map[string]string{
+		"etcdctl": "go.etcd.io/etcd/etcdctl/v3", "etcdutl": "go.etcd.io/etcd/etcdutl/v3"})
+}
 
 func app(name, test string, sources ...source) suite {
 	return suite{name: name, build: func(ctx context.Context, c *config) (*exec.Cmd, error) {

@@ -158,3 +158,20 @@ func (n npm) install(ctx context.Context, dir string) error {
 	_, err := output(ctx, "npm", "install", "--prefix", dir, "--ignore-scripts", "--no-audit", "--no-fund", n.spec)
 	return err
 }
+
+// goPrograms builds commands of a Go module, which are in its folder cmd.
+type goPrograms struct {
+	module, version string
+	commands        []string
+}
+
+func (g goPrograms) folder() string { return "go-" + g.commands[0] + "-" + g.version }
+
+func (g goPrograms) install(ctx context.Context, dir string) error {
+	args := []string{"GOBIN=" + filepath.Join(dir, "bin"), "go", "install"}
+	for _, command := range g.commands {
+		args = append(args, g.module+"/cmd/"+command+"@"+g.version)
+	}
+	_, err := output(ctx, "env", args...)
+	return err
+}

@@ -36,14 +36,29 @@ const storageTests = "k8s.io/apiserver/pkg/storage/"
 // needNewStore matches the tests of etcd3 that name absolute revisions. They fail on a used etcd, too.
 const needNewStore = "TestTooLargeResourceVersionErrorForWatchList|TestWatch/RangeStream/WatchSemantics/sendInitialEvents=false,_RV=1"
 
-// unlikeKiloraft names the tests of etcd's tests/common that need what Kiloraft does differently.
-var unlikeKiloraft = []string{
-	"MemberAdd", "MemberRemove", "AuthMemberAdd", "AuthMemberRemove", // it has commands of its own for membership
-	"Alarm", "AuthAlarm", // it has no quota
-	"AuthJWTOnly",     // it accepts only the tokens that it has issued
-	"AuthLeaseLeases", // only root lists its leases; etcd also lets a user who may read all their keys
-	"Authority",       // this reads the log of etcd's HTTP/2 server, and listens on Unix sockets
-}
+// commonLeftOut and e2eLeftOut match the tests of etcd that need what Kiloraft does differently. docs/internals/testing.md
+// has the reasons, in the same order.
+var (
+	commonLeftOut = []string{
+		"^TestMemberAdd$/./^StrictReconfigCheck$/^NoWaitForQuorum$", "^TestMemberRemove$/^StrictReconfigCheck$/^NoWaitForQuorum$",
+		"^Test(Alarm|AuthAlarm)$", "^TestAuthJWTOnly$", "^TestAuthLeaseLeases$", "^TestAuthority$",
+	}
+	e2eLeftOut = []string{
+		"Downgrade|MixVersions|ReleaseUpgrade|ClusterUpgrade",
+		"Discovery|[Gg]rpc[Pp]roxy|Gateway|UnixPeers|^TestClusterVersion|^TestForceNewCluster|EtcdTLSVersion",
+		"Corrupt[IH]|DetectsCorruption|DetectCorruption|InPlaceRecovery|V2Deprecation|Migrate|DefragOffline|" +
+			"BreakConsistentIndex|RestoreCompactionRevBump",
+		"BootstrapDefragFlag|SnapshotCatchupEntriesFlag|DeprecatedFlags|MissingClientTLSInfo|ConnectionRejectMessage|" +
+			"ServerJsonLogging|WarningApplyDuration",
+		"NoMetricsMissing|V3Metrics|V3LearnerMetric|ConnectionMultiplexing|HTTPHealthHandler|HTTPLivezReadyzHandler|MaxStreams",
+		"EtcdPeer(CN|MultiCN|Name)Auth",
+		"OneMemberDown",
+		"Reproduce20340",
+		"CtlV3GetFormat|SnapshotVersion|CurlV3Maintenance(Defragment|Hash|Snapshot)",
+		"WatchDelayFor|WithConcurrentOperation",
+		"EtcdExampleConfig|EtcdPeerLocalAddr|Completion",
+	}
+)
 
 var suites = []suite{
 	{name: "contract", build: goTests(".", "./contract"), servers: quietCluster},
@@ -53,7 +68,9 @@ var suites = []suite{
 	{name: "etcd3", build: goTests("kubernetes", storageTests+"etcd3"), args: []string{"-test.parallel=8"}},
 	{name: "cacher", build: goTests("kubernetes", storageTests+"cacher"), args: []string{"-test.parallel=8"}},
 	{name: "factory", build: goTests("kubernetes", storageTests+"storagebackend/factory"), args: []string{"-test.parallel=8"}},
-	{name: "common", build: commonTests, args: []string{"-test.skip=^Test(" + strings.Join(unlikeKiloraft, "|") + ")$"}},
+	{name: "common", build: etcdsTests("common", "-tags=e2e"),
+		args: []string{"-test.skip=" + strings.Join(commonLeftOut, "|")}},
+	{name: "e2e", build: etcdsTests("e2e"), args: []string{"-test.skip=" + strings.Join(e2eLeftOut, "|")}},
 	{name: "migration", build: migrationTests},
 	{name: "json", build: jsonTests},
 	{name: "contract-faults", build: goTests(".", "./contract"), args: []string{"-split", "-test.count=2"}, servers: faultyCluster},
@@ -79,20 +96,30 @@ func (c *config) buildPrograms(ctx context.Context, packages map[string]string) 
 	return nil
 }
 
-func commonTests(ctx context.Context, c *config) (*exec.Cmd, error) {
+// etcdsTests builds a package of etcd's own tests, which start Kiloraft under the name etcd. They use fixed ports.
+func etcdsTests(pkg string, flags ...string) builder {
 	const module = "go.etcd.io/etcd/tests/v3"
-	cmd, err := goTests(".", module+"/common", "-tags=e2e")(ctx, c)
-	if err != nil {
-		return nil, err
+	return func(ctx context.Context, c *config) (*exec.Cmd, error) {
+		cmd, err := goTests(".", module+"/"+pkg, flags...)(ctx, c)
+		if err != nil {
+			return nil, err
+		}
+		source, err := output(ctx, "go", "list", "-m", "-f", "{{.Dir}}", module)
+		if err != nil {
+			return nil, err
+		}
+		bin := filepath.Join(c.bin, "replaced")
+		fixtures := filepath.Join(strings.TrimSpace(string(source)), "fixtures")
+		cmd.Dir = filepath.Join(bin, "work") // some tests leave data there, and read ../fixtures
+		cmd.Args = append(cmd.Args, "-bin-dir", bin, "-cert-dir", fixtures)
+		for _, name := range []string{"work", "etcd", "fixtures"} {
+			_ = os.RemoveAll(filepath.Join(bin, name)) // or else a call below fails
+		}
+		err = c.buildPrograms(ctx, map[string]string{
+			"replaced/etcdctl": "go.etcd.io/etcd/etcdctl/v3", "replaced/etcdutl": "go.etcd.io/etcd/etcdutl/v3"})
+		return cmd, errors.Join(err, os.Mkdir(cmd.Dir, 0o755), os.Symlink(c.kiloraft, filepath.Join(bin, "etcd")),
+			os.Symlink(fixtures, filepath.Join(bin, "fixtures")))
 	}
-	source, err := output(ctx, "go", "list", "-m", "-f", "{{.Dir}}", module)
-	if err != nil {
-		return nil, err
-	}
-	cmd.Dir = c.bin
-	cmd.Env = append(cmd.Env, "ETCD_KILORAFT="+c.kiloraft) // the tests pass on only variables that begin like etcd's
-	cmd.Args = append(cmd.Args, "-bin-dir", filepath.Join(c.bin, "common"), "-cert-dir", filepath.Join(strings.TrimSpace(string(source)), "fixtures"))
-	return cmd, c.buildPrograms(ctx, map[string]string{"common/etcd": "./common", "common/etcdctl": "go.etcd.io/etcd/etcdctl/v3"})
 }
 
 func migrationTests(ctx context.Context, c *config) (*exec.Cmd, error) {
