@@ -44,7 +44,7 @@ func demoCommand(cc *cli.Context) *cobra.Command {
 			"`sh -c`, with KILORAFT_ENDPOINTS set and this program in PATH as `kiloraft`. The cluster stops when the command ends, and the exit " +
 			"code is the command's. With --secure, also KILORAFT_CERTS_DIR is set.",
 		Example: `  kiloraft demo
-  kiloraft demo --shards 48 --exec 'kiloraft bench put --duration 10s'`,
+  kiloraft demo --shards 1 --exec 'kiloraft bench put --shards 48 --duration 10s'`,
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
