@@ -23,6 +23,8 @@ const (
 	// briefWork is how long a cluster with shardsPerFullPoll shards still counts as idle after a replica has woken. With
 	// so many, a consistency check wakes one every few seconds.
 	briefWork = 10 * time.Second
+	// transferPause is the time from a transfer to the next decision, for every shardsPerFullPoll shards.
+	transferPause = 75 * time.Millisecond
 	// partialDecisionMin is the number of shards from which on a poll for some shards leads to
 	// decisions for these alone.
 	partialDecisionMin = 1_000

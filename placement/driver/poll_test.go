@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -50,6 +51,7 @@ func TestQuietCluster(t *testing.T) {
 
 // A replica that wakes for a moment makes nobody report on all of many shards. Lasting work does.
 func TestBriefWorkInLargeCluster(t *testing.T) {
+	cputest.Long(t)
 	w := newCluster(t, 1, shardsPerFullPoll)
 	w.recordsVersion, w.quiet = 1, true
 	w.newDriver().Start(1)
@@ -70,5 +72,23 @@ func TestBriefWorkInLargeCluster(t *testing.T) {
 	w.env.Advance(5 * time.Second)
 	if full := (w.reportedReplicas - before) / shardsPerFullPoll; full < 2 {
 		t.Errorf("%d polls for all shards of a busy cluster", full)
+	}
+}
+
+// Transfers do not wait for the rare polls of a large cluster.
+func TestManyLeadersSpreadBetweenPolls(t *testing.T) {
+	cputest.Long(t)
+	w := newCluster(t, 3, shardsPerFullPoll)
+	for _, s := range w.shards {
+		for id := shard.ReplicaID(2); id <= 3; id++ {
+			s.d.Replicas = append(s.d.Replicas, shard.Replica{ID: id, Node: shard.NodeID(id), Role: shard.Voter})
+			s.match[id] = commitIndex
+		}
+		s.d.NextReplica = 4
+	}
+	w.newDriver().Start(1)
+	w.env.Advance(3 * time.Second)
+	if moved := len(w.shards) - w.leaders()[0]; moved < 500 {
+		t.Errorf("%d leaders have moved in 3 s", moved)
 	}
 }

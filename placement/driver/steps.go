@@ -2,6 +2,7 @@ package driver
 
 import (
 	"errors"
+	"time"
 
 	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/placement"
@@ -106,6 +107,10 @@ func (d *Driver) endStep(s *shardState, after shard.Descriptor, err error) {
 			d.merged(s, st)
 		}
 		d.beginNextStep(s)
+		// A decision begins only Limits.StepsMax transfers. With one for each poll, thousands would take many minutes.
+		if st.Kind == placement.TransferLeader && d.shards.weight() > 1 {
+			d.decideWithin(transferPause * time.Duration(d.shards.weight()))
+		}
 	}
 	d.beginDeferredSteps()
 	if d.plan.WaitsForLearners(&s.Shard) {
