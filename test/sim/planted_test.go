@@ -83,7 +83,7 @@ var plantedBugs = []struct {
 	{planted.PreviousKeptOverEntries, 20, "a compare holds where its write lands", wrongResult + "|has wrong versions", "", ""},
 	{planted.PreviousInSpiteOfFlight, 5, "a compare holds where its write lands", wrongResult + "|has wrong versions", "", "BatchesOverlap"},
 	{planted.LowestOfNewestFlight, 5, "a watch misses nothing", wrongEvents + "|contradicts the logs|missed a write", "", "BatchesOverlap"},
-	{planted.RevisionOfReadBelieved, 3, "a read at R repeats", "which was never allocated|contradicts the logs|as a future one", "", "FollowersRead"},
+	{planted.RevisionOfReadBelieved, 3, "a read at R repeats", "revision 9223372036854775807|contradicts the logs", "", "FollowersRead"},
 	{planted.ClosureBeforeItsEntries, 3, "a read at R repeats", "contradicts the logs|missed a write|" + wrongCount, "", "FollowersRead"},
 	{planted.ClosureAboveParts, 3, "a read at R repeats", "contradicts the logs|missed a write|" + wrongCount, "", "FollowersRead"},
 	{planted.ClosureDuringWrites, 3, "a read at R repeats", "contradicts the logs|missed a write|" + wrongCount, "", "FollowersRead"},
