@@ -106,7 +106,7 @@ func (t takeoverRunner) logWait() {
 	case waitsFor != nil:
 		t.log.Info("the takeover of etcd's data waits for members; their logs say more", "members", waitsFor)
 	case t.members.Known().IsTakingOver():
-		t.log.Error("the member that loaded etcd's data has lost it; stop all members, remove member/kiloraft on each, " +
-			"and repair that member with etcd itself")
+		t.log.Error("the member that loaded etcd's data has lost it; stop all members, remove member/kiloraft " +
+			"on each, and repair that member with etcd itself")
 	}
 }

@@ -43,7 +43,8 @@ func toIntroduction(r *pb.InfoResponse) (node.Introduction, error) {
 	if u := r.Uninitialized; u != nil {
 		etcd := member.EtcdState{Applied: u.EtcdApplied, LastWrite: u.EtcdLastWrite, Digest: u.EtcdDigest}
 		return node.Introduction{Token: u.Token, Addresses: u.Addresses, WaitsFor: u.WaitsFor, Newest: newest,
-			InitialCluster: node.InitialCluster{Members: u.InitialCluster, TokenDigest: u.InitialClusterTokenDigest, Etcd: etcd}}, nil
+			InitialCluster: node.InitialCluster{Members: u.InitialCluster, TokenDigest: u.InitialClusterTokenDigest,
+				Etcd: etcd}}, nil
 	}
 	cluster, err := api.ToClusterID(r.ClusterId)
 	return node.Introduction{Cluster: cluster, Node: shard.NodeID(r.NodeId), Nodes: toNodeAddresses(r.Nodes), Newest: newest}, err

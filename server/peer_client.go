@@ -112,7 +112,8 @@ func (p *peerClient) CallMember(address string, call node.MemberCall, timeout ti
 	p.info(address, &pb.InfoRequest{MemberCall: q}, timeout, func(*pb.InfoResponse, error) { done() })
 }
 
-func (p *peerClient) info(address string, q *pb.InfoRequest, timeout time.Duration, done func(*pb.InfoResponse, error)) {
+func (p *peerClient) info(address string, q *pb.InfoRequest, timeout time.Duration,
+	done func(*pb.InfoResponse, error)) {
 	call := func(ctx context.Context, c grpc.ClientConnInterface) (*pb.InfoResponse, error) {
 		return pb.NewClusterClient(c).Info(ctx, q)
 	}

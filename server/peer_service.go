@@ -43,8 +43,9 @@ func (s *peerService) Join(ctx context.Context, q *pb.JoinRequest) (*pb.JoinResp
 	if err != nil {
 		return nil, err
 	}
-	return &pb.JoinResponse{SealedSecret: sealed, ClusterId: m.Cluster[:], NodeId: uint64(m.Node), Nodes: fromNodeAddresses(m.Nodes),
-		MinimumClusterVersion: uint32(m.Minimum), ActiveClusterVersion: uint32(m.Active), Founding: m.Founding}, nil
+	return &pb.JoinResponse{ClusterId: m.Cluster[:], NodeId: uint64(m.Node), Nodes: fromNodeAddresses(m.Nodes),
+		MinimumClusterVersion: uint32(m.Minimum), ActiveClusterVersion: uint32(m.Active), Founding: m.Founding,
+		SealedSecret: sealed}, nil
 }
 
 // coversAddress returns an error if the caller's certificate is not valid for the address at

@@ -38,10 +38,13 @@ type PeerConfig struct {
 // OpenPeer loads the files of a member. log must not be nil.
 func OpenPeer(cfg PeerConfig, log *slog.Logger) (*Source, error) {
 	if secret := cfg.SecretFile; secret != "" {
-		cfg = PeerConfig{SecretFile: secret, CertFile: secret, KeyFile: secret, AuthoritiesFile: secret, AnyAddress: true}
+		cfg = PeerConfig{SecretFile: secret, CertFile: secret, KeyFile: secret, AuthoritiesFile: secret,
+			AnyAddress: true}
 	}
-	cfg.ClientCertFile, cfg.ClientKeyFile = cmp.Or(cfg.ClientCertFile, cfg.CertFile), cmp.Or(cfg.ClientKeyFile, cfg.KeyFile)
-	paths := []string{cfg.CertFile, cfg.KeyFile, cfg.ClientCertFile, cfg.ClientKeyFile, cfg.AuthoritiesFile, cfg.RevocationsFile}
+	cfg.ClientCertFile = cmp.Or(cfg.ClientCertFile, cfg.CertFile)
+	cfg.ClientKeyFile = cmp.Or(cfg.ClientKeyFile, cfg.KeyFile)
+	paths := []string{cfg.CertFile, cfg.KeyFile, cfg.ClientCertFile, cfg.ClientKeyFile, cfg.AuthoritiesFile,
+		cfg.RevocationsFile}
 	s, err := newSource(paths, cfg.load, log, time.Now)
 	if err == nil {
 		s.peers = &cfg
@@ -81,7 +84,8 @@ func (c *PeerConfig) load(now time.Time) (*bundle, error) {
 
 func allowsServerAuth(c *x509.Certificate) bool {
 	return len(c.ExtKeyUsage)+len(c.UnknownExtKeyUsage) == 0 ||
-		slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageServerAuth) || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny)
+		slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageServerAuth) ||
+		slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny)
 }
 
 func coversAny(c *x509.Certificate, hosts []string) bool {

@@ -1,7 +1,7 @@
 package certs
 
-// Members without peer certificates share a secret: one self-signed certificate with its key. Each process makes its own
-// at its first start, and a new member replaces that by its cluster's. Until then it is introduced without any
+// Members without peer certificates share a secret: one self-signed certificate with its key. Each process makes
+// one at its first start, and a new member replaces that by its cluster's. Until then it is introduced without any
 // certificate. Its introduction has a public key, which the cluster reads at the member's URL and seals the secret
 // with. So only a process that listens at a listed URL gets the secret, whoever has asked.
 

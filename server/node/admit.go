@@ -20,7 +20,7 @@ const newNodeStartTime = 100 * time.Millisecond
 func (n *Node) Admit(address string, token uint64, done func(Membership, error)) {
 	n.members.Read(func(before catalog.Roster, err error) {
 		if err == nil {
-			err = n.members.checkListed(before, address) // before the address is dialled, because anybody may have named it
+			err = n.members.checkListed(before, address) // before it is dialled: anybody may have named it
 		}
 		if err != nil {
 			done(Membership{}, err)

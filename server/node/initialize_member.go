@@ -62,7 +62,7 @@ func newMemberStart(cfg *etcdmember.Config, now time.Duration) *memberStart {
 	if !cfg.Existing {
 		digest := fnv.New64a()
 		_, _ = digest.Write([]byte(cfg.Token)) // it never fails
-		m.said = InitialCluster{Members: strings.Join(slices.Sorted(slices.Values(entries)), ","), TokenDigest: digest.Sum64()}
+		m.said.Members, m.said.TokenDigest = strings.Join(slices.Sorted(slices.Values(entries)), ","), digest.Sum64()
 	}
 	if cfg.Etcd != nil {
 		m.said.Etcd = cfg.Etcd.EtcdState
@@ -168,7 +168,8 @@ func (m *memberStart) chooseFounder(answers map[string]introduced) (founder stri
 		}
 	}
 	if m.cfg.Etcd != nil && ahead > m.cfg.Etcd.Voters/2 {
-		refusal = errors.New("etcd's log has writes that its database lacks, as after kill -9; " + etcdmember.FlushAdvice)
+		refusal = errors.New("etcd's log has writes that its database lacks, as after kill -9; " +
+			etcdmember.FlushAdvice)
 	}
 	return founder, refusal
 }

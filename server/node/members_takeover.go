@@ -9,9 +9,9 @@ import (
 
 // The roster has each member's step in the takeover of etcd's data directories. Package takeover has the order.
 
-var errOtherEtcdData = errors.New("snap/db is etcd's database, but the cluster was not founded from it: etcd has run " +
-	"since, or a snapshot was restored. To take etcd's data over, stop all members and remove member/kiloraft on each, " +
-	"which drops what was written to Kiloraft. To keep Kiloraft's data, remove this member's data directory")
+var errOtherEtcdData = errors.New("snap/db is etcd's database, but the cluster was not founded from it: etcd has " +
+	"run since, or a snapshot was restored. To take etcd's data over, stop all members and remove member/kiloraft " +
+	"on each, which drops what was written to Kiloraft. To keep Kiloraft's data, remove this member's data directory")
 
 // Hold returns a shard.NoClusterError while the member must not serve etcd's clients: until it knows that no takeover
 // is under way.

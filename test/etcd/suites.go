@@ -36,11 +36,12 @@ const storageTests = "k8s.io/apiserver/pkg/storage/"
 // needNewStore matches the tests of etcd3 that name absolute revisions. They fail on a used etcd, too.
 const needNewStore = "TestTooLargeResourceVersionErrorForWatchList|TestWatch/RangeStream/WatchSemantics/sendInitialEvents=false,_RV=1"
 
-// commonLeftOut and e2eLeftOut match the tests of etcd that need what Kiloraft does differently. docs/internals/testing.md
-// has the reasons, in the same order.
+// commonLeftOut and e2eLeftOut match the tests of etcd that need what Kiloraft does differently.
+// docs/internals/testing.md has the reasons, in the same order.
 var (
 	commonLeftOut = []string{
-		"^TestMemberAdd$/./^StrictReconfigCheck$/^NoWaitForQuorum$", "^TestMemberRemove$/^StrictReconfigCheck$/^NoWaitForQuorum$",
+		"^TestMemberAdd$/./^StrictReconfigCheck$/^NoWaitForQuorum$",
+		"^TestMemberRemove$/^StrictReconfigCheck$/^NoWaitForQuorum$",
 		"^Test(Alarm|AuthAlarm)$", "^TestAuthJWTOnly$", "^TestAuthLeaseLeases$", "^TestAuthority$",
 	}
 	e2eLeftOut = []string{
@@ -50,7 +51,8 @@ var (
 			"BreakConsistentIndex|RestoreCompactionRevBump",
 		"BootstrapDefragFlag|SnapshotCatchupEntriesFlag|DeprecatedFlags|MissingClientTLSInfo|ConnectionRejectMessage|" +
 			"ServerJsonLogging|WarningApplyDuration",
-		"NoMetricsMissing|V3Metrics|V3LearnerMetric|ConnectionMultiplexing|HTTPHealthHandler|HTTPLivezReadyzHandler|MaxStreams",
+		"NoMetricsMissing|V3Metrics|V3LearnerMetric|ConnectionMultiplexing|" +
+			"HTTPHealthHandler|HTTPLivezReadyzHandler|MaxStreams",
 		"EtcdPeer(CN|MultiCN|Name)Auth",
 		"OneMemberDown",
 		"Reproduce20340",

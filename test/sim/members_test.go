@@ -106,7 +106,8 @@ func (s *Script) requireVotes(nodes ...*Node) {
 	for _, d := range s.run.cluster.shards() {
 		for _, n := range nodes {
 			r, has := d.ReplicaOn(n.ID)
-			s.Require(has && r.Role == shard.Voter, "%s is listed as a voter, and shard %d has %v", n.Name, d.ID, d.Replicas)
+			s.Require(has && r.Role == shard.Voter,
+				"%s is listed as a voter, and shard %d has %v", n.Name, d.ID, d.Replicas)
 		}
 	}
 }
@@ -136,7 +137,9 @@ func membersFoundThroughCrashes(s *Script) {
 	}
 	for !slices.ContainsFunc(nodes, isReady) {
 		before := progress()
-		s.Until("the founding goes on", func() bool { return progress() != before || slices.ContainsFunc(nodes, isReady) })
+		s.Until("the founding goes on", func() bool {
+			return progress() != before || slices.ContainsFunc(nodes, isReady)
+		})
 		if progress() != before {
 			powerCut(nodes)
 		}

@@ -299,12 +299,14 @@ func (n *Node) member() *etcdmember.Config {
 		return nil
 	}
 	own := slices.Index(c.nodes, n)
-	m := &etcdmember.Config{Name: n.Name, PeerURLs: []string{"http://" + n.Address}, Remote: true, Existing: own >= c.founders}
+	m := &etcdmember.Config{Name: n.Name, PeerURLs: []string{"http://" + n.Address}, Remote: true,
+		Existing: own >= c.founders}
 	for i, listed := range c.nodes {
 		if !m.Existing && i >= c.founders {
 			break
 		}
-		m.InitialCluster = append(m.InitialCluster, etcdmember.Peer{Name: listed.Name, URLs: []string{"http://" + listed.Address}})
+		m.InitialCluster = append(m.InitialCluster,
+			etcdmember.Peer{Name: listed.Name, URLs: []string{"http://" + listed.Address}})
 	}
 	return m
 }

@@ -30,7 +30,7 @@ type Config struct {
 	Token          string // --initial-cluster-token
 	Existing       bool   // --initial-cluster-state=existing: the member joins, and never founds
 
-	// Etcd, if it is not nil, says that the data directory is taken over. The fields above then describe etcd's cluster.
+	// Etcd, if it is not nil, says that the data directory is taken over. The fields above are then etcd's.
 	Etcd *EtcdData
 }
 

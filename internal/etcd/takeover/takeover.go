@@ -153,7 +153,8 @@ func (f *Files) Load(ctx context.Context, c *client.Client, conn grpc.ClientConn
 	r, err := etcdimport.FromReader(ctx, etcdimport.Config{
 		Target: target, Auth: auth, ClusterVersion: target.Version,
 		AdvanceRevision: func(ctx context.Context, r client.Revision) error {
-			_, err := bulkload.Call(ctx, target, target.Admin.AdvanceRevision, &pb.AdvanceRevisionRequest{Revision: uint64(r)})
+			q := &pb.AdvanceRevisionRequest{Revision: uint64(r)}
+			_, err := bulkload.Call(ctx, target, target.Admin.AdvanceRevision, q)
 			return err
 		},
 		SourceName: "etcd's data directory " + string(f.dir), Command: "kiloraft etcd",

@@ -317,7 +317,8 @@ func (s *Service) setState(ctx context.Context, v *clusterView, id uint64, to sh
 			return nil, err
 		}
 		if m := roster.Find(shard.NodeID(id)); m != nil && m.Leaving { // the driver would begin again
-			return nil, invalidf("node", "%d is a member of etcd whose removal cannot be undone; add it again afterwards", id)
+			return nil, invalidf("node",
+				"%d is a member of etcd whose removal cannot be undone; add it again afterwards", id)
 		}
 	}
 	if dry {

@@ -61,7 +61,8 @@ func (c *controlPlane) expand(text string) string {
 		"KUBEADM", fmt.Sprint("kubeadm --rootfs $PWD/cp", c.number),
 		"KUBECTL", "kubectl --kubeconfig cp1/etc/kubernetes/super-admin.conf",
 		"ETCDCTL", fmt.Sprintf("etcdctl --endpoints https://192.0.2.%d:2379 --cacert %[2]s/etcd/ca.crt "+
-			"--cert %[2]s/apiserver-etcd-client.crt --key %[2]s/apiserver-etcd-client.key", c.number, "cp1/etc/kubernetes/pki"),
+			"--cert %[2]s/apiserver-etcd-client.crt --key %[2]s/apiserver-etcd-client.key",
+			c.number, "cp1/etc/kubernetes/pki"),
 	).Replace(text)
 }
 
@@ -92,7 +93,8 @@ func (c *controlPlane) startPod(program string) *subprocess.Process {
 	manifest := c.expand("NAME/etc/kubernetes/manifests/" + program + ".yaml")
 	c.awaitOutput("the manifest", "cat "+manifest, "status:")
 	command := "exec " + program
-	own := strings.NewReplacer("=/", "="+c.path(c.expand("NAME"))+"/", "127.0.0.1:", fmt.Sprintf("127.0.0.%d:", c.number))
+	own := strings.NewReplacer("=/", "="+c.path(c.expand("NAME"))+"/",
+		"127.0.0.1:", fmt.Sprintf("127.0.0.%d:", c.number))
 	for _, flag := range podCommand.FindAllStringSubmatch(readFile(c.T, c.path(manifest)), -1) {
 		command += " '" + own.Replace(flag[1]) + "'"
 	}
@@ -106,7 +108,8 @@ func (c *controlPlane) awaitReady() {
 // register creates the node and the mirror pods, from which kubeadm learns the members.
 func (c *controlPlane) register() {
 	c.run(c.expand(`for pod in etcd kube-apiserver; do
-			sed "s/^  name: $pod$/&-NAME/; /^spec:/a\  nodeName: NAME" NAME/etc/kubernetes/manifests/$pod.yaml | KUBECTL create -f -
+			sed "s/^  name: $pod$/&-NAME/; /^spec:/a\  nodeName: NAME" \
+				NAME/etc/kubernetes/manifests/$pod.yaml | KUBECTL create -f -
 		done
 		echo '{"apiVersion": "v1", "kind": "Node", "metadata": {"name": "NAME",
 			"labels": {"node-role.kubernetes.io/control-plane": ""},
@@ -143,7 +146,8 @@ func TestKubeadmStacked(t *testing.T) {
 		s.run(c.expand("KUBEADM reset phase remove-etcd-member"))
 		s.kill(c.etcd.ID())
 		last.expectMembers([]string{"cp2 cp3", "cp3"}[i])
-		s.awaitOutput("kube-apiserver", c.expand("KUBECTL delete pod -n kube-system etcd-NAME --force --ignore-not-found"))
+		s.awaitOutput("kube-apiserver",
+			c.expand("KUBECTL delete pod -n kube-system etcd-NAME --force --ignore-not-found"))
 	}
 	s.kill(last.etcd.ID())
 	last.startPod("etcd")

@@ -171,7 +171,8 @@ func TestTakeoverResumesAfterAKill(t *testing.T) {
 	if _, err := target.Get(t.Context(), "again"); err != rpctypes.ErrUserEmpty {
 		t.Errorf("a client without a user gets %v", err)
 	}
-	target.Client = must(clientv3.New(clientv3.Config{Endpoints: []string{m.address}, Username: "root", Password: "secret"}))
+	target.Client = must(clientv3.New(clientv3.Config{Endpoints: []string{m.address},
+		Username: "root", Password: "secret"}))
 	defer target.Close()
 	checkSame(t, want, target.content(true))
 }

@@ -38,7 +38,8 @@ func (f *Flags) peerPort(n *Node) error {
 		AllowedNames: f.list("peer-cert-allowed-cn"), AllowedHosts: f.list("peer-cert-allowed-hostname"),
 		AnyAddress: f.On("peer-skip-client-san-verification"),
 	}
-	restriction := slices.IndexFunc(peerRestrictions, func(name string) bool { return f.Text(name) != f.known[name].fallback })
+	isSet := func(name string) bool { return f.Text(name) != f.known[name].fallback }
+	restriction := slices.IndexFunc(peerRestrictions, isSet)
 	switch p, secure := c.Peers, listen.Scheme == "https"; {
 	case secure && p.CertFile != "" && p.KeyFile != "" && p.AuthoritiesFile != "":
 	case restriction >= 0:

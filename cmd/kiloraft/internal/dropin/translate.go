@@ -76,7 +76,8 @@ func (f *Flags) settings() (map[string]string, error) {
 			}
 		}
 	case kind != "simple":
-		return nil, errors.New("--auth-token must be simple, or jwt with a priv-key: Kiloraft accepts only its own tokens")
+		return nil, errors.New("--auth-token must be simple, or jwt with a priv-key: " +
+			"Kiloraft accepts only its own tokens")
 	case f.Given("auth-token-ttl"):
 		tokenTTL = f.Text("auth-token-ttl") + "s"
 	}

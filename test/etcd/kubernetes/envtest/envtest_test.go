@@ -18,7 +18,7 @@ func TestEnvtest(t *testing.T) {
 		}
 	}
 	environment := &envtest.Environment{}
-	environment.ControlPlane.GetAPIServer().Configure().Set("advertise-address", "192.0.2.1") // there is no default route
+	environment.ControlPlane.GetAPIServer().Configure().Set("advertise-address", "192.0.2.1") // there is no route
 	config, err := environment.Start()
 	check(err)
 	defer func() { check(environment.Stop()) }()
@@ -28,7 +28,8 @@ func TestEnvtest(t *testing.T) {
 	watch, err := maps.Watch(t.Context(), metav1.ListOptions{})
 	check(err)
 	defer watch.Stop()
-	_, err = maps.Create(t.Context(), &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "a"}}, metav1.CreateOptions{})
+	_, err = maps.Create(t.Context(), &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "a"}},
+		metav1.CreateOptions{})
 	check(err)
 	if event := <-watch.ResultChan(); event.Type != "ADDED" {
 		t.Errorf("the watch delivers %+v", event)
