@@ -89,7 +89,7 @@ chaos-upgrade: build ## chaos through upgrade, return, upgrade and finalization:
 upgrade-load: ## measure a cluster's rate for DURATION (20s) with WORKERS (32) per client, then upgrade one at half of it
 	$(GO) test -tags releases -count=1 -timeout 30m -v ./test/releases/upgrade -run '^TestRollingUpgrade$$' -half-load $(or $(DURATION),20s) -workers $(or $(WORKERS),32) $(ARGS)
 
-etcd-suites: build ## test etcd's API with the suites of etcd, Kubernetes and this project (25 minutes; SUITES=contract,recipes: one)
+etcd-suites: build ## test etcd's API with the suites of etcd, Kubernetes and this project (40 minutes; SUITES=contract,recipes: one)
 	$(GO) build -C test/etcd -o $(CURDIR)/bin/etcd-suites .
 	@cd test/etcd && KILORAFT=$(CURDIR)/bin/kiloraft SUITES_BIN=$(abspath $(or $(SUITES_BIN),bin/suites)) $(CURDIR)/bin/etcd-suites $(if $(SUITES),-suites '$(SUITES)') $(ARGS)
 
