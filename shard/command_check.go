@@ -75,7 +75,7 @@ func (c *Command) checkChosenRevision() error {
 	case c.Stale && (!c.AnyReplica || (!isGet && !isScan)):
 		return &InvalidError{Field: "command", Reason: "is stale, and no read of user keys at any replica"}
 	case c.AtNewest && (!isGet || c.AnyReplica || c.Revision != 0):
-		return &InvalidError{Field: "command", Reason: "is at the newest revision, and no get of a user key at its leader"}
+		return &InvalidError{Field: "command", Reason: "is at the newest revision, and no plain get of a user key"}
 	}
 	return nil
 }

@@ -34,7 +34,9 @@ func (s *kvService) viewFor(ctx context.Context, r *pb.RangeRequest) (v kvView, 
 	return s.linearizableView(ctx, r, keys)
 }
 
-func (s *kvService) linearizableView(ctx context.Context, r *pb.RangeRequest, keys keySpan) (kvView, client.Revision, error) {
+func (s *kvService) linearizableView(ctx context.Context, r *pb.RangeRequest, keys keySpan) (
+	kvView, client.Revision, error,
+) {
 	v := kvView{s: s}
 	if r.Revision <= 0 && s.leaderAsksForRevision(keys) {
 		err := v.fetch(ctx, keys.start, client.ReportRevision(&v.at))
@@ -55,8 +57,8 @@ func (s *kvService) linearizableView(ctx context.Context, r *pb.RangeRequest, ke
 	return v, revisions.Newest, nil
 }
 
-// leaderAsksForRevision reports whether a get saves a round trip if its leader asks for the newest revision. It does not
-// on the oracle's node, or if the own replica will probably serve it.
+// leaderAsksForRevision reports whether a get saves a round trip if its leader asks for the newest revision. It does
+// not on the oracle's node, or if the own replica will probably serve it.
 func (s *kvService) leaderAsksForRevision(keys keySpan) bool {
 	if keys.kind != oneKey || s.cfg.Gate == nil || !s.cfg.Gate.IsActive(clusterversion.V8) {
 		return false
@@ -85,7 +87,9 @@ var errNotLocal = errors.New("the node's replicas cannot serve the range")
 
 // serializableView fails with errNotLocal if the request has to be served as a linearizable one. So has one for keys
 // without a replica here: the node may not know of their writes.
-func (s *kvService) serializableView(ctx context.Context, r *pb.RangeRequest, keys keySpan) (kvView, client.Revision, error) {
+func (s *kvService) serializableView(ctx context.Context, r *pb.RangeRequest, keys keySpan) (
+	kvView, client.Revision, error,
+) {
 	local := s.local(keys)
 	if !local.Complete {
 		return kvView{}, 0, errNotLocal

@@ -17,8 +17,8 @@ import (
 //	ask for X, for all shards of a range  ->   wait for the writes up to X, confirm the leadership
 //	apply up to the index, keep it        <-   closure
 //
-// Questions and answers are datagrams, which may be lost. Nothing depends on them: the leader serves what is not closed.
-// Neither wakes a group.
+// Questions and answers are datagrams, which may be lost. Nothing depends on them: the leader serves what is not
+// closed. Neither wakes a group.
 type Closer struct {
 	store *Store
 	queue env.Queue
@@ -104,7 +104,10 @@ func (c *Closer) Tick() {
 			r := all[(first+i)%len(all)]
 			c.cursor = r.shardID
 			d := r.descriptor.Load()
-			if d != nil && d.ID != shard.MetaID && (r.closedUpTo(d) < c.ticked || r.closureRevision(d.Epoch.Version) == 0) {
+			if d == nil || d.ID == shard.MetaID {
+				continue
+			}
+			if r.closedUpTo(d) < c.ticked || r.closureRevision(d.Epoch.Version) == 0 {
 				c.ask(r, newest)
 			}
 		}

@@ -18,7 +18,8 @@ func (wc *workloadClient) readAtFollower(key []byte, timeout time.Duration, then
 		wc.getAtChosenRevision(shard.Command{Kind: shard.KindGet, Key: key, AtNewest: true}, timeout, then)
 		return
 	case kind == 1:
-		wc.getAtChosenRevision(shard.Command{Kind: shard.KindGet, Key: key, AnyReplica: true, Stale: true}, timeout, then)
+		stale := shard.Command{Kind: shard.KindGet, Key: key, AnyReplica: true, Stale: true}
+		wc.getAtChosenRevision(stale, timeout, then)
 		return
 	case kind == 2:
 		wc.scanStale(rest, timeout, then)
@@ -47,7 +48,8 @@ func (wc *workloadClient) getAtChosenRevision(cmd shard.Command, timeout time.Du
 	known := w.observed.newestRevision()
 	wc.do(cmd, router.Options{Timeout: timeout}, 0, func(res shard.Result, err error) {
 		if err == nil {
-			s.Revision, s.Found, s.Value, s.FoundRevision = shard.Revision(res.Count), res.Found, string(res.Value), res.Revision
+			s.Revision = shard.Revision(res.Count)
+			s.Found, s.Value, s.FoundRevision = res.Found, string(res.Value), res.Revision
 			w.Reads++
 			w.history.AddRead(s)
 			if s.Revision == 0 || (cmd.AtNewest && s.Revision < known) {
