@@ -391,7 +391,7 @@ func (c *cluster) put(id shard.ID, op string) {
 		if o.err == nil {
 			return
 		}
-		if errors.Is(o.err, shard.ErrUndetermined) {
+		if errors.Is(o.err, shard.ErrUndetermined) && c.lossPercent == 0 { // a leader that loses messages may resign
 			c.t.Fatalf("put %s: %v", op, o.err)
 		}
 	}

@@ -399,6 +399,7 @@ func (r *run) converge() error {
 	if err != nil {
 		return err
 	}
+	r.cluster.digestsPaused = true // each is an entry, and steady followers apply later than the next one comes
 	err = r.await(r.cluster.WhyNotConverged, r.cluster.whyMergesRemain, r.cluster.whySweepsRemain, r.nemesis.whyNotFinalized, r.checker.writes.leases.whyNotEnded, r.workload.whyWatchesLag, r.cluster.whyPolicyLags)
 	if err != nil || len(r.workload.watchers) == 0 {
 		return err

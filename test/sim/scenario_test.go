@@ -12,6 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
 	"github.com/kiloraft/kiloraft/storage"
@@ -87,8 +88,12 @@ func scenarioConfig(t *testing.T, seed uint64, scenario string) Config {
 		cfg.Workload.Watchers, cfg.Workload.Keys, cfg.Workload.Transactions, cfg.Duration = 4, 24, 20, 4*time.Second
 	case "DenseWatches":
 		cfg.Workload.Keys, cfg.Workload.Transactions, cfg.Duration = 24, 20, 2*time.Second
-	case "DeposedLeaderClosesNothing", "UnsupportedLeaderClosesNothing":
+	case "DeposedLeaderClosesNothing":
 		cfg.Nodes, cfg.Workload.Concurrent, cfg.Workload.RawClientInterval = 4, 0, 1000*time.Hour
+	case "UnsupportedLeaderClosesNothing":
+		cfg.Nodes, cfg.Workload.Concurrent, cfg.Workload.RawClientInterval = 4, 0, 1000*time.Hour
+		// The leader steps down long after its support has ended.
+		cfg.Raft = &node.RaftConfig{Workers: 1, SupportDuration: 400 * time.Millisecond}
 	case "CountsUnderLoad":
 		cfg.Workload.Keys, cfg.Workload.ValueBytes, cfg.Workload.Transactions, cfg.Duration = 24, 4<<10, 45, 5*time.Second
 		cfg.GC = &GCConfig{Retention: time.Second, VersionsPerSecond: 50_000}
