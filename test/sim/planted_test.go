@@ -109,7 +109,7 @@ var plantedBugs = []struct {
 	{planted.LatePartNotCounted, 10, "a count equals a walk", wrongCount, "", "CountsUnderLoad"},
 	{planted.SnapshotKeepsCounts, 10, "a count equals a walk", wrongCount, "", "CountsUnderLoad"},
 	{planted.BuildForgetsChanges, 10, "a count equals a walk", wrongCount, "", "CountsUnderLoad"},
-	{planted.FullByEstimate, 1, "only counts fill a prefix", "a prefix is full with", "", "QuotaAcrossSplit"},
+	{planted.FullByEstimate, 5, "only counts fill a prefix", "a prefix is full with", "", "QuotaAcrossSplit"},
 	{planted.ChildNotRestoring, 1, "nothing is served half restored", "rows are refused|" + wrongResult, "", "SplitWhileRestoring"},
 	{planted.RestoreAfterEnd, 1, "no row follows the end of a restore", "after the end of its restore", "", "EarlyClient"},
 	{planted.ThresholdAtRestored, 1, "old revisions are compacted", "can be read from", "", "OldWatcherIsTold"},
