@@ -70,6 +70,7 @@ func TestCheckFindsADifference(t *testing.T) {
 					if err := victim.engine.Commit(b); err != nil {
 						t.Error(err)
 					}
+					l.store().CheckConsistency(id, func(uint64, error) {}) // a random one may not come in time
 					return true
 				}, func() {
 					s.When(func() bool {
