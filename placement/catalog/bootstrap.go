@@ -9,8 +9,13 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// InitialShardsMax bounds the user shards that a new cluster may be asked for.
-const InitialShardsMax = 1 << 16
+// NewClusterShardsMax bounds the user shards that a new cluster may be asked for.
+const NewClusterShardsMax = 1 << 16
+
+// InitialShardsMax is the bound of earlier releases.
+//
+// Deprecated: use NewClusterShardsMax.
+const InitialShardsMax = 1 << 14
 
 // A new cluster that was asked for more than DirectShardsMax user shards begins with FoundingShards of them.
 // They are replicated first, by snapshots, and then split into as many as it was asked for, which costs far
@@ -28,10 +33,10 @@ type Record struct {
 // InitialDescriptors returns the descriptors of a new cluster: the meta shard, which covers the
 // system keyspace, and users shards that divide the first two bytes of user keys evenly. Each has
 // one voter, replica 1, on node. It returns an InvalidError unless users is in [1,
-// InitialShardsMax].
+// NewClusterShardsMax].
 func InitialDescriptors(node shard.NodeID, users int) ([]shard.Descriptor, error) {
-	if users < 1 || users > InitialShardsMax {
-		return nil, &shard.InvalidError{Field: "initial shards", Reason: fmt.Sprintf("must be 1 to %d, not %d", InitialShardsMax, users)}
+	if users < 1 || users > NewClusterShardsMax {
+		return nil, &shard.InvalidError{Field: "initial shards", Reason: fmt.Sprintf("must be 1 to %d, not %d", NewClusterShardsMax, users)}
 	}
 	return descriptorsBetween(node, InitialKeys(users)), nil
 }
@@ -39,7 +44,7 @@ func InitialDescriptors(node shard.NodeID, users int) ([]shard.Descriptor, error
 // FoundingDescriptors returns the descriptors that a cluster begins with if it was asked for users
 // shards: all of them, or FoundingShards, which start at some of InitialKeys.
 func FoundingDescriptors(node shard.NodeID, users int) ([]shard.Descriptor, error) {
-	if users <= DirectShardsMax || users > InitialShardsMax {
+	if users <= DirectShardsMax || users > NewClusterShardsMax {
 		return InitialDescriptors(node, users)
 	}
 	all := InitialKeys(users)

@@ -86,7 +86,7 @@ func (h *fixture) bootstrap(users int) []shard.Descriptor {
 }
 
 func TestInitialDescriptorsDivideTheKeyspace(t *testing.T) {
-	for _, n := range []int{1, 2, 3, 8, 48, 255, 256, 1000, InitialShardsMax} {
+	for _, n := range []int{1, 2, 3, 8, 48, 255, 256, 1000, NewClusterShardsMax} {
 		ds, err := InitialDescriptors(7, n)
 		if err != nil || len(ds) != n+1 {
 			t.Fatalf("%d shards: %d descriptors, %v", n, len(ds), err)
@@ -115,7 +115,7 @@ func TestInitialDescriptorsDivideTheKeyspace(t *testing.T) {
 			t.Fatalf("%d shards end at %x with widths from %d to %d", n, at, narrow, wide)
 		}
 	}
-	for _, n := range []int{-1, 0, InitialShardsMax + 1} {
+	for _, n := range []int{-1, 0, NewClusterShardsMax + 1} {
 		var invalid *shard.InvalidError
 		if _, err := InitialDescriptors(1, n); !errors.As(err, &invalid) {
 			t.Fatalf("%d shards: %v", n, err)

@@ -32,7 +32,7 @@ func (c *Catalog) readInitial(name, what string, done func(int, error)) {
 				r.failed(err)
 				return
 			}
-			done(int(min(number, InitialShardsMax)), nil)
+			done(int(min(number, NewClusterShardsMax)), nil)
 		})
 	})
 }

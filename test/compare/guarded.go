@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 	"slices"
+	"time"
 
 	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
 	"github.com/kiloraft/kiloraft/internal/words"

@@ -152,16 +152,19 @@ func (s *KV) readPage(ctx context.Context, o client.ScanOptions) (rows []client.
 	if err := s.host.Reserve(ctx, o.PageBytes); err != nil {
 		return nil, nil, err
 	}
-	if o.Reverse {
-		o.End = resume
-	} else {
-		o.Start = resume
+	for resume != nil && o.Limit > 0 && o.PageBytes > 0 { // ScanPage may end one row short of its bytes
+		if o.Reverse {
+			o.End = resume
+		} else {
+			o.Start = resume
+		}
+		var rest []client.KeyValue
+		if rest, resume, err = s.client.ScanPage(ctx, o); err != nil {
+			return nil, nil, err
+		}
+		rows, o.Limit, o.PageBytes = append(rows, rest...), o.Limit-len(rest), o.PageBytes-keyValueBytes(rest)
 	}
-	rest, resume, err := s.client.ScanPage(ctx, o)
-	if err != nil {
-		return nil, nil, err
-	}
-	return append(rows, rest...), resume, s.host.Reserve(ctx, max(0, keyValueBytes(rest)-o.PageBytes)) // the last row may overshoot
+	return rows, resume, s.host.Reserve(ctx, max(0, -o.PageBytes)) // the last row may overshoot
 }
 
 func keyValueBytes(rows []client.KeyValue) (bytes int) {

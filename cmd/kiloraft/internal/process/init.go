@@ -16,7 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/placement/catalog"
 )
 
-const maxInitialShards = catalog.InitialShardsMax
+const maxInitialShards = catalog.NewClusterShardsMax
 
 func initCommand(cc *cli.Context) *cobra.Command {
 	shards := 1
