@@ -44,7 +44,7 @@ func (n *Node) rpcToAny(address string, timeout time.Duration, serve func(callee
 	}
 	there := callee.env
 	there.after(net.latency()+net.exchangeLag(1, n.Name, callee.Name), "asked", func() {
-		if callee.env != there {
+		if callee.env != there || (!callee.Serving() && callee.initializer == nil) { // it has ended, or is about to
 			return
 		}
 		serve(callee, func(step func()) {
@@ -81,7 +81,7 @@ func (p *peerCalls) CallMember(address string, call node.MemberCall, timeout tim
 	(*Node)(p).rpcToAny(address, timeout, func(callee *Node, answer func(func())) {
 		if call.Certified = true; callee.Serving() {
 			callee.node.Members().Called(call)
-		} else if callee.initializer != nil {
+		} else {
 			callee.initializer.Called(call)
 		}
 		answer(done)
