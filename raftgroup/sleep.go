@@ -56,7 +56,7 @@ type sleepState struct {
 	round   []byte // the context of the heartbeats
 	roundAt uint64 // the group's clock
 
-	fellAsleep bool // in this turn
+	mayShrink bool // in this turn it has fallen asleep, or got messages
 
 	listed bool // among sleepers.awake; guarded by its lock
 	waking bool // among sleepers.waking; used by its tick only
@@ -73,15 +73,15 @@ func (g *Group) wakeUp() {
 }
 
 func (g *Group) fallAsleep() {
-	g.sleep.round, g.sleep.sleptAt, g.sleep.fellAsleep = nil, g.clock, true
+	g.sleep.round, g.sleep.sleptAt, g.sleep.mayShrink = nil, g.clock, true
 	g.sleep.asleep.Store(true)
 	g.host.stats.sleeps.Add(1)
 }
 
-// shrink frees the buffers of a replica that has fallen asleep. Reads may give it turns without waking it, and keep
-// theirs.
+// shrink frees the buffers of a replica that has fallen asleep, and again after the late answers to its heartbeats.
+// Reads may give it turns without waking it, and keep theirs.
 func (g *Group) shrink() {
-	g.sleep.fellAsleep = false
+	g.sleep.mayShrink = false
 	g.mailbox.shrink()
 	g.proposals.waiting, g.proposals.pending = nil, nil
 }

@@ -244,6 +244,7 @@ func TestSleeperKeepsNoBuffers(t *testing.T) {
 	c := newCluster(t, 89, 3)
 	c.startShard()
 	c.until("all sleep", c.allSleep)
+	c.runFor(time.Second) // the last answers arrive
 	g := c.waitLeader(5).group(5)
 	if n := cap(g.mailbox.messages) + cap(g.mailbox.taken.messages) + cap(g.proposals.pending); n > 0 {
 		t.Errorf("a leader that sleeps has buffers for %d messages and entries", n)

@@ -52,6 +52,7 @@ func (g *Group) turn(r *round) {
 		return
 	}
 	g.repeatTakeOver()
+	g.sleep.mayShrink = len(m.messages) > 0
 	g.stepMessages(m)
 	for _, q := range m.requests {
 		q.run()
@@ -178,7 +179,7 @@ func (g *Group) finishTurn() {
 	if g.sleep.asleep.Load() && (g.hasWork() || !g.mayRest()) {
 		g.wakeUp()
 	}
-	if g.sleep.asleep.Load() && g.sleep.fellAsleep {
+	if g.sleep.asleep.Load() && g.sleep.mayShrink {
 		g.shrink()
 	}
 	g.publishStatus()
