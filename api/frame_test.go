@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"math/rand/v2"
+	"sync"
 	"testing"
 	"testing/iotest"
 
@@ -69,6 +70,7 @@ func TestFrameReaderErrors(t *testing.T) {
 
 // A sender that announces a large frame and sends little costs little memory.
 func TestFrameReaderGrowsWithItsFrame(t *testing.T) {
+	largeFrameBuffers = sync.Pool{} // or it would take a buffer that another test has left
 	r := NewFrameReader(bytes.NewReader(framesOf(PeerFrameBytesMax)[:100_000]))
 	if _, err := r.Next(PeerFrameBytesMax); err != io.ErrUnexpectedEOF {
 		t.Error(err)
