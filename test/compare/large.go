@@ -68,6 +68,9 @@ func (l *largeTurn) measure(ctx context.Context) error {
 			}
 		}
 	}
+	if err := l.getAtRandom(ctx); err != nil {
+		return err
+	}
 	for _, read := range largeReads {
 		if err := l.restartAll(ctx); err != nil {
 			return err
@@ -116,6 +119,24 @@ func (l *largeTurn) fill(ctx context.Context) error {
 	_, _, written = rested.PerOperation(before, t.Keys)
 	l.note("the same until the nodes are at rest", written/keyBytes/clusterNodes)
 	l.note("shards", float64(l.readStatus(ctx, l.cluster).Shards))
+	return nil
+}
+
+// getAtRandom measures gets of all keys. Like filling, it is noted only for Kiloraft.
+func (l *largeTurn) getAtRandom(ctx context.Context) error {
+	if l.system.name == etcdSystem {
+		return nil
+	}
+	t := l.task(l.cluster, bench.Get, 64)
+	t.Keys, t.ValueBytes, t.Warmup, t.Duration = l.large.keys, l.large.valueBytes, 5*time.Second, l.duration
+	result, err := runLoad(ctx, l.system.loader, t)
+	if err := errors.Join(l.cluster.exitError(), err); err != nil {
+		return fmt.Errorf("random gets: %w", err)
+	}
+	if result.Errors > 0 {
+		return fmt.Errorf("%d random gets have failed", result.Errors)
+	}
+	l.note("random gets of 64 clients, per second", result.OpsPerSec)
 	return nil
 }
 
