@@ -16,6 +16,27 @@
 //  3. The load writes by a schedule (schedule.go, write.go), reads (read.go, bulk.go) and compacts (compact.go).
 //  4. The check waits until each watch has passed the last write, and compares it with the writers (check.go).
 //
+// # The load
+//
+//   - A node updates its lease of 570 B every 10 s. Every 200 s it starts a pod of 10 KB, which is created, updated
+//     twice and deleted, with four events of 700 B. Up to 1,000 events share a lease.
+//   - Each write is a transaction on one key's mod_revision. An apiserver has up to 200 writes under way.
+//   - For each type, an apiserver has a watch with prev_kv. Every second it makes a consistent list: a get, then a
+//     progress request every 100 ms; after 3 s it falls back to pages. Every 10 s it counts, and reads two pages of 500.
+//   - One apiserver compacts every 20 s, up to the revision of the last time.
+//   - Values are text with random identifiers. Snappy compresses a pod 3.2 times and gzip 5.4 times; for the JSON of
+//     Kubernetes' own exemplar_pod.yaml it is 3.2 and 4.9. Gzip compresses a lease 1.7 times, and a block of seven 4.2.
+//
+// Unlike kube-apiserver, it does not list all objects before it watches, reads no lists by RangeStream or with
+// keys_only, and has no conflicting writers. It counts six times and compacts fifteen times as often, so that a short
+// run has both.
+//
+// # The limit
+//
+// The search doubles the nodes and then bisects, to 6 %, in steps of 12 s. A step passes if every write has begun and
+// succeeded, and the p99 of writes and of watch lag stay below 250 ms. Watch lag counts from when a write was sent.
+// One stall of the machine can fail a step, so the failure that ends the search gets a second try, at most twice.
+//
 // # Open loop
 //
 // Writes are due at fixed times, and their latency counts from then. A fixed number of goroutines makes them. While all are

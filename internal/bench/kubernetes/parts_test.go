@@ -133,7 +133,7 @@ func TestSilentWatchIsAnError(t *testing.T) {
 	}
 }
 
-// docs/etcd/kubernetes.md has these ratios.
+// doc.go has these ratios.
 func TestContentIsCompressible(t *testing.T) {
 	for _, test := range []struct {
 		size, count int

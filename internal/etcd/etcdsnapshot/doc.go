@@ -16,6 +16,10 @@
 // Numbers outside messages have 8 bytes, big-endian. The index tells the records of one revision apart. The revision of the store is
 // the highest of all that the file names.
 //
+// The format begins with the size of the file, so a writer has all keys before its first byte. A node that reads for
+// long moves on to newer revisions, so that the retention does not limit it. The file then also has the values that
+// were replaced meanwhile, until etcd's next compaction.
+//
 //	format.go, auth.go             etcd's records
 //	pages.go                       bbolt's pages
 //	write.go, pages_write.go       sort the records in a spool, and stream the database from there
