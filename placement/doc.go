@@ -59,6 +59,13 @@
 // half of the tolerance. Nothing is rebalanced during a wave of initial splits. Replicas move only while no
 // shard needs anything else that it can be given, and each node takes part in few moves at once.
 //
+// # Where leaders are
+//
+// A write needs a revision from the meta shard's leader, which is cheapest from nearby. So across regions all leaders
+// share a home. It is stored, so that an election does not move them all. At any distance, leaders that write much
+// gather on the node of the meta shard's leader. They gather only well below the bounds at which they spread again,
+// and after spreading they pause for a time that doubles.
+//
 // # A node's life
 //
 // A node that serves is a candidate for replicas and leaders. After a start with many keys it gets

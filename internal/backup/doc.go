@@ -23,6 +23,12 @@
 // a change, or at once if the owner has given it up (continuous.go). It also evicts an owner that saves nothing (eviction.go).
 // Two writers only duplicate files, so a wrong takeover is harmless.
 //
+// # Time
+//
+// Timestamps come from the machine's clock. If the cluster's differs, they come from the one that continues the earlier
+// timestamps. Two clocks that are wrong alike go unnoticed. A file expires only if the backup has also run for as long
+// as it is to be kept, so a leap of a clock deletes nothing (repository/age.go).
+//
 // # What breaks a chain
 //
 // A chain is only of use if its events lead to the cluster's state. It ends, and a new one begins with a full backup, if

@@ -11,6 +11,10 @@
 //
 // CheckLogs tells damage from a crash before Pebble opens a store (damage.go). CompactionScheduler paces compactions.
 //
+// A crash and damage both leave a log with an end that cannot be read. It is damage if that end had been synced. The
+// file SYNCED says how far that was. It is written after each sync but not synced itself, so it is exact after a crash
+// of the process, and lags after one of the machine. Later content of a log proves most of the remaining syncs.
+//
 // # A new version of Pebble
 //
 // Pebble's API promises none of this:
