@@ -19,6 +19,9 @@ import (
 // titleLinesMax is the number of lines that may stand above the header.
 const titleLinesMax = 20
 
+// formulaSigns are the characters with which a formula begins.
+const formulaSigns = "=+-@＝＋－＠"
+
 var errNoHeader = errors.New("the file is neither JSON nor CSV with a header; begin it with the line key,value")
 
 // CSVWriter writes a header, and then records. The caller flushes it.
@@ -35,10 +38,14 @@ func NewCSVWriter(w io.Writer) CSVWriter {
 func (w CSVWriter) Write(key, value []byte) error {
 	text, encoded := string(value), ""
 	isControl := func(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\t' }
-	if !utf8.ValidString(text) || strings.ContainsFunc(text, isControl) {
+	if !utf8.ValidString(text) || strings.ContainsFunc(text, isControl) || hidesFormula(text) {
 		text, encoded = "", base64.StdEncoding.EncodeToString(value)
 	}
-	return w.out.Write([]string{protect(shard.FormatUserKey(key)), protect(text), protect(encoded)})
+	name := shard.FormatUserKey(key)
+	if hidesFormula(name) {
+		name = strings.ReplaceAll(name, ";", `\x3b`)
+	}
+	return w.out.Write([]string{protect(name), protect(text), protect(encoded)})
 }
 
 // Flush writes what is buffered.
@@ -52,7 +59,25 @@ func (w CSVWriter) Flush() error {
 func isFormula(cell string) bool {
 	cell = strings.TrimLeftFunc(cell, func(r rune) bool { return r == '\'' || unicode.IsSpace(r) })
 	first, _ := utf8.DecodeRuneInString(cell)
-	return strings.ContainsRune("=+-@＝＋－＠", first)
+	return strings.ContainsRune(formulaSigns, first)
+}
+
+// hidesFormula reports whether a spreadsheet that separates by semicolons or tabs, as in much of Europe, might run a part
+// of a cell. Quotes do not help: it sees them in the middle of its own cells.
+func hidesFormula(cell string) bool {
+	separated := false
+	for _, r := range cell {
+		switch {
+		case r == ';' || r == '\t' || r == '\n':
+			separated = true
+		case r == '"' || unicode.IsSpace(r):
+		case separated && strings.ContainsRune(formulaSigns, r):
+			return true
+		default:
+			separated = false
+		}
+	}
+	return false
 }
 
 func protect(cell string) string {

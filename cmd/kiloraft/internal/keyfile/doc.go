@@ -12,7 +12,8 @@
 //
 // The header names the columns key, value and value_base64, in any order and among others. Its separator is that of the
 // file. A value is in value_base64 if it is not text, or has a CR, which readers of CSV do not keep. A cell that a
-// spreadsheet would run as a formula gets a ' in front.
+// spreadsheet would run as a formula gets a ' in front. If a formula follows a semicolon, a tab or a line end, a value
+// is in value_base64, and a key has \x3b for its semicolons.
 //
 // In both formats keys are written as on the command line (shard.FormatUserKey).
 package keyfile

@@ -108,7 +108,7 @@ func TestEndsWithAnEndlessOrBrokenFile(t *testing.T) {
 
 func FuzzCSVKeepsEveryByte(f *testing.F) {
 	for _, text := range []string{"a", "=1+1", "'=1", "''@", " -1", "\t+", "＝", "a\r\nb", "\"\n,", "\xfb\xff", "'", "\ufeff",
-		"key", `\x00`, " ", "\x1a"} {
+		"key", `\x00`, " ", "\x1a", "a;=1+1", "a\t\"@b", "a\n -1"} {
 		f.Add([]byte(text), []byte(text))
 		f.Add([]byte(text), []byte{})
 	}
@@ -125,7 +125,14 @@ func FuzzCSVKeepsEveryByte(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		cells := rows[1]
+		isSeparator := func(r rune) bool { return strings.ContainsRune(";\t\n", r) } // of other spreadsheets
 		for _, cell := range rows[1] {
+			if i := strings.IndexFunc(cell, isSeparator); i >= 0 {
+				cells = append(cells, strings.FieldsFunc(strings.ReplaceAll(cell[i:], `"`, ""), isSeparator)...)
+			}
+		}
+		for _, cell := range cells {
 			if cell = strings.TrimSpace(cell); cell != "" && strings.Contains("=+-@", cell[:1]) {
 				t.Errorf("a spreadsheet would run %q", cell)
 			}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
@@ -95,6 +96,46 @@ func TestImportNamesTheLineThatTheClusterRefuses(t *testing.T) {
 		return nil
 	})
 	c.Run(t, "kv", "import", "-").Fails(t, cli.ExitFailed, `line 3: put "b": `, "before line 2: 0 keys, and perhaps some")
+}
+
+func TestImportBeginsWithOnePut(t *testing.T) {
+	c := clitest.Command{Store: clitest.NewStore(), Stdin: "key,value\na,1\nb,2\n"}
+	c.Intercept(func(command *shard.Command) error {
+		if shard.FormatKey(command.Key) == "a" {
+			return &shard.InvalidError{Field: "key", Reason: "is refused"}
+		}
+		return nil
+	})
+	c.Run(t, "kv", "import", "-").Fails(t, cli.ExitFailed, `line 2: put "a": `)
+	if c.Value("b") != "" {
+		t.Error("the second put did not wait for the first")
+	}
+}
+
+// The bucket of a rate holds one second of it.
+func TestImportKeepsWithinItsTimeoutAtAnyRate(t *testing.T) {
+	const timeout = 10 * time.Second
+	for _, rate := range []int{1, 7, 100, 1000, 100_000} {
+		window, tokens := 1, rate
+		for range 30 {
+			took := time.Duration(max(window-tokens, 0)) * time.Second / time.Duration(rate)
+			if took > timeout/2 {
+				t.Errorf("at %d per second, %d puts take %v", rate, window, took)
+			}
+			window, tokens = nextWindow(window, window, took, timeout), max(tokens-window, 0)
+		}
+		if window < min(rate, portionKeysMax) || window > portionKeysMax {
+			t.Errorf("at %d per second the window is %d", rate, window)
+		}
+	}
+}
+
+func TestImportRefusesBytesThatItsEncodingLacks(t *testing.T) {
+	for _, line := range []string{"\x81,1,", "b,\x81,"} {
+		c := clitest.Command{Store: clitest.NewStore(), Stdin: "key,value,value_base64\na,,/++/vQ==\n" + line}
+		c.Run(t, "kv", "import", "-", "--encoding", "windows-1252").
+			Fails(t, cli.ExitFailed, "line 3: the text is not in the encoding", "Written before it: 1 key")
+	}
 }
 
 func TestImportOfAnotherEncodingAndOfLeases(t *testing.T) {

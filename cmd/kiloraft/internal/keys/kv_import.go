@@ -1,12 +1,16 @@
 package keys
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"strings"
+	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/text/encoding/htmlindex"
@@ -27,6 +31,9 @@ type kvImport struct {
 	name string // of the file, for errors
 	in   io.Reader
 	done importedKeys
+
+	converted bool // from an encoding, whose decoder replaces the bytes that it does not know
+	window    int  // puts that are sent at once
 }
 
 // importedKeys is the JSON output of `kv import`. A key counts as often as the file has it.
@@ -51,7 +58,8 @@ func kvImportCommand(cc *cli.Context) *cobra.Command {
   etcdctl get --prefix /config/ -w json | kiloraft kv import -`,
 		Args: cli.ArgumentNames(1, "FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			m := &kvImport{Context: cc, name: "standard input", in: cc.Stdin, done: importedKeys{DryRun: *dryRun}}
+			m := &kvImport{Context: cc, name: "standard input", in: cc.Stdin, window: 1}
+			m.done.DryRun = *dryRun
 			if args[0] != "-" {
 				f, err := os.Open(cc.Path(args[0]))
 				if err != nil {
@@ -85,7 +93,7 @@ func (m *kvImport) decodeFrom(name string) error {
 		return cli.Usagef("--encoding: %q is not known; examples are windows-1252, latin2 and shift_jis", name)
 	}
 	if canonical, _ := htmlindex.Name(encoding); !strings.HasPrefix(canonical, "utf-") {
-		m.in = encoding.NewDecoder().Reader(m.in)
+		m.in, m.converted = encoding.NewDecoder().Reader(m.in), true
 	}
 	return nil
 }
@@ -119,7 +127,7 @@ func (m *kvImport) copy(ctx context.Context, c *client.Client) error {
 		case <-ctx.Done():
 			return m.failed(ctx.Err(), "so far")
 		}
-		if err := p.write(ctx, c); err != nil {
+		if err := m.write(ctx, c, p); err != nil {
 			err = m.failed(err, fmt.Sprintf("before line %d", p.firstLine))
 			return fmt.Errorf("%w, and perhaps some later ones", err)
 		}
@@ -155,6 +163,9 @@ func (m *kvImport) read(ctx context.Context, portions chan<- *portion) {
 		}
 	}
 	err := keyfile.Read(m.in, func(r keyfile.Record) error {
+		if m.converted && (hasReplacement(r.Key) || hasReplacement(r.Value)) {
+			return &keyfile.LineError{Line: r.Line, Err: errors.New("the text is not in the encoding of --encoding")}
+		}
 		p.add(r)
 		if p.keys < portionKeysMax && p.bytes < portionBytesMax {
 			return nil
@@ -163,6 +174,11 @@ func (m *kvImport) read(ctx context.Context, portions chan<- *portion) {
 	})
 	p.end = cmp.Or(err, io.EOF)
 	_ = send() // nobody waits after the end of ctx
+}
+
+// hasReplacement reports whether text has the character that stands for an unknown one. What is no text was base64.
+func hasReplacement(text []byte) bool {
+	return utf8.Valid(text) && bytes.ContainsRune(text, utf8.RuneError)
 }
 
 // portion is records that are put at the same time. So it has only the last value of each key.
@@ -194,16 +210,30 @@ func (p *portion) add(r keyfile.Record) {
 }
 
 // write returns the first error. It does nothing if c is nil.
-func (p *portion) write(ctx context.Context, c *client.Client) error {
-	if c == nil {
-		return nil
-	}
-	_, errs := c.MultiPut(ctx, p.pairs)
-	for i, err := range errs {
-		if err != nil {
-			err = fmt.Errorf("%s: %w", operationOn("put", p.pairs[i].Key), cli.WithoutOperation(err))
-			return &keyfile.LineError{Line: p.lines[i], Err: err}
+func (m *kvImport) write(ctx context.Context, c *client.Client, p *portion) error {
+	for start := 0; c != nil && start < len(p.pairs); {
+		pairs, began := p.pairs[start:min(start+m.window, len(p.pairs))], time.Now()
+		_, errs := c.MultiPut(ctx, pairs)
+		for i, err := range errs {
+			if err != nil {
+				err = fmt.Errorf("%s: %w", operationOn("put", pairs[i].Key), cli.WithoutOperation(err))
+				return &keyfile.LineError{Line: p.lines[start+i], Err: err}
+			}
 		}
+		start += len(pairs)
+		m.window = nextWindow(m.window, len(pairs), time.Since(began), m.Global.Timeout)
 	}
 	return nil
+}
+
+// nextWindow keeps the puts that are sent at once well within their timeout. Under the rate of a prefix or a user the
+// last put of a whole portion would wait for longer, in every run.
+func nextWindow(window, sent int, took, timeout time.Duration) int {
+	switch {
+	case took > timeout/4:
+		return max(sent/2, 1)
+	case took < timeout/8:
+		return max(window, min(2*sent, portionKeysMax))
+	}
+	return window
 }
