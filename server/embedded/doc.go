@@ -9,6 +9,9 @@
 //
 // A store handles no signals, and changes neither the memory limit nor gRPC's codec for protobuf. It adds gzip to gRPC's
 // compressors, as etcd's server does. A disk that fails ends the store, and not the process; see Node.Err.
+// The package links net/http/pprof, which adds /debug/pprof/ to http.DefaultServeMux.
+//
+// A program cannot also link etcd's server: that of 3.7 needs another release of raft, and has the same protobuf names.
 //
 // For a node of a larger cluster, or one with certificates, call server.Run.
 package embedded
