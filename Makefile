@@ -43,7 +43,7 @@ profile: build ## record the CPU profile with which releases are optimized (a mi
 	bin/kiloraft demo --shards 4 --exec internal/tools/profile
 
 demo: build ## build, then run a three-node cluster in a temporary folder until Ctrl-C
-	@bin/kiloraft demo $(ARGS)
+	@bin/kiloraft demo --shards 1 $(ARGS)
 
 # Tests with processes mostly wait, so more run at once than there are cores. The longest packages begin first.
 TEST_FLAGS := -p 4 -parallel 4 -timeout 20m

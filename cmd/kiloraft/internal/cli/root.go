@@ -31,7 +31,7 @@ func (cc *Context) rootCommand(commands []*cobra.Command) *cobra.Command {
 		Use:   "kiloraft",
 		Short: "A sharded, strongly consistent, ordered key-value store",
 		Long:  "Kiloraft is a sharded, strongly consistent, ordered key-value store.",
-		Example: `  kiloraft demo
+		Example: `  kiloraft demo --shards 1
   kiloraft kv put hello world`,
 		Args: refuseUnknownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },

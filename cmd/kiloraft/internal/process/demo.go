@@ -43,8 +43,8 @@ func demoCommand(cc *cli.Context) *cobra.Command {
 			"With --exec, run a command on the cluster once all nodes are live and all shards are replicated. The command runs by " +
 			"`sh -c`, with KILORAFT_ENDPOINTS set and this program in PATH as `kiloraft`. The cluster stops when the command ends, and the exit " +
 			"code is the command's. With --secure, also KILORAFT_CERTS_DIR is set.",
-		Example: `  kiloraft demo
-  kiloraft demo --shards 1 --exec 'kiloraft bench put --shards 48 --duration 10s'`,
+		Example: `  kiloraft demo --shards 1
+  kiloraft demo --shards 1 --exec 'kiloraft bench put --shards 8 --keep; kiloraft shard list'`,
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
@@ -60,7 +60,7 @@ func demoCommand(cc *cli.Context) *cobra.Command {
 		},
 	}
 	cmd.Flags().IntVar(&d.nodeCount, "nodes", 3, "run `N` nodes")
-	cmd.Flags().IntVar(&d.shards, "shards", 8, "divide the keys into `N` shards at first")
+	cmd.Flags().IntVar(&d.shards, "shards", 8, initialShardsHelp)
 	cmd.Flags().BoolVar(&d.secure, "secure", false, "create certificates, and use mutual TLS on every port")
 	cmd.Flags().StringVar(&d.command, "exec", "", "run the shell command `CMD` on the cluster, then stop")
 	return cmd
@@ -101,7 +101,8 @@ func (d *demo) run(ctx context.Context) (err error) {
 	if err = d.createCerts(); err != nil {
 		return err
 	}
-	d.printf("kiloraft demo: %d nodes, %d shards, everything in a temporary folder (removed at the end)\n\n", d.nodeCount, d.shards)
+	d.printf("kiloraft demo: %s, %s, everything in a temporary folder (removed at the end)\n\n",
+		words.Plural(uint64(d.nodeCount), "node"), words.Plural(uint64(d.shards), "shard"))
 	status, err := d.start(ctx)
 	if err != nil {
 		if ctx.Err() != nil && d.command == "" {
@@ -249,7 +250,8 @@ Try, in another terminal:
   export KILORAFT_ENDPOINTS=%s%[3]s
   %[2]s kv put hello world
   %[2]s kv scan
-  %[2]s bench put --duration 10s
+  %[2]s bench put --shards 8 --keep --duration 10s
+  %[2]s shard list
   %[2]s status
 Or with etcd's own tools:
   %[4]s put hello world

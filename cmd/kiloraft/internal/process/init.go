@@ -18,6 +18,9 @@ import (
 
 const maxInitialShards = catalog.NewClusterShardsMax
 
+const initialShardsHelp = "begin with `N` shards, cut evenly over all bytes; keys that are text fill few of them, " +
+	"so for those begin with 1 and split it"
+
 func initCommand(cc *cli.Context) *cobra.Command {
 	shards := 1
 	var version, replicas uint32
@@ -29,7 +32,7 @@ func initCommand(cc *cli.Context) *cobra.Command {
 			fmt.Sprintf("A cluster of more than %d shards begins with %d. They are split into the rest when they are replicated, or after ", catalog.DirectShardsMax, catalog.FoundingShards) +
 			"a few seconds if fewer than three nodes are there. The command waits for that. It continues after Ctrl-C.",
 		Example: `  kiloraft init
-  kiloraft init --endpoints 127.0.0.1:7400 --shards 8`,
+  kiloraft init --endpoints 127.0.0.1:7400 --replicas 5`,
 		Args: cli.NoArguments,
 		// A new cluster has no users, and a node without a cluster refuses logins.
 		PreRun: func(*cobra.Command, []string) { cc.IgnoreUser() },
@@ -65,7 +68,7 @@ func initCommand(cc *cli.Context) *cobra.Command {
 				"created cluster %v with %s; other nodes join it with --join %s", cluster, words.Plural(uint64(shards), "shard"), c.Endpoints[0])
 		}),
 	}
-	cmd.Flags().IntVar(&shards, "shards", 1, "divide the keys into `N` shards at first")
+	cmd.Flags().IntVar(&shards, "shards", 1, initialShardsHelp)
 	cmd.Flags().Uint32Var(&replicas, "replicas", 0, "keep `N` replicas of each shard: 3, 5 or 7 (default 3)")
 	cmd.Flags().Uint32Var(&version, "cluster-version", 0, "begin at cluster version `N`, so that older binaries can join (default: the newest that the node supports)")
 	return cmd
