@@ -22,7 +22,8 @@ import (
 
 // TestManual types the commands of each page, from the first line to the last, as a newcomer does: in one shell in an empty
 // folder, with `start` and the demo in terminals of their own. Every command must succeed, and print what its comment says.
-// A block whose first line begins with "# Needs" is left out, unless it names just a program that is installed.
+// A block whose first line begins with "# Needs" is left out, unless it names just a program that is installed. A block of the language
+// console has commands after "$ ", and what they print; see checkOutput.
 //
 // Four things differ. Each page's nodes listen on loopback addresses of their own, so that nothing else is in the way.
 // Benchmarks are small and take a second. `make` and `go` only say what they would do. While a backup runs, `sleep` takes
@@ -43,7 +44,8 @@ func TestManual(t *testing.T) {
 				r.imitateDemo()
 			}
 			for _, line := range lines {
-				r.typeLine(line)
+				text, printed, _ := strings.Cut(line, "\n")
+				r.checkOutput(text, printed, r.typeLine(text))
 			}
 		})
 	}
@@ -52,7 +54,8 @@ func TestManual(t *testing.T) {
 	}
 }
 
-// commands returns the lines of the code blocks that have the language sh, or none.
+// commands returns the lines of the code blocks that have the language sh, or none. The commands of a console block are
+// followed by their lines of output.
 func (p page) commands() (lines []string) {
 	for _, block := range codeBlock.FindAllStringSubmatch(p.text, -1) {
 		language, code := block[1], strings.TrimSpace(block[2])
@@ -64,6 +67,8 @@ func (p page) commands() (lines []string) {
 		}
 		if language == "sh" || language == "" {
 			lines = append(lines, strings.Split(strings.ReplaceAll(code, "\\\n", ""), "\n")...)
+		} else if language == "console" {
+			lines = append(lines, strings.Split("\n"+code, "\n$ ")...)
 		}
 	}
 	return slices.DeleteFunc(lines, func(line string) bool { return line == "" })
@@ -176,7 +181,8 @@ func (r *reader) translate(line string) string {
 	})
 }
 
-func (r *reader) typeLine(text string) {
+// typeLine returns the output of a command that runs in the shell.
+func (r *reader) typeLine(text string) (o output) {
 	r.t.Helper()
 	r.typed++
 	line, comment, _ := strings.Cut(text, " #")
@@ -196,15 +202,37 @@ func (r *reader) typeLine(text string) {
 		r.awaitBackup()
 	case line == "kill -9 $(jobs -p); wait":
 		r.killTerminals()
+	case line == "kill -9 %1":
+		_ = r.terminals[0].Process.Kill()
+		_ = r.terminals[0].Wait()
+		r.terminals, r.nodes = r.terminals[1:], r.nodes-1
 	case strings.HasPrefix(line, "kiloraft bench kubernetes "):
 		r.check(text, comment, r.run(line+" --duration 1s --nodes 100"))
 	case strings.HasPrefix(line, "kiloraft bench "):
 		r.check(text, comment, r.run(line+" --duration 1s --warmup 0s --clients 16 --keys 1000"))
 	default:
-		r.check(text, comment, r.run(line))
+		o = r.run(line)
+		r.check(text, comment, o)
 		if _, flags, ok := strings.Cut(line, "kiloraft init "); ok {
 			r.cluster, _, _ = strings.Cut(flags, " --shards")
 			r.awaitNodes()
+		}
+	}
+	return o
+}
+
+var anyNumber = regexp.MustCompile(`[0-9]([0-9.,]*[0-9])?`)
+
+// checkOutput checks that a command has printed the lines that the page shows. Numbers and the width of columns may differ,
+// and … stands for anything.
+func (r *reader) checkOutput(text, shown string, o output) {
+	r.t.Helper()
+	plain := func(s string) string { return strings.Join(strings.Fields(anyNumber.ReplaceAllString(s, "0")), " ") }
+	printed := strings.Split(o.Stdout+"\n"+o.Stderr, "\n")
+	for line := range strings.Lines(shown) {
+		want := regexp.MustCompile("^" + strings.ReplaceAll(regexp.QuoteMeta(plain(line)), "…", ".*") + "$")
+		if !slices.ContainsFunc(printed, func(s string) bool { return want.MatchString(plain(s)) }) {
+			r.t.Errorf("%s: it does not print %q:\n%s%s", text, line, o.Stdout, o.Stderr)
 		}
 	}
 }
@@ -273,7 +301,7 @@ func (r *reader) killTerminals() {
 
 func (r *reader) startDemo() {
 	r.t.Helper()
-	log := r.startTerminal("kiloraft demo")
+	log := r.startTerminal("kiloraft demo --shards 1")
 	r.await("the demo", log, func() bool {
 		_, endpoints, ok := strings.Cut(readFile(r.t, log), "export KILORAFT_ENDPOINTS=")
 		r.demo, _, _ = strings.Cut(endpoints, "\n")
@@ -287,7 +315,7 @@ func (r *reader) imitateDemo() {
 	r.typeLine("kiloraft start --insecure --store demo1 --listen 127.0.0.1:7400 --http 127.0.0.1:7401")
 	r.typeLine("kiloraft start --insecure --store demo2 --listen 127.0.0.1:7402 --http 127.0.0.1:7403 --join 127.0.0.1:7400")
 	r.typeLine("kiloraft start --insecure --store demo3 --listen 127.0.0.1:7404 --http 127.0.0.1:7405 --join 127.0.0.1:7400")
-	r.typeLine("kiloraft init --endpoints 127.0.0.1:7400 --shards 8")
+	r.typeLine("kiloraft init --endpoints 127.0.0.1:7400")
 }
 
 // awaitNodes waits until all nodes are part of the cluster and all shards are replicated, if the
