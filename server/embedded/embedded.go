@@ -12,13 +12,13 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-const defaultMemoryBytes = 64 << 20
+const defaultMemoryBytes, memoryBytesMin = 64 << 20, 16 << 20
 
 // Config describes a store. Only Dir is needed.
 type Config struct {
 	Dir         string       // of the data; a new store is created if it is empty or does not exist
 	Listen      string       // a loopback address with its port; "": a free port of 127.0.0.1
-	MemoryBytes int64        // for memtables and caches, as --memory; 0: 64 MiB
+	MemoryBytes int64        // for memtables and caches, as --memory: at least 16 MiB; 0: 64 MiB
 	Logger      *slog.Logger // nil: no log
 }
 
@@ -36,6 +36,9 @@ var errClosed = errors.New("the store is closed")
 func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if cfg.Dir == "" {
 		return nil, errors.New("embedded: Config.Dir is missing: the folder of the store's data")
+	}
+	if cfg.MemoryBytes != 0 && cfg.MemoryBytes < memoryBytesMin {
+		return nil, fmt.Errorf("embedded: Config.MemoryBytes is %d, and must be 0 or at least 16 MiB", cfg.MemoryBytes)
 	}
 	log := cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	running, stop := context.WithCancel(context.Background())

@@ -52,6 +52,7 @@ func TestKeysOutliveAStoreAndItsPort(t *testing.T) {
 func TestStartSaysWhyItFails(t *testing.T) {
 	for want, cfg := range map[string]Config{
 		"Config.Dir": {},
+		"16 MiB":     {Dir: t.TempDir(), MemoryBytes: -1 << 20},
 		"loopback":   {Dir: t.TempDir(), Listen: "0.0.0.0:0"},
 		"is taken":   {Dir: t.TempDir(), Listen: ForTest(t).Endpoints()[0]},
 	} {
