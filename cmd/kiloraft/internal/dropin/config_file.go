@@ -21,6 +21,15 @@ var sections = map[string][]string{
 	"discovery-config":          {"discovery-"},
 }
 
+// restrictingKeys restrict access in etcd and have no flag, so they would pass as unknown. The last three are fields of
+// etcd's configuration that its decoder fills by their names. Each has its advice.
+var restrictingKeys = map[string]string{
+	"client-transport-security.allowed-cn": "use allowed-hostname, or users with client-cert-auth",
+	"clienttlsinfo":                        "use client-transport-security, which also takes crl-file",
+	"peertlsinfo":                          "use peer-transport-security, which also takes crl-file",
+	"hostwhitelist":                        "requests of browsers are checked against the advertised hosts",
+}
+
 // readFile reads etcd's YAML or JSON. As in etcd, an unknown key is no error, and the last of repeated keys counts.
 func (f *Flags) readFile(path string) error {
 	content, err := os.ReadFile(path)
@@ -84,6 +93,11 @@ func (f *Flags) readKey(section, key string, value *yaml.Node) error {
 		}
 		return nil
 	}
-	f.unknown = append(f.unknown, strings.TrimPrefix(section+"."+key, "."))
+	name := strings.TrimPrefix(section+"."+key, ".")
+	isEmpty := value.Tag == "!!null" || (value.Value == "" && len(value.Content) == 0)
+	if advice := restrictingKeys[name]; advice != "" && !isEmpty {
+		return fmt.Errorf("line %d: %s is not supported; leave it out: %s", value.Line, name, advice)
+	}
+	f.unknown = append(f.unknown, name)
 	return nil
 }

@@ -188,3 +188,27 @@ func TestNoRestrictionIsIgnored(t *testing.T) {
 		}
 	}
 }
+
+func TestNoRestrictionOfTheFileIsIgnored(t *testing.T) {
+	for content, refused := range map[string]bool{
+		"client-transport-security: {allowed-cn: [a]}": true,
+		"client-transport-security: {allowed-cn: []}":  false,
+		"client-transport-security: {allowed-cn: ~}":   false,
+		"ClientTLSInfo: {CRLFile: a}":                  true,
+		"PeerTLSInfo: {CRLFile: a}":                    true,
+		"HostWhitelist: {a: {}}":                       true,
+	} {
+		f := &Flags{known: byName(), given: map[string]string{}}
+		if err := f.parseFile([]byte(content)); (err != nil) != refused {
+			t.Errorf("%s: got %v", content, err)
+		}
+	}
+}
+
+func TestHTTPURLsServeNoKeysWithoutTheGateway(t *testing.T) {
+	t.Chdir(t.TempDir())
+	p := start(t, "--listen-client-http-urls http://localhost:1 --enable-grpc-gateway=false").Config.EtcdPort
+	if len(p.ListenURLs) != 1 || len(p.MetricsURLs) != 1 {
+		t.Errorf("got %+v", p)
+	}
+}

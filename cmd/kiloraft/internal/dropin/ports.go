@@ -93,7 +93,12 @@ func (f *Flags) clientPort(n *Node) error {
 		AllowedHosts: f.list("client-cert-allowed-hostname"), NoJSON: !f.On("enable-grpc-gateway"),
 		AllowPlaintext: true,
 	}
-	urls := append(f.list("listen-client-urls"), f.list("listen-client-http-urls")...)
+	urls, httpURLs := f.list("listen-client-urls"), f.list("listen-client-http-urls")
+	if p.NoJSON { // etcd serves no keys there then
+		p.MetricsURLs = append(p.MetricsURLs, httpURLs...)
+	} else {
+		urls = append(urls, httpURLs...)
+	}
 	for _, u := range urls {
 		if isSocket(u) {
 			p.SocketURLs = append(p.SocketURLs, u)

@@ -29,7 +29,8 @@ type row struct {
 var table = []row{
 	{honoured, "name=default data-dir config-file version?", ""},
 	{honoured, "listen-client-urls=http://localhost:2379 listen-client-http-urls advertise-client-urls",
-		"all serve gRPC and HTTP; unix:// and unixs:// work"},
+		"all serve gRPC and HTTP, but without the gateway the second is like --listen-metrics-urls; " +
+			"unix:// and unixs:// work"},
 	{honoured, "listen-peer-urls=http://localhost:2380 initial-advertise-peer-urls",
 		"the cluster port; members call the first advertised URL, and only the one that serves it is opened"},
 	{honoured, "listen-metrics-urls", "metrics and health checks, without a user"},
