@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 )
 
 // Dir is the path of a data directory.
@@ -54,7 +55,9 @@ func (d Dir) Inspect() (State, error) {
 	}
 	intent, err := d.Intent()
 	hadStore := intent.Fulfilled || (state == Kiloraft && intent == Intent{})
-	if files, _ := os.ReadDir(d.Store()); err == nil && hadStore && len(files) == 0 {
+	files, _ := os.ReadDir(d.Store())
+	isData := func(f os.DirEntry) bool { return f.Name() != "lost+found" && f.Name() != "LOCK" } // as for package storage
+	if err == nil && hadStore && !slices.ContainsFunc(files, isData) {
 		err = d.incomplete("files of a Kiloraft node, whose snap/db holds no data", d.Store())
 	}
 	return state, err

@@ -85,6 +85,17 @@ func TestIntentOutlivesItsFlags(t *testing.T) {
 	}
 }
 
+func TestANewVolumeIsNoStore(t *testing.T) {
+	t.Chdir(t.TempDir())
+	n := start(t, "")
+	if err := errors.Join(n.Fulfil(), os.MkdirAll(n.Config.Store+"/lost+found", 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := translate(""); err == nil || !strings.Contains(err.Error(), "kiloraft is missing") {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestADamagedDatabaseIsNoEmptyStore(t *testing.T) {
 	dir := datadir.Dir(t.TempDir())
 	if err := datadir.WriteFile(dir.Database(), make([]byte, 4096)); err != nil {
