@@ -84,6 +84,25 @@ func TestOnlyMembersGetTheSecret(t *testing.T) {
 	must(admin.SetSetting(ctx, &pb.SetSettingRequest{Name: catalog.KVRetention, Value: "1h"}))
 }
 
+// A member opens only its first peer URL, so anybody on its machine may listen at the second.
+func TestNobodyReplacesAMemberFromItsSecondURL(t *testing.T) {
+	nodes := newEtcdNodes(t, 2, 1)
+	a, other := nodes[0], nodes[1]
+	a.trust(nil)
+	other.trust(nil)
+	a.cfg.Member.PeerURLs = append(a.cfg.Member.PeerURLs, other.cfg.Member.PeerURLs...)
+	startEtcdNodes(a)
+	other.start()
+	select {
+	case <-other.ready:
+		t.Error("it has joined")
+	case <-other.ended:
+		if other.err == nil || !strings.Contains(other.err.Error(), "member 1 runs at "+a.cfg.Listen) {
+			t.Errorf("it ends with %v", other.err)
+		}
+	}
+}
+
 func TestWhichCertificateIsAMember(t *testing.T) {
 	a := newEtcdNodes(t, 1, 1)[0]
 	ca := certstest.NewAuthority(t, "etcd")

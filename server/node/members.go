@@ -139,7 +139,7 @@ func (m *Members) follow() {
 				n.cfg.Stop(errOtherEtcdData)
 			case r != nil && self == nil:
 				m.findOutWhyUnlisted()
-			case r != nil && !(self.Started && self.Name == m.cfg.Name && slices.Equal(self.ClientURLs, m.cfg.ClientURLs)):
+			case r != nil && !m.isPublished(self):
 				m.publish(false)
 			case m.isReady():
 				m.version = version
@@ -176,6 +176,11 @@ func (m *Members) findOutWhyUnlisted() {
 	})
 }
 
+func (m *Members) isPublished(self *catalog.Member) bool {
+	return self.Started && self.Name == m.cfg.Name && self.Address == m.node.cfg.Advertise &&
+		slices.Equal(self.ClientURLs, m.cfg.ClientURLs)
+}
+
 func (m *Members) publish(add bool) {
 	id := m.node.cfg.Identity.Node
 	m.change(func(r catalog.Roster) (catalog.Roster, error) {
@@ -185,6 +190,7 @@ func (m *Members) publish(add bool) {
 		}
 		if self := r.Find(id); self != nil {
 			self.Started, self.Name, self.ClientURLs = true, m.cfg.Name, m.cfg.ClientURLs
+			self.Address = m.node.cfg.Advertise
 		}
 		return r, nil
 	}, func(catalog.Roster, error) { m.followLater() })

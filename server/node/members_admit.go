@@ -2,7 +2,9 @@ package node
 
 import (
 	"fmt"
+	"slices"
 
+	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -33,6 +35,9 @@ func (m *Members) admit(before catalog.Roster, process catalog.Member, done func
 	case seen.Token == 0 || seen.Token == process.Token: // the second: an answer was lost
 		process.ID = seen.ID
 		m.assign(*seen, process, done)
+	case isAtSpareURL(seen, process.Address):
+		done(0, &shard.DeniedError{Reason: fmt.Sprintf("member %d runs at %s; advertise that peer URL first, or remove "+
+			"the member and add it again", seen.ID, seen.Address)})
 	default:
 		m.catalog.AllocateNode(func(id shard.NodeID, err error) {
 			if err != nil {
@@ -43,6 +48,13 @@ func (m *Members) admit(before catalog.Roster, process catalog.Member, done func
 			m.assign(*seen, process, done)
 		})
 	}
+}
+
+// isAtSpareURL reports whether a member is still listed where it runs, and the address is another of its peer URLs. A
+// member opens only one. So an empty store at another says nothing about the member's store, and may be anybody's.
+func isAtSpareURL(m *catalog.Member, address string) bool {
+	own := slices.IndexFunc(m.PeerURLs, func(url string) bool { return etcdmember.IsAt(url, m.Address) })
+	return own >= 0 && !etcdmember.IsAt(m.PeerURLs[own], address)
 }
 
 // assign records that a process has the ID of admitted, which is that of seen or replaces it.
