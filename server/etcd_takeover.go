@@ -21,12 +21,23 @@ const (
 	takeoverPatience = 10 * time.Second
 )
 
-// EtcdFiles are those that Config.Member describes in its field Etcd. Both methods may be repeated.
+// EtcdFiles are those that Config.Member describes in its field Etcd. All methods may be repeated.
 type EtcdFiles interface {
+	// Check reads all keys, and sets the digest of that field. It is called first.
+	Check(ctx context.Context) error
 	// Load fills the new cluster. conn is an admin's.
 	Load(ctx context.Context, c *client.Client, conn grpc.ClientConnInterface) error
 	// Fence keeps etcd from starting on the files, for good.
 	Fence() error
+}
+
+// checkEtcdFiles answers probes meanwhile: a supervisor would kill a member that reads a large database in silence.
+func (s *server) checkEtcdFiles(ctx context.Context) error {
+	if s.cfg.EtcdFiles == nil {
+		return nil
+	}
+	defer s.refuseOnEtcdPort()()
+	return s.cfg.EtcdFiles.Check(ctx)
 }
 
 // takeoverRunner runs a member's steps of the takeover of etcd's data directories.

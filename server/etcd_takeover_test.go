@@ -2,8 +2,10 @@ package server_test
 
 import (
 	"context"
+	"net/http"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -13,13 +15,22 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 )
 
 // fakeEtcdFiles have one key. test/etcd/migration takes real ones over.
 type fakeEtcdFiles struct {
+	check    func() // is called by Check, unless it is nil
 	loaded   atomic.Bool
 	fencing  chan struct{} // gets a value from Fence
 	mayFence chan struct{} // Fence waits for it, unless it is nil
+}
+
+func (f *fakeEtcdFiles) Check(context.Context) error {
+	if f.check != nil {
+		f.check()
+	}
+	return nil
 }
 
 func (f *fakeEtcdFiles) Load(ctx context.Context, c *client.Client, _ grpc.ClientConnInterface) error {
@@ -40,6 +51,27 @@ func (n *etcdNode) haveEtcdData(voters int, state member.EtcdState) *fakeEtcdFil
 	n.cfg.Member.Etcd = &member.EtcdData{Self: n.cfg.Member.Name, Voters: voters, EtcdState: state}
 	n.cfg.EtcdFiles = files
 	return files
+}
+
+func TestProbesAreAnsweredWhileEtcdsKeysAreRead(t *testing.T) {
+	a, url := newEtcdNodes(t, 1, 1)[0], "http://"+porttest.Reserve(t)
+	a.trust(nil)
+	a.cfg.EtcdPort.ListenURLs = []string{url}
+	web := http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+	answers := map[string]int{}
+	a.haveEtcdData(1, member.EtcdState{Applied: 1, Digest: 1}).check = func() {
+		for _, path := range []string{"/livez", "/readyz"} {
+			if r, err := web.Get(url + path); err == nil {
+				answers[path] = r.StatusCode
+				_ = r.Body.Close()
+			}
+		}
+	}
+	startEtcdNodes(a)
+	if answers["/livez"] != http.StatusOK || answers["/readyz"] != http.StatusServiceUnavailable {
+		t.Errorf("the probes get %v", answers)
+	}
+	a.expectKey()
 }
 
 func TestNobodyServesBeforeAllHaveFenced(t *testing.T) {

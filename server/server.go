@@ -54,6 +54,9 @@ func Run(ctx context.Context, cfg Config) error {
 		cfg.Bound(s.advertise)
 	}
 	s.startHTTP()
+	if err := s.checkEtcdFiles(ctx); err != nil {
+		return err
+	}
 	if err := s.openStore(ctx); err != nil {
 		return err
 	}

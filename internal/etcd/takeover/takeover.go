@@ -40,8 +40,8 @@ type Files struct {
 	log *slog.Logger
 }
 
-// Open reads all keys of a directory that has etcd's database. It fails if etcd runs there, or if Kiloraft cannot store
-// a key. The caller closes the Files.
+// Open reads the members and the log's end in a directory that has etcd's database. It fails if etcd runs there. The
+// caller closes the Files.
 func Open(ctx context.Context, dir datadir.Dir, log *slog.Logger) (*Files, error) {
 	log.Info("the data directory is etcd's; reading it", "database", dir.Database())
 	db, err := etcdsnapshot.Open(ctx, dir.Database(), etcdsnapshot.Options{})
@@ -50,10 +50,7 @@ func Open(ctx context.Context, dir datadir.Dir, log *slog.Logger) (*Files, error
 	}
 	f := &Files{dir: dir, db: db, log: log}
 	f.Applied = db.Applied
-	if err = f.readMembers(); err == nil {
-		err = f.readKeys(ctx)
-	}
-	if err != nil {
+	if err := f.readMembers(); err != nil {
 		db.Close()
 		return nil, fmt.Errorf("%s cannot be taken over: %w", dir, err)
 	}
@@ -97,8 +94,9 @@ func (f *Files) OwnURLs() []string {
 	return nil
 }
 
-// readKeys checks the keys and sets the digest. Members may have compacted differently, so it has no old versions.
-func (f *Files) readKeys(ctx context.Context) error {
+// Check reads all keys, and fails if Kiloraft cannot store one. It sets the digest, which has no old versions: members
+// may have compacted differently.
+func (f *Files) Check(ctx context.Context) error {
 	sum, report, keys := sha256.New(), f.reporter(), int64(0)
 	b := codec.AppendUvarints(nil, f.Cluster, f.Applied)
 	sum.Write(b)
@@ -111,10 +109,13 @@ func (f *Files) readKeys(ctx context.Context) error {
 		return etcdimport.CheckKey(kv)
 	})
 	if errors.Is(err, etcdimport.ErrUnsupported) {
-		return fmt.Errorf("%w; start etcd, and delete that key", err)
+		err = fmt.Errorf("%w; start etcd, and delete that key", err)
+	}
+	if err != nil {
+		return fmt.Errorf("%s cannot be taken over: %w", f.dir, err)
 	}
 	f.Digest = binary.BigEndian.Uint64(sum.Sum(nil)) | 1
-	return err
+	return nil
 }
 
 // reporter returns a function that logs some of the progress.
