@@ -170,6 +170,20 @@ func (m memberInfo) Info(ctx context.Context, q *pb.InfoRequest) (*pb.InfoRespon
 	return m.ClusterServer.Info(ctx, q)
 }
 
+// gauges returns those of the certificates, and of a member's flags that `kiloraft doctor` judges.
+func (s *server) gauges() []node.Gauge {
+	all := s.certificateGauges()
+	if s.cfg.Peers == nil || s.etcdPort == nil {
+		return all
+	}
+	oneIf := map[bool]float64{true: 1}
+	return append(all,
+		node.Gauge{Name: "member_founds_if_wiped", Value: oneIf[s.cfg.Member.FoundsIfWiped],
+			Help: "1 if --initial-cluster lists only this member, and its state is new."},
+		node.Gauge{Name: "member_shares_authority", Value: oneIf[s.security.source.AdmitsClientsOf(s.etcdPort.certs)],
+			Help: "1 if members and clients have the same authorities, and no flag names the members."})
+}
+
 // checkAlone refuses --force-new-cluster unless it has nothing to do. Runbooks give it to a single member, too.
 func (s *server) checkAlone() error {
 	if s.cfg.Member == nil || !s.cfg.Member.Alone {

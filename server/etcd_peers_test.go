@@ -138,6 +138,30 @@ func TestWhichCertificateIsAMember(t *testing.T) {
 	}
 }
 
+func TestAMemberReportsASharedAuthority(t *testing.T) {
+	a, url := newEtcdNodes(t, 1, 1)[0], "http://"+porttest.Reserve(t)
+	ca := certstest.NewAuthority(t, "etcd")
+	own := ca.Issue("a", certstest.Options{Server: true})
+	for _, c := range []struct {
+		clients *certstest.Certificate
+		names   []string
+		want    string
+	}{{ca, nil, "1"}, {ca, []string{"a"}, "0"}, {certstest.NewAuthority(t, "clients"), nil, "0"}} {
+		a.trust(peerConfig(ca, own))
+		a.cfg.Peers.AllowedNames = c.names
+		a.cfg.EtcdPort = server.EtcdPortConfig{ListenURLs: []string{"https://127.0.0.1:0"}, MetricsURLs: []string{url},
+			CertFile: own.CertFile, KeyFile: own.KeyFile, TrustedCAFile: c.clients.CertFile, AllowPlaintext: true}
+		startEtcdNodes(a)
+		r := must((&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get(url + "/metrics"))
+		text := string(must(io.ReadAll(r.Body)))
+		_ = r.Body.Close()
+		if !strings.Contains(text, "\nkiloraft_member_shares_authority "+c.want) {
+			t.Errorf("with %s and the names %v the gauge is not %s", c.clients.CertFile, c.names, c.want)
+		}
+		a.stop()
+	}
+}
+
 func TestMetricsURLsServeNoKeys(t *testing.T) {
 	a, url := newEtcdNodes(t, 1, 1)[0], "http://"+porttest.Reserve(t)
 	a.trust(nil)

@@ -176,7 +176,7 @@ func (s *server) startNode(ctx context.Context) error {
 		Member: s.cfg.Member, MemberCaller: s.peers,
 		Dialer: s.dialer, Peers: s.peers, Links: s.links, ContinueRestore: s.continueRestore,
 		Advertise: s.advertise, HTTPAddress: s.cfg.HTTP, EtcdURLs: s.etcdPort.advertised(), Version: s.cfg.Version, Locality: s.cfg.Locality, Logger: s.log,
-		ProcessorTime: processorTime, Gauges: s.certificateGauges, Probes: s.probes, Stop: s.stop, Raft: s.cfg.Raft,
+		ProcessorTime: processorTime, Gauges: s.gauges, Probes: s.probes, Stop: s.stop, Raft: s.cfg.Raft,
 		Cores: runtime.GOMAXPROCS(0),
 		Join:  s.cfg.Join, UnixNow: unixNow, RowCacheBytes: budget.RowCache, WriteBytesMax: budget.Writes, RaftQueueBytesMax: budget.RaftQueue,
 		Counts: replica.CountConfig{Bytes: budget.CountIndex}, Sweeps: replica.SweepConfig{StepsMax: sweepStepsMax(), RestFactor: sweepRestFactor},

@@ -169,3 +169,10 @@ func (s *Source) Caller(state *tls.ConnectionState) (Info, bool) {
 	}
 	return info, shown
 }
+
+// AdmitsClientsOf reports whether a client of the port may pass as a member of a Source of OpenPeer: both trust the
+// same authorities, and no flag names the members. port may be nil.
+func (s *Source) AdmitsClientsOf(port *ForeignPort) bool {
+	return port != nil && len(s.peers.AllowedNames)+len(s.peers.AllowedHosts) == 0 &&
+		s.bundle().roots.Equal(port.source.bundle().roots)
+}

@@ -36,6 +36,8 @@ var rules = []rule{
 	eachLiveNode(checkSetAside),
 	eachLiveNode(checkCertificates),
 	eachLiveNode(checkEtcdCertificate),
+	eachLiveNode(checkSharedAuthority),
+	eachLiveNode(checkLoneFounder),
 	eachLiveNode(checkDiskLatency),
 	eachLiveNode(checkCompaction),
 	checkJointConfigurations,

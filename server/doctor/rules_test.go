@@ -243,6 +243,12 @@ func TestChecks(t *testing.T) {
 		{"a certificate that expires soon", func(f *clusterState) { node(f, 1).Gauges["certificate_expiry_seconds"] = float64(f.nowUnix) + 86400 }, []string{"critical node 1|expires in 1d 0h"}},
 		{"a certificate that has expired", func(f *clusterState) { node(f, 1).Gauges["certificate_expiry_seconds"] = float64(f.nowUnix) - 1 }, []string{"critical node 1|has expired"}},
 		{"an expired certificate for etcd's clients", func(f *clusterState) { node(f, 1).Gauges["etcd_certificate_expiry_seconds"] = float64(f.nowUnix) - 1 }, []string{"critical node 1|etcd's clients has expired|--cert-file"}},
+		{"a member that lists only itself", func(f *clusterState) { node(f, 1).Gauges["member_founds_if_wiped"] = 1 },
+			[]string{"note node 1|second cluster|--initial-cluster-state existing"}},
+		{"a shared authority", func(f *clusterState) { node(f, 1).Gauges["member_shares_authority"] = 1 }, nil},
+		{"a shared authority and users", func(f *clusterState) {
+			node(f, 1).Gauges["member_shares_authority"], node(f, 1).Gauges["auth_enabled"] = 1, 1
+		}, []string{"warning node 1|same authority|--peer-cert-allowed-cn"}},
 		{"a good certificate", func(f *clusterState) { node(f, 1).Gauges["certificate_expiry_seconds"] = float64(f.nowUnix) + 90*86400 }, nil},
 		{"a slow disk", func(f *clusterState) { node(f, 3).Counters["wal_sync_seconds_total"] = 9 }, []string{"warning node 3|takes 80 ms"}},
 		{"a slow disk of which too little was seen", func(f *clusterState) {

@@ -18,6 +18,8 @@ type Config struct {
 	ClientURLs []string // --advertise-client-urls
 	// Remote says that the first peer URL is not IsLocal. So another cluster may have a member there.
 	Remote bool
+	// FoundsIfWiped says that the flags would found a cluster on an empty store without asking any other member.
+	FoundsIfWiped bool
 	// LearnersMax is --max-learners; 0: one.
 	LearnersMax int
 	// Alone is --force-new-cluster: the node starts only if it is the only member.

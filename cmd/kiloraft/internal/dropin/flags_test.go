@@ -85,6 +85,23 @@ func TestIntentOutlivesItsFlags(t *testing.T) {
 	}
 }
 
+func TestWhichFlagsFoundOnAWipedDisk(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const remote = "--initial-advertise-peer-urls http://a:1 "
+	n := start(t, remote)
+	if err := errors.Join(n.Fulfil(), os.MkdirAll(n.Config.Store+"/table", 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	for args, want := range map[string]bool{
+		"": false, remote: true, remote + "--initial-cluster-state existing": false,
+		remote + "--initial-cluster default=http://a:1,b=http://b:1": false,
+	} {
+		if got := start(t, args).Config.Member.FoundsIfWiped; got != want {
+			t.Errorf("%q: got %v", args, got)
+		}
+	}
+}
+
 func TestANewVolumeIsNoStore(t *testing.T) {
 	t.Chdir(t.TempDir())
 	n := start(t, "")

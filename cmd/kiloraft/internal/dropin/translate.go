@@ -57,6 +57,9 @@ func (f *Flags) translate(ctx context.Context, n *Node, log *slog.Logger) (err e
 	if err != nil {
 		return err
 	}
+	if wiped, err := f.member(f.intent(datadir.Intent{})); err == nil {
+		c.Member.FoundsIfWiped = wiped.Remote && !wiped.Existing && len(wiped.InitialCluster) == 1
+	}
 	c.Store, c.AuditLog = n.dir.Store(), f.Text("audit-log")
 	if c.Member.Settings, err = f.settings(); err != nil {
 		return err
