@@ -16,6 +16,7 @@ var memberScripts = addScripts(map[string]scripted{
 	"MembersGrowAndShrink":           {func(s *Script) { membersGrowAndShrink(s, false) }, withMembers(3, 1)},
 	"MembersChangeThroughPowerCuts":  {func(s *Script) { membersGrowAndShrink(s, true) }, withMembers(3, 1)},
 	"LoneFounderLosesItsDisk":        {loneFounderLosesItsDisk, withMembers(3, 1)},
+	"FounderLosesItsDiskWhenReady":   {founderLosesItsDiskWhenReady, withMembers(3, 3)},
 	"JoiningMemberLosesItsDisk":      {joiningMemberLosesItsDisk, withMembers(4, 3)},
 	"TwoLostDisksFoundNoCluster":     {twoLostDisksFoundNoCluster, withMembers(3, 3)},
 	"FiveMembersSurviveTheLossOfTwo": {fiveMembersSurviveTheLossOfTwo, withMembers(5, 3)},
@@ -189,6 +190,15 @@ func loneFounderLosesItsDisk(s *Script) {
 		s.addMember(nodes[0], n, false)
 		s.untilReady(n)
 	}
+	s.replaceDisk(nodes[0], nodes[1])
+	s.requireVotes(nodes...)
+}
+
+// founderLosesItsDiskWhenReady: from the step in which any member is ready, each one may be lost.
+func founderLosesItsDiskWhenReady(s *Script) {
+	nodes := s.run.cluster.nodes
+	s.Until("a member is ready", func() bool { return slices.ContainsFunc(nodes, isReady) })
+	s.requireVotes(nodes...)
 	s.replaceDisk(nodes[0], nodes[1])
 	s.requireVotes(nodes...)
 }

@@ -115,6 +115,8 @@ var plantedBugs = []struct {
 	{planted.ThresholdAtRestored, 1, "old revisions are compacted", "can be read from", "", "OldWatcherIsTold"},
 	{planted.MajorityFounds, 1, "there is one cluster", secondCluster, "", "TwoLostDisksFoundNoCluster"},
 	{planted.LoneRefounds, 1, "there is one cluster", secondCluster, "", "LoneFounderLosesItsDisk"},
+	{planted.FounderServesAlone, 1, "the list claims no more than shards have", "is listed as a voter", "",
+		"FounderLosesItsDiskWhenReady"},
 	{planted.IDReused, 1, "an ID runs once", "has got the ID|restarted with|copied store", "", "LoneFounderLosesItsDisk"},
 	{planted.PromotedEarly, 3, "the list claims no more than shards have", "is listed as a voter", "", "MembersGrowAndShrink"},
 	{planted.UnlistedEarly, 3, "the list claims no more than shards have", "is unlisted while", "", "MembersGrowAndShrink"},

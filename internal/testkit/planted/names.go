@@ -207,6 +207,7 @@ const (
 	WALIgnored                  Bug = "wal-ignored: writes that only etcd's logs have are lost"
 	ServedBeforeFence           Bug = "served-before-fence: etcd could still start on another member"
 	MajorityFounds              Bug = "majority-founds: two lost disks found a cluster"
+	FounderServesAlone          Bug = "founder-serves-alone: a new cluster is ready with one voter"
 	LoneRefounds                Bug = "lone-refounds: a list of one founds at once"
 	IDReused                    Bug = "id-reused: an empty store gets its member's ID"
 	PromotedEarly               Bug = "promoted-early: listed as a voter before it has the votes"
@@ -270,6 +271,7 @@ func Bugs() []Bug {
 		PeerOnEtcdPort, ForeignRole, DisableOpens,
 		RestrictionIgnored, NoDecoy, IntentForgotten, ClientAsNode, OpenPeerPort, WALIgnored, ServedBeforeFence,
 		MajorityFounds, LoneRefounds, IDReused, PromotedEarly, UnlistedEarly, FiveMembersThreeVoters,
+		FounderServesAlone,
 		SharedName, RestoreInsideCopy, ForeignCluster, ExpireToEnd, LeaseSinceListing,
 		SentBeforeGate, ClientPassesGate, ApplyReadsGate, NewestEncoding, NewDescriptorToClient, ReportBeforeSync, ActivateAfterCheck, MembersNotReread, OldPeerKept, RecoveryLowersVersion, JoinerAtNewest, OldStoreAccepted,
 		OldStoreAdmitted,
