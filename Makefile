@@ -1,7 +1,7 @@
 # Kiloraft's targets. A fresh machine needs Go and make, nothing else:
 # `make demo` and `make test` fetch and build all there is to fetch and build.
 .DEFAULT_GOAL := help
-.PHONY: help build release profile demo test test-all e2e race sim sim-availability sim-planted chaos chaos-upgrade upgrade-load etcd-suites etcd-apps backup-drill console-test screenshot releases lint generate bench bench-elastic compare fuzz badinput crash soak clean
+.PHONY: help build release profile demo test test-all e2e race sim sim-availability sim-planted chaos chaos-upgrade upgrade-load etcd-suites etcd-apps backup-drill console-test screenshot releases lint generate manifests bench bench-elastic compare fuzz badinput crash soak clean
 
 GO        ?= go
 VERSION   ?= $(shell sed -n 's/^const sourceVersion = "\(.*\)"$$/\1/p' cmd/kiloraft/version.go)
@@ -132,6 +132,9 @@ lint: ## gofmt, go vet and staticcheck on all modules, and the rules of internal
 
 generate: ## reproduce the generated code with pinned tools, and the reference pages
 	$(GO) generate ./...
+
+manifests: ## generate docs/deploy/kubernetes*.yaml from the chart (needs helm)
+	$(GO) test -count=1 ./test/e2e -run '^TestManifestsAreCurrent$$' -update
 
 bench: build ## puts and gets on a three-node cluster with 48 shards
 	bin/kiloraft demo --nodes 3 --shards 1 --exec 'kiloraft bench put --shards 48 --keep --clients 256 --duration $(BENCHTIME)'

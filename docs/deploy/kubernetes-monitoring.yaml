@@ -14,6 +14,8 @@
 #   kubectl label configmap kiloraft-dashboard grafana_dashboard=1
 #
 # If your Prometheus selects monitors and rules by a label, like kube-prometheus-stack by "release", add that label to both.
+#
+# Generated from the chart by `make manifests`. Checksum: 68e4ea76c5b6
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -35,5 +37,5 @@ spec:
       relabelings:
         # A pod keeps its name when it is restarted, and gets another address.
         - {sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance}
-        # A second cluster in another namespace needs a job of its own, like kiloraft-staging.
-        - {replacement: kiloraft, targetLabel: job}
+        # Each cluster needs a job of its own, like kiloraft-staging.
+        - {replacement: "kiloraft", targetLabel: job}

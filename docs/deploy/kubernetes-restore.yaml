@@ -1,4 +1,5 @@
 # Restores what kubernetes-backup.yaml has saved into a new cluster of kubernetes.yaml. It uses the same two secrets.
+# It restores the newest revision, or add --time=2026-03-01T14:05:00Z. "10m ago" would differ for each pod.
 #
 #   kubectl delete deployment kiloraft-backup    # it belongs to the lost cluster
 #   kubectl apply -f kubernetes.yaml             # with empty volumes; keep the clients away
@@ -6,6 +7,8 @@
 #   kubectl logs -f job/kiloraft-restore
 #
 # Then start the clients, and apply kubernetes-backup.yaml again.
+#
+# Generated from the chart by `make manifests`. Checksum: 319be77b5c2f
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -16,18 +19,36 @@ spec:
     metadata:
       labels: {app: kiloraft-restore}
     spec:
-      restartPolicy: Never # keeps the log of each attempt
+      terminationGracePeriodSeconds: 60
       automountServiceAccountToken: false
       enableServiceLinks: false # their variables would begin with KILORAFT_
       securityContext:
-        runAsUser: 1000
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
         runAsGroup: 1000
         runAsNonRoot: true
-        fsGroup: 1000 # lets the process read its secrets
-        seccompProfile: {type: RuntimeDefault}
+        runAsUser: 1000
+        seccompProfile:
+          type: RuntimeDefault
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app: kiloraft-restore}
+      restartPolicy: Never # keeps the log of each attempt
+      volumes:
+        - name: certs
+          secret:
+            secretName: kiloraft-backup
+            defaultMode: 0440 # a key that others can read is refused
+        - name: secrets
+          secret: {secretName: kiloraft-backup, defaultMode: 0440}
+        - name: tmp
+          emptyDir: {}
       containers:
         - name: restore
-          image: kiloraft:0.8.0
+          image: "kiloraft:0.8.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -35,26 +56,18 @@ spec:
             capabilities: {drop: [ALL]}
           envFrom:
             - secretRef: {name: kiloraft-backup-s3}
+          volumeMounts:
+            - {name: certs, mountPath: /certs}
+            - {name: secrets, mountPath: /secrets}
+            - {name: tmp, mountPath: /tmp}
           args:
             - restore
             - --endpoints=kiloraft-0.kiloraft:7400,kiloraft-1.kiloraft:7400,kiloraft-2.kiloraft:7400
-            - --certs-dir=/secrets
+            - --certs-dir=/certs
             - --key-file=/secrets/backup.key
-            - --from=s3://backups/production-1
-            - --s3-endpoint=https://s3.example.org
+            - "--s3-endpoint=https://s3.example.org"
+            - "--from=s3://backups/production-1"
             - --temp-dir=/tmp
-            # Without this line it restores the newest revision. "10m ago" would differ for each pod.
-            # - --time=2026-03-01T14:05:00Z
           resources:
             requests: {cpu: "1", memory: 512Mi}
             limits: {memory: 512Mi}
-          volumeMounts:
-            - {name: secrets, mountPath: /secrets}
-            - {name: tmp, mountPath: /tmp}
-      volumes:
-        - name: secrets
-          secret:
-            secretName: kiloraft-backup
-            defaultMode: 0440 # a key that others can read is refused
-        - name: tmp # for the keys that have changed since the full backup began
-          emptyDir: {}

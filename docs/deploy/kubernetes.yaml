@@ -1,5 +1,6 @@
 # A cluster of three nodes. All have the same command line: they create the cluster together, and a
 # pod that has lost its volume joins the cluster that the others have.
+# Build the image with the Dockerfile beside this file. Put your registry in front, or load it onto the machines.
 #
 # The nodes share a certificate, in a secret. Its wildcards cover every pod, also those that are added later.
 # Put your namespace in place of "default". localhost and 127.0.0.1 are for kubectl port-forward.
@@ -15,6 +16,8 @@
 # For more nodes raise replicas, and keep the list of --join as it is: three addresses are enough to find
 # the cluster. Each pod needs a machine of its own. Before replicas are taken away, decommission their nodes
 # (kiloraft node decommission). Afterwards delete their volume claims: such a store never joins again.
+#
+# Generated from the chart by `make manifests`. Checksum: 3c4e48925e53
 apiVersion: v1
 kind: Service
 metadata:
@@ -52,6 +55,16 @@ spec:
       labels: {app: kiloraft}
     spec:
       terminationGracePeriodSeconds: 60
+      automountServiceAccountToken: false
+      enableServiceLinks: false # their variables would begin with KILORAFT_
+      securityContext:
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 1000
+        runAsNonRoot: true
+        runAsUser: 1000
+        seccompProfile:
+          type: RuntimeDefault
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -64,18 +77,9 @@ spec:
           whenUnsatisfiable: ScheduleAnyway # DoNotSchedule if every machine has a zone
           labelSelector:
             matchLabels: {app: kiloraft}
-      automountServiceAccountToken: false
-      securityContext:
-        runAsUser: 1000
-        runAsGroup: 1000
-        runAsNonRoot: true
-        fsGroup: 1000 # lets the node write its volume and read its secret
-        fsGroupChangePolicy: OnRootMismatch # else every start changes the owner and mode of every file
-        seccompProfile: {type: RuntimeDefault}
       containers:
         - name: kiloraft
-          # Built with the Dockerfile beside this file. Put your registry in front, or load it onto the machines.
-          image: kiloraft:0.8.0
+          image: "kiloraft:0.8.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -102,10 +106,12 @@ spec:
           livenessProbe: # passes while the node catches up or is cut off
             httpGet: {path: /livez, port: http, scheme: HTTPS}
             periodSeconds: 10
+            timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe: # passes when the node has caught up, so that the next one may be stopped
             httpGet: {path: /readyz, port: http, scheme: HTTPS}
             periodSeconds: 5
+            timeoutSeconds: 5
           resources:
             requests: {cpu: "1", memory: 3Gi} # a pod above its request is evicted first
             limits: {memory: 3Gi}
@@ -117,10 +123,10 @@ spec:
         - name: certs
           secret:
             secretName: kiloraft-node
-            defaultMode: 0440 # a node refuses a key that others can read
+            defaultMode: 0440 # a key that others can read is refused
         - name: tmp
           emptyDir: {}
-  volumeClaimTemplates:
+  volumeClaimTemplates: # the claims outlive their pods, and the StatefulSet
     - metadata:
         name: data
       spec:

@@ -15,6 +15,7 @@ import (
 var (
 	kubernetes = conda{spec: "kubernetes-server=1.34.3", command: "kubeadm"}
 	kubectl    = conda{spec: "kubernetes-client=1.34.3", command: "kubectl"}
+	helm       = conda{spec: "kubernetes-helm=4.2.0", command: "helm"}
 	seaweedfs  = conda{spec: "seaweedfs=4.18", command: "weed"}
 	// basics are what all tests need.
 	basics = debian{packages: []string{"curl", "openssl", "iproute2"}, command: "curl"}
@@ -33,6 +34,8 @@ var apps = []suite{
 	withTools(app("kwokctl", "TestKwokctl", kubernetes, kubectl,
 		goPrograms{module: "sigs.k8s.io/kwok", version: "v0.8.0", commands: []string{"kwok", "kwokctl"}}), etcdTools),
 	withTools(app("envtest", "TestEnvtest", kubernetes), goTests("kubernetes", "./envtest")),
+	app("helm-values", "TestHelmValues", helm),
+	app("helm", "TestHelm", helm, kubernetes, kubectl),
 	app("systemd-unit", "TestSystemdUnit"),
 	app("patroni", "TestPatroni", debian{packages: []string{"patroni", "python3-etcd", "postgresql"}, command: "patroni"}),
 	app("vault", "TestVault", conda{spec: "vault=2.0.1", command: "vault"}),

@@ -17,11 +17,16 @@ var (
 // pageBlock returns a code block of the page. The first one below the heading has the index 0.
 func pageBlock(t *testing.T, heading string, index int) string {
 	t.Helper()
-	_, section, _ := strings.Cut(readFile(t, pagePath), "\n## "+heading+"\n")
+	return blockOf(t, pagePath, heading, index)
+}
+
+func blockOf(t *testing.T, page, heading string, index int) string {
+	t.Helper()
+	_, section, _ := strings.Cut(readFile(t, page), "\n## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	blocks := codeBlock.FindAllStringSubmatch(section, -1)
 	if index >= len(blocks) {
-		t.Fatalf("%s has no block %d below %q", pagePath, index, heading)
+		t.Fatalf("%s has no block %d below %q", page, index, heading)
 	}
 	return blocks[index][1]
 }

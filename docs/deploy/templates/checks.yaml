@@ -1,0 +1,44 @@
+{{- /* Refusals that values.schema.json cannot express, or not with a reason. This file renders nothing. */}}
+{{- $name := include "kiloraft.name" . }}
+
+{{- if not (regexMatch "^[a-z][-a-z0-9]{0,51}$" $name) }}
+{{- fail (printf "choose another release name: %s must begin with a letter, and have no dot and at most 52 characters" $name) }}
+{{- end }}
+
+{{- if eq (toString .Values.image.tag) "latest" }}
+{{- fail "image.tag: give each build a tag of its own; with latest, a restarted pod could get another binary" }}
+{{- end }}
+
+{{- if and (contains "Mi" .Values.memory) (lt (regexFind "^[0-9]+" .Values.memory | atoi) 256) }}
+{{- fail "memory: give at least 256MiB; a smaller node can exceed its pod's limit" }}
+{{- end }}
+
+{{- range .Values.extraArgs }}
+{{- if regexMatch "^--(store|certs-dir|insecure|listen|http|advertise|join|initial-shards|locality|config|memory)(=|$)" . }}
+{{- fail (printf "extraArgs: remove %s, which conflicts with the chart's own flags" .) }}
+{{- end }}
+{{- end }}
+
+{{- if and .Values.restore.enabled (not .Values.backup.to) }}
+{{- fail "restore.enabled: set backup.to, the location to restore from" }}
+{{- end }}
+
+{{- if not (regexMatch `^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(Z|[-+]\d\d:\d\d))?$` (.Values.restore.time | default "")) }}
+{{- fail "restore.time: give a time like 2026-03-01T14:05:00Z; a relative one would differ for each attempt" }}
+{{- end }}
+
+{{- /* Each of three nodes has all shards, so only the scheduler needs their zones. */}}
+{{- if and .Values.zones.required (gt (int .Values.replicas) 3) (include "kiloraft.zoneIsUnknown" .) }}
+{{- fail "zones.required: set zones.lookupImage; before Kubernetes 1.35 a pod cannot see its zone, so one zone could get all replicas of a shard" }}
+{{- end }}
+
+{{- /* A decommissioned node ends, and does not start again. So a pod that is ready still has votes. */}}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "replicas" 0 | int }}
+{{- range $ordinal := untilStep (int .Values.replicas) $running 1 }}
+{{- $pod := printf "%s-%d" $name $ordinal }}
+{{- range lookup "v1" "Pod" $.Release.Namespace $pod | dig "status" "conditions" list }}
+{{- if and (eq .type "Ready") (eq .status "True") }}
+{{- fail (printf "replicas: %s still serves; keep replicas at %d, or first run `kiloraft node decommission` for its node" $pod $running) }}
+{{- end }}
+{{- end }}
+{{- end }}

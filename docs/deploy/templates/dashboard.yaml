@@ -1,0 +1,9 @@
+{{- if and .Values.monitoring.enabled .Values.monitoring.dashboard -}}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "kiloraft.name" . }}-dashboard
+  labels: {grafana_dashboard: "1"}
+data:
+  kiloraft.json: | {{- .Files.Get "grafana-dashboard.json" | nindent 4 }}
+{{- end }}
