@@ -22,7 +22,7 @@ func (s *server) newClusterRPC() *grpc.Server {
 		Identity: s.identity, Advertise: s.advertise, Join: s.cfg.Join,
 		Node: s.node, Store: s.node.Store(), Router: s.node.Router(), Catalog: s.node.Catalog(), Peers: s.peers, Logger: s.log, Stopping: s.signals.ending,
 		Info: s.info, SupportedBy: s.node.Host().SupportedBy, UnixNow: unixNow, Rates: s.node.Rates(),
-		History: s.newHistory(), Founding: s.node.Founding().Err,
+		History: s.history, Founding: s.node.Founding().Err,
 	})
 	s.admin.Store(service)
 	s.control = s.security.gate().control(rpc, s.calls.countUnary)
@@ -30,7 +30,7 @@ func (s *server) newClusterRPC() *grpc.Server {
 	pb.RegisterClusterServer(s.console.control, service)
 	pb.RegisterAdminServer(s.control, service)
 	pb.RegisterPeerServer(s.control,
-		&peerService{node: s.node, peers: s.peers, ofMembers: s.cfg.Peers != nil, recorder: s.recorder})
+		&peerService{node: s.node, peers: s.peers, ofMembers: s.cfg.Peers != nil, history: s.history})
 	s.etcd.Register(registrars{s.etcdPort.sharing(rpc), s.gateway})
 	legacy.NewKV(client.FromRouter(s.node.Router()), s.etcd, s.node.Rates()).Register(rpc)
 	api.RegisterOperations(rpc, &clientStreams{node: s.node, authenticator: s.security.authenticator, log: s.log, stop: s.signals})

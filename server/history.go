@@ -41,6 +41,18 @@ func (s *server) record(ctx context.Context) error {
 	}
 }
 
+// copyHistories copies the histories of all nodes until ctx ends. It may wait for them, so record does not do it.
+func (s *server) copyHistories(ctx context.Context) error {
+	for {
+		select {
+		case <-time.After(env.UntilNext(s.env, history.CopyInterval)):
+			s.history.Copy(ctx)
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
 func (s *server) newHistory() *history.Service {
 	return history.NewService(history.Config{Recorder: s.recorder, Ask: s.peers.nodeHistory, Heard: s.node.Host().SupportedBy, Shards: s.listShards, WallClock: time.Now})
 }
@@ -68,7 +80,7 @@ func (p *peerClient) nodeHistory(ctx context.Context, address string, q *pb.Node
 }
 
 func (s *peerService) NodeHistory(_ context.Context, q *pb.NodeHistoryRequest) (*pb.NodeHistoryResponse, error) {
-	return s.recorder.NodeHistory(q)
+	return s.history.NodeHistory(q)
 }
 
 var (

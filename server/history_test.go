@@ -66,7 +66,13 @@ func TestHistoryOfACluster(t *testing.T) {
 		return nil
 	})
 	c.StopNode(2)
-	if err := history(); err != nil || r.Timeline.MissingNodes[0] != 1 {
-		t.Errorf("with a stopped node: %v, %v", r.GetTimeline(), err)
+	clustertest.Eventually(t, "the stopped node is missing", func() error {
+		if err := history(); err != nil || r.Timeline.MissingNodes[r.Timeline.Steps-1] != 1 {
+			return fmt.Errorf("%v, %v", r.GetTimeline(), err)
+		}
+		return nil
+	})
+	if r.Timeline.MissingNodes[0] != 0 {
+		t.Errorf("its past is missing, too: %v", r.Timeline)
 	}
 }

@@ -21,7 +21,7 @@ type peerService struct {
 	node      *node.Node
 	peers     *peerClient
 	ofMembers bool // there is a Config.Peers
-	recorder  *history.Recorder
+	history   *history.Service
 }
 
 func (s *peerService) Join(ctx context.Context, q *pb.JoinRequest) (*pb.JoinResponse, error) {

@@ -125,6 +125,7 @@ type server struct {
 	etcd      *etcdapi.Server
 	control   *rpc.Control
 	recorder  *history.Recorder
+	history   *history.Service
 
 	bulkRouter *router.Router // nil until a stream of etcd's API needs it; read only after these have ended
 }
@@ -235,7 +236,9 @@ func (s *server) serve(ctx context.Context) error {
 		s.etcdPort.rpc = newEtcdRPC(refuseOtherService)
 	}
 	s.recorder = s.newRecorder()
+	s.history = s.newHistory()
 	all.Go(func() error { return s.record(ctx) })
+	all.Go(func() error { return s.copyHistories(ctx) })
 	cluster := s.newClusterRPC()
 	s.metrics.MustRegister(trafficCollector{s.node.Store().Traffic()})
 	s.metrics.MustRegister(collector(s.collectNode), s.etcd)

@@ -3356,7 +3356,7 @@ func (x *HistoryRequest) GetByNode() bool {
 type HistoryResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Timeline      *Timeline              `protobuf:"bytes,1,opt,name=timeline,proto3" json:"timeline,omitempty"`
-	Cluster       *Series                `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"` // of the nodes that have figures for a step
+	Cluster       *Series                `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"` // of the nodes that have figures for a step; the called node has copies of those of dead nodes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4090,6 +4090,7 @@ type NodeHistoryRequest struct {
 	Rows            [][]byte               `protobuf:"bytes,6,rep,name=rows,proto3" json:"rows,omitempty"`      // the full keys at which rows start, in order
 	Start           []byte                 `protobuf:"bytes,7,opt,name=start,proto3" json:"start,omitempty"`    // with sample or rows: only the full keys in [start, end)
 	End             []byte                 `protobuf:"bytes,8,opt,name=end,proto3" json:"end,omitempty"`
+	Copies          bool                   `protobuf:"varint,9,opt,name=copies,proto3" json:"copies,omitempty"` // with series: also the node's copies of the figures of all nodes
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -4180,6 +4181,13 @@ func (x *NodeHistoryRequest) GetEnd() []byte {
 	return nil
 }
 
+func (x *NodeHistoryRequest) GetCopies() bool {
+	if x != nil {
+		return x.Copies
+	}
+	return false
+}
+
 type NodeHistoryResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     []byte                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -4190,6 +4198,8 @@ type NodeHistoryResponse struct {
 	Keys          []*HotKey              `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"` // a sample of the keys of all steps
 	Events        []*ShardEvent          `protobuf:"bytes,7,rep,name=events,proto3" json:"events,omitempty"`
 	EventsOmitted bool                   `protobuf:"varint,8,opt,name=events_omitted,json=eventsOmitted,proto3" json:"events_omitted,omitempty"`
+	// Each has node_id and steps. Unless it is restarted, age_seconds says when that node joined.
+	Copies        []*NodeHistoryResponse `protobuf:"bytes,9,rep,name=copies,proto3" json:"copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4278,6 +4288,13 @@ func (x *NodeHistoryResponse) GetEventsOmitted() bool {
 		return x.EventsOmitted
 	}
 	return false
+}
+
+func (x *NodeHistoryResponse) GetCopies() []*NodeHistoryResponse {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
 }
 
 // NodeStep is a node's figures for one step. Counts are per second.
@@ -11426,7 +11443,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\vtarget_node\x18\b \x01(\x04R\n" +
 	"targetNode\x12\x1f\n" +
 	"\vage_seconds\x18\t \x01(\x01R\n" +
-	"ageSeconds\"\xe5\x01\n" +
+	"ageSeconds\"\xfd\x01\n" +
 	"\x12NodeHistoryRequest\x12*\n" +
 	"\x11start_age_seconds\x18\x01 \x01(\x01R\x0fstartAgeSeconds\x12!\n" +
 	"\fstep_seconds\x18\x02 \x01(\rR\vstepSeconds\x12\x14\n" +
@@ -11435,7 +11452,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x06sample\x18\x05 \x01(\bR\x06sample\x12\x12\n" +
 	"\x04rows\x18\x06 \x03(\fR\x04rows\x12\x14\n" +
 	"\x05start\x18\a \x01(\fR\x05start\x12\x10\n" +
-	"\x03end\x18\b \x01(\fR\x03end\"\xba\x02\n" +
+	"\x03end\x18\b \x01(\fR\x03end\x12\x16\n" +
+	"\x06copies\x18\t \x01(\bR\x06copies\"\xf4\x02\n" +
 	"\x13NodeHistoryResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x17\n" +
@@ -11446,7 +11464,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x05steps\x18\x05 \x03(\v2\x15.kiloraft.v1.NodeStepR\x05steps\x12'\n" +
 	"\x04keys\x18\x06 \x03(\v2\x13.kiloraft.v1.HotKeyR\x04keys\x12/\n" +
 	"\x06events\x18\a \x03(\v2\x17.kiloraft.v1.ShardEventR\x06events\x12%\n" +
-	"\x0eevents_omitted\x18\b \x01(\bR\reventsOmitted\"\xae\x02\n" +
+	"\x0eevents_omitted\x18\b \x01(\bR\reventsOmitted\x128\n" +
+	"\x06copies\x18\t \x03(\v2 .kiloraft.v1.NodeHistoryResponseR\x06copies\"\xae\x02\n" +
 	"\bNodeStep\x12\x1a\n" +
 	"\brecorded\x18\x01 \x01(\bR\brecorded\x12,\n" +
 	"\x05reads\x18\x02 \x01(\v2\x16.kiloraft.v1.LatenciesR\x05reads\x12.\n" +
@@ -12261,187 +12280,188 @@ var file_api_kiloraft_proto_depIdxs = []int32{
 	54,  // 41: kiloraft.v1.NodeHistoryResponse.steps:type_name -> kiloraft.v1.NodeStep
 	39,  // 42: kiloraft.v1.NodeHistoryResponse.keys:type_name -> kiloraft.v1.HotKey
 	51,  // 43: kiloraft.v1.NodeHistoryResponse.events:type_name -> kiloraft.v1.ShardEvent
-	55,  // 44: kiloraft.v1.NodeStep.reads:type_name -> kiloraft.v1.Latencies
-	55,  // 45: kiloraft.v1.NodeStep.writes:type_name -> kiloraft.v1.Latencies
-	56,  // 46: kiloraft.v1.LimitInfo.limit:type_name -> kiloraft.v1.Limit
-	58,  // 47: kiloraft.v1.LimitInfo.quota:type_name -> kiloraft.v1.QuotaUse
-	61,  // 48: kiloraft.v1.LimitInfo.rate:type_name -> kiloraft.v1.RateUse
-	57,  // 49: kiloraft.v1.ListLimitsResponse.limits:type_name -> kiloraft.v1.LimitInfo
-	56,  // 50: kiloraft.v1.SetLimitResponse.limit:type_name -> kiloraft.v1.Limit
-	56,  // 51: kiloraft.v1.SetLimitResponse.previous:type_name -> kiloraft.v1.Limit
-	56,  // 52: kiloraft.v1.RemoveLimitResponse.removed:type_name -> kiloraft.v1.Limit
-	56,  // 53: kiloraft.v1.ImportLimitsRequest.limits:type_name -> kiloraft.v1.Limit
-	56,  // 54: kiloraft.v1.ImportLimitsResponse.left_out:type_name -> kiloraft.v1.Limit
-	70,  // 55: kiloraft.v1.ListSettingsResponse.settings:type_name -> kiloraft.v1.Setting
-	70,  // 56: kiloraft.v1.SetSettingResponse.setting:type_name -> kiloraft.v1.Setting
-	77,  // 57: kiloraft.v1.UsageResponse.usage:type_name -> kiloraft.v1.PrefixUsage
-	77,  // 58: kiloraft.v1.PrefixUsage.children:type_name -> kiloraft.v1.PrefixUsage
-	81,  // 59: kiloraft.v1.InspectKeyResponse.versions:type_name -> kiloraft.v1.KeyVersion
-	37,  // 60: kiloraft.v1.InspectKeyResponse.parts:type_name -> kiloraft.v1.HeldPart
-	80,  // 61: kiloraft.v1.InspectKeyResponse.decisions:type_name -> kiloraft.v1.KeyDecision
-	84,  // 62: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
-	85,  // 63: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
-	8,   // 64: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
-	89,  // 65: kiloraft.v1.NodeReportRequest.quotas:type_name -> kiloraft.v1.QuotaPoll
-	90,  // 66: kiloraft.v1.QuotaPoll.segments:type_name -> kiloraft.v1.QuotaSegment
-	25,  // 67: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
-	34,  // 68: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
-	95,  // 69: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
-	94,  // 70: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
-	91,  // 71: kiloraft.v1.NodeReportResponse.quota_tallies:type_name -> kiloraft.v1.QuotaTally
-	57,  // 72: kiloraft.v1.NodeReportResponse.quotas:type_name -> kiloraft.v1.LimitInfo
-	57,  // 73: kiloraft.v1.NodeReportResponse.rates:type_name -> kiloraft.v1.LimitInfo
-	93,  // 74: kiloraft.v1.NodeReportResponse.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
-	96,  // 75: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
-	97,  // 76: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
-	97,  // 77: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
-	105, // 78: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
-	84,  // 79: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
-	105, // 80: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
-	105, // 81: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
-	97,  // 82: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
-	97,  // 83: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
-	15,  // 84: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
-	114, // 85: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
-	15,  // 86: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
-	15,  // 87: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
-	105, // 88: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
-	84,  // 89: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
-	15,  // 90: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
-	15,  // 91: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
-	119, // 92: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
-	14,  // 93: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
-	15,  // 94: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
-	15,  // 95: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
-	128, // 96: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
-	128, // 97: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
-	134, // 98: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
-	133, // 99: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	135, // 100: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	135, // 101: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
-	133, // 102: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
-	133, // 103: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	135, // 104: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	133, // 105: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
-	143, // 106: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
-	142, // 107: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	142, // 108: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	143, // 109: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
-	142, // 110: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	152, // 111: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
-	152, // 112: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
-	152, // 113: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
-	152, // 114: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
-	133, // 115: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
-	142, // 116: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
-	152, // 117: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
-	4,   // 118: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
-	18,  // 119: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
-	23,  // 120: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
-	31,  // 121: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
-	42,  // 122: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
-	47,  // 123: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
-	68,  // 124: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
-	59,  // 125: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
-	78,  // 126: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
-	75,  // 127: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
-	103, // 128: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
-	108, // 129: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
-	10,  // 130: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
-	82,  // 131: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
-	71,  // 132: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
-	62,  // 133: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
-	64,  // 134: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
-	98,  // 135: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
-	99,  // 136: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
-	100, // 137: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
-	101, // 138: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
-	106, // 139: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
-	73,  // 140: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
-	112, // 141: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
-	115, // 142: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
-	117, // 143: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
-	21,  // 144: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
-	12,  // 145: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
-	124, // 146: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
-	129, // 147: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
-	136, // 148: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
-	138, // 149: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
-	140, // 150: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
-	144, // 151: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
-	146, // 152: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
-	148, // 153: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
-	131, // 154: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
-	126, // 155: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
-	66,  // 156: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
-	150, // 157: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
-	153, // 158: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
-	155, // 159: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
-	157, // 160: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
-	86,  // 161: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
-	88,  // 162: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
-	52,  // 163: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
-	110, // 164: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
-	120, // 165: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
-	122, // 166: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
-	0,   // 167: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
-	2,   // 168: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
-	6,   // 169: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
-	19,  // 170: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
-	24,  // 171: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
-	32,  // 172: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
-	43,  // 173: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
-	48,  // 174: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
-	69,  // 175: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
-	60,  // 176: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
-	79,  // 177: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
-	76,  // 178: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
-	104, // 179: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
-	109, // 180: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
-	11,  // 181: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
-	83,  // 182: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
-	72,  // 183: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
-	63,  // 184: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
-	65,  // 185: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
-	102, // 186: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
-	102, // 187: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
-	102, // 188: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
-	102, // 189: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
-	107, // 190: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
-	74,  // 191: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
-	113, // 192: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
-	116, // 193: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
-	118, // 194: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
-	22,  // 195: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
-	13,  // 196: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
-	125, // 197: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
-	130, // 198: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
-	137, // 199: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
-	139, // 200: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
-	141, // 201: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
-	145, // 202: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
-	147, // 203: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
-	149, // 204: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
-	132, // 205: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
-	127, // 206: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
-	67,  // 207: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
-	151, // 208: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
-	154, // 209: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
-	156, // 210: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
-	158, // 211: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
-	87,  // 212: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
-	92,  // 213: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
-	53,  // 214: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
-	111, // 215: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
-	121, // 216: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
-	123, // 217: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
-	1,   // 218: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
-	3,   // 219: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
-	169, // [169:220] is the sub-list for method output_type
-	118, // [118:169] is the sub-list for method input_type
-	118, // [118:118] is the sub-list for extension type_name
-	118, // [118:118] is the sub-list for extension extendee
-	0,   // [0:118] is the sub-list for field type_name
+	53,  // 44: kiloraft.v1.NodeHistoryResponse.copies:type_name -> kiloraft.v1.NodeHistoryResponse
+	55,  // 45: kiloraft.v1.NodeStep.reads:type_name -> kiloraft.v1.Latencies
+	55,  // 46: kiloraft.v1.NodeStep.writes:type_name -> kiloraft.v1.Latencies
+	56,  // 47: kiloraft.v1.LimitInfo.limit:type_name -> kiloraft.v1.Limit
+	58,  // 48: kiloraft.v1.LimitInfo.quota:type_name -> kiloraft.v1.QuotaUse
+	61,  // 49: kiloraft.v1.LimitInfo.rate:type_name -> kiloraft.v1.RateUse
+	57,  // 50: kiloraft.v1.ListLimitsResponse.limits:type_name -> kiloraft.v1.LimitInfo
+	56,  // 51: kiloraft.v1.SetLimitResponse.limit:type_name -> kiloraft.v1.Limit
+	56,  // 52: kiloraft.v1.SetLimitResponse.previous:type_name -> kiloraft.v1.Limit
+	56,  // 53: kiloraft.v1.RemoveLimitResponse.removed:type_name -> kiloraft.v1.Limit
+	56,  // 54: kiloraft.v1.ImportLimitsRequest.limits:type_name -> kiloraft.v1.Limit
+	56,  // 55: kiloraft.v1.ImportLimitsResponse.left_out:type_name -> kiloraft.v1.Limit
+	70,  // 56: kiloraft.v1.ListSettingsResponse.settings:type_name -> kiloraft.v1.Setting
+	70,  // 57: kiloraft.v1.SetSettingResponse.setting:type_name -> kiloraft.v1.Setting
+	77,  // 58: kiloraft.v1.UsageResponse.usage:type_name -> kiloraft.v1.PrefixUsage
+	77,  // 59: kiloraft.v1.PrefixUsage.children:type_name -> kiloraft.v1.PrefixUsage
+	81,  // 60: kiloraft.v1.InspectKeyResponse.versions:type_name -> kiloraft.v1.KeyVersion
+	37,  // 61: kiloraft.v1.InspectKeyResponse.parts:type_name -> kiloraft.v1.HeldPart
+	80,  // 62: kiloraft.v1.InspectKeyResponse.decisions:type_name -> kiloraft.v1.KeyDecision
+	84,  // 63: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
+	85,  // 64: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
+	8,   // 65: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
+	89,  // 66: kiloraft.v1.NodeReportRequest.quotas:type_name -> kiloraft.v1.QuotaPoll
+	90,  // 67: kiloraft.v1.QuotaPoll.segments:type_name -> kiloraft.v1.QuotaSegment
+	25,  // 68: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
+	34,  // 69: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
+	95,  // 70: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
+	94,  // 71: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
+	91,  // 72: kiloraft.v1.NodeReportResponse.quota_tallies:type_name -> kiloraft.v1.QuotaTally
+	57,  // 73: kiloraft.v1.NodeReportResponse.quotas:type_name -> kiloraft.v1.LimitInfo
+	57,  // 74: kiloraft.v1.NodeReportResponse.rates:type_name -> kiloraft.v1.LimitInfo
+	93,  // 75: kiloraft.v1.NodeReportResponse.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
+	96,  // 76: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
+	97,  // 77: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
+	97,  // 78: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
+	105, // 79: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
+	84,  // 80: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
+	105, // 81: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
+	105, // 82: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
+	97,  // 83: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
+	97,  // 84: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
+	15,  // 85: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
+	114, // 86: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
+	15,  // 87: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
+	15,  // 88: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
+	105, // 89: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
+	84,  // 90: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
+	15,  // 91: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
+	15,  // 92: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
+	119, // 93: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
+	14,  // 94: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
+	15,  // 95: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
+	15,  // 96: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
+	128, // 97: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
+	128, // 98: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
+	134, // 99: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
+	133, // 100: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	135, // 101: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	135, // 102: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
+	133, // 103: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
+	133, // 104: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	135, // 105: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	133, // 106: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
+	143, // 107: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
+	142, // 108: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	142, // 109: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	143, // 110: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
+	142, // 111: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	152, // 112: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
+	152, // 113: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
+	152, // 114: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
+	152, // 115: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
+	133, // 116: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
+	142, // 117: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
+	152, // 118: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
+	4,   // 119: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
+	18,  // 120: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
+	23,  // 121: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
+	31,  // 122: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
+	42,  // 123: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
+	47,  // 124: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
+	68,  // 125: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
+	59,  // 126: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
+	78,  // 127: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
+	75,  // 128: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
+	103, // 129: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
+	108, // 130: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
+	10,  // 131: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
+	82,  // 132: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
+	71,  // 133: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
+	62,  // 134: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
+	64,  // 135: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
+	98,  // 136: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
+	99,  // 137: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
+	100, // 138: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
+	101, // 139: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
+	106, // 140: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
+	73,  // 141: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
+	112, // 142: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
+	115, // 143: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
+	117, // 144: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
+	21,  // 145: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
+	12,  // 146: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
+	124, // 147: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
+	129, // 148: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
+	136, // 149: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
+	138, // 150: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
+	140, // 151: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
+	144, // 152: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
+	146, // 153: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
+	148, // 154: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
+	131, // 155: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
+	126, // 156: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
+	66,  // 157: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
+	150, // 158: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
+	153, // 159: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
+	155, // 160: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
+	157, // 161: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
+	86,  // 162: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
+	88,  // 163: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
+	52,  // 164: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
+	110, // 165: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
+	120, // 166: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
+	122, // 167: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
+	0,   // 168: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
+	2,   // 169: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
+	6,   // 170: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
+	19,  // 171: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
+	24,  // 172: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
+	32,  // 173: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
+	43,  // 174: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
+	48,  // 175: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
+	69,  // 176: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
+	60,  // 177: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
+	79,  // 178: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
+	76,  // 179: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
+	104, // 180: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
+	109, // 181: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
+	11,  // 182: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
+	83,  // 183: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
+	72,  // 184: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
+	63,  // 185: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
+	65,  // 186: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
+	102, // 187: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
+	102, // 188: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
+	102, // 189: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
+	102, // 190: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
+	107, // 191: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
+	74,  // 192: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
+	113, // 193: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
+	116, // 194: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
+	118, // 195: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
+	22,  // 196: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
+	13,  // 197: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
+	125, // 198: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
+	130, // 199: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
+	137, // 200: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
+	139, // 201: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
+	141, // 202: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
+	145, // 203: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
+	147, // 204: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
+	149, // 205: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
+	132, // 206: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
+	127, // 207: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
+	67,  // 208: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
+	151, // 209: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
+	154, // 210: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
+	156, // 211: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
+	158, // 212: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
+	87,  // 213: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
+	92,  // 214: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
+	53,  // 215: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
+	111, // 216: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
+	121, // 217: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
+	123, // 218: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
+	1,   // 219: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
+	3,   // 220: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
+	170, // [170:221] is the sub-list for method output_type
+	119, // [119:170] is the sub-list for method input_type
+	119, // [119:119] is the sub-list for extension type_name
+	119, // [119:119] is the sub-list for extension extendee
+	0,   // [0:119] is the sub-list for field type_name
 }
 
 func init() { file_api_kiloraft_proto_init() }

@@ -182,11 +182,11 @@ func gapsInHistoryAreShown(b *tab) {
 		Cluster: &pb.Series{ReadsPerSecond: []float32{500, none, 900, 41_203}},
 	})
 	b.visit("overview")
-	b.awaitText("Reads 41.2k", "the sums may be too low (node 2: older version)")
+	b.awaitText("Reads ≥ 41.2k", "The sums are unknown here (node 2: older version)")
 	b.inspectBoth("gaps")
 	evaluate[bool](b, `!document.querySelector('.plot').focus()`)
 	run(b, chromedp.KeyEvent(kb.ArrowLeft))
-	b.awaitText("Reads 900")
+	b.awaitText("Reads ≥ 900")
 	run(b, chromedp.KeyEvent(kb.ArrowLeft))
 	b.awaitText("Reads –")
 

@@ -2,7 +2,11 @@ package console
 
 import (
 	"fmt"
+	"maps"
+	"strings"
 	"testing"
+
+	"github.com/chromedp/chromedp"
 )
 
 const (
@@ -48,6 +52,50 @@ func (s *suite) faults(t *testing.T) {
 	s.revive(t)
 	b.await(isCurrent)
 	b.inspect("revived")
+}
+
+// readChart is the legend of the first chart by time, as the arrow keys read it.
+const readChart = `(() => {
+	const [plot, read] = [document.querySelector('.plot'), {}];
+	for (let i = 0; i < 180 && plot?.querySelector('canvas'); i++) {
+		plot.dispatchEvent(new KeyboardEvent('keydown', {key: i === 0 ? 'Home' : 'ArrowRight'}));
+		read[plot.parentElement.querySelector('header > span').textContent] = plot.nextElementSibling.textContent;
+	}
+	return read;
+})()`
+
+// pastOutlastsANode kills a node that has served, and expects the same chart, also after a reload.
+func (s *suite) pastOutlastsANode(t *testing.T) {
+	defer s.revive(t)
+	const hasWrites = `Object.values(` + readChart + `).some((legend) => /Writes [1-9]/.test(legend))`
+	s.run(t, "shard", "transfer-leader", s.shardOf(t, "events/"), "--to", "3")
+	b := s.openTab(t, desktop)
+	b.open(s.console() + "#/overview?period=5m&node=3")
+	b.tolerate(unanswered)
+	b.await(hasWrites)
+	b.visit("overview?period=5m")
+	b.await(hasWrites)
+	before := evaluate[map[string]string](b, readChart)
+	maps.DeleteFunc(before, func(_, legend string) bool { return strings.ContainsAny(legend, "–≥") })
+	s.Nodes[2].Kill()
+
+	for range 2 {
+		b.awaitText("node 3: not answering")
+		after, compared := evaluate[map[string]string](b, readChart), 0
+		for at, legend := range before {
+			if after[at] == "" {
+				continue // it has left the chart
+			}
+			if compared++; after[at] != legend {
+				t.Errorf("at %s the chart had %q, and has %q", at, legend, after[at])
+			}
+		}
+		if compared == 0 || !strings.Contains(b.text(), "Writes ≥") {
+			t.Errorf("%d steps are left, or the sum without node 3 passes for the whole:\n%s", compared, b.text())
+		}
+		b.inspect("past-of-a-dead-node")
+		run(b, chromedp.Reload())
+	}
 }
 
 // loginOutlastsALostMajority has a node that cannot check its user. The page must say that, and must not take it for a logout.

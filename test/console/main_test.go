@@ -72,6 +72,7 @@ func TestConsole(t *testing.T) {
 	t.Run("OtherSites", s.otherSites)
 	t.Run("Modules", s.modules)
 	t.Run("PreparedAnswers", s.preparedAnswers)
+	t.Run("PastOutlastsANode", s.pastOutlastsANode)
 	t.Run("Faults", s.faults)
 	t.Run("Users", s.users) // last: it turns authentication on
 }

@@ -1,12 +1,13 @@
 // Package history remembers the last hour of a node's traffic in memory, and answers Cluster.History and Cluster.HeatMap from what all
-// nodes remember. Nothing is written to disk, and nothing is sent until somebody asks.
+// nodes remember. Nothing is written to disk.
 //
 //	shard/traffic   counts requests, samples their keys, and notes splits, merges and moves
 //	recorder.go     makes a slot of that every 2 s, and merges slots that are older than 6 minutes into slots of 20 s
 //	key_sample.go   packs the keys of a slot into a bounded number of bytes
 //	node_history.go answers for one node: it spreads its slots over the steps that the called node names
 //	service.go      asks all nodes, and knows which of them have figures for which steps
-//	series.go       adds their answers up to rates and percentiles
+//	copies.go       copies the figures of all nodes every 4 s, without keys, so that they outlast their node
+//	series.go       adds the copies up to rates and percentiles
 //	heat_map.go     asks for a sample of keys, lets rows.go divide the keys into rows, and asks for the load of these rows
 //
 // # Invariants
@@ -14,11 +15,15 @@
 // A missing figure is never a zero. A node that is silent, older, restarted or removed counts in Timeline.missing_nodes for each step
 // that it lacks, and its own series has NaN there. A node that joined later is not missing before that.
 //
+// A node's death or restart changes no step of a series that another node has answered. What a node has served in its
+// last 8 s may be lost. Samples of keys are too large to be copied, so a heat map lacks a dead node's whole hour.
+//
 // Nodes never compare clocks. They exchange ages, which are off by the time that a request is under way.
 //
 // Memory depends neither on the number of shards nor on the rate of requests. A node has at most 360 slots of at most 34 KiB, which
 // are 12 MiB, besides 3 MiB for the samplers and the events. A slot of an idle node has 2 KiB. The recorder's CPU time is bounded
-// likewise, except that the gauges visit every replica each 10 s.
+// likewise, except that the gauges visit every replica each 10 s. The copies take at most 0.75 MiB for each node that
+// the cluster has had within the hour.
 //
 // # Precision
 //

@@ -34,8 +34,8 @@ func (s *Service) HeatMap(ctx context.Context, q *pb.HeatMapRequest) (*pb.HeatMa
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	v, err := s.survey(ctx, q.Seconds)
-	if err != nil {
+	v := s.newSurvey()
+	if err := v.chooseWindow(q.Seconds, func() time.Duration { return v.remembered(ctx) }); err != nil {
 		return nil, err
 	}
 	span := prefixSpan(q.Prefix)

@@ -25,6 +25,7 @@ import (
 type cluster struct {
 	now       time.Duration
 	nodes     map[string]*Recorder
+	services  map[string]*Service
 	addresses map[shard.NodeID]string
 	failures  map[string]error
 	shards    []*pb.Descriptor
@@ -33,18 +34,22 @@ type cluster struct {
 
 func newCluster(nodes int) *cluster {
 	c := &cluster{nodes: map[string]*Recorder{}, addresses: map[shard.NodeID]string{}, failures: map[string]error{}, shards: []*pb.Descriptor{{Id: 2, Start: shard.UserKey(nil)}}}
+	c.services = map[string]*Service{}
 	for id := range nodes {
 		c.start(id+1, false)
 	}
-	c.Service = NewService(Config{Recorder: c.nodes["1"], Heard: func(shard.NodeID) bool { return true },
+	return c
+}
+
+func (c *cluster) newService(r *Recorder) *Service {
+	return NewService(Config{Recorder: r, Heard: func(shard.NodeID) bool { return true },
 		Shards: func(context.Context) []*pb.Descriptor { return c.shards }, WallClock: func() time.Time { return time.Unix(1e9, 0).Add(c.now) },
 		Ask: func(_ context.Context, address string, q *pb.NodeHistoryRequest) (*pb.NodeHistoryResponse, error) {
 			if err := c.failures[address]; err != nil {
 				return nil, err
 			}
-			return c.nodes[address].NodeHistory(q)
+			return c.services[address].NodeHistory(q)
 		}})
-	return c
 }
 
 func (c *cluster) start(id int, restarted bool) {
@@ -52,6 +57,9 @@ func (c *cluster) start(id int, restarted bool) {
 	c.nodes[fmt.Sprint(id)] = NewRecorder(RecorderConfig{Node: shard.NodeID(id), Restarted: restarted, Meter: new(traffic.Meter),
 		Now: func() time.Duration { return c.now + time.Duration(id)*1234567*time.Millisecond }, CPUSeconds: func() float64 { return c.now.Seconds() / 4 },
 		Gauges: func() Gauges { return Gauges{Leaders: 5} }, Addresses: func() map[shard.NodeID]string { return c.addresses }}, uint64(id))
+	c.services[fmt.Sprint(id)] = c.newService(c.nodes[fmt.Sprint(id)])
+	c.Service = c.services["1"]
+	delete(c.failures, fmt.Sprint(id))
 }
 
 // run calls load for each node in each slot.

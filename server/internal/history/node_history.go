@@ -27,6 +27,16 @@ type grid struct {
 
 func (g grid) end() time.Duration { return g.start + time.Duration(g.steps)*g.step }
 
+// question sets the steps of q, and returns it.
+func (g grid) question(q *pb.NodeHistoryRequest, now time.Duration) *pb.NodeHistoryRequest {
+	q.StartAgeSeconds, q.StepSeconds, q.Steps = (now - g.start).Seconds(), uint32(g.step.Seconds()), uint32(g.steps)
+	return q
+}
+
+func gridOf(q *pb.NodeHistoryRequest, now time.Duration) grid {
+	return grid{now - seconds(q.StartAgeSeconds), time.Duration(q.StepSeconds) * time.Second, int(q.Steps)}
+}
+
 // overlaps yields the steps that a slot overlaps, each with the seconds that they share.
 func (g grid) overlaps(s *slot) iter.Seq2[int, float64] {
 	return func(yield func(int, float64) bool) {
@@ -39,7 +49,7 @@ func (g grid) overlaps(s *slot) iter.Seq2[int, float64] {
 	}
 }
 
-// NodeHistory answers Peer.NodeHistory.
+// NodeHistory answers Peer.NodeHistory with the node's own figures.
 func (r *Recorder) NodeHistory(q *pb.NodeHistoryRequest) (*pb.NodeHistoryResponse, error) {
 	slots, _ := r.recorded()
 	now := r.cfg.Now()
@@ -53,7 +63,7 @@ func (r *Recorder) NodeHistory(q *pb.NodeHistoryRequest) (*pb.NodeHistoryRespons
 	if err := checkNodeRequest(q); err != nil {
 		return nil, err
 	}
-	g := grid{now - seconds(q.StartAgeSeconds), time.Duration(q.StepSeconds) * time.Second, int(q.Steps)}
+	g := gridOf(q, now)
 	slots = slices.DeleteFunc(slices.Clone(slots), func(s *slot) bool { return s.end <= g.start || s.start >= g.end() })
 	span := shard.Span{Start: q.Start, End: q.End}
 	switch {

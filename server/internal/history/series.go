@@ -3,6 +3,7 @@ package history
 import (
 	"context"
 	"math"
+	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/shard/traffic"
@@ -10,11 +11,12 @@ import (
 
 // History answers Cluster.History.
 func (s *Service) History(ctx context.Context, q *pb.HistoryRequest) (*pb.HistoryResponse, error) {
-	v, err := s.survey(ctx, q.Seconds)
-	if err != nil {
+	v := s.newSurvey()
+	s.copies.refresh(ctx, v)
+	if err := v.chooseWindow(q.Seconds, func() time.Duration { return s.copies.remembered(v.began) }); err != nil {
 		return nil, err
 	}
-	v.ask(ctx, &pb.NodeHistoryRequest{Series: true})
+	s.copies.draw(v)
 	r := &pb.HistoryResponse{Timeline: v.timeline(), Cluster: seriesOf(v.nodes, v.grid.steps)}
 	if q.ByNode {
 		for i, n := range r.Timeline.Nodes {

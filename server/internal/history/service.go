@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -28,6 +29,9 @@ const (
 	// A node that takes longer for an answer counts as not answering, and is not asked again during that call.
 	nodeTimeout       = 2 * time.Second
 	silentNodeTimeout = 500 * time.Millisecond
+
+	// longAgo is before all steps.
+	longAgo time.Duration = math.MinInt64
 )
 
 // stepLengths are multiples of Interval. The last divides kept into stepsMax steps.
@@ -57,18 +61,44 @@ type Config struct {
 type Service struct {
 	cfg      Config
 	heatMaps chan struct{} // a semaphore
+	copies   *copies
 }
 
 // NewService returns the service of a node.
-func NewService(cfg Config) *Service { return &Service{cfg, make(chan struct{}, heatMapsMax)} }
+func NewService(cfg Config) *Service {
+	copies := newCopies(cfg.Recorder.cfg.Now(), time.Duration(cfg.WallClock().UnixNano()))
+	return &Service{cfg, make(chan struct{}, heatMapsMax), copies}
+}
+
+// Copy brings the copies of the nodes' figures up to date. It does not dial nodes that are not heard.
+func (s *Service) Copy(ctx context.Context) {
+	v := s.newSurvey()
+	v.nodes = slices.DeleteFunc(v.nodes, func(n *surveyed) bool { return n.id != v.Recorder.cfg.Node && !v.Heard(n.id) })
+	s.copies.refresh(ctx, v)
+}
+
+// NodeHistory answers Peer.NodeHistory.
+func (s *Service) NodeHistory(q *pb.NodeHistoryRequest) (*pb.NodeHistoryResponse, error) {
+	answer, err := s.cfg.Recorder.NodeHistory(q)
+	if err != nil {
+		return nil, err
+	}
+	now := s.cfg.Recorder.cfg.Now()
+	if q.Series && q.Copies {
+		answer.Copies = s.copies.describe(gridOf(q, now), now)
+	}
+	return answer, nil
+}
 
 // survey is the questions of one call to all nodes.
 type survey struct {
 	Config
-	now       func() time.Duration
-	nodes     []*surveyed // in order of ID
-	grid      grid
-	startUnix float64
+	answerHere  func(*pb.NodeHistoryRequest) (*pb.NodeHistoryResponse, error)
+	now         func() time.Duration
+	began, wall time.Duration // the same moment on both clocks
+	nodes       []*surveyed   // in order of ID
+	grid        grid
+	startUnix   float64
 }
 
 // surveyed is a node in a survey.
@@ -76,35 +106,64 @@ type surveyed struct {
 	id      shard.NodeID
 	address string
 	absence string        // why it is not asked any more; one of the gaps
+	joined  time.Duration // no figures are missing before it
 	left    time.Duration // when a removed node was last seen
 
 	answer  *pb.NodeHistoryResponse // to the last question; nil if it is absent
 	askedAt time.Duration
+	steps   []*pb.NodeStep // of the answer, or of the node's copy
 }
 
-// survey begins a call that asks for so many seconds.
-func (s *Service) survey(ctx context.Context, window uint32) (*survey, error) {
+// newSurvey begins a call.
+func (s *Service) newSurvey() *survey {
+	v := &survey{Config: s.cfg, answerHere: s.NodeHistory, now: s.cfg.Recorder.cfg.Now}
+	v.began, v.wall = v.now(), time.Duration(v.WallClock().UnixNano())
+	for id, address := range s.cfg.Recorder.cfg.Addresses() {
+		v.add(&surveyed{id: id, address: address, joined: longAgo})
+	}
+	return v
+}
+
+func (v *survey) find(id shard.NodeID) (int, bool) {
+	return slices.BinarySearchFunc(v.nodes, id, func(n *surveyed, id shard.NodeID) int { return cmp.Compare(n.id, id) })
+}
+
+// node returns nil if the survey does not have the node.
+func (v *survey) node(id shard.NodeID) *surveyed {
+	if i, ok := v.find(id); ok {
+		return v.nodes[i]
+	}
+	return nil
+}
+
+// add does nothing if the survey has the node.
+func (v *survey) add(n *surveyed) {
+	if i, ok := v.find(n.id); !ok {
+		v.nodes = slices.Insert(v.nodes, i, n)
+	}
+}
+
+func (v *survey) addRemoved(id shard.NodeID, left time.Duration) {
+	v.add(&surveyed{id: id, absence: gapRemoved, joined: longAgo, left: left})
+}
+
+// chooseWindow chooses the steps of so many seconds, and adds the nodes that were removed in that time.
+func (v *survey) chooseWindow(window uint32, remembered func() time.Duration) error {
 	length := time.Duration(window) * time.Second
 	if window != 0 && (length < windowMin || length > kept) {
-		return nil, &shard.InvalidError{Field: "seconds", Reason: fmt.Sprintf("is %d; ask for %.0f to %.0f, or 0 for all that the nodes remember", window, windowMin.Seconds(), kept.Seconds())}
-	}
-	v := &survey{Config: s.cfg, now: s.cfg.Recorder.cfg.Now}
-	addresses := s.cfg.Recorder.cfg.Addresses()
-	for id, address := range addresses {
-		v.nodes = append(v.nodes, &surveyed{id: id, address: address})
+		return &shard.InvalidError{Field: "seconds", Reason: fmt.Sprintf("is %d; ask for %.0f to %.0f, or 0 for all that the nodes remember", window, windowMin.Seconds(), kept.Seconds())}
 	}
 	if window == 0 {
-		length = v.remembered(ctx)
+		length = remembered()
 	}
 	v.chooseGrid(length, window == 0)
-	_, lastSeen := s.cfg.Recorder.recorded()
+	_, lastSeen := v.Recorder.recorded()
 	for id, at := range lastSeen {
-		if _, member := addresses[id]; !member && at > v.grid.start {
-			v.nodes = append(v.nodes, &surveyed{id: id, absence: gapRemoved, left: at})
+		if at > v.grid.start {
+			v.addRemoved(id, at)
 		}
 	}
-	slices.SortFunc(v.nodes, func(a, b *surveyed) int { return cmp.Compare(a.id, b.id) })
-	return v, nil
+	return nil
 }
 
 // remembered returns how far back any node remembers.
@@ -120,35 +179,46 @@ func (v *survey) remembered(ctx context.Context) (longest time.Duration) {
 // none begins more than length ago.
 func (v *survey) chooseGrid(length time.Duration, fit bool) {
 	step := stepLengths[slices.IndexFunc(stepLengths, func(step time.Duration) bool { return step*stepsMax >= min(length, kept) })]
-	now, wall := v.now(), time.Duration(v.WallClock().UnixNano())
-	end := (wall - lag).Truncate(step) + step
+	end := v.endOfSteps(step)
 	steps := int((length + step - 1) / step)
 	if fit {
-		steps = min(max(int((length-(wall-end))/step), stepsMin), stepsMax)
+		steps = min(max(int((length-(v.began-end))/step), stepsMin), stepsMax)
 	}
 	start := end - time.Duration(steps)*step
-	v.grid, v.startUnix = grid{now - (wall - start), step, steps}, start.Seconds()
+	v.grid, v.startUnix = grid{start, step, steps}, (v.wall - (v.began - start)).Seconds()
 }
 
-// ask asks all nodes that are not absent, at the same time.
+// endOfSteps returns when the last step of a length ends.
+func (v *survey) endOfSteps(step time.Duration) time.Duration {
+	return v.began - (v.wall - (v.wall - lag).Truncate(step)) + step
+}
+
+// ask asks all nodes that are not absent about the survey's steps.
 func (v *survey) ask(ctx context.Context, q *pb.NodeHistoryRequest) {
-	now := v.now()
-	q.StartAgeSeconds, q.StepSeconds, q.Steps = (now - v.grid.start).Seconds(), uint32(v.grid.step.Seconds()), uint32(v.grid.steps)
-	self, addresses := &v.Recorder.cfg, make(map[shard.NodeID]string)
+	v.askEach(ctx, func(*surveyed) *pb.NodeHistoryRequest { return v.grid.question(proto.CloneOf(q), v.now()) })
+}
+
+// askEach asks the nodes that are not absent and for which there is a question, at the same time.
+func (v *survey) askEach(ctx context.Context, questionFor func(*surveyed) *pb.NodeHistoryRequest) {
+	self := &v.Recorder.cfg
+	addresses, questions := map[shard.NodeID]string{}, map[shard.NodeID]*pb.NodeHistoryRequest{}
 	for _, n := range v.nodes {
-		if n.absence == "" {
-			n.askedAt, addresses[n.id] = now, n.address
+		if n.absence != "" {
+			continue
+		}
+		if q := questionFor(n); q != nil {
+			n.askedAt, addresses[n.id], questions[n.id] = v.now(), n.address, q
 		}
 	}
 	ask.Wait(self.Cluster, addresses, func(id shard.NodeID, address string) (*pb.NodeHistoryResponse, error) {
 		if id == self.Node {
-			return v.Recorder.NodeHistory(proto.CloneOf(q))
+			return v.answerHere(questions[id])
 		}
 		ctx, cancel := context.WithTimeout(ctx, v.timeout(ctx, id))
 		defer cancel()
-		return v.Ask(ctx, address, proto.CloneOf(q))
+		return v.Ask(ctx, address, questions[id])
 	}, func(id shard.NodeID, answer *pb.NodeHistoryResponse, err error) {
-		n := v.nodes[slices.IndexFunc(v.nodes, func(n *surveyed) bool { return n.id == id })]
+		n := v.node(id)
 		switch {
 		case status.Code(err) == codes.Unimplemented:
 			n.answer, n.absence = nil, gapOlder
@@ -156,6 +226,10 @@ func (v *survey) ask(ctx context.Context, q *pb.NodeHistoryRequest) {
 			n.answer, n.absence = nil, gapSilent
 		default:
 			n.answer = answer
+		}
+		n.steps = n.answer.GetSteps()
+		if n.answer != nil && !n.answer.Restarted {
+			n.joined = n.since()
 		}
 	})
 }
@@ -174,8 +248,8 @@ func (v *survey) timeout(ctx context.Context, id shard.NodeID) time.Duration {
 
 // step returns a node's figures for a step, or nil if it has none.
 func (n *surveyed) step(i int) *pb.NodeStep {
-	if steps := n.answer.GetSteps(); i < len(steps) && steps[i].Recorded {
-		return steps[i]
+	if i < len(n.steps) && n.steps[i].Recorded {
+		return n.steps[i]
 	}
 	return nil
 }
@@ -184,16 +258,14 @@ func (n *surveyed) step(i int) *pb.NodeStep {
 func (v *survey) gap(n *surveyed, i int) string {
 	start := v.grid.start + time.Duration(i)*v.grid.step
 	switch {
-	case n.step(i) != nil, n.absence == gapRemoved && start > n.left:
+	case n.step(i) != nil, start <= n.joined, n.absence == gapRemoved && start > n.left:
 		return ""
 	case n.absence != "":
 		return n.absence
 	case start > n.since():
 		return gapSilent // it is late with its last slots
-	case n.answer.Restarted:
-		return gapRestarted
 	}
-	return ""
+	return gapRestarted
 }
 
 // since returns when the figures of a node begin.

@@ -11,7 +11,10 @@ await loadStylesheet('third_party/uplot/uPlot.min.css');
 const height = 170;
 const binaryIncrements = Array.from({ length: 60 }, (_, power) => 2 ** power);
 
-/** Chart shows `lines`, each {field, label, color, dashed, filled}, until the signal ends. Its axis goes at least to `least`. */
+/**
+ * Chart shows `lines`, each {field, label, color, dashed, filled}, until the signal ends. Its axis goes at least to `least`. With
+ * `summed`, the value of an incomplete step is a lower bound.
+ */
 export class Chart {
   #options;
   #plot;
@@ -37,10 +40,14 @@ export class Chart {
     });
   }
 
-  /** show draws the lists of `series` over times in seconds. "NaN" is a gap in a line, and steps that are `incomplete` are shaded. */
+  /**
+   * show draws the lists of `series` over times in seconds. "NaN" is a gap in a line. So are the steps that are `incomplete`: they are
+   * shaded, and what is known of them is dotted.
+   */
   show(times, series, incomplete) {
-    const values = ({ field }) => times.map((_, i) => (typeof series[field]?.[i] === 'number' ? series[field][i] : null));
-    this.#data = [times, ...this.#options.lines.map(values)];
+    const values = (partial) => this.#options.lines.map(({ field }) =>
+      times.map((_, i) => (typeof series[field]?.[i] === 'number' && incomplete[i] === partial ? series[field][i] : null)));
+    this.#data = [times, ...values(false), ...values(true)];
     this.#incomplete = incomplete;
     if (this.#plot) this.#plot.setData(this.#data);
     else this.#plot = new uPlot(this.#plotOptions(), this.#data, this.#canvas);
@@ -67,6 +74,8 @@ export class Chart {
         width: line.dashed ? 1.25 : 1.75,
         dash: line.dashed ? [4 * devicePixelRatio, 3 * devicePixelRatio] : undefined,
         points: { show: false, size: 4, fill: () => color(line.color), filter: (plot, i) => isolated(plot.data[i]) },
+      })), ...lines.map((line) => ({
+        stroke: () => translucent(line.color, 0.7), width: 1.5, dash: [1.5 * devicePixelRatio, 4 * devicePixelRatio], points: { show: false },
       }))],
       hooks: { setCursor: [() => this.#showLegend()], drawClear: [(plot) => this.#shade(plot)] },
     };
@@ -85,9 +94,14 @@ export class Chart {
     const [times, ...values] = this.#data;
     const i = this.#plot?.cursor.idx ?? times.length - 1;
     update(this.#time, i >= 0 && i < times.length && clock(times[i] * 1000));
-    update(this.#legend, this.#options.lines.map((line, n) => h('li',
+    const { lines, format, summed } = this.#options;
+    const text = (n) => {
+      const value = values[n][i] ?? values[lines.length + n][i] ?? null;
+      return value === null ? '–' : `${summed && this.#incomplete[i] ? '≥ ' : ''}${format(value)}`;
+    };
+    update(this.#legend, lines.map((line, n) => h('li',
       h('span.swatch', { class: line.dashed ? 'dashed' : null, style: { color: `var(${line.color})` } }),
-      h('span.muted', line.label), ' ', h('strong', (values[n][i] ?? null) === null ? '–' : this.#options.format(values[n][i])), ' ')));
+      h('span.muted', line.label), ' ', h('strong', text(n)), ' ')));
   }
 
   #step(event) {

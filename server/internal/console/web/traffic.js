@@ -7,7 +7,7 @@ import { clock, compact, latency, size } from './format.js';
 import { choice } from './widgets.js';
 
 const charts = [
-  { title: 'Requests', hint: 'per second', format: compact, least: 1, lines: [
+  { title: 'Requests', hint: 'per second', format: compact, least: 1, summed: true, lines: [
     { field: 'reads_per_second', label: 'Reads', color: '--series-1' },
     { field: 'writes_per_second', label: 'Writes', color: '--series-2' },
     { field: 'errors_per_second', label: 'Failed attempts', color: '--critical', dashed: true },
@@ -18,8 +18,8 @@ const charts = [
     { field: 'write_p99_seconds', label: 'Write p99', color: '--series-2' },
     { field: 'write_p50_seconds', label: 'p50', color: '--series-2', dashed: true },
   ] },
-  { title: 'CPU', hint: 'in cores', format: compact, least: 0.1, lines: [{ field: 'cpu_cores', label: 'In use', color: '--series-3', filled: true }] },
-  { title: 'Stores', hint: 'with all replicas', format: size, least: 1 << 20, binary: true, lines: [
+  { title: 'CPU', hint: 'in cores', format: compact, least: 0.1, summed: true, lines: [{ field: 'cpu_cores', label: 'In use', color: '--series-3', filled: true }] },
+  { title: 'Stores', hint: 'with all replicas', format: size, least: 1 << 20, binary: true, summed: true, lines: [
     { field: 'disk_bytes', label: 'On disk', color: '--series-4', filled: true },
   ] },
 ];
@@ -62,5 +62,6 @@ export function showTraffic(page, section) {
 function gapsText(nodes, summed) {
   const reasons = nodes.filter((node) => node.gap).map(({ id, gap, since_unix: since }) =>
     `node ${id}: ${gap}${gap === 'restarted' && since ? ` at ${clock(since * 1000)}` : ''}`);
-  return `Figures are missing here${summed ? ', so the sums may be too low' : ''}${reasons.length > 0 ? ` (${reasons.join('; ')})` : ''}.`;
+  const why = reasons.length > 0 ? ` (${reasons.join('; ')})` : '';
+  return summed ? `The sums are unknown here${why}. Dots show the part of the other nodes.` : `Figures are missing here${why}.`;
 }
