@@ -35,7 +35,8 @@ func (p *Plan) ExplainShard(s *Shard, blocked bool) (lines []string) {
 	if len(s.InitialKeys) > 0 {
 		rule("split", "at %s more, because the cluster was asked for as many shards; when nothing else is to be done", words.PlainPlural(len(s.InitialKeys), "key"))
 	} else if len(s.SplitKey) > 0 {
-		rule("split", "suggested by its leader, at %s because of its %s%s", shard.FormatKey(s.SplitKey), s.SplitReason, p.whySplitWaits(s, &need))
+		rule("split", `suggested by its leader, at "%s" because of its %s%s`,
+			shard.FormatKey(s.SplitKey), s.SplitReason, p.whySplitWaits(s, &need))
 	} else {
 		rule("split", "not suggested by its leader")
 	}

@@ -35,6 +35,7 @@ func (s *suite) preparedAnswers(t *testing.T) {
 		"ManyShards":        manyShardsArePaged,
 		"FilteredShards":    filteredShardsArePolledLikeAll,
 		"KeysLikeCommands":  keysPassForNoCommands,
+		"PlainShard":        plainShardIsToldPlainly,
 		"SmallPrefixes":     smallPrefixesAreExact,
 		"ShardInTrouble":    shardInTroubleIsShown,
 		"RunningOperations": runningOperationsAreShown,
@@ -244,7 +245,7 @@ func filteredShardsArePolledLikeAll(b *tab) {
 // keysPassForNoCommands has a key in every kind of message that may quote one.
 func keysPassForNoCommands(b *tab) {
 	const key = "a`kiloraft node decommission 1`b"
-	text := "split at " + key
+	text := `split at "` + key + `"`
 	status := healthyStatus(&pb.ClusterVersions{})
 	b.prepare("ListShards", &pb.ListShardsResponse{Shards: []*pb.ShardInfo{userShard(7, "a", "b")}})
 	b.prepare("ExplainPlacement", &pb.ExplainPlacementResponse{Lines: []string{"shard 7: " + text}})
@@ -267,6 +268,21 @@ func keysPassForNoCommands(b *tab) {
 	expect("overview", 1)
 	b.prepare("Doctor", message{"problems": 1, "findings": []message{{"severity": "warning", "about": "shard 7", "what": text, "doing": text}}})
 	expect("overview", 2)
+}
+
+// plainShardIsToldPlainly has a blank border, too few requests for a sample, and commands in placement's text.
+func plainShardIsToldPlainly(b *tab) {
+	sh := userShard(7, " ", "@")
+	sh.Replicas[0].WritesPerSecond = 3
+	b.prepare("ListShards", &pb.ListShardsResponse{Shards: []*pb.ShardInfo{sh}})
+	b.prepare("ExplainPlacement", &pb.ExplainPlacementResponse{
+		Lines: []string{"the border at \"@\" is kept; `kiloraft shard merge` removes it"}})
+	for route, text := range map[string]string{"shards": `\x20`, "shards/7": "from 5 requests a second on",
+		"operations": "kept; kiloraft shard merge removes it"} {
+		b.visit(route)
+		b.awaitText(text)
+		b.expectNoText("`")
+	}
 }
 
 // smallPrefixesAreExact lets the node count all but the estimate of all keys.

@@ -1,7 +1,7 @@
 // Shows the server's advice, which has commands in backquotes: "start it again, or run `kiloraft node decommission 3`".
 //
-// Advice names keys only as the arguments of commands. Other messages quote keys as they are, and a key may look like a command. So
-// these do not come here: they stay plain text, with their backquotes.
+// Advice names keys only as the arguments of commands, and placement only in double quotes. Other messages have keys as they are, and
+// a key may look like a command. So these do not come here: they stay plain text, with their backquotes.
 
 import { command } from './command.js';
 import { h } from './dom.js';
@@ -18,7 +18,17 @@ export function commandsIn(message) {
 
 /** prose returns a message as a sentence, with its commands set as code. */
 export function prose(message) {
-  return sentence(message).split(commandPattern).map((text, i) => (i % 2 === 1 ? h('code', text) : text));
+  return withCode(sentence(message));
+}
+
+/** placementText returns a text of placement with its commands set as code. Only what follows the last double quote is surely no key. */
+export function placementText(text) {
+  const keysEnd = text.lastIndexOf('"') + 1;
+  return [text.slice(0, keysEnd), withCode(text.slice(keysEnd))];
+}
+
+function withCode(text) {
+  return text.split(commandPattern).map((part, i) => (i % 2 === 1 ? h('code', part) : part));
 }
 
 /** advice returns what the operator can do, and a line to copy for each command in it. */

@@ -77,6 +77,11 @@ export function formatKey(bytes, charactersMax = Infinity) {
   return text;
 }
 
+/** showKey is formatKey for a key that stands alone. Nobody would see a space at one of its ends, so that is written \x20. */
+export function showKey(bytes, charactersMax) {
+  return formatKey(bytes, charactersMax).replace(/^ | $/g, '\\x20');
+}
+
 /** formatName is formatKey for a string that a user has chosen, like the name of a user. */
 export function formatName(name, charactersMax) {
   return formatKey(encoder.encode(name), charactersMax);

@@ -1,6 +1,6 @@
 // Where the rows of the heat map go, and the labels of its keys and times.
 
-import { formatKey, hasPrefix } from './bytes.js';
+import { hasPrefix, showKey } from './bytes.js';
 import { hasBorders, isLeaf, load, runs, samePrefix } from './heatmap-model.js';
 import { sampledBytes } from './hot-keys.js';
 
@@ -70,9 +70,9 @@ function commonPrefix(map, shown) {
 // labelText fits a key into so many characters. It leaves out what the reader knows, one prefix after the other, and then the middle.
 function labelText(key, knownPrefixes, characters, cut) {
   const mark = cut ? '…' : '';
-  let text = [...formatKey(key), ...mark];
+  let text = [...showKey(key), ...mark];
   for (const known of knownPrefixes) {
-    if (text.length > characters && known.length > 1 && known.length < key.length && hasPrefix(key, known)) text = ['…', ...formatKey(key.subarray(known.length)), ...mark];
+    if (text.length > characters && known.length > 1 && known.length < key.length && hasPrefix(key, known)) text = ['…', ...showKey(key.subarray(known.length)), ...mark];
   }
   if (text.length <= characters) return text.join('');
   const head = Math.floor(characters / 2) - 1;

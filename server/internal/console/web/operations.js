@@ -1,5 +1,6 @@
 // The page of operations: what operators have asked for, and what placement does by itself.
 
+import { placementText } from './advice.js';
 import { call } from './api.js';
 import { fromBase64 } from './bytes.js';
 import { command, commandLine } from './command.js';
@@ -107,5 +108,5 @@ function progress(op) {
 
 function placementLine(line) {
   const [, id, text] = line.match(/^shard (\d+): (.*)$/s) ?? [];
-  return id ? [shardLink(id, `Shard ${id}`), ': ', sentence(text)] : sentence(line);
+  return id ? [shardLink(id, `Shard ${id}`), ': ', placementText(sentence(text))] : placementText(sentence(line));
 }

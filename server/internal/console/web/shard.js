@@ -1,5 +1,6 @@
 // The page of one shard: its span and load, its hot keys, its replicas, and why placement keeps them where they are.
 
+import { placementText } from './advice.js';
 import { call } from './api.js';
 import { formatKey } from './bytes.js';
 import { command, commandLine } from './command.js';
@@ -78,6 +79,9 @@ function blockedText({ count: parts, oldest, keys }) {
   return [`${plural(parts, 'transaction')} without an outcome, for ${elapsed(oldest?.age_seconds)}`, keys && [', at ', keyText(userKey(keys[0].start))]];
 }
 
+// sampledRateMin is that of package maintenance.
+const sampledRateMin = 5;
+
 function hotKeys(shard) {
   const leader = leaderOf(shard);
   const all = number(leader?.reads_per_second) + number(leader?.writes_per_second);
@@ -86,7 +90,8 @@ function hotKeys(shard) {
   return table({
     label: 'Hot keys',
     items: leader?.hot_keys ?? [],
-    empty: !leader ? 'Only a leader knows them.' : all < 1 ? 'The shard has hardly any requests now.' : 'No key stands out: the requests are spread over many.',
+    empty: !leader ? 'Only a leader knows them.' : all < sampledRateMin ? `Keys are sampled from ${sampledRateMin} requests a second on, and the shard has fewer.`
+      : 'None is known. A sample takes a few seconds, and leaves out scans and batches of several keys.',
     columns: [
       { title: 'Key', cell: (hot) => link(userKey(hot.key)) },
       { title: 'Requests', numeric: true, cell: (hot) => rate(hot.per_second) },
@@ -139,7 +144,7 @@ function placement({ lines = [] }) {
   const reasons = lines.filter((line) => !/^replica \d+ on node \d+: \w+(, leads)?$/.test(line)); // the table has these
   return h('ul.lines', reasons.map((line) => {
     const [, rule, text] = sentence(line).match(/^([\w ]{1,50}: )?(.*)$/s);
-    return h('li', rule && h('span.muted', rule), text);
+    return h('li', rule && h('span.muted', rule), placementText(text));
   }));
 }
 

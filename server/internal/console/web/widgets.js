@@ -1,6 +1,6 @@
 // The elements that pages share. style.css has their looks.
 
-import { formatKey } from './bytes.js';
+import { formatKey, showKey } from './bytes.js';
 import { h } from './dom.js';
 
 /** heading returns the title of a page, with a sentence below and controls beside it. */
@@ -48,7 +48,7 @@ export function meter(fraction, tone) {
 
 /** keyText returns a key as text, cut after charactersMax. It wraps after separators, and its direction does not affect the text around it. */
 export function keyText(key, charactersMax = 80) {
-  const text = formatKey(key, charactersMax);
+  const text = showKey(key, charactersMax);
   const names = text.split(/(?<=[^/:][/:])/).map((name, i) => [i > 0 && h('wbr'), name]);
   return h('bdi.key', { dir: 'ltr', title: text.endsWith('…') ? formatKey(key, 1024) : null }, names);
 }
