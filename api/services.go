@@ -2,9 +2,13 @@ package api
 
 import (
 	"context"
+	"time"
 
 	"google.golang.org/grpc"
 )
+
+// CPUProfileMax bounds the CPU profile that Debug.Capture takes.
+const CPUProfileMax = time.Minute
 
 // Names of the services with raw streams. They are in no .proto file, because their frames are
 // not protobuf.

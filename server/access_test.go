@@ -143,6 +143,7 @@ func TestEveryRPCChecksTheRole(t *testing.T) {
 		"grpc.health.v1.Health": {certs.Client, certs.Admin, certs.Node},
 		"Admin":                 {certs.Admin}, "Peer": {certs.Node}, "PeerStream": {certs.Node},
 	}
+	may["Debug"] = may["Admin"]
 	may["etcdserverpb.Cluster"], may["etcdserverpb.Maintenance"], may["etcdserverpb.Auth"] = may["Admin"], may["Admin"], may["Admin"]
 	for _, service := range []string{"KV", "Relay", "etcdserverpb.KV", "etcdserverpb.Watch", "etcdserverpb.Lease", "v3lockpb.Lock", "v3electionpb.Election"} {
 		may[service] = may["Cluster"]

@@ -29,6 +29,7 @@ func (s *server) newClusterRPC() *grpc.Server {
 	pb.RegisterClusterServer(s.control, memberInfo{service, s.node.Members()})
 	pb.RegisterClusterServer(s.console.control, service)
 	pb.RegisterAdminServer(s.control, service)
+	pb.RegisterDebugServer(s.control, &debugService{metrics: s.metrics, stopping: s.signals.ending})
 	pb.RegisterPeerServer(s.control,
 		&peerService{node: s.node, peers: s.peers, ofMembers: s.cfg.Peers != nil, history: s.history})
 	s.etcd.Register(registrars{s.etcdPort.sharing(rpc), s.gateway})

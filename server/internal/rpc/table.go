@@ -51,6 +51,8 @@ var Table = map[string]Rule{
 	pb.Admin_ScatterShards_FullMethodName:    Admins,
 	pb.Admin_FinalizeUpgrade_FullMethodName:  Admins,
 
+	pb.Debug_Capture_FullMethodName: Admins | WhileFounding,
+
 	// These show the hashes of passwords, and the leases of all users.
 	pb.Admin_ExportPolicy_FullMethodName: Admins | RootUser | Routine,
 	pb.Admin_ExportLeases_FullMethodName: Admins | RootUser | Routine,

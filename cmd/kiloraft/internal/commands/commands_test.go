@@ -204,7 +204,7 @@ func TestHelp(t *testing.T) {
 		"shard transfer-leader", "shard move", "shard add-replica", "shard remove-replica", "node drain", "node decommission", "ops", "ops list", "ops show", "ops cancel",
 		"placement", "placement pause", "placement resume", "placement explain", "top", "doctor", "settings", "settings list", "settings set", "debug", "debug key", "bench", "cert", "cert create-ca", "cert create-node", "cert create-client", "import etcd", "start",
 		"backup", "backup run", "backup list", "backup verify", "backup stop", "restore", "demo", "version",
-		"limit", "limit set", "limit list", "limit remove",
+		"debug bundle", "limit", "limit set", "limit list", "limit remove",
 		"user", "user add", "user delete", "user list", "user show", "user passwd", "user grant-role", "user revoke-role",
 		"role", "role add", "role delete", "role list", "role show", "role grant-permission", "role revoke-permission", "auth", "auth enable", "auth disable", "auth status"} {
 		t.Run(line, func(t *testing.T) {

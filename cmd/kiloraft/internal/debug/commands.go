@@ -8,6 +8,7 @@ import (
 
 // Command returns `debug`.
 func Command(cc *cli.Context) *cobra.Command {
-	return cli.Group("debug", "Inspect keys, compare replicas, recover lost shards",
-		debugKeyCommand(cc), debugRecoverCommand(cc), debugAcceptLossCommand(cc), debugRestoreCommand(cc), debugCheckCommand(cc))
+	return cli.Group("debug", "Inspect keys, compare replicas, recover lost shards, pack a bug report",
+		debugKeyCommand(cc), debugRecoverCommand(cc), debugAcceptLossCommand(cc), debugRestoreCommand(cc), debugCheckCommand(cc),
+		debugBundleCommand(cc))
 }
