@@ -2,9 +2,11 @@ package server
 
 import (
 	"context"
+	"runtime"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/procfs"
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -12,6 +14,7 @@ import (
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/internal/history"
 	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/traffic"
 )
 
@@ -22,9 +25,11 @@ func (s *server) newRecorder() *history.Recorder {
 	return history.NewRecorder(history.RecorderConfig{
 		Cluster: s.identity.Cluster, Node: s.identity.Node, Restarted: s.identity.Incarnation > 1,
 		Meter: s.node.Store().Traffic(), Now: s.env.Now, CPUSeconds: processCPUSeconds, Addresses: s.node.Addresses,
+		Syncs: s.engine.WALSyncs,
 		Gauges: func() history.Gauges {
 			info := s.node.Report(node.ReportQuery{LeadingOnly: true}).Node // the cheapest report
-			return history.Gauges{DiskBytes: float64(info.Bytes), Leaders: float64(info.Leaders)}
+			return history.Gauges{DiskBytes: float64(info.Bytes), Leaders: float64(info.Leaders),
+				MemoryBytes: residentBytes(), Watches: float64(s.node.Store().WatchStats().Subscriptions)}
 		},
 	}, s.env.Uint64())
 }
@@ -35,10 +40,38 @@ func (s *server) record(ctx context.Context) error {
 		select {
 		case <-time.After(env.UntilNext(s.env, history.Interval)):
 			s.recorder.Record()
+			s.observeCluster()
 		case <-ctx.Done():
 			return nil
 		}
 	}
+}
+
+// observeCluster shows the journal the nodes and the leaders.
+func (s *server) observeCluster() {
+	nodes := map[shard.NodeID]history.NodeState{}
+	for id, known := range s.node.Introduce().Nodes {
+		nodes[id] = history.NodeState{Incarnation: known.Incarnation, Heard: s.node.Host().SupportedBy(id)}
+	}
+	s.journal.Observe(nodes, func(yield func(shard.ID, shard.NodeID) bool) {
+		for _, r := range s.node.Store().Replicas() {
+			if !yield(r.Group().Shard(), r.Leadership().Node) {
+				return
+			}
+		}
+	})
+}
+
+// residentBytes returns the memory of this process. Where the system does not tell it, that of Go's runtime stands in.
+func residentBytes() float64 {
+	if process, err := procfs.Self(); err == nil {
+		if stat, err := process.Stat(); err == nil {
+			return float64(stat.ResidentMemory())
+		}
+	}
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return float64(m.Sys - m.HeapReleased)
 }
 
 // copyHistories copies the histories of all nodes until ctx ends. It may wait for them, so record does not do it.
@@ -54,7 +87,8 @@ func (s *server) copyHistories(ctx context.Context) error {
 }
 
 func (s *server) newHistory() *history.Service {
-	return history.NewService(history.Config{Recorder: s.recorder, Ask: s.peers.nodeHistory, Heard: s.node.Host().SupportedBy, Shards: s.listShards, WallClock: time.Now})
+	return history.NewService(history.Config{Recorder: s.recorder, Journal: s.journal,
+		Ask: s.peers.nodeHistory, Heard: s.node.Host().SupportedBy, Shards: s.listShards, WallClock: time.Now})
 }
 
 // listShards is history.Config.Shards.

@@ -19,7 +19,7 @@ func TestHistoryOfACluster(t *testing.T) {
 	cluster := pb.NewClusterClient(conn)
 	var r *pb.HistoryResponse
 	history := func() (err error) {
-		r, err = cluster.History(ctx, &pb.HistoryRequest{Seconds: 300, ByNode: true})
+		r, err = cluster.History(ctx, &pb.HistoryRequest{Seconds: 300, ByNode: true, Events: true})
 		return err
 	}
 	// A node's first step is an average of the part that it has recorded, so the puts must come after it.
@@ -65,6 +65,9 @@ func TestHistoryOfACluster(t *testing.T) {
 		}
 		return nil
 	})
+	if _, err := pb.NewAdminClient(conn).SetSetting(ctx, &pb.SetSettingRequest{Name: "kv.retention", Value: "1h"}); err != nil {
+		t.Fatal(err)
+	}
 	c.StopNode(2)
 	clustertest.Eventually(t, "the stopped node is missing", func() error {
 		if err := history(); err != nil || r.Timeline.MissingNodes[r.Timeline.Steps-1] != 1 {
@@ -75,4 +78,13 @@ func TestHistoryOfACluster(t *testing.T) {
 	if r.Timeline.MissingNodes[0] != 0 {
 		t.Errorf("its past is missing, too: %v", r.Timeline)
 	}
+	clustertest.Eventually(t, "the events have the setting and the stop", func() error {
+		has := func(kind, name string) bool {
+			return slices.ContainsFunc(r.Events, func(e *pb.ClusterEvent) bool { return e.Kind == kind && e.Name == name })
+		}
+		if err := history(); err != nil || !has("setting", "kv.retention") || !has("silent", "") {
+			return fmt.Errorf("%v, %v", r.GetEvents(), err)
+		}
+		return nil
+	})
 }

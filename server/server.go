@@ -125,6 +125,7 @@ type server struct {
 	etcd      *etcdapi.Server
 	control   *rpc.Control
 	recorder  *history.Recorder
+	journal   *history.Journal
 	history   *history.Service
 
 	bulkRouter *router.Router // nil until a stream of etcd's API needs it; read only after these have ended
@@ -171,6 +172,7 @@ func (s *server) startNode(ctx context.Context) error {
 	}
 	s.dialer = newNodeDialer(s, router.NewGRPCDialer(s.security.credentials(), grpc.WithStreamInterceptor(asNode), s.links.option()))
 	s.probes = newProbeMetrics()
+	s.journal = history.NewJournal(s.env.Now, s.identity.Node, s.identity.Incarnation)
 	budget := s.cfg.budget()
 	s.node, err = node.New(node.Config{
 		Identity: s.identity, Env: s.env, Engine: s.engine, Addresses: addresses, Transport: s.transport, Witness: s.witness,
@@ -180,7 +182,8 @@ func (s *server) startNode(ctx context.Context) error {
 		ProcessorTime: processorTime, Gauges: s.gauges, Probes: s.probes, Stop: s.stop, Raft: s.cfg.Raft,
 		Cores: runtime.GOMAXPROCS(0),
 		Join:  s.cfg.Join, UnixNow: unixNow, RowCacheBytes: budget.RowCache, WriteBytesMax: budget.Writes, RaftQueueBytesMax: budget.RaftQueue,
-		Counts: replica.CountConfig{Bytes: budget.CountIndex}, Sweeps: replica.SweepConfig{StepsMax: sweepStepsMax(), RestFactor: sweepRestFactor},
+		SettingChanged: s.journal.SettingChanged,
+		Counts:         replica.CountConfig{Bytes: budget.CountIndex}, Sweeps: replica.SweepConfig{StepsMax: sweepStepsMax(), RestFactor: sweepRestFactor},
 	})
 	if errors.Is(err, raftgroup.ErrRaftPanicked) || errors.Is(err, shard.ErrMalformed) {
 		err = withReplaceAdvice(fmt.Errorf("%w: %w", storage.ErrDamaged, err))

@@ -110,7 +110,7 @@ var All = []Entry{
 			"a backup marks where its clock went back, and reads when its record advanced; both need no finalization",
 			"a batch without operations on ranges may lie in more than 64 shards",
 			"nodes report the refusals that keep recurring, which needs no finalization",
-			"nodes hand on their copies of each other's history, which needs no finalization",
+			"nodes hand on their copies of each other's history, and their events; both need no finalization",
 			"format 2 of the record of full prefixes, with the end of each one's reserve",
 			"a restore by puts may become the cluster's finished restore, which needs no finalization",
 			"a repository of backups names the restored clusters that write there, which needs no finalization",

@@ -61,6 +61,8 @@ type Config struct {
 	Gauges        func() []Gauge // more metrics of the process
 	Probes        ProbeObserver  // nil: none
 	UnixNow       func() uint64  // wall clock in seconds, for records that operators read; nil: 0
+	// SettingChanged is told of each change of a setting that the node applies. It does not block. nil: nobody is.
+	SettingChanged func(name, value string)
 	// ContinueRestore is called every few seconds, from a step, while the node leads the meta shard and a restore is in a phase that
 	// nodes can end by themselves.
 	ContinueRestore func()
@@ -239,6 +241,7 @@ func New(cfg Config) (*Node, error) {
 	n.quotas.init(n)
 	settings := &settingsReader{version: n.metaVersion, list: n.listSettings}
 	n.maintenance.settings = newSettings(tunables{n.store, &n.disks, cfg.Transport, n.driver, n.policy}, settings.changed, n.periodically, cfg.Logger)
+	n.maintenance.settings.onChange = cfg.SettingChanged
 	host, err := raftgroup.NewHost(raftgroup.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Transport: cfg.Transport,
 		Logger: cfg.Logger, NewMachine: n.newMachine, ReserveSpan: n.store.ReserveSpan, Pinned: n.store.Pinned, Covers: n.store.Covers, OnDatagram: n.receiveDatagram, Nodes: n.addresses.Nodes,

@@ -59,6 +59,8 @@ type settings struct {
 	after func(d time.Duration, step func())
 	log   *slog.Logger
 
+	onChange func(name, value string) // may be nil
+
 	setters     map[string]func(int64)  // by name of the setting
 	textSetters map[string]func(string) // likewise, for texts
 	applied     map[string]settingValue
@@ -230,6 +232,9 @@ func (s *settings) applySetting(v *catalog.SettingValue) {
 		s.setters[v.Name](value.number)
 	}
 	s.applied[v.Name] = value
+	if known && s.onChange != nil {
+		s.onChange(v.Name, v.Canonical())
+	}
 	if known || v.Canonical() != v.Format(v.Default) {
 		s.log.Info("setting applied", "name", v.Name, "value", v.Canonical())
 	}

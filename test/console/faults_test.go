@@ -20,7 +20,8 @@ func (s *suite) faults(t *testing.T) {
 	b := s.openTab(t, desktop)
 	b.open(s.console())
 	b.tolerate(unanswered)
-	routes := []string{"heatmap", "shards", "shards/2", "keys", keysRoute("key", "users/00007"), "limits", "operations", "overview"}
+	routes := []string{"heatmap", "shards", "shards/2", "keys", keysRoute("key", "users/00007"), "limits", "operations", "events",
+		"node/3", "overview"}
 	visitAll := func(fault string) {
 		if testing.Short() {
 			return
@@ -38,6 +39,11 @@ func (s *suite) faults(t *testing.T) {
 	}
 	b.await(isCurrent)
 	b.inspect("node-killed")
+	b.visit("node/3")
+	b.awaitText("Node 3 has stopped answering node", "no answer", "node 3: not answering")
+	b.await(`Object.values(` + readChart + `).some((legend) => /Writes \d/.test(legend))`)
+	b.inspect("page-of-a-dead-node")
+	b.visit("overview")
 	visitAll("node-killed")
 
 	s.Nodes[1].Kill()

@@ -59,7 +59,8 @@ func (s *suite) hostilePage(t *testing.T) {
 		b.await(`document.body.textContent.includes('<img') || document.querySelector('main input')?.value.includes('<img')`)
 		b.inspect("hostile-" + name)
 	}
-	for name, route := range map[string]string{"heatmap": "heatmap", "shard-id": "shards/" + markup, "address": "keys?key=%ff%&prefix=\\x"} {
+	for name, route := range map[string]string{"heatmap": "heatmap", "shard-id": "shards/" + markup,
+		"node-id": "node/" + markup, "address": "keys?key=%ff%&prefix=\\x"} {
 		b.visit(route)
 		b.inspect("hostile-" + name)
 	}

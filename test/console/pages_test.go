@@ -63,6 +63,8 @@ func (s *suite) pages(t *testing.T) {
 		{"key", keysRoute("key", "catalog/00007"), []string{`"id": "catalog/00007"`, "kiloraft kv get catalog/00007"}},
 		{"limits", "limits", []string{"orders/", "550"}},
 		{"operations", "operations", []string{"merge"}},
+		{"events", "events", []string{"Node 3 has joined"}},
+		{"node", "node/2", []string{s.Nodes[1].Address, "Block cache", "Resident", "Node 2 has joined"}},
 	}
 	looks := []look{desktop, darkPhone, darkDesktop, phone}
 	if testing.Short() {

@@ -44,6 +44,9 @@ func (s *Service) ListNodes(ctx context.Context, _ *pb.ListNodesRequest) (*pb.Li
 		return nil, err
 	}
 	nodes := v.nodeInfos()
+	for _, n := range nodes {
+		n.RoundTrips, n.SlowPeers = v.reports[n.Id].GetRoundTrips(), v.reports[n.Id].GetSlowPeers()
+	}
 	if !v.metaSilent {
 		s.addRecordedEtcdURLs(ctx, nodes)
 	}

@@ -273,6 +273,10 @@ func mean(steps []*pb.NodeStep) *pb.NodeStep {
 		m.CpuCores += step.CpuCores * weight
 		m.DiskBytes += step.DiskBytes * weight
 		m.Leaders += step.Leaders * weight
+		m.MemoryBytes += step.MemoryBytes * weight
+		m.Watches += step.Watches * weight
+		m.Syncs += step.Syncs * weight
+		m.SyncSeconds += step.SyncSeconds * weight
 	}
 	m.Reads = trimmed(&pb.Latencies{Counts: addScaled(nil, reads[:], float64(weight))})
 	m.Writes = trimmed(&pb.Latencies{Counts: addScaled(nil, writes[:], float64(weight))})

@@ -9,6 +9,7 @@
 //	copies.go       copies the figures of all nodes every 4 s, without keys, so that they outlast their node
 //	series.go       adds the copies up to rates and percentiles
 //	heat_map.go     asks for a sample of keys, lets rows.go divide the keys into rows, and asks for the load of these rows
+//	journal.go      notes the changes of leaders, nodes and settings that a node sees; events.go merges all journals
 //
 // # Invariants
 //
@@ -23,7 +24,7 @@
 // Memory depends neither on the number of shards nor on the rate of requests. A node has at most 360 slots of at most 34 KiB, which
 // are 12 MiB, besides 3 MiB for the samplers and the events. A slot of an idle node has 2 KiB. The recorder's CPU time is bounded
 // likewise, except that the gauges visit every replica each 10 s. The copies take at most 0.75 MiB for each node that
-// the cluster has had within the hour.
+// the cluster has had within the hour. The journal takes 0.5 MiB, and reads each replica's leader every 2 s.
 //
 // # Precision
 //

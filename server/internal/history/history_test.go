@@ -42,7 +42,8 @@ func newCluster(nodes int) *cluster {
 }
 
 func (c *cluster) newService(r *Recorder) *Service {
-	return NewService(Config{Recorder: r, Heard: func(shard.NodeID) bool { return true },
+	journal := NewJournal(r.cfg.Now, r.cfg.Node, map[bool]uint64{false: 1, true: 2}[r.cfg.Restarted])
+	return NewService(Config{Recorder: r, Journal: journal, Heard: func(shard.NodeID) bool { return true },
 		Shards: func(context.Context) []*pb.Descriptor { return c.shards }, WallClock: func() time.Time { return time.Unix(1e9, 0).Add(c.now) },
 		Ask: func(_ context.Context, address string, q *pb.NodeHistoryRequest) (*pb.NodeHistoryResponse, error) {
 			if err := c.failures[address]; err != nil {
@@ -56,7 +57,8 @@ func (c *cluster) start(id int, restarted bool) {
 	c.addresses[shard.NodeID(id)] = fmt.Sprint(id)
 	c.nodes[fmt.Sprint(id)] = NewRecorder(RecorderConfig{Node: shard.NodeID(id), Restarted: restarted, Meter: new(traffic.Meter),
 		Now: func() time.Duration { return c.now + time.Duration(id)*1234567*time.Millisecond }, CPUSeconds: func() float64 { return c.now.Seconds() / 4 },
-		Gauges: func() Gauges { return Gauges{Leaders: 5} }, Addresses: func() map[shard.NodeID]string { return c.addresses }}, uint64(id))
+		Syncs:  func() (uint64, time.Duration) { return uint64(c.now / time.Second), c.now / 500 },
+		Gauges: func() Gauges { return Gauges{Leaders: 5, MemoryBytes: 100, Watches: 7} }, Addresses: func() map[shard.NodeID]string { return c.addresses }}, uint64(id))
 	c.services[fmt.Sprint(id)] = c.newService(c.nodes[fmt.Sprint(id)])
 	c.Service = c.services["1"]
 	delete(c.failures, fmt.Sprint(id))
@@ -101,6 +103,7 @@ func TestRatesAndPercentilesOfAnHour(t *testing.T) {
 		}
 		for i, s := 0, r.Cluster; i < int(r.Timeline.Steps); i++ {
 			if s.ReadsPerSecond[i] != 150 || s.WritesPerSecond[i] != 15 || s.CpuCores[i] != 0.75 || s.Leaders[i] != 15 || r.Timeline.MissingNodes[i] != 0 ||
+				s.MemoryBytes[i] != 300 || s.Watches[i] != 21 || s.SyncSeconds[i] != 0.002 ||
 				!near(s.ReadP50Seconds[i], 0.001, 0.125) || !near(s.ReadP99Seconds[i], 0.1, 0.125) || !near(s.WriteP99Seconds[i], 0.005, 0.125) {
 				t.Fatalf("%d s, step %d: %v", window, i, s)
 			}

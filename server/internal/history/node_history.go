@@ -133,6 +133,10 @@ func figuresOf(s *slot) addTo {
 		step.CpuCores += float32(s.cpuSeconds * perSecond)
 		step.DiskBytes += float32(s.gauges.DiskBytes * weight)
 		step.Leaders += float32(s.gauges.Leaders * weight)
+		step.MemoryBytes += float32(s.gauges.MemoryBytes * weight)
+		step.Watches += float32(s.gauges.Watches * weight)
+		step.Syncs += float32(float64(s.syncs.count) * perSecond)
+		step.SyncSeconds += float32(s.syncs.took.Seconds() * perSecond)
 	}
 }
 

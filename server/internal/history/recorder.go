@@ -35,13 +35,15 @@ type RecorderConfig struct {
 	Now       func() time.Duration // monotonic; the clock of the meter's events
 	// CPUSeconds returns the CPU time of the process so far.
 	CPUSeconds func() float64
-	Gauges     func() Gauges
+	// Syncs returns the number and the time of the syncs of the write-ahead log so far.
+	Syncs  func() (uint64, time.Duration)
+	Gauges func() Gauges
 	// Addresses returns the nodes of the cluster.
 	Addresses func() map[shard.NodeID]string
 }
 
 // Gauges are figures of a node that change slowly.
-type Gauges struct{ DiskBytes, Leaders float64 }
+type Gauges struct{ DiskBytes, Leaders, MemoryBytes, Watches float64 }
 
 // Recorder has the history of one node. It is safe for concurrent use, but only one goroutine calls Record.
 type Recorder struct {
@@ -53,6 +55,7 @@ type Recorder struct {
 	recordedAt    time.Duration
 	reads, writes source
 	cpuSeconds    float64
+	syncs         syncs
 	gauges        Gauges
 	gaugesDue     time.Duration
 	merged        int // the number of slots, at the front, that are merged
@@ -69,8 +72,15 @@ type slot struct {
 	reads, writes served
 	errors        uint64
 	cpuSeconds    float64
+	syncs         syncs
 	gauges        Gauges  // at the end
 	offset        float64 // for a drawer; it is fixed, so that two answers agree on the keys of the slots that both have
+}
+
+// syncs is some syncs of the write-ahead log.
+type syncs struct {
+	count uint64
+	took  time.Duration
 }
 
 // served is the reads or the writes of a slot.
@@ -89,6 +99,7 @@ type source struct {
 // NewRecorder begins the first slot, and makes the meter sample keys.
 func NewRecorder(cfg RecorderConfig, seed uint64) *Recorder {
 	r := &Recorder{cfg: cfg, started: cfg.Now(), random: rand.New(rand.NewPCG(seed, 0)), recordedAt: cfg.Now(), cpuSeconds: cfg.CPUSeconds()}
+	r.syncs.count, r.syncs.took = cfg.Syncs()
 	r.reads.requests, r.writes.requests = &cfg.Meter.Reads, &cfg.Meter.Writes
 	for _, s := range [...]*source{&r.reads, &r.writes} {
 		s.requests.StartSampling(r.random.Uint64())
@@ -106,6 +117,8 @@ func (r *Recorder) Record() {
 	s := &slot{start: r.recordedAt, end: now, cpuSeconds: cpuSeconds - r.cpuSeconds, offset: r.random.Float64()}
 	s.errors = r.reads.take(&s.reads, r.random.Float64()) + r.writes.take(&s.writes, r.random.Float64())
 	r.recordedAt, r.cpuSeconds = now, cpuSeconds
+	count, took := r.cfg.Syncs()
+	s.syncs, r.syncs = syncs{count - r.syncs.count, took - r.syncs.took}, syncs{count, took}
 	lastSeen := r.lastSeen
 	if now >= r.gaugesDue {
 		r.gauges, r.gaugesDue, lastSeen = r.cfg.Gauges(), now+gaugesInterval-Interval/2, r.seeNodes(now)
@@ -167,6 +180,7 @@ func mergeSlots(slots []*slot, offset float64) *slot {
 	for _, s := range slots {
 		sum.errors += s.errors
 		sum.cpuSeconds += s.cpuSeconds
+		sum.syncs = syncs{sum.syncs.count + s.syncs.count, sum.syncs.took + s.syncs.took}
 		for i := range traffic.Buckets {
 			sum.reads.latencies[i] += s.reads.latencies[i]
 			sum.writes.latencies[i] += s.writes.latencies[i]

@@ -23,6 +23,9 @@ func (s *Service) History(ctx context.Context, q *pb.HistoryRequest) (*pb.Histor
 			n.Series = seriesOf(v.nodes[i:i+1], v.grid.steps)
 		}
 	}
+	if q.Events {
+		r.Events = v.clusterEvents(ctx)
+	}
 	return r, ctx.Err()
 }
 
@@ -31,7 +34,7 @@ func seriesOf(nodes []*surveyed, steps int) *pb.Series {
 	s := new(pb.Series)
 	for i := range steps {
 		var reads, writes histogram
-		var errors, cpuCores, diskBytes, leaders float64
+		var errors, cpuCores, diskBytes, leaders, memoryBytes, watches, syncs, syncSeconds float64
 		recorded := false
 		for _, n := range nodes {
 			if step := n.step(i); step != nil {
@@ -42,6 +45,13 @@ func seriesOf(nodes []*surveyed, steps int) *pb.Series {
 				cpuCores += float64(step.CpuCores)
 				diskBytes += float64(step.DiskBytes)
 				leaders += float64(step.Leaders)
+				memoryBytes += float64(step.MemoryBytes)
+				watches += float64(step.Watches)
+				syncs += float64(step.Syncs)
+				syncSeconds += float64(step.SyncSeconds)
+				if step.MemoryBytes == 0 { // of an earlier release
+					memoryBytes, watches = math.NaN(), math.NaN()
+				}
 			}
 		}
 		put := func(list *[]float32, value float64) {
@@ -60,6 +70,12 @@ func seriesOf(nodes []*surveyed, steps int) *pb.Series {
 		put(&s.CpuCores, cpuCores)
 		put(&s.DiskBytes, diskBytes)
 		put(&s.Leaders, leaders)
+		put(&s.MemoryBytes, memoryBytes)
+		put(&s.Watches, watches)
+		if syncs == 0 {
+			syncs = math.NaN()
+		}
+		put(&s.SyncSeconds, syncSeconds/syncs)
 	}
 	return s
 }

@@ -48,6 +48,7 @@ const (
 // Config is what a Service needs of its node. Its functions are called concurrently.
 type Config struct {
 	Recorder *Recorder
+	Journal  *Journal
 	// Ask calls Peer.NodeHistory.
 	Ask func(ctx context.Context, address string, q *pb.NodeHistoryRequest) (*pb.NodeHistoryResponse, error)
 	// Heard reports whether another node is heard at present.
@@ -86,6 +87,9 @@ func (s *Service) NodeHistory(q *pb.NodeHistoryRequest) (*pb.NodeHistoryResponse
 	now := s.cfg.Recorder.cfg.Now()
 	if q.Series && q.Copies {
 		answer.Copies = s.copies.describe(gridOf(q, now), now)
+	}
+	if q.ClusterEvents {
+		answer.ClusterEvents = s.cfg.Journal.describe()
 	}
 	return answer, nil
 }

@@ -75,7 +75,9 @@ func askCluster(ctx context.Context, c *connection.Conn) map[string]answer {
 	calls.Go(func() { keep(operationsFile, answerOf(c.ListOperations(ctx))) })
 	calls.Go(func() { keep(placementFile, answerOf(c.ExplainPlacement(ctx, 0, 0))) })
 	calls.Go(func() { keep("limits.json", answerOf(cluster.ListLimits(ctx, &pb.ListLimitsRequest{}))) })
-	calls.Go(func() { keep("history.json", answerOf(cluster.History(ctx, &pb.HistoryRequest{ByNode: true}))) })
+	calls.Go(func() {
+		keep("history.json", answerOf(cluster.History(ctx, &pb.HistoryRequest{ByNode: true, Events: true})))
+	})
 	keep(statusBeforeFile, answerOf(c.StatusWithShards(ctx)))
 	select {
 	case <-time.After(statusInterval):

@@ -19,7 +19,7 @@ var (
 		RecurringRefusal.method RefusedStore.address RefusedStore.reason
 		ReplicaInfo.split_reason ReplicaCheck.state HeldPart.attempt Operation.kind Operation.state Restore.phase
 		Setting.name Setting.kind Setting.value Setting.default Setting.min Setting.max Setting.doc
-		HistoryNode.gap`)
+		HistoryNode.gap ClusterEvent.kind ClusterEvent.name ClusterEvent.value`)
 	// fullKeyFields begin with a keyspace, which stays.
 	fullKeyFields = strings.Fields(`
 		Descriptor.start Descriptor.end ReplicaInfo.split_key HotKey.key LargeKey.key

@@ -1,6 +1,6 @@
 // The top of the overview: the cluster's health in one word, its main figures, and the doctor's findings.
 
-import { advice, prose } from './advice.js';
+import { advice, placementText, prose } from './advice.js';
 import { h } from './dom.js';
 import { clock, compact, count, elapsed, number, plural, sentence, size } from './format.js';
 import { href } from './router.js';
@@ -81,10 +81,11 @@ export function findings(status, examination) {
 
 function finding(f) {
   const since = number(f.since_seconds) > 0 && (f.event ? `${elapsed(f.since_seconds)} ago` : `for ${elapsed(f.since_seconds)}`);
-  const shard = f.about.match(/^shard (\d+)$/)?.[1];
+  const [, kind, id] = f.about.match(/^(shard|node) (\d+)$/) ?? [];
+  const doing = f.doing && (f.about.startsWith('node ') ? placementText(sentence(f.doing)) : sentence(f.doing)); // that of a node has no keys
   return h('li',
     h('h3', badge(f.severity, f.severity === 'note' ? 'info' : f.severity), ' ',
-      shard ? h('a', { href: href(`shards/${shard}`) }, f.about) : f.about, since && h('span.muted', ` · ${since}`)),
+      id ? h('a', { href: href(`${kind === 'node' ? 'node' : 'shards'}/${id}`) }, f.about) : f.about, since && h('span.muted', ` · ${since}`)),
     h('p', sentence(f.what)),
-    (f.doing || f.todo) && facts(f.doing && ['What happens', sentence(f.doing)], f.todo && ['What to do', advice(f.todo)]));
+    (f.doing || f.todo) && facts(f.doing && ['What happens', doing], f.todo && ['What to do', advice(f.todo)]));
 }

@@ -3,7 +3,7 @@
 import { h } from './dom.js';
 import { count, elapsed, number, percent, size } from './format.js';
 import { href } from './router.js';
-import { badge, meter, table } from './widgets.js';
+import { badge, meter, nodeLink, table } from './widgets.js';
 
 export function nodeTable(nodes) {
   const ifLive = (cell) => (node) => (node.live ? cell(node) : '–');
@@ -11,13 +11,13 @@ export function nodeTable(nodes) {
     label: 'Nodes',
     items: nodes,
     columns: [
-      { title: 'Node', cell: (node) => h('strong', node.id) },
+      { title: 'Node', cell: (node) => h('strong', nodeLink(node.id)) },
       { title: 'Address', cell: (node) => [h('span.mono', node.address), node.locality && h('.muted.small', node.locality)] },
-      { title: 'State', cell: state },
+      { title: 'State', cell: nodeState },
       { title: 'Replicas', numeric: true, wide: true, cell: (node) => h('a', { href: href('shards', { node: node.id }) }, node.live ? count(node.shards) : 'list') },
       { title: 'Leaders', numeric: true, cell: ifLive((node) => count(node.leaders)) },
       { title: 'Store', numeric: true, wide: true, cell: ifLive((node) => size(node.bytes)) },
-      { title: 'Disk used', wide: true, cell: ifLive(disk) },
+      { title: 'Disk used', wide: true, cell: ifLive(diskUse) },
       { title: 'CPU used', wide: true, cell: ifLive(({ processors: cpu }) => (cpu ? gauge(number(cpu.used) / cpu.count, `of ${count(cpu.count)}`) : '–')) },
       { title: 'Uptime', numeric: true, wide: true, cell: ifLive((node) => elapsed(node.uptime_seconds)) },
       { title: 'Version', wide: true, cell: ifLive((node) => h('span.muted', node.version)) },
@@ -25,13 +25,13 @@ export function nodeTable(nodes) {
   });
 }
 
-function state(node) {
+export function nodeState(node) {
   const leaving = node.state && node.state !== 'serving' && badge(node.state, 'info');
   if (node.live) return [leaving || badge('live', 'good'), node.slow_seconds && badge('slow', 'warning')];
   return [badge(node.dead ? 'dead' : 'not answering', 'critical'), leaving, node.silent_seconds && [' ', h('span.muted.small.nowrap', `for ${elapsed(node.silent_seconds)}`)]];
 }
 
-function disk({ capacity_bytes: capacity, available_bytes: available, gauges }) {
+export function diskUse({ capacity_bytes: capacity, available_bytes: available, gauges }) {
   if (!capacity) return '–';
   const pressure = number(gauges?.disk_pressure);
   return gauge(1 - number(available) / number(capacity), `of ${size(capacity)}`, pressure >= 100 ? 'critical' : pressure > 0 ? 'warning' : null);

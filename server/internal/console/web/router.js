@@ -11,7 +11,7 @@ import { fill, h, loadStylesheet } from './dom.js';
 import { poll } from './poll.js';
 import { heading, notice } from './widgets.js';
 
-/** pages are in the order of the navigation. Only those for anyUser are shown to users without the role root. */
+/** pages are in the order of the navigation, unless they are unlisted. Only those for anyUser are shown to users without the role root. */
 export const pages = [
   { name: 'overview', title: 'Overview', module: './overview.js' },
   { name: 'heatmap', title: 'Heat map', module: './heatmap.js' },
@@ -19,6 +19,8 @@ export const pages = [
   { name: 'keys', title: 'Keys', module: './keys.js', anyUser: true },
   { name: 'limits', title: 'Limits', module: './limits.js' },
   { name: 'operations', title: 'Operations', module: './operations.js' },
+  { name: 'events', title: 'Events', module: './events.js' },
+  { name: 'node', title: 'Node', module: './node.js', unlisted: true },
 ];
 
 /** href returns the address of a page: href('shards/7'), href('keys', {key: formatKey(key)}). Empty parameters are left out. */

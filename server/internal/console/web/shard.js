@@ -10,7 +10,7 @@ import { hotKeyLink, sampledBytes } from './hot-keys.js';
 import { ancestorsOf, covers, nextKey, prefixSpan } from './keys-spans.js';
 import { href } from './router.js';
 import { bound, isMeta, leaderOf, members, roleOf, troubles, userKey } from './shard-info.js';
-import { badge, card, facts, heading, keyText, meter, notice, table } from './widgets.js';
+import { badge, card, facts, heading, keyText, meter, nodeLink, notice, table } from './widgets.js';
 
 /** isID reports whether a text can be the ID of a shard or a node. */
 export function isID(text) {
@@ -112,7 +112,7 @@ function replicas(shard) {
     label: 'Replicas',
     items,
     columns: [
-      { title: 'Node', cell: ({ member }) => h('a', { href: href('shards', { node: member.node }), 'aria-label': `Shards on node ${member.node}` }, member.node) },
+      { title: 'Node', cell: ({ member }) => nodeLink(member.node) },
       { title: 'Role', cell: ({ member }) => roleOf(shard, member) },
       { title: 'State', cell: (item) => replicaState(item, leader) },
       { title: 'Replica', numeric: true, wide: true, cell: ({ member }) => member.id },

@@ -1,4 +1,4 @@
-// The overview's charts: rates, latencies and gauges over the last hour, of the cluster or of one node.
+// The charts: rates, latencies and gauges over the last hour, of the cluster or of one node.
 
 import { call } from './api.js';
 import { Chart } from './chart.js';
@@ -24,31 +24,40 @@ const charts = [
   ] },
 ];
 
+const nodeCharts = [
+  { title: 'Syncs', hint: 'of the write-ahead log', format: latency, least: 0.001, lines: [{ field: 'sync_seconds', label: 'Mean time', color: '--series-2' }] },
+  { title: 'Memory', hint: 'of the process', format: size, least: 1 << 20, binary: true, lines: [
+    { field: 'memory_bytes', label: 'Resident', color: '--series-3', filled: true },
+  ] },
+  { title: 'Leaders', format: compact, least: 1, lines: [{ field: 'leaders', label: 'Shards', color: '--series-1', filled: true }] },
+  { title: 'Watches', format: compact, least: 1, lines: [{ field: 'watches', label: 'Open', color: '--series-4', filled: true }] },
+];
+
 const periods = [['5m', '5 min'], ['15m', '15 min'], ['', 'Last hour']];
 const periodSeconds = new Map([['5m', 300], ['15m', 900]]); // otherwise as much as the nodes remember
 
-/** showTraffic fills a section with the charts and their controls. The address keeps the period and the node. */
-export function showTraffic(page, section) {
+/** showTraffic fills a section with the charts and their controls. The address keeps the period and the node, unless there is only one. */
+export function showTraffic(page, section, onlyNode) {
   const view = { period: periodSeconds.has(page.query.get('period')) ? page.query.get('period') : '', node: page.query.get('node') ?? '' };
   const change = (changes) => {
     page.setQuery(Object.assign(view, changes));
     history.refresh();
   };
   const nodes = h('select', { 'aria-label': 'Node', onchange: () => change({ node: nodes.value }) }, h('option', { value: '' }, 'All nodes'));
-  const drawn = charts.map((options) => new Chart({ ...options, signal: page.signal }));
+  const drawn = [...charts, ...(onlyNode ? nodeCharts : [])].map((options) => new Chart({ ...options, signal: page.signal }));
   const gaps = h('p.gaps.muted.small');
   const region = h('.stack', h('.charts', drawn.map((chart) => chart.element)), gaps);
   fill(section,
     h('.section-heading', h('h2', 'Traffic'),
-      h('.toolbar', nodes, choice({ label: 'Period', options: periods, value: view.period, onchange: (period) => change({ period }) }))),
+      h('.toolbar', !onlyNode && nodes, choice({ label: 'Period', options: periods, value: view.period, onchange: (period) => change({ period }) }))),
     region);
 
   const history = page.poll({
     region,
     every: 4000,
-    load: (signal) => call('History', { seconds: periodSeconds.get(view.period), by_node: view.node !== '' }, { signal }),
+    load: (signal) => call('History', { seconds: periodSeconds.get(view.period), by_node: Boolean(onlyNode ?? view.node) }, { signal }),
     render({ timeline, cluster = {} }) {
-      const node = timeline.nodes?.find(({ id }) => id === view.node);
+      const node = timeline.nodes?.find(({ id }) => id === (onlyNode ?? view.node)) ?? (onlyNode && { id: onlyNode });
       update(nodes, h('option', { value: '' }, 'All nodes'), timeline.nodes?.map(({ id }) => h('option', { value: id }, `Node ${id}`)));
       nodes.value = node?.id ?? '';
       const times = Array.from({ length: timeline.steps ?? 0 }, (_, i) => timeline.start_unix + i * timeline.step_seconds);

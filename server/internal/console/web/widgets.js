@@ -53,6 +53,11 @@ export function keyText(key, charactersMax = 80) {
   return h('bdi.key', { dir: 'ltr', title: text.endsWith('…') ? formatKey(key, 1024) : null }, names);
 }
 
+/** nodeLink returns a link to the page of a node. */
+export function nodeLink(id, text = id) {
+  return h('a', { href: `#/node/${id}`, 'aria-label': `Node ${id}` }, text);
+}
+
 /** choice returns a group of radio buttons that looks like one control. options are [value, text]. */
 export function choice({ label, options, value, onchange }) {
   return h('.choice', { role: 'radiogroup', 'aria-label': label }, options.map(([option, text]) =>

@@ -1,0 +1,75 @@
+package history
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+const (
+	clusterEventsMax = 200
+	shardsNamedMax   = 5
+	// Events that begin within togetherSeconds may have one cause.
+	togetherSeconds = 10
+)
+
+// clusterEvents merges the journals of all nodes. It returns the newest events, the oldest first.
+func (v *survey) clusterEvents(ctx context.Context) []*pb.ClusterEvent {
+	v.ask(ctx, &pb.NodeHistoryRequest{ClusterEvents: true})
+	var all []*pb.ClusterEvent
+	for _, n := range v.nodes {
+		for _, e := range n.answer.GetClusterEvents() {
+			e.Unix, e.AgeSeconds, e.Observers = v.unix(n.askedAt-seconds(e.AgeSeconds)), 0, []uint64{uint64(n.id)}
+			all = append(all, e)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b *pb.ClusterEvent) int { return cmp.Compare(a.Unix, b.Unix) })
+	all = groupLeaders(withoutRepeats(all))
+	return all[max(len(all)-clusterEventsMax, 0):]
+}
+
+// withoutRepeats drops each event that says of its subject what the one before did. Another node has seen the same,
+// perhaps much later. Only a node's contact may differ from observer to observer.
+func withoutRepeats(events []*pb.ClusterEvent) (distinct []*pb.ClusterEvent) {
+	type subject struct {
+		shard, node uint64
+		setting     string
+		contact     bool
+	}
+	last := map[subject]*pb.ClusterEvent{}
+	for _, e := range events {
+		s := subject{node: e.Node, setting: e.Name, contact: e.Kind == eventSilent || e.Kind == eventHeard}
+		if len(e.Shards) > 0 {
+			s = subject{shard: e.Shards[0]}
+		}
+		before := last[s]
+		repeats := before != nil && before.Kind == e.Kind && before.Node == e.Node && before.Value == e.Value
+		if repeats && (!s.contact || e.Unix < before.Unix+togetherSeconds) {
+			before.Observers = slices.Compact(slices.Sorted(slices.Values(append(before.Observers, e.Observers...))))
+			continue
+		}
+		last[s], distinct = e, append(distinct, e)
+	}
+	return distinct
+}
+
+// groupLeaders makes one event of the leaders that have gone the same way together. The meta shard's stays apart.
+func groupLeaders(events []*pb.ClusterEvent) (grouped []*pb.ClusterEvent) {
+	last := map[[2]uint64]*pb.ClusterEvent{}
+	for _, e := range events {
+		if len(e.Shards) > 0 && e.Shards[0] != uint64(shard.MetaID) {
+			way := [2]uint64{e.SourceNode, e.Node}
+			if group := last[way]; group != nil && e.Unix < group.Unix+togetherSeconds {
+				group.Count++
+				group.Shards = append(group.Shards, e.Shards[0])[:min(group.Count, shardsNamedMax)]
+				continue
+			}
+			last[way] = e
+		}
+		grouped = append(grouped, e)
+	}
+	return grouped
+}
