@@ -23,6 +23,18 @@
 // Keys, values and names are text. The pages put them into text nodes. Should one forget that, the content security policy forbids
 // the browser to make HTML of a string, and to load or send anything elsewhere.
 //
+// # Cost
+//
+// A page polls only while its tab is visible. The overview asks every 3 s, and 1 ms later for each shard, because a
+// status has all leaders report. A node's viewers share one examination of the doctor. Package history has the last
+// hour. The tree of keys reads 50 rows a page, and counts small prefixes exactly. A watch that gets too many changes
+// rests for 2 s, and goes on at the newest revision. It covers one readable part of a prefix at a time.
+//
+// # Files
+//
+// web/third_party has uPlot 1.6.32 for charts, and jsdiff for the differences between versions. To update one, copy
+// the same files from its npm package.
+//
 // The folder web has plain ES modules and CSS, and no build step. A binary that is built with the tag consoledev serves the folder
 // that CONSOLE_DIR names instead, so a reload shows an edit. `make console-test` drives a browser through all pages.
 package console

@@ -30,4 +30,11 @@
 //
 // Rates are exact. A percentile is off by at most an eighth. The heat map has every request up to 1,024 reads and as many writes per second and
 // node, if their keys pack well. Beyond that a row with less than about a thousandth of a node's load shows in some steps and not in others.
+//
+// In its first 30 s after a restart a node applies old splits, merges and moves again, so the map has those of that
+// time only if another node has seen them.
+//
+// This measures the CPU time and the memory of a full hour:
+//
+//	go test ./server/internal/history -run '^$' -bench Recording -benchtime 2000x
 package history
