@@ -26,6 +26,9 @@ const (
 	catchUpWait = 1500 * time.Millisecond
 	// memberChangeWait bounds the wait of a call without a deadline. The change goes on, and the next call joins it.
 	memberChangeWait = time.Minute
+	// memberSnapshotRate replaces the default of snapshot.rate, which suits a node that takes over a share in the
+	// background. A new member needs all shards, and the cluster lacks a vote until it has them.
+	memberSnapshotRate = "256MiB"
 )
 
 var memberChangeBackoff = retry.Backoff{Min: 10 * time.Millisecond, Max: 100 * time.Millisecond}
@@ -212,7 +215,22 @@ func (s *server) announceMember(ctx context.Context) {
 			return err != nil, err
 		})
 	}
+	_ = retry.Do(ctx, memberChangeBackoff, func() (again bool, err error) {
+		err = s.raiseSnapshotRate(ctx)
+		return err != nil, err
+	})
 	if ctx.Err() == nil && s.cfg.Ready != nil {
 		s.cfg.Ready(s.identity)
 	}
+}
+
+// raiseSnapshotRate leaves a value that an operator has set.
+func (s *server) raiseSnapshotRate(ctx context.Context) error {
+	values, err := await.Meta(ctx, s.node.Catalog().ListSettings)
+	isSet := func(v catalog.SettingValue) bool { return v.Name == catalog.SnapshotRate && v.Set }
+	if err != nil || slices.ContainsFunc(values, isSet) {
+		return err
+	}
+	_, err = s.admin.Load().SetSetting(ctx, &pb.SetSettingRequest{Name: catalog.SnapshotRate, Value: memberSnapshotRate})
+	return err
 }

@@ -291,6 +291,25 @@ func TestAWipedMemberJoinsUnderANewID(t *testing.T) {
 	b.expectList("b c a", 3)
 }
 
+func TestMembersCopyFasterUnlessAnOperatorSaysOtherwise(t *testing.T) {
+	n := newEtcdNodes(t, 1, 1)[0]
+	expectRate := func(want string) {
+		t.Helper()
+		q := &pb.ListSettingsRequest{}
+		all := must(pb.NewClusterClient(n.conn).ListSettings(t.Context(), q, grpc.WaitForReady(true))).Settings
+		rate := all[slices.IndexFunc(all, func(s *pb.Setting) bool { return s.Name == catalog.SnapshotRate })]
+		if rate.Value != want {
+			t.Fatalf("the rate is %s, want %s", rate.Value, want)
+		}
+	}
+	startEtcdNodes(n)
+	expectRate("256MiB")
+	must(pb.NewAdminClient(n.conn).SetSetting(t.Context(), &pb.SetSettingRequest{Name: catalog.SnapshotRate, Value: "40MiB"}))
+	n.stop()
+	startEtcdNodes(n)
+	expectRate("40MiB")
+}
+
 func TestFiveMembersAreFiveVoters(t *testing.T) {
 	cputest.Long(t)
 	nodes := newEtcdNodes(t, 5, 3)
