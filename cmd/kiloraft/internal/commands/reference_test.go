@@ -4,7 +4,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -21,20 +20,11 @@ import (
 var update = flag.Bool("update", false, "write the reference of flags into the manual")
 
 func TestManualHasAllFlags(t *testing.T) {
-	const page, marker = "../../../../docs/using/flags.md", "<!-- make generate writes the rest of this page. -->\n"
 	cc := cli.New(clitest.Build, nil, io.Discard, io.Discard, func(string) (string, bool) { return "", false })
 	all := All(cc, nil)
 	cc.Run(t.Context(), all, []string{"--help"}) // gives them their root
 	want := "\n## All commands\n" + flagTable(all[0].Root().PersistentFlags()) + commandSections(all)
-
-	content, err := os.ReadFile(page)
-	head, got, _ := strings.Cut(string(content), marker)
-	if err == nil && *update {
-		got, err = want, os.WriteFile(page, []byte(head+marker+want), 0o644)
-	}
-	if err != nil || got != want {
-		t.Errorf("%s is stale: run make generate (%v)", page, err)
-	}
+	clitest.CheckGenerated(t, "../../../../docs/using/flags.md", want, *update)
 }
 
 // commandSections leaves out the commands that only group others.
