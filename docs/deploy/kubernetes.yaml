@@ -79,7 +79,7 @@ spec:
             matchLabels: {app: kiloraft}
       containers:
         - name: kiloraft
-          image: "kiloraft:0.8.0"
+          image: "kiloraft:0.9.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

@@ -12,9 +12,10 @@ const (
 	V6 Version = 6
 	V7 Version = 7
 	V8 Version = 8
+	V9 Version = 9
 
 	// Newest is the newest version that this binary supports.
-	Newest = V8
+	Newest = V9
 
 	// ForTests is the newest version of some simulated nodes, and of no binary. It changes how a put is
 	// applied, so that the simulation has a version on whose effect replicas could disagree.
@@ -106,7 +107,6 @@ var All = []Entry{
 	{
 		Version: V8, Release: "0.8.0", PebbleFormat: 24,
 		Changes: []string{
-			// One line for each change.
 			"a backup marks where its clock went back, and reads when its record advanced; both need no finalization",
 			"a batch without operations on ranges may lie in more than 64 shards",
 			"nodes report the refusals that keep recurring, which needs no finalization",
@@ -125,6 +125,13 @@ var All = []Entry{
 			"the setting placement.leaders, and the record of the leaders' home; nodes report their round trips",
 			"datagrams that close a follower up to a revision",
 			"flags of reads whose replica chooses the revision, which need no finalization",
+		},
+	},
+	{
+		Version: V9, Release: "0.9.0", PebbleFormat: 24,
+		Changes: []string{
+			// One line for each change.
+			"store format 12, which differs from 11 only by its number",
 		},
 	},
 }

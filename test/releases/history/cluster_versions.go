@@ -19,4 +19,5 @@ var EarlierVersions = []EarlierVersion{
 	{clusterversion.V5, "a7140b4"},
 	{clusterversion.V6, "bba7206"},
 	{clusterversion.V7, Release51d00b4b},
+	{clusterversion.V8, Release34310602},
 }
