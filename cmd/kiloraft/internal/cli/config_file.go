@@ -129,9 +129,14 @@ func FlagTextOf(value *yaml.Node) (string, error) {
 		elements = value.Content
 	}
 	var texts []string
+	size := 0
 	for _, e := range elements {
 		if e = Unaliased(e); e.Kind != yaml.ScalarNode {
 			return "", errors.New("must be a value, or a list of values")
+		}
+		size += len(e.Value)
+		if size > configBytesMax {
+			return "", errors.New("is larger than 1 MiB with its aliases")
 		}
 		if e.Tag != "!!null" {
 			texts = append(texts, e.Value)

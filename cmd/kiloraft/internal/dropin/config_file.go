@@ -1,7 +1,9 @@
 package dropin
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 
@@ -9,6 +11,12 @@ import (
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/internal/input"
+)
+
+const (
+	fileBytesMax = 1 << 20
+	// fileKeysMax counts a key each time that an alias repeats it. etcd has about 150.
+	fileKeysMax = 2000
 )
 
 // sections has, for each nested mapping of the file, the prefixes that turn its keys into flags. The first that gives a
@@ -32,7 +40,12 @@ var restrictingKeys = map[string]string{
 
 // readFile reads etcd's YAML or JSON. As in etcd, an unknown key is no error, and the last of repeated keys counts.
 func (f *Flags) readFile(path string) error {
-	content, err := os.ReadFile(path)
+	file, err := os.Open(path)
+	if err != nil {
+		return fmt.Errorf("--config-file: %w", err)
+	}
+	defer file.Close()
+	content, err := io.ReadAll(io.LimitReader(file, fileBytesMax+1))
 	if err == nil {
 		err = f.parseFile(content)
 	}
@@ -43,6 +56,9 @@ func (f *Flags) readFile(path string) error {
 }
 
 func (f *Flags) parseFile(content []byte) error {
+	if len(content) > fileBytesMax {
+		return errors.New("it is larger than 1 MiB; is it the right file?")
+	}
 	content, err := input.DecodeText(content)
 	if err != nil {
 		return err
@@ -61,7 +77,10 @@ func (f *Flags) readMapping(section string, mapping *yaml.Node) error {
 	for i := 0; i+1 < len(mapping.Content); i += 2 {
 		key, value := strings.ToLower(mapping.Content[i].Value), cli.Unaliased(mapping.Content[i+1])
 		var err error
+		f.fileKeys++
 		switch {
+		case f.fileKeys > fileKeysMax:
+			err = fmt.Errorf("it has more than %d keys; is it the right file?", fileKeysMax)
 		case key == "<<" && value.Line < mapping.Line: // an anchor that stands earlier cannot lead back here
 			err = f.readMapping(section, value)
 		case key == "<<":
@@ -98,6 +117,6 @@ func (f *Flags) readKey(section, key string, value *yaml.Node) error {
 	if advice := restrictingKeys[name]; advice != "" && !isEmpty {
 		return fmt.Errorf("line %d: %s is not supported; leave it out: %s", value.Line, name, advice)
 	}
-	f.unknown = append(f.unknown, name)
+	f.unknown = append(f.unknown, fmt.Sprintf("%.100s", name))
 	return nil
 }

@@ -21,6 +21,8 @@ type Flags struct {
 	known   map[string]definition
 	given   map[string]string // by the name in the table; a boolean is "true" or "false"
 	unknown []string          // names of variables, or of keys in the file
+
+	fileKeys int // that were read
 }
 
 // Parse reads a command line, and variables in the form of os.Environ. It returns flag.ErrHelp after -h.
