@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/successor"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -117,18 +118,10 @@ func (n *nodeStats) isCandidate() bool { return n.live && n.state == shard.Servi
 // mayLead reports whether the node may be given leaders to balance load.
 func (n *nodeStats) mayLead() bool { return n.isCandidate() && !n.slow && !n.indexing && !n.away }
 
-// leadsBetterThan reports whether a leader is better off on n than on o.
-func (n *nodeStats) leadsBetterThan(o *nodeStats) bool {
-	if n.slow != o.slow {
-		return o.slow
-	}
-	if n.away != o.away {
-		return o.away
-	}
-	if n.indexing != o.indexing {
-		return o.indexing
-	}
-	return n.leaderCost < o.leaderCost || n.leaderCost == o.leaderCost && n.id < o.id
+// rank returns the rank of the node's voters that have caught up.
+func (n *nodeStats) rank() successor.Rank {
+	return successor.Rank{Draining: n.state != shard.Serving, Slow: n.slow, Away: n.away, Indexing: n.indexing,
+		Load: n.leaderCost, Node: n.id}
 }
 
 // NewPlan counts what is in v, which it does not keep.

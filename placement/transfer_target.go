@@ -6,25 +6,21 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// drainLeader decides to transfer leadership away from a node that is draining, leaving or slow.
+// drainLeader decides to transfer leadership to a voter that relieves the leader, whose node is draining, leaving or
+// slow. While placement is paused, leaders leave only the nodes that an operator has named.
 func (p *Plan) drainLeader(s *Shard) (Step, bool) {
-	n := p.node(s.Leader)
-	switch {
-	case n == nil:
-		return Step{}, false
-	case n.state != shard.Serving:
-		return p.transferLeader(s, nil)
-	case !n.slow || p.paused:
+	leader := p.node(s.Leader).rank()
+	if !leader.Draining && (!leader.Slow || p.paused) {
 		return Step{}, false
 	}
-	// A voter that is about to be removed would give the leadership back.
+	// A voter that is about to be removed would give the leadership back. A drain does not wait for another one.
 	var excluded []shard.Replica
-	if s.Relocation != nil {
+	if s.Relocation != nil && !leader.Draining {
 		if source, ok := s.Descriptor.ReplicaOn(s.Relocation.Source); ok {
 			excluded = append(excluded, source)
 		}
 	}
-	if target, _ := p.transferTarget(s, excluded); target == nil || target.slow {
+	if target, _ := p.transferTarget(s, excluded); target == nil || !target.rank().Relieves(leader) {
 		return Step{}, false
 	}
 	return p.transferLeader(s, excluded)
@@ -42,15 +38,14 @@ func (p *Plan) transferLeader(s *Shard, excluded []shard.Replica) (Step, bool) {
 }
 
 // transferTarget returns the voter that should lead instead of the leader: of those that have
-// caught up and are not excluded, the one on the candidate that is not slow, then at home, then not
-// indexing, then with the least load, then with the smallest ID. target is nil if there is none.
+// caught up and are not excluded, the one on the candidate with the best rank. target is nil if there is none.
 func (p *Plan) transferTarget(s *Shard, excluded []shard.Replica) (target *nodeStats, replica shard.ReplicaID) {
 	for _, r := range s.Descriptor.Replicas {
 		n := p.node(r.Node)
 		if r.Role != shard.Voter || n == nil || !n.isCandidate() || n.id == s.Leader || !s.caughtUp(r.ID) || slices.Contains(excluded, r) {
 			continue
 		}
-		if target == nil || n.leadsBetterThan(target) {
+		if target == nil || n.rank().Better(target.rank()) {
 			target, replica = n, r.ID
 		}
 	}

@@ -1,12 +1,14 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/successor"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
@@ -26,10 +28,6 @@ const (
 	// handOverReportTimeout is the time in which a node must answer to get leaders, besides the round trips of a
 	// new connection.
 	handOverReportTimeout = 500 * time.Millisecond
-	// slowNodeLeaders is more than any node leads.
-	slowNodeLeaders = 1 << 32
-	// farNodeLeaders is more than any node leads, and less than slowNodeLeaders.
-	farNodeLeaders = 1 << 30
 )
 
 // handOver moves the leaders off a node that is about to stop, so that no shard waits for an
@@ -93,8 +91,8 @@ func (h *handOver) round() {
 	case len(h.led()) == 0:
 		h.awaitSuccessors()
 	default:
-		h.findTargets(func(leaders map[shard.NodeID]uint64, late bool) {
-			h.handOverQueue.Submit(func() { h.transferAll(leaders, late) })
+		h.findTargets(func(targets nodeRanks, late bool) {
+			h.handOverQueue.Submit(func() { h.transferAll(targets, late) })
 		})
 	}
 }
@@ -116,50 +114,61 @@ func (h *handOver) lookForSuccessors() {
 	h.finish()
 }
 
-// findTargets asks the other nodes who can take leaders. done gets them with the number of shards
-// that each leads. Slow nodes count as leading the most, then those of other sites.
-// late: a node did not answer in time, and may the next time.
-func (h *handOver) findTargets(done func(leaders map[shard.NodeID]uint64, late bool)) {
-	leaders, late := make(map[shard.NodeID]uint64), false
-	slowPeers := [][]*pb.SlowPeer{h.prober.slowPeers()}
+// nodeRanks has the nodes that can take leaders.
+type nodeRanks map[shard.NodeID]successor.Rank
+
+// findTargets asks the other nodes who can take leaders. late: a node did not answer in time, and may the next time.
+func (h *handOver) findTargets(done func(targets nodeRanks, late bool)) {
+	var reports []*pb.NodeReportResponse
+	late := false
 	query, timeout := ReportQuery{Stopping: h.cfg.Identity.Node}, within(handOverReportTimeout+h.roundTrip.Times(4))
-	h.askForReports(h.others(), query, timeout, func(id shard.NodeID, r *pb.NodeReportResponse, err error) {
-		if err == nil && !r.Stopping {
-			leaders[id] = r.Node.Leaders
-			slowPeers = append(slowPeers, r.SlowPeers)
+	h.askForReports(h.others(), query, timeout, func(_ shard.NodeID, r *pb.NodeReportResponse, err error) {
+		if err == nil {
+			reports = append(reports, r)
 		}
 		late = late || errors.Is(err, context.DeadlineExceeded)
 	}, func() {
-		avoidSlowNodes(leaders, slowPeers)
-		avoidOtherSites(leaders, h.prober.roundTrips())
-		done(leaders, late)
+		own := &pb.NodeReportResponse{SlowPeers: h.prober.slowPeers(), RoundTrips: h.prober.roundTrips(),
+			Placement: describePlacement(h.driver.Summary())}
+		done(rankNodes(own, reports), late)
 	})
 }
 
-// avoidSlowNodes makes those the last choice that more than half of the others find slow, as in package
-// placement. slowPeers has one list from this node, and one from each that may get leaders.
-func avoidSlowNodes(leaders map[shard.NodeID]uint64, slowPeers [][]*pb.SlowPeer) {
-	for id := range leaders { //order-free: each is judged alone
-		votes := 0
-		for _, list := range slowPeers {
-			if slices.ContainsFunc(list, func(p *pb.SlowPeer) bool { return p.Node == uint64(id) }) {
-				votes++
-			}
-		}
-		if 2*votes > len(slowPeers)-1 { // the node has no say itself
-			leaders[id] += slowNodeLeaders
-		}
+// rankNodes ranks the other nodes that do not stop. Those of other sites count as away, so that leaders stay at home
+// if another node is there. A node learns of its own drain some seconds late, so placement's word goes first.
+func rankNodes(own *pb.NodeReportResponse, others []*pb.NodeReportResponse) nodeRanks {
+	all := append([]*pb.NodeReportResponse{own}, others...)
+	newest := slices.MaxFunc(all, func(a, b *pb.NodeReportResponse) int {
+		return cmp.Compare(a.Placement.GetTerm(), b.Placement.GetTerm())
+	})
+	states := map[uint64]string{}
+	for _, n := range newest.Placement.GetNodes() {
+		states[n.Id] = n.State
 	}
+	ranks, serving := nodeRanks{}, shard.Serving.String()
+	for _, r := range others {
+		if r.Stopping {
+			continue
+		}
+		id := r.Node.Id
+		away := slices.ContainsFunc(own.RoundTrips, func(p *pb.PeerRoundTrip) bool {
+			return p.Node == id && time.Duration(p.Nanoseconds) >= placement.SiteRoundTrip
+		})
+		ranks[shard.NodeID(id)] = successor.Rank{Draining: cmp.Or(states[id], r.Node.State, serving) != serving,
+			Slow: foundSlow(id, all), Away: away, Indexing: r.Indexing, Load: int64(r.Node.Leaders), Node: shard.NodeID(id)}
+	}
+	return ranks
 }
 
-// avoidOtherSites makes near nodes the first choice, so that leaders stay at home if another node is there.
-func avoidOtherSites(leaders map[shard.NodeID]uint64, roundTrips []*pb.PeerRoundTrip) {
-	for _, peer := range roundTrips {
-		id := shard.NodeID(peer.Node)
-		if _, mayLead := leaders[id]; mayLead && time.Duration(peer.Nanoseconds) >= placement.SiteRoundTrip {
-			leaders[id] += farNodeLeaders
+// foundSlow reports whether more than half of the others find a node slow, as in package placement.
+func foundSlow(id uint64, all []*pb.NodeReportResponse) bool {
+	votes := 0
+	for _, r := range all {
+		if slices.ContainsFunc(r.SlowPeers, func(p *pb.SlowPeer) bool { return p.Node == id }) {
+			votes++
 		}
 	}
+	return 2*votes > len(all)-1 // the node has no say itself
 }
 
 // handOverTransfer is one transfer of a round.
@@ -169,11 +178,11 @@ type handOverTransfer struct {
 }
 
 // transferAll transfers what can move now, and begins the next round at the end.
-func (h *handOver) transferAll(leaders map[shard.NodeID]uint64, late bool) {
+func (h *handOver) transferAll(targets nodeRanks, late bool) {
 	if h.over {
 		return
 	}
-	transfers := h.plan(leaders)
+	transfers := h.plan(targets)
 	switch {
 	case len(transfers) == 0 && late:
 		h.cfg.Env.AfterFunc(handOverPause, h.handOverQueue, h.round)
@@ -207,11 +216,11 @@ func (h *handOver) transferAll(leaders map[shard.NodeID]uint64, late bool) {
 }
 
 // plan returns the transfers of one round.
-func (h *handOver) plan(leaders map[shard.NodeID]uint64) (transfers []handOverTransfer) {
+func (h *handOver) plan(targets nodeRanks) (transfers []handOverTransfer) {
 	var meta []handOverTransfer
 	for _, r := range h.led() {
 		state, _ := r.State()
-		target, ok := handOverTarget(&state.Descriptor, r.Self(), r.Group().Status().Progress, h.failed[r], leaders)
+		target, ok := handOverTarget(state.Descriptor.Replicas, r.Group().Status().Progress, h.failed[r], targets)
 		if !ok {
 			continue
 		}
@@ -225,7 +234,9 @@ func (h *handOver) plan(leaders map[shard.NodeID]uint64) (transfers []handOverTr
 		}
 		if len(transfers) < transfersMax {
 			transfers = append(transfers, t)
-			leaders[target.Node]++
+			rank := targets[target.Node]
+			rank.Load++
+			targets[target.Node] = rank
 		}
 	}
 	if len(transfers) == 0 || h.stuck {
@@ -234,25 +245,21 @@ func (h *handOver) plan(leaders map[shard.NodeID]uint64) (transfers []handOverTr
 	return transfers
 }
 
-// handOverTarget returns the voter that should lead a shard instead of replica self: one that has not
-// failed to, and that has caught up, if there is one, on the node that leads the fewest shards. The
-// transfer itself checks the voter again.
-func handOverTarget(d *shard.Descriptor, self shard.ReplicaID, progress []raftgroup.Progress, failed []shard.ReplicaID, leaders map[shard.NodeID]uint64) (target shard.Replica, ok bool) {
-	targetDoubts := 0
-	for _, m := range d.Replicas {
-		count, mayLead := leaders[m.Node]
-		if !mayLead || m.ID == self || m.Role != shard.Voter && m.Role != shard.Incoming {
+// handOverTarget returns the voter with the best rank. The transfer itself checks the voter again.
+func handOverTarget(members []shard.Replica, progress []raftgroup.Progress, failed []shard.ReplicaID,
+	targets nodeRanks) (target shard.Replica, ok bool) {
+	var best successor.Rank
+	for _, m := range members {
+		rank, mayLead := targets[m.Node]
+		if !mayLead || (m.Role != shard.Voter && m.Role != shard.Incoming) {
 			continue
 		}
-		doubts := 0
-		if slices.Contains(failed, m.ID) {
-			doubts = 2
-		}
-		if slices.ContainsFunc(progress, func(p raftgroup.Progress) bool { return p.Replica == m.ID && (!p.Active || p.Snapshot) }) {
-			doubts++
-		}
-		if !ok || doubts < targetDoubts || doubts == targetDoubts && count < leaders[target.Node] {
-			target, targetDoubts, ok = m, doubts, true
+		rank.Failed = slices.Contains(failed, m.ID)
+		rank.Lagging = slices.ContainsFunc(progress, func(p raftgroup.Progress) bool {
+			return p.Replica == m.ID && (!p.Active || p.Snapshot)
+		})
+		if !ok || rank.Better(best) {
+			target, best, ok = m, rank, true
 		}
 	}
 	return target, ok

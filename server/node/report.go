@@ -129,9 +129,12 @@ func (n *Node) Report(q ReportQuery) *pb.NodeReportResponse {
 		report.Node.LargeKeys = n.largeKeys()
 		report.Quotas = n.QuotaUses()
 		report.Rates = n.describeRates()
-		if summary := n.driver.Summary(); summary != nil {
-			report.Placement = describePlacement(summary)
-		}
+	}
+	if q.Placement || q.Stopping != 0 {
+		report.Placement = describePlacement(n.driver.Summary())
+	}
+	if q.Stopping != 0 {
+		report.Node.State = n.standing.nodeState().String()
 	}
 	return report
 }
@@ -164,6 +167,9 @@ func (n *Node) Explain(q ReportQuery, report *pb.NodeReportResponse, done func(*
 }
 
 func describePlacement(s *driver.Summary) *pb.PlacementReport {
+	if s == nil {
+		return nil
+	}
 	r := &pb.PlacementReport{Term: s.Term, Paused: s.Tuning.Paused, Rebalance: s.Tuning.Rebalance, DeadAfterSeconds: s.Tuning.DeadAfter.Seconds(),
 		LowSpace: uint32(s.Tuning.LowSpace), FullSpace: uint32(s.Tuning.FullSpace), InitialShards: uint64(s.InitialShards)}
 	r.GatheredOn = uint64(s.GatheredOn)

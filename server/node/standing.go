@@ -73,6 +73,12 @@ func (s *standing) noteContactLocked(at time.Duration) {
 	s.contactAt = max(s.contactAt, at)
 }
 
+func (s *standing) nodeState() shard.NodeState {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.state
+}
+
 // contact returns since when the node has been in contact with the cluster, and whether that has ended.
 func (s *standing) contact(now time.Duration) (since time.Duration, cutOff bool) {
 	s.mu.Lock()
