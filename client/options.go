@@ -95,7 +95,7 @@ func WithProgress(f func(DeleteRangeResult)) CallOption {
 }
 
 // NewOperation returns an operation for one write. Its start revision is the newest one.
-// The operation can be repeated until that revision is older than the retention, or a minute after a Compact above it.
+// The operation can be repeated until that revision is older than the retention.
 func (c *Client) NewOperation(ctx context.Context) (Operation, error) {
 	start, err := c.Revision(ctx)
 	if err != nil {

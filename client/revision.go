@@ -10,7 +10,7 @@ import (
 
 // Revision returns the newest revision of the cluster. No write that was acknowledged before the call
 // has a larger one, and all that begin after it returns have. It can be read at (AtRevision,
-// ScanOptions.Revision) until it is older than the retention, or a minute after a Compact above it.
+// ScanOptions.Revision) until it is older than the retention.
 func (c *Client) Revision(ctx context.Context) (Revision, error) {
 	r, err := c.Revisions(ctx)
 	return r.Newest, err
@@ -30,7 +30,7 @@ func (c *Client) Revisions(ctx context.Context) (Revisions, error) {
 }
 
 // Compact makes r the compacted revision, and returns when that is durable. etcd's API refuses older
-// revisions from then on. This package reads them for another minute, within the retention. Then their
+// revisions from then on. This package reads them until they are older than the retention. Then their
 // space is freed, unless a watch or the continuous backup still needs them.
 //
 // The error is ErrCompacted if r is not above the compacted revision, and ErrFutureRevision if it is

@@ -199,7 +199,8 @@ func (s *server) checkAlone() error {
 		"loss of a majority see `kiloraft debug recover --help`, or restore a snapshot")
 }
 
-// announceMember waits until a member is ready, writes the settings of its flags, and calls Config.Ready.
+// announceMember waits until a member is ready, writes the settings of its flags, and calls Config.Ready. Below cluster
+// version 9 it then waits for the finalization.
 func (s *server) announceMember(ctx context.Context) {
 	if s.cfg.Member == nil {
 		return
@@ -209,6 +210,8 @@ func (s *server) announceMember(ctx context.Context) {
 		return
 	}
 	s.security.hold.members.Store(nil)
+	history := historyFlags{flags: s.cfg.Member, catalog: s.node.Catalog(), gate: s.engine.Gate()}
+	history.write(ctx)
 	for name, value := range s.cfg.Member.Settings {
 		_ = retry.Do(ctx, memberChangeBackoff, func() (again bool, err error) {
 			_, err = s.admin.Load().SetSetting(ctx, &pb.SetSettingRequest{Name: name, Value: value})
@@ -222,6 +225,7 @@ func (s *server) announceMember(ctx context.Context) {
 	if ctx.Err() == nil && s.cfg.Ready != nil {
 		s.cfg.Ready(s.identity)
 	}
+	history.writeWhenFinalized(ctx)
 }
 
 // raiseSnapshotRate leaves a value that an operator has set.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/autocompact"
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
@@ -308,6 +309,27 @@ func TestMembersCopyFasterUnlessAnOperatorSaysOtherwise(t *testing.T) {
 	n.stop()
 	startEtcdNodes(n)
 	expectRate("40MiB")
+}
+
+func TestMembersCompactAsTheirFlagsSay(t *testing.T) {
+	n := newEtcdNodes(t, 1, 1)[0]
+	n.cfg.Member.Compaction = autocompact.Policy{Period: time.Second}
+	startEtcdNodes(n)
+	put := &etcdpb.PutRequest{Key: []byte("k")}
+	first := must(n.Put(t.Context(), put, grpc.WaitForReady(true))).Header.Revision
+	must(n.Put(t.Context(), put))
+	clustertest.Eventually(t, "the first revision is compacted", func() error {
+		_, err := n.Range(t.Context(), &etcdpb.RangeRequest{Key: put.Key, Revision: first})
+		if !errors.Is(err, rpctypes.ErrGRPCCompacted) {
+			return errors.Join(errors.New("it is not"), err)
+		}
+		return nil
+	})
+	for _, s := range must(pb.NewClusterClient(n.conn).ListSettings(t.Context(), &pb.ListSettingsRequest{})).Settings {
+		if (s.Name == catalog.KVRetention && s.Set) || (s.Name == catalog.EtcdHistorySize && s.Value != "2GiB") {
+			t.Error(s)
+		}
+	}
 }
 
 func TestFiveMembersAreFiveVoters(t *testing.T) {

@@ -20,6 +20,9 @@ var pauses = map[string]struct{ value, effect string }{
 	catalog.KVDropRate:      {"0", "no garbage collection"},
 }
 
+// ownSettings follow from a cluster's machines and their flags, and not from its data.
+var ownSettings = []string{catalog.PlacementReplicas, catalog.EtcdCompaction, catalog.EtcdHistorySize}
+
 // whyNotSet returns why a setting of the source is left out, or "". has is the target's setting; nil: it has no such setting.
 func whyNotSet(name, value string, has *pb.Setting) string {
 	switch pause, known := pauses[name]; {
@@ -101,7 +104,7 @@ type SettingsOptions struct {
 }
 
 // ReplaceSettings gives a cluster in use the settings of a source, and all others their defaults. It returns the number
-// of changes. The number of replicas stays if it is set, and so does a pause: somebody who knows today's machines has
+// of changes. Those of ownSettings stay if they are set, and so does a pause: somebody who knows today's machines has
 // chosen them.
 func (t Target) ReplaceSettings(ctx context.Context, saved map[string]string, o SettingsOptions) (changed int, _ error) {
 	l := &loader{target: t, source: Source{Settings: map[string]string{}}}
@@ -112,7 +115,7 @@ func (t Target) ReplaceSettings(ctx context.Context, saved map[string]string, o 
 	for name, s := range has {
 		if !o.KeepOwn {
 			l.source.Settings[name] = s.Default
-			s.Set = s.Set && (name == catalog.PlacementReplicas || s.Value == pauses[name].value)
+			s.Set = s.Set && (slices.Contains(ownSettings, name) || s.Value == pauses[name].value)
 		}
 	}
 	maps.Copy(l.source.Settings, saved)

@@ -132,6 +132,7 @@ var All = []Entry{
 		Changes: []string{
 			// One line for each change.
 			"store format 12, which differs from 11 only by its number",
+			"the settings etcd.compaction and etcd.history_size",
 		},
 	},
 }

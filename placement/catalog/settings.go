@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/autocompact"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/internal/input"
@@ -22,6 +23,8 @@ import (
 const (
 	AuthTokenTTL       = "auth.token_ttl"
 	BackupHold         = "backup.hold"
+	EtcdCompaction     = "etcd.compaction"
+	EtcdHistorySize    = "etcd.history_size"
 	KVDropRate         = "kv.drop_rate"
 	KVRetention        = "kv.retention"
 	LogSlowRequests    = "log.slow_requests"
@@ -82,12 +85,26 @@ var leadersText = textSetting{
 	},
 }
 
+var compactionText = textSetting{
+	preset:  autocompact.Policy{}.String(),
+	allowed: autocompact.Allowed,
+	canonical: func(text string) (string, error) {
+		policy, err := autocompact.Parse(text)
+		return policy.String(), err
+	},
+}
+
 // settings has all settings in order of name. Bounds exclude only values that cannot work.
 var settings = []Setting{
 	{Name: AuthTokenTTL, Kind: SettingDuration, Default: int64(time.Hour), Min: int64(time.Second), Max: int64(30 * day), Since: clusterversion.V5,
 		Doc: "how long a token is valid after its login, and on each node after its last use there"},
 	{Name: BackupHold, Kind: SettingDuration, Default: int64(time.Hour), Min: int64(time.Second), Max: int64(30 * day), Off: true, Since: clusterversion.V6,
 		Doc: "how long beyond kv.retention old versions are kept for a continuous backup that is behind; 0s turns it off"},
+	// Nodes apply settings in this order. These precede kv.retention, which would compact without them.
+	{Name: EtcdCompaction, Kind: SettingText, text: &compactionText, Since: clusterversion.V9,
+		Doc: "how much history is kept unless a client compacts: that of kv.retention, all, a period or a count"},
+	{Name: EtcdHistorySize, Kind: SettingBytes, Max: 1 << 50, Since: clusterversion.V9,
+		Doc: "bytes of history on a node above which the oldest is dropped, down to kv.retention; 0 turns it off"},
 	{Name: KVDropRate, Kind: SettingInteger, Default: 50_000, Min: 0, Max: 10_000_000,
 		Doc: "old versions that garbage collection removes per second on each node; 0 pauses it"},
 	{Name: KVRetention, Kind: SettingDuration, Default: int64(10 * time.Minute), Min: int64(time.Second), Max: int64(30 * day),

@@ -119,7 +119,7 @@ func TestSettingValues(t *testing.T) {
 		{PlacementLeaders, "", "auto, any"}, {PlacementLeaders, "region=eu,region=us", "with spaces between"},
 		{PlacementLeaders, "auto zone=a", "auto, any"}, {PlacementLeaders, strings.Repeat("zone=a ", 200), "…"},
 		{PlacementPaused, "2", `placement.paused cannot be "2": it is false or true`}, {PlacementPaused, "", "false or true"},
-		{"kv.nope", "1", `setting "kv.nope" does not exist; there are auth.token_ttl, backup.hold, kv.drop_rate, kv.retention, log.slow_requests, merge.after, merge.size, placement.dead_after, placement.full_space, placement.leaders, placement.low_space, placement.moves_max, placement.paused, placement.rebalance, placement.replicas, shard.check_interval, snapshot.rate, split.load, split.size`}, {"", "1", "there are auth.token_ttl, backup.hold, kv.drop_rate"},
+		{"kv.nope", "1", `setting "kv.nope" does not exist; there are auth.token_ttl, backup.hold, etcd.compaction, etcd.history_size, kv.drop_rate, kv.retention, log.slow_requests, merge.after, merge.size, placement.dead_after, placement.full_space, placement.leaders, placement.low_space, placement.moves_max, placement.paused, placement.rebalance, placement.replicas, shard.check_interval, snapshot.rate, split.load, split.size`}, {"", "1", "there are auth.token_ttl, backup.hold, etcd.compaction, etcd.history_size, kv.drop_rate"},
 	} {
 		h := newFixture(t)
 		var invalid *shard.InvalidError
@@ -141,7 +141,7 @@ func TestSettingsAreDefaultsUntilSet(t *testing.T) {
 		t.Fatalf("%+v, %v", v, err)
 	}
 	got := mustList(h, h.ListSettings)
-	if len(got) != len(settings) || got[2].Set || got[3].Name != KVRetention || got[3].Value != int64(5*time.Second) || !got[3].Set || got[3].Err != nil {
+	if len(got) != len(settings) || got[4].Set || got[5].Name != KVRetention || got[5].Value != int64(5*time.Second) || !got[5].Set || got[5].Err != nil {
 		t.Fatalf("%+v", got)
 	}
 	if record := h.kv.Get([]byte("\x01set/kv.retention")); !bytes.Equal(record, []byte("\x015s")) {
@@ -157,7 +157,7 @@ func TestSettingsOfAnotherVersion(t *testing.T) {
 	h.kv.Put(settingKey(KVRetention), []byte("\x0210m"))
 	got := mustList(h, h.ListSettings)
 	var invalid *shard.InvalidError
-	if len(got) != len(settings) || !errors.As(got[2].Err, &invalid) || !errors.Is(got[3].Err, shard.ErrMalformed) {
+	if len(got) != len(settings) || !errors.As(got[4].Err, &invalid) || !errors.Is(got[5].Err, shard.ErrMalformed) {
 		t.Fatalf("%+v", got)
 	}
 	for _, v := range got {

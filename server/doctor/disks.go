@@ -8,6 +8,7 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/autocompact"
 	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement"
@@ -163,7 +164,12 @@ func checkOldVersions(s *clusterState, n *pb.NodeInfo) *Finding {
 	if old < minBytes || old < data {
 		return nil
 	}
-	return &Finding{Severity: Note, What: fmt.Sprintf("overwritten and deleted values take %s of its store, and current ones %s", words.Size(old), words.Size(data)) + largeKeysText(n),
+	f := &Finding{Severity: Note, What: fmt.Sprintf("overwritten and deleted values take %s of its store, and current ones %s", words.Size(old), words.Size(data)) + largeKeysText(n),
 		Doing: "they are removed after kv.retention, " + cmp.Or(s.setting(catalog.KVRetention), "which is not known now"),
 		Todo:  "if they take too much space, write these keys less often, or shorten the retention (`kiloraft settings set kv.retention 1m`)"}
+	if policy, _ := autocompact.Parse(s.setting(catalog.EtcdCompaction)); !policy.FollowsRetention() {
+		f.Doing += ", once they are compacted; etcd.compaction is " + policy.String()
+		f.Todo = "if they take too much space, run `etcdctl compact`, or give a short --auto-compaction-retention"
+	}
+	return f
 }

@@ -6,10 +6,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/autocompact"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
 	"github.com/kiloraft/kiloraft/storage"
@@ -25,6 +27,7 @@ import (
 //   - The retention gets shorter as the highest pressure rises, down to retentionFullMax. It is the
 //     same for all shards, so that a scan over several shards has one limit.
 //   - The hold for a backup that is behind shrinks in the same way, down to nothing.
+//   - So does the history that etcd.compaction keeps, and a client's Compact ends the retention early.
 //
 // A node that is low on space itself also leaves less garbage in its replicas.
 //
@@ -42,6 +45,7 @@ type disks struct {
 	limits placement.Limits // LowSpace and FullSpace are settings
 	// retention and backupHold are the settings. Those that apply may be shorter.
 	retention, backupHold time.Duration
+	compaction            autocompact.Rules // Policy and QuotaBytes are settings
 
 	own         atomic.Int32                       // this node's pressure
 	fullSpace   atomic.Int64                       // that of limits
@@ -104,6 +108,18 @@ func (d *disks) SetRetention(retention time.Duration) {
 // SetBackupHold sets the hold that applies while all disks have free space.
 func (d *disks) SetBackupHold(hold time.Duration) {
 	d.backupHold = hold
+	d.apply()
+}
+
+// SetCompaction sets etcd.compaction, which the catalog has checked.
+func (d *disks) SetCompaction(policy string) {
+	d.compaction.Policy, _ = autocompact.Parse(policy) // "" is the default
+	d.apply()
+}
+
+// SetHistorySize sets etcd.history_size.
+func (d *disks) SetHistorySize(bytes int64) {
+	d.compaction.QuotaBytes = bytes
 	d.apply()
 }
 
@@ -278,8 +294,20 @@ func (d *disks) apply() {
 		levels = d.currentLevels()
 	}
 	d.setLevels(levels)
+	d.compaction.Pressure, d.compaction.CompactEndsRetention = highest, highest > 0 || d.retentionIsEtcdsPeriod()
+	d.node.store.SetCompaction(d.compaction)
 	d.node.store.SetBackupHold(holdUnder(d.backupHold, highest))
 	d.node.store.SetRetention(retentionUnder(d.retention, highest))
+}
+
+// retentionIsEtcdsPeriod reports whether --auto-compaction-retention has raised kv.retention, as it does below cluster
+// version 9. Whoever gives hours there counts on Compact to free space.
+func (d *disks) retentionIsEtcdsPeriod() bool {
+	if m := d.node.cfg.Member; m == nil || m.Compaction.Period == 0 || d.node.gate().IsActive(clusterversion.V9) {
+		return false
+	}
+	setting, _ := catalog.FindSetting(catalog.KVRetention)
+	return d.retention > time.Duration(setting.Default)
 }
 
 // holdUnder returns the backup's hold that applies under a pressure, for the one that is set.

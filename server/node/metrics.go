@@ -93,6 +93,8 @@ func (n *Node) counters(engine *diskFigures, host raftgroup.HostStats, peers tra
 
 		counter("gc_thresholds_proposed_total", replicas.GCThresholdsProposed,
 			"GC thresholds proposed by this node as a leader."),
+		counter("history_drops_total", replicas.HistoryDrops,
+			"Compactions ahead of etcd.compaction, because of etcd.history_size or a disk that is low on space."),
 		counter("gc_runs_total", replicas.GCRuns, "Garbage collections of a replica."),
 		counter("versions_dropped_total", replicas.VersionsCollected, "Versions removed by garbage collection."),
 

@@ -28,6 +28,8 @@ type replicaSettings interface {
 type diskSettings interface {
 	SetRetention(d time.Duration)
 	SetBackupHold(d time.Duration)
+	SetCompaction(policy string)
+	SetHistorySize(bytes int64)
 	SetLowSpace(percent int64)
 	SetFullSpace(percent int64)
 }
@@ -100,6 +102,7 @@ func newSettings(parts tunables, list func(func([]catalog.SettingValue, error)),
 			catalog.AuthTokenTTL:    func(v int64) { parts.policy.setTokenTTL(time.Duration(v)) },
 			catalog.BackupHold:      func(v int64) { disks.SetBackupHold(time.Duration(v)) },
 			catalog.KVRetention:     func(v int64) { disks.SetRetention(time.Duration(v)) },
+			catalog.EtcdHistorySize: disks.SetHistorySize,
 			catalog.KVDropRate:      replicas.SetGCRate,
 			catalog.LogSlowRequests: func(v int64) { replicas.SetSlowRequests(time.Duration(v)) },
 			catalog.SnapshotRate:    transport.SetSnapshotRate,
@@ -134,6 +137,7 @@ func newSettings(parts tunables, list func(func([]catalog.SettingValue, error)),
 			},
 		},
 		textSetters: map[string]func(string){
+			catalog.EtcdCompaction:   disks.SetCompaction,
 			catalog.PlacementLeaders: func(v string) { s.setLeaders(v) },
 		},
 		applied: make(map[string]settingValue),

@@ -22,6 +22,12 @@ func (t *recordedTuning) SetRetention(d time.Duration) {
 func (t *recordedTuning) SetBackupHold(d time.Duration) {
 	t.calls = append(t.calls, fmt.Sprint("backup hold ", d))
 }
+func (t *recordedTuning) SetCompaction(policy string) {
+	t.calls = append(t.calls, "compaction "+policy)
+}
+func (t *recordedTuning) SetHistorySize(n int64) {
+	t.calls = append(t.calls, fmt.Sprint("history size ", n))
+}
 func (t *recordedTuning) SetLowSpace(percent int64) {
 	t.calls = append(t.calls, fmt.Sprint("low space ", percent))
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/autocompact"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/internal/maintenance"
@@ -31,15 +32,18 @@ const (
 	ReasonOtherIndex = maintenance.ReasonOtherIndex
 )
 
-// CompactionGrace is how long a revision stays readable after a client has compacted it, within the retention.
+// CompactionGrace is how long a revision stays readable after a client has compacted it on a disk that is low.
 const CompactionGrace = maintenance.CompactionGrace
 
-// SetRetention sets how long a revision stays readable after it was allocated, unless a client compacts it. It applies
+// SetRetention sets how long a revision stays readable after it was allocated. It applies
 // at once, to earlier revisions too, but a GC threshold never goes back. A negative d counts as 0.
 func (s *Store) SetRetention(d time.Duration) { s.maintenance.SetRetention(d) }
 
 // Retention returns what SetRetention has set.
 func (s *Store) Retention() time.Duration { return s.maintenance.Retention() }
+
+// SetCompaction sets when the node advances the compacted revision.
+func (s *Store) SetCompaction(rules autocompact.Rules) { s.maintenance.SetCompaction(rules) }
 
 // SetBackupPosition sets the revision up to which the continuous backup has saved the events; 0: there is no backup.
 func (s *Store) SetBackupPosition(position shard.Revision) { s.maintenance.SetBackupPosition(position) }

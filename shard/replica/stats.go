@@ -20,6 +20,7 @@ type Stats struct {
 	KeysWalked, KeysIndexed     uint64 // read by counts, and by builds of the indexes that spare counts that
 	KeysSwept                   uint64 // deleted by the steps of large deletes that this node has proposed
 	QuotaRefusals, QuotaKeys    uint64 // writes that met a full prefix; keys read by the counts for quotas
+	HistoryDrops                uint64 // compactions for space
 	GCThresholdsProposed        uint64
 	GCRuns                      uint64 // that went through a whole replica
 	VersionsCollected           uint64 // versions of keys that GC has removed
@@ -126,6 +127,7 @@ func (s *Store) Stats() Stats {
 	loadCounters(&stats, &s.stats.Stats)
 	loadCounters(&stats.Errors, &s.stats.Errors)
 	m := s.maintenance.Stats()
+	stats.HistoryDrops = s.maintenance.HistoryDrops()
 	stats.GCThresholdsProposed, stats.GCRuns = m.GCThresholdsProposed, m.GCRuns
 	stats.VersionsCollected, stats.QuotaKeys = m.VersionsCollected, s.maintenance.QuotaKeysCounted()
 	stats.Digests, stats.ChecksSame, stats.ChecksDiffer = m.Digests, m.ChecksSame, m.ChecksDiffer

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kiloraft/kiloraft/internal/autocompact"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -26,6 +27,10 @@ type Config struct {
 	Alone bool
 	// Settings are the cluster's settings that flags have given, by name. They are written at each start.
 	Settings map[string]string
+	// Compaction is --auto-compaction-mode and --auto-compaction-retention.
+	Compaction autocompact.Policy
+	// QuotaBytes is --quota-backend-bytes, and not negative; 0: it was not given.
+	QuotaBytes int64
 
 	// These matter only to a store without an identity.
 	InitialCluster []Peer // --initial-cluster, with this member, sorted by name

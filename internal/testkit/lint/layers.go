@@ -11,7 +11,7 @@ import (
 var layers = [][]string{
 	{"internal/words"},
 	{"internal/codec", "internal/clusterversion", "internal/input", "internal/env/memory"},
-	{"shard", "internal/env", "internal/auth"},
+	{"shard", "internal/env", "internal/auth", "internal/autocompact"},
 	{"internal/retry", "internal/successor"},
 	{"internal/limits", "internal/dialer/links", "internal/limits/refusals"},
 	{"storage/internal/disk", "internal/ratelimit"},
@@ -51,7 +51,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// Addresses need package net.
 	"internal/input/address": {imports: []string{"internal/input"}, importers: []string{"client", "server", "cmd"}},
 	// URLs need package net.
-	"internal/etcd/member": {imports: []string{"shard"}, importers: []string{"server", "server/node", "server/etcdapi", "server/internal/admin", "cmd", "test/sim", "internal/testkit/clustertest", "internal/etcd/takeover"}},
+	"internal/etcd/member": {imports: []string{"shard", "internal/autocompact"}, importers: []string{"server", "server/node", "server/etcdapi", "server/internal/admin", "cmd", "test/sim", "internal/testkit/clustertest", "internal/etcd/takeover"}},
 	// The data directory of etcd consists of real files.
 	"internal/etcd/datadir": {importers: []string{"server", "cmd", "internal/etcd/takeover"}},
 	// Snapshots of etcd need real files.

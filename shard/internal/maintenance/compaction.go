@@ -3,6 +3,7 @@ package maintenance
 import (
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/autocompact"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -16,12 +17,15 @@ import (
 // a leader's due revision back, the node advances C to its newest due one. The thresholds follow at the next
 // tick.
 //
-// A client's compaction makes its revision due, too: it is released when this node has known of it for CompactionGrace.
-// Until then retried writes find their earlier attempts, and scans and transactions that are under way can end.
+// With another policy in etcd.compaction, the retention does not advance C. Clients do, or the policy's schedule, or
+// the bound on the history (auto_compaction.go). A threshold still waits for both the retention and C.
+//
+// So a client's compaction frees nothing within the retention, but for Rules.CompactEndsRetention. Then it is released
+// when this node has known of it for CompactionGrace, in which scans, transactions and retries can end.
 // Watches that are behind and the backup hold a released revision like any other.
 //
-// C is never above the newest revision, so the cluster's last write is held back until there is another. The
-// node with its leader reads C again once per retention. No other node of an idle cluster sends anything.
+// C is never above the newest revision, so the cluster's last write is held back until there is another. By default
+// the node with its leader reads C again once per retention. No other node of an idle cluster sends anything.
 // But if that write was a large delete, or a disk is low on space, the node spends a revision to free the space.
 //
 // The maintenance queue owns the fields.
@@ -35,10 +39,13 @@ type compaction struct {
 	requested   shard.Revision // by a client
 	requestedAt time.Duration  // when this node learned that
 	released    shard.Revision // the last requested one whose grace has passed
+
+	schedule compactionSchedule
+	bound    historyBound
 }
 
-// CompactionGrace is how long a revision stays readable after a client has compacted it, unless the retention ends
-// first. Idle sessions learn a new start revision with each tick, so it is at least twice tickIntervalMax.
+// CompactionGrace is how long a revision stays readable after a compaction that ends the retention early.
+// Idle sessions learn a new start revision with each tick, so it is at least twice tickIntervalMax.
 const CompactionGrace = time.Minute
 
 // heldBackKeysMax is the number of deleted keys of a node whose versions may stay for as long as the cluster is idle.
@@ -50,21 +57,27 @@ func (c *compaction) advanceThresholds(now, retention time.Duration) {
 		c.aged = c.learned
 	}
 	c.followRequests(now, min(retention, CompactionGrace))
+	rules, released := c.m.rules.Load(), shard.Revision(0)
+	if rules.CompactEndsRetention {
+		released = c.released
+	}
 	var written uint64
 	var due, dueOfLeaders shard.Revision
 	var heldBack uint64 // deleted keys that wait for C
 	for _, t := range c.m.cfg.Store.Trackers() {
 		s, _ := t.replica.State()
 		t.history.record(&s, now, retention)
-		t.history.noteRelease(&s, c.released)
+		if released != 0 || !rules.FollowsRetention() {
+			t.history.estimateReached(&s)
+		}
 		written += t.history.newVersions(&s)
-		t.proposeThreshold(now-retention, c.released, c.aged)
+		t.proposeThreshold(rules, now-retention, released, c.aged)
 		if deleted := t.gc.deleted; deleted.UpTo == c.learned {
 			heldBack += deleted.Keys
 		}
 		own := t.history.revisionAt(now-retention, shard.MaxRevision)
-		if s.LastRevision == c.released && s.GCThreshold < c.released {
-			own = c.released
+		if s.LastRevision == released && s.GCThreshold < released {
+			own = released
 		}
 		if due = max(due, own); t.replica.Status().Leading {
 			dueOfLeaders = max(dueOfLeaders, own)
@@ -72,14 +85,37 @@ func (c *compaction) advanceThresholds(now, retention time.Duration) {
 	}
 	c.m.pacer.tick(now, written)
 	switch {
-	case c.asking || c.aged != c.learned || due == 0:
-	case due == c.learned && (heldBack > heldBackKeysMax || c.m.diskPressure.Load() > 0 || c.m.cfg.Store.AnyDiskFull()):
+	case c.asking || c.aged != c.learned:
+	case due != 0 && due == c.learned &&
+		(heldBack > heldBackKeysMax || c.m.diskPressure.Load() > 0 || c.m.cfg.Store.AnyDiskFull()):
 		c.advancePast(due)
+	case !rules.FollowsRetention():
+		c.followPolicy(rules, now, due)
 	case dueOfLeaders == 0 || dueOfLeaders < c.learned:
 	case due > c.learned || now-c.learnedAt >= retention:
 		c.asking = true
 		c.m.cfg.Revisions.Compact(due, c.answered)
 	}
+}
+
+// followPolicy advances C as far as the rules demand. It asks in any case, to learn how far others have. Only the meta
+// shard's leader follows the schedule. Each node bounds its own history, but not beyond due, which would free nothing.
+func (c *compaction) followPolicy(rules *autocompact.Rules, now time.Duration, due shard.Revision) {
+	revisions, trackers := c.m.cfg.Revisions, c.m.cfg.Store.Trackers()
+	scheduled := c.schedule.advance(rules.Policy, now, c.m.cfg.Store.Activity().Newest)
+	target := c.learned
+	if !rules.Off && len(trackers) > 0 && trackers[0].shardID == shard.MetaID && trackers[0].replica.Status().Leading {
+		target = max(target, scheduled)
+		revisions.Allocate(0, func(shard.Revision, error) {}) // so Newest includes the shards that are not here
+	}
+	bounded := c.bound.target(rules, trackers, c.learned, due)
+	c.asking = true
+	revisions.Compact(max(target, bounded), func(compacted shard.Revision, err error) {
+		if err == nil && bounded > target && compacted == bounded {
+			c.m.cfg.Queue.Submit(func() { c.bound.report(c.m, rules, compacted) })
+		}
+		c.answered(compacted, err)
+	})
 }
 
 // followRequests releases the requested compaction when its grace has passed, and then takes the next one.

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/autocompact"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -92,6 +93,7 @@ func TestFullDiskOfAFollowerCollectsAfterTheLastWrite(t *testing.T) {
 // newRequestTest returns the only shard of a cluster with a long retention. A client has compacted at revision 100.
 func newRequestTest(t *testing.T, write func(r *fakeReplica)) (*testStore, *fakeReplica) {
 	h := newTestStore(t, 24*time.Hour)
+	h.SetCompaction(autocompact.Rules{CompactEndsRetention: true})
 	h.revisions.alone = true
 	r := h.addShard(7, "\x02b", "\x02m")
 	r.put("\x02k", "value")
@@ -155,6 +157,7 @@ func TestRequestedCompactionAtTheLastWriteFreesALargeDelete(t *testing.T) {
 
 func TestRequestedCompactionLeavesAShardWithoutVersionsAlone(t *testing.T) {
 	h := newTestStore(t, longRetention)
+	h.SetCompaction(autocompact.Rules{CompactEndsRetention: true})
 	r := h.addShard(7, "\x02b", "\x02m")
 	r.state.LastRevision, h.requested = shard.InitialRevision, 100
 	h.runFor(5 * CompactionGrace)

@@ -11,7 +11,8 @@
 // node advances the cluster's compacted revision above it (compaction.go). Stale entries of the index of leased keys are
 // removed, too (lease_sweep.go).
 //
-// A client's compaction raises the thresholds after CompactionGrace, without waiting for the retention.
+// The setting etcd.compaction can leave the compacted revision to clients or to a schedule, within a bound on the
+// history's size (auto_compaction.go). A version goes when it is both compacted and older than the retention.
 //
 // Watches that are behind, and the position of the continuous backup, hold a threshold back for a bounded time. They do not
 // hold the compacted revision back, which native watches and scans ignore.

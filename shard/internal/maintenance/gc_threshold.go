@@ -1,9 +1,11 @@
 package maintenance
 
 import (
+	"bytes"
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/autocompact"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -22,13 +24,16 @@ import (
 // revision. So a new leader can advance the threshold at once. Otherwise a shard whose leader
 // changes more often than once per retention would keep all versions.
 //
-// The maintenance queue owns the fields, except proposing.
+// The maintenance queue owns the fields, except the atomic ones.
 type revisionHistory struct {
 	samples []revisionSample // oldest first; times and revisions strictly increase
 	reached revisionSample   // the newest sample that is not above the GC threshold
 	written uint64           // versions, at the last tick
+	bytes   uint64           // likewise
+	end     []byte           // of the span, likewise
 
-	proposing atomic.Bool // a threshold is in flight
+	proposing atomic.Bool   // a threshold is in flight
+	goneBytes atomic.Uint64 // written, and not in the tables when the replica was loaded or replaced
 }
 
 type revisionSample struct {
@@ -45,6 +50,7 @@ const revisionSamplesMax = 32
 // record takes a sample if the replica's last revision is newer than that of the last sample,
 // and drops the samples that the threshold has reached.
 func (h *revisionHistory) record(s *storage.ReplicaState, now, retention time.Duration) {
+	h.skipMerged(s)
 	if s.LastRevision <= shard.InitialRevision {
 		return
 	}
@@ -70,17 +76,16 @@ func (h *revisionHistory) record(s *storage.ReplicaState, now, retention time.Du
 	}
 }
 
-// noteRelease estimates what was written up to a threshold that has followed a client's compaction. That lies between
-// two samples, which may be hours apart.
-func (h *revisionHistory) noteRelease(s *storage.ReplicaState, released shard.Revision) {
-	r := &h.reached
-	if r.revision >= s.GCThreshold || s.GCThreshold >= s.LastRevision || s.GCThreshold > released ||
-		s.GCThreshold+1 < released {
-		return
+// skipMerged moves all that a merge has added to the replica's bytes below the threshold. It is the total of the other
+// shard's life, and would count as recent history.
+func (h *revisionHistory) skipMerged(s *storage.ReplicaState) {
+	if end := s.Descriptor.Span.End; h.end != nil && bytes.Compare(end, h.end) > 0 && s.Bytes > h.bytes {
+		h.reached.bytes += s.Bytes - h.bytes
+		for i := range h.samples {
+			h.samples[i].bytes += s.Bytes - h.bytes
+		}
 	}
-	fraction := float64(s.GCThreshold-r.revision) / float64(s.LastRevision-r.revision)
-	between := func(low, high uint64) uint64 { return low + uint64(fraction*float64(max(high, low)-low)) }
-	r.revision, r.versions, r.bytes = s.GCThreshold, between(r.versions, s.Versions), between(r.bytes, s.Bytes)
+	h.end, h.bytes = s.Descriptor.Span.End, s.Bytes
 }
 
 // newVersions returns how many versions the replica has written since the last call.
@@ -139,24 +144,30 @@ const watchHoldMax = time.Minute
 // allowedByBackup returns the highest threshold that the continuous backup allows. Its watch does not say that: no shard has one
 // while the process restarts or a standby takes over. A backup that stays away must not fill the disks, so the hold is bounded,
 // and the backup begins a new chain if it returns later.
-func (t *Tracker) allowedByBackup(until time.Duration, compacted shard.Revision) shard.Revision {
+func (t *Tracker) allowedByBackup(until time.Duration, limit shard.Revision) shard.Revision {
 	position := shard.Revision(t.m.backupPosition.Load())
 	if position == 0 {
 		return shard.MaxRevision
 	}
-	return max(position, t.history.revisionAt(until-t.m.BackupHold(), compacted))
+	return max(position, t.history.revisionAt(until-t.m.BackupHold(), limit))
 }
 
 // proposeThreshold proposes as the GC threshold the newest sample that was taken at or before
 // until, or released if that is newer, if this replica leads and the threshold is lower. It stays below compacted.
-func (t *Tracker) proposeThreshold(until time.Duration, released, compacted shard.Revision) {
+func (t *Tracker) proposeThreshold(rules *autocompact.Rules, until time.Duration, released, compacted shard.Revision) {
 	h, status := &t.history, t.replica.Status()
-	due := h.revisionAt(until, compacted)
+	limit := compacted
+	if !rules.FollowsRetention() {
+		limit = shard.MaxRevision // the next compaction may never come, so the threshold does not wait at a sample
+	}
+	due := h.revisionAt(until, limit)
 	if status.LastRevision > shard.InitialRevision { // else the shard has no versions, like the meta shard
 		due = max(due, min(released, status.LastRevision))
 	}
-	threshold := max(min(due, status.NeededByWatches), h.revisionAt(until-watchHoldMax, compacted))
-	threshold = min(threshold, t.allowedByBackup(until, compacted), max(compacted, 1)-1)
+	threshold := max(min(due, status.NeededByWatches), h.revisionAt(until-watchHoldMax, limit))
+	// The backup's hold begins after the retention or the period, whichever is longer.
+	until -= max(rules.Period/100*time.Duration(100-rules.Pressure)-t.m.Retention(), 0)
+	threshold = min(threshold, t.allowedByBackup(until, limit), max(compacted, 1)-1)
 	if !status.Leading || status.Descriptor == nil || status.Descriptor.IsFrozen() || threshold <= status.GCThreshold || !h.proposing.CompareAndSwap(false, true) {
 		return
 	}

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/autocompact"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -37,6 +38,9 @@ type Manager struct {
 	pacer    Pacer
 	stats    struct{ gcThresholdsProposed, gcRuns, versionsCollected, digests, checksSame, checksDiffer atomic.Uint64 }
 
+	historyDrops atomic.Uint64
+
+	rules     atomic.Pointer[autocompact.Rules]
 	retention atomic.Int64 // nanoseconds
 	gcRate    atomic.Int64 // versions per second; 0: paused
 	closed    atomic.Bool
@@ -64,8 +68,8 @@ type view interface {
 	Close() error
 }
 
-// The interval between ticks is a tenth of the retention, within these bounds. A GC threshold
-// lags behind the retention by two or three ticks.
+// The interval between ticks is a tenth of the retention or of a shorter period of compaction, within these bounds.
+// A GC threshold lags behind the retention by two or three ticks.
 const (
 	tickIntervalMin = 100 * time.Millisecond
 	tickIntervalMax = 30 * time.Second
@@ -74,6 +78,7 @@ const (
 // NewManager returns a manager that has begun to tick. The caller closes it.
 func NewManager(cfg Config) *Manager {
 	m := &Manager{cfg: cfg, openView: func() view { return cfg.Engine.NewView() }}
+	m.rules.Store(new(autocompact.Rules))
 	m.retention.Store(int64(cfg.Retention))
 	m.gcRate.Store(max(cfg.GCRate, 0))
 	m.SetCheckInterval(cfg.CheckInterval)
@@ -121,6 +126,16 @@ func (m *Manager) SetRetention(d time.Duration) {
 // Retention returns what SetRetention has set.
 func (m *Manager) Retention() time.Duration { return time.Duration(m.retention.Load()) }
 
+// SetCompaction sets the rules of automatic compaction, and ticks at once if their policy changes.
+func (m *Manager) SetCompaction(rules autocompact.Rules) {
+	if m.rules.Swap(&rules).Policy != rules.Policy {
+		m.cfg.Queue.Submit(m.tick)
+	}
+}
+
+// HistoryDrops counts this node's compactions for space.
+func (m *Manager) HistoryDrops() uint64 { return m.historyDrops.Load() }
+
 // SetBackupPosition sets the revision up to which the continuous backup has saved the events; 0: there is no backup.
 func (m *Manager) SetBackupPosition(position shard.Revision) {
 	m.backupPosition.Store(uint64(position))
@@ -142,7 +157,11 @@ func (m *Manager) SetGCRate(versions int64) {
 
 // interval returns the time between two ticks.
 func (m *Manager) interval() time.Duration {
-	return min(max(time.Duration(m.retention.Load())/10, tickIntervalMin), tickIntervalMax)
+	shortest := m.Retention()
+	if period := m.rules.Load().Period; period > 0 {
+		shortest = min(shortest, period)
+	}
+	return min(max(shortest/10, tickIntervalMin), tickIntervalMax)
 }
 
 func (m *Manager) arm() {

@@ -77,6 +77,7 @@ func (t *Tracker) EstimateFromTables() {
 		// After an error the total stays. Whoever reads the data next reports it.
 		if stored, err := t.m.cfg.Engine.SpanBytes(s.Descriptor.Span); err == nil {
 			stored = min(stored, s.Bytes)
+			t.history.goneBytes.Store(s.Bytes - stored)
 			e = newSizeEstimate(uint64(float64(s.Versions)*float64(stored)/float64(s.Bytes)), stored, fromTables, &s)
 		}
 	}

@@ -185,7 +185,7 @@ func TestSettingsOfFlags(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for args, want := range map[string]string{
 		"": "map[]",
-		"--auto-compaction-retention 8 --auth-token-ttl 30":                "map[auth.token_ttl:30s kv.retention:28800s]",
+		"--auto-compaction-retention 8 --auth-token-ttl 30":                "map[auth.token_ttl:30s]",
 		"--auto-compaction-retention 1000 --auto-compaction-mode revision": "map[]",
 		"--auth-token jwt,priv-key=k,ttl=10m":                              "map[auth.token_ttl:600s]",
 	} {

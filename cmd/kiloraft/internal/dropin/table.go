@@ -47,7 +47,8 @@ var table = []row{
 	{honoured, "auth-token=simple auth-token-ttl", "the lifetime sets auth.token_ttl at each start, and counts from " +
 		"a token's last use; the keys of jwt are not used, and jwt without priv-key is refused"},
 	{honoured, "auto-compaction-mode=periodic auto-compaction-retention=0",
-		"a periodic retention sets kv.retention at each start; 0 and the mode revision leave that setting as it is"},
+		"they set etcd.compaction at each start"},
+	{honoured, "quota-backend-bytes", "sets etcd.history_size at each start: it bounds history, and refuses no write"},
 	{honoured, "watch-progress-notify-interval", "the default is 5s"},
 	{honoured, "log-level=info debug? log-format=json log-outputs=default log-output", ""},
 	{honoured, "max-request-bytes max-txn-ops", "Kiloraft's limits apply, and higher values are refused"},
@@ -59,7 +60,6 @@ var table = []row{
 		"strict-reconfig-check?", "raft needs no tuning, and changes of members are always checked"},
 	{ignored, "backend-batch-interval backend-batch-limit backend-bbolt-freelist-type compaction-batch-limit " +
 		"compaction-sleep-interval bootstrap-defrag-threshold-megabytes memory-mlock?", "there is no bbolt"},
-	{ignored, "quota-backend-bytes", "the disk is the limit; `kiloraft limit` bounds a prefix"},
 	{ignored, "unsafe-no-fsync?", "writes are always synced"},
 	{ignored, "feature-gates initial-corrupt-check? corrupt-check-time compact-hash-check-enabled? " +
 		"compact-hash-check-time enable-lease-checkpoint? enable-lease-checkpoint-persist? downgrade-check-time " +

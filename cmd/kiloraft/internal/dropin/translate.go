@@ -64,7 +64,7 @@ func (f *Flags) translate(ctx context.Context, n *Node, log *slog.Logger) (err e
 	if c.Member.Settings, err = f.settings(); err != nil {
 		return err
 	}
-	return cmp.Or(f.peerPort(n), f.clientPort(n))
+	return cmp.Or(f.history(c.Member), f.peerPort(n), f.clientPort(n))
 }
 
 // settings returns the cluster's settings that flags have given.
@@ -84,17 +84,9 @@ func (f *Flags) settings() (map[string]string, error) {
 	case f.Given("auth-token-ttl"):
 		tokenTTL = f.Text("auth-token-ttl") + "s"
 	}
-	retention := f.Text("auto-compaction-retention")
-	if _, err := strconv.Atoi(retention); err == nil {
-		retention += "h"
-	}
-	if f.Text("auto-compaction-mode") != "periodic" {
-		retention = ""
-	}
 	settings := map[string]string{}
 	for _, s := range []struct{ flag, name, value string }{
 		{"the lifetime of tokens", catalog.AuthTokenTTL, tokenTTL},
-		{"--auto-compaction-retention", catalog.KVRetention, retention},
 	} {
 		d, err := time.ParseDuration(cmp.Or(s.value, "0"))
 		if err != nil || d < 0 {

@@ -1,0 +1,50 @@
+package dropin
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"strconv"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/autocompact"
+	"github.com/kiloraft/kiloraft/internal/etcd/member"
+)
+
+// history gives a member the flags that say how much history is kept.
+func (f *Flags) history(m *member.Config) (err error) {
+	quota := cmp.Or(f.Text("quota-backend-bytes"), "0")
+	if m.QuotaBytes, err = strconv.ParseInt(quota, 0, 64); err != nil {
+		return fmt.Errorf("--quota-backend-bytes is %q, and must be a number of bytes", quota)
+	}
+	if m.QuotaBytes < 0 { // etcd has no quota then
+		m.QuotaBytes = math.MaxInt64
+	}
+	m.Compaction, err = compactionPolicy(f.Text("auto-compaction-mode"), f.Text("auto-compaction-retention"))
+	return err
+}
+
+// compactionPolicy reads the flags as etcd does. That takes the nanoseconds of a duration for a count of revisions, and
+// up to 3.5 a number without a mode for 0.
+func compactionPolicy(mode, retention string) (autocompact.Policy, error) {
+	count, countErr := strconv.ParseInt(cmp.Or(retention, "0"), 10, 64)
+	period, periodErr := time.ParseDuration(retention)
+	if countErr == nil {
+		period = time.Duration(min(count, int64(autocompact.PeriodMax/time.Hour))) * time.Hour
+	} else {
+		count = int64(period)
+	}
+	switch {
+	case mode != "periodic" && mode != "revision" && mode != "":
+		return autocompact.Policy{}, fmt.Errorf("--auto-compaction-mode is %q, and must be periodic or revision", mode)
+	case count < 0 || (countErr != nil && periodErr != nil):
+		return autocompact.Policy{}, fmt.Errorf("--auto-compaction-retention is %q, and must be a duration, like 10m, "+
+			"or a number of hours or revisions", retention)
+	case count == 0 || (mode == "" && countErr == nil):
+		return autocompact.Policy{Off: true}, nil
+	case mode == "revision":
+		return autocompact.Policy{Revisions: uint64(count)}, nil
+	}
+	period = min(max(period, autocompact.PeriodMin), autocompact.PeriodMax)
+	return autocompact.Policy{Period: period.Truncate(time.Second)}, nil
+}

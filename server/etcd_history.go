@@ -1,0 +1,109 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/etcd/member"
+	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/server/internal/await"
+)
+
+// historyFlags writes etcd's flags for compaction and quota into the cluster's settings.
+//
+// Cluster version 8 has no settings for them. There a period goes into kv.retention, which a Compact then cuts short
+// (server/node/disks.go). After the finalization the period moves to etcd.compaction. Such a cluster has always been
+// compacted, and has had no quota, so flags that are left out do not give it etcd's defaults.
+type historyFlags struct {
+	flags   *member.Config
+	catalog *catalog.Catalog
+	gate    *clusterversion.Gate
+
+	unfinalized bool // write has found the cluster below version 9
+}
+
+const (
+	etcdQuotaBytes   = 2 << 30 // the default of --quota-backend-bytes
+	finalizationPoll = time.Second
+)
+
+// write returns when the settings are written, or ctx has ended.
+func (h *historyFlags) write(ctx context.Context) {
+	_ = retry.Do(ctx, memberChangeBackoff, func() (again bool, err error) {
+		err = h.writeOnce(ctx)
+		return err != nil, err
+	})
+}
+
+// writeWhenFinalized writes the settings again once version 9 is active, if it was not before.
+func (h *historyFlags) writeWhenFinalized(ctx context.Context) {
+	for h.unfinalized && ctx.Err() == nil {
+		if h.gate.IsActive(clusterversion.V9) {
+			h.write(ctx)
+		}
+		select {
+		case <-time.After(finalizationPoll):
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (h *historyFlags) writeOnce(ctx context.Context) error {
+	version, err := await.Meta(ctx, h.catalog.ClusterVersion)
+	if err != nil {
+		return err
+	}
+	values, err := await.Meta(ctx, h.catalog.ListSettings)
+	if err != nil {
+		return err
+	}
+	// The gate lags after a start, and the record after the founding.
+	finalized := max(version.Active, h.gate.State().Active) >= clusterversion.V9
+	for _, c := range h.changes(values, finalized) {
+		set := func(done func(catalog.SettingValue, error)) { h.catalog.SetSetting(c.name, c.value, done) }
+		if _, err := await.MetaWrite(ctx, set); err != nil {
+			return err
+		}
+	}
+	h.unfinalized = !finalized
+	return nil
+}
+
+type settingChange struct{ name, value string }
+
+// changes returns what to write, in order. etcd.history_size is last: its record shows that the period has moved.
+func (h *historyFlags) changes(values []catalog.SettingValue, finalized bool) (changes []settingChange) {
+	find := func(name string) *catalog.SettingValue {
+		return &values[slices.IndexFunc(values, func(v catalog.SettingValue) bool { return v.Name == name })]
+	}
+	compaction, size, retention := find(catalog.EtcdCompaction), find(catalog.EtcdHistorySize), find(catalog.KVRetention)
+	period := min(int64(h.flags.Compaction.Period), retention.Max)
+	if !finalized {
+		if period > 0 {
+			changes = append(changes, settingChange{retention.Name, retention.Format(period)})
+		}
+		return changes
+	}
+	// Members set snapshot.rate after these settings, so only a cluster of version 8 has it without them.
+	upgraded := h.unfinalized || (find(catalog.SnapshotRate).Set && !size.Set)
+	follow := func(v *catalog.SettingValue, given bool, value string) {
+		switch preset := v.Format(v.Default); {
+		case !given && upgraded && !v.Set:
+			changes = append(changes, settingChange{v.Name, preset})
+		case given || !v.Set || (!upgraded && v.Canonical() != preset):
+			changes = append(changes, settingChange{v.Name, value})
+		}
+	}
+	follow(compaction, !h.flags.Compaction.Off, h.flags.Compaction.String())
+	if upgraded && retention.Value == period && period > retention.Default {
+		changes = append(changes, settingChange{retention.Name, retention.Format(retention.Default)})
+	}
+	quota := min(cmp.Or(h.flags.QuotaBytes, etcdQuotaBytes), size.Max)
+	follow(size, h.flags.QuotaBytes != 0, strconv.FormatInt(quota, 10))
+	return changes
+}
