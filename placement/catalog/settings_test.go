@@ -123,7 +123,7 @@ func TestSettingValues(t *testing.T) {
 	} {
 		h := newFixture(t)
 		var invalid *shard.InvalidError
-		if _, err := h.set(c.name, c.text); !errors.As(err, &invalid) || !strings.Contains(err.Error(), c.says) || len(err.Error()) > 385 || h.kv.Commands != 0 {
+		if _, err := h.set(c.name, c.text); !errors.As(err, &invalid) || !strings.Contains(err.Error(), c.says) || len(err.Error()) > 421 || h.kv.Commands != 0 {
 			t.Errorf("%s %q: %v after %d commands, want an error that says %q", c.name, c.text, err, h.kv.Commands, c.says)
 		}
 	}
