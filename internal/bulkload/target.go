@@ -106,3 +106,7 @@ func (t Target) CheckVersion(ctx context.Context) error {
 	}
 	return err
 }
+
+// StrictOrderKeysMax bounds the keys to which puts give create revisions of their own without being asked, where a
+// cluster cannot be loaded. Each takes a round trip.
+const StrictOrderKeysMax = 10_000

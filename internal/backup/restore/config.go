@@ -17,8 +17,10 @@ type Config struct {
 	// the same distance, although that leads to a later time now.
 	Ago     time.Duration
 	Command string // that repeats the restore, without secrets; status shows it
-	TempDir string // for the events since the full backup; "": os.TempDir
+	TempDir string // for the events since the full backup, and the keys that puts create; "": os.TempDir
 	DryRun  bool   // read and check everything, and change nothing
+	// StrictOrder gives keys that had different create revisions different ones, however many there are.
+	StrictOrder bool
 
 	Planned  func(Point) // is called once, before the work
 	Progress func(Progress)

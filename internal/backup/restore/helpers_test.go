@@ -55,14 +55,14 @@ func (s *site) put(key, value string, options ...client.CallOption) client.Revis
 	return must(s.root.Put(s.t.Context(), []byte(key), []byte(value), options...))
 }
 
-// fill puts count keys with a prefix, and values of 100 bytes.
+// fill puts count keys with a prefix, and values of 100 bytes. A restore takes a round trip for each of its batches.
 func (s *site) fill(prefix string, count int) {
-	pairs := make([]client.KeyValue, count)
-	for i := range pairs {
-		pairs[i] = client.KeyValue{Key: fmt.Appendf(nil, "%s%05d", prefix, i), Value: fmt.Appendf(nil, "%0100d", i)}
+	puts := make([]client.BatchOp, count)
+	for i := range puts {
+		puts[i] = client.PutOp(fmt.Appendf(nil, "%s%05d", prefix, i), fmt.Appendf(nil, "%0100d", i))
 	}
-	if _, errs := s.root.MultiPut(s.t.Context(), pairs); errs != nil {
-		s.t.Fatal(errs)
+	for batch := range slices.Chunk(puts, 1+count/50) {
+		must(s.root.Batch(s.t.Context(), client.BatchRequest{Then: batch}))
 	}
 }
 

@@ -66,6 +66,7 @@ type prefixRestore struct {
 
 	mu     sync.Mutex
 	result PrefixResult
+	absent creations
 }
 
 // Prefix puts the keys of a prefix back into a cluster, which need not be the backup's. A repetition finishes one that was
@@ -115,7 +116,14 @@ func (p *prefixRestore) write(ctx context.Context, plan *repository.Plan, foreig
 	}
 	p.writer = batchWriter{target: p.Target, overwrite: p.options.Overwrite, dryRun: p.DryRun, foreignLeases: foreignLeases, beforeWrite: p.beforeWrite}
 	p.writer.dropEndedLeases = p.options.DropEndedLeases
+	p.absent.dir = p.TempDir
+	defer p.absent.close()
 	if err := p.writeAll(ctx, reader.Keys); err != nil {
+		return err
+	}
+	p.warnOfTies(p.absent.keys)
+	create := func(batch []entry) error { return p.writeBatch(ctx, batch, Counts{}, p.sizeOf(batch...)) }
+	if err := p.absent.eachBatch(p.StrictOrder, create); err != nil {
 		return err
 	}
 	p.warnOfEnded(p.result.LeaseEnded, foreignLeases)
@@ -156,30 +164,31 @@ func (p *prefixRestore) checkNames(keys iter.Seq2[client.KeyValue, error]) error
 	return nil
 }
 
-// writeAll reads the keys, and writes them in batches.
+// writeAll reads the keys, and compares them with the cluster in batches.
 func (p *prefixRestore) writeAll(ctx context.Context, keys func(ctx context.Context, start, end []byte) iter.Seq2[client.KeyValue, error]) error {
 	batches, ctx := errgroup.WithContext(ctx)
 	batches.SetLimit(batchesMax + 1)
 	batches.Go(func() error {
 		var batch []entry
-		var size, renamedSize int
+		var renamedSize int
 		start := func() {
-			entries, size := batch, int64(size)
-			batches.Go(func() error { return p.writeBatch(ctx, entries, size) })
+			entries := batch
+			batches.Go(func() error { return p.compareBatch(ctx, entries) })
 		}
 		for kv, err := range keys(ctx, nil, nil) {
 			if err != nil {
 				return err
 			}
 			e := entry{key: slices.Concat(p.options.target(), kv.Key[len(p.options.Prefix):]), value: bytes.Clone(kv.Value), lease: kv.Lease}
+			e.created = kv.CreateRevision
 			if len(batch) == batchKeysMax || len(batch) > 0 && renamedSize+len(e.key)+len(e.value) > batchBytesMax {
 				if err := context.Cause(ctx); err != nil {
 					return err
 				}
 				start()
-				batch, size, renamedSize = nil, 0, 0
+				batch, renamedSize = nil, 0
 			}
-			batch, size, renamedSize = append(batch, e), size+len(kv.Key)+len(kv.Value), renamedSize+len(e.key)+len(e.value)
+			batch, renamedSize = append(batch, e), renamedSize+len(e.key)+len(e.value)
 		}
 		if len(batch) > 0 {
 			start()
@@ -189,14 +198,50 @@ func (p *prefixRestore) writeAll(ctx context.Context, keys func(ctx context.Cont
 	return batches.Wait()
 }
 
-// writeBatch writes entries that have size bytes in the backup.
-func (p *prefixRestore) writeBatch(ctx context.Context, entries []entry, size int64) error {
-	counts, err := p.writer.write(ctx, entries)
+// sizeOf returns the bytes that entries have in the backup.
+func (p *prefixRestore) sizeOf(entries ...entry) (size int64) {
+	for _, e := range entries {
+		size += int64(len(e.key) - len(p.options.target()) + len(p.options.Prefix) + len(e.value))
+	}
+	return size
+}
+
+// compareBatch writes the entries that replace a value, and sets those aside that create a key.
+func (p *prefixRestore) compareBatch(ctx context.Context, entries []entry) error {
+	var counts Counts
+	size := p.sizeOf(entries...)
+	entries, err := p.writer.needed(ctx, entries, &counts)
+	if err == nil && !p.DryRun {
+		err = p.keepRecord(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	var present []entry
+	for _, e := range entries {
+		if e.revision != 0 {
+			present = append(present, e)
+			continue
+		}
+		size -= p.sizeOf(e)
+		p.mu.Lock()
+		err := p.absent.add(nil, e)
+		p.mu.Unlock()
+		if err != nil {
+			return err
+		}
+	}
+	return p.writeBatch(ctx, present, counts, size)
+}
+
+// writeBatch writes entries. Together with those that counts has, they have size bytes in the backup.
+func (p *prefixRestore) writeBatch(ctx context.Context, entries []entry, counts Counts, size int64) error {
+	err := p.writer.write(ctx, entries, &counts)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r := &p.result
 	r.add(counts)
-	if r.Keys = r.Written + r.Replaced + r.Unchanged + r.Kept + r.LeaseEnded; err != nil {
+	if r.Keys = r.Written + r.Replaced + r.Unchanged + r.Kept + r.LeaseEnded; err != nil || size == 0 {
 		return err
 	}
 	r.Bytes += size
@@ -208,12 +253,17 @@ func (p *prefixRestore) writeBatch(ctx context.Context, entries []entry, size in
 	return nil
 }
 
-// beforeWrite makes sure that the cluster has the record.
-func (p *prefixRestore) beforeWrite(ctx context.Context) error {
+// keepRecord shows the cluster that the process lives.
+func (p *prefixRestore) keepRecord(ctx context.Context) error {
 	p.mu.Lock()
 	keys := p.result.Keys
 	p.mu.Unlock()
-	if err := p.record.put(ctx, keys); err != nil {
+	return p.record.put(ctx, keys)
+}
+
+// beforeWrite makes sure that the cluster has the record.
+func (p *prefixRestore) beforeWrite(ctx context.Context) error {
+	if err := p.keepRecord(ctx); err != nil {
 		return err
 	}
 	p.mu.Lock()

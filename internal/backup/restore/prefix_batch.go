@@ -5,6 +5,7 @@ package restore
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -41,9 +42,16 @@ func (c *Counts) add(d Counts) {
 type entry struct {
 	key, value []byte
 	lease      client.LeaseID
+	created    client.Revision // in the backup
 
 	compared bool            // with the cluster
 	revision client.Revision // of the cluster's value then; 0: there was none
+}
+
+func (e entry) put() client.BatchOp {
+	op := client.PutOp(e.key, e.value)
+	op.Lease = e.lease
+	return op
 }
 
 // found is what the cluster has for an entry.
@@ -61,12 +69,9 @@ type batchWriter struct {
 	beforeWrite       func(context.Context) error // is called before each transaction
 }
 
-// write brings entries, which are in order, into the cluster. The counts also hold after an error, for the entries that were settled.
-func (w *batchWriter) write(ctx context.Context, entries []entry) (counts Counts, err error) {
-	for {
-		if entries, err = w.needed(ctx, entries, &counts); err != nil || len(entries) == 0 {
-			return counts, err
-		}
+// write writes entries that needed has returned. The counts also hold after an error, for the entries that were settled.
+func (w *batchWriter) write(ctx context.Context, entries []entry, counts *Counts) (err error) {
+	for len(entries) > 0 {
 		held := true
 		if !w.dryRun {
 			held, err = w.commit(ctx, entries)
@@ -75,7 +80,7 @@ func (w *batchWriter) write(ctx context.Context, entries []entry) (counts Counts
 		case shard.RefusedInput(err) == shard.InputBatch && len(entries) > 1: // its keys lie in too many shards
 			return w.writeHalves(ctx, entries, counts)
 		case err != nil:
-			return counts, err
+			return err
 		case held:
 			for _, e := range entries {
 				if e.revision == 0 {
@@ -84,22 +89,27 @@ func (w *batchWriter) write(ctx context.Context, entries []entry) (counts Counts
 					counts.Replaced++
 				}
 			}
-			return counts, nil
+			return nil
+		}
+		slices.SortFunc(entries, func(a, b entry) int { return bytes.Compare(a.key, b.key) })
+		if entries, err = w.needed(ctx, entries, counts); err != nil {
+			return err
 		}
 	}
+	return nil
 }
 
-func (w *batchWriter) writeHalves(ctx context.Context, entries []entry, counts Counts) (Counts, error) {
+func (w *batchWriter) writeHalves(ctx context.Context, entries []entry, counts *Counts) error {
+	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(a.created, b.created) })
 	for half := range slices.Chunk(entries, (len(entries)+1)/2) {
-		c, err := w.write(ctx, half)
-		if counts.add(c); err != nil {
-			return counts, err
+		if err := w.write(ctx, half, counts); err != nil {
+			return err
 		}
 	}
-	return counts, nil
+	return nil
 }
 
-// needed returns the entries that are to be written, and counts the others.
+// needed returns the entries that are to be written, and counts the others. They are in order of key.
 func (w *batchWriter) needed(ctx context.Context, entries []entry, counts *Counts) ([]entry, error) {
 	has, err := w.lookUp(ctx, entries)
 	if err != nil {
@@ -192,8 +202,7 @@ func (w *batchWriter) commit(ctx context.Context, entries []entry) (held bool, e
 		if e.revision != 0 {
 			request.Compares[i].If = client.IfRevision(e.revision)
 		}
-		request.Then[i] = client.PutOp(e.key, e.value)
-		request.Then[i].Lease = e.lease
+		request.Then[i] = e.put()
 	}
 	err = w.target.Repeat(ctx, func(ctx context.Context) error {
 		result, err := w.target.Client.Batch(ctx, request)

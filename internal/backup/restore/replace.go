@@ -194,6 +194,11 @@ func (r *replacement) compare(ctx context.Context) (err error) {
 	if r.result.KeyChanges, err = pass.run(ctx); err != nil {
 		return err
 	}
+	r.warnOfTies(pass.absent.keys)
+	if pass.requeued > 0 {
+		r.Warn(fmt.Sprintf("warning: for the order of locks and elections this deletes %s, to be created again; "+
+			"stop their clients first", words.Plural(pass.requeued, "key")))
+	}
 	saved, err := r.readLeases(ctx, r.reader)
 	if err != nil {
 		return err
@@ -318,7 +323,7 @@ func (r *replacement) replaceKeys(ctx context.Context) error {
 		if n == 1 {
 			r.result.KeyChanges = found
 		}
-		switch wrong := found.Written + found.Changed; {
+		switch wrong := found.Written + found.Changed + pass.requeued; {
 		case err != nil:
 			return err
 		case n > 1 && wrong == 0 && found.Deleted > 0:

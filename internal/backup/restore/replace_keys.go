@@ -48,7 +48,7 @@ func (c *keyCursor) peek(ctx context.Context) (*client.KeyValue, error) {
 }
 
 // keyPass walks the keys of the backup and those of the cluster side by side, and writes the differences. A key that is
-// right keeps its revisions, and its watchers hear nothing.
+// right keeps its revisions, and its watchers hear nothing, unless it is out of order in a lock (replace_locks.go).
 type keyPass struct {
 	*replacement
 	phase  string
@@ -61,29 +61,71 @@ type keyPass struct {
 	batchBytes int
 	found      KeyChanges
 	example    []byte // a key of the backup that was not right
+
+	absent              creations
+	waiters             creations // all keys of locks; an entry's revision is its create revision in the cluster
+	requeued            int64
+	doneKeys, doneBytes int64
 }
 
 func (p *keyPass) run(ctx context.Context) (KeyChanges, error) {
 	p.present = keyCursor{target: p.Target, ended: p.blind}
+	p.absent.dir, p.waiters.dir = p.TempDir, p.TempDir
+	defer p.absent.close()
+	defer p.waiters.close()
+	err := p.writeConcurrently(ctx, p.walk)
+	if err == nil {
+		err = p.writeConcurrently(ctx, p.requeueWaiters)
+	}
+	if err == nil && !p.dryRun {
+		err = p.absent.eachBatch(p.StrictOrder, func(batch []entry) error { return p.create(ctx, batch) })
+	}
+	return p.found, err
+}
+
+// writeConcurrently returns when all operations that f has added are written.
+func (p *keyPass) writeConcurrently(ctx context.Context, f func(context.Context) error) error {
 	p.writes, ctx = errgroup.WithContext(ctx)
 	p.writes.SetLimit(batchesMax + 1)
 	p.writes.Go(func() error {
-		for kv, err := range p.reader.Keys(ctx, nil, nil) {
-			if err == nil {
-				err = p.visit(ctx, kv)
-			}
-			if err != nil {
-				return err
-			}
+		err := f(ctx)
+		if err == nil {
+			p.flush(ctx)
 		}
-		if _, err := p.deleteBelow(ctx, nil); err != nil {
+		return err
+	})
+	return p.writes.Wait()
+}
+
+func (p *keyPass) walk(ctx context.Context) error {
+	for kv, err := range p.reader.Keys(ctx, nil, nil) {
+		if err == nil {
+			err = p.visit(ctx, kv)
+		}
+		if err != nil {
 			return err
 		}
-		p.flush(ctx)
-		return nil
-	})
-	err := p.writes.Wait()
-	return p.found, err
+	}
+	_, err := p.deleteBelow(ctx, nil)
+	return err
+}
+
+func (p *keyPass) create(ctx context.Context, batch []entry) error {
+	ops := make([]client.BatchOp, len(batch))
+	for i, e := range batch {
+		ops[i] = e.put()
+		p.report(e)
+	}
+	if err := p.keepRecord(ctx); err != nil {
+		return err
+	}
+	return p.commit(ctx, ops)
+}
+
+// report advances the progress by one key.
+func (p *keyPass) report(e entry) {
+	p.doneKeys, p.doneBytes = p.doneKeys+1, p.doneBytes+int64(len(e.key)+len(e.value))
+	p.reportKey(p.phase, p.doneKeys, p.doneBytes, p.total)
 }
 
 func (p *keyPass) visit(ctx context.Context, kv client.KeyValue) error {
@@ -93,18 +135,29 @@ func (p *keyPass) visit(ctx context.Context, kv client.KeyValue) error {
 	}
 	p.found.Keys++
 	p.found.Bytes += int64(len(kv.Key) + len(kv.Value))
-	p.reportKey(p.phase, p.found.Keys, p.found.Bytes, p.total)
+	e := entry{key: kv.Key, value: kv.Value, lease: kv.Lease, created: kv.CreateRevision}
+	if has != nil || p.dryRun {
+		p.report(e)
+	}
+	if lock := lockOf(e); lock != nil {
+		if has != nil {
+			e.revision = has.CreateRevision
+		}
+		if err := p.waiters.add(lock, e); err != nil {
+			return err
+		}
+	}
 	switch {
 	case has == nil:
 		p.found.Written++
+		p.example = bytes.Clone(e.key)
+		return p.absent.add(nil, e) // also in a dry run, which so finds a lack of space
 	case has.Lease != kv.Lease || !bytes.Equal(has.Value, kv.Value):
 		p.found.Changed++
-	default:
-		return nil
+		e.key, e.value = bytes.Clone(e.key), bytes.Clone(e.value) // or else they keep their range file in memory
+		p.example = e.key
+		p.add(ctx, e.put())
 	}
-	put := client.PutOp(bytes.Clone(kv.Key), bytes.Clone(kv.Value)) // or else they keep their range file in memory
-	put.Lease, p.example = kv.Lease, put.Key
-	p.add(ctx, put)
 	return nil
 }
 
@@ -133,7 +186,7 @@ func (p *keyPass) keepRecord(ctx context.Context) error {
 	if p.dryRun || ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	return p.record.put(ctx, p.found.Keys)
+	return p.record.put(ctx, p.doneKeys)
 }
 
 func (p *keyPass) add(ctx context.Context, op client.BatchOp) {

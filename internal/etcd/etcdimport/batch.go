@@ -90,7 +90,7 @@ func (m *importer) add(ctx context.Context, g group) error {
 			return err
 		}
 	}
-	if !m.batch.accepts(g, m.StrictOrder) {
+	if !m.batch.accepts(g, m.StrictOrder || m.copiesFew) {
 		if err := m.flush(ctx); err != nil {
 			return err
 		}

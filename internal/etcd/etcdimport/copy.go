@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/bulkload"
 	"github.com/kiloraft/kiloraft/internal/etcd/spool"
 )
 
@@ -144,7 +145,8 @@ func (m *importer) prepareTarget(ctx context.Context, revision int64) error {
 }
 
 func (m *importer) writePlan(ctx context.Context, p *plan) error {
-	m.batch = batch{}
+	m.batch, m.copiesFew = batch{}, m.result.Keys <= bulkload.StrictOrderKeysMax
+	defer func() { m.copiesFew = false }()
 	var done int64
 	err := p.Visit(func(r *spool.Record) error {
 		data, err := r.Data()

@@ -27,7 +27,8 @@
 //   - A load serves the keys of one revision of the source, all of them or none. It resumes only with the very keys that it began with.
 //     Only Config.Replace ends it without them.
 //   - A key that was created before another one does not have a larger create revision in the target. It has a smaller one if
-//     the keys have different leases: locks and elections order their waiters that way.
+//     the keys have different leases: locks and elections order their waiters that way. In a copy of up to
+//     bulkload.StrictOrderKeysMax keys it always has.
 //   - In step 4 a revision of the source is written atomically, if one batch can hold it.
 //   - A lease is revoked in the target only after it has ended in the source. If it ends in another way, the import fails.
 //

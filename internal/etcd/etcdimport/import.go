@@ -119,6 +119,7 @@ type importer struct {
 	result Result
 
 	interrupted *interrupted // nil: the target serves
+	copiesFew   bool         // a copy by puts is under way that can afford the strict order
 	prepared    bool         // for puts: its revision is advanced, and it has no leases of its own
 }
 

@@ -46,6 +46,7 @@ type restoreRun struct {
 	prefixText, asText    string
 	prefix                restore.PrefixOptions // without a Prefix everything is restored
 	cancel, replaces, yes bool
+	strictOrder           bool
 	dryRun                *bool
 }
 
@@ -76,6 +77,8 @@ The command needs a certificate of the role admin, or the user root. ` + "`kilor
 	r.from = addLocationFlags(cc, r.cmd, "from")
 	f := r.cmd.Flags()
 	addTempDirFlag(cc, r.cmd, &r.tempDir)
+	f.BoolVar(&r.strictOrder, "strict-order", false,
+		"never give one create revision to keys that had different ones; much slower, unless the cluster is new")
 	r.dryRun = cli.AddDryRunFlag(r.cmd)
 	f.Var(&r.revision, "revision", "restore revision `R` (default: the newest)")
 	f.Var(&r.time, "time", "restore the last revision before `T`: a time with a zone, like 2026-03-01T14:05:00Z, or \"10m ago\"")
@@ -139,7 +142,8 @@ func (r *restoreRun) run(ctx context.Context) error {
 	}
 	return r.withTarget(ctx, func(t bulkload.Target) error {
 		config := restore.Config{Target: t, Repository: source, Command: r.commandLine().String(), TempDir: r.tempDir, DryRun: *r.dryRun,
-			Goal: repository.Goal{Chain: repository.ChainID(r.chain), Revision: shard.Revision(r.revision), Time: r.time.Time}, Ago: r.time.ago}
+			StrictOrder: r.strictOrder,
+			Goal:        repository.Goal{Chain: repository.ChainID(r.chain), Revision: shard.Revision(r.revision), Time: r.time.Time}, Ago: r.time.ago}
 		switch {
 		case r.prefix.Prefix != nil:
 			return r.restorePrefix(ctx, config)
@@ -163,7 +167,7 @@ func (r *restoreRun) commandLine() cli.CommandLine {
 	return r.connecting(r.from.reading("restore").With("chain", r.chain).With("revision", r.revision.String()).With("time", r.time.String()).
 		With("prefix", r.prefixText).With("as", r.asText).WithSwitch("overwrite", r.prefix.Overwrite).
 		WithSwitch("drop-ended-leases", r.prefix.DropEndedLeases).
-		WithSwitch("replace", r.replaces).WithSwitch("yes", r.yes).
+		WithSwitch("replace", r.replaces).WithSwitch("yes", r.yes).WithSwitch("strict-order", r.strictOrder).
 		With("min-revision", r.minRevision.String()).With("temp-dir", absolute(r.tempDir)))
 }
 

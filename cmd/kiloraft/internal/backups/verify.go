@@ -69,7 +69,7 @@ The exit code is 1 if there is damage or nothing is restorable, and 3 if the loc
 }
 
 func addTempDirFlag(cc *cli.Context, cmd *cobra.Command, dir *string) {
-	cmd.Flags().Var(cc.PathFlag(dir), "temp-dir", "`DIR` with space for the keys that changed since a full backup began (default TMPDIR, or /tmp)")
+	cmd.Flags().Var(cc.PathFlag(dir), "temp-dir", "`DIR` with space for the keys that changed since a full backup began, or that a restore puts (default TMPDIR, or /tmp)")
 }
 
 func verify(ctx context.Context, cc *cli.Context, from *locationFlags, options repository.VerifyOptions) (repository.Report, error) {
