@@ -87,6 +87,10 @@ func (r *Router) waitForRoute(q *Request) {
 		r.backOff(q, routeBackoff)
 		return
 	}
+	if q.stale {
+		r.askNodeForRoute(q)
+		return
+	}
 	if r.inGap(q) {
 		r.backOff(q, routeBackoff)
 		return
@@ -146,7 +150,7 @@ func (r *Router) ShardBoundaries(span shard.Span, reverse bool, n int, done func
 func (r *Router) chooseReplica(q *Request, route *Route) (*node, shard.ReplicaID) {
 	avoid := q.avoid
 	q.avoid = 0
-	if q.anyReplica && q.stale {
+	if q.anyReplica && q.stale && q.backoffs < nearestBackoffs {
 		if n, replica := r.nearestVoter(route, avoid); n != nil {
 			return n, replica
 		}

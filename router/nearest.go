@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -28,6 +29,26 @@ func (r *Router) dispatchLocally(q *Request) bool {
 	r.enqueue(n, q)
 	return true
 }
+
+// askNodeForRoute sends a stale read whose shard is not known to one node after the other, the nearest first. A node
+// refuses it with the descriptor of its replica of the key. The directory is asked, too, but may have no majority.
+func (r *Router) askNodeForRoute(q *Request) {
+	if len(r.directory.lookups) < lookupsMax && !r.directory.isAsked(q) {
+		r.startLookup(&lookup{key: q.key, reverse: q.reverse()})
+	}
+	nodes := slices.DeleteFunc(r.sortedNodes(), func(n *node) bool { return r.usableNode(n.id) == nil })
+	if len(nodes) == 0 {
+		r.backOff(q, routeBackoff)
+		return
+	}
+	slices.SortStableFunc(nodes, func(a, b *node) int { return cmp.Compare(r.distance(a), r.distance(b)) })
+	q.setTarget(&Route{Descriptor: shard.Descriptor{Span: shard.UserSpan()}}, 0) // of no shard
+	q.detour = true
+	r.enqueue(nodes[q.backoffs%len(nodes)], q)
+}
+
+// nearestBackoffs is how often a stale read goes to the nearest voters. If they refuse it, all take turns.
+const nearestBackoffs = 2
 
 // otherSite is the least time that a connection to another site takes.
 const otherSite = 5 * time.Millisecond

@@ -27,6 +27,7 @@ type Request struct {
 	rangeCommand *shard.Command
 	system       bool           // in the system keyspace, which the meta shard holds
 	oneShard     bool           // see Options.OneShard
+	writesOneKey bool           // key is all that the request may write
 	stale        bool           // see shard.Command.Stale
 	revision     shard.Revision // of a get or a scan that the own node may serve; else 0
 	onlyRoute    bool           // the request ends when it has a route; see Locate

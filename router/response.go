@@ -84,6 +84,13 @@ func (r *Router) succeeded(conn *connection, q *Request, res shard.Result, frame
 		r.continueRestore(q)
 		return
 	}
+	if r.cfg.OwnWrites != nil && q.mayWrite && !q.system {
+		var key []byte
+		if q.writesOneKey {
+			key = q.key
+		}
+		r.cfg.OwnWrites.Add(q.command, key, res.Revision)
+	}
 	r.finish(q, res, nil)
 }
 

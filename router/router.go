@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/ownwrites"
 	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -46,6 +47,8 @@ type Config struct {
 	// LocalReplica returns the replica on the router's own node that serves a read at a revision without asking, and
 	// its descriptor, or nil. The read begins at a full key, or in reverse below it. Only nodes set it.
 	LocalReplica func(key []byte, reverse bool, revision shard.Revision) (shard.ReplicaID, *shard.Descriptor)
+	// OwnWrites gets each write of user keys before it is completed. Only nodes set it.
+	OwnWrites *ownwrites.Log
 	// DirectOnly keeps the router from reaching nodes through its endpoints, also with a RelayDialer.
 	// Nodes set it: they need each other's own addresses anyway.
 	DirectOnly bool
@@ -335,6 +338,7 @@ func (r *Router) prepare(q *Request, cmd *shard.Command, options *Options) {
 	}
 	q.command = shard.AppendCommand(q.command[:0], cmd)
 	q.key = cmd.RoutingKey()
+	q.writesOneKey = cmd.Kind == shard.KindPut || cmd.Kind == shard.KindDelete || cmd.GuardedKey() != nil
 	q.size = requestBytes + len(q.command)
 }
 

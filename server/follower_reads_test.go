@@ -127,6 +127,41 @@ func TestReadsWithoutAMajority(t *testing.T) {
 	}
 }
 
+// A serializable list has the node's last put, or it fails: while a leader is missing, without a majority, and after
+// a restart.
+func TestSerializableListHasOwnWritesOrFails(t *testing.T) {
+	cputest.Long(t)
+	c := clustertest.Start(t, clustertest.Config{Nodes: 3, Shards: 4})
+	kv := kvOfNodes(t, c)[0]
+	var acknowledged int64
+	put := func(key byte) {
+		got, err := kv.Put(t.Context(), &etcdpb.PutRequest{Key: []byte{key}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		acknowledged = got.Header.Revision
+	}
+	list := func(when string) {
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		got, err := kv.Range(ctx, allKeys(true), grpc.WaitForReady(true))
+		if err == nil && got.Header.Revision < acknowledged {
+			t.Errorf("%s: revision %d was acknowledged, and the list is %v", when, acknowledged, got)
+		}
+	}
+	put(0xf0)
+	list("on three nodes")
+	c.StopNode(2)
+	put(1)
+	list("on two nodes")
+	put(2)
+	c.StopNode(1)
+	list("on the last node")
+	c.StopNode(0)
+	c.StartNode(0)
+	list("after its restart")
+}
+
 func TestSerializableReadAtARefusedRevision(t *testing.T) {
 	kv := kvOfNodes(t, clustertest.Start(t, clustertest.Config{}))[0]
 	put, err := kv.Put(t.Context(), &etcdpb.PutRequest{Key: []byte("k")})

@@ -33,6 +33,7 @@ const (
 	policyCopyRecord    byte = 'p'
 	limitsCopyRecord    byte = 'q'
 	foundingRecord      byte = 'f'
+	closedRecord        byte = 'c'
 
 	replicaRecords byte = 'r'
 
@@ -73,6 +74,8 @@ func lineageKey() []byte { return []byte{localPrefix, storeRecords, lineageRecor
 func policyCopyKey() []byte { return []byte{localPrefix, storeRecords, policyCopyRecord, sentinel} }
 
 func limitsCopyKey() []byte { return []byte{localPrefix, storeRecords, limitsCopyRecord, sentinel} }
+
+func closedRevisionKey() []byte { return []byte{localPrefix, storeRecords, closedRecord, sentinel} }
 
 func foundingKey() []byte { return []byte{localPrefix, storeRecords, foundingRecord, sentinel} }
 

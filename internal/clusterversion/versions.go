@@ -131,8 +131,8 @@ var All = []Entry{
 		Version: V9, Release: "0.9.0", PebbleFormat: 24,
 		Changes: []string{
 			// One line for each change.
-			"store format 12, which differs from 11 only by its number",
 			"the settings etcd.compaction and etcd.history_size",
+			"a store records the revision up to which all its replicas are closed",
 		},
 	},
 }

@@ -5,7 +5,8 @@ package etcdapi
 //
 //	linearizable   the cluster's newest revision
 //	serializable   the newest one that the node knows, so that its clients read their own writes
-//	               without an answer from the leaders: the newest one that the node's replicas can serve alone
+//	               without an answer from the leaders: the newest one that the node's replicas can serve alone,
+//	               if that has those writes (package ownwrites). Otherwise the read waits like a linearizable one
 
 import (
 	"context"
@@ -117,6 +118,9 @@ func (s *kvService) serializableView(ctx context.Context, r *pb.RangeRequest, ke
 		return v, 0, errNotLocal
 	case r.Revision > 0:
 		return kvView{s: s, at: client.Revision(r.Revision)}, local.Closed, nil
+	}
+	if !current && s.cfg.Closer != nil && !s.cfg.Closer.OwnWrites().Covers(keys.full(), v.at) {
+		return kvView{}, 0, errNotLocal
 	}
 	return v, v.at, nil
 }

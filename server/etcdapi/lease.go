@@ -75,6 +75,9 @@ func (s leaseService) LeaseRevoke(ctx context.Context, q *pb.LeaseRevokeRequest)
 	if err != nil {
 		return nil, leaseRefusal(ctx, pb.Lease_LeaseRevoke_FullMethodName, q, err)
 	}
+	if s.cfg.Closer != nil {
+		s.cfg.Closer.OwnWrites().AddAnyKey(revision)
+	}
 	return &pb.LeaseRevokeResponse{Header: s.header(revision)}, nil
 }
 

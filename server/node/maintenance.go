@@ -59,7 +59,7 @@ func (n *Node) startMaintenance() {
 	n.queue.Submit(n.maintenance.settings.refresh)
 	n.queue.Submit(n.disks.check)
 	n.queue.Submit(n.catchUp.step)
-	n.periodically(closeInterval, n.closeReplicas)
+	n.queue.Submit(n.closeReplicas)
 	n.handOverQueue.Submit(n.leaveLeadersIfStalled)
 	n.handOverQueue.Submit(n.watchStanding)
 	if n.cfg.ProcessorTime != nil {

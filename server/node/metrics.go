@@ -69,6 +69,8 @@ func (n *Node) counters(engine *diskFigures, host raftgroup.HostStats, peers tra
 		counter("blocked_writes_total", replicas.BlockedWrites,
 			"Times that a write waited for the end of a transaction's part."),
 
+		counter("follower_reads_total", replicas.FollowerReads,
+			"Gets and pages of scans that this node has served from replicas that do not lead."),
 		counter("count_keys_walked_total", replicas.KeysWalked,
 			"Keys that counts have read because the index could not count them."),
 		counter("count_keys_indexed_total", replicas.KeysIndexed, "Keys read to build the index of counts."),

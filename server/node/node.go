@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/env"
 	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
+	"github.com/kiloraft/kiloraft/internal/ownwrites"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/placement/catalog"
@@ -193,9 +194,10 @@ func New(cfg Config) (*Node, error) {
 	n.prober.observer = cfg.Probes
 	n.prober.now, n.prober.send = cfg.Env.Now, (*datagramSender)(n).SendDatagram
 	n.paths.init(&cfg, n.queue)
+	ownWrites := new(ownwrites.Log)
 	n.router = router.New(router.Config{
 		Env: cfg.Env, Dialer: cfg.Dialer, Endpoints: n.endpoints(), Cluster: cfg.Identity.Cluster, Logger: cfg.Logger, Timeout: requestTimeout, DirectOnly: true,
-		RestoringIsFinal: true, RoundTrip: &n.roundTrip, LocalReplica: n.localReplica,
+		RestoringIsFinal: true, RoundTrip: &n.roundTrip, LocalReplica: n.localReplica, OwnWrites: ownWrites,
 	})
 	n.addresses.OnChange(n.router.AddNodeAddresses)
 	n.maintenance.catalog = catalog.New(n.router, cfg.Env, n.queue)
@@ -235,7 +237,7 @@ func New(cfg Config) (*Node, error) {
 		ScanPool:        cfg.Env.NewPool("scans", cores), Counts: cfg.Counts, Sweeps: cfg.Sweeps, Rates: n.rates, WriteBytesMax: cfg.WriteBytesMax,
 		Lessor: n.lessor, Leases: n.leases, LeasesKnownAlive: n.leases.KnownAlive, MetaRecovered: n.metaRecovered, CommandVersion: cfg.CommandVersion,
 		DescriptorChanged: n.descriptorChanged, MetaLeaderChanged: n.metaLeaderChanged, RoundTrip: &n.roundTrip, Logger: cfg.Logger,
-		SendDatagram: (*datagramSender)(n).SendDatagram, RoutedRevision: n.router.NewestRevision,
+		SendDatagram: (*datagramSender)(n).SendDatagram, RoutedRevision: n.router.NewestRevision, OwnWrites: ownWrites,
 	})
 	n.disks = newDisks(n)
 	n.quotas.init(n)

@@ -7,6 +7,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/ownwrites"
+	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -20,8 +22,9 @@ import (
 // Questions and answers are datagrams, which may be lost. Nothing depends on them: the leader serves what is not
 // closed. Neither wakes a group.
 type Closer struct {
-	store *Store
-	queue env.Queue
+	store     *Store
+	queue     env.Queue
+	freshness freshness
 
 	// Owned by the queue:
 	waits    []*closeWait
@@ -29,6 +32,8 @@ type Closer struct {
 	settling bool           // settle is queued
 	cursor   shard.ID       // the last shard that Tick has looked at
 	ticked   shard.Revision // the newest revision at the last Tick
+	ticks    int
+	record   closureRecord
 }
 
 // closing is a replica's way to a closure. It belongs to the closer's queue.
@@ -37,7 +42,7 @@ type closing struct {
 	askedAt    time.Duration
 	progressAt time.Duration  // of the first question, or the last closure
 	refused    shard.Revision // the highest question that has got no closure up to it
-	unapplied  []closure
+	unapplied  []closeMessage
 }
 
 // closeWait is one call of Close.
@@ -58,10 +63,15 @@ const (
 	unappliedMax = 16
 	// tickShardsMax bounds the replicas that one Tick looks at.
 	tickShardsMax = 500
+	// tickInterval is how often the node calls Tick.
+	tickInterval = 500 * time.Millisecond
 )
 
 // Closer returns the closer of the store's replicas.
 func (s *Store) Closer() *Closer { return &s.closer }
+
+// OwnWrites returns Config.OwnWrites.
+func (c *Closer) OwnWrites() *ownwrites.Log { return c.store.cfg.OwnWrites }
 
 func (c *Closer) patience() time.Duration { return closeWaitMax + c.store.cfg.RoundTrip.Times(3) }
 
@@ -94,24 +104,58 @@ func (c *Closer) Close(span shard.Span, revision shard.Revision, done func()) {
 	})
 }
 
-// Tick closes some of the replicas that are behind the last tick, so that the node has a recent state to serve when it
-// is cut off. A shard with writes is not behind, and neither is any in an idle cluster. The node calls it periodically.
+// Tick keeps the node's replicas closed up to a recent revision, which stale reads get, and all reads of a node that is
+// cut off. The node calls it twice a second.
 func (c *Closer) Tick() {
 	c.queue.Submit(func() {
-		all, newest := c.store.replicas.all(), c.newest()
-		first := sort.Search(len(all), func(i int) bool { return all[i].shardID > c.cursor })
-		for i := range min(len(all), tickShardsMax) {
-			r := all[(first+i)%len(all)]
-			c.cursor = r.shardID
-			d := r.descriptor.Load()
-			if d == nil || d.ID == shard.MetaID {
-				continue
-			}
-			if r.closedUpTo(d) < c.ticked || r.closureRevision(d.Epoch.Version) == 0 {
-				c.ask(r, newest)
+		all := c.store.replicas.all()
+		extraTicks := len(all) / tickShardsMax // of a pass over all replicas
+		if c.ticks%(extraTicks+1) == 0 && c.store.gate.IsActive(clusterversion.V9) {
+			if err := c.record.update(all); err != nil {
+				c.store.cfg.Logger.Warn("the store's closed revision is not readable", "error", err)
 			}
 		}
-		c.ticked = newest
+		c.ticks++
+		c.closeNext(all)
+		c.askOracle(staleAgeMax + time.Duration(extraTicks)*tickInterval + c.store.cfg.RoundTrip.Times(4))
+	})
+}
+
+// closeNext closes some of the replicas that are behind the last tick. A shard with writes is not behind, and neither
+// is any in an idle cluster.
+func (c *Closer) closeNext(all []*Replica) {
+	newest := c.newest()
+	first := sort.Search(len(all), func(i int) bool { return all[i].shardID > c.cursor })
+	for i := range min(len(all), tickShardsMax) {
+		r := all[(first+i)%len(all)]
+		c.cursor = r.shardID
+		d := r.descriptor.Load()
+		if d == nil || d.ID == shard.MetaID {
+			continue
+		}
+		needsFirst := r.closureRevision(d.Epoch.Version) == 0 || (c.store.written.Load() && !r.wasClosed(d))
+		if needsFirst || r.closedUpTo(d) < c.ticked {
+			c.ask(r, newest)
+		}
+	}
+	c.ticked = newest
+}
+
+// askOracle learns the newest revision. It does not use Config.Revisions, where writes would wait for the answer.
+func (c *Closer) askOracle(ageMax time.Duration) {
+	cfg := &c.store.cfg
+	now := cfg.Env.Now()
+	c.freshness.tick(now, ageMax)
+	options := router.Options{Timeout: staleAgeMax + cfg.RoundTrip.Times(4)}
+	cfg.Router.DoWith(shard.Command{Kind: shard.KindAllocate}, options, func(res shard.Result, err error) {
+		if err != nil {
+			return
+		}
+		newest := max(res.Revision, shard.InitialRevision)
+		c.store.learnRevision(newest)
+		cfg.OwnWrites.SetStart(newest)
+		c.freshness.add(newestSample{now, newest})
+		c.queue.Submit(func() { c.ticked = max(c.ticked, newest) })
 	})
 }
 
@@ -175,7 +219,7 @@ func (c *Closer) answered(r *Replica, m closeMessage) {
 	}
 	if m.revision != 0 {
 		c.store.learnRevision(m.revision)
-		x.unapplied = append(x.unapplied[:min(len(x.unapplied), unappliedMax-1)], m.closure)
+		x.unapplied = append(x.unapplied[:min(len(x.unapplied), unappliedMax-1)], m)
 	}
 	if c.adopt(r); r.awaitsApply.Load() {
 		r.group.ApplyUpTo(m.position)
@@ -198,14 +242,14 @@ func (c *Closer) adopt(r *Replica) {
 	r.awaitsApply.Store(true) // before the state is loaded, or a later one could go unnoticed
 	s, _ := r.State()
 	version := s.Descriptor.Epoch.Version
-	x.unapplied = slices.DeleteFunc(x.unapplied, func(next closure) bool {
+	x.unapplied = slices.DeleteFunc(x.unapplied, func(next closeMessage) bool {
 		if next.position.Index > s.Applied {
 			return false
 		}
 		if next.epochVersion != version {
 			x.refused = max(x.refused, next.revision)
-		} else if next.revision > r.closureRevision(version) {
-			r.closure.Store(&next)
+		} else {
+			c.keep(r, next.closure, next.asked)
 		}
 		x.progressAt = c.store.cfg.Env.Now()
 		return true
@@ -215,6 +259,22 @@ func (c *Closer) adopt(r *Replica) {
 		r.closing = nil
 	}
 	c.settleLater()
+}
+
+// keep gives a replica a closure whose entries it has applied. If the leader closes less than it is asked for, and that
+// lasts, stale reads do not wait for more.
+func (c *Closer) keep(r *Replica, next closure, asked shard.Revision) {
+	if next.revision > r.closureRevision(next.epochVersion) {
+		r.closure.Store(&next)
+	}
+	now := c.store.cfg.Env.Now()
+	if next.revision != r.lastClosed {
+		r.lastClosed, r.lastClosedAt = next.revision, now
+	}
+	unwritten := next.revision == shard.InitialRevision
+	if unwritten || now-r.lastClosedAt >= tickInterval/2 {
+		r.excusedUpTo.Store(max(r.excusedUpTo.Load(), uint64(asked)))
+	}
 }
 
 // settleLater lets one step follow all that is queued now.

@@ -10,18 +10,20 @@ import (
 type LocalState struct {
 	// Newest is the newest revision that the node knows. No write that its router has completed is above it.
 	Newest shard.Revision
-	// Closed is the newest revision at which all of them serve reads. It is 0 if they have none in common.
+	// Closed is the newest revision at which all of them serve reads. It is 0 if they have none in common, or if one
+	// that was never closed would hide writes of the others: the last write of an idle shard may be of any age.
 	Closed shard.Revision
 	// Complete says that each key of the span has a replica here.
 	Complete bool
 	// Behind says that writes above Newest may have been acknowledged for long: a replica has entries that it has not
-	// applied, knows no leader, or has never been closed.
+	// applied, knows no leader, or has never been closed. Or the oracle has not answered since the node's start.
 	Behind bool
 }
 
 // Local returns the state of this node's replicas in a span.
 func (c *Closer) Local(span shard.Span) LocalState {
-	l := LocalState{Closed: shard.MaxRevision}
+	l := LocalState{Closed: shard.MaxRevision, Behind: !c.OwnWrites().HasStart()}
+	applied, unclosed := shard.Revision(0), shard.MaxRevision
 	cutoffs, _ := c.store.cfg.Cutoffs()
 	oldest, reached := cutoffs.Restored, span.Start
 	for r, d := range c.store.replicas.within(span) {
@@ -29,13 +31,18 @@ func (c *Closer) Local(span shard.Span) LocalState {
 			reached = shard.MaxKey(reached, d.Span.End)
 		}
 		l.Closed, oldest = min(l.Closed, r.closedUpTo(d)), max(oldest, shard.Revision(r.gcThreshold.Load()))
+		last := shard.Revision(r.lastRevision.Load())
+		applied = max(applied, last)
+		if !r.wasClosed(d) {
+			unclosed = min(unclosed, max(last, shard.InitialRevision))
+		}
 		if !r.servesReads(d) {
 			l.Closed = 0
 		}
 		l.Behind = l.Behind || r.group.LastAppended() > r.applied.Load() || r.leadership.Load().Node == 0 ||
 			r.closureRevision(d.Epoch.Version) == 0
 	}
-	if l.Closed < oldest || l.Closed == shard.MaxRevision {
+	if l.Closed < oldest || unclosed < applied || l.Closed == shard.MaxRevision {
 		l.Closed = 0
 	}
 	l.Newest, l.Complete = max(c.newest(), l.Closed), bytes.Compare(reached, span.End) >= 0
@@ -69,24 +76,4 @@ func (c *Closer) Serving(key []byte, reverse bool, revision shard.Revision) (sha
 func (r *Replica) servesReads(d *shard.Descriptor) bool {
 	_, stable := r.seq.begin()
 	return stable && !d.IsFrozen() && !r.restoring.Load()
-}
-
-// staleRevision chooses the revision of a stale read (shard.Command.Stale). A scan goes on at it in other shards, so it
-// is one that all their replicas here can serve. If there is none, or a replica was never closed, an idle shard would
-// take the scan far back in time. Then it is the newest one, which the leaders serve.
-func (r *Replica) staleRevision(c *shard.Command) shard.Revision {
-	if c.Kind == shard.KindGet {
-		return r.closedUpTo(r.descriptor.Load())
-	}
-	span := shard.Span{Start: c.Start, End: c.End}
-	l := r.store.closer.Local(span)
-	for other, d := range r.store.replicas.within(span) {
-		if other.closureRevision(d.Epoch.Version) == 0 {
-			return l.Newest
-		}
-	}
-	if l.Closed == 0 {
-		return l.Newest
-	}
-	return l.Closed
 }

@@ -63,6 +63,11 @@ func (r *Replica) closureRevision(epochVersion uint64) shard.Revision {
 	return 0
 }
 
+// wasClosed reports whether the replica has a closure that tells more than its log does.
+func (r *Replica) wasClosed(d *shard.Descriptor) bool {
+	return r.closureRevision(d.Epoch.Version) > shard.InitialRevision
+}
+
 // closedUpTo returns the newest revision at which the replica serves any key of a descriptor without asking or waiting.
 func (r *Replica) closedUpTo(d *shard.Descriptor) shard.Revision {
 	final := shard.Revision(r.lastRevision.Load())

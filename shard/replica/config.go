@@ -6,6 +6,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/ownwrites"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/raftgroup"
@@ -80,6 +81,8 @@ type Config struct {
 	SendDatagram func(target shard.NodeID, datagram []byte) bool
 	// RoutedRevision returns the newest revision that the node's router has received. nil: none.
 	RoutedRevision func() shard.Revision
+	// OwnWrites gets the writes that the store acknowledges to clients. The node's router shares it. nil: a new one.
+	OwnWrites *ownwrites.Log
 	// Rates has the buckets that the commands of clients draw from. nil: nothing is limited.
 	Rates *ratelimit.Limiter
 	// CommandVersion returns the cluster version that a command belongs to, for tests; default:
@@ -149,6 +152,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.RoutedRevision == nil {
 		c.RoutedRevision = func() shard.Revision { return 0 }
+	}
+	if c.OwnWrites == nil {
+		c.OwnWrites = new(ownwrites.Log)
 	}
 	if c.Leases == nil {
 		c.Leases = noLeases{}

@@ -56,8 +56,7 @@ func (s *Store) read(r *Replica, q *shard.Request, c *shard.Command, reply func(
 		rd.readAtRevision()
 		return
 	case c.Stale:
-		rd.command.Revision = r.staleRevision(c)
-		rd.readAtRevision()
+		rd.readStale()
 		return
 	case c.AtNewest:
 		rd.readAtNewest()
@@ -194,6 +193,9 @@ func (rd *read) serve(v view) {
 	}
 	if err == nil && rd.command.Kind != shard.KindFindLeased && rd.command.Kind != shard.KindUsage {
 		r.tracker.CountRead(&rd.command, res.Resume)
+		if !r.leadership.Load().Leading {
+			addTo(&r.store.stats.FollowerReads, 1)
+		}
 	}
 	if c := &rd.command; c.Kind == shard.KindGet && (c.AtNewest || c.Stale) {
 		res.Count = uint64(c.Revision)

@@ -49,6 +49,10 @@ type Replica struct {
 	closure     atomic.Pointer[closure] // nil if it has never had one
 	closing     *closing                // nil unless it has asked for one; owned by the closer's queue
 	awaitsApply atomic.Bool             // closing has closures that are not applied yet
+	// See Closer.keep. The closer's queue owns the last two.
+	excusedUpTo  atomic.Uint64  // a revision up to which the leader would not close it
+	lastClosed   shard.Revision // by the leader's last answer
+	lastClosedAt time.Duration  // of the first answer with that revision
 
 	publishedMu sync.Mutex
 	published   storage.ReplicaState

@@ -15,6 +15,7 @@ type Stats struct {
 	Puts, Deletes, SystemWrites uint64
 	Batches, RangeDeletes       uint64 // a batch over several shards counts once, where its client sent it
 	Gets, Scans                 uint64
+	FollowerReads               uint64 // gets and pages that a replica has served which does not lead
 	Reallocations               uint64 // of revisions that were stale when they were applied
 	ReadRetries                 uint64 // because a descriptor changed or a snapshot was installed
 	KeysWalked, KeysIndexed     uint64 // read by counts, and by builds of the indexes that spare counts that

@@ -70,7 +70,8 @@ func NewStore(cfg Config) *Store {
 	s.slow.init(&cfg)
 	s.transactions.init(s)
 	s.sweeper.store = s
-	s.closer = Closer{store: s, queue: cfg.Env.NewQueue("replica/closer")}
+	s.closer = Closer{store: s, queue: cfg.Env.NewQueue("replica/closer"),
+		record: closureRecord{engine: cfg.Engine, diskPool: cfg.DiskPool}}
 	s.disks.store = s
 	s.feeds = s.newHub()
 	s.openView = func() view { return cfg.Engine.NewView() }

@@ -325,6 +325,9 @@ func (w *write) finish(p shard.Response) {
 		kind = shard.KindDecide // also if it did not come to that
 	}
 	if w.stream != nil {
+		if !w.stream.trusted && p.Err == nil {
+			s.cfg.OwnWrites.Add(w.command, w.key, p.Result.Revision)
+		}
 		w.stream.remove(w)
 	}
 	p.ID = w.id

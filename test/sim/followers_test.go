@@ -12,6 +12,7 @@ var followerScripts = addScripts(map[string]scripted{"FollowersRead": {
 	script: func(s *Script) {
 		w, loop := s.run.workload, s.run.loop
 		reading := true
+		w.connectedSince = loop.now + time.Second
 		s.Every(3*ms, func() {
 			if reading {
 				w.clients[0].readAtFollower(w.keys[loop.rand.IntN(len(w.keys))], time.Second, func() {})

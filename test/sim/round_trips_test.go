@@ -69,12 +69,7 @@ func (d *distant) lead(id shard.ID, leader *Node) {
 	}
 }
 
-// clientAt returns a client that calls through a node's own router, as one of etcd does.
-func (d *distant) clientAt(n *Node) *workloadClient {
-	w := d.run.workload
-	w.clientsMade++
-	return &workloadClient{workload: w, id: w.clientsMade, env: n.env, core: n.node.Router(), timeoutMax: patientTimeout}
-}
+func (d *distant) clientAt(n *Node) *workloadClient { return d.run.workload.clientAt(n) }
 
 // key returns the key of the i-th user shard that the load leaves alone.
 func (d *distant) key(i int) []byte { return d.run.workload.keys[i*keysPerShard] }

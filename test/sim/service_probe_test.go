@@ -139,6 +139,10 @@ func (p *serviceProbe) call() {
 			p.list(shard.Command{Kind: shard.KindScan, Start: all.Start, End: all.End, Revision: revision}, listed)
 		}
 	})
+	if c := p.check; c.promptAfter > 0 && c.faultAt != notYet {
+		p.workload.connectedSince = c.faultAt + c.promptAfter
+	}
+	p.scanStale(shard.UserSpan(), outageMax, func() {})
 	p.revokeLease(p.expect("revoke of a lease"))
 	p.rounds++
 	p.abandonLease(fmt.Appendf(slices.Clone(keys[2*p.rounds%len(keys)]), "/%d/%d", p.id, p.rounds), p.expect(expiryCall))

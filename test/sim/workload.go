@@ -28,6 +28,9 @@ type Workload struct {
 	started     bool
 	stopped     bool
 
+	acked          []ackedWrite  // in order of time
+	connectedSince time.Duration // see checkStale; 0: never
+
 	Operations                          int // that returned
 	Acked, Undetermined, Refused, Reads int // by outcome
 	MultiOps                            int // acknowledged batches and delete-ranges
@@ -238,6 +241,8 @@ func (wc *workloadClient) onWriteResult(o *Op, then func()) func(shard.Result, e
 		case done:
 			wc.workload.Acked++
 			o.Revision = res.Revision
+			acked := ackedWrite{wc.workload.cluster.loop.now, wc.env.name, []byte(o.Key), res.Revision}
+			wc.workload.acked = append(wc.workload.acked, acked)
 			wc.workload.observed.recordRevision(res.Revision)
 			if res.Revision == 0 {
 				wc.workload.cluster.checker.Fail("a write was acknowledged without a revision: %v", o)

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"github.com/kiloraft/kiloraft/router"
@@ -33,11 +34,43 @@ func (wc *workloadClient) readAtFollower(key []byte, timeout time.Duration, then
 			}
 		})
 	case kind == 4:
+		wc.workload.serializableAlone(n, rest)
 		wc.scanThrough(n, rest, n.store().Closer().Local(rest).Closed, func(error) {})
+	case kind == 5:
+		own := wc.workload.clientAt(n)
+		value := wc.workload.value(own.id)
+		put := shard.Command{Kind: shard.KindPut, Key: key, Value: []byte(value)}
+		o := own.begin(&Op{Kind: shard.KindPut, Value: value}, key)
+		own.do(put, router.Options{Timeout: timeout}, 0, own.onWriteResult(o, func() {
+			if n.Serving() {
+				wc.workload.serializableAlone(n, rest)
+			}
+		}))
 	default:
 		wc.closeAndScan(n, rest, n.store().Closer().Local(rest).Newest, func(error) {})
 	}
 	then() // the node may crash before it has the answer
+}
+
+// clientAt returns a client that calls through a node's own router, as one of etcd does.
+func (w *Workload) clientAt(n *Node) *workloadClient {
+	w.clientsMade++
+	return &workloadClient{workload: w, id: w.clientsMade, env: n.env, core: n.node.Router(), timeoutMax: patientTimeout}
+}
+
+// serializableAlone checks both revisions that etcd's API may choose for a serializable read without the oracle. It
+// returns the one that needs no leaders either, or 0 if the read would wait.
+func (w *Workload) serializableAlone(n *Node, span shard.Span) shard.Revision {
+	closer := n.store().Closer()
+	local := closer.Local(span)
+	if local.Complete && !local.Behind {
+		w.checkSerializable(n, span, local.Newest)
+	}
+	if !local.Complete || !closer.OwnWrites().Covers(span, local.Closed) {
+		return 0
+	}
+	w.checkSerializable(n, span, local.Closed)
+	return local.Closed
 }
 
 // getAtChosenRevision runs a get that reports its revision. With AtNewest that is an answer of the oracle, too.
@@ -52,6 +85,7 @@ func (wc *workloadClient) getAtChosenRevision(cmd shard.Command, timeout time.Du
 			s.Found, s.Value, s.FoundRevision = res.Found, string(res.Value), res.Revision
 			w.Reads++
 			w.history.AddRead(s)
+			w.checkStale(s.Time, shard.Span{Start: cmd.Key, End: append(slices.Clip(cmd.Key), 0)}, s.Revision)
 			if s.Revision == 0 || (cmd.AtNewest && s.Revision < known) {
 				c.checker.Fail("revisions do not follow real time: %v began after revision %d", s, known)
 			}
@@ -70,6 +104,7 @@ func (wc *workloadClient) scanStale(span shard.Span, timeout time.Duration, then
 		next := cmd
 		if next.Revision = res.Revision; err == nil {
 			wc.recordPage(&next, &res, call, began)
+			w.checkStale(began, span, res.Revision)
 		}
 		if next.Start = res.Resume; next.Start == nil {
 			then()

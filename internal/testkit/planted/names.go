@@ -36,6 +36,9 @@ const (
 	RevisionOfReadBelieved      Bug = "believed: a user's revision is taken as allocated"
 	ClosureBeforeItsEntries     Bug = "closure-early: kept before its index is applied"
 	ClosureAboveParts           Bug = "closure-parts: made in spite of a part"
+	OwnWritesForgotten          Bug = "age-own: a serializable read lacks its node's write"
+	StartOfOwnWritesIgnored     Bug = "age-restart: a node has acknowledged nothing before its start"
+	StaleOnLaggingReplica       Bug = "age-stale: a replica that lags serves stale reads"
 	ClosureDuringWrites         Bug = "closure-writes: made in spite of writes on their way"
 	LeaseAtStart                Bug = "lease-at-start: checked before the allocation"
 	LeaseEndNotNoted            Bug = "lease-end: not told to the oracle"
@@ -245,6 +248,7 @@ func Bugs() []Bug {
 		GCThresholdIgnoredByReads, StaleStreamNotDropped, StaleRevisionApplied, ProposedInLaterTerm, TombstoneCollectedFirst, NoMarkerForNoOp,
 		RetryGuardedByLeader, GuardIgnoresEarlierWrite, PreviousKeptOverEntries, PreviousInSpiteOfFlight, LowestOfNewestFlight,
 		RevisionOfReadBelieved, ClosureBeforeItsEntries, ClosureAboveParts, ClosureDuringWrites,
+		OwnWritesForgotten, StartOfOwnWritesIgnored, StaleOnLaggingReplica,
 		LeaseAtStart, LeaseEndNotNoted, EarlierLeaseEndsForgotten, ForeignRevoke, LeaseKeysUnchecked, BlindDelete, ClosedWithoutConfirming, ClosedDuringAllocation, ClosedDuringWrites, ClosedInSpiteOfParts, ClosedAfterSplit,
 		SettledWithoutLease, SettledWithUnappliedEntries, SettledInSpiteOfWrites, SettledInSpiteOfParts, TransactionTakenAsExclusive, BundleKeepsStalled,
 		HoldAfterAdvance, FloorNotRaised, FragmentRepeated, EndedWithoutClosing, ExclusiveBeyondSpan,

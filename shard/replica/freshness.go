@@ -1,0 +1,65 @@
+package replica
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+const (
+	// staleAgeMax is the age of the writes that a stale read may miss, on a small node with near peers.
+	staleAgeMax = 2 * time.Second
+	// cutOffTicks without an answer of the oracle lift that bound. Ticks are counted, so a pause of the process is no
+	// reason to serve an old state.
+	cutOffTicks = 3
+)
+
+// freshness knows which revision a stale read must reach. A node's replicas cannot tell: one that hears nothing looks
+// like one whose shard is idle. So the closer asks the oracle at each tick. It is safe for concurrent use.
+type freshness struct {
+	mu          sync.Mutex
+	samples     []newestSample // in order of time
+	ageMax      time.Duration
+	silentTicks int
+}
+
+// newestSample says that no write which was acknowledged before a time is above a revision.
+type newestSample struct {
+	askedAt  time.Duration
+	revision shard.Revision
+}
+
+func (f *freshness) tick(now, ageMax time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.ageMax = ageMax
+	f.silentTicks++
+	f.samples = slices.DeleteFunc(f.samples, func(s newestSample) bool { return now-s.askedAt > ageMax })
+}
+
+func (f *freshness) add(s newestSample) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.silentTicks = 0
+	if n := len(f.samples); n == 0 || f.samples[n-1].askedAt < s.askedAt {
+		f.samples = append(f.samples, s)
+	}
+}
+
+// required returns the oldest sample that is recent enough. Its revision is 0 on a node that is cut off. known is false
+// for a moment after a start or a pause.
+func (f *freshness) required(now time.Duration) (sample newestSample, known bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.silentTicks >= cutOffTicks {
+		return newestSample{}, true
+	}
+	for _, s := range f.samples {
+		if now-s.askedAt <= f.ageMax {
+			return s, true
+		}
+	}
+	return newestSample{}, false
+}
