@@ -1,0 +1,67 @@
+//go:build releases
+
+package upgrade
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
+	"github.com/kiloraft/kiloraft/test/releases/history"
+	"github.com/kiloraft/kiloraft/test/releases/releasetest"
+)
+
+// TestRollingUpgradeOfMembers upgrades three members of `kiloraft etcd` one by one, takes one back, and finalizes. No
+// operation of etcd's client may fail.
+func TestRollingUpgradeOfMembers(t *testing.T) {
+	t.Parallel()
+	old := releasetest.Binary(t, history.Release34310602)
+	c := newCluster(t, releasetest.NewNode(t), releasetest.NewNode(t), releasetest.NewNode(t))
+	var peers, list []string
+	for i := range c.Nodes {
+		peers = append(peers, porttest.Reserve(t))
+		list = append(list, fmt.Sprintf("m%d=http://%s", i, peers[i]))
+	}
+	start := func(i int, binary string) {
+		n, peer := c.Nodes[i], "http://"+peers[i]
+		n.LogFile = filepath.Join(t.TempDir(), "log")
+		err := n.Exec(binary, "etcd", "--name", fmt.Sprint("m", i), "--data-dir", n.Store,
+			"--listen-client-urls", "http://"+n.Address, "--advertise-client-urls", "http://"+n.Address,
+			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--listen-metrics-urls", "http://"+n.HTTP,
+			"--initial-cluster", strings.Join(list, ","), "--auto-compaction-retention", "8")
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.Node.Process().EndWithTest(t)
+	}
+	for i := range c.Nodes {
+		start(i, old)
+	}
+	for _, n := range c.Nodes {
+		n.AwaitReady()
+	}
+	clients := c.startLoads(loadConfig{name: "etcd", program: todaysLoad, etcd: true, workers: *workers, rate: lightRate})
+	restart := func(binary string, members ...int) {
+		for _, i := range members {
+			clients.progress()
+			c.Nodes[i].Stop()
+			start(i, binary)
+			c.Nodes[i].AwaitReady()
+		}
+	}
+	restart(today, 0, 1, 2)
+	restart(old, 0)
+	restart(today, 0)
+	var s upgradeStatus
+	err := releasetest.Run(t, today, "upgrade", "finalize", "-o", "json", "--endpoints", peers[0], "--timeout",
+		releasetest.Patience.String(), "--certs-dir", filepath.Join(c.Nodes[0].Store, "member")).Decode(&s)
+	if err != nil || s.Active != clusterversion.Newest {
+		t.Fatalf("the finalization: %+v, %v", s, err)
+	}
+	restart(today, 1)
+	clients.progress()
+	t.Logf("none failed of %v", clients.finish()[0])
+}
