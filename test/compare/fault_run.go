@@ -26,7 +26,7 @@ const (
 type faultRun struct {
 	*config
 	fault   fault
-	store   string // etcdSystem or kiloraftName
+	store   string // etcdSystem, kiloraftName or lastRelease
 	cluster *cluster
 	roles   []int          // the index of the node with each role
 	probes  []*probe.Probe // of each node
@@ -86,7 +86,7 @@ func (r *faultRun) start(ctx context.Context) error {
 	if err := s.start(ctx, c, readyTimeout); err != nil {
 		return fmt.Errorf("starting: %w", err)
 	}
-	if r.fault.fiveNodes && r.store == kiloraftName {
+	if r.fault.fiveNodes && r.store != etcdSystem {
 		if err := r.replicateToAll(ctx); err != nil {
 			return fmt.Errorf("adding replicas: %w", err)
 		}
@@ -120,7 +120,7 @@ func (r *faultRun) replicateToAll(ctx context.Context) error {
 // findRoles asks each node whether it leads.
 func (r *faultRun) findRoles(ctx context.Context) error {
 	rank := make([]int, r.cluster.size)
-	if r.store == kiloraftName {
+	if r.store != etcdSystem {
 		for _, s := range r.readStatus(ctx, r.cluster).Members {
 			rank[slices.IndexFunc(r.cluster.Nodes, func(n *node) bool { return n.Advertise == s.Address })] = s.Leaders
 		}

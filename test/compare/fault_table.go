@@ -12,15 +12,20 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/kiloraft/kiloraft/test/internal/probe"
+	"github.com/kiloraft/kiloraft/test/releases/history"
 )
 
 const faultsPart = "faults"
 
+// lastRelease is the commit of the third store.
+var lastRelease = history.Releases[len(history.Releases)-1]
+
 // faultsConfig holds the flags of the part faults.
 type faultsConfig struct {
-	chosen   []fault
-	duration time.Duration
-	atOnce   int
+	chosen      []fault
+	duration    time.Duration
+	atOnce      int
+	withRelease bool
 }
 
 // slots returns how much of the machine a run takes. The whole has atOnce.
@@ -52,27 +57,45 @@ type faultFigures struct {
 	Nodes       int     `json:"nodes"`
 }
 
+// faultStores returns a run without its fault for each store.
+func (c *config) faultStores() (runs []faultRun, err error) {
+	for _, s := range c.pair() {
+		runs = append(runs, faultRun{config: c, store: s.name})
+	}
+	if !c.faults.withRelease {
+		return runs, nil
+	}
+	released := *c
+	released.kiloraft, err = history.Binary(lastRelease)
+	return append(runs, faultRun{config: &released, store: lastRelease}), err
+}
+
 // measureFaults runs each fault with each store. A run that fails does not stop the others.
 func (c *config) measureFaults(ctx context.Context, r *report) (err error) {
+	stores, err := c.faultStores()
+	if err != nil {
+		return err
+	}
 	var mu sync.Mutex
 	var running sync.WaitGroup
 	machine := semaphore.NewWeighted(int64(c.faults.atOnce))
 	for _, f := range c.faults.chosen {
-		for _, s := range c.pair() {
+		for _, run := range stores {
 			if machine.Acquire(ctx, c.faults.slots(f)) != nil {
 				break
 			}
 			running.Go(func() {
 				defer machine.Release(c.faults.slots(f))
-				figures, failure := (&faultRun{config: c, fault: f, store: s.name}).measure(ctx)
+				run.fault = f
+				figures, failure := run.measure(ctx)
 				mu.Lock()
 				defer mu.Unlock()
 				if failure != nil {
-					err = errors.Join(err, fmt.Errorf("%s, %s: %w", f.name, s.name, failure))
+					err = errors.Join(err, fmt.Errorf("%s, %s: %w", f.name, run.store, failure))
 					return
 				}
 				r.Faults = append(r.Faults, figures)
-				logf("%-10s  %s: %s", s.name, f.name, strings.Join(figures.cells(), "; "))
+				logf("%-10s  %s: %s", run.store, f.name, strings.Join(figures.cells(), "; "))
 			})
 		}
 	}
@@ -93,6 +116,9 @@ func (f faultFigures) cells() []string {
 func (r *report) faultsTable() [][]string {
 	rows := [][]string{{"seconds without put / list / event / revoke / expiry"}}
 	stores := []string{etcdSystem, kiloraftName}
+	if slices.ContainsFunc(r.Faults, func(f faultFigures) bool { return f.Store == lastRelease }) {
+		stores = append(stores, lastRelease)
+	}
 	for _, store := range stores {
 		rows[0] = append(rows[0], store+", worst node", "best node, put", "serve at the end")
 	}

@@ -53,6 +53,7 @@ var allFaults = []fault{
 	{name: "follower-link", text: "link cut: two followers", inject: cutLinks(follower, otherFollower)},
 	{name: "one-way", text: "link cut one way: leader to follower", inject: cutOneWay},
 	{name: "lossy", text: fmt.Sprintf("link loses %d %%: leader and follower", lossPercent), inject: loseData},
+	{name: "stutter", text: "all links fail three times for 1.2 s", inject: stutter},
 	{name: "cut-off", text: "leader cut off", inject: cutLinks(leader, follower, otherFollower), excused: []role{leader}},
 	{name: "dead-leader", text: "leader dead", inject: killExcused, excused: []role{leader}},
 	{name: "dead-follower", text: "follower dead", inject: killExcused, excused: []role{follower}},
@@ -106,6 +107,16 @@ func cutOneWay(_ context.Context, r *faultRun) error {
 func loseData(_ context.Context, r *faultRun) error {
 	r.cluster.proxy.Lose(r.links(leader, follower), lossPercent/100.0)
 	return nil
+}
+
+func stutter(ctx context.Context, r *faultRun) (err error) {
+	for range 3 {
+		heal := r.cluster.proxy.Block(append(r.links(leader, follower, otherFollower), r.links(follower, otherFollower)...))
+		bench.Sleep(ctx, 1200*time.Millisecond)
+		err = errors.Join(err, heal())
+		bench.Sleep(ctx, 2*time.Second)
+	}
+	return err
 }
 
 func killExcused(_ context.Context, r *faultRun) error {

@@ -163,6 +163,7 @@ func readFlags(args []string) (*config, error) {
 	chosenFaults := f.String("faults", faultNames(), "the part faults injects these `FAULTS`")
 	f.DurationVar(&faults.duration, "fault-duration", 20*time.Second, "each for `DURATION`")
 	f.IntVar(&faults.atOnce, "faults-at-once", 3, "into `N` clusters at a time")
+	f.BoolVar(&faults.withRelease, "last-release", false, "and also into the last release, built from the git history")
 	var sustained sustainedConfig
 	sustained.addFlags(f)
 	roundTrip := f.Duration("round-trip", 80*time.Millisecond, "the part distance has this `DURATION` between nodes")

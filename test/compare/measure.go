@@ -104,6 +104,9 @@ func (c *config) expectedTime() time.Duration {
 	total += time.Duration(len(c.merges.steps)) * (startAndStop + 2*c.merges.duration)
 	total += time.Duration(len(c.systems())*len(c.watchSteps)) * 12 * c.duration
 	total += stores * c.faults.expectedTime()
+	if c.faults.withRelease {
+		total += c.faults.expectedTime()
+	}
 	if c.overload {
 		total += time.Duration(len(c.systems())) * (startAndStop + c.duration + overloadTime + 5*time.Second)
 	}
