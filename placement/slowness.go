@@ -15,6 +15,9 @@ import (
 // find each other slow. So a node is slow if more than half of the other live nodes find it slow. It
 // has no say itself.
 //
+// A fault of the whole network, or an overload of all nodes, delays the answers of all. So only those late answers
+// count that a node has beyond usualFactor times those of the median peer.
+//
 // A slow node gets no leaders until it has been well for wellTime. If all nodes that could lead are
 // slow, leaders stay.
 //
@@ -38,6 +41,7 @@ const (
 	delaysJudged = 40 // the last answers
 	slowBegin    = 10 // slow ones among them that make a node slow
 	slowEnd      = 1  // slow ones among them that a node has which is well
+	usualFactor  = 2
 	wellTime     = time.Minute
 )
 
@@ -46,6 +50,8 @@ type Answer struct {
 	Delay time.Duration // since the probe was sent
 	// The mean time of the last syncs of the node that answers, and of the one that asks; 0: there were none.
 	Sync, OwnSync time.Duration
+	// UsuallyLate is the median of Delays.Late over the peers of the node that asks; 0 if it has only one.
+	UsuallyLate int
 }
 
 // Delays are those of one node's last answers to another, which measures them. The zero value is
@@ -53,6 +59,7 @@ type Answer struct {
 type Delays struct {
 	last      [delaysJudged]Answer
 	count     int // of all answers
+	late      int // among the last
 	slow      bool
 	slowSince time.Duration
 	wellSince time.Duration // only while it is slow
@@ -65,12 +72,17 @@ func (d *Delays) Add(a Answer, now time.Duration) {
 	d.count++
 	judged := d.last[:min(d.count, delaysJudged)]
 	fastest := slices.MinFunc(judged, func(a, b Answer) int { return cmp.Compare(a.Delay, b.Delay) })
-	slow := 0
+	late, slowSyncs := 0, 0
 	for _, one := range judged {
-		if one.Delay > min(fastest.Delay+SlowDelay, distanceMax) || one.Sync > max(SlowSync, slowSyncFactor*one.OwnSync) {
-			slow++
+		if one.Delay > min(fastest.Delay+SlowDelay, distanceMax) {
+			late++
+		}
+		if one.Sync > max(SlowSync, slowSyncFactor*one.OwnSync) {
+			slowSyncs++
 		}
 	}
+	d.late = late
+	slow := max(late-usualFactor*a.UsuallyLate, slowSyncs)
 	switch {
 	case !d.slow && slow >= slowBegin:
 		d.slow, d.slowSince, d.wellSince = true, now, now
@@ -80,6 +92,9 @@ func (d *Delays) Add(a Answer, now time.Duration) {
 		d.slow = false
 	}
 }
+
+// Late returns how many of the last answers were late.
+func (d *Delays) Late() int { return d.late }
 
 // SlowFor returns how long the node has been slow; 0 if it is not.
 func (d *Delays) SlowFor(now time.Duration) time.Duration {

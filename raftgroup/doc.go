@@ -46,7 +46,7 @@
 //     when they are committed.
 //   - Leases: nodes support each other (support.go), so replicas can promise to vote for nobody
 //     but their leader (promise.go), and a leader knows when no other can be elected (lease.go).
-//     A node whose answers keep coming late gives up its leaders (resign.go).
+//     A node whose answers keep coming late gives up its leaders, unless those of all nodes do (resign.go).
 //   - Reads (read.go): a leader with a lease answers alone. Without one, all reads that wait in a
 //     group share one ReadIndex.
 //   - Membership (membership.go): one learner is added or removed at a time, or one joint

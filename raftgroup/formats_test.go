@@ -81,6 +81,15 @@ func TestFormatOfMessages(t *testing.T) {
 	s.Check()
 }
 
+func TestFormatOfDisturbedSupport(t *testing.T) {
+	s := goldentest.NewSamples(t, "v9_support", *update)
+	m := supportMessage{incarnation: 300, sentAt: 1 << 40, epoch: 500, duration: 2e9, disturbed: true}
+	if e, _, err := nextMessage(s.Bytes("of a disturbed node", appendSupport(nil, m))); err != nil || e.support != m {
+		t.Errorf("decoded %+v, %v", e.support, err)
+	}
+	s.Check()
+}
+
 func TestAcceptedEntriesAndMessages(t *testing.T) {
 	l := goldentest.NewList(t, "raft", *update)
 	l.Values("entry of format", []byte{entryFormat}, 0, goldentest.ErrorOf(openEntry))

@@ -21,6 +21,7 @@ import (
 //	          flagRemovalInquiry: shard, replica that asks whether it was removed
 //	          flagSupportRequest: incarnation of the sender, time at the sender
 //	          flagSupportAnswer: both of the request, epoch, duration of the support
+//	          flagSupportAnswer with flagDisturbed: the same, from cluster version 9 on (resign.go)
 //	          flagRelease: shard, replica that does not lead any more, the last term in which it led
 //	shard, from replica, to replica   uvarints
 //	start key length and bytes, if flagged: of appends that probe, and of snapshots
@@ -43,6 +44,7 @@ const (
 	flagSupportRequest byte = 16
 	flagSupportAnswer  byte = 32
 	flagRelease        byte = 64
+	flagDisturbed      byte = 128
 
 	fieldReject   byte = 1
 	fieldContext  byte = 2
@@ -92,6 +94,7 @@ type supportMessage struct {
 	sentAt      uint64 // by the clock of the node that asks
 	epoch       uint64 // of an answer; 0 in a request
 	duration    uint64 // of an answer: how long the support lasts, in nanoseconds
+	disturbed   bool   // of an answer: its sender is; see resign.go
 }
 
 func (e *envelope) isRaft() bool {
@@ -237,7 +240,11 @@ func appendSupport(b []byte, m supportMessage) []byte {
 	if m.epoch == 0 {
 		return appendNumbers(b, flagSupportRequest, m.incarnation, m.sentAt)
 	}
-	return appendNumbers(b, flagSupportAnswer, m.incarnation, m.sentAt, m.epoch, m.duration)
+	flags := flagSupportAnswer
+	if m.disturbed {
+		flags |= flagDisturbed
+	}
+	return appendNumbers(b, flags, m.incarnation, m.sentAt, m.epoch, m.duration)
 }
 
 func appendNumbers(b []byte, flag byte, values ...uint64) []byte {
@@ -301,12 +308,12 @@ func (r *messageReader) envelope(e *envelope) {
 			r.Fail("release by replica %d of shard %d in term %d", e.from, e.shard, e.released)
 		}
 		return
-	case flagSupportRequest, flagSupportAnswer:
-		e.support = supportMessage{incarnation: r.position(), sentAt: r.position()}
-		if flags == flagSupportAnswer {
+	case flagSupportRequest, flagSupportAnswer, flagSupportAnswer | flagDisturbed:
+		e.support = supportMessage{incarnation: r.position(), sentAt: r.position(), disturbed: flags&flagDisturbed != 0}
+		if flags != flagSupportRequest {
 			e.support.epoch, e.support.duration = r.position(), r.position()
 		}
-		if e.support.incarnation == 0 || flags == flagSupportAnswer && e.support.epoch == 0 {
+		if e.support.incarnation == 0 || (flags != flagSupportRequest && e.support.epoch == 0) {
 			r.Fail("support %+v", e.support)
 		}
 		return

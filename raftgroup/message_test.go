@@ -136,7 +136,7 @@ func TestOtherMessagesRoundTrip(t *testing.T) {
 	if e := got[3]; e.shard != 5 || e.from != 6 || e.released != 7 {
 		t.Errorf("%+v", e)
 	}
-	if got[4].support != (supportMessage{3, 4, 0, 0}) || got[5].support != (supportMessage{3, 4, 5, 6}) {
+	if got[4].support != (supportMessage{3, 4, 0, 0, false}) || got[5].support != (supportMessage{3, 4, 5, 6, false}) {
 		t.Errorf("%+v", got[4:])
 	}
 	for name, b := range map[string][]byte{

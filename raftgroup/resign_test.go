@@ -1,9 +1,11 @@
 package raftgroup
 
 import (
+	"errors"
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -32,9 +34,13 @@ func (c *cluster) resignations(n *testNode, d time.Duration) (count int) {
 func TestNodeWithBadLinksResigns(t *testing.T) {
 	c := newCluster(t, 301, 3)
 	l, _, _ := c.startShard()
+	c.activateV9()
 	c.stall(func(from, to shard.NodeID) bool { return from == l.id || to == l.id })
 	if !c.within(7*time.Second, func() bool { return c.leader(5) != nil && c.leader(5) != l }) {
 		t.Fatal("the node still leads")
+	}
+	if n := l.host.Stats().Resignations; n != 1 {
+		t.Errorf("it counts %d resignations", n)
 	}
 	next := c.leader(5)
 	if c.within(time.Minute, func() bool { return c.leader(5) != next }) {
@@ -62,6 +68,7 @@ func TestOneSilenceMakesNobodyResign(t *testing.T) {
 	}
 }
 
+// Before cluster version 9 no answer says "disturbed".
 func TestResigningGetsRareIfAllLinksAreBad(t *testing.T) {
 	c := newCluster(t, 304, 3)
 	l, _, _ := c.startShard()
@@ -71,4 +78,30 @@ func TestResigningGetsRareIfAllLinksAreBad(t *testing.T) {
 		t.Errorf("the node has resigned %d times in six minutes, and %d times in the next ten", early, late)
 	}
 	c.put(5, "k=w")
+}
+
+func (c *cluster) activateV9() {
+	for _, n := range c.nodes {
+		e := n.host.engine
+		if err := errors.Join(e.RaiseMinimum(clusterversion.V9), e.RaiseActive(clusterversion.V9, func() {})); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+}
+
+func TestNobodyResignsIfAllLinksAreBad(t *testing.T) {
+	for nodes := 3; nodes <= 5; nodes++ {
+		c := newCluster(t, 305, nodes)
+		l, _, _ := c.startShard()
+		c.activateV9()
+		c.stall(func(_, _ shard.NodeID) bool { return true })
+		c.resignations(l, time.Minute)
+		c.filter = nil // the nodes forget the fault at different times
+		c.resignations(l, 20*time.Second)
+		for _, n := range c.nodes {
+			if count := n.host.Stats().Resignations; count > 0 {
+				t.Errorf("node %d of %d has resigned %d times", n.id, nodes, count)
+			}
+		}
+	}
 }

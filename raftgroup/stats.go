@@ -13,6 +13,8 @@ type HostStats struct {
 	// Elections counts those that replicas of this host called because they heard no leader.
 	// Transfers of leadership do not count.
 	Elections uint64
+	// Resignations counts how often this node has given up its leaders because its answers came late.
+	Resignations uint64
 	// Sleeps counts how often groups have fallen asleep, Asleep those that sleep now.
 	Sleeps uint64
 	Asleep int64
@@ -35,7 +37,7 @@ type HostStats struct {
 type hostCounters struct {
 	rounds, groupsInRounds, syncedRounds, entries, operations          atomic.Uint64
 	messages, messagesDropped, readIndexes, reads, readies, elections  atomic.Uint64
-	sleeps                                                             atomic.Uint64
+	sleeps, resignations                                               atomic.Uint64
 	snapshotsSent, snapshotsFailed                                     atomic.Uint64
 	snapshotsInstalled, snapshotsDiscarded                             atomic.Uint64
 	replicasRemoved, removalNotices, removalInquiries, childrenCreated atomic.Uint64
@@ -55,6 +57,7 @@ func (h *Host) Stats() HostStats {
 		SnapshotsOut: h.snapshotsOut.Load(), SnapshotsIn: h.snapshotsIn.Load(),
 		ReplicasRemoved: c.replicasRemoved.Load(), RemovalNotices: c.removalNotices.Load(),
 		RemovalInquiries: c.removalInquiries.Load(), ChildrenCreated: c.childrenCreated.Load(),
+		Resignations:  c.resignations.Load(),
 		ProposalBytes: h.proposalBytes.Load(), IncomingBytes: h.incomingBytes.Load(),
 	}
 }

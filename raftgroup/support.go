@@ -67,7 +67,8 @@ type nodeSupport struct {
 	asked atomic.Uint64
 
 	resignation resignation
-	resigned    atomic.Bool // see resign.go
+	resigned    atomic.Bool  // see resign.go
+	disturbedAt atomic.Int64 // from then on this node counts as disturbed; each punctual request postpones it
 }
 
 // recordState says whether the duration is on disk.
@@ -90,9 +91,10 @@ type grant struct {
 
 // support is the support of another node for this one.
 type support struct {
-	epoch  uint64
-	sentAt time.Duration // of the request that was answered
-	until  time.Duration
+	epoch     uint64
+	sentAt    time.Duration // of the request that was answered
+	until     time.Duration
+	disturbed bool // the other node was when it answered
 }
 
 func (s *nodeSupport) init(h *Host) {
@@ -169,7 +171,7 @@ func (s *nodeSupport) endsSoon() bool {
 func (s *nodeSupport) requested(node shard.NodeID, m supportMessage) {
 	var ok bool
 	if m.epoch, ok = s.grant(node, m.incarnation); ok {
-		m.duration = uint64(s.duration)
+		m.duration, m.disturbed = uint64(s.duration), s.saysDisturbed()
 		s.send(node, m)
 	}
 }
@@ -254,7 +256,7 @@ func (s *nodeSupport) answered(node shard.NodeID, m supportMessage) {
 		return
 	}
 	until := sent + time.Duration(m.duration)*supportMargin/100
-	s.received[node] = support{epoch: m.epoch, sentAt: sent, until: until}
+	s.received[node] = support{epoch: m.epoch, sentAt: sent, until: until, disturbed: m.disturbed}
 	s.mu.Unlock()
 	isNew, returns := old.epoch != m.epoch, old.until <= now
 	if isNew || returns {

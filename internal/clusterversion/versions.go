@@ -133,6 +133,7 @@ var All = []Entry{
 			// One line for each change.
 			"the settings etcd.compaction and etcd.history_size",
 			"a store records the revision up to which all its replicas are closed",
+			"an answer to a request for support says whether its sender gets late answers, too",
 		},
 	},
 }

@@ -44,6 +44,8 @@ func (n *Node) counters(engine *diskFigures, host raftgroup.HostStats, peers tra
 		counter("reads_total", host.Reads, "Reads confirmed on this node, by a lease or by a ReadIndex."),
 		counter("elections_total", host.Elections,
 			"Elections that replicas of this node called because they heard no leader."),
+		counter("resignations_total", host.Resignations,
+			"Times that this node gave up its leaders because answers came late to it, and not to the other nodes."),
 		counter("sleeps_total", host.Sleeps,
 			"Times that a replica of this node has fallen asleep, because it had nothing to do."),
 

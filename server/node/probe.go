@@ -142,15 +142,30 @@ func (p *prober) judge(now time.Duration) {
 	if stalled {
 		p.valid = p.number + 1
 	}
+	usuallyLate := p.usuallyLate()
 	for _, peer := range p.peers { //order-free: each is judged alone
 		for _, answer := range peer.answers {
 			if !stalled {
+				answer.UsuallyLate = usuallyLate
 				peer.delays.Add(answer, now)
 				peer.distance.add(answer.Delay)
 			}
 		}
 		peer.answers, peer.heard = peer.answers[:0], false
 	}
+}
+
+// usuallyLate returns placement.Answer.UsuallyLate. It is called under mu.
+func (p *prober) usuallyLate() int {
+	if len(p.peers) < 2 {
+		return 0
+	}
+	late := make([]int, 0, len(p.peers))
+	for _, peer := range p.peers { //order-free: sorted below
+		late = append(late, peer.delays.Late())
+	}
+	slices.Sort(late)
+	return late[(len(late)-1)/2]
 }
 
 // receive handles a probe or an answer to one, and ignores a malformed datagram.

@@ -20,8 +20,9 @@ import (
 
 var (
 	lastingSeedsFlag = flag.Uint64("sim.lasting-seeds", 0, "run each lasting fault with this many seeds, from -sim.start on")
-	// The default is longer than every backoff, and than the wait before a direct path is taken again.
-	lastsFlag = flag.Duration("sim.lasts", 16*time.Second, "how long a lasting fault lasts; at most 100s")
+	// The default is longer than the wait before a direct path is taken again.
+	lastsFlag = flag.Duration("sim.lasts", 16*time.Second, "how long a lasting fault lasts at least; at most 100s")
+	bugFlag   = flag.String("sim.bug", "", "plant this bug in the lasting faults; it needs the binary of make sim-planted")
 )
 
 // faultStep acts on the first nodes of v, which has all. The seed decides what these lead: see layout.
@@ -32,6 +33,7 @@ type lastingFault struct {
 	prepare faultStep // runs before the probes begin; may be nil
 	excused int       // the first nodes of v need not serve
 	promise
+	alike bool     // it hits all nodes, so none may resign or be found slow
 	five  bool     // nodes, and replicas
 	seeds []uint64 // of go test
 }
@@ -52,28 +54,41 @@ var lastingFaults = map[string]lastingFault{
 	"DeadNode":       {begin: crashSilently, excused: 1, promise: replaced, seeds: []uint64{1, 5}},
 	"HungNode":       {begin: hang, excused: 1, promise: replaced, seeds: []uint64{1}},
 	"CutOffNode":     {begin: toAll(cutLink), excused: 1, promise: replaced, seeds: []uint64{1}},
-	"MuteNode":       {begin: toAll(blockLink), excused: 1, promise: replaced},
-	"DeafNode":       {begin: toAll(blockLinkBack), excused: 1, promise: replaced, seeds: []uint64{12, 13}},
+	"MuteNode":       {begin: toAll(blockLink), excused: 1, promise: replaced, seeds: []uint64{4}},
+	"DeafNode":       {begin: toAll(blockLinkBack), excused: 1, promise: promise{deafOutageMax, outageMax}, seeds: []uint64{13, 14}},
 	"StutteringNode": {begin: stutter, excused: 1, promise: promise{outageMax, 10 * time.Second}, seeds: []uint64{1}},
 	"LossyNode": {begin: loseOnLinks(allLinks, 10, 30, 60, 100, 200, 300, 400, 500, 600, 700, 800), excused: 1,
-		promise: promise{outage: lossyOutageMax}, seeds: []uint64{6}},
+		promise: promise{outage: lossyOutageMax}, seeds: []uint64{4}},
+	"LateNode": {begin: delayLinks(allLinks, 300*ms, 450*ms), excused: 1,
+		promise: promise{lateOutageMax, lateOutageMax}, seeds: []uint64{1}},
 	"SlowNode":    {begin: delayLinks(allLinks, 300*ms, 450*ms, 600*ms, 750*ms, 1000*ms, 1400*ms, 2500*ms), excused: 1, promise: avoided, seeds: []uint64{4}},
-	"DistantNode": {begin: delayLinks(allLinks, 50*ms, 150*ms, 240*ms), excused: 1, promise: suffered},
+	"DistantNode": {begin: delayLinks(allLinks, 50*ms, 150*ms, 240*ms), excused: 1, promise: suffered, seeds: []uint64{4}},
 	"FullDisk":    {begin: fillDisk, promise: replaced, seeds: []uint64{1}},
-	"SlowDisk":    {begin: slowSyncs, promise: replaced, seeds: []uint64{1}},
+	"SlowDisk":    {begin: slowSyncs(100*ms, 400*ms, 1000*ms, 2500*ms, 6000*ms), promise: replaced, seeds: []uint64{1}},
+
+	"StopBesideSlowDisk": {begin: both(slowSyncs(1000*ms, 2500*ms, 6000*ms, 1500*ms, 4000*ms), 1, handOverSoon),
+		promise: promise{outageMax, time.Second}, seeds: []uint64{2}},
+
+	"NetworkStutters": {alike: true, begin: stutterNetwork, promise: endured, seeds: []uint64{1}},
+	"AllLinksSlow": {alike: true, begin: everywhere(delayLinks(allLinks, 130*ms)),
+		promise: suffered, seeds: []uint64{5}},
+	"AllNodesStall": {alike: true, begin: everywhere(stallAtRandom), promise: suffered, seeds: []uint64{4}},
+	"AllDisksSlow": {alike: true, begin: everywhere(slowSyncs(60*ms, 130*ms)),
+		promise: suffered, seeds: []uint64{4}},
 
 	"CatchUpByLog":       {prepare: missEntries, begin: returnWithBusyDisk, promise: replaced, seeds: []uint64{3}},
 	"CatchUpBySnapshots": {prepare: missTruncation, begin: returnWithSlowSnapshots, promise: replaced, seeds: []uint64{1}},
 
 	"FiveLoseTwoNodes":     {five: true, begin: both(crashSilently, 1, crashSilently), excused: 2, promise: replaced, seeds: []uint64{4}},
-	"FiveSplitTwoToThree":  {five: true, begin: cutOffPair, excused: 2, promise: replaced},
-	"FiveLoseTwoLinks":     {five: true, begin: both(cutLink, 2, cutLink), promise: replaced},
+	"FiveSplitTwoToThree":  {five: true, begin: cutOffPair, excused: 2, promise: replaced, seeds: []uint64{7}},
+	"FiveLoseTwoLinks":     {five: true, begin: both(cutLink, 2, cutLink), promise: replaced, seeds: []uint64{10}},
 	"FiveLoseLinksOfANode": {five: true, begin: both(cutLink, 1, cutLink), promise: replaced, seeds: []uint64{8}},
-	"FiveLoseNodeAndLink":  {five: true, begin: both(crashSilently, 1, cutLink), excused: 1, promise: replaced},
+	"FiveLoseNodeAndLink":  {five: true, begin: both(crashSilently, 1, cutLink), excused: 1, promise: replaced, seeds: []uint64{5}},
 }
 
 func TestServiceWhileAFaultLasts(t *testing.T) {
 	cputest.Long(t)
+	plant(*bugFlag)
 	names := slices.Sorted(maps.Keys(lastingFaults))
 	if raceDetector {
 		names = []string{"CutLink"}
@@ -86,23 +101,38 @@ func TestServiceWhileAFaultLasts(t *testing.T) {
 				fault.seeds = append(fault.seeds, *startFlag+i)
 			}
 		}
-		if len(fault.seeds) > 0 {
-			t.Run(name, func(t *testing.T) { fault.run(t, name) })
+		if len(fault.seeds) == 0 {
+			t.Errorf("%s has no seed", name)
 		}
+		t.Run(name, func(t *testing.T) { fault.run(t, name) })
 	}
+}
+
+// lasts returns how long the fault lasts.
+func (f lastingFault) lasts() time.Duration { return max(*lastsFlag, 3*f.outage, 3*f.promptAfter) }
+
+func (f lastingFault) config(t *testing.T, seed uint64, figures *serviceFigures) Config {
+	l := layoutOf(seed, f.five)
+	return scripted{script: func(s *Script) { f.checkService(s, l, figures) }, adjust: l.adjust}.config(t, seed)
 }
 
 func (f lastingFault) run(t *testing.T, name string) {
 	var figures serviceFigures
 	for _, seed := range f.seeds {
-		l := layoutOf(seed, f.five)
-		cfg := scripted{script: func(s *Script) { f.checkService(s, l, &figures) }, adjust: l.adjust}.config(t, seed)
+		var own serviceFigures
+		l, cfg := layoutOf(seed, f.five), f.config(t, seed, &own)
 		if *traceFlag != "" {
 			cfg.TraceTo = createTrace(t, *traceFlag)
 		}
-		if _, err := Run(cfg); err != nil {
+		report, err := Run(cfg)
+		if err != nil {
 			t.Errorf("%+v: %v\nreplay: make sim-availability FAULT=%s START=%d SEEDS=1 LASTS=%v", l, err, name, seed, *lastsFlag)
 		}
+		if *eachFlag {
+			t.Logf("seed %d: outage %v, late until %v, %d gatherings", seed, own.outage.Round(ms), own.lateUntil.Round(ms),
+				report.Gatherings)
+		}
+		figures = serviceFigures{max(figures.outage, own.outage), max(figures.lateUntil, own.lateUntil)}
 	}
 	t.Logf("%d seeds: the longest outage took %v; the last late call began %v after the fault", len(f.seeds),
 		figures.outage.Round(time.Millisecond), figures.lateUntil.Round(time.Millisecond))
@@ -150,6 +180,9 @@ const lastingLogBytes = 32 << 10
 func (l layout) adjust(cfg *Config) {
 	noLoad(cfg)
 	cfg.Nodes, cfg.UserShards, cfg.Workload.Keys, cfg.Relays = l.nodes, l.shards, 2*l.shards, true
+	if cfg.Seed%5 < 3 { // in the other seeds the leaders stay spread
+		cfg.CPU = ampleCPU
+	}
 	// The timeouts are those of production.
 	cfg.Raft = &node.RaftConfig{Workers: 1, SupportDuration: 2 * time.Second, LogBytesMax: lastingLogBytes}
 }
@@ -207,7 +240,10 @@ func (f lastingFault) checkService(s *Script, l layout, figures *serviceFigures)
 	s.event("the fault begins; its nodes are %s, %s and %s", v[0].Name, v[1].Name, v[2].Name)
 	check.faultAt = loop.now
 	f.begin(s, v)
-	probeFor(max(*lastsFlag, f.promptAfter+5*time.Second))
+	probeFor(f.lasts())
+	if f.alike {
+		requireNoBlame(s, v)
+	}
 	check.ended, probes = true, probes[f.excused:]
 	for _, p := range probes {
 		s.Require(p != nil && p.renewed != 0, "a node has not served at all")
@@ -219,6 +255,16 @@ func (f lastingFault) checkService(s *Script, l layout, figures *serviceFigures)
 	})
 	w := s.run.workload
 	w.keys = w.keys[:w.cfg.Keys] // the others have expired, and are too many to read back
+}
+
+// requireNoBlame checks that no node has resigned, and that placement finds none slow. It remembers that for a minute.
+func requireNoBlame(s *Script, v []*Node) {
+	for _, n := range v {
+		s.Require(n.node.Host().Stats().Resignations == 0, "%s is blamed: it has resigned", n.Name)
+		for _, judged := range n.node.Report(node.ReportQuery{Placement: true}).GetPlacement().GetNodes() {
+			s.Require(judged.SlowSeconds == 0, "node %d is blamed: it is found slow", judged.Id)
+		}
+	}
 }
 
 // oneOf returns the element whose turn it is with this seed, and tells the timeline.
@@ -285,11 +331,63 @@ func cutOffPair(s *Script, v []*Node) {
 
 func crashSilently(_ *Script, v []*Node) { v[0].Crash(false, *lastsFlag) }
 func hang(s *Script, v []*Node)          { s.Pause(v[0], *lastsFlag) }
-func stutter(s *Script, v []*Node)       { s.run.nemesis.stutter(v[0], *lastsFlag) }
 
-func slowSyncs(s *Script, v []*Node) {
-	least := oneOf(s, "a sync takes at least", 100*ms, 400*ms, 1000*ms, 2500*ms, 6000*ms)
-	v[0].env.slowBetween(storageSyncQueue, delayRange{least, least * 3 / 2})
+// stutter stops the first node for most of the time. It always returns before its support ends.
+func stutter(s *Script, v []*Node) {
+	stopped := oneOf(s, "it is stopped for", 900*ms, 1200*ms)
+	repeatFault(s, func() time.Duration {
+		v[0].env.Pause(s.run.loop.now + stopped)
+		return stopped + 200*ms
+	})
+}
+
+func slowSyncs(delays ...time.Duration) faultStep {
+	return func(s *Script, v []*Node) {
+		least := oneOf(s, "a sync takes at least", delays...)
+		v[0].env.slowBetween(storageSyncQueue, delayRange{least, least * 3 / 2})
+	}
+}
+
+// handOverSoon lets the first node give its leaders away, as before a stop. Placement has found no node slow by then.
+func handOverSoon(s *Script, v []*Node) {
+	s.After(2*time.Second, func() { v[0].node.HandOver(outageMax, func(int) {}) })
+}
+
+// everywhere gives a fault of the first node to all nodes.
+func everywhere(fault faultStep) faultStep {
+	return func(s *Script, v []*Node) {
+		for i := range v {
+			fault(s, slices.Concat(v[i:], v[:i]))
+		}
+	}
+}
+
+// repeatFault calls step until the fault ends. step returns the time until its next call.
+func repeatFault(s *Script, step func() time.Duration) {
+	if !s.run.nemesis.stopped {
+		s.run.loop.After(step(), "fault", func() { repeatFault(s, step) })
+	}
+}
+
+// stutterNetwork lets all links fail together, again and again.
+func stutterNetwork(s *Script, v []*Node) {
+	down := oneOf(s, "the network fails for", 600*ms, 1200*ms, 800*ms, 1200*ms, 1000*ms)
+	repeatFault(s, func() time.Duration {
+		for i := range v {
+			degradeLinks(s, v[i:], allLinks, linkFault{downUntil: s.run.loop.now + down})
+		}
+		return down + 2*time.Second
+	})
+}
+
+// stallAtRandom stops the first node for a third of the time, as an overloaded machine does.
+func stallAtRandom(s *Script, v []*Node) {
+	loop := s.run.loop
+	repeatFault(s, func() time.Duration {
+		stall := loop.between(300*ms, 1200*ms)
+		v[0].env.Pause(loop.now + stall)
+		return stall + loop.between(time.Second, 2*time.Second)
+	})
 }
 
 // missEntries stops the first node, and writes to all shards.

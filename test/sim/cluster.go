@@ -30,6 +30,8 @@ type Cluster struct {
 	syncsEarlyPerMille int    // see storage.Config
 	feedBytes          int    // see node.Config
 	gc                 GCConfig
+	cpu                CPU
+	gatherings         int // times that placement has begun or ended to gather leaders
 	sweeps             replica.SweepConfig
 	namedLeaseKeysMax  int                    // see node.Config
 	bootstrap          bool                   // see ClusterConfig
@@ -323,6 +325,9 @@ func (h *traceHandler) Handle(_ context.Context, r slog.Record) error {
 		fmt.Fprintf(&b, " %s", a)
 		return true
 	})
+	if r.Message == gatheringMessage {
+		h.cluster.gatherings++
+	}
 	tell := h.cluster.trace.Event
 	if r.Level < slog.LevelWarn {
 		tell = h.cluster.trace.Detail

@@ -12,6 +12,7 @@ type linkFault struct {
 	lossPerMille  int           // of packets
 	delay         time.Duration // of each packet
 	snapshotDelay time.Duration // of each frame of a snapshot, in addition
+	downUntil     time.Duration // all packets are lost until then
 }
 
 // TCP's timeout doubles with each loss in a row. No stall outlasts retransmitMax by much: keep-alives end the connection.
@@ -41,6 +42,9 @@ func (n *Network) lag(source string, p links.Path, target string) (delay, retran
 	for _, hop := range hops {
 		f := n.linkFaults[hop]
 		delay += f.delay + n.distances[hop]
+		for timeout := retransmitMin; n.loop.now+retransmit < f.downUntil; timeout *= 2 {
+			retransmit += timeout
+		}
 		for timeout := retransmitMin; f.lossPerMille > 0 && timeout < retransmitMax; timeout *= 2 {
 			if !n.loop.chance(f.lossPerMille) {
 				break

@@ -145,6 +145,8 @@ type Env struct {
 	ratePPM     int64         // of the clock, in millionths of simulated time
 	pausedUntil time.Duration
 	slowQueues  map[string]delayRange // of steps, by name of the queue
+	stepTime    time.Duration         // of each step of a queue; see CPU
+	cpuTime     time.Duration         // of all steps so far
 	closed      bool
 	runStep     func(queue string, step func()) // runs every step; nil: steps run directly
 }
@@ -231,15 +233,16 @@ const (
 	stallOneIn    = 500
 )
 
-// queueDelay returns a random delay between Submit and the step.
+// queueDelay returns a random delay between Submit and the step, and counts the step's CPU time.
 func (e *Env) queueDelay(name string) time.Duration {
+	e.cpuTime += e.stepTime
 	if d := e.slowQueues[name]; d.most > 0 {
 		return e.loop.between(d.least, d.most)
 	}
 	if e.loop.rand.IntN(stallOneIn) == 0 {
 		return e.loop.between(0, stallMax)
 	}
-	return e.loop.between(0, queueDelayMax)
+	return e.stepTime + e.loop.between(0, queueDelayMax)
 }
 
 // queue runs its steps in order, one event each.

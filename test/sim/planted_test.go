@@ -22,6 +22,8 @@ const secondCluster = "has identity|have founded a cluster|has got the ID"
 
 const oldPolicy = "holds a valid copy"
 
+const noService = "has served no|does not serve"
+
 const wrongCount = "a count differs from a walk"
 
 const wrongEvents = "a watch contradicts the logs"
@@ -73,6 +75,12 @@ var plantedBugs = []struct {
 	{planted.GCThresholdNotCopied, 20, "a read at R repeats", "contradicts the logs|is missing|differs from its leader's", "has GC threshold", "SplitsDuringGC"},
 	{planted.EpochNotChecked, 3, "a write applies to its epoch", "is applied to version|is applied to epoch", "", ""},
 	{planted.EndOfSupportUnnoticed, 60, "everything converges once healed", "not converged", "", ""},
+	{planted.NobodyResigns, 3, "an outage is bounded", noService, "", "LateNode"},
+	{planted.UnsupportedLeaderStays, 24, "an outage is bounded", noService, "", "DeafNode"},
+	{planted.NobodySlow, 7, "an outage is bounded", noService, "", "StutteringNode"},
+	{planted.LaggardTakesOver, 15, "an outage is bounded", noService, "", "StopBesideSlowDisk"},
+	{planted.AllResign, 3, "a common fault blames none", "has resigned|" + noService, "", "NetworkStutters"},
+	{planted.AllSlow, 3, "a common fault blames none", "is found slow", "", "NetworkStutters"},
 	{planted.SplitIgnoresTombstone, 20, "a removed replica never acts again", "which was removed from|two shards that overlap", "", "SplitComesAfterTheRemoval"},
 	{planted.ResolveBelowLastRevision, 20, "revisions increase in a log", "has last revision|" + wrongResult, "has wrong versions", ""},
 	{planted.PartReadsNotBlocked, 40, "transactions are in one order", wrongResult, "", ""},

@@ -46,6 +46,8 @@ type Config struct {
 	// run. nil: all nodes are in one place.
 	RoundTrip func(a, b int) time.Duration
 
+	CPU CPU // of each node; zero: not modelled
+
 	// Relays lets the nodes connect through a third where a link is blocked.
 	Relays bool
 	// FiveReplicas raises the number of replicas even if no node is spare then. It is for random faults; see raiseReplicas.
@@ -104,6 +106,7 @@ type Report struct {
 	Snapshots                           int // installed
 	Removals                            int // of replicas
 	Splits, Moves                       int // completed ones
+	Gatherings                          int // of leaders: beginnings and ends
 	Merges, MergesAborted               int
 	MergesUnderFaults                   int // before the faults have ended; see changesMin
 	LargeDeletes, LargeLeaseEnds        int // with more keys than a step takes
@@ -244,6 +247,9 @@ func newRun(cfg Config) (*run, error) {
 		r.cluster.sweeps = randomSweepConfig(r.loop)
 		r.cluster.namedLeaseKeysMax = []int{0, 1, 2, 2}[r.loop.rand.IntN(4)]
 	}
+	if cfg.CPU != (CPU{}) {
+		r.cluster.cpu, r.cluster.sweeps.RestFactor = cfg.CPU, restFactor
+	}
 	r.cluster.hasRelays = cfg.Relays
 	r.placeNodes()
 	r.cluster.gc = randomGCConfig(r.loop)
@@ -339,6 +345,9 @@ func (r *run) work() error {
 		r.cfg.Scenario(&Scenario{r})
 	} else {
 		r.raiseReplicas()
+		if err := r.awaitGathering(); err != nil {
+			return err
+		}
 		r.nemesis.Start()
 		if r.cfg.Policy {
 			r.policy.start()
@@ -484,7 +493,7 @@ func (r *run) report() Report {
 		Snapshots: r.checker.installs, Removals: r.checker.removals, Splits: len(r.checker.splits), Moves: r.nemesis.moves, ReplicasCompared: r.cluster.replicasCompared(),
 		Merges: len(r.checker.merges.absorbed), MergesAborted: r.checker.merges.aborted, MergesUnderFaults: r.mergesUnderFaults, Fragments: r.workload.Fragments,
 		LargeDeletes: sweeps.deletes, LargeLeaseEnds: sweeps.leaseEnds, SweepSteps: sweeps.steps, SweptKeys: sweeps.keys,
-		ClusterVersion: r.checker.versions.active}
+		ClusterVersion: r.checker.versions.active, Gatherings: r.cluster.gatherings}
 }
 
 func (r *run) close() error {

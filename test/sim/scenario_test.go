@@ -60,6 +60,9 @@ func scenarioConfig(t *testing.T, seed uint64, scenario string) Config {
 	if s, ok := scripts[scenario]; ok {
 		return s.config(t, seed)
 	}
+	if f, ok := lastingFaults[scenario]; ok {
+		return f.config(t, seed, new(serviceFigures))
+	}
 	if scenario == holdRunsOut {
 		return backupHoldConfig(t, seed)
 	}

@@ -197,6 +197,7 @@ func (c *changeCounts) add(r *Report) {
 		c.mergesMin, c.deletesMin = r.Merges, r.LargeDeletes
 	}
 	c.mergesMin, c.deletesMin = min(c.mergesMin, r.Merges), min(c.deletesMin, r.LargeDeletes)
+	c.sum.Gatherings += r.Gatherings
 	c.sum.Merges += r.Merges
 	c.sum.MergesUnderFaults += r.MergesUnderFaults
 	c.sum.MergesAborted += r.MergesAborted
@@ -209,6 +210,7 @@ func (c *changeCounts) add(r *Report) {
 
 func (c *changeCounts) print() {
 	s := &c.sum
+	fmt.Printf("sim: placement began or ended to gather leaders %d times\n", s.Gatherings)
 	fmt.Printf("sim: each seed had at least %d merges and %d large deletes\n", c.mergesMin, c.deletesMin)
 	fmt.Printf("sim: %d merges, %d of them before the faults ended, and %d aborted; %d large deletes and %d large ends of leases; %d steps swept %d keys; %d fragments of revisions\n",
 		s.Merges, s.MergesUnderFaults, s.MergesAborted, s.LargeDeletes, s.LargeLeaseEnds, s.SweepSteps, s.SweptKeys, s.Fragments)

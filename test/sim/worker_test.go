@@ -71,6 +71,9 @@ func randomConfig(t *testing.T, seed uint64) Config {
 		if seed%7 == 0 {
 			cfg.Nodes, cfg.FiveReplicas = 5, true
 		}
+		if seed%8 == 1 {
+			cfg.CPU = []CPU{ampleCPU, scarceCPU}[seed/8%2]
+		}
 		if seed%5 == 0 {
 			cfg.RoundTrip = RandomRoundTrips(seed)
 		}

@@ -104,6 +104,12 @@ const (
 	ReturnOfSupportUnnoticed    Bug = "support that comes back wakes nobody"
 	LeaderNotForgotten          Bug = "leader not forgotten"
 	NobodyStands                Bug = "nobody stands when support ends"
+	NobodyResigns               Bug = "judge: nobody resigns"
+	AllResign                   Bug = "judge: a common fault makes all resign"
+	UnsupportedLeaderStays      Bug = "judge: a leader without support stays"
+	NobodySlow                  Bug = "judge: nobody is found slow"
+	AllSlow                     Bug = "judge: a common fault makes all slow"
+	LaggardTakesOver            Bug = "judge: transfer to a follower that lags"
 	ResolveBelowLastRevision    Bug = "resolve does not advance the last revision"
 	ResolveOfReadsForgotten     Bug = "resolve of a part that only reads does not advance it"
 	PartReadsNotBlocked         Bug = "what a part has read may be written"
@@ -259,6 +265,7 @@ func Bugs() []Bug {
 		SupportCountedFromAnswer, NoMarginForDrift, EndedEpochExtended, NoSilenceAfterStart, VoteInSpiteOfPromise, LeaseByOneHalf, LeaseAfterTransfer, NoTermAfterTransfer, NoRelease, FollowerSleepsUnsupported, SleepWithoutRound, EndOfSupportUnnoticed, SleeperNeverAsks,
 		ClockStopsInPause, EpochsNumberedAnew, EarlierIncarnationHeard, LearnerKeepsNoPromise, AnswerStampedLate, EarlierReleaseTaken, LaterEntryIgnored, ReadWithoutCommitIndex,
 		ReleasedOnce, LeadershipNotedByTick, StoppedLeaderKeepsPromises, NewEpochUnnoticed, ReturnOfSupportUnnoticed, LeaderNotForgotten, NobodyStands,
+		NobodyResigns, AllResign, UnsupportedLeaderStays, NobodySlow, AllSlow, LaggardTakesOver,
 		ResolveBelowLastRevision, ResolveOfReadsForgotten, PartReadsNotBlocked, PartsIgnoredAtApply, DecideIgnoresParts, FenceIgnored, FenceNotCopied, DecisionForgottenEarly, NoMarkerForDecision, DecideWithoutLookup, PrepareWithoutLookup, PartsEndedUndetermined, AttemptIDKept, PrepareEvaluatedAnew, ReadsIgnoreParts, ReadsAtRevisionIgnoreParts, FollowersIgnoreParts, PartsNotedAfterView, ScanWaitsForPageOnly, SnapshotWithoutParts, SplitWithParts, SplitWithDecisions, GCThresholdPassesParts, DigestPassesParts, NobodyGivesWay,
 		DirectoryNotCleaned,
 		SweepAborted, CursorIgnored, FreedBeforeStep, WaitRestarted, LeasedKeyFree,
