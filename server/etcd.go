@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/internal/await"
@@ -13,6 +14,10 @@ import (
 
 // newEtcdAPI returns the services of etcd's API for this node.
 func (s *server) newEtcdAPI() *etcdapi.Server {
+	var limits *member.Limits
+	if s.cfg.Member != nil {
+		limits = s.cfg.Member.Limits
+	}
 	return etcdapi.New(etcdapi.Config{
 		Client:     client.FromRouter(s.node.Router()),
 		BulkClient: sync.OnceValue(s.openBulkClient),
@@ -38,6 +43,7 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 		QuotaBytes:    s.quotaBytes,
 
 		ProgressInterval: s.cfg.EtcdPort.ProgressInterval,
+		MemberLimits:     limits,
 
 		MemoryBytes: s.cfg.MemoryBytes,
 		BytesMax:    s.cfg.CallBytesMax,

@@ -38,6 +38,7 @@ func (s *server) bind() error {
 	if s.security, err = openSecurity(s.cfg.CertsDir, s.advertise, s.audit, s.log); err != nil {
 		return err
 	}
+	s.security.authenticator.NoTokens = s.cfg.Member != nil && s.cfg.Member.NoTokens
 	if s.cfg.Peers != nil {
 		s.listener.Callers.OfMembers = true
 		if err := s.security.trustPeers(*s.cfg.Peers); err != nil {

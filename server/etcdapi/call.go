@@ -70,6 +70,9 @@ func (s *Server) admit(c *rpc.Call, request proto.Message) error {
 	if !permits(c.Caller.Rights(), request) {
 		return deny(c, c.Method.Name, request)
 	}
+	if err := checkMemberLimits(s.cfg.MemberLimits, request); err != nil {
+		return err
+	}
 	return s.chargeRequest(c, request)
 }
 

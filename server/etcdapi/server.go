@@ -12,6 +12,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/internal/retry"
@@ -32,6 +33,8 @@ type Config struct {
 	Log     *slog.Logger // for the progress of snapshots, and for connections that it closes
 	// Members, if it is not nil, serves etcd's calls that list and change members.
 	Members Members
+	// MemberLimits, if it is not nil, has the limits of etcd's flags.
+	MemberLimits *member.Limits
 	// ProgressInterval is the time between two progress notifications of an idle watch; 0: five seconds.
 	ProgressInterval time.Duration
 	// BulkClient returns a second client with connections of its own, always the same. It is for the watches of connections that

@@ -33,7 +33,7 @@ func (m *Members) Add(urls []string, learner bool, done func(shard.NodeID, catal
 				return r, nil
 			case err != nil:
 				return nil, err
-			case learner && len(r)-len(voters) >= max(m.cfg.LearnersMax, 1):
+			case learner && len(r)-len(voters) >= cmp.Or(m.cfg.LearnersMax, 1):
 				return nil, etcdmember.ErrTooManyLearners
 			case len(r) >= catalog.MembersMax:
 				return nil, &shard.InvalidError{Field: "the cluster", Reason: fmt.Sprintf("has %d members already", len(r))}

@@ -44,7 +44,7 @@ func (d Dir) Inspect() (State, error) {
 	state := Kiloraft
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		if logs, _ := fs.Glob(os.DirFS(d.WAL()), "*.wal"); len(logs) > 0 {
+		if len(Logs(d.WAL())) > 0 {
 			return 0, d.incomplete("etcd's log", d.Database())
 		}
 		state = Empty
@@ -61,6 +61,21 @@ func (d Dir) Inspect() (State, error) {
 		err = d.incomplete("files of a Kiloraft node, whose snap/db holds no data", d.Store())
 	}
 	return state, err
+}
+
+// Logs returns the names of the files of etcd's log in a folder, sorted.
+func Logs(walDir string) []string {
+	names, _ := fs.Glob(os.DirFS(walDir), "*.wal")
+	return names
+}
+
+// CheckNoLog returns an error if --wal-dir shows that an empty directory has had data.
+func (d Dir) CheckNoLog(walDir string) error {
+	if len(Logs(walDir)) == 0 {
+		return nil
+	}
+	return fmt.Errorf("--wal-dir %s has etcd's log, but %s is missing; put the data directory back, or empty %[1]s "+
+		"to begin without data", walDir, d.Database())
 }
 
 func (d Dir) incomplete(has, lacks string) error {

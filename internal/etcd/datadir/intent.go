@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"strings"
 )
 
 // Intent is how a member was meant to get its cluster. Some supervisors leave these flags out once the directory has
@@ -15,8 +16,18 @@ type Intent struct {
 	Cluster  string `json:"initial-cluster"`
 	State    string `json:"initial-cluster-state"`
 	Token    string `json:"initial-cluster-token"`
+	// ListedURLs, unless it is "", is what the cluster's list has in place of PeerURLs.
+	ListedURLs string `json:"listed-peer-urls,omitempty"`
 	// Fulfilled says that the store has had an identity. A crash may leave it false until the next start.
 	Fulfilled bool `json:"fulfilled"`
+}
+
+// List sets ListedURLs.
+func (i *Intent) List(urls []string) {
+	i.ListedURLs = strings.Join(urls, ",")
+	if i.ListedURLs == i.PeerURLs {
+		i.ListedURLs = ""
+	}
 }
 
 func (d Dir) intentFile() string { return d.Store() + ".json" }

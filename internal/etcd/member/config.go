@@ -21,8 +21,12 @@ type Config struct {
 	Remote bool
 	// FoundsIfWiped says that the flags would found a cluster on an empty store without asking any other member.
 	FoundsIfWiped bool
-	// LearnersMax is --max-learners; 0: one.
+	// LearnersMax is --max-learners; 0: one; negative: none.
 	LearnersMax int
+	// Limits is nil unless a flag has given one.
+	Limits *Limits
+	// NoTokens is an empty --auth-token: the member neither issues nor accepts a token.
+	NoTokens bool
 	// Alone is --force-new-cluster: the node starts only if it is the only member.
 	Alone bool
 	// Settings are the cluster's settings that flags have given, by name. They are written at each start.
@@ -34,11 +38,18 @@ type Config struct {
 
 	// These matter only to a store without an identity.
 	InitialCluster []Peer // --initial-cluster, with this member, sorted by name
+	Alias          string // the name of this member in InitialCluster; "": Name
 	Token          string // --initial-cluster-token
 	Existing       bool   // --initial-cluster-state=existing: the member joins, and never founds
 
 	// Etcd, if it is not nil, says that the data directory is taken over. The fields above are then etcd's.
 	Etcd *EtcdData
+}
+
+// Limits restrict the requests of etcd's API further than Kiloraft does.
+type Limits struct {
+	RequestBytes int // --max-request-bytes
+	TxnOps       int // --max-txn-ops
 }
 
 // Peer is a member in --initial-cluster.

@@ -1,5 +1,7 @@
 package member
 
+import "cmp"
+
 // EtcdData describes the files that etcd has left in a member's data directory; see package takeover.
 type EtcdData struct {
 	Self   string // the member's name in Config.InitialCluster
@@ -22,5 +24,5 @@ func (c *Config) ListedName() string {
 	if c.Etcd != nil {
 		return c.Etcd.Self
 	}
-	return c.Name
+	return cmp.Or(c.Alias, c.Name)
 }

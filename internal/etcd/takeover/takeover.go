@@ -41,8 +41,8 @@ type Files struct {
 }
 
 // Open reads the members and the log's end in a directory that has etcd's database. It fails if etcd runs there. The
-// caller closes the Files.
-func Open(ctx context.Context, dir datadir.Dir, log *slog.Logger) (*Files, error) {
+// caller closes the Files. walDir is --wal-dir, or "".
+func Open(ctx context.Context, dir datadir.Dir, walDir string, log *slog.Logger) (*Files, error) {
 	log.Info("the data directory is etcd's; reading it", "database", dir.Database())
 	db, err := etcdsnapshot.Open(ctx, dir.Database(), etcdsnapshot.Options{})
 	if err != nil {
@@ -50,7 +50,7 @@ func Open(ctx context.Context, dir datadir.Dir, log *slog.Logger) (*Files, error
 	}
 	f := &Files{dir: dir, db: db, log: log}
 	f.Applied = db.Applied
-	if err := f.readMembers(); err != nil {
+	if err := f.readMembers(walDir); err != nil {
 		db.Close()
 		return nil, fmt.Errorf("%s cannot be taken over: %w", dir, err)
 	}
@@ -60,8 +60,11 @@ func Open(ctx context.Context, dir datadir.Dir, log *slog.Logger) (*Files, error
 // Close releases the database.
 func (f *Files) Close() { f.db.Close() }
 
-func (f *Files) readMembers() error {
-	w, err := readWAL(f.dir.WAL(), f.Applied)
+func (f *Files) readMembers(walDir string) error {
+	if walDir == "" || len(datadir.Logs(walDir)) == 0 { // a restore may not have been told of it
+		walDir = f.dir.WAL()
+	}
+	w, err := readWAL(walDir, f.Applied)
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,6 +19,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
 )
 
@@ -53,9 +53,9 @@ func (w *wal) lastWrite() uint64 {
 }
 
 func readWAL(dir string, applied uint64) (*wal, error) {
-	names, _ := fs.Glob(os.DirFS(dir), "*.wal") // sorted
+	names := datadir.Logs(dir)
 	if len(names) == 0 {
-		return nil, fmt.Errorf("%s has no log; if etcd ran with --wal-dir, move its files there, and restore a "+
+		return nil, fmt.Errorf("%s has no log; give the --wal-dir with which etcd ran, or restore a "+
 			"snapshot with `etcdutl snapshot restore`", dir)
 	}
 	first := 0

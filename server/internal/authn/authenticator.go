@@ -32,6 +32,9 @@ var errStale = status.Error(codes.Unavailable, "kiloraft: this node does not rea
 
 // Authenticator identifies the callers of one node. It is safe for concurrent use.
 type Authenticator struct {
+	// NoTokens refuses all passwords and tokens. It is set before the first call.
+	NoTokens bool
+
 	policy    atomic.Pointer[Policy] // nil until Follow
 	tokens    atomic.Pointer[tokenCache]
 	uses      *tokenUses

@@ -37,6 +37,10 @@ func (a *Authenticator) LogIn(ctx context.Context, name, password string) (token
 	} else if !view.Policy().Enabled {
 		return "", rpctypes.ErrGRPCAuthNotEnabled
 	}
+	if a.NoTokens {
+		a.recordFailedLogin(ctx, view, name, rpctypes.ErrGRPCAuthFailed)
+		return "", rpctypes.ErrGRPCAuthFailed
+	}
 	caller := a.shown(ctx)
 	try := attempt{user: name, password: password, hash: passwordHashOf(view, name), hasToken: hasTokenOf(ctx, view, name)}
 	try.lane = a.lanes.laneOf(caller, try)

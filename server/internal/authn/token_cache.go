@@ -29,6 +29,9 @@ type checkedToken struct {
 
 // checkToken returns a token that is valid under a view, and counts that as a use. Its error is "invalid auth token".
 func (a *Authenticator) checkToken(view *auth.View, token string) (*checkedToken, error) {
+	if a.NoTokens {
+		return nil, rpctypes.ErrGRPCInvalidAuthToken
+	}
 	cache := a.tokens.Load()
 	if cache == nil || cache.view != view {
 		cache = &tokenCache{view: view, seed: maphash.MakeSeed()}

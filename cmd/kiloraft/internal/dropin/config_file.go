@@ -5,7 +5,11 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
+	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -28,6 +32,9 @@ var sections = map[string][]string{
 	"socket-options":            {"socket-"},
 	"discovery-config":          {"discovery-"},
 }
+
+// securityFlags matches the flags that a section of security can set. etcd ignores a key that is indented by mistake.
+var securityFlags = regexp.MustCompile(`cert|key-file|ca-file|crl-file|tls|cipher|san-verification`)
 
 // restrictingKeys restrict access in etcd and have no flag, so they would pass as unknown. The last three are fields of
 // etcd's configuration that its decoder fills by their names. Each has its advice.
@@ -67,24 +74,31 @@ func (f *Flags) parseFile(content []byte) error {
 	if err := yaml.Unmarshal(content, &document); err != nil || len(document.Content) == 0 {
 		return err
 	}
-	return f.readMapping("", document.Content[0])
+	r := &fileReader{Flags: f, ofSection: map[string]bool{}}
+	return r.readMapping("", document.Content[0])
 }
 
-func (f *Flags) readMapping(section string, mapping *yaml.Node) error {
+// fileReader is one pass over the file.
+type fileReader struct {
+	*Flags
+	keys int // that were read
+	// ofSection has the flags that a section has set. etcd reads them only there, so no other key may undo that.
+	ofSection map[string]bool
+}
+
+func (f *fileReader) readMapping(section string, mapping *yaml.Node) error {
 	if mapping.Kind != yaml.MappingNode && mapping.Tag != "!!null" {
 		return fmt.Errorf("line %d: expected keys with values, like `name: a`", mapping.Line)
 	}
 	for i := 0; i+1 < len(mapping.Content); i += 2 {
 		key, value := strings.ToLower(mapping.Content[i].Value), cli.Unaliased(mapping.Content[i+1])
 		var err error
-		f.fileKeys++
+		f.keys++
 		switch {
-		case f.fileKeys > fileKeysMax:
+		case f.keys > fileKeysMax:
 			err = fmt.Errorf("it has more than %d keys; is it the right file?", fileKeysMax)
-		case key == "<<" && value.Line < mapping.Line: // an anchor that stands earlier cannot lead back here
-			err = f.readMapping(section, value)
 		case key == "<<":
-			err = fmt.Errorf("line %d: << needs the anchor of an earlier mapping", mapping.Content[i].Line)
+			err = f.merge(section, value)
 		case section == "" && key != "" && sections[key] != nil:
 			err = f.readMapping(key, value)
 		default:
@@ -97,14 +111,34 @@ func (f *Flags) readMapping(section string, mapping *yaml.Node) error {
 	return nil
 }
 
-func (f *Flags) readKey(section, key string, value *yaml.Node) error {
+// merge reads the value of the key <<. Of several mappings the first counts.
+func (f *fileReader) merge(section string, value *yaml.Node) error {
+	if value.Kind != yaml.SequenceNode {
+		return f.readMapping(section, value)
+	}
+	for _, mapping := range slices.Backward(value.Content) {
+		if err := f.readMapping(section, cli.Unaliased(mapping)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f *fileReader) readKey(section, key string, value *yaml.Node) error {
 	for _, prefix := range sections[section] {
 		d, known := f.known[prefix+key]
 		if !known || d.name == "version" {
 			continue
 		}
-		text, err := cli.FlagTextOf(value)
-		if err == nil && text != "" {
+		if strings.HasSuffix(section, "-security") && !securityFlags.MatchString(d.name) {
+			continue
+		}
+		if section == "" && f.ofSection[d.name] {
+			break
+		}
+		text, err := textOf(d, value)
+		if err == nil && (text != "" || (value.Tag == "!!str" && !d.boolean)) {
+			f.ofSection[d.name] = section != "" && text != ""
 			err = f.set(d, text)
 		}
 		if err != nil && d.treatment != ignored {
@@ -119,4 +153,17 @@ func (f *Flags) readKey(section, key string, value *yaml.Node) error {
 	}
 	f.unknown = append(f.unknown, fmt.Sprintf("%.100s", name))
 	return nil
+}
+
+// textOf returns a value as its flag would have it. Helm writes large numbers like 1.048576e+07, and etcd takes a
+// duration in nanoseconds.
+func textOf(d definition, value *yaml.Node) (string, error) {
+	var n uint64
+	switch isNumber := (value.Tag == "!!int" || value.Tag == "!!float") && value.Decode(&n) == nil; {
+	case isNumber && d.number:
+		return strconv.FormatUint(n, 10), nil
+	case isNumber && d.duration:
+		return time.Duration(n).String(), nil
+	}
+	return cli.FlagTextOf(value)
 }

@@ -27,3 +27,20 @@ func TestTheFileIsBounded(t *testing.T) {
 		}
 	}
 }
+
+func TestTheFileMeansWhatItDoesToEtcd(t *testing.T) {
+	for _, c := range [][2]string{
+		{"max-request-bytes: 1.048576e+07", "max-request-bytes:10485760"},
+		{"watch-progress-notify-interval: 5000000000", "watch-progress-notify-interval:5s"},
+		{"auth-token: ''", "auth-token:"},
+		{"auth-token:", ""},
+		{"peer-transport-security: {data-dir: a}", ""},
+		{"client-transport-security: {client-cert-auth: true}\nclient-cert-auth: false", "client-cert-auth:true"},
+		{"a: &a {name: a}\nb: &b {name: b}\n<<: [*a, *b]", "name:a"},
+	} {
+		f := &Flags{known: byName(), given: map[string]string{}}
+		if err := f.parseFile([]byte(c[0])); err != nil || fmt.Sprint(f.given) != "map["+c[1]+"]" {
+			t.Errorf("%s: got %v, %v", c[0], f.given, err)
+		}
+	}
+}

@@ -6,8 +6,10 @@
 //	translate.go       limits and settings
 //	ports.go           the ports for members and for clients, and their certificates
 //	member.go          the name, the flags --initial-* and the data directory
+//	resolve.go         names in --initial-cluster, and --discovery-srv
 //	takeover.go        a data directory that has etcd's files
 //	log.go             etcd's format of the log, and the notification of systemd
 //
-// Invariant: a flag that restricts access is honoured or refused, or Kiloraft is always stricter. It is never ignored.
+// Invariant: what starts etcd starts Kiloraft, but for a flag that restricts access in etcd and cannot be honoured.
+// Such a flag is refused, unless Kiloraft is always stricter. Proxies and discovery services are refused, too.
 package dropin

@@ -8,6 +8,8 @@ import (
 	"io"
 	"log/slog"
 	"maps"
+	"math"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,12 +24,12 @@ type Flags struct {
 	given   map[string]string // by the name in the table; a boolean is "true" or "false"
 	unknown []string          // names of variables, or of keys in the file
 
-	fileKeys int // that were read
+	resolver resolver
 }
 
 // Parse reads a command line, and variables in the form of os.Environ. It returns flag.ErrHelp after -h.
 func Parse(args, environment []string) (*Flags, error) {
-	f := &Flags{known: byName(), given: map[string]string{}}
+	f := &Flags{known: byName(), given: map[string]string{}, resolver: net.DefaultResolver}
 	if err := f.readArguments(args); err != nil || f.On("version") {
 		return f, err
 	}
@@ -52,7 +54,7 @@ func Parse(args, environment []string) (*Flags, error) {
 			f.given[name] = input.Clean(variables[cli.EnvName(name)])
 		}
 	}
-	return f, f.checkRefused()
+	return f, f.refuse(refused)
 }
 
 func (f *Flags) readArguments(args []string) error {
@@ -108,6 +110,9 @@ func (f *Flags) set(d definition, value string) error {
 		}
 		value = strconv.FormatBool(on)
 	}
+	if n, err := strconv.ParseUint(value, 0, 64); d.number && err == nil {
+		value = strconv.FormatUint(n, 10)
+	}
 	f.given[d.name] = value
 	return nil
 }
@@ -115,20 +120,21 @@ func (f *Flags) set(d definition, value string) error {
 // changed returns the flags with a treatment whose value is not the default, sorted.
 func (f *Flags) changed(t treatment) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(f.given)), func(name string) bool {
-		return f.known[name].treatment != t || f.Text(name) == f.known[name].fallback
+		return f.known[name].treatment != t || !f.isChanged(name)
 	})
 }
 
-func (f *Flags) checkRefused() error {
-	if names := f.changed(refused); len(names) > 0 {
-		return fmt.Errorf("--%s is not supported: %s", names[0], f.known[names[0]].note)
+// refuse returns an error for each flag that has a treatment.
+func (f *Flags) refuse(t treatment) (err error) {
+	for _, name := range f.changed(t) {
+		err = errors.Join(err, cli.Usagef("--%s is not supported: %s", name, f.known[name].note))
 	}
-	return nil
+	return err
 }
 
 // LogIgnored logs what has no effect. It leaves the values out, because some are passwords.
 func (f *Flags) LogIgnored(log *slog.Logger) {
-	if names := f.changed(ignored); len(names) > 0 {
+	if names := append(f.changed(ignored), f.changed(leftOver)...); len(names) > 0 {
 		log.Info("these flags of etcd have no effect on Kiloraft", "flags", names)
 	}
 	if len(f.unknown) > 0 {
@@ -150,6 +156,24 @@ func (f *Flags) Text(name string) string {
 
 // On returns the value of a boolean flag.
 func (f *Flags) On(name string) bool { return f.Text(name) == "true" }
+
+// isChanged reports whether a flag has another value than its default.
+func (f *Flags) isChanged(name string) bool { return f.Text(name) != f.known[name].fallback }
+
+// isEmptied reports whether a flag was given with an empty value. For most flags that is the default.
+func (f *Flags) isEmptied(name string) bool {
+	value, given := f.given[name]
+	return given && value == ""
+}
+
+// number returns the value of a flag. It is math.MaxInt32 if there is none, or a higher one.
+func (f *Flags) number(name string) (int, error) {
+	n, err := strconv.ParseUint(cmp.Or(f.Text(name), strconv.Itoa(math.MaxInt32)), 10, 64)
+	if err != nil {
+		return 0, fmt.Errorf("--%s is %q, and must be a number", name, f.Text(name))
+	}
+	return int(min(n, math.MaxInt32)), nil
+}
 
 // list returns the elements of a flag between commas, each once.
 func (f *Flags) list(name string) (elements []string) {

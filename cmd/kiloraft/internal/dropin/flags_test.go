@@ -18,6 +18,7 @@ func translate(args string, environment ...string) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	f.resolver = &fakeDNS{}
 	return f.Translate(context.Background(), slog.New(slog.DiscardHandler))
 }
 
@@ -52,15 +53,17 @@ func TestRefusals(t *testing.T) {
 		{"--pre-vote false", "", "not a valid flag"},
 		{"grpc-proxy start", "", "there is no grpc-proxy"},
 		{"--name a", "ETCD_NAME=b", "conflicting"},
-		{"", "ETCD_WAL_DIR=/w", "--wal-dir is not supported"},
+		{"", "ETCD_DISCOVERY=u", "--discovery is not supported"},
+		{"--discovery-srv test --initial-cluster default=http://a:1", "", "contradicts"},
+		{"--discovery-srv test --initial-advertise-peer-urls http://192.0.2.9:2380", "", "0 of 2"},
 		{"--host-whitelist a", "", "is not supported"},
-		{"", "ETCD_PEER_CERT_ALLOWED_CN=a", "--peer-cert-allowed-cn needs an https://"},
+		{"--listen-peer-urls https://localhost:1", "ETCD_PEER_CERT_ALLOWED_CN=a", "allowed-cn needs an https://"},
 		{"--listen-peer-urls https://localhost:2380 --peer-auto-tls --peer-client-cert-auth", "", "needs an https://"},
 		{"--listen-peer-urls https://localhost:2380", "", "or else --peer-auto-tls"},
 		{"--auth-token jwt,pub-key=k", "", "only its own tokens"},
 		{"--auto-compaction-retention 1x", "", "must be a duration"},
 		{"--force-new-cluster --initial-cluster default=http://a:1,b=http://b:1", "", "contradicts"},
-		{"--max-txn-ops 1001", "", "limit, 1000"},
+		{"--max-txn-ops many", "", "must be a number"},
 		{"--initial-cluster a=http://localhost:2380", "", "lacks this member"},
 		{"--initial-cluster-state old", "", "new or existing"},
 	} {
@@ -204,12 +207,15 @@ func TestNoRestrictionIsIgnored(t *testing.T) {
 		if err != nil {
 			return err.Error()
 		}
-		return fmt.Sprint(n.Config.EtcdPort, *n.Config.Peers, n.Config.Member.Settings)
+		return fmt.Sprint(n.Config.EtcdPort, *n.Config.Peers, n.Config.Member.Settings,
+			n.Config.Member.Limits, n.Config.Member.NoTokens)
 	}
-	for _, base := range []string{"", peers, "--listen-client-urls https://localhost:1 "} {
+	for _, base := range []string{peers, "--listen-peer-urls https://localhost:1 --peer-auto-tls "} {
+		base += "--listen-client-urls https://localhost:2 "
 		for flag := range strings.FieldsSeq("trusted-ca-file=x client-cert-auth client-crl-file=x host-whitelist=x " +
 			"client-cert-allowed-hostname=x enable-grpc-gateway=false auth-token-ttl=1 peer-trusted-ca-file=x " +
-			"peer-crl-file=x peer-cert-allowed-cn=x peer-cert-allowed-hostname=x") {
+			"peer-crl-file=x peer-cert-allowed-cn=x peer-cert-allowed-hostname=x auth-token= max-txn-ops=0 " +
+			"max-request-bytes=9") {
 			if describe(base+"--"+flag) == describe(base) {
 				t.Errorf("--%s is ignored after %q", flag, base)
 			}
@@ -238,5 +244,31 @@ func TestHTTPURLsServeNoKeysWithoutTheGateway(t *testing.T) {
 	p := start(t, "--listen-client-http-urls http://localhost:1 --enable-grpc-gateway=false").Config.EtcdPort
 	if len(p.ListenURLs) != 1 || len(p.MetricsURLs) != 1 {
 		t.Errorf("got %+v", p)
+	}
+}
+
+func TestWhatStartsEtcdIsAtMostWarnedOf(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for args, want := range map[string]string{
+		"--enable-v2 --wal-dir w --max-learners 0":                  "[]",
+		"--max-request-bytes 10485760":                              "above Kiloraft's limit",
+		"--peer-client-cert-auth":                                   "restricts nobody",
+		"--client-cert-auth":                                        "restricts nobody",
+		"--initial-advertise-peer-urls http://a:1,http://b:1":       "only the first",
+		"--listen-peer-urls https://localhost:1 --peer-cert-file c": "share a secret",
+	} {
+		if n, err := translate(args); err != nil || !strings.Contains(fmt.Sprint(n.Warnings), want) {
+			t.Errorf("%s: got %+v, %v", args, n, err)
+		}
+	}
+}
+
+func TestALogWithoutItsDatabaseIsNoEmptyStore(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := datadir.WriteFile("fast/0-0.wal", nil); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := translate("--wal-dir fast"); err == nil || !strings.Contains(err.Error(), "snap/db is missing") {
+		t.Errorf("got %v", err)
 	}
 }

@@ -2,11 +2,11 @@ package dropin
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/kiloraft/kiloraft/internal/certs"
@@ -29,6 +29,9 @@ func (f *Flags) Dir() datadir.Dir {
 func (f *Flags) intent(saved datadir.Intent) datadir.Intent {
 	i := saved
 	i.PeerURLs = cmp.Or(strings.Join(f.list("initial-advertise-peer-urls"), ","), saved.PeerURLs, defaultPeerURL)
+	if i.PeerURLs != saved.PeerURLs {
+		i.ListedURLs = ""
+	}
 	if saved.Fulfilled {
 		return i
 	}
@@ -40,11 +43,27 @@ func (f *Flags) intent(saved datadir.Intent) datadir.Intent {
 	return i
 }
 
+// findMember configures the member of a directory that is not etcd's.
+func (f *Flags) findMember(ctx context.Context, n *Node) (err error) {
+	if n.state == datadir.Empty && f.Given("wal-dir") {
+		if err := n.dir.CheckNoLog(f.Text("wal-dir")); err != nil {
+			return err
+		}
+	}
+	if !n.intent.Fulfilled {
+		if err := f.resolveList(ctx, &n.intent); err != nil {
+			return err
+		}
+	}
+	n.Config.Member, err = f.member(n.intent)
+	return err
+}
+
 // member returns the member that has an intent. Without --initial-cluster it is the only one.
 func (f *Flags) member(i datadir.Intent) (*member.Config, error) {
-	m := &member.Config{Name: f.Text("name"), PeerURLs: strings.Split(i.PeerURLs, ","),
+	m := &member.Config{Name: f.Text("name"), PeerURLs: strings.Split(cmp.Or(i.ListedURLs, i.PeerURLs), ","),
 		ClientURLs: f.list("advertise-client-urls"), Token: i.Token, Existing: i.State == "existing",
-		Alone: f.On("force-new-cluster")}
+		Alone: f.On("force-new-cluster"), NoTokens: f.isEmptied("auth-token")}
 	m.Remote = !member.IsLocal(m.PeerURLs[0])
 	if len(m.ClientURLs) == 0 {
 		m.ClientURLs = f.list("listen-client-urls")
@@ -55,11 +74,15 @@ func (f *Flags) member(i datadir.Intent) (*member.Config, error) {
 		}
 	}
 	var err error
-	if m.LearnersMax, err = strconv.Atoi(f.Text("max-learners")); err != nil || m.LearnersMax < 1 {
-		return nil, fmt.Errorf("--max-learners is %q, and must be a number above 0", f.Text("max-learners"))
+	if m.LearnersMax, err = f.number("max-learners"); err != nil {
+		return nil, err
 	}
+	m.LearnersMax = cmp.Or(m.LearnersMax, -1)
 	if m.InitialCluster, err = member.ParseCluster(i.Cluster); err != nil {
 		return nil, err
+	}
+	if f.Given("discovery-srv") && !i.Fulfilled {
+		m.Alias, _ = member.Address(m.PeerURLs[0])
 	}
 	if len(m.InitialCluster) == 0 {
 		m.InitialCluster = []member.Peer{{Name: m.Name, URLs: m.PeerURLs}}
@@ -70,7 +93,7 @@ func (f *Flags) member(i datadir.Intent) (*member.Config, error) {
 		return nil, errors.New("--force-new-cluster contradicts an --initial-cluster of several members; leave one out")
 	case !m.Existing && i.State != "new":
 		return nil, fmt.Errorf("--initial-cluster-state is %q, and must be new or existing", i.State)
-	case !slices.ContainsFunc(m.InitialCluster, func(p member.Peer) bool { return p.Name == m.Name }):
+	case !slices.ContainsFunc(m.InitialCluster, func(p member.Peer) bool { return p.Name == m.ListedName() }):
 		return nil, fmt.Errorf("--initial-cluster lacks this member; add %s=%s, or correct --name", m.Name, m.PeerURLs[0])
 	}
 	return m, nil

@@ -21,9 +21,12 @@ const progressIntervalMin = 100 * time.Millisecond
 // peerPort configures the cluster port.
 func (f *Flags) peerPort(n *Node) error {
 	c, own := &n.Config, n.Config.Member.PeerURLs[0]
-	listen, err := choosePeerURL(f.list("listen-peer-urls"), own)
+	listen, err := choosePeerURL(f.list("listen-peer-urls"), own, strings.Split(n.intent.PeerURLs, ",")[0])
 	if err != nil {
 		return fmt.Errorf("--listen-peer-urls: %w", err)
+	}
+	if len(c.Member.PeerURLs) > 1 {
+		n.warnf("members call only the first peer URL, %s, also while it is out of reach", own)
 	}
 	c.Listen = listen.Host
 	if listen.Port() == "0" || own == defaultPeerURL { // nobody has checked that the default leads here
@@ -38,20 +41,36 @@ func (f *Flags) peerPort(n *Node) error {
 		AllowedNames: f.list("peer-cert-allowed-cn"), AllowedHosts: f.list("peer-cert-allowed-hostname"),
 		AnyAddress: f.On("peer-skip-client-san-verification"),
 	}
-	isSet := func(name string) bool { return f.Text(name) != f.known[name].fallback }
-	restriction := slices.IndexFunc(peerRestrictions, isSet)
+	restriction := slices.IndexFunc(peerRestrictions, f.isChanged)
 	switch p, secure := c.Peers, listen.Scheme == "https"; {
 	case secure && p.CertFile != "" && p.KeyFile != "" && p.AuthoritiesFile != "":
+		return nil
+	case !slices.ContainsFunc(f.list("listen-peer-urls"), needsTLS):
+		f.warnOfPlaintext(n, "listen-peer-urls", peerRestrictions)
 	case restriction >= 0:
 		return fmt.Errorf("--%s needs an https:// URL in --listen-peer-urls, with --peer-cert-file, --peer-key-file "+
 			"and --peer-trusted-ca-file; give these, or leave the flag out", peerRestrictions[restriction])
-	case secure && (p.CertFile != "" || !f.On("peer-auto-tls")):
+	case secure && p.CertFile == "" && !f.On("peer-auto-tls"):
 		return errors.New("an https:// peer URL needs --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, " +
 			"or else --peer-auto-tls alone")
-	default:
-		c.Peers = &certs.PeerConfig{SecretFile: n.dir.File(certs.SecretName)}
+	case secure && p.CertFile != "":
+		n.warnf("--peer-cert-file has no effect without --peer-trusted-ca-file; the members share a secret instead")
+	}
+	c.Peers = &certs.PeerConfig{SecretFile: n.dir.File(certs.SecretName)}
+	if c.Member.Remote {
+		n.warnf("without --peer-trusted-ca-file and https://, whoever listens at a member's peer URL can join as that " +
+			"member, and gets all keys; to change that later, all members must stop together")
 	}
 	return nil
+}
+
+// warnOfPlaintext names the restrictions of TLS that are given for a port without it.
+func (f *Flags) warnOfPlaintext(n *Node, urlsFlag string, restrictions []string) {
+	for _, name := range restrictions {
+		if f.isChanged(name) {
+			n.warnf("--%s restricts nobody, as in etcd: --%s has no https:// URL", name, urlsFlag)
+		}
+	}
 }
 
 // peerRestrictions are the flags that only peer certificates can honour.
@@ -59,20 +78,22 @@ var peerRestrictions = []string{"peer-trusted-ca-file", "peer-client-cert-auth",
 	"peer-cert-allowed-cn", "peer-cert-allowed-hostname"}
 
 // choosePeerURL returns the URL to listen on. Members call only the first that is advertised, so one is enough: that
-// very one, or else the first that other machines reach.
-func choosePeerURL(urls []string, advertised string) (*url.URL, error) {
-	target, _ := member.Address(advertised)
+// very one, as it is listed or as it was typed, or else the first that other machines reach.
+func choosePeerURL(urls []string, listed, typed string) (*url.URL, error) {
 	var chosen string
 	best := -1
 	for _, u := range urls {
-		if _, err := member.Address(u); err != nil {
+		address, err := member.Address(u)
+		if err != nil {
 			return nil, err
 		}
 		rank := 0
 		if parsed, _ := url.Parse(u); parsed.Hostname() != "localhost" && !net.ParseIP(parsed.Hostname()).IsLoopback() {
 			rank = 1
 		}
-		if member.IsAt(u, target) {
+		if member.IsAt(listed, address) {
+			rank = 3
+		} else if member.IsAt(typed, address) {
 			rank = 2
 		}
 		if rank > best {
@@ -117,6 +138,10 @@ func (f *Flags) clientPort(n *Node) error {
 			p.CertFile, p.KeyFile = n.dir.File(autoTLSName), n.dir.File(autoTLSName)
 			n.selfSignedFor = hostsOf(append(urls, p.AdvertiseURLs...))
 		}
+	} else {
+		p.TrustedCAFile, p.ClientCertAuth, p.ClientCRLFile, p.AllowedHosts = "", false, "", nil
+		f.warnOfPlaintext(n, "listen-client-urls",
+			[]string{"trusted-ca-file", "client-cert-auth", "client-crl-file", "client-cert-allowed-hostname"})
 	}
 	interval, err := time.ParseDuration(cmp.Or(f.Text("watch-progress-notify-interval"), "0"))
 	if err != nil {

@@ -10,15 +10,16 @@ type treatment string
 
 const (
 	honoured treatment = "honoured"
-	ignored  treatment = "ignored" // and logged
-	refused  treatment = "refused" // unless its value is empty, false or the default
+	ignored  treatment = "ignored"              // and logged
+	refused  treatment = "refused"              // unless its value is empty, false or the default
+	leftOver treatment = "refused without data" // and otherwise ignored, as by etcd
 	own      treatment = "Kiloraft's own"
 )
 
 // row is flags with one treatment.
 type row struct {
 	treatment treatment
-	// flags are separated by spaces. NAME=VALUE has a default, and NAME? is a boolean.
+	// flags are separated by spaces. NAME=VALUE has a default. NAME? is a boolean, NAME# a number, NAME~ a duration.
 	flags string
 	// note says what the flags do here, or what to do instead.
 	note string
@@ -36,7 +37,9 @@ var table = []row{
 	{honoured, "listen-metrics-urls", "metrics and health checks, without a user"},
 	{honoured, "initial-cluster initial-cluster-state=new initial-cluster-token=etcd-cluster",
 		"saved at the first start, and ignored once the member has a cluster"},
-	{honoured, "max-learners=1", ""},
+	{honoured, "discovery-srv discovery-srv-name", "in place of --initial-cluster, until the member has a cluster"},
+	{honoured, "wal-dir", "a takeover reads etcd's log there; Kiloraft's own log is in --data-dir"},
+	{honoured, "max-learners#=1", ""},
 	{honoured, "force-new-cluster?", "only in a cluster of one member, or on etcd's own data directory"},
 	{honoured, "cert-file key-file auto-tls? trusted-ca-file client-cert-auth? client-crl-file " +
 		"client-cert-allowed-hostname enable-grpc-gateway?=true", ""},
@@ -44,15 +47,17 @@ var table = []row{
 	{honoured, "peer-cert-file peer-key-file peer-client-cert-file peer-client-key-file peer-trusted-ca-file " +
 		"peer-client-cert-auth? peer-crl-file peer-cert-allowed-cn peer-cert-allowed-hostname " +
 		"peer-skip-client-san-verification? peer-auto-tls?", ""},
-	{honoured, "auth-token=simple auth-token-ttl", "the lifetime sets auth.token_ttl at each start, and counts from " +
-		"a token's last use; the keys of jwt are not used, and jwt without priv-key is refused"},
+	{honoured, "auth-token=simple auth-token-ttl#", "the lifetime sets auth.token_ttl at each start, and counts from " +
+		"a token's last use; the keys of jwt are not used, and jwt without priv-key is refused; " +
+		"with an empty --auth-token no password logs in"},
 	{honoured, "auto-compaction-mode=periodic auto-compaction-retention=0",
 		"they set etcd.compaction at each start"},
-	{honoured, "quota-backend-bytes", "sets etcd.history_size at each start: it bounds history, and refuses no write"},
-	{honoured, "watch-progress-notify-interval", "the default is 5s"},
+	{honoured, "quota-backend-bytes#", "sets etcd.history_size at each start: it bounds history, and refuses no write"},
+	{honoured, "watch-progress-notify-interval~", "the default is 5s"},
 	{honoured, "log-level=info debug? log-format=json log-outputs=default log-output", ""},
-	{honoured, "max-request-bytes max-txn-ops", "Kiloraft's limits apply, and higher values are refused"},
+	{honoured, "max-request-bytes# max-txn-ops#", "if they are given; Kiloraft's own limits apply, too"},
 
+	{own, "check?", "[says what a start would do](#check), and changes nothing; only on the command line"},
 	{own, "memory locality audit-log", "as in `kiloraft start`; their variables begin with KILORAFT_"},
 
 	{ignored, "heartbeat-interval election-timeout initial-election-tick-advance? pre-vote? snapshot-count " +
@@ -82,22 +87,20 @@ var table = []row{
 		"discovery-password proxy-failure-wait proxy-refresh-interval proxy-dial-timeout proxy-write-timeout " +
 		"proxy-read-timeout", "they tune what is refused"},
 	{ignored, "cluster-active-size cluster-remove-delay cluster-sync-interval config force? max-result-buffer " +
-		"max-retry-attempts peer-heartbeat-interval peer-election-timeout retry-interval snapshot? v? vv?",
-		"etcd ignores them, too"},
+		"max-retry-attempts peer-heartbeat-interval peer-election-timeout retry-interval snapshot? v? vv? " +
+		"test.coverprofile test.outputdir", "etcd ignores them, too"},
+	{ignored, "enable-v2? enable-v2v3", "requests of the API v2 fail"},
 
 	{refused, "host-whitelist=*", "requests of browsers are checked against the advertised hosts; leave the flag out"},
-	{refused, "discovery discovery-srv discovery-srv-name discovery-endpoints discovery-token",
-		"list the members in --initial-cluster"},
-	{refused, "enable-v2? enable-v2v3", "only the API v3 is served; leave the flag out"},
+	{leftOver, "discovery discovery-endpoints discovery-token", "use --initial-cluster or --discovery-srv"},
 	{refused, "proxy=off", "give clients the members' URLs, or run etcd's grpc-proxy"},
-	{refused, "wal-dir", "the log is part of the store; leave the flag out, and put --data-dir on the fast disk"},
 }
 
 // definition is one flag of the table.
 type definition struct {
 	*row
-	name, fallback string
-	boolean        bool
+	name, fallback            string
+	boolean, number, duration bool
 }
 
 // definitions returns the flags of a row.
@@ -106,6 +109,8 @@ func (r *row) definitions() iter.Seq[definition] {
 		for field := range strings.FieldsSeq(r.flags) {
 			d := definition{row: r}
 			d.name, d.fallback, _ = strings.Cut(field, "=")
+			d.name, d.number = strings.CutSuffix(d.name, "#")
+			d.name, d.duration = strings.CutSuffix(d.name, "~")
 			if d.name, d.boolean = strings.CutSuffix(d.name, "?"); d.boolean && d.fallback == "" {
 				d.fallback = "false"
 			}

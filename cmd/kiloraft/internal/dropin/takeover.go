@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
 
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
@@ -28,12 +27,16 @@ func (e etcdFiles) Fence() error {
 // takeOver makes the node a member of the cluster that etcd's files describe. The flags --initial-cluster* mean nothing
 // then, as in etcd.
 func (f *Flags) takeOver(ctx context.Context, n *Node, log *slog.Logger) (err error) {
-	if n.etcd, err = takeover.Open(ctx, n.dir, log); err != nil {
+	if n.etcd, err = takeover.Open(ctx, n.dir, f.Text("wal-dir"), log); err != nil {
 		return err
 	}
 	files, own := n.etcd, n.etcd.OwnURLs()
 	if !f.Given("initial-advertise-peer-urls") {
 		n.intent.PeerURLs = strings.Join(own, ",")
+	}
+	alone := f.On("force-new-cluster") || len(files.Members) == 1
+	if !alone { // etcd ignores the flag, which may be older than a `member update`
+		n.intent.List(own)
 	}
 	n.intent.Cluster, n.intent.State, n.intent.Fulfilled = "", "existing", true // for the time after the fence
 	m, err := f.member(n.intent)
@@ -41,12 +44,8 @@ func (f *Flags) takeOver(ctx context.Context, n *Node, log *slog.Logger) (err er
 		return err
 	}
 	m.Etcd, m.InitialCluster, m.Token, m.Existing = &files.EtcdData, files.Members, fmt.Sprint(files.Cluster), false
-	address, _ := member.Address(m.PeerURLs[0])
-	switch {
-	case m.Alone || len(files.Members) == 1:
+	if alone {
 		m.InitialCluster, m.Etcd.Voters = []member.Peer{{Name: files.Self, URLs: m.PeerURLs}}, 1
-	case !slices.ContainsFunc(own, func(url string) bool { return member.IsAt(url, address) }):
-		return fmt.Errorf("etcd lists this member at %s; give that as --initial-advertise-peer-urls", own[0])
 	}
 	n.Config.Member, n.Config.EtcdFiles = m, etcdFiles{files, n}
 	return nil

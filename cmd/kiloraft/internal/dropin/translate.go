@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
+	"github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/etcd/takeover"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server"
@@ -20,6 +20,8 @@ import (
 // Node is the node that the flags describe.
 type Node struct {
 	Config server.Config
+	// Warnings say where the node differs from what the flags ask for.
+	Warnings []string
 
 	dir           datadir.Dir
 	state         datadir.State
@@ -39,9 +41,6 @@ func (f *Flags) Translate(ctx context.Context, log *slog.Logger) (*Node, error) 
 }
 
 func (f *Flags) translate(ctx context.Context, n *Node, log *slog.Logger) (err error) {
-	if err := f.checkLimits(); err != nil {
-		return err
-	}
 	if n.state, err = n.dir.Inspect(); err != nil {
 		return err
 	}
@@ -52,19 +51,21 @@ func (f *Flags) translate(ctx context.Context, n *Node, log *slog.Logger) (err e
 	if n.intent = f.intent(n.saved); n.state == datadir.Etcd {
 		err = f.takeOver(ctx, n, log)
 	} else {
-		c.Member, err = f.member(n.intent)
+		err = f.findMember(ctx, n)
 	}
 	if err != nil {
 		return err
 	}
-	if wiped, err := f.member(f.intent(datadir.Intent{})); err == nil {
+	if wiped, err := f.member(f.intent(datadir.Intent{})); err == nil && !f.discovers() {
 		c.Member.FoundsIfWiped = wiped.Remote && !wiped.Existing && len(wiped.InitialCluster) == 1
 	}
 	c.Store, c.AuditLog = n.dir.Store(), f.Text("audit-log")
-	if c.Member.Settings, err = f.settings(); err != nil {
-		return err
-	}
-	return cmp.Or(f.history(c.Member), f.peerPort(n), f.clientPort(n))
+	c.Member.Settings, err = f.settings()
+	return errors.Join(err, f.history(c.Member), f.limits(n), f.peerPort(n), f.clientPort(n))
+}
+
+func (n *Node) warnf(format string, args ...any) {
+	n.Warnings = append(n.Warnings, fmt.Sprintf(format, args...))
 }
 
 // settings returns the cluster's settings that flags have given.
@@ -100,12 +101,21 @@ func (f *Flags) settings() (map[string]string, error) {
 	return settings, nil
 }
 
-// checkLimits refuses a limit that promises clients more than they would get.
-func (f *Flags) checkLimits() error {
-	for name, most := range map[string]uint64{"max-request-bytes": shard.ValueBytesMax, "max-txn-ops": shard.BatchOpsMax} {
-		if n, err := strconv.ParseUint(f.Text(name), 0, 64); f.Given(name) && (err != nil || n > most) {
-			return fmt.Errorf("--%s must be a number up to Kiloraft's limit, %d; lower it, or leave it out", name, most)
+// limits configures the limits that flags have given.
+func (f *Flags) limits(n *Node) (err error) {
+	limit := func(name string, most int) int {
+		value, invalid := f.number(name)
+		err = errors.Join(err, invalid)
+		if f.Given(name) && value > most {
+			n.warnf("--%s is above Kiloraft's limit of %d; a request that needs more fails", name, most)
+		}
+		return value
+	}
+	if f.Given("max-request-bytes") || f.Given("max-txn-ops") {
+		n.Config.Member.Limits = &member.Limits{
+			RequestBytes: limit("max-request-bytes", shard.ValueBytesMax),
+			TxnOps:       limit("max-txn-ops", shard.BatchOpsMax),
 		}
 	}
-	return nil
+	return err
 }

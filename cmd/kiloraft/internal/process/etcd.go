@@ -74,9 +74,8 @@ func runAsEtcd(ctx context.Context, cc *cli.Context, flags *dropin.Flags,
 	}
 	log.Info("Kiloraft runs in place of etcd", "version", c.Version, "name", c.Member.Name, "data-dir", flags.Dir())
 	flags.LogIgnored(log)
-	if c.Peers.SecretFile != "" && c.Member.Remote {
-		log.Warn("without --peer-trusted-ca-file, whoever listens at a member's peer URL can join as that member, " +
-			"and gets all keys")
+	for _, text := range node.Warnings {
+		log.Warn(text)
 	}
 	if err := node.Prepare(); err != nil {
 		return err
