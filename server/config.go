@@ -68,6 +68,12 @@ type Config struct {
 	observe func(*grpc.Server) // for tests: called with the server before it serves
 }
 
+// Check returns the error with which Run would refuse the configuration, as far as that needs no file and no socket.
+func (c Config) Check() error {
+	_, err := c.planEtcdPort()
+	return cmp.Or(c.check(), err)
+}
+
 func (c *Config) check() error {
 	if c.Logger == nil {
 		c.Logger = slog.Default()

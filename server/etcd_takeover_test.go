@@ -117,3 +117,15 @@ func TestTakeoverRefusesWhatWouldLoseWrites(t *testing.T) {
 		})
 	}
 }
+
+func TestALearnerOfEtcdStaysOne(t *testing.T) {
+	nodes := newEtcdNodes(t, 2, 2)
+	learner, voter := nodes[0], nodes[1]
+	learner.cfg.Member.InitialCluster[0].Learner = true // both have this list
+	learner.haveEtcdData(1, member.EtcdState{Applied: 8, Digest: 3})
+	voter.haveEtcdData(1, member.EtcdState{Applied: 7, Digest: 1})
+	startEtcdNodes(nodes...)
+	voter.expectList("b a*", 1)
+	learner.stop()
+	voter.put()
+}

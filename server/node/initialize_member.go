@@ -55,6 +55,9 @@ func newMemberStart(cfg *etcdmember.Config, now time.Duration) *memberStart {
 		for _, url := range p.URLs {
 			entries = append(entries, p.Name+"="+url)
 		}
+		if p.Learner {
+			entries = append(entries, p.Name+"=learner")
+		}
 		if address, err := etcdmember.Address(p.URLs[0]); err == nil && p.Name != cfg.ListedName() {
 			m.peers = append(m.peers, address)
 		}
@@ -141,11 +144,12 @@ func (m *memberStart) decide(now time.Duration, token uint64, answers map[string
 	return d
 }
 
-// chooseFounder returns the name of the member that founds: the first of those that have the most of etcd's data, if
+// chooseFounder returns the name of the member that founds: the first of the voters that have the most of etcd's data, if
 // any has some. Its results count only if all members have answered, and agree.
 func (m *memberStart) chooseFounder(answers map[string]introduced) (founder string, refusal error) {
 	m.states = map[string]etcdmember.EtcdState{}
-	founder = m.cfg.InitialCluster[0].Name
+	firstVoter := slices.IndexFunc(m.cfg.InitialCluster, func(p etcdmember.Peer) bool { return !p.Learner })
+	founder = m.cfg.InitialCluster[max(firstVoter, 0)].Name
 	digests := map[uint64]uint64{} // by applied index
 	for _, p := range m.cfg.InitialCluster {
 		address, _ := etcdmember.Address(p.URLs[0])
@@ -153,7 +157,7 @@ func (m *memberStart) chooseFounder(answers map[string]introduced) (founder stri
 		if p.Name == m.cfg.ListedName() {
 			state = m.said.Etcd
 		}
-		if m.states[p.Name] = state; state.Applied > m.states[founder].Applied {
+		if m.states[p.Name] = state; !p.Learner && state.Applied > m.states[founder].Applied {
 			founder = p.Name
 		}
 		if digest, seen := digests[state.Applied]; seen && digest != state.Digest {
@@ -190,16 +194,20 @@ func (m *memberStart) disagreement(other InitialCluster) string {
 	return ""
 }
 
-// options returns those of the cluster that this node founds. The other members are listed as voters from the start,
+// options returns those of the cluster that this node founds. The other voters are listed as such from the start,
 // because nobody sees the list before they are (Founding).
 func (m *memberStart) options(advertise string, token uint64) InitOptions {
-	o := InitOptions{Shards: 1}
+	o, learners := InitOptions{Shards: 1}, 0
 	list := m.cfg.InitialCluster
 	own := slices.IndexFunc(list, func(p etcdmember.Peer) bool { return p.Name == m.cfg.ListedName() })
 	for i, p := range slices.Concat(list[own:], list[:own]) {
 		listed := catalog.Member{ID: firstNode + shard.NodeID(i), Name: p.Name, PeerURLs: p.URLs}
 		if listed.EtcdDigest = m.states[p.Name].Digest; listed.EtcdDigest != 0 {
 			listed.Takeover = catalog.AwaitsLoad
+		}
+		if p.Learner {
+			listed.Role = catalog.Learning
+			learners++
 		}
 		o.roster = append(o.roster, listed)
 	}
@@ -210,7 +218,7 @@ func (m *memberStart) options(advertise string, token uint64) InitOptions {
 	self.Name, self.Token, self.Address, self.Started = m.cfg.Name, token, advertise, true
 	self.PeerURLs, self.ClientURLs = m.cfg.PeerURLs, m.cfg.ClientURLs
 	if len(o.roster) > 1 {
-		o.voters = catalog.VotersOfMembers(len(o.roster))
+		o.voters = catalog.VotersOfMembers(len(o.roster) - learners)
 	}
 	return o
 }

@@ -25,6 +25,12 @@ func (d Dir) Database() string { return filepath.Join(string(d), "member", "snap
 // WAL returns the folder of etcd's log.
 func (d Dir) WAL() string { return filepath.Join(string(d), "member", "wal") }
 
+// EtcdsAutoTLS returns the files that etcd makes for --auto-tls.
+func (d Dir) EtcdsAutoTLS() (certFile, keyFile string) {
+	dir := filepath.Join(string(d), "fixtures", "client")
+	return filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
+}
+
 // decoy is the content of snap/db. It never changes, because Inspect compares with it.
 const decoy = "This is no database and no backup: the data is in ../kiloraft. Use etcdctl snapshot save.\n"
 

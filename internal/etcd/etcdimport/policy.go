@@ -50,6 +50,14 @@ func newPolicy(a etcdsnapshot.Auth) (*policy, error) {
 	return p, nil
 }
 
+// CheckUsers returns an ErrUsers unless Kiloraft can store the users and roles.
+func CheckUsers(a etcdsnapshot.Auth) error {
+	if _, err := newPolicy(a); err != nil {
+		return fmt.Errorf("%w: %w", ErrUsers, err)
+	}
+	return nil
+}
+
 // reason returns the text of an error of package auth, without the name of a server.
 func reason(err error) string {
 	return strings.TrimPrefix(strings.TrimPrefix(status.Convert(err).Message(), "kiloraft: "), "etcdserver: ")

@@ -265,7 +265,7 @@ func (s *search) checkOnlyOne() error {
 	}
 	// An etcd locks its file while it runs. This lock lasts until Close, and so keeps one from starting.
 	if err := syscall.Flock(int(s.file.Fd()), syscall.LOCK_SH|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
-		return errors.New("an etcd is running on it; stop that, or import from its --endpoints")
+		return ErrRunning
 	}
 	return nil
 }

@@ -20,6 +20,7 @@ const (
 	authEnabled     = "\x01"
 	authRevisionKey = "authRevision"
 
+	versionKey = "storageVersion"
 	appliedKey = "consistent_index"
 	savedKey   = "Kiloraft.saved" // sorts before compactionKeys
 

@@ -4,8 +4,10 @@ package etcdsnapshot
 // cover damage that etcd's own disk has done.
 
 import (
+	"bytes"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 )
 
@@ -20,6 +22,8 @@ type database struct {
 	meta meta
 	// hasHistory is set if the two meta pages name different trees. In a snapshot they never do.
 	hasHistory bool
+	// running, if it is not nil, replaces the other fields; see running.go.
+	running *os.File
 }
 
 // node is a page with its overflow, or the leaf within a bucket's value.
@@ -38,6 +42,7 @@ type record struct {
 type tree struct {
 	page   uint64
 	inline node
+	bucket string // "": the tree of the buckets
 }
 
 func damaged(format string, args ...any) error {
@@ -80,7 +85,8 @@ func (d *database) buckets(names ...string) (map[string]*tree, error) {
 		case len(r.value) < bucketBytes:
 			return damaged("the bucket %s is malformed", r.key)
 		default:
-			found[string(r.key)] = &tree{page: native.Uint64(r.value), inline: node{slices.Clone(r.value[bucketBytes:]), r.offset + bucketBytes}}
+			found[string(r.key)] = &tree{page: native.Uint64(r.value), inline: node{slices.Clone(r.value[bucketBytes:]), r.offset + bucketBytes},
+				bucket: string(r.key)}
 		}
 		return nil
 	})
@@ -105,7 +111,8 @@ func (d *database) lastKey(t *tree) (key []byte, err error) {
 type walk struct {
 	*database
 	visit    func(record) error
-	onlyLast bool // child of each branch
+	onlyLast bool   // child of each branch
+	after    []byte // records up to this key are skipped
 	buffers  [depthMax][]byte
 	pages    uint64 // that were read; more than the database has mean a cycle
 }
@@ -114,6 +121,8 @@ func (w *walk) run(t *tree) error {
 	switch {
 	case t == nil:
 		return nil
+	case w.running != nil:
+		return w.runResuming(t.bucket)
 	case t.page == 0:
 		return w.visitNode(t.inline, 0)
 	}
@@ -160,6 +169,9 @@ func (w *walk) visitNode(n node, depth int) error {
 	for at := start; at < end; at += elementBytes {
 		element := n.content[at:]
 		if h.flags == branchPage {
+			if at+elementBytes < end && w.skipsUpTo(element[elementBytes:]) {
+				continue
+			}
 			if err := w.visitPage(native.Uint64(element[8:]), depth+1); err != nil {
 				return err
 			}
@@ -171,9 +183,19 @@ func (w *walk) visitNode(n node, depth int) error {
 		if valueEnd > int64(len(n.content)) {
 			return malformed()
 		}
+		if w.after != nil && bytes.Compare(n.content[key:value], w.after) <= 0 {
+			continue
+		}
 		if err := w.visit(record{key: n.content[key:value], value: n.content[value:valueEnd], offset: n.offset + value}); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// skipsUpTo reports whether all records before an element of a branch are skipped.
+func (w *walk) skipsUpTo(element []byte) bool {
+	key := int64(native.Uint32(element))
+	end := key + int64(native.Uint32(element[4:]))
+	return w.after != nil && end <= int64(len(element)) && bytes.Compare(element[key:end], w.after) <= 0
 }

@@ -29,6 +29,8 @@ type Reader struct {
 	Applied  uint64          // the index of the last entry of etcd's log that the database has
 	// Saved is when Kiloraft wrote this file, or the one from which its etcd was restored; zero: it did not.
 	Saved time.Time
+	// HasStorageVersion says that etcd 3.6 or later has written the database. Otherwise Members may be stale.
+	HasStorageVersion bool
 
 	file      *os.File
 	db        *database
@@ -118,6 +120,10 @@ func (r *Reader) readSummary(database io.ReaderAt, size int64) (err error) {
 	if r.db, err = openDatabase(database, size); err != nil {
 		return err
 	}
+	return r.readBuckets()
+}
+
+func (r *Reader) readBuckets() (err error) {
 	r.buckets, err = r.db.buckets(keyBucket, leaseBucket, metaBucket, authBucket, userBucket, roleBucket, memberBucket)
 	if err != nil {
 		return err
@@ -180,6 +186,7 @@ func (r *Reader) readRevision() error {
 		if string(m.key) == savedKey && len(m.value) == 8 {
 			r.Saved = time.Unix(0, int64(binary.BigEndian.Uint64(m.value)))
 		}
+		r.HasStorageVersion = r.HasStorageVersion || string(m.key) == versionKey
 		if string(m.key) == appliedKey && len(m.value) == 8 {
 			r.Applied = binary.BigEndian.Uint64(m.value)
 		}
@@ -209,6 +216,9 @@ func (r *Reader) Keys(ctx context.Context, visit func(*mvccpb.KeyValue) error) e
 		}
 		length := int(binary.BigEndian.Uint32(place[8:]))
 		value = slices.Grow(value[:0], length)[:length]
+		if r.db.running != nil {
+			return visit(&mvccpb.KeyValue{Key: key, Value: value, Lease: int64(binary.BigEndian.Uint64(place))})
+		}
 		if _, err := r.db.file.ReadAt(value, int64(binary.BigEndian.Uint64(place))); err != nil {
 			return err
 		}
@@ -238,7 +248,7 @@ func (r *Reader) Keys(ctx context.Context, visit func(*mvccpb.KeyValue) error) e
 }
 
 // indexWrites adds each write to index, in order of revision. Its data is the offset and length of a put in the file, and empty for
-// a delete.
+// a delete. While etcd runs, puts move. The data is then their lease, and the length of their value.
 func (r *Reader) indexWrites(ctx context.Context, index *spool.Spool) error {
 	var earlier, place []byte
 	kv := &mvccpb.KeyValue{}
@@ -258,7 +268,10 @@ func (r *Reader) indexWrites(ctx context.Context, index *spool.Spool) error {
 		if err != nil || len(kv.Key) == 0 || !tombstone && (kv.ModRevision != revision || kv.CreateRevision <= 0) {
 			return damaged("a record of revision %d is malformed", revision)
 		}
-		if place = place[:0]; !tombstone {
+		if place = place[:0]; !tombstone && r.db.running != nil {
+			place = binary.BigEndian.AppendUint64(place, uint64(kv.Lease))
+			place = binary.BigEndian.AppendUint32(place, uint32(len(kv.Value)))
+		} else if !tombstone {
 			place = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(place, uint64(write.offset)), uint32(len(write.value)))
 		}
 		if err := index.Add(sortKey(kv.Key), place); err != nil {

@@ -54,8 +54,9 @@ type Limits struct {
 
 // Peer is a member in --initial-cluster.
 type Peer struct {
-	Name string
-	URLs []string // in the order of the flag
+	Name    string
+	URLs    []string // in the order of the flag
+	Learner bool     // only in a list from etcd's data directory
 }
 
 // ByName is the order of Config.InitialCluster.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -34,25 +35,49 @@ type Files struct {
 	// Cluster is etcd's ID of the cluster.
 	Cluster uint64
 	member.EtcdData
+	// HasV2Keys says that clients have written keys by the API v2. These are not loaded.
+	HasV2Keys bool
+	// Running says that etcd has the database open. The Files then serve only for Check.
+	Running bool
+	// Keys and Bytes are the number of keys, and their size with the values. Check sets them.
+	Keys, Bytes int64
 
 	dir datadir.Dir
 	db  *etcdsnapshot.Reader
+	wal *wal // until Check has evaluated it
 	log *slog.Logger
 }
 
-// Open reads the members and the log's end in a directory that has etcd's database. It fails if etcd runs there. The
-// caller closes the Files. walDir is --wal-dir, or "".
-func Open(ctx context.Context, dir datadir.Dir, walDir string, log *slog.Logger) (*Files, error) {
-	log.Info("the data directory is etcd's; reading it", "database", dir.Database())
-	db, err := etcdsnapshot.Open(ctx, dir.Database(), etcdsnapshot.Options{})
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", dir.Database(), err)
+// Config says where the files are.
+type Config struct {
+	Dir    datadir.Dir
+	WALDir string // --wal-dir, or ""
+	MayRun bool   // a running etcd is no error
+	Log    *slog.Logger
+}
+
+// Open reads the members and the log's end in a directory that has etcd's database. The caller closes the Files.
+func Open(ctx context.Context, cfg Config) (_ *Files, err error) {
+	f, path := &Files{dir: cfg.Dir, log: cfg.Log}, cfg.Dir.Database()
+	f.log.Info("the data directory is etcd's; reading it", "database", path)
+	f.db, err = etcdsnapshot.Open(ctx, path, etcdsnapshot.Options{})
+	f.Running = errors.Is(err, etcdsnapshot.ErrRunning)
+	if f.Running && cfg.MayRun {
+		f.db, err = etcdsnapshot.OpenRunning(path)
 	}
-	f := &Files{dir: dir, db: db, log: log}
-	f.Applied = db.Applied
-	if err := f.readMembers(walDir); err != nil {
-		db.Close()
-		return nil, fmt.Errorf("%s cannot be taken over: %w", dir, err)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	if cfg.WALDir == "" || len(datadir.Logs(cfg.WALDir)) == 0 { // a restore may not have been told of it
+		cfg.WALDir = f.dir.WAL()
+	}
+	members, err := f.readLog(cfg.WALDir)
+	if err == nil {
+		err = f.setMembers(members)
+	}
+	if err != nil {
+		f.Close()
+		return nil, fmt.Errorf("%s cannot be taken over: %w", f.dir, err)
 	}
 	return f, nil
 }
@@ -60,28 +85,45 @@ func Open(ctx context.Context, dir datadir.Dir, walDir string, log *slog.Logger)
 // Close releases the database.
 func (f *Files) Close() { f.db.Close() }
 
-func (f *Files) readMembers(walDir string) error {
-	if walDir == "" || len(datadir.Logs(walDir)) == 0 { // a restore may not have been told of it
-		walDir = f.dir.WAL()
+// readLog returns the members that etcd itself would find. A later change of them counts as a write.
+func (f *Files) readLog(walDir string) (members []etcdsnapshot.Member, err error) {
+	store := v2Store{index: f.db.Applied}
+	if !f.db.HasStorageVersion {
+		if store, err = readV2Store(filepath.Dir(f.dir.Database())); err != nil {
+			return nil, err
+		}
 	}
-	w, err := readWAL(walDir, f.Applied)
-	if err != nil {
-		return err
+	w := &wal{applied: f.db.Applied, snapshot: store.index}
+	if err := w.read(walDir, f.Running); err != nil {
+		return nil, err
 	}
-	f.Cluster, f.Self, f.LastWrite = w.cluster, nameOf(w.member), w.lastWrite()
-	members, err := f.db.Members()
-	if err != nil {
-		return err
+	f.wal, f.Cluster, f.Self, f.HasV2Keys = w, w.cluster, nameOf(w.member), store.hasKeys || w.writesV2
+	members, err = f.db.Members()
+	listedAt := w.applied
+	if !f.db.HasStorageVersion {
+		if ok := store.replay(w, members); ok {
+			members, listedAt = store.members, w.committed
+		}
 	}
+	if index := lastIndex(w.changes); index > listedAt {
+		f.LastWrite = index
+	}
+	return members, err
+}
+
+func (f *Files) setMembers(members []etcdsnapshot.Member) error {
 	for _, m := range members {
-		f.Members = append(f.Members, member.Peer{Name: nameOf(m.ID), URLs: m.PeerURLs})
+		if err := member.CheckURLs(m.PeerURLs); err != nil {
+			return fmt.Errorf("member %x: %w; see `etcdctl member update`", m.ID, err)
+		}
+		f.Members = append(f.Members, member.Peer{Name: nameOf(m.ID), URLs: m.PeerURLs, Learner: m.IsLearner})
 		if !m.IsLearner {
 			f.Voters++
 		}
 	}
 	slices.SortFunc(f.Members, member.ByName)
 	if f.OwnURLs() == nil {
-		return errors.New("its database does not list its own member; " + member.FlushAdvice +
+		return errors.New("it does not list its own member; " + member.FlushAdvice +
 			", unless etcd has removed that member")
 	}
 	return nil
@@ -97,28 +139,57 @@ func (f *Files) OwnURLs() []string {
 	return nil
 }
 
-// Check reads all keys, and fails if Kiloraft cannot store one. It sets the digest, which has no old versions: members
-// may have compacted differently.
+// Check reads all users and keys, and fails if Kiloraft cannot store one. It sets the EtcdState, unless etcd runs.
 func (f *Files) Check(ctx context.Context) error {
-	sum, report, keys := sha256.New(), f.reporter(), int64(0)
+	users, err := f.db.Auth()
+	if err == nil {
+		err = f.checkTail(ctx, users)
+	}
+	if err == nil {
+		err = errors.Join(etcdimport.CheckUsers(users), f.checkKeys(ctx))
+	}
+	if err != nil {
+		return fmt.Errorf("%s cannot be taken over: %w", f.dir, err)
+	}
+	return nil
+}
+
+func (f *Files) checkTail(ctx context.Context, users etcdsnapshot.Auth) error {
+	if f.Running || f.wal == nil {
+		return nil
+	}
+	keys := func(visit func(*mvccpb.KeyValue) error) error { return f.db.Keys(ctx, visit) }
+	applied, lastWrite, err := (&tail{leases: f.db.Leases, auth: users}).evaluate(f.wal, keys)
+	if err != nil {
+		return err
+	}
+	if f.LastWrite != 0 { // Applied must not pass a change of the members that Members lacks
+		applied = min(applied, f.LastWrite-1)
+	}
+	f.Applied, f.LastWrite, f.wal = applied, max(f.LastWrite, lastWrite), nil
+	return nil
+}
+
+// checkKeys sets the digest, which has no old versions: members may have compacted differently.
+func (f *Files) checkKeys(ctx context.Context) error {
+	sum, report := sha256.New(), f.reporter()
+	f.Keys, f.Bytes = 0, 0
 	b := codec.AppendUvarints(nil, f.Cluster, f.Applied)
 	sum.Write(b)
 	err := f.db.Keys(ctx, func(kv *mvccpb.KeyValue) error {
 		b = codec.AppendUvarints(b[:0], uint64(kv.ModRevision), uint64(len(kv.Key)), uint64(len(kv.Value)))
 		b = append(append(b, kv.Key...), kv.Value...)
 		sum.Write(b)
-		keys++
-		report(etcdimport.Progress{Phase: etcdimport.Reading, Done: keys})
+		f.Keys++
+		f.Bytes += int64(len(kv.Key) + len(kv.Value))
+		report(etcdimport.Progress{Phase: etcdimport.Reading, Done: f.Keys})
 		return etcdimport.CheckKey(kv)
 	})
 	if errors.Is(err, etcdimport.ErrUnsupported) {
-		err = fmt.Errorf("%w; start etcd, and delete that key", err)
-	}
-	if err != nil {
-		return fmt.Errorf("%s cannot be taken over: %w", f.dir, err)
+		err = fmt.Errorf("%w; delete that key with etcd", err)
 	}
 	f.Digest = binary.BigEndian.Uint64(sum.Sum(nil)) | 1
-	return nil
+	return err
 }
 
 // reporter returns a function that logs some of the progress.

@@ -6,6 +6,8 @@ package takeover
 
 import (
 	"bufio"
+	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -15,9 +17,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
@@ -27,55 +27,70 @@ import (
 const (
 	metadataRecord = 1 // {1: member ID, 2: cluster ID}
 	entryRecord    = 2 // {1: 0 unless the members change, 2: term, 3: index, 4: request}
+	stateRecord    = 3 // {1: term, 2: vote, 3: committed index}
 	checksumRecord = 4 // none; its checksum is that of the files before
 )
 
-// recordBytesMax is far above the largest request.
-const recordBytesMax = 256 << 20
+const (
+	// recordBytesMax is far above the largest request.
+	recordBytesMax = 256 << 20
+	// requestBytesMax bounds the requests that are kept for their evaluation. Later ones count as writes.
+	requestBytesMax = 32 << 20
+)
 
 var (
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
 	errTorn    = errors.New("it has a damaged or half written record")
 )
 
-// wal is what a log says beyond an applied index.
+// logEntry is an entry of the log.
+type logEntry struct {
+	index uint64
+	data  []byte // nil: it was not kept
+}
+
+// wal is what a log says beyond a database and a snapshot of the v2 store.
 type wal struct {
-	applied         uint64
+	applied, snapshot uint64 // their indexes
+
 	member, cluster uint64
-	writes          []uint64 // the indexes, in order, of the later entries that change anything
+	committed       uint64
+	last            uint64     // the index of the last entry
+	missing         uint64     // the highest index before that for which no entry was read
+	requests        []logEntry // after applied, those that may change keys, leases or users
+	requestBytes    int
+	changes         []logEntry // of the members
+	writesV2        bool       // a client has written a key of the API v2
 }
 
-func (w *wal) lastWrite() uint64 {
-	if len(w.writes) == 0 {
-		return 0
-	}
-	return w.writes[len(w.writes)-1]
-}
-
-func readWAL(dir string, applied uint64) (*wal, error) {
+// read reads the files that have entries after either index. A running etcd may be writing the last record.
+func (w *wal) read(dir string, running bool) error {
 	names := datadir.Logs(dir)
 	if len(names) == 0 {
-		return nil, fmt.Errorf("%s has no log; give the --wal-dir with which etcd ran, or restore a "+
+		return fmt.Errorf("%s has no log; give the --wal-dir with which etcd ran, or restore a "+
 			"snapshot with `etcdutl snapshot restore`", dir)
 	}
 	first := 0
 	for i, name := range names {
 		var sequence, index uint64
-		if _, err := fmt.Sscanf(name, "%x-%x.wal", &sequence, &index); err == nil && index <= applied+1 {
+		_, err := fmt.Sscanf(name, "%x-%x.wal", &sequence, &index)
+		if err == nil && index <= min(w.applied, w.snapshot)+1 {
 			first = i
 		}
 	}
-	w := &wal{applied: applied}
 	for _, name := range names[first:] {
 		f, err := os.Open(filepath.Join(dir, name))
 		if err != nil {
-			return nil, err
+			return err
 		}
-		if err := errors.Join(w.parseLog(bufio.NewReader(f)), f.Close()); err != nil {
-			return nil, fmt.Errorf("%s: %w; %s", f.Name(), err, member.FlushAdvice)
+		err = errors.Join(w.parseLog(bufio.NewReader(f)), f.Close())
+		isBeingWritten := running && name == names[len(names)-1] && errors.Is(err, errTorn)
+		if err != nil && !isBeingWritten {
+			return fmt.Errorf("%s: %w; %s", f.Name(), err, member.FlushAdvice)
 		}
 	}
-	return w, nil
+	w.committed = max(w.committed, w.applied, w.snapshot)
+	return nil
 }
 
 // parseLog reads one file.
@@ -94,7 +109,8 @@ func (w *wal) parseLog(r io.Reader) error {
 		if err != nil || uint64(len(frame)) < length+padding {
 			return errors.Join(errTorn, err)
 		}
-		numbers, data, ok := fieldsOf(frame[:length])
+		numbers, fields, ok := fieldsOf(frame[:length])
+		data := fields[3]
 		if checksum = crc32.Update(checksum, castagnoli, data); numbers[1] == checksumRecord {
 			checksum = uint32(numbers[2])
 		}
@@ -106,51 +122,67 @@ func (w *wal) parseLog(r io.Reader) error {
 
 // note reports whether the data of a record is well formed.
 func (w *wal) note(kind uint64, data []byte) bool {
-	if kind != metadataRecord && kind != entryRecord {
-		return true
-	}
-	numbers, request, ok := fieldsOf(data)
-	if kind == metadataRecord {
+	numbers, fields, ok := fieldsOf(data)
+	switch kind {
+	case metadataRecord:
 		w.member, w.cluster = numbers[1], numbers[2]
-		return ok
-	}
-	index := numbers[3]
-	replaced, _ := slices.BinarySearch(w.writes, index) // a new leader's entry replaces all from its index on
-	w.writes = w.writes[:replaced]
-	if index > w.applied && (numbers[1] != 0 || isWrite(request)) {
-		w.writes = append(w.writes, index)
+	case stateRecord:
+		w.committed = numbers[3]
+	case entryRecord:
+		w.noteEntry(logEntry{numbers[3], fields[4]}, numbers[1] != 0)
+	default:
+		return true
 	}
 	return ok
 }
 
-// fieldsOf returns the integers of a message by their field numbers, and its one field of bytes.
-func fieldsOf(b []byte) (numbers [4]uint64, data []byte, ok bool) {
+func (w *wal) noteEntry(e logEntry, changesMembers bool) {
+	if e.index > w.last+1 {
+		w.missing = e.index - 1
+	}
+	// A new leader's entry replaces all from its index on.
+	w.last, w.requests, w.changes = e.index, before(w.requests, e.index), before(w.changes, e.index)
+	switch {
+	case changesMembers:
+		w.changes = append(w.changes, e)
+	case isV2Write(e.data):
+		w.writesV2 = true
+	case e.index > w.applied && decodeWrite(e.data) != nil:
+		w.requestBytes += len(e.data)
+		if w.requestBytes > requestBytesMax {
+			e.data = nil
+		}
+		w.requests = append(w.requests, e)
+	}
+}
+
+func before(entries []logEntry, index uint64) []logEntry {
+	n, _ := slices.BinarySearchFunc(entries, index, func(e logEntry, i uint64) int { return cmp.Compare(e.index, i) })
+	return entries[:n]
+}
+
+// isV2Write reads a request of the API v2, which is {2: method, 3: path}. The keys of clients are below /1.
+func isV2Write(request []byte) bool {
+	_, fields, _ := fieldsOf(request)
+	return (string(fields[2]) == "PUT" || string(fields[2]) == "POST") && bytes.HasPrefix(fields[3], []byte("/1/"))
+}
+
+// fieldsOf returns the integers and the bytes of a message, by their field numbers.
+func fieldsOf(b []byte) (numbers [5]uint64, data [5][]byte, ok bool) {
 	for len(b) > 0 {
 		field, kind, length := protowire.ConsumeField(b)
 		if length < 0 {
-			return numbers, nil, false
+			return numbers, data, false
 		}
 		_, _, tagLength := protowire.ConsumeTag(b)
 		switch {
+		case int(field) >= len(numbers):
 		case kind == protowire.BytesType:
-			data, _ = protowire.ConsumeBytes(b[tagLength:])
-		case kind == protowire.VarintType && int(field) < len(numbers):
+			data[field], _ = protowire.ConsumeBytes(b[tagLength:])
+		case kind == protowire.VarintType:
 			numbers[field], _ = protowire.ConsumeVarint(b[tagLength:])
 		}
 		b = b[length:]
 	}
 	return numbers, data, true
-}
-
-// isWrite reports whether a request may change keys, leases or users. Those of the API v2 have no header.
-func isWrite(request []byte) bool {
-	var q etcdpb.InternalRaftRequest
-	if proto.Unmarshal(request, &q) != nil || q.Header == nil {
-		return false
-	}
-	return q.Put != nil || q.DeleteRange != nil || q.Txn != nil || q.LeaseGrant != nil || q.LeaseRevoke != nil ||
-		q.AuthEnable != nil || q.AuthDisable != nil || q.AuthUserAdd != nil || q.AuthUserDelete != nil ||
-		q.AuthUserChangePassword != nil || q.AuthUserGrantRole != nil || q.AuthUserRevokeRole != nil ||
-		q.AuthRoleAdd != nil || q.AuthRoleGrantPermission != nil || q.AuthRoleRevokePermission != nil ||
-		q.AuthRoleDelete != nil
 }

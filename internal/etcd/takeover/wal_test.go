@@ -53,8 +53,8 @@ func TestLastWrite(t *testing.T) {
 		{[]entry{{6, true}, {7, true}, {8, true}, {7, false}}, 6},
 	} {
 		w := &wal{applied: 5}
-		if err := w.parseLog(bytes.NewReader(logOf(c.entries...))); err != nil || w.lastWrite() != c.want {
-			t.Errorf("%v: got %d, %v", c.entries, w.lastWrite(), err)
+		if err := w.parseLog(bytes.NewReader(logOf(c.entries...))); err != nil || lastIndex(w.requests) != c.want {
+			t.Errorf("%v: got %d, %v", c.entries, lastIndex(w.requests), err)
 		}
 	}
 }
@@ -72,8 +72,8 @@ func FuzzParseLog(f *testing.F) {
 	f.Add(logOf(entry{6, true}, entry{7, false}))
 	f.Fuzz(func(t *testing.T, file []byte) {
 		w := new(wal)
-		if _ = w.parseLog(bytes.NewReader(file)); !slices.IsSorted(w.writes) {
-			t.Errorf("the writes are %v", w.writes)
+		if _ = w.parseLog(bytes.NewReader(file)); len(before(w.requests, w.last)) < len(w.requests)-1 {
+			t.Errorf("the writes are %v", w.requests)
 		}
 	})
 }

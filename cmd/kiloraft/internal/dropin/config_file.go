@@ -127,7 +127,7 @@ func (f *fileReader) merge(section string, value *yaml.Node) error {
 func (f *fileReader) readKey(section, key string, value *yaml.Node) error {
 	for _, prefix := range sections[section] {
 		d, known := f.known[prefix+key]
-		if !known || d.name == "version" {
+		if !known || d.name == "version" || d.name == "check" {
 			continue
 		}
 		if strings.HasSuffix(section, "-security") && !securityFlags.MatchString(d.name) {

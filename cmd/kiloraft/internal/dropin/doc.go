@@ -8,6 +8,7 @@
 //	member.go          the name, the flags --initial-* and the data directory
 //	resolve.go         names in --initial-cluster, and --discovery-srv
 //	takeover.go        a data directory that has etcd's files
+//	check.go           --check
 //	log.go             etcd's format of the log, and the notification of systemd
 //
 // Invariant: what starts etcd starts Kiloraft, but for a flag that restricts access in etcd and cannot be honoured.

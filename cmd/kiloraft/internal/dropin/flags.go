@@ -50,9 +50,12 @@ func Parse(args, environment []string) (*Flags, error) {
 		return nil, err
 	}
 	for name, d := range f.known {
-		if d.treatment == own && name == d.name && !f.Given(name) {
+		if d.treatment == own && !d.boolean && name == d.name && !f.Given(name) {
 			f.given[name] = input.Clean(variables[cli.EnvName(name)])
 		}
+	}
+	if f.On("check") { // which lists all refusals
+		return f, nil
 	}
 	return f, f.refuse(refused)
 }

@@ -163,7 +163,7 @@ func FuzzParse(f *testing.F) {
 			return // it would read any file
 		}
 		flags, err := Parse([]string{argument}, []string{variable})
-		if err == nil && !flags.On("version") && len(flags.changed(refused)) > 0 {
+		if err == nil && !flags.On("version") && !flags.On("check") && len(flags.changed(refused)) > 0 {
 			t.Errorf("%v is accepted", flags.changed(refused))
 		}
 	})

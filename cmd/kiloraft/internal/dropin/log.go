@@ -21,16 +21,20 @@ var levels = map[string]slog.Level{
 
 // Logger returns a logger with etcd's keys and levels. Its files stay open until the process ends.
 func (f *Flags) Logger(stdout, stderr io.Writer) (*slog.Logger, error) {
+	w, err := f.openOutputs(stdout, stderr)
+	if err != nil {
+		return nil, err
+	}
+	return f.loggerTo(w)
+}
+
+func (f *Flags) loggerTo(w io.Writer) (*slog.Logger, error) {
 	level, known := levels[strings.ToLower(f.Text("log-level"))]
 	if !known {
 		return nil, fmt.Errorf("--log-level is %q, and must be debug, info, warn or error", f.Text("log-level"))
 	}
 	if f.On("debug") {
 		level = slog.LevelDebug
-	}
-	w, err := f.openOutputs(stdout, stderr)
-	if err != nil {
-		return nil, err
 	}
 	options := &slog.HandlerOptions{Level: level, ReplaceAttr: asEtcd}
 	switch f.Text("log-format") {

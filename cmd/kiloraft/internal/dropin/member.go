@@ -115,10 +115,30 @@ func (n *Node) Prepare() error {
 	return n.signCertificate()
 }
 
+// chooseAutoTLS returns the files of --auto-tls. Clients may trust etcd's certificate, so it stays while it is valid.
+func (n *Node) chooseAutoTLS(hosts []string) (certFile, keyFile string) {
+	own := n.dir.File(autoTLSName)
+	certFile, keyFile = n.dir.EtcdsAutoTLS()
+	if !exists(own) && exists(certFile) {
+		_, err := certs.OpenForeignPort(certs.ForeignPortConfig{CertFile: certFile, KeyFile: keyFile}, discard)
+		if err == nil {
+			return certFile, keyFile
+		}
+		n.warnf("--auto-tls makes a new certificate in place of etcd's: %v", err)
+	}
+	n.selfSignedFor = hosts
+	return own, own
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
 // signCertificate makes the certificate of --auto-tls, once.
 func (n *Node) signCertificate() error {
 	path := n.dir.File(autoTLSName)
-	if _, err := os.Stat(path); n.selfSignedFor == nil || err == nil {
+	if n.selfSignedFor == nil || exists(path) {
 		return nil
 	}
 	pem, err := certs.SelfSigned(n.selfSignedFor)

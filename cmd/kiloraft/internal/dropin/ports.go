@@ -135,8 +135,7 @@ func (f *Flags) clientPort(n *Node) error {
 		p.CertFile, p.KeyFile, p.CipherSuites = f.Text("cert-file"), f.Text("key-file"), f.list("cipher-suites")
 		p.TLSMinVersion, p.TLSMaxVersion = f.Text("tls-min-version"), f.Text("tls-max-version")
 		if p.CertFile == "" && f.On("auto-tls") {
-			p.CertFile, p.KeyFile = n.dir.File(autoTLSName), n.dir.File(autoTLSName)
-			n.selfSignedFor = hostsOf(append(urls, p.AdvertiseURLs...))
+			p.CertFile, p.KeyFile = n.chooseAutoTLS(hostsOf(append(urls, p.AdvertiseURLs...)))
 		}
 	} else {
 		p.TrustedCAFile, p.ClientCertAuth, p.ClientCRLFile, p.AllowedHosts = "", false, "", nil

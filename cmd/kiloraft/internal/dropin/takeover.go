@@ -27,14 +27,19 @@ func (e etcdFiles) Fence() error {
 // takeOver makes the node a member of the cluster that etcd's files describe. The flags --initial-cluster* mean nothing
 // then, as in etcd.
 func (f *Flags) takeOver(ctx context.Context, n *Node, log *slog.Logger) (err error) {
-	if n.etcd, err = takeover.Open(ctx, n.dir, f.Text("wal-dir"), log); err != nil {
+	cfg := takeover.Config{Dir: n.dir, WALDir: f.Text("wal-dir"), MayRun: f.On("check"), Log: log}
+	if n.etcd, err = takeover.Open(ctx, cfg); err != nil {
 		return err
 	}
 	files, own := n.etcd, n.etcd.OwnURLs()
+	if files.HasV2Keys {
+		n.warnf("clients have written keys by etcd's API v2; these are not taken over, and that API is not served")
+	}
 	if !f.Given("initial-advertise-peer-urls") {
 		n.intent.PeerURLs = strings.Join(own, ",")
 	}
 	alone := f.On("force-new-cluster") || len(files.Members) == 1
+	n.intent.ListedURLs = ""
 	if !alone { // etcd ignores the flag, which may be older than a `member update`
 		n.intent.List(own)
 	}

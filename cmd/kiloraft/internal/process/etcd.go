@@ -27,7 +27,9 @@ func etcdCommand(cc *cli.Context, runServer func(context.Context, server.Config)
 			"This program does the same if its file, or a link to it, has the name etcd.\n\n" +
 			"Without any flag it serves a single node on localhost:2379, with its data in ./default.etcd. " +
 			"Flags that tune etcd are ignored and logged, and those that cannot work are refused. " +
-			"--memory, --locality and --audit-log are those of `kiloraft start`.",
+			"--memory, --locality and --audit-log are those of `kiloraft start`.\n\n" +
+			"With --check it changes nothing, and etcd may be running. It lists what would be refused or ignored, " +
+			"and estimates the space and the pause of the takeover.",
 		Example: `  kiloraft etcd
   kiloraft etcd --name a --data-dir /var/lib/etcd --listen-client-urls http://127.0.0.1:2379`,
 		DisableFlagParsing: true,
@@ -43,6 +45,11 @@ func etcdCommand(cc *cli.Context, runServer func(context.Context, server.Config)
 				_, err = fmt.Fprintf(cc.Stdout, "etcd Version: %s\nKiloraft Version: %s\nGo Version: %s\nGo OS/Arch: %s/%s\n",
 					etcdapi.Version, cc.Build, runtime.Version(), runtime.GOOS, runtime.GOARCH)
 				return err
+			case flags.On("check"):
+				if err := readOwnFlags(flags, &server.Config{Logger: cc.Logger("warn")}); err != nil {
+					return err
+				}
+				return flags.Check(cmd.Context(), cc.Stdout)
 			}
 			return runAsEtcd(cmd.Context(), cc, flags, runServer)
 		},
@@ -64,13 +71,8 @@ func runAsEtcd(ctx context.Context, cc *cli.Context, flags *dropin.Flags,
 	defer node.Close()
 	c := &node.Config
 	c.Version, c.Logger = cc.Build.String(), log
-	if c.Locality, err = parseLocality(flags.Text("locality"), log); err != nil {
-		return cli.Usagef("--locality: %v", err)
-	}
-	if flags.Given("memory") {
-		if c.MemoryBytes, err = input.ParseSize(flags.Text("memory")); err != nil || c.MemoryBytes < minMemory {
-			return cli.Usagef("--memory must be a size of at least %s, like 2GiB", words.Size(minMemory))
-		}
+	if err := readOwnFlags(flags, c); err != nil {
+		return err
 	}
 	log.Info("Kiloraft runs in place of etcd", "version", c.Version, "name", c.Member.Name, "data-dir", flags.Dir())
 	flags.LogIgnored(log)
@@ -99,4 +101,17 @@ func runAsEtcd(ctx context.Context, cc *cli.Context, flags *dropin.Flags,
 		return nil // a signal has stopped the node
 	}
 	return err
+}
+
+// readOwnFlags reads those that `kiloraft start` has, too.
+func readOwnFlags(flags *dropin.Flags, c *server.Config) (err error) {
+	if c.Locality, err = parseLocality(flags.Text("locality"), c.Logger); err != nil {
+		return cli.Usagef("--locality: %v", err)
+	}
+	if flags.Given("memory") {
+		if c.MemoryBytes, err = input.ParseSize(flags.Text("memory")); err != nil || c.MemoryBytes < minMemory {
+			return cli.Usagef("--memory must be a size of at least %s, like 2GiB", words.Size(minMemory))
+		}
+	}
+	return nil
 }

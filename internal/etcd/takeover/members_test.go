@@ -1,0 +1,62 @@
+package takeover
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"os"
+	"testing"
+)
+
+func snapshotFile() []byte {
+	snapshot := message([]byte(`{"Root":{"Children":{"1":{"Children":{"k":{}}},"0":{"Children":{
+		"removed_members":{"Children":{"9":{}}},
+		"members":{"Children":{"a":{"Children":{"raftAttributes":{"Value":"{\"peerURLs\":[\"a\"]}"}}}}}}}}}}`))
+	return message(snapshot, uint64(crc32.Checksum(snapshot, castagnoli)))
+}
+
+func TestTheMembersAreThoseOfTheV2Store(t *testing.T) {
+	t.Chdir(t.TempDir())
+	err := errors.Join(os.WriteFile("1-5.snap", snapshotFile(), 0o600), os.WriteFile("1-7.snap", snapshotFile()[:40], 0o600))
+	s, readErr := readV2Store(".")
+	if err != nil || readErr != nil || s.index != 5 || !s.hasKeys {
+		t.Fatal(s, err, readErr)
+	}
+	w := &wal{last: 4}
+	change := func(kind, id uint64, url string) {
+		member := fmt.Appendf(nil, `{"id":%d,"peerURLs":[%q],"isLearner":%t,"isPromote":%t}`,
+			id, url, kind == addLearner, kind == addVoter && url == "")
+		w.noteEntry(logEntry{w.last + 1, message(member, 0, kind, id)}, true)
+	}
+	change(addVoter, 1, "before the snapshot")
+	change(addLearner, 2, "b")
+	change(addLearner, 3, "a learner too many")
+	change(addVoter, 2, "")
+	change(addVoter, 4, "b")
+	change(addVoter, 9, "removed")
+	change(updateMember, 10, "moved")
+	change(updateMember, 2, "moved")
+	change(addVoter, 5, "e")
+	change(removeMember, 5, "")
+	change(addLearner, 6, "e")
+	w.committed = w.last
+	change(removeMember, 2, "")
+	if ok := s.replay(w, nil); !ok || fmt.Sprint(s.members) != "[{10 [moved] false} {2 [b] false} {6 [e] true}]" {
+		t.Errorf("got %v, %v", s.members, ok)
+	}
+	w.noteEntry(logEntry{index: w.last + 2}, false)
+	if s.replay(w, nil) {
+		t.Error("a log with a gap is trusted")
+	}
+}
+
+func FuzzParseV2Store(f *testing.F) {
+	f.Add(snapshotFile(), message([]byte(`{"isPromote":true}`), 0, addVoter, 10))
+	f.Fuzz(func(t *testing.T, file, change []byte) {
+		s, _ := parseV2Store(file)
+		most := len(s.members) + 1
+		if s.apply(change, nil); len(s.members) > most {
+			t.Errorf("the members are %v", s.members)
+		}
+	})
+}
