@@ -121,6 +121,17 @@ func consoleURL(r *http.Request, listens net.IP, secure bool, advertised string)
 	return consoleAt(net.JoinHostPort(host, number), secure)
 }
 
+// loggedConsole returns the URL of the console for the log, or "". No browser has the certificate of a member.
+func loggedConsole(s *server) string {
+	switch urls := s.etcdPort.advertised(); {
+	case s.cfg.Peers == nil:
+		return consoleAt(s.advertise, s.security.secure())
+	case len(urls) > 0:
+		return urls[0] + console.Path
+	}
+	return ""
+}
+
 // consoleAt returns the URL of the console at the address of a cluster port.
 func consoleAt(address string, secure bool) string {
 	u := url.URL{Scheme: "http", Host: address, Path: console.Path}

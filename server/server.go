@@ -71,7 +71,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := s.startNode(ctx); err != nil {
 		return err
 	}
-	s.log.Info("the node serves", "address", s.advertise, "http", s.cfg.HTTP, "locality", s.cfg.Locality, "console", consoleAt(s.advertise, s.security.secure()))
+	s.log.Info("the node serves", "address", s.advertise, "http", s.cfg.HTTP, "locality", s.cfg.Locality, "console", loggedConsole(s))
 	s.logRefusingNodes()
 	if cfg.Ready != nil && cfg.Member == nil {
 		cfg.Ready(s.identity)

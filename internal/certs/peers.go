@@ -57,6 +57,9 @@ func peerIn(dir string) (cfg PeerConfig, ok bool) {
 	if _, err := os.Stat(certFile(dir, "peer")); err == nil {
 		cfg = PeerConfig{CertFile: certFile(dir, "peer"), KeyFile: keyFile(dir, "peer")}
 		cfg.AuthoritiesFile = certFile(dir, caName)
+		if _, err := os.Stat(certFile(dir, "peer-client")); err == nil {
+			cfg.ClientCertFile, cfg.ClientKeyFile = certFile(dir, "peer-client"), keyFile(dir, "peer-client")
+		}
 		return cfg, true
 	}
 	cfg.SecretFile = filepath.Join(dir, SecretName)

@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
+	"unicode"
 )
 
 // Dir is the path of a data directory.
@@ -29,6 +31,25 @@ func (d Dir) WAL() string { return filepath.Join(string(d), "member", "wal") }
 func (d Dir) EtcdsAutoTLS() (certFile, keyFile string) {
 	dir := filepath.Join(string(d), "fixtures", "client")
 	return filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
+}
+
+const commandFlagsName = "kiloraft.flags"
+
+// CommandFlags returns the flags with which Kiloraft's commands reach the member, or "". They are only advice.
+func (d Dir) CommandFlags() string {
+	text, _ := readStart(d.File(commandFlagsName), 4096)
+	if strings.ContainsFunc(text, unicode.IsControl) {
+		return ""
+	}
+	return text
+}
+
+// SaveCommandFlags sets the result of CommandFlags.
+func (d Dir) SaveCommandFlags(flags string) error {
+	if flags == d.CommandFlags() {
+		return nil
+	}
+	return WriteFile(d.File(commandFlagsName), []byte(flags))
 }
 
 // decoy is the content of snap/db. It never changes, because Inspect compares with it.

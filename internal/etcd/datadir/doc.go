@@ -3,6 +3,8 @@
 //	member/kiloraft/              the store; tools that remove member/ wipe the node, as they do with etcd
 //	member/kiloraft.json          the flags --initial-* of the first start; see Intent
 //	member/kiloraft.pem           the secret of members without peer certificates
+//	member/kiloraft.flags         how Kiloraft's commands reach the member
+//	member/kiloraft.certs/        for these, links to the files of the peer certificate
 //	member/auto-tls.pem           the certificate of --auto-tls, unless etcd has left one in fixtures/client
 //	member/snap/db                the decoy: a line of text in place of etcd's database
 //	member/snap/db.etcd           etcd's database, after a takeover

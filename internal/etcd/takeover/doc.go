@@ -1,13 +1,14 @@
 // Package takeover reads the files that etcd has left in a data directory, and loads them into a new cluster.
 //
 //	1  each member locks and reads its database and its log                         Open, Files.Check; wal.go
-//	2  the members compare what they have, and the most advanced one founds         server/node/initialize_member.go
+//	2  the members compare what they have, and the most advanced voter founds       server/node/initialize_member.go
 //	3  that member loads its database, as `kiloraft import etcd` does               Files.Load
 //	4  each member links the database to db.etcd, and renames the decoy over it     datadir.Dir.Fence
 //	5  the members serve clients
 //
 // The roster (catalog.Member) records the ends of 3 and 4, and server/etcd_takeover.go runs them. Each step may be
-// repeated, so a member may be killed anywhere.
+// repeated, so a member may be killed anywhere. members.go finds the members as etcd does, and tail.go tells which
+// entries of the log the database lacks.
 //
 // # Invariants
 //

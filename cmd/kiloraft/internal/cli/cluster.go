@@ -22,6 +22,7 @@ func (cc *Context) Target() (connection.Target, error) {
 
 // TargetAt returns the target with the endpoints that a flag names.
 func (cc *Context) TargetAt(flag string, endpoints []string) (connection.Target, error) {
+	cc.usedPlaintext = cc.Global.CertsDir == "" && flag == "--endpoints"
 	endpoints, err := cc.NodeAddresses(flag, endpoints)
 	if err != nil {
 		return connection.Target{}, err

@@ -31,6 +31,8 @@ type Context struct {
 	interrupt    <-chan struct{} // closed by Ctrl-C
 	flagsFromEnv []string        // names of the flags that environment variables have set
 
+	usedPlaintext bool // the command has asked for a target without --certs-dir
+
 	configFile    string
 	flagsFromFile []configEntry
 }

@@ -89,6 +89,7 @@ func (cc *Context) finish(cmd *cobra.Command, err error) int {
 	if errors.As(err, new(notFoundError)) || errors.Is(err, client.ErrNotFound) || errors.Is(err, client.ErrLeaseNotFound) {
 		return ExitNotFound
 	}
+	cc.adviseMember(cmd)
 	return ExitFailed
 }
 

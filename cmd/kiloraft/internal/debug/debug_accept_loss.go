@@ -36,13 +36,13 @@ func debugAcceptLossCommand(cc *cli.Context) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return acceptLoss(cmd.Context(), cc, store, yes) },
 	}
 	cli.IgnoreGlobalFlags(cmd, "timeout", "endpoints", "certs-dir", "user")
-	cmd.Flags().StringVar(&store, "store", "", "`DIR` of the data of the stopped node")
+	cmd.Flags().StringVar(&store, "store", "", "`DIR` of the data of the stopped node, or its --data-dir")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return cmd
 }
 
 func acceptLoss(ctx context.Context, cc *cli.Context, store string, yes bool) error {
-	store, err := cc.StorePath(store)
+	store, err := cc.StoppedStorePath(store)
 	if err != nil {
 		return err
 	}

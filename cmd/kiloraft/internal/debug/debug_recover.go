@@ -126,7 +126,7 @@ func debugRecoverCommand(cc *cli.Context) *cobra.Command {
 	}
 	cli.IgnoreGlobalFlags(cmd, "timeout")
 	flags := cmd.Flags()
-	flags.StringVar(&f.store, "store", "", "`DIR` of the data of the stopped node")
+	flags.StringVar(&f.store, "store", "", "`DIR` of the data of the stopped node, or its --data-dir")
 	flags.UintSliceVar(&f.lost, "lost", nil, "`NODE` that is lost for good, with its disk; may be repeated")
 	flags.UintSliceVar(&f.shards, "shard", nil, "recover only the shard with this `ID`; may be repeated (default: all that have lost their majority)")
 	flags.Lookup("lost").DefValue, flags.Lookup("shard").DefValue = "", "" // help would show []
@@ -150,7 +150,7 @@ func completeRecoverFlags(cc *cli.Context, cmd *cobra.Command, f *recoverFlags) 
 		}
 		f.join = append(f.join, endpoints...)
 	}
-	f.store, err = cc.StorePath(f.store)
+	f.store, err = cc.StoppedStorePath(f.store)
 	return err
 }
 

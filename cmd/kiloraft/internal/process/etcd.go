@@ -82,6 +82,13 @@ func runAsEtcd(ctx context.Context, cc *cli.Context, flags *dropin.Flags,
 	if err := node.Prepare(); err != nil {
 		return err
 	}
+	c.Bound = func(address string) {
+		if reach, err := node.SaveCommandFlags(address); err != nil {
+			log.Warn("Kiloraft's commands will not find this member", "err", err)
+		} else {
+			log.Info("Kiloraft's commands reach this member", "like", "kiloraft status "+reach)
+		}
+	}
 	c.Ready = func(storage.Identity) {
 		if err := node.Fulfil(); err != nil {
 			log.Warn("the next start checks the flags --initial-* again", "err", err)
