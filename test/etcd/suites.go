@@ -73,6 +73,7 @@ var suites = []suite{
 	{name: "common", build: etcdsTests("common", "-tags=e2e"),
 		args: []string{"-test.skip=" + strings.Join(commonLeftOut, "|")}},
 	{name: "e2e", build: etcdsTests("e2e"), args: []string{"-test.skip=" + strings.Join(e2eLeftOut, "|")}},
+	{name: "options", build: goTests(".", "./options")},
 	{name: "migration", build: migrationTests},
 	{name: "json", build: jsonTests},
 	{name: "contract-faults", build: goTests(".", "./contract"), args: []string{"-split", "-test.count=2"}, servers: faultyCluster},

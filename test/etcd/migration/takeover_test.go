@@ -2,6 +2,8 @@ package migration
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -192,5 +194,37 @@ func TestTakeoverRefusesAStoreThatEtcdHasOvertaken(t *testing.T) {
 	must(0, os.RemoveAll(filepath.Join(m.dir, "member/kiloraft")))
 	if !runAll("kiloraft", m).has("b") {
 		t.Error("the key is lost")
+	}
+}
+
+func TestCheckReadsAnEtcdThatRuns(t *testing.T) {
+	m, walDir := newMachines(t, 1)[0], filepath.Join(t.TempDir(), "fast")
+	flags := []string{"--wal-dir", walDir, "--max-request-bytes=9000000", "--backend-batch-limit=1"}
+	etcd := m.run("etcd", flags...)
+	source := connect(etcd, m.address, nil)
+	source.put("kept", "")
+	source.put("large", strings.Repeat("x", 5<<20))
+	files := must(filepath.Glob(m.dir + "/*/*"))
+	m.run("kiloraft", append(flags, "--check", "--host-whitelist=a")...).exits(1, "--host-whitelist is not", `key "large"`)
+	source.delete("large")
+	m.run("kiloraft", append(flags, "--check")...).exits(0, "has 1 key", "pause", "space", "there is no bbolt")
+	checkSame(t, files, must(filepath.Glob(m.dir+"/*/*")))
+
+	m.process = etcd
+	stopAll(m)
+	m.run("kiloraft", flags...).says("ready to serve")
+	if !connect(m.process, m.address, nil).has("kept") {
+		t.Error("the key is lost")
+	}
+}
+
+func TestTakeoverKeepsTheCertificateOfAutoTLS(t *testing.T) {
+	m := newMachines(t, 1)[0]
+	trusted := x509.NewCertPool()
+	for _, program := range []string{"etcd", "kiloraft", "kiloraft"} {
+		m.run(program, "--auto-tls", "--listen-client-urls", "https://"+m.address).says("ready to serve")
+		trusted.AppendCertsFromPEM(must(os.ReadFile(filepath.Join(m.dir, "fixtures/client/cert.pem"))))
+		must(0, must(tls.Dial("tcp", m.address, &tls.Config{RootCAs: trusted})).Close())
+		stopAll(m)
 	}
 }
