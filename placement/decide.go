@@ -25,7 +25,7 @@ func (p *Plan) Decide(shards []*Shard) (steps []Step, deferred []*Shard) {
 		switch {
 		case ok:
 			byKind[st.Kind] = append(byKind[st.Kind], s)
-		case needs || !p.eligible(s):
+		case needs || s.hasQuarantine() || !p.eligible(s):
 		case s.Descriptor.ID == shard.MetaID:
 			meta = s
 		default:
@@ -113,6 +113,9 @@ func (p *Plan) Next(s *Shard) (Step, bool) {
 		return p.relocate(s)
 	}
 	need := p.voterNeed(d)
+	if member, ok := p.toRebuild(s, &need); ok {
+		return p.rebuild(s, member)
+	}
 	if !need.none() && (!p.paused || p.hasLeavingNode(d)) {
 		if st, ok := p.upReplicate(s, &need); ok {
 			return st, true

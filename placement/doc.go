@@ -26,7 +26,8 @@
 //     moved, because an operator asked for it or to rebalance;
 //  4. up-replicate: add a learner for every voter that is missing, or whose node is dead or being
 //     decommissioned; once all have caught up, promote them and demote the voters that they
-//     replace, in one joint change. With Node.Shrink a voter goes without a replacement (downreplicate.go);
+//     replace, in one joint change. With Node.Shrink a voter goes without a replacement (downreplicate.go).
+//     A replica whose digest was outvoted is replaced, too (rebuild.go);
 //  5. remove a learner that is not needed, or else demote one voter beyond the replication factor (Limits.Exact). Or give a
 //     replica to a node that may not vote yet (learner_nodes.go);
 //  6. absorb its right neighbour, if the two are a Pair and on the same nodes (merge.go);
@@ -85,7 +86,8 @@
 //
 // # Invariants
 //
-//   - A replica is added before the one that it replaces is removed, unless that is silent and shards may shrink.
+//   - A replica is added before the one that it replaces is removed, unless that is silent and shards may shrink,
+//     or it is outvoted and no other node can take a replica.
 //   - Leadership leaves before its voter is demoted.
 //   - A shard has one step at a time.
 //   - A voter that is not replaced is not demoted, unless the shard has more than its replication

@@ -38,6 +38,10 @@ func (p *Plan) Explain(s *Shard) string {
 	if text := p.explainNeed(s, &need); text != "" {
 		return text
 	}
+	if r, ok := s.outvoted(); ok {
+		return fmt.Sprintf("the replica on node %d has corrupt data; it is replaced while placement is not paused, "+
+			"most voters are sound, and a node can take a new one", r.Node)
+	}
 	for _, r := range d.Replicas {
 		if r.Role == shard.Learner {
 			text := fmt.Sprintf("the learner on node %d is not needed", r.Node)

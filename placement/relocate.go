@@ -71,6 +71,8 @@ func (p *Plan) checkLeaderChange(s *Shard) (RelocationState, string) {
 		return RelocationImpossible, fmt.Sprintf("node %d has no voter of the shard and cannot lead it", leader)
 	case p.refusal(leader) != "":
 		return RelocationImpossible, p.refusal(leader)
+	case s.progress(r.ID) != nil && s.progress(r.ID).Quarantined:
+		return RelocationImpossible, fmt.Sprintf("the replica on node %d differs from others; see `kiloraft doctor`", leader)
 	case p.node(leader).slow:
 		return RelocationImpossible, fmt.Sprintf("node %d is slow, and leaders leave it", leader)
 	}

@@ -134,6 +134,8 @@ type Progress struct {
 	Match    uint64 // index up to which its log is known to equal the leader's
 	Active   bool   // heard from within the last election timeout
 	Snapshot bool   // is being sent a snapshot
+	// Quarantined is set while its data is in doubt, Outvoted if a majority of digests has proved it wrong.
+	Quarantined, Outvoted bool
 }
 
 // caughtUpLagMax is the number of log entries that a member may be behind the leader's commit
@@ -142,9 +144,10 @@ const caughtUpLagMax = 64
 
 // caughtUp reports whether the member could vote for new entries at once. A match index of
 // 0 means that its log has not begun: it waits for a snapshot, however short the leader's log is.
+// A member in quarantine does not count, so it is neither promoted nor given leadership, and its shard is not merged.
 func (s *Shard) caughtUp(id shard.ReplicaID) bool {
 	p := s.progress(id)
-	return p != nil && p.Active && !p.Snapshot && p.Match > 0 && p.Match+caughtUpLagMax >= s.Commit
+	return p != nil && p.Active && !p.Snapshot && !p.Quarantined && p.Match > 0 && p.Match+caughtUpLagMax >= s.Commit
 }
 
 // progress returns what the leader knows of a member, or nil.

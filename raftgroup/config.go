@@ -45,6 +45,9 @@ type Config struct {
 	// majority. It must not block. Default: no member is spared.
 	Spares func(id shard.ID, node shard.NodeID) bool
 
+	// Withholds reports whether no snapshot may be made of a span. It must not block. Default: none is withheld.
+	Withholds func(span shard.Span) bool
+
 	// Nodes returns the nodes of the cluster, as far as this one knows them. A replica without a
 	// leader asks them whether it was removed. It must not block. Default: only the nodes of the
 	// shard's members are asked.
@@ -165,6 +168,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.Covers == nil {
 		c.Covers = func(shard.ID, []byte) bool { return false }
+	}
+	if c.Withholds == nil {
+		c.Withholds = func(shard.Span) bool { return false }
 	}
 	if c.Nodes == nil {
 		c.Nodes = func() []shard.NodeID { return nil }

@@ -57,7 +57,8 @@ func (s *outgoingSnapshots) announce() (raftpb.Snapshot, error) {
 	g := s.g
 	d := g.machine.Descriptor()
 	// raft panics on any other error.
-	if d == nil || s.unreported() >= snapshotsPerGroupMax || g.host.snapshotsOut.Load() >= snapshotsOutMax {
+	if d == nil || s.unreported() >= snapshotsPerGroupMax || g.host.snapshotsOut.Load() >= snapshotsOutMax ||
+		g.host.cfg.Withholds(d.Span) {
 		return raftpb.Snapshot{}, raft.ErrSnapshotTemporarilyUnavailable
 	}
 	return raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{
@@ -139,6 +140,8 @@ func (d *snapshotDelivery) read(view *storage.Snapshot) (OutgoingSnapshot, error
 		return OutgoingSnapshot{}, err
 	case !ok:
 		return OutgoingSnapshot{}, fmt.Errorf("the replica was removed: %w", shard.ErrUnavailable)
+	case g.host.cfg.Withholds(state.Descriptor.Span):
+		return OutgoingSnapshot{}, fmt.Errorf("the replica's data is withheld: %w", shard.ErrUnavailable)
 	case g.Term() != d.msg.Term || state.AppliedTerm > d.msg.Term:
 		// The message counts as one of the term's leader. In a later term another leader knows
 		// what the receiver lacks.

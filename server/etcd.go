@@ -41,6 +41,7 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 		RoundTrip:     s.node.RoundTrip(),
 		Partitioned:   s.node.Partitioned,
 		QuotaBytes:    s.quotaBytes,
+		Corrupt:       s.node.Arbiter().Alarms,
 
 		ProgressInterval: s.cfg.EtcdPort.ProgressInterval,
 		MemberLimits:     limits,

@@ -39,7 +39,18 @@ type health struct {
 var errStopping = errors.New("this node is stopping")
 
 // ready returns nil if clients should use this node and another one may be stopped, or an error that says why not.
-func (h *health) ready(ctx context.Context) error {
+func (h *health) ready(ctx context.Context) error { return cmp.Or(h.intact(ctx), h.available(ctx)) }
+
+// intact returns an error while the node's data is in doubt. A node that cannot read its store ends.
+func (h *health) intact(context.Context) error {
+	if n := h.node.Load(); n != nil {
+		return n.Arbiter().Check()
+	}
+	return nil
+}
+
+// available is ready without intact.
+func (h *health) available(ctx context.Context) error {
 	if err := h.inContact(ctx); err != nil {
 		return err
 	}

@@ -26,7 +26,7 @@ func passes(context.Context) error { return nil }
 func (h *health) addRoutes(mux *http.ServeMux) {
 	live := []check{{"serializable_read", passes}}
 	ready := []check{
-		{"data_corruption", passes}, // a node that cannot read its store ends
+		{"data_corruption", h.intact},
 		{"serializable_read", func(context.Context) error { return h.serving() }},
 		{"linearizable_read", h.inContact},
 		{"non_learner", h.caughtUp}, // as of a learner, no majority can count on a node that is behind
@@ -73,11 +73,15 @@ func answerChecks(checks ...check) http.Handler {
 }
 
 // answerHealth is /readyz as JSON. With serializable=true it is /livez: that is how etcd's liveness probes ask. The parameter
-// exclude names alarms, of which there are none.
+// exclude names alarms that do not count.
 func (h *health) answerHealth(w http.ResponseWriter, r *http.Request) {
 	answer, code := map[string]string{"health": "true", "reason": ""}, http.StatusOK
+	ready := h.ready
+	if slices.Contains(r.URL.Query()["exclude"], "CORRUPT") {
+		ready = h.available
+	}
 	if r.URL.Query().Get("serializable") != "true" {
-		if err := h.ready(r.Context()); err != nil {
+		if err := ready(r.Context()); err != nil {
 			answer["health"], answer["reason"], code = "false", err.Error(), http.StatusServiceUnavailable
 		}
 	}

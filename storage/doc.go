@@ -32,6 +32,7 @@
 //
 //	0x01 's' 'i' 0x00                          identity: cluster, node, incarnation
 //	0x01 's' 'a' node(8) 0x00                  address of a node, and its incarnation
+//	0x01 's' 'd' 0x00                          spans in quarantine (quarantine.go), from version 9 on
 //	0x01 's' 'f' 0x00                          the new cluster does not serve yet (founding.go), from version 8 on
 //	0x01 's' 'c' 0x00                          how far all replicas are closed (closed_revision.go), from version 9 on
 //	0x01 's' 'p' 0x00                          the node's copy of the cluster's users and roles

@@ -34,6 +34,7 @@ const (
 	limitsCopyRecord    byte = 'q'
 	foundingRecord      byte = 'f'
 	closedRecord        byte = 'c'
+	quarantineRecord    byte = 'd'
 
 	replicaRecords byte = 'r'
 
@@ -78,6 +79,8 @@ func limitsCopyKey() []byte { return []byte{localPrefix, storeRecords, limitsCop
 func closedRevisionKey() []byte { return []byte{localPrefix, storeRecords, closedRecord, sentinel} }
 
 func foundingKey() []byte { return []byte{localPrefix, storeRecords, foundingRecord, sentinel} }
+
+func quarantineKey() []byte { return []byte{localPrefix, storeRecords, quarantineRecord, sentinel} }
 
 func markKey(node shard.NodeID) []byte {
 	return append(binary.BigEndian.AppendUint64([]byte{localPrefix, storeRecords, markRecord}, uint64(node)), sentinel)

@@ -2656,6 +2656,7 @@ type ReplicaInfo struct {
 	OldParts      *OldParts `protobuf:"bytes,29,opt,name=old_parts,json=oldParts,proto3" json:"old_parts,omitempty"`         // of a leader; absent: there are none
 	Restoring     bool      `protobuf:"varint,30,opt,name=restoring,proto3" json:"restoring,omitempty"`                      // a restore fills it, and it serves nothing
 	Sweeps        []*Sweep  `protobuf:"bytes,31,rep,name=sweeps,proto3" json:"sweeps,omitempty"`                             // of a leader, the first few
+	Quarantine    uint32    `protobuf:"varint,32,opt,name=quarantine,proto3" json:"quarantine,omitempty"`                    // its data is 0: trusted, 1: disputed, 2: suspect, 3: outvoted
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2905,6 +2906,13 @@ func (x *ReplicaInfo) GetSweeps() []*Sweep {
 		return x.Sweeps
 	}
 	return nil
+}
+
+func (x *ReplicaInfo) GetQuarantine() uint32 {
+	if x != nil {
+		return x.Quarantine
+	}
+	return 0
 }
 
 // Sweep is what a shard has left to do of a large delete.
@@ -3345,6 +3353,7 @@ type MemberProgress struct {
 	Active        bool                   `protobuf:"varint,3,opt,name=active,proto3" json:"active,omitempty"`
 	Snapshot      bool                   `protobuf:"varint,4,opt,name=snapshot,proto3" json:"snapshot,omitempty"`                                // a snapshot is sent to it, or waits to be sent
 	SnapshotBytes uint64                 `protobuf:"varint,5,opt,name=snapshot_bytes,json=snapshotBytes,proto3" json:"snapshot_bytes,omitempty"` // that are sent
+	Quarantine    uint32                 `protobuf:"varint,6,opt,name=quarantine,proto3" json:"quarantine,omitempty"`                            // as in ReplicaInfo, as far as the leader knows
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3410,6 +3419,13 @@ func (x *MemberProgress) GetSnapshot() bool {
 func (x *MemberProgress) GetSnapshotBytes() uint64 {
 	if x != nil {
 		return x.SnapshotBytes
+	}
+	return 0
+}
+
+func (x *MemberProgress) GetQuarantine() uint32 {
+	if x != nil {
+		return x.Quarantine
 	}
 	return 0
 }
@@ -6903,15 +6919,16 @@ type NodeReportRequest struct {
 	Shards    []uint64               `protobuf:"varint,2,rep,packed,name=shards,proto3" json:"shards,omitempty"` // with replicas: only of these shards; empty: all
 	Placement bool                   `protobuf:"varint,3,opt,name=placement,proto3" json:"placement,omitempty"`
 	// With placement: the shard or node to explain, see Cluster.ExplainPlacement.
-	ExplainShard  uint64     `protobuf:"varint,4,opt,name=explain_shard,json=explainShard,proto3" json:"explain_shard,omitempty"`
-	ExplainNode   uint64     `protobuf:"varint,5,opt,name=explain_node,json=explainNode,proto3" json:"explain_node,omitempty"`
-	Leading       bool       `protobuf:"varint,6,opt,name=leading,proto3" json:"leading,omitempty"`                                   // with replicas: without healthy followers
-	Count         bool       `protobuf:"varint,7,opt,name=count,proto3" json:"count,omitempty"`                                       // with replicas: counts the keys of small shards, which reads the disk
-	StoppingNode  uint64     `protobuf:"varint,8,opt,name=stopping_node,json=stoppingNode,proto3" json:"stopping_node,omitempty"`     // the node that asks, if it is about to stop
-	Key           []byte     `protobuf:"bytes,9,opt,name=key,proto3" json:"key,omitempty"`                                            // with replicas: only of the shard that contains this full key; empty: all
-	OperatorActed bool       `protobuf:"varint,10,opt,name=operator_acted,json=operatorActed,proto3" json:"operator_acted,omitempty"` // an operation was recorded or a border has changed, so placement looks at once
-	Quotas        *QuotaPoll `protobuf:"bytes,11,opt,name=quotas,proto3" json:"quotas,omitempty"`                                     // the answer has only cluster_id, node.id and quota_tallies; cluster version 7
-	Revisions     bool       `protobuf:"varint,12,opt,name=revisions,proto3" json:"revisions,omitempty"`                              // a node with leaders tries whether it gets a revision
+	ExplainShard  uint64       `protobuf:"varint,4,opt,name=explain_shard,json=explainShard,proto3" json:"explain_shard,omitempty"`
+	ExplainNode   uint64       `protobuf:"varint,5,opt,name=explain_node,json=explainNode,proto3" json:"explain_node,omitempty"`
+	Leading       bool         `protobuf:"varint,6,opt,name=leading,proto3" json:"leading,omitempty"`                                   // with replicas: without healthy followers
+	Count         bool         `protobuf:"varint,7,opt,name=count,proto3" json:"count,omitempty"`                                       // with replicas: counts the keys of small shards, which reads the disk
+	StoppingNode  uint64       `protobuf:"varint,8,opt,name=stopping_node,json=stoppingNode,proto3" json:"stopping_node,omitempty"`     // the node that asks, if it is about to stop
+	Key           []byte       `protobuf:"bytes,9,opt,name=key,proto3" json:"key,omitempty"`                                            // with replicas: only of the shard that contains this full key; empty: all
+	OperatorActed bool         `protobuf:"varint,10,opt,name=operator_acted,json=operatorActed,proto3" json:"operator_acted,omitempty"` // an operation was recorded or a border has changed, so placement looks at once
+	Quotas        *QuotaPoll   `protobuf:"bytes,11,opt,name=quotas,proto3" json:"quotas,omitempty"`                                     // the answer has only cluster_id, node.id and quota_tallies; cluster version 7
+	Revisions     bool         `protobuf:"varint,12,opt,name=revisions,proto3" json:"revisions,omitempty"`                              // a node with leaders tries whether it gets a revision
+	Differences   *Differences `protobuf:"bytes,13,opt,name=differences,proto3" json:"differences,omitempty"`                           // of the node that asks; the answer has no totals and no metrics
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7030,6 +7047,74 @@ func (x *NodeReportRequest) GetRevisions() bool {
 	return false
 }
 
+func (x *NodeReportRequest) GetDifferences() *Differences {
+	if x != nil {
+		return x.Differences
+	}
+	return nil
+}
+
+// Differences is what a node tells the others while replicas differ.
+type Differences struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          uint64                 `protobuf:"varint,1,opt,name=node,proto3" json:"node,omitempty"`
+	Shards        []uint64               `protobuf:"varint,2,rep,packed,name=shards,proto3" json:"shards,omitempty"` // whose replicas have differed, and are not known to agree again
+	Alarm         bool                   `protobuf:"varint,3,opt,name=alarm,proto3" json:"alarm,omitempty"`          // the node has a replica in quarantine
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Differences) Reset() {
+	*x = Differences{}
+	mi := &file_api_kiloraft_proto_msgTypes[92]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Differences) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Differences) ProtoMessage() {}
+
+func (x *Differences) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[92]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Differences.ProtoReflect.Descriptor instead.
+func (*Differences) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{92}
+}
+
+func (x *Differences) GetNode() uint64 {
+	if x != nil {
+		return x.Node
+	}
+	return 0
+}
+
+func (x *Differences) GetShards() []uint64 {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+func (x *Differences) GetAlarm() bool {
+	if x != nil {
+		return x.Alarm
+	}
+	return false
+}
+
 // QuotaPoll is what the meta shard's leader asks for quotas. Package shard/quota explains the terms.
 type QuotaPoll struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -7041,7 +7126,7 @@ type QuotaPoll struct {
 
 func (x *QuotaPoll) Reset() {
 	*x = QuotaPoll{}
-	mi := &file_api_kiloraft_proto_msgTypes[92]
+	mi := &file_api_kiloraft_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7053,7 +7138,7 @@ func (x *QuotaPoll) String() string {
 func (*QuotaPoll) ProtoMessage() {}
 
 func (x *QuotaPoll) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[92]
+	mi := &file_api_kiloraft_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7066,7 +7151,7 @@ func (x *QuotaPoll) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaPoll.ProtoReflect.Descriptor instead.
 func (*QuotaPoll) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{92}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *QuotaPoll) GetSegments() []*QuotaSegment {
@@ -7094,7 +7179,7 @@ type QuotaSegment struct {
 
 func (x *QuotaSegment) Reset() {
 	*x = QuotaSegment{}
-	mi := &file_api_kiloraft_proto_msgTypes[93]
+	mi := &file_api_kiloraft_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7106,7 +7191,7 @@ func (x *QuotaSegment) String() string {
 func (*QuotaSegment) ProtoMessage() {}
 
 func (x *QuotaSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[93]
+	mi := &file_api_kiloraft_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7119,7 +7204,7 @@ func (x *QuotaSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaSegment.ProtoReflect.Descriptor instead.
 func (*QuotaSegment) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{93}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *QuotaSegment) GetStart() []byte {
@@ -7162,7 +7247,7 @@ type QuotaTally struct {
 
 func (x *QuotaTally) Reset() {
 	*x = QuotaTally{}
-	mi := &file_api_kiloraft_proto_msgTypes[94]
+	mi := &file_api_kiloraft_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7174,7 +7259,7 @@ func (x *QuotaTally) String() string {
 func (*QuotaTally) ProtoMessage() {}
 
 func (x *QuotaTally) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[94]
+	mi := &file_api_kiloraft_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7187,7 +7272,7 @@ func (x *QuotaTally) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaTally.ProtoReflect.Descriptor instead.
 func (*QuotaTally) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{94}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *QuotaTally) GetStart() []byte {
@@ -7282,7 +7367,7 @@ type NodeReportResponse struct {
 
 func (x *NodeReportResponse) Reset() {
 	*x = NodeReportResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[95]
+	mi := &file_api_kiloraft_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7294,7 +7379,7 @@ func (x *NodeReportResponse) String() string {
 func (*NodeReportResponse) ProtoMessage() {}
 
 func (x *NodeReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[95]
+	mi := &file_api_kiloraft_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7307,7 +7392,7 @@ func (x *NodeReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReportResponse.ProtoReflect.Descriptor instead.
 func (*NodeReportResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{95}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *NodeReportResponse) GetClusterId() []byte {
@@ -7418,7 +7503,7 @@ type PeerRoundTrip struct {
 
 func (x *PeerRoundTrip) Reset() {
 	*x = PeerRoundTrip{}
-	mi := &file_api_kiloraft_proto_msgTypes[96]
+	mi := &file_api_kiloraft_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7430,7 +7515,7 @@ func (x *PeerRoundTrip) String() string {
 func (*PeerRoundTrip) ProtoMessage() {}
 
 func (x *PeerRoundTrip) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[96]
+	mi := &file_api_kiloraft_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7443,7 +7528,7 @@ func (x *PeerRoundTrip) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerRoundTrip.ProtoReflect.Descriptor instead.
 func (*PeerRoundTrip) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{96}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *PeerRoundTrip) GetNode() uint64 {
@@ -7470,7 +7555,7 @@ type SlowPeer struct {
 
 func (x *SlowPeer) Reset() {
 	*x = SlowPeer{}
-	mi := &file_api_kiloraft_proto_msgTypes[97]
+	mi := &file_api_kiloraft_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7482,7 +7567,7 @@ func (x *SlowPeer) String() string {
 func (*SlowPeer) ProtoMessage() {}
 
 func (x *SlowPeer) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[97]
+	mi := &file_api_kiloraft_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7495,7 +7580,7 @@ func (x *SlowPeer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlowPeer.ProtoReflect.Descriptor instead.
 func (*SlowPeer) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{97}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *SlowPeer) GetNode() uint64 {
@@ -7534,7 +7619,7 @@ type PlacementReport struct {
 
 func (x *PlacementReport) Reset() {
 	*x = PlacementReport{}
-	mi := &file_api_kiloraft_proto_msgTypes[98]
+	mi := &file_api_kiloraft_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7546,7 +7631,7 @@ func (x *PlacementReport) String() string {
 func (*PlacementReport) ProtoMessage() {}
 
 func (x *PlacementReport) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[98]
+	mi := &file_api_kiloraft_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7559,7 +7644,7 @@ func (x *PlacementReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementReport.ProtoReflect.Descriptor instead.
 func (*PlacementReport) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{98}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *PlacementReport) GetTerm() uint64 {
@@ -7671,7 +7756,7 @@ type PlacementNode struct {
 
 func (x *PlacementNode) Reset() {
 	*x = PlacementNode{}
-	mi := &file_api_kiloraft_proto_msgTypes[99]
+	mi := &file_api_kiloraft_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7683,7 +7768,7 @@ func (x *PlacementNode) String() string {
 func (*PlacementNode) ProtoMessage() {}
 
 func (x *PlacementNode) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[99]
+	mi := &file_api_kiloraft_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7696,7 +7781,7 @@ func (x *PlacementNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementNode.ProtoReflect.Descriptor instead.
 func (*PlacementNode) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{99}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *PlacementNode) GetId() uint64 {
@@ -7779,7 +7864,7 @@ type PlacementNote struct {
 
 func (x *PlacementNote) Reset() {
 	*x = PlacementNote{}
-	mi := &file_api_kiloraft_proto_msgTypes[100]
+	mi := &file_api_kiloraft_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7791,7 +7876,7 @@ func (x *PlacementNote) String() string {
 func (*PlacementNote) ProtoMessage() {}
 
 func (x *PlacementNote) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[100]
+	mi := &file_api_kiloraft_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7804,7 +7889,7 @@ func (x *PlacementNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementNote.ProtoReflect.Descriptor instead.
 func (*PlacementNote) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{100}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *PlacementNote) GetId() uint64 {
@@ -7835,7 +7920,7 @@ type ChangeReplicasRequest struct {
 
 func (x *ChangeReplicasRequest) Reset() {
 	*x = ChangeReplicasRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[101]
+	mi := &file_api_kiloraft_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7847,7 +7932,7 @@ func (x *ChangeReplicasRequest) String() string {
 func (*ChangeReplicasRequest) ProtoMessage() {}
 
 func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[101]
+	mi := &file_api_kiloraft_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7860,7 +7945,7 @@ func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasRequest.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{101}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ChangeReplicasRequest) GetShard() uint64 {
@@ -7902,7 +7987,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[102]
+	mi := &file_api_kiloraft_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7914,7 +7999,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[102]
+	mi := &file_api_kiloraft_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7927,7 +8012,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{102}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *DrainNodeRequest) GetNode() uint64 {
@@ -7962,7 +8047,7 @@ type DecommissionNodeRequest struct {
 
 func (x *DecommissionNodeRequest) Reset() {
 	*x = DecommissionNodeRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[103]
+	mi := &file_api_kiloraft_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7974,7 +8059,7 @@ func (x *DecommissionNodeRequest) String() string {
 func (*DecommissionNodeRequest) ProtoMessage() {}
 
 func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[103]
+	mi := &file_api_kiloraft_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7987,7 +8072,7 @@ func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecommissionNodeRequest.ProtoReflect.Descriptor instead.
 func (*DecommissionNodeRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{103}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *DecommissionNodeRequest) GetNode() uint64 {
@@ -8020,7 +8105,7 @@ type CancelOperationRequest struct {
 
 func (x *CancelOperationRequest) Reset() {
 	*x = CancelOperationRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[104]
+	mi := &file_api_kiloraft_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8032,7 +8117,7 @@ func (x *CancelOperationRequest) String() string {
 func (*CancelOperationRequest) ProtoMessage() {}
 
 func (x *CancelOperationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[104]
+	mi := &file_api_kiloraft_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8045,7 +8130,7 @@ func (x *CancelOperationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelOperationRequest.ProtoReflect.Descriptor instead.
 func (*CancelOperationRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{104}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *CancelOperationRequest) GetId() uint64 {
@@ -8065,7 +8150,7 @@ type OperationResponse struct {
 
 func (x *OperationResponse) Reset() {
 	*x = OperationResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[105]
+	mi := &file_api_kiloraft_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8077,7 +8162,7 @@ func (x *OperationResponse) String() string {
 func (*OperationResponse) ProtoMessage() {}
 
 func (x *OperationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[105]
+	mi := &file_api_kiloraft_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8090,7 +8175,7 @@ func (x *OperationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationResponse.ProtoReflect.Descriptor instead.
 func (*OperationResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{105}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *OperationResponse) GetOperation() *Operation {
@@ -8116,7 +8201,7 @@ type ListOperationsRequest struct {
 
 func (x *ListOperationsRequest) Reset() {
 	*x = ListOperationsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[106]
+	mi := &file_api_kiloraft_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8128,7 +8213,7 @@ func (x *ListOperationsRequest) String() string {
 func (*ListOperationsRequest) ProtoMessage() {}
 
 func (x *ListOperationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[106]
+	mi := &file_api_kiloraft_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8141,7 +8226,7 @@ func (x *ListOperationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperationsRequest.ProtoReflect.Descriptor instead.
 func (*ListOperationsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{106}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ListOperationsRequest) GetId() uint64 {
@@ -8160,7 +8245,7 @@ type ListOperationsResponse struct {
 
 func (x *ListOperationsResponse) Reset() {
 	*x = ListOperationsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[107]
+	mi := &file_api_kiloraft_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8172,7 +8257,7 @@ func (x *ListOperationsResponse) String() string {
 func (*ListOperationsResponse) ProtoMessage() {}
 
 func (x *ListOperationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[107]
+	mi := &file_api_kiloraft_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8185,7 +8270,7 @@ func (x *ListOperationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperationsResponse.ProtoReflect.Descriptor instead.
 func (*ListOperationsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{107}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ListOperationsResponse) GetOperations() []*Operation {
@@ -8224,7 +8309,7 @@ type Operation struct {
 
 func (x *Operation) Reset() {
 	*x = Operation{}
-	mi := &file_api_kiloraft_proto_msgTypes[108]
+	mi := &file_api_kiloraft_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8236,7 +8321,7 @@ func (x *Operation) String() string {
 func (*Operation) ProtoMessage() {}
 
 func (x *Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[108]
+	mi := &file_api_kiloraft_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8249,7 +8334,7 @@ func (x *Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operation.ProtoReflect.Descriptor instead.
 func (*Operation) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{108}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Operation) GetId() uint64 {
@@ -8390,7 +8475,7 @@ type ScatterShardsRequest struct {
 
 func (x *ScatterShardsRequest) Reset() {
 	*x = ScatterShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[109]
+	mi := &file_api_kiloraft_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8402,7 +8487,7 @@ func (x *ScatterShardsRequest) String() string {
 func (*ScatterShardsRequest) ProtoMessage() {}
 
 func (x *ScatterShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[109]
+	mi := &file_api_kiloraft_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8415,7 +8500,7 @@ func (x *ScatterShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScatterShardsRequest.ProtoReflect.Descriptor instead.
 func (*ScatterShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{109}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ScatterShardsRequest) GetShard() uint64 {
@@ -8442,7 +8527,7 @@ type ScatterShardsResponse struct {
 
 func (x *ScatterShardsResponse) Reset() {
 	*x = ScatterShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[110]
+	mi := &file_api_kiloraft_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8454,7 +8539,7 @@ func (x *ScatterShardsResponse) String() string {
 func (*ScatterShardsResponse) ProtoMessage() {}
 
 func (x *ScatterShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[110]
+	mi := &file_api_kiloraft_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8467,7 +8552,7 @@ func (x *ScatterShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScatterShardsResponse.ProtoReflect.Descriptor instead.
 func (*ScatterShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{110}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ScatterShardsResponse) GetOperations() []*Operation {
@@ -8494,7 +8579,7 @@ type ExplainPlacementRequest struct {
 
 func (x *ExplainPlacementRequest) Reset() {
 	*x = ExplainPlacementRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[111]
+	mi := &file_api_kiloraft_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8506,7 +8591,7 @@ func (x *ExplainPlacementRequest) String() string {
 func (*ExplainPlacementRequest) ProtoMessage() {}
 
 func (x *ExplainPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[111]
+	mi := &file_api_kiloraft_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8519,7 +8604,7 @@ func (x *ExplainPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPlacementRequest.ProtoReflect.Descriptor instead.
 func (*ExplainPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{111}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ExplainPlacementRequest) GetShard() uint64 {
@@ -8547,7 +8632,7 @@ type ExplainPlacementResponse struct {
 
 func (x *ExplainPlacementResponse) Reset() {
 	*x = ExplainPlacementResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[112]
+	mi := &file_api_kiloraft_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8559,7 +8644,7 @@ func (x *ExplainPlacementResponse) String() string {
 func (*ExplainPlacementResponse) ProtoMessage() {}
 
 func (x *ExplainPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[112]
+	mi := &file_api_kiloraft_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8572,7 +8657,7 @@ func (x *ExplainPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPlacementResponse.ProtoReflect.Descriptor instead.
 func (*ExplainPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{112}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ExplainPlacementResponse) GetLines() []string {
@@ -8606,7 +8691,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[113]
+	mi := &file_api_kiloraft_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8618,7 +8703,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[113]
+	mi := &file_api_kiloraft_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8631,7 +8716,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{113}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ChangeMembershipRequest) GetShard() uint64 {
@@ -8657,7 +8742,7 @@ type ChangeMembershipResponse struct {
 
 func (x *ChangeMembershipResponse) Reset() {
 	*x = ChangeMembershipResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[114]
+	mi := &file_api_kiloraft_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8669,7 +8754,7 @@ func (x *ChangeMembershipResponse) String() string {
 func (*ChangeMembershipResponse) ProtoMessage() {}
 
 func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[114]
+	mi := &file_api_kiloraft_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8682,7 +8767,7 @@ func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{114}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ChangeMembershipResponse) GetDescriptor_() *Descriptor {
@@ -8705,7 +8790,7 @@ type SplitShardRequest struct {
 
 func (x *SplitShardRequest) Reset() {
 	*x = SplitShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[115]
+	mi := &file_api_kiloraft_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8717,7 +8802,7 @@ func (x *SplitShardRequest) String() string {
 func (*SplitShardRequest) ProtoMessage() {}
 
 func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[115]
+	mi := &file_api_kiloraft_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8730,7 +8815,7 @@ func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardRequest.ProtoReflect.Descriptor instead.
 func (*SplitShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{115}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *SplitShardRequest) GetShard() uint64 {
@@ -8770,7 +8855,7 @@ type SplitShardResponse struct {
 
 func (x *SplitShardResponse) Reset() {
 	*x = SplitShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[116]
+	mi := &file_api_kiloraft_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8782,7 +8867,7 @@ func (x *SplitShardResponse) String() string {
 func (*SplitShardResponse) ProtoMessage() {}
 
 func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[116]
+	mi := &file_api_kiloraft_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8795,7 +8880,7 @@ func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardResponse.ProtoReflect.Descriptor instead.
 func (*SplitShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{116}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *SplitShardResponse) GetSplits() []*ShardSplit {
@@ -8817,7 +8902,7 @@ type ShardSplit struct {
 
 func (x *ShardSplit) Reset() {
 	*x = ShardSplit{}
-	mi := &file_api_kiloraft_proto_msgTypes[117]
+	mi := &file_api_kiloraft_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8829,7 +8914,7 @@ func (x *ShardSplit) String() string {
 func (*ShardSplit) ProtoMessage() {}
 
 func (x *ShardSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[117]
+	mi := &file_api_kiloraft_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8842,7 +8927,7 @@ func (x *ShardSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardSplit.ProtoReflect.Descriptor instead.
 func (*ShardSplit) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{117}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ShardSplit) GetKey() []byte {
@@ -8876,7 +8961,7 @@ type MergeShardsRequest struct {
 
 func (x *MergeShardsRequest) Reset() {
 	*x = MergeShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[118]
+	mi := &file_api_kiloraft_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8888,7 +8973,7 @@ func (x *MergeShardsRequest) String() string {
 func (*MergeShardsRequest) ProtoMessage() {}
 
 func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[118]
+	mi := &file_api_kiloraft_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8901,7 +8986,7 @@ func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsRequest.ProtoReflect.Descriptor instead.
 func (*MergeShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{118}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *MergeShardsRequest) GetKey() []byte {
@@ -8931,7 +9016,7 @@ type MergeShardsResponse struct {
 
 func (x *MergeShardsResponse) Reset() {
 	*x = MergeShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[119]
+	mi := &file_api_kiloraft_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8943,7 +9028,7 @@ func (x *MergeShardsResponse) String() string {
 func (*MergeShardsResponse) ProtoMessage() {}
 
 func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[119]
+	mi := &file_api_kiloraft_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8956,7 +9041,7 @@ func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsResponse.ProtoReflect.Descriptor instead.
 func (*MergeShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{119}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *MergeShardsResponse) GetOperation() *Operation {
@@ -9005,7 +9090,7 @@ type UnsplitShardsRequest struct {
 
 func (x *UnsplitShardsRequest) Reset() {
 	*x = UnsplitShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[120]
+	mi := &file_api_kiloraft_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9017,7 +9102,7 @@ func (x *UnsplitShardsRequest) String() string {
 func (*UnsplitShardsRequest) ProtoMessage() {}
 
 func (x *UnsplitShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[120]
+	mi := &file_api_kiloraft_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9030,7 +9115,7 @@ func (x *UnsplitShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsplitShardsRequest.ProtoReflect.Descriptor instead.
 func (*UnsplitShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{120}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *UnsplitShardsRequest) GetKeys() [][]byte {
@@ -9063,7 +9148,7 @@ type UnsplitShardsResponse struct {
 
 func (x *UnsplitShardsResponse) Reset() {
 	*x = UnsplitShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[121]
+	mi := &file_api_kiloraft_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9075,7 +9160,7 @@ func (x *UnsplitShardsResponse) String() string {
 func (*UnsplitShardsResponse) ProtoMessage() {}
 
 func (x *UnsplitShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[121]
+	mi := &file_api_kiloraft_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9088,7 +9173,7 @@ func (x *UnsplitShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsplitShardsResponse.ProtoReflect.Descriptor instead.
 func (*UnsplitShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{121}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *UnsplitShardsResponse) GetBorders() []*Border {
@@ -9109,7 +9194,7 @@ type Border struct {
 
 func (x *Border) Reset() {
 	*x = Border{}
-	mi := &file_api_kiloraft_proto_msgTypes[122]
+	mi := &file_api_kiloraft_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9121,7 +9206,7 @@ func (x *Border) String() string {
 func (*Border) ProtoMessage() {}
 
 func (x *Border) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[122]
+	mi := &file_api_kiloraft_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9134,7 +9219,7 @@ func (x *Border) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Border.ProtoReflect.Descriptor instead.
 func (*Border) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{122}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *Border) GetKey() []byte {
@@ -9172,7 +9257,7 @@ type PeerSplitShardRequest struct {
 
 func (x *PeerSplitShardRequest) Reset() {
 	*x = PeerSplitShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[123]
+	mi := &file_api_kiloraft_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9184,7 +9269,7 @@ func (x *PeerSplitShardRequest) String() string {
 func (*PeerSplitShardRequest) ProtoMessage() {}
 
 func (x *PeerSplitShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[123]
+	mi := &file_api_kiloraft_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9197,7 +9282,7 @@ func (x *PeerSplitShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerSplitShardRequest.ProtoReflect.Descriptor instead.
 func (*PeerSplitShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{123}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *PeerSplitShardRequest) GetShard() uint64 {
@@ -9245,7 +9330,7 @@ type PeerSplitShardResponse struct {
 
 func (x *PeerSplitShardResponse) Reset() {
 	*x = PeerSplitShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[124]
+	mi := &file_api_kiloraft_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9257,7 +9342,7 @@ func (x *PeerSplitShardResponse) String() string {
 func (*PeerSplitShardResponse) ProtoMessage() {}
 
 func (x *PeerSplitShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[124]
+	mi := &file_api_kiloraft_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9270,7 +9355,7 @@ func (x *PeerSplitShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerSplitShardResponse.ProtoReflect.Descriptor instead.
 func (*PeerSplitShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{124}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *PeerSplitShardResponse) GetParent() *Descriptor {
@@ -9297,7 +9382,7 @@ type TransferShardRequest struct {
 
 func (x *TransferShardRequest) Reset() {
 	*x = TransferShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[125]
+	mi := &file_api_kiloraft_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9309,7 +9394,7 @@ func (x *TransferShardRequest) String() string {
 func (*TransferShardRequest) ProtoMessage() {}
 
 func (x *TransferShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[125]
+	mi := &file_api_kiloraft_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9322,7 +9407,7 @@ func (x *TransferShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferShardRequest.ProtoReflect.Descriptor instead.
 func (*TransferShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{125}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *TransferShardRequest) GetShard() uint64 {
@@ -9347,7 +9432,7 @@ type TransferShardResponse struct {
 
 func (x *TransferShardResponse) Reset() {
 	*x = TransferShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[126]
+	mi := &file_api_kiloraft_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9359,7 +9444,7 @@ func (x *TransferShardResponse) String() string {
 func (*TransferShardResponse) ProtoMessage() {}
 
 func (x *TransferShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[126]
+	mi := &file_api_kiloraft_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9372,7 +9457,7 @@ func (x *TransferShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferShardResponse.ProtoReflect.Descriptor instead.
 func (*TransferShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{126}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{127}
 }
 
 type ExportPolicyRequest struct {
@@ -9383,7 +9468,7 @@ type ExportPolicyRequest struct {
 
 func (x *ExportPolicyRequest) Reset() {
 	*x = ExportPolicyRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[127]
+	mi := &file_api_kiloraft_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9395,7 +9480,7 @@ func (x *ExportPolicyRequest) String() string {
 func (*ExportPolicyRequest) ProtoMessage() {}
 
 func (x *ExportPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[127]
+	mi := &file_api_kiloraft_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9408,7 +9493,7 @@ func (x *ExportPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportPolicyRequest.ProtoReflect.Descriptor instead.
 func (*ExportPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{127}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{128}
 }
 
 type ExportPolicyResponse struct {
@@ -9420,7 +9505,7 @@ type ExportPolicyResponse struct {
 
 func (x *ExportPolicyResponse) Reset() {
 	*x = ExportPolicyResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[128]
+	mi := &file_api_kiloraft_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9432,7 +9517,7 @@ func (x *ExportPolicyResponse) String() string {
 func (*ExportPolicyResponse) ProtoMessage() {}
 
 func (x *ExportPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[128]
+	mi := &file_api_kiloraft_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9445,7 +9530,7 @@ func (x *ExportPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportPolicyResponse.ProtoReflect.Descriptor instead.
 func (*ExportPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{128}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ExportPolicyResponse) GetPolicy() []byte {
@@ -9465,7 +9550,7 @@ type ImportPolicyRequest struct {
 
 func (x *ImportPolicyRequest) Reset() {
 	*x = ImportPolicyRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[129]
+	mi := &file_api_kiloraft_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9477,7 +9562,7 @@ func (x *ImportPolicyRequest) String() string {
 func (*ImportPolicyRequest) ProtoMessage() {}
 
 func (x *ImportPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[129]
+	mi := &file_api_kiloraft_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9490,7 +9575,7 @@ func (x *ImportPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPolicyRequest.ProtoReflect.Descriptor instead.
 func (*ImportPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{129}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *ImportPolicyRequest) GetRestoreId() uint64 {
@@ -9515,7 +9600,7 @@ type ImportPolicyResponse struct {
 
 func (x *ImportPolicyResponse) Reset() {
 	*x = ImportPolicyResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[130]
+	mi := &file_api_kiloraft_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9527,7 +9612,7 @@ func (x *ImportPolicyResponse) String() string {
 func (*ImportPolicyResponse) ProtoMessage() {}
 
 func (x *ImportPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[130]
+	mi := &file_api_kiloraft_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9540,7 +9625,7 @@ func (x *ImportPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPolicyResponse.ProtoReflect.Descriptor instead.
 func (*ImportPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{130}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{131}
 }
 
 // GrantedLease is a lease as it was granted.
@@ -9555,7 +9640,7 @@ type GrantedLease struct {
 
 func (x *GrantedLease) Reset() {
 	*x = GrantedLease{}
-	mi := &file_api_kiloraft_proto_msgTypes[131]
+	mi := &file_api_kiloraft_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9567,7 +9652,7 @@ func (x *GrantedLease) String() string {
 func (*GrantedLease) ProtoMessage() {}
 
 func (x *GrantedLease) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[131]
+	mi := &file_api_kiloraft_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9580,7 +9665,7 @@ func (x *GrantedLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantedLease.ProtoReflect.Descriptor instead.
 func (*GrantedLease) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{131}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *GrantedLease) GetId() uint64 {
@@ -9614,7 +9699,7 @@ type ExportLeasesRequest struct {
 
 func (x *ExportLeasesRequest) Reset() {
 	*x = ExportLeasesRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[132]
+	mi := &file_api_kiloraft_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9626,7 +9711,7 @@ func (x *ExportLeasesRequest) String() string {
 func (*ExportLeasesRequest) ProtoMessage() {}
 
 func (x *ExportLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[132]
+	mi := &file_api_kiloraft_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9639,7 +9724,7 @@ func (x *ExportLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ExportLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{132}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *ExportLeasesRequest) GetFirstId() uint64 {
@@ -9666,7 +9751,7 @@ type ExportLeasesResponse struct {
 
 func (x *ExportLeasesResponse) Reset() {
 	*x = ExportLeasesResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[133]
+	mi := &file_api_kiloraft_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9678,7 +9763,7 @@ func (x *ExportLeasesResponse) String() string {
 func (*ExportLeasesResponse) ProtoMessage() {}
 
 func (x *ExportLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[133]
+	mi := &file_api_kiloraft_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9691,7 +9776,7 @@ func (x *ExportLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ExportLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{133}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *ExportLeasesResponse) GetLeases() []*GrantedLease {
@@ -9718,7 +9803,7 @@ type ImportLeasesRequest struct {
 
 func (x *ImportLeasesRequest) Reset() {
 	*x = ImportLeasesRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[134]
+	mi := &file_api_kiloraft_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9730,7 +9815,7 @@ func (x *ImportLeasesRequest) String() string {
 func (*ImportLeasesRequest) ProtoMessage() {}
 
 func (x *ImportLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[134]
+	mi := &file_api_kiloraft_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9743,7 +9828,7 @@ func (x *ImportLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ImportLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{134}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *ImportLeasesRequest) GetRestoreId() uint64 {
@@ -9768,7 +9853,7 @@ type ImportLeasesResponse struct {
 
 func (x *ImportLeasesResponse) Reset() {
 	*x = ImportLeasesResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[135]
+	mi := &file_api_kiloraft_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9780,7 +9865,7 @@ func (x *ImportLeasesResponse) String() string {
 func (*ImportLeasesResponse) ProtoMessage() {}
 
 func (x *ImportLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[135]
+	mi := &file_api_kiloraft_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9793,7 +9878,7 @@ func (x *ImportLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ImportLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{135}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{136}
 }
 
 // Backup is what the process that runs the continuous backup records in the cluster. Texts are cut to 1 KiB.
@@ -9818,7 +9903,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_api_kiloraft_proto_msgTypes[136]
+	mi := &file_api_kiloraft_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9830,7 +9915,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[136]
+	mi := &file_api_kiloraft_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9843,7 +9928,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{136}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *Backup) GetOwner() string {
@@ -9941,7 +10026,7 @@ type FullCopy struct {
 
 func (x *FullCopy) Reset() {
 	*x = FullCopy{}
-	mi := &file_api_kiloraft_proto_msgTypes[137]
+	mi := &file_api_kiloraft_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9953,7 +10038,7 @@ func (x *FullCopy) String() string {
 func (*FullCopy) ProtoMessage() {}
 
 func (x *FullCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[137]
+	mi := &file_api_kiloraft_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9966,7 +10051,7 @@ func (x *FullCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FullCopy.ProtoReflect.Descriptor instead.
 func (*FullCopy) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{137}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *FullCopy) GetBytesDone() uint64 {
@@ -9994,7 +10079,7 @@ type BackupVersion struct {
 
 func (x *BackupVersion) Reset() {
 	*x = BackupVersion{}
-	mi := &file_api_kiloraft_proto_msgTypes[138]
+	mi := &file_api_kiloraft_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10006,7 +10091,7 @@ func (x *BackupVersion) String() string {
 func (*BackupVersion) ProtoMessage() {}
 
 func (x *BackupVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[138]
+	mi := &file_api_kiloraft_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10019,7 +10104,7 @@ func (x *BackupVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupVersion.ProtoReflect.Descriptor instead.
 func (*BackupVersion) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{138}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *BackupVersion) GetCounter() uint64 {
@@ -10044,7 +10129,7 @@ type GetBackupRequest struct {
 
 func (x *GetBackupRequest) Reset() {
 	*x = GetBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[139]
+	mi := &file_api_kiloraft_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10056,7 +10141,7 @@ func (x *GetBackupRequest) String() string {
 func (*GetBackupRequest) ProtoMessage() {}
 
 func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[139]
+	mi := &file_api_kiloraft_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10069,7 +10154,7 @@ func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{139}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{140}
 }
 
 type GetBackupResponse struct {
@@ -10082,7 +10167,7 @@ type GetBackupResponse struct {
 
 func (x *GetBackupResponse) Reset() {
 	*x = GetBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[140]
+	mi := &file_api_kiloraft_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10094,7 +10179,7 @@ func (x *GetBackupResponse) String() string {
 func (*GetBackupResponse) ProtoMessage() {}
 
 func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[140]
+	mi := &file_api_kiloraft_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10107,7 +10192,7 @@ func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupResponse.ProtoReflect.Descriptor instead.
 func (*GetBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{140}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *GetBackupResponse) GetBackup() *Backup {
@@ -10134,7 +10219,7 @@ type UpdateBackupRequest struct {
 
 func (x *UpdateBackupRequest) Reset() {
 	*x = UpdateBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[141]
+	mi := &file_api_kiloraft_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10146,7 +10231,7 @@ func (x *UpdateBackupRequest) String() string {
 func (*UpdateBackupRequest) ProtoMessage() {}
 
 func (x *UpdateBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[141]
+	mi := &file_api_kiloraft_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10159,7 +10244,7 @@ func (x *UpdateBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateBackupRequest.ProtoReflect.Descriptor instead.
 func (*UpdateBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{141}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *UpdateBackupRequest) GetExpected() *BackupVersion {
@@ -10187,7 +10272,7 @@ type UpdateBackupResponse struct {
 
 func (x *UpdateBackupResponse) Reset() {
 	*x = UpdateBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[142]
+	mi := &file_api_kiloraft_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10199,7 +10284,7 @@ func (x *UpdateBackupResponse) String() string {
 func (*UpdateBackupResponse) ProtoMessage() {}
 
 func (x *UpdateBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[142]
+	mi := &file_api_kiloraft_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10212,7 +10297,7 @@ func (x *UpdateBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateBackupResponse.ProtoReflect.Descriptor instead.
 func (*UpdateBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{142}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *UpdateBackupResponse) GetUpdated() bool {
@@ -10244,7 +10329,7 @@ type StopBackupRequest struct {
 
 func (x *StopBackupRequest) Reset() {
 	*x = StopBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[143]
+	mi := &file_api_kiloraft_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10256,7 +10341,7 @@ func (x *StopBackupRequest) String() string {
 func (*StopBackupRequest) ProtoMessage() {}
 
 func (x *StopBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[143]
+	mi := &file_api_kiloraft_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10269,7 +10354,7 @@ func (x *StopBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBackupRequest.ProtoReflect.Descriptor instead.
 func (*StopBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{143}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{144}
 }
 
 type StopBackupResponse struct {
@@ -10281,7 +10366,7 @@ type StopBackupResponse struct {
 
 func (x *StopBackupResponse) Reset() {
 	*x = StopBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[144]
+	mi := &file_api_kiloraft_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10293,7 +10378,7 @@ func (x *StopBackupResponse) String() string {
 func (*StopBackupResponse) ProtoMessage() {}
 
 func (x *StopBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[144]
+	mi := &file_api_kiloraft_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10306,7 +10391,7 @@ func (x *StopBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBackupResponse.ProtoReflect.Descriptor instead.
 func (*StopBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{144}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *StopBackupResponse) GetStopped() *Backup {
@@ -10334,7 +10419,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_api_kiloraft_proto_msgTypes[145]
+	mi := &file_api_kiloraft_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10346,7 +10431,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[145]
+	mi := &file_api_kiloraft_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10359,7 +10444,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{145}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *Restore) GetId() uint64 {
@@ -10440,7 +10525,7 @@ type RestoreProgress struct {
 
 func (x *RestoreProgress) Reset() {
 	*x = RestoreProgress{}
-	mi := &file_api_kiloraft_proto_msgTypes[146]
+	mi := &file_api_kiloraft_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10452,7 +10537,7 @@ func (x *RestoreProgress) String() string {
 func (*RestoreProgress) ProtoMessage() {}
 
 func (x *RestoreProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[146]
+	mi := &file_api_kiloraft_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10465,7 +10550,7 @@ func (x *RestoreProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreProgress.ProtoReflect.Descriptor instead.
 func (*RestoreProgress) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{146}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *RestoreProgress) GetStep() string {
@@ -10523,7 +10608,7 @@ type BeginRestoreRequest struct {
 
 func (x *BeginRestoreRequest) Reset() {
 	*x = BeginRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[147]
+	mi := &file_api_kiloraft_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10535,7 +10620,7 @@ func (x *BeginRestoreRequest) String() string {
 func (*BeginRestoreRequest) ProtoMessage() {}
 
 func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[147]
+	mi := &file_api_kiloraft_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10548,7 +10633,7 @@ func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreRequest.ProtoReflect.Descriptor instead.
 func (*BeginRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{147}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *BeginRestoreRequest) GetIdentity() string {
@@ -10596,7 +10681,7 @@ type BeginRestoreResponse struct {
 
 func (x *BeginRestoreResponse) Reset() {
 	*x = BeginRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[148]
+	mi := &file_api_kiloraft_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10608,7 +10693,7 @@ func (x *BeginRestoreResponse) String() string {
 func (*BeginRestoreResponse) ProtoMessage() {}
 
 func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[148]
+	mi := &file_api_kiloraft_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10621,7 +10706,7 @@ func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreResponse.ProtoReflect.Descriptor instead.
 func (*BeginRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{148}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *BeginRestoreResponse) GetRestore() *Restore {
@@ -10646,7 +10731,7 @@ type GetRestoreRequest struct {
 
 func (x *GetRestoreRequest) Reset() {
 	*x = GetRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[149]
+	mi := &file_api_kiloraft_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10658,7 +10743,7 @@ func (x *GetRestoreRequest) String() string {
 func (*GetRestoreRequest) ProtoMessage() {}
 
 func (x *GetRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[149]
+	mi := &file_api_kiloraft_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10671,7 +10756,7 @@ func (x *GetRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRestoreRequest.ProtoReflect.Descriptor instead.
 func (*GetRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{149}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{150}
 }
 
 type GetRestoreResponse struct {
@@ -10683,7 +10768,7 @@ type GetRestoreResponse struct {
 
 func (x *GetRestoreResponse) Reset() {
 	*x = GetRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[150]
+	mi := &file_api_kiloraft_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10695,7 +10780,7 @@ func (x *GetRestoreResponse) String() string {
 func (*GetRestoreResponse) ProtoMessage() {}
 
 func (x *GetRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[150]
+	mi := &file_api_kiloraft_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10708,7 +10793,7 @@ func (x *GetRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRestoreResponse.ProtoReflect.Descriptor instead.
 func (*GetRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{150}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *GetRestoreResponse) GetRestore() *Restore {
@@ -10728,7 +10813,7 @@ type UpdateRestoreRequest struct {
 
 func (x *UpdateRestoreRequest) Reset() {
 	*x = UpdateRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[151]
+	mi := &file_api_kiloraft_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10740,7 +10825,7 @@ func (x *UpdateRestoreRequest) String() string {
 func (*UpdateRestoreRequest) ProtoMessage() {}
 
 func (x *UpdateRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[151]
+	mi := &file_api_kiloraft_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10753,7 +10838,7 @@ func (x *UpdateRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRestoreRequest.ProtoReflect.Descriptor instead.
 func (*UpdateRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{151}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *UpdateRestoreRequest) GetId() uint64 {
@@ -10779,7 +10864,7 @@ type UpdateRestoreResponse struct {
 
 func (x *UpdateRestoreResponse) Reset() {
 	*x = UpdateRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[152]
+	mi := &file_api_kiloraft_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10791,7 +10876,7 @@ func (x *UpdateRestoreResponse) String() string {
 func (*UpdateRestoreResponse) ProtoMessage() {}
 
 func (x *UpdateRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[152]
+	mi := &file_api_kiloraft_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10804,7 +10889,7 @@ func (x *UpdateRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRestoreResponse.ProtoReflect.Descriptor instead.
 func (*UpdateRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{152}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *UpdateRestoreResponse) GetRestore() *Restore {
@@ -10823,7 +10908,7 @@ type EndRestoreRequest struct {
 
 func (x *EndRestoreRequest) Reset() {
 	*x = EndRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[153]
+	mi := &file_api_kiloraft_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10835,7 +10920,7 @@ func (x *EndRestoreRequest) String() string {
 func (*EndRestoreRequest) ProtoMessage() {}
 
 func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[153]
+	mi := &file_api_kiloraft_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10848,7 +10933,7 @@ func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndRestoreRequest.ProtoReflect.Descriptor instead.
 func (*EndRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{153}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *EndRestoreRequest) GetId() uint64 {
@@ -10866,7 +10951,7 @@ type EndRestoreResponse struct {
 
 func (x *EndRestoreResponse) Reset() {
 	*x = EndRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[154]
+	mi := &file_api_kiloraft_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10878,7 +10963,7 @@ func (x *EndRestoreResponse) String() string {
 func (*EndRestoreResponse) ProtoMessage() {}
 
 func (x *EndRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[154]
+	mi := &file_api_kiloraft_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10891,7 +10976,7 @@ func (x *EndRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndRestoreResponse.ProtoReflect.Descriptor instead.
 func (*EndRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{154}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{155}
 }
 
 // PrefixRestore is the record of a restore of a prefix into a live cluster. A cluster has at most 16. Texts are cut to 1 KiB.
@@ -10910,7 +10995,7 @@ type PrefixRestore struct {
 
 func (x *PrefixRestore) Reset() {
 	*x = PrefixRestore{}
-	mi := &file_api_kiloraft_proto_msgTypes[155]
+	mi := &file_api_kiloraft_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10922,7 +11007,7 @@ func (x *PrefixRestore) String() string {
 func (*PrefixRestore) ProtoMessage() {}
 
 func (x *PrefixRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[155]
+	mi := &file_api_kiloraft_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10935,7 +11020,7 @@ func (x *PrefixRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrefixRestore.ProtoReflect.Descriptor instead.
 func (*PrefixRestore) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{155}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *PrefixRestore) GetTarget() []byte {
@@ -10996,7 +11081,7 @@ type PutPrefixRestoreRequest struct {
 
 func (x *PutPrefixRestoreRequest) Reset() {
 	*x = PutPrefixRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[156]
+	mi := &file_api_kiloraft_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11008,7 +11093,7 @@ func (x *PutPrefixRestoreRequest) String() string {
 func (*PutPrefixRestoreRequest) ProtoMessage() {}
 
 func (x *PutPrefixRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[156]
+	mi := &file_api_kiloraft_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11021,7 +11106,7 @@ func (x *PutPrefixRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutPrefixRestoreRequest.ProtoReflect.Descriptor instead.
 func (*PutPrefixRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{156}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *PutPrefixRestoreRequest) GetRestore() *PrefixRestore {
@@ -11039,7 +11124,7 @@ type PutPrefixRestoreResponse struct {
 
 func (x *PutPrefixRestoreResponse) Reset() {
 	*x = PutPrefixRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[157]
+	mi := &file_api_kiloraft_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11051,7 +11136,7 @@ func (x *PutPrefixRestoreResponse) String() string {
 func (*PutPrefixRestoreResponse) ProtoMessage() {}
 
 func (x *PutPrefixRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[157]
+	mi := &file_api_kiloraft_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11064,7 +11149,7 @@ func (x *PutPrefixRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutPrefixRestoreResponse.ProtoReflect.Descriptor instead.
 func (*PutPrefixRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{157}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{158}
 }
 
 type ListPrefixRestoresRequest struct {
@@ -11075,7 +11160,7 @@ type ListPrefixRestoresRequest struct {
 
 func (x *ListPrefixRestoresRequest) Reset() {
 	*x = ListPrefixRestoresRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[158]
+	mi := &file_api_kiloraft_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11087,7 +11172,7 @@ func (x *ListPrefixRestoresRequest) String() string {
 func (*ListPrefixRestoresRequest) ProtoMessage() {}
 
 func (x *ListPrefixRestoresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[158]
+	mi := &file_api_kiloraft_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11100,7 +11185,7 @@ func (x *ListPrefixRestoresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrefixRestoresRequest.ProtoReflect.Descriptor instead.
 func (*ListPrefixRestoresRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{158}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{159}
 }
 
 type ListPrefixRestoresResponse struct {
@@ -11112,7 +11197,7 @@ type ListPrefixRestoresResponse struct {
 
 func (x *ListPrefixRestoresResponse) Reset() {
 	*x = ListPrefixRestoresResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[159]
+	mi := &file_api_kiloraft_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11124,7 +11209,7 @@ func (x *ListPrefixRestoresResponse) String() string {
 func (*ListPrefixRestoresResponse) ProtoMessage() {}
 
 func (x *ListPrefixRestoresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[159]
+	mi := &file_api_kiloraft_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11137,7 +11222,7 @@ func (x *ListPrefixRestoresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrefixRestoresResponse.ProtoReflect.Descriptor instead.
 func (*ListPrefixRestoresResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{159}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *ListPrefixRestoresResponse) GetRestores() []*PrefixRestore {
@@ -11158,7 +11243,7 @@ type RemovePrefixRestoreRequest struct {
 
 func (x *RemovePrefixRestoreRequest) Reset() {
 	*x = RemovePrefixRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[160]
+	mi := &file_api_kiloraft_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11170,7 +11255,7 @@ func (x *RemovePrefixRestoreRequest) String() string {
 func (*RemovePrefixRestoreRequest) ProtoMessage() {}
 
 func (x *RemovePrefixRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[160]
+	mi := &file_api_kiloraft_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11183,7 +11268,7 @@ func (x *RemovePrefixRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePrefixRestoreRequest.ProtoReflect.Descriptor instead.
 func (*RemovePrefixRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{160}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *RemovePrefixRestoreRequest) GetTarget() []byte {
@@ -11216,7 +11301,7 @@ type RemovePrefixRestoreResponse struct {
 
 func (x *RemovePrefixRestoreResponse) Reset() {
 	*x = RemovePrefixRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[161]
+	mi := &file_api_kiloraft_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11228,7 +11313,7 @@ func (x *RemovePrefixRestoreResponse) String() string {
 func (*RemovePrefixRestoreResponse) ProtoMessage() {}
 
 func (x *RemovePrefixRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[161]
+	mi := &file_api_kiloraft_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11241,7 +11326,7 @@ func (x *RemovePrefixRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePrefixRestoreResponse.ProtoReflect.Descriptor instead.
 func (*RemovePrefixRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{161}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *RemovePrefixRestoreResponse) GetRemoved() []*PrefixRestore {
@@ -11266,7 +11351,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_api_kiloraft_proto_msgTypes[162]
+	mi := &file_api_kiloraft_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11278,7 +11363,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[162]
+	mi := &file_api_kiloraft_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11291,7 +11376,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{162}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *BackupStatus) GetBackup() *Backup {
@@ -11347,7 +11432,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_api_kiloraft_proto_msgTypes[163]
+	mi := &file_api_kiloraft_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11359,7 +11444,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[163]
+	mi := &file_api_kiloraft_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11372,7 +11457,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{163}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *ErrorDetail) GetError() []byte {
@@ -11624,7 +11709,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x05lease\x18\b \x01(\bR\x05lease\x12\x1c\n" +
 	"\trestoring\x18\t \x01(\bR\trestoring\x12)\n" +
 	"\x10under_replicated\x18\n" +
-	" \x01(\bR\x0funderReplicated\"\x8d\b\n" +
+	" \x01(\bR\x0funderReplicated\"\xad\b\n" +
 	"\vReplicaInfo\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\x04R\areplica\x12\x12\n" +
@@ -11661,7 +11746,10 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"workerBusy\x122\n" +
 	"\told_parts\x18\x1d \x01(\v2\x15.kiloraft.v1.OldPartsR\boldParts\x12\x1c\n" +
 	"\trestoring\x18\x1e \x01(\bR\trestoring\x12*\n" +
-	"\x06sweeps\x18\x1f \x03(\v2\x12.kiloraft.v1.SweepR\x06sweeps\"\x82\x01\n" +
+	"\x06sweeps\x18\x1f \x03(\v2\x12.kiloraft.v1.SweepR\x06sweeps\x12\x1e\n" +
+	"\n" +
+	"quarantine\x18  \x01(\rR\n" +
+	"quarantine\"\x82\x01\n" +
 	"\x05Sweep\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1f\n" +
 	"\vage_seconds\x18\x02 \x01(\x01R\n" +
@@ -11696,13 +11784,16 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\rleader_digest\x18\x05 \x01(\fR\fleaderDigest\x12\x1a\n" +
 	"\bversions\x18\x06 \x01(\x04R\bversions\x12\x14\n" +
 	"\x05bytes\x18\a \x01(\x04R\x05bytes\x12\x18\n" +
-	"\adiffers\x18\b \x01(\bR\adiffers\"\x9b\x01\n" +
+	"\adiffers\x18\b \x01(\bR\adiffers\"\xbb\x01\n" +
 	"\x0eMemberProgress\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\x04R\areplica\x12\x14\n" +
 	"\x05match\x18\x02 \x01(\x04R\x05match\x12\x16\n" +
 	"\x06active\x18\x03 \x01(\bR\x06active\x12\x1a\n" +
 	"\bsnapshot\x18\x04 \x01(\bR\bsnapshot\x12%\n" +
-	"\x0esnapshot_bytes\x18\x05 \x01(\x04R\rsnapshotBytes\"[\n" +
+	"\x0esnapshot_bytes\x18\x05 \x01(\x04R\rsnapshotBytes\x12\x1e\n" +
+	"\n" +
+	"quarantine\x18\x06 \x01(\rR\n" +
+	"quarantine\"[\n" +
 	"\x0eHistoryRequest\x12\x18\n" +
 	"\aseconds\x18\x01 \x01(\rR\aseconds\x12\x17\n" +
 	"\aby_node\x18\x02 \x01(\bR\x06byNode\x12\x16\n" +
@@ -12005,7 +12096,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x17minimum_cluster_version\x18\x05 \x01(\rR\x15minimumClusterVersion\x124\n" +
 	"\x16active_cluster_version\x18\x06 \x01(\rR\x14activeClusterVersion\x12\x1a\n" +
 	"\bfounding\x18\a \x01(\bR\bfounding\x12#\n" +
-	"\rsealed_secret\x18\b \x01(\fR\fsealedSecret\"\x89\x03\n" +
+	"\rsealed_secret\x18\b \x01(\fR\fsealedSecret\"\xc5\x03\n" +
 	"\x11NodeReportRequest\x12\x1a\n" +
 	"\breplicas\x18\x01 \x01(\bR\breplicas\x12\x16\n" +
 	"\x06shards\x18\x02 \x03(\x04R\x06shards\x12\x1c\n" +
@@ -12019,7 +12110,12 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x0eoperator_acted\x18\n" +
 	" \x01(\bR\roperatorActed\x12.\n" +
 	"\x06quotas\x18\v \x01(\v2\x16.kiloraft.v1.QuotaPollR\x06quotas\x12\x1c\n" +
-	"\trevisions\x18\f \x01(\bR\trevisions\"g\n" +
+	"\trevisions\x18\f \x01(\bR\trevisions\x12:\n" +
+	"\vdifferences\x18\r \x01(\v2\x18.kiloraft.v1.DifferencesR\vdifferences\"O\n" +
+	"\vDifferences\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\x04R\x04node\x12\x16\n" +
+	"\x06shards\x18\x02 \x03(\x04R\x06shards\x12\x14\n" +
+	"\x05alarm\x18\x03 \x01(\bR\x05alarm\"g\n" +
 	"\tQuotaPoll\x125\n" +
 	"\bsegments\x18\x01 \x03(\v2\x19.kiloraft.v1.QuotaSegmentR\bsegments\x12#\n" +
 	"\rfull_sequence\x18\x02 \x01(\x04R\ffullSequence\"N\n" +
@@ -12428,7 +12524,7 @@ func file_api_kiloraft_proto_rawDescGZIP() []byte {
 	return file_api_kiloraft_proto_rawDescData
 }
 
-var file_api_kiloraft_proto_msgTypes = make([]protoimpl.MessageInfo, 166)
+var file_api_kiloraft_proto_msgTypes = make([]protoimpl.MessageInfo, 167)
 var file_api_kiloraft_proto_goTypes = []any{
 	(*CaptureRequest)(nil),              // 0: kiloraft.v1.CaptureRequest
 	(*CaptureResponse)(nil),             // 1: kiloraft.v1.CaptureResponse
@@ -12522,80 +12618,81 @@ var file_api_kiloraft_proto_goTypes = []any{
 	(*JoinRequest)(nil),                 // 89: kiloraft.v1.JoinRequest
 	(*JoinResponse)(nil),                // 90: kiloraft.v1.JoinResponse
 	(*NodeReportRequest)(nil),           // 91: kiloraft.v1.NodeReportRequest
-	(*QuotaPoll)(nil),                   // 92: kiloraft.v1.QuotaPoll
-	(*QuotaSegment)(nil),                // 93: kiloraft.v1.QuotaSegment
-	(*QuotaTally)(nil),                  // 94: kiloraft.v1.QuotaTally
-	(*NodeReportResponse)(nil),          // 95: kiloraft.v1.NodeReportResponse
-	(*PeerRoundTrip)(nil),               // 96: kiloraft.v1.PeerRoundTrip
-	(*SlowPeer)(nil),                    // 97: kiloraft.v1.SlowPeer
-	(*PlacementReport)(nil),             // 98: kiloraft.v1.PlacementReport
-	(*PlacementNode)(nil),               // 99: kiloraft.v1.PlacementNode
-	(*PlacementNote)(nil),               // 100: kiloraft.v1.PlacementNote
-	(*ChangeReplicasRequest)(nil),       // 101: kiloraft.v1.ChangeReplicasRequest
-	(*DrainNodeRequest)(nil),            // 102: kiloraft.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),     // 103: kiloraft.v1.DecommissionNodeRequest
-	(*CancelOperationRequest)(nil),      // 104: kiloraft.v1.CancelOperationRequest
-	(*OperationResponse)(nil),           // 105: kiloraft.v1.OperationResponse
-	(*ListOperationsRequest)(nil),       // 106: kiloraft.v1.ListOperationsRequest
-	(*ListOperationsResponse)(nil),      // 107: kiloraft.v1.ListOperationsResponse
-	(*Operation)(nil),                   // 108: kiloraft.v1.Operation
-	(*ScatterShardsRequest)(nil),        // 109: kiloraft.v1.ScatterShardsRequest
-	(*ScatterShardsResponse)(nil),       // 110: kiloraft.v1.ScatterShardsResponse
-	(*ExplainPlacementRequest)(nil),     // 111: kiloraft.v1.ExplainPlacementRequest
-	(*ExplainPlacementResponse)(nil),    // 112: kiloraft.v1.ExplainPlacementResponse
-	(*ChangeMembershipRequest)(nil),     // 113: kiloraft.v1.ChangeMembershipRequest
-	(*ChangeMembershipResponse)(nil),    // 114: kiloraft.v1.ChangeMembershipResponse
-	(*SplitShardRequest)(nil),           // 115: kiloraft.v1.SplitShardRequest
-	(*SplitShardResponse)(nil),          // 116: kiloraft.v1.SplitShardResponse
-	(*ShardSplit)(nil),                  // 117: kiloraft.v1.ShardSplit
-	(*MergeShardsRequest)(nil),          // 118: kiloraft.v1.MergeShardsRequest
-	(*MergeShardsResponse)(nil),         // 119: kiloraft.v1.MergeShardsResponse
-	(*UnsplitShardsRequest)(nil),        // 120: kiloraft.v1.UnsplitShardsRequest
-	(*UnsplitShardsResponse)(nil),       // 121: kiloraft.v1.UnsplitShardsResponse
-	(*Border)(nil),                      // 122: kiloraft.v1.Border
-	(*PeerSplitShardRequest)(nil),       // 123: kiloraft.v1.PeerSplitShardRequest
-	(*PeerSplitShardResponse)(nil),      // 124: kiloraft.v1.PeerSplitShardResponse
-	(*TransferShardRequest)(nil),        // 125: kiloraft.v1.TransferShardRequest
-	(*TransferShardResponse)(nil),       // 126: kiloraft.v1.TransferShardResponse
-	(*ExportPolicyRequest)(nil),         // 127: kiloraft.v1.ExportPolicyRequest
-	(*ExportPolicyResponse)(nil),        // 128: kiloraft.v1.ExportPolicyResponse
-	(*ImportPolicyRequest)(nil),         // 129: kiloraft.v1.ImportPolicyRequest
-	(*ImportPolicyResponse)(nil),        // 130: kiloraft.v1.ImportPolicyResponse
-	(*GrantedLease)(nil),                // 131: kiloraft.v1.GrantedLease
-	(*ExportLeasesRequest)(nil),         // 132: kiloraft.v1.ExportLeasesRequest
-	(*ExportLeasesResponse)(nil),        // 133: kiloraft.v1.ExportLeasesResponse
-	(*ImportLeasesRequest)(nil),         // 134: kiloraft.v1.ImportLeasesRequest
-	(*ImportLeasesResponse)(nil),        // 135: kiloraft.v1.ImportLeasesResponse
-	(*Backup)(nil),                      // 136: kiloraft.v1.Backup
-	(*FullCopy)(nil),                    // 137: kiloraft.v1.FullCopy
-	(*BackupVersion)(nil),               // 138: kiloraft.v1.BackupVersion
-	(*GetBackupRequest)(nil),            // 139: kiloraft.v1.GetBackupRequest
-	(*GetBackupResponse)(nil),           // 140: kiloraft.v1.GetBackupResponse
-	(*UpdateBackupRequest)(nil),         // 141: kiloraft.v1.UpdateBackupRequest
-	(*UpdateBackupResponse)(nil),        // 142: kiloraft.v1.UpdateBackupResponse
-	(*StopBackupRequest)(nil),           // 143: kiloraft.v1.StopBackupRequest
-	(*StopBackupResponse)(nil),          // 144: kiloraft.v1.StopBackupResponse
-	(*Restore)(nil),                     // 145: kiloraft.v1.Restore
-	(*RestoreProgress)(nil),             // 146: kiloraft.v1.RestoreProgress
-	(*BeginRestoreRequest)(nil),         // 147: kiloraft.v1.BeginRestoreRequest
-	(*BeginRestoreResponse)(nil),        // 148: kiloraft.v1.BeginRestoreResponse
-	(*GetRestoreRequest)(nil),           // 149: kiloraft.v1.GetRestoreRequest
-	(*GetRestoreResponse)(nil),          // 150: kiloraft.v1.GetRestoreResponse
-	(*UpdateRestoreRequest)(nil),        // 151: kiloraft.v1.UpdateRestoreRequest
-	(*UpdateRestoreResponse)(nil),       // 152: kiloraft.v1.UpdateRestoreResponse
-	(*EndRestoreRequest)(nil),           // 153: kiloraft.v1.EndRestoreRequest
-	(*EndRestoreResponse)(nil),          // 154: kiloraft.v1.EndRestoreResponse
-	(*PrefixRestore)(nil),               // 155: kiloraft.v1.PrefixRestore
-	(*PutPrefixRestoreRequest)(nil),     // 156: kiloraft.v1.PutPrefixRestoreRequest
-	(*PutPrefixRestoreResponse)(nil),    // 157: kiloraft.v1.PutPrefixRestoreResponse
-	(*ListPrefixRestoresRequest)(nil),   // 158: kiloraft.v1.ListPrefixRestoresRequest
-	(*ListPrefixRestoresResponse)(nil),  // 159: kiloraft.v1.ListPrefixRestoresResponse
-	(*RemovePrefixRestoreRequest)(nil),  // 160: kiloraft.v1.RemovePrefixRestoreRequest
-	(*RemovePrefixRestoreResponse)(nil), // 161: kiloraft.v1.RemovePrefixRestoreResponse
-	(*BackupStatus)(nil),                // 162: kiloraft.v1.BackupStatus
-	(*ErrorDetail)(nil),                 // 163: kiloraft.v1.ErrorDetail
-	nil,                                 // 164: kiloraft.v1.NodeInfo.CountersEntry
-	nil,                                 // 165: kiloraft.v1.NodeInfo.GaugesEntry
+	(*Differences)(nil),                 // 92: kiloraft.v1.Differences
+	(*QuotaPoll)(nil),                   // 93: kiloraft.v1.QuotaPoll
+	(*QuotaSegment)(nil),                // 94: kiloraft.v1.QuotaSegment
+	(*QuotaTally)(nil),                  // 95: kiloraft.v1.QuotaTally
+	(*NodeReportResponse)(nil),          // 96: kiloraft.v1.NodeReportResponse
+	(*PeerRoundTrip)(nil),               // 97: kiloraft.v1.PeerRoundTrip
+	(*SlowPeer)(nil),                    // 98: kiloraft.v1.SlowPeer
+	(*PlacementReport)(nil),             // 99: kiloraft.v1.PlacementReport
+	(*PlacementNode)(nil),               // 100: kiloraft.v1.PlacementNode
+	(*PlacementNote)(nil),               // 101: kiloraft.v1.PlacementNote
+	(*ChangeReplicasRequest)(nil),       // 102: kiloraft.v1.ChangeReplicasRequest
+	(*DrainNodeRequest)(nil),            // 103: kiloraft.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),     // 104: kiloraft.v1.DecommissionNodeRequest
+	(*CancelOperationRequest)(nil),      // 105: kiloraft.v1.CancelOperationRequest
+	(*OperationResponse)(nil),           // 106: kiloraft.v1.OperationResponse
+	(*ListOperationsRequest)(nil),       // 107: kiloraft.v1.ListOperationsRequest
+	(*ListOperationsResponse)(nil),      // 108: kiloraft.v1.ListOperationsResponse
+	(*Operation)(nil),                   // 109: kiloraft.v1.Operation
+	(*ScatterShardsRequest)(nil),        // 110: kiloraft.v1.ScatterShardsRequest
+	(*ScatterShardsResponse)(nil),       // 111: kiloraft.v1.ScatterShardsResponse
+	(*ExplainPlacementRequest)(nil),     // 112: kiloraft.v1.ExplainPlacementRequest
+	(*ExplainPlacementResponse)(nil),    // 113: kiloraft.v1.ExplainPlacementResponse
+	(*ChangeMembershipRequest)(nil),     // 114: kiloraft.v1.ChangeMembershipRequest
+	(*ChangeMembershipResponse)(nil),    // 115: kiloraft.v1.ChangeMembershipResponse
+	(*SplitShardRequest)(nil),           // 116: kiloraft.v1.SplitShardRequest
+	(*SplitShardResponse)(nil),          // 117: kiloraft.v1.SplitShardResponse
+	(*ShardSplit)(nil),                  // 118: kiloraft.v1.ShardSplit
+	(*MergeShardsRequest)(nil),          // 119: kiloraft.v1.MergeShardsRequest
+	(*MergeShardsResponse)(nil),         // 120: kiloraft.v1.MergeShardsResponse
+	(*UnsplitShardsRequest)(nil),        // 121: kiloraft.v1.UnsplitShardsRequest
+	(*UnsplitShardsResponse)(nil),       // 122: kiloraft.v1.UnsplitShardsResponse
+	(*Border)(nil),                      // 123: kiloraft.v1.Border
+	(*PeerSplitShardRequest)(nil),       // 124: kiloraft.v1.PeerSplitShardRequest
+	(*PeerSplitShardResponse)(nil),      // 125: kiloraft.v1.PeerSplitShardResponse
+	(*TransferShardRequest)(nil),        // 126: kiloraft.v1.TransferShardRequest
+	(*TransferShardResponse)(nil),       // 127: kiloraft.v1.TransferShardResponse
+	(*ExportPolicyRequest)(nil),         // 128: kiloraft.v1.ExportPolicyRequest
+	(*ExportPolicyResponse)(nil),        // 129: kiloraft.v1.ExportPolicyResponse
+	(*ImportPolicyRequest)(nil),         // 130: kiloraft.v1.ImportPolicyRequest
+	(*ImportPolicyResponse)(nil),        // 131: kiloraft.v1.ImportPolicyResponse
+	(*GrantedLease)(nil),                // 132: kiloraft.v1.GrantedLease
+	(*ExportLeasesRequest)(nil),         // 133: kiloraft.v1.ExportLeasesRequest
+	(*ExportLeasesResponse)(nil),        // 134: kiloraft.v1.ExportLeasesResponse
+	(*ImportLeasesRequest)(nil),         // 135: kiloraft.v1.ImportLeasesRequest
+	(*ImportLeasesResponse)(nil),        // 136: kiloraft.v1.ImportLeasesResponse
+	(*Backup)(nil),                      // 137: kiloraft.v1.Backup
+	(*FullCopy)(nil),                    // 138: kiloraft.v1.FullCopy
+	(*BackupVersion)(nil),               // 139: kiloraft.v1.BackupVersion
+	(*GetBackupRequest)(nil),            // 140: kiloraft.v1.GetBackupRequest
+	(*GetBackupResponse)(nil),           // 141: kiloraft.v1.GetBackupResponse
+	(*UpdateBackupRequest)(nil),         // 142: kiloraft.v1.UpdateBackupRequest
+	(*UpdateBackupResponse)(nil),        // 143: kiloraft.v1.UpdateBackupResponse
+	(*StopBackupRequest)(nil),           // 144: kiloraft.v1.StopBackupRequest
+	(*StopBackupResponse)(nil),          // 145: kiloraft.v1.StopBackupResponse
+	(*Restore)(nil),                     // 146: kiloraft.v1.Restore
+	(*RestoreProgress)(nil),             // 147: kiloraft.v1.RestoreProgress
+	(*BeginRestoreRequest)(nil),         // 148: kiloraft.v1.BeginRestoreRequest
+	(*BeginRestoreResponse)(nil),        // 149: kiloraft.v1.BeginRestoreResponse
+	(*GetRestoreRequest)(nil),           // 150: kiloraft.v1.GetRestoreRequest
+	(*GetRestoreResponse)(nil),          // 151: kiloraft.v1.GetRestoreResponse
+	(*UpdateRestoreRequest)(nil),        // 152: kiloraft.v1.UpdateRestoreRequest
+	(*UpdateRestoreResponse)(nil),       // 153: kiloraft.v1.UpdateRestoreResponse
+	(*EndRestoreRequest)(nil),           // 154: kiloraft.v1.EndRestoreRequest
+	(*EndRestoreResponse)(nil),          // 155: kiloraft.v1.EndRestoreResponse
+	(*PrefixRestore)(nil),               // 156: kiloraft.v1.PrefixRestore
+	(*PutPrefixRestoreRequest)(nil),     // 157: kiloraft.v1.PutPrefixRestoreRequest
+	(*PutPrefixRestoreResponse)(nil),    // 158: kiloraft.v1.PutPrefixRestoreResponse
+	(*ListPrefixRestoresRequest)(nil),   // 159: kiloraft.v1.ListPrefixRestoresRequest
+	(*ListPrefixRestoresResponse)(nil),  // 160: kiloraft.v1.ListPrefixRestoresResponse
+	(*RemovePrefixRestoreRequest)(nil),  // 161: kiloraft.v1.RemovePrefixRestoreRequest
+	(*RemovePrefixRestoreResponse)(nil), // 162: kiloraft.v1.RemovePrefixRestoreResponse
+	(*BackupStatus)(nil),                // 163: kiloraft.v1.BackupStatus
+	(*ErrorDetail)(nil),                 // 164: kiloraft.v1.ErrorDetail
+	nil,                                 // 165: kiloraft.v1.NodeInfo.CountersEntry
+	nil,                                 // 166: kiloraft.v1.NodeInfo.GaugesEntry
 }
 var file_api_kiloraft_proto_depIdxs = []int32{
 	7,   // 0: kiloraft.v1.InfoRequest.member_call:type_name -> kiloraft.v1.MemberCall
@@ -12608,20 +12705,20 @@ var file_api_kiloraft_proto_depIdxs = []int32{
 	16,  // 7: kiloraft.v1.Merge.right_epoch:type_name -> kiloraft.v1.Epoch
 	27,  // 8: kiloraft.v1.StatusResponse.node_infos:type_name -> kiloraft.v1.NodeInfo
 	35,  // 9: kiloraft.v1.StatusResponse.shard_infos:type_name -> kiloraft.v1.ShardInfo
-	162, // 10: kiloraft.v1.StatusResponse.backup:type_name -> kiloraft.v1.BackupStatus
+	163, // 10: kiloraft.v1.StatusResponse.backup:type_name -> kiloraft.v1.BackupStatus
 	60,  // 11: kiloraft.v1.StatusResponse.limits:type_name -> kiloraft.v1.LimitInfo
 	22,  // 12: kiloraft.v1.StatusResponse.may_fail:type_name -> kiloraft.v1.FaultTolerance
 	27,  // 13: kiloraft.v1.ListNodesResponse.nodes:type_name -> kiloraft.v1.NodeInfo
-	164, // 14: kiloraft.v1.NodeInfo.counters:type_name -> kiloraft.v1.NodeInfo.CountersEntry
-	165, // 15: kiloraft.v1.NodeInfo.gauges:type_name -> kiloraft.v1.NodeInfo.GaugesEntry
+	165, // 14: kiloraft.v1.NodeInfo.counters:type_name -> kiloraft.v1.NodeInfo.CountersEntry
+	166, // 15: kiloraft.v1.NodeInfo.gauges:type_name -> kiloraft.v1.NodeInfo.GaugesEntry
 	32,  // 16: kiloraft.v1.NodeInfo.large_keys:type_name -> kiloraft.v1.LargeKey
 	31,  // 17: kiloraft.v1.NodeInfo.processors:type_name -> kiloraft.v1.Processors
 	9,   // 18: kiloraft.v1.NodeInfo.cluster_versions:type_name -> kiloraft.v1.ClusterVersions
 	30,  // 19: kiloraft.v1.NodeInfo.refused_stores:type_name -> kiloraft.v1.RefusedStore
 	29,  // 20: kiloraft.v1.NodeInfo.broken_links:type_name -> kiloraft.v1.BrokenLink
 	28,  // 21: kiloraft.v1.NodeInfo.recurring_refusals:type_name -> kiloraft.v1.RecurringRefusal
-	96,  // 22: kiloraft.v1.NodeInfo.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
-	97,  // 23: kiloraft.v1.NodeInfo.slow_peers:type_name -> kiloraft.v1.SlowPeer
+	97,  // 22: kiloraft.v1.NodeInfo.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
+	98,  // 23: kiloraft.v1.NodeInfo.slow_peers:type_name -> kiloraft.v1.SlowPeer
 	35,  // 24: kiloraft.v1.ListShardsResponse.shards:type_name -> kiloraft.v1.ShardInfo
 	17,  // 25: kiloraft.v1.ShardInfo.descriptor:type_name -> kiloraft.v1.Descriptor
 	36,  // 26: kiloraft.v1.ShardInfo.replicas:type_name -> kiloraft.v1.ReplicaInfo
@@ -12668,168 +12765,169 @@ var file_api_kiloraft_proto_depIdxs = []int32{
 	87,  // 67: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
 	88,  // 68: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
 	10,  // 69: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
-	92,  // 70: kiloraft.v1.NodeReportRequest.quotas:type_name -> kiloraft.v1.QuotaPoll
-	93,  // 71: kiloraft.v1.QuotaPoll.segments:type_name -> kiloraft.v1.QuotaSegment
-	27,  // 72: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
-	36,  // 73: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
-	98,  // 74: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
-	97,  // 75: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
-	94,  // 76: kiloraft.v1.NodeReportResponse.quota_tallies:type_name -> kiloraft.v1.QuotaTally
-	60,  // 77: kiloraft.v1.NodeReportResponse.quotas:type_name -> kiloraft.v1.LimitInfo
-	60,  // 78: kiloraft.v1.NodeReportResponse.rates:type_name -> kiloraft.v1.LimitInfo
-	96,  // 79: kiloraft.v1.NodeReportResponse.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
-	99,  // 80: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
-	100, // 81: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
-	100, // 82: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
-	108, // 83: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
-	87,  // 84: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
-	108, // 85: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
-	108, // 86: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
-	100, // 87: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
-	100, // 88: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
-	17,  // 89: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
-	117, // 90: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
-	17,  // 91: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
-	17,  // 92: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
-	108, // 93: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
-	87,  // 94: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
-	17,  // 95: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
-	17,  // 96: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
-	122, // 97: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
-	16,  // 98: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
-	17,  // 99: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
-	17,  // 100: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
-	131, // 101: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
-	131, // 102: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
-	137, // 103: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
-	136, // 104: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	138, // 105: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	138, // 106: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
-	136, // 107: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
-	136, // 108: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	138, // 109: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	136, // 110: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
-	146, // 111: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
-	145, // 112: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	145, // 113: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	146, // 114: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
-	145, // 115: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	155, // 116: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
-	155, // 117: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
-	155, // 118: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
-	155, // 119: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
-	136, // 120: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
-	145, // 121: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
-	155, // 122: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
-	6,   // 123: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
-	20,  // 124: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
-	25,  // 125: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
-	33,  // 126: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
-	44,  // 127: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
-	50,  // 128: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
-	71,  // 129: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
-	62,  // 130: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
-	81,  // 131: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
-	78,  // 132: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
-	106, // 133: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
-	111, // 134: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
-	12,  // 135: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
-	85,  // 136: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
-	74,  // 137: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
-	65,  // 138: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
-	67,  // 139: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
-	101, // 140: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
-	102, // 141: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
-	103, // 142: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
-	104, // 143: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
-	109, // 144: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
-	76,  // 145: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
-	115, // 146: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
-	118, // 147: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
-	120, // 148: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
-	23,  // 149: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
-	14,  // 150: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
-	127, // 151: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
-	132, // 152: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
-	139, // 153: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
-	141, // 154: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
-	143, // 155: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
-	147, // 156: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
-	149, // 157: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
-	151, // 158: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
-	134, // 159: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
-	129, // 160: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
-	69,  // 161: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
-	153, // 162: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
-	156, // 163: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
-	158, // 164: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
-	160, // 165: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
-	89,  // 166: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
-	91,  // 167: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
-	55,  // 168: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
-	113, // 169: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
-	123, // 170: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
-	125, // 171: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
-	2,   // 172: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
-	4,   // 173: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
-	0,   // 174: kiloraft.v1.Debug.Capture:input_type -> kiloraft.v1.CaptureRequest
-	8,   // 175: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
-	21,  // 176: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
-	26,  // 177: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
-	34,  // 178: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
-	45,  // 179: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
-	51,  // 180: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
-	72,  // 181: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
-	63,  // 182: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
-	82,  // 183: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
-	79,  // 184: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
-	107, // 185: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
-	112, // 186: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
-	13,  // 187: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
-	86,  // 188: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
-	75,  // 189: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
-	66,  // 190: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
-	68,  // 191: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
-	105, // 192: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
-	105, // 193: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
-	105, // 194: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
-	105, // 195: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
-	110, // 196: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
-	77,  // 197: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
-	116, // 198: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
-	119, // 199: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
-	121, // 200: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
-	24,  // 201: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
-	15,  // 202: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
-	128, // 203: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
-	133, // 204: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
-	140, // 205: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
-	142, // 206: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
-	144, // 207: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
-	148, // 208: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
-	150, // 209: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
-	152, // 210: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
-	135, // 211: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
-	130, // 212: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
-	70,  // 213: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
-	154, // 214: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
-	157, // 215: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
-	159, // 216: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
-	161, // 217: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
-	90,  // 218: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
-	95,  // 219: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
-	56,  // 220: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
-	114, // 221: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
-	124, // 222: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
-	126, // 223: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
-	3,   // 224: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
-	5,   // 225: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
-	1,   // 226: kiloraft.v1.Debug.Capture:output_type -> kiloraft.v1.CaptureResponse
-	175, // [175:227] is the sub-list for method output_type
-	123, // [123:175] is the sub-list for method input_type
-	123, // [123:123] is the sub-list for extension type_name
-	123, // [123:123] is the sub-list for extension extendee
-	0,   // [0:123] is the sub-list for field type_name
+	93,  // 70: kiloraft.v1.NodeReportRequest.quotas:type_name -> kiloraft.v1.QuotaPoll
+	92,  // 71: kiloraft.v1.NodeReportRequest.differences:type_name -> kiloraft.v1.Differences
+	94,  // 72: kiloraft.v1.QuotaPoll.segments:type_name -> kiloraft.v1.QuotaSegment
+	27,  // 73: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
+	36,  // 74: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
+	99,  // 75: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
+	98,  // 76: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
+	95,  // 77: kiloraft.v1.NodeReportResponse.quota_tallies:type_name -> kiloraft.v1.QuotaTally
+	60,  // 78: kiloraft.v1.NodeReportResponse.quotas:type_name -> kiloraft.v1.LimitInfo
+	60,  // 79: kiloraft.v1.NodeReportResponse.rates:type_name -> kiloraft.v1.LimitInfo
+	97,  // 80: kiloraft.v1.NodeReportResponse.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
+	100, // 81: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
+	101, // 82: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
+	101, // 83: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
+	109, // 84: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
+	87,  // 85: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
+	109, // 86: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
+	109, // 87: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
+	101, // 88: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
+	101, // 89: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
+	17,  // 90: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
+	118, // 91: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
+	17,  // 92: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
+	17,  // 93: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
+	109, // 94: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
+	87,  // 95: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
+	17,  // 96: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
+	17,  // 97: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
+	123, // 98: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
+	16,  // 99: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
+	17,  // 100: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
+	17,  // 101: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
+	132, // 102: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
+	132, // 103: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
+	138, // 104: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
+	137, // 105: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	139, // 106: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	139, // 107: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
+	137, // 108: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
+	137, // 109: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	139, // 110: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	137, // 111: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
+	147, // 112: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
+	146, // 113: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	146, // 114: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	147, // 115: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
+	146, // 116: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	156, // 117: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
+	156, // 118: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
+	156, // 119: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
+	156, // 120: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
+	137, // 121: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
+	146, // 122: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
+	156, // 123: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
+	6,   // 124: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
+	20,  // 125: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
+	25,  // 126: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
+	33,  // 127: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
+	44,  // 128: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
+	50,  // 129: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
+	71,  // 130: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
+	62,  // 131: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
+	81,  // 132: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
+	78,  // 133: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
+	107, // 134: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
+	112, // 135: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
+	12,  // 136: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
+	85,  // 137: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
+	74,  // 138: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
+	65,  // 139: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
+	67,  // 140: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
+	102, // 141: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
+	103, // 142: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
+	104, // 143: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
+	105, // 144: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
+	110, // 145: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
+	76,  // 146: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
+	116, // 147: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
+	119, // 148: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
+	121, // 149: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
+	23,  // 150: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
+	14,  // 151: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
+	128, // 152: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
+	133, // 153: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
+	140, // 154: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
+	142, // 155: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
+	144, // 156: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
+	148, // 157: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
+	150, // 158: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
+	152, // 159: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
+	135, // 160: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
+	130, // 161: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
+	69,  // 162: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
+	154, // 163: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
+	157, // 164: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
+	159, // 165: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
+	161, // 166: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
+	89,  // 167: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
+	91,  // 168: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
+	55,  // 169: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
+	114, // 170: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
+	124, // 171: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
+	126, // 172: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
+	2,   // 173: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
+	4,   // 174: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
+	0,   // 175: kiloraft.v1.Debug.Capture:input_type -> kiloraft.v1.CaptureRequest
+	8,   // 176: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
+	21,  // 177: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
+	26,  // 178: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
+	34,  // 179: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
+	45,  // 180: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
+	51,  // 181: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
+	72,  // 182: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
+	63,  // 183: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
+	82,  // 184: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
+	79,  // 185: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
+	108, // 186: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
+	113, // 187: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
+	13,  // 188: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
+	86,  // 189: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
+	75,  // 190: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
+	66,  // 191: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
+	68,  // 192: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
+	106, // 193: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
+	106, // 194: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
+	106, // 195: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
+	106, // 196: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
+	111, // 197: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
+	77,  // 198: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
+	117, // 199: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
+	120, // 200: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
+	122, // 201: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
+	24,  // 202: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
+	15,  // 203: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
+	129, // 204: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
+	134, // 205: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
+	141, // 206: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
+	143, // 207: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
+	145, // 208: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
+	149, // 209: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
+	151, // 210: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
+	153, // 211: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
+	136, // 212: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
+	131, // 213: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
+	70,  // 214: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
+	155, // 215: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
+	158, // 216: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
+	160, // 217: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
+	162, // 218: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
+	90,  // 219: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
+	96,  // 220: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
+	56,  // 221: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
+	115, // 222: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
+	125, // 223: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
+	127, // 224: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
+	3,   // 225: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
+	5,   // 226: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
+	1,   // 227: kiloraft.v1.Debug.Capture:output_type -> kiloraft.v1.CaptureResponse
+	176, // [176:228] is the sub-list for method output_type
+	124, // [124:176] is the sub-list for method input_type
+	124, // [124:124] is the sub-list for extension type_name
+	124, // [124:124] is the sub-list for extension extendee
+	0,   // [0:124] is the sub-list for field type_name
 }
 
 func init() { file_api_kiloraft_proto_init() }
@@ -12846,7 +12944,7 @@ func file_api_kiloraft_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_api_kiloraft_proto_rawDesc), len(file_api_kiloraft_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   166,
+			NumMessages:   167,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

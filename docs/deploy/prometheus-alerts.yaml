@@ -109,7 +109,7 @@ groups:
   - name: kiloraft-data
     rules:
       - alert: KiloraftReplicasDiffer
-        expr: kiloraft_replicas_different > 0
+        expr: kiloraft_replicas_different > 0 or clamp_max(ceil(increase(kiloraft_checks_different_total[1h])), 1) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} replicas on {{ $labels.instance }} differ from their leaders."

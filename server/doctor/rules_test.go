@@ -170,6 +170,8 @@ func TestChecks(t *testing.T) {
 		}, []string{"warning shards 3, 4, 5, 6, 7 and 4 more|fewer than 3 voters|needs 1 more of 3 voters"}},
 		{"voters that lag", func(f *clusterState) { f.now.UnderReplicated = 1 }, []string{"warning cluster|1 of 2 shards have voters that are not caught up"}},
 		{"a stopped replica", func(f *clusterState) { f.now.ShardInfos[0].Replicas[1].Stopped = "checksum" }, []string{"critical shard 1|node 2 has stopped: checksum"}},
+		{"an outvoted replica", func(f *clusterState) { f.now.ShardInfos[0].Replicas[1].Quarantine = 3 }, []string{"critical shard 1|node 2 differs from the majority|rebuilt by itself"}},
+		{"no majority of digests", func(f *clusterState) { f.now.ShardInfos[0].Replicas[1].Quarantine = 2 }, []string{"critical shard 1|nothing is erased|nodes that are down"}},
 		{"a replica that differs", func(f *clusterState) { f.now.ShardInfos[0].Replicas[1].Check = &pb.ReplicaCheck{Differs: true} }, []string{"critical shard 1|node 2 differs from the leader's on node 1|debug check 1"}},
 		{"a joint configuration for a while", func(f *clusterState) {
 			f.before.ShardInfos[1].Descriptor_.Replicas[2].Role, f.now.ShardInfos[1].Descriptor_.Replicas[2].Role = uint32(shard.Outgoing), uint32(shard.Outgoing)

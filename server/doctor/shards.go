@@ -19,10 +19,8 @@ import (
 func checkReplicasDiffer(s *clusterState) (found []Finding) {
 	for _, sh := range s.now.GetShardInfos() {
 		for _, r := range sh.GetReplicas() {
-			if r.GetCheck().GetDiffers() {
-				found = append(found, Finding{Severity: Critical, About: shardName(shardID(sh)),
-					What: fmt.Sprintf("the replica on node %d differs from the leader's on node %d: one of them has lost or changed data", r.GetNode(), sh.GetLeaderNode()),
-					Todo: fmt.Sprintf("`kiloraft debug check %d` shows which replica differs from the others; to replace those of its node, ", shardID(sh)) + replaceNodeText("ID")})
+			if what, todo := describe.Difference(sh, r); what != "" {
+				found = append(found, Finding{Severity: Critical, About: shardName(shardID(sh)), What: what, Todo: todo})
 			}
 		}
 	}

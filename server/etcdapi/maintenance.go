@@ -61,15 +61,35 @@ func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*
 	if err != nil {
 		r.Leader, r.Errors = 0, []string{rpctypes.ErrNoLeader.Error()}
 	}
+	for _, alarm := range s.alarms() {
+		r.Errors = append(r.Errors, alarm.String())
+	}
 	return r, nil
 }
 
-// Alarm lists no alarms, and so disarms none. A full disk refuses writes only while it is full.
+// Alarm lists CORRUPT for each node with a replica in quarantine. That ends with its cause, and cannot be disarmed.
+// There is no NOSPACE: a full disk refuses writes only while it is full.
 func (s *maintenanceService) Alarm(_ context.Context, q *pb.AlarmRequest) (*pb.AlarmResponse, error) {
-	if q.Action == pb.AlarmRequest_ACTIVATE {
-		return nil, notOffered("there are no alarms; `kiloraft status` shows what is wrong")
+	r := &pb.AlarmResponse{Header: s.header(0)}
+	switch {
+	case q.Action == pb.AlarmRequest_ACTIVATE:
+		return nil, notOffered("only nodes raise alarms; `kiloraft status` shows what is wrong")
+	case q.Action == pb.AlarmRequest_GET && q.Alarm != pb.AlarmType_NOSPACE:
+		r.Alarms = s.alarms()
+	case q.Alarm == pb.AlarmType_CORRUPT && len(s.alarms()) > 0:
+		return nil, notOffered("the alarm CORRUPT ends when the replicas agree; `kiloraft doctor` says what to do")
 	}
-	return &pb.AlarmResponse{Header: s.header(0)}, nil
+	return r, nil
+}
+
+func (s *maintenanceService) alarms() (alarms []*pb.AlarmMember) {
+	if s.cfg.Corrupt == nil {
+		return nil
+	}
+	for _, id := range s.cfg.Corrupt() {
+		alarms = append(alarms, &pb.AlarmMember{MemberID: uint64(id), Alarm: pb.AlarmType_CORRUPT})
+	}
+	return alarms
 }
 
 // Defragment does nothing. Pebble's compactions give space back.

@@ -80,6 +80,8 @@ type Config struct {
 	Partitioned func() bool
 	// QuotaBytes, if it is not nil, returns the size up to which the store can grow.
 	QuotaBytes func() int64
+	// Corrupt, if it is not nil, returns the nodes that have the alarm CORRUPT.
+	Corrupt func() []shard.NodeID
 	// Stopping is closed when clients should leave the node.
 	Stopping <-chan struct{}
 }

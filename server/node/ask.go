@@ -24,6 +24,16 @@ func (n *Node) askForReports(nodes map[shard.NodeID]string, query ReportQuery, t
 	ask.All(n.cfg.Identity.Cluster, nodes, call, each, done)
 }
 
+// reportsOfOthers calls done with the reports of the other nodes that answer.
+func (n *Node) reportsOfOthers(query ReportQuery, done func([]*pb.NodeReportResponse)) {
+	var reports []*pb.NodeReportResponse
+	n.askForReports(n.others(), query, within(reportTimeout), func(_ shard.NodeID, r *pb.NodeReportResponse, err error) {
+		if err == nil {
+			reports = append(reports, r)
+		}
+	}, func() { done(reports) })
+}
+
 // within gives all nodes the same time.
 func within(timeout time.Duration) func(shard.NodeID) time.Duration {
 	return func(shard.NodeID) time.Duration { return timeout }

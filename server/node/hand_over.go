@@ -220,7 +220,10 @@ func (h *handOver) plan(targets nodeRanks) (transfers []handOverTransfer) {
 	var meta []handOverTransfer
 	for _, r := range h.led() {
 		state, _ := r.State()
-		target, ok := handOverTarget(state.Descriptor.Replicas, r.Group().Status().Progress, h.failed[r], targets)
+		members := slices.DeleteFunc(slices.Clone(state.Descriptor.Replicas), func(m shard.Replica) bool {
+			return !h.arbiter.memberLevel(state.Descriptor.ID, m.ID).MayLead()
+		})
+		target, ok := handOverTarget(members, r.Group().Status().Progress, h.failed[r], targets)
 		if !ok {
 			continue
 		}

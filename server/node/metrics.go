@@ -3,6 +3,7 @@ package node
 import (
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/quarantine"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/shard"
@@ -178,7 +179,7 @@ func (n *Node) gauges(engine *diskFigures, host raftgroup.HostStats, peers trans
 		{"snapshots_sending", "Snapshots being sent.", float64(peers.SendingSnapshots)},
 		{"snapshots_receiving", "Snapshots being received or installed.", float64(host.SnapshotsIn)},
 		{"links_relayed", "Other nodes that this one reaches only through a third, because the link to them is broken.", float64(n.paths.relayed())},
-		{"replicas_different", "Replicas on this node whose data differs from their leader's.", float64(n.countDiffering())},
+		{"replicas_different", "Replicas on this node whose data differs from their leader's, or is in quarantine.", float64(n.countDiffering())},
 		{"replicas_asleep", "Replicas on this node that have nothing to do, and get no ticks.", float64(host.Asleep)},
 		{"leases", "Leases on keys in the cluster. Only the leader of the meta shard counts them.", float64(leases.Leases)},
 		{"leases_ending", "Those of them that have ended, until all their keys are deleted. They stay while any shard is unavailable.", float64(leases.Ending)},
@@ -202,10 +203,10 @@ func (n *Node) gauges(engine *diskFigures, host raftgroup.HostStats, peers trans
 }
 
 // countDiffering returns the number of replicas whose last consistency check found a
-// difference from their leader.
+// difference from their leader, or that are in quarantine.
 func (n *Node) countDiffering() (count int) {
 	for _, r := range n.store.Replicas() {
-		if r.Differs() {
+		if r.Differs() || n.arbiter.levelOf(r) != quarantine.Trusted {
 			count++
 		}
 	}

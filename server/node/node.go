@@ -154,6 +154,7 @@ type Node struct {
 	lessor           *lessor.Lessor
 	leases           *lessor.Client
 	driver           *driver.Driver
+	arbiter          *Arbiter
 	prober           prober
 	roundTrip        retry.RoundTrip // as the prober has measured it
 	paths            paths
@@ -214,6 +215,9 @@ func New(cfg Config) (*Node, error) {
 	if n.limits, err = newLimitsCopy(n); err != nil {
 		return nil, err
 	}
+	if n.arbiter, err = newArbiter(&cfg, n.queue); err != nil {
+		return nil, err
+	}
 	n.rates = newRates(n)
 	n.directoryUpdater = driver.NewDirectoryUpdater(driver.DirectoryUpdaterConfig{Node: cfg.Identity.Node, Env: cfg.Env, Directory: n.maintenance.catalog, Logger: cfg.Logger})
 	n.driver = driver.New(driver.Config{Env: cfg.Env, Cluster: (*driverCluster)(n), Records: n.maintenance.catalog, Logger: cfg.Logger, UnixNow: cfg.UnixNow,
@@ -238,7 +242,9 @@ func New(cfg Config) (*Node, error) {
 		Lessor: n.lessor, Leases: n.leases, LeasesKnownAlive: n.leases.KnownAlive, MetaRecovered: n.metaRecovered, CommandVersion: cfg.CommandVersion,
 		DescriptorChanged: n.descriptorChanged, MetaLeaderChanged: n.metaLeaderChanged, RoundTrip: &n.roundTrip, Logger: cfg.Logger,
 		SendDatagram: (*datagramSender)(n).SendDatagram, RoutedRevision: n.router.NewestRevision, OwnWrites: ownWrites,
+		Quarantine: n.arbiter.spans,
 	})
+	n.arbiter.store, n.arbiter.askOthers = n.store, n.reportsOfOthers
 	n.disks = newDisks(n)
 	n.quotas.init(n)
 	settings := &settingsReader{version: n.metaVersion, list: n.listSettings}
@@ -248,6 +254,7 @@ func New(cfg Config) (*Node, error) {
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Transport: cfg.Transport,
 		Logger: cfg.Logger, NewMachine: n.newMachine, ReserveSpan: n.store.ReserveSpan, Pinned: n.store.Pinned, Covers: n.store.Covers, OnDatagram: n.receiveDatagram, Nodes: n.addresses.Nodes,
 		Spares:      n.store.Disks().Spares,
+		Withholds:   n.arbiter.spans.Holds,
 		OnForgotten: n.forgotten, Workers: cfg.Raft.Workers, Tick: cfg.Raft.Tick, ElectionTicks: cfg.Raft.ElectionTicks,
 		HeartbeatTicks: cfg.Raft.HeartbeatTicks, LogBytesMax: cfg.Raft.LogBytesMax, SupportDuration: cfg.Raft.SupportDuration,
 		ProposalBytesMax: cfg.RaftQueueBytesMax, IncomingBytesMax: cfg.RaftQueueBytesMax, RoundTrip: &n.roundTrip,

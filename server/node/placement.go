@@ -7,6 +7,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/quarantine"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
@@ -39,6 +40,7 @@ func (n *Node) supervisePlacement() {
 		n.driver.Stop(math.MaxUint64) // the replica was removed, perhaps while it led
 	}
 	n.quotas.tick() // it follows the same leadership, and so needs no timer of its own
+	n.arbiter.tick()
 	n.periodically(supervisionInterval, n.supervisePlacement)
 }
 
@@ -108,7 +110,8 @@ func toReport(r *pb.NodeReportResponse) driver.Report {
 			Load: placement.Load{Reads: info.ReadsPerSecond, Writes: info.WritesPerSecond}, SplitKey: info.SplitKey, SplitReason: info.SplitReason, WorkerBusy: info.WorkerBusy}
 		rep.BytesWritten = info.BytesWrittenPerSecond
 		for _, p := range info.Progress {
-			rep.Progress = append(rep.Progress, placement.Progress{Replica: shard.ReplicaID(p.Replica), Match: p.Match, Active: p.Active, Snapshot: p.Snapshot})
+			rep.Progress = append(rep.Progress, placement.Progress{Replica: shard.ReplicaID(p.Replica), Match: p.Match, Active: p.Active, Snapshot: p.Snapshot,
+				Quarantined: p.Quarantine != 0, Outvoted: quarantine.Level(p.Quarantine) == quarantine.Outvoted})
 		}
 		out.Replicas = append(out.Replicas, rep)
 	}

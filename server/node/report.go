@@ -5,6 +5,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/quarantine"
 	"github.com/kiloraft/kiloraft/placement/driver"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
@@ -32,6 +33,8 @@ type ReportQuery struct {
 	ExplainNode  shard.NodeID
 	// Quotas asks for the node's ID and its tallies, in place of all else.
 	Quotas *pb.QuotaPoll
+	// Differences are those of the node whose Arbiter asks.
+	Differences *pb.Differences
 }
 
 // countedReplicasMax bounds the replicas whose keys are counted for one report. The keys of others are
@@ -42,11 +45,11 @@ const countedReplicasMax = 64
 // quarter of a second.
 const indexingKeysMin = 250_000
 
-// isPoll reports whether the placement driver asks. It needs no metrics, some of which visit every replica.
-func (q *ReportQuery) isPoll() bool { return q.LeadingOnly && !q.Placement }
+// isPoll reports whether the placement driver or an arbiter asks. They need no metrics, some of which visit every replica.
+func (q *ReportQuery) isPoll() bool { return (q.LeadingOnly && !q.Placement) || q.Differences != nil }
 
 // selection returns a function that reports whether the query asks for a replica.
-func (q *ReportQuery) selection() func(*replica.Replica, *raftgroup.Status) bool {
+func (q *ReportQuery) selection(a *Arbiter) func(*replica.Replica, *raftgroup.Status) bool {
 	if !q.Replicas {
 		return func(*replica.Replica, *raftgroup.Status) bool { return false }
 	}
@@ -63,7 +66,8 @@ func (q *ReportQuery) selection() func(*replica.Replica, *raftgroup.Status) bool
 				return false
 			}
 		}
-		return !q.LeadingOnly || s.Leading || s.LeaderNode == 0 || s.Err != nil || r.Differs()
+		return !q.LeadingOnly || s.Leading || s.LeaderNode == 0 || s.Err != nil || r.Differs() ||
+			a.levelOf(r) != quarantine.Trusted
 	}
 }
 
@@ -89,6 +93,9 @@ func (n *Node) Report(q ReportQuery) *pb.NodeReportResponse {
 	if q.Stopping != 0 {
 		n.driver.NodeStops(q.Stopping)
 	}
+	if q.Differences != nil {
+		n.arbiter.hear(q.Differences)
+	}
 	if q.OperatorActed {
 		n.driver.OperatorActed()
 	}
@@ -104,7 +111,7 @@ func (n *Node) Report(q ReportQuery) *pb.NodeReportResponse {
 		report.IdleSince = n.host.IdleSince()
 	}
 	report.Node.Shards = uint64(len(n.store.Replicas()))
-	wanted, counted := q.selection(), 0
+	wanted, counted := q.selection(n.arbiter), 0
 	for _, r := range n.considered(&q) {
 		status := r.Group().Status()
 		report.Node.LogBytes += uint64(max(0, status.LogBytes))
@@ -117,6 +124,7 @@ func (n *Node) Report(q ReportQuery) *pb.NodeReportResponse {
 			}
 			info := describeReplica(r, &status)
 			info.Node = uint64(id.Node)
+			n.arbiter.describe(info, r)
 			if status.Leading {
 				n.describeLoad(info, r)
 				info.OldParts = describeOldParts(r.OldParts())
@@ -133,7 +141,7 @@ func (n *Node) Report(q ReportQuery) *pb.NodeReportResponse {
 	if q.Placement || q.Stopping != 0 {
 		report.Placement = describePlacement(n.driver.Summary())
 	}
-	if q.Stopping != 0 {
+	if q.Stopping != 0 || q.Differences != nil {
 		report.Node.State = n.standing.nodeState().String()
 	}
 	return report
@@ -240,14 +248,18 @@ func describeReplica(r *replica.Replica, s *raftgroup.Status) *pb.ReplicaInfo {
 		info.Stopped = s.Err.Error()
 	}
 	if c := r.LastCheck(); c.State != replica.CheckNone {
-		info.Check = &pb.ReplicaCheck{Index: c.Index, State: string(c.State), Reason: c.Reason, Digest: c.Digest, LeaderDigest: c.LeaderDigest,
-			Versions: c.Versions, Bytes: c.Bytes, Differs: r.Differs()}
+		info.Check = describeCheck(&c, r.Differs())
 	}
 	for _, p := range s.Progress {
 		info.Progress = append(info.Progress, &pb.MemberProgress{Replica: uint64(p.Replica), Match: p.Match, Active: p.Active, Snapshot: p.Snapshot,
 			SnapshotBytes: p.SnapshotBytes})
 	}
 	return info
+}
+
+func describeCheck(c *replica.CheckReport, differs bool) *pb.ReplicaCheck {
+	return &pb.ReplicaCheck{Index: c.Index, State: string(c.State), Reason: c.Reason, Digest: c.Digest,
+		LeaderDigest: c.LeaderDigest, Versions: c.Versions, Bytes: c.Bytes, Differs: differs}
 }
 
 // describeLoad adds what only a leader knows: the load of the shard, its hot keys, and where

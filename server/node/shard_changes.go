@@ -47,6 +47,10 @@ func (n *Node) TransferLeadership(id shard.ID, target shard.ReplicaID, done func
 		done(err)
 		return
 	}
+	if !n.arbiter.memberLevel(id, target).MayLead() {
+		done(&shard.NotReadyError{Shard: id, Reason: "the replica that is to lead differs from others"})
+		return
+	}
 	r.Group().TransferLeader(target, done)
 }
 

@@ -25,7 +25,7 @@ type Check struct {
 }
 
 // check adds a check to those of the turn. It changes no state: each replica compares for
-// itself, and a difference is reported, not repaired.
+// itself.
 //
 // The result's Detail is the index of the entry, which identifies the check. So there is one digest
 // for an entry, as of its first KindComputeDigest. Later ones in the entry get the same index.

@@ -7,6 +7,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/ownwrites"
+	"github.com/kiloraft/kiloraft/internal/quarantine"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/raftgroup"
@@ -110,6 +111,8 @@ type Config struct {
 	Retention     time.Duration // default 10 minutes
 	GCRate        int64         // versions per second; default 50,000; below 0: no GC
 	CheckInterval time.Duration // between consistency checks of a shard; 0: none
+	// Quarantine has the spans whose data is in doubt. Default: an empty set.
+	Quarantine *quarantine.Set
 }
 
 func (c *Config) setDefaults() {
@@ -117,6 +120,9 @@ func (c *Config) setDefaults() {
 		if *v == 0 {
 			*v = d
 		}
+	}
+	if c.Quarantine == nil {
+		c.Quarantine = new(quarantine.Set)
 	}
 	orInt(&c.ReadsMax, 1<<16)
 	orInt(&c.ReadBytesMax, 32<<20)

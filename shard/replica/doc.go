@@ -109,6 +109,7 @@
 //     view that belongs to the current descriptor.
 //   - A read or write of a key that a transaction holds waits for the end of the part (blocked.go). Only an
 //     entry of the shard's own log ends one.
+//   - A replica whose data is suspect or outvoted serves nothing, even if it is elected (quarantine.go).
 //   - A frozen shard serves nothing. It thaws only after its left neighbour has applied the abort of the merge (merge.go).
 //   - Reserved spans overlap neither each other nor another shard's replica
 //     (span_reservation.go).

@@ -121,6 +121,7 @@ func (r maintainedReplica) Status() maintenance.Status {
 	l := r.leadership.Load()
 	s := maintenance.Status{Sequence: sequence, Stable: stable, Stopped: r.seq.stopped.Load(), Descriptor: r.descriptor.Load(), Leading: l.Leading, Term: l.Term,
 		GCThreshold: shard.Revision(r.gcThreshold.Load()), LastRevision: shard.Revision(r.lastRevision.Load()), NeededByWatches: shard.MaxRevision}
+	s.Barred = r.barred.Load()
 	if x := r.source.Load(); x != nil {
 		s.NeededByWatches = x.feed.Needed()
 	}

@@ -269,6 +269,9 @@ func (rd *read) evaluate(v view, d *shard.Descriptor) (shard.Result, error) {
 	if rd.epochVersion != d.Epoch.Version || !beginsIn(c, d.Span) {
 		return shard.Result{}, rd.r.store.wrongShard(d.ID, rd.r, c)
 	}
+	if rd.r.withheld(d) {
+		return shard.Result{}, rd.r.notLeader()
+	}
 	if rd.r.restoring.Load() {
 		return shard.Result{}, shard.ErrRestoring
 	}

@@ -39,6 +39,7 @@ type Replica struct {
 	seq          seqlock                          // guards descriptor and the data that belongs to it
 	descriptor   atomic.Pointer[shard.Descriptor] // nil while not initialized; stored during a write of seq
 	leadership   atomic.Pointer[raftgroup.Leadership]
+	barred       atomic.Bool // it would lead but for a quarantine (quarantine.go)
 	recent       keyCache
 	lastRevision atomic.Uint64 // of the published state, like gcThreshold and parts
 	gcThreshold  atomic.Uint64
@@ -145,7 +146,8 @@ func (r *Replica) ChangeMembership(m shard.MembershipChange, done func(error)) {
 // the call returns.
 func (r *Replica) proposeInternal(term, version uint64, c *shard.Command, done func(raftgroup.Result, error)) bool {
 	err := r.store.checkGate(c)
-	if l := r.leadership.Load(); !l.Leading || l.Term != term {
+	isCheck := c.Kind == shard.KindComputeDigest || c.Kind == shard.KindCompareDigest
+	if l := r.leadership.Load(); l.Term != term || !(l.Leading || (isCheck && r.barred.Load())) {
 		err = r.notLeader()
 	}
 	if err == nil {

@@ -144,6 +144,7 @@ func (m stateMachine) Published() {
 		m.childrenCreated()
 		m.narrowCountIndex()
 		m.publishDescriptor()
+		m.followQuarantine()
 		m.endWrite()
 		m.mergeMayNeedLeader()
 	}
@@ -175,6 +176,9 @@ func (m stateMachine) InstallEnd(state *storage.ReplicaState) {
 	m.machine.Reset(state)
 	m.publish()
 	m.tracker.SnapshotInstalled()
+	if !state.IsInitial() { // the child of a split has its parent's data
+		m.tracker.DataReplaced(state.Descriptor.Span)
+	}
 	m.publishDescriptor()
 	m.store.releaseChildSpan(m.shardID)
 	m.endWrite()
@@ -183,6 +187,7 @@ func (m stateMachine) InstallEnd(state *storage.ReplicaState) {
 // LeaderChanged records the group's leadership and refuses the writes that wait for a
 // revision in a term that is over. Writes that have a revision fail when they are proposed.
 func (m stateMachine) LeaderChanged(l raftgroup.Leadership) {
+	l = m.barLeader(l)
 	gained := l.Leading && !m.leadership.Load().Leading
 	newTerm := l.Leading && m.leadership.Load().Term != l.Term
 	m.leadership.Store(&l)
@@ -200,6 +205,9 @@ func (m stateMachine) LeaderChanged(l raftgroup.Leadership) {
 	}
 	if d := m.descriptor.Load(); d != nil && (gained || newTerm) {
 		m.store.cfg.DescriptorChanged(*d, true, l.Term)
+	}
+	if m.barred.Load() {
+		m.store.cfg.Quarantine.Notify(m.descriptor.Load().Span) // so that it hands over
 	}
 }
 

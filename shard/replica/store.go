@@ -73,12 +73,13 @@ func NewStore(cfg Config) *Store {
 	s.closer = Closer{store: s, queue: cfg.Env.NewQueue("replica/closer"),
 		record: closureRecord{engine: cfg.Engine, diskPool: cfg.DiskPool}}
 	s.disks.store = s
+	cfg.Quarantine.Observe(s.replicas.quarantineChanged)
 	s.feeds = s.newHub()
 	s.openView = func() view { return cfg.Engine.NewView() }
 	s.timerQueue = cfg.Env.NewQueue("replica/maintenance")
 	s.maintenance = maintenance.NewManager(maintenance.Config{Store: maintainedStore{s}, Revisions: cfg.Revisions, Env: cfg.Env, Engine: cfg.Engine,
 		Queue: s.timerQueue, DiskPool: cfg.MaintenancePool, Logger: cfg.Logger, RestFactor: cfg.Sweeps.RestFactor,
-		Retention: cfg.Retention, CheckInterval: cfg.CheckInterval, GCRate: cfg.GCRate})
+		Retention: cfg.Retention, CheckInterval: cfg.CheckInterval, GCRate: cfg.GCRate, Quarantine: cfg.Quarantine})
 	return s
 }
 

@@ -1,7 +1,9 @@
 package e2e
 
 import (
+	"io"
 	"log/slog"
+	"net/http"
 	"slices"
 	"strings"
 	"syscall"
@@ -48,7 +50,7 @@ func (c *cluster) waitReplicasEqual() (shards []shardCheck) {
 
 // TestConsistencyCheck compares replicas on demand and in the background. Equal replicas
 // pass. A replica with changed data is reported by the command, the status and a metric. The
-// cluster does not repair it.
+// cluster rebuilds it, unless placement is paused.
 func TestConsistencyCheck(t *testing.T) {
 	cputest.Long(t)
 	t.Parallel()
@@ -69,6 +71,7 @@ func TestConsistencyCheck(t *testing.T) {
 		}
 	}
 
+	c.mustRun(nil, "settings", "set", "placement.paused", "true")
 	corrupt := c.Nodes[2]
 	corrupt.signal(syscall.SIGTERM)
 	overwriteValue(t, corrupt.Store, testKey(0))
@@ -99,14 +102,42 @@ func TestConsistencyCheck(t *testing.T) {
 		t.Error("kiloraft_replicas_different is 0 on all nodes")
 	}
 
-	// A restart of all nodes clears the results, so the next one is of a background check.
+	c.mustRun(nil, "settings", "set", "placement.paused", "false")
+	c.waitFor(time.Minute, "the replica is rebuilt", func() bool {
+		c.mustRun(&s, "status")
+		return s.Healthy
+	})
+	c.waitReplicasEqual()
+
+	// A background check finds the next damage. Now all three replicas differ, which health checks and alarms show.
+	c.mustRun(nil, "settings", "set", "placement.paused", "true")
 	c.mustRun(nil, "settings", "set", "kv.retention", "1s")
 	c.mustRun(nil, "settings", "set", "shard.check_interval", "1s")
 	c.signalAll(syscall.SIGTERM)
+	overwriteValue(t, corrupt.Store, testKey(0))
+	overwriteValue(t, c.Nodes[1].Store, testKey(1))
 	c.startAll()
 	c.waitFor(time.Minute, "a background check finds the corrupt replica", func() bool {
 		return strings.Contains(c.run("status", "--timeout", "5s").Stdout, "has corrupt data")
 	})
+	answer := func(r *http.Response, err error) string {
+		if err != nil {
+			return ""
+		}
+		defer r.Body.Close()
+		body, _ := io.ReadAll(r.Body)
+		return string(body)
+	}
+	for _, p := range c.Nodes {
+		c.waitFor(time.Minute, "each node says CORRUPT", func() bool {
+			url := "http://" + p.Address
+			alarms := answer(http.Post(url+"/v3/maintenance/alarm", "application/json", strings.NewReader("{}")))
+			return strings.Count(alarms, "CORRUPT") == 3 &&
+				strings.Contains(answer(http.Get(url+"/readyz/data_corruption")), "CORRUPT") &&
+				strings.Contains(answer(http.Get(url+"/health")), "CORRUPT") &&
+				strings.Contains(answer(http.Get(url+"/health?exclude=CORRUPT")), `"true"`)
+		})
+	}
 }
 
 // overwriteValue changes the newest version of a key in the store of a stopped node.

@@ -32,7 +32,7 @@ func TestChecksFindNoDifference(t *testing.T) {
 }
 
 // A digest check finds a replica with a lost write, another value or an additional key. It does
-// not blame the other replicas, and repairs nothing.
+// not blame the other replicas.
 func TestCheckFindsADifference(t *testing.T) {
 	cputest.Long(t)
 	plant := map[string]func(b *storage.Batch, key []byte, v storage.Version){

@@ -47,6 +47,7 @@ type Cluster struct {
 	firstVersion       clusterversion.Version // of a cluster that is not bootstrapped
 	digestsPaused      bool                   // no consistency checks wake the groups
 	quotaPolls         int                    // that have reached another node
+	arbiterPolls       int                    // reports that arbiters have asked for
 	onDiskFailure      func(*Node)            // called when a node has ended because its disk failed
 }
 

@@ -98,6 +98,9 @@ func (p *peerCalls) Join(member, advertise string, token uint64, timeout time.Du
 // Report implements node.Peers.
 func (p *peerCalls) Report(address string, q node.ReportQuery, timeout time.Duration, done func(*pb.NodeReportResponse, error)) {
 	(*Node)(p).rpc(address, timeout, func(callee *Node, answer func(func())) {
+		if q.Differences != nil {
+			p.cluster.arbiterPolls++
+		}
 		if q.Quotas != nil {
 			p.cluster.quotaPolls++
 		}

@@ -12,7 +12,7 @@ var layers = [][]string{
 	{"internal/words"},
 	{"internal/codec", "internal/clusterversion", "internal/input", "internal/env/memory"},
 	{"shard", "internal/env", "internal/auth", "internal/autocompact"},
-	{"internal/retry", "internal/ownwrites", "internal/successor"},
+	{"internal/retry", "internal/ownwrites", "internal/successor", "internal/quarantine"},
 	{"internal/limits", "internal/dialer/links", "internal/limits/refusals"},
 	{"storage/internal/disk", "internal/ratelimit"},
 	{"storage", "placement", "api", "shard/quota", "shard/usage"},

@@ -158,6 +158,11 @@ const (
 	DeleteRangeUnread           Bug = "prev-kv: a native delete-range needs no read"
 	ElseUnchecked               Bug = "nested-txn: a batch's second list is not checked"
 	LeaseEndsInRestore          Bug = "lease-ends-in-restore: a new leader lets imported leases age"
+	DamageServed                Bug = "damage-served: a replica in quarantine answers reads"
+	DamageLeads                 Bug = "damage-leads: an outvoted replica serves once it is elected"
+	DamageForgotten             Bug = "damage-forgotten: a restart ends a quarantine"
+	DamageCopied                Bug = "damage-copied: a disputed leader sends snapshots"
+	LeaderAlwaysRight           Bug = "leader-always-right: the leader's digest counts as a majority"
 	HoldUnbounded               Bug = "hold-unbounded: a dead backup stops garbage collection"
 	FullByEstimate              Bug = "full-by-estimate: overwrites fill a quota"
 	ChildNotRestoring           Bug = "child-not-restoring: a split's child serves"
@@ -277,6 +282,7 @@ func Bugs() []Bug {
 		CommitAfterAbort, FrozenWrites, FrozenReads, MoveWhileOpen, MoveWhileFrozen, MajorityReady, ReadyUnsynced, ReadyAnyFreeze, ReadyWithoutLeft, ReadyDuringSnapshot,
 		ThawByTimeout, ThawAnyMerge, ThawNoFence, VersionNotMax, LastNotMax, AbsorbedBySpan, SecondShareDropped, SpansOverlap, QuietWatchCompacted, RecentKept,
 		LeaseEndsInRestore, HoldUnbounded,
+		DamageServed, DamageLeads, DamageForgotten, DamageCopied, LeaderAlwaysRight,
 		GatewayAsNode, CrossSitePut, ReboundHost, KeyAsHTML,
 		SystemScan, DeleteRangeUnread, ElseUnchecked, SessionTaken, SessionOfUserTaken,
 		PeerOnEtcdPort, ForeignRole, DisableOpens,

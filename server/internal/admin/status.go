@@ -3,7 +3,6 @@ package admin
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -251,18 +250,13 @@ func seconds(s float64) string {
 	return (time.Duration(max(s, 0)) * time.Second).String()
 }
 
-// differingReplicas describes shards with a replica whose data differs from the leader's.
+// differingReplicas describes the replicas whose data differs from that of others.
 func differingReplicas(shards []*pb.ShardInfo) (problems []string) {
 	for _, sh := range shards {
-		var nodes []string
 		for _, r := range sh.Replicas {
-			if r.GetCheck().GetDiffers() {
-				nodes = append(nodes, fmt.Sprint(r.Node))
+			if what, todo := describe.Difference(sh, r); what != "" {
+				problems = append(problems, fmt.Sprintf("shard %d: %s; %s", sh.Descriptor_.Id, what, todo))
 			}
-		}
-		if len(nodes) > 0 {
-			problems = append(problems, fmt.Sprintf("shard %d: the replica on node %s differs from the leader on node %d: one of them has corrupt data; `kiloraft debug check %d` shows all digests; stop the node with the odd digest, empty its store, start it with --join, and decommission its old ID",
-				sh.Descriptor_.Id, strings.Join(nodes, ", "), sh.LeaderNode, sh.Descriptor_.Id))
 		}
 	}
 	return problems

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/quarantine"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
@@ -24,7 +25,7 @@ import (
 //     replica compares.
 //
 // A replica that finds a difference reports it in its status, a metric and the log, until a later
-// check finds none. Nothing is repaired, because no replica can know which one is right.
+// check finds none. It also puts its span in quarantine, where the majority of digests decides.
 //
 // The digest (storage.Digest) must not depend on what may differ between correct replicas. The
 // view may contain writes that follow the command, so versions of keys above the shard's last
@@ -89,6 +90,8 @@ type CheckReport struct {
 	Applied              uint64 // applied index of the view that was digested
 	Digest, LeaderDigest []byte
 	Versions, Bytes      uint64
+	EpochVersion         uint64 // of the descriptor whose span was digested
+	span                 shard.Span
 	leaderApplied        uint64
 }
 
@@ -136,6 +139,16 @@ func (t *Tracker) ChecksApplied(checks []machine.Check) {
 	}
 }
 
+// DataReplaced ends the quarantine of a span that a snapshot has replaced, and forgets the digest of the old data.
+func (t *Tracker) DataReplaced(span shard.Span) {
+	t.check.mu.Lock()
+	defer t.check.mu.Unlock()
+	if spans := t.m.cfg.Quarantine; spans.Holds(span) {
+		t.check.report, t.check.differs = CheckReport{}, false
+		spans.Put(span, quarantine.Trusted)
+	}
+}
+
 func (t *Tracker) setCheckReport(c CheckReport) {
 	t.check.mu.Lock()
 	t.check.report = c
@@ -153,7 +166,8 @@ func (k *consistencyChecker) startDigest(t *Tracker, c machine.Check, applied ui
 	}
 	start := room && len(k.jobs) == 1
 	k.mu.Unlock()
-	report := CheckReport{Index: c.Position.Index, State: CheckComputing, Applied: applied}
+	report := CheckReport{Index: c.Position.Index, State: CheckComputing, Applied: applied,
+		EpochVersion: c.State.Descriptor.Epoch.Version, span: c.State.Descriptor.Span}
 	if !room {
 		report.State, report.Reason = CheckNotCompared, "the node computes too many digests"
 	}
@@ -258,7 +272,7 @@ func (j *digestJob) finish(err error) {
 		t.compareDigests()
 		return
 	}
-	if s := t.replica.Status(); s.Leading && s.Term == j.check.Position.Term && s.Descriptor != nil {
+	if s := t.replica.Status(); (s.Leading || s.Barred) && s.Term == j.check.Position.Term && s.Descriptor != nil {
 		t.replica.Propose(s.Term, s.Descriptor.Epoch.Version, &shard.Command{Kind: shard.KindCompareDigest, DigestIndex: j.check.Position.Index, DigestApplied: j.applied, Value: digest},
 			func(raftgroup.Result, error) {}) // if it is lost, this check has no result
 	}
@@ -316,6 +330,9 @@ func (t *Tracker) compareDigests() {
 	default:
 		report.State = CheckDiffers
 		t.check.differs = true
+		if spans := t.m.cfg.Quarantine; !spans.Holds(report.span) {
+			spans.Put(report.span, quarantine.Suspect)
+		}
 		t.m.stats.checksDiffer.Add(1)
 		t.m.cfg.Logger.Error("A REPLICA DIFFERS FROM ITS LEADER'S: one of them has lost or changed data, and reads of it are wrong",
 			"shard", uint64(t.shardID), "replica", uint64(t.replicaID), "index", report.Index, "digest", hex.EncodeToString(report.Digest),

@@ -51,5 +51,5 @@
 // # Consistency checks
 //
 // Two commands in a shard's log make all its replicas compute a digest of the same content, and
-// compare it with the leader's. A difference is reported and not repaired (consistency_check.go).
+// compare it with the leader's. A replica that differs goes into quarantine (consistency_check.go).
 package maintenance

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/autocompact"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/quarantine"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -20,6 +21,8 @@ type Config struct {
 	Queue     env.Queue // the maintenance queue; it runs one step at a time
 	DiskPool  env.Queue // a pool whose steps may read the disk
 	Logger    *slog.Logger
+	// Quarantine gets the spans that differ from their leaders'.
+	Quarantine *quarantine.Set
 	// RestFactor is the shortest rest after a step while requests are served, as a multiple of the step's duration. With
 	// 0 nothing yields.
 	RestFactor int

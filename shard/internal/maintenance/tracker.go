@@ -35,6 +35,7 @@ type Status struct {
 
 	Descriptor                *shard.Descriptor // nil while the replica is not initialized
 	Leading                   bool
+	Barred                    bool // it would lead but for a quarantine
 	Term                      uint64
 	GCThreshold, LastRevision shard.Revision
 	NeededByWatches           shard.Revision // the highest GC threshold that ends no watch

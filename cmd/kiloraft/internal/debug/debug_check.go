@@ -53,8 +53,8 @@ func debugCheckCommand(cc *cli.Context) *cobra.Command {
 		Use:   "check [ID]…",
 		Short: "Compare the content of a shard's replicas",
 		Long: "Compare the content of a shard's replicas: each one computes a digest as of the same log entry. Nodes also do this by " +
-			"themselves from time to time (setting shard.check_interval), and `kiloraft status` shows differences. Nothing is " +
-			"repaired: the digests show which replica differs from the others. --timeout is for each shard.",
+			"themselves from time to time (setting shard.check_interval), and `kiloraft status` shows differences. A replica " +
+			"that differs from the majority serves nothing, and is rebuilt. --timeout is for each shard.",
 		Example: `  kiloraft debug check 5
   kiloraft debug check --all --timeout 1m`,
 		Args: cobra.ArbitraryArgs,

@@ -1,0 +1,36 @@
+package describe
+
+import (
+	"fmt"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/quarantine"
+)
+
+// Difference says what is wrong with the data of a shard's replica, and what to do. Both are empty if nothing is.
+func Difference(sh *pb.ShardInfo, r *pb.ReplicaInfo) (what, todo string) {
+	id, level := sh.GetDescriptor_().GetId(), quarantine.Level(r.GetQuarantine())
+	digests := fmt.Sprintf("`kiloraft debug check %d` shows all digests; ", id)
+	switch {
+	case level == quarantine.Outvoted:
+		return fmt.Sprintf("the replica on node %d differs from the majority: it has corrupt data, and serves nothing", r.Node),
+			digests + "the replica is rebuilt by itself unless placement is paused; test that machine's memory and disk"
+	case level.Undecided():
+		return fmt.Sprintf("the replica on node %d differs from another: one of them has corrupt data, and no majority of "+
+				"digests says which, so nothing is erased (alarm CORRUPT)", r.Node),
+			digests + "start the shard's nodes that are down, or see \"Replicas that differ\" in docs/operating/recovering.md"
+	}
+	for _, other := range sh.GetReplicas() {
+		if other.GetQuarantine() != 0 {
+			return "", "" // r may differ from a leader that is the damaged one
+		}
+	}
+	if !r.GetCheck().GetDiffers() {
+		return "", ""
+	}
+	// A node of an earlier release has no quarantine.
+	return fmt.Sprintf("the replica on node %d differs from the leader's on node %d: one of them has corrupt data",
+			r.Node, sh.LeaderNode),
+		digests + "if that lasts, stop the node with the odd one, empty its store, start it with --join, " +
+			"and decommission its old ID"
+}
