@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/dialer"
 	"github.com/kiloraft/kiloraft/server/internal/listener"
 	"github.com/kiloraft/kiloraft/shard"
@@ -34,7 +35,7 @@ const (
 // example from outside a load balancer.
 //
 // It copies bytes and reads none of them. The caller and the target make their own TLS handshake, so the
-// target checks the caller's role, and this node lends it nothing. Forwarding the operations instead would
+// target checks the caller's role, and this node lends it none. Forwarding the operations instead would
 // need every target to trust a role that another node names, and a second path for every RPC.
 type relayService struct {
 	cluster shard.ClusterID
@@ -43,6 +44,7 @@ type relayService struct {
 	port    *listener.Port            // counts the connections to targets, too
 	slots   chan struct{}             // has an element for each relayed connection
 	stop    *stopSignals
+	source  *certs.Source // of the port; nil: plaintext
 
 	mu       sync.Mutex
 	byCaller map[*listener.Connection]int // relayed connections, by the caller's own
@@ -50,7 +52,7 @@ type relayService struct {
 
 func (s *server) newRelayService() *relayService {
 	return &relayService{cluster: s.identity.Cluster, self: s.identity.Node, address: s.node.Address, port: s.listener,
-		slots: make(chan struct{}, relayLimit(s.connections.Max())), stop: s.signals}
+		slots: make(chan struct{}, relayLimit(s.connections.Max())), stop: s.signals, source: s.security.source}
 }
 
 // relayLimit returns how many connections a node may relay if it may have so many altogether.
@@ -73,19 +75,34 @@ func (r *relayService) Connect(target api.RelayTarget, s *api.RawStream) error {
 	default:
 		return status.Errorf(codes.ResourceExhausted, "node %d relays %d connections, which is its limit; balance over more nodes, or let clients reach the nodes' own addresses", r.self, cap(r.slots))
 	}
-	ctx, cancel := context.WithTimeout(s.Context(), relayDialTimeout)
-	conn, err := dialer.Context(ctx, address)
-	cancel()
+	conn, err := r.dial(s.Context(), target.Node, address)
 	if cause := (*net.OpError)(nil); errors.As(err, &cause) {
 		err = cause.Err // without the address, which the caller knows
 	}
 	if err != nil {
 		return status.Errorf(codes.Unavailable, "node %d does not reach node %d: %v", r.self, target.Node, err)
 	}
-	counted := r.port.Add(conn.(*net.TCPConn))
-	defer counted.Close()
-	counted.Admit()
-	return (&relayedConn{caller: s, target: counted}).serve(r.stop)
+	defer conn.Close()
+	return (&relayedConn{caller: s, target: conn}).serve(r.stop)
+}
+
+// dial returns a connection to a target, which the port counts.
+func (r *relayService) dial(ctx context.Context, target shard.NodeID, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, relayDialTimeout)
+	defer cancel()
+	connect := func() (net.Conn, error) {
+		conn, err := dialer.Context(ctx, address)
+		if err != nil {
+			return nil, err
+		}
+		counted := r.port.Add(conn.(*net.TCPConn))
+		counted.Admit()
+		return counted, nil
+	}
+	if target == r.self { // its certificate need not name that address
+		return connect()
+	}
+	return r.source.DialVouching(ctx, address, connect)
 }
 
 // count adds to the relays of a caller's connection, and returns their number.

@@ -79,6 +79,9 @@ var (
 // certificate. The server also needs ServerCredentials.
 func (s *Source) ListenGRPC(l net.Listener, others Protocols, log *slog.Logger) *Listener {
 	protocols := append(slices.Sorted(maps.Keys(others)), GRPC, HTTP)
+	if s.peers != nil && s.peers.SecretFile == "" {
+		protocols = append(protocols, vouchedProtocol)
+	}
 	return listen(l, tlsHandshaker{s, tls.RequireAndVerifyClientCert, protocols}, others, log, HandshakeTimeout, handshakesMax)
 }
 
@@ -221,7 +224,11 @@ func (h tlsHandshaker) handshake(ctx context.Context, raw net.Conn) (net.Conn, s
 	if b.peers != nil {
 		b.restrictToMembers(ctx, config, raw.RemoteAddr())
 	}
-	return acceptTLS(ctx, raw, config)
+	conn, protocol, err := acceptTLS(ctx, raw, config)
+	if protocol == vouchedProtocol {
+		return h.acceptVouched(ctx, b, vouchedConn{conn, raw})
+	}
+	return conn, protocol, err
 }
 
 // serverConfig returns the configuration of one accepted connection.
