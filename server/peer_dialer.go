@@ -2,15 +2,18 @@ package server
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
 	"github.com/kiloraft/kiloraft/api"
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/dialer"
 	"github.com/kiloraft/kiloraft/internal/dialer/links"
@@ -32,13 +35,24 @@ type peerDialer struct {
 // pathInUse is a path until another one replaces it.
 type pathInUse struct {
 	links.Path
-	ctx context.Context
-	end context.CancelFunc
+	ctx    context.Context
+	end    context.CancelFunc
+	dialed atomic.Bool
 }
 
 func newPeerDialer(creds credentials.TransportCredentials) *peerDialer {
-	return &peerDialer{creds: creds, asker: router.NewGRPCDialer(creds, grpc.WithStreamInterceptor(asNode)),
-		paths: make(map[string]*pathInUse)}
+	asker := router.NewGRPCDialer(creds, grpc.WithStreamInterceptor(asNode), grpc.WithUnaryInterceptor(padQuestion))
+	return &peerDialer{creds: creds, asker: asker, paths: make(map[string]*pathInUse)}
+}
+
+// padQuestion gives the request of Ask its size. The bytes are random, because a VPN may compress packets.
+func padQuestion(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn,
+	invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
+	if q, ok := request.(*pb.InfoRequest); ok {
+		q.Padding = make([]byte, links.QuestionBytes)
+		_, _ = rand.Read(q.Padding) // it never fails
+	}
+	return invoke(ctx, method, request, reply, conn, options...)
 }
 
 // close ends the calls of Ask.
@@ -61,6 +75,9 @@ func (d *peerDialer) Use(p links.Path) {
 	}
 	d.paths[p.Address] = newPathInUse(p)
 }
+
+// Dialed implements links.Dialer.
+func (d *peerDialer) Dialed(address string) bool { return d.pathTo(address).dialed.Swap(false) }
 
 func newPathInUse(p links.Path) *pathInUse {
 	ctx, end := context.WithCancel(context.Background())
@@ -101,6 +118,7 @@ func (d *peerDialer) dialMessages(ctx context.Context, address string) (net.Conn
 func (d *peerDialer) dial(ctx context.Context, address string) (net.Conn, error) {
 	for {
 		path := d.pathTo(address)
+		path.dialed.Store(true)
 		conn, err := d.dialOn(ctx, path)
 		if err == nil || path.ctx.Err() == nil || ctx.Err() != nil {
 			return conn, err

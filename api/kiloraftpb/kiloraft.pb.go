@@ -285,6 +285,7 @@ func (*RefreshLimitsResponse) Descriptor() ([]byte, []int) {
 type InfoRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	MemberCall    *MemberCall            `protobuf:"bytes,1,opt,name=member_call,json=memberCall,proto3" json:"member_call,omitempty"` // only between nodes that were started by etcd's flags
+	Padding       []byte                 `protobuf:"bytes,2,opt,name=padding,proto3" json:"padding,omitempty"`                         // by which a node tests whether a path carries large packets
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -322,6 +323,13 @@ func (*InfoRequest) Descriptor() ([]byte, []int) {
 func (x *InfoRequest) GetMemberCall() *MemberCall {
 	if x != nil {
 		return x.MemberCall
+	}
+	return nil
+}
+
+func (x *InfoRequest) GetPadding() []byte {
+	if x != nil {
+		return x.Padding
 	}
 	return nil
 }
@@ -398,6 +406,7 @@ type InfoResponse struct {
 	Version              string                 `protobuf:"bytes,7,opt,name=version,proto3" json:"version,omitempty"`
 	Uninitialized        *Uninitialized         `protobuf:"bytes,8,opt,name=uninitialized,proto3" json:"uninitialized,omitempty"`                                              // instead of all others, from a node with an empty store
 	NewestClusterVersion uint32                 `protobuf:"varint,9,opt,name=newest_cluster_version,json=newestClusterVersion,proto3" json:"newest_cluster_version,omitempty"` // of the node's binary, also with an empty store; 0: version 1
+	Padding              []byte                 `protobuf:"bytes,10,opt,name=padding,proto3" json:"padding,omitempty"`                                                         // as long as that of the request, up to 10 KiB
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -493,6 +502,13 @@ func (x *InfoResponse) GetNewestClusterVersion() uint32 {
 		return x.NewestClusterVersion
 	}
 	return 0
+}
+
+func (x *InfoResponse) GetPadding() []byte {
+	if x != nil {
+		return x.Padding
+	}
+	return nil
 }
 
 // ClusterVersions are the cluster versions of a node. 0 stands for version 1.
@@ -11483,16 +11499,17 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\"\x17\n" +
 	"\x15RefreshPolicyResponse\"\x16\n" +
 	"\x14RefreshLimitsRequest\"\x17\n" +
-	"\x15RefreshLimitsResponse\"G\n" +
+	"\x15RefreshLimitsResponse\"a\n" +
 	"\vInfoRequest\x128\n" +
 	"\vmember_call\x18\x01 \x01(\v2\x17.kiloraft.v1.MemberCallR\n" +
-	"memberCall\"a\n" +
+	"memberCall\x12\x18\n" +
+	"\apadding\x18\x02 \x01(\fR\apadding\"a\n" +
 	"\n" +
 	"MemberCall\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1a\n" +
-	"\bmajority\x18\x03 \x01(\bR\bmajority\"\x81\x03\n" +
+	"\bmajority\x18\x03 \x01(\bR\bmajority\"\x9b\x03\n" +
 	"\fInfoResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x17\n" +
@@ -11503,7 +11520,9 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x05nodes\x18\x06 \x03(\v2\x18.kiloraft.v1.NodeAddressR\x05nodes\x12\x18\n" +
 	"\aversion\x18\a \x01(\tR\aversion\x12@\n" +
 	"\runinitialized\x18\b \x01(\v2\x1a.kiloraft.v1.UninitializedR\runinitialized\x124\n" +
-	"\x16newest_cluster_version\x18\t \x01(\rR\x14newestClusterVersion\"[\n" +
+	"\x16newest_cluster_version\x18\t \x01(\rR\x14newestClusterVersion\x12\x18\n" +
+	"\apadding\x18\n" +
+	" \x01(\fR\apadding\"[\n" +
 	"\x0fClusterVersions\x12\x16\n" +
 	"\x06newest\x18\x01 \x01(\rR\x06newest\x12\x18\n" +
 	"\aminimum\x18\x02 \x01(\rR\aminimum\x12\x16\n" +

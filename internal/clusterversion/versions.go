@@ -135,6 +135,7 @@ var All = []Entry{
 			"a store records the revision up to which all its replicas are closed",
 			"an answer to a request for support says whether its sender gets late answers, too",
 			"a store's record of the spans in quarantine; reports have their levels, which needs no finalization",
+			"padding in the call Info, and a protocol in ALPN by which a relay vouches; neither needs finalization",
 		},
 	},
 }

@@ -127,6 +127,8 @@ func (n *Node) counters(engine *diskFigures, host raftgroup.HostStats, peers tra
 			"Bytes of raft messages and snapshots received from other nodes."),
 		counter("peer_messages_dropped_total", peers.MessagesDropped,
 			"Raft messages that were refused, or lost with a connection."),
+		counter("link_detours_total", n.paths.detours(),
+			"Times that this node has moved its connections to another one onto a relay. It grows while a link flaps."),
 
 		counter("merges_total", merges, "Merges of two shards that placement has completed while it ran on this node."),
 		counter("merges_failed_total", mergesFailed,

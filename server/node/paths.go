@@ -62,6 +62,13 @@ func (p *paths) relayed() (count int) {
 	return count
 }
 
+func (p *paths) detours() uint64 {
+	if p.chooser == nil {
+		return 0
+	}
+	return p.chooser.Detours()
+}
+
 func (p *paths) describe(now time.Duration) (described []*pb.BrokenLink) {
 	for _, link := range p.broken() {
 		described = append(described, &pb.BrokenLink{Node: uint64(link.Node), Relay: uint64(link.Relay),

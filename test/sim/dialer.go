@@ -48,6 +48,7 @@ func (d *Dialer) lookUp(address string) *Node {
 
 // Open implements router.Dialer.
 func (d *Dialer) Open(address string, h router.StreamHandler) router.Stream {
+	d.net.noteDial(d.name, address)
 	c := &clientStream{dialer: d, net: d.net, clientName: d.name, env: d.env, trusted: d.trusted, address: address, handler: h}
 	c.toServer.stream, c.toClient.stream = c, c
 	d.net.streams = append(d.net.streams, c)
@@ -57,6 +58,7 @@ func (d *Dialer) Open(address string, h router.StreamHandler) router.Stream {
 
 // Info implements router.Dialer.
 func (d *Dialer) Info(address string, timeout time.Duration, finish func(router.Info, error)) {
+	d.net.noteDial(d.name, address)
 	lost := func() {
 		d.env.after(min(timeout, dialTimeout), "info", func() { finish(router.Info{}, errTimeout) })
 	}
@@ -226,7 +228,8 @@ func (q *frameQueue) deliverNext() {
 			return
 		}
 		f := q.frames[0]
-		if c.net.streamBlocked(c.clientName, c.server.node.Name) {
+		server := c.server.node.Name
+		if c.net.streamBlocked(c.clientName, server) || c.net.frameTooLarge(len(f.bytes), c.clientName, server) {
 			q.stalledFor += retryInterval
 			q.frames[0].arrivesAt = c.net.loop.now + retryInterval
 			if q.stalledFor > stallTimeout {

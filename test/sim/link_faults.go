@@ -9,10 +9,11 @@ import (
 // linkFault makes the link between two nodes bad in both directions. All traffic is on TCP. So a lost packet loses no frame: it
 // is sent again after a timeout, and holds up the frames behind it.
 type linkFault struct {
-	lossPerMille  int           // of packets
-	delay         time.Duration // of each packet
-	snapshotDelay time.Duration // of each frame of a snapshot, in addition
-	downUntil     time.Duration // all packets are lost until then
+	lossPerMille   int           // of packets
+	delay          time.Duration // of each packet
+	snapshotDelay  time.Duration // of each frame of a snapshot, in addition
+	downUntil      time.Duration // all packets are lost until then
+	packetBytesMax int           // larger packets never arrive; 0: no limit
 }
 
 // TCP's timeout doubles with each loss in a row. No stall outlasts retransmitMax by much: keep-alives end the connection.
@@ -32,14 +33,18 @@ func (n *Network) degrade(a, b string, f linkFault) {
 // isUniform reports whether no link has a fault or a distance.
 func (n *Network) isUniform() bool { return n.linkFaults == nil && n.distances == nil }
 
+// hops returns the links of a path.
+func (n *Network) hops(source string, p links.Path, target string) []link {
+	if relay := n.nodeAt(p.RelayAddress); p.Relay != 0 && relay != nil {
+		return []link{{source, relay.Name}, {relay.Name, target}}
+	}
+	return []link{{source, target}}
+}
+
 // lag returns what distances and the faults of links add to one packet on a path, in either direction: their delay, and
 // the time until a retransmission gets through. Without loss it draws no random number.
 func (n *Network) lag(source string, p links.Path, target string) (delay, retransmit time.Duration) {
-	hops := []link{{source, target}}
-	if relay := n.nodeAt(p.RelayAddress); p.Relay != 0 && relay != nil {
-		hops = []link{{source, relay.Name}, {relay.Name, target}}
-	}
-	for _, hop := range hops {
+	for _, hop := range n.hops(source, p, target) {
 		f := n.linkFaults[hop]
 		delay += f.delay + n.distances[hop]
 		for timeout := retransmitMin; n.loop.now+retransmit < f.downUntil; timeout *= 2 {
@@ -76,6 +81,7 @@ func (n *Network) exchangeLag(packets int, source, target string) time.Duration 
 type flow struct {
 	stalledUntil time.Duration // by a retransmission
 	lastArrival  time.Duration // see keepOrder
+	stuckUntil   time.Duration // see peerFrameStuck
 }
 
 // frameLag returns the lag of the next frame of a flow, on a connection that source has opened to target.

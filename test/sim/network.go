@@ -72,6 +72,7 @@ func (n *Network) fate(d transporttest.Delivery) transporttest.Outcome {
 	if n.path(sourceName, targetName).Relay != 0 {
 		blocked = n.streamBlocked(sourceName, targetName)
 	}
+	blocked = blocked || n.peerFrameStuck(d.Bytes, sourceName, targetName, d.Snapshot)
 	if blocked || n.loop.chance(n.faults.DropPerMille) {
 		if !blocked {
 			n.injected[DropFrames]++

@@ -9,8 +9,9 @@ import (
 // relays is the links.Dialer of one incarnation of a node. The node's own code chooses the paths. The Network lets what the node
 // sends on a relayed one pass if both hops are open and the relay runs.
 type relays struct {
-	node  *Node
-	paths map[string]links.Path // by address
+	node   *Node
+	paths  map[string]links.Path // by address
+	dialed map[string]bool       // by address
 }
 
 // linksDialer returns the node.Config.Links of a new incarnation.
@@ -18,7 +19,7 @@ func (n *Node) linksDialer() links.Dialer {
 	if !n.cluster.hasRelays {
 		return nil
 	}
-	n.relays = &relays{node: n, paths: make(map[string]links.Path)}
+	n.relays = &relays{node: n, paths: make(map[string]links.Path), dialed: make(map[string]bool)}
 	return n.relays
 }
 
@@ -29,7 +30,8 @@ const askRoundTrips = 4
 func (r *relays) Ask(p links.Path, timeout time.Duration, done func(answered bool)) {
 	net := r.node.cluster.net
 	target := net.nodeAt(p.Address)
-	if target == nil || target.ID != p.Node || !net.runs(target) || !net.pathOpen(r.node.Name, p, target.Name) {
+	if target == nil || target.ID != p.Node || !net.runs(target) || !net.pathOpen(r.node.Name, p, target.Name) ||
+		net.tooLarge(links.QuestionBytes, r.node.Name, p, target.Name) {
 		r.node.env.after(timeout, "ask on a path: timeout", func() { done(false) })
 		return
 	}
@@ -51,6 +53,19 @@ func (r *relays) Use(p links.Path) {
 		if c.env == r.node.env && c.address == p.Address {
 			c.disconnect(errReset)
 		}
+	}
+}
+
+// Dialed implements links.Dialer.
+func (r *relays) Dialed(address string) bool {
+	defer delete(r.dialed, address)
+	return r.dialed[address]
+}
+
+// noteDial records a new connection for Dialed, if source is a node.
+func (n *Network) noteDial(source, address string) {
+	if node := n.findNode(func(node *Node) bool { return node.Name == source }); node != nil && node.relays != nil {
+		node.relays.dialed[address] = true
 	}
 }
 

@@ -21,6 +21,10 @@ const (
 	silenceMax = 2 * time.Second
 )
 
+// QuestionBytes is the size of a question of Dialer.Ask, and of its answer. It is more than a jumbo frame, and less
+// than TCP's initial window.
+const QuestionBytes = 10 << 10
+
 // Path is a way to a node.
 type Path struct {
 	Node         shard.NodeID
@@ -34,10 +38,12 @@ func (p Path) direct() Path { return Path{Node: p.Node, Address: p.Address} }
 // Dialer makes a node's connections. Its methods do not block.
 type Dialer interface {
 	// Ask opens a connection on a path, and closes it again. It calls done once, from any goroutine: with true if the path's
-	// node has answered within the timeout.
+	// node has answered within the timeout. QuestionBytes travel in each direction.
 	Ask(p Path, timeout time.Duration, done func(answered bool))
 	// Use ends all connections to p.Address. Later ones take p.
 	Use(p Path)
+	// Dialed reports whether a connection to an address was begun since the last call, other than by Ask.
+	Dialed(address string) bool
 }
 
 // Peer is another node of the cluster.
@@ -67,9 +73,11 @@ type Config struct {
 
 // Chooser chooses the path to each peer.
 type Chooser struct {
-	cfg    Config
-	links  map[shard.NodeID]*link
-	broken atomic.Pointer[[]Broken]
+	cfg       Config
+	links     map[shard.NodeID]*link
+	broken    atomic.Pointer[[]Broken]
+	detours   atomic.Uint64
+	allSilent bool // at the last Update
 }
 
 // link is what a Chooser knows of the way to one peer.
@@ -81,8 +89,9 @@ type link struct {
 	answerAt  time.Duration // when the peer was last seen to answer probes
 	directAt  time.Duration // the same, on the direct path
 
-	asking bool // a trial runs, or a question on the direct path
-	askAt  time.Duration
+	asking  bool // a trial runs, or a question on the direct path
+	askAt   time.Duration
+	suspect bool // the present path has failed a question, and no trial has begun since
 	// Of the last trials: their outcome, and how many in a row had it.
 	outcome outcome
 	streak  int
@@ -100,19 +109,26 @@ func NewChooser(cfg Config) *Chooser {
 // Broken returns the links that were broken at the last Update, in the order of their nodes. It is safe for concurrent use.
 func (c *Chooser) Broken() []Broken { return *c.broken.Load() }
 
+// Detours returns how often a path through a relay was taken. It is safe for concurrent use.
+func (c *Chooser) Detours() uint64 { return c.detours.Load() }
+
 // Update is called on Config.Queue after each interval of probes, with all other nodes.
 func (c *Chooser) Update(peers []Peer) {
 	now := c.cfg.Env.Now()
 	c.follow(peers, now)
+	c.allSilent = !slices.ContainsFunc(peers, func(p Peer) bool { return !p.Silent })
 	var broken []Broken
 	for _, l := range c.sortedLinks() {
 		relayed := l.path.Relay != 0
 		if relayed || now-l.answerAt >= silenceMax {
 			broken = append(broken, Broken{Node: l.peer.Node, Relay: l.path.Relay, Since: l.directAt})
 		}
+		if !l.peer.Silent {
+			c.askIfDialed(l)
+		}
 		switch {
 		case l.asking || now < l.askAt:
-		case l.peer.Silent:
+		case l.peer.Silent || l.suspect:
 			c.beginTrial(l, c.alternatives(l)...)
 		case relayed:
 			c.askDirect(l)
@@ -172,6 +188,20 @@ func (c *Chooser) ask(l *link, p Path, done func(answered bool)) {
 	})
 }
 
+// askIfDialed tests the present path after a new connection, which may replace one that is stuck.
+func (c *Chooser) askIfDialed(l *link) {
+	path := l.path
+	dialed := c.cfg.Dialer.Dialed(path.Address)
+	if !dialed {
+		return
+	}
+	c.ask(l, path, func(answered bool) {
+		if l.path == path {
+			l.suspect = !answered
+		}
+	})
+}
+
 // askDirect asks a relayed peer on the direct path, and returns to that when it has answered for long enough.
 func (c *Chooser) askDirect(l *link) {
 	// Updates are not punctual. With the whole interval, some questions would wait for one more.
@@ -196,6 +226,7 @@ const directAgain = "a node answers directly again, and its connections are not 
 func (c *Chooser) use(l *link, p Path) {
 	now := c.cfg.Env.Now()
 	l.path, l.changedAt, l.askAt, l.streak, l.returnAt = p, now, now+retryMin, 0, 0
+	l.suspect = false
 	c.cfg.Dialer.Use(p)
 }
 

@@ -16,11 +16,13 @@ type network struct {
 	chooser *Chooser
 	peers   []Peer
 	// delay says when a new connection to node 2 answers through a relay, or directly for 0.
-	delay func(relay shard.NodeID) time.Duration
-	stuck bool // the open connections are silent
-	path  Path
-	uses  int
-	asked []Path
+	delay  func(relay shard.NodeID) time.Duration
+	stuck  bool // the open connections are silent
+	dialed bool
+	narrow bool // probes pass where questions do not
+	path   Path
+	uses   int
+	asked  []Path
 }
 
 const (
@@ -42,6 +44,10 @@ func newNetwork(localities ...shard.Locality) *network {
 }
 
 func (n *network) Ask(p Path, timeout time.Duration, done func(bool)) {
+	if p.Node != 2 {
+		done(false)
+		return
+	}
 	n.asked = append(n.asked, p)
 	d := n.delay(p.Relay)
 	n.After(min(d, timeout), func() { done(d != refused && d < timeout) })
@@ -49,11 +55,18 @@ func (n *network) Ask(p Path, timeout time.Duration, done func(bool)) {
 
 func (n *network) Use(p Path) { n.path, n.uses, n.stuck = p, n.uses+1, false }
 
+func (n *network) Dialed(address string) (dialed bool) {
+	if address == n.peers[0].Address {
+		dialed, n.dialed = n.dialed, false
+	}
+	return dialed
+}
+
 func (n *network) pass(d time.Duration) {
 	for range d / tick {
 		n.Advance(tick)
 		delay := n.delay(n.path.Relay)
-		n.peers[0].Silent = n.stuck || delay == refused || delay > tick
+		n.peers[0].Silent = n.stuck || delay == refused || (delay > tick && !n.narrow)
 		n.chooser.Update(n.peers)
 	}
 }
@@ -159,4 +172,33 @@ func TestPathOfANodeThatMovesIsForgotten(t *testing.T) {
 	n.peers[0].Address = "moved"
 	n.only(never, 0, 3)
 	n.expect(t, time.Second, 0, 2)
+}
+
+func TestPathThatCarriesOnlyProbesIsLeft(t *testing.T) {
+	n := newNetwork("", "", "")
+	n.narrow, n.dialed = true, true
+	if n.expect(t, time.Minute, 0, 0); len(n.asked) != 1 {
+		t.Errorf("after a dial on a good path, asked on %v", n.asked)
+	}
+	n.only(never) // no path is better, so the connections stay
+	n.dialed = true
+	n.expect(t, time.Minute, 0, 0)
+	n.only(never, 3)
+	n.dialed = true
+	n.expect(t, 4*time.Second, 3, 1)
+	if n.expect(t, 10*time.Minute, 3, 1); n.chooser.Detours() != 1 {
+		t.Errorf("%d detours are counted", n.chooser.Detours())
+	}
+}
+
+func TestFaultsOfAllLinksLengthenNoPause(t *testing.T) {
+	n := newNetwork("", "", "")
+	for i := range 6 {
+		n.only(never)
+		n.stuck, n.peers[1].Silent = true, true
+		n.pass(3 * time.Second)
+		n.only(never, 0, 3)
+		n.peers[1].Silent = false
+		n.expect(t, 4*time.Second, 0, i+1)
+	}
 }

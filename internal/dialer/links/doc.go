@@ -21,10 +21,20 @@
 //
 // Relays are peers that answer on a direct path, and they dial directly, so a path has one relay at most.
 //
+// # Large packets
+//
+// A link with a wrong MTU passes handshakes and probes, and stalls each connection at its first full packet. So every
+// question and its answer have QuestionBytes. Probes notice a stall only on their own connection. But the user of any
+// other one dials again, to replace it or to check the peer. So a dial is followed by one question on the present path,
+// and by a trial if that fails. An idle link costs nothing.
+//
+// Probes stay small. If no path carries large packets, large probes would stall connections that still work.
+//
 // # Returning
 //
 // The direct path is tried once a second, and taken again when it has answered for 10 s. Every change of a path ends the
 // connections to the peer, and the snapshots on them. So that time doubles while changes follow each other closely.
+// While no peer answers on any path, that time and the pause between trials go back to their minimum.
 //
 // # Safety
 //

@@ -30,7 +30,7 @@ const (
 	unanswered // on every path
 )
 
-// trial is a race between the present path to a silent peer and others.
+// trial is a race between the present path to a peer and others.
 type trial struct {
 	chooser *Chooser
 	link    *link
@@ -43,7 +43,7 @@ type trial struct {
 func (c *Chooser) beginTrial(l *link, others ...Path) {
 	paths := append([]Path{l.path}, others...)
 	t := &trial{chooser: c, link: l, waiting: len(paths)}
-	l.asking = true
+	l.asking, l.suspect = true, false
 	for _, p := range paths {
 		c.ask(l, p, func(answered bool) { t.record(p, answered) })
 	}
@@ -123,6 +123,9 @@ func (t *trial) end(o outcome) {
 	now := c.cfg.Env.Now()
 	l.asking, l.askAt = false, now+retry.Backoff{Min: retryMin, Max: retryMax}.Pause(l.streak)
 	l.streak++
+	if o == unanswered && c.allSilent {
+		l.hold, l.askAt = 0, now+retryMin // a fault of all links says nothing against this one
+	}
 	switch {
 	case o == lost && l.streak == 1:
 		c.beginTrial(l, t.rival)
@@ -145,6 +148,7 @@ func (c *Chooser) leavePath(l *link, p Path) {
 		return
 	}
 	l.noteFailure(c.cfg.Env.Now())
+	c.detours.Add(1)
 	c.use(l, p)
 	c.cfg.Logger.Warn("the link to a node is broken, so another node relays the connections to it", "peer", p.Node,
 		"address", p.Address, "relay", p.Relay)

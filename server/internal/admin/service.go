@@ -8,6 +8,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/dialer/links"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/internal/history"
@@ -97,8 +98,10 @@ func New(cfg Config) *Service {
 }
 
 // Info says who the node is.
-func (s *Service) Info(context.Context, *pb.InfoRequest) (*pb.InfoResponse, error) {
-	return s.cfg.Info(), nil
+func (s *Service) Info(_ context.Context, q *pb.InfoRequest) (*pb.InfoResponse, error) {
+	info := s.cfg.Info()
+	info.Padding = q.GetPadding()[:min(len(q.GetPadding()), links.QuestionBytes)]
+	return info, nil
 }
 
 // Init refuses: the node has a cluster.

@@ -1,0 +1,39 @@
+package sim
+
+import (
+	"slices"
+
+	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/dialer/links"
+)
+
+// tooLarge reports whether a link of a path drops the packets of a frame.
+func (n *Network) tooLarge(bytes int, source string, p links.Path, target string) bool {
+	return n.linkFaults != nil && slices.ContainsFunc(n.hops(source, p, target), func(hop link) bool {
+		limit := n.linkFaults[hop].packetBytesMax
+		return limit > 0 && bytes > limit
+	})
+}
+
+// frameTooLarge is tooLarge on the path that source takes now.
+func (n *Network) frameTooLarge(bytes int, source, target string) bool {
+	return n.linkFaults != nil && n.tooLarge(bytes, source, n.path(source, target), target)
+}
+
+// peerFrameStuck reports whether a frame of raft's transport is too large, or behind one that is. All these are lost
+// when TCP gives the connection up. Snapshots have another connection, which the next one dials again.
+func (n *Network) peerFrameStuck(bytes int, source, target string, snapshot bool) bool {
+	direction := link{source, target}
+	f := n.peerFlows[direction]
+	switch {
+	case !snapshot && n.loop.now < f.stuckUntil:
+	case !n.frameTooLarge(bytes, source, target):
+		return false
+	case snapshot:
+		n.noteDial(source, n.cluster.nodeNamed(target).Address)
+	default:
+		f.stuckUntil = n.loop.now + api.UnacknowledgedMax
+		n.peerFlows[direction] = f
+	}
+	return true
+}
