@@ -12,11 +12,12 @@ const textChunkBytes = 64 << 10
 
 // NewTextReader is DecodeText for a file of any size. The first 64 KiB show its encoding and its line ends. An error is
 // returned by every later Read, too.
-func NewTextReader(file io.Reader) io.Reader {
-	return &textReader{in: bufio.NewReaderSize(file, textChunkBytes)}
+func NewTextReader(file io.Reader) *TextReader {
+	return &TextReader{in: bufio.NewReaderSize(file, textChunkBytes)}
 }
 
-type textReader struct {
+// TextReader is the text of a file.
+type TextReader struct {
 	in       *bufio.Reader
 	begun    bool
 	order    binary.ByteOrder // nil: not UTF-16
@@ -25,7 +26,11 @@ type textReader struct {
 	err      error
 }
 
-func (r *textReader) Read(p []byte) (int, error) {
+// EndsInCR reports whether the file's lines end in CR, so that each CR becomes LF. The first Read decides it.
+func (r *TextReader) EndsInCR() bool { return r.endsInCR }
+
+// Read implements io.Reader.
+func (r *TextReader) Read(p []byte) (int, error) {
 	for len(r.text) == 0 {
 		if r.err != nil {
 			return 0, r.err
@@ -37,7 +42,7 @@ func (r *textReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-func (r *textReader) decodeChunk() {
+func (r *TextReader) decodeChunk() {
 	r.text, r.err = r.in.Peek(textChunkBytes)
 	if !r.begun {
 		r.order = utf16Order(r.text)

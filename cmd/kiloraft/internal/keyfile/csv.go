@@ -22,6 +22,9 @@ const titleLinesMax = 20
 // formulaSigns are the characters with which a formula begins.
 const formulaSigns = "=+-@＝＋－＠"
 
+// exportedHeader is the first line of an export.
+const exportedHeader = keyField + "," + valueField + "," + base64Field + "\n"
+
 var errNoHeader = errors.New("the file is neither JSON nor CSV with a header; begin it with the line key,value")
 
 // CSVWriter writes a header, and then records. The caller flushes it.
@@ -97,6 +100,7 @@ func unprotect(cell string) string {
 // header describes the rows of a file.
 type header struct {
 	names     []string // by nameOf
+	origin    origin
 	separator rune
 	spaced    bool // a blank follows each separator, and is no part of the cell
 }
@@ -122,7 +126,7 @@ func readCSV(s *source) error {
 		case h.isFiller(row):
 			continue
 		}
-		record, err := h.convert(row)
+		record, err := h.convert(row, s)
 		line, _ := rows.FieldPos(0)
 		record.Line = above + line
 		if err := s.yield(record, err); err != nil {
@@ -156,9 +160,16 @@ func findHeader(text *bufio.Reader) (*header, error) {
 func headerOf(line string, separator rune) *header {
 	h := &header{separator: separator}
 	h.spaced = separator != '\t' && strings.Count(line, string(separator)+" ") == strings.Count(line, string(separator))
-	row, _ := h.newReader(strings.NewReader(line)).Read()
+	row, err := h.newReader(strings.NewReader(line)).Read()
+	if err == errTooWide {
+		return nil
+	}
 	for _, cell := range row {
 		h.names = append(h.names, nameOf(cell))
+		h.origin = max(h.origin, originOf(nameOf(cell)))
+	}
+	if line == exportedHeader {
+		h.origin = exported
 	}
 	hasValues := slices.Contains(h.names, valueField) || slices.Contains(h.names, base64Field)
 	if !hasValues || !slices.Contains(h.names, keyField) {
@@ -185,8 +196,8 @@ func (h *header) check() error {
 	return nil
 }
 
-func (h *header) newReader(text io.Reader) *csv.Reader {
-	r := csv.NewReader(text)
+func (h *header) newReader(text io.ByteScanner) *csv.Reader {
+	r := csv.NewReader(&csvFilter{in: text, separator: byte(h.separator)})
 	r.Comma, r.TrimLeadingSpace, r.FieldsPerRecord, r.ReuseRecord = h.separator, h.spaced, -1, true
 	return r
 }
@@ -204,10 +215,10 @@ func (h *header) isFiller(row []string) bool {
 
 func isFilled(cell string) bool { return cell != "" }
 
-func (h *header) convert(row []string) (r Record, err error) {
+func (h *header) convert(row []string, s *source) (r Record, err error) {
 	cell := func(name string) (text string, present bool) {
 		if i := slices.Index(h.names, name); i >= 0 && i < len(row) {
-			return unprotect(row[i]), true
+			return row[i], true
 		}
 		return "", false
 	}
@@ -224,13 +235,17 @@ func (h *header) convert(row []string) (r Record, err error) {
 		return r, errNotUTF8
 	case value != "" && encoded != "":
 		return r, errTwoValues
-	case encoded != "":
-		r.Value, err = fromBase64(base64Field, encoded)
-	default:
-		r.Value = []byte(value)
+	case s.endsInCR && s.Escapes != Kiloraft && strings.Contains(key+value, "\n"):
+		return r, errors.New("lines end in CR, also in a cell; end them in LF, or give --escapes kiloraft to store LF")
 	}
-	if err == nil {
-		r.Key, err = shard.ParseUserKey(key)
+	if key, err = s.cell(key, h.origin); err != nil {
+		return r, err
 	}
-	return r, err
+	if encoded != "" {
+		return s.convertEncoded(key, base64Field, unprotect(encoded), h.origin)
+	}
+	if value, err = s.cell(value, h.origin); err != nil {
+		return r, err
+	}
+	return s.convert(key, value, h.origin)
 }

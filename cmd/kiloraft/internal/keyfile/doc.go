@@ -1,12 +1,13 @@
 // Package keyfile reads and writes the files of `kv export` and `kv import`, one record at a time.
 //
-// Invariant: Read returns every byte that was exported. A text that could mean two things is an error that names
-// its line.
+// Invariant: Read returns every byte that was exported, by Kiloraft or by another program. A text that could mean two
+// things is an error that names its line, and the flag that decides (Options).
 //
 // # JSON
 //
 // A record is an object with "key", and "value" or "value_base64". A file has one on each line, or arrays of them, or
-// the answers of `etcdctl get -w json`, in which both key and value are base64. Other fields are ignored.
+// the answers of `etcdctl get -w json`, in which both key and value are base64. Other fields show only who has
+// written the file (origin).
 //
 // # CSV
 //
@@ -15,5 +16,6 @@
 // spreadsheet would run as a formula gets a ' in front. If a formula follows a semicolon, a tab or a line end, a value
 // is in value_base64, and a key has \x3b for its semicolons.
 //
-// In both formats keys are written as on the command line (shard.FormatUserKey).
+// In both formats an export writes keys as on the command line (shard.FormatUserKey). Read undoes that and the ' by
+// itself only in an export, which it knows by its fields or by its exact header.
 package keyfile

@@ -2,14 +2,13 @@ package keyfile
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
 	"unicode/utf8"
-
-	"github.com/kiloraft/kiloraft/shard"
 )
 
 // jsonReader walks the arrays and objects of a file token by token, because one of them may be the whole file.
@@ -18,8 +17,12 @@ type jsonReader struct {
 	decoder *json.Decoder
 }
 
-// object has the fields of a record that count, as JSON.
-type object map[string]json.RawMessage
+// object is a record as JSON.
+type object struct {
+	fields map[string]json.RawMessage // those that count
+	origin origin
+	line   int
+}
 
 var errNoRecord = errors.New(`expected an object like {"key": "a", "value": "b"}`)
 
@@ -32,9 +35,9 @@ func readJSON(s *source) error {
 			return nil
 		case err != nil:
 		case first == json.Delim('['):
-			err = r.readElements(object.native)
+			err = r.readElements(r.takeRecord)
 		case first == json.Delim('{'):
-			err = r.readObject(object.native, true)
+			err = r.readObject(r.takeRecord, true)
 		default:
 			err = errNoRecord
 		}
@@ -48,12 +51,12 @@ func readJSON(s *source) error {
 }
 
 // readElements reads the records of an array, after its opening bracket.
-func (r jsonReader) readElements(convert func(object) (Record, error)) error {
+func (r jsonReader) readElements(take func(object) error) error {
 	for r.decoder.More() {
 		if err := r.expect('{'); err != nil {
 			return err
 		}
-		if err := r.readObject(convert, false); err != nil {
+		if err := r.readObject(take, false); err != nil {
 			return err
 		}
 	}
@@ -61,8 +64,8 @@ func (r jsonReader) readElements(convert func(object) (Record, error)) error {
 }
 
 // readObject reads a record, after its opening brace. An outermost object may also be an answer of etcdctl.
-func (r jsonReader) readObject(convert func(object) (Record, error), outermost bool) error {
-	line, fields, isAnswer := r.line, object{}, false
+func (r jsonReader) readObject(take func(object) error, outermost bool) error {
+	o, isAnswer := object{fields: map[string]json.RawMessage{}, line: r.line}, false
 	for r.decoder.More() {
 		token, err := r.decoder.Token()
 		if err != nil {
@@ -73,38 +76,33 @@ func (r jsonReader) readObject(convert func(object) (Record, error), outermost b
 		if outermost && name == "kvs" {
 			err = r.readAnswer()
 		} else {
-			err = r.readField(fields, name)
+			err = r.readField(&o, name)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	if err := r.expect('}'); err != nil || (isAnswer && len(fields) == 0) {
+	if err := r.expect('}'); err != nil || (isAnswer && len(o.fields) == 0) {
 		return err
 	}
-	record, err := convert(fields)
-	record.Line, record.Leased = line, fields.has(leaseField) && string(fields[leaseField]) != "0"
-	return r.yield(record, err)
+	return take(o)
 }
 
-func (r jsonReader) readAnswer() error {
-	if err := r.expect('['); err != nil {
-		return err
-	}
-	return r.readElements(object.ofEtcd)
-}
-
-func (r jsonReader) readField(fields object, name string) error {
+func (r jsonReader) readField(o *object, name string) error {
 	var raw json.RawMessage
 	if err := r.decoder.Decode(&raw); err != nil {
 		return err
 	}
 	switch name {
+	case "revision":
+		o.origin = max(o.origin, exported)
 	case keyField, valueField, base64Field, leaseField:
-		if fields[name] != nil {
+		if o.fields[name] != nil {
 			return fmt.Errorf("an object has %q twice", name)
 		}
-		fields[name] = raw
+		o.fields[name] = raw
+	default:
+		o.origin = max(o.origin, originOf(name))
 	}
 	return nil
 }
@@ -117,11 +115,13 @@ func (r jsonReader) expect(delimiter json.Delim) error {
 	return err
 }
 
-func (o object) has(name string) bool { return o[name] != nil && string(o[name]) != "null" }
+func (o object) has(name string) bool {
+	return o.fields[name] != nil && string(o.fields[name]) != "null"
+}
 
 // text returns a string, or "" for a missing one. Package json would replace what is no character.
 func (o object) text(name string) (text string, err error) {
-	raw := o[name]
+	raw := o.fields[name]
 	switch {
 	case !o.has(name):
 		return "", nil
@@ -138,42 +138,36 @@ func (o object) text(name string) (text string, err error) {
 	return text, nil
 }
 
-func (o object) base64(name string) ([]byte, error) {
-	text, err := o.text(name)
-	if err != nil {
-		return nil, err
-	}
-	return fromBase64(name, text)
+// takeRecord passes on an object that is no part of an answer of etcdctl.
+func (r jsonReader) takeRecord(o object) error {
+	record, err := o.record(&r.converter)
+	return r.yield(o.annotate(record), err)
 }
 
-// native converts a record of `kv export` or `kv scan`.
-func (o object) native() (r Record, err error) {
-	if !o.has(keyField) {
-		return r, errNoRecord
+func (o object) record(c *converter) (Record, error) {
+	field := valueField
+	if o.has(base64Field) {
+		field = base64Field
 	}
-	text, err := o.text(keyField)
-	if err == nil {
-		r.Key, err = shard.ParseUserKey(text)
-	}
-	switch {
+	key, keyErr := o.text(keyField)
+	value, valueErr := o.text(field)
+	switch err := cmp.Or(keyErr, valueErr); {
+	case !o.has(keyField):
+		return Record{}, errNoRecord
 	case err != nil:
+		return Record{}, err
 	case o.has(valueField) && o.has(base64Field):
-		err = errTwoValues
+		return Record{}, errTwoValues
 	case o.has(base64Field):
-		r.Value, err = o.base64(base64Field)
-	case o.has(valueField):
-		text, err = o.text(valueField)
-		r.Value = []byte(text)
-	default:
-		err = errors.New(`the value is missing, as after --keys-only; an empty one is "value": ""`)
+		return c.convertEncoded(key, field, value, o.origin)
+	case !o.has(valueField) && !c.EmptyValues:
+		return Record{}, errNoValue
 	}
-	return r, err
+	return c.convert(key, value, o.origin)
 }
 
-// ofEtcd converts a record of etcdctl, which leaves an empty value out.
-func (o object) ofEtcd() (r Record, err error) {
-	if r.Key, err = o.base64(keyField); err == nil {
-		r.Value, err = o.base64(valueField)
-	}
-	return r, err
+// annotate gives a record the object's line and lease.
+func (o object) annotate(r Record) Record {
+	r.Line, r.Leased = o.line, o.has(leaseField) && string(o.fields[leaseField]) != "0"
+	return r
 }

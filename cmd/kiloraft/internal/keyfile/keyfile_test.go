@@ -14,9 +14,11 @@ import (
 )
 
 // readText returns the records of a file as line:key=value, and its error.
-func readText(text string) (string, error) {
+func readText(text string) (string, error) { return readWith(text, Options{}) }
+
+func readWith(text string, options Options) (string, error) {
 	var records []string
-	err := Read(strings.NewReader(text), func(r Record) error {
+	err := Read(strings.NewReader(text), options, func(r Record) error {
 		records = append(records, fmt.Sprintf("%d:%s=%s", r.Line, r.Key, r.Value))
 		return nil
 	})
@@ -44,7 +46,7 @@ func TestReadsFilesAsTheyAreSaved(t *testing.T) {
 		"key, value\na, \"1, 2\"\n":                                                       "2:a=1, 2",
 		"key,value\n a, 1 \nkey,value\n":                                                  "2: a= 1  3:key=value",
 		"key,value,value_base64\na,1\nkey,value,value_base64\nb,,Mg==":                    "2:a=1 4:b=2",
-		"key,value\n'=a,''-1\n'b,-2":                                                      "2:=a='-1 3:'b=-2",
+		"key,value,value_base64\n'=a,''-1\n'b,-2":                                         "2:=a='-1 3:'b=-2",
 		"\xff\xfek\x00e\x00y\x00\t\x00v\x00a\x00l\x00u\x00e\x00\n\x00a\x00\t\x00\xe4\x00": "2:a=ä",
 	} {
 		if got, err := readText(text); got != want || err != nil {
@@ -63,7 +65,7 @@ func TestNamesTheBadLine(t *testing.T) {
 		{good + `{"key":"b","key":"c","value":""}`, "1:a=1", `line 2: an object has "key" twice`},
 		{good + `{"key":"b","value":"","value_base64":""}`, "1:a=1", "line 2: there is both"},
 		{good + `{"key":"b","value_base64":"!"}`, "1:a=1", "line 2: value_base64: illegal base64"},
-		{good + `{"key":"b\\n","value":""}`, "1:a=1", "a backslash is written"},
+		{good + `{"key":"b\\n","value":"","revision":1}`, "1:a=1", "a backslash is written"},
 		{good + `{"key":"b","value":"\udc80"}`, "1:a=1", "line 2: the value has half of a surrogate pair"},
 		{good + "{\"key\":\"b\",\"value\":\"\xe4\"}", "1:a=1", "line 2: the text is not UTF-8"},
 		{good + "\n{key: 1}\n" + good, "1:a=1", "line 3: invalid character 'k'"},
@@ -96,7 +98,7 @@ func TestEndsWithAnEndlessOrBrokenFile(t *testing.T) {
 	broken := errors.New("broken")
 	for _, start := range []string{`{"key":"`, "key,value\na,cut"} {
 		for rest, want := range map[io.Reader]error{endless{}: errTooLong, iotest.ErrReader(broken): broken} {
-			err := Read(io.MultiReader(strings.NewReader(start), rest), func(r Record) error {
+			err := Read(io.MultiReader(strings.NewReader(start), rest), Options{}, func(r Record) error {
 				return fmt.Errorf("a record of %d bytes", len(r.Value))
 			})
 			if !errors.Is(err, want) {
@@ -149,7 +151,7 @@ func FuzzRead(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		line := 1
-		err := Read(strings.NewReader(text), func(r Record) error {
+		err := Read(strings.NewReader(text), Options{}, func(r Record) error {
 			if r.Line < line || r.check() != nil {
 				t.Errorf("after line %d comes %+v", line, r)
 			}

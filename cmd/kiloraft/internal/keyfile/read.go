@@ -19,9 +19,11 @@ var errTooLong = fmt.Errorf("a record is longer than %s; is a closing quote miss
 
 // Read calls take for each record of a file, until take or the file has an error. The latter is a LineError. The content
 // shows the format.
-func Read(file io.Reader, take func(Record) error) error {
-	s := &source{in: bufio.NewReaderSize(input.NewTextReader(file), 64<<10), take: take, atLineStart: true}
+func Read(file io.Reader, options Options, take func(Record) error) error {
+	decoded := input.NewTextReader(file)
+	s := &source{in: bufio.NewReaderSize(decoded, 64<<10), take: take, atLineStart: true}
 	start, _ := s.in.Peek(s.in.Size()) // an error comes again
+	s.Options, s.endsInCR = options, decoded.EndsInCR()
 	var err error
 	switch text := bytes.TrimSpace(start); {
 	case bytes.HasPrefix(start, []byte("PK\x03\x04")), bytes.HasPrefix(start, []byte("\xd0\xcf\x11\xe0")):
@@ -49,8 +51,10 @@ type source struct {
 	rest        []byte // of the last line, or of the part of it that fits the buffer
 	line        int
 	atLineStart bool
-	recordBytes int // read since the last record
+	recordBytes int  // read since the last record
+	endsInCR    bool // each CR has become LF
 
+	converter
 	take    func(Record) error
 	refusal error // of take
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -32,6 +33,7 @@ type kvImport struct {
 	in   io.Reader
 	done importedKeys
 
+	options   keyfile.Options
 	converted bool // from an encoding, whose decoder replaces the bytes that it does not know
 	window    int  // puts that are sent at once
 }
@@ -46,6 +48,7 @@ type importedKeys struct {
 
 func kvImportCommand(cc *cli.Context) *cobra.Command {
 	var encoding string
+	var options keyfile.Options
 	var dryRun *bool
 	cmd := &cobra.Command{
 		Use:   "import FILE",
@@ -58,7 +61,10 @@ func kvImportCommand(cc *cli.Context) *cobra.Command {
   etcdctl get --prefix /config/ -w json | kiloraft kv import -`,
 		Args: cli.ArgumentNames(1, "FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			m := &kvImport{Context: cc, name: "standard input", in: cc.Stdin, window: 1}
+			if err := checkImportOptions(options); err != nil {
+				return err
+			}
+			m := &kvImport{Context: cc, name: "standard input", in: cc.Stdin, options: options, window: 1}
 			m.done.DryRun = *dryRun
 			if args[0] != "-" {
 				f, err := os.Open(cc.Path(args[0]))
@@ -79,8 +85,24 @@ func kvImportCommand(cc *cli.Context) *cobra.Command {
 	}
 	cmd.Flags().Var(cli.WordFlag(&encoding), "encoding",
 		"`NAME` of the file's encoding, like windows-1252; UTF-8 and UTF-16 are recognized")
+	cmd.Flags().Var(cli.WordFlag(&options.Base64), "base64",
+		"`WHICH` of key and value are base64: none, values (Consul) or all; a file that leaves it open is refused")
+	cmd.Flags().Var(cli.WordFlag(&options.Escapes), "escapes",
+		"`KIND` of escapes: none, or kiloraft for those of an export; a file that leaves it open is refused")
+	cmd.Flags().BoolVar(&options.EmptyValues, "empty-values", false,
+		"store an empty value for a JSON object that has none")
 	dryRun = cli.AddDryRunFlag(cmd)
 	return cmd
+}
+
+func checkImportOptions(o keyfile.Options) error {
+	switch {
+	case !slices.Contains([]string{"", keyfile.None, keyfile.Values, keyfile.All}, o.Base64):
+		return cli.Usagef("--base64 must be none, values or all, not %q", o.Base64)
+	case !slices.Contains([]string{"", keyfile.None, keyfile.Kiloraft}, o.Escapes):
+		return cli.Usagef("--escapes must be none or kiloraft, not %q", o.Escapes)
+	}
+	return nil
 }
 
 // decodeFrom converts the input from an encoding. Unicode is left to package keyfile, which replaces nothing.
@@ -162,7 +184,7 @@ func (m *kvImport) read(ctx context.Context, portions chan<- *portion) {
 			return ctx.Err()
 		}
 	}
-	err := keyfile.Read(m.in, func(r keyfile.Record) error {
+	err := keyfile.Read(m.in, m.options, func(r keyfile.Record) error {
 		if m.converted && (hasReplacement(r.Key) || hasReplacement(r.Value)) {
 			return &keyfile.LineError{Line: r.Line, Err: errors.New("the text is not in the encoding of --encoding")}
 		}
