@@ -55,7 +55,7 @@ func TestLoadRefuses(t *testing.T) {
 		}, want: []string{"node.crt has a PRIVATE KEY"}},
 		"empty key":        {damage: write("node.key", ""), want: []string{"node.key has no key"}},
 		"broken key":       {damage: write("node.key", "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n"), want: []string{"node.key has no private key that can be used"}},
-		"huge":             {damage: write("node.crt", string(make([]byte, fileBytesMax+1))), want: []string{"node.crt is not a certificate"}},
+		"huge":             {damage: write("node.crt", string(make([]byte, 1<<20+1))), want: []string{"node.crt is not a certificate"}},
 		"authority is not": {damage: func(t *testing.T, dir string) { ok(t, os.Rename(certFile(dir, "client.root"), certFile(dir, caName))) }, want: []string{"ca.crt has the certificate of", "which is not an authority"}},
 		"other authority": {damage: func(t *testing.T, dir string) {
 			_, err := CreateCA(Request{Dir: dir, Overwrite: true})

@@ -16,9 +16,6 @@ import (
 	"github.com/kiloraft/kiloraft/internal/input"
 )
 
-// fileBytesMax bounds what is read of a file: a certificate has about 1 KiB.
-const fileBytesMax = 1 << 20
-
 // pemFile is a file of certificates, a key, or both.
 type pemFile struct {
 	path    string
@@ -35,12 +32,18 @@ func readPEM(path string) (*pemFile, error) {
 		return nil, err
 	case info.IsDir():
 		return nil, invalidFile(path, "is a folder; Docker makes one if the file that it should mount does not exist")
-	case info.Size() > fileBytesMax:
-		return nil, invalidFile(path, "is not a certificate or key: it has %d bytes", info.Size())
 	}
-	content, err := os.ReadFile(path)
+	file, err := os.Open(path)
 	if errors.Is(err, fs.ErrPermission) {
 		return nil, invalidFile(path, "cannot be read by user %d (mode %04o); give it to that user%s", os.Geteuid(), info.Mode().Perm(), secretModeHint(os.Geteuid()))
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	content, err := input.ReadAll(file)
+	if errors.Is(err, input.ErrTooLarge) {
+		return nil, invalidFile(path, "is not a certificate or key: it %v", err)
 	}
 	if err != nil {
 		return nil, err

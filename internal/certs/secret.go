@@ -15,7 +15,6 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"net"
-	"os"
 	"time"
 
 	"google.golang.org/grpc/credentials"
@@ -94,11 +93,11 @@ func (s *Source) SealSecret(publicKey []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	secret, err := os.ReadFile(s.peers.SecretFile)
+	secret, err := readPEM(s.peers.SecretFile)
 	if err != nil {
 		return nil, err
 	}
-	return hpke.Seal(key, sealKDF, sealAEAD, sealPurpose, secret)
+	return hpke.Seal(key, sealKDF, sealAEAD, sealPurpose, secret.content)
 }
 
 // Reload makes the next handshake read the files.

@@ -9,6 +9,7 @@
 //	ParseDuration  90s, 1d12h, 5 min
 //	ParseTime      2026-03-01 14:05 UTC, what date(1) prints, @1772373900, 10m ago
 //	ParseBool      true, yes, on, 1
+//	ReadAll        files of configuration, up to a limit
 //	DecodeText     files in UTF-8 or UTF-16; NewTextReader for large ones
 //
 // Package address, below this one, reads addresses. It stands apart because it imports package net,

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"os"
@@ -23,10 +22,7 @@ const credentialsAdvice = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or n
 // ErrNoCredentials says that neither the options nor the environment lead to credentials. No request is sent without.
 var ErrNoCredentials = errors.New("there are no credentials for S3; " + credentialsAdvice)
 
-const (
-	credentialsFileBytesMax = 1 << 20
-	instanceRoleTimeout     = 5 * time.Second
-)
+const instanceRoleTimeout = 5 * time.Second
 
 type credentialsSource struct {
 	credentials *credentials.Credentials
@@ -95,7 +91,7 @@ func (f *credentialsFile) load() error {
 	if err != nil {
 		return err
 	}
-	content, err := io.ReadAll(io.LimitReader(file, credentialsFileBytesMax))
+	content, err := input.ReadAll(file)
 	if err != nil {
 		return err
 	}

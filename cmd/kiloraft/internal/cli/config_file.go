@@ -16,8 +16,9 @@ import (
 )
 
 const (
-	configFlag     = "config"
-	configBytesMax = 1 << 20
+	configFlag = "config"
+	// configKeysMax is far above the number of flags. By aliases each key can be as large as the file.
+	configKeysMax = 128
 )
 
 // AddConfigFlag adds --config, a file that sets the command's own flags and --certs-dir.
@@ -83,6 +84,9 @@ func parseConfig(file io.Reader) (entries []configEntry, err error) {
 	if mapping.Kind != yaml.MappingNode {
 		return nil, fmt.Errorf("line %d: expected the name of a flag, a colon, a blank and the value", mapping.Line)
 	}
+	if len(mapping.Content) > 2*configKeysMax {
+		return nil, fmt.Errorf("it has more than %d keys; is it the right file?", configKeysMax)
+	}
 	for pair := range slices.Chunk(mapping.Content, 2) {
 		name := strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(pair[0].Value, "--")), "_", "-")
 		e := configEntry{flag: name, isNull: pair[1].ShortTag() == "!!null", line: pair[0].Line}
@@ -99,10 +103,7 @@ func parseConfig(file io.Reader) (entries []configEntry, err error) {
 
 // readDocument returns the only document of a file that is not empty, or a null.
 func readDocument(file io.Reader) (*yaml.Node, error) {
-	content, err := io.ReadAll(io.LimitReader(file, configBytesMax+1))
-	if len(content) > configBytesMax {
-		return nil, errors.New("it is larger than 1 MiB; is it the right file?")
-	}
+	content, err := input.ReadAll(file)
 	if err == nil {
 		content, err = input.DecodeText(content)
 	}
@@ -135,7 +136,7 @@ func FlagTextOf(value *yaml.Node) (string, error) {
 			return "", errors.New("must be a value, or a list of values")
 		}
 		size += len(e.Value)
-		if size > configBytesMax {
+		if size > input.FileBytesMax {
 			return "", errors.New("is larger than 1 MiB with its aliases")
 		}
 		if e.Tag != "!!null" {

@@ -18,10 +18,13 @@ import (
 
 // txnDocument is a batch as JSON. The fields of an element depend on its kind.
 type txnDocument struct {
-	If   []json.RawMessage `json:"if"`
-	Then []json.RawMessage `json:"then"`
-	Else []json.RawMessage `json:"else"`
+	If   txnList `json:"if"`
+	Then txnList `json:"then"`
+	Else txnList `json:"else"`
 }
+
+// txnList has room for one element too many. Package json skips further ones, which would fill the memory.
+type txnList [shard.BatchOpsMax + 1]json.RawMessage
 
 // txnValueInput is the value in an element.
 type txnValueInput struct {
@@ -52,9 +55,12 @@ func parseTxnJSON(text []byte) (client.BatchRequest, error) {
 		return client.BatchRequest{}, err
 	}
 	var p txnParser
-	for section, list := range [][]json.RawMessage{document.If, document.Then, document.Else} {
+	for section, list := range []*txnList{&document.If, &document.Then, &document.Else} {
 		p.section = section
 		for i, element := range list {
+			if element == nil {
+				break
+			}
 			if err := p.addElement(element); err != nil {
 				return client.BatchRequest{}, fmt.Errorf(".%s[%d]: %w", txnSections[section], i, err)
 			}
@@ -217,7 +223,7 @@ func plainJSONError(err error) error {
 			want = "a string"
 		case reflect.Bool:
 			want = "true or false"
-		case reflect.Slice:
+		case reflect.Array:
 			want = "a list"
 		case reflect.Struct:
 			want = "an object"

@@ -250,3 +250,13 @@ func TestTxnFromWindows(t *testing.T) {
 		}
 	}
 }
+
+func TestLongListOfJSONIsNotKept(t *testing.T) {
+	const elements = 100 * shard.BatchOpsMax
+	text := []byte(`{"then":[` + strings.Repeat(`{"kind":"get","key":"a"},`, elements) + `1]}`)
+	var err error
+	allocations := testing.AllocsPerRun(1, func() { _, err = parseTxn(text) })
+	if err == nil || !strings.Contains(err.Error(), "at most 1,000") || allocations >= elements {
+		t.Errorf("%v after %v allocations", err, allocations)
+	}
+}

@@ -53,6 +53,9 @@ func TestBadConfigFileNamesItsLine(t *testing.T) {
 		"---\nstore: d":            "line 2: a second document",
 		"store: d\nmemory: 1KiB":   "node.yaml, line 3)",
 		strings.Repeat("#", 1<<20): "larger than 1 MiB",
+
+		strings.Repeat("a: b\n", 128):                           "more than 128 keys",
+		"join: [&a " + strings.Repeat("a", 1<<19) + ", *a, *a]": "with its aliases",
 	} {
 		_, r := startConfig(t, nil, "--config", configFile(t, "insecure: true\n"+content))
 		r.Fails(t, cli.ExitUsage, "node.yaml", want)
