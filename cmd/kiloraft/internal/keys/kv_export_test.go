@@ -149,3 +149,19 @@ func TestImportOfAnotherEncodingAndOfLeases(t *testing.T) {
 		t.Errorf("the value is %q", c.Value("a"))
 	}
 }
+
+func TestImportObeysTheFlagsThatItNames(t *testing.T) {
+	c := clitest.Command{Store: clitest.NewStore(), Stdin: `[{"key":"a\\b","flags":0,"value":"MQ=="},{"key":"c"}]`}
+	args := []string{"kv", "import", "-"}
+	for _, flag := range []string{"--base64 values", "--escapes none", "--empty-values"} {
+		c.Run(t, args...).Fails(t, cli.ExitFailed, flag)
+		args = append(args, strings.Fields(flag)...)
+	}
+	c.Run(t, args...).Succeeds(t, "imported 2 keys")
+	if got := c.Value(`a\b`); got != "1" {
+		t.Errorf("the value is %q", got)
+	}
+	for _, flag := range []string{"--base64", "--escapes"} {
+		c.Run(t, "kv", "import", "-", flag, "yes").Fails(t, cli.ExitUsage, flag+" must be")
+	}
+}
