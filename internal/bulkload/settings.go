@@ -36,6 +36,16 @@ func whyNotSet(name, value string, has *pb.Setting) string {
 	return ""
 }
 
+// withoutEtcdsPeriod leaves out a kv.retention that --auto-compaction-retention had set, below cluster version 9. The
+// target has that period in etcd.compaction, where a Compact cuts it short.
+func withoutEtcdsPeriod(saved map[string]string, has map[string]*pb.Setting) map[string]string {
+	if saved[catalog.EtcdCompaction] == "" && saved[catalog.KVRetention] == has[catalog.EtcdCompaction].GetValue() {
+		saved = maps.Clone(saved)
+		delete(saved, catalog.KVRetention)
+	}
+	return saved
+}
+
 func (l *loader) targetSettings(ctx context.Context) (map[string]*pb.Setting, error) {
 	listed, err := Call(ctx, l.target, l.target.Cluster.ListSettings, &pb.ListSettingsRequest{})
 	settings := map[string]*pb.Setting{}
@@ -81,7 +91,7 @@ func (l *loader) writeSettings(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, name := range slices.Sorted(maps.Keys(l.source.Settings)) {
+	for _, name := range slices.Sorted(maps.Keys(withoutEtcdsPeriod(l.source.Settings, has))) {
 		switch whyNot, err := l.writeSetting(ctx, name, has[name]); {
 		case err != nil:
 			return err
@@ -118,7 +128,7 @@ func (t Target) ReplaceSettings(ctx context.Context, saved map[string]string, o 
 			s.Set = s.Set && (slices.Contains(ownSettings, name) || s.Value == pauses[name].value)
 		}
 	}
-	maps.Copy(l.source.Settings, saved)
+	maps.Copy(l.source.Settings, withoutEtcdsPeriod(saved, has))
 	for _, name := range slices.Sorted(maps.Keys(l.source.Settings)) {
 		value := l.source.Settings[name]
 		whyNot := whyNotSet(name, value, has[name])

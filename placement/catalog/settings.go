@@ -102,7 +102,7 @@ var settings = []Setting{
 		Doc: "how long beyond kv.retention old versions are kept for a continuous backup that is behind; 0s turns it off"},
 	// Nodes apply settings in this order. These precede kv.retention, which would compact without them.
 	{Name: EtcdCompaction, Kind: SettingText, text: &compactionText, Since: clusterversion.V9,
-		Doc: "how much history is kept unless a client compacts: that of kv.retention, all, a period or a count"},
+		Doc: "what automatic compaction keeps: retention, a period like 8h, '1000 revisions', or with off everything"},
 	{Name: EtcdHistorySize, Kind: SettingBytes, Max: 1 << 50, Since: clusterversion.V9,
 		Doc: "bytes of history on a node above which the oldest is dropped, down to kv.retention; 0 turns it off"},
 	{Name: KVDropRate, Kind: SettingInteger, Default: 50_000, Min: 0, Max: 10_000_000,

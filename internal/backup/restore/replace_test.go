@@ -367,3 +367,20 @@ func TestWayBack(t *testing.T) {
 		})
 	}
 }
+
+// A backup of members from before cluster version 9 has the period of etcd's flags in kv.retention.
+func TestEtcdsPeriodDoesNotBecomeTheRetention(t *testing.T) {
+	t.Parallel()
+	ctx, source, fresh := t.Context(), newSite(t, clustertest.Config{}), newSite(t, clustertest.Config{})
+	must(source.admin.SetSetting(ctx, &pb.SetSettingRequest{Name: "kv.retention", Value: "8h"}))
+	source.put("k", "v")
+	source.backUpOnce()
+	for _, s := range []*site{source, fresh} {
+		must(s.admin.SetSetting(ctx, &pb.SetSettingRequest{Name: "etcd.compaction", Value: "8h"}))
+		must(s.replace(s.asRoot(source.files, repository.Goal{})))
+		got := fmt.Sprint(s.content())
+		if !strings.Contains(got, "etcd.compaction=8h") || !strings.Contains(got, "kv.retention=10m") {
+			t.Error(got)
+		}
+	}
+}
