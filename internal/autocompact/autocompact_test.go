@@ -13,3 +13,14 @@ func TestParse(t *testing.T) {
 		}
 	}
 }
+
+func FuzzParse(f *testing.F) {
+	f.Add("1h0.5s")
+	f.Add("7 revisions")
+	f.Fuzz(func(t *testing.T, text string) {
+		p, _ := Parse(text)
+		if again, err := Parse(p.String()); err != nil || again != p {
+			t.Errorf("%q is %v, and that is %v, %v", text, p, again, err)
+		}
+	})
+}

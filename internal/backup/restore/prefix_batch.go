@@ -69,7 +69,7 @@ type batchWriter struct {
 	beforeWrite       func(context.Context) error // is called before each transaction
 }
 
-// write writes entries that needed has returned. The counts also hold after an error, for the entries that were settled.
+// write writes entries that needed has returned. The counts also hold after an error, for those that were settled.
 func (w *batchWriter) write(ctx context.Context, entries []entry, counts *Counts) (err error) {
 	for len(entries) > 0 {
 		held := true
