@@ -191,6 +191,13 @@ func TestAClusterThatIsWrittenWhileTheSourceIsReadGetsPuts(test *testing.T) {
 		}
 	}
 	t.check(s, PutsIntoUsed)
+	var later client.Revision // the source has created its keys in descending order
+	for kv, err := range t.Target.Client.Scan(t.Context(), client.ScanOptions{}) {
+		if err != nil || (later != 0 && kv.CreateRevision >= later) {
+			t.Errorf("%s was created at %d, and a younger key at %d: %v", kv.Key, kv.CreateRevision, later, err)
+		}
+		later = kv.CreateRevision
+	}
 }
 
 func TestAnInterruptedRestoreIsLeftAlone(test *testing.T) {
