@@ -85,8 +85,8 @@ func (d *database) buckets(names ...string) (map[string]*tree, error) {
 		case len(r.value) < bucketBytes:
 			return damaged("the bucket %s is malformed", r.key)
 		default:
-			found[string(r.key)] = &tree{page: native.Uint64(r.value), inline: node{slices.Clone(r.value[bucketBytes:]), r.offset + bucketBytes},
-				bucket: string(r.key)}
+			inline := node{slices.Clone(r.value[bucketBytes:]), r.offset + bucketBytes}
+			found[string(r.key)] = &tree{page: native.Uint64(r.value), inline: inline, bucket: string(r.key)}
 		}
 		return nil
 	})

@@ -7,7 +7,7 @@ import (
 
 func TestParseCluster(t *testing.T) {
 	got, err := ParseCluster("b=https://[::1]:2380, a=http://x:2,a=http://x:1,")
-	want := []Peer{{"a", []string{"http://x:2", "http://x:1"}}, {"b", []string{"https://[::1]:2380"}}}
+	want := []Peer{{Name: "a", URLs: []string{"http://x:2", "http://x:1"}}, {Name: "b", URLs: []string{"https://[::1]:2380"}}}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, %v; want %v", got, err, want)
 	}

@@ -14,7 +14,7 @@ import (
 // keySource visits the keys of a database in order.
 type keySource func(visit func(*mvccpb.KeyValue) error) error
 
-// compares has etcd's compares by their encodings. It evaluates all in one pass, because a database has no index of keys.
+// compares has etcd's compares by their encodings. It evaluates all in one pass: a database has no index of keys.
 type compares map[string]*outcome
 
 type outcome struct {

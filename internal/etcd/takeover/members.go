@@ -104,9 +104,8 @@ func (s *v2Store) apply(change []byte, copied []etcdsnapshot.Member) {
 	}
 	_ = json.Unmarshal(fields[4], &c) // a removal has none
 	hasID := func(m etcdsnapshot.Member) bool { return m.ID == id }
-	sharesURL := func(m etcdsnapshot.Member) bool {
-		return m.ID != id && slices.ContainsFunc(m.PeerURLs, func(u string) bool { return slices.Contains(c.PeerURLs, u) })
-	}
+	isWanted := func(url string) bool { return slices.Contains(c.PeerURLs, url) }
+	sharesURL := func(m etcdsnapshot.Member) bool { return m.ID != id && slices.ContainsFunc(m.PeerURLs, isWanted) }
 	hasLearner := slices.ContainsFunc(s.members, func(m etcdsnapshot.Member) bool { return m.IsLearner })
 	switch i := slices.IndexFunc(s.members, hasID); {
 	case i >= 0 && kind == removeMember:

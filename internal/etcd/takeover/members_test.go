@@ -4,8 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"log/slog"
 	"os"
 	"testing"
+
+	"go.etcd.io/bbolt"
+
+	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
 )
 
 func snapshotFile() []byte {
@@ -17,7 +22,8 @@ func snapshotFile() []byte {
 
 func TestTheMembersAreThoseOfTheV2Store(t *testing.T) {
 	t.Chdir(t.TempDir())
-	err := errors.Join(os.WriteFile("1-5.snap", snapshotFile(), 0o600), os.WriteFile("1-7.snap", snapshotFile()[:40], 0o600))
+	err := errors.Join(os.WriteFile("1-5.snap", snapshotFile(), 0o600),
+		os.WriteFile("1-7.snap", snapshotFile()[:40], 0o600))
 	s, readErr := readV2Store(".")
 	if err != nil || readErr != nil || s.index != 5 || !s.hasKeys {
 		t.Fatal(s, err, readErr)
@@ -47,6 +53,38 @@ func TestTheMembersAreThoseOfTheV2Store(t *testing.T) {
 	w.noteEntry(logEntry{index: w.last + 2}, false)
 	if s.replay(w, nil) {
 		t.Error("a log with a gap is trusted")
+	}
+}
+
+func TestTheDatabaseListsTheMembersOnlySinceItHasAVersion(t *testing.T) {
+	var checksum uint32
+	log := appendRecord(nil, &checksum, metadataRecord, message(nil, 1, 7))
+	added := message([]byte(`{"id":1,"peerURLs":["http://log:1"]}`), 0, addVoter, 1)
+	log = appendRecord(log, &checksum, entryRecord, message(added, 1, 1, 1))
+	log = appendRecord(log, &checksum, stateRecord, message(nil, 1, 1, 1))
+	for metaKey, want := range map[string]string{"other": "[http://log:1] 0", "storageVersion": "[http://db:1] 1"} {
+		dir := datadir.Dir(t.TempDir())
+		err := errors.Join(datadir.WriteFile(dir.WAL()+"/0-0.wal", log), datadir.WriteFile(dir.Database(), nil))
+		db, openErr := bbolt.Open(dir.Database(), 0o600, nil)
+		if err != nil || openErr != nil {
+			t.Fatal(err, openErr)
+		}
+		err = db.Update(func(tx *bbolt.Tx) error {
+			for _, name := range []string{"key", "lease", "meta", "members"} {
+				_, _ = tx.CreateBucket([]byte(name))
+			}
+			return errors.Join(tx.Bucket([]byte("meta")).Put([]byte(metaKey), []byte("3.6.0")),
+				tx.Bucket([]byte("members")).Put([]byte("1"), []byte(`{"id":1,"peerURLs":["http://db:1"]}`)))
+		})
+		err = errors.Join(err, db.Close())
+		f, openErr := Open(t.Context(), Config{Dir: dir, Log: slog.New(slog.DiscardHandler)})
+		if err != nil || openErr != nil {
+			t.Fatal(err, openErr)
+		}
+		if err := f.Check(t.Context()); err != nil || fmt.Sprint(f.OwnURLs(), f.LastWrite) != want {
+			t.Errorf("with %s: got %+v, %v", metaKey, f, err)
+		}
+		f.Close()
 	}
 }
 

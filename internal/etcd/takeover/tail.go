@@ -1,7 +1,7 @@
 package takeover
 
 // The tail is the log's requests after the applied index. etcd 3.4 saves that index only with a change of keys, so it
-// leaves a tail even after SIGTERM: failed transactions, deletes of nothing, and leases and users that the database has.
+// leaves one even after SIGTERM: failed transactions, deletes of nothing, and leases and users that the database has.
 //
 // The database has exactly the keys of its applied index. So each request is evaluated against them, until the first
 // one that would change anything. That and all later ones count as writes, and so does any in doubt.
@@ -16,7 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/etcd/etcdsnapshot"
 )
 
-// decodeWrite returns a request if it may change keys, leases or users, or else nil. Those of the API v2 have no header.
+// decodeWrite returns a request if it may change keys, leases or users, or nil. Those of the API v2 have no header.
 func decodeWrite(request []byte) *etcdpb.InternalRaftRequest {
 	q := &etcdpb.InternalRaftRequest{}
 	if proto.Unmarshal(request, q) != nil || q.Header == nil {

@@ -17,7 +17,8 @@ import (
 // The database is at index 10, and the log is committed up to 12. It has the keys b and d, and lease 1.
 func TestWhichTailsChangeTheDatabase(t *testing.T) {
 	keys := func(visit func(*mvccpb.KeyValue) error) error {
-		return errors.Join(visit(&mvccpb.KeyValue{Key: []byte("b"), Value: []byte("v"), CreateRevision: 2, ModRevision: 2}),
+		return errors.Join(
+			visit(&mvccpb.KeyValue{Key: []byte("b"), Value: []byte("v"), CreateRevision: 2, ModRevision: 2}),
 			visit(&mvccpb.KeyValue{Key: []byte("d"), CreateRevision: 3, ModRevision: 5}))
 	}
 	writes := &authpb.Permission{PermType: authpb.Permission_WRITE, Key: []byte("a"), RangeEnd: []byte("x")}

@@ -25,6 +25,14 @@ type entry struct {
 	write bool
 }
 
+func appendRecord(file []byte, checksum *uint32, kind uint64, data []byte) []byte {
+	*checksum = crc32.Update(*checksum, castagnoli, data)
+	record := message(data, kind, uint64(*checksum))
+	padding := -len(record) & 7
+	file = binary.LittleEndian.AppendUint64(file, uint64(len(record))|uint64(0x80|padding)<<56)
+	return slices.Concat(file, record, make([]byte, padding))
+}
+
 func logOf(entries ...entry) (file []byte) {
 	var checksum uint32
 	for _, e := range entries {
@@ -33,12 +41,7 @@ func logOf(entries ...entry) (file []byte) {
 			q.Put = &etcdpb.PutRequest{Key: []byte("k")}
 		}
 		request, _ := proto.Marshal(q)
-		data := message(request, 0, 1, e.index)
-		checksum = crc32.Update(checksum, castagnoli, data)
-		record := message(data, entryRecord, uint64(checksum))
-		padding := -len(record) & 7
-		file = binary.LittleEndian.AppendUint64(file, uint64(len(record))|uint64(0x80|padding)<<56)
-		file = slices.Concat(file, record, make([]byte, padding))
+		file = appendRecord(file, &checksum, entryRecord, message(request, 0, 1, e.index))
 	}
 	return append(file, make([]byte, 64)...)
 }

@@ -205,7 +205,7 @@ func TestCheckReadsAnEtcdThatRuns(t *testing.T) {
 	source.put("kept", "")
 	source.put("large", strings.Repeat("x", 5<<20))
 	files := must(filepath.Glob(m.dir + "/*/*"))
-	m.run("kiloraft", append(flags, "--check", "--host-whitelist=a")...).exits(1, "--host-whitelist is not", `key "large"`)
+	m.run("kiloraft", append(flags, "--check", "--host-whitelist=a")...).exits(1, "not supported", `key "large"`)
 	source.delete("large")
 	m.run("kiloraft", append(flags, "--check")...).exits(0, "has 1 key", "pause", "space", "there is no bbolt")
 	checkSame(t, files, must(filepath.Glob(m.dir+"/*/*")))

@@ -69,7 +69,8 @@ func lists(c *embed.Config) map[string]*[]string {
 		"listen-peer-urls": urls(c.ListenPeerUrls), "initial-advertise-peer-urls": urls(c.AdvertisePeerUrls),
 		"listen-client-urls": urls(c.ListenClientUrls), "advertise-client-urls": urls(c.AdvertiseClientUrls),
 		"listen-client-http-urls": urls(c.ListenClientHttpUrls), "listen-metrics-urls": urls(c.ListenMetricsUrls),
-		"peer-cert-allowed-cn": &c.PeerTLSInfo.AllowedCNs, "peer-cert-allowed-hostname": &c.PeerTLSInfo.AllowedHostnames,
+		"peer-cert-allowed-cn":         &c.PeerTLSInfo.AllowedCNs,
+		"peer-cert-allowed-hostname":   &c.PeerTLSInfo.AllowedHostnames,
 		"client-cert-allowed-hostname": &c.ClientTLSInfo.AllowedHostnames,
 		"cipher-suites":                &c.CipherSuites, "log-outputs": &c.LogOutputs,
 	}

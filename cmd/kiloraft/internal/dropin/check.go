@@ -19,13 +19,15 @@ import (
 	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/placement"
 )
 
-// These estimate a takeover. docs/etcd/replacing.md has the measurements.
+// These estimate a takeover.
 const (
 	keyOverheadBytes = 64
 	storeCopies      = 2 // the log and the tables
-	storeBaseBytes   = 256 << 20
+	// storeBaseBytes is for the files of the WAL and the ballast. On a small disk they take less than a quarter.
+	storeBaseBytes = 512 << 20
 
 	pauseBase          = 5 * time.Second
 	loadBytesPerSecond = 20 << 20
@@ -145,11 +147,24 @@ func (r *report) checkTakeover(ctx context.Context, n *Node) error {
 	r.add("data", "%s has %s, of %s with their values", n.dir, words.Plural(files.Keys, "key"),
 		words.Size(uint64(files.Bytes)))
 	r.add("pause", "about %v, from the start of the last member", pause.Round(time.Second))
-	store := storeBaseBytes + storeCopies*bytes
-	if onOneDisk(string(n.dir), os.TempDir()) {
-		return r.checkSpace(string(n.dir), "the store and TMPDIR", store+bytes)
+	return r.checkSpace(string(n.dir), bytes)
+}
+
+// checkSpace compares what a load of some bytes needs with what is free, less the reserve that refuses writes.
+func (r *report) checkSpace(dir string, bytes uint64) error {
+	disk, err := vfs.Default.GetDiskUsage(dir)
+	temporary, tempErr := vfs.Default.GetDiskUsage(os.TempDir())
+	if err := errors.Join(err, tempErr); err != nil {
+		return fmt.Errorf("the free space is unknown: %w", err)
 	}
-	return errors.Join(r.checkSpace(string(n.dir), "the store", store), r.checkSpace(os.TempDir(), "TMPDIR", bytes))
+	needed := min(storeBaseBytes, disk.TotalBytes/4) + storeCopies*bytes
+	if onOneDisk(dir, os.TempDir()) {
+		needed += bytes
+	} else {
+		r.needSpace(os.TempDir()+" (TMPDIR)", bytes, temporary.AvailBytes)
+	}
+	r.needSpace(dir, needed, placement.DiskRoom(disk.TotalBytes, disk.AvailBytes, 0))
+	return nil
 }
 
 func onOneDisk(a, b string) bool {
@@ -157,14 +172,9 @@ func onOneDisk(a, b string) bool {
 	return syscall.Stat(a, &first) == nil && syscall.Stat(b, &second) == nil && first.Dev == second.Dev
 }
 
-func (r *report) checkSpace(dir, purpose string, needed uint64) error {
-	usage, err := vfs.Default.GetDiskUsage(dir)
-	if err != nil {
-		return fmt.Errorf("%s: %w", dir, err)
+func (r *report) needSpace(dir string, needed, usable uint64) {
+	r.add("space", "%s needs about %s, and has room for %s", dir, words.Size(needed), words.Size(usable))
+	if usable < needed {
+		r.refuse(fmt.Errorf("%s lacks space; make room first", dir))
 	}
-	r.add("space", "about %s for %s; %s has %s free", words.Size(needed), purpose, dir, words.Size(usage.AvailBytes))
-	if usage.AvailBytes < needed {
-		return fmt.Errorf("%s lacks the space for %s; make room first", dir, purpose)
-	}
-	return nil
 }

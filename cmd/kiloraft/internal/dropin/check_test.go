@@ -1,0 +1,28 @@
+package dropin
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+// test/etcd/migration checks the files of a real etcd.
+func TestCheckListsAllRefusalsAndChangesNothing(t *testing.T) {
+	t.Chdir(t.TempDir())
+	f, err := Parse(strings.Fields("--check --log-outputs log --log-level loud --host-whitelist a --enable-v2 "+
+		"--listen-client-urls https://localhost:1 --cert-file gone --key-file gone --tls-min-version 9"),
+		[]string{"ETCD_DISCOVERY_PASSWORD=hidden", "ETCD_NOPE=hidden"})
+	var out strings.Builder
+	if err != nil || f.Check(t.Context(), &out) == nil {
+		t.Fatal(err, &out)
+	}
+	for _, want := range []string{"refused   --host-whitelist", "refused   --log-level", "refused   --tls-min-version",
+		"cannot be read", "ignored   --enable-v2", "unknown   ETCD_NOPE", "default.etcd has none"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("%q is missing in\n%s", want, &out)
+		}
+	}
+	if files, _ := os.ReadDir("."); len(files) > 0 || strings.Contains(out.String(), "hidden") {
+		t.Errorf("it has made %v, and says\n%s", files, &out)
+	}
+}
