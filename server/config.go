@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"log/slog"
+	"net/netip"
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -112,4 +113,12 @@ func (c *Config) check() error {
 // budget returns how the node's memory is divided.
 func (c *Config) budget() memory.Budget {
 	return memory.Divide(cmp.Or(c.MemoryBytes, storage.DefaultMemoryBytes))
+}
+
+// localAddr returns the address from which the node calls others, or the zero value.
+func (c *Config) localAddr() netip.Addr {
+	if c.Member == nil {
+		return netip.Addr{}
+	}
+	return c.Member.LocalAddr
 }

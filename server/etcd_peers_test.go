@@ -5,7 +5,9 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -109,13 +111,25 @@ func TestWhichCertificateIsAMember(t *testing.T) {
 	own, other := ca.Issue("a", certstest.Options{Server: true}), ca.Issue("b", certstest.Options{Server: true})
 	apiserver := ca.Issue("apiserver", certstest.Options{URI: "urn:kiloraft:role:node"})
 	elsewhere := ca.Issue("a", certstest.Options{Server: true, IP: "192.0.2.1"})
+	caller, twin := ca.Issue("members", certstest.Options{}), ca.Issue("members", certstest.Options{})
+	here, far := ca.Issue("b", certstest.Options{IP: "127.0.0.1"}), ca.Issue("b", certstest.Options{IP: "192.0.2.1"})
+	callsAsClient := func(clients *certstest.Certificate) func(*certs.PeerConfig) {
+		return func(c *certs.PeerConfig) {
+			c.ClientCertFile, c.ClientKeyFile = caller.CertFile, caller.KeyFile
+			c.ClientAuthoritiesFile = clients.CertFile
+		}
+	}
 	revocations := filepath.Join(t.TempDir(), "crl")
 	must(0, os.WriteFile(revocations, ca.Revoke(other), 0o600))
 	for _, c := range []struct {
 		change            func(*certs.PeerConfig)
 		accepted, refused []*certstest.Certificate
 	}{
-		{func(*certs.PeerConfig) {}, []*certstest.Certificate{other}, []*certstest.Certificate{apiserver, elsewhere, nil}},
+		{func(*certs.PeerConfig) {},
+			[]*certstest.Certificate{other}, []*certstest.Certificate{apiserver, elsewhere, here, nil}},
+		{callsAsClient(ca), []*certstest.Certificate{twin, here, other}, []*certstest.Certificate{apiserver, far}},
+		{callsAsClient(certstest.NewAuthority(t, "clients")),
+			[]*certstest.Certificate{apiserver}, []*certstest.Certificate{far}},
 		{func(c *certs.PeerConfig) { c.AnyAddress, c.RevocationsFile = true, revocations },
 			[]*certstest.Certificate{elsewhere}, []*certstest.Certificate{other}},
 		{func(c *certs.PeerConfig) { c.AllowedNames = []string{"a", "apiserver"} },
@@ -136,6 +150,25 @@ func TestWhichCertificateIsAMember(t *testing.T) {
 		}
 		a.stop()
 	}
+}
+
+func TestMembersCallFromTheAddressOfTheirClientCertificate(t *testing.T) {
+	const local = "127.0.0.2"
+	l, err := net.Listen("tcp", local+":0")
+	if err != nil {
+		t.Skipf("needs a second loopback address: %v", err)
+	}
+	_ = l.Close()
+	nodes, ca := newEtcdNodes(t, 2, 2), certstest.NewAuthority(t, "etcd")
+	for _, n := range nodes {
+		n.trust(peerConfig(ca, ca.Issue("server", certstest.Options{Server: true})))
+		caller := ca.Issue(n.cfg.Member.Name, certstest.Options{IP: local})
+		n.cfg.Peers.ClientCertFile, n.cfg.Peers.ClientKeyFile = caller.CertFile, caller.KeyFile
+		n.cfg.Member.LocalAddr = netip.MustParseAddr(local)
+	}
+	startEtcdNodes(nodes...)
+	nodes[0].put()
+	nodes[1].expectKey()
 }
 
 func TestAMemberReportsASharedAuthority(t *testing.T) {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/dialer"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/node"
@@ -97,7 +96,8 @@ func (t takeoverRunner) load(ctx context.Context) error {
 		options ...grpc.CallOption) error {
 		return api.Error(invoke(ctx, method, q, r, conn, options...))
 	}
-	conn, err := grpc.NewClient("passthrough:///"+address, append(dialer.Options(),
+	conn, err := grpc.NewClient("passthrough:///"+address, append(api.DialOptions(),
+		grpc.WithContextDialer(t.links.direct.Context),
 		grpc.WithTransportCredentials(t.security.credentials()), grpc.WithUnaryInterceptor(asErrors))...)
 	if err != nil {
 		return err

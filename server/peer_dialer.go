@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"net"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,6 +26,7 @@ import (
 // takes the path that package links has chosen for its address, and ends when that changes. It implements links.Dialer.
 type peerDialer struct {
 	creds   credentials.TransportCredentials
+	direct  *dialer.Dialer
 	asker   *router.GRPCDialer
 	cluster shard.ClusterID // set before the first call of Ask or Use
 
@@ -40,9 +42,11 @@ type pathInUse struct {
 	dialed atomic.Bool
 }
 
-func newPeerDialer(creds credentials.TransportCredentials) *peerDialer {
-	asker := router.NewGRPCDialer(creds, grpc.WithStreamInterceptor(asNode), grpc.WithUnaryInterceptor(padQuestion))
-	return &peerDialer{creds: creds, asker: asker, paths: make(map[string]*pathInUse)}
+func newPeerDialer(creds credentials.TransportCredentials, local netip.Addr) *peerDialer {
+	direct := dialer.From(local)
+	asker := router.NewGRPCDialer(creds, grpc.WithStreamInterceptor(asNode), grpc.WithUnaryInterceptor(padQuestion),
+		grpc.WithContextDialer(direct.Context))
+	return &peerDialer{creds: creds, direct: direct, asker: asker, paths: make(map[string]*pathInUse)}
 }
 
 // padQuestion gives the request of Ask its size. The bytes are random, because a VPN may compress packets.
@@ -143,11 +147,12 @@ func (d *peerDialer) dialOn(ctx context.Context, path *pathInUse) (net.Conn, err
 // connect opens a connection. The one to its relay, if it has one, ends with life.
 func (d *peerDialer) connect(life context.Context, p links.Path) (net.Conn, error) {
 	if p.Relay == 0 {
-		return dialer.Context(life, p.Address)
+		return d.direct.Context(life, p.Address)
 	}
 	// Tunnels share no connection, so that a snapshot delays no message.
 	relay, err := grpc.NewClient("passthrough:///"+p.RelayAddress,
-		append(dialer.Options(), grpc.WithTransportCredentials(d.creds), grpc.WithStreamInterceptor(asNode))...)
+		append(api.DialOptions(), grpc.WithContextDialer(d.direct.Context), grpc.WithTransportCredentials(d.creds),
+			grpc.WithStreamInterceptor(asNode))...)
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"sync"
 	"time"
 
@@ -45,6 +46,7 @@ type relayService struct {
 	slots   chan struct{}             // has an element for each relayed connection
 	stop    *stopSignals
 	source  *certs.Source // of the port; nil: plaintext
+	local   netip.Addr    // see dialer.From
 
 	mu       sync.Mutex
 	byCaller map[*listener.Connection]int // relayed connections, by the caller's own
@@ -52,7 +54,8 @@ type relayService struct {
 
 func (s *server) newRelayService() *relayService {
 	return &relayService{cluster: s.identity.Cluster, self: s.identity.Node, address: s.node.Address, port: s.listener,
-		slots: make(chan struct{}, relayLimit(s.connections.Max())), stop: s.signals, source: s.security.source}
+		slots: make(chan struct{}, relayLimit(s.connections.Max())), stop: s.signals, source: s.security.source,
+		local: s.cfg.localAddr()}
 }
 
 // relayLimit returns how many connections a node may relay if it may have so many altogether.
@@ -91,7 +94,7 @@ func (r *relayService) dial(ctx context.Context, target shard.NodeID, address st
 	ctx, cancel := context.WithTimeout(ctx, relayDialTimeout)
 	defer cancel()
 	connect := func() (net.Conn, error) {
-		conn, err := dialer.Context(ctx, address)
+		conn, err := dialer.From(r.local).Context(ctx, address)
 		if err != nil {
 			return nil, err
 		}

@@ -60,7 +60,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := s.openStore(ctx); err != nil {
 		return err
 	}
-	s.links = newPeerDialer(s.security.credentials())
+	s.links = newPeerDialer(s.security.credentials(), cfg.localAddr())
 	s.peers = s.security.newPeerClient(s.links.option())
 	if err := s.identify(ctx); err != nil {
 		return err

@@ -20,8 +20,9 @@ type bundle struct {
 	file     string      // of the certificate
 	revoked  revocations // only of a ForeignPort and of OpenPeer
 
-	peers    *PeerConfig      // nil unless it is of OpenPeer
-	peerCert *tls.Certificate // shown to the members that are called
+	peers       *PeerConfig      // nil unless it is of OpenPeer
+	peerCert    *tls.Certificate // shown to the members that are called
+	clientRoots *x509.CertPool   // of PeerConfig.ClientAuthoritiesFile, or nil
 }
 
 // load loads the certificate of a node, whose name is nodeName, or of a client. It returns an

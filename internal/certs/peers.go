@@ -8,6 +8,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -31,6 +32,8 @@ type PeerConfig struct {
 	// A member's certificate has one of the common names and one of the hosts, if there are any. If there are neither,
 	// it allows serverAuth. That excludes the clients of kubeadm, which have the same authority.
 	AllowedNames, AllowedHosts []string
+	// ClientAuthoritiesFile is --trusted-ca-file, or ""; see admitsWithoutServerAuth.
+	ClientAuthoritiesFile string
 	// AnyAddress accepts a caller whose certificate names hosts, but not the one that it calls from.
 	AnyAddress bool
 }
@@ -44,7 +47,7 @@ func OpenPeer(cfg PeerConfig, log *slog.Logger) (*Source, error) {
 	cfg.ClientCertFile = cmp.Or(cfg.ClientCertFile, cfg.CertFile)
 	cfg.ClientKeyFile = cmp.Or(cfg.ClientKeyFile, cfg.KeyFile)
 	paths := []string{cfg.CertFile, cfg.KeyFile, cfg.ClientCertFile, cfg.ClientKeyFile, cfg.AuthoritiesFile,
-		cfg.RevocationsFile}
+		cfg.RevocationsFile, cfg.ClientAuthoritiesFile}
 	s, err := newSource(paths, cfg.load, log, time.Now)
 	if err == nil {
 		s.peers = &cfg
@@ -77,9 +80,12 @@ func (c *PeerConfig) load(now time.Time) (*bundle, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(c.AllowedNames)+len(c.AllowedHosts) == 0 && !allowsServerAuth(client.Leaf) {
-		return nil, invalidFile(c.ClientCertFile, "lacks the usage serverAuth, so the members would take it for a "+
-			"client's; name the members' certificates by --peer-cert-allowed-cn or --peer-cert-allowed-hostname")
+	if c.ClientAuthoritiesFile != "" && !allowsServerAuth(client.Leaf) {
+		authorities, err := readForeignCerts(c.ClientAuthoritiesFile)
+		if err != nil {
+			return nil, err
+		}
+		b.clientRoots = poolOf(authorities)
 	}
 	b.peers, b.peerCert, b.identity.Role = c, &client, Node
 	return b, nil
@@ -104,12 +110,31 @@ func (b *bundle) checkMember(s tls.ConnectionState) error {
 		why = "has no name of --peer-cert-allowed-cn"
 	case len(hosts) > 0 && !coversAny(leaf, hosts):
 		why = "has no host of --peer-cert-allowed-hostname"
-	case len(names)+len(hosts) == 0 && !allowsServerAuth(leaf):
-		why = "is a client's, because it lacks the usage serverAuth; clients use the client URLs"
+	case len(names)+len(hosts) == 0 && !allowsServerAuth(leaf) && !b.admitsWithoutServerAuth(s):
+		why = "is a client's, because it lacks the usage serverAuth; clients use the client URLs, and " +
+			"--peer-cert-allowed-cn can name members"
 	default:
 		return b.revoked.check(s.VerifiedChains)
 	}
 	return fmt.Errorf("the certificate of %v %s", Identity{Name: leaf.Subject.CommonName}, why)
+}
+
+// admitsWithoutServerAuth is for members that call with a certificate for clientAuth alone, so that the usage does not
+// tell them from clients. If the client port would accept a certificate too, it needs this member's common name, or
+// hosts for checkCallerAddress. kubeadm's clients have neither.
+func (b *bundle) admitsWithoutServerAuth(s tls.ConnectionState) bool {
+	own, leaf := b.peerCert.Leaf, s.PeerCertificates[0]
+	hasOwnName := leaf.Subject.CommonName != "" && leaf.Subject.CommonName == own.Subject.CommonName
+	hasHosts := len(leaf.IPAddresses)+len(leaf.DNSNames) > 0
+	switch {
+	case allowsServerAuth(own):
+		return false
+	case b.clientRoots == nil || hasOwnName || (hasHosts && !b.peers.AnyAddress):
+		return true
+	}
+	_, err := leaf.Verify(x509.VerifyOptions{Roots: b.clientRoots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
+		Intermediates: poolOf(slices.Concat(s.VerifiedChains...))})
+	return errors.As(err, new(x509.UnknownAuthorityError))
 }
 
 // restrictToMembers changes the configuration of a connection that was accepted from an address.

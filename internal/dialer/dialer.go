@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
@@ -35,6 +36,24 @@ var system = Dialer{
 		return (&net.Dialer{Control: SetUserTimeout}).DialContext(ctx, "tcp", address)
 	},
 	Silence: silenceMax,
+}
+
+// From returns a Dialer whose connections come from a local address. The system chooses one if that is the zero value,
+// is of the other family, or is not this machine's.
+func From(local netip.Addr) *Dialer {
+	if !local.IsValid() {
+		return &system
+	}
+	d := system
+	bound := net.Dialer{Control: SetUserTimeout, LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(local, 0))}
+	d.Connect = func(ctx context.Context, address string) (net.Conn, error) {
+		conn, err := bound.DialContext(ctx, "tcp", address)
+		if errors.Is(err, syscall.EADDRNOTAVAIL) || errors.As(err, new(*net.AddrError)) {
+			return system.Connect(ctx, address)
+		}
+		return conn, err
+	}
+	return &d
 }
 
 // Options returns api.DialOptions for connections that are made by Context. The target must begin

@@ -144,7 +144,7 @@ func (m *memberStart) decide(now time.Duration, token uint64, answers map[string
 	return d
 }
 
-// chooseFounder returns the name of the member that founds: the first of the voters that have the most of etcd's data, if
+// chooseFounder returns the name of the member that founds: the first voter with the most of etcd's data, if
 // any has some. Its results count only if all members have answered, and agree.
 func (m *memberStart) chooseFounder(answers map[string]introduced) (founder string, refusal error) {
 	m.states = map[string]etcdmember.EtcdState{}

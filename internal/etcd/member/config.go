@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -17,6 +18,8 @@ type Config struct {
 	Name       string   // --name
 	PeerURLs   []string // --initial-advertise-peer-urls; the first leads to the cluster port
 	ClientURLs []string // --advertise-client-urls
+	// LocalAddr, unless it is the zero value, is the address from which the member calls others.
+	LocalAddr netip.Addr
 	// Remote says that the first peer URL is not IsLocal. So another cluster may have a member there.
 	Remote bool
 	// FoundsIfWiped says that the flags would found a cluster on an empty store without asking any other member.

@@ -272,3 +272,16 @@ func TestALogWithoutItsDatabaseIsNoEmptyStore(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestTheLocalAddress(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for args, want := range map[string]bool{
+		"": false, "--feature-gates SetMemberLocalAddr=false": false,
+		"--feature-gates A=false,SetMemberLocalAddr=true": true, "--experimental-set-member-localaddr": true,
+	} {
+		n := start(t, "--initial-advertise-peer-urls http://a:1,http://0.0.0.0:1,http://192.0.2.1:1 "+args)
+		if got := n.Config.Member.LocalAddr; (got.String() == "192.0.2.1") != want {
+			t.Errorf("%s: got %v", args, got)
+		}
+	}
+}

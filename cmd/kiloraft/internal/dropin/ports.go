@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
+	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/server"
 )
 
@@ -28,7 +30,7 @@ func (f *Flags) peerPort(n *Node) error {
 	if len(c.Member.PeerURLs) > 1 {
 		n.warnf("members call only the first peer URL, %s, also while it is out of reach", own)
 	}
-	c.Listen = listen.Host
+	c.Listen, c.Member.LocalAddr = listen.Host, f.localAddr(n)
 	if listen.Port() == "0" || own == defaultPeerURL { // nobody has checked that the default leads here
 		if c.Advertise, _ = member.Address(listen.String()); listen.Port() == "0" {
 			c.Listen, c.Advertise = c.Advertise, ""
@@ -39,7 +41,7 @@ func (f *Flags) peerPort(n *Node) error {
 		ClientCertFile: f.Text("peer-client-cert-file"), ClientKeyFile: f.Text("peer-client-key-file"),
 		AuthoritiesFile: f.Text("peer-trusted-ca-file"), RevocationsFile: f.Text("peer-crl-file"),
 		AllowedNames: f.list("peer-cert-allowed-cn"), AllowedHosts: f.list("peer-cert-allowed-hostname"),
-		AnyAddress: f.On("peer-skip-client-san-verification"),
+		AnyAddress: f.On("peer-skip-client-san-verification"), ClientAuthoritiesFile: f.Text("trusted-ca-file"),
 	}
 	restriction := slices.IndexFunc(peerRestrictions, f.isChanged)
 	switch p, secure := c.Peers, listen.Scheme == "https"; {
@@ -58,10 +60,30 @@ func (f *Flags) peerPort(n *Node) error {
 	}
 	c.Peers = &certs.PeerConfig{SecretFile: n.dir.File(certs.SecretName)}
 	if c.Member.Remote {
-		n.warnf("without --peer-trusted-ca-file and https://, whoever listens at a member's peer URL can join as that " +
-			"member, and gets all keys; to change that later, all members must stop together")
+		n.warnf("without --peer-trusted-ca-file and https://, whoever listens at a member's peer URL can join as " +
+			"that member, and gets all keys; to change that later, all members must stop together")
 	}
 	return nil
+}
+
+// localAddr reads the feature gates. With SetMemberLocalAddr it returns the first advertised IP address that other
+// machines reach.
+func (f *Flags) localAddr(n *Node) netip.Addr {
+	on := f.On("set-member-localaddr")
+	for _, gate := range f.list("feature-gates") {
+		if name, value, _ := strings.Cut(gate, "="); input.Clean(name) == "SetMemberLocalAddr" {
+			on, _ = input.ParseBool(value)
+		} else {
+			n.warnf("the feature gate %s has no effect", name)
+		}
+	}
+	for u := range strings.SplitSeq(n.intent.PeerURLs, ",") {
+		address, _ := member.Address(u)
+		if ip, err := netip.ParseAddrPort(address); on && err == nil && !member.IsLocal(u) {
+			return ip.Addr()
+		}
+	}
+	return netip.Addr{}
 }
 
 // warnOfPlaintext names the restrictions of TLS that are given for a port without it.

@@ -33,7 +33,8 @@ func (*fakeDNS) LookupSRV(_ context.Context, service, _, name string) (string, [
 
 func TestAMemberHasTheURLOfTheList(t *testing.T) {
 	t.Chdir(t.TempDir())
-	const own = "--listen-peer-urls http://192.0.2.7:1,http://192.0.2.1:1 --initial-advertise-peer-urls http://192.0.2.1:1"
+	const own = "--listen-peer-urls http://192.0.2.7:1,http://192.0.2.1:1 " +
+		"--initial-advertise-peer-urls http://192.0.2.1:1"
 	expect := func(args, want string) *Node {
 		t.Helper()
 		n := start(t, args)

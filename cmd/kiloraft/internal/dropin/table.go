@@ -34,6 +34,7 @@ var table = []row{
 			"unix:// and unixs:// work"},
 	{honoured, "listen-peer-urls=http://localhost:2380 initial-advertise-peer-urls",
 		"the cluster port; members call the first advertised URL, and only the one that serves it is opened"},
+	{honoured, "feature-gates set-member-localaddr?", "of the gates only SetMemberLocalAddr; the others are logged"},
 	{honoured, "listen-metrics-urls", "metrics and health checks, without a user"},
 	{honoured, "initial-cluster initial-cluster-state=new initial-cluster-token=etcd-cluster",
 		"saved at the first start, and ignored once the member has a cluster"},
@@ -66,9 +67,9 @@ var table = []row{
 	{ignored, "backend-batch-interval backend-batch-limit backend-bbolt-freelist-type compaction-batch-limit " +
 		"compaction-sleep-interval bootstrap-defrag-threshold-megabytes memory-mlock?", "there is no bbolt"},
 	{ignored, "unsafe-no-fsync?", "writes are always synced"},
-	{ignored, "feature-gates initial-corrupt-check? corrupt-check-time compact-hash-check-enabled? " +
+	{ignored, "initial-corrupt-check? corrupt-check-time compact-hash-check-enabled? " +
 		"compact-hash-check-time enable-lease-checkpoint? enable-lease-checkpoint-persist? downgrade-check-time " +
-		"txn-mode-write-with-shared-buffer? stop-grpc-service-on-defrag? set-member-localaddr?",
+		"txn-mode-write-with-shared-buffer? stop-grpc-service-on-defrag?",
 		"these switch parts of etcd"},
 	{ignored, "grpc-keepalive-min-time grpc-keepalive-interval grpc-keepalive-timeout max-concurrent-streams " +
 		"socket-reuse-port? socket-reuse-address?", "connections have Kiloraft's own bounds"},
