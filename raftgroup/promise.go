@@ -50,7 +50,7 @@ const transferContext = "CampaignTransfer"
 func isForced(m *raftpb.Message) bool { return string(m.Context) == transferContext }
 
 // mayAnswer is called before a message is stepped. It returns false for a vote request that this replica
-// must not answer. Votes that raft refuses need no protection.
+// must not answer, or a pre-vote that it must not count. Votes that raft refuses need no protection.
 func (g *Group) mayAnswer(m *raftpb.Message) bool {
 	p := g.promise
 	switch m.Type {
@@ -59,6 +59,8 @@ func (g *Group) mayAnswer(m *raftpb.Message) bool {
 			g.endPromise()
 		}
 		return true
+	case raftpb.MsgPreVoteResp: // a campaign from before the resignation would depose the successor
+		return !g.host.support.resigned.Load()
 	case raftpb.MsgVote, raftpb.MsgPreVote:
 	default:
 		return true

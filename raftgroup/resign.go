@@ -100,8 +100,11 @@ func (s *nodeSupport) countLate(nodes []shard.NodeID) (count int) {
 			}
 		}
 		often := bits.OnesCount32(l.overdue) >= overdueMin && bits.OnesCount32(l.delays) >= delaysMin
-		unanswered := max(r.askedAt-answered, 0).Round(interval) / interval
-		informed := bits.OnesCount32(l.overdue>>(unanswered+1)) >= noticedAfter // before the request that it answered
+		age := max(r.askedAt-answered, 0).Round(interval) / interval // of the answer, in requests
+		if answered > before.answered {
+			age /= 2 // it has just arrived, and was given about halfway
+		}
+		informed := bits.OnesCount32(l.overdue>>(age+1)) >= noticedAfter
 		if often && informed && !s.received[node].disturbed {
 			count++
 		}

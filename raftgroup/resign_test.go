@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -104,4 +106,42 @@ func TestNobodyResignsIfAllLinksAreBad(t *testing.T) {
 			}
 		}
 	}
+}
+
+// Nodes that stall together get no late answers. They must not make the one resign that runs.
+func TestNodeThatHasStalledSaysDisturbed(t *testing.T) {
+	c := newCluster(t, 306, 3)
+	l, _, _ := c.startShard()
+	c.activateV9()
+	s := &l.host.support
+	c.resignations(l, 15*time.Second)
+	s.resignation.askedAt -= time.Second
+	for i, want := range []bool{false, true, false} {
+		if s.saysDisturbed() != want {
+			t.Errorf("after %d s: disturbed is not %t", 6*i, want)
+		}
+		c.resignations(l, 6*time.Second)
+	}
+}
+
+func TestResigningEndsACampaign(t *testing.T) {
+	c := newCluster(t, 307, 3)
+	l, a, b := c.startShard()
+	var resigned shard.NodeID
+	c.filter = func(from, to shard.NodeID, e *envelope) bool {
+		for _, n := range []*testNode{a, b} {
+			if resigned == 0 && to == n.id && e.msg.Type == raftpb.MsgPreVoteResp && !e.msg.Reject {
+				resigned, n.host.support.resignation.left = to, resignFor
+				n.host.support.resigned.Store(true)
+			}
+		}
+		if from == resigned && e.msg.Type == raftpb.MsgVote {
+			t.Error("the node that has resigned asks for votes")
+		}
+		return from != l.id && to != l.id
+	}
+	c.until("the third node leads", func() bool {
+		next := c.leader(5)
+		return next != nil && next != l && next.id != resigned
+	})
 }

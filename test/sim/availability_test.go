@@ -186,7 +186,8 @@ func (l layout) adjust(cfg *Config) {
 	if cfg.Seed%5 < 3 { // in the other seeds the leaders stay spread
 		cfg.CPU = ampleCPU
 	}
-	// The timeouts are those of production.
+	// The timeouts, and the revisions that the oracle reserves at a time, are those of production.
+	cfg.AdvanceBoundBy = new(uint64)
 	cfg.Raft = &node.RaftConfig{Workers: 1, SupportDuration: 2 * time.Second, LogBytesMax: lastingLogBytes}
 }
 

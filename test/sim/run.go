@@ -46,7 +46,8 @@ type Config struct {
 	// run. nil: all nodes are in one place.
 	RoundTrip func(a, b int) time.Duration
 
-	CPU CPU // of each node; zero: not modelled
+	AdvanceBoundBy *uint64 // see ClusterConfig; nil: random
+	CPU            CPU     // of each node; zero: not modelled
 
 	// Relays lets the nodes connect through a third where a link is blocked.
 	Relays bool
@@ -234,6 +235,9 @@ func newRun(cfg Config) (*run, error) {
 	}
 	if faults.Has(EarlySync) {
 		c.SyncsEarlyPerMille = 1 + r.loop.rand.IntN(600)
+	}
+	if cfg.AdvanceBoundBy != nil {
+		c.AdvanceBoundBy = *cfg.AdvanceBoundBy
 	}
 	if cfg.Raft != nil {
 		c.Raft = *cfg.Raft
