@@ -19,6 +19,7 @@ var damageScenarios = addScripts(map[string]scripted{
 	"DamagedMetaLeader":     {script: rebuilds(strayRecord, 0), adjust: withDamage(3)},
 	"DamagedMetaTwoOfFive":  {script: rebuilds(strayRecord, 0, 1), adjust: withDamage(5)},
 	"DamageStaysWithheld":   {script: damageStaysWithheld, adjust: withDamage(3)},
+	"DamageAndPowerFailure": {script: damageAndPowerFailure, adjust: withDamage(3)},
 	"DamageWithoutMajority": {script: damageWithoutMajority, adjust: withDamage(4)},
 	"DamageWhileNodeIsDown": {script: damageWhileNodeIsDown, adjust: withDamage(3)},
 	"DamagedLeaderIsLost":   {script: damagedLeaderIsLost, adjust: withDamage(3)},
@@ -186,6 +187,24 @@ func damageStaysWithheld(s *Script) {
 	x.requireWithheld(victim)
 	x.Merge(x.key)
 	x.requireWithheld(victim)
+	x.untilRebuilt()
+}
+
+// damageAndPowerFailure: all nodes forget the dispute, and the damaged one opens it again, however late it loads.
+func damageAndPowerFailure(s *Script) {
+	x := newDamage(s, tenantKey(1))
+	x.flip(x.holders[1])
+	for _, n := range x.nodes {
+		n.Crash(false, 0)
+	}
+	for _, i := range []int{0, 2, 1} { // so the damaged one is not elected
+		x.holders[i].Start()
+		for _, q := range roundQueues {
+			x.holders[i].env.Slow(q, 20*time.Millisecond)
+		}
+		x.Sleep(3 * time.Second)
+	}
+	x.requireAlarms(1)
 	x.untilRebuilt()
 }
 
