@@ -45,7 +45,7 @@ func describeReplicas(all []*Replica) (described []describedReplica, hash uint64
 	return described, h.Sum64()
 }
 
-// update closes the replicas as far as the record says, once all are loaded, and lets the record follow them.
+// update closes the replicas as far as the record says, and lets the record follow them.
 func (c *closureRecord) update(all []*Replica) (err error) {
 	if !c.read {
 		c.read = true

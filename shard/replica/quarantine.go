@@ -19,14 +19,6 @@ func (r *Replica) mayLead() bool {
 	return d == nil || r.store.cfg.Quarantine.Of(d.Span).MayLead()
 }
 
-// announceQuarantine tells the observers of a replica that was loaded with its data in doubt. Groups load on their first
-// turn, which may follow the node's look at what the store has in quarantine.
-func (r *Replica) announceQuarantine() {
-	if d := r.descriptor.Load(); d != nil && r.store.cfg.Quarantine.Holds(d.Span) {
-		r.store.cfg.Quarantine.Notify(d.Span)
-	}
-}
-
 // barLeader returns what the replica makes of its group's leadership.
 func (m stateMachine) barLeader(l raftgroup.Leadership) raftgroup.Leadership {
 	barred := l.Leading && !m.mayLead()

@@ -95,7 +95,6 @@ func (s *Store) NewMachine(g *raftgroup.Group, state *storage.ReplicaState) (raf
 	r := s.newReplica(g, g.Shard(), g.Replica(), state)
 	r.raftGroup = g
 	s.replicas.put(r)
-	r.announceQuarantine()
 	return stateMachine{r}, nil
 }
 

@@ -190,7 +190,7 @@ func damageStaysWithheld(s *Script) {
 	x.untilRebuilt()
 }
 
-// damageAndPowerFailure: all nodes forget the dispute, and the damaged one opens it again, however late it loads.
+// damageAndPowerFailure: all nodes forget the dispute, and the damaged one opens it again.
 func damageAndPowerFailure(s *Script) {
 	x := newDamage(s, tenantKey(1))
 	x.flip(x.holders[1])
@@ -199,9 +199,6 @@ func damageAndPowerFailure(s *Script) {
 	}
 	for _, i := range []int{0, 2, 1} { // so the damaged one is not elected
 		x.holders[i].Start()
-		for _, q := range roundQueues {
-			x.holders[i].env.Slow(q, 20*time.Millisecond)
-		}
 		x.Sleep(3 * time.Second)
 	}
 	x.requireAlarms(1)
