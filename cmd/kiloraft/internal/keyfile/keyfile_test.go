@@ -80,6 +80,7 @@ func TestNamesTheBadLine(t *testing.T) {
 		{"key,value\na,1\nb,\xe4\n", "2:a=1", "line 3: the text is not UTF-8"},
 		{"key,value\n" + strings.Repeat("k", shard.KeyBytesMax+1) + ",\n", "", "line 2: the key has 8,193 bytes"},
 		{"key,value\na," + strings.Repeat("v", shard.ValueBytesMax+1), "", "line 2: the value has 4,194,305 bytes"},
+		{exportedHeader + strings.Repeat(`\q`, 3*shard.KeyBytesMax) + ",\n", "", "line 2: the key has more than"},
 		{"PK\x03\x04", "", "line 1: this is a workbook"},
 		{"\x1f\x8b\x08", "", "line 1: the file is compressed"},
 	} {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -101,6 +102,8 @@ func isEncodedText(text string) bool {
 
 func (c *converter) key(text string, o origin) ([]byte, error) {
 	switch {
+	case len(text) > len(`\xNN`)*shard.KeyBytesMax: // an error of ParseUserKey would quote all of it
+		return nil, fmt.Errorf("the key has more than the limit of %s bytes", words.Count(shard.KeyBytesMax))
 	case c.Base64 == All:
 		return fromBase64(keyField, text)
 	case c.hasEscapes(o):
