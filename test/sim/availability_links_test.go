@@ -13,12 +13,7 @@ func flapLink(s *Script, v []*Node) {
 	type period struct{ Down, Up time.Duration }
 	p := oneOf(s, "down and up for", period{300 * ms, 300 * ms}, period{700 * ms, 1500 * ms}, period{1200 * ms, 400 * ms},
 		period{3000 * ms, 3000 * ms}, period{1500 * ms, 13000 * ms})
-	net := s.run.cluster.net
 	for at := time.Duration(0); at < *lastsFlag; at += p.Down + p.Up {
-		s.After(at, func() { cutLink(s, v) })
-		s.After(at+p.Down, func() {
-			net.Unblock(v[0].Name, v[1].Name)
-			net.Unblock(v[1].Name, v[0].Name)
-		})
+		s.After(at, func() { degradeLinks(s, v, 1, linkFault{downUntil: s.run.loop.now + p.Down}) })
 	}
 }

@@ -77,6 +77,8 @@ var plantedBugs = []struct {
 	{planted.EndOfSupportUnnoticed, 60, "everything converges once healed", "not converged", "", ""},
 	{planted.NobodyResigns, 7, "an outage is bounded", noService, "", "LateNode"},
 	{planted.UnsupportedLeaderStays, 48, "an outage is bounded", noService, "", "DeafNode"},
+	{planted.SmallQuestions, 3, "an outage is bounded", noService, "", "LinkDropsLargePackets"},
+	{planted.DialUnnoticed, 48, "an outage is bounded", noService, "", "LinkDropsLargePackets"},
 	{planted.NobodySlow, 7, "an outage is bounded", noService, "", "StutteringNode"},
 	{planted.LaggardTakesOver, 48, "an outage is bounded", noService, "", "StopBesideSlowDisk"},
 	{planted.AllResign, 3, "a common fault blames none", "has resigned|" + noService, "", "NetworkStutters"},

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/dialer/links"
+	"github.com/kiloraft/kiloraft/internal/testkit/planted"
 )
 
 // relays is the links.Dialer of one incarnation of a node. The node's own code chooses the paths. The Network lets what the node
@@ -31,7 +32,7 @@ func (r *relays) Ask(p links.Path, timeout time.Duration, done func(answered boo
 	net := r.node.cluster.net
 	target := net.nodeAt(p.Address)
 	if target == nil || target.ID != p.Node || !net.runs(target) || !net.pathOpen(r.node.Name, p, target.Name) ||
-		net.tooLarge(links.QuestionBytes, r.node.Name, p, target.Name) {
+		(net.tooLarge(links.QuestionBytes, r.node.Name, p, target.Name) && !planted.On(planted.SmallQuestions)) {
 		r.node.env.after(timeout, "ask on a path: timeout", func() { done(false) })
 		return
 	}

@@ -35,6 +35,14 @@ type Path struct {
 
 func (p Path) direct() Path { return Path{Node: p.Node, Address: p.Address} }
 
+// timeout returns that of a question.
+func (p Path) timeout() time.Duration {
+	if p.Relay != 0 {
+		return relayedTimeout
+	}
+	return directTimeout
+}
+
 // Dialer makes a node's connections. Its methods do not block.
 type Dialer interface {
 	// Ask opens a connection on a path, and closes it again. It calls done once, from any goroutine: with true if the path's
@@ -174,11 +182,7 @@ func (c *Chooser) sortedLinks() []*link {
 }
 
 // ask is Dialer.Ask. done is a step, and does not run if the link was forgotten meanwhile.
-func (c *Chooser) ask(l *link, p Path, done func(answered bool)) {
-	timeout := directTimeout
-	if p.Relay != 0 {
-		timeout = relayedTimeout
-	}
+func (c *Chooser) ask(l *link, p Path, timeout time.Duration, done func(answered bool)) {
 	c.cfg.Dialer.Ask(p, timeout, func(answered bool) {
 		c.cfg.Queue.Submit(func() {
 			if c.links[p.Node] == l {
@@ -195,7 +199,12 @@ func (c *Chooser) askIfDialed(l *link) {
 	if !dialed {
 		return
 	}
-	c.ask(l, path, func(answered bool) {
+	// A return causes dials, too. With the short timeout a slow link would be left again after each one.
+	timeout := path.timeout()
+	if path.Relay == 0 && (l.hold == 0 || c.cfg.Env.Now()-l.changedAt > flapWindow) {
+		timeout = dialedTimeout
+	}
+	c.ask(l, path, timeout, func(answered bool) {
 		if l.path == path {
 			l.suspect = !answered
 		}
@@ -206,7 +215,7 @@ func (c *Chooser) askIfDialed(l *link) {
 func (c *Chooser) askDirect(l *link) {
 	// Updates are not punctual. With the whole interval, some questions would wait for one more.
 	l.asking, l.askAt = true, c.cfg.Env.Now()+returnInterval*3/4
-	c.ask(l, l.path.direct(), func(answered bool) {
+	c.ask(l, l.path.direct(), directTimeout, func(answered bool) {
 		l.asking = false
 		switch now := c.cfg.Env.Now(); {
 		case !answered:

@@ -53,7 +53,7 @@ func (n *network) Ask(p Path, timeout time.Duration, done func(bool)) {
 	n.After(min(d, timeout), func() { done(d != refused && d < timeout) })
 }
 
-func (n *network) Use(p Path) { n.path, n.uses, n.stuck = p, n.uses+1, false }
+func (n *network) Use(p Path) { n.path, n.uses, n.stuck, n.dialed = p, n.uses+1, false, true }
 
 func (n *network) Dialed(address string) (dialed bool) {
 	if address == n.peers[0].Address {
@@ -185,7 +185,7 @@ func TestPathThatCarriesOnlyProbesIsLeft(t *testing.T) {
 	n.expect(t, time.Minute, 0, 0)
 	n.only(never, 3)
 	n.dialed = true
-	n.expect(t, 4*time.Second, 3, 1)
+	n.expect(t, 2*time.Second, 3, 1)
 	if n.expect(t, 10*time.Minute, 3, 1); n.chooser.Detours() != 1 {
 		t.Errorf("%d detours are counted", n.chooser.Detours())
 	}
@@ -201,4 +201,11 @@ func TestFaultsOfAllLinksLengthenNoPause(t *testing.T) {
 		n.peers[1].Silent = false
 		n.expect(t, 4*time.Second, 0, i+1)
 	}
+}
+
+func TestSlowLinkIsNotLeftAfterEachReturn(t *testing.T) {
+	n := newNetwork("", "", "")
+	n.only(time.Second, 3)
+	n.narrow, n.dialed = true, true
+	n.expect(t, 10*time.Minute, 0, 2)
 }

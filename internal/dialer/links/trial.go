@@ -13,6 +13,8 @@ const (
 	// earlier.
 	directTimeout  = 2 * time.Second
 	relayedTimeout = 5 * time.Second
+	// dialedTimeout is that of the question after a dial. It ends before the next Update.
+	dialedTimeout = 400 * time.Millisecond
 	// grace is how much later than another path the present one may answer.
 	grace = 250 * time.Millisecond
 	// relaysAsked is the number of relays in one trial: all of a cluster of five.
@@ -45,7 +47,7 @@ func (c *Chooser) beginTrial(l *link, others ...Path) {
 	t := &trial{chooser: c, link: l, waiting: len(paths)}
 	l.asking, l.suspect = true, false
 	for _, p := range paths {
-		c.ask(l, p, func(answered bool) { t.record(p, answered) })
+		c.ask(l, p, p.timeout(), func(answered bool) { t.record(p, answered) })
 	}
 }
 

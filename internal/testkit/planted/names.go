@@ -108,6 +108,8 @@ const (
 	AllResign                   Bug = "judge: a common fault makes all resign"
 	UnsupportedLeaderStays      Bug = "judge: a leader without support stays"
 	NobodySlow                  Bug = "judge: nobody is found slow"
+	SmallQuestions              Bug = "judge: a path by small packets"
+	DialUnnoticed               Bug = "judge: a path by probes alone"
 	AllSlow                     Bug = "judge: a common fault makes all slow"
 	LaggardTakesOver            Bug = "judge: transfer to a follower that lags"
 	ResolveBelowLastRevision    Bug = "resolve does not advance the last revision"
@@ -279,6 +281,7 @@ func Bugs() []Bug {
 		SplitKeepsCutSegment, LatePartNotCounted, SnapshotKeepsCounts, BuildForgetsChanges,
 		ChildNotRestoring, RestoreAfterEnd, ThresholdAtRestored,
 		FullByEstimate,
+		SmallQuestions, DialUnnoticed,
 		CommitAfterAbort, FrozenWrites, FrozenReads, MoveWhileOpen, MoveWhileFrozen, MajorityReady, ReadyUnsynced, ReadyAnyFreeze, ReadyWithoutLeft, ReadyDuringSnapshot,
 		ThawByTimeout, ThawAnyMerge, ThawNoFence, VersionNotMax, LastNotMax, AbsorbedBySpan, SecondShareDropped, SpansOverlap, QuietWatchCompacted, RecentKept,
 		LeaseEndsInRestore, HoldUnbounded,
