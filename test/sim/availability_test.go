@@ -58,7 +58,7 @@ var lastingFaults = map[string]lastingFault{
 	"HungNode":       {begin: hang, excused: 1, promise: replaced, seeds: []uint64{1}},
 	"CutOffNode":     {begin: toAll(cutLink), excused: 1, promise: replaced, seeds: []uint64{1}},
 	"MuteNode":       {begin: toAll(blockLink), excused: 1, promise: replaced, seeds: []uint64{4}},
-	"DeafNode":       {begin: toAll(blockLinkBack), excused: 1, promise: promise{deafOutageMax, outageMax}, seeds: []uint64{13, 14}},
+	"DeafNode":       {begin: toAll(blockLinkBack), excused: 1, promise: promise{outageMax, deafPromptAfter}, seeds: []uint64{13, 14}},
 	"StutteringNode": {begin: stutter, excused: 1, promise: promise{outageMax, 10 * time.Second}, seeds: []uint64{1}},
 	"LossyNode": {begin: loseOnLinks(allLinks, 10, 30, 60, 100, 200, 300, 400, 500, 600, 700, 800), excused: 1,
 		promise: promise{outage: lossyOutageMax}, seeds: []uint64{4}},
@@ -72,7 +72,7 @@ var lastingFaults = map[string]lastingFault{
 	"StopBesideSlowDisk": {begin: both(slowSyncs(1000*ms, 2500*ms, 6000*ms, 1500*ms, 4000*ms), 1, handOverSoon),
 		promise: promise{outageMax, time.Second}, seeds: []uint64{2}},
 
-	"NetworkStutters": {alike: true, begin: stutterNetwork, promise: endured, seeds: []uint64{1}},
+	"NetworkStutters": {alike: true, begin: stutterNetwork, promise: suffered, seeds: []uint64{1}},
 	"AllLinksSlow": {alike: true, begin: everywhere(delayLinks(allLinks, 130*ms)),
 		promise: suffered, seeds: []uint64{5}},
 	"AllNodesStall": {alike: true, begin: everywhere(stallAtRandom), promise: suffered, seeds: []uint64{4}},

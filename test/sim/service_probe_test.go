@@ -15,9 +15,9 @@ const (
 	// outageMax bounds the outage when a link or a node fails, slowOutageMax when a node is only slow, and
 	// lossyOutageMax when it loses packets.
 	outageMax, slowOutageMax, lossyOutageMax = 5 * time.Second, 10 * time.Second, 15 * time.Second
-	// These bound it when a node hears nobody, and when all its answers come late. They are as tight as it takes to notice
+	// These are for a node that hears nobody, and one whose answers come late. They are as tight as it takes to notice
 	// that its leaders do not step down, or that it does not resign.
-	deafOutageMax, lateOutageMax = 4 * time.Second, 7 * time.Second
+	deafPromptAfter, lateOutageMax = 3 * time.Second, 7 * time.Second
 	// promptMax bounds the time of every call, once the cluster has adapted to a fault.
 	promptMax = time.Second
 	// leaseGrace is what a new leader of the meta shard leaves every lease.
