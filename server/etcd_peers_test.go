@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/netip"
 	"os"
@@ -154,11 +153,6 @@ func TestWhichCertificateIsAMember(t *testing.T) {
 
 func TestMembersCallFromTheAddressOfTheirClientCertificate(t *testing.T) {
 	const local = "127.0.0.2"
-	l, err := net.Listen("tcp", local+":0")
-	if err != nil {
-		t.Skipf("needs a second loopback address: %v", err)
-	}
-	_ = l.Close()
 	nodes, ca := newEtcdNodes(t, 2, 2), certstest.NewAuthority(t, "etcd")
 	for _, n := range nodes {
 		n.trust(peerConfig(ca, ca.Issue("server", certstest.Options{Server: true})))

@@ -68,3 +68,17 @@ func TestWhichTailsChangeTheDatabase(t *testing.T) {
 		}
 	}
 }
+
+func FuzzTail(f *testing.F) {
+	seed, _ := proto.Marshal(&etcdpb.InternalRaftRequest{Header: &etcdpb.RequestHeader{},
+		Txn: &etcdpb.TxnRequest{Compare: []*etcdpb.Compare{{Key: []byte("k")}}, Success: []*etcdpb.RequestOp{{}}}})
+	f.Add(seed)
+	keys := func(visit func(*mvccpb.KeyValue) error) error { return visit(&mvccpb.KeyValue{Key: []byte("k")}) }
+	f.Fuzz(func(t *testing.T, request []byte) {
+		w := &wal{committed: 1, requests: []logEntry{{1, request}}}
+		applied, lastWrite, _ := new(tail).evaluate(w, keys)
+		if applied+lastWrite != 1 || (decodeWrite(request) == nil && lastWrite == 0) {
+			t.Errorf("got %d and %d", applied, lastWrite)
+		}
+	})
+}
