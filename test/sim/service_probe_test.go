@@ -143,7 +143,7 @@ func (p *serviceProbe) call() {
 		}
 	})
 	if c := p.check; c.promptAfter > 0 && c.faultAt != notYet {
-		p.workload.connectedSince = c.faultAt + c.promptAfter
+		p.workload.connectedSince = c.faultAt + max(c.promptAfter, outageMax)
 	}
 	p.scanStale(shard.UserSpan(), outageMax, func() {})
 	p.revokeLease(p.expect("revoke of a lease"))
