@@ -57,9 +57,8 @@ type Arbiter struct {
 // Arbiter returns what knows of replicas that differ.
 func (n *Node) Arbiter() *Arbiter { return n.arbiter }
 
-// newArbiter reads the spans in quarantine. The caller sets store and askOthers.
-func newArbiter(cfg *Config, queue env.Queue) (*Arbiter, error) {
-	record, err := cfg.Engine.Quarantine()
+func readQuarantine(e *storage.Engine) (*quarantine.Set, error) {
+	record, err := e.Quarantine()
 	if err != nil {
 		return nil, err
 	}
@@ -67,6 +66,16 @@ func newArbiter(cfg *Config, queue env.Queue) (*Arbiter, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the record of the spans in quarantine: %w", err)
 	}
+	return spans, nil
+}
+
+// newArbiter reads the spans in quarantine. The caller sets store and askOthers.
+func newArbiter(cfg *Config, queue env.Queue) (*Arbiter, error) {
+	spans, err := readQuarantine(cfg.Engine)
+	if err != nil {
+		return nil, err
+	}
+	record := spans.Encode()
 	a := &Arbiter{self: cfg.Identity.Node, env: cfg.Env, queue: queue, engine: cfg.Engine, log: cfg.Logger, spans: spans,
 		stored: record, due: record != nil, disputes: map[shard.ID]*dispute{}, alarms: map[shard.NodeID]time.Duration{}}
 	spans.Observe(func(shard.Span) { a.wake() })

@@ -75,6 +75,8 @@ type Recovery struct {
 	MergesWith shard.ID
 	// Restoring: a restore has begun in the replica, and its log lacks the end. Recover refuses the plan.
 	Restoring bool
+	// Differs: a consistency check has put the replica's data in doubt. As the only voter it is trusted again.
+	Differs bool
 }
 
 // PlanRecovery returns a plan for each shard that has a replica in the store, given the
@@ -93,6 +95,10 @@ func PlanRecovery(e *storage.Engine, environment env.Env, lost []shard.NodeID) (
 	if err != nil {
 		return nil, err
 	}
+	doubted, err := readQuarantine(e)
+	if err != nil {
+		return nil, err
+	}
 	var plans []Recovery
 	for _, r := range replicas {
 		if !r.Initialized {
@@ -102,6 +108,7 @@ func PlanRecovery(e *storage.Engine, environment env.Env, lost []shard.NodeID) (
 		if err != nil {
 			return nil, fmt.Errorf("shard %d: %w", r.Shard, err)
 		}
+		p.Differs = doubted.Holds(p.Before.Span)
 		plans = append(plans, p)
 	}
 	pairMerges(plans)

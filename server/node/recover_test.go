@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/internal/env/prod"
+	"github.com/kiloraft/kiloraft/internal/quarantine"
 	"github.com/kiloraft/kiloraft/raftgroup/raftgrouptest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
@@ -180,6 +181,18 @@ func TestRecover(t *testing.T) {
 	replicas, err := e.Replicas()
 	if err != nil || len(replicas) != 2 || replicas[0].Replica != again[0].New {
 		t.Errorf("%+v, %v", replicas, err)
+	}
+}
+
+func TestRecoveryNamesAReplicaThatDiffers(t *testing.T) {
+	e, env := openTestStore(t)
+	var spans quarantine.Set
+	spans.Put(shard.UserSpan(), quarantine.Outvoted)
+	b := e.NewBatch()
+	b.PutQuarantine(spans.Encode())
+	waitDurable(t, func(done func()) error { return e.CommitSync(b, 0, done) })
+	if plans, err := PlanRecovery(e, env, []shard.NodeID{1, 3}); err != nil || plans[0].Differs || !plans[1].Differs {
+		t.Errorf("%+v, %v", plans, err)
 	}
 }
 

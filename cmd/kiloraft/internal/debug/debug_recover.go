@@ -47,6 +47,7 @@ type recoveryRecord struct {
 	UnappliedSplit *splitEntryRecord `json:"unapplied_split,omitempty"`
 	UnappliedMerge *mergeEntryRecord `json:"unapplied_merge,omitempty"` // likewise
 	MergesWith     uint64            `json:"merges_with,omitempty"`     // the shard of a merge that the recovery of both aborts
+	Differs        bool              `json:"differs,omitempty"`         // from other replicas, by a consistency check
 	Recovered      bool              `json:"recovered"`
 
 	plan recovery.Shard
@@ -73,6 +74,7 @@ func newRecoveryRecord(p recovery.Shard) recoveryRecord {
 		Applied: p.Applied, AppliedTerm: p.AppliedTerm, Committed: p.Committed, Last: p.Last, LastTerm: p.LastTerm,
 		NotCommitted: p.Last - p.Committed, Revision: uint64(p.LastRevision),
 		Lost: cluster.ReplicaRecords(p.Lost), Others: cluster.ReplicaRecords(p.Others), MajorityIsLeft: p.MajorityRemains, MergesWith: uint64(p.MergesWith), plan: p}
+	r.Differs = p.Differs
 	if s := p.UnappliedSplit; s != nil {
 		r.UnappliedSplit = &splitEntryRecord{s.Index, shard.FormatKey(s.Key), uint64(s.Child)}
 	}
@@ -284,6 +286,10 @@ func writeRecovery(w io.Writer, self uint64, records []recoveryRecord) {
 		}
 		if m := r.plan.Before.Merge; m.Phase == shard.MergeOpen && r.plan.Refusal == nil {
 			fmt.Fprintf(w, "\nshard %d was about to absorb shard %d: that merge is aborted.\n", r.Shard, m.Right)
+		}
+		if r.Differs {
+			fmt.Fprintf(w, "Shard %d: a check has found that this replica differs from others, so its data may be corrupt. "+
+				"A recovery serves and copies it; prefer another store, or a backup.\n", r.Shard)
 		}
 		if len(r.Others) > 0 {
 			fmt.Fprintf(w, "\nshard %d has replicas on nodes that are not named as lost: %s. Look at them with --dry-run: if one has a later\n"+
