@@ -42,20 +42,25 @@ func (l *Log) HasStart() bool { return l.start.Load() != 0 }
 // Add notes an encoded command that has succeeded at a revision, before its caller is told. key is the only full key
 // that it may write; if it is nil, the command is decoded. Commands that write no keys of users are ignored.
 func (l *Log) Add(command, key []byte, revision shard.Revision) {
-	if revision == 0 {
+	if key != nil {
+		l.AddKeys([]shard.KeyRange{{Start: key}}, revision)
 		return
 	}
-	keys := []shard.KeyRange{{Start: key}}
-	if key == nil {
-		if kind := shard.Kind(command[0]); kind != shard.KindBatch && kind != shard.KindDeleteRange {
-			return
-		}
-		var c shard.Command
-		if err := shard.DecodeCommand(command, &c); err != nil {
-			l.AddAnyKey(revision)
-			return
-		}
-		keys = c.WrittenKeys()
+	if kind := shard.Kind(command[0]); kind != shard.KindBatch && kind != shard.KindDeleteRange {
+		return
+	}
+	var c shard.Command
+	if err := shard.DecodeCommand(command, &c); err != nil {
+		l.AddAnyKey(revision)
+		return
+	}
+	l.AddKeys(c.WrittenKeys(), revision)
+}
+
+// AddKeys notes a write of full keys. Revision 0 is that of a command that wrote nothing.
+func (l *Log) AddKeys(keys []shard.KeyRange, revision shard.Revision) {
+	if revision == 0 {
+		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

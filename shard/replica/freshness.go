@@ -14,6 +14,8 @@ const (
 	// cutOffTicks without an answer of the oracle lift that bound. Ticks are counted, so a pause of the process is no
 	// reason to serve an old state.
 	cutOffTicks = 3
+	// rejoinTime is how long the replicas of a node that returns may take to find their leaders, or their removal.
+	rejoinTime = 5 * time.Second
 )
 
 // freshness knows which revision a stale read must reach. A node's replicas cannot tell: one that hears nothing looks
@@ -23,6 +25,7 @@ type freshness struct {
 	samples     []newestSample // in order of time
 	ageMax      time.Duration
 	silentTicks int
+	returnedAt  time.Duration // of the first sample after a time without any
 }
 
 // newestSample says that no write which was acknowledged before a time is above a revision.
@@ -43,23 +46,31 @@ func (f *freshness) add(s newestSample) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.silentTicks = 0
+	if len(f.samples) == 0 {
+		f.returnedAt = s.askedAt
+	}
 	if n := len(f.samples); n == 0 || f.samples[n-1].askedAt < s.askedAt {
 		f.samples = append(f.samples, s)
 	}
 }
 
-// required returns the oldest sample that is recent enough. Its revision is 0 on a node that is cut off. known is false
-// for a moment after a start or a pause.
-func (f *freshness) required(now time.Duration) (sample newestSample, known bool) {
+// requirement is what a stale read must reach. The zero value is that of a node which is cut off.
+type requirement struct {
+	revision  shard.Revision // of the oldest sample that is recent enough
+	rejoining bool           // it also holds for replicas that know no leader
+}
+
+// required returns false for a moment after a start or a pause.
+func (f *freshness) required(now time.Duration) (_ requirement, known bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.silentTicks >= cutOffTicks {
-		return newestSample{}, true
+		return requirement{}, true
 	}
 	for _, s := range f.samples {
 		if now-s.askedAt <= f.ageMax {
-			return s, true
+			return requirement{s.revision, now-f.returnedAt < rejoinTime}, true
 		}
 	}
-	return newestSample{}, false
+	return requirement{}, false
 }

@@ -3,8 +3,8 @@ package replica
 // A stale read (shard.Command.Stale) takes the newest revision that the node's replicas can serve alone.
 //
 // Invariant: while the node reaches the oracle and its replicas' leaders, that revision has all writes that are older
-// than staleAgeMax. Only a part that lasts, like that of a large delete, holds it back for longer. A node that lags
-// refuses the read, and the router takes it to the next replica. A node without leaders serves what it has.
+// than staleAgeMax. Only a part that lasts, like that of a large delete, holds it back for longer. On a node that lags a
+// follower refuses the read, which goes to the next replica. A node without leaders serves what it has.
 
 import (
 	"slices"
@@ -20,29 +20,31 @@ func (rd *read) readStale() {
 		span = shard.Span{Start: c.Key, End: append(slices.Clip(c.Key), 0)}
 	}
 	required, known := closer.freshness.required(rd.r.store.cfg.Env.Now())
-	if !known || closer.lags(span, required) {
+	behind := !known || closer.lags(span, required)
+	switch {
+	case behind && known && rd.r.leadership.Load().Leading:
+		c.Revision = closer.newest() // every node may have some replica that lags
+	case behind:
 		closer.Close(span, closer.newest(), func() {}) // for the next attempt
 		rd.fail(shard.ErrUnavailable)
 		return
-	}
-	if c.Kind == shard.KindGet {
+	case c.Kind == shard.KindGet:
 		c.Revision = rd.r.closedUpTo(rd.r.descriptor.Load())
-	} else {
+	default:
 		c.Revision = closer.scanRevision(span, required.revision)
 	}
 	rd.readAtRevision()
 }
 
-// lags reports whether a replica in a span has not reached a sample, and can be expected to.
-func (c *Closer) lags(span shard.Span, required newestSample) bool {
+// lags reports whether a replica in a span does not meet a requirement, and can be expected to.
+func (c *Closer) lags(span shard.Span, required requirement) bool {
 	if !c.store.gate.IsActive(clusterversion.V8) {
 		return false // without closures an idle shard never reaches it
 	}
-	// The replicas of a node that has just found the cluster may not have heard of their leaders yet.
-	justConnected := c.store.cfg.Env.Now()-required.askedAt < staleAgeMax/2
 	for r, d := range c.store.replicas.within(span) {
 		reached := max(r.closedUpTo(d), shard.Revision(r.excusedUpTo.Load()))
-		if reached < required.revision && r.servesReads(d) && (justConnected || r.leadership.Load().Node != 0) {
+		refuses := d.IsFrozen() || r.restoring.Load() || r.withheld(d) // with an error of its own
+		if reached < required.revision && !refuses && (required.rejoining || r.leadership.Load().Node != 0) {
 			return true
 		}
 	}

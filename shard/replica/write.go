@@ -317,6 +317,15 @@ func (w *write) releaseRevision() {
 	}
 }
 
+// noteOwn records a client's write that has succeeded. The command of a transaction has become its decision.
+func (w *write) noteOwn(revision shard.Revision) {
+	if own := w.r.store.cfg.OwnWrites; w.transaction != nil {
+		own.AddKeys(w.transaction.batch.WrittenKeys(), revision)
+	} else {
+		own.Add(w.command, w.key, revision)
+	}
+}
+
 // finish replies. w must not be used afterwards.
 func (w *write) finish(p shard.Response) {
 	r, s, revision, kind := w.r, w.r.store, w.revision, shard.Kind(w.command[0])
@@ -326,7 +335,7 @@ func (w *write) finish(p shard.Response) {
 	}
 	if w.stream != nil {
 		if !w.stream.trusted && p.Err == nil {
-			s.cfg.OwnWrites.Add(w.command, w.key, p.Result.Revision)
+			w.noteOwn(p.Result.Revision)
 		}
 		w.stream.remove(w)
 	}

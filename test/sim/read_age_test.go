@@ -13,6 +13,7 @@ import (
 var readAgeScripts = addScripts(map[string]scripted{
 	"OwnWritesOnALaggingNode": {script: ownWritesOnALaggingNode, adjust: quietShards(3)},
 	"StaleOnAReturningNode":   {script: staleOnAReturningNode, adjust: quietShards(3)},
+	"OwnTransactions":         {script: ownTransactions, adjust: quietShards(3)},
 	"StaleOnSevenNodes":       {script: staleOnSevenNodes, adjust: quietShards(7)},
 	"StaleOnTheLastNode":      {script: staleOnTheLastNode, adjust: quietShards(3)},
 })
@@ -91,6 +92,18 @@ func ownWritesOnALaggingNode(s *Script) {
 	w.serializableAlone(n, written)
 	s.Sleep(5 * time.Second)
 	s.Require(w.serializableAlone(n, written) != 0, "the node that has caught up does not serve alone")
+}
+
+// The node that coordinates a client's transaction has acknowledged the writes in all its shards.
+func ownTransactions(s *Script) {
+	s.settleLeaders()
+	w, over := s.run.workload, false
+	n := s.Leader(s.run.cluster.shardOf(w.keys[0]))
+	transactionOf(w.keys[0], w.keys[3])(w.clients[0], func() { over = true })
+	s.Until("the transaction returns", func() bool { return over })
+	own, revision := n.store().Closer().OwnWrites(), n.store().NewestRevision()
+	other := shard.Span{Start: w.keys[3], End: shard.UserSpan().End}
+	s.Require(own.Covers(other, revision) && !own.Covers(other, revision-1), "the transaction is forgotten")
 }
 
 // A node has missed writes while it was down or paused, and is the nearest one as soon as it runs.
