@@ -97,6 +97,7 @@ func ownWritesOnALaggingNode(s *Script) {
 // The node that coordinates a client's transaction has acknowledged the writes in all its shards.
 func ownTransactions(s *Script) {
 	s.settleLeaders()
+	s.Fill(shard.UserSpan())
 	w, over := s.run.workload, false
 	n := s.Leader(s.run.cluster.shardOf(w.keys[0]))
 	transactionOf(w.keys[0], w.keys[3])(w.clients[0], func() { over = true })

@@ -24,8 +24,7 @@ func (f *Flags) history(m *member.Config) (err error) {
 	return err
 }
 
-// compactionPolicy reads the flags as etcd does. That takes the nanoseconds of a duration for a count of revisions, and
-// up to 3.5 a number without a mode for 0.
+// compactionPolicy reads the flags as etcd does. That takes the nanoseconds of a duration for a count of revisions.
 func compactionPolicy(mode, retention string) (autocompact.Policy, error) {
 	count, countErr := strconv.ParseInt(cmp.Or(retention, "0"), 10, 64)
 	period, periodErr := time.ParseDuration(retention)
@@ -35,12 +34,12 @@ func compactionPolicy(mode, retention string) (autocompact.Policy, error) {
 		count = int64(period)
 	}
 	switch {
-	case mode != "periodic" && mode != "revision" && mode != "":
+	case mode != "periodic" && mode != "revision":
 		return autocompact.Policy{}, fmt.Errorf("--auto-compaction-mode is %q, and must be periodic or revision", mode)
 	case count < 0 || (countErr != nil && periodErr != nil):
 		return autocompact.Policy{}, fmt.Errorf("--auto-compaction-retention is %q, and must be a duration, like 10m, "+
 			"or a number of hours or revisions", retention)
-	case count == 0 || (mode == "" && countErr == nil):
+	case count == 0:
 		return autocompact.Policy{Off: true}, nil
 	case mode == "revision":
 		return autocompact.Policy{Revisions: uint64(count)}, nil

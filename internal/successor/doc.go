@@ -1,0 +1,3 @@
+// Package successor ranks the voters that could lead a shard. Placement and a node that hands over its leaders have
+// different sources for the facts, and choose by this one order.
+package successor
