@@ -153,6 +153,7 @@ func TestWhichCertificateIsAMember(t *testing.T) {
 
 func TestMembersCallFromTheAddressOfTheirClientCertificate(t *testing.T) {
 	const local = "127.0.0.2"
+	needLoopback(t, local)
 	nodes, ca := newEtcdNodes(t, 2, 2), certstest.NewAuthority(t, "etcd")
 	for _, n := range nodes {
 		n.trust(peerConfig(ca, ca.Issue("server", certstest.Options{Server: true})))

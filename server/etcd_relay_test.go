@@ -17,14 +17,18 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
+func needLoopback(t *testing.T, address string) {
+	l, err := net.Listen("tcp", address+":0")
+	if err != nil {
+		t.Skipf("it needs a second loopback address: %v", err) //lacking: 127.0.0.2, as on macOS
+	}
+	_ = l.Close()
+}
+
 // The members are at 127.0.0.1, and the caller's certificate names only 127.0.0.2.
 func TestMemberWhoseCertificateNamesItsAddressIsRelayed(t *testing.T) {
 	const home, elsewhere = "127.0.0.2", "127.0.0.1"
-	l, err := net.Listen("tcp", home+":0")
-	if err != nil {
-		t.Skipf("needs a second loopback address: %v", err)
-	}
-	_ = l.Close()
+	needLoopback(t, home)
 	nodes, ca := newEtcdNodes(t, 2, 2), certstest.NewAuthority(t, "etcd")
 	caller := ca.Issue("caller", certstest.Options{Server: true, IP: home})
 	revoked := ca.Issue("revoked", certstest.Options{Server: true, IP: home})

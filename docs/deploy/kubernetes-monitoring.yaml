@@ -15,7 +15,7 @@
 #
 # If your Prometheus selects monitors and rules by a label, like kube-prometheus-stack by "release", add that label to both.
 #
-# Generated from the chart by `make manifests`. Checksum: 68e4ea76c5b6
+# Generated from the chart by `make manifests`. Checksum: 2397d27d411e
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
