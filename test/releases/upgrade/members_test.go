@@ -55,10 +55,10 @@ func TestRollingUpgradeOfMembers(t *testing.T) {
 	restart(today, 0, 1, 2)
 	restart(old, 0)
 	restart(today, 0)
-	var s upgradeStatus
+	var s struct{ To clusterversion.Version }
 	err := releasetest.Run(t, today, "upgrade", "finalize", "-o", "json", "--endpoints", peers[0], "--timeout",
 		releasetest.Patience.String(), "--certs-dir", filepath.Join(c.Nodes[0].Store, "member")).Decode(&s)
-	if err != nil || s.Active != clusterversion.Newest {
+	if err != nil || s.To != clusterversion.Newest {
 		t.Fatalf("the finalization: %+v, %v", s, err)
 	}
 	restart(today, 1)
