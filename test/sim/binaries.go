@@ -136,15 +136,19 @@ func (n *Nemesis) restartWith(node *Node, binary clusterversion.Version) {
 // which a finalization would wait, and finalizes until that version is active.
 func (n *Nemesis) completeUpgrade() {
 	n.upgradeEnds = true
-	if n.stopped || n.cluster.checker.versions.active >= clusterversion.V6 {
+	if n.stopped {
 		return
 	}
+	needed := max(clusterversion.V6, n.cluster.checker.versions.minimum) // a new disk may have got a binary that is refused
 	for _, node := range n.cluster.nodes {
-		if node.binary >= clusterversion.V6 || node == n.corruptNode {
+		if node.binary >= needed || node == n.corruptNode {
 			continue
 		}
-		node.replaceBinary(max(clusterversion.V6, n.cluster.checker.versions.minimum, node.storeMinimum()))
+		node.replaceBinary(max(needed, node.storeMinimum()))
 		n.restartAfter(node, n.cluster.loop.between(time.Millisecond, 200*time.Millisecond))
+	}
+	if n.cluster.checker.versions.active >= clusterversion.V6 {
+		return
 	}
 	at := n.randomNode()
 	for _, id := range n.lostNodes {
