@@ -73,7 +73,7 @@ func (d *Driver) pollWithin(pause time.Duration) {
 	run := d.leadership.run
 	p.timer = d.env.AfterFunc(pause, d.queue, func() {
 		// A timer that was stopped too late finds that another one is due.
-		if d.leadership.run == run && !p.inFlight && p.timer != nil && d.env.Now() >= p.dueAt {
+		if d.leadership.run == run && !p.inFlight && p.timer != nil && p.dueAt == due {
 			p.timer = nil
 			d.startPoll()
 		}
