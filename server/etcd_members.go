@@ -187,18 +187,6 @@ func (s *server) gauges() []node.Gauge {
 			Help: "1 if members and clients have the same authorities, and no flag names the members."})
 }
 
-// checkAlone refuses --force-new-cluster unless it has nothing to do. Runbooks give it to a single member, too.
-func (s *server) checkAlone() error {
-	if s.cfg.Member == nil || !s.cfg.Member.Alone {
-		return nil
-	}
-	if roster, err := node.StoredRoster(s.engine); err != nil || len(roster) == 1 {
-		return err
-	}
-	return invalidFlag("--force-new-cluster", "works only in a cluster of one member; leave it out, and after the "+
-		"loss of a majority see `kiloraft debug recover --help`, or restore a snapshot")
-}
-
 // announceMember waits until a member is ready, writes the settings of its flags, and calls Config.Ready. Below cluster
 // version 9 it then waits for the finalization.
 func (s *server) announceMember(ctx context.Context) {

@@ -252,16 +252,3 @@ func TestACallWithoutACertificateEndsNobody(t *testing.T) {
 	a.stop()
 	startEtcdNodes(a) // a store that was taken out of service does not start
 }
-
-func TestForceNewClusterNeedsASingleMember(t *testing.T) {
-	nodes := newEtcdNodes(t, 2, 1)
-	a := nodes[0]
-	a.cfg.Member.Alone = true
-	startEtcdNodes(a)
-	must(a.add(nodes[1], true))
-	a.stop()
-	a.start()
-	if <-a.ended; a.err == nil || !strings.Contains(a.err.Error(), "--force-new-cluster") {
-		t.Errorf("it ends with %v", a.err)
-	}
-}

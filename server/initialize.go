@@ -42,29 +42,36 @@ func (s *server) initialize(ctx context.Context) (storage.Identity, error) {
 	if s.cfg.foundsAtStart() {
 		return s.foundAtStart(ctx, waiting)
 	}
-	port := s.listener.Lend()
-	defer port.TakeBack()
 	s.health.initializer.Store(waiting.Initializer)
 	s.health.waitsSince.Store(new(time.Now()))
-	defer s.refuseOnEtcdPort()()
-	signals := newStopSignals()
 	rpc, control := waiting.newRPC(s.security)
-	s.health.registerWith(rpc, control, signals)
-	defer control.Wait()
-	var serving sync.WaitGroup
-	serving.Go(func() { _ = rpc.Serve(s.http.cluster.Divert(s.security.grpcPort(port, transport.RefuseConn))) }) // ends with port
-	defer serving.Wait()
-	defer func() {
-		close(signals.cut)
-		forced := time.AfterFunc(stopGrace, s.listener.CloseConnections)
-		defer forced.Stop()
-		rpc.GracefulStop() // the answer to Init may be on its way
-	}()
+	defer serveWithoutNode(s, rpc, control)()
 	select {
 	case o := <-done:
 		return o.id, o.err
 	case <-ctx.Done():
 		return storage.Identity{}, ctx.Err()
+	}
+}
+
+// serveWithoutNode lends the cluster port to served, and refuses etcd's clients, until stop is called.
+func serveWithoutNode(s *server, served *grpc.Server, control *rpc.Control) (stop func()) {
+	port, stopRefusing, signals := s.listener.Lend(), s.refuseOnEtcdPort(), newStopSignals()
+	s.health.registerWith(served, control, signals)
+	var serving sync.WaitGroup
+	serving.Go(func() {
+		l := s.http.cluster.Divert(s.security.grpcPort(port, transport.RefuseConn))
+		_ = served.Serve(l) // ends with port
+	})
+	return func() {
+		close(signals.cut)
+		forced := time.AfterFunc(stopGrace, s.listener.CloseConnections)
+		served.GracefulStop() // the answer to Init may be on its way
+		forced.Stop()
+		serving.Wait()
+		control.Wait()
+		stopRefusing()
+		port.TakeBack()
 	}
 }
 

@@ -62,10 +62,10 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	s.links = newPeerDialer(s.security.credentials(), cfg.localAddr())
 	s.peers = s.security.newPeerClient(s.links.option())
-	if err := s.identify(ctx); err != nil {
+	if err := obeyForceFlag(ctx, s); err != nil {
 		return err
 	}
-	if err := s.checkAlone(); err != nil {
+	if err := s.identify(ctx); err != nil {
 		return err
 	}
 	if err := s.startNode(ctx); err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 )
 
-// inherit opens the repository of another cluster, if this one was restored from it.
+// inherit opens the repository of another cluster, if this one was restored from it, or forced out of that cluster.
 func (p *process) inherit(ctx context.Context) (*repository.Repository, error) {
 	res, err := call(ctx, p.Admin.GetRestore, &pb.GetRestoreRequest{})
 	if err != nil && !isUnknownMethod(err) {

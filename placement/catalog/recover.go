@@ -1,6 +1,11 @@
 package catalog
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/shard"
+)
 
 // A meta shard is recovered from a replica that may have lagged. Its counters jump by more than
 // the lost replicas can have allocated, so no ID is allocated twice.
@@ -61,4 +66,20 @@ func RecoveredPolicy(record, nodeCopy []byte) ([]byte, error) {
 		err = newer.encode()
 	}
 	return newer.value, err
+}
+
+// SoleMemberRecords returns what turns a recovered meta shard into that of a cluster with one member and these shards.
+// The caller deletes the spans, and then writes the records.
+func SoleMemberRecords(m Member, shards []shard.Descriptor) (obsolete []shard.Span, records []Record) {
+	obsolete = []shard.Span{router.NodeSpan(), router.DirectorySpan(), etcdURLsSpan(), operationSpan()}
+	for _, key := range [][]byte{homeKey(), counterKey(initialVoters)} {
+		obsolete = append(obsolete, shard.Span{Start: key, End: append(key, 0)})
+	}
+	for _, d := range shards {
+		value := router.AppendDirectoryRecord(nil, &router.DirectoryRecord{Descriptor: d})
+		records = append(records, Record{Key: router.DirectoryKey(d.Span.Start), Value: value})
+	}
+	node := router.AppendNodeRecord(nil, &router.NodeRecord{ID: m.ID, Address: m.Address})
+	return obsolete, append(records,
+		Record{Key: router.NodeKey(m.ID), Value: node}, Record{Key: RosterKey(), Value: Roster{m}.encode()})
 }

@@ -30,7 +30,7 @@ func ApplyLogs(e *storage.Engine) error {
 		if !r.Initialized || r.Shard == shard.MetaID {
 			continue
 		}
-		if err := applyLog(e, r); err != nil {
+		if err := applyLog(e, r, false); err != nil {
 			return fmt.Errorf("log of shard %d: %w", r.Shard, err)
 		}
 		state, _, err := e.ReplicaState(r.Shard)
@@ -107,7 +107,8 @@ func applyAfterLog(e *storage.Engine, s *storage.ReplicaState, c *shard.Command)
 	return nil
 }
 
-func applyLog(e *storage.Engine, r storage.ReplicaRecord) error {
+// applyLog applies a replica's whole log. forNode: see CommitLogs.
+func applyLog(e *storage.Engine, r storage.ReplicaRecord, forNode bool) error {
 	state, _, err := e.ReplicaState(r.Shard)
 	if err != nil {
 		return err
@@ -122,11 +123,17 @@ func applyLog(e *storage.Engine, r storage.ReplicaRecord) error {
 		if err := a.beginEntry(index); err != nil {
 			return err
 		}
-		_, err := a.machine.Apply(a.batch, a.position, op)
-		return err
+		res, err := a.machine.Apply(a.batch, a.position, op)
+		if err != nil || !forNode {
+			return err
+		}
+		return a.stageOtherShard(&res, r.Replica)
 	}, func(index uint64, change []byte) error {
 		if err := a.beginEntry(index); err != nil {
 			return err
+		}
+		if forNode && removes(change, &a.machine.State().Descriptor, r.Replica) {
+			return nil
 		}
 		_, _, err := a.machine.ApplyMembership(a.position, change)
 		return err

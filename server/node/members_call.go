@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterid"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -60,6 +61,9 @@ func (m *Members) Called(call MemberCall) {
 	}
 	if len(m.Known()) != 1 {
 		return // the address may have been reused, and a cluster of several members is no accident
+	}
+	if own := n.cfg.Identity.Cluster; clusterid.IsFork(own) || clusterid.Succeeds(call.Cluster, own) {
+		return // neither is --force-new-cluster
 	}
 	if !call.Certified {
 		n.log.Error("a cluster says that it has a member at this address; if so, this member has founded a second " +

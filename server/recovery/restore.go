@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/clusterid"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -46,13 +47,14 @@ type NewerKey struct {
 }
 
 // NewRestore returns the restore of a copy into the cluster that info describes. A copy of another cluster gets a
-// *Refusal: the revisions of two clusters cannot be compared.
+// *Refusal: the revisions of two clusters cannot be compared, unless --force-new-cluster has made one out of the other.
 func NewRestore(source Copy, info *pb.InfoResponse) (*Restore, error) {
 	id, err := source.Identity()
 	if err != nil {
 		return nil, err
 	}
-	if other, err := api.ToClusterID(info.GetClusterId()); err != nil || other != id.Cluster {
+	other, err := api.ToClusterID(info.GetClusterId())
+	if err != nil || (other != id.Cluster && !clusterid.Succeeds(other, id.Cluster)) {
 		return nil, refuse(OtherCluster, nil, "the copy is of cluster %v", id.Cluster)
 	}
 	return &Restore{source: source}, nil

@@ -16,6 +16,7 @@ import (
 	"strings"
 
 	"github.com/kiloraft/kiloraft/internal/backup/location"
+	"github.com/kiloraft/kiloraft/internal/clusterid"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -81,7 +82,7 @@ func ParseOrigin(identity string) (o Origin) {
 }
 
 // Inherit is Create for a repository that another cluster has founded. It fails with ErrForeign unless the cluster is
-// an heir, or was restored from a backup of a cluster that writes here.
+// an heir, or was restored from a backup of a cluster that writes here, or was forced out of such a cluster.
 func Inherit(
 	ctx context.Context, l location.Location, key *Key, cluster shard.ClusterID, o Origin,
 ) (*Repository, error) {
@@ -94,7 +95,9 @@ func Inherit(
 		return nil, err
 	}
 	if !slices.ContainsFunc(histories, func(h history) bool { return h.cluster == cluster }) {
-		isOrigin := func(h history) bool { return h.cluster == o.Founder || o.Chain.isTagged(h.cluster) }
+		isOrigin := func(h history) bool {
+			return h.cluster == o.Founder || o.Chain.isTagged(h.cluster) || clusterid.Succeeds(cluster, h.cluster)
+		}
 		if !slices.ContainsFunc(histories, isOrigin) {
 			return nil, r.checkCluster(cluster)
 		}

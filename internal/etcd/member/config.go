@@ -30,7 +30,7 @@ type Config struct {
 	Limits *Limits
 	// NoTokens is an empty --auth-token: the member neither issues nor accepts a token.
 	NoTokens bool
-	// Alone is --force-new-cluster: the node starts only if it is the only member.
+	// Alone is --force-new-cluster: see package force.
 	Alone bool
 	// Settings are the cluster's settings that flags have given, by name. They are written at each start.
 	Settings map[string]string

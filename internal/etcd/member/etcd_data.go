@@ -17,7 +17,8 @@ type EtcdState struct {
 }
 
 // FlushAdvice says how etcd's database gets all that its log has.
-const FlushAdvice = "start etcd itself on all members, put any key, stop it with SIGTERM, and start Kiloraft again"
+const FlushAdvice = "start etcd itself on all members, with the same flags, put any key, " +
+	"stop it with SIGTERM, and start Kiloraft again"
 
 // ListedName returns the member's name in InitialCluster.
 func (c *Config) ListedName() string {

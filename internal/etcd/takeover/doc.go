@@ -15,5 +15,6 @@
 //   - No client is served while etcd could start on a member's directory.
 //   - etcd's files are never changed. Before step 4 the way back is to start etcd.
 //   - The loaded database has every write that etcd has acknowledged. etcd writes its database late, so a write that
-//     the logs of a majority have beyond it refuses the takeover.
+//     the logs of a majority have beyond it refuses the takeover. With --force-new-cluster that is a write that the
+//     one log knows to be committed.
 package takeover

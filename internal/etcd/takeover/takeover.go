@@ -53,6 +53,7 @@ type Config struct {
 	Dir    datadir.Dir
 	WALDir string // --wal-dir, or ""
 	MayRun bool   // a running etcd is no error
+	Alone  bool   // --force-new-cluster
 	Log    *slog.Logger
 }
 
@@ -78,6 +79,12 @@ func Open(ctx context.Context, cfg Config) (_ *Files, err error) {
 	if err != nil {
 		f.Close()
 		return nil, fmt.Errorf("%s cannot be taken over: %w", f.dir, err)
+	}
+	if cfg.Alone {
+		f.LastWrite = 0 // so far only of a change of the members
+	}
+	if cfg.Alone && f.Voters > 1 { // a leader goes on appending after it has lost its majority; etcd drops that, too
+		f.wal.requests = before(f.wal.requests, f.wal.committed+1)
 	}
 	return f, nil
 }

@@ -12,7 +12,7 @@ var layers = [][]string{
 	{"internal/words"},
 	{"internal/codec", "internal/clusterversion", "internal/input", "internal/env/memory"},
 	{"shard", "internal/env", "internal/auth", "internal/autocompact"},
-	{"internal/retry", "internal/ownwrites", "internal/successor", "internal/quarantine"},
+	{"internal/retry", "internal/ownwrites", "internal/successor", "internal/quarantine", "internal/clusterid"},
 	{"internal/limits", "internal/dialer/links", "internal/limits/refusals"},
 	{"storage/internal/disk", "internal/ratelimit"},
 	{"storage", "placement", "api", "shard/quota", "shard/usage"},
@@ -26,7 +26,7 @@ var layers = [][]string{
 	{"server/internal/authn", "internal/bulkload", "internal/backup/repository", "server/etcdapi/concurrencypb"},
 	{"server/internal/rpc"},
 	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "server/internal/httpport", "server/internal/listener", "internal/backup", "internal/etcd/etcdimport", "internal/backup/restore", "internal/format1"},
-	{"server/internal/gateway", "server/internal/legacy", "internal/etcd/takeover"},
+	{"server/internal/gateway", "server/internal/legacy", "internal/etcd/takeover", "internal/etcd/force"},
 	{"server/internal/console"},
 	{"server", "test/sim", "internal/bench"},
 	{"internal/testkit/clustertest", "server/embedded"},
@@ -36,7 +36,7 @@ var layers = [][]string{
 // exceptions are packages outside the layers: what each may import, and who may import it.
 var exceptions = map[string]struct{ imports, importers []string }{
 	// The real clock and real goroutines. The simulation replaces them.
-	"internal/env/prod": {imports: []string{"internal/env"}, importers: []string{"server", "client"}},
+	"internal/env/prod": {imports: []string{"internal/env"}, importers: []string{"server", "client", "internal/etcd/force"}},
 	// Certificates need files, sockets and the wall clock.
 	"internal/certs": {imports: []string{"shard", "internal/input"}, importers: []string{"router", "server", "server/internal/audit", "server/internal/authn", "server/internal/rpc", "server/internal/listener", "server/internal/httpport", "client", "internal/backup/location", "cmd", "test/chaos", "test/compare"}},
 	// Connections need sockets and DNS.
@@ -51,9 +51,9 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// Addresses need package net.
 	"internal/input/address": {imports: []string{"internal/input"}, importers: []string{"client", "server", "cmd"}},
 	// URLs need package net.
-	"internal/etcd/member": {imports: []string{"shard", "internal/autocompact"}, importers: []string{"server", "server/node", "server/etcdapi", "server/internal/admin", "cmd", "test/sim", "internal/testkit/clustertest", "internal/etcd/takeover"}},
+	"internal/etcd/member": {imports: []string{"shard", "internal/autocompact"}, importers: []string{"server", "server/node", "server/etcdapi", "server/internal/admin", "cmd", "test/sim", "internal/testkit/clustertest", "internal/etcd/takeover", "internal/etcd/force"}},
 	// The data directory of etcd consists of real files.
-	"internal/etcd/datadir": {importers: []string{"server", "cmd", "internal/etcd/takeover"}},
+	"internal/etcd/datadir": {importers: []string{"server", "cmd", "internal/etcd/takeover", "internal/etcd/force"}},
 	// Snapshots of etcd need real files.
 	"internal/etcd/spool":         {importers: []string{"internal/backup/restore", "internal/etcd/etcdsnapshot", "internal/etcd/etcdimport"}},
 	"internal/etcd/etcdsnapshot":  {imports: []string{"internal/etcd/spool"}, importers: []string{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "internal/etcd/etcdimport", "internal/etcd/takeover"}},

@@ -17,6 +17,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
+	"github.com/kiloraft/kiloraft/internal/etcd/force"
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement"
@@ -80,11 +81,32 @@ func (f *Flags) Check(ctx context.Context, w io.Writer) error {
 	default:
 		r.add("data", "%s has none; if etcd has some, give its flags and variables, in its working directory", n.dir)
 	}
+	if m := n.Config.Member; m != nil && m.Alone {
+		r.refuse(force.Preview(n.dir.Store(), m, func(s *force.Survivor) { r.checkForce(n, s) }))
+	}
 	if r.refused {
 		return errors.New("a start would fail; see the lines that begin with \"refused\"")
 	}
 	r.add("ok", "nothing is refused")
 	return nil
+}
+
+// checkForce says what --force-new-cluster would do.
+func (r *report) checkForce(n *Node, s *force.Survivor) {
+	switch note := force.NoteOf(n.dir.Store()); {
+	case s.IsAlone() && n.state == datadir.Etcd:
+		r.add("force", "this member goes on alone with etcd's data")
+	case s.IsAlone():
+		r.add("force", "--force-new-cluster changes nothing: the directory knows no other member")
+	case note.Exists():
+		r.add("force", "%s. It is obeyed on a copy of a member that runs", note.Advice())
+	case s.Refusal() != nil:
+		r.refuse(fmt.Errorf("--force-new-cluster: %w", s.Refusal()))
+	case s.HasMoved(n.Config.Advertise):
+		r.add("force", "this becomes the only member of a new cluster")
+	default:
+		r.add("force", "this becomes the only member of a new cluster, unless a majority runs; stop the others first")
+	}
 }
 
 // listFlags leaves out the values of ignored flags, because some are passwords.

@@ -62,7 +62,6 @@ func TestRefusals(t *testing.T) {
 		{"--listen-peer-urls https://localhost:2380", "", "or else --peer-auto-tls"},
 		{"--auth-token jwt,pub-key=k", "", "only its own tokens"},
 		{"--auto-compaction-retention 1x", "", "must be a duration"},
-		{"--force-new-cluster --initial-cluster default=http://a:1,b=http://b:1", "", "contradicts"},
 		{"--max-txn-ops many", "", "must be a number"},
 		{"--initial-cluster a=http://localhost:2380", "", "lacks this member"},
 		{"--initial-cluster-state old", "", "new or existing"},

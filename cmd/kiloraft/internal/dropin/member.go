@@ -3,7 +3,6 @@ package dropin
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -89,8 +88,6 @@ func (f *Flags) member(i datadir.Intent) (*member.Config, error) {
 	}
 	switch {
 	case i.Fulfilled:
-	case m.Alone && len(m.InitialCluster) > 1:
-		return nil, errors.New("--force-new-cluster contradicts an --initial-cluster of several members; leave one out")
 	case !m.Existing && i.State != "new":
 		return nil, fmt.Errorf("--initial-cluster-state is %q, and must be new or existing", i.State)
 	case !slices.ContainsFunc(m.InitialCluster, func(p member.Peer) bool { return p.Name == m.ListedName() }):

@@ -41,7 +41,7 @@ var table = []row{
 	{honoured, "discovery-srv discovery-srv-name", "in place of --initial-cluster, until the member has a cluster"},
 	{honoured, "wal-dir", "a takeover reads etcd's log there; Kiloraft's own log is in --data-dir"},
 	{honoured, "max-learners#=1", ""},
-	{honoured, "force-new-cluster?", "only in a cluster of one member, or on etcd's own data directory"},
+	{honoured, "force-new-cluster?", "[once](../operating/recovering.md#members-of-kiloraft-etcd), not at each start"},
 	{honoured, "cert-file key-file auto-tls? trusted-ca-file client-cert-auth? client-crl-file " +
 		"client-cert-allowed-hostname enable-grpc-gateway?=true", ""},
 	{honoured, "tls-min-version tls-max-version cipher-suites", "for clients; members speak TLS 1.3"},

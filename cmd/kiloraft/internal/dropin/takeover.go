@@ -27,7 +27,8 @@ func (e etcdFiles) Fence() error {
 // takeOver makes the node a member of the cluster that etcd's files describe. The flags --initial-cluster* mean nothing
 // then, as in etcd.
 func (f *Flags) takeOver(ctx context.Context, n *Node, log *slog.Logger) (err error) {
-	cfg := takeover.Config{Dir: n.dir, WALDir: f.Text("wal-dir"), MayRun: f.On("check"), Log: log}
+	cfg := takeover.Config{Dir: n.dir, WALDir: f.Text("wal-dir"), MayRun: f.On("check"), Log: log,
+		Alone: f.On("force-new-cluster")}
 	if n.etcd, err = takeover.Open(ctx, cfg); err != nil {
 		return err
 	}

@@ -1,0 +1,73 @@
+package force
+
+import (
+	"errors"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+
+	"github.com/kiloraft/kiloraft/internal/env/prod"
+	"github.com/kiloraft/kiloraft/internal/etcd/member"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+// Preview calls look with what Inspect finds in a store, which may be in use or missing. Opening a store writes to it,
+// so Preview opens a temporary copy.
+func Preview(store string, flags *member.Config, look func(*Survivor)) error {
+	dir, err := os.MkdirTemp("", "kiloraft-check-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	if err := copyStore(store, dir); err != nil {
+		return err
+	}
+	environment := prod.New()
+	defer environment.Close()
+	e, err := storage.Open(storage.Config{Dir: dir, Logger: slog.New(slog.DiscardHandler), Fatal: func(error) {}})
+	if err != nil {
+		return err
+	}
+	defer e.Close()
+	s, err := Inspect(e, environment, flags)
+	if err == nil {
+		look(s)
+	}
+	return err
+}
+
+// copyStore only links to the tables, which never change. It leaves out the record of syncs, which a running node keeps
+// ahead of the copied logs.
+func copyStore(source, target string) error {
+	source, err := filepath.Abs(source)
+	files, listErr := os.ReadDir(source)
+	if !errors.Is(listErr, os.ErrNotExist) {
+		err = errors.Join(err, listErr)
+	}
+	for _, f := range files {
+		original, copied := filepath.Join(source, f.Name()), filepath.Join(target, f.Name())
+		switch kind := filepath.Ext(original); {
+		case err != nil || f.IsDir() || f.Name() == "BALLAST" || f.Name() == "SYNCED":
+		case kind == ".sst" || kind == ".blob":
+			err = os.Symlink(original, copied)
+		default:
+			err = copyFile(original, copied)
+		}
+	}
+	return err
+}
+
+func copyFile(source, target string) error {
+	r, err := os.Open(source)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	w, err := os.Create(target)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(w, r)
+	return errors.Join(err, w.Close())
+}

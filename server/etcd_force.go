@@ -1,0 +1,160 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/kiloraft/kiloraft/api"
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterid"
+	"github.com/kiloraft/kiloraft/internal/etcd/force"
+	"github.com/kiloraft/kiloraft/server/internal/await"
+	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+const (
+	// forcePatience is how long a member of a cluster that was forced before waits for a majority. The flag may have
+	// been left in a file that all members share, and have come into effect with a restart of all.
+	forcePatience = 10 * time.Second
+	forcePoll     = 200 * time.Millisecond
+)
+
+var errMajorityRuns = errors.New("a majority of the cluster runs, and would serve beside the new one; stop the other " +
+	"members first, or leave the flag out and use `etcdctl member remove`")
+
+// forcedStart decides on --force-new-cluster, between the opening of the store and its next incarnation.
+type forcedStart struct {
+	*server
+	note force.Note
+}
+
+func obeyForceFlag(ctx context.Context, s *server) error {
+	f := forcedStart{s, force.NoteOf(s.cfg.Store)}
+	switch {
+	case s.cfg.Member == nil:
+		return nil
+	case !s.cfg.Member.Alone:
+		return f.note.Remove()
+	}
+	if err := f.run(ctx); err != nil {
+		return fmt.Errorf("--force-new-cluster: %w", err)
+	}
+	return f.note.Write()
+}
+
+func (f forcedStart) run(ctx context.Context) error {
+	survivor, err := force.Inspect(f.engine, f.env, f.cfg.Member)
+	if err != nil || survivor.IsAlone() {
+		return err
+	}
+	defer f.introduce(survivor.Identity)()
+	if meant, err := f.isMeant(ctx, survivor); err != nil || !meant {
+		return err
+	}
+	for _, step := range append([]func() error{survivor.Refusal, f.note.Remove}, survivor.Steps(f.advertise)...) {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	f.log.Warn("--force-new-cluster makes this the only member of a new cluster; writes that had not reached it "+
+		"are lost, and the other members can join only with empty data directories", "left", survivor.Identity.Cluster)
+	_, err = await.Result(ctx, func(done func(struct{}, error)) {
+		if err := f.engine.CommitSync(f.engine.NewBatch(), 0, func() { done(struct{}{}, nil) }); err != nil {
+			done(struct{}{}, err)
+		}
+	})
+	return err
+}
+
+// isMeant reports whether an operator wants a new cluster now.
+func (f forcedStart) isMeant(ctx context.Context, s *force.Survivor) (bool, error) {
+	switch {
+	case len(f.findRunning(s, s.Identity.Node)) > 0: // the directory is a copy
+		return true, nil
+	case f.note.Exists():
+		f.log.Warn(f.note.Advice())
+		go f.repeatAdvice(ctx)
+		return false, nil
+	case s.HasMoved(f.advertise):
+		return true, nil
+	}
+	nodes, wasForced := slices.Collect(maps.Keys(s.Addresses)), clusterid.IsFork(s.Identity.Cluster)
+	for end := time.Now().Add(forcePatience); ; time.Sleep(forcePoll) {
+		switch majority, err := s.HasMajority(f.findRunning(s, nodes...)); {
+		case err != nil || ctx.Err() != nil:
+			return false, errors.Join(err, ctx.Err())
+		case majority && wasForced:
+			f.log.Warn("--force-new-cluster is ignored, because a majority answers; take it out of the configuration")
+			return false, nil
+		case majority:
+			return false, errMajorityRuns
+		case !wasForced || len(nodes) <= 1 || time.Now().After(end):
+			return true, nil
+		}
+	}
+}
+
+// findRunning returns those of the nodes for which another process answers.
+func (f forcedStart) findRunning(s *force.Survivor, nodes ...shard.NodeID) (running []shard.NodeID) {
+	answers := make(chan shard.NodeID, len(nodes))
+	for _, id := range nodes {
+		f.peers.Introduce(s.Addresses[id].Address, clusterCheckTimeout, func(said node.Introduction, _ error) {
+			isSelf := id == s.Identity.Node && len(said.Nodes) == 0 // see undecidedMember
+			if said.Cluster != s.Identity.Cluster || said.Node != id || isSelf {
+				said.Node = 0
+			}
+			answers <- said.Node
+		})
+	}
+	for range nodes {
+		if id := <-answers; id != 0 {
+			running = append(running, id)
+		}
+	}
+	return running
+}
+
+// repeatAdvice ends when the node has found a majority.
+func (f forcedStart) repeatAdvice(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(forcePatience):
+		}
+		if n := f.health.node.Load(); n != nil && !n.CutOff() {
+			return
+		}
+		f.log.Error("no majority answers. " + f.note.Advice())
+	}
+}
+
+// introduce answers probes, and other members that have the flag, until stop is called.
+func (f forcedStart) introduce(id storage.Identity) (stop func()) {
+	refuse := func(any, grpc.ServerStream) error {
+		return api.Status(&shard.NoClusterError{WaitsFor: "its decision on --force-new-cluster"})
+	}
+	served := grpc.NewServer(append(f.security.serverOptions(), grpc.UnknownServiceHandler(refuse))...)
+	control := f.security.gate().control(served, nil)
+	said := node.Introduction{Cluster: id.Cluster, Node: id.Node, Newest: f.engine.Gate().State().Newest}
+	pb.RegisterClusterServer(control, undecidedMember{said: said})
+	return serveWithoutNode(f.server, served, control)
+}
+
+// undecidedMember says who it is. Unlike a node that runs it names no addresses.
+type undecidedMember struct {
+	pb.UnimplementedClusterServer
+	said node.Introduction
+}
+
+func (u undecidedMember) Info(context.Context, *pb.InfoRequest) (*pb.InfoResponse, error) {
+	return fromIntroduction(u.said), nil
+}
