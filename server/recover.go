@@ -84,6 +84,9 @@ func (o *Offline) Recover(ctx context.Context, plans []node.Recovery) error {
 	return err
 }
 
+// SetAside makes a copy for OpenSetAside, and returns its folder.
+func (o *Offline) SetAside() (dir string, err error) { return o.engine.SetAside() }
+
 // AcceptLoss lets a node start again on the store in dir, which is refused because it has lost writes. damage
 // says which logs were cut off for that, if any.
 func AcceptLoss(ctx context.Context, dir string) (id storage.Identity, damage string, err error) {

@@ -37,6 +37,7 @@ type Cluster struct {
 	bootstrap          bool                   // see ClusterConfig
 	foundedByList      bool                   // see ClusterConfig
 	founders           int                    // see ClusterConfig
+	forced             bool                   // it goes on with a store of the run's cluster, so its checker cannot follow the logs
 	hasPolicy          bool                   // see Config.Policy
 	hasRelays          bool                   // see Config.Relays
 	drainRequested     map[shard.NodeID]bool  // nodes for which a drain was requested

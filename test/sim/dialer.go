@@ -371,11 +371,11 @@ func (s *serverStream) send() {
 // stream of the session exists, it disconnects the client.
 func (s *serverStream) receiveHandshake(frame []byte) {
 	h, err := shard.DecodeClientHandshake(frame)
-	if err != nil || h.Cluster != s.node.cluster.ID || h.Session == 0 {
+	if err != nil || h.Cluster != s.client.net.cluster.ID || h.Session == 0 {
 		s.node.cluster.checker.Fail("client %s opens with %x: %v", s.client.clientName, frame, err)
 		return
 	}
-	if h.Node != s.node.ID {
+	if h.Cluster != s.node.cluster.ID || h.Node != s.node.ID {
 		s.client.toClient.send(shard.AppendServerHandshake(nil, s.node.serverHandshake()), s.client.receiveHandshake)
 		s.close()
 		return

@@ -16,6 +16,7 @@ type Network struct {
 	trace        *Trace
 	checker      *Checker
 	cluster      *Cluster
+	foreign      []*Node // of another cluster, at the same addresses
 	streams      []*clientStream
 	blockedLinks []link
 	linkFaults   map[link]linkFault     // nil: there are none
@@ -113,7 +114,7 @@ func (n *Network) resolve(address string) *Node {
 }
 
 func (n *Network) findNode(matches func(*Node) bool) *Node {
-	for _, node := range n.cluster.nodes {
+	for _, node := range slices.Concat(n.cluster.nodes, n.foreign) {
 		if matches(node) && (node.Serving() || node.initializer != nil) {
 			return node
 		}

@@ -234,6 +234,9 @@ func (n *Node) serve(id storage.Identity) {
 			if n.outdated { // it must reach nobody, so what it does by itself does not matter
 				return m
 			}
+			if c.forced {
+				return m
+			}
 			return c.checker.Observe(n, g, m)
 		},
 	})

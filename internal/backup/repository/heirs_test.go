@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterid"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -50,6 +51,7 @@ func TestOnlyARestoredClusterInherits(t *testing.T) {
 	}
 	w.restored(heirCluster)
 	must(Inherit(t.Context(), w.files, nil, heirCluster, Origin{}))
+	must(Inherit(t.Context(), w.files, nil, clusterid.Fork(testCluster, 0xdd<<56), Origin{}))
 	must(Inherit(t.Context(), w.files, nil, newCluster, Origin{Founder: heirCluster})) // from the heir's other location
 	if report := w.verify(); len(report.Notes)+len(report.Problems) > 0 {
 		t.Errorf("%+v", report)

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
@@ -37,18 +38,17 @@ func Preview(store string, flags *member.Config, look func(*Survivor)) error {
 	return err
 }
 
-// copyStore only links to the tables, which never change. It leaves out the record of syncs, which a running node keeps
-// ahead of the copied logs.
+// copyStore only links to the tables, which never change.
 func copyStore(source, target string) error {
 	source, err := filepath.Abs(source)
 	files, listErr := os.ReadDir(source)
 	if !errors.Is(listErr, os.ErrNotExist) {
 		err = errors.Join(err, listErr)
 	}
-	for _, f := range files {
+	for _, f := range slices.Backward(files) { // the record of syncs before the logs, which may grow
 		original, copied := filepath.Join(source, f.Name()), filepath.Join(target, f.Name())
 		switch kind := filepath.Ext(original); {
-		case err != nil || f.IsDir() || f.Name() == "BALLAST" || f.Name() == "SYNCED":
+		case err != nil || f.IsDir() || f.Name() == "BALLAST":
 		case kind == ".sst" || kind == ".blob":
 			err = os.Symlink(original, copied)
 		default:

@@ -222,6 +222,8 @@ const (
 	OpenPeerPort                Bug = "open-peer-port: it serves callers without the secret"
 	WALIgnored                  Bug = "wal-ignored: writes that only etcd's logs have are lost"
 	ServedBeforeFence           Bug = "served-before-fence: etcd could still start on another member"
+	ForcedAgain                 Bug = "forced-again: a flag that was left in place splits the cluster"
+	ForcedCondemned             Bug = "forced-condemned: the old majority ends the forced cluster"
 	MajorityFounds              Bug = "majority-founds: two lost disks found a cluster"
 	FounderServesAlone          Bug = "founder-serves-alone: a new cluster is ready with one voter"
 	LoneRefounds                Bug = "lone-refounds: a list of one founds at once"
@@ -290,6 +292,7 @@ func Bugs() []Bug {
 		SystemScan, DeleteRangeUnread, ElseUnchecked, SessionTaken, SessionOfUserTaken,
 		PeerOnEtcdPort, ForeignRole, DisableOpens,
 		RestrictionIgnored, NoDecoy, IntentForgotten, ClientAsNode, OpenPeerPort, WALIgnored, ServedBeforeFence,
+		ForcedAgain, ForcedCondemned,
 		MajorityFounds, LoneRefounds, IDReused, PromotedEarly, UnlistedEarly, FiveMembersThreeVoters,
 		FounderServesAlone,
 		SharedName, RestoreInsideCopy, ForeignCluster, ExpireToEnd, LeaseSinceListing,

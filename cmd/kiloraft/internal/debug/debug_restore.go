@@ -1,10 +1,13 @@
 package debug
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
@@ -12,10 +15,12 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/server/recovery"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
 // restoreRecord is the JSON output of restore.
@@ -48,6 +53,8 @@ func debugRestoreCommand(cc *cli.Context) *cobra.Command {
 			"left out: they belong to a program that may be gone.\n\n" +
 			"Run it for the copies of all nodes. Then delete these folders, also while their nodes run: they take as much space as " +
 			"the stores had.\n\n" +
+			"--store also takes the data directory of a member of `kiloraft etcd`. One that has missed the recovery, or was left " +
+			"behind by --force-new-cluster, has no copy. Stop it; its store is then read, and stays as it is.\n\n" +
 			"This command reads no backup. `kiloraft restore` does.",
 		Example: `  kiloraft debug restore --store ./n2/set-aside/1 --dry-run
   kiloraft debug restore --store ./n2/set-aside/1`,
@@ -59,7 +66,7 @@ func debugRestoreCommand(cc *cli.Context) *cobra.Command {
 			return restore(cmd.Context(), cc, store, *dryRun)
 		},
 	}
-	cmd.Flags().Var(cc.PathFlag(&store), "store", "`DIR` of the copy: the folder set-aside/N of a node's store")
+	cmd.Flags().Var(cc.PathFlag(&store), "store", "`DIR` of the copy: the folder set-aside/N of a node's store, or a member's --data-dir")
 	dryRun = cli.AddDryRunFlag(cmd)
 	return cmd
 }
@@ -68,6 +75,15 @@ func restore(ctx context.Context, cc *cli.Context, dir string, dryRun bool) erro
 	t, err := cc.Target()
 	if err != nil {
 		return err
+	}
+	if state, _ := datadir.Dir(dir).Inspect(); state == datadir.Kiloraft {
+		var temporary bool
+		if dir, temporary, err = findMembersCopy(ctx, cc, datadir.Dir(dir).Store()); err != nil {
+			return err
+		}
+		if temporary {
+			defer os.RemoveAll(dir)
+		}
 	}
 	copied, err := server.OpenSetAside(dir)
 	if err != nil {
@@ -89,6 +105,43 @@ func restore(ctx context.Context, cc *cli.Context, dir string, dryRun bool) erro
 	}
 	r := restoreRecord{Compared: job.Compared, DryRun: dryRun, Newer: output.ConvertAll(job.Newer, func(k recovery.NewerKey) restoredKey { return restoredKey(k) })}
 	return cc.Print(r, func(w io.Writer) error { return writeRestored(w, &r) })
+}
+
+// findMembersCopy returns the folder of the copy that a member's store stands for.
+func findMembersCopy(ctx context.Context, cc *cli.Context, store string) (dir string, temporary bool, err error) {
+	if dir, err = copyLeftStore(ctx, cc, store); dir != "" || (err != nil && !errors.Is(err, storage.ErrLocked)) {
+		return dir, true, err
+	}
+	parent := filepath.Join(store, "set-aside")
+	switch copies, _ := os.ReadDir(parent); len(copies) {
+	case 0:
+		return "", false, cmp.Or(err, fmt.Errorf("no recovery has left %s behind, and it has set no copy aside", store))
+	case 1:
+		return filepath.Join(parent, copies[0].Name()), false, nil
+	}
+	return "", false, fmt.Errorf("%s has several copies; give each to --store", parent)
+}
+
+// copyLeftStore sets a stopped store aside if the cluster's meta shard was recovered without it, or else returns "".
+func copyLeftStore(ctx context.Context, cc *cli.Context, store string) (dir string, err error) {
+	o, err := server.OpenOffline(store)
+	if err != nil {
+		return "", err
+	}
+	defer o.Close()
+	own, err := o.PlanRecovery(nil)
+	if err != nil || len(own) == 0 || own[0].Before.ID != shard.MetaID {
+		return "", err
+	}
+	var info *kiloraftpb.InfoResponse
+	err = cc.WithCluster(ctx, func(ctx context.Context, c *connection.Conn) (err error) {
+		info, err = connection.CallCluster(ctx, c, kiloraftpb.ClusterClient.Info, &kiloraftpb.InfoRequest{})
+		return err
+	})
+	if err != nil || info.GetMeta().GetEpoch().GetConfVersion() < own[0].Before.Epoch.ConfVersion+shard.RecoveryJump {
+		return "", err
+	}
+	return o.SetAside()
 }
 
 // prepareRestore returns the restore of a copy into the cluster of --endpoints.

@@ -1,6 +1,7 @@
 package dropin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -82,7 +83,9 @@ func (f *Flags) Check(ctx context.Context, w io.Writer) error {
 		r.add("data", "%s has none; if etcd has some, give its flags and variables, in its working directory", n.dir)
 	}
 	if m := n.Config.Member; m != nil && m.Alone {
-		r.refuse(force.Preview(n.dir.Store(), m, func(s *force.Survivor) { r.checkForce(n, s) }))
+		if err := force.Preview(n.dir.Store(), m, func(s *force.Survivor) { r.checkForce(n, s) }); err != nil {
+			r.refuse(fmt.Errorf("a temporary copy of the store: %w. If the member runs, stop it and check again", err))
+		}
 	}
 	if r.refused {
 		return errors.New("a start would fail; see the lines that begin with \"refused\"")
@@ -93,6 +96,7 @@ func (f *Flags) Check(ctx context.Context, w io.Writer) error {
 
 // checkForce says what --force-new-cluster would do.
 func (r *report) checkForce(n *Node, s *force.Survivor) {
+	address, _ := member.Address(n.Config.Member.PeerURLs[0])
 	switch note := force.NoteOf(n.dir.Store()); {
 	case s.IsAlone() && n.state == datadir.Etcd:
 		r.add("force", "this member goes on alone with etcd's data")
@@ -102,7 +106,7 @@ func (r *report) checkForce(n *Node, s *force.Survivor) {
 		r.add("force", "%s. It is obeyed on a copy of a member that runs", note.Advice())
 	case s.Refusal() != nil:
 		r.refuse(fmt.Errorf("--force-new-cluster: %w", s.Refusal()))
-	case s.HasMoved(n.Config.Advertise):
+	case s.HasMoved(cmp.Or(n.Config.Advertise, address)):
 		r.add("force", "this becomes the only member of a new cluster")
 	default:
 		r.add("force", "this becomes the only member of a new cluster, unless a majority runs; stop the others first")
