@@ -8,9 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc"
-
-	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterid"
 	"github.com/kiloraft/kiloraft/internal/etcd/force"
@@ -139,11 +136,7 @@ func (f forcedStart) repeatAdvice(ctx context.Context) {
 
 // introduce answers probes, and other members that have the flag, until stop is called.
 func (f forcedStart) introduce(id storage.Identity) (stop func()) {
-	refuse := func(any, grpc.ServerStream) error {
-		return api.Status(&shard.NoClusterError{WaitsFor: "its decision on --force-new-cluster"})
-	}
-	served := grpc.NewServer(append(f.security.serverOptions(), grpc.UnknownServiceHandler(refuse))...)
-	control := f.security.gate().control(served, nil)
+	served, control := newWaitingRPC(f.security, func() string { return "its decision on --force-new-cluster" })
 	said := node.Introduction{Cluster: id.Cluster, Node: id.Node, Newest: f.engine.Gate().State().Newest}
 	pb.RegisterClusterServer(control, undecidedMember{said: said})
 	return serveWithoutNode(f.server, served, control)

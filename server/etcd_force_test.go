@@ -11,9 +11,11 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/internal/etcd/force"
+	"github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/quarantine"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -140,4 +142,18 @@ func TestForceBesideARunningCluster(t *testing.T) {
 	must(copied.DeleteRange(t.Context(), &etcdpb.DeleteRangeRequest{Key: []byte("k")}))
 	a.expectList("a b", 2)
 	a.expectKey()
+}
+
+func TestMembersThatHaveAllMovedFindEachOther(t *testing.T) {
+	nodes := newEtcdNodes(t, 2, 2)
+	startEtcdNodes(nodes...)
+	var list []member.Peer
+	for _, n := range nodes {
+		n.stop()
+		n.cfg.Listen = porttest.Reserve(t)
+		n.cfg.Member.PeerURLs = []string{"http://" + n.cfg.Listen}
+		list = append(list, member.Peer{Name: n.cfg.Member.Name, URLs: n.cfg.Member.PeerURLs})
+	}
+	nodes[0].cfg.Member.Hints, nodes[1].cfg.Member.Hints = list, list
+	startEtcdNodes(nodes...)
 }

@@ -44,7 +44,9 @@ func (s *server) initialize(ctx context.Context) (storage.Identity, error) {
 	}
 	s.health.initializer.Store(waiting.Initializer)
 	s.health.waitsSince.Store(new(time.Now()))
-	rpc, control := waiting.newRPC(s.security)
+	rpc, control := newWaitingRPC(s.security, func() string { return waiting.Introduce().WaitsFor })
+	pb.RegisterClusterServer(control, waiting)
+	pb.RegisterAdminServer(control, waiting)
 	defer serveWithoutNode(s, rpc, control)()
 	select {
 	case o := <-done:
@@ -84,8 +86,9 @@ type uninitializedNode struct {
 	secret *clusterSecret       // may be nil
 }
 
-func (u *uninitializedNode) newRPC(s *security) (*grpc.Server, *rpc.Control) {
-	refusal := func() error { return api.Status(&shard.NoClusterError{WaitsFor: u.Introduce().WaitsFor}) }
+// newWaitingRPC returns a server that refuses all methods which need a cluster.
+func newWaitingRPC(s *security, waitsFor func() string) (*grpc.Server, *rpc.Control) {
+	refusal := func() error { return api.Status(&shard.NoClusterError{WaitsFor: waitsFor()}) }
 	served := grpc.NewServer(append(s.serverOptions(), grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error { return refusal() }))...)
 	control := s.gate().control(served, func(ctx context.Context, q any, info *grpc.UnaryServerInfo, serve grpc.UnaryHandler) (any, error) {
 		if !rpc.Table[info.FullMethod].Has(rpc.WithoutCluster) {
@@ -93,8 +96,6 @@ func (u *uninitializedNode) newRPC(s *security) (*grpc.Server, *rpc.Control) {
 		}
 		return serve(ctx, q)
 	})
-	pb.RegisterClusterServer(control, u)
-	pb.RegisterAdminServer(control, u)
 	return served, control
 }
 

@@ -75,6 +75,11 @@ func (m *Members) start() {
 			m.node.queue.Submit(func() { m.node.findNodes(address) }) // MemberUpdate may have moved all members
 		}
 	}
+	for _, p := range m.cfg.Hints {
+		if address, err := etcdmember.Address(p.URLs[0]); err == nil && memberAt(m.Known(), address) == nil {
+			m.node.queue.Submit(func() { m.node.findNodes(address) })
+		}
+	}
 	m.node.queue.Submit(m.follow)
 	m.node.queue.Submit(m.callSilent)
 }

@@ -22,6 +22,8 @@ type Config struct {
 	LocalAddr netip.Addr
 	// Remote says that the first peer URL is not IsLocal. So another cluster may have a member there.
 	Remote bool
+	// Hints are the members of this start's --initial-cluster. If all have moved, they find each other there.
+	Hints []Peer
 	// FoundsIfWiped says that the flags would found a cluster on an empty store without asking any other member.
 	FoundsIfWiped bool
 	// LearnersMax is --max-learners; 0: one; negative: none.

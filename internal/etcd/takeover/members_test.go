@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"go.etcd.io/bbolt"
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
 )
@@ -63,24 +65,7 @@ func TestTheDatabaseListsTheMembersOnlySinceItHasAVersion(t *testing.T) {
 	log = appendRecord(log, &checksum, entryRecord, message(added, 1, 1, 1))
 	log = appendRecord(log, &checksum, stateRecord, message(nil, 1, 1, 1))
 	for metaKey, want := range map[string]string{"other": "[http://log:1] 0", "storageVersion": "[http://db:1] 1"} {
-		dir := datadir.Dir(t.TempDir())
-		err := errors.Join(datadir.WriteFile(dir.WAL()+"/0-0.wal", log), datadir.WriteFile(dir.Database(), nil))
-		db, openErr := bbolt.Open(dir.Database(), 0o600, nil)
-		if err != nil || openErr != nil {
-			t.Fatal(err, openErr)
-		}
-		err = db.Update(func(tx *bbolt.Tx) error {
-			for _, name := range []string{"key", "lease", "meta", "members"} {
-				_, _ = tx.CreateBucket([]byte(name))
-			}
-			return errors.Join(tx.Bucket([]byte("meta")).Put([]byte(metaKey), []byte("3.6.0")),
-				tx.Bucket([]byte("members")).Put([]byte("1"), []byte(`{"id":1,"peerURLs":["http://db:1"]}`)))
-		})
-		err = errors.Join(err, db.Close())
-		f, openErr := Open(t.Context(), Config{Dir: dir, Log: slog.New(slog.DiscardHandler)})
-		if err != nil || openErr != nil {
-			t.Fatal(err, openErr)
-		}
+		f := openFiles(t, log, metaKey, false)
 		if err := f.Check(t.Context()); err != nil || fmt.Sprint(f.OwnURLs(), f.LastWrite) != want {
 			t.Errorf("with %s: got %+v, %v", metaKey, f, err)
 		}
@@ -97,4 +82,47 @@ func FuzzParseV2Store(f *testing.F) {
 			t.Errorf("the members are %v", s.members)
 		}
 	})
+}
+
+// openFiles opens a log beside a database of two members, without keys.
+func openFiles(t *testing.T, log []byte, metaKey string, alone bool) *Files {
+	dir := datadir.Dir(t.TempDir())
+	err := errors.Join(datadir.WriteFile(dir.WAL()+"/0-0.wal", log), datadir.WriteFile(dir.Database(), nil))
+	db, openErr := bbolt.Open(dir.Database(), 0o600, nil)
+	if err != nil || openErr != nil {
+		t.Fatal(err, openErr)
+	}
+	err = db.Update(func(tx *bbolt.Tx) error {
+		for _, name := range []string{"key", "lease", "meta", "members"} {
+			_, _ = tx.CreateBucket([]byte(name))
+		}
+		return errors.Join(tx.Bucket([]byte("meta")).Put([]byte(metaKey), []byte("3.6.0")),
+			tx.Bucket([]byte("members")).Put([]byte("2"), []byte(`{"id":2,"peerURLs":["http://db:2"]}`)),
+			tx.Bucket([]byte("members")).Put([]byte("1"), []byte(`{"id":1,"peerURLs":["http://db:1"]}`)))
+	})
+	err = errors.Join(err, db.Close())
+	f, openErr := Open(t.Context(), Config{Dir: dir, Alone: alone, Log: slog.New(slog.DiscardHandler)})
+	if err != nil || openErr != nil {
+		t.Fatal(err, openErr)
+	}
+	return f
+}
+
+func TestASurvivorDropsOnlyWhatWasNotCommitted(t *testing.T) {
+	put, _ := proto.Marshal(&etcdpb.InternalRaftRequest{Header: &etcdpb.RequestHeader{ID: 1},
+		Put: &etcdpb.PutRequest{Key: []byte("k")}})
+	for _, c := range []struct {
+		alone                bool
+		committed, lastWrite uint64
+	}{{false, 0, 1}, {true, 0, 0}, {true, 1, 1}} {
+		var checksum uint32
+		log := appendRecord(nil, &checksum, metadataRecord, message(nil, 1, 7))
+		log = appendRecord(log, &checksum, entryRecord, message(put, 0, 1, 1))
+		log = appendRecord(log, &checksum, stateRecord, message(nil, 1, 1, c.committed))
+		f := openFiles(t, log, "storageVersion", c.alone)
+		if err := f.Check(t.Context()); err != nil || f.LastWrite != c.lastWrite {
+			t.Errorf("%+v: got %d, %v", c, f.LastWrite, err)
+		}
+		f.Close()
+	}
 }

@@ -17,7 +17,8 @@
 //
 // # Founding
 //
-// A member that has a store ignores the flags --initial-cluster*. An empty one saves them (datadir.Intent), and
+// A member that has a store uses the flags --initial-cluster* only to find members that have moved.
+// An empty one saves them (datadir.Intent), and
 // server/node/initialize_member.go decides:
 //
 //	existing               it joins the cluster, which must have added it, and never founds one

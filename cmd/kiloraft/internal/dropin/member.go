@@ -64,6 +64,7 @@ func (f *Flags) member(i datadir.Intent) (*member.Config, error) {
 		ClientURLs: f.list("advertise-client-urls"), Token: i.Token, Existing: i.State == "existing",
 		Alone: f.On("force-new-cluster"), NoTokens: f.isEmptied("auth-token")}
 	m.Remote = !member.IsLocal(m.PeerURLs[0])
+	m.Hints, _ = member.ParseCluster(f.given["initial-cluster"]) // a member that has a cluster refuses no list
 	if len(m.ClientURLs) == 0 {
 		m.ClientURLs = f.list("listen-client-urls")
 	}

@@ -37,7 +37,7 @@ var table = []row{
 	{honoured, "feature-gates set-member-localaddr?", "of the gates only SetMemberLocalAddr; the others are logged"},
 	{honoured, "listen-metrics-urls", "metrics and health checks, without a user"},
 	{honoured, "initial-cluster initial-cluster-state=new initial-cluster-token=etcd-cluster",
-		"saved at the first start, and ignored once the member has a cluster"},
+		"saved at the first start; later the list only finds members that have moved"},
 	{honoured, "discovery-srv discovery-srv-name", "in place of --initial-cluster, until the member has a cluster"},
 	{honoured, "wal-dir", "a takeover reads etcd's log there; Kiloraft's own log is in --data-dir"},
 	{honoured, "max-learners#=1", ""},
