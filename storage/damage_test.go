@@ -270,7 +270,7 @@ func TestDamageToAStoppedStoreIsRefused(t *testing.T) {
 func TestCrashIsNoDamage(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for _, v := range []clusterversion.Version{v2, v3} {
-		fs := vfs.NewCrashableMem()
+		fs := &busyMemFS{MemFS: vfs.NewCrashableMem()}
 		e := open(t, Config{FS: fs, MemoryBytes: memoryBytesMin})
 		raise(t, e, v)
 		var acknowledged [4]atomic.Uint64
@@ -299,7 +299,7 @@ func TestCrashIsNoDamage(t *testing.T) {
 			}
 			disk := fs
 			for range 2 {
-				disk = disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: []int{0, 50, 90, 100}[random.IntN(4)], RNG: random})
+				disk = disk.crash(vfs.CrashCloneCfg{UnsyncedDataPercent: []int{0, 50, 90, 100}[random.IntN(4)], RNG: random})
 				crashed, err := Open(Config{Dir: "store", FS: disk, MemoryBytes: memoryBytesMin})
 				if err != nil {
 					t.Errorf("version %d, crash %d: %v", v, crash, err)
@@ -361,4 +361,22 @@ func TestWALWithZerosAtItsEnd(t *testing.T) {
 	if value, _, found, err := v.Get(userKey("k"), shard.MaxRevision); !found || err != nil || string(value) != "v" {
 		t.Errorf("%q, %v, %v", value, found, err)
 	}
+}
+
+// busyMemFS can crash while others write. MemFS.ReuseForWrite takes a read lock twice, and so deadlocks with CrashClone.
+type busyMemFS struct {
+	*vfs.MemFS
+	mu sync.Mutex
+}
+
+func (fs *busyMemFS) ReuseForWrite(old, name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	return fs.MemFS.ReuseForWrite(old, name, c)
+}
+
+func (fs *busyMemFS) crash(cfg vfs.CrashCloneCfg) *busyMemFS {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	return &busyMemFS{MemFS: fs.CrashClone(cfg)}
 }

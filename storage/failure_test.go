@@ -21,12 +21,16 @@ var errDisk = errors.New("the disk is broken")
 // breakFiles.
 type brokenFS struct {
 	vfs.FS
-	broken atomic.Pointer[string]
+	broken    atomic.Pointer[string]
+	abandoned atomic.Bool
 }
 
 func (fs *brokenFS) breakFiles(text string) { fs.broken.Store(&text) }
 
 func (fs *brokenFS) check(name string) error {
+	if fs.abandoned.Load() {
+		select {} // Pebble repeats a failed flush without a pause, and would take a core from all later tests
+	}
 	if text := fs.broken.Load(); text != nil && strings.Contains(fs.PathBase(name), *text) {
 		return errDisk
 	}
@@ -72,6 +76,7 @@ func (f *brokenFile) SyncData() error {
 func fatalProbe(t *testing.T, cfg Config) (e *Engine, fs *brokenFS, failed chan error) {
 	t.Helper()
 	fs = &brokenFS{FS: vfs.NewMem()}
+	t.Cleanup(func() { fs.abandoned.Store(true) })
 	failed = make(chan error, 100)
 	cfg.FS, cfg.Fatal = fs, func(err error) { failed <- err }
 	return open(t, cfg), fs, failed
