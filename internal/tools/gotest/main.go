@@ -133,6 +133,12 @@ func (r *report) add(e event) {
 	switch e.Action {
 	case "start":
 		r.running[t.pkg] = 0
+	case "run", "cont":
+		r.output[t] = append(r.output[t], "") // so that endPackage finds a test that has printed nothing
+	case "pause":
+		if strings.Join(r.output[t], "") == "" {
+			delete(r.output, t)
+		}
 	case "attr":
 		if e.Key == "long" {
 			r.long = append(r.long, t)
@@ -173,6 +179,10 @@ func (r *report) endPackage(p test, e event) {
 		}
 		if e.Action == "fail" {
 			fmt.Fprint(r.out, strings.Join(output, ""))
+		}
+		if e.Action == "fail" && t.name != "" {
+			fmt.Fprintf(r.out, "--- FAIL: %s (did not end)\n", t.name)
+			r.failed = append(r.failed, t.String())
 		}
 		delete(r.output, t)
 	}
