@@ -106,10 +106,17 @@ func (p *peerClient) Introduce(address string, timeout time.Duration, done func(
 	}, done)
 }
 
-// CallMember implements node.MemberCaller.
+// CallMember implements node.MemberCaller. Each call has a new connection: a kept one may spend all the seconds in
+// which the member listens on one attempt to connect, and on the pause after it.
 func (p *peerClient) CallMember(address string, call node.MemberCall, timeout time.Duration, done func()) {
 	q := &pb.MemberCall{ClusterId: call.Cluster[:], Address: call.Address, Majority: call.Majority}
-	p.info(address, &pb.InfoRequest{MemberCall: q}, timeout, func(*pb.InfoResponse, error) { done() })
+	caller := newPeerClient(p.introducer.creds, p.introducer.options...)
+	detach := context.AfterFunc(p.ctx, caller.close)
+	caller.info(address, &pb.InfoRequest{MemberCall: q}, timeout, func(*pb.InfoResponse, error) {
+		detach()
+		caller.close()
+		done()
+	})
 }
 
 func (p *peerClient) info(address string, q *pb.InfoRequest, timeout time.Duration,

@@ -128,7 +128,7 @@ func NewInitializer(cfg InitializerConfig) *Initializer {
 	i.addresses = slices.Compact(i.addresses)
 	i.others = slices.DeleteFunc(slices.Clone(i.addresses), func(a string) bool { return a == cfg.Advertise })
 	if cfg.Member != nil {
-		i.member = newMemberStart(cfg.Member, cfg.Env.Now())
+		i.member = newMemberStart(cfg.Member)
 	}
 	i.queue.Submit(i.ask)
 	return i
@@ -202,7 +202,7 @@ func (i *Initializer) decide() {
 	}
 	var d initialization
 	if i.member != nil {
-		d = i.member.decide(i.cfg.Env.Now(), i.token, i.answers)
+		d = i.member.decide(i.token, i.answers)
 	} else {
 		d = decideInitialization(i.cfg.Advertise, i.token, i.addresses, i.answers)
 	}

@@ -24,8 +24,9 @@ import (
 // address of the list from then on.
 
 const (
-	// loneListen is longer than the interval of calls plus gRPC's longest pause between attempts to connect.
-	loneListen = 3 * time.Second
+	// loneRounds is for how many rounds a node listens: 3 s, in which at least two calls begin. A clock would also
+	// count the time for which the process stood still, and heard nothing.
+	loneRounds = int(3 * time.Second / initializeInterval)
 	// callersMax bounds the callers that an Initializer asks. One is enough to keep it from founding.
 	callersMax = 8
 )
@@ -40,15 +41,15 @@ type InitialCluster struct {
 // memberStart is the part of an Initializer that etcd's flags configure. It belongs to the Initializer's queue, except
 // for said, which never changes.
 type memberStart struct {
-	cfg      *etcdmember.Config
-	said     InitialCluster
-	peers    []string                        // the addresses of the list's other members
-	states   map[string]etcdmember.EtcdState // by name, from the last round in which all agreed
-	callers  []string
-	foundsAt time.Duration // not before
+	cfg     *etcdmember.Config
+	said    InitialCluster
+	peers   []string                        // the addresses of the list's other members
+	states  map[string]etcdmember.EtcdState // by name, from the last round in which all agreed
+	callers []string
+	listens int // rounds that are left before it may found
 }
 
-func newMemberStart(cfg *etcdmember.Config, now time.Duration) *memberStart {
+func newMemberStart(cfg *etcdmember.Config) *memberStart {
 	m := &memberStart{cfg: cfg}
 	var entries []string
 	for _, p := range cfg.InitialCluster {
@@ -71,7 +72,7 @@ func newMemberStart(cfg *etcdmember.Config, now time.Duration) *memberStart {
 		m.said.Etcd = cfg.Etcd.EtcdState
 	}
 	if len(m.peers) == 0 && cfg.Remote {
-		m.foundsAt = now + loneListen
+		m.listens = loneRounds
 	}
 	return m
 }
@@ -93,7 +94,7 @@ func (m *memberStart) addresses() []string {
 }
 
 // decide is decideInitialization for etcd's flags. A caller that has come during the round has no answer yet.
-func (m *memberStart) decide(now time.Duration, token uint64, answers map[string]introduced) initialization {
+func (m *memberStart) decide(token uint64, answers map[string]introduced) initialization {
 	d := initialization{initRefusal: "it founds or joins a cluster by etcd's flags"}
 	var cluster shard.ClusterID
 	var silent, obstacles []string
@@ -136,7 +137,8 @@ func (m *memberStart) decide(now time.Duration, token uint64, answers map[string
 		d.waitsFor = "an operator: " + refusal.Error()
 	case founder != m.cfg.ListedName():
 		d.waitsFor = "member " + founder + " to found the cluster"
-	case now < m.foundsAt:
+	case m.listens > 0:
+		m.listens--
 		d.waitsFor = "a few seconds, in which a cluster would call that has a member at this address"
 	default:
 		d.found = true
