@@ -64,7 +64,8 @@ func (c *closureRecord) update(all []*Replica) (err error) {
 	return nil
 }
 
-// save writes the record if it has changed. A single replica needs none.
+// save writes the record if it has changed. A single replica needs only the sync: without it a crash could leave its
+// last entries unapplied, however old they are, until a leader says that they are committed.
 func (c *closureRecord) save(described []describedReplica, hash uint64) {
 	next := storage.ClosedRevision{Revision: shard.MaxRevision, Replicas: hash}
 	for _, r := range described {
@@ -73,7 +74,8 @@ func (c *closureRecord) save(described []describedReplica, hash uint64) {
 			return
 		}
 	}
-	if len(described) < 2 || next == c.stored || c.writing.Load() {
+	needsNoLeader := len(described) == 0 || (len(described) == 1 && len(described[0].d.Replicas) == 1)
+	if needsNoLeader || next == c.stored || c.writing.Load() {
 		return
 	}
 	c.stored = next
