@@ -42,6 +42,7 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 		Partitioned:   s.node.Partitioned,
 		QuotaBytes:    s.quotaBytes,
 		Corrupt:       s.node.Arbiter().Alarms,
+		NoSpace:       s.health.fullNodes,
 
 		ProgressInterval: s.cfg.EtcdPort.ProgressInterval,
 		MemberLimits:     limits,

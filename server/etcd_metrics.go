@@ -25,17 +25,23 @@ var etcdNames = map[string]string{
 // memberLabel returns a node's ID as etcd writes a member's.
 func memberLabel(id shard.NodeID) string { return strconv.FormatUint(uint64(id), 16) }
 
-// collectEtcd sends the metrics that only etcd's names have. As in etcd's Status call, the leader is that of the meta
-// shard.
-func (s *server) collectEtcd(out scrape, storeBytes float64) {
-	oneIf := map[bool]float64{true: 1}
-	leader, _ := s.node.MetaLeader()
-	if s.node.CutOff() { // what it believes of the leader may be stale
-		leader = 0
+// collectLeader sends its series from the start of the process. A node that waits for its cluster can be scraped, so only
+// the alert on a missing leader can tell that it serves nothing. As in Status, the leader is that of the meta shard.
+func (h *health) collectLeader(out scrape) {
+	var has, leads bool
+	if n := h.node.Load(); n != nil && !n.CutOff() { // or else what it believes of the leader may be stale
+		leader, _ := n.MetaLeader()
+		has = leader != 0 && n.Founding().Err() == nil && n.Members().Hold() == nil
+		meta, here := n.Store().Replica(shard.MetaID)
+		leads = has && here && meta.Leadership().Leading
 	}
-	out.gauge("etcd_server_has_leader", nil, oneIf[leader != 0],
-		"1 if the meta shard has a leader that answers this node.")
-	out.gauge("etcd_server_is_leader", nil, oneIf[leader == s.identity.Node], "1 if this node leads the meta shard.")
+	oneIf := map[bool]float64{true: 1}
+	out.gauge("etcd_server_has_leader", nil, oneIf[has], "1 if the meta shard has a leader that answers this node.")
+	out.gauge("etcd_server_is_leader", nil, oneIf[leads], "1 if this node leads the meta shard.")
+}
+
+// collectEtcd sends the other metrics that only etcd's names have.
+func (s *server) collectEtcd(out scrape, storeBytes float64) {
 	out.gauge("etcd_server_id", prometheus.Labels{"server_id": memberLabel(s.identity.Node)}, 1,
 		"1, with the node's ID in hexadecimal.")
 	out.gauge("etcd_server_version", prometheus.Labels{"server_version": etcdapi.Version}, 1,

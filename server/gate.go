@@ -32,6 +32,7 @@ type gate struct {
 	secure        bool
 	source        *certs.Source // nil: plaintext
 	sharesSecret  bool
+	member        bool
 	authenticator *authn.Authenticator
 	refusals      *certs.Refusals
 	hold          *foundingHold
@@ -125,6 +126,9 @@ func (g *gate) admitBy(ctx context.Context, what string, r rpc.Rule) (authn.Call
 		return g.authenticator.Unidentified(ctx), g.checkRole(ctx, caller, what, r)
 	case !callerHasRole(caller, rpc.Clients): // a token does not make up for a certificate without a role
 		return authn.Caller{}, g.refuseRole(ctx, caller, what, r)
+	}
+	if g.member && r.Has(rpc.OnSurvivor) {
+		caller = caller.UnderLastView()
 	}
 	caller, err := caller.Identify(ctx)
 	if err == authn.ErrAnonymous {

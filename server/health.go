@@ -34,6 +34,7 @@ type health struct {
 	initializer atomic.Pointer[node.Initializer] // nil: the store is not open yet, or not empty
 	waitsSince  atomic.Pointer[time.Time]        // for a cluster; nil without an initializer
 	stopping    atomic.Bool
+	member      bool // the node was started by etcd's flags
 }
 
 var errStopping = errors.New("this node is stopping")
@@ -45,6 +46,15 @@ func (h *health) ready(ctx context.Context) error { return cmp.Or(h.intact(ctx),
 func (h *health) intact(context.Context) error {
 	if n := h.node.Load(); n != nil {
 		return n.Arbiter().Check()
+	}
+	return nil
+}
+
+// fullNodes returns the nodes that have the alarm NOSPACE. Only members raise it. The probes of other nodes do not
+// exclude it, and would take nodes away that serve reads and deletes.
+func (h *health) fullNodes() []shard.NodeID {
+	if n := h.node.Load(); n != nil && h.member {
+		return n.Store().Disks().FullNodes()
 	}
 	return nil
 }

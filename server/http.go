@@ -21,6 +21,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
 	"github.com/kiloraft/kiloraft/server/internal/httpport"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
@@ -34,6 +35,7 @@ type httpServers struct{ cluster, etcd, monitoring, metrics *httpport.Server }
 func (s *server) startHTTP() {
 	s.gateway = gateway.New(func(ctx context.Context) gateway.Reservation { return s.etcd.NewReservation(ctx) })
 	s.openConsole()
+	s.metrics.MustRegister(collector(s.health.collectLeader))
 	advertised := []string{(&url.URL{Host: s.advertise}).Hostname()}
 	s.http.cluster = httpport.New(httpport.Config{Handler: s.clientRoutes(advertised), AuthInfo: s.clusterAuthInfo, Log: s.log})
 	if s.etcdPort != nil {
@@ -121,6 +123,7 @@ func (g *gate) http(need rpc.Rule, h http.Handler) http.Handler {
 
 // metrics serves users, and callers with a certificate. A certificate need not name a user, and needs no valid copy of the
 // policy: metrics are needed most when the cluster has no majority. A caller who may not list the limits gets withoutLimits.
+// The client URLs of a member serve every caller, as etcd's do. Scrapers also send tokens of other systems there.
 func (g *gate) metrics(all, withoutLimits http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx := gateway.IncomingContext(r)
@@ -128,6 +131,8 @@ func (g *gate) metrics(all, withoutLimits http.Handler) http.Handler {
 		var isRoot bool
 		if _, shown := caller.Certificate(); shown && callerHasRole(caller, rpc.Clients) {
 			isRoot = caller.CertificateIsRoot()
+		} else if g.member && caller.PortKind() == authn.EtcdPort {
+			isRoot = caller.IsRootNow(ctx)
 		} else {
 			admitted, err := g.admitBy(ctx, r.URL.Path, rpc.Clients|rpc.AnyUser)
 			if err != nil {

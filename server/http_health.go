@@ -73,7 +73,7 @@ func answerChecks(checks ...check) http.Handler {
 }
 
 // answerHealth is /readyz as JSON. With serializable=true it is /livez: that is how etcd's liveness probes ask. The parameter
-// exclude names alarms that do not count.
+// exclude names alarms that do not count. As in etcd, NOSPACE fails both forms, and neither /readyz nor /livez.
 func (h *health) answerHealth(w http.ResponseWriter, r *http.Request) {
 	answer, code := map[string]string{"health": "true", "reason": ""}, http.StatusOK
 	ready := h.ready
@@ -84,6 +84,9 @@ func (h *health) answerHealth(w http.ResponseWriter, r *http.Request) {
 		if err := ready(r.Context()); err != nil {
 			answer["health"], answer["reason"], code = "false", err.Error(), http.StatusServiceUnavailable
 		}
+	}
+	if !slices.Contains(r.URL.Query()["exclude"], "NOSPACE") && len(h.fullNodes()) > 0 {
+		answer["health"], answer["reason"], code = "false", "ALARM NOSPACE", http.StatusServiceUnavailable
 	}
 	answerJSON(w, code, answer)
 }

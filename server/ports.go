@@ -38,6 +38,7 @@ func (s *server) bind() error {
 	if s.security, err = openSecurity(s.cfg.CertsDir, s.advertise, s.audit, s.log); err != nil {
 		return err
 	}
+	s.security.member, s.health.member = s.cfg.Member != nil, s.cfg.Member != nil
 	s.security.authenticator.NoTokens = s.cfg.Member != nil && s.cfg.Member.NoTokens
 	if s.cfg.Peers != nil {
 		s.listener.Callers.OfMembers = true

@@ -26,6 +26,7 @@ type security struct {
 	authenticator *authn.Authenticator
 	log           *slog.Logger
 	hold          foundingHold
+	member        bool // the node was started by etcd's flags
 }
 
 // openSecurity loads the node's certificates. They must be valid for the advertised address.
@@ -81,7 +82,7 @@ func (s *security) serverOptions() []grpc.ServerOption {
 
 func (s *security) gate() *gate {
 	return &gate{secure: s.secure(), source: s.source, sharesSecret: s.secret != nil, authenticator: s.authenticator,
-		refusals: s.refusals, hold: &s.hold}
+		refusals: s.refusals, hold: &s.hold, member: s.member}
 }
 
 // grpcPort and httpPort wrap a listener so that it returns connections after their handshake. On

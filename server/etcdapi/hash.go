@@ -3,6 +3,7 @@ package etcdapi
 import (
 	"context"
 	"hash/crc32"
+	"iter"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -17,17 +18,38 @@ func (s *maintenanceService) HashKV(ctx context.Context, q *pb.HashKVRequest) (*
 		return nil, err
 	}
 	defer s.hashing.unlock()
-	revisions, err := s.client.Revisions(ctx)
+	var response *pb.HashKVResponse
+	alone, err := s.askCluster(ctx, func(ctx context.Context) error {
+		revisions, err := s.client.Revisions(ctx)
+		if err == nil {
+			response, err = s.hashKeys(ctx, q, revisions, s.clusterKeys)
+		}
+		return err
+	})
+	if !alone {
+		return response, err
+	}
+	local, err := s.openLocalState()
 	if err != nil {
 		return nil, err
 	}
+	defer local.Close()
+	return s.hashKeys(ctx, q, local.revisions, local.keys)
+}
+
+func (s *maintenanceService) clusterKeys(ctx context.Context, at client.Revision) iter.Seq2[client.KeyValue, error] {
+	return s.client.Scan(ctx, client.ScanOptions{Revision: at})
+}
+
+func (s *maintenanceService) hashKeys(ctx context.Context, q *pb.HashKVRequest, revisions client.Revisions,
+	keys func(context.Context, client.Revision) iter.Seq2[client.KeyValue, error]) (*pb.HashKVResponse, error) {
 	revision, err := revisionToRead(q.Revision, revisions)
 	if err != nil {
 		return nil, err
 	}
 	hash := crc32.New(crc32.MakeTable(crc32.Castagnoli))
 	var head []byte
-	for kv, err := range s.client.Scan(ctx, client.ScanOptions{Revision: revision}) {
+	for kv, err := range keys(ctx, revision) {
 		if err != nil {
 			return nil, err
 		}

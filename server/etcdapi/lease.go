@@ -120,7 +120,10 @@ func (s leaseService) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 }
 
 func (s leaseService) listLeases(ctx context.Context) (*pb.LeaseLeasesResponse, error) {
-	newest, err := s.client.Revision(ctx)
+	newest, alone, err := s.askRevision(ctx)
+	if alone {
+		return s.listLocalLeases(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -135,6 +138,19 @@ func (s leaseService) listLeases(ctx context.Context) (*pb.LeaseLeasesResponse, 
 		res.Leases = append(res.Leases, &pb.LeaseStatus{ID: int64(l.ID)})
 	}
 	return res, nil
+}
+
+func (s leaseService) listLocalLeases(ctx context.Context) (*pb.LeaseLeasesResponse, error) {
+	local, err := s.openLocalState()
+	if err != nil {
+		return nil, err
+	}
+	defer local.Close()
+	res := &pb.LeaseLeasesResponse{Header: s.header(local.revisions.Newest)}
+	return res, local.eachLease(func(id client.LeaseID, _ time.Duration) error {
+		res.Leases = append(res.Leases, &pb.LeaseStatus{ID: int64(id)})
+		return rpc.Reserve(ctx, leaseItemBytes)
+	})
 }
 
 // LeaseKeepAlive implements pb.LeaseServer. All requests that arrive during one command share the next one.

@@ -44,12 +44,15 @@ func (e exclusive) lock(ctx context.Context) error {
 
 func (e exclusive) unlock() { <-e }
 
-// Status answers also without a majority, as etcd does: it then names no leader, and an error.
+// Status answers also without a majority, as etcd does: it then names no leader, an error, and its own revision.
 // No log has all writes, so the newest revision stands in for the raft index.
 func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	newest, err := s.client.Revision(ctx)
+	newest, _, err := s.askRevision(ctx)
+	if err != nil {
+		newest = s.localRevision()
+	}
 	leader, _ := s.cfg.MetaLeader()
 	header, size := s.header(newest), s.cfg.Member.StoreBytes()
 	r := &pb.StatusResponse{Header: header, Version: Version, DbSize: size, DbSizeInUse: size, Leader: uint64(leader),
@@ -61,34 +64,39 @@ func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*
 	if err != nil {
 		r.Leader, r.Errors = 0, []string{rpctypes.ErrNoLeader.Error()}
 	}
-	for _, alarm := range s.alarms() {
+	for _, alarm := range s.alarms(pb.AlarmType_NONE) {
 		r.Errors = append(r.Errors, alarm.String())
 	}
 	return r, nil
 }
 
-// Alarm lists CORRUPT for each node with a replica in quarantine. That ends with its cause, and cannot be disarmed.
-// There is no NOSPACE: a full disk refuses writes only while it is full.
+// Alarm lists NOSPACE for full disks, and CORRUPT for each node with a replica in quarantine. Both end with their cause.
+// Disarming NOSPACE succeeds without effect: runbooks do that last, and etcd raises it again, too.
 func (s *maintenanceService) Alarm(_ context.Context, q *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 	r := &pb.AlarmResponse{Header: s.header(0)}
 	switch {
 	case q.Action == pb.AlarmRequest_ACTIVATE:
 		return nil, notOffered("only nodes raise alarms; `kiloraft status` shows what is wrong")
-	case q.Action == pb.AlarmRequest_GET && q.Alarm != pb.AlarmType_NOSPACE:
-		r.Alarms = s.alarms()
-	case q.Alarm == pb.AlarmType_CORRUPT && len(s.alarms()) > 0:
+	case q.Action == pb.AlarmRequest_GET:
+		r.Alarms = s.alarms(q.Alarm)
+	case q.Alarm == pb.AlarmType_CORRUPT && len(s.alarms(q.Alarm)) > 0:
 		return nil, notOffered("the alarm CORRUPT ends when the replicas agree; `kiloraft doctor` says what to do")
 	}
 	return r, nil
 }
 
-func (s *maintenanceService) alarms() (alarms []*pb.AlarmMember) {
-	if s.cfg.Corrupt == nil {
-		return nil
+// alarms returns those of a type, or all for NONE.
+func (s *maintenanceService) alarms(wanted pb.AlarmType) (alarms []*pb.AlarmMember) {
+	add := func(alarm pb.AlarmType, nodes func() []shard.NodeID) {
+		if nodes == nil || (wanted != pb.AlarmType_NONE && wanted != alarm) {
+			return
+		}
+		for _, id := range nodes() {
+			alarms = append(alarms, &pb.AlarmMember{MemberID: uint64(id), Alarm: alarm})
+		}
 	}
-	for _, id := range s.cfg.Corrupt() {
-		alarms = append(alarms, &pb.AlarmMember{MemberID: uint64(id), Alarm: pb.AlarmType_CORRUPT})
-	}
+	add(pb.AlarmType_NOSPACE, s.cfg.NoSpace)
+	add(pb.AlarmType_CORRUPT, s.cfg.Corrupt)
 	return alarms
 }
 

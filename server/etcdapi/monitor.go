@@ -17,6 +17,7 @@ import (
 	"sync"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kiloraft/kiloraft/client"
@@ -82,10 +83,16 @@ func (m *monitor) verdictLocked(c *rpc.Call) error {
 		return rpctypes.ErrGRPCStopped
 	case m.silentTicks >= cutOffTicks && m.calls[c].needsLeader:
 		return rpctypes.ErrGRPCNoLeader
-	case m.silentTicks >= cutOffTicks:
+	case m.silentTicks >= cutOffTicks && c.Method.Name != pb.Maintenance_Snapshot_FullMethodName: // see askCluster
 		return rpctypes.ErrGRPCTimeout
 	}
 	return nil
+}
+
+func (m *monitor) cutOff() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.silentTicks >= cutOffTicks
 }
 
 func (m *monitor) leaderless() bool {

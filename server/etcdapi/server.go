@@ -71,7 +71,7 @@ type Config struct {
 	KnownRevision func() client.Revision
 	// SpansShards reports whether [start, end) is known to lie in more than n shards. A nil end is unbounded. If it is nil, no range does.
 	SpansShards func(start, end []byte, n int) bool
-	// Closer lets the node's own replicas serve reads. If it is nil, serializable ranges need a majority.
+	// Closer lets the node's own replicas serve reads. If it is nil, serializable ranges and snapshots need a majority.
 	Closer *replica.Closer
 	// RoundTrip is the time to the farthest node. If it is nil, all are near.
 	RoundTrip *retry.RoundTrip
@@ -82,6 +82,8 @@ type Config struct {
 	QuotaBytes func() int64
 	// Corrupt, if it is not nil, returns the nodes that have the alarm CORRUPT.
 	Corrupt func() []shard.NodeID
+	// NoSpace is the same for the alarm NOSPACE.
+	NoSpace func() []shard.NodeID
 	// Stopping is closed when clients should leave the node.
 	Stopping <-chan struct{}
 }

@@ -8,6 +8,7 @@ package etcdapi
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"hash"
 	"time"
 
@@ -48,23 +49,53 @@ func (s *maintenanceService) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenan
 	defer s.snapshotting.unlock()
 	progress := startSnapshotProgress(s.cfg.Log)
 	defer func() { progress.end(err) }()
-	estimate := s.estimateSnapshot(ctx)
-	w, err := s.newSnapshotWriter(estimate)
+	reader := &snapshotReader{client: s.client, policy: s.cfg.Policy, retention: s.cfg.Member.Retention, progress: progress}
+	defer reader.close()
+	alone, err := s.askCluster(ctx, func(ctx context.Context) error { return s.readCluster(ctx, reader) })
+	if alone {
+		reader.close()
+		err = s.readAlone(ctx, reader)
+	}
 	if err != nil {
 		return err
 	}
-	defer w.Close()
-	progress.begin("reading", estimate)
-	reader := &snapshotReader{client: s.client, policy: s.cfg.Policy, retention: s.cfg.Member.Retention, writer: w, progress: progress}
-	if err := reader.read(ctx); err != nil {
-		return err
-	}
-	size, err := w.Finish(ctx, int64(reader.revision))
+	size, err := reader.writer.Finish(ctx, int64(reader.revision))
 	if err != nil {
 		return err
 	}
 	progress.begin("sending", uint64(size))
-	return sendSnapshot(stream, s.header(reader.revision), w, uint64(size), progress)
+	return sendSnapshot(stream, s.header(reader.revision), reader.writer, uint64(size), progress)
+}
+
+func (s *maintenanceService) readCluster(ctx context.Context, r *snapshotReader) (err error) {
+	estimate := s.estimateSnapshot(ctx)
+	if r.writer, err = s.newSnapshotWriter(estimate); err != nil {
+		return err
+	}
+	r.progress.begin("reading", estimate)
+	return r.read(ctx)
+}
+
+// readAlone takes the users from the node's copy, which a change updates before it returns.
+func (s *maintenanceService) readAlone(ctx context.Context, r *snapshotReader) error {
+	local, err := s.openLocalState()
+	if err != nil {
+		return err
+	}
+	defer local.Close()
+	if r.writer, err = s.newSnapshotWriter(0); err != nil {
+		return err
+	}
+	if s.cfg.Authenticator != nil {
+		view, known := s.cfg.Authenticator.LastView()
+		if !known {
+			return errCannotAnswerAlone(errors.New("it has never read the users"))
+		}
+		r.writer.SetAuth(toSnapshotAuth(view.Policy()))
+	}
+	s.cfg.Log.Warn("etcd snapshot: no majority answers; reading this node's replicas, which may lack the last writes",
+		"revision", local.revisions.Newest)
+	return r.readLocal(ctx, local)
 }
 
 // estimateSnapshot returns about the size of a snapshot, or 0 if the shards do not tell in time.

@@ -56,6 +56,29 @@ func (r *snapshotReader) read(ctx context.Context) (err error) {
 	}
 }
 
+// readLocal reads the keys and leases of the node's own replicas.
+func (r *snapshotReader) readLocal(ctx context.Context, local *localState) error {
+	r.revision = local.revisions.Newest
+	for kv, err := range local.keys(ctx, r.revision) {
+		if err == nil {
+			err = r.addKey(&kv)
+		}
+		if err != nil {
+			return err
+		}
+		r.progress.add(snapshotKeyBytes + len(kv.Key) + len(kv.Value))
+	}
+	return local.eachLease(r.addLease)
+}
+
+// close discards what was read.
+func (r *snapshotReader) close() {
+	if r.writer != nil {
+		r.writer.Close()
+		r.writer = nil
+	}
+}
+
 // readLeasesAndUsers is called after the last revision is chosen. So a lease that a key names is listed, unless it has ended.
 func (r *snapshotReader) readLeasesAndUsers(ctx context.Context) error {
 	if r.policy != nil {
@@ -67,7 +90,7 @@ func (r *snapshotReader) readLeasesAndUsers(ctx context.Context) error {
 	}
 	for l, err := range r.client.Leases(ctx) {
 		if err == nil && !l.Ending {
-			err = r.writer.AddLease(int64(l.ID), int64((l.TTL+time.Second-1)/time.Second))
+			err = r.addLease(l.ID, l.TTL)
 		}
 		if err != nil {
 			return err
@@ -97,6 +120,10 @@ func (r *snapshotReader) scan(ctx context.Context) (complete bool, err error) {
 func (r *snapshotReader) addKey(kv *client.KeyValue) error {
 	setKeyValue(&r.row, kv)
 	return r.writer.AddKey(&r.row)
+}
+
+func (r *snapshotReader) addLease(id client.LeaseID, ttl time.Duration) error {
+	return r.writer.AddLease(int64(id), int64((ttl+time.Second-1)/time.Second))
 }
 
 func (r *snapshotReader) moveToNewest(ctx context.Context) error {

@@ -13,7 +13,7 @@ import (
 )
 
 // Closer gets closures for the replicas of a node (closure.go), and says what the node can read without asking
-// (closer_local.go). Its exported methods are safe for concurrent use and do not block.
+// (closer_local.go). Its exported methods are safe for concurrent use, and only OpenView blocks.
 //
 //	follower's node                            leader's node
 //	ask for X, for all shards of a range  ->   wait for the writes up to X, confirm the leadership

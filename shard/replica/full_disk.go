@@ -79,6 +79,28 @@ func (g *DiskGuard) SparesThisNode() bool {
 		slices.ContainsFunc(g.store.replicas.all(), func(r *Replica) bool { return levels.spares(r.descriptor.Load(), self) })
 }
 
+// FullNodes returns, in order, the nodes whose full disk makes a shard of this node refuse writes. This node is among
+// them whenever its disk is full.
+func (g *DiskGuard) FullNodes() []shard.NodeID {
+	levels := g.levels.Load()
+	if levels == nil {
+		return nil
+	}
+	var full []shard.NodeID
+	if self := g.store.cfg.Node; (*levels)[self] >= DiskFull {
+		full = append(full, self)
+	}
+	for _, d := range g.store.replicas.within(shard.UserSpan()) {
+		for _, m := range d.Replicas {
+			if (*levels)[m.Node] >= DiskFull && !slices.Contains(full, m.Node) && !levels.spares(d, m.Node) {
+				full = append(full, m.Node)
+			}
+		}
+	}
+	slices.Sort(full)
+	return full
+}
+
 func (l diskLevels) spares(d *shard.Descriptor, node shard.NodeID) bool {
 	if d == nil || l[node] < DiskFull {
 		return false

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -111,4 +112,21 @@ func TestUpdatesOnAFullDiskArePaced(t *testing.T) {
 		t.Errorf("a second later: %v", err)
 	}
 	h.checkIdle()
+}
+
+func TestWhichNodesCountAsFull(t *testing.T) {
+	h, r, _ := newTestShard(t)
+	d := r.descriptor.Load()
+	d.Replicas = append(d.Replicas, shard.Replica{Node: 2, Role: shard.Voter}, shard.Replica{Node: 3, Role: shard.Voter})
+	for want, levels := range map[string]diskLevels{
+		"[]":    {1: DiskRoomy, 2: DiskFull, 3: DiskRoomy},
+		"[1]":   {1: DiskFull, 2: DiskRoomy, 3: DiskRoomy},
+		"[2]":   {1: DiskRoomy, 2: DiskFull},
+		"[1 3]": {1: DiskFull, 2: DiskLow, 3: DiskExhausted},
+	} {
+		h.store.Disks().Set(levels)
+		if got := fmt.Sprint(h.store.Disks().FullNodes()); got != want {
+			t.Errorf("with %v: %s, want %s", levels, got, want)
+		}
+	}
 }

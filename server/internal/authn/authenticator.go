@@ -76,6 +76,13 @@ func (a *Authenticator) view() (view *auth.View, valid bool) {
 	return noPolicy, true
 }
 
+// LastView returns the node's copy of the policy, however stale. known is false if the node has never had a valid one:
+// a copy with authentication off does not expire.
+func (a *Authenticator) LastView() (view *auth.View, known bool) {
+	view, valid := a.view()
+	return view, valid || view.Policy().Enabled
+}
+
 // tokenTTL is called only after a view had authentication on.
 func (a *Authenticator) tokenTTL() time.Duration { return (*a.policy.Load()).TokenTTL() }
 

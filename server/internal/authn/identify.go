@@ -63,7 +63,7 @@ func (a *Authenticator) Identify(ctx context.Context) (Caller, error) {
 func (c Caller) Identify(ctx context.Context) (Caller, error) {
 	shown, a := c, c.authenticator
 	shown.basis = unidentified
-	view, valid := a.view()
+	view, valid := c.view()
 	c, err := shown.identify(ctx, view)
 	switch {
 	case valid || c.basis == trusted:
@@ -84,6 +84,14 @@ func (c Caller) CertificateIsRoot() bool {
 	c.basis = unidentified
 	c, _ = c.identify(context.Background(), view)
 	return c.Rights().IsRoot()
+}
+
+// IsRootNow reports whether Identify would give the caller root's rights without a wait.
+func (c Caller) IsRootNow(ctx context.Context) bool {
+	view, valid := c.view()
+	c.basis = unidentified
+	c, _ = c.identify(ctx, view)
+	return valid && c.Rights().IsRoot()
 }
 
 // HasNodeRole reports whether the connection of ctx is a node's. It ignores tokens.
