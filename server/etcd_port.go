@@ -5,6 +5,7 @@ package server
 // budget, one monitor and one set of metrics. Over HTTP the port also has the console, which reads the service Cluster for root.
 
 import (
+	"context"
 	"net"
 	"slices"
 	"strings"
@@ -94,7 +95,10 @@ func (s *server) refuseOnEtcdPort() (stop func()) {
 		return func() {}
 	}
 	rpc, signals := newEtcdRPC(refuseWithoutCluster), newStopSignals()
-	control := s.security.gate().control(rpc, nil)
+	control := s.security.gate().control(rpc,
+		func(ctx context.Context, q any, _ *grpc.UnaryServerInfo, serve grpc.UnaryHandler) (any, error) {
+			return serve(ctx, q)
+		})
 	s.health.registerWith(rpc, control, signals)
 	var serving sync.WaitGroup
 	for _, socket := range s.etcdPort.sockets {

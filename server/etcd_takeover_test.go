@@ -10,6 +10,8 @@ import (
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/client"
@@ -60,6 +62,11 @@ func TestProbesAreAnsweredWhileEtcdsKeysAreRead(t *testing.T) {
 	web := http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 	answers := map[string]int{}
 	a.haveEtcdData(1, member.EtcdState{Applied: 1, Digest: 1}).check = func() {
+		probe := healthpb.NewHealthClient(a.dial(a.cfg.EtcdPort.SocketURLs[0], insecure.NewCredentials()))
+		r, err := probe.Check(t.Context(), &healthpb.HealthCheckRequest{})
+		if r.GetStatus() != healthpb.HealthCheckResponse_NOT_SERVING {
+			t.Errorf("the probe by gRPC gets %v, %v", r, err)
+		}
 		for _, path := range []string{"/livez", "/readyz"} {
 			if r, err := web.Get(url + path); err == nil {
 				answers[path] = r.StatusCode
