@@ -22,6 +22,10 @@ var forcedScripts = addScripts(map[string]scripted{
 	"ForcedBesideTheOldMajority": {forcedBesideTheOldMajority, withMembers(3, 3)},
 	"ForcedInASplit":             {func(s *Script) { forcedInAChange(s, shard.KindSplit) }, withMembers(3, 3)},
 	"ForcedInAMerge":             {func(s *Script) { forcedInAChange(s, shard.KindCommitMerge) }, withMembers(3, 3)},
+	"ForcedInItsRemoval": {forcedInItsRemoval, func(cfg *Config) {
+		withMembers(3, 3)(cfg)
+		cfg.Workload.Transactions, cfg.Workload.Think = 45, 10*time.Millisecond
+	}},
 })
 
 func TestForcedScenarios(t *testing.T) { runScripts(t, forcedScripts) }
@@ -198,4 +202,36 @@ func forcedInAChange(s *Script, kind shard.Kind) {
 	s.requireValues(added, values)
 	survivor.cluster.Close()
 	powerCut(old)
+}
+
+// forcedInItsRemoval cuts the power under load, when a shard has removed the survivor, which has not applied that.
+func forcedInItsRemoval(s *Script) {
+	old := s.run.cluster.nodes
+	s.untilReady(old...)
+	s.Split(s.middleKey())
+	s.requireService()
+	s.Sleep(time.Second)
+	leaving, id := old[2], old[2].ID
+	old[0].node.Members().Remove(id, ignoreRoster)
+	s.Until("a shard has removed the member", func() bool {
+		return slices.ContainsFunc(s.run.cluster.shards(), func(d shard.Descriptor) bool {
+			_, has := d.ReplicaOn(id)
+			return !has
+		})
+	})
+	s.run.cluster.Close()
+	survivor := s.forceCluster(leaving)
+	defer survivor.cluster.Close()
+	erase(leaving)
+	powerCut(old[:2])
+	values, added := s.valuesAt(survivor), survivor.cluster.nodes[1]
+	s.requireValues(survivor, values)
+	s.run.workload.Stop()
+	s.Until("the clients are idle", s.run.workload.Idle)
+	s.run.cluster.Close()
+	s.addMember(survivor, added, false)
+	s.untilReady(added)
+	s.requireValues(added, values)
+	survivor.cluster.Close()
+	powerCut(old[:2])
 }

@@ -1,0 +1,65 @@
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+)
+
+func TestTheCommandsAroundAForcedCluster(t *testing.T) {
+	cputest.Long(t)
+	dir, addresses := t.TempDir(), map[string]string{"a": porttest.Reserve(t), "b": porttest.Reserve(t)}
+	etcd := func(name string) string {
+		return "etcd --memory=64MiB --listen-client-urls=http://127.0.0.1:0 --name=" + name +
+			" --listen-peer-urls=http://" + addresses[name] + " --initial-advertise-peer-urls=http://" + addresses[name] +
+			" --initial-cluster=a=http://" + addresses["a"] + ",b=http://" + addresses["b"]
+	}
+	expect := func(line, want string) {
+		t.Helper()
+		cmd := subprocess.Command(t.Context(), binaryPath, strings.Fields(line)...)
+		cmd.Dir = dir
+		if out, err := cmd.CombinedOutput(); !strings.Contains(string(out), want) || (want == "" && err != nil) {
+			t.Fatalf("%s says %s, and not %q: %v", line, out, want, err)
+		}
+	}
+	start := func(lines ...string) (members []*subprocess.Process) {
+		for _, line := range lines {
+			cmd := subprocess.Command(t.Context(), binaryPath, strings.Fields(line)...)
+			cmd.Dir = dir
+			members = append(members, subprocess.StartInTest(t, cmd))
+		}
+		for _, m := range members {
+			if _, err := m.AwaitLog(time.Minute, "ready to serve"); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return members
+	}
+	const check = " --force-new-cluster --check"
+	atA := " --timeout=1m --certs-dir=a.etcd/member --endpoints=" + addresses["a"]
+
+	expect(etcd("a")+check, "changes nothing")
+	members := start(etcd("a"), etcd("b"))
+	expect("kv put k v"+atA, "")
+	for _, m := range members {
+		_ = m.Stop(syscall.SIGKILL, time.Minute)
+	}
+	expect(etcd("a")+check, "only member of a new cluster")
+	start(etcd("a") + " --force-new-cluster")
+
+	expect("debug restore --store=b.etcd"+atA, "1 key compared, 0 newer")
+	expect("kv del k"+atA, "")
+	expect("debug restore --store=b.etcd"+atA, "1 restored")
+	expect("debug restore --store=a.etcd"+atA, "stop the node")
+	if err := os.WriteFile(filepath.Join(dir, "b.etcd/member/kiloraft.forced"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	expect(etcd("b")+check, "is ignored")
+}
