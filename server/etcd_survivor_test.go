@@ -12,10 +12,11 @@ import (
 
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/internal/certs/certstest"
 	"github.com/kiloraft/kiloraft/internal/etcd/etcdsnapshot"
@@ -107,12 +108,14 @@ func TestSnapshotOfASurvivorHasWholeTransactions(t *testing.T) {
 	check("after its restart")
 }
 
-func TestSurvivorKnowsItsUsers(t *testing.T) {
+func TestSurvivorServesItsAdminAndNoUser(t *testing.T) {
 	cputest.Long(t)
 	nodes, ca, address := newEtcdNodes(t, 2, 2), certstest.NewAuthority(t, "etcd"), porttest.Reserve(t)
 	a, own, ctx := nodes[0], ca.Issue("a", certstest.Options{Server: true}), t.Context()
-	a.trust(nil)
-	nodes[1].trust(nil)
+	peers := certstest.NewAuthority(t, "peers")
+	peer := peers.Issue("peer", certstest.Options{Server: true})
+	a.trust(peerConfig(peers, peer))
+	nodes[1].trust(peerConfig(peers, peer))
 	a.cfg.EtcdPort = server.EtcdPortConfig{ListenURLs: []string{"https://" + address}, CertFile: own.CertFile,
 		KeyFile: own.KeyFile, TrustedCAFile: ca.CertFile, ClientCertAuth: true}
 	startEtcdNodes(nodes...)
@@ -128,13 +131,13 @@ func TestSurvivorKnowsItsUsers(t *testing.T) {
 	a.stop()
 	a.start()
 
-	if saved := must(must(saveSnapshot(t, as("root"))).Auth()); !saved.Enabled || len(saved.Users) != 2 {
+	admin := a.dial("passthrough:///"+a.cfg.Listen, credentials.NewTLS(peers.ClientConfig(peer)))
+	if saved := must(must(saveSnapshot(t, admin)).Auth()); !saved.Enabled || len(saved.Users) != 2 {
 		t.Errorf("the snapshot has %+v", saved)
 	}
-	a.expect(rpctypes.ErrGRPCPermissionDenied)(saveSnapshot(t, as("app")))
-	a.expect(rpctypes.ErrGRPCPermissionDenied)(saveSnapshot(t, as("nobody")))
-	must(etcdpb.NewMaintenanceClient(as("app")).Status(ctx, &etcdpb.StatusRequest{}))
-	must(etcdpb.NewClusterClient(as("app")).MemberList(ctx, &etcdpb.MemberListRequest{}))
+	if _, err := saveSnapshot(t, as("root")); status.Code(err) != codes.FailedPrecondition {
+		t.Errorf("a user whose rights may be revoked: %v", err)
+	}
 }
 
 func TestWaitingMemberHasNoLeader(t *testing.T) {

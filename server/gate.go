@@ -108,6 +108,11 @@ func (g *gate) admit(ctx context.Context, method string) (authn.Caller, error) {
 	return g.admitBy(ctx, method, r)
 }
 
+// errSurvivorKnowsNoUser is not Unavailable, after which etcdctl would ask again without a word.
+var errSurvivorKnowsNoUser = status.Error(codes.FailedPrecondition, "kiloraft: this member reaches no majority, which "+
+	"may have revoked the user's rights; save the snapshot at its peer URL with its peer certificate, or restart it "+
+	"with --force-new-cluster if the others are lost")
+
 // admitBy is admit under a rule. what is the RPC or the route.
 func (g *gate) admitBy(ctx context.Context, what string, r rpc.Rule) (authn.Caller, error) {
 	caller := g.authenticator.ByCertificate(ctx)
@@ -127,14 +132,13 @@ func (g *gate) admitBy(ctx context.Context, what string, r rpc.Rule) (authn.Call
 	case !callerHasRole(caller, rpc.Clients): // a token does not make up for a certificate without a role
 		return authn.Caller{}, g.refuseRole(ctx, caller, what, r)
 	}
-	if g.member && r.Has(rpc.OnSurvivor) {
-		caller = caller.UnderLastView()
-	}
 	caller, err := caller.Identify(ctx)
 	if err == authn.ErrAnonymous {
 		g.refusals.Record(caller.Address(), status.Convert(err).Message())
 	}
 	switch {
+	case status.Code(err) == codes.Unavailable && g.member && what == etcdpb.Maintenance_Snapshot_FullMethodName:
+		return authn.Caller{}, errSurvivorKnowsNoUser
 	case err != nil:
 		return authn.Caller{}, refuseUser(ctx, caller, what, err)
 	case caller.User() == "":

@@ -36,7 +36,6 @@ type Caller struct {
 	address        net.Addr
 	certificate    certs.Identity // its role is NoRole on an EtcdPort
 	hasCertificate bool
-	underLastView  bool
 	basis          basis
 	user           *user // nil unless the basis is a user's
 }
@@ -120,28 +119,11 @@ func (c Caller) Check(ctx context.Context) error {
 	if c.basis == unidentified || c.basis == trusted {
 		return nil
 	}
-	if view, ok := c.view(); ok {
-		return c.follow(view)
-	}
 	view, err := c.authenticator.ValidView(ctx)
 	if err != nil {
 		return err
 	}
 	return c.follow(view)
-}
-
-// UnderLastView returns the caller for whom Identify and Check accept a stale copy of the policy.
-func (c Caller) UnderLastView() Caller {
-	c.underLastView = true
-	return c
-}
-
-// view returns the node's copy of the policy, and whether it may judge the caller.
-func (c Caller) view() (view *auth.View, ok bool) {
-	if c.underLastView {
-		return c.authenticator.LastView()
-	}
-	return c.authenticator.view()
 }
 
 // follow moves the caller to a view that the node has installed, or returns ErrRightsChanged.

@@ -32,8 +32,7 @@
 //   - A role counts only on the cluster port, and a claim to be a node only if that port is insecure.
 //   - A token that is not valid never falls back on a certificate.
 //   - A use delays only a token's expiry, and only on this node. It never revives a token that has expired here.
-//   - While the node's copy of the policy is stale, no user is identified and no user's Check returns nil, except
-//     after Caller.UnderLastView.
+//   - While the node's copy of the policy is stale, no user is identified and no user's Check returns nil.
 //   - Once the node has installed a policy under which a caller has less than before, that caller's Check fails.
 //   - Only Identify returns "user name is empty" and "invalid auth token". etcd's clients repeat a write after these.
 //   - No password is compared with anything before its login has drawn from a bucket.

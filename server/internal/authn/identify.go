@@ -63,7 +63,7 @@ func (a *Authenticator) Identify(ctx context.Context) (Caller, error) {
 func (c Caller) Identify(ctx context.Context) (Caller, error) {
 	shown, a := c, c.authenticator
 	shown.basis = unidentified
-	view, valid := c.view()
+	view, valid := a.view()
 	c, err := shown.identify(ctx, view)
 	switch {
 	case valid || c.basis == trusted:
@@ -88,7 +88,7 @@ func (c Caller) CertificateIsRoot() bool {
 
 // IsRootNow reports whether Identify would give the caller root's rights without a wait.
 func (c Caller) IsRootNow(ctx context.Context) bool {
-	view, valid := c.view()
+	view, valid := c.authenticator.view()
 	c.basis = unidentified
 	c, _ = c.identify(ctx, view)
 	return valid && c.Rights().IsRoot()

@@ -22,9 +22,6 @@ const (
 	// UnlessInsecure lets the role decide alone on the insecure port. Anybody may act as a node there anyway, and
 	// `kiloraft status` must work without the meta shard.
 	UnlessInsecure
-	// OnSurvivor lets a member of etcd judge users by its last copy of the policy, however stale. The recovery from a
-	// lost majority begins with these methods. One that sends keys from other nodes must refresh the copy before.
-	OnSurvivor
 
 	WhileFounding  // a new cluster serves it before it is replicated, as it does with Nodes and NoIdentity
 	WithoutCluster // a node with an empty store serves it; this includes WhileFounding

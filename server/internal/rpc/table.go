@@ -78,7 +78,7 @@ var Table = map[string]Rule{
 	etcdpb.KV_Txn_FullMethodName:         Clients | AnyUser,
 	etcdpb.KV_Compact_FullMethodName:     Clients | RootUser,
 
-	etcdpb.Cluster_MemberList_FullMethodName:    Clients | AnyUser | OnSurvivor,
+	etcdpb.Cluster_MemberList_FullMethodName:    Clients | AnyUser,
 	etcdpb.Cluster_MemberAdd_FullMethodName:     Admins | RootUser,
 	etcdpb.Cluster_MemberRemove_FullMethodName:  Admins | RootUser,
 	etcdpb.Cluster_MemberUpdate_FullMethodName:  Admins | RootUser,
@@ -89,7 +89,7 @@ var Table = map[string]Rule{
 	etcdpb.Lease_LeaseRevoke_FullMethodName:     Clients | AnyUser,
 	etcdpb.Lease_LeaseKeepAlive_FullMethodName:  Clients | AnyUser | Lasting,
 	etcdpb.Lease_LeaseTimeToLive_FullMethodName: Clients | AnyUser,
-	etcdpb.Lease_LeaseLeases_FullMethodName:     Clients | RootUser | OnSurvivor,
+	etcdpb.Lease_LeaseLeases_FullMethodName:     Clients | RootUser,
 
 	concurrencypb.Lock_Lock_FullMethodName:         Clients | AnyUser | Waits,
 	concurrencypb.Lock_Unlock_FullMethodName:       Clients | AnyUser,
@@ -99,12 +99,12 @@ var Table = map[string]Rule{
 	concurrencypb.Election_Observe_FullMethodName:  Clients | AnyUser | Lasting,
 	concurrencypb.Election_Resign_FullMethodName:   Clients | AnyUser,
 
-	etcdpb.Maintenance_Status_FullMethodName:     Clients | AnyUser | OnSurvivor,
+	etcdpb.Maintenance_Status_FullMethodName:     Clients | AnyUser,
 	etcdpb.Maintenance_Alarm_FullMethodName:      Clients | AnyUser,
-	etcdpb.Maintenance_Defragment_FullMethodName: Admins | RootUser | OnSurvivor,
+	etcdpb.Maintenance_Defragment_FullMethodName: Admins | RootUser,
 	etcdpb.Maintenance_Hash_FullMethodName:       Admins | RootUser,
-	etcdpb.Maintenance_HashKV_FullMethodName:     Admins | RootUser | OnSurvivor,
-	etcdpb.Maintenance_Snapshot_FullMethodName:   Admins | RootUser | OnSurvivor,
+	etcdpb.Maintenance_HashKV_FullMethodName:     Admins | RootUser,
+	etcdpb.Maintenance_Snapshot_FullMethodName:   Admins | RootUser,
 	etcdpb.Maintenance_MoveLeader_FullMethodName: Admins | RootUser,
 	etcdpb.Maintenance_Downgrade_FullMethodName:  Admins | RootUser,
 
