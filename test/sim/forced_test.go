@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/internal/etcd/force"
+	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -204,7 +205,7 @@ func forcedInAChange(s *Script, kind shard.Kind) {
 	powerCut(old)
 }
 
-// forcedInItsRemoval cuts the power under load, when a shard has removed the survivor, which has not applied that.
+// forcedInItsRemoval ends all members under load, before the survivor applies its own removal from a shard.
 func forcedInItsRemoval(s *Script) {
 	old := s.run.cluster.nodes
 	s.untilReady(old...)
@@ -213,12 +214,25 @@ func forcedInItsRemoval(s *Script) {
 	s.Sleep(time.Second)
 	leaving, id := old[2], old[2].ID
 	old[0].node.Members().Remove(id, ignoreRoster)
-	s.Until("a shard has removed the member", func() bool {
-		return slices.ContainsFunc(s.run.cluster.shards(), func(d shard.Descriptor) bool {
-			_, has := d.ReplicaOn(id)
-			return !has
+	s.Until("a log of the member has its removal", func() (found bool) {
+		s.run.checker.eachState(leaving.engine, func(r storage.ReplicaRecord, state *storage.ReplicaState) {
+			log, err := leaving.engine.OpenLog(r.Shard, r.Replica)
+			if s.run.checker.check(err); err != nil {
+				return
+			}
+			defer log.Release()
+			skip := func(uint64, []byte) error { return nil }
+			s.run.checker.check(raftgroup.WalkLog(log, state.Applied, skip, func(_ uint64, encoded []byte) error {
+				change, err := shard.DecodeMembershipChange(encoded)
+				next, refusal := change.Apply(&state.Descriptor)
+				_, stays := next.Replica(r.Replica)
+				found = found || (refusal == nil && !stays)
+				return err
+			}))
 		})
+		return found
 	})
+	leaving.Crash(true, 0)
 	s.run.cluster.Close()
 	survivor := s.forceCluster(leaving)
 	defer survivor.cluster.Close()
