@@ -37,6 +37,9 @@ var apps = []suite{
 	app("helm-values", "TestHelmValues", helm),
 	app("helm", "TestHelm", helm, kubernetes, kubectl),
 	app("systemd-unit", "TestSystemdUnit"),
+	app("takeover-3.4", "TestTakeoverOf34", debian{packages: []string{"etcd-server"}, command: "etcd"}),
+	app("takeover-3.5", "TestTakeoverOf35", etcdRelease("v3.5.16")), // its database lists promoted members as learners
+	app("takeover-3.6", "TestTakeoverOf36", etcdRelease("v3.6.18")),
 	app("patroni", "TestPatroni", debian{packages: []string{"patroni", "python3-etcd", "postgresql"}, command: "patroni"}),
 	app("vault", "TestVault", conda{spec: "vault=2.0.1", command: "vault"}),
 	app("coredns", "TestCoreDNS", conda{spec: "coredns=1.8.4", command: "coredns"}),

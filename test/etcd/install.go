@@ -175,3 +175,18 @@ func (g goPrograms) install(ctx context.Context, dir string) error {
 	_, err := output(ctx, "env", args...)
 	return err
 }
+
+// etcdRelease builds a release of etcd's server. `go install` refuses that module, because it replaces others.
+type etcdRelease string
+
+func (e etcdRelease) folder() string { return "go-etcd-" + string(e) }
+
+func (e etcdRelease) install(ctx context.Context, dir string) error {
+	const module = "go.etcd.io/etcd/server/v3"
+	requirement := fmt.Appendf(nil, "module release\n\nrequire %s %s\n", module, e)
+	if err := errors.Join(os.Mkdir(dir, 0o755), os.WriteFile(dir+"/go.mod", requirement, 0o644)); err != nil {
+		return err
+	}
+	_, err := output(ctx, "go", "build", "-C", dir, "-mod=mod", "-trimpath", "-o", "bin/etcd", module)
+	return err
+}
