@@ -24,6 +24,8 @@ const (
 	// catchUpWait is how long a promotion waits for a learner that runs. Scripts promote as soon as it is ready, which
 	// is before it has its replicas.
 	catchUpWait = 1500 * time.Millisecond
+	// answerMargin is the time before its call's deadline from which on an answer may come too late.
+	answerMargin = time.Second
 	// memberChangeWait bounds the wait of a call without a deadline. The change goes on, and the next call joins it.
 	memberChangeWait = time.Minute
 	// memberSnapshotRate replaces the default of snapshot.rate, which suits a node that takes over a share in the
@@ -87,7 +89,16 @@ func (m etcdMembers) Promote(ctx context.Context, id shard.NodeID) (catalog.Rost
 	if promoted := r.Find(id); err == nil && (promoted == nil || promoted.Role != catalog.Voting) {
 		return nil, member.ErrNotFound // a removal has overtaken it
 	}
+	if err == nil && awaitsAnswer(ctx) {
+		m.node.Members().PromotionAnswered(id)
+	}
 	return r, err
+}
+
+// awaitsAnswer reports whether an answer that is sent now can be expected to reach the caller.
+func awaitsAnswer(ctx context.Context) bool {
+	deadline, limited := ctx.Deadline()
+	return ctx.Err() == nil && (!limited || time.Until(deadline) > answerMargin)
 }
 
 func (m etcdMembers) Remove(ctx context.Context, id shard.NodeID) (catalog.Roster, error) {

@@ -202,9 +202,6 @@ func (s *server) newTransport(addresses *node.AddressBook) (*transport.TCP, erro
 			return s.peers.running(address, s.identity.Cluster, id, timeout)
 		},
 		OnPeer: func(p transport.Peer) {
-			if s.cfg.Member != nil { // Bitnami's image waits for this sentence
-				s.log.Info("established TCP streaming connection with remote peer", "peer", uint64(p.Node))
-			}
 			if _, err := addresses.Learn(map[shard.NodeID]storage.NodeAddress{p.Node: {Address: p.Address, Incarnation: p.Incarnation}}); err != nil {
 				s.log.Error("address book not written", "err", err)
 			}

@@ -28,6 +28,9 @@ type Member struct {
 	Started bool
 	// Leaving asks placement to decommission the node, and then to remove the member.
 	Leaving bool
+	// PromotionUnanswered is set from the start of a promotion until a caller has been told of its end. It belongs to
+	// cluster version 9.
+	PromotionUnanswered bool
 	// Takeover says what the member still has to do about etcd's files. Until no member has anything, none serves.
 	Takeover TakeoverStep
 	// EtcdDigest is that of these files, unless Takeover is TakenOver.
@@ -129,6 +132,9 @@ func (r Roster) encode() []byte {
 		if m.Leaving {
 			flags |= 2
 		}
+		if m.PromotionUnanswered {
+			flags |= 4
+		}
 		b = append(codec.AppendUvarints(b, uint64(m.ID), m.Token, m.EtcdDigest), byte(m.Role), byte(m.Takeover), flags)
 		b = codec.AppendBytes(codec.AppendBytes(b, m.Address), m.Name)
 		for _, urls := range [][]string{m.PeerURLs, m.ClientURLs} {
@@ -159,10 +165,10 @@ func DecodeRoster(b []byte) (Roster, error) {
 		m := Member{ID: shard.NodeID(r.Uvarint()), Token: r.Uvarint(), EtcdDigest: r.Uvarint()}
 		m.Role, m.Takeover = MemberRole(r.Byte()), TakeoverStep(r.Byte())
 		flags := r.Byte()
-		if m.Role > Promoted || m.Takeover > Fences || flags > 3 {
+		if m.Role > Promoted || m.Takeover > Fences || flags > 7 {
 			r.Fail("a member with role %d, step %d and flags %d", m.Role, m.Takeover, flags)
 		}
-		m.Started, m.Leaving = flags&1 != 0, flags&2 != 0
+		m.Started, m.Leaving, m.PromotionUnanswered = flags&1 != 0, flags&2 != 0, flags&4 != 0
 		m.Address, m.Name = string(r.Bytes()), string(r.Bytes())
 		m.PeerURLs, m.ClientURLs = urls(), urls()
 		if len(m.PeerURLs) == 0 {

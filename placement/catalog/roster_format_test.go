@@ -23,3 +23,13 @@ func TestFormatOfRoster(t *testing.T) {
 	}
 	s.Check()
 }
+
+func TestFormatOfUnansweredPromotion(t *testing.T) {
+	s := goldentest.NewSamples(t, "v9_roster", *update)
+	roster := Roster{{ID: 2, Token: 7, Started: true, PromotionUnanswered: true, PeerURLs: []string{"http://b:2380"}}}
+	got, err := DecodeRoster(s.Bytes("an unanswered promotion", roster.encode()))
+	if err != nil || !reflect.DeepEqual(got, roster) {
+		t.Errorf("%+v is decoded as %+v, %v", roster, got, err)
+	}
+	s.Check()
+}

@@ -39,6 +39,7 @@ type Members struct {
 	version uint64 // Node.metaVersion before the last read after which nothing was to do
 	reads   int    // since the start
 	calling map[shard.NodeID]bool
+	logged  bool // by logMembership
 }
 
 // newMembers begins with the roster of the node's own replica, so that members are listed without a majority, too.
@@ -137,6 +138,9 @@ func (m *Members) follow() {
 	m.Read(func(r catalog.Roster, err error) {
 		n.queue.Submit(func() {
 			self := r.Find(n.cfg.Identity.Node)
+			if err == nil {
+				m.logMembership(r, self)
+			}
 			switch {
 			case err != nil:
 				m.followLater()
@@ -157,6 +161,17 @@ func (m *Members) follow() {
 			}
 		})
 	})
+}
+
+// logMembership logs etcd's sentence for a connection, once a majority has confirmed that the node stays a member.
+// Bitnami's image takes it for proof of that, because etcd refuses a removed member's connections. Here they are
+// admitted: the node learns of its removal through them.
+func (m *Members) logMembership(r catalog.Roster, self *catalog.Member) {
+	stays := r == nil || (self != nil && !self.Leaving)
+	if stays && len(r) != 1 && !m.logged {
+		m.logged = true
+		m.node.log.Info("established TCP streaming connection with remote peer")
+	}
 }
 
 func (m *Members) followLater() {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
@@ -79,8 +80,23 @@ func memberAt(r catalog.Roster, address string) *catalog.Member {
 }
 
 // Promote lets placement give votes to a learner that has caught up. The promotion is complete when the member's role
-// is catalog.Voting. A repeated call joins it.
+// is catalog.Voting. A repeated call joins it, also after its end, until PromotionAnswered: a promotion may outlast
+// its call, and kubeadm takes nothing but success.
 func (m *Members) Promote(id shard.NodeID, done func(catalog.Roster, error)) {
+	m.Read(func(r catalog.Roster, err error) {
+		if err != nil || isBeingPromoted(r.Find(id)) {
+			done(r, err) // a survey waits for silent nodes, and so could outlast every call
+			return
+		}
+		m.beginPromotion(id, done)
+	})
+}
+
+func isBeingPromoted(m *catalog.Member) bool {
+	return m != nil && !m.Leaving && (m.Role == catalog.Promoted || m.PromotionUnanswered)
+}
+
+func (m *Members) beginPromotion(id shard.NodeID, done func(catalog.Roster, error)) {
 	m.survey(done, func(s *survey) {
 		setting, accepted := int(m.node.maintenance.settings.replicas.Load()), false
 		m.change(func(r catalog.Roster) (catalog.Roster, error) {
@@ -88,18 +104,29 @@ func (m *Members) Promote(id shard.NodeID, done func(catalog.Roster, error)) {
 			switch learner := r.Find(id); {
 			case learner == nil || learner.Leaving:
 				return nil, etcdmember.ErrNotFound
-			case learner.Role == catalog.Promoted || (accepted && learner.Role == catalog.Voting):
+			case isBeingPromoted(learner) || (accepted && learner.Role == catalog.Voting):
 			case learner.Role != catalog.Learning:
 				return nil, etcdmember.ErrNotLearner
 			case !learner.Started || !s.isSupplied(id, limits):
 				return nil, etcdmember.ErrNotInSync
 			default:
 				learner.Role = catalog.Promoted
+				learner.PromotionUnanswered = m.node.cfg.Engine.Gate().IsActive(clusterversion.V9)
 			}
 			accepted = true
 			return r, nil
 		}, done)
 	})
+}
+
+// PromotionAnswered makes Promote refuse the member, as it does any voter. If the write fails, one more call succeeds.
+func (m *Members) PromotionAnswered(id shard.NodeID) {
+	m.catalog.ChangeRoster(func(r catalog.Roster) (catalog.Roster, error) {
+		if promoted := r.Find(id); promoted != nil {
+			promoted.PromotionUnanswered = false
+		}
+		return r, nil
+	}, func(catalog.Roster, error) {})
 }
 
 // Remove begins the removal of a member. It is complete when the roster lacks the member: no shard needs its vote
