@@ -44,6 +44,9 @@ func (h *health) collectLeader(out scrape) {
 func (s *server) collectEtcd(out scrape, storeBytes float64) {
 	out.gauge("etcd_server_id", prometheus.Labels{"server_id": memberLabel(s.identity.Node)}, 1,
 		"1, with the node's ID in hexadecimal.")
+	self := s.node.Members().Known().Find(s.identity.Node)
+	out.gauge("etcd_server_is_learner", nil, map[bool]float64{true: 1}[self != nil && self.IsLearner()],
+		"1 if this member is listed as a learner.")
 	out.gauge("etcd_server_version", prometheus.Labels{"server_version": etcdapi.Version}, 1,
 		"1, with the version of etcd whose API is served.")
 	out.gauge("etcd_cluster_version", prometheus.Labels{"cluster_version": etcdapi.MinorVersion}, 1,
