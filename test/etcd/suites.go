@@ -46,18 +46,18 @@ var (
 	}
 	e2eLeftOut = []string{
 		"Downgrade|MixVersions|ReleaseUpgrade|ClusterUpgrade",
-		"Discovery|[Gg]rpc[Pp]roxy|Gateway|UnixPeers|^TestClusterVersion|^TestForceNewCluster|EtcdTLSVersion",
-		"Corrupt[IH]|DetectsCorruption|DetectCorruption|InPlaceRecovery|V2Deprecation|Migrate|DefragOffline|" +
-			"BreakConsistentIndex|RestoreCompactionRevBump",
+		"Discovery|[Gg]rpc[Pp]roxy|Gateway|UnixPeers|^TestClusterVersion",
+		"Corrupt[IH]|DetectsCorruption|DetectCorruption|V2Deprecation|Migrate|DefragOffline|" +
+			"BreakConsistentIndex|ForceNewCluster_(MemberCount|Backend)",
 		"BootstrapDefragFlag|SnapshotCatchupEntriesFlag|DeprecatedFlags|MissingClientTLSInfo|ConnectionRejectMessage|" +
 			"ServerJsonLogging|WarningApplyDuration",
-		"NoMetricsMissing|V3Metrics|V3LearnerMetric|ConnectionMultiplexing|" +
-			"HTTPHealthHandler|HTTPLivezReadyzHandler|MaxStreams",
+		"NoMetricsMissing|V3Metrics|ConnectionMultiplexing|MaxStreams_ReachLimit",
+		"^TestHTTP(Health|LivezReadyz)Handler$/(no_space|corrupt|partitioned)",
 		"EtcdPeer(CN|MultiCN|Name)Auth",
 		"OneMemberDown",
 		"Reproduce20340",
-		"CtlV3GetFormat|SnapshotVersion|CurlV3Maintenance(Defragment|Hash|Snapshot)",
-		"WatchDelayFor|WithConcurrentOperation",
+		"CtlV3GetFormat|SnapshotVersion|RestoreCompactionRevBump|CurlV3Maintenance(Defragment|Hash|Snapshot)",
+		"WatchDelayFor",
 		"EtcdExampleConfig|EtcdPeerLocalAddr|Completion",
 	}
 )
