@@ -22,6 +22,7 @@ func (s *server) newClusterRPC() *grpc.Server {
 		Identity: s.identity, Advertise: s.advertise, Join: s.cfg.Join,
 		Node: s.node, Store: s.node.Store(), Router: s.node.Router(), Catalog: s.node.Catalog(), Peers: s.peers, Logger: s.log, Stopping: s.signals.ending,
 		Info: s.info, SupportedBy: s.node.Host().SupportedBy, UnixNow: unixNow, Rates: s.node.Rates(),
+		Roster:  s.node.Members().Known,
 		History: s.history, Founding: s.node.Founding().Err,
 	})
 	s.admin.Store(service)

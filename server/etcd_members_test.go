@@ -386,3 +386,18 @@ func TestARemovalCannotBeCancelled(t *testing.T) {
 		t.Error("the removal was cancelled, and the driver begins it again")
 	}
 }
+
+// A takeover waits for under-replicated shards before it loads.
+func TestNoShardLacksTheVoteOfALearner(t *testing.T) {
+	nodes := newEtcdNodes(t, 2, 1)
+	startEtcdNodes(nodes[0])
+	must(nodes[0].add(nodes[1], true))
+	startEtcdNodes(nodes[1])
+	clustertest.Eventually(t, "both members are live, and the cluster is healthy", func() error {
+		s, err := pb.NewClusterClient(nodes[0].conn).Status(t.Context(), &pb.StatusRequest{})
+		if s.GetNodesLive() != 2 || s.UnderReplicated > 0 || !s.Healthy {
+			return fmt.Errorf("%q, %v", s.GetProblems(), err)
+		}
+		return nil
+	})
+}

@@ -10,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -31,6 +32,8 @@ type clusterView struct {
 	removed []shard.NodeID
 	// shrinking has the nodes that are being decommissioned, and for which shards may shrink
 	shrinking []uint64
+	// roster has the members of `kiloraft etcd`, or is nil
+	roster catalog.Roster
 	// joining has the addresses of nodes that are on their way into the cluster; see findJoining
 	joining []string
 	// reports has the reports of the nodes that answered
@@ -265,4 +268,10 @@ func (v *clusterView) replicasSetting() (setting int) {
 		}
 	}
 	return setting
+}
+
+// mayVote reports whether a node belongs to the cluster, and is no learner that has yet to be promoted.
+func (v *clusterView) mayVote(id uint64) bool {
+	m := v.roster.Find(shard.NodeID(id))
+	return v.nodes[id] != nil && (m == nil || m.Role != catalog.Learning)
 }

@@ -37,6 +37,8 @@ type Config struct {
 	Info func() *pb.InfoResponse
 	// SupportedBy reports whether another node is heard at present.
 	SupportedBy func(shard.NodeID) bool
+	// Roster returns the node's copy of the members of `kiloraft etcd`. Optional.
+	Roster func() catalog.Roster
 	// Founding returns why a new cluster does not serve yet, or nil.
 	Founding func() error
 	// UnixNow returns the wall clock, for records that operators read.

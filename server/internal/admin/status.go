@@ -113,7 +113,7 @@ func shardsHave(n uint64) string {
 func (v *clusterView) wantedVoters() int {
 	live := 0
 	for id := range v.reports {
-		if v.nodes[id] != nil {
+		if v.mayVote(id) {
 			live++
 		}
 	}
@@ -124,7 +124,7 @@ func (v *clusterView) wantedVoters() int {
 func (v *clusterView) wantedMetaVoters() int {
 	serve := 0
 	for id := range v.reports {
-		if v.nodes[id] != nil && v.states[id] == shard.Serving {
+		if v.mayVote(id) && v.states[id] == shard.Serving {
 			serve++
 		}
 	}
