@@ -26,7 +26,7 @@ func (e *Engine) Close() error {
 
 // closeDatabase closes all that Open has opened, except the lock.
 func (e *Engine) closeDatabase() error {
-	err := e.db.Close()
+	err := errors.Join(e.db.Close(), e.live.close())
 	e.fs.Recorder.Close()
 	e.stalls.Close()
 	return err

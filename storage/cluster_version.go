@@ -75,6 +75,9 @@ func (e *Engine) recordSyncs() {
 	if e.gate.IsActive(clusterversion.V3) {
 		e.fs.Recorder.Start(e.cfg.FS, e.cfg.Dir, e.cfg.Logger)
 	}
+	if e.live.hasPoints() {
+		e.live.points.Start()
+	}
 }
 
 // loadActiveVersion raises the gate to the stored active version.

@@ -32,6 +32,9 @@ type Config struct {
 	// AcceptLoss opens a store that is refused because it has lost writes, and cuts its logs off
 	// where they are damaged (accept_loss.go). An operator has asked for that.
 	AcceptLoss bool
+	// LiveCopies lets `cp -r` copy Dir while the store runs (live_copy.go). Deleted files then take up to 256 MiB for
+	// 30 seconds. It excludes Simulated.
+	LiveCopies bool
 	// NewestVersion makes the engine act as that of a binary with this newest cluster version, for
 	// tests; default: clusterversion.Newest.
 	NewestVersion clusterversion.Version

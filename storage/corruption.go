@@ -52,15 +52,15 @@ const ReplaceAdvice = "Replace this store: move its folder away, start the node 
 	"restore a backup, or see `kiloraft debug accept-loss --help`"
 
 // refuseDamagedLogs returns an error that wraps ErrDamaged if the store has lost synced writes.
-func refuseDamagedLogs(fs vfs.FS, dir string, isCopy bool) error {
+func refuseDamagedLogs(fs vfs.FS, dir string, isCopy bool) (disk.ManifestScan, error) {
 	c, err := disk.CheckLogs(fs, dir, isCopy)
 	switch {
 	case errors.Is(err, iofs.ErrNotExist): // the manifest
-		return fmt.Errorf("%w: %s: %w", ErrDamaged, dir, err)
+		err = fmt.Errorf("%w: %s: %w", ErrDamaged, dir, err)
 	case err != nil:
-		return fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
+		err = fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
 	case len(c.Damage) > 0:
-		return fmt.Errorf("%w: %s: %s; writes that were acknowledged may be missing", ErrDamaged, dir, strings.Join(c.Damage, "; "))
+		err = fmt.Errorf("%w: %s: %s; writes that were acknowledged may be missing", ErrDamaged, dir, strings.Join(c.Damage, "; "))
 	}
-	return nil
+	return c.Manifest, err
 }

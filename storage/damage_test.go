@@ -163,7 +163,7 @@ func TestEveryBitOfASmallWAL(t *testing.T) {
 	files := killedAfterPuts(t, v3, 1, 3, 1)
 	name := files.newest(".log")
 	for bit := range 8 * len(files[name]) {
-		if err := refuseDamagedLogs(files.flipped(name, bit/8, bit).disk(t), "store", false); !errors.Is(err, ErrDamaged) {
+		if _, err := refuseDamagedLogs(files.flipped(name, bit/8, bit).disk(t), "store", false); !errors.Is(err, ErrDamaged) {
 			t.Fatalf("bit %d: %v", bit, err)
 		}
 	}
@@ -339,7 +339,7 @@ func TestWALInAValueIsNoWitness(t *testing.T) {
 func TestMalformedFileSyncedProvesNothing(t *testing.T) {
 	files := killedAfterPuts(t, v3, 1, 3, 10)
 	for at := range 80 {
-		if err := refuseDamagedLogs(files.flipped(disk.SyncedFileName, at, 7).disk(t), "store", false); err != nil {
+		if _, err := refuseDamagedLogs(files.flipped(disk.SyncedFileName, at, 7).disk(t), "store", false); err != nil {
 			t.Fatalf("byte %d: %v", at, err)
 		}
 	}

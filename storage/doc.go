@@ -35,6 +35,7 @@
 //	0x01 's' 'd' 0x00                          spans in quarantine (quarantine.go), from version 9 on
 //	0x01 's' 'f' 0x00                          the new cluster does not serve yet (founding.go), from version 8 on
 //	0x01 's' 'c' 0x00                          how far all replicas are closed (closed_revision.go), from version 9 on
+//	0x01 's' 'n' 0x00                          the manifest's length at the last ingest (live_copy.go), from version 9 on
 //	0x01 's' 'p' 0x00                          the node's copy of the cluster's users and roles
 //	0x01 's' 'u' 0x00                          the longest support for another node (package raftgroup)
 //	0x01 's' 'v' 0x00                          the active cluster version, from version 2 on
@@ -83,7 +84,7 @@
 //
 // From cluster version 3 on the file SYNCED says how far the logs were synced (disk/synced_lengths.go). Folders
 // "damaged-N" keep the files of a store whose logs Config.AcceptLoss has cut (accept_loss.go). Open refuses
-// a store that has the file CONDEMNED (condemn.go).
+// a store that has the file CONDEMNED (condemn.go). The files SYNCED.* let a copy of a running store open (live_copy.go).
 //
 // # Deleted keys
 //

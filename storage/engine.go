@@ -22,6 +22,7 @@ type Engine struct {
 	cfg         Config        // its FS is the caller's with health checks and the ballast
 	fs          *disk.WALFS   // cfg.FS with WAL files that are written ahead
 	ballast     *disk.Ballast // nil if simulated
+	live        *liveCopies   // nil without Config.LiveCopies
 	compactions disk.CompactionScheduler
 	blobs       blobPolicy
 	upkeep      blobUpkeep
@@ -68,6 +69,10 @@ func newEngine(cfg Config) *Engine {
 		e.cfg.FS, e.ballast = disk.WithBallast(patient, cfg.Dir, cfg.Logger)
 	}
 	e.fs = &disk.WALFS{FS: e.cfg.FS, Dir: cfg.Dir}
+	if cfg.LiveCopies {
+		linger := &disk.LingerFS{FS: e.cfg.FS, Dir: cfg.Dir}
+		e.fs.FS, e.live = linger, &liveCopies{points: disk.CopyPoints{FS: linger, Recorder: &e.fs.Recorder}, gate: e.gate}
+	}
 	e.entryCache.budget = memory.Divide(cfg.MemoryBytes).EntryCache
 	e.blobs.gate, e.blobs.ageMin, e.upkeep.policy = e.gate, cfg.blobAgeMin, &e.blobs
 	e.sim.changed.L = &e.sim.background

@@ -35,6 +35,7 @@ const (
 	foundingRecord      byte = 'f'
 	closedRecord        byte = 'c'
 	quarantineRecord    byte = 'd'
+	lastIngestRecord    byte = 'n'
 
 	replicaRecords byte = 'r'
 
@@ -77,6 +78,8 @@ func policyCopyKey() []byte { return []byte{localPrefix, storeRecords, policyCop
 func limitsCopyKey() []byte { return []byte{localPrefix, storeRecords, limitsCopyRecord, sentinel} }
 
 func closedRevisionKey() []byte { return []byte{localPrefix, storeRecords, closedRecord, sentinel} }
+
+func lastIngestKey() []byte { return []byte{localPrefix, storeRecords, lastIngestRecord, sentinel} }
 
 func foundingKey() []byte { return []byte{localPrefix, storeRecords, foundingRecord, sentinel} }
 

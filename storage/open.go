@@ -71,7 +71,7 @@ func Open(cfg Config) (*Engine, error) {
 // openLocked opens Pebble. It writes the format file before and after Pebble creates its
 // first files. A store that is ready must have its Pebble files: opening it must never
 // create an empty database in place of a lost one.
-func (e *Engine) openLocked(format formatFile) error {
+func (e *Engine) openLocked(format formatFile) (err error) {
 	fs, dir, status := e.cfg.FS, e.cfg.Dir, format.status
 	e.gate.Raise(format.minimum, clusterversion.V1)
 	switch isCopy := status == storeSetAside; {
@@ -92,8 +92,12 @@ func (e *Engine) openLocked(format formatFile) error {
 			return fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
 		}
 	}
+	var manifest disk.ManifestScan
 	if status == storeReady {
 		if err := checkPebbleFormat(fs, dir); err != nil {
+			return err
+		}
+		if err := settleLiveCopy(e.cfg, e.lock, pebbleLogger{e}); err != nil && !e.cfg.AcceptLoss {
 			return err
 		}
 		if e.cfg.AcceptLoss {
@@ -101,7 +105,7 @@ func (e *Engine) openLocked(format formatFile) error {
 				return fmt.Errorf("%w, and its logs cannot be cut: %s: %w", ErrDamaged, dir, err)
 			}
 		}
-		if err := refuseDamagedLogs(fs, dir, e.cfg.SetAside); err != nil {
+		if manifest, err = refuseDamagedLogs(fs, dir, e.cfg.SetAside); err != nil {
 			return err
 		}
 	}
@@ -122,6 +126,13 @@ func (e *Engine) openLocked(format formatFile) error {
 	if err := disk.CheckBlobFiles(db, e.fs, dir); err != nil {
 		db.Close()
 		return fmt.Errorf("%w: %s: %w", openErrorKind(err), dir, err)
+	}
+	if e.live != nil { // a copy that has kept its hard links passes for the original
+		if err := checkLastIngest(db, manifest); err != nil {
+			db.Close()
+			err = fmt.Errorf("%w: %s: %w", ErrDamaged, dir, err)
+			return errors.Join(err, e.Condemn(err.Error())) // Pebble has replaced the manifest
+		}
 	}
 	e.blobs.mayRead.Store(!e.cfg.SetAside)
 	if err := e.position.load(db); err != nil {
@@ -146,7 +157,7 @@ func (e *Engine) openLocked(format formatFile) error {
 			return fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
 		}
 	}
-	if err := errors.Join(e.removeIncoming(), e.removeIncompleteCopies()); err != nil {
+	if err := errors.Join(e.removeIncoming(), e.removeIncompleteCopies(), disk.RemoveCopyPoints(fs, dir)); err != nil {
 		db.Close()
 		return fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
 	}
@@ -155,6 +166,7 @@ func (e *Engine) openLocked(format formatFile) error {
 		return fmt.Errorf("%w: %s: %w", ErrDamaged, dir, err)
 	}
 	e.recordSyncs()
+	e.live.start()
 	e.upkeep.schedulePass()
 	e.upkeep.scheduleRewrite()
 	e.startWaiters()

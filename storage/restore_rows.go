@@ -51,7 +51,10 @@ func (e *Engine) ingestRows(d *shard.Descriptor, rows shard.RestoreRows) bool {
 		return false
 	}
 	e.dead.forget(d.Span)
-	if err := e.db.Ingest(context.Background(), []string{path}); err != nil {
+	if err = e.db.Ingest(context.Background(), []string{path}); err == nil {
+		err = e.live.noteIngest(e.db)
+	}
+	if err != nil {
 		e.fail(fmt.Errorf("ingest of restored rows into shard %d: %w", d.ID, err))
 		return false
 	}

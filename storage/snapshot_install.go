@@ -92,6 +92,9 @@ func (i *Import) Install(old shard.Span) error {
 	i.engine.dead.forget(i.state.Descriptor.Span)
 	_, err := i.engine.db.IngestAndExcise(context.Background(), i.ssts.paths, nil, nil, pebble.KeyRange{Start: lower, End: upper})
 	end()
+	if err == nil {
+		err = i.engine.live.noteIngest(i.engine.db)
+	}
 	if err != nil {
 		return i.failInstall(err)
 	}

@@ -6,3 +6,6 @@ import iofs "io/fs"
 
 // allocatedBytes returns the disk space that a file takes, if the file system tells.
 func allocatedBytes(iofs.FileInfo) (bytes int64, known bool) { return 0, false }
+
+// hasOneName reports whether a file is known to have no further hard link.
+func hasOneName(iofs.FileInfo) bool { return false }

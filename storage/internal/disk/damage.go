@@ -37,11 +37,14 @@ type LogCheck struct {
 
 // CheckLogs reads the manifest and the WALs of the store in dir. isCopy: storage.Engine.SetAside has made it.
 func CheckLogs(fs vfs.FS, dir string, isCopy bool) (LogCheck, error) {
-	var c LogCheck
 	synced, err := readSyncedLengths(fs, dir)
 	if err != nil {
-		return c, err
+		return LogCheck{}, err
 	}
+	return checkLogsAgainst(fs, dir, synced, isCopy)
+}
+
+func checkLogsAgainst(fs vfs.FS, dir string, synced SyncedLengths, isCopy bool) (c LogCheck, err error) {
 	if c.Manifest, err = scanManifest(fs, dir); err != nil || c.Manifest.Name == "" {
 		return c, err // pebble.Open reports a store without a manifest
 	}

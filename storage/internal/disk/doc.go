@@ -5,6 +5,7 @@
 //
 //	BlobFS              checks blob files before Pebble reads them          blob_damage.go
 //	WALFS               writes WALs ahead, and records what was synced      wal_file.go, synced_lengths.go
+//	LingerFS            delays deletions, if the folder may be copied       linger.go, copy_point.go
 //	WithBallast         frees space when the disk is full                   ballast.go
 //	WaitForDescriptors  waits when no file descriptor is left               descriptors.go
 //	StallDetector       finds operations that hang                          disk_stall.go

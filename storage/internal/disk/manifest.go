@@ -43,6 +43,12 @@ type ManifestScan struct {
 	damage   error  // the manifest is corrupt before its last record
 }
 
+// Reaches reports whether the intact part has all that a manifest had at a length.
+func (m ManifestScan) Reaches(length LogLength) bool {
+	file, _ := manifestNumber(m.Name)
+	return file > length.File || (file == length.File && m.Intact >= length.Bytes)
+}
+
 // scanManifest reads the current manifest of the store in dir.
 //
 // Pebble takes the first record that it cannot read for one that a crash has cut short. It

@@ -97,7 +97,11 @@ func decodeSyncedLengths(b []byte) (SyncedLengths, error) {
 
 // readSyncedLengths reads the file SYNCED of a store. A file that is missing or malformed names no log.
 func readSyncedLengths(fs vfs.FS, dir string) (SyncedLengths, error) {
-	f, err := fs.Open(fs.PathJoin(dir, SyncedFileName))
+	return readSyncedFile(fs, fs.PathJoin(dir, SyncedFileName))
+}
+
+func readSyncedFile(fs vfs.FS, path string) (SyncedLengths, error) {
+	f, err := fs.Open(path)
 	if errors.Is(err, iofs.ErrNotExist) {
 		return SyncedLengths{}, nil
 	}
@@ -191,6 +195,9 @@ func (r *SyncRecorder) Current() SyncedLengths {
 	defer r.mu.Unlock()
 	return SyncedLengths{r.lengths.manifest, slices.Clone(r.lengths.WALs)}
 }
+
+// Manifest returns how much of the manifest is synced.
+func (r *SyncRecorder) Manifest() LogLength { return r.Current().manifest }
 
 // Close makes the file durable.
 func (r *SyncRecorder) Close() {
