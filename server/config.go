@@ -122,3 +122,6 @@ func (c *Config) localAddr() netip.Addr {
 	}
 	return c.Member.LocalAddr
 }
+
+// hasDataDir reports whether the store lies in a data directory of `kiloraft etcd`.
+func (c *Config) hasDataDir() bool { return c.Peers != nil && c.Member.DataDir != "" }

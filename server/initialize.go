@@ -12,6 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/server/internal/await"
+	"github.com/kiloraft/kiloraft/server/internal/rejoin"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -26,16 +27,18 @@ func (s *server) initialize(ctx context.Context) (storage.Identity, error) {
 		id  storage.Identity
 		err error
 	}
-	if s.cfg.Member != nil {
-		if err := s.cfg.Member.Check(); err != nil {
-			return storage.Identity{}, err
-		}
+	member, err := rejoin.Joining(s.cfg.Member)
+	if err == nil && member != nil {
+		err = member.Check()
+	}
+	if err != nil {
+		return storage.Identity{}, err
 	}
 	done := make(chan outcome, 1)
 	waiting := &uninitializedNode{gate: s.engine.Gate(), secret: s.security.secret}
 	waiting.Initializer = node.NewInitializer(node.InitializerConfig{
 		Env: s.env, Engine: s.engine, Peers: s.peers, Advertise: s.advertise, Join: s.cfg.Join, Logger: s.log,
-		Member: s.cfg.Member,
+		Member: member,
 		Done:   func(id storage.Identity, err error) { done <- outcome{id, err} },
 	})
 	defer waiting.Close()

@@ -7,7 +7,13 @@ import (
 	"os"
 	"time"
 
+	"google.golang.org/grpc"
+
+	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/dialer"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
+	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
+	"github.com/kiloraft/kiloraft/server/internal/rejoin"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -21,13 +27,29 @@ func (s *server) openStore(ctx context.Context) error {
 	s.env = prod.New()
 	engine, err := storage.Open(storage.Config{
 		Dir: s.cfg.Store, MemoryBytes: s.cfg.MemoryBytes, TablesOpenMax: s.tablesOpenMax, Env: s.env, Logger: s.log,
-		FS: s.cfg.disk, Fatal: s.storeFailed,
+		FS: s.cfg.disk, Fatal: s.storeFailed, LiveCopies: s.cfg.hasDataDir(),
 	})
+	if !s.cfg.hasDataDir() || s.cfg.EtcdFiles != nil { // otherwise giveUpStore has the advice
+		err = withReplaceAdvice(err)
+	}
 	if err != nil {
-		return fmt.Errorf("store %s: %w", s.cfg.Store, withReplaceAdvice(err))
+		return fmt.Errorf("store %s: %w", s.cfg.Store, err)
 	}
 	s.engine = engine
 	return nil
+}
+
+// giveUpStore is rejoin.Member.GiveUpStore with the member's credentials.
+func giveUpStore(ctx context.Context, cfg Config, refusal error) error {
+	source, err := certs.OpenPeer(*cfg.Peers, cfg.Logger)
+	if err != nil {
+		return errors.Join(refusal, err)
+	}
+	peers := newPeerClient(source.ClientCredentials(), grpc.WithContextDialer(dialer.From(cfg.localAddr()).Context))
+	defer peers.close()
+	member := rejoin.Member{Dir: datadir.Dir(cfg.Member.DataDir), Address: cfg.Advertise, Log: cfg.Logger,
+		Dial: func(address string) (grpc.ClientConnInterface, error) { return peers.conn(address) }}
+	return member.GiveUpStore(ctx, refusal)
 }
 
 // storeFailed ends the process. After a failed write or sync, memory and disk no longer agree.

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/internal/env/prod"
+	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
@@ -26,6 +27,7 @@ import (
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
 	"github.com/kiloraft/kiloraft/server/internal/history"
 	"github.com/kiloraft/kiloraft/server/internal/listener"
+	"github.com/kiloraft/kiloraft/server/internal/rejoin"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -40,6 +42,17 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := cfg.check(); err != nil {
 		return err
 	}
+	err := runNode(ctx, cfg)
+	if !cfg.hasDataDir() || cfg.EtcdFiles != nil || !rejoin.IsRefusal(err) {
+		return err
+	}
+	if err := giveUpStore(ctx, cfg, err); err != nil {
+		return err
+	}
+	return runNode(ctx, cfg) // only once, so that a disk that damages every store ends the process
+}
+
+func runNode(ctx context.Context, cfg Config) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	s := &server{cfg: cfg, log: cfg.Logger, stop: stop, metrics: newMetrics(), limitMetrics: prometheus.NewRegistry(), signals: newStopSignals()}
@@ -85,7 +98,7 @@ func Run(ctx context.Context, cfg Config) error {
 	return nil
 }
 
-// server is a running process. Its fields are set in the order of the calls in Run.
+// server is a running process. Its fields are set in the order of the calls in runNode.
 type server struct {
 	cfg  Config
 	log  *slog.Logger
@@ -239,6 +252,12 @@ func (s *server) serve(ctx context.Context) error {
 	s.history = s.newHistory()
 	all.Go(func() error { return s.record(ctx) })
 	all.Go(func() error { return s.copyHistories(ctx) })
+	if s.cfg.hasDataDir() {
+		all.Go(func() error {
+			rejoin.RecordPeers(ctx, datadir.Dir(s.cfg.Member.DataDir), s.node, s.log)
+			return nil
+		})
+	}
 	cluster := s.newClusterRPC()
 	s.metrics.MustRegister(trafficCollector{s.node.Store().Traffic()})
 	s.metrics.MustRegister(collector(s.collectNode), s.etcd)

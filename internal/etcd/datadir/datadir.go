@@ -84,7 +84,8 @@ func (d Dir) Inspect() (State, error) {
 	hadStore := intent.Fulfilled || (state == Kiloraft && intent == Intent{})
 	files, _ := os.ReadDir(d.Store())
 	isData := func(f os.DirEntry) bool { return f.Name() != "lost+found" && f.Name() != "LOCK" } // as for package storage
-	if err == nil && hadStore && !slices.ContainsFunc(files, isData) {
+	peers, _ := d.Peers()                                                                        // a damaged file excuses nothing
+	if err == nil && hadStore && !peers.Rejoining && !slices.ContainsFunc(files, isData) {
 		err = d.incomplete("files of a Kiloraft node, whose snap/db holds no data", d.Store())
 	}
 	return state, err

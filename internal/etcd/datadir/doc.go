@@ -2,6 +2,8 @@
 //
 //	member/kiloraft/              the store; tools that remove member/ wipe the node, as they do with etcd
 //	member/kiloraft.json          the flags --initial-* of the first start; see Intent
+//	member/kiloraft.peers         where the other members are; see Peers
+//	member/kiloraft.old/          the last store that the member has given up
 //	member/kiloraft.pem           the secret of members without peer certificates
 //	member/kiloraft.flags         how Kiloraft's commands reach the member
 //	member/kiloraft.certs/        for these, links to the files of the peer certificate
@@ -14,5 +16,6 @@
 // serve an empty store from this directory.
 //
 // Invariant: the intent is durable before the decoy, and the decoy before the store has an identity. So a decoy without
-// an intent, or a fulfilled intent without a store, means that files were lost or left out of a copy.
+// an intent, or a fulfilled intent without a store, means that files were lost or left out of a copy. The exception
+// is a member that is rejoining.
 package datadir

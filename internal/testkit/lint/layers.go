@@ -23,7 +23,7 @@ var layers = [][]string{
 	{"shard/revision", "shard/lessor"},
 	{"placement/driver"},
 	{"server/node", "server/internal/await", "server/internal/history", "server/internal/audit", "client", "internal/backup/location"},
-	{"server/internal/authn", "internal/bulkload", "internal/backup/repository", "server/etcdapi/concurrencypb"},
+	{"server/internal/authn", "server/internal/rejoin", "internal/bulkload", "internal/backup/repository", "server/etcdapi/concurrencypb"},
 	{"server/internal/rpc"},
 	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "server/internal/httpport", "server/internal/listener", "internal/backup", "internal/etcd/etcdimport", "internal/backup/restore", "internal/format1"},
 	{"server/internal/gateway", "server/internal/legacy", "internal/etcd/takeover", "internal/etcd/force"},
@@ -51,9 +51,9 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// Addresses need package net.
 	"internal/input/address": {imports: []string{"internal/input"}, importers: []string{"client", "server", "cmd"}},
 	// URLs need package net.
-	"internal/etcd/member": {imports: []string{"shard", "internal/autocompact"}, importers: []string{"server", "server/node", "server/etcdapi", "server/internal/admin", "cmd", "test/sim", "internal/testkit/clustertest", "internal/etcd/takeover", "internal/etcd/force"}},
+	"internal/etcd/member": {imports: []string{"shard", "internal/autocompact"}, importers: []string{"server", "server/internal/rejoin", "server/node", "server/etcdapi", "server/internal/admin", "cmd", "test/sim", "internal/testkit/clustertest", "internal/etcd/takeover", "internal/etcd/force"}},
 	// The data directory of etcd consists of real files.
-	"internal/etcd/datadir": {importers: []string{"server", "cmd", "internal/etcd/takeover", "internal/etcd/force"}},
+	"internal/etcd/datadir": {importers: []string{"server", "server/internal/rejoin", "cmd", "internal/etcd/takeover", "internal/etcd/force"}},
 	// Snapshots of etcd need real files.
 	"internal/etcd/spool":         {importers: []string{"internal/backup/restore", "internal/etcd/etcdsnapshot", "internal/etcd/etcdimport"}},
 	"internal/etcd/etcdsnapshot":  {imports: []string{"internal/etcd/spool"}, importers: []string{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "internal/etcd/etcdimport", "internal/etcd/takeover"}},
