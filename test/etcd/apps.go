@@ -31,6 +31,7 @@ var apps = []suite{
 	app("kubeadm", "TestKubeadm", kubernetes),
 	app("kubernetes-faults", "TestKubernetesThroughFaults", kubernetes),
 	withTools(app("kubeadm-stacked", "TestKubeadmStacked", kubernetes, kubectl), etcdTools),
+	withTools(app("kubeadm-upgrade", "TestKubeadmUpgrade", kubernetes, kubectl), etcdTools),
 	withTools(app("kwokctl", "TestKwokctl", kubernetes, kubectl,
 		goPrograms{module: "sigs.k8s.io/kwok", version: "v0.8.0", commands: []string{"kwok", "kwokctl"}}), etcdTools),
 	withTools(app("envtest", "TestEnvtest", kubernetes), goTests("kubernetes", "./envtest")),

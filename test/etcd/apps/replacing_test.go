@@ -25,8 +25,8 @@ func newShellWithEtcd(t *testing.T) shell {
 // controlPlane is a machine of kubeadm: a folder into which that changes its root, and an address.
 type controlPlane struct {
 	shell
-	number int
-	etcd   *subprocess.Process
+	number          int
+	etcd, apiserver *subprocess.Process
 }
 
 const controlPlaneConfig = `apiVersion: kubeadm.k8s.io/v1beta4
@@ -41,6 +41,7 @@ controlPlaneEndpoint: 192.0.2.1:6443
 encryptionAlgorithm: ECDSA-P256
 etcd:
   local:
+    imageTag: 3.7.4-kiloraft.1
     peerCertSANs: [192.0.2.1, 192.0.2.2, 192.0.2.3] # on one host, a call comes from the address that it goes to
 apiServer:
   extraArgs:
@@ -76,7 +77,7 @@ func newControlPlane(s shell, number int) *controlPlane {
 	if number > 1 {
 		s.run(c.expand(`cd cp1; cp --parents etc/kubernetes/pki/{ca,sa,front-proxy-ca,etcd/ca}.* ../NAME`))
 	}
-	c.init("certs all", "kubeconfig all", "control-plane apiserver")
+	c.init("certs all", "kubeconfig all", "control-plane all")
 	return c
 }
 
@@ -107,9 +108,10 @@ func (c *controlPlane) awaitReady() {
 
 // register creates the node and the mirror pods, from which kubeadm learns the members.
 func (c *controlPlane) register() {
-	c.run(c.expand(`for pod in etcd kube-apiserver; do
+	c.run(c.expand(`for pod in etcd kube-apiserver kube-controller-manager kube-scheduler; do
 			sed "s/^  name: $pod$/&-NAME/; /^spec:/a\  nodeName: NAME" \
 				NAME/etc/kubernetes/manifests/$pod.yaml | KUBECTL create -f -
+			KUBECTL patch pod -n kube-system $pod-NAME --subresource status -p '{"status": {"phase": "Running"}}'
 		done
 		echo '{"apiVersion": "v1", "kind": "Node", "metadata": {"name": "NAME",
 			"labels": {"node-role.kubernetes.io/control-plane": ""},
@@ -121,26 +123,37 @@ func (c *controlPlane) expectMembers(names string) {
 	c.expect(c.expand(`echo "[$(ETCDCTL member list | grep 'false$' | cut -d, -f3 | sort | xargs)]"`), "["+names+"]")
 }
 
+func (c *controlPlane) startAPIServer() {
+	c.apiserver = c.startPod("kube-apiserver")
+	c.awaitOutput("kube-apiserver", c.expand("KUBECTL get --raw /readyz"), "ok")
+}
+
+func (c *controlPlane) found() {
+	c.init("etcd local")
+	c.etcd = c.startPod("etcd")
+	c.awaitReady()
+	c.startAPIServer()
+	c.register()
+	c.init("upload-config all", "bootstrap-token")
+}
+
+func (c *controlPlane) join() {
+	join := c.start("join.log", c.expand("KUBEADM join phase etcd-join --config /join"))
+	c.etcd = c.startPod("etcd")
+	check(c.T, join.Wait())
+	c.awaitReady()
+	c.register()
+}
+
 // TestKubeadmStacked goes from one member to three, and back to one. The founder leaves first.
 func TestKubeadmStacked(t *testing.T) {
 	reportVersion(t, "kubeadm version -o short")
 	s := newShellWithEtcd(t)
 	all := []*controlPlane{newControlPlane(s, 1), newControlPlane(s, 2), newControlPlane(s, 3)}
 	first, last := all[0], all[2]
-	first.init("etcd local")
-	first.etcd = first.startPod("etcd")
-	first.awaitReady()
-	first.startPod("kube-apiserver")
-	s.awaitOutput("kube-apiserver", first.expand("KUBECTL get --raw /readyz"), "ok")
-	first.register()
-	first.init("upload-config all", "bootstrap-token")
-	for _, c := range all[1:] {
-		join := s.start("join.log", c.expand("KUBEADM join phase etcd-join --config /join"))
-		c.etcd = c.startPod("etcd")
-		check(t, join.Wait())
-		c.awaitReady()
-		c.register()
-	}
+	first.found()
+	all[1].join()
+	last.join()
 	last.expectMembers("cp1 cp2 cp3")
 	for i, c := range all[:2] {
 		s.run(c.expand("KUBEADM reset phase remove-etcd-member"))
