@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/dialer"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
+	"github.com/kiloraft/kiloraft/internal/etcd/force"
 	"github.com/kiloraft/kiloraft/server/internal/rejoin"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -41,6 +42,9 @@ func (s *server) openStore(ctx context.Context) error {
 
 // giveUpStore is rejoin.Member.GiveUpStore with the member's credentials.
 func giveUpStore(ctx context.Context, cfg Config, refusal error) error {
+	if cfg.Member.Alone && !force.NoteOf(cfg.Store).Exists() { // the operator wants this store, and not the others'
+		return fmt.Errorf("%w. To use this store for --force-new-cluster, run `kiloraft debug accept-loss` first", refusal)
+	}
 	source, err := certs.OpenPeer(*cfg.Peers, cfg.Logger)
 	if err != nil {
 		return errors.Join(refusal, err)

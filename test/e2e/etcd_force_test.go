@@ -42,6 +42,11 @@ func TestTheCommandsAroundAForcedCluster(t *testing.T) {
 		}
 		return members
 	}
+	touch := func(name string) {
+		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
 	const check = " --force-new-cluster --check"
 	atA := " --timeout=1m --certs-dir=a.etcd/member --endpoints=" + addresses["a"]
 
@@ -52,14 +57,16 @@ func TestTheCommandsAroundAForcedCluster(t *testing.T) {
 		_ = m.Stop(syscall.SIGKILL, time.Minute)
 	}
 	expect(etcd("a")+check, "only member of a new cluster")
+	touch("a.etcd/member/kiloraft/CONDEMNED")
+	expect(etcd("a")+check, "out of service")
+	expect(etcd("a")+" --force-new-cluster", "accept-loss` first")
+	expect("debug accept-loss --yes --store=a.etcd", "")
 	start(etcd("a") + " --force-new-cluster")
 
 	expect("debug restore --store=b.etcd"+atA, "1 key compared, 0 newer")
 	expect("kv del k"+atA, "")
 	expect("debug restore --store=b.etcd"+atA, "1 restored")
 	expect("debug restore --store=a.etcd"+atA, "stop the node")
-	if err := os.WriteFile(filepath.Join(dir, "b.etcd/member/kiloraft.forced"), nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	touch("b.etcd/member/kiloraft.forced")
 	expect(etcd("b")+check, "is ignored")
 }

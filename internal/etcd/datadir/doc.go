@@ -5,6 +5,7 @@
 //	member/kiloraft.peers         where the other members are; see Peers
 //	member/kiloraft.old/          the last store that the member has given up
 //	member/kiloraft.pem           the secret of members without peer certificates
+//	member/kiloraft.forced        the last start had --force-new-cluster; see package force
 //	member/kiloraft.flags         how Kiloraft's commands reach the member
 //	member/kiloraft.certs/        for these, links to the files of the peer certificate
 //	member/auto-tls.pem           the certificate of --auto-tls, unless etcd has left one in fixtures/client

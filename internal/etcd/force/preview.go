@@ -38,21 +38,26 @@ func Preview(store string, flags *member.Config, look func(*Survivor)) error {
 	return err
 }
 
-// copyStore only links to the tables, which never change.
+// copyStore only links to the tables, which never change. It keeps the hard link between the two names of the record
+// of syncs, which sort next to each other. Without it damage would pass for the end of a copy.
 func copyStore(source, target string) error {
 	source, err := filepath.Abs(source)
 	files, listErr := os.ReadDir(source)
 	if !errors.Is(listErr, os.ErrNotExist) {
 		err = errors.Join(err, listErr)
 	}
+	var previous os.FileInfo
 	for _, f := range slices.Backward(files) { // the record of syncs before the logs, which may grow
 		original, copied := filepath.Join(source, f.Name()), filepath.Join(target, f.Name())
+		info, _ := f.Info() // if the file is gone, so is its link
 		switch kind := filepath.Ext(original); {
 		case err != nil || f.IsDir() || f.Name() == "BALLAST":
 		case kind == ".sst" || kind == ".blob":
 			err = os.Symlink(original, copied)
+		case os.SameFile(info, previous):
+			err = os.Link(filepath.Join(target, previous.Name()), copied)
 		default:
-			err = copyFile(original, copied)
+			err, previous = copyFile(original, copied), info
 		}
 	}
 	return err
