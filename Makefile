@@ -93,7 +93,7 @@ etcd-suites: build ## test etcd's API with the suites of etcd, Kubernetes and th
 	$(GO) build -C test/etcd -o $(CURDIR)/bin/etcd-suites .
 	@cd test/etcd && KILORAFT=$(CURDIR)/bin/kiloraft SUITES_BIN=$(abspath $(or $(SUITES_BIN),bin/suites)) $(CURDIR)/bin/etcd-suites $(if $(SUITES),-suites '$(SUITES)') $(ARGS)
 
-etcd-apps: build ## install Patroni, kubeadm, Vault and other programs into APPS_CACHE, and run them (10 minutes; APPS=patroni: one; ARGS=-etcd: on etcd)
+etcd-apps: build ## install Patroni, kubeadm, Vault and other programs into APPS_CACHE, and run them (20 minutes; APPS=patroni: one; ARGS=-etcd: on etcd)
 	$(GO) build -C test/etcd -o $(CURDIR)/bin/etcd-suites .
 	@cd test/etcd && KILORAFT=$(CURDIR)/bin/kiloraft SUITES_BIN=$(abspath $(or $(SUITES_BIN),bin/suites)) $(CURDIR)/bin/etcd-suites \
 	  -apps '$(abspath $(APPS_CACHE))' -suites '$(APPS)' $(ARGS)
