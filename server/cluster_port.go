@@ -26,7 +26,7 @@ func (s *server) newClusterRPC() *grpc.Server {
 		History: s.history, Founding: s.node.Founding().Err,
 	})
 	s.admin.Store(service)
-	s.control = s.security.gate().control(rpc, s.calls.countUnary)
+	s.control = s.security.gate().control(rpc, refusingOtherClusters(s.identity.Cluster, s.calls.countUnary))
 	pb.RegisterClusterServer(s.control, memberInfo{service, s.node.Members()})
 	pb.RegisterClusterServer(s.console.control, service)
 	pb.RegisterAdminServer(s.control, service)

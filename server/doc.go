@@ -37,6 +37,7 @@
 // for programs of earlier releases.
 //
 // The calls of operators go to package server/internal/admin, and those of other nodes to peer_service.go.
+// peer_cluster.go refuses those of another cluster.
 //
 // All connections to other nodes take the path that package internal/dialer/links chooses (peer_dialer.go).
 //

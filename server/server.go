@@ -74,7 +74,7 @@ func runNode(ctx context.Context, cfg Config) error {
 		return err
 	}
 	s.links = newPeerDialer(s.security.credentials(), cfg.localAddr())
-	s.peers = s.security.newPeerClient(s.links.option())
+	s.peers = s.security.newPeerClient(s.links.option(), namingCluster(&s.identity.Cluster))
 	if err := obeyForceFlag(ctx, s); err != nil {
 		return err
 	}

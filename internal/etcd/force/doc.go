@@ -15,7 +15,7 @@
 // # Invariants
 //
 //   - The new cluster and the old one never mix, at any address. The ID changes before anything else, and every
-//     connection between nodes compares it. So neither cluster removes a replica or a member of the other.
+//     stream and call between nodes compares it. So neither cluster removes a replica or a member of the other.
 //   - A store that is refused is not changed.
 //   - A flag that was left in place never splits a cluster. No timeout could tell members that are lost from members
 //     that boot slowly, so a second disaster needs a second act of the operator.
