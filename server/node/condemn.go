@@ -20,7 +20,8 @@ var ErrOutdatedStore = errors.New("the store is a copy, or went back in time")
 // with the same words. Condemn blocks on the disk.
 func Condemn(e *storage.Engine, self shard.NodeID, evidence error, stop func(error), log *slog.Logger) {
 	err := fmt.Errorf("%w: %w. To rejoin, empty the store and start the node with --join: it gets a new ID. Then, unless node %d runs elsewhere, "+
-		"run `kiloraft node decommission %[3]d`. If the cluster has no better store, see `kiloraft debug accept-loss --help`", ErrOutdatedStore, evidence, self)
+		"run `kiloraft node decommission %[3]d`. If the cluster has no better store, see `kiloraft debug accept-loss --help`. "+
+		"A member of `kiloraft etcd` rejoins by itself, if a majority serves without it", ErrOutdatedStore, evidence, self)
 	takeOutOfService(e, err, stop, log)
 }
 

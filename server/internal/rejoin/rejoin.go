@@ -144,7 +144,8 @@ func (m Member) ask(ctx context.Context, address, cluster string) error {
 
 func checkServesWithout(status *pb.StatusResponse, cluster, address string) error {
 	if id, _ := api.ToClusterID(status.ClusterId); id.String() != cluster {
-		return errors.New("it belongs to another cluster")
+		return errors.New("it belongs to another cluster, as after --force-new-cluster; to join that one, add this " +
+			"member there, and start it with an empty data directory")
 	}
 	if status.CompactedRevision == nil {
 		return errors.New("the meta shard does not answer")
