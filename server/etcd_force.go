@@ -56,7 +56,13 @@ func (f forcedStart) run(ctx context.Context) error {
 	if meant, err := f.isMeant(ctx, survivor); err != nil || !meant {
 		return err
 	}
-	for _, step := range append([]func() error{survivor.Refusal, f.note.Remove}, survivor.Steps(f.advertise)...) {
+	if err := survivor.Refusal(); err != nil {
+		return err
+	}
+	if warning := survivor.Warning(); warning != "" {
+		f.log.Warn("--force-new-cluster: " + warning + ". Check the keys that were written last")
+	}
+	for _, step := range append([]func() error{f.note.Remove}, survivor.Steps(f.advertise)...) {
 		if err := step(); err != nil {
 			return err
 		}

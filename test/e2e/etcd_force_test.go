@@ -52,16 +52,20 @@ func TestTheCommandsAroundAForcedCluster(t *testing.T) {
 
 	expect(etcd("a")+check, "changes nothing")
 	members := start(etcd("a"), etcd("b"))
+	expect("shard split --at=m"+atA, "")
 	expect("kv put k v"+atA, "")
 	for _, m := range members {
 		_ = m.Stop(syscall.SIGKILL, time.Minute)
 	}
 	expect(etcd("a")+check, "only member of a new cluster")
+	expect(etcd("a")+check, "may be incomplete")
 	touch("a.etcd/member/kiloraft/CONDEMNED")
 	expect(etcd("a")+check, "out of service")
 	expect(etcd("a")+" --force-new-cluster", "accept-loss` first")
 	expect("debug accept-loss --yes --store=a.etcd", "")
-	start(etcd("a") + " --force-new-cluster")
+	if _, err := start(etcd("a") + " --force-new-cluster")[0].AwaitLog(time.Minute, "may be incomplete"); err != nil {
+		t.Error(err)
+	}
 
 	expect("debug restore --store=b.etcd"+atA, "1 key compared, 0 newer")
 	expect("kv del k"+atA, "")

@@ -106,6 +106,17 @@ func (s *Survivor) Refusal() error {
 	return nil
 }
 
+// Warning returns what the steps may do that etcd's flag does not, or "". It is called before them. The store cannot
+// tell whether a transaction is incomplete, because a shard keeps no record of a part that it has resolved.
+func (s *Survivor) Warning() string {
+	splits := func(p node.Recovery) bool { return p.UnappliedSplit != nil }
+	if userShards := len(s.shards) - 1; userShards <= 1 && !slices.ContainsFunc(s.shards, splits) {
+		return ""
+	}
+	return "the keys lie in several shards, and each goes on from the end of its own log; the last transactions " +
+		"over several shards may be incomplete"
+}
+
 // firstGap names the first shard that the store lacks, or returns "".
 func (s *Survivor) firstGap() string {
 	if len(s.shards) == 0 || s.shards[0].Before.ID != shard.MetaID {

@@ -111,6 +111,10 @@ func (r *report) checkForce(n *Node, s *force.Survivor) {
 	default:
 		r.add("force", "this becomes the only member of a new cluster, unless a majority runs; stop the others first")
 	}
+	if warning := s.Warning(); warning != "" && !s.IsAlone() && s.Refusal() == nil {
+		r.add("warning", "if the flag is obeyed: %s. To avoid that, start without it, and save and restore a snapshot",
+			warning)
+	}
 }
 
 // listFlags leaves out the values of ignored flags, because some are passwords.
