@@ -49,8 +49,7 @@ func (e *Engine) failCorrupt(cause error) {
 // ReplaceAdvice says what an operator does with a store that is damaged.
 const ReplaceAdvice = "Replace this store: move its folder away, start the node with an empty one and --join, and run " +
 	"`kiloraft node decommission ID` with its old ID, which `kiloraft node list` shows. If no other node has the data, " +
-	"restore a backup, or see `kiloraft debug accept-loss --help`. A member of `kiloraft etcd` replaces its store " +
-	"by itself at the next start, if a majority serves without it"
+	"restore a backup, or see `kiloraft debug accept-loss --help`"
 
 // refuseDamagedLogs returns an error that wraps ErrDamaged if the store has lost synced writes.
 func refuseDamagedLogs(fs vfs.FS, dir string, isCopy bool) (disk.ManifestScan, error) {
