@@ -1,9 +1,7 @@
 package dropin
 
 import (
-	"errors"
 	"fmt"
-	"io"
 	"os"
 	"regexp"
 	"slices"
@@ -18,7 +16,6 @@ import (
 )
 
 const (
-	fileBytesMax = 1 << 20
 	// fileKeysMax counts a key each time that an alias repeats it. etcd has about 150.
 	fileKeysMax = 2000
 )
@@ -52,7 +49,7 @@ func (f *Flags) readFile(path string) error {
 		return fmt.Errorf("--config-file: %w", err)
 	}
 	defer file.Close()
-	content, err := io.ReadAll(io.LimitReader(file, fileBytesMax+1))
+	content, err := input.ReadAll(file)
 	if err == nil {
 		err = f.parseFile(content)
 	}
@@ -63,9 +60,6 @@ func (f *Flags) readFile(path string) error {
 }
 
 func (f *Flags) parseFile(content []byte) error {
-	if len(content) > fileBytesMax {
-		return errors.New("it is larger than 1 MiB; is it the right file?")
-	}
 	content, err := input.DecodeText(content)
 	if err != nil {
 		return err
