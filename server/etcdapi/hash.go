@@ -9,6 +9,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // HashKV hashes the keys as they are at a revision, without their history. So a compaction does not change the hash.
@@ -31,7 +32,7 @@ func (s *maintenanceService) HashKV(ctx context.Context, q *pb.HashKVRequest) (*
 	}
 	local, err := s.openLocalState()
 	if err != nil {
-		return nil, err
+		return nil, shard.ErrUnavailable // so that the client asks another node
 	}
 	defer local.Close()
 	return s.hashKeys(ctx, q, local.revisions, local.keys)

@@ -143,7 +143,7 @@ func (s leaseService) listLeases(ctx context.Context) (*pb.LeaseLeasesResponse, 
 func (s leaseService) listLocalLeases(ctx context.Context) (*pb.LeaseLeasesResponse, error) {
 	local, err := s.openLocalState()
 	if err != nil {
-		return nil, err
+		return nil, shard.ErrUnavailable // so that the client asks another node
 	}
 	defer local.Close()
 	res := &pb.LeaseLeasesResponse{Header: s.header(local.revisions.Newest)}

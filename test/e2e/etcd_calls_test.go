@@ -175,7 +175,11 @@ func TestEtcdCallsEndWithoutAMajority(t *testing.T) {
 		t.Errorf("a serializable get in a shard without writes: %v, %v", stale, err)
 	}
 	for name, stream := range calls {
-		if err := stream.RecvMsg(&emptypb.Empty{}); !errors.Is(err, rpctypes.ErrGRPCNoLeader) && !errors.Is(err, rpctypes.ErrGRPCTimeout) {
+		err := stream.RecvMsg(&emptypb.Empty{})
+		if err == nil && (name == etcdpb.Lease_LeaseLeases_FullMethodName || name == etcdpb.Maintenance_HashKV_FullMethodName) {
+			continue // the node's shards had a revision in common, so it answers alone
+		}
+		if !errors.Is(err, rpctypes.ErrGRPCNoLeader) && !errors.Is(err, rpctypes.ErrGRPCTimeout) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
