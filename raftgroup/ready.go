@@ -106,9 +106,7 @@ func (g *Group) stageAppend(r *round, m *raftpb.Message) {
 		if g.incomingSnapshot.parked() {
 			panic("raftgroup: entries appended together with a large snapshot")
 		}
-		// Append deletes every entry above the last one in the same batch.
-		g.log.Append(r.appendBatch(), m.Entries)
-		g.appended.Store(m.Entries[len(m.Entries)-1].Index)
+		g.appendEntries(r, m.Entries)
 		if slices.ContainsFunc(m.Entries, func(e raftpb.Entry) bool { return e.Type == raftpb.EntryConfChangeV2 }) {
 			// The leader that proposed this change had applied the one before it, and the message
 			// says that the earlier one is committed. That must be durable too. A replica that
@@ -118,7 +116,6 @@ func (g *Group) stageAppend(r *round, m *raftpb.Message) {
 			hs.Commit = g.raft.BasicStatus().Commit
 			g.log.SetHardState(r.appendBatch(), hs)
 		}
-		g.markUnsynced(r)
 	}
 	g.stepWritten(m)
 	for i := range m.Responses {
