@@ -68,6 +68,9 @@ func newCrashRun(t testing.TB, seed uint64, sampling crashSampling, shards []sha
 	}
 	r.c.config = func(cfg *Config) {
 		cfg.LogBytesMax = 8 << 10
+		if seed%2 == 0 || os.Getenv("KILORAFT_CROWDED") == "1" {
+			cfg.CrowdedGroups = -1
+		}
 		n := r.c.node(cfg.Node)
 		cfg.Transport = &recordingTransport{Transport: cfg.Transport, n: n, f: r.facts}
 		inner := cfg.NewMachine

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"math/bits"
 	"os"
 	"slices"
 	"testing"
@@ -161,12 +162,14 @@ type layout struct {
 	shards          int  // one, or one for each node to lead
 	shardLeader     int  // of the first shard
 	idle            bool // the user shards sleep when the fault begins
+	crowded         bool // see Config.Crowded
 }
 
 func layoutOf(seed uint64, five bool) layout {
 	i := int((seed - firstSeed) % 48)
 	l := layout{nodes: []int{3, 3, 4, 5}[i/12], replicas: replicationFactor, metaLeader: i % 3}
 	l.idle = i/12 == 1 || (i >= 24 && i%2 == 1)
+	l.crowded = bits.OnesCount64(seed)%2 == 0 // half of the seeds, with no period that another choice could share
 	if five {
 		l.nodes, l.replicas = 5, 5
 	}
@@ -183,6 +186,7 @@ const lastingLogBytes = 32 << 10
 func (l layout) adjust(cfg *Config) {
 	noLoad(cfg)
 	cfg.Nodes, cfg.UserShards, cfg.Workload.Keys, cfg.Relays = l.nodes, l.shards, 2*l.shards, true
+	cfg.Crowded = l.crowded
 	if cfg.Seed%5 < 3 { // in the other seeds the leaders stay spread
 		cfg.CPU = ampleCPU
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"os"
 	"runtime/debug"
 	"strings"
 	"time"
@@ -54,6 +55,8 @@ type Config struct {
 	// FiveReplicas raises the number of replicas even if no node is spare then. It is for random faults; see raiseReplicas.
 	FiveReplicas bool
 	Raft         *node.RaftConfig // nil: random
+	// Crowded makes every host crowded, whatever Raft says. KILORAFT_CROWDED=1 sets it for all runs.
+	Crowded bool
 
 	// Scenario replaces the random faults. It is called once, when the clients start, and
 	// schedules what is to happen.
@@ -241,6 +244,9 @@ func newRun(cfg Config) (*run, error) {
 	}
 	if cfg.Raft != nil {
 		c.Raft = *cfg.Raft
+	}
+	if cfg.Crowded || os.Getenv("KILORAFT_CROWDED") == "1" {
+		c.Raft.CrowdedGroups = -1
 	}
 	var err error
 	if r.cluster, err = NewCluster(r.loop, r.trace, r.checker, c); err != nil {

@@ -68,6 +68,7 @@ func randomConfig(t *testing.T, seed uint64) Config {
 	cfg := config(t, seed)
 	if seed > plainSeeds {
 		cfg.Policy, cfg.Relays = seed%4 == 0, seed%3 != 0
+		cfg.Crowded = seed%11 < 4 // with those of randomRaftConfig, half of the seeds
 		if seed%7 == 0 {
 			cfg.Nodes, cfg.FiveReplicas = 5, true
 		}
