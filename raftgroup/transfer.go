@@ -42,13 +42,35 @@ func (g *Group) startTransfer(target shard.ReplicaID, done func(error)) {
 		done(fmt.Errorf("a membership change may be unapplied: %w", shard.ErrDropped))
 	case !g.followers().mayLead(target) || g.lags(p):
 		// Writes would wait an election timeout for it in vain.
-		done(&shard.NotReadyError{Shard: g.shard, Reason: fmt.Sprintf("replica %d is not caught up or was not heard from lately; it cannot lead now", target)})
+		done(g.cannotLead(target))
 	default:
 		g.wakeUp()
 		g.transfer = &transfer{target: target, term: term, startedAt: g.clock, done: done}
 		g.terms.transferTerm = term // before the order leaves
 		g.status.stale = true
 		g.raft.TransferLeader(uint64(target))
+	}
+}
+
+func (g *Group) cannotLead(target shard.ReplicaID) error {
+	reason := fmt.Sprintf("replica %d is not caught up or was not heard from lately; it cannot lead now", target)
+	return &shard.NotReadyError{Shard: g.shard, Reason: reason}
+}
+
+// abortLaggingTransfer lets writes go on if the target turns out to lag after the transfer has begun.
+//
+// The term keeps its lease, because no order to take over has left. raft sends that when the target has the last entry,
+// the log does not grow while raft waits, and a target that lags lacks an entry.
+func (g *Group) abortLaggingTransfer() {
+	t := g.transfer
+	if t == nil || g.raft.BasicStatus().LeadTransferee != uint64(t.target) {
+		return
+	}
+	if target := g.replicas.find(t.target); target != nil && g.lags(target) {
+		g.raft.TransferLeader(uint64(g.replica)) // this is how raft aborts one
+		g.transfer, g.terms.transferTerm = nil, 0
+		g.status.stale = true
+		t.done(g.cannotLead(t.target))
 	}
 }
 
@@ -121,6 +143,7 @@ func (g *Group) finishTransfer() {
 // expireTransfer reports a transfer as failed after an election timeout. raft gives up after the
 // same time.
 func (g *Group) expireTransfer() {
+	g.abortLaggingTransfer()
 	t := g.transfer
 	if t == nil || g.clock-t.startedAt <= uint64(g.host.cfg.ElectionTicks) {
 		return
