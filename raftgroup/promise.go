@@ -60,6 +60,7 @@ func (g *Group) mayAnswer(m *raftpb.Message) bool {
 		}
 		return true
 	case raftpb.MsgPreVoteResp: // a campaign from before the resignation would depose the successor
+		g.standAgainIfOutdated(m)
 		return !g.host.support.resigned.Load()
 	case raftpb.MsgVote, raftpb.MsgPreVote:
 	default:
@@ -132,6 +133,15 @@ func (g *Group) standInTurn(leader shard.ReplicaID, ticks uint64) {
 		}
 	}
 	g.standAt = g.clock + 1 + ticks
+}
+
+// standAgainIfOutdated repeats a campaign that was refused for its term. raft would wait a whole election timeout, and
+// this may be the only replica that can win.
+func (g *Group) standAgainIfOutdated(refusal *raftpb.Message) {
+	st := g.raft.BasicStatus()
+	if refusal.Reject && refusal.Term > st.Term && st.RaftState == raft.StatePreCandidate && g.standAt == 0 {
+		g.standInTurn(shard.ReplicaID(refusal.From), standPause)
+	}
 }
 
 // tickFollower is called with every tick of a replica that does not lead.
