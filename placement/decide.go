@@ -26,6 +26,7 @@ func (p *Plan) Decide(shards []*Shard) (steps []Step, deferred []*Shard) {
 		case ok:
 			byKind[st.Kind] = append(byKind[st.Kind], s)
 		case needs || s.hasQuarantine() || !p.eligible(s):
+		case s.Descriptor.ID == shard.MetaID && p.newMetaLeader:
 		case s.Descriptor.ID == shard.MetaID:
 			meta = s
 		default:

@@ -59,6 +59,7 @@ func (l Limits) withDefaults() Limits {
 type Plan struct {
 	limits               Limits
 	awaitingNodes        bool
+	newMetaLeader        bool
 	awaitingInitialNodes bool
 	paused               bool
 	rebalance            bool
@@ -127,7 +128,7 @@ func (n *nodeStats) rank() successor.Rank {
 // NewPlan counts what is in v, which it does not keep.
 func NewPlan(v View, limits Limits) *Plan {
 	p := &Plan{limits: limits.withDefaults(), awaitingNodes: v.AwaitingNodes, awaitingInitialNodes: v.AwaitingInitialNodes, paused: v.Paused, rebalance: v.Rebalance, deadAfter: v.DeadAfter,
-		merging: v.Merging, initialSplitsDue: slices.ContainsFunc(v.Shards, hasInitialKeys)}
+		merging: v.Merging, newMetaLeader: v.NewMetaLeader, initialSplitsDue: slices.ContainsFunc(v.Shards, hasInitialKeys)}
 	for _, n := range v.Nodes {
 		p.nodes = append(p.nodes, nodeStats{id: n.ID, live: n.Live, dead: n.Dead, silence: n.Silence, slow: n.Slow > 0, indexing: n.Indexing, state: n.State, processors: n.Processors,
 			shrink: n.Shrink && n.State == shard.Decommissioning, learner: n.Learner})

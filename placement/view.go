@@ -13,6 +13,8 @@ type View struct {
 	// AwaitingNodes is set for a moment after a node joined, because others may follow.
 	// Meanwhile no shard is up-replicated to fewer voters than its replication factor.
 	AwaitingNodes bool
+	// NewMetaLeader is set while the meta shard's leader lets no lease expire. Meanwhile it moves only if it must.
+	NewMetaLeader bool
 	// AwaitingInitialNodes delays the splits at Shard.InitialKeys while there are too few nodes for all
 	// replicas.
 	AwaitingInitialNodes bool

@@ -19,6 +19,9 @@ const (
 	liveTimeout = 3 * time.Second
 	// joinGrace is how long after a node joined others are expected to join as well.
 	joinGrace = 2 * time.Second
+	// metaLeaderStay outlasts the grace that a new leader of the meta shard gives leases. A successor would begin
+	// another before any has expired.
+	metaLeaderStay = shard.LeaseTTLMin + 500*time.Millisecond
 	// forgetAfter is how long a shard or an unregistered node is remembered after its last report.
 	forgetAfter = time.Minute
 	// After a failed step a shard gets no other one for a time that doubles with each failure.
@@ -106,8 +109,9 @@ type Driver struct {
 
 // leadership is this node's leadership of the meta shard.
 type leadership struct {
-	term     uint64 // 0: stopped
-	lastTerm uint64 // the last that was started
+	term      uint64 // 0: stopped
+	lastTerm  uint64 // the last that was started
+	startedAt time.Duration
 	// run grows with each start and stop. Answers to requests of an earlier run are dropped.
 	run uint64
 }
@@ -165,6 +169,7 @@ func (d *Driver) Start(term uint64) {
 		}
 		d.reset()
 		d.leadership.lastTerm, d.leadership.term = term, term
+		d.leadership.startedAt = d.env.Now()
 		d.pollWithin(0)
 	})
 }
@@ -343,6 +348,7 @@ func (d *Driver) view(now time.Duration) placement.View {
 		Nodes:                d.viewNodes(now),
 		Shards:               make([]*placement.Shard, len(d.shards.sorted)),
 		AwaitingNodes:        now < d.nodes.joinedAt+joinGrace && d.roster.expectsNodes(),
+		NewMetaLeader:        now < d.leadership.startedAt+metaLeaderStay,
 		Paused:               d.tuning.Paused,
 		AwaitingInitialNodes: d.awaitsInitialNodes(now),
 		Rebalance:            d.tuning.Rebalance,

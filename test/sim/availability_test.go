@@ -59,10 +59,10 @@ var lastingFaults = map[string]lastingFault{
 	"HungNode":       {begin: hang, excused: 1, promise: replaced, seeds: []uint64{1}},
 	"CutOffNode":     {begin: toAll(cutLink), excused: 1, promise: replaced, seeds: []uint64{1}},
 	"MuteNode":       {begin: toAll(blockLink), excused: 1, promise: replaced, seeds: []uint64{4}},
-	"DeafNode":       {begin: toAll(blockLinkBack), excused: 1, promise: promise{outageMax, deafPromptAfter}, seeds: []uint64{13, 14}},
+	"DeafNode":       {begin: toAll(blockLinkBack), excused: 1, promise: promise{outageMax, deafPromptAfter}, seeds: []uint64{13, 14, 43}},
 	"StutteringNode": {begin: stutter, excused: 1, promise: promise{outageMax, 10 * time.Second}, seeds: []uint64{1}},
 	"LossyNode": {begin: loseOnLinks(allLinks, 10, 30, 60, 100, 200, 300, 400, 500, 600, 700, 800), excused: 1,
-		promise: promise{outage: lossyOutageMax}, seeds: []uint64{4}},
+		promise: promise{outage: lossyOutageMax}, seeds: []uint64{4, 7}},
 	"LateNode": {begin: delayLinks(allLinks, 300*ms, 450*ms), excused: 1,
 		promise: promise{lateOutageMax, lateOutageMax}, seeds: []uint64{1}},
 	"SlowNode":    {begin: delayLinks(allLinks, 300*ms, 450*ms, 600*ms, 750*ms, 1000*ms, 1400*ms, 2500*ms), excused: 1, promise: avoided, seeds: []uint64{4}},
@@ -71,7 +71,7 @@ var lastingFaults = map[string]lastingFault{
 	"SlowDisk":    {begin: slowSyncs(100*ms, 400*ms, 1000*ms, 2500*ms, 6000*ms), promise: replaced, seeds: []uint64{1}},
 
 	"StopBesideSlowDisk": {begin: both(slowSyncs(1000*ms, 2500*ms, 6000*ms, 1500*ms, 4000*ms), 1, handOverSoon),
-		promise: promise{outageMax, time.Second}, seeds: []uint64{2}},
+		promise: promise{outageMax, time.Second}, seeds: []uint64{2, 3, 31}},
 
 	"NetworkStutters": {alike: true, begin: stutterNetwork, promise: suffered, seeds: []uint64{1}},
 	"AllLinksSlow": {alike: true, begin: everywhere(delayLinks(allLinks, 130*ms)),
