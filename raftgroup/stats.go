@@ -10,6 +10,7 @@ type HostStats struct {
 	Rounds, GroupsInRounds, SyncedRounds, Entries, Operations, Messages, MessagesDropped, ReadIndexes, Reads uint64
 
 	Readies uint64 // taken from all groups
+	Ticks   uint64 // turns in which a group took ticks
 	// Elections counts those that replicas of this host called because they heard no leader.
 	// Transfers of leadership do not count.
 	Elections uint64
@@ -37,7 +38,7 @@ type HostStats struct {
 type hostCounters struct {
 	rounds, groupsInRounds, syncedRounds, entries, operations          atomic.Uint64
 	messages, messagesDropped, readIndexes, reads, readies, elections  atomic.Uint64
-	sleeps, resignations                                               atomic.Uint64
+	sleeps, resignations, ticks                                        atomic.Uint64
 	snapshotsSent, snapshotsFailed                                     atomic.Uint64
 	snapshotsInstalled, snapshotsDiscarded                             atomic.Uint64
 	replicasRemoved, removalNotices, removalInquiries, childrenCreated atomic.Uint64
@@ -57,6 +58,7 @@ func (h *Host) Stats() HostStats {
 		SnapshotsOut: h.snapshotsOut.Load(), SnapshotsIn: h.snapshotsIn.Load(),
 		ReplicasRemoved: c.replicasRemoved.Load(), RemovalNotices: c.removalNotices.Load(),
 		RemovalInquiries: c.removalInquiries.Load(), ChildrenCreated: c.childrenCreated.Load(),
+		Ticks:         c.ticks.Load(),
 		Resignations:  c.resignations.Load(),
 		ProposalBytes: h.proposalBytes.Load(), IncomingBytes: h.incomingBytes.Load(),
 	}

@@ -135,6 +135,7 @@ func (g *Group) stepTicks(ticks int) {
 	if ticks == 0 {
 		return
 	}
+	g.host.stats.ticks.Add(1)
 	if g.updateSteadiness() {
 		g.stepSteadyTick()
 		return

@@ -22,6 +22,8 @@ type Stats struct {
 	BlobBytes                            int64 // the part of TableBytes that is in blob files
 	BlobGarbageBytes                     int64 // the part of BlobBytes that no table refers to, estimated
 	Compactions, Flushes, Ingests        uint64
+	FlushedBytes                         uint64 // of the tables and blob files that flushes have written
+	CompactedBytes                       uint64 // of the tables that compactions have written
 	L0Sublevels                          int
 }
 
@@ -44,6 +46,8 @@ func (e *Engine) Stats() Stats {
 		CacheBytes:       m.BlockCache.Size,
 		Compactions:      uint64(m.Compact.Count),
 		Flushes:          uint64(m.Flush.Count),
+		FlushedBytes:     m.Levels[0].TableBytesFlushed + m.Levels[0].BlobBytesFlushed,
+		CompactedBytes:   m.Total().TableBytesCompacted,
 		Ingests:          m.Ingest.Count,
 		L0Sublevels:      int(m.Levels[0].Sublevels),
 	}

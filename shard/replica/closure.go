@@ -32,6 +32,7 @@ type closure struct {
 // makeClosure calls done once, with a closure if this replica leads. The revision must have been allocated. The closure
 // may name a higher one, or because of parts a lower one.
 func (r *Replica) makeClosure(revision shard.Revision, done func(closure)) {
+	addTo(&r.store.stats.Closures, 1)
 	revision = max(revision, r.allocator.newestWithoutWait()) // spares the next question
 	rd := r.store.newRead(r, 0, func(p shard.Response) {
 		s, _ := r.State()
