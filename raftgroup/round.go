@@ -26,7 +26,8 @@ import (
 // that is done, which may be several rounds later.
 //
 //	groups := worker.takeGroups()
-//	for g in groups { g.turn() }        // step, take one Ready, send its messages
+//	for g in groups { g.turn() }        // step, take one Ready, send its messages; a steady follower
+//	                                    // may only stage entries (append_ahead.go)
 //	commit(appends); request sync       // entries, terms and votes of all groups
 //	commit(applies)                     // committed entries of all groups; followers wait for more
 //	                                    // of them (defer_apply.go)
@@ -69,8 +70,11 @@ type round struct {
 func (r *round) run() {
 	r.groups = r.worker.takeGroups(r.groups[:0])
 	for _, g := range r.groups {
-		g.turn(r)
-		g.stageApply(r)
+		short := g.tryShortTurn(r)
+		if !short {
+			g.turn(r)
+			g.stageApply(r)
+		}
 	}
 	if !r.commitAppends() || !r.applyAll() {
 		// The engine has reported its failure (storage.Config.Fatal). No group is released.
