@@ -70,7 +70,7 @@ type Config struct {
 	ElectionTicks  int           // default 15
 	HeartbeatTicks int           // default 3
 	// CrowdedGroups is the number of groups that may be awake before steady ones get fewer ticks (steady.go).
-	// Default 128; negative: none.
+	// Default 128; negative: none, and followers apply as late as among thousands of groups.
 	CrowdedGroups int
 	// SupportDuration is how long a node supports another one after it has heard it (support.go). When a
 	// node dies, its shards have other leaders after about this time. Default 2 s.

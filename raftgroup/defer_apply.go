@@ -90,7 +90,7 @@ func (g *Group) stageApply(r *round) {
 	if len(c.msg.Entries) == 0 {
 		return
 	}
-	c.urgent = c.urgent || c.msg.Entries[0].Index <= c.awaited.Index
+	c.urgent = c.urgent || g.steadiness.mustApply || c.msg.Entries[0].Index <= c.awaited.Index
 	if _, leads := g.raft.leads(); !leads && !c.urgent && c.bytes < waitingBytesMax && g.worker.waitingBytes < waitingBytesMaxWorker {
 		g.worker.letWait(g)
 		return

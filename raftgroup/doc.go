@@ -37,7 +37,7 @@
 // round.go explains why the order is safe. No group has a goroutine or a timer of its own:
 // one timer per host puts a tick into the mailbox of each group that is awake. A group without work
 // sleeps, and costs nothing (sleep.go). A host whose groups all sleep has no ticks. While many groups are
-// awake, those that hold no election get fewer ticks, and appends replace their heartbeats (steady.go).
+// awake, those that hold no election get ticks only at deadlines, and appends replace their heartbeats (steady.go).
 //
 // # Other mechanisms
 //
@@ -102,7 +102,7 @@
 //   - group.go, host.go, machine.go: the types
 //   - round.go, worker.go, mailbox.go, turn.go, ready.go, sync.go, defer_apply.go, apply.go: a round
 //   - propose.go, entry.go, read.go: writes and reads of clients
-//   - support.go, promise.go, lease.go, sleep.go, steady.go: why most groups send nothing
+//   - support.go, promise.go, lease.go, sleep.go, steady.go, steady_clock.go: why most groups send nothing
 //   - append_ahead.go: how a follower takes an entry without a Ready
 //   - settled.go: how an idle leader is confirmed without a turn
 //   - replicas.go, membership.go, joint.go, commit_by_vote.go, followers.go, transfer.go,

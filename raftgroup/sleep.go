@@ -65,8 +65,12 @@ type sleepState struct {
 // wakeUp is called when there is work.
 func (g *Group) wakeUp() {
 	s := &g.sleep
+	g.advanceClock()
 	s.idleSince, s.round = g.clock, nil
 	if s.asleep.Load() {
+		if g.steadiness.steady.Load() {
+			g.startClock()
+		}
 		s.asleep.Store(false)
 		g.host.sleepers.add(g)
 	}
@@ -107,9 +111,26 @@ func (g *Group) sleepIfIdle() {
 		s.round = nil
 	case s.round == nil || g.clock-s.roundAt > uint64(g.host.cfg.ElectionTicks):
 		s.round, s.roundAt = g.reads.newContext(), g.clock
-		g.raft.ReadIndex(s.round) // sends heartbeats at once, and a lone voter none
+		g.sendRound()
 		g.sleepIfRoundComplete()
 	}
+}
+
+// sendRound sends the last heartbeats before sleep. A steady leader makes them itself: a ReadIndex takes two calls of
+// Ready, and with many shards most entries are followed by a sleep.
+func (g *Group) sendRound() {
+	if !g.steadiness.steady.Load() {
+		g.raft.ReadIndex(g.sleep.round) // sends heartbeats at once, and a lone voter none
+		return
+	}
+	st := g.raft.BasicStatus()
+	m := raftpb.Message{Type: raftpb.MsgHeartbeat, From: st.ID, Term: st.Term, Context: g.sleep.round}
+	g.raft.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
+		if id != st.ID {
+			m.To, m.Commit = id, min(pr.Match, st.Commit)
+			g.send(&m, 0)
+		}
+	})
 }
 
 // mayRest reports whether no election depends on this replica's ticks. A replica that sleeps and may not rest any
@@ -269,10 +290,11 @@ func (s *sleepers) tick() {
 	for _, w := range s.h.workers {
 		backlog = max(backlog, w.backlog())
 	}
-	s.crowded.Store(len(awake) > s.h.cfg.CrowdedGroups)
+	crowded := len(awake) > s.h.cfg.CrowdedGroups
+	s.crowded.Store(crowded)
 	number := s.h.ticks.Load()
 	for _, g := range awake {
-		if g.wantsTick(number) {
+		if !crowded || g.wantsTick(number) {
 			g.pushTick()
 		}
 	}

@@ -15,25 +15,22 @@ import (
 // replica does less. A leader is steady while it has a lease, and a follower while its promise is in force: nobody is
 // to be elected, so nothing depends on a single tick.
 //
-//   - It gets one tick in each interval of heartbeats, which counts for all ticks of that interval.
-//   - A leader leaves out the heartbeat of an interval in which every member has acknowledged a new entry. Appends and
-//     their answers carry all that a heartbeat does. So the last commit reaches the followers up to one interval later.
+//   - It gets a tick only at a deadline, and counts the others by itself (steady_clock.go).
+//   - A leader leaves out heartbeats while its members acknowledge new entries. Appends and their answers carry all
+//     that a heartbeat does. The last commit of a burst leaves with the heartbeats before sleep, two intervals later.
 //   - A leader takes no turn for an acknowledgement that cannot commit an entry. That one waits in the mailbox.
-//   - A follower applies its committed entries with its tick, and not after applyDelay.
+//   - A follower applies its committed entries with its tick or a heartbeat, and not after applyDelay. It falls asleep
+//     with its leader.
 //
-// Invariant: a tick counts for several only if the replica is still steady when it takes the tick. So no election
-// begins early. None begins late, because whatever ends a promise or a term ends the steadiness. A leader that loses
-// its lease notices that with its next tick.
+// Invariant: raft gets none of the ticks that a steady follower has counted by itself. So no election begins early.
+// None begins late, because whatever ends a promise or a term ends the steadiness. A leader that loses its lease
+// notices that with its next tick.
 //
 // Safety does not depend on any of this: leases are measured by the node's clock, and not in ticks.
 type steadiness struct {
 	steady atomic.Bool // stored on the group's turn
 	held   uint64      // heldByAll at a steady leader's last tick
-}
-
-// wantsTick reports whether the group gets the host's tick with a number. Groups take theirs at different times.
-func (g *Group) wantsTick(number uint64) bool {
-	return !g.steadiness.steady.Load() || (number+uint64(g.shard))%uint64(g.host.cfg.HeartbeatTicks) == 0
+	steadyClock
 }
 
 // updateSteadiness is called before ticks are stepped. It reports whether the replica was steady, and still is.
@@ -46,6 +43,9 @@ func (g *Group) updateSteadiness() bool {
 		steady = steady && g.bound() && !g.hasWork()
 	}
 	if !g.steadiness.steady.Swap(steady) {
+		if steady {
+			g.startClock()
+		}
 		return false
 	}
 	g.stopWaiting()
@@ -90,23 +90,24 @@ func (g *Group) idleAcknowledgements() int {
 
 func isAcknowledgement(m *raftpb.Message) bool { return m.Type == raftpb.MsgAppResp && !m.Reject }
 
-// stepSteadyTick lets one interval of heartbeats pass.
+// stepSteadyTick does the work of all ticks since the last one.
 func (g *Group) stepSteadyTick() {
-	_, leads := g.raft.leads()
-	for range g.host.cfg.HeartbeatTicks {
-		g.clock++
-		if leads {
-			g.noteLags()
-		}
-	}
-	g.afterTicks()
-	if !leads {
+	s := &g.steadiness
+	passed := g.clock - s.tickedAt
+	s.tickedAt, s.mustApply = g.clock, true
+	if _, leads := g.raft.leads(); !leads {
+		g.afterTicks()
+		g.scheduleFollower()
 		return
 	}
+	g.noteLags(passed)
+	g.afterTicks()
 	g.terms.unsupported = 0
-	before := g.steadiness.held
-	g.steadiness.held = g.heldByAll()
-	if g.steadiness.held > before || g.sleep.roundAt == g.clock { // the last heartbeats before sleep have just left
+	before := s.held
+	s.held = g.heldByAll()
+	last, _ := g.log.LastIndex() // it never fails
+	replicating := g.clock < s.burstEnds && (s.held > before || s.held == last)
+	if replicating || g.sleep.roundAt == g.clock { // the last heartbeats before sleep have just left
 		return
 	}
 	for range g.host.cfg.HeartbeatTicks {

@@ -77,10 +77,10 @@ func (g *Group) abortLaggingTransfer() {
 // lagTicks is the time within which a follower acknowledges what is committed, unless it lags.
 const lagTicks = 5
 
-// noteLags is called with every tick of a leader. A transfer stops all writes until its target has acknowledged the last
+// noteLags is called after ticks of a leader. A transfer stops all writes until its target has acknowledged the last
 // entry. A follower with a slow disk takes seconds for that, however few entries it lacks.
-func (g *Group) noteLags() {
-	if g.clock%lagTicks != 0 {
+func (g *Group) noteLags(ticks uint64) {
+	if g.clock%lagTicks >= ticks {
 		return
 	}
 	g.raft.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {

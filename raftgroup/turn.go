@@ -36,6 +36,7 @@ func (g *Group) turn(r *round) {
 	if m.empty() {
 		g.mailbox.take()
 	}
+	g.advanceClock()
 	if m.wake {
 		g.unsteady()
 	}
@@ -55,6 +56,7 @@ func (g *Group) turn(r *round) {
 	g.repeatTakeOver()
 	g.sleep.mayShrink = len(m.messages) > 0
 	g.stepMessages(m)
+	g.noteHeartbeats(m.messages)
 	for _, q := range m.requests {
 		q.run()
 	}
@@ -133,7 +135,7 @@ func (g *Group) stepMessages(mail *mail) {
 }
 
 func (g *Group) stepTicks(ticks int) {
-	if ticks == 0 {
+	if !g.tickIsDue(ticks) {
 		return
 	}
 	g.host.stats.ticks.Add(1)
@@ -146,7 +148,7 @@ func (g *Group) stepTicks(ticks int) {
 		if _, leads := g.raft.leads(); leads {
 			g.standAt = 0 // it was elected before its turn
 			g.raft.Tick()
-			g.noteLags()
+			g.noteLags(1)
 			g.stepDownIfUnsupported()
 		} else {
 			g.tickFollower()
@@ -178,6 +180,7 @@ func (g *Group) finishTurn() {
 	g.publishLeadership()
 	g.reads.deliver()
 	g.finishTransfer()
+	g.finishSteadyTurn()
 	if g.sleep.asleep.Load() && (g.hasWork() || !g.mayRest()) {
 		g.wakeUp()
 	}

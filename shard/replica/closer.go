@@ -34,6 +34,7 @@ type Closer struct {
 	ticked   shard.Revision // the newest revision at the last Tick
 	ticks    int
 	record   closureRecord
+	busy     busyReplicas
 }
 
 // closing is a replica's way to a closure. It belongs to the closer's queue.
@@ -121,10 +122,14 @@ func (c *Closer) Tick() {
 	})
 }
 
-// closeNext closes some of the replicas that are behind the last tick. A shard with writes is not behind, and neither
-// is any in an idle cluster.
+// closeNext closes some of the replicas that are behind the last tick. None is in an idle cluster. One with recent
+// writes may wait for the next (closer_busy.go).
 func (c *Closer) closeNext(all []*Replica) {
 	newest := c.newest()
+	c.busy.tick(c.ticked, len(all)/tickShardsMax)
+	for _, r := range c.busy.takeOverdue() {
+		c.ask(r, newest)
+	}
 	first := sort.Search(len(all), func(i int) bool { return all[i].shardID > c.cursor })
 	for i := range min(len(all), tickShardsMax) {
 		r := all[(first+i)%len(all)]
@@ -134,7 +139,13 @@ func (c *Closer) closeNext(all []*Replica) {
 			continue
 		}
 		needsFirst := r.closureRevision(d.Epoch.Version) == 0 || (c.store.written.Load() && !r.wasClosed(d))
-		if needsFirst || r.closedUpTo(d) < c.ticked {
+		switch {
+		case needsFirst:
+			c.ask(r, newest)
+		case r.closedUpTo(d) >= c.ticked:
+		case newest > c.ticked && c.busy.mayWait(r, d): // when all writes end, reads should soon be local again
+			c.busy.add(r, c.ticked)
+		default:
 			c.ask(r, newest)
 		}
 	}

@@ -97,6 +97,12 @@ const (
 	SleepWithoutRound           Bug = "sleep without a round"
 	EndOfSupportUnnoticed       Bug = "end of support wakes nobody"
 	SleeperNeverAsks            Bug = "who sleeps never asks"
+	ClockAdvancedLate           Bug = "steady-clock: read before it is advanced"
+	ClockCountsStall            Bug = "steady-stall: the clock passes its deadline"
+	OwedAnswerIgnored           Bug = "steady-owed: no tick for a missing acknowledgement"
+	LastEntryWaits              Bug = "steady-last: a heartbeat applies nothing"
+	RoundCommitsUnheld          Bug = "steady-round: commits what a member lacks"
+	BusyReplicaForgotten        Bug = "closure-busy: waits for the next pass"
 	ClockStopsInPause           Bug = "clock stands still while paused"
 	EpochsNumberedAnew          Bug = "epochs numbered anew after a start"
 	EarlierIncarnationHeard     Bug = "earlier incarnation heard"
@@ -282,6 +288,7 @@ func Bugs() []Bug {
 		TailNotHidden, AheadOfUrgentEntry, AheadOfReader, AheadUnbounded,
 		SplitOverwritesVote, ChildBelowLastRevision, GCThresholdNotCopied, SplitIgnoresTombstone, ChildIDNotReserved, ChildSpanNotReserved,
 		SupportCountedFromAnswer, NoMarginForDrift, EndedEpochExtended, NoSilenceAfterStart, VoteInSpiteOfPromise, LeaseByOneHalf, LeaseAfterTransfer, NoTermAfterTransfer, NoRelease, FollowerSleepsUnsupported, SleepWithoutRound, EndOfSupportUnnoticed, SleeperNeverAsks,
+		ClockAdvancedLate, ClockCountsStall, OwedAnswerIgnored, LastEntryWaits, RoundCommitsUnheld, BusyReplicaForgotten,
 		ClockStopsInPause, EpochsNumberedAnew, EarlierIncarnationHeard, LearnerKeepsNoPromise, AnswerStampedLate, EarlierReleaseTaken, LaterEntryIgnored, ReadWithoutCommitIndex,
 		ReleasedOnce, LeadershipNotedByTick, StoppedLeaderKeepsPromises, NewEpochUnnoticed, ReturnOfSupportUnnoticed, LeaderNotForgotten, NobodyStands,
 		NobodyResigns, AllResign, UnsupportedLeaderStays, NobodySlow, AllSlow, LaggardTakesOver,
