@@ -17,8 +17,6 @@ import (
 )
 
 const (
-	backupPart = "backup"
-
 	backupClients = 64
 	// backupStartTime is about how long a backup takes to begin, and to copy the keys of the part.
 	backupStartTime = 5 * time.Second

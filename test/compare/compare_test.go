@@ -72,7 +72,7 @@ func TestLongPartsNeedSpace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := c.checkLongParts(); err == nil || !strings.Contains(err.Error(), "TMPDIR") {
+	if err := c.checkMachine(); err == nil || !strings.Contains(err.Error(), "TMPDIR") {
 		t.Error(err)
 	}
 }
@@ -105,14 +105,15 @@ func TestNumbers(t *testing.T) {
 
 func TestFlags(t *testing.T) {
 	c, err := readFlags(strings.Fields("-parts put,idle -clients 1,64 -rounds 2 -seconds 0.5 -idle-shards 7 -o json"))
-	if err != nil || len(c.workloads) != 1 || !c.idle || len(c.clients) != 2 || c.duration != 500*time.Millisecond || !c.json {
+	if err != nil || len(c.workloads) != 1 || len(c.parts) != 2 || len(c.clients) != 2 || c.duration != 500*time.Millisecond || !c.json {
 		t.Errorf("%+v, %v", c, err)
 	}
 	if got := c.expectedTime(); got.Round(time.Minute) != 5*time.Minute {
 		t.Errorf("expected time: %v", got)
 	}
 	for _, wrong := range []string{"-parts nothing", "-watch nothing", "-watch-events 0", "-clients 0", "-clients 1,,2", "-idle-shards x", "-rounds 0", "-seconds 0", "-shards 0", "-o yaml", "more",
-		"-stores tikv", "-guarded-keys 1", "-large-keys 1", "-survive-downtime -1s", "-delete-keys 1", "-delete-shards 1", "-delete-leased-keys 0", "-merge nothing", "-merge-duration 0s", "-merge-shards 1",
+		"-stores tikv", "-guarded-keys 1", "-large-keys 1", "-survive-downtime -1s", "-delete-keys 1", "-delete-shards 1", "-delete-leased-keys 0", "-merge-shards 1",
+		"-groups nothing", "-groups-shards 0", "-groups-rates -1", "-groups-puts 0", "-binary sh", "-binary etcd=sh", "-binary a=sh -binary a=sh", "-binary a=/nothing",
 		"-faults nothing", "-fault-duration 1s", "-faults-at-once 0",
 		"-sustained-nodes 0", "-sustained-pods -1", "-retention 1s", "-round-trip 0s", "-disk-delay 1h"} {
 		if c, err := readFlags(strings.Fields(wrong)); err == nil {

@@ -16,8 +16,6 @@ import (
 )
 
 const (
-	deletePart = "delete"
-
 	// otherClients is enough for every put that is due while a store stands still for two seconds, at the default rate.
 	otherClients = 2000
 	// otherPutsMargin is how long the puts run before a delete and after it. Those that have waited for it need the time to end.

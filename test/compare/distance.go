@@ -15,7 +15,6 @@ import (
 )
 
 const (
-	distancePart = "distance"
 	// distanceSettleTime lets a store notice the distance, and move its leaders.
 	distanceSettleTime = 30 * time.Second
 	distanceTurnTime   = 2 * time.Minute

@@ -16,16 +16,12 @@
 // etcd for etcd, with the same generator in package load. Only that module needs etcd's server. The last
 // Kiloraft also gets puts, gets and scans from the program for etcd: that is the column "etcd API".
 //
+// A part is a row of the table in parts.go.
+//
 // The part `guarded` makes Kubernetes' update, a transaction on mod_revision, with a watch of all keys on each node. All stores get
 // it through etcd's API.
 //
 // The part `json` sends gets and puts to the JSON gateways of etcd and of the last Kiloraft, with one connection for each client.
-//
-// The part `users` measures the first Kiloraft alone: the servers' CPU per get and put without and with authentication, and the p99 of
-// a user's calls without and with a flood of wrong passwords.
-//
-// The part `rates` measures the p99 of one tenant's puts while another keeps within its rate, asks for ten times as much, or asks in a
-// loop. It does so with and without the limit, through both APIs of a Kiloraft, and without one in etcd.
 //
 // The part `backup` gives each Kiloraft half the puts that it can serve, without and with a continuous backup. It notes the CPU per
 // put, and how far the backup is behind.
@@ -34,13 +30,10 @@
 // new nodes. It also notes the p99 of puts during a full copy, and the memory of each command.
 //
 // The parts `delete` and `merge` are not among the default ones either. The first deletes a million keys with one call while other keys are
-// written, and revokes a lease with 100,000 keys, in etcd and in Kiloraft. -merge selects the steps of the second:
+// written, and revokes a lease with 100,000 keys, in etcd and in Kiloraft. The second shows how 1,000 shards merge after a delete of all keys.
 //
-//	churn   the p99 at half load, without and with twenty splits and twenty merges in a minute
-//	shrink  how 1,000 shards whose borders are not kept merge after a delete of all keys, and the disk space
-//
-// The part `usage`, not a default one, fills one shard with values of skewed sizes. It times `kiloraft usage` and compares it with
-// --exact: at once, after overwrites and deletes, and right after a restart.
+// The part `groups`, not a default one, counts what a put costs with 1 to 10,000 busy shards, beside the last release, etcd and
+// any -binary. It also measures the lag of a watch, the pause after a node's death and the time to restart.
 //
 // The part `overload` asks each store for ten times what it can serve, and the part `idle` measures
 // clusters without any load, once each.

@@ -12,20 +12,13 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/kiloraft/kiloraft/test/internal/probe"
-	"github.com/kiloraft/kiloraft/test/releases/history"
 )
-
-const faultsPart = "faults"
-
-// lastRelease is the commit of the third store.
-var lastRelease = history.Releases[len(history.Releases)-1]
 
 // faultsConfig holds the flags of the part faults.
 type faultsConfig struct {
-	chosen      []fault
-	duration    time.Duration
-	atOnce      int
-	withRelease bool
+	chosen   []fault
+	duration time.Duration
+	atOnce   int
 }
 
 // slots returns how much of the machine a run takes. The whole has atOnce.
@@ -62,11 +55,11 @@ func (c *config) faultStores() (runs []faultRun, err error) {
 	for _, s := range c.pair() {
 		runs = append(runs, faultRun{config: c, store: s.name})
 	}
-	if !c.faults.withRelease {
+	if !c.withRelease(false) {
 		return runs, nil
 	}
 	released := *c
-	released.kiloraft, err = history.Binary(lastRelease)
+	released.kiloraft, err = buildLastRelease()
 	return append(runs, faultRun{config: &released, store: lastRelease}), err
 }
 

@@ -20,7 +20,7 @@ const guardedWarmup = 8 * time.Second
 
 // guardedConfig holds the flags of the part guarded.
 type guardedConfig struct {
-	clients []int // empty without the part
+	clients []int // also of the part json
 	keys    uint64
 }
 

@@ -19,7 +19,7 @@ func (c *config) measureJSON(ctx context.Context, r *report, s system, round int
 	return withCluster(ctx, s, func(cluster *cluster) error {
 		filled := false
 		for _, workload := range jsonWorkloads {
-			for _, clients := range c.jsonClients {
+			for _, clients := range c.guarded.clients {
 				t := c.task(cluster, workload, clients)
 				t.JSON, t.Fill, t.Warmup, t.Duration, t.Seed = true, !filled, c.warmup(), c.duration, uint64(2*round+1)
 				result, err := runLoad(ctx, c.self, t)

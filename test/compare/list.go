@@ -11,7 +11,6 @@ import (
 )
 
 const (
-	listPart = "list"
 	listKeys = 50_000
 )
 

@@ -6,24 +6,13 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
-	"github.com/kiloraft/kiloraft/test/compare/load"
 )
 
 const (
-	mergePart = "merge"
-
-	churnStep, shrinkStep = "churn", "shrink"
-
-	// churnShards is small, so that each split and merge meets much of the load.
-	churnShards  = 8
-	churnClients = 64
-	churnMerges  = 20
-
 	shrinkShardBytes = 256 << 10
 	shrinkValueBytes = 4 << 10
 	// shrunkShards is the number of shards to fall below, with the meta shard.
@@ -35,15 +24,6 @@ const (
 	shrinkPollPause = time.Second
 )
 
-// mergeConfig holds the flags of the part merge.
-type mergeConfig struct {
-	steps    []string
-	duration time.Duration // of all splits and merges of the step churn
-	shards   int           // of the step shrink
-}
-
-func unknownMergeStep(name string) bool { return name != churnStep && name != shrinkStep }
-
 // mergeTurn is a cluster of the part merge.
 type mergeTurn struct {
 	*config
@@ -54,87 +34,10 @@ type mergeTurn struct {
 func (t *mergeTurn) note(name string, value float64) { t.figures.note(kiloraftName, name, value) }
 
 func (c *config) measureMerges(ctx context.Context, r *report) error {
-	for _, step := range c.merges.steps {
-		s, measure := c.kiloraftSystem(churnShards), (*mergeTurn).churn
-		if step == shrinkStep {
-			s, measure = c.plainKiloraft(), (*mergeTurn).shrink
-		}
-		err := withCluster(ctx, s, func(cluster *cluster) error {
-			err := measure(&mergeTurn{config: c, figures: &r.Merge, cluster: cluster}, ctx)
-			return errors.Join(cluster.exitError(), err)
-		})
-		if err != nil {
-			return fmt.Errorf("%s: %w", step, err)
-		}
-	}
-	return nil
-}
-
-// churn offers half the peak of puts and gets: alone, while shards are split and merged, and alone again.
-func (t *mergeTurn) churn(ctx context.Context) error {
-	if err := t.keepShards(ctx, t.cluster); err != nil {
-		return err
-	}
-	task := t.task(t.cluster, bench.Mixed, churnClients)
-	task.Fill, task.Warmup, task.Duration = true, t.warmup(), t.duration
-	peak, err := t.runFor(ctx, task, t.duration)
-	if err != nil {
-		return err
-	}
-	task.Fill, task.Warmup, task.Rate = false, 0, peak.OpsPerSec/2
-	task.Clients *= 16 // so that an operation that is due finds a client
-	t.note("half load, operations/s", task.Rate)
-	before, err := t.runFor(ctx, task, t.merges.duration/4)
-	if err != nil {
-		return err
-	}
-	changed := make(chan error, 1)
-	go func() { changed <- t.splitAndMerge(ctx) }()
-	busy, err := t.runFor(ctx, task, t.merges.duration)
-	if err := errors.Join(<-changed, err); err != nil {
-		return err
-	}
-	after, err := t.runFor(ctx, task, t.merges.duration/4)
-	if err != nil {
-		return err
-	}
-	t.note("operations during the splits and merges, none failed", float64(busy.Ops))
-	t.note("p99 before, ms", before.P99Millis)
-	t.note("p99 meanwhile, ms", busy.P99Millis)
-	t.note("p99 afterwards, ms", after.P99Millis)
-	t.note("p99 meanwhile, to the mean of before and afterwards", 2*busy.P99Millis/(before.P99Millis+after.P99Millis))
-	return nil
-}
-
-// runFor runs a load. It fails if an operation does, or finds no value.
-func (t *mergeTurn) runFor(ctx context.Context, task load.Task, d time.Duration) (*load.Result, error) {
-	task.Duration = d
-	result, err := runLoad(ctx, t.self, task)
-	if err == nil && result.Errors > 0 {
-		err = fmt.Errorf("%d operations have failed: %s", result.Errors, strings.Join(result.FirstErrors, "; "))
-	}
-	return result, err
-}
-
-// splitAndMerge splits one shard after the other in the middle, and merges it again, at even intervals.
-func (t *mergeTurn) splitAndMerge(ctx context.Context) error {
-	interval, began := t.merges.duration/(2*churnMerges), time.Now()
-	var longest [2]time.Duration
-	for i := range 2 * churnMerges {
-		if !bench.Sleep(ctx, time.Until(began.Add(interval/2+time.Duration(i)*interval))) {
-			return ctx.Err()
-		}
-		middle := fmt.Sprintf(`\x%02x`, (i/2%churnShards*256+128)/churnShards)
-		asked := time.Now()
-		if err := t.command(ctx, t.cluster, "shard", []string{"split", "merge"}[i%2], "--at", middle); err != nil {
-			return err
-		}
-		longest[i%2] = max(longest[i%2], time.Since(asked))
-	}
-	t.note(fmt.Sprintf("%d splits and %d merges, s", churnMerges, churnMerges), time.Since(began).Seconds())
-	t.note("the longest `shard split`, ms", longest[0].Seconds()*1e3)
-	t.note("the longest `shard merge`, ms", longest[1].Seconds()*1e3)
-	return nil
+	return withCluster(ctx, c.plainKiloraft(), func(cluster *cluster) error {
+		err := (&mergeTurn{config: c, figures: &r.Merge, cluster: cluster}).shrink(ctx)
+		return errors.Join(cluster.exitError(), err)
+	})
 }
 
 // shrink fills many mergeable shards, deletes all keys, and waits for the merges and the disk space.
@@ -144,7 +47,7 @@ func (t *mergeTurn) shrink(ctx context.Context) error {
 		return err
 	}
 	defer store.close()
-	f := rangeFill{keys: t.merges.shards * shrinkShardBytes / shrinkValueBytes, stride: 1, valueBytes: shrinkValueBytes}
+	f := rangeFill{keys: t.mergeShards * shrinkShardBytes / shrinkValueBytes, stride: 1, valueBytes: shrinkValueBytes}
 	if err := t.grow(ctx, store, f); err != nil {
 		return err
 	}
@@ -181,7 +84,7 @@ func (t *mergeTurn) grow(ctx context.Context, store *etcdAPI, f rangeFill) error
 	if err := store.fill(ctx, f); err != nil {
 		return err
 	}
-	if err := t.splitRange(ctx, t.cluster, f.keys, t.merges.shards); err != nil {
+	if err := t.splitRange(ctx, t.cluster, f.keys, t.mergeShards); err != nil {
 		return err
 	}
 	if err := t.command(ctx, t.cluster, "shard", "unsplit", "--all", "--timeout", formTimeout.String()); err != nil {

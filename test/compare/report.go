@@ -28,8 +28,6 @@ type report struct {
 	Seconds  float64           `json:"seconds"` // of each figure
 	Figures  []*figure         `json:"figures"`
 	Watch    namedFigures      `json:"watch"`
-	Users    namedFigures      `json:"users"`
-	Rates    namedFigures      `json:"rates"`
 	Backup   namedFigures      `json:"backup"` // of the parts backup and restore
 	Overload []overloadFigures `json:"overload"`
 	Idle     []idleFigures     `json:"idle"`
@@ -38,13 +36,13 @@ type report struct {
 	Large          namedFigures     `json:"large"`
 	Survive        namedFigures     `json:"survive"`
 	Delete         namedFigures     `json:"delete"`
-	Usage          namedFigures     `json:"usage"`
 	Merge          namedFigures     `json:"merge"`
 	List           namedFigures     `json:"list"`
 	Distance       []distanceFigure `json:"distance"`
 	CutOff         namedFigures     `json:"cut_off"` // of the part distance
 	SlowDisk       namedFigures     `json:"slow_disk"`
 	Sustained      []sustainedRun   `json:"sustained"`
+	Groups         []groupsRun      `json:"groups"`
 	Faults         []faultFigures   `json:"faults"`
 	KubernetesRuns []kubernetesRun  `json:"kubernetes_runs"` // of the parts kubernetes, sustained and survive
 }
@@ -186,11 +184,12 @@ func (r *report) write(w io.Writer, asJSON bool) error {
 }
 
 // tables returns the tables that have more than their heading.
-func (r *report) tables() [][][]string {
-	all := [][][]string{r.loadTable(), r.guardedTable(), r.usersTable(), r.ratesTable(), r.backupTable(), r.Kubernetes.sideBySide("Kubernetes"), r.watchTable(), r.overloadTable(), r.idleTable(),
-		r.Large.sideBySide("large"), r.Survive.sideBySide("a node is killed"), r.Delete.sideBySide("delete"), r.usageTable(), r.mergeTable(),
-		r.faultsTable(), r.List.sideBySide("lists of " + words.Count(listKeys) + " keys"), r.distanceTable(),
-		r.CutOff.sideBySide("on a node that is cut off"), r.SlowDisk.sideBySide("slow disk"), r.sustainedTable()}
+func (r *report) tables() (all []table) {
+	for _, p := range parts {
+		if p.tables != nil {
+			all = append(all, p.tables(r)...)
+		}
+	}
 	return slices.DeleteFunc(all, func(rows [][]string) bool { return len(rows) == 1 })
 }
 

@@ -17,8 +17,6 @@ import (
 )
 
 const (
-	restorePart = "restore"
-
 	// copyStartTime is how long a full copy is given to reach its rate.
 	copyStartTime = time.Second
 	mebibyte      = 1 << 20
@@ -31,7 +29,7 @@ func (c *config) measureRestore(ctx context.Context, r *report) error {
 		return err
 	}
 	defer os.RemoveAll(repository)
-	mebibytes := float64(c.restore.bytes()) / mebibyte
+	mebibytes := float64(c.large.bytes()) / mebibyte
 	var fillSeconds float64
 	err = withCluster(ctx, c.plainKiloraft(), func(cluster *cluster) error {
 		t := &backupTurn{config: c, cluster: cluster, figures: &r.Backup}
@@ -64,7 +62,7 @@ func (c *config) measureRestore(ctx context.Context, r *report) error {
 // fillThroughEtcdAPI writes random values in a random order of the keys, 512 puts at a time. It returns the seconds.
 func (t *backupTurn) fillThroughEtcdAPI(ctx context.Context) (seconds float64, err error) {
 	task := t.task(t.cluster, bench.Get, 1)
-	task.Fill, task.Keys, task.ValueBytes, task.Settle, task.Duration = true, t.restore.keys, t.restore.valueBytes, 0, time.Millisecond
+	task.Fill, task.Keys, task.ValueBytes, task.Settle, task.Duration = true, t.large.keys, t.large.valueBytes, 0, time.Millisecond
 	task.FillByPuts = true
 	logf("%-10s  filling %s keys of %s B", kiloraftName, words.Count(task.Keys), words.Count(uint64(task.ValueBytes)))
 	result, err := runLoad(ctx, t.etcd, task)
@@ -92,7 +90,7 @@ func (t *backupTurn) measureCopy(ctx context.Context, repository string, mebibyt
 // measurePutsDuringCopy compares the p99 of puts at half load without a backup, and while a new one makes its first copy.
 func (t *backupTurn) measurePutsDuringCopy(ctx context.Context) error {
 	t.puts = t.task(t.cluster, bench.Put, backupClients)
-	t.puts.Keys = t.restore.keys
+	t.puts.Keys = t.large.keys
 	if err := t.findHalfLoad(ctx); err != nil {
 		return err
 	}
@@ -147,8 +145,8 @@ func (t *backupTurn) checkCount(ctx context.Context) error {
 	}
 	defer c.Close()
 	count, err := c.Count(ctx, nil, nil, 0)
-	if err == nil && uint64(count) != t.restore.keys {
-		err = fmt.Errorf("%d keys were restored, and %d were written", count, t.restore.keys)
+	if err == nil && uint64(count) != t.large.keys {
+		err = fmt.Errorf("%d keys were restored, and %d were written", count, t.large.keys)
 	}
 	return err
 }

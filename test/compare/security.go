@@ -16,6 +16,10 @@ import (
 // adminClient is the name in the certificate of all clients.
 const adminClient = "compare"
 
+const usersName, usersPassword, rootPassword = "app", "password", "root's password"
+
+func errorOf[T any](_ T, err error) error { return err }
+
 // makeCerts makes the nodes that start later use mutual TLS. Both stores take the same files.
 func (c *cluster) makeCerts() error {
 	c.certs = filepath.Join(c.Dir, "certs")

@@ -16,7 +16,6 @@ import (
 )
 
 const (
-	slowDiskPart = "slow-disk"
 	// The values are five times the memory, so most gets read the disk.
 	slowDiskMemory, slowDiskKeys, slowDiskValueBytes = "64MiB", 80_000, 4 << 10
 	slowDiskClients                                  = 64
@@ -32,7 +31,7 @@ func delaying(calls string, by time.Duration) []string {
 
 func checkStrace() error {
 	if _, err := exec.LookPath("strace"); err != nil {
-		return fmt.Errorf("the part %s needs strace; install it: %w", slowDiskPart, err)
+		return fmt.Errorf("the part slow-disk needs strace; install it: %w", err)
 	}
 	return nil
 }

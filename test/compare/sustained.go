@@ -3,8 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -14,7 +12,6 @@ import (
 )
 
 const (
-	sustainedPart = "sustained"
 	// defaultRetention is that of Kiloraft's kv.retention, and twice the interval at which kube-apiserver compacts.
 	defaultRetention = 10 * time.Minute
 	// A run lasts twice the retention, so by default a period is a minute.
@@ -26,35 +23,15 @@ const (
 
 // sustainedConfig holds the flags of the part sustained.
 type sustainedConfig struct {
-	nodes       []int // falling
+	nodes       []int
 	podsPerNode int
 	retention   time.Duration
-}
-
-func (s *sustainedConfig) addFlags(f *flag.FlagSet) {
-	s.nodes = []int{40_000, 20_000, 10_000, 5000}
-	f.Func("sustained-nodes", "the part sustained tries these `NUMBERS` of nodes, until one holds "+
-		"(default 40000,20000,10000,5000)", func(text string) (err error) {
-		s.nodes, err = splitNumbers(text, 1_000_000)
-		slices.Sort(s.nodes)
-		slices.Reverse(s.nodes)
-		return err
-	})
-	f.IntVar(&s.podsPerNode, "sustained-pods", 5, "with `N` standing pods for each node")
-	f.DurationVar(&s.retention, "retention", defaultRetention, "for twice this `DURATION`, which is kv.retention")
-}
-
-func (s sustainedConfig) check() error {
-	if s.retention < 10*time.Second || s.retention > 12*time.Hour {
-		return fmt.Errorf("-retention: it is %v and must be between 10s and 12h", s.retention)
-	}
-	return checkBounds("-sustained-pods", s.podsPerNode, 0, 1000)
 }
 
 // dataBytes returns about how much a node stores: the standing pods, and the versions of one retention.
 func (s sustainedConfig) dataBytes() uint64 {
 	const bytesPerNodeAndSecond = 200
-	return uint64(s.nodes[0]) * uint64(s.podsPerNode*standingPodBytes+int(s.retention.Seconds())*bytesPerNodeAndSecond)
+	return uint64(slices.Max(s.nodes)) * uint64(s.podsPerNode*standingPodBytes+int(s.retention.Seconds())*bytesPerNodeAndSecond)
 }
 
 // sustainedRun is the load of some nodes of Kubernetes on a new cluster.
@@ -69,7 +46,7 @@ type sustainedRun struct {
 
 // measureSustained runs the loads from the largest down, until one holds.
 func (c *config) measureSustained(ctx context.Context, r *report, s system) error {
-	for _, nodes := range c.sustained.nodes {
+	for _, nodes := range slices.Backward(slices.Sorted(slices.Values(c.sustained.nodes))) {
 		err := withCluster(ctx, s, func(cluster *cluster) error { return c.sustain(ctx, r, s, cluster, nodes) })
 		if err != nil || r.Sustained[len(r.Sustained)-1].Held {
 			return err

@@ -50,8 +50,11 @@ func inRounds(measure func(*watchTurn, context.Context) error) func(*watchTurn, 
 	}
 }
 
-func unknownWatchStep(name string) bool {
-	return !slices.ContainsFunc(watchSteps, func(s watchStep) bool { return s.name == name })
+func watchStepNames() (names []string) {
+	for _, s := range watchSteps {
+		names = append(names, s.name)
+	}
+	return names
 }
 
 // watchTurn measures the watches of one system.

@@ -44,6 +44,12 @@ type Task struct {
 	// Rate is the number of operations per second that are due. Those for which no client is free in time
 	// never begin. 0: each client begins one when its last one is answered.
 	Rate float64 `json:"rate"`
+	// PacedWarmup gives the warmup that rate, too.
+	PacedWarmup bool `json:"paced_warmup"`
+	// Puts ends the workload put before Duration, when so many were answered. 0: no such end.
+	Puts int64 `json:"puts"`
+	// Metrics are the URLs of the servers' metrics, for Result.Counters.
+	Metrics []string `json:"metrics"`
 	// JSON sends the load to etcd's JSON gateway, whatever the store is.
 	JSON bool `json:"json"`
 	// For the workload watch; see bench.Config.
@@ -64,6 +70,9 @@ type Result struct {
 	ServerMicros float64 `json:"server_cpu_us_per_op"`
 	ClientMicros float64 `json:"client_cpu_us_per_op"`
 	BytesWritten float64 `json:"bytes_written_per_op"`
+
+	// Counters has how much each counter without labels has grown, on all servers together.
+	Counters map[string]float64 `json:"counters,omitempty"`
 
 	Watch     *bench.WatchFigures `json:"watch,omitempty"`
 	FillRates []float64           `json:"fill_rates,omitempty"` // keys per second, of each tenth of Task.Fill
@@ -125,6 +134,9 @@ func (t *Task) measure(ctx context.Context, store Client) (*Result, error) {
 		}
 		time.Sleep(t.Settle)
 	}
+	if t.PacedWarmup {
+		c.Rate = t.Rate
+	}
 	if t.Warmup > 0 {
 		if _, err := bench.Run(ctx, store, c); err != nil {
 			return nil, err
@@ -132,11 +144,15 @@ func (t *Task) measure(ctx context.Context, store Client) (*Result, error) {
 	}
 	c.Duration, c.Rate = t.Duration, t.Rate
 	c.Seed++ // other keys than those of the warmup
+	counters, err := readCounters(ctx, t.Metrics)
+	if err != nil {
+		return nil, err
+	}
 	before, err := t.readCosts()
 	if err != nil {
 		return nil, err
 	}
-	report, err := bench.Run(ctx, store, c)
+	report, err := t.runMeasured(ctx, store, c)
 	if err != nil {
 		return nil, err
 	}
@@ -146,7 +162,11 @@ func (t *Task) measure(ctx context.Context, store Client) (*Result, error) {
 	}
 	result := newResult(report, before, after)
 	result.FillRates = fillRates
-	return result, nil
+	result.Counters, err = readCounters(ctx, t.Metrics)
+	for name := range result.Counters {
+		result.Counters[name] -= counters[name]
+	}
+	return result, err
 }
 
 // Costs are what was used until some moment.

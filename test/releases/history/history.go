@@ -52,6 +52,48 @@ func Binary(commit string) (string, error) {
 	})
 }
 
+// Insertion adds a text to a file of a commit, before the only occurrence of another.
+type Insertion struct{ File, Before, Text string }
+
+// OptimizedBinary returns the path of a commit's kiloraft, built as its `make release` does, with some insertions.
+func OptimizedBinary(commit string, insertions []Insertion) (string, error) {
+	c, err := cacheOf(commit)
+	if err != nil {
+		return "", err
+	}
+	source, err := c.source()
+	if err != nil {
+		return "", err
+	}
+	hash := sha256.Sum256(fmt.Append(nil, insertions))
+	return c.entry(fmt.Sprintf("kiloraft-optimized-%x", hash[:8]), func(path string) error {
+		changed := path + ".source"
+		if err := os.CopyFS(changed, os.DirFS(source)); err != nil {
+			return err
+		}
+		for _, insertion := range insertions {
+			if err := insertion.apply(changed); err != nil {
+				return err
+			}
+		}
+		_, err := run(changed, "env", "CGO_ENABLED=0", "go", "build", "-trimpath", "-buildvcs=false", "-o", path,
+			"-pgo=cmd/kiloraft/release.pprof", "-ldflags=-s -w -X main.commit="+c.commit[:7], "./cmd/kiloraft")
+		return err
+	})
+}
+
+func (i Insertion) apply(source string) error {
+	path := filepath.Join(source, i.File)
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	if n := strings.Count(string(text), i.Before); n != 1 {
+		return fmt.Errorf("%s has %q %d times, and must have it once", i.File, i.Before, n)
+	}
+	return os.WriteFile(path, []byte(strings.Replace(string(text), i.Before, i.Text+i.Before, 1)), 0o644)
+}
+
 // Program builds the Go files in dir, a main package, as a part of a commit's module, and returns the
 // path of the program. The files may import that commit's packages, also internal ones, and its
 // dependencies. dir is usually below testdata, because the files need not compile with today's packages.
