@@ -43,10 +43,14 @@ type syncState struct {
 // acknowledgements wait for the sync, also a leader's own.
 //
 // So a follower needs no further turn for an entry, and a leader with a slow disk does not delay
-// what its followers have committed. A snapshot is different: raft is told when it is installed.
+// what its followers have committed.
+//
+// A small snapshot is in the WAL, too, and raft must be told of it at once. Otherwise raft would take the snapshot for
+// the end of the log as soon as later entries are written, and vote for a candidate that lacks these. The response for
+// a large snapshot is in the mailbox before any later entry is written, and the next turn steps it first.
 func (g *Group) stepWritten(m *raftpb.Message) {
 	last := len(m.Responses) - 1
-	if last < 0 || m.Responses[last].Type != raftpb.MsgStorageAppendResp || m.Snapshot != nil {
+	if last < 0 || m.Responses[last].Type != raftpb.MsgStorageAppendResp || g.incomingSnapshot.parked() {
 		return
 	}
 	_ = g.raft.Step(m.Responses[last])

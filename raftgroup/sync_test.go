@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -145,4 +146,39 @@ func TestUnsyncedTermIsCovered(t *testing.T) {
 	}
 	deliver(raftpb.Message{Type: raftpb.MsgApp, Term: 8, Index: 10, LogTerm: 1, Commit: 10})
 	c.until("it acknowledges", func() bool { return acks > 0 })
+}
+
+// An entry arrives between the installation of a small snapshot and its sync. The replica acknowledges it, so it must
+// refuse a candidate that lacks it.
+func TestEntryAfterUnsyncedSnapshotCountsInVotes(t *testing.T) {
+	c := newCluster(t, 66, 3)
+	l, f, candidate := c.startShard()
+	c.filter = func(from, to shard.NodeID, e *envelope) bool {
+		return !e.isRaft() || e.msg.Type == raftpb.MsgSnap || (from != f.id && to != f.id)
+	}
+	c.put(5, "k=w")
+	f.env.stuck = "storage sync"
+	view, at := l.engine.NewSnapshot(), l.machine(5).Applied()
+	m := l.snapshotMessage(view, 5, shard.ReplicaID(f.id), at.Term)
+	if err := (&loopTransport{n: l, incarnation: l.incarnation}).stream(f.id, outgoing(&m, false, view)); err != nil {
+		t.Fatal(err)
+	}
+	c.until("the snapshot is installed", func() bool { return f.machine(5).installs == 1 })
+	g := f.group(5)
+	g.pushMessage(incomingMessage{node: l.id, msg: raftpb.Message{Type: raftpb.MsgApp, From: uint64(l.id), To: uint64(f.id),
+		Term: at.Term, Index: at.Index, LogTerm: at.Term, Entries: []raftpb.Entry{{Index: at.Index + 1, Term: at.Term}}}})
+	c.until("the entry is appended", func() bool { return g.LastAppended() > at.Index })
+	g.pushMessage(incomingMessage{node: candidate.id, msg: raftpb.Message{Type: raftpb.MsgVote, From: uint64(candidate.id),
+		To: uint64(f.id), Term: at.Term + 1, Index: at.Index, LogTerm: at.Term, Context: []byte(transferContext)}})
+	c.until("the request is stepped", func() bool { return g.Term() > at.Term })
+	if vote := g.raft.BasicStatus().Vote; vote != 0 {
+		t.Fatalf("the replica votes for %d", vote)
+	}
+	f.env.stuck, c.filter = "", nil
+	for _, held := range f.env.held {
+		held.q.Submit(held.step)
+	}
+	c.until("a later term has a leader", func() bool { return c.leader(5) != nil && c.leader(5).group(5).Term() > at.Term })
+	c.put(5, "k=x")
+	c.mustAgree(5)
 }
