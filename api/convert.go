@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -37,6 +38,7 @@ func FromDescriptor(d *shard.Descriptor) *kiloraftpb.Descriptor {
 		m.Merge = &kiloraftpb.Merge{Phase: uint32(merge.Phase), Left: uint64(merge.ID.Left), LeftConfVersion: merge.ID.ConfVersion,
 			Right: uint64(merge.Right), RightEpoch: FromEpoch(merge.RightEpoch)}
 	}
+	m.Replicas = slices.Grow(m.Replicas, len(d.Replicas))
 	for _, r := range d.Replicas {
 		m.Replicas = append(m.Replicas, FromReplica(r))
 	}
@@ -63,6 +65,7 @@ func ToDescriptor(m *kiloraftpb.Descriptor) (shard.Descriptor, error) {
 		d.Merge = shard.Merge{Phase: shard.MergePhase(merge.Phase), ID: shard.MergeID{Left: shard.ID(merge.Left), ConfVersion: merge.LeftConfVersion},
 			Right: shard.ID(merge.Right), RightEpoch: ToEpoch(merge.RightEpoch)}
 	}
+	d.Replicas = make([]shard.Replica, 0, len(m.GetReplicas()))
 	for _, r := range m.GetReplicas() {
 		if r.GetRole() > uint32(shard.Outgoing) {
 			return shard.Descriptor{}, fmt.Errorf("%w: replica %d with role %d", shard.ErrMalformed, r.GetId(), r.GetRole())
@@ -81,7 +84,7 @@ func ToDescriptor(m *kiloraftpb.Descriptor) (shard.Descriptor, error) {
 		}
 	}
 	// The decoder of package shard checks the rest.
-	return shard.DecodeReplicatedDescriptor(shard.AppendReplicatedDescriptor(nil, &d))
+	return shard.DecodeReplicatedDescriptor(shard.AppendReplicatedDescriptor(make([]byte, 0, 128), &d))
 }
 
 // ToClusterID returns the cluster ID in b, or an error that wraps shard.ErrMalformed.

@@ -3,6 +3,7 @@ package shard
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
 )
@@ -227,6 +228,7 @@ func (r *reader) descriptorFields() Descriptor {
 		r.Fail("a descriptor with %d replicas", n)
 		return d
 	}
+	d.Replicas = slices.Grow(d.Replicas, int(n))
 	var last ReplicaID
 	for range n {
 		m := Replica{ID: ReplicaID(r.Uvarint()), Node: NodeID(r.Uvarint()), Role: Role(r.Byte())}

@@ -2,6 +2,7 @@ package node
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"github.com/kiloraft/kiloraft/api"
@@ -109,6 +110,7 @@ func toReport(r *pb.NodeReportResponse) driver.Report {
 		rep := driver.ReplicaReport{Descriptor: d, Term: info.Term, Leading: info.Leading, Commit: info.Commit, Bytes: info.Bytes, Restoring: info.Restoring,
 			Load: placement.Load{Reads: info.ReadsPerSecond, Writes: info.WritesPerSecond}, SplitKey: info.SplitKey, SplitReason: info.SplitReason, WorkerBusy: info.WorkerBusy}
 		rep.BytesWritten = info.BytesWrittenPerSecond
+		rep.Progress = slices.Grow(rep.Progress, len(info.Progress))
 		for _, p := range info.Progress {
 			rep.Progress = append(rep.Progress, placement.Progress{Replica: shard.ReplicaID(p.Replica), Match: p.Match, Active: p.Active, Snapshot: p.Snapshot,
 				Quarantined: p.Quarantine != 0, Outvoted: quarantine.Level(p.Quarantine) == quarantine.Outvoted})

@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -250,6 +251,7 @@ func describeReplica(r *replica.Replica, s *raftgroup.Status) *pb.ReplicaInfo {
 	if c := r.LastCheck(); c.State != replica.CheckNone {
 		info.Check = describeCheck(&c, r.Differs())
 	}
+	info.Progress = slices.Grow(info.Progress, len(s.Progress))
 	for _, p := range s.Progress {
 		info.Progress = append(info.Progress, &pb.MemberProgress{Replica: uint64(p.Replica), Match: p.Match, Active: p.Active, Snapshot: p.Snapshot,
 			SnapshotBytes: p.SnapshotBytes})
