@@ -255,20 +255,52 @@ func appendNumbers(b []byte, flag byte, values ...uint64) []byte {
 // nextMessage decodes the first message of a frame, and returns the rest of the frame. Only a
 // datagram shares memory with the frame. Errors wrap shard.ErrMalformed.
 func nextMessage(frame []byte) (e envelope, rest []byte, err error) {
+	var r messageReader
+	rest, err = r.next(frame, &e)
+	return e, rest, err
+}
+
+// next is nextMessage for an envelope that is zero.
+func (r *messageReader) next(frame []byte, e *envelope) (rest []byte, err error) {
 	f := codec.NewReader(frame)
-	r := messageReader{codec.NewReader(f.Bytes())}
+	r.Reader = codec.NewReader(f.Bytes())
 	if rest, err = f.Rest(), f.Err(); err == nil {
-		r.envelope(&e)
+		r.restBytes = len(rest)
+		r.envelope(e)
 		err = r.Done()
 	}
 	if err != nil {
-		return e, rest, fmt.Errorf("raft message: %w", err)
+		return rest, fmt.Errorf("raft message: %w", err)
 	}
-	return e, rest, nil
+	return rest, nil
 }
 
-// messageReader reads the fields of one message.
-type messageReader struct{ codec.Reader }
+// messageReader reads the messages of one frame.
+type messageReader struct {
+	codec.Reader                // of the current message
+	restBytes    int            // of the frame, after that message
+	unused       []raftpb.Entry // see newEntries
+}
+
+// With many groups most appends have one small entry. Those of a frame share an array. So a message that waits in a
+// mailbox may keep the data of others in memory, but at most 32 KiB.
+const (
+	sharedEntriesMax    = 16
+	sharedEntryBytesMax = 2 << 10
+)
+
+// newEntries returns an empty slice for the n entries that follow.
+func (r *messageReader) newEntries(n uint64) []raftpb.Entry {
+	if n > 1 || r.Len() > sharedEntryBytesMax {
+		return make([]raftpb.Entry, 0, min(n, 1024))
+	}
+	if len(r.unused) == 0 {
+		r.unused = make([]raftpb.Entry, min(1+r.restBytes/r.Len(), sharedEntriesMax))
+	}
+	entries := r.unused[:0:1]
+	r.unused = r.unused[1:]
+	return entries
+}
 
 // position reads an index or a term.
 func (r *messageReader) position() uint64 {
@@ -388,7 +420,7 @@ func (r *messageReader) entries(m *raftpb.Message) int64 {
 		r.Fail("%d entries in %d bytes", n, r.Len())
 		return 0
 	}
-	entries := make([]raftpb.Entry, 0, min(n, 1024))
+	entries := r.newEntries(n)
 	total, term := 0, m.LogTerm
 	for i := range n {
 		e := raftpb.Entry{Type: raftpb.EntryType(r.Byte()), Term: r.position(), Index: m.Index + 1 + i}

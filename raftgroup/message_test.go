@@ -253,3 +253,28 @@ func TestOperationsArePackedAndUnpacked(t *testing.T) {
 		t.Error("more operations than were packed")
 	}
 }
+
+// Small appends of a frame share an array of entries. raft may append to the slice of each.
+func TestAppendsOfAFrameShareAnArray(t *testing.T) {
+	var frame []byte
+	decoded := make([]envelope, 2*sharedEntriesMax)
+	for i := range uint64(len(decoded)) {
+		m := raftpb.Message{Type: raftpb.MsgApp, From: 1, To: 2, Term: 3, Index: i, Entries: []raftpb.Entry{{Term: 3, Data: []byte{byte(i)}}}}
+		frame = appendMessage(frame, 5, nil, &m, 0, messageBytes(5, nil, &m, 0))
+	}
+	var r messageReader
+	for i := range decoded {
+		var err error
+		if frame, err = r.next(frame, &decoded[i]); err != nil {
+			t.Fatal(err)
+		}
+		if want := sharedEntriesMax - 1 - i%sharedEntriesMax; len(r.unused) != want {
+			t.Errorf("message %d leaves %d entries unused, want %d", i, len(r.unused), want)
+		}
+	}
+	for i := range decoded {
+		if e := decoded[i].msg.Entries; cap(e) != 1 || e[0].Index != uint64(i+1) || e[0].Data[0] != byte(i) {
+			t.Errorf("message %d has the entries %v, and room for %d", i, e, cap(e))
+		}
+	}
+}

@@ -62,9 +62,13 @@ type proposals struct {
 	g       *Group
 	waiting []*Proposal
 	pending []pendingEntry
+	unused  []*Proposal // empty; the memory of an applied entry's proposals, for the next entry
 	// lastChange is the position of the last membership change that this replica has proposed.
 	lastChange Position
 }
+
+// unusedProposalsMax bounds the capacity of proposals.unused, which a group keeps while it sleeps.
+const unusedProposalsMax = 4
 
 // pendingEntry is an entry of this replica that is not applied yet. It holds either operations
 // or one membership change.
@@ -151,7 +155,8 @@ func (q *proposals) propose(r *round) {
 			data = appendOperation(data, p)
 		}
 		entries = append(entries, raftpb.Entry{Data: data})
-		q.pending = append(q.pending, pendingEntry{proposedAt: g.clock, proposals: append([]*Proposal(nil), q.waiting[start:start+n]...)})
+		q.pending = append(q.pending, pendingEntry{proposedAt: g.clock, proposals: append(q.unused, q.waiting[start:start+n]...)})
+		q.unused = nil
 		start += n
 	}
 	g.host.stats.entries.Add(uint64(len(entries)))
@@ -237,6 +242,9 @@ func (q *proposals) resolve() {
 		e := q.pending[i]
 		switch {
 		case e.position.Index <= applied.Index && e.applied:
+			if cap(e.proposals) <= unusedProposalsMax {
+				q.unused = recycled(e.proposals)
+			}
 		case e.position.Index <= applied.Index || e.position.Term < applied.Term:
 			q.abandon(&e, shard.ErrDropped)
 		default:

@@ -14,8 +14,10 @@ import (
 // shard.ErrMalformed, the messages before the malformed one were accepted.
 func (h *Host) Receive(node shard.NodeID, frame []byte) error {
 	epoch := h.support.epochOf(node)
+	var messages messageReader
 	for len(frame) > 0 {
-		e, rest, err := nextMessage(frame)
+		var e envelope
+		rest, err := messages.next(frame, &e)
 		if err != nil {
 			return err
 		}

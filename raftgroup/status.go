@@ -99,12 +99,21 @@ func (g *Group) publishStatus() {
 		s.LogBytes = g.log.Bytes()
 		if _, leads := g.raft.leads(); leads {
 			s.Progress = g.progress()
-			s.promises = g.appendPromises(nil)
+			s.promises = g.promisesToPublish(old.promises)
 		}
 	}
 	if !sameStatus(old, &s) {
-		g.status.current.Store(&s)
+		g.status.current.Store(new(s))
 	}
+}
+
+// promisesToPublish returns the promises to this leader, or nil. Nearly always they are the published ones.
+func (g *Group) promisesToPublish(published []memberPromise) []memberPromise {
+	g.scratch = g.appendPromises(g.scratch[:0])
+	if slices.Equal(g.scratch, published) {
+		return published
+	}
+	return append([]memberPromise(nil), g.scratch...)
 }
 
 func (g *Group) progress() []Progress {

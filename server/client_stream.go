@@ -178,7 +178,8 @@ func serveOperations(s frameStream, info *nodeInfo, stop *stopSignals) error {
 		out.update(newest)
 	})
 	go func() { ended <- out.sendTo(s) }()
-	go func() { ended <- receiveRequests(s, func(q shard.Request) { exec.Execute(q, out.add) }) }()
+	reply := out.add // bound once, and not for each request
+	go func() { ended <- receiveRequests(s, func(q shard.Request) { exec.Execute(q, reply) }) }()
 	for leave := stop.leave; ; leave = nil {
 		select {
 		case err := <-ended:

@@ -101,8 +101,7 @@ func (c *peerConn) keepAlive(now time.Time) {
 // Receive returns the next frame, which is valid until the next call.
 func (c *peerConn) Receive(bytesMax int) ([]byte, error) {
 	frame, err := c.frames.Next(bytesMax)
-	var late net.Error
-	if errors.As(err, &late) && late.Timeout() {
+	if late, ok := errors.AsType[net.Error](err); ok && late.Timeout() {
 		err = fmt.Errorf("%w: %w", errSilent, err)
 	}
 	return frame, err

@@ -95,7 +95,7 @@ func (r *Replica) publishParts(parts []*shard.Part) {
 	if len(parts) == 0 {
 		r.parts.Store(nil)
 	} else {
-		r.parts.Store(&parts)
+		r.parts.Store(new(parts)) // &parts would allocate in every call
 	}
 	r.blocked.release()
 }
