@@ -70,7 +70,7 @@ sim-availability: ## check the service while each lasting fault lasts, with SEED
 		-sim.lasting-seeds=$(if $(filter file,$(origin SEEDS)),48,$(SEEDS)) $(if $(LASTS),-sim.lasts=$(LASTS)) $(if $(TRACE),-sim.trace=$(abspath $(TRACE)))
 
 PLANTED := -tags planted -overlay bin/planted/overlay.json
-PLANTED_PACKAGES ?= ./shard ./shard/machine ./shard/replica ./shard/feed ./shard/lessor ./router ./placement/driver ./raftgroup ./server ./server/etcdapi ./server/internal/httpport ./server/internal/console ./server/internal/authn ./cmd/kiloraft/internal/dropin ./internal/backup ./internal/bulkload ./internal/backup/restore ./internal/backup/repository
+PLANTED_PACKAGES ?= ./storage ./shard ./shard/machine ./shard/replica ./shard/feed ./shard/lessor ./router ./placement/driver ./raftgroup ./server ./server/etcdapi ./server/internal/httpport ./server/internal/console ./server/internal/authn ./cmd/kiloraft/internal/dropin ./internal/backup ./internal/bulkload ./internal/backup/restore ./internal/backup/repository
 
 sim-planted: ## plant known bugs, one at a time, and show which seed and which check catch them (BUG=part of a name; REMEMBER=1 saves the seeds)
 	$(GO) run ./internal/testkit/planted/overlay bin/planted

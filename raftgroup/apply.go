@@ -89,6 +89,7 @@ func (g *Group) apply(r *round, b *storage.Batch, w *applyWork) error {
 	}
 	if g.applied != before {
 		w.advanced = true
+		g.worker.journal.BeginState(b, g.log, g.neededAfter)
 		g.machine.EndApply(b, g.applied)
 		if err == nil {
 			err = g.truncate(b, before.Index)

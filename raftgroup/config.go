@@ -80,6 +80,8 @@ type Config struct {
 	ProposalBytesMax int64 // of the node; past it shard.ErrBusy; default 64 MiB
 	IncomingBytesMax int64 // of the node; past it messages are dropped; default 64 MiB
 	ApplyBytesMax    int64 // of one apply batch; default 16 MiB
+
+	journalBytes int64 // for tests; default storage.JournalBytes
 }
 
 // Tuning only: no value can corrupt data.

@@ -33,6 +33,10 @@ type crashRun struct {
 	shards   []shard.ID // those that are checked
 	first    int        // replicas that the test's bootstrap creates
 
+	crowded      bool
+	journalBytes map[*Host]int64 // when last seen
+	retirements  int
+
 	mu       sync.Mutex // guards what follows
 	pending  []*crashPoint
 	wal      int
@@ -59,17 +63,22 @@ var crashShards = []shard.ID{crashLarge, crashLone, crashSmall}
 
 func newCrashRun(t testing.TB, seed uint64, sampling crashSampling, shards []shard.ID, first int) *crashRun {
 	r := &crashRun{c: newCluster(t, seed, 4), shards: shards, first: first, disks: newDisks(), facts: newFacts(), seed: seed,
-		sampling: sampling, kinds: map[string]int{}, reached: map[shard.NodeID]map[shard.ID]recovered{}}
+		sampling: sampling, kinds: map[string]int{}, journalBytes: map[*Host]int64{}, reached: map[shard.NodeID]map[shard.ID]recovered{}}
+	// Of the two runs of a seed, one is crowded.
+	r.crowded = (seed%2 == 0) == slices.Equal(shards, splitShards) || os.Getenv("KILORAFT_CROWDED") == "1"
 	r.disks.watch = r.copyDisks
 	r.c.asynchronous = true
-	r.c.env.Idle = r.waitForSyncs
+	r.c.env.Idle = func() {
+		r.countRetirements()
+		r.waitForSyncs()
+	}
 	for _, n := range r.c.nodes {
 		n.wrap = func(vfs.FS) vfs.FS { return r.disks.attach(n.id, n.fs) }
 	}
 	r.c.config = func(cfg *Config) {
 		cfg.LogBytesMax = 8 << 10
-		if seed%2 == 0 || os.Getenv("KILORAFT_CROWDED") == "1" {
-			cfg.CrowdedGroups = -1
+		if r.crowded {
+			cfg.CrowdedGroups, cfg.journalBytes = -1, 3<<10
 		}
 		n := r.c.node(cfg.Node)
 		cfg.Transport = &recordingTransport{Transport: cfg.Transport, n: n, f: r.facts}
@@ -82,7 +91,21 @@ func newCrashRun(t testing.TB, seed uint64, sampling crashSampling, shards []sha
 			return &recordingMachine{testMachine: m.(*testMachine), n: n, f: r.facts}, nil
 		}
 	}
+	if r.crowded {
+		r.c.allowJournals()
+	}
 	return r
+}
+
+func (r *crashRun) countRetirements() {
+	for _, n := range r.c.nodes {
+		if h := n.host; h != nil {
+			if h.bytesInJournals() < r.journalBytes[h] {
+				r.retirements++
+			}
+			r.journalBytes[h] = h.bytesInJournals()
+		}
+	}
 }
 
 // waitForSyncs returns when all syncs that groups wait for are done, so that time does not
@@ -340,6 +363,9 @@ func TestCrashPoints(t *testing.T) {
 			points += n
 		}
 		clusters += r.clusters
+		if r.crowded && r.retirements < 10 {
+			t.Errorf("only %d generations of journals were retired", r.retirements)
+		}
 	}
 	for seed := range seeds {
 		r := newCrashRun(t, uint64(seed+1), sampling, crashShards, 7)

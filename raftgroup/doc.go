@@ -49,6 +49,8 @@
 //   - Leases: nodes support each other (support.go), so replicas can promise to vote for nobody
 //     but their leader (promise.go), and a leader knows when no other can be elected (lease.go).
 //     A node whose answers keep coming late gives up its leaders, unless those of all nodes do (resign.go).
+//   - The journal (journal.go): on a crowded host the entries of an append batch share one record,
+//     and so do the applied indexes of an apply batch.
 //   - Reads (read.go): a leader with a lease answers alone. Without one, all reads that wait in a
 //     group share one ReadIndex.
 //   - Membership (membership.go): one learner is added or removed at a time, or one joint
@@ -71,7 +73,8 @@
 //   - An entry's append is in the WAL before its apply. Data and applied index are applied in
 //     one batch (apply.go).
 //   - A replica's records are written on its own group's turn only. The exceptions hold neither term nor vote: the
-//     first state of a split's child (apply_split.go), and the tombstone of an absorbed replica (merge.go).
+//     first state of a split's child (apply_split.go), the tombstone of an absorbed replica (merge.go), and what its
+//     worker moves out of the journal between rounds (journal.go).
 //   - A read is confirmed by a lease, or by a ReadIndex whose context was never used before, and only
 //     while this replica leads and has applied an entry of its term (read.go).
 //   - While a leader has a lease, no leader of a later term is elected. This relies on clocks that run

@@ -119,6 +119,7 @@ func (h *Host) Close() {
 	for _, w := range h.workers {
 		w.running.Lock()
 		w.stopped = true
+		w.journal.close()
 	}
 	// No group is created and no snapshot installed from here on: both check closed under
 	// these locks.

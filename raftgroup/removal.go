@@ -201,6 +201,9 @@ func (h *Host) eraseReplica(g *Group, nextAllowed shard.ReplicaID) bool {
 		return false
 	}
 	g.removal.erased.Store(true) // responses that still wait for a sync are not sent
+	if err := g.worker.journal.Leave(g.log); err != nil {
+		return false // the engine has reported its failure
+	}
 	b := h.engine.NewBatch()
 	if err := h.engine.StageRemoval(b, g.shard, nextAllowed); err != nil {
 		b.Close()

@@ -42,6 +42,10 @@ func (s *incomingSnapshot) stageInstall(r *round, m *raftpb.Message) {
 	s.offered, s.installing = nil, accepted
 	g.dropCommitted()
 	g.machine.InstallBegin()
+	if err := g.worker.journal.Leave(g.log); err != nil {
+		s.fail(err)
+		return
+	}
 	old, ok, err := g.host.engine.ReplicaState(g.shard)
 	if err == nil && ok {
 		accepted.oldSpan = old.Descriptor.Span

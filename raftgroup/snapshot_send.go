@@ -122,7 +122,7 @@ func (d *snapshotDelivery) open() (OutgoingSnapshot, error) {
 	// Truncation must not pass the view's index before that is known.
 	d.index.Store(max(g.Status().Applied, 1))
 	d.bytesSent.Store(0)
-	view := g.host.engine.NewSnapshot()
+	view := storage.NewReplicaSnapshot(g.host.engine, g.shard)
 	s, err := d.read(view)
 	if err != nil {
 		d.index.Store(0)

@@ -34,6 +34,7 @@ type worker struct {
 	running sync.Mutex
 	stopped bool // guarded by running
 	round   round
+	journal workerJournal
 
 	waiting      []*Group // with committed entries that wait; guarded by running, like waitingBytes
 	waitingBytes int64
@@ -46,6 +47,7 @@ func newWorker(h *Host, lane int, queue env.Queue) *worker {
 	w := &worker{host: h, lane: lane, queue: queue, stopwatch: env.Stopwatch(h.env)}
 	w.step = w.runRound
 	w.round.worker = w
+	w.journal = newWorkerJournal(&h.cfg, lane)
 	return w
 }
 
@@ -98,6 +100,7 @@ func (w *worker) runRound() {
 	}
 	began := w.stopwatch()
 	w.round.run()
+	w.scheduleJournal()
 	w.busy.Add(int64(w.stopwatch() - began))
 	w.running.Unlock()
 

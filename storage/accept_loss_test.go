@@ -118,3 +118,16 @@ func TestAcceptLossReadsNoTableByItself(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestAcceptLossKeepsTheJournalBeforeTheDamage(t *testing.T) {
+	s := newWrittenJournalStore(t)
+	lost := entries(1, 14, 14, 0)
+	lost[0].Data = []byte("a damaged entry")
+	commitSync(t, s.e, func(b *Batch) { s.j.Append(b, s.replicas[0].log, lost) })
+	putKey(t, s.e, 0, 10)
+	files := readStoreFiles(t, killed(s.fs))
+	wal := files.newest(".log")
+	files = files.flipped(wal, bytes.Index(files[wal], lost[0].Data), 0)
+	requireRefused(t, "a flip in the journal", files)
+	s.checkOpened(Config{FS: files.disk(t), AcceptLoss: true})
+}

@@ -20,16 +20,19 @@ type Batch struct {
 	// batch is committed, because they can be read from the engine from then on.
 	appended     []cachedRun
 	leaseEntries uint64 // staged for the lease index
+
+	shared   journalBatch
+	applying *Log // whose state may go to its journal; see Journal.BeginState
 }
 
 // NewBatch returns an empty batch. The caller commits or closes it.
 func (e *Engine) NewBatch() *Batch { return &Batch{engine: e, pebble: e.db.NewBatch()} }
 
 // Empty reports whether b holds no writes.
-func (b *Batch) Empty() bool { return b.pebble.Empty() }
+func (b *Batch) Empty() bool { return b.pebble.Empty() && len(b.shared.record) == 0 }
 
 // Bytes returns the size of b in the WAL.
-func (b *Batch) Bytes() int { return b.pebble.Len() }
+func (b *Batch) Bytes() int { return b.pebble.Len() + len(b.shared.record) }
 
 // Savepoint is a place in a batch to which the batch can be rolled back.
 type Savepoint struct {

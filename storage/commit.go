@@ -9,6 +9,10 @@ import (
 // Commit makes b visible and appends it to the WAL. It does not wait for a sync. It
 // consumes b. An error means that the engine has failed and that Config.Fatal was called.
 func (e *Engine) Commit(b *Batch) error {
+	if j := b.shared.journal; j != nil {
+		j.beginCommit(b)
+		defer j.endCommit(b)
+	}
 	p := b.take()
 	defer e.leases.committed(b)
 	if e.cfg.Simulated {
@@ -31,6 +35,10 @@ func (e *Engine) Commit(b *Batch) error {
 // order of their commits. done must not wait for the engine. After a failure it is never
 // called: Config.Fatal is.
 func (e *Engine) CommitSync(b *Batch, lane int, done func()) error {
+	if j := b.shared.journal; j != nil {
+		j.beginCommit(b)
+		defer j.endCommit(b)
+	}
 	p := b.take()
 	defer e.leases.committed(b)
 	if e.cfg.Simulated {

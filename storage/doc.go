@@ -42,6 +42,8 @@
 //	0x01 's' 'l' 0x00                          the store's last starts (lineage.go), from version 3 on
 //	0x01 's' 'm' node(8) 0x00                  how far a node's store was seen to come, from version 3 on
 //
+//	0x01 'j' lane(8) number(8) 0x00            a record of a journal (internal/journal), from version 9 on
+//
 //	0x01 'l' lease(8) key 0x00 revision(8) 0x09    nothing: this version names the lease (lease_index.go)
 //
 //	0x01 'r' shard(8) 0x01 0x00                replicated state: applied index and term, last
@@ -106,6 +108,12 @@
 // The commit index is not written on every change. It is written with a vote and with a
 // membership change. When a log is opened its commit index is the larger one of the record
 // and of the applied index.
+//
+// # The journal
+//
+// With many busy replicas, entries and applied positions share the records of a Journal, one for each batch
+// (journal.go). The replicas' own records lag behind then. A running engine has the difference in memory, and
+// Open writes it into those records.
 //
 // # Snapshots
 //

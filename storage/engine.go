@@ -14,7 +14,9 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/memory"
+	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage/internal/disk"
+	"github.com/kiloraft/kiloraft/storage/internal/journal"
 )
 
 // Engine is an open store. It is safe for concurrent use, except for Close.
@@ -31,6 +33,7 @@ type Engine struct {
 	gate        *clusterversion.Gate
 	raising     sync.Mutex // held while the minimum rises, and while a copy with the minimum is made
 	entryCache  entryCache
+	progress    progressIndex
 	// sstOptions are db's options with defaults filled in, for the SST files of imports.
 	sstOptions    *pebble.Options
 	memtableBytes uint64 // set with sstOptions
@@ -74,6 +77,7 @@ func newEngine(cfg Config) *Engine {
 		e.fs.FS, e.live = linger, &liveCopies{points: disk.CopyPoints{FS: linger, Recorder: &e.fs.Recorder}, gate: e.gate}
 	}
 	e.entryCache.budget = memory.Divide(cfg.MemoryBytes).EntryCache
+	e.progress.byShard = make(map[shard.ID]journal.Progress)
 	e.blobs.gate, e.blobs.ageMin, e.upkeep.policy = e.gate, cfg.blobAgeMin, &e.blobs
 	e.sim.changed.L = &e.sim.background
 	if cfg.Simulated {

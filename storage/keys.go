@@ -38,6 +38,7 @@ const (
 	lastIngestRecord    byte = 'n'
 
 	replicaRecords byte = 'r'
+	journalRecords byte = 'j'
 
 	versionSuffixLen = 9
 )
@@ -148,6 +149,25 @@ func parseRecordKey(key []byte) (shard.ID, recordKind, error) {
 		return 0, 0, malformed("key %x is not of a replica", key)
 	}
 	return shard.ID(binary.BigEndian.Uint64(key[2:])), recordKind(key[10]), nil
+}
+
+const journalKeyLen = 2 + 8 + 8 + 1
+
+func journalKey(lane, number uint64) []byte {
+	k := append(make([]byte, 0, journalKeyLen), localPrefix, journalRecords)
+	return append(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(k, lane), number), sentinel)
+}
+
+func parseJournalKey(key []byte) (lane, number uint64, err error) {
+	if len(key) != journalKeyLen {
+		return 0, 0, malformed("key %x is not of a journal", key)
+	}
+	return binary.BigEndian.Uint64(key[2:]), binary.BigEndian.Uint64(key[10:]), nil
+}
+
+// journalBounds returns the bounds of the records of all journals.
+func journalBounds() (lower, upper []byte) {
+	return []byte{localPrefix, journalRecords, sentinel}, []byte{localPrefix, journalRecords + 1, sentinel}
 }
 
 // dataKeyLen returns the length of an unversioned data key.

@@ -207,3 +207,13 @@ func TestFormatOfLiveCopies(t *testing.T) {
 	s.Bytes("its value", encodeLastIngest(disk.LogLength{File: 7, Bytes: 300}))
 	s.Check()
 }
+
+func TestLiveCopyHasTheJournal(t *testing.T) {
+	c := newCopier(t)
+	l, j := newLog(t, c.e, 5), NewJournal(c.e, 0, 1<<20)
+	commitSync(t, c.e, func(b *Batch) { j.Append(b, l, entries(1, 11, 13, 10)) })
+	c.take("")
+	if copied := openLog(t, open(t, liveConfig(c.target)), 5, 1); copied.last != 13 || j.Bytes() == 0 {
+		t.Errorf("the copy's log ends at %d; the journal has %d bytes", copied.last, j.Bytes())
+	}
+}

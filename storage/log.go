@@ -12,7 +12,7 @@ import (
 )
 
 // Log is the raft log and hard state of one replica. It implements raft.Storage, except for
-// Snapshot. It is used on the group's turn only.
+// Snapshot. It is used on the group's turn only, and by its Journal between turns.
 //
 // # The anchor
 //
@@ -48,12 +48,17 @@ type Log struct {
 	last, lastTerm     uint64
 	sizes              logSizes
 	recent             recentEntries // the only field that other goroutines use
+	shared             journalLog
 }
 
 // OpenLog opens the log of a replica. It is empty if the store has no records of the
 // replica. Term, vote and commit index of an older replica of the shard are ignored; those
 // of a newer one are an error. OpenLog reads a few records, however long the log is.
+// It refuses a log that is open and in a Journal.
 func (e *Engine) OpenLog(id shard.ID, replica shard.ReplicaID) (*Log, error) {
+	if _, inJournal := e.progress.get(id); inJournal {
+		return nil, fmt.Errorf("log of shard %d: a group is writing it; close its host first", id)
+	}
 	l := &Log{engine: e, shard: id, replica: replica}
 	state, _, err := e.ReplicaState(id)
 	if err != nil {
@@ -70,11 +75,17 @@ func (e *Engine) OpenLog(id shard.ID, replica shard.ReplicaID) (*Log, error) {
 	if err := l.readBounds(); err != nil {
 		return nil, fmt.Errorf("log of shard %d: %w", id, err)
 	}
-	if state.Applied < l.anchor || state.Applied > l.last {
-		return nil, fmt.Errorf("log of shard %d: %w", id,
-			malformed("it holds (%d, %d], applied is %d", l.anchor, l.last, state.Applied))
+	if err := l.checkApplied(state.Applied); err != nil {
+		return nil, fmt.Errorf("log of shard %d: %w", id, err)
 	}
 	return l, nil
+}
+
+func (l *Log) checkApplied(applied uint64) error {
+	if applied < l.anchor || applied > l.last {
+		return malformed("it holds (%d, %d], applied is %d", l.anchor, l.last, applied)
+	}
+	return nil
 }
 
 // sampledEntries is the number of entries at the end of a log from whose mean size the
@@ -274,4 +285,8 @@ func limitSize(entries []raftpb.Entry, maxSize uint64) []raftpb.Entry {
 func (l *Log) Bytes() int64 { return l.sizes.bytes() }
 
 // Release frees the log's share of the entry cache. The log must not be used afterwards.
-func (l *Log) Release() { l.recent.clear() }
+func (l *Log) Release() {
+	if l.shared.journal == nil { // else a retirement still needs the entries
+		l.recent.clear()
+	}
+}

@@ -15,12 +15,13 @@ import (
 //
 // Invariants: the entries have no gap and end at the log's last entry, if there are any.
 // Entries from index pinned on (if not 0) may not be in the engine yet, and are not
-// evicted.
+// evicted. Neither are those from index kept on (if not 0), which only a journal has.
 type recentEntries struct {
 	mu      sync.Mutex // the group's turn against evictions in favour of other logs
 	entries []raftpb.Entry
 	removed int // number of elements of entries' array before its first
 	pinned  uint64
+	kept    uint64
 }
 
 // entryOverhead is the memory that an entry takes besides its data, in bytes.
@@ -44,13 +45,43 @@ func (r *recentEntries) append(entries []raftpb.Entry) (bytes int64) {
 		keep := first - r.entries[0].Index
 		r.entries, r.removed = append(r.entries[:keep:keep], entries...), 0
 	}
-	if r.pinned == 0 || first < r.pinned {
-		r.pinned = first
-	}
+	r.pinLocked(first)
+	return memoryOf(entries)
+}
+
+func memoryOf(entries []raftpb.Entry) (bytes int64) {
 	for i := range entries {
 		bytes += int64(len(entries[i].Data)) + entryOverhead
 	}
 	return bytes
+}
+
+// extend adds entries after the last one, and does not pin them.
+func (r *recentEntries) extend(entries []raftpb.Entry) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if n := len(r.entries) + len(entries); n > cap(r.entries) {
+		r.entries, r.removed = append(make([]raftpb.Entry, 0, 2*n+6), r.entries...), 0
+	}
+	r.entries = append(r.entries, entries...)
+}
+
+func (r *recentEntries) keepFrom(index uint64) {
+	r.mu.Lock()
+	r.kept = index
+	r.mu.Unlock()
+}
+
+func (r *recentEntries) pin(first uint64) {
+	r.mu.Lock()
+	r.pinLocked(first)
+	r.mu.Unlock()
+}
+
+func (r *recentEntries) pinLocked(first uint64) {
+	if r.pinned == 0 || first < r.pinned {
+		r.pinned = first
+	}
 }
 
 func (r *recentEntries) unpin() {
@@ -91,12 +122,15 @@ func (r *recentEntries) truncateTo(index uint64) {
 	r.removeTo(index)
 }
 
-// evictTo removes the entries up to index to free memory, except for pinned ones.
+// evictTo removes the entries up to index to free memory, except for pinned and kept ones.
 func (r *recentEntries) evictTo(index uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.pinned > 0 && index >= r.pinned {
 		index = r.pinned - 1
+	}
+	if r.kept > 0 {
+		index = min(index, r.kept-1)
 	}
 	r.removeTo(index)
 }
@@ -126,7 +160,7 @@ func (r *recentEntries) clear() {
 
 // entryCache bounds the memory of the recent entries of all logs. It holds the runs in the
 // order of their commits, and evicts the oldest first. A run whose entries were truncated
-// or overwritten counts until its turn comes, so bytes is an upper bound.
+// or overwritten counts until its turn comes, so bytes is an upper bound. It includes the journals.
 //
 // Lock order: mu is not held while a log's lock is taken.
 type entryCache struct {
@@ -155,6 +189,17 @@ func (c *entryCache) admit(run cachedRun) {
 	c.mu.Lock()
 	c.runs = append(c.runs, run)
 	c.bytes += run.bytes
+	c.unlockAndEvict()
+}
+
+// charge adds memory that a journal has taken, or freed if bytes is negative.
+func (c *entryCache) charge(bytes int64) {
+	c.mu.Lock()
+	c.bytes += bytes
+	c.unlockAndEvict()
+}
+
+func (c *entryCache) unlockAndEvict() {
 	over := c.bytes > c.budget
 	c.mu.Unlock()
 	for over {

@@ -84,6 +84,6 @@ func (s *logSizes) truncateTo(index uint64) {
 	for n < len(s.points) && s.points[n].index <= index {
 		n++
 	}
-	rest := s.points[n:]
-	s.points = append(append(s.points[:0:0], anchor), rest...)
+	rest := s.points[n:] // n > 0: the old anchor is below index
+	s.points = append(append(s.points[:0], anchor), rest...)
 }

@@ -34,6 +34,9 @@ func (l *Log) Append(b *Batch, entries []raftpb.Entry) {
 		panic(fmt.Sprintf("storage: shard %d: append of %d entries [%d, %d] to a log with anchor %d and last %d",
 			l.shard, len(entries), first, last, l.anchor, l.last))
 	}
+	if l.shared.journal != nil {
+		l.leaveJournal(b)
+	}
 	if first <= l.last {
 		l.sizes.truncateAbove(first - 1)
 	}
@@ -99,12 +102,25 @@ func (l *Log) Truncate(b *Batch, index uint64) error {
 	if err != nil {
 		return err
 	}
+	if l.shared.journal != nil {
+		l.moveAnchor(index, term)
+		l.recordAnchor(b)
+		return nil
+	}
 	b.deleteEntries(l.shard, l.anchor, index-1)
 	b.putAnchor(l.shard, index, term)
+	l.moveAnchor(index, term)
+	return nil
+}
+
+// moveAnchor truncates the log in memory.
+func (l *Log) moveAnchor(index, term uint64) {
+	if j := l.shared.journal; j != nil {
+		j.balance += int64(index - min(index, l.beforeUnrecorded()))
+	}
 	l.anchor, l.anchorTerm = index, term
 	l.sizes.truncateTo(index)
 	l.recent.truncateTo(index)
-	return nil
 }
 
 // Reset updates the log after a snapshot at (index, term) was installed. It stages nothing:
@@ -115,6 +131,7 @@ func (l *Log) Reset(index, term uint64) {
 	l.hardState.Commit = max(l.hardState.Commit, index)
 	l.sizes.reset(index)
 	l.recent.clear()
+	l.shared.base = nil
 }
 
 func (b *Batch) putAnchor(id shard.ID, index, term uint64) {

@@ -10,11 +10,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
 // Reasons for which Open refuses a directory. In each case it has changed nothing there, except that it finds a
-// missing blob file only after Pebble has flushed the WAL.
+// missing blob file or a damaged journal only after Pebble has flushed the WAL.
 var (
 	// ErrLocked: another process, or another engine of this one, has the store open. Stop
 	// it, or use another directory.
@@ -165,6 +166,17 @@ func (e *Engine) openLocked(format formatFile) (err error) {
 		db.Close()
 		return fmt.Errorf("%w: %s: %w", ErrDamaged, dir, err)
 	}
+	replay := e.NewBatch()
+	defer replay.Close()
+	if err := stageReplay(replay); err != nil {
+		db.Close()
+		return fmt.Errorf("%w: %s: the journal of raft's logs: %w", openErrorKind(err), dir, err)
+	}
+	if !replay.Empty() {
+		if err := e.Commit(replay); err != nil {
+			return fmt.Errorf("%w: %w", ErrUnusable, err)
+		}
+	}
 	e.recordSyncs()
 	e.live.start()
 	e.upkeep.schedulePass()
@@ -189,7 +201,7 @@ func checkPebbleFormat(fs vfs.FS, dir string) error {
 }
 
 func openErrorKind(err error) error {
-	if disk.IsDamage(err) {
+	if disk.IsDamage(err) || errors.Is(err, shard.ErrMalformed) {
 		return ErrDamaged
 	}
 	return ErrUnusable

@@ -172,7 +172,12 @@ func collectReplicas(it *pebble.Iterator, filter replicaFilter) ([]ReplicaRecord
 // ReplicaState returns the replicated state of a shard's replica. It returns false if there
 // is none.
 func (e *Engine) ReplicaState(id shard.ID) (ReplicaState, bool, error) {
-	return readReplicaState(e.db, id)
+	progress, _ := e.progress.get(id) // first: a record that is written meanwhile is newer
+	s, found, err := readReplicaState(e.db, id)
+	if found {
+		s.advance(progress)
+	}
+	return s, found, err
 }
 
 // PutReplicaState stages the replicated state, without the records of its parts and decisions. It
@@ -180,6 +185,11 @@ func (e *Engine) ReplicaState(id shard.ID) (ReplicaState, bool, error) {
 func (b *Batch) PutReplicaState(id shard.ID, s *ReplicaState) {
 	if s.Descriptor.ID != id {
 		panic(fmt.Sprintf("storage: the state of shard %d has the descriptor of shard %d", id, s.Descriptor.ID))
+	}
+	if l := b.applying; l != nil && l.shard == id {
+		if ok := l.putProgress(b, s); ok {
+			return
+		}
 	}
 	b.set(recordKey(id, stateRecord), appendReplicaState(nil, s))
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage/internal/journal"
 )
 
 // Snapshot is a consistent view of a whole replica, for sending it. It stays consistent
@@ -17,19 +18,26 @@ import (
 // If another snapshot is installed over the same content, iterators that were opened before
 // go on; everything else that would read data returns ErrReplaced.
 //
-// Opening one takes constant time and may be done on the group's turn. It may be read from
+// Opening one reads no disk and may be done on the group's turn. It may be read from
 // another queue. Close it exactly once, after its exports.
 type Snapshot struct {
 	engine  *Engine
 	pebble  *pebble.Snapshot
 	excised []keyBounds // spans that were excised since it was opened; guarded by engine.excises
+
+	only     shard.ID // whose state it has; 0: all
+	progress map[shard.ID]journal.Progress
 }
 
 // NewSnapshot returns a snapshot as of now.
-func (e *Engine) NewSnapshot() *Snapshot {
-	s := &Snapshot{engine: e}
+func (e *Engine) NewSnapshot() *Snapshot { return NewReplicaSnapshot(e, 0) }
+
+// NewReplicaSnapshot returns a snapshot that has the state of one shard only, and takes constant time. With id 0 it has
+// all states, and copies the progress of all replicas that are in a Journal.
+func NewReplicaSnapshot(e *Engine, id shard.ID) *Snapshot {
+	s := &Snapshot{engine: e, only: id}
 	e.excises.addSnapshot(s)
-	s.pebble = e.db.NewSnapshot()
+	e.progress.open(s)
 	return s
 }
 
@@ -46,7 +54,12 @@ func (s *Snapshot) iterator(b keyBounds) (*pebble.Iterator, error) {
 // State returns the replicated state of a shard's replica. It returns false if there is
 // none.
 func (s *Snapshot) State(id shard.ID) (ReplicaState, bool, error) {
-	return readReplicaState(s.pebble, id)
+	if s.only != 0 && s.only != id {
+		panic(fmt.Sprintf("storage: a snapshot of shard %d is asked for shard %d", s.only, id))
+	}
+	state, found, err := readReplicaState(s.pebble, id)
+	state.advance(s.progress[id])
+	return state, found, err
 }
 
 // Close closes the snapshot.

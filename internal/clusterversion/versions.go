@@ -134,6 +134,7 @@ var All = []Entry{
 			"the settings etcd.compaction and etcd.history_size",
 			"the roster records that no caller has been told of a promotion",
 			"calls between nodes have a header with the caller's cluster, which needs no finalization",
+			"a store has a journal, whose records hold entries and applied positions of many replicas",
 			"a member's store has copy points, and a record of its last ingest",
 			"a store records the revision up to which all its replicas are closed",
 			"an answer to a request for support says whether its sender gets late answers, too",

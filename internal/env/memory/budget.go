@@ -8,6 +8,7 @@ type Budget struct {
 	Pebble     int64
 	Memtable   int64 // each; a part of Pebble
 	EntryCache int64 // recent entries of raft logs
+	Journal    int64 // the journals of all workers; a part of EntryCache
 	RowCache   int64 // values that gets have read
 	CountIndex int64 // the indexes that count keys
 
@@ -27,6 +28,7 @@ func Divide(bytes int64) Budget {
 		Pebble:     bytes / 4 * 3,
 		Memtable:   min(bytes/8, 128*mib), // four of them fit into the least reserve of a disk in package placement
 		EntryCache: bytes / 16,
+		Journal:    min(bytes/64*3, 48*mib), // well below a memtable, so most of it is never flushed
 		RowCache:   bytes / 16,
 		CountIndex: bytes / 32,
 		Calls:      max(bytes/2, 256*mib),

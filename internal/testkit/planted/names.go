@@ -180,6 +180,17 @@ const (
 	DamageCopied                Bug = "damage-copied: a disputed leader sends snapshots"
 	LeaderAlwaysRight           Bug = "leader-always-right: the leader's digest counts as a majority"
 	HoldUnbounded               Bug = "hold-unbounded: a dead backup stops garbage collection"
+	JournalBeforeGate           Bug = "journal-before-gate: an older binary would lose entries"
+	JournalUnbounded            Bug = "journal-unbounded: entries are accepted above the budget"
+	JournalDeletedEarly         Bug = "journal-deleted-early: a generation goes before its retirement ends"
+	JournalNotVoided            Bug = "journal-not-voided: a crash brings back overwritten entries"
+	JournalLosesAnchor          Bug = "journal-loses-anchor: a retirement does not repeat the anchor"
+	JournalLosesProgress        Bug = "journal-loses-progress: a retirement does not repeat the progress"
+	JournalEvicted              Bug = "journal-evicted: the cache evicts entries without a record"
+	JournalTakesAnyState        Bug = "journal-takes-any-state: only the progress of a state is written"
+	JournalNotInView            Bug = "journal-not-in-view: a snapshot has an older state than its data"
+	JournalNotLeft              Bug = "journal-not-left: items outlive a snapshot or a removal"
+	JournalReleased             Bug = "journal-released: a stopped replica drops entries without a record"
 	FullByEstimate              Bug = "full-by-estimate: overwrites fill a quota"
 	ChildNotRestoring           Bug = "child-not-restoring: a split's child serves"
 	RestoreAfterEnd             Bug = "restore-after-end: late rows are written"
@@ -300,6 +311,8 @@ func Bugs() []Bug {
 		SplitKeepsCutSegment, LatePartNotCounted, SnapshotKeepsCounts, BuildForgetsChanges,
 		ChildNotRestoring, RestoreAfterEnd, ThresholdAtRestored,
 		FullByEstimate,
+		JournalBeforeGate, JournalUnbounded, JournalDeletedEarly, JournalNotVoided, JournalLosesAnchor,
+		JournalLosesProgress, JournalEvicted, JournalTakesAnyState, JournalNotInView, JournalNotLeft, JournalReleased,
 		SmallQuestions, DialUnnoticed,
 		CommitAfterAbort, FrozenWrites, FrozenReads, MoveWhileOpen, MoveWhileFrozen, MajorityReady, ReadyUnsynced, ReadyAnyFreeze, ReadyWithoutLeft, ReadyDuringSnapshot,
 		ThawByTimeout, ThawAnyMerge, ThawNoFence, VersionNotMax, LastNotMax, AbsorbedBySpan, SecondShareDropped, SpansOverlap, QuietWatchCompacted, RecentKept,

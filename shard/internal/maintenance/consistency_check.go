@@ -160,7 +160,7 @@ func (k *consistencyChecker) startDigest(t *Tracker, c machine.Check, applied ui
 	k.mu.Lock()
 	room := !k.closed && len(k.jobs) < digestsMax
 	if room {
-		view, upTo := k.m.cfg.Engine.NewSnapshot(), c.State.LastFinalRevision()
+		view, upTo := storage.NewReplicaSnapshot(k.m.cfg.Engine, c.State.Descriptor.ID), c.State.LastFinalRevision()
 		k.jobs = append(k.jobs, &digestJob{t: t, check: c, applied: applied, view: view,
 			digest: view.NewDigest(storage.DigestOptions{Span: c.State.Descriptor.Span, UpTo: upTo, GCThreshold: c.State.GCThreshold})})
 	}

@@ -1,0 +1,18 @@
+//go:build planted
+
+package raftgroup
+
+import (
+	"testing"
+
+	"github.com/kiloraft/kiloraft/internal/testkit/planted"
+	"github.com/kiloraft/kiloraft/internal/testkit/planted/plantedtest"
+)
+
+func TestPlantedBugsOfTheJournal(t *testing.T) {
+	plantedtest.AllFail(t, []plantedtest.Case{
+		{Bug: planted.JournalNotLeft, Test: TestSnapshotVoidsTheJournal},
+		{Bug: planted.JournalNotLeft, Test: TestRemovalVoidsTheJournal},
+		{Bug: planted.JournalReleased, Test: TestStoppedReplicaKeepsItsEntriesInTheJournal},
+	})
+}
