@@ -38,6 +38,9 @@ func overlapping(all []entry, span shard.Span) (first, end int) {
 	return first, end
 }
 
+// IsEmpty reports whether no span is in quarantine.
+func (s *Set) IsEmpty() bool { return len(s.load()) == 0 }
+
 // Of returns the highest level of any key in a span.
 func (s *Set) Of(span shard.Span) (level Level) {
 	all := s.load()

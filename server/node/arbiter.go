@@ -100,6 +100,9 @@ func (a *Arbiter) Check() error {
 
 // levelOf returns the level of a replica of this node.
 func (a *Arbiter) levelOf(r *replica.Replica) quarantine.Level {
+	if a.spans.IsEmpty() {
+		return quarantine.Trusted // each poll asks for every replica, and a copy of its state takes a lock
+	}
 	state, _ := r.State()
 	return a.spans.Of(state.Descriptor.Span)
 }

@@ -207,7 +207,7 @@ func (k *loadMonitor) removeIdle() bool {
 func (k *loadMonitor) chooseSampled(now time.Duration) {
 	var busy []*monitoredReplica
 	for _, w := range k.replicas {
-		if w.t.replica.Status().canSuggestSplit() && w.load.requests() >= sampledRateMin {
+		if w.load.requests() >= sampledRateMin && w.t.replica.Status().canSuggestSplit() {
 			busy = append(busy, w)
 		} else {
 			w.stopSampling()
