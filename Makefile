@@ -17,6 +17,8 @@ PLATFORMS ?= linux/amd64 linux/arm64 darwin/arm64
 BENCHTIME ?= 20s
 SEEDS     ?= 500
 START     ?= 1
+# GOMAXPROCS of what is tested, but not of the compiler. With PROCS=32 a node has eight workers.
+WITH_PROCS = $(if $(PROCS),env GOMAXPROCS=$(PROCS))
 APPS_CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kiloraft/apps
 # One setting for all commands, so that they share the build cache.
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
@@ -58,8 +60,8 @@ test-all: test ## make test, and then the long tests that it has skipped
 e2e: ## run the tests with real processes alone
 	$(GO) test -count=1 $(TEST_FLAGS) $(ARGS) ./test/e2e/...
 
-race: ## run all tests under the race detector, or those of PACKAGES (needs a C compiler; ARGS=-short: not the long ones)
-	CGO_ENABLED=1 $(GO) test -race -timeout 60m $(ARGS) $(or $(PACKAGES),./...)
+race: ## run all tests under the race detector, or those of PACKAGES (needs a C compiler; ARGS=-short: not the long ones; PROCS=32: several workers)
+	CGO_ENABLED=1 $(GO) test -race -timeout 60m $(if $(PROCS),-exec '$(WITH_PROCS)' -parallel 4) $(ARGS) $(or $(PACKAGES),./...)
 
 sim: ## simulate SEEDS (500) whole clusters from seed START (1) on, or replay SEED=n and print the timeline (TRACE=file: everything; ORDER=file: a hash per seed)
 	@$(GO) test -c -o bin/sim.test ./test/sim
@@ -78,13 +80,13 @@ sim-planted: ## plant known bugs, one at a time, and show which seed and which c
 	@$(GO) test $(PLANTED) -c -o bin/sim-planted.test ./test/sim
 	@bin/sim-planted.test -sim.planted -sim.only='$(BUG)' $(if $(REMEMBER),-sim.remember=test/sim/testdata/planted_seeds.txt)
 
-chaos: build ## run real processes with faults for DURATION (60s), chosen by SEED, on NODES (5) nodes
+chaos: build ## run real processes with faults for DURATION (60s), chosen by SEED, on NODES (5) nodes, with SHARDS (0) further busy shards; PROCS=32: several workers
 	$(GO) build -o bin/chaos ./test/chaos
-	@bin/chaos --duration $(or $(DURATION),60s) --seed $(or $(SEED),0) --nodes $(or $(NODES),5) $(ARGS)
+	@$(WITH_PROCS) bin/chaos --shards $(or $(SHARDS),0) --duration $(or $(DURATION),60s) --seed $(or $(SEED),0) --nodes $(or $(NODES),5) $(ARGS)
 
-chaos-upgrade: build ## chaos through upgrade, return, upgrade and finalization: DURATION (120s), SEED, NODES (5); needs git and tar
+chaos-upgrade: build ## chaos through upgrade, return, upgrade and finalization: DURATION (120s), SEED, NODES (5), SHARDS, PROCS; needs git and tar
 	$(GO) build -o bin/chaos ./test/chaos
-	@bin/chaos --upgrade --duration $(or $(DURATION),120s) --seed $(or $(SEED),0) --nodes $(or $(NODES),5) $(ARGS)
+	@$(WITH_PROCS) bin/chaos --upgrade --shards $(or $(SHARDS),0) --duration $(or $(DURATION),120s) --seed $(or $(SEED),0) --nodes $(or $(NODES),5) $(ARGS)
 
 upgrade-load: ## measure a cluster's rate for DURATION (20s) with WORKERS (32) per client, then upgrade one at half of it
 	$(GO) test -tags releases -count=1 -timeout 30m -v ./test/releases/upgrade -run '^TestRollingUpgrade$$' -half-load $(or $(DURATION),20s) -workers $(or $(WORKERS),32) $(ARGS)

@@ -15,7 +15,9 @@ import (
 // configure changes settings for a short run: a node counts as dead, and replicas are compared,
 // after seconds.
 func (c *cluster) configure(ctx context.Context) error {
-	for _, s := range [][2]string{{"placement.dead_after", "5s"}, {"shard.check_interval", "5s"}} {
+	const busyChecksPerSecond = 20
+	checkInterval := fmt.Sprint(5+c.busyShards/busyChecksPerSecond, "s")
+	for _, s := range [][2]string{{"placement.dead_after", "5s"}, {"shard.check_interval", checkInterval}} {
 		if err := c.runCLI(ctx, 10*time.Second, nil, "settings", "set", s[0], s[1]); err != nil {
 			return err
 		}
@@ -83,7 +85,7 @@ func (c *cluster) cleanUp(ctx context.Context, members []localcluster.Member) {
 // check checks everything that the run promises. All faults must be healed, and the clients
 // stopped.
 func check(ctx context.Context, c *cluster, wl *workload, r *report) error {
-	if err := c.compareReplicas(ctx, r); err != nil {
+	if err := c.compareReplicas(ctx, r, 1); err != nil {
 		return err
 	}
 	all, err := c.shards(ctx, 20*time.Second)
@@ -127,7 +129,7 @@ func check(ctx context.Context, c *cluster, wl *workload, r *report) error {
 		}
 		wl.failures.fail("%v", err)
 	}
-	return nil
+	return wl.busy.check()
 }
 
 // gapOrOverlap describes a user key without a shard or with two, or returns "".
@@ -163,18 +165,15 @@ func gapOrOverlap(all []localcluster.Shard) string {
 }
 
 // compareReplicas compares the replicas of all shards. It repeats a check that failed because a
-// replica moved.
-func (c *cluster) compareReplicas(ctx context.Context, r *report) error {
+// replica moved. With busy shards it compares one shard in stride.
+func (c *cluster) compareReplicas(ctx context.Context, r *report, stride int) error {
+	if c.busyShards > 0 {
+		return c.compareManyReplicas(ctx, r, stride)
+	}
 	ctx, cancel := context.WithTimeout(ctx, healTimeout)
 	defer cancel()
 	for {
-		var checks []checkRecord
-		err := c.runCLI(ctx, 20*time.Second, &checks, "debug", "check", "--all")
-		for _, k := range checks {
-			if k.Verdict == "differs" {
-				c.failures.fail("the replicas of shard %d differ", k.Shard)
-			}
-		}
+		checks, err := c.debugCheck(ctx, "--all")
 		switch {
 		case err == nil:
 			r.shards = len(checks)
@@ -183,4 +182,16 @@ func (c *cluster) compareReplicas(ctx context.Context, r *report) error {
 			return fmt.Errorf("replicas cannot be compared: %w", err)
 		}
 	}
+}
+
+// debugCheck runs `kiloraft debug check`, and fails the run if replicas differ.
+func (c *cluster) debugCheck(ctx context.Context, args ...string) ([]checkRecord, error) {
+	var checks []checkRecord
+	err := c.runCLI(ctx, 20*time.Second, &checks, append([]string{"debug", "check"}, args...)...)
+	for _, k := range checks {
+		if k.Verdict == "differs" {
+			c.failures.fail("the replicas of shard %d differ", k.Shard)
+		}
+	}
+	return checks, err
 }

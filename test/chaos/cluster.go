@@ -31,6 +31,7 @@ const (
 type cluster struct {
 	localcluster.Cluster[*node]
 	upgrading  bool // the run has --upgrade
+	busyShards int
 	certs      string
 	namespaced bool // every node has a network namespace
 	proxy      *proxy.Proxy
@@ -46,6 +47,7 @@ func newCluster(cfg config, dir string, fs *failures, rnd *rand.Rand) (*cluster,
 	c := &cluster{upgrading: cfg.old != nil, certs: filepath.Join(dir, "certs"), namespaced: cfg.noNamespaces == "", failures: fs}
 	c.Binary, c.Dir, c.Detached = cfg.binary, dir, true
 	c.Flags = []string{"--certs-dir", c.certs, "--client", chaosClient}
+	c.busyShards = cfg.shards
 	first := cfg.binary
 	if c.upgrading {
 		first = cfg.old.binary

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
@@ -98,11 +100,13 @@ const endingTime = time.Second
 // free space again it goes on, or starts.
 func (nem *nemesis) fillDisks(victims []*node) (string, func() error, error) {
 	ballast := func(n *node) string { return filepath.Join(n.Store, "full") }
+	var filling errgroup.Group // on a busy machine each disk takes many seconds, during which other faults last
 	for _, n := range victims {
 		n.allowExit(true)
-		if err := fill(ballast(n)); err != nil {
-			return "", nil, err
-		}
+		filling.Go(func() error { return fill(ballast(n)) })
+	}
+	if err := filling.Wait(); err != nil {
+		return "", nil, err
 	}
 	return fmt.Sprintf("the disks of nodes %s are full", numbers(victims)), func() error {
 		defer release(victims)
@@ -120,24 +124,6 @@ func (nem *nemesis) fillDisks(victims []*node) (string, func() error, error) {
 		}
 		return errors.Join(errs...)
 	}, nil
-}
-
-// fill writes a file until the disk is full.
-func fill(name string) error {
-	file, err := os.Create(name)
-	if err != nil {
-		return err
-	}
-	defer file.Close()
-	for size := 1 << 20; size > 0; {
-		if _, err := file.Write(make([]byte, size)); err == nil {
-			continue
-		} else if !errors.Is(err, syscall.ENOSPC) {
-			return err
-		}
-		size /= 2
-	}
-	return nil
 }
 
 // rejoinTimeout is how long a node that lost its disk may take to join again, with other faults

@@ -22,6 +22,7 @@ type config struct {
 	duration time.Duration
 	seed     uint64
 	nodes    int
+	shards   int // see busyShards
 	keepDir  bool
 	kinds    []string    // of faults; none: all
 	old      *oldRelease // from which the cluster is upgraded; nil: no upgrade
@@ -61,6 +62,7 @@ func options() (config, error) {
 	flag.DurationVar(&c.duration, "duration", time.Minute, "inject faults for this long")
 	flag.Uint64Var(&c.seed, "seed", 0, "`SEED` of all random choices; 0: a random one")
 	flag.IntVar(&c.nodes, "nodes", 5, "run `N` nodes")
+	flag.IntVar(&c.shards, "shards", 0, "keep `N` further shards busy, so that the nodes are crowded")
 	flag.BoolVar(&c.keepDir, "keep", false, "keep the folder with stores and logs even if the run passes")
 	flag.Func("faults", "inject only these `KINDS` of faults, kind,kind,...", func(text string) error {
 		c.kinds = strings.Split(text, ",")
@@ -82,6 +84,8 @@ func options() (config, error) {
 		return c, fmt.Errorf("unexpected argument %q", flag.Arg(0))
 	case c.duration <= 0:
 		return c, fmt.Errorf("--duration: it is %v and must be more than 0", c.duration)
+	case c.shards != 0 && (c.shards <= crowdedGroups || c.shards > busyShardsMax):
+		return c, fmt.Errorf("--shards: it is %d and must be 0, or between %d and %d", c.shards, crowdedGroups+1, busyShardsMax)
 	case c.nodes < nodesMin || c.nodes > nodesMax:
 		return c, fmt.Errorf("--nodes: it is %d and must be between %d and %d", c.nodes, nodesMin, nodesMax)
 	}
@@ -95,7 +99,7 @@ func options() (config, error) {
 		c.seed = rand.Uint64() % 1_000_000
 	}
 	if *withUpgrade {
-		c.old, err = buildOldRelease(c.seed)
+		c.old, err = buildOldRelease(c)
 	}
 	return c, err
 }

@@ -38,7 +38,7 @@ func atBorder(command string) func(*nemesis, *rand.Rand) (string, func() error, 
 // splitAndMerge splits a shard where large deletes sweep. Healing merges it again.
 func splitAndMerge(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 	at := shard.FormatUserKey(bulkKey(rnd.IntN(len(bulkPrefixes)), rnd.IntN(bulkKeys)))
-	if all, err := nem.shards(nem.ctx, operatorTimeout); err != nil || len(all) >= shardsMax || !nem.newestVersion.Load() {
+	if all, err := nem.shards(nem.ctx, operatorTimeout); err != nil || len(all) >= shardsMax+nem.busyShards || !nem.newestVersion.Load() {
 		return "", nil, errBusy
 	}
 	return nem.runCommand("shard", "split", "--at", at), func() error {

@@ -145,3 +145,23 @@ func mountSmallDisk(folder string, bytes int64) error {
 }
 
 func unmount(folder string) error { return syscall.Unmount(folder, 0) }
+
+// fill lets a file take all free space of a small disk.
+func fill(name string) error {
+	file, err := os.Create(name)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	for offset, size := int64(0), int64(16<<20); size > 0; {
+		switch err := syscall.Fallocate(int(file.Fd()), 0, offset, size); {
+		case err == nil:
+			offset += size
+		case errors.Is(err, syscall.ENOSPC):
+			size /= 2
+		case !errors.Is(err, syscall.EINTR):
+			return err
+		}
+	}
+	return nil
+}

@@ -17,3 +17,5 @@ func ip(...string) error { return errLinuxOnly }
 func mountSmallDisk(string, int64) error { return errLinuxOnly }
 
 func unmount(string) error { return errLinuxOnly }
+
+func fill(string) error { return errLinuxOnly }

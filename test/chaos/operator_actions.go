@@ -86,7 +86,7 @@ func move(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 	return nem.runCommand("shard", "move", fmt.Sprint(s.shard.ID), "--from", fmt.Sprint(source), "--to", fmt.Sprint(target)), nil, nil
 }
 
-// shardsMax is the highest number of shards in a run.
+// shardsMax is the highest number of shards in a run, besides the busy ones.
 const shardsMax = 4*keyRanges + bankShards
 
 // splitShard splits shards at one to three random keys near those in use. So keys of one slot end
@@ -97,7 +97,7 @@ func splitShard(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 		command = append(command, "--at", shard.FormatUserKey([]byte(randomSplitKey(rnd))))
 	}
 	all, err := nem.shards(nem.ctx, operatorTimeout)
-	if err != nil || len(all) >= shardsMax {
+	if err != nil || len(all) >= shardsMax+nem.busyShards {
 		return "", nil, errBusy
 	}
 	return nem.runCommand(command...), nil, nil

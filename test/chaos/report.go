@@ -38,6 +38,9 @@ func (r *report) print(fs *failures, took time.Duration) {
 		fmt.Printf("large deletes: %d of a range, %d of a lease; %d answers and %d scans compared with their events; at least %d merges\n",
 			deletes, revokes, len(r.workload.largeDeletes.answered), len(r.workload.largeDeletes.counts), r.merges)
 		fmt.Printf("watchers: %d, the first with %d events\n", r.workload.watcherCount(), r.workload.watchers.mirrors[0].events)
+		if r.cfg.shards > 0 {
+			fmt.Println(&r.workload.busy)
+		}
 		if b := r.backup; b != nil {
 			fmt.Printf("backup: %d faults of its processes; all keys were read %d times, and %d of these revisions restored\n", b.faults, len(b.reads)+1, b.restored)
 		}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -51,7 +52,8 @@ func run(ctx context.Context, cfg config) bool {
 		fmt.Printf("chaos: logs and stores are in %s\n", dir)
 	}
 	if !ok {
-		fmt.Printf("chaos: to inject the same faults again: make %s DURATION=%v SEED=%d NODES=%d\n", cfg.target(), cfg.duration, cfg.seed, cfg.nodes)
+		fmt.Printf("chaos: to inject the same faults again: make %s DURATION=%v SEED=%d NODES=%d SHARDS=%d PROCS=%d\n",
+			cfg.target(), cfg.duration, cfg.seed, cfg.nodes, cfg.shards, runtime.GOMAXPROCS(0))
 	}
 	fmt.Println(r.summary(ok))
 	return ok
@@ -113,6 +115,9 @@ func runCluster(ctx context.Context, cfg config, dir string, fs *failures, start
 		return errInterrupted
 	} else if err != nil {
 		return fmt.Errorf("the cluster does not become healthy: %w", err)
+	}
+	if err := c.splitBusyShards(ctx); err != nil {
+		return err
 	}
 	if err := c.configure(ctx); err != nil {
 		return err

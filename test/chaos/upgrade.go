@@ -20,9 +20,12 @@ type oldRelease struct {
 	binary, client string // paths of kiloraft and of command oldclient
 }
 
-// buildOldRelease builds the earlier cluster version that a seed selects.
-func buildOldRelease(seed uint64) (*oldRelease, error) {
-	old := &oldRelease{EarlierVersion: history.EarlierVersions[seed%uint64(len(history.EarlierVersions))]}
+// buildOldRelease builds the earlier cluster version that the seed selects. With busy shards it is the last one.
+func buildOldRelease(cfg config) (*oldRelease, error) {
+	old := &oldRelease{EarlierVersion: history.EarlierVersions[cfg.seed%uint64(len(history.EarlierVersions))]}
+	if cfg.shards > 0 {
+		old.EarlierVersion = history.EarlierVersions[len(history.EarlierVersions)-1]
+	}
 	root, err := history.Root()
 	if err != nil {
 		return nil, err
@@ -114,7 +117,7 @@ func (u *upgrade) runStage(ctx context.Context, s stage) error {
 	if err := until(ctx, func() error { return u.checkVersion(ctx, s.phase, version) }); err != nil {
 		return err
 	}
-	err := u.workload.whileSuspended(func() error { return u.compareReplicas(ctx, &report{}) })
+	err := u.workload.whileSuspended(func() error { return u.compareReplicas(ctx, &report{}, len(stages)) })
 	if err == nil && s.finalized {
 		err = u.useNewestVersion(ctx)
 	}
@@ -151,7 +154,8 @@ func (u *upgrade) toReplace(s stage) (nodes []*node, binary string) {
 }
 
 // replace gives a node another binary. If a fault has the node, the next start uses that binary, as after an update of a
-// machine that is down. The orderly restart follows in any case.
+// machine that is down. A restart follows in any case. The way back begins with a crash, so that today's binary
+// cannot tidy the store for the old one.
 func (u *upgrade) replace(n *node, binary string) {
 	n.mu.Lock()
 	n.binary = binary
@@ -163,12 +167,12 @@ func (u *upgrade) replace(n *node, binary string) {
 		time.Sleep(50 * time.Millisecond)
 	}
 	defer release([]*node{n})
-	name := "today's binary"
+	name, signal := "today's binary", syscall.SIGTERM
 	if binary == u.cfg.old.binary {
-		name = u.cfg.old.Commit
+		name, signal = u.cfg.old.Commit, syscall.SIGKILL
 	}
-	u.failures.logf("%-10s node %d gets SIGTERM, and starts with %s", "upgrade", n.number, name)
-	u.stop(n, syscall.SIGTERM)
+	u.failures.logf("%-10s node %d is %v, and starts with %s", "upgrade", n.number, signal, name)
+	u.stop(n, signal)
 	if err := u.start(n); err != nil {
 		u.failures.fail("%v", err)
 	}

@@ -53,6 +53,7 @@ type workload struct {
 	slots         [keyRanges][slots]slot
 	revisionReads revisionReads
 	bank          bank
+	busy          busyShards
 	watchers      watchers
 	largeDeletes  largeDeletes
 	newestVersion *atomic.Bool // see cluster
@@ -76,6 +77,7 @@ func openWorkload(ctx context.Context, c *cluster, a *availability, seed uint64,
 		return nil, err
 	}
 	wl := &workload{etcd: etcd, availability: a, seed: seed, failures: c.failures, newestVersion: &c.newestVersion, started: started}
+	wl.busy.count = c.busyShards
 	for range clientLibraries {
 		opened, err := client.Open(ctx, client.Options{Endpoints: c.Endpoints(), CertsDir: c.certs, CertName: chaosClient, DialTimeout: healTimeout, Logger: slog.New(slog.DiscardHandler)})
 		if err != nil {
@@ -137,6 +139,12 @@ func (wl *workload) start() int {
 			begin(func(w *worker) { w.runOps(newOldWorker(w), keyRange) })
 		}
 		begin(func(w *worker) { w.transferMoney(wl.old.transfer) })
+	}
+	for i := range wl.busy.count {
+		begin(func(w *worker) { w.keepBusy(i) })
+	}
+	if wl.busy.count > 0 {
+		wl.working.Go(wl.sampleCrowding)
 	}
 	return id
 }
