@@ -35,7 +35,7 @@ func stageReplay(b *Batch) error {
 		}
 	}
 	b.deleteRange(lower, upper)
-	return nil
+	return b.markBeforeReplay()
 }
 
 // readJournals reads one lane after the other. All items of a shard are in one lane.

@@ -63,12 +63,30 @@ func (e *Engine) StageStart(b *Batch, incarnation uint64) error {
 		return err
 	}
 	start := Mark{Incarnation: incarnation, Position: e.OpenedPosition()}
+	own, err := e.MarkOf(thisStore)
+	if err != nil {
+		return err
+	}
+	if own != (Mark{}) && own.Incarnation+1 == incarnation {
+		start.Position = own.Position
+	}
 	if e.cfg.Env != nil {
 		start.Nonce = e.cfg.Env.Uint64()
 	}
 	l = append(l[max(0, len(l)+1-lineageStartsMax):], start)
 	b.set(lineageKey(), appendLineage(nil, l))
 	return nil
+}
+
+// thisStore is the ID of no node. Its mark says where the last incarnation that left a journal has ended.
+const thisStore shard.NodeID = 0
+
+// markBeforeReplay stages that mark. A replay raises the position by thousands, also in a process that records no
+// start. An old image of the store would then pass the marks of other nodes.
+func (b *Batch) markBeforeReplay() error {
+	id, _, err := b.engine.Identity()
+	b.PutMark(thisStore, Mark{Incarnation: id.Incarnation, Position: b.engine.OpenedPosition()})
+	return err
 }
 
 // DeleteLineage stages the removal of all starts. No mark of another node contradicts the store afterwards.

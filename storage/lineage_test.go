@@ -85,3 +85,28 @@ func TestCondemnedStoreStaysRefused(t *testing.T) {
 	change(accepting, (*Engine).Pardon)
 	change(cfg, (*Engine).Pardon)
 }
+
+// A command that reads a stopped store replays its journal, and so does a start that fails.
+func TestReplayDoesNotHideThatAStoreWentBack(t *testing.T) {
+	s := newJournalStore(t, clusterversion.V9, 20, 1<<20)
+	commit(t, s.e, func(b *Batch) { b.PutIdentity(Identity{Cluster: [16]byte{1}, Node: 1, Incarnation: 4}) })
+	s.round(s.replicas, 1)
+	image := Config{FS: s.crashed()}
+	kept := Mark{Incarnation: 4, Position: s.e.SyncedPosition()}
+	s.round(s.replicas, 1)
+	s.must(s.e.syncWAL())
+	lost := Mark{Incarnation: 4, Position: s.e.SyncedPosition()}
+
+	closeEngine(t, open(t, image))
+	for incarnation := uint64(5); incarnation <= 6; incarnation++ {
+		e := open(t, image)
+		commit(t, e, func(b *Batch) { s.must(e.StageStart(b, incarnation)) })
+		s.must(e.syncWAL())
+		l, err := e.Lineage()
+		if err != nil || !l.Contains(kept) || l.Contains(lost) {
+			t.Fatalf("lineage %+v, %v; want it to contain %+v, and not %+v", l, err, kept, lost)
+		}
+		kept = Mark{Incarnation: incarnation, Nonce: l.Nonce(incarnation), Position: e.SyncedPosition()}
+		closeEngine(t, e)
+	}
+}
