@@ -93,14 +93,13 @@ func isAcknowledgement(m *raftpb.Message) bool { return m.Type == raftpb.MsgAppR
 // stepSteadyTick does the work of all ticks since the last one.
 func (g *Group) stepSteadyTick() {
 	s := &g.steadiness
-	passed := g.clock - s.tickedAt
 	s.tickedAt, s.mustApply = g.clock, true
 	if _, leads := g.raft.leads(); !leads {
 		g.afterTicks()
 		g.scheduleFollower()
 		return
 	}
-	g.noteLags(passed)
+	g.noteLags()
 	g.afterTicks()
 	g.terms.unsupported = 0
 	before := s.held

@@ -79,10 +79,11 @@ const lagTicks = 5
 
 // noteLags is called after ticks of a leader. A transfer stops all writes until its target has acknowledged the last
 // entry. A follower with a slow disk takes seconds for that, however few entries it lacks.
-func (g *Group) noteLags(ticks uint64) {
-	if g.clock%lagTicks >= ticks {
+func (g *Group) noteLags() {
+	if g.clock < g.lagsNotedAt+lagTicks {
 		return
 	}
+	g.lagsNotedAt = g.clock
 	g.raft.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
 		if r := g.replicas.find(shard.ReplicaID(id)); r != nil && pr.Match > 0 && pr.Match < g.earlierCommit {
 			r.laggedAt = g.clock

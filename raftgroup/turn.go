@@ -148,7 +148,7 @@ func (g *Group) stepTicks(ticks int) {
 		if _, leads := g.raft.leads(); leads {
 			g.standAt = 0 // it was elected before its turn
 			g.raft.Tick()
-			g.noteLags(1)
+			g.noteLags()
 			g.stepDownIfUnsupported()
 		} else {
 			g.tickFollower()
