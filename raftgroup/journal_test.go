@@ -82,13 +82,13 @@ func TestSnapshotVoidsTheJournal(t *testing.T) {
 		c.mustAgree(5)
 		c.leaveBehind(5, far, valueBytes)
 		c.heal()
-		c.mustAgree(5)
+		c.until("a snapshot is installed", func() bool { return far.machine(5).installs > 0 })
+		if _, err := far.engine.OpenLog(5, far.group(5).replica); err != nil {
+			t.Errorf("the log is still in the journal: %v", err)
+		}
 		c.put(5, "after=the snapshot")
 		c.mustAgree(5)
-		if far.machine(5).installs == 0 {
-			t.Fatal("no snapshot was installed")
-		}
-		far.stop()
+		far.crash()
 		far.start()
 		c.mustAgree(5)
 	}

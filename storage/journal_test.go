@@ -186,7 +186,7 @@ func TestJournalAgreesWithAModel(t *testing.T) {
 }
 
 func TestCrashAtEachStepOfARetirement(t *testing.T) {
-	for _, lag := range []uint64{1, math.MaxUint64} {
+	for _, lag := range []uint64{0, 1, math.MaxUint64} {
 		s := newJournalStore(t, clusterversion.V9, 2*retiredLogsPerStep+1, 1<<30)
 		for range 3 {
 			s.round(s.replicas, lag)
