@@ -147,6 +147,7 @@ func (n *testNode) config() Config {
 	cfg := Config{Node: n.id, Incarnation: n.incarnation, Env: n.env, Engine: n.engine,
 		Transport: &loopTransport{n: n, incarnation: n.incarnation},
 		Nodes:     n.c.ids,
+		Workers:   1, // or the order of steps would depend on the machine
 		OnForgotten: func(e *ForgottenError) {
 			if !n.c.raftMayPanic {
 				n.c.t.Errorf("node %d: %v", n.id, e)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
@@ -120,7 +121,7 @@ func (m *trioMachine) LeaderChanged(l Leadership) {
 	m.c.changed.Broadcast()
 }
 
-func newTrio(t testing.TB, groups int, fs func() vfs.FS, dir string, tick time.Duration) *trio {
+func newTrio(t testing.TB, groups int, fs func() vfs.FS, dir string, tick time.Duration, adjust ...func(*Config)) *trio {
 	c := &trio{env: prod.New(), machines: map[[2]uint64]*trioMachine{}}
 	c.changed = sync.NewCond(&c.mu)
 	for n := 1; n <= 3; n++ {
@@ -139,7 +140,7 @@ func newTrio(t testing.TB, groups int, fs func() vfs.FS, dir string, tick time.D
 		if err := c.engines[n].Commit(b); err != nil {
 			t.Fatal(err)
 		}
-		c.hosts[n], err = NewHost(Config{Node: shard.NodeID(n), Incarnation: 1, Env: c.env, Engine: c.engines[n],
+		cfg := Config{Node: shard.NodeID(n), Incarnation: 1, Env: c.env, Engine: c.engines[n],
 			Transport: newDirect(c.env, shard.NodeID(n), &c.hosts), Tick: tick,
 			NewMachine: func(g *Group, s *storage.ReplicaState) (Machine, error) {
 				m := &trioMachine{c: c, testMachine: *newTestMachine(t, c.engines[n], g, s)}
@@ -147,8 +148,11 @@ func newTrio(t testing.TB, groups int, fs func() vfs.FS, dir string, tick time.D
 				c.machines[[2]uint64{uint64(n), uint64(g.Shard())}] = m
 				c.mu.Unlock()
 				return m, nil
-			}})
-		if err != nil {
+			}}
+		for _, f := range adjust {
+			f(&cfg)
+		}
+		if c.hosts[n], err = NewHost(cfg); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -220,8 +224,20 @@ func TestNoGoroutinePerGroup(t *testing.T) {
 }
 
 // Many goroutines propose, read and transfer leadership. This test is for the race detector.
-func TestConcurrentUse(t *testing.T) {
-	c := newTrio(t, 4, memory, "", 20*time.Millisecond)
+func TestConcurrentUse(t *testing.T) { useConcurrently(t) }
+
+func TestConcurrentUseOfCrowdedWorkers(t *testing.T) {
+	useConcurrently(t, func(cfg *Config) {
+		cfg.CrowdedGroups, cfg.Workers, cfg.journalBytes = -1, 3, 8<<10
+		e := cfg.Engine
+		if err := errors.Join(e.RaiseMinimum(clusterversion.V9), e.RaiseActive(clusterversion.V9, func() {})); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
+func useConcurrently(t *testing.T, adjust ...func(*Config)) {
+	c := newTrio(t, 4, memory, "", 20*time.Millisecond, adjust...)
 	defer c.close(t)
 	var all sync.WaitGroup
 	for i := range 8 {
