@@ -2,6 +2,7 @@ package raftgroup
 
 import (
 	"errors"
+	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -50,6 +51,34 @@ func TestCostOfSlowWrites(t *testing.T) {
 		atMost("calls of the leader's Ready", l.host.Stats().Readies-leader.Readies, 2*entries)
 		atMost("turns of a follower", f.host.Stats().GroupsInRounds-follower.GroupsInRounds, entries+x.followerTurns)
 		atMost("sleeps of the leader", l.host.Stats().Sleeps-leader.Sleeps, x.sleeps)
+	}
+}
+
+// A thousand shards get these rates from 7,000, 5,000 and 2,000 puts in a second.
+func TestCostOfWritesAtRandomTimes(t *testing.T) {
+	const entries = 600
+	for _, x := range []struct{ rate, readies, turns float64 }{{7, 2.4, 4.5}, {5, 2.6, 4.8}, {2, 3.65, 6.2}} {
+		c, l, _ := newSteadyCluster(t, 156)
+		count := func() (readies, turns float64) {
+			for _, n := range c.nodes {
+				readies += float64(n.host.Stats().Readies) / entries
+				turns += float64(n.host.Stats().GroupsInRounds) / entries
+			}
+			return readies, turns
+		}
+		readiesBefore, turnsBefore := count()
+		random := rand.New(rand.NewPCG(1, 1))
+		for range entries {
+			l.propose(5, "k=w")
+			c.pass(time.Duration(random.ExpFloat64() / x.rate * float64(time.Second)))
+		}
+		readies, turns := count()
+		readies, turns = readies-readiesBefore, turns-turnsBefore
+		t.Logf("%v entries in a second: %.2f calls of Ready and %.2f turns for each", x.rate, readies, turns)
+		if readies > x.readies || turns > x.turns {
+			t.Errorf("want at most %v and %v", x.readies, x.turns)
+		}
+		c.mustAgree(5)
 	}
 }
 
