@@ -22,13 +22,16 @@ const (
 	// crowdedGroups is the default of raftgroup.Config.CrowdedGroups.
 	crowdedGroups       = 128
 	crowdSampleInterval = time.Second
+	// healTimeoutPerShard is for the replicas of a lost disk.
+	healTimeoutPerShard = 200 * time.Millisecond
 )
 
 // busyShards are further shards, each with one key and a client that overwrites it. The watchers check these writes.
 type busyShards struct {
 	count            int
-	puts             atomic.Int64 // acknowledged
-	samples, crowded int          // reports of a node, and those in which it was crowded
+	healing          *atomic.Int32 // see cluster
+	puts             atomic.Int64  // acknowledged
+	samples, crowded int           // reports of a node, and those in which it was crowded
 }
 
 func busyKey(i int) string { return fmt.Sprintf("\xd0busy/%05d", i) }
@@ -47,12 +50,14 @@ func (c *cluster) splitBusyShards(ctx context.Context) error {
 	return nil
 }
 
+func (wl *workload) busyShardsRest() bool { return wl.suspended.Load() || wl.busy.healing.Load() > 0 }
+
 // keepBusy overwrites the key of a busy shard.
 func (w *worker) keepBusy(i int) {
 	key, meanPause := busyKey(i), time.Duration(w.busy.count)*time.Second/busyPutsPerSecond
 	for !w.stopped.Load() {
 		time.Sleep(randomDuration(w.rnd, 0, 2*meanPause))
-		if w.suspended.Load() {
+		if w.busyShardsRest() {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
@@ -69,7 +74,7 @@ func (w *worker) keepBusy(i int) {
 func (wl *workload) sampleCrowding() {
 	nodes := kiloraftpb.NewClusterClient(wl.etcd.ActiveConnection())
 	for ; !wl.stopped.Load(); time.Sleep(crowdSampleInterval) {
-		if wl.suspended.Load() {
+		if wl.busyShardsRest() {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), opTimeout)

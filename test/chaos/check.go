@@ -29,8 +29,11 @@ func (c *cluster) configure(ctx context.Context) error {
 }
 
 // awaitHealthy waits until the cluster reports that it is healthy. Meanwhile it starts nodes that
-// are down, decommissions former members and undoes drains.
+// are down, decommissions former members and undoes drains. Busy shards rest: a small machine cannot also rebuild them.
 func (c *cluster) awaitHealthy(ctx context.Context, within time.Duration) error {
+	c.healing.Add(1)
+	defer c.healing.Add(-1)
+	within += time.Duration(c.busyShards) * healTimeoutPerShard
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	last := errors.New("it does not answer")

@@ -39,7 +39,8 @@ type cluster struct {
 	failures   *failures
 
 	census        shardCensus
-	newestVersion atomic.Bool // it is active on all nodes
+	healing       atomic.Int32 // calls of awaitHealthy that run
+	newestVersion atomic.Bool  // it is active on all nodes
 }
 
 // newCluster prepares the network and the certificates. It starts no node.

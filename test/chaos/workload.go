@@ -77,7 +77,7 @@ func openWorkload(ctx context.Context, c *cluster, a *availability, seed uint64,
 		return nil, err
 	}
 	wl := &workload{etcd: etcd, availability: a, seed: seed, failures: c.failures, newestVersion: &c.newestVersion, started: started}
-	wl.busy.count = c.busyShards
+	wl.busy.count, wl.busy.healing = c.busyShards, &c.healing
 	for range clientLibraries {
 		opened, err := client.Open(ctx, client.Options{Endpoints: c.Endpoints(), CertsDir: c.certs, CertName: chaosClient, DialTimeout: healTimeout, Logger: slog.New(slog.DiscardHandler)})
 		if err != nil {
