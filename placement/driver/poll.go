@@ -20,6 +20,11 @@ const (
 	// between polls then, and idleFullPollInterval the one between polls for all shards.
 	idlePollInterval     = 5 * time.Second
 	idleFullPollInterval = 30 * time.Second
+	// A large cluster is stable if placement has seen nothing to do for stableAfter. Polls for all shards then are
+	// stableSlowdown times as rare, up to stableIntervalMax. They only have to find shards that have grown or got hot.
+	stableAfter       = 2 * time.Second
+	stableSlowdown    = 5
+	stableIntervalMax = 10 * time.Second
 	// briefWork is how long a cluster with shardsPerFullPoll shards still counts as idle after a replica has woken. With
 	// so many, a consistency check wakes one every few seconds.
 	briefWork = 10 * time.Second
@@ -51,6 +56,7 @@ type poll struct {
 	fullAt    time.Duration // when the last full poll started
 	askedAt   time.Duration // when the last poll of any kind started
 	idleUntil time.Duration // a large cluster counts as idle until then
+	changedAt time.Duration // when a step was last under way, or a node or leader was missing
 	recordsAt time.Duration // when the records were last read
 	overlapAt time.Duration // when the directory was last read because shards overlap
 }
@@ -89,7 +95,16 @@ func (d *Driver) fullPollInterval() time.Duration {
 	if idle && d.initial.wanted == 0 { // else new shards are to be split again
 		return max(interval, idleFullPollInterval)
 	}
+	if d.isStable() {
+		return max(interval, min(stableSlowdown*interval, stableIntervalMax))
+	}
 	return interval
+}
+
+// isStable is false as soon as any poll finds trouble with a node, so faults are handled no later.
+func (d *Driver) isStable() bool {
+	return len(d.shards.sorted) >= partialDecisionMin && d.poll.fullAt >= d.poll.changedAt+stableAfter &&
+		d.initial.wanted == 0 && !d.gatherer.Active()
 }
 
 // pollScope returns the shards that the next poll is for: all, which is nil, once per fullPollInterval, and in
@@ -236,6 +251,9 @@ func (d *Driver) mergeReports(reports []Report, only []shard.ID, startedSeq uint
 		if s.leaderSeq != startedSeq && s.InFlight == nil && s.steps.endedSeq < startedSeq && answered[s.Leader] {
 			s.Leader, s.Progress = 0, nil
 		}
+		if added || s.Leader == 0 || s.InFlight != nil || s.InBackoff || s.Relocation != nil || s.Pair != nil {
+			d.poll.changedAt = now
+		}
 	}
 	d.findAbsorbed(now)
 	if only == nil && len(reports) > 0 {
@@ -245,6 +263,10 @@ func (d *Driver) mergeReports(reports []Report, only []shard.ID, startedSeq uint
 	}
 	for id, n := range d.nodes.byID { //order-free: all must have answered
 		d.poll.idle = d.poll.idle && (answered[id] || !n.isExpected())
+		troubled := !answered[id] || n.stopping || n.indexing || len(n.slowPeers) > 0 || n.record.State != shard.Serving
+		if troubled && n.isExpected() {
+			d.poll.changedAt = now
+		}
 	}
 	if len(reports) > 0 {
 		d.countSilence(now, answered)

@@ -69,7 +69,7 @@ func TestBriefWorkInLargeCluster(t *testing.T) {
 	w.quiet = false
 	w.env.Advance(idlePollInterval + briefWork)
 	before = w.reportedReplicas
-	w.env.Advance(5 * time.Second)
+	w.env.Advance(2*stableIntervalMax + time.Second)
 	if full := (w.reportedReplicas - before) / shardsPerFullPoll; full < 2 {
 		t.Errorf("%d polls for all shards of a busy cluster", full)
 	}
@@ -90,5 +90,22 @@ func TestManyLeadersSpreadBetweenPolls(t *testing.T) {
 	w.env.Advance(3 * time.Second)
 	if moved := len(w.shards) - w.leaders()[0]; moved < 500 {
 		t.Errorf("%d leaders have moved in 3 s", moved)
+	}
+}
+
+func TestStableClusterIsPolledRarelyUntilANodeFails(t *testing.T) {
+	w := newCluster(t, 3, partialDecisionMin)
+	w.newDriver().Start(1)
+	w.until(10*time.Minute, "up-replicated", w.upReplicated)
+	w.env.Advance(20 * time.Second)
+	reportedIn := func(d time.Duration) int {
+		before := w.reportedReplicas
+		w.env.Advance(d)
+		return w.reportedReplicas - before
+	}
+	stable := reportedIn(10 * time.Second)
+	w.kill(3)
+	if failing := reportedIn(10 * time.Second); stable < partialDecisionMin || failing < 2*stable {
+		t.Errorf("%d replicas were reported while all was well, and %d with a node down", stable, failing)
 	}
 }

@@ -207,7 +207,7 @@ func TestFullPollsBecomeRarerWithManyShards(t *testing.T) {
 	polls, reported := w.polls, w.reportedReplicas
 	w.env.Advance(20 * time.Second)
 	polls, reported = w.polls-polls, w.reportedReplicas-reported
-	if polls < 18 || reported > 11*16_001 || reported < 9*16_001 {
+	if polls < 18 || reported > 3*16_001 || reported < 2*16_001 {
 		t.Fatalf("%d polls with %d replicas in 20 s", polls, reported)
 	}
 	if m := d.nodes.byID[1]; m.silence != 0 || !m.isLive(w.env.Now()) {

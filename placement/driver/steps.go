@@ -13,6 +13,7 @@ import (
 func (d *Driver) beginStep(s *shardState, st *placement.Step) {
 	s.steps.serial++
 	s.InFlight, s.steps.beganAt = st, d.env.Now()
+	d.poll.changedAt = s.steps.beganAt
 	if st.Relocation != nil {
 		s.Relocation, s.relocating = st.Relocation, relocationProgress{epoch: s.Descriptor.Epoch, changedAt: s.steps.beganAt}
 	}
