@@ -44,8 +44,6 @@
 //   - Proposals (propose.go): all operations that wait in a group share the next entry, or
 //     the next few if they exceed 1 MiB. These are proposed together, and the next ones only
 //     when they are committed.
-//   - Short turns (append_ahead.go): a steady follower stores and acknowledges appends that continue its log
-//     without raft. raft catches up before anything else reaches it.
 //   - Leases: nodes support each other (support.go), so replicas can promise to vote for nobody
 //     but their leader (promise.go), and a leader knows when no other can be elected (lease.go).
 //     A node whose answers keep coming late gives up its leaders, unless those of all nodes do (resign.go).
@@ -106,7 +104,6 @@
 //   - round.go, worker.go, mailbox.go, turn.go, ready.go, sync.go, defer_apply.go, apply.go: a round
 //   - propose.go, entry.go, read.go: writes and reads of clients
 //   - support.go, promise.go, lease.go, sleep.go, steady.go, steady_clock.go: why most groups send nothing
-//   - append_ahead.go: how a follower takes an entry without a Ready
 //   - settled.go: how an idle leader is confirmed without a turn
 //   - replicas.go, membership.go, joint.go, commit_by_vote.go, followers.go, transfer.go,
 //     removal.go, inquiry.go, apply_split.go, merge.go: what placement asks for

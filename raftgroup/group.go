@@ -36,7 +36,6 @@ type Group struct {
 	clock       uint64   // ticks since the group was created, without those that it has slept through
 	applied     Position // the last applied entry
 	committed   committedEntries
-	ahead       appendedAhead
 	held        uint64     // the last result of heldByAll
 	leadership  Leadership // as last reported to the machine
 

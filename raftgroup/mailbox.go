@@ -66,10 +66,8 @@ type request struct {
 	abandon func(error)
 }
 
-func (m *mail) empty() bool { return len(m.messages) == 0 && m.onlyMessages() }
-
-func (m *mail) onlyMessages() bool {
-	return len(m.storageResponses) == 0 && len(m.proposals) == 0 && len(m.reads) == 0 &&
+func (m *mail) empty() bool {
+	return len(m.storageResponses) == 0 && len(m.messages) == 0 && len(m.proposals) == 0 && len(m.reads) == 0 &&
 		len(m.requests) == 0 && m.ticks == 0 && !m.wake && m.snapshot == nil && m.ingested == nil
 }
 

@@ -54,21 +54,3 @@ func TestPlantedBugs(t *testing.T) {
 		})
 	}
 }
-
-func TestPlantedBugsOfShortTurns(t *testing.T) {
-	for _, s := range aheadScenarios {
-		if s.bug == "" {
-			continue
-		}
-		t.Run(s.name, func(t *testing.T) {
-			f := newAheadFollower(t)
-			planted.Choose(s.bug)
-			defer planted.Choose("")
-			err := s.run(f)
-			if err == nil {
-				t.Errorf("%q is not caught", s.bug)
-			}
-			t.Log(err)
-		})
-	}
-}

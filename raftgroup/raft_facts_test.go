@@ -10,7 +10,7 @@ import (
 // These tests pin facts about raft v3.6.0 that this package relies on. If an upgrade changes one
 // of them, a test must notice it, and not a lost write.
 
-func factNode(t *testing.T, id uint64, st raft.Storage, applied uint64) *raft.RawNode {
+func factNode(t *testing.T, id uint64, st *raft.MemoryStorage, applied uint64) *raft.RawNode {
 	t.Helper()
 	rn, err := raft.NewRawNode(&raft.Config{ID: id, ElectionTick: 10, HeartbeatTick: 1, Storage: st, Applied: applied,
 		MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 16, AsyncStorageWrites: true, PreVote: true, CheckQuorum: true,

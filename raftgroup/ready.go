@@ -17,11 +17,21 @@ func (g *Group) takeReady(r *round) {
 	if g.stopIfBroken() || !g.raft.HasReady() {
 		return
 	}
-	commit := g.raft.commit
-	messages, readStates := g.nextReady()
-	canWait := g.raft.commit > commit && !g.committed.urgent
-	for i := range messages {
-		m := &messages[i]
+	g.host.stats.readies.Add(1)
+	rd := g.raft.Ready()
+	if g.stopIfBroken() {
+		return
+	}
+	commit := g.raft.BasicStatus().Commit
+	advanced := commit > g.raft.commit
+	g.raft.commit = commit
+	if last := len(rd.Messages) - 1; len(rd.CommittedEntries) > 0 { // the last message has them
+		g.addCommitted(&rd.Messages[last])
+		rd.Messages = rd.Messages[:last]
+	}
+	canWait := advanced && !g.committed.urgent
+	for i := range rd.Messages {
+		m := &rd.Messages[i]
 		switch m.Type {
 		case raftpb.MsgStorageAppend:
 			if g.stageAppend(r, m); g.stopped != nil {
@@ -30,7 +40,7 @@ func (g *Group) takeReady(r *round) {
 		case raftpb.MsgSnap:
 			g.outgoingSnapshots.send(m)
 		default:
-			if superseded(m, messages[i+1:]) || canWait && g.commitCanWait(m) {
+			if superseded(m, rd.Messages[i+1:]) || canWait && g.commitCanWait(m) {
 				continue
 			}
 			g.tellCommitted(m)
@@ -43,25 +53,9 @@ func (g *Group) takeReady(r *round) {
 			}
 		}
 	}
-	for _, s := range readStates {
+	for _, s := range rd.ReadStates {
 		g.reads.indexed(s)
 	}
-}
-
-// nextReady takes a Ready, adds its committed entries to those that wait, and returns the rest. It returns nothing if
-// the replica has stopped.
-func (g *Group) nextReady() ([]raftpb.Message, []raft.ReadState) {
-	g.host.stats.readies.Add(1)
-	rd := g.raft.Ready()
-	if g.stopIfBroken() {
-		return nil, nil
-	}
-	g.raft.commit = g.raft.BasicStatus().Commit
-	if last := len(rd.Messages) - 1; len(rd.CommittedEntries) > 0 { // the last message has them
-		g.addCommitted(&rd.Messages[last])
-		rd.Messages = rd.Messages[:last]
-	}
-	return rd.Messages, rd.ReadStates
 }
 
 // superseded reports whether m is an append without entries, which only carries a commit

@@ -26,8 +26,7 @@ import (
 // that is done, which may be several rounds later.
 //
 //	groups := worker.takeGroups()
-//	for g in groups { g.turn() }        // step, take one Ready, send its messages; a steady follower
-//	                                    // may only stage entries (append_ahead.go)
+//	for g in groups { g.turn() }        // step, take one Ready, send its messages
 //	commit(appends); request sync       // entries, terms and votes of all groups
 //	commit(applies)                     // committed entries of all groups; followers wait for more
 //	                                    // of them (defer_apply.go)
@@ -70,11 +69,8 @@ type round struct {
 func (r *round) run() {
 	r.groups = r.worker.takeGroups(r.groups[:0])
 	for _, g := range r.groups {
-		short := g.tryShortTurn(r)
-		if !short {
-			g.turn(r)
-			g.stageApply(r)
-		}
+		g.turn(r)
+		g.stageApply(r)
 	}
 	if !r.commitAppends() || !r.applyAll() {
 		// The engine has reported its failure (storage.Config.Fatal). No group is released.

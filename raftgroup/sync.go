@@ -57,13 +57,12 @@ func (g *Group) stepWritten(m *raftpb.Message) {
 	m.Responses = m.Responses[:last]
 }
 
-// syncWaiter is what waits for a sync: the responses of one MsgStorageAppend, the acknowledgement
-// of a short turn, or a large snapshot that may be installed then.
+// syncWaiter is what waits for a sync: the responses of one MsgStorageAppend, or a large
+// snapshot that may be installed then.
 type syncWaiter struct {
 	group     *Group
 	instance  uint64 // of the group's RawNode
 	responses []raftpb.Message
-	appended  uint64  // the last index after a short turn; else 0
 	promise   promise // of the group when the responses were made
 	snapshot  *receivedSnapshot
 }
@@ -113,9 +112,6 @@ func (w *syncWaiter) release() {
 	}
 	if g.removal.erased.Load() {
 		return // a removed replica sends nothing more
-	}
-	if w.appended != 0 {
-		g.acknowledge(&w.promise, w.appended)
 	}
 	for i := range w.responses {
 		if shard.ReplicaID(w.responses[i].To) == g.replica {

@@ -2,12 +2,11 @@ package raftgroup
 
 import "github.com/kiloraft/kiloraft/shard"
 
-// turn processes the group's mail and takes at most one Ready for it. The order matters. Responses
+// turn processes the group's mail and takes at most one Ready. The order matters. Responses
 // from this replica's storage are the oldest mail, so they are first. Messages are stepped
 // before ticks, so a heartbeat that waits prevents an election.
 func (g *Group) turn(r *round) {
 	g.unsettle()
-	g.catchUp()
 	if g.stopped != nil {
 		g.turnStopped()
 		return
@@ -174,7 +173,7 @@ func (g *Group) afterTicks() {
 
 // finishTurn reports everything that changed in the turn. The apply batch is visible.
 func (g *Group) finishTurn() {
-	if g.ahead.state == raftBehind || g.stopIfBroken() {
+	if g.stopIfBroken() {
 		return
 	}
 	g.publishLeadership()
@@ -196,20 +195,12 @@ func (g *Group) release() {
 	if g.incomingSnapshot.parked() {
 		return // it stays marked as queued, so only the end of the ingest wakes it
 	}
-	if g.needsAnotherTurn() {
+	more := !g.mailbox.taken.empty() || g.committed.urgent
+	if g.stopped == nil && (more || g.raft.HasReady() || g.proposals.canPropose() || g.takeOverIsDue()) {
 		g.worker.enqueue(g)
 		return
 	}
 	if !g.mailbox.release(g.removal.atRest(), g.idleAcknowledgements()) {
 		g.worker.enqueue(g)
 	}
-}
-
-// needsAnotherTurn reports whether the turn has left something to do.
-func (g *Group) needsAnotherTurn() bool {
-	if g.stopped != nil || g.ahead.state == raftBehind {
-		return false
-	}
-	more := !g.mailbox.taken.empty() || g.committed.urgent
-	return more || g.raft.HasReady() || g.proposals.canPropose() || g.takeOverIsDue()
 }

@@ -70,14 +70,6 @@ const (
 	RemovalNotAnnounced         Bug = "removal not announced"
 	VoterRemovedAtOnce          Bug = "voter removed without demotion"
 	CommitNotTold               Bug = "votes do not tell what is committed"
-	AheadAckedUnsynced          Bug = "short turn acknowledges before the sync"
-	VoteBeforeCatchUp           Bug = "vote before raft has caught up"
-	AheadOfAnyLeader            Bug = "short turn ignores the promise"
-	AheadOfAnyEntry             Bug = "short turn ignores the last entry's term"
-	TailNotHidden               Bug = "raft sees the entries that it catches up with"
-	AheadOfUrgentEntry          Bug = "short turn delays an urgent entry"
-	AheadOfReader               Bug = "short turn delays a reader"
-	AheadUnbounded              Bug = "short turns without a bound of bytes"
 	SplitOverwritesVote         Bug = "split overwrites term or vote"
 	ChildBelowLastRevision      Bug = "child starts below the parent's last revision"
 	GCThresholdNotCopied        Bug = "GC threshold not copied by a split"
@@ -295,8 +287,6 @@ func Bugs() []Bug {
 		UnclosedEventsKept, EarlierAttemptHeard, FailedAttemptHeard,
 		PinnedErased, PinnedInstalls, AbsorbedDeletesData, NoTakeOver, TakeOverLeaks, EraseBeforeInstall,
 		TombstoneNotWritten, RemovalNotAnnounced, VoterRemovedAtOnce, CommitNotTold,
-		AheadAckedUnsynced, VoteBeforeCatchUp, AheadOfAnyLeader, AheadOfAnyEntry,
-		TailNotHidden, AheadOfUrgentEntry, AheadOfReader, AheadUnbounded,
 		SplitOverwritesVote, ChildBelowLastRevision, GCThresholdNotCopied, SplitIgnoresTombstone, ChildIDNotReserved, ChildSpanNotReserved,
 		SupportCountedFromAnswer, NoMarginForDrift, EndedEpochExtended, NoSilenceAfterStart, VoteInSpiteOfPromise, LeaseByOneHalf, LeaseAfterTransfer, NoTermAfterTransfer, NoRelease, FollowerSleepsUnsupported, SleepWithoutRound, EndOfSupportUnnoticed, SleeperNeverAsks,
 		ClockAdvancedLate, ClockCountsStall, OwedAnswerIgnored, LastEntryWaits, RoundCommitsUnheld, BusyReplicaForgotten,
