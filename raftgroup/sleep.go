@@ -321,7 +321,12 @@ func (s *sleepers) wake(nodes []shard.NodeID, limit int) {
 	n := min(len(s.waking), limit)
 	for _, g := range s.waking[:n] {
 		g.sleep.waking = false
-		_ = g.push(func(m *mail) { m.wake = true }) // a stopped group needs no waking
+		_ = g.push(func(m *mail) { // a stopped group needs no waking
+			m.wake = true
+			if g.steadiness.steady.Load() {
+				m.ticks = max(m.ticks, 1) // so that it stands as early as one that gets every tick
+			}
+		})
 	}
 	s.waking = s.waking[n:]
 }

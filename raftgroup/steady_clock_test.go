@@ -57,7 +57,7 @@ func TestCostOfSlowWrites(t *testing.T) {
 // A thousand shards get these rates from 7,000, 5,000 and 2,000 puts in a second.
 func TestCostOfWritesAtRandomTimes(t *testing.T) {
 	const entries = 600
-	for _, x := range []struct{ rate, readies, turns float64 }{{7, 2.4, 4.5}, {5, 2.6, 4.8}, {2, 3.65, 6.2}} {
+	for _, x := range []struct{ rate, readies, turns float64 }{{7, 4.1, 4.5}, {5, 4.2, 4.8}, {2, 4.85, 6.2}} {
 		c, l, _ := newSteadyCluster(t, 156)
 		count := func() (readies, turns float64) {
 			for _, n := range c.nodes {
