@@ -93,7 +93,7 @@ func (n *Nemesis) every(d time.Duration, name string, step func()) {
 	})
 }
 
-// ChangesOnly lets nothing but splits, moves and merges begin from now on, and ends partitions and outages.
+// ChangesOnly lets nothing but splits, moves and merges begin from now on, and ends partitions, outages and drains.
 func (n *Nemesis) ChangesOnly() {
 	n.changesOnly = true
 	n.cluster.net.onSend = func(*Node) {}
@@ -103,6 +103,7 @@ func (n *Nemesis) ChangesOnly() {
 			n.restartAfter(node, 0)
 		}
 	}
+	n.cluster.undrainAll() // a shard that needs a voter on a drained node does not merge
 	n.event("only splits, moves and merges go on")
 }
 
