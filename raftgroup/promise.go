@@ -58,7 +58,7 @@ func (g *Group) mayAnswer(m *raftpb.Message) bool {
 		if p.term != 0 && m.Term >= p.term {
 			g.endPromise()
 		}
-		return true
+		return !g.host.support.resigned.Load() // it would step down at once
 	case raftpb.MsgPreVoteResp: // a campaign from before the resignation would depose the successor
 		g.standAgainIfOutdated(m)
 		return !g.host.support.resigned.Load()

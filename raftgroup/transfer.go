@@ -40,7 +40,7 @@ func (g *Group) startTransfer(target shard.ReplicaID, done func(error)) {
 		done(fmt.Errorf("a transfer to replica %d is under way: %w", g.transfer.target, shard.ErrDropped))
 	case g.mayHoldChange(term):
 		done(fmt.Errorf("a membership change may be unapplied: %w", shard.ErrDropped))
-	case !g.followers().mayLead(target) || g.lags(p):
+	case !g.followers().mayLead(target) || g.lags(p) || g.host.support.hasStoppedAsking(p.node):
 		// Writes would wait an election timeout for it in vain.
 		done(g.cannotLead(target))
 	default:

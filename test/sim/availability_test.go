@@ -64,7 +64,7 @@ var lastingFaults = map[string]lastingFault{
 	"LossyNode": {begin: loseOnLinks(allLinks, 10, 30, 60, 100, 200, 300, 400, 500, 600, 700, 800), excused: 1,
 		promise: promise{outage: lossyOutageMax}, seeds: []uint64{4, 7}},
 	"LateNode": {begin: delayLinks(allLinks, 300*ms, 450*ms), excused: 1,
-		promise: promise{lateOutageMax, lateOutageMax}, seeds: []uint64{1}},
+		promise: promise{lateOutageMax, lateOutageMax}, seeds: []uint64{1, 2}},
 	"SlowNode":    {begin: delayLinks(allLinks, 300*ms, 450*ms, 600*ms, 750*ms, 1000*ms, 1400*ms, 2500*ms), excused: 1, promise: avoided, seeds: []uint64{4}},
 	"DistantNode": {begin: delayLinks(allLinks, 50*ms, 150*ms, 240*ms), excused: 1, promise: suffered, seeds: []uint64{4}},
 	"FullDisk":    {begin: fillDisk, promise: replaced, seeds: []uint64{1}},
