@@ -245,12 +245,13 @@ func (s *nodeSupport) epochOf(node shard.NodeID) uint64 {
 	return 0
 }
 
-// hasStoppedAsking reports whether a node has left out two requests for support: it has resigned, or hangs.
+// hasStoppedAsking reports whether a node has left out two requests for support: it has resigned, or hangs. A node
+// that is disturbed itself cannot tell.
 func (s *nodeSupport) hasStoppedAsking(node shard.NodeID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	g := s.granted[node]
-	return g != nil && s.h.env.Now() > g.until-s.duration+2*s.duration/supportRequests
+	g, now := s.granted[node], s.h.env.Now()
+	return g != nil && now < time.Duration(s.disturbedAt.Load()) && now > g.until-s.duration+2*s.duration/supportRequests
 }
 
 // answered processes another node's answer to a request of this node.

@@ -60,7 +60,7 @@ var lastingFaults = map[string]lastingFault{
 	"CutOffNode":     {begin: toAll(cutLink), excused: 1, promise: replaced, seeds: []uint64{1}},
 	"MuteNode":       {begin: toAll(blockLink), excused: 1, promise: replaced, seeds: []uint64{4}},
 	"DeafNode":       {begin: toAll(blockLinkBack), excused: 1, promise: promise{outageMax, deafPromptAfter}, seeds: []uint64{13, 14, 43}},
-	"StutteringNode": {begin: stutter, excused: 1, promise: promise{outageMax, 10 * time.Second}, seeds: []uint64{1}},
+	"StutteringNode": {begin: stutter, excused: 1, promise: promise{outageMax, 10 * time.Second}, seeds: []uint64{1, 7}},
 	"LossyNode": {begin: loseOnLinks(allLinks, 10, 30, 60, 100, 200, 300, 400, 500, 600, 700, 800), excused: 1,
 		promise: promise{outage: lossyOutageMax}, seeds: []uint64{4, 7}},
 	"LateNode": {begin: delayLinks(allLinks, 300*ms, 450*ms), excused: 1,
