@@ -164,3 +164,14 @@ func FuzzRecordKey(f *testing.F) {
 		}
 	})
 }
+
+func FuzzJournalKey(f *testing.F) {
+	f.Add(journalKey(3, 1<<40))
+	f.Add([]byte{localPrefix, journalRecords, sentinel})
+	f.Fuzz(func(t *testing.T, b []byte) {
+		lane, number, err := parseJournalKey(b)
+		if end := len(b) - 1; err == nil && !bytes.Equal(journalKey(lane, number)[2:end], b[2:end]) {
+			t.Fatalf("%x is read as record %d of lane %d", b, number, lane)
+		}
+	})
+}
