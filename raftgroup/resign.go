@@ -134,6 +134,10 @@ func (s *nodeSupport) noteDisturbance(now time.Duration) {
 	s.disturbedAt.Store(int64(at))
 }
 
+func (s *nodeSupport) isDisturbed(now time.Duration) bool {
+	return now >= time.Duration(s.disturbedAt.Load())
+}
+
 func (s *nodeSupport) saysDisturbed() bool {
-	return s.h.env.Now() >= time.Duration(s.disturbedAt.Load()) && s.h.engine.Gate().IsActive(clusterversion.V9)
+	return s.isDisturbed(s.h.env.Now()) && s.h.engine.Gate().IsActive(clusterversion.V9)
 }

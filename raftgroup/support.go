@@ -251,7 +251,7 @@ func (s *nodeSupport) hasStoppedAsking(node shard.NodeID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g, now := s.granted[node], s.h.env.Now()
-	return g != nil && now < time.Duration(s.disturbedAt.Load()) && now > g.until-s.duration+2*s.duration/supportRequests
+	return g != nil && !s.isDisturbed(now) && now > g.until-s.duration+2*s.duration/supportRequests
 }
 
 // answered processes another node's answer to a request of this node.

@@ -144,7 +144,6 @@ func (g *Group) finishTransfer() {
 // expireTransfer reports a transfer as failed after an election timeout. raft gives up after the
 // same time.
 func (g *Group) expireTransfer() {
-	g.abortLaggingTransfer()
 	t := g.transfer
 	if t == nil || g.clock-t.startedAt <= uint64(g.host.cfg.ElectionTicks) {
 		return

@@ -163,6 +163,7 @@ func (g *Group) afterTicks() {
 	}
 	g.reads.expire()
 	g.proposals.expire()
+	g.abortLaggingTransfer()
 	g.expireTransfer()
 	g.raft.updateProbing()
 	g.leaveJoint()

@@ -96,6 +96,7 @@ func (b *Batch) VersionsSince(s Savepoint, each func(key []byte, rev shard.Revis
 
 // Close discards a batch that was not committed. After a commit it does nothing. A Log with
 // entries in the batch no longer agrees with the store: Release the log and open it again.
+// A batch that a Journal has written to must be committed.
 func (b *Batch) Close() {
 	if b.pebble != nil {
 		b.take().Close()

@@ -45,8 +45,8 @@
 // When a step has ended, its answer has the shard's new descriptor, and the next step begins
 // without another poll. Shards that wait for learners are polled often and alone. All replicas
 // are polled once a second, or less often where there are very many, or while all of them sleep.
-// From a thousand shards on they are also polled less often while no node fails and no step is needed.
 // Among very many, a replica that wakes for a few seconds does not change that.
+// From a thousand shards on they are also polled less often while no node fails and no step is needed.
 //
 // # The directory
 //
