@@ -1,3 +1,4 @@
 // Package process has the commands that bring nodes up: start, init, demo, and cert for their certificates.
-// It also has version, and decides how a node divides the memory of its container.
+// It also has version, and decides how a node divides the memory of its container, and how often it collects
+// garbage.
 package process

@@ -84,7 +84,7 @@ func (p memoryPlan) callBytesMax() int64 {
 	return (p.goLimit(p.limit) - p.cachesInGo()) / 2
 }
 
-// planMemory chooses --memory unless it is given, and sets Go's limit unless GOMEMLIMIT does.
+// planMemory chooses --memory unless it is given. It sets Go's limit and GOGC unless the environment does.
 func planMemory(ctx context.Context, cc *cli.Context, c *server.Config, given bool,
 	afterCollections func(context.Context, func(heapUse))) {
 	p := memoryPlan{limit: cc.MemoryLimit(), store: c.MemoryBytes, offHeap: builtWithCgo()}
@@ -94,12 +94,25 @@ func planMemory(ctx context.Context, cc *cli.Context, c *server.Config, given bo
 	c.MemoryBytes, c.CallBytesMax = p.store, p.callBytesMax()
 	current := p.goLimit(0)
 	cc.RelaxGC(current)
+	setsLimit, collected := cc.Variable("GOMEMLIMIT") == "", make(chan heapUse, 1)
 	afterCollections(ctx, func(use heapUse) {
-		if limit := p.goLimit(use.calmLimit()); limit != current { // to set it stops the world
+		if limit := p.goLimit(use.calmLimit()); setsLimit && limit != current { // to set it stops the world
 			current = limit
-			cc.RelaxGC(limit)
+			cc.SetGoLimit(limit)
+		}
+		select {
+		case collected <- use:
+		default:
 		}
 	})
+	if ready := c.Ready; cc.Variable("GOGC") == "" {
+		c.Ready = func(id storage.Identity) { // no sooner: the conversion of a store sets a GOGC of its own
+			go adjustHeadroom(ctx, collected)
+			if ready != nil {
+				ready(id)
+			}
+		}
+	}
 	explicit, _ := input.ParseSize(cc.Variable("GOMEMLIMIT")) // 0 if it is not set, or "off"
 	p.log(c.Logger, explicit)
 }

@@ -10,6 +10,10 @@ import (
 type heapUse struct {
 	live    int64 // with stacks and the runtime's own structures
 	scanned int64 // the part with pointers, which the collector has to read
+	marked  int64 // the objects alone, which GOGC multiplies
+
+	held      int64 // objects, garbage and free pages that the operating system has not got back
+	allocated int64 // since the process began
 }
 
 const (
@@ -27,14 +31,27 @@ func (u heapUse) calmLimit() int64 {
 }
 
 func readHeapUse() heapUse {
-	samples := []metrics.Sample{{Name: "/gc/scan/total:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"},
-		{Name: "/memory/classes/heap/unused:bytes"}, {Name: "/memory/classes/metadata/other:bytes"}, {Name: "/memory/classes/metadata/mspan/inuse:bytes"}}
-	metrics.Read(samples)
-	use := heapUse{scanned: int64(samples[0].Value.Uint64())}
-	for _, s := range samples[1:] {
-		use.live += int64(s.Value.Uint64())
+	marked := sumMetrics("/gc/heap/live:bytes")
+	return heapUse{
+		live: marked + sumMetrics("/memory/classes/heap/stacks:bytes", "/memory/classes/heap/unused:bytes",
+			"/memory/classes/metadata/other:bytes", "/memory/classes/metadata/mspan/inuse:bytes"),
+		scanned:   sumMetrics("/gc/scan/total:bytes"),
+		marked:    marked,
+		held:      sumMetrics("/memory/classes/heap/objects:bytes", "/memory/classes/heap/free:bytes"),
+		allocated: sumMetrics("/gc/heap/allocs:bytes"),
 	}
-	return use
+}
+
+func sumMetrics(names ...string) (sum int64) {
+	samples := make([]metrics.Sample, len(names))
+	for i, name := range names {
+		samples[i].Name = name
+	}
+	metrics.Read(samples)
+	for _, s := range samples {
+		sum += int64(s.Value.Uint64())
+	}
+	return sum
 }
 
 // afterCollections calls report after each collection until ctx ends, one call at a time. It wakes no idle process.

@@ -50,6 +50,9 @@ func TestMemoryFollowsTheContainer(t *testing.T) {
 		if got.MemoryBytes != c.wantStore || strings.Contains(log.String(), "WARN") != (c.warning != "") || !strings.Contains(log.String(), c.warning) {
 			t.Errorf("%+v: --memory is %d, and the log says %s", c, got.MemoryBytes, &log)
 		}
+		if got.Ready != nil {
+			t.Errorf("%+v: the node would adjust GOGC, which the environment sets", c)
+		}
 		collected(heapUse{live: c.limit}) // large responses must not lift Go's limit above the container's
 		fits := c.limit == 0 || c.warning != "" || goLimit+programBytes <= c.limit
 		if (goLimit == 0) != (c.goMemLimit != "") || !fits || (got.CallBytesMax > 0) != (c.limit > 0) {

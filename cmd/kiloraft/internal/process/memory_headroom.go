@@ -1,0 +1,116 @@
+package process
+
+// The headroom is the garbage that may pile up between two collections. GOGC makes it a multiple of the live heap. But
+// most of a node's heap is memtables and cached blocks, which the collector does not read. What it costs per second is
+//
+//	scanned bytes × allocation rate / headroom
+//
+// So the node sets GOGC such that this stays at scanBytesPerSecond. When a full load begins, the headroom multiplies
+// with each collection until GOGC is gcPercentMax. Go's memory limit applies on top of that (memoryPlan).
+
+import (
+	"context"
+	"math"
+	"runtime/debug"
+	"time"
+)
+
+const (
+	scanBytesPerSecond = 4 << 20 // about a hundredth of a core
+	// scannedBytesMin stands for the costs that every collection has, like its two stops of the world.
+	scannedBytesMin  = 8 << 20
+	headroomBytesMin = 16 << 20
+
+	gcPercentMin, gcPercentMax = 10, 400
+
+	// rateWindow is the time constant of the allocation rate. With a shorter one a single large list would count as a
+	// full load.
+	rateWindow = 2 * time.Second
+	// reviewInterval is the longest that a raised headroom stands without a look at the rate.
+	reviewInterval = 5 * time.Second
+	// releaseDelay is how long memory must be surplus before it goes back to the operating system. The runtime would
+	// take several collections for that, and an idle process has one in two minutes.
+	releaseDelay = 15 * time.Second
+)
+
+// headroom decides on GOGC, and on when to release memory.
+type headroom struct {
+	percent   int       // GOGC
+	rate      float64   // of allocations, in bytes per second
+	allocated int64     // at the last review
+	reviewed  time.Time // likewise
+	surplusAt time.Time // since when the heap holds much more than it needs; zero if it does not
+}
+
+// headroomAction is what a review asks for besides GOGC.
+type headroomAction int
+
+const (
+	awaitCollection headroomAction = iota
+	reviewAgain                    // within reviewInterval
+	releaseMemory
+)
+
+// review updates the rate and GOGC.
+func (h *headroom) review(now time.Time, use heapUse) headroomAction {
+	if seconds := now.Sub(h.reviewed).Seconds(); seconds > 0 {
+		weight := 1 - math.Exp(-seconds/rateWindow.Seconds())
+		h.rate += weight * (float64(use.allocated-h.allocated)/seconds - h.rate)
+		h.allocated, h.reviewed = use.allocated, now
+	}
+	wanted := use.gcPercent(h.rate)
+	if wanted == gcPercentMax || 8*max(wanted-h.percent, h.percent-wanted) > h.percent { // a change stops the world
+		h.percent = wanted
+	}
+
+	needed := use.marked + use.marked*int64(h.percent)/100
+	switch {
+	case use.held <= needed+max(needed/4, headroomBytesMin):
+		h.surplusAt = time.Time{}
+		if wanted == use.gcPercent(0) {
+			return awaitCollection
+		}
+	case h.surplusAt.IsZero():
+		h.surplusAt = now
+	case now.Sub(h.surplusAt) >= releaseDelay:
+		h.surplusAt = time.Time{}
+		return releaseMemory
+	}
+	return reviewAgain
+}
+
+// gcPercent returns GOGC for an allocation rate in bytes per second. The headroom is never below the scanned bytes, so
+// a sudden load on a node with many shards does not begin with a long collection.
+func (u heapUse) gcPercent(rate float64) int {
+	bytes := float64(max(u.scanned, scannedBytesMin)) * max(rate/scanBytesPerSecond, 1)
+	percent := 100 * max(bytes, headroomBytesMin) / float64(max(u.marked, 1))
+	return int(min(max(percent, gcPercentMin), gcPercentMax))
+}
+
+// adjustHeadroom sets GOGC, which is gcPercentMax at first, until ctx ends. It has no timer while the process is idle.
+func adjustHeadroom(ctx context.Context, collected <-chan heapUse) {
+	last := readHeapUse()
+	h := headroom{percent: gcPercentMax, allocated: last.allocated, reviewed: time.Now()}
+	timer := time.NewTimer(reviewInterval)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case last = <-collected:
+			timer.Stop()
+		case <-timer.C:
+		}
+		use, before := readHeapUse(), h.percent
+		use.scanned = last.scanned // between collections the runtime counts garbage, too
+		action := h.review(time.Now(), use)
+		if h.percent != before {
+			debug.SetGCPercent(h.percent)
+		}
+		switch action {
+		case reviewAgain:
+			timer.Reset(reviewInterval)
+		case releaseMemory:
+			debug.FreeOSMemory() // it collects, so a review follows
+		}
+	}
+}
