@@ -18,6 +18,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/dialer"
 	"github.com/kiloraft/kiloraft/internal/dialer/links"
+	"github.com/kiloraft/kiloraft/internal/env/socket"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -141,7 +142,7 @@ func (d *peerDialer) dialOn(ctx context.Context, path *pathInUse) (net.Conn, err
 		return nil, errors.Join(ctx.Err(), err)
 	}
 	context.AfterFunc(life, func() { _ = conn.Close() })
-	return pathConn{conn, end}, nil
+	return pathConn{socket.Raw(conn), end}, nil
 }
 
 // connect opens a connection. The one to its relay, if it has one, ends with life.

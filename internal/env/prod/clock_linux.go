@@ -2,6 +2,7 @@ package prod
 
 import (
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -11,8 +12,10 @@ import (
 // for all others.
 func readClock() time.Duration {
 	var ts unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
-		panic("read CLOCK_BOOTTIME: " + err.Error())
+	// unix.ClockGettime would wake the runtime's monitor thread; see package socket.
+	_, _, errno := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&ts)), 0)
+	if errno != 0 {
+		panic("read CLOCK_BOOTTIME: " + errno.Error())
 	}
 	return time.Duration(ts.Nano())
 }

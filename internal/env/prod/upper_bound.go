@@ -12,21 +12,30 @@ type reading struct {
 	before time.Time
 }
 
-// UpperBound implements env.UpperBound with one system call in each env.UpperBoundSlack.
+const (
+	// errorMax bounds each of the two errors of a reading: the time that it took, and a suspend that passes unnoticed.
+	errorMax = env.UpperBoundSlack / 2
+	// readingAgeMax is how long a reading is used.
+	readingAgeMax = 50 * time.Millisecond
+)
+
+// UpperBound implements env.UpperBound with one system call in each readingAgeMax.
 //
 // The monotonic clock says how old the last reading is, but misses a suspend. The wall clock shows one, and is asked only for that. If
 // it is set, there is one system call more.
 func (e *Env) UpperBound() time.Duration {
-	t := time.Now()
-	r := e.lastReading.Load()
-	if r == nil || !isRecent(t.Sub(r.before), t.Round(0).Sub(r.before.Round(0))) {
-		r = &reading{now: e.Now(), before: t}
-		e.lastReading.Store(r)
+	r, t := e.lastReading.Load(), time.Now()
+	if r != nil && isRecent(t.Sub(r.before), t.Round(0).Sub(r.before.Round(0))) {
+		return r.now + t.Sub(r.before) + errorMax
 	}
-	return r.now + env.UpperBoundSlack
+	now := e.Now()
+	if time.Since(t) < errorMax {
+		e.lastReading.Store(&reading{now: now, before: t})
+	}
+	return now + errorMax
 }
 
 // isRecent takes the age of a reading by both clocks.
 func isRecent(monotonic, wall time.Duration) bool {
-	return monotonic < env.UpperBoundSlack && wall.Abs() < env.UpperBoundSlack
+	return monotonic < readingAgeMax && (wall-monotonic).Abs() < errorMax
 }

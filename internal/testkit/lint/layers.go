@@ -40,7 +40,8 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// Certificates need files, sockets and the wall clock.
 	"internal/certs": {imports: []string{"shard", "internal/input"}, importers: []string{"router", "server", "server/internal/audit", "server/internal/authn", "server/internal/rpc", "server/internal/listener", "server/internal/httpport", "client", "internal/backup/location", "cmd", "test/chaos", "test/compare"}},
 	// Connections need sockets and DNS.
-	"internal/dialer": {imports: []string{"api"}, importers: []string{"router", "server", "server/internal/listener", "cmd"}},
+	"internal/dialer":     {imports: []string{"api"}, importers: []string{"router", "server", "server/internal/listener", "cmd"}},
+	"internal/env/socket": {importers: []string{"server", "server/internal/listener"}},
 	// A login blocks, and reads the wall clock.
 	"internal/dialer/login": {imports: []string{"shard", "router"}, importers: []string{"client", "cmd", "internal/testkit/clustertest"}},
 	// A question to all nodes has a form for steps, and one that starts goroutines.

@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/grpc/peer"
 
+	"github.com/kiloraft/kiloraft/internal/env/socket"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
@@ -56,6 +57,7 @@ type Stream interface {
 // Connection notes when the other side was last heard.
 type Connection struct {
 	Stream
+	raw     net.Conn // reads and writes Stream
 	port    *Port
 	heardAt atomic.Int64 // Unix time in nanoseconds
 	closed  context.Context
@@ -101,11 +103,14 @@ func (c *Connection) LocalAddr() net.Addr {
 
 // Read implements net.Conn.
 func (c *Connection) Read(p []byte) (int, error) {
-	n, err := c.Stream.Read(p)
+	n, err := c.raw.Read(p)
 	c.heardAt.Store(time.Now().UnixNano())
 	c.countRead(n)
 	return n, err
 }
+
+// Write implements net.Conn.
+func (c *Connection) Write(p []byte) (int, error) { return c.raw.Write(p) }
 
 // Close implements net.Conn.
 func (c *Connection) Close() error {
@@ -140,7 +145,7 @@ func (l *Port) Accept() (net.Conn, error) {
 
 // Add counts a connection among those of the port until it is closed.
 func (l *Port) Add(conn Stream) *Connection {
-	c := &Connection{Stream: conn, port: l}
+	c := &Connection{Stream: conn, raw: socket.Raw(conn), port: l}
 	c.closed, c.end = context.WithCancel(context.Background())
 	c.settled, c.settle = context.WithCancel(c.closed)
 	c.heardAt.Store(time.Now().UnixNano())
