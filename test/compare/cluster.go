@@ -191,3 +191,12 @@ func (c *cluster) reserveAddresses(count int) (list []string, err error) {
 	}
 	return list, nil
 }
+
+// hasNewestVersion reports whether the newest cluster version is active on all nodes of a Kiloraft.
+func (c *cluster) hasNewestVersion(context.Context) bool {
+	return !slices.ContainsFunc(c.Nodes, func(n *node) bool {
+		active, err1 := n.Metric("kiloraft_cluster_version_active")
+		newest, err2 := n.Metric("kiloraft_cluster_version_newest")
+		return err1 != nil || err2 != nil || active != newest
+	})
+}

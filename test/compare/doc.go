@@ -35,6 +35,10 @@
 // The part `groups`, not a default one, counts what a put costs with 1 to 10,000 busy shards, beside the last release, etcd and
 // any -binary. It also measures the lag of a watch, the pause after a node's death and the time to restart.
 //
+// The part `everyday`, not a default one, measures the memory, disk and CPU of a small cluster at fixed rates, and a burst.
+//
+// -last-release and -binary add stores to it, to the workloads, and to the parts guarded and large (binaries.go).
+//
 // The part `overload` asks each store for ten times what it can serve, and the part `idle` measures
 // clusters without any load, once each.
 //

@@ -51,24 +51,20 @@ type faultFigures struct {
 }
 
 // faultStores returns a run without its fault for each store.
-func (c *config) faultStores() (runs []faultRun, err error) {
+func (c *config) faultStores() (runs []faultRun) {
 	for _, s := range c.pair() {
 		runs = append(runs, faultRun{config: c, store: s.name})
 	}
 	if !c.withRelease(false) {
-		return runs, nil
+		return runs
 	}
-	released := *c
-	released.kiloraft, err = buildLastRelease()
-	return append(runs, faultRun{config: &released, store: lastRelease}), err
+	released := c.withBinary(namedBinary{lastRelease, c.releaseBinary})
+	return append(runs, faultRun{config: released, store: lastRelease})
 }
 
 // measureFaults runs each fault with each store. A run that fails does not stop the others.
 func (c *config) measureFaults(ctx context.Context, r *report) (err error) {
-	stores, err := c.faultStores()
-	if err != nil {
-		return err
-	}
+	stores := c.faultStores()
 	var mu sync.Mutex
 	var running sync.WaitGroup
 	machine := semaphore.NewWeighted(int64(c.faults.atOnce))

@@ -25,7 +25,9 @@ type config struct {
 	clients        []int
 	shards         []int // of each Kiloraft that gets a load
 	stores         []string
-	release        *bool // see withRelease
+	release        *bool  // see withRelease
+	releaseBinary  string // its path, once -last-release has built it
+	binaries       []namedBinary
 	memoryMiB      int
 	rounds         int
 	duration       time.Duration // of each figure
@@ -38,6 +40,7 @@ type config struct {
 	kubernetesNodes int
 	roundTrip       time.Duration
 	diskDelay       time.Duration
+	everyday        everydayConfig
 	sustained       sustainedConfig
 	watchSteps      []string
 	watchEvents     uint64
@@ -80,14 +83,17 @@ func (c *config) addCommonFlags(f *flags) {
 		"; for the parts guarded and json "+guardedClients+")", c.chooseClients)
 	f.numbers(&c.shards, "shards", "1,48", 1, 10_000, "compare etcd with a Kiloraft for each of these `NUMBERS` of shards")
 	f.choices(&c.stores, "stores", []string{"etcd", "kiloraft"},
-		"measure these `STORES` in the part groups, and in those that compare etcd with one Kiloraft")
-	f.BoolFunc("last-release", "also measure the last release, built from the git history "+
-		"(default true for the part groups, false for faults)", func(text string) error {
+		"measure these `STORES` in the workloads, the parts guarded and groups, and those that compare etcd with one Kiloraft")
+	f.BoolFunc("last-release", "also measure the last release, built from the git history, "+
+		"where -binary applies and in the part faults (default true only for groups)", func(text string) error {
 		wanted, err := strconv.ParseBool(text)
 		c.release = &wanted
 		return err
 	})
-	bounded(f, &c.memoryMiB, "memory-mib", 512, 64, 1<<20, "where etcd is compared with one Kiloraft, its --memory is `N` MiB")
+	f.Func("binary", "also measure the Kiloraft `NAME=PATH` in the workloads and the parts guarded, everyday, groups and large; "+
+		"may be repeated", c.addBinary)
+	bounded(f, &c.memoryMiB, "memory-mib", 512, 64, 1<<20, "where etcd is compared with one Kiloraft, its --memory is `N` MiB; "+
+		"not in the parts everyday and sustained")
 	bounded(f, &c.rounds, "rounds", 3, 1, 100, "measure each figure `N` times")
 	bounded(f, &c.keys, "keys", 100_000, 1000, 100_000_000, "`N` different keys")
 	seconds := f.Float64("seconds", 4, "measure each figure for `SECONDS`")

@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -35,20 +33,6 @@ type groupsConfig struct {
 	steps         []string
 	shards, rates []int
 	puts          int
-	binaries      []namedBinary
-}
-
-type namedBinary struct{ name, path string }
-
-func (g *groupsConfig) addBinary(text string) error {
-	name, path, ok := strings.Cut(text, "=")
-	taken := slices.Contains([]string{"", etcdSystem, kiloraftName, lastRelease}, name) ||
-		slices.ContainsFunc(g.binaries, func(b namedBinary) bool { return b.name == name })
-	if !ok || taken {
-		return errors.New("it must be NAME=PATH, with a name that no other store has")
-	}
-	g.binaries = append(g.binaries, namedBinary{name, path})
-	return errorOf(exec.LookPath(path))
 }
 
 func (g *groupsConfig) putsTime(rate int) time.Duration {
@@ -68,7 +52,7 @@ type groupsRun struct {
 
 // planGroups returns the runs in their order. Those that are compared follow one another.
 func (c *config) planGroups(releaseBinary string) (runs []groupsRun) {
-	binaries := slices.Clone(c.groups.binaries)
+	binaries := slices.Clone(c.binaries)
 	if slices.Contains(c.stores, "kiloraft") {
 		binaries = slices.Insert(binaries, 0, namedBinary{kiloraftName, c.kiloraft})
 	}
@@ -194,11 +178,7 @@ func (g *groupsCluster) isSettled(ctx context.Context) bool {
 	if s := g.readStatus(ctx, g.cluster); s.Shards <= g.run.Shards || !s.balanced() { // it counts the meta shard
 		return false
 	}
-	return !slices.ContainsFunc(g.cluster.Nodes, func(n *node) bool {
-		active, err1 := n.Metric("kiloraft_cluster_version_active")
-		newest, err2 := n.Metric("kiloraft_cluster_version_newest")
-		return err1 != nil || err2 != nil || active != newest
-	})
+	return g.cluster.hasNewestVersion(ctx)
 }
 
 // runTask runs a task at the run's rate. It fails if a put does, or an event is missing.

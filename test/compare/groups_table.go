@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -110,20 +109,11 @@ func (r *report) groupsTable(first groupsRun, others []string) table {
 		}
 		return values
 	}
-	rows := table{{first.condition() + "; per put", first.Store}}
-	for _, store := range others {
-		rows[0] = append(rows[0], store, first.Store+" to it")
-	}
+	stores := append([]string{first.Store}, others...)
+	rows := table{ratioHeading(first.condition()+"; per put", stores)}
 	addRow := func(text string, values func(store string) byRound) {
-		own := values(first.Store)
-		row, measured := []string{text, countText(median(own.sorted()))}, len(own)
-		for _, store := range others {
-			other := values(store)
-			row = append(row, countText(median(other.sorted())), own.dividedBy(other).rangeText())
-			measured += len(other)
-		}
-		if measured > 0 {
-			rows = append(rows, row)
+		if slices.ContainsFunc(stores, func(store string) bool { return len(values(store)) > 0 }) {
+			rows = append(rows, ratioRow(text, stores, values))
 		}
 	}
 	if first.Shards > 1 && first.Rate == 0 {
@@ -138,29 +128,4 @@ func (r *report) groupsTable(first groupsRun, others []string) table {
 		addRow(row.text, func(store string) byRound { return rounds(store, first.Shards, row.key) })
 	}
 	return rows
-}
-
-// byRound has a figure of each round in which it was measured.
-type byRound map[int]float64
-
-func (b byRound) sorted() []float64 { return slices.Sorted(maps.Values(b)) }
-
-// dividedBy returns the ratio within each round, on which a slow change of the machine has little effect.
-func (b byRound) dividedBy(divisors byRound) byRound {
-	ratios := byRound{}
-	for round, value := range b {
-		if divisors[round] != 0 {
-			ratios[round] = value / divisors[round]
-		}
-	}
-	return ratios
-}
-
-// rangeText returns the median, with the range if there are several rounds.
-func (b byRound) rangeText() string {
-	values := b.sorted()
-	if len(values) < 2 {
-		return fineRatioText(median(values))
-	}
-	return fmt.Sprintf("%.2f (%.2f to %.2f)", median(values), values[0], values[len(values)-1])
 }

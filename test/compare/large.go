@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"syscall"
 	"time"
 
@@ -35,6 +36,19 @@ type largeConfig struct {
 
 // bytes returns the size of all keys and values.
 func (l largeConfig) bytes() uint64 { return l.keys * uint64(fillKeyBytes+l.valueBytes) }
+
+// largeRuns returns the stores in the order of their runs. Only a comparison with other binaries has several rounds.
+func (c *config) largeRuns() (runs []system) {
+	stores := c.allStores((*config).plainKiloraft)
+	if len(c.otherBinaries()) == 0 {
+		return stores
+	}
+	for range c.rounds {
+		runs = append(runs, stores...)
+		slices.Reverse(stores)
+	}
+	return runs
+}
 
 // largeRead is a read over all keys. Its answer has their number.
 type largeRead struct {
@@ -111,6 +125,11 @@ func (l *largeTurn) fill(ctx context.Context) error {
 	}
 	keyBytes := float64(fillKeyBytes + t.ValueBytes)
 	first, last := result.FillRates[0], result.FillRates[len(result.FillRates)-1]
+	secondsPerKey := 0.0
+	for _, rate := range result.FillRates {
+		secondsPerKey += 1 / rate / float64(len(result.FillRates))
+	}
+	l.note("filling, MiB/s", keyBytes/secondsPerKey/mebibyte)
 	l.note("filling the first tenth, MiB/s", first*keyBytes/(1<<20))
 	l.note("filling the last tenth, MiB/s", last*keyBytes/(1<<20))
 	l.note("the last tenth, to the first", last/first)

@@ -31,22 +31,39 @@ func (c *config) timeLists(ctx context.Context, r *report, s system, cluster *cl
 	if err := cluster.awaitRest(ctx, time.Minute); err != nil {
 		return err
 	}
-	before, err := load.ReadUsage(cluster.processes())
+	rate, cpuMillis, err := c.repeatList(ctx, cluster, &pb.RangeRequest{Key: []byte(rangeStart), RangeEnd: []byte(rangeEnd)}, listKeys)
 	if err != nil {
 		return err
 	}
+	r.List.note(s.name, "per second", rate)
+	r.List.note(s.name, "servers' CPU for each, ms", cpuMillis)
+	return nil
+}
+
+// repeatList reads a range of some keys for -seconds. It returns the lists per second, and the servers' CPU for each.
+func (c *config) repeatList(ctx context.Context, cluster *cluster, list *pb.RangeRequest, keys int) (rate, cpuMillis float64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, c.duration+loadTimeout)
+	defer cancel()
+	api, err := dialEtcdAPI(cluster)
+	if err != nil {
+		return 0, 0, err
+	}
+	defer api.close()
+	before, err := load.ReadUsage(cluster.processes())
+	if err != nil {
+		return 0, 0, err
+	}
 	began, lists := time.Now(), 0.0
 	for ; time.Since(began) < c.duration; lists++ {
-		answer, err := api.kv().Range(ctx, &pb.RangeRequest{Key: []byte(rangeStart), RangeEnd: []byte(rangeEnd)})
+		answer, err := api.kv().Range(ctx, list)
 		if err != nil {
-			return err
+			return 0, 0, err
 		}
-		if len(answer.Kvs) != listKeys {
-			return fmt.Errorf("a list has %d keys, and %d were written", len(answer.Kvs), listKeys)
+		if len(answer.Kvs) != keys {
+			return 0, 0, fmt.Errorf("a list has %d keys, and %d were written", len(answer.Kvs), keys)
 		}
 	}
-	r.List.note(s.name, "per second", lists/time.Since(began).Seconds())
+	rate = lists / time.Since(began).Seconds()
 	after, err := load.ReadUsage(cluster.processes())
-	r.List.note(s.name, "servers' CPU for each, ms", after.Since(before).CPU.Seconds()*1e3/lists)
-	return err
+	return rate, after.Since(before).CPU.Seconds() * 1e3 / lists, err
 }

@@ -84,8 +84,7 @@ type measurement struct {
 // measurements returns the figures of a system's turn. To save time, only the last Kiloraft gets a load from etcd's client,
 // and not for the mix of gets and puts.
 func (c *config) measurements(s system) (list []measurement) {
-	systems := c.systems()
-	last := s.name == systems[len(systems)-1].name
+	last := s.name != etcdSystem && s.shards == c.shards[len(c.shards)-1]
 	for _, workload := range c.workloads {
 		for _, clients := range c.clients {
 			list = append(list, measurement{workload, clients, s.name, s.loader})
@@ -133,7 +132,10 @@ func runLoad(ctx context.Context, binary string, t load.Task) (*load.Result, err
 	if err != nil {
 		return nil, err
 	}
-	timeout := t.Warmup + t.Duration + loadTimeout
+	timeout := t.Settle + t.Warmup + t.Duration + loadTimeout
+	if t.CountSyscalls {
+		timeout += t.Duration
+	}
 	if t.Fill {
 		timeout += time.Duration(t.Keys) * fillKeyTimeout
 	}

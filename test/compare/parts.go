@@ -18,12 +18,12 @@ const (
 var parts = []part{{
 	name: workloadsPart,
 	takes: func(c *config) (total time.Duration) {
-		for _, s := range c.systems() {
+		for _, s := range c.allSystems() {
 			total += startAndStop + times(len(c.measurements(s)), c.warmup()+c.duration+300*time.Millisecond)
 		}
 		return times(c.rounds, total)
 	},
-	measure: everyRound((*config).systems, (*config).turn),
+	measure: everyRound((*config).allSystems, (*config).turn),
 	tables:  func(r *report) []table { return []table{r.loadTable()} },
 }, {
 	name: "guarded",
@@ -31,10 +31,10 @@ var parts = []part{{
 		bounded(f, &c.guarded.keys, "guarded-keys", 10_000, 1000, 1_000_000, "the part guarded updates `N` different keys")
 	},
 	takes: func(c *config) time.Duration {
-		return times(c.rounds*len(c.systems()), startAndStop/2+times(len(c.guarded.clients), c.warmup()+c.duration))
+		return times(c.rounds*len(c.allSystems()), startAndStop/2+times(len(c.guarded.clients), c.warmup()+c.duration))
 	},
-	measure: everyRound((*config).systems, (*config).measureGuarded),
-	tables:  func(r *report) []table { return []table{r.guardedTable()} },
+	measure: everyRound((*config).allSystems, (*config).measureGuarded),
+	tables:  func(r *report) []table { return []table{r.guardedTable(), r.binariesTable()} },
 }, {
 	name: "json",
 	takes: func(c *config) time.Duration {
@@ -87,6 +87,12 @@ var parts = []part{{
 	measure: inPairs((*config).measureSlowDisk),
 	tables:  func(r *report) []table { return []table{r.SlowDisk.sideBySide("slow disk")} },
 }, {
+	name:    "everyday",
+	flags:   (*config).addEverydayFlags,
+	takes:   (*config).everydayTime,
+	measure: (*config).measureEveryday,
+	tables:  func(r *report) []table { return []table{r.Everyday.ratios("everyday")} },
+}, {
 	name: "sustained",
 	flags: func(c *config, f *flags) {
 		f.numbers(&c.sustained.nodes, "sustained-nodes", "40000,20000,10000,5000", 1, 1_000_000,
@@ -129,7 +135,6 @@ var parts = []part{{
 		f.numbers(&c.groups.shards, "groups-shards", "1,48,1000,10000", 1, 10_000, "with these `NUMBERS` of shards")
 		f.numbers(&c.groups.rates, "groups-rates", "0,2000", 0, 1_000_000, "at these `RATES` of puts per second; 0 is full load")
 		bounded(f, &c.groups.puts, "groups-puts", 500_000, 1000, 100_000_000, "over `N` puts")
-		f.Func("binary", "the part groups also measures the Kiloraft `NAME=PATH`; may be repeated", c.groups.addBinary)
 	},
 	takes:   (*config).groupsTime,
 	measure: (*config).measureGroups,
@@ -193,13 +198,13 @@ var parts = []part{{
 	},
 	needs: func(c *config) error { return checkSpace("large", c.large.bytes()) },
 	takes: func(c *config) time.Duration {
-		fill := times(c.large.bytes()/fillBytesPerSecond+c.large.keys/fillKeysPerSecond, time.Second)
-		return times(len(c.pair()), 3*startAndStop) + fill
+		fill := times(c.large.bytes()/fillBytesPerSecond, time.Second)
+		return times(len(c.largeRuns()), 3*startAndStop+fill)
 	},
-	measure: once((*config).pair, func(c *config, ctx context.Context, r *report, s system) error {
+	measure: once((*config).largeRuns, func(c *config, ctx context.Context, r *report, s system) error {
 		return withCluster(ctx, s, func(cluster *cluster) error { return (&largeTurn{c, &r.Large, s, cluster}).measure(ctx) })
 	}),
-	tables: func(r *report) []table { return []table{r.Large.sideBySide("large")} },
+	tables: func(r *report) []table { return []table{r.Large.ratios("large")} },
 }, {
 	name: "survive",
 	flags: func(c *config, f *flags) {

@@ -25,7 +25,8 @@ type report struct {
 	Machine  machine           `json:"machine"`
 	Etcd     string            `json:"etcd"` // version
 	Systems  []string          `json:"systems"`
-	Seconds  float64           `json:"seconds"` // of each figure
+	Binaries []string          `json:"binaries"` // the names of -binary and -last-release
+	Seconds  float64           `json:"seconds"`  // of each figure
 	Figures  []*figure         `json:"figures"`
 	Watch    namedFigures      `json:"watch"`
 	Backup   namedFigures      `json:"backup"` // of the parts backup and restore
@@ -41,6 +42,7 @@ type report struct {
 	Distance       []distanceFigure `json:"distance"`
 	CutOff         namedFigures     `json:"cut_off"` // of the part distance
 	SlowDisk       namedFigures     `json:"slow_disk"`
+	Everyday       namedFigures     `json:"everyday"`
 	Sustained      []sustainedRun   `json:"sustained"`
 	Groups         []groupsRun      `json:"groups"`
 	Faults         []faultFigures   `json:"faults"`
@@ -67,6 +69,9 @@ func newReport(c *config) (*report, error) {
 		Kubernetes: namedFigures{}, Large: namedFigures{}, Survive: namedFigures{}, Delete: namedFigures{}, Merge: namedFigures{}, KubernetesRuns: []kubernetesRun{}}
 	for _, s := range c.systems() {
 		r.Systems = append(r.Systems, s.name)
+	}
+	for _, b := range c.otherBinaries() {
+		r.Binaries = append(r.Binaries, b.name)
 	}
 	info, err := buildinfo.ReadFile(c.etcd)
 	if err != nil {
@@ -198,7 +203,7 @@ func (r *report) loadTable() [][]string {
 	rows := [][]string{{"operation", "clients"}}
 	columns := slices.Clone(r.Systems)
 	for _, f := range r.Figures {
-		if !slices.Contains(columns, f.System) { // a system through etcd's client
+		if !slices.Contains(columns, f.System) { // a system through etcd's client, or of another binary
 			columns = append(columns, f.System)
 		}
 	}

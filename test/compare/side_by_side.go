@@ -1,9 +1,12 @@
 package main
 
 import (
+	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/kiloraft/kiloraft/test/compare/load"
 )
@@ -20,6 +23,9 @@ type namedFigure struct {
 // namedFigures are the rows of a table, in the order in which they were first measured.
 type namedFigures []namedFigure
 
+// notMeasured gives a figure its row, with a dash.
+var notMeasured = math.NaN()
+
 // note adds a round of a figure. Tables show the median.
 func (list *namedFigures) note(system, name string, value float64) {
 	i := slices.IndexFunc(*list, func(f namedFigure) bool { return f.Name == name })
@@ -27,7 +33,9 @@ func (list *namedFigures) note(system, name string, value float64) {
 		i, *list = len(*list), append(*list, namedFigure{name, map[string][]float64{}})
 	}
 	f := (*list)[i]
-	f.Values[system] = append(f.Values[system], value)
+	if !math.IsNaN(value) {
+		f.Values[system] = append(f.Values[system], value)
+	}
 	logf("%-10s  %s: %s", system, name, numberText(value))
 }
 
@@ -42,12 +50,14 @@ func (list namedFigures) sideBySide(title string) [][]string {
 }
 
 // pair returns those of etcd and Kiloraft that -stores names.
-func (c *config) pair() (list []system) {
+func (c *config) pair() []system { return c.pairWith(c.plainKiloraft()) }
+
+func (c *config) pairWith(kiloraft system) (list []system) {
 	if slices.Contains(c.stores, "etcd") {
 		list = append(list, c.etcdSystem())
 	}
 	if slices.Contains(c.stores, "kiloraft") {
-		list = append(list, c.plainKiloraft())
+		list = append(list, kiloraft)
 	}
 	return list
 }
@@ -56,6 +66,20 @@ func (c *config) pair() (list []system) {
 func (c *config) plainKiloraft() system {
 	s := c.kiloraftSystem(1, "--memory", strconv.Itoa(c.memoryMiB)+"MiB")
 	s.name = kiloraftName
+	return s
+}
+
+// defaultKiloraft returns a Kiloraft without any flag. It is ready when its newest cluster version is active.
+func (c *config) defaultKiloraft() system {
+	s := c.kiloraftSystem(1)
+	start := s.start
+	s.name = kiloraftName
+	s.start = func(ctx context.Context, cluster *cluster, timeout time.Duration) error {
+		if err := start(ctx, cluster, timeout); err != nil {
+			return err
+		}
+		return cluster.waitUntil(ctx, timeout, cluster.hasNewestVersion)
+	}
 	return s
 }
 

@@ -2,16 +2,13 @@ package load
 
 import (
 	"context"
-	"fmt"
-	"io"
-	"net/http"
-	"strconv"
 	"strings"
 	"sync/atomic"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 // runMeasured runs a load until its time is over, or Task.Puts were answered.
@@ -41,36 +38,18 @@ func (c *countedPuts) Put(ctx context.Context, key, value []byte, opts ...client
 }
 
 // readCounters adds up the counters without labels of some servers.
-func readCounters(ctx context.Context, urls []string) (map[string]float64, error) {
+func readCounters(urls []string) (map[string]float64, error) {
 	sums := map[string]float64{}
 	for _, url := range urls {
-		text, err := getText(ctx, url)
+		metrics, err := localcluster.ReadMetrics(url)
 		if err != nil {
 			return nil, err
 		}
-		for line := range strings.Lines(text) {
-			name, number, _ := strings.Cut(strings.TrimSpace(line), " ")
-			if value, err := strconv.ParseFloat(number, 64); err == nil && strings.HasSuffix(name, "_total") {
+		for name, value := range metrics {
+			if strings.HasSuffix(name, "_total") {
 				sums[name] += value
 			}
 		}
 	}
 	return sums, nil
-}
-
-func getText(ctx context.Context, url string) (string, error) {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return "", err
-	}
-	answer, err := http.DefaultClient.Do(r)
-	if err != nil {
-		return "", err
-	}
-	defer answer.Body.Close()
-	if answer.StatusCode != http.StatusOK {
-		return "", fmt.Errorf("%s: %s", url, answer.Status)
-	}
-	text, err := io.ReadAll(answer.Body)
-	return string(text), err
 }

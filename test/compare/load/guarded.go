@@ -19,7 +19,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
 )
 
-// Guarded is the workload of kube-apiserver's updates, in a closed loop: a transaction that compares a key's mod_revision,
+// Guarded is the workload of kube-apiserver's updates: a transaction that compares a key's mod_revision,
 // and puts or gets the key. Each node has a watch with prev_kv of all keys. It uses etcd's API for every store.
 const Guarded bench.Workload = "guarded"
 
@@ -61,7 +61,6 @@ func (t *Task) measureGuarded(ctx context.Context) (*Result, error) {
 		if err := g.fill(ctx); err != nil {
 			return nil, fmt.Errorf("filling: %w", err)
 		}
-		time.Sleep(t.Settle)
 	}
 	if err := g.readRevisions(ctx); err != nil {
 		return nil, fmt.Errorf("reading the revisions: %w", err)
@@ -72,6 +71,9 @@ func (t *Task) measureGuarded(ctx context.Context) (*Result, error) {
 		if err := g.watch(ctx, conn, cancel); err != nil {
 			return nil, fmt.Errorf("opening a watch: %w", err)
 		}
+	}
+	if t.Fill {
+		time.Sleep(t.Settle) // no request comes between this pause and the load
 	}
 	result, err := g.measure(ctx)
 	return result, errors.Join(context.Cause(ctx), err)
@@ -138,30 +140,55 @@ func (g *guardedLoad) watch(ctx context.Context, conn *grpc.ClientConn, fail con
 }
 
 func (g *guardedLoad) measure(ctx context.Context) (*Result, error) {
-	if _, err := g.run(ctx, g.Warmup, g.Seed); err != nil {
+	warmupRate := 0.0
+	if g.PacedWarmup {
+		warmupRate = g.Rate
+	}
+	if _, err := g.run(ctx, g.Warmup, warmupRate, g.Seed); err != nil {
 		return nil, err
 	}
+	switchesBefore, switchesErr := readSwitches(g.Servers)
 	before, err := g.readCosts()
-	if err != nil {
+	if err := errors.Join(err, switchesErr); err != nil {
 		return nil, err
 	}
-	report, err := g.run(ctx, g.Duration, g.Seed+1)
+	report, err := g.run(ctx, g.Duration, g.Rate, g.Seed+1)
 	if err != nil {
 		return nil, err
 	}
 	after, err := g.readCosts()
-	return newResult(report, before, after), err
+	switches, switchesErr := readSwitches(g.Servers)
+	if err := errors.Join(err, switchesErr); err != nil {
+		return nil, err
+	}
+	result := newResult(report, before, after)
+	result.Switches = float64(switches.since(switchesBefore)) / float64(max(result.Ops, 1))
+	if g.CountSyscalls {
+		err = g.measureSyscalls(ctx, result)
+	}
+	return result, err
+}
+
+// measureSyscalls returns an error if the load fails. That the machine cannot count is a result.
+func (g *guardedLoad) measureSyscalls(ctx context.Context, result *Result) (loadErr error) {
+	before := g.updates.Load()
+	calls, err := countSyscalls(ctx, g.Servers, func() { _, loadErr = g.run(ctx, g.Duration, g.Rate, g.Seed+2) })
+	if err != nil {
+		result.SyscallsError = err.Error()
+	}
+	result.Syscalls = calls / float64(max(g.updates.Load()-before, 1))
+	return loadErr
 }
 
 // run updates keys for some time, and waits for their events: a store gains nothing by sending them late.
-func (g *guardedLoad) run(ctx context.Context, d time.Duration, seed uint64) (*bench.Report, error) {
+func (g *guardedLoad) run(ctx context.Context, d time.Duration, rate float64, seed uint64) (*bench.Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, d+operationTimeout)
 	defer cancel()
 	began, latencies := time.Now(), make([][]time.Duration, g.Clients)
 	var group errgroup.Group
 	for c := range g.Clients {
 		group.Go(func() (err error) {
-			latencies[c], err = g.runClient(ctx, c, began.Add(d), seed)
+			latencies[c], err = g.runClient(ctx, c, schedule{began, began.Add(d), rate}, seed)
 			return err
 		})
 	}
@@ -181,22 +208,42 @@ func (g *guardedLoad) run(ctx context.Context, d time.Duration, seed uint64) (*b
 	return report, nil
 }
 
-// runClient updates random keys of a client until a time. It asks the nodes in turn, as etcd's client does.
-func (g *guardedLoad) runClient(ctx context.Context, client int, end time.Time, seed uint64) (latencies []time.Duration, err error) {
+// schedule says when updates are due.
+type schedule struct {
+	start, end time.Time
+	rate       float64 // per second; 0: a closed loop
+}
+
+// await waits until the i-th update of all clients is due, and returns that time. No update begins after the end.
+func (s schedule) await(ctx context.Context, i int) (due time.Time, ok bool) {
+	now := time.Now()
+	if s.rate == 0 {
+		return now, now.Before(s.end)
+	}
+	due = s.start.Add(time.Duration(float64(i) * float64(time.Second) / s.rate))
+	return due, now.Before(s.end) && due.Before(s.end) && bench.Sleep(ctx, due.Sub(now))
+}
+
+// runClient updates random keys of a client. It asks the nodes in turn, as etcd's client does. A latency counts from
+// when the update was due.
+func (g *guardedLoad) runClient(ctx context.Context, client int, s schedule, seed uint64) (latencies []time.Duration, err error) {
 	random := rand.New(rand.NewPCG(seed, uint64(client)))
-	for n, now := client, time.Now(); now.Before(end); n, now = n+1, time.Now() {
+	for n := 0; ; n++ {
+		due, ok := s.await(ctx, client+n*g.Clients)
+		if !ok {
+			return latencies, ctx.Err()
+		}
 		i := client + g.Clients*random.IntN(len(g.keys)/g.Clients)
 		txn := kubernetes.GuardedPut(g.keys[i], kubernetes.Content(random.Uint64(), g.ValueBytes), g.revisions[i])
-		answer, err := pb.NewKVClient(g.conns[n%len(g.conns)]).Txn(ctx, txn)
+		answer, err := pb.NewKVClient(g.conns[(client+n)%len(g.conns)]).Txn(ctx, txn)
 		if err != nil {
 			return nil, err
 		}
 		if !answer.Succeeded {
 			return nil, fmt.Errorf("the mod_revision of %q is not %d, with which its last update was answered", g.keys[i], g.revisions[i])
 		}
-		latencies = append(latencies, time.Since(now))
+		latencies = append(latencies, time.Since(due))
 		g.revisions[i] = answer.Header.GetRevision()
 		g.updates.Add(1)
 	}
-	return latencies, nil
 }

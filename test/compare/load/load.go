@@ -50,6 +50,8 @@ type Task struct {
 	Puts int64 `json:"puts"`
 	// Metrics are the URLs of the servers' metrics, for Result.Counters.
 	Metrics []string `json:"metrics"`
+	// CountSyscalls runs the workload Guarded for a second Duration, for Result.Syscalls alone.
+	CountSyscalls bool `json:"count_syscalls"`
 	// JSON sends the load to etcd's JSON gateway, whatever the store is.
 	JSON bool `json:"json"`
 	// For the workload watch; see bench.Config.
@@ -70,6 +72,11 @@ type Result struct {
 	ServerMicros float64 `json:"server_cpu_us_per_op"`
 	ClientMicros float64 `json:"client_cpu_us_per_op"`
 	BytesWritten float64 `json:"bytes_written_per_op"`
+
+	// Thread switches and system calls of all servers, per update of the workload Guarded.
+	Switches      float64 `json:"switches_per_op,omitempty"`
+	Syscalls      float64 `json:"syscalls_per_op,omitempty"`
+	SyscallsError string  `json:"syscalls_error,omitempty"` // why they could not be counted
 
 	// Counters has how much each counter without labels has grown, on all servers together.
 	Counters map[string]float64 `json:"counters,omitempty"`
@@ -144,7 +151,7 @@ func (t *Task) measure(ctx context.Context, store Client) (*Result, error) {
 	}
 	c.Duration, c.Rate = t.Duration, t.Rate
 	c.Seed++ // other keys than those of the warmup
-	counters, err := readCounters(ctx, t.Metrics)
+	counters, err := readCounters(t.Metrics)
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +169,7 @@ func (t *Task) measure(ctx context.Context, store Client) (*Result, error) {
 	}
 	result := newResult(report, before, after)
 	result.FillRates = fillRates
-	result.Counters, err = readCounters(ctx, t.Metrics)
+	result.Counters, err = readCounters(t.Metrics)
 	for name := range result.Counters {
 		result.Counters[name] -= counters[name]
 	}

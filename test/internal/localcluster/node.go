@@ -104,29 +104,49 @@ func (n *Node) Tail(lines int) string { return subprocess.Tail(n.LogFile, lines)
 var httpClient = &http.Client{Timeout: 2 * time.Minute, Transport: &http.Transport{DisableKeepAlives: true}}
 
 // Get gets a path from the HTTP port, in plaintext. It returns an error unless the status is 200.
-func (n *Node) Get(path string) (string, error) {
-	r, err := httpClient.Get("http://" + n.HTTP + path)
+func (n *Node) Get(path string) (string, error) { return get("http://" + n.HTTP + path) }
+
+func get(url string) (string, error) {
+	r, err := httpClient.Get(url)
 	if err != nil {
 		return "", err
 	}
 	defer r.Body.Close()
 	body, err := io.ReadAll(r.Body)
 	if err == nil && r.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s of the node at %s: %s: %s", path, n.Address, r.Status, body)
+		err = fmt.Errorf("%s: %s: %s", url, r.Status, body)
 	}
 	return string(body), err
 }
 
 // Metric returns the value of a metric. The name includes its labels. A node has few metrics until it has opened its store.
 func (n *Node) Metric(name string) (float64, error) {
-	all, err := n.Get("/metrics")
+	all, err := ReadMetrics("http://" + n.HTTP + "/metrics")
 	if err != nil {
 		return 0, err
 	}
-	_, rest, found := strings.Cut(all, "\n"+name+" ")
+	value, found := all[name]
 	if !found {
 		return 0, fmt.Errorf("the node at %s has no metric %s", n.Address, name)
 	}
-	value, _, _ := strings.Cut(rest, "\n")
-	return strconv.ParseFloat(value, 64)
+	return value, nil
+}
+
+// ReadMetrics returns all metrics at a URL, by their names with labels.
+func ReadMetrics(url string) (map[string]float64, error) {
+	text, err := get(url)
+	if err != nil {
+		return nil, err
+	}
+	metrics := map[string]float64{}
+	for line := range strings.SplitSeq(text, "\n") {
+		space := strings.LastIndexByte(line, ' ') // a label may have spaces, too
+		if space < 0 || line[0] == '#' {
+			continue
+		}
+		if metrics[line[:space]], err = strconv.ParseFloat(line[space+1:], 64); err != nil {
+			return nil, fmt.Errorf("%s: %w", url, err)
+		}
+	}
+	return metrics, nil
 }
