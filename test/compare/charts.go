@@ -3,9 +3,11 @@ package main
 import (
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/test/compare/internal/chart"
@@ -73,21 +75,45 @@ func (r *report) distanceChart() []byte {
 	return chart.Bars("Round trips between distant nodes, under load (fewer is better)", labels, series)
 }
 
-// sustainedChart has a line for the first run of each store and number of nodes.
+// sustainedChart has a row for each number of nodes.
 func (r *report) sustainedChart() []byte {
-	var series []chart.Series
-	for _, run := range r.Sustained {
-		s := chart.Series{Name: fmt.Sprintf("%s, %s nodes", run.System, words.Count(run.Nodes))}
-		for _, p := range run.Periods {
-			s.Values = append(s.Values, p.WriteP99Millis)
-		}
-		if !slices.ContainsFunc(series, func(other chart.Series) bool { return other.Name == s.Name }) {
-			series = append(series, s)
-		}
-	}
-	if len(series) == 0 {
+	if len(r.Sustained) == 0 {
 		return nil
 	}
-	const title = "p99 of writes under the load of Kubernetes, ms"
-	return chart.Lines(title, "tenths of kv.retention: minutes by default", series)
+	first := r.Sustained[0]
+	grid := chart.Grid{
+		Title: "Kubernetes' requests for " + durationText(first.config().Duration), Series: sustainedStores, Format: numberText,
+		Notes: []string{first.method(), "Shorter is better, except for writes served. Each pair of bars has its own scale."},
+	}
+	if len(r.Sustained) > len(sustainedStores)*len(r.sustainedLoads()) {
+		grid.Notes = append(grid.Notes, "A figure is the mean of the runs before and after the cores were swapped.")
+	}
+	columns := slices.DeleteFunc(slices.Clone(sustainedColumns), func(c sustainedColumn) bool { return c.charted == "" })
+	for _, column := range columns {
+		grid.Columns = append(grid.Columns, column.charted)
+	}
+	for _, l := range r.sustainedLoads() {
+		grid.Rows = append(grid.Rows, r.sustainedChartRow(l.sustainedLoad, columns))
+	}
+	return grid.Draw()
+}
+
+func (r *report) sustainedChartRow(l sustainedLoad, columns []sustainedColumn) chart.Row {
+	var warnings []string
+	cells := make([][]float64, len(columns))
+	for _, store := range sustainedStores {
+		runs := r.sustainedRuns(store, l.Nodes)
+		if outcomes := outcomesText(runs); outcomes != servedAll {
+			warnings = append(warnings, store+" "+outcomes)
+		}
+		for i, column := range columns {
+			var sides []float64
+			for _, run := range runs {
+				sides = append(sides, column.of(run))
+			}
+			cells[i] = append(cells[i], median(slices.DeleteFunc(sides, math.IsNaN)))
+		}
+	}
+	label := fmt.Sprintf("%s nodes\n%s writes/s", words.Count(l.Nodes), numberText(l.config().WritesPerSecond()))
+	return chart.Row{Label: label, Cells: cells, Note: strings.Join(warnings, "; ")}
 }

@@ -54,13 +54,13 @@
 // new cluster of each store, whose nodes reach one another through package proxy. Package probe calls every node.
 //
 // These parts measure etcd beside a Kiloraft as `kiloraft init` creates it. The last four are not among the default
-// ones, and the last two have one round:
+// ones, and the last three have one round:
 //
 //	kubernetes  the limit that `kiloraft bench kubernetes --find-limit` finds, and the costs at one common size
 //	list        a range of 50,000 small keys without pages
 //	distance    round trips of each call with a delay between the nodes, from a client next to each (site.go)
 //	slow-disk   updates with slow syncs, and Kiloraft's gets and puts with slow reads; strace delays the system calls
-//	sustained   the load of Kubernetes for twice kv.retention, with the p99 of each minute
+//	sustained   the load of Kubernetes for twice kv.retention, on both stores at once, each on half of the cores
 //	large       filling 10 GiB, then counts and first pages, also right after restarts; etcd gets small values
 //	survive     the load of Kubernetes on 10 million objects, while a node is killed, returns and catches up
 //

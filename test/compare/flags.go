@@ -83,7 +83,8 @@ func (c *config) addCommonFlags(f *flags) {
 		"; for the parts guarded and json "+guardedClients+")", c.chooseClients)
 	f.numbers(&c.shards, "shards", "1,48", 1, 10_000, "compare etcd with a Kiloraft for each of these `NUMBERS` of shards")
 	f.choices(&c.stores, "stores", []string{"etcd", "kiloraft"},
-		"measure these `STORES` in the workloads, the parts guarded and groups, and those that compare etcd with one Kiloraft")
+		"measure these `STORES` in the workloads, the parts guarded and groups, and those that compare etcd with one Kiloraft; "+
+			"the part sustained always has both")
 	f.BoolFunc("last-release", "also measure the last release, built from the git history, "+
 		"where -binary applies and in the part faults (default true only for groups)", func(text string) error {
 		wanted, err := strconv.ParseBool(text)

@@ -20,9 +20,16 @@ func main() {
 	if len(os.Args) == 2 && os.Args[1] == loadCommand {
 		os.Exit(load.Main(openKiloraft))
 	}
+	debug.SetGCPercent(400) // for the load of Kubernetes, as `kiloraft bench` does
+	if len(os.Args) == 2 && os.Args[1] == generatorCommand {
+		if err := runGenerator(os.Stdin, os.Stdout); err != nil {
+			logf("%v", err)
+			os.Exit(1)
+		}
+		return
+	}
 	// The operating system kills a load when the thread that started it ends.
 	runtime.LockOSThread()
-	debug.SetGCPercent(400) // for the load of Kubernetes, as `kiloraft bench` does
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	code := run(ctx, os.Args[1:])
 	stop()
@@ -42,14 +49,7 @@ func run(ctx context.Context, args []string) int {
 		fmt.Fprintln(os.Stderr, "compare:", err)
 		return 2
 	}
-	r, err := newReport(c)
-	if err == nil {
-		err = c.checkMachine()
-	}
-	if err == nil {
-		logf("this takes about %v", c.expectedTime().Round(time.Minute))
-		err = c.measure(ctx, r)
-	}
+	r, err := c.makeReport(ctx)
 	if r != nil && len(r.tables()) > 0 {
 		err = errors.Join(err, r.write(os.Stdout, c.json), r.drawCharts(c.charts)) // after an interrupt, what there is
 	}
@@ -61,6 +61,22 @@ func run(ctx context.Context, args []string) int {
 		return 1
 	}
 	return 0
+}
+
+// makeReport may return both an error and what was measured before it.
+func (c *config) makeReport(ctx context.Context) (*report, error) {
+	if len(c.sustained.reports) > 0 {
+		return readSustained(c.sustained.reports)
+	}
+	r, err := newReport(c)
+	if err == nil {
+		err = c.checkMachine()
+	}
+	if err == nil {
+		logf("this takes about %v", c.expectedTime().Round(time.Minute))
+		err = c.measure(ctx, r)
+	}
+	return r, err
 }
 
 // logf writes a line of progress to standard error.

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/words"
@@ -95,15 +96,23 @@ var parts = []part{{
 }, {
 	name: "sustained",
 	flags: func(c *config, f *flags) {
-		f.numbers(&c.sustained.nodes, "sustained-nodes", "40000,20000,10000,5000", 1, 1_000_000,
-			"the part sustained tries these `NUMBERS` of nodes, until one holds")
+		f.numbers(&c.sustained.nodes, "sustained-nodes", "1000,5000,15000", 1, 1_000_000,
+			"the part sustained runs these `NUMBERS` of nodes")
+		f.numbers(&c.sustained.sides, "sustained-sides", "1,2", 1, 2,
+			"on these `SIDES`: 1 gives etcd the first half of the cores, and 2 the second")
+		f.Func("sustained-from", "measure nothing, and report the part sustained from these `FILES` of -o json", func(text string) error {
+			c.sustained.reports = append(c.sustained.reports, strings.Split(text, ",")...)
+			return nil
+		})
 		bounded(f, &c.sustained.podsPerNode, "sustained-pods", 5, 0, 1000, "with `N` standing pods for each node")
 		bounded(f, &c.sustained.retention, "retention", defaultRetention, 10*time.Second, 12*time.Hour,
 			"the part sustained runs for twice this `DURATION`, which is kv.retention")
 	},
-	needs:   func(c *config) error { return checkSpace("sustained", c.sustained.dataBytes()) },
-	takes:   func(c *config) time.Duration { return c.pairsTime(2 * c.sustained.retention) },
-	measure: inPairs((*config).measureSustained),
+	needs: func(c *config) error { return c.sustained.checkMachine() },
+	takes: func(c *config) time.Duration {
+		return times(len(c.sustained.sides)*len(c.sustained.nodes), 2*startAndStop+2*c.sustained.retention)
+	},
+	measure: (*config).measureSustained,
 	tables:  func(r *report) []table { return []table{r.sustainedTable()} },
 }, {
 	name: "watch",

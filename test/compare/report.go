@@ -46,7 +46,7 @@ type report struct {
 	Sustained      []sustainedRun   `json:"sustained"`
 	Groups         []groupsRun      `json:"groups"`
 	Faults         []faultFigures   `json:"faults"`
-	KubernetesRuns []kubernetesRun  `json:"kubernetes_runs"` // of the parts kubernetes, sustained and survive
+	KubernetesRuns []kubernetesRun  `json:"kubernetes_runs"` // of the parts kubernetes and survive
 }
 
 // machine is the machine, and the version of Kiloraft.
@@ -148,6 +148,11 @@ func (r *report) find(workload bench.Workload, clients int, system string) *figu
 
 // errors returns the number of operations that failed, and of broken promises.
 func (r *report) errors() (n uint64) {
+	for _, run := range r.Sustained {
+		if run.Result != nil {
+			n += run.Result.Violations()
+		}
+	}
 	for _, run := range r.KubernetesRuns {
 		n += run.Report.Violations()
 	}
@@ -169,6 +174,7 @@ func (r *report) write(w io.Writer, asJSON bool) error {
 	for _, rows := range r.tables() {
 		writeTable(b, rows)
 	}
+	r.writeSustainedNotes(b)
 	m := r.Machine
 	fmt.Fprintf(b, "etcd %s, %s; %d cores (%s), %s %s; an fsync of 4 KiB takes %.2f ms; %g s for each figure\n", r.Etcd, m.Kiloraft,
 		m.Cores, cmp.Or(m.Processor, "unknown"), m.OS, m.Kernel, m.FsyncMillis, r.Seconds)

@@ -3,117 +3,173 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"sync"
+	"syscall"
 	"time"
 
+	"github.com/prometheus/procfs"
+
+	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
-	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/test/compare/load"
 )
 
 const (
 	// defaultRetention is that of Kiloraft's kv.retention, and twice the interval at which kube-apiserver compacts.
 	defaultRetention = 10 * time.Minute
-	// A run lasts twice the retention, so by default a period is a minute.
-	sustainedPeriods = 20
-	// slowPeriodsMax ends a run early.
-	slowPeriodsMax   = 3
-	standingPodBytes = 1000
+	// storeMemoryPercent of the machine's memory is the most that one store may take, so that it cannot starve the other.
+	storeMemoryPercent = 40
 )
 
 // sustainedConfig holds the flags of the part sustained.
 type sustainedConfig struct {
-	nodes       []int
-	podsPerNode int
-	retention   time.Duration
+	nodes, sides []int
+	podsPerNode  int
+	retention    time.Duration
+	reports      []string // files to read instead of measuring
 }
 
-// dataBytes returns about how much a node stores: the standing pods, and the versions of one retention.
-func (s sustainedConfig) dataBytes() uint64 {
+func (s sustainedConfig) checkMachine() error {
+	// A node of each store has the standing pods, and the versions of one retention.
 	const bytesPerNodeAndSecond = 200
-	return uint64(slices.Max(s.nodes)) * uint64(s.podsPerNode*standingPodBytes+int(s.retention.Seconds())*bytesPerNodeAndSecond)
+	bytesPerNode := s.podsPerNode*standingPodBytes + int(s.retention.Seconds())*bytesPerNodeAndSecond
+	return errors.Join(errorOf(coreHalves()), checkSpace("sustained", 2*uint64(slices.Max(s.nodes))*uint64(bytesPerNode)))
 }
 
-// sustainedRun is the load of some nodes of Kubernetes on a new cluster.
+// sustainedRun is the load of some nodes of Kubernetes on a new cluster of one store.
 type sustainedRun struct {
-	System string `json:"system"`
-	Nodes  int    `json:"nodes"`
-	// Held is true if both p99 were below the threshold in every period, and nothing has failed.
-	Held      bool                `json:"held"`
-	OpsPerSec float64             `json:"ops_per_sec"`
-	Periods   []kubernetes.Period `json:"periods"`
+	sustainedLoad
+	Side    int                `json:"side"` // 1: etcd has the first half of the cores; 2: Kiloraft has
+	CPUs    string             `json:"cpus"`
+	Result  *kubernetes.Report `json:"result"`  // nil: the load could not begin
+	Failure string             `json:"failure"` // of the processes; Result has the failed requests
+
+	// Of the measured time. CPU is in percent of one core.
+	ServersCPU   float64 `json:"servers_cpu"`
+	GeneratorCPU float64 `json:"generator_cpu"`
+	MemoryBytes  uint64  `json:"memory_bytes"` // the most that one node had resident
 }
 
-// measureSustained runs the loads from the largest down, until one holds.
-func (c *config) measureSustained(ctx context.Context, r *report, s system) error {
-	for _, nodes := range slices.Backward(slices.Sorted(slices.Values(c.sustained.nodes))) {
-		err := withCluster(ctx, s, func(cluster *cluster) error { return c.sustain(ctx, r, s, cluster, nodes) })
-		if err != nil || r.Sustained[len(r.Sustained)-1].Held {
-			return err
-		}
-	}
-	return nil
-}
-
-func (c *config) sustain(ctx context.Context, r *report, s system, cluster *cluster, nodes int) error {
-	retention := c.sustained.retention
-	if s.name != etcdSystem && retention != defaultRetention {
-		if err := c.command(ctx, cluster, "settings", "set", "kv.retention", retention.String()); err != nil {
-			return err
-		}
-	}
-	k := c.kubernetesConfig(cluster)
-	k.Nodes, k.PodsPerNode, k.StandingBytes = nodes, c.sustained.podsPerNode, standingPodBytes
-	k.Warmup, k.Duration, k.CompactInterval = k.Interval, 2*retention, retention/2
-	k.Period = k.Duration / sustainedPeriods
-	stop := make(chan struct{})
-	giveUp := sync.OnceFunc(func() { close(stop) })
-	seen, slow := 0, 0
-	k.Stop, k.Progress = stop, func(p kubernetes.Progress) {
-		for ; seen < len(p.Periods); seen++ {
-			period := p.Periods[seen]
-			logf("%-10s  %s nodes  %5.0f s  p99 %7.1f ms, of watch lag %7.1f ms", s.name, words.Count(nodes),
-				period.EndSeconds, period.WriteP99Millis, period.LagP99Millis)
-			if !period.Within(k.Threshold) {
-				slow++
-			}
-		}
-		if slow >= slowPeriodsMax {
-			giveUp()
-		}
-	}
-	result, err := kubernetes.Run(ctx, k)
-	if err := errors.Join(cluster.exitError(), err, ctx.Err()); err != nil {
+// measureSustained runs each number of nodes on each side. What a store does never ends it: that is a result.
+func (c *config) measureSustained(ctx context.Context, r *report) error {
+	halves, err := coreHalves()
+	if err != nil {
 		return err
 	}
-	r.addKubernetesRun(s, result)
-	isSlow := func(p kubernetes.Period) bool { return !p.Within(k.Threshold) }
-	held := len(result.Periods) == sustainedPeriods && !slices.ContainsFunc(result.Periods, isSlow) &&
-		result.Errors+result.NeverBegun == 0
-	r.Sustained = append(r.Sustained, sustainedRun{s.name, nodes, held, result.OpsPerSec, result.Periods})
+	for _, side := range c.sustained.sides {
+		for _, nodes := range c.sustained.nodes {
+			runs := c.sustainBoth(ctx, nodes, side, halves)
+			if ctx.Err() != nil {
+				return ctx.Err()
+			}
+			for _, run := range runs {
+				r.addSustained(run)
+				logf("%s", run.line())
+			}
+		}
+	}
 	return nil
 }
 
-func (r *report) sustainedTable() [][]string {
-	rows := [][]string{{"sustained", "nodes", "writes/s", "held", "p99 of writes in each period, ms: lowest",
-		"median", "highest", "second half, to the first"}}
-	for _, run := range r.Sustained {
-		var p99 []float64
-		for _, p := range run.Periods {
-			p99 = append(p99, p.WriteP99Millis)
-		}
-		if len(p99) == 0 {
-			continue
-		}
-		held, rise := "no", "–"
-		if run.Held {
-			held = "yes"
-		}
-		if half := sustainedPeriods / 2; len(p99) == sustainedPeriods {
-			rise = fineRatioText(median(p99[half:]) / median(p99[:half]))
-		}
-		rows = append(rows, []string{run.System, words.Count(run.Nodes), numberText(run.OpsPerSec), held,
-			numberText(slices.Min(p99)), numberText(median(p99)), numberText(slices.Max(p99)), rise})
+// sustainBoth runs both stores. Their loads begin when each has its objects, or has failed.
+func (c *config) sustainBoth(ctx context.Context, nodes, side int, halves [2]string) (runs [2]sustainedRun) {
+	var loading, running sync.WaitGroup
+	loading.Add(len(runs))
+	for i, s := range []system{c.etcdSystem(), c.defaultKiloraft()} {
+		run := &runs[i]
+		run.System, run.Side, run.CPUs = s.name, side, halves[(i+side-1)%2]
+		run.Nodes, run.PodsPerNode, run.Retention = nodes, c.sustained.podsPerNode, c.sustained.retention
+		awaitOther := sync.OnceFunc(func() {
+			loading.Done()
+			loading.Wait()
+		})
+		running.Go(func() {
+			defer awaitOther()
+			err := withCluster(ctx, s.wrapped(run.pinned()), func(cluster *cluster) error {
+				defer cluster.Stop(syscall.SIGKILL) // an orderly stop would take the disk from the other store
+				return errors.Join(c.sustain(ctx, run, cluster, awaitOther), cluster.exitError())
+			})
+			if err != nil {
+				run.Failure = strings.ReplaceAll(err.Error(), "\n", "; ")
+			}
+		})
 	}
-	return rows
+	running.Wait()
+	return runs
+}
+
+// pinned returns a command line that runs on the store's CPUs.
+func (run *sustainedRun) pinned(command ...string) []string {
+	return append([]string{"taskset", "-c", run.CPUs}, command...)
+}
+
+func (c *config) sustain(ctx context.Context, run *sustainedRun, cluster *cluster, awaitOther func()) error {
+	if run.System != etcdSystem && run.Retention != defaultRetention {
+		if err := c.command(ctx, cluster, "settings", "set", "kv.retention", run.Retention.String()); err != nil {
+			return err
+		}
+	}
+	run.Endpoints = cluster.endpoints()
+	g, err := startGenerator(ctx, run.pinned(c.self, generatorCommand), run.sustainedLoad)
+	if err != nil {
+		return err
+	}
+	defer g.close()
+	awaitOther()
+	g.begin()
+	usageErr := run.sampleUsage(ctx, cluster, g.process.ID())
+	run.Result, err = g.result()
+	return errors.Join(usageErr, err)
+}
+
+// sampleUsage notes CPU and memory in each second of the measured time. It kills a store that takes too much memory.
+func (run *sustainedRun) sampleUsage(ctx context.Context, cluster *cluster, generator int) error {
+	machineBytes, err := machineMemory()
+	if err != nil {
+		return err
+	}
+	k := run.config()
+	bench.Sleep(ctx, k.Warmup)
+	end, lastCPU := time.Now().Add(k.Duration), map[int]time.Duration{}
+	sample := func(process int, percent *float64) (memory uint64) {
+		usage, err := load.ReadUsage([]int{process})
+		if err != nil {
+			return 0 // it has ended, which the caller reports
+		}
+		if last, ok := lastCPU[process]; ok {
+			*percent += 100 * (usage.CPU - last).Seconds() / k.Duration.Seconds()
+		}
+		lastCPU[process] = usage.CPU
+		return usage.Memory
+	}
+	for {
+		sample(generator, &run.GeneratorCPU)
+		var total uint64
+		for _, n := range cluster.Nodes {
+			memory := sample(n.ProcessID(), &run.ServersCPU)
+			total, run.MemoryBytes = total+memory, max(run.MemoryBytes, memory)
+		}
+		if total > machineBytes/100*storeMemoryPercent {
+			cluster.Stop(syscall.SIGKILL)
+			return fmt.Errorf("its nodes were killed for taking over %d %% of the machine's memory", storeMemoryPercent)
+		}
+		if !time.Now().Before(end) || !bench.Sleep(ctx, min(time.Second, time.Until(end))) {
+			return ctx.Err()
+		}
+	}
+}
+
+func machineMemory() (bytes uint64, err error) {
+	proc, err := procfs.NewDefaultFS()
+	if err != nil {
+		return 0, err
+	}
+	info, err := proc.Meminfo()
+	if err != nil {
+		return 0, err
+	}
+	return *info.MemTotalBytes, nil
 }

@@ -64,6 +64,8 @@ type Config struct {
 	CountsAtOnce      int // clients that count the whole prefix without a pause
 	ListsAtOnce       int // clients that list the whole prefix without a pause, and without pages
 
+	// Ready, if it is set, is called when the objects are loaded and the watches open. The load begins when it returns.
+	Ready func()
 	// Stop, if it is set and closed, ends the load before Duration is over. Unlike after the end of the context, all is checked.
 	Stop <-chan struct{}
 	// Progress, if it is set, is called at the start of each phase, and then about ten times a second. The run waits for it.
@@ -126,6 +128,11 @@ func (c *Config) Check() error {
 		return fmt.Errorf("--compact: it is %q and must be auto, always or never", c.Compaction)
 	}
 	return nil
+}
+
+// WritesPerSecond returns the rate at which writes are due.
+func (c *Config) WritesPerSecond() float64 {
+	return float64(newSchedule(0, c.Interval, c.Nodes).total) / c.Interval.Seconds()
 }
 
 func (c *Config) standingBytes() int {

@@ -18,11 +18,6 @@ type Period struct {
 	LagP99Millis   float64 `json:"watch_lag_p99_ms"`
 }
 
-// Within reports whether the period had writes, and both its p99 are below a threshold.
-func (p Period) Within(threshold time.Duration) bool {
-	return p.Ops > 0 && max(p.WriteP99Millis, p.LagP99Millis) < threshold.Seconds()*1e3
-}
-
 // periods shows a store that becomes slower, which the p99 of a whole run hides.
 type periods struct {
 	open   atomic.Pointer[openPeriod]

@@ -22,7 +22,8 @@ func TestPeriodsShowASlowStretch(t *testing.T) {
 		t.Fatalf("%v", p.closed)
 	}
 	for i, want := range []bool{true, false, false} { // fast, with a late event, without an answer
-		if p.closed[i].Within(c.Threshold) != want {
+		got := p.closed[i]
+		if fast := got.Ops > 0 && max(got.WriteP99Millis, got.LagP99Millis) < 250; fast != want {
 			t.Errorf("period %d: %+v", i, p.closed[i])
 		}
 	}

@@ -61,6 +61,9 @@ func (r *run) runStep(ctx context.Context, nodes int) (*Report, error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening the watches: %w", err)
 	}
+	if s.Ready != nil {
+		s.Ready()
+	}
 	ended := s.load(ctx)
 	s.periods.closeDue(&s.Config, ended-s.measureStart)
 	if ctx.Err() == nil {

@@ -5,14 +5,15 @@ import (
 	"fmt"
 	"html"
 	"math"
+	"strings"
 )
 
 const (
-	width, margin        = 720, 16
-	lineHeight           = 20
-	barHeight, barsLeft  = 13, 190
-	plotLeft, plotHeight = 64, 240
-	labelWidth           = 56 // beside the longest bar
+	width, margin       = 720, 16
+	lineHeight          = 20
+	barHeight, barsLeft = 13, 190
+	gridLeft            = 124
+	labelWidth          = 56 // beside the longest bar
 )
 
 // colors can be told apart with the common kinds of color blindness.
@@ -62,26 +63,24 @@ func (d *drawing) finish() []byte {
 		width, d.y+margin, d.Bytes())
 }
 
-// extremes returns the least value above zero, and the greatest.
-func extremes(series []Series) (least, most float64) {
-	least = math.Inf(1)
-	for _, s := range series {
-		for _, v := range s.Values {
-			if v > 0 {
-				least, most = min(least, v), max(most, v)
-			}
+// greatest returns the value of the longest bar. It is above zero.
+func greatest(values []float64) float64 {
+	most := math.SmallestNonzeroFloat64
+	for _, v := range values {
+		if v > most { // max would return a NaN
+			most = v
 		}
 	}
-	if most == 0 {
-		return 1, 1
-	}
-	return least, most
+	return most
 }
 
 // Bars draws a group of bars for each label. Each series has a value for each label.
 func Bars(title string, labels []string, series []Series) []byte {
 	d := begin(title, series)
-	_, most := extremes(series)
+	most := 0.0
+	for _, s := range series {
+		most = max(most, greatest(s.Values))
+	}
 	for row, label := range labels {
 		d.text(barsLeft-8, d.y+float64(len(series)*barHeight)/2+3, `text-anchor="end"`, label)
 		for i, s := range series {
@@ -97,35 +96,75 @@ func Bars(title string, labels []string, series []Series) []byte {
 	return d.finish()
 }
 
-// Lines draws values over steps from 1, on a logarithmic scale.
-func Lines(title, stepName string, series []Series) []byte {
-	d := begin(title, series)
-	least, most := extremes(series)
-	low := math.Floor(math.Log10(least))
-	high := max(math.Ceil(math.Log10(most)), low+1)
-	steps := 2
-	for _, s := range series {
-		steps = max(steps, len(s.Values))
+// Grid is a table whose cells have a bar for each series. Each cell has its own scale, from zero.
+type Grid struct {
+	Title   string
+	Series  []string
+	Columns []string // headings of up to two lines
+	Rows    []Row
+	Notes   []string             // lines at the bottom
+	Format  func(float64) string // of the value beside a bar, which may be NaN
+}
+
+// Row is a row of a Grid.
+type Row struct {
+	Label string      // of up to two lines
+	Cells [][]float64 // by column and series
+	Note  string      // below the bars; "": none
+}
+
+// Draw returns the picture.
+func (g Grid) Draw() []byte {
+	var legend []Series
+	for _, name := range g.Series {
+		legend = append(legend, Series{Name: name})
 	}
-	x := func(step int) float64 { return plotLeft + float64(step*(width-plotLeft-2*margin))/float64(steps-1) }
-	y := func(power float64) float64 { return d.y + (high-power)/(high-low)*plotHeight }
-	for power := low; power <= high; power++ {
-		fmt.Fprintf(d, `<path d="M%d %.0fH%.0f" stroke="#ddd"/>`+"\n", plotLeft, y(power), x(steps-1))
-		d.text(plotLeft-8, y(power)+4, `text-anchor="end"`, fmt.Sprint(math.Pow(10, power)))
+	d := begin(g.Title, legend)
+	cellWidth := float64(width-margin-gridLeft) / float64(len(g.Columns))
+	for i, heading := range g.Columns {
+		d.heading(gridLeft+float64(i)*cellWidth, heading)
 	}
-	for step := range steps {
-		d.text(x(step), y(low)+lineHeight, `text-anchor="middle"`, fmt.Sprint(step+1))
-	}
-	for i, s := range series {
-		fmt.Fprintf(d, `<polyline fill="none" stroke-width="2" stroke="%s" points="`, colors[i%len(colors)])
-		for step, v := range s.Values {
-			if v > 0 {
-				fmt.Fprintf(d, "%.0f,%.0f ", x(step), y(math.Log10(v)))
-			}
+	d.y += 2 * barHeight
+	for _, row := range g.Rows {
+		d.rule()
+		d.heading(margin, row.Label)
+		for column, values := range row.Cells {
+			d.cell(gridLeft+float64(column)*cellWidth, cellWidth-labelWidth, values, g.Format)
 		}
-		d.WriteString("\"/>\n")
+		d.y += float64(max(len(g.Series), 2) * barHeight)
+		if row.Note != "" {
+			d.y += barHeight + 2
+			d.text(gridLeft, d.y, `font-style="italic"`, row.Note)
+		}
 	}
-	d.y += plotHeight + 2*lineHeight
-	d.text(width/2, d.y, `text-anchor="middle"`, stepName)
+	d.rule()
+	for _, note := range g.Notes {
+		d.y += barHeight + 2
+		d.text(margin, d.y-4, smallPrint, note)
+	}
 	return d.finish()
+}
+
+const smallPrint = `font-size="11" fill="#555"`
+
+func (d *drawing) heading(x float64, lines string) {
+	first, second, _ := strings.Cut(lines, "\n")
+	d.text(x, d.y+barHeight-3, `font-weight="bold"`, first)
+	d.text(x, d.y+2*barHeight-2, smallPrint, second)
+}
+
+func (d *drawing) rule() {
+	fmt.Fprintf(d, `<path d="M%d %.0fH%d" stroke="#ddd"/>`+"\n", margin, d.y+lineHeight/2, width-margin)
+	d.y += lineHeight
+}
+
+func (d *drawing) cell(x, longest float64, values []float64, format func(float64) string) {
+	for i, v := range values {
+		y, length := d.y+float64(i*barHeight), 0.0
+		if v > 0 {
+			length = max(1, v/greatest(values)*longest)
+			d.box(x, y, length, i)
+		}
+		d.text(x+length+4, y+barHeight-3, `font-size="11"`, format(v))
+	}
 }

@@ -2,9 +2,9 @@ package chart
 
 import (
 	"encoding/xml"
+	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"testing"
 )
 
@@ -13,9 +13,6 @@ type picture struct {
 	Boxes []struct {
 		Width string `xml:"width,attr"`
 	} `xml:"rect"`
-	Lines []struct {
-		Points string `xml:"points,attr"`
-	} `xml:"polyline"`
 }
 
 func read(t *testing.T, svg []byte) (p picture) {
@@ -37,9 +34,11 @@ func TestBarsAreToScale(t *testing.T) {
 	}
 }
 
-func TestLinesAreLogarithmic(t *testing.T) {
-	p := read(t, Lines("p99", "minute", []Series{{"a", []float64{1, 10, 100}}, {"empty", []float64{0, math.NaN()}}}))
-	if got := strings.TrimSpace(p.Lines[0].Points); got != "64,306 376,186 688,66" || p.Lines[1].Points != "" {
-		t.Errorf("lines: %q", p.Lines)
+func TestEachCellHasItsOwnScale(t *testing.T) {
+	g := Grid{Series: []string{"a", "b"}, Columns: []string{"x", "y"}, Format: func(v float64) string { return fmt.Sprint(v) },
+		Rows: []Row{{Cells: [][]float64{{1, 2}, {math.NaN(), 1000}}}}}
+	bars := read(t, g.Draw()).Boxes[3:] // after the background and the legend
+	if got := fmt.Sprint(bars); got != "[{117.0} {234.0} {234.0}]" {
+		t.Errorf("bars: %s", got)
 	}
 }
