@@ -5,9 +5,9 @@
 //
 // The store is a cluster of one node, the same as `kiloraft start --insecure` runs. It serves Kiloraft's and etcd's
 // clients and the command line in plaintext, on a loopback address. So every user of the machine can reach it. Any number
-// of stores may run in one process.
+// of stores may run in one process. A closed store's memory can be collected a second later.
 //
-// A store handles no signals, and changes neither the memory limit nor gRPC's codec for protobuf. It adds gzip to gRPC's
+// A store handles no signals, and changes neither Go's collector nor gRPC's codec for protobuf. It adds gzip to gRPC's
 // compressors, as etcd's server does. A disk that fails ends the store, and not the process; see Node.Err.
 // The package links net/http/pprof, which adds /debug/pprof/ to http.DefaultServeMux.
 //

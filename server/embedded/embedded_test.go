@@ -3,9 +3,13 @@ package embedded
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"reflect"
+	"runtime"
 	"strings"
 	"testing"
+	"time"
+	"weak"
 
 	"go.uber.org/goleak"
 	"google.golang.org/grpc/encoding"
@@ -46,6 +50,27 @@ func TestKeysOutliveAStoreAndItsPort(t *testing.T) {
 		if err := errors.Join(putErr, err, n.Err(), n.Close(), n.Close()); err != nil || kv.Version != want+1 {
 			t.Errorf("start %d: %+v, %v", want+1, kv, err)
 		}
+	}
+}
+
+// Every part of a store refers to its logger's handler.
+func TestClosedStoreIsCollected(t *testing.T) {
+	log := new(strings.Builder)
+	n, err := Start(t.Context(), Config{Dir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(log, nil))})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = n.Client().Put(t.Context(), key, nil)
+	if err := errors.Join(err, n.Close()); err != nil {
+		t.Fatal(err)
+	}
+	held := weak.Make(log)
+	for attempts := 0; held.Value() != nil; attempts++ {
+		if attempts == 50 {
+			t.Fatal("a closed store stays in memory")
+		}
+		time.Sleep(100 * time.Millisecond)
+		runtime.GC()
 	}
 }
 

@@ -15,6 +15,7 @@ type Env struct {
 	began  time.Time     // when New was called
 
 	lastReading atomic.Pointer[reading] // of UpperBound
+	longTimers  *longTimers
 
 	mu struct {
 		sync.Mutex
@@ -36,7 +37,8 @@ type runner interface{ close() }
 // else depends on that.
 func New() *Env {
 	began := time.Now()
-	return &Env{origin: readClock() - time.Duration(began.UnixNano())%time.Minute, began: began}
+	return &Env{origin: readClock() - time.Duration(began.UnixNano())%time.Minute, began: began,
+		longTimers: newLongTimers()}
 }
 
 // Now returns a time that includes suspend where the operating system shows it.
@@ -51,6 +53,9 @@ func (e *Env) Elapsed() time.Duration { return time.Since(e.began) }
 // AfterFunc submits step to q after d. The delay does not include suspend: after one a timer
 // may be late, but never early.
 func (e *Env) AfterFunc(d time.Duration, q env.Queue, step func()) env.Timer {
+	if d >= longDelay {
+		return e.longTimers.afterFunc(d, q, step)
+	}
 	return time.AfterFunc(d, func() { q.Submit(step) })
 }
 
@@ -98,4 +103,5 @@ func (e *Env) Close() {
 		r.close()
 	}
 	e.running.Wait()
+	e.longTimers.close()
 }
