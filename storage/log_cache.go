@@ -166,10 +166,12 @@ func (r *recentEntries) clear() {
 type entryCache struct {
 	budget int64
 
-	mu    sync.Mutex
-	runs  []cachedRun // runs[head:], oldest first
-	head  int
-	bytes int64
+	mu      sync.Mutex
+	runs    []cachedRun // runs[head:], oldest first
+	head    int
+	aged    int // the oldest so many runs were there at the last trim
+	expired int // the oldest so many are evicted whatever the budget
+	bytes   int64
 }
 
 // cachedRun is the set of entries that one append added to a log's recent entries.
@@ -199,8 +201,21 @@ func (c *entryCache) charge(bytes int64) {
 	c.unlockAndEvict()
 }
 
+// TrimEntryCache evicts the entries that were cached at its last call. Only a follower that is far behind still needs
+// them, and gets them from the disk. It is safe for concurrent use.
+func TrimEntryCache(e *Engine) {
+	c := &e.entryCache
+	c.mu.Lock()
+	c.expired, c.aged = c.aged, len(c.runs)-c.head
+	c.unlockAndEvict()
+}
+
+func (c *entryCache) mustEvictLocked() bool {
+	return c.expired > 0 || (c.bytes > c.budget && c.head < len(c.runs))
+}
+
 func (c *entryCache) unlockAndEvict() {
-	over := c.bytes > c.budget
+	over := c.mustEvictLocked()
 	c.mu.Unlock()
 	for over {
 		var victims [runsPerPass]cachedRun
@@ -212,22 +227,26 @@ func (c *entryCache) unlockAndEvict() {
 	}
 }
 
-// takeOldest removes runs until the rest is within the budget or victims is full. more
-// reports whether the cache is still over its budget.
+// takeOldest removes runs until the rest may stay or victims is full. more reports whether
+// further runs must go.
 func (c *entryCache) takeOldest(victims []cachedRun) (n int, more bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for n < len(victims) && c.bytes > c.budget && c.head < len(c.runs) {
+	for n < len(victims) && c.mustEvictLocked() {
 		victims[n] = c.runs[c.head]
 		c.bytes -= c.runs[c.head].bytes
 		c.runs[c.head] = cachedRun{}
 		c.head++
+		c.aged, c.expired = max(c.aged-1, 0), max(c.expired-1, 0)
 		n++
 	}
 	if c.head > len(c.runs)/2 {
 		rest := copy(c.runs, c.runs[c.head:])
 		clear(c.runs[rest:])
 		c.runs, c.head = c.runs[:rest], 0
+		if rest < cap(c.runs)/8 {
+			c.runs = append([]cachedRun(nil), c.runs...)
+		}
 	}
-	return n, c.bytes > c.budget && c.head < len(c.runs)
+	return n, c.mustEvictLocked()
 }

@@ -426,6 +426,26 @@ func TestUncommittedEntriesAreNotEvicted(t *testing.T) {
 	}
 }
 
+func TestTrimEvictsOldEntries(t *testing.T) {
+	e := open(t, Config{})
+	l := newLog(t, e, 3)
+	for i := uint64(11); i <= 100; i++ {
+		commit(t, e, func(b *Batch) { l.Append(b, entries(2, i, i, 100)) })
+	}
+	TrimEntryCache(e)
+	commit(t, e, func(b *Batch) { l.Append(b, entries(2, 101, 110, 100)) })
+	for _, cached := range []int{100, 10, 0} {
+		got, err := l.Entries(11, 111, math.MaxUint64)
+		if err != nil || len(got) != 100 || len(l.recent.entries) != cached {
+			t.Errorf("%d of %d entries are cached, want %d: %v", len(l.recent.entries), len(got), cached, err)
+		}
+		TrimEntryCache(e)
+	}
+	if c := &e.entryCache; c.bytes != 0 || cap(c.runs) > 8 {
+		t.Errorf("an empty cache counts %d bytes, and has room for %d runs", c.bytes, cap(c.runs))
+	}
+}
+
 // Concurrent appends to many logs keep the cache within its budget.
 func TestEntryCacheKeepsToItsBudget(t *testing.T) {
 	e := open(t, Config{})

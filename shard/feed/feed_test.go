@@ -267,3 +267,25 @@ func TestFeedThatEndsTellsItsClosedRevision(t *testing.T) {
 		t.Errorf("%+v", quiet)
 	}
 }
+
+func TestTrimDropsOldEventsAndLosesNone(t *testing.T) {
+	h := newHarness(t, 0)
+	span := shard.Span{Start: key(0), End: key(8)}
+	prompt, stalled := h.subscribe(span, 0, 0, 1<<20), h.subscribe(span, 0, 0, 0)
+	for h.run(); h.hub.Stats().RingBytes <= ringBytesUntrimmed; {
+		h.put(0, 1, 2, 3, 4, 5, 6, 7)
+	}
+	for range 2 {
+		h.hub.TrimRings()
+		h.run()
+		h.put(0)
+	}
+	if n, reads := len(h.feed.ring.events), h.hub.Stats().DiskReads; n != 2 || reads > 0 {
+		t.Errorf("the ring has %d events, after %d reads of the disk", n, reads)
+	}
+	stalled.control(1<<20, 0)
+	h.run()
+	if prompt.events != len(h.events) || stalled.events != len(h.events) {
+		t.Errorf("the clients have %d and %d of %d events", prompt.events, stalled.events, len(h.events))
+	}
+}

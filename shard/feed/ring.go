@@ -13,7 +13,8 @@ import (
 type ring struct {
 	events []shard.Event
 	floor  shard.Revision
-	bytes  *atomic.Int64 // of all rings of the node
+	bytes  *atomic.Int64  // of all rings of the node
+	aged   shard.Revision // the feed was closed up to it at the last trim
 }
 
 // add adds events, whose slice it sorts.
@@ -68,4 +69,21 @@ func sizeOf(events []shard.Event) (bytes int) {
 		bytes += events[i].Size(shard.WatchPrevious)
 	}
 	return bytes
+}
+
+// ringBytesUntrimmed, in all rings together, are not worth a trim.
+const ringBytesUntrimmed = 64 << 10
+
+// TrimRings drops the events that were closed at its last call. A subscription that still needs them reads the disk.
+// It does nothing while the rings are small.
+func (h *Hub) TrimRings() {
+	if h.ringBytes.Load() <= ringBytesUntrimmed {
+		return
+	}
+	h.queue.Submit(func() {
+		for _, f := range h.sortedFeeds() {
+			f.ring.dropUpTo(f.ring.aged)
+			f.ring.aged = f.closed
+		}
+	})
 }

@@ -167,6 +167,7 @@ func (s maintainedStore) Tick() {
 	s.trimCountIndexes()
 	s.NotifyStreams()
 	s.feeds.Tick()
+	s.caches.tick(s.cfg.Env.Now())
 }
 
 const endOrphansTimeout = 5 * time.Second

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"crypto/sha256"
+	"hash"
 	"sync"
 	"sync/atomic"
 
@@ -22,6 +23,7 @@ type recentKeys struct {
 	mu sync.Mutex
 	// When newer is full it replaces older. Neither has pointers, so they cost the garbage collector nothing.
 	newer, older map[keyDigest]recentKey
+	uses         int // writes and hits since the last trim
 }
 
 type keyDigest [16]byte
@@ -35,9 +37,33 @@ type recentKey struct {
 // recentKeysMax bounds each of the two maps, to about 14 MiB.
 const recentKeysMax = 200_000
 
+// recentKeysUntrimmed keys stay however little they are used, in about 7 MiB. No read brings a key back.
+const recentKeysUntrimmed = 110_000
+
+// trim drops the older map, if the cache has had fewer uses since the last call than it has keys.
+func (r *recentKeys) trim() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.newer)+len(r.older) > max(r.uses, recentKeysUntrimmed) {
+		r.newer, r.older = map[keyDigest]recentKey{}, r.newer
+	}
+	r.uses = 0
+}
+
+// keyHasher stands in for sha256.Sum256, which allocates its state and its sum in a profile-guided build.
+type keyHasher struct {
+	hash hash.Hash
+	sum  [sha256.Size]byte
+}
+
+var keyHashers = sync.Pool{New: func() any { return &keyHasher{hash: sha256.New()} }}
+
 func digestOf(key []byte) keyDigest {
-	sum := sha256.Sum256(key)
-	return keyDigest(sum[:])
+	h := keyHashers.Get().(*keyHasher)
+	defer keyHashers.Put(h)
+	h.hash.Reset()
+	h.hash.Write(key)
+	return keyDigest(h.hash.Sum(h.sum[:0]))
 }
 
 // keyCache is one replica's part of recentKeys. It is safe for concurrent use.
@@ -62,6 +88,9 @@ func (c *keyCache) lookUp(d keyDigest) (revision shard.Revision, meta shard.KeyM
 	if !ok {
 		e, ok = all.older[d]
 	}
+	if ok {
+		all.uses++
+	}
 	return e.revision, e.meta, ok && e.generation == generation
 }
 
@@ -73,5 +102,6 @@ func (c *keyCache) Set(key []byte, revision shard.Revision, meta shard.KeyMeta) 
 	if all.newer == nil || len(all.newer) == recentKeysMax {
 		all.newer, all.older = map[keyDigest]recentKey{}, all.newer
 	}
+	all.uses++
 	all.newer[d] = recentKey{c.generation.Load(), revision, meta}
 }

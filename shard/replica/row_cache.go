@@ -24,6 +24,7 @@ type rowCache struct {
 	mu    sync.Mutex
 	rows  *simplelru.LRU[keyDigest, shard.Row] // without keys; values never change
 	bytes int
+	uses  int // hits and new rows since the last trim
 }
 
 const (
@@ -31,10 +32,17 @@ const (
 	cachedValueBytesMax = 4 << 10
 	// cachedRowBytes is the memory of a row besides its value.
 	cachedRowBytes = 200
+	// rowBytesUntrimmed are not worth a trim.
+	rowBytesUntrimmed = 1 << 20
 )
 
 func (c *rowCache) init(bytesMax int) {
 	c.bytesMax = bytesMax
+	c.clearLocked()
+}
+
+func (c *rowCache) clearLocked() {
+	c.bytes = 0
 	c.rows, _ = simplelru.NewLRU(math.MaxInt, func(_ keyDigest, row shard.Row) { c.bytes -= cachedRowBytes + len(row.Value) }) // the size is valid
 }
 
@@ -57,6 +65,7 @@ func (c *rowCache) get(recent *keyCache, key []byte, at shard.Revision) (l rowLo
 	defer c.mu.Unlock()
 	if row, _ := c.rows.Get(l.digest); row.KeyMeta == meta && (at == 0 || row.Revision <= at) {
 		l.row = row
+		c.uses++
 	}
 	return l
 }
@@ -91,9 +100,25 @@ func (c *rowCache) replace(e *shard.Event) (previous *shard.Event) {
 }
 
 func (c *rowCache) setLocked(digest keyDigest, row shard.Row) {
+	c.uses++
 	c.rows.Remove(digest)
 	c.rows.Add(digest, row)
 	for c.bytes += cachedRowBytes + len(row.Value); c.bytes > c.bytesMax; {
 		c.rows.RemoveOldest()
 	}
+}
+
+// trim keeps one row for each use since the last call, if that frees most rows. These include all that were used.
+// They move to a new map, because a map never shrinks.
+func (c *rowCache) trim() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if old := c.rows; c.bytes > rowBytesUntrimmed && old.Len() > 2*c.uses {
+		c.clearLocked()
+		for _, digest := range old.Keys()[old.Len()-c.uses:] {
+			row, _ := old.Peek(digest)
+			c.setLocked(digest, row)
+		}
+	}
+	c.uses = 0
 }

@@ -36,6 +36,7 @@ type Store struct {
 	transactions  transactions
 	sweeper       sweeper
 	feeds         *feed.Hub
+	caches        cacheTrimmer
 
 	disks         DiskGuard
 	quotaGuard    atomic.Pointer[quota.Guard] // nil if no prefix is full
@@ -75,6 +76,7 @@ func NewStore(cfg Config) *Store {
 	s.disks.store = s
 	cfg.Quarantine.Observe(s.replicas.quarantineChanged)
 	s.feeds = s.newHub()
+	s.caches = cacheTrimmer{keys: &s.previous.recent, rows: &s.rows, feeds: s.feeds, engine: cfg.Engine}
 	s.openView = func() view { return cfg.Engine.NewView() }
 	s.timerQueue = cfg.Env.NewQueue("replica/maintenance")
 	s.maintenance = maintenance.NewManager(maintenance.Config{Store: maintainedStore{s}, Revisions: cfg.Revisions, Env: cfg.Env, Engine: cfg.Engine,
