@@ -6,7 +6,9 @@ image: # build it with the Dockerfile beside this file
   pullSecrets: [] # names of secrets
 
 replicas: 3 # nodes; each shard has three replicas until you set placement.replicas
-memory: 1GiB # --memory, at least 256MiB; a pod's request and limit are three times as much
+# --memory, a ceiling. A pod requests three times as much, so that it is not evicted under full load; that is its limit, too.
+# The least, 256MiB, is enough for a small store with a few hundred writes a second.
+memory: 1GiB
 cpu: "1" # a pod's request; there is no limit
 logFormat: text # or json
 

@@ -61,7 +61,8 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 	cli.IgnoreGlobalFlags(cmd, "endpoints", "client", "user", "output", "timeout")
 	f := cmd.Flags()
 	f.StringVar(&c.Store, "store", "", "`DIR` of the node's data; created if it does not exist")
-	f.Var(&memory, "memory", "use `BYTES` for memtables and caches, e.g. 256MiB; from 512MiB on the process takes at most twice as much; "+
+	f.Var(&memory, "memory", "use up to `BYTES` for memtables and caches, e.g. 256MiB; "+
+		"under full load the process takes about twice as much, and more with large answers or many shards; "+
 		"in a container the default is less than a quarter of its limit")
 	f.Var(cli.WordFlag(&c.Listen), "listen", "serve clients and other nodes on `ADDRESS`")
 	f.Var(cli.WordFlag(&c.Advertise), "advertise", "`ADDRESS` at which others reach this node (default: that of --listen)")
