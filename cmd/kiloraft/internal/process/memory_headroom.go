@@ -5,7 +5,7 @@ package process
 //
 //	scanned bytes × allocation rate / headroom
 //
-// So the node sets GOGC such that this stays at scanBytesPerSecond. When a full load begins, the headroom multiplies
+// So the node sets GOGC such that this stays within scanBytesPerSecond. When a full load begins, the headroom multiplies
 // with each collection until GOGC is gcPercentMax. Go's memory limit applies on top of that (memoryPlan).
 
 import (
@@ -19,13 +19,18 @@ const (
 	scanBytesPerSecond = 4 << 20 // about a hundredth of a core
 	// scannedBytesMin stands for the costs that every collection has, like its two stops of the world.
 	scannedBytesMin  = 8 << 20
-	headroomBytesMin = 16 << 20
+	headroomBytesMin = 24 << 20
+	surplusBytesMin  = 16 << 20 // less is not worth a release
 
 	gcPercentMin, gcPercentMax = 10, 400
 
 	// rateWindow is the time constant of the allocation rate. With a shorter one a single large list would count as a
 	// full load.
 	rateWindow = 2 * time.Second
+	// A node is busy if it allocates more than busyBytesPerSecond over busyWindow. Even a collection every few seconds
+	// would show in its p99, so its headroom is multiplied by the square of the ratio.
+	busyBytesPerSecond = 20 << 20
+	busyWindow         = 10 * time.Second
 	// reviewInterval is the longest that a raised headroom stands without a look at the rate.
 	reviewInterval = 5 * time.Second
 	// releaseDelay is how long memory must be surplus before it goes back to the operating system. The runtime would
@@ -37,6 +42,7 @@ const (
 type headroom struct {
 	percent   int       // GOGC
 	rate      float64   // of allocations, in bytes per second
+	sustained float64   // likewise, over busyWindow
 	allocated int64     // at the last review
 	reviewed  time.Time // likewise
 	surplusAt time.Time // since when the heap holds much more than it needs; zero if it does not
@@ -54,18 +60,20 @@ const (
 // review updates the rate and GOGC.
 func (h *headroom) review(now time.Time, use heapUse) headroomAction {
 	if seconds := now.Sub(h.reviewed).Seconds(); seconds > 0 {
-		weight := 1 - math.Exp(-seconds/rateWindow.Seconds())
-		h.rate += weight * (float64(use.allocated-h.allocated)/seconds - h.rate)
+		rate := float64(use.allocated-h.allocated) / seconds
+		h.rate = rate + (h.rate-rate)*math.Exp(-seconds/rateWindow.Seconds())
+		h.sustained = rate + (h.sustained-rate)*math.Exp(-seconds/busyWindow.Seconds())
 		h.allocated, h.reviewed = use.allocated, now
 	}
-	wanted := use.gcPercent(h.rate)
+	busy := max(h.sustained/busyBytesPerSecond, 1)
+	wanted := use.gcPercent(h.rate * busy * busy)
 	if wanted == gcPercentMax || 8*max(wanted-h.percent, h.percent-wanted) > h.percent { // a change stops the world
 		h.percent = wanted
 	}
 
 	needed := use.marked + use.marked*int64(h.percent)/100
 	switch {
-	case use.held <= needed+max(needed/4, headroomBytesMin):
+	case use.held <= needed+max(needed/4, surplusBytesMin):
 		h.surplusAt = time.Time{}
 		if wanted == use.gcPercent(0) {
 			return awaitCollection

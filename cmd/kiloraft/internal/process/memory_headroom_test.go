@@ -62,7 +62,7 @@ func TestHeadroomFollowsTheLoad(t *testing.T) {
 	for _, light := range []int64{0, 1, 12} {
 		m := newModelHeap(80, 10)
 		for range 2 {
-			m.run(time.Minute, light)
+			m.run(90*time.Second, light)
 			if m.use.held > 140<<20 {
 				t.Errorf("%d MiB/s: the heap holds %d MiB", light, m.use.held>>20)
 			}
@@ -74,7 +74,7 @@ func TestHeadroomFollowsTheLoad(t *testing.T) {
 			if m.percent != gcPercentMax || m.collections > 7 {
 				t.Errorf("a full load has GOGC=%d after %d collections", m.percent, m.collections)
 			}
-			m.run(time.Minute, 300)
+			m.run(time.Minute, 50)
 			if m.percent != gcPercentMax || m.releases > 0 {
 				t.Errorf("a full load has GOGC=%d, and %d releases", m.percent, m.releases)
 			}
