@@ -3,6 +3,8 @@ package storage
 import (
 	"errors"
 	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
 )
 
 // Close flushes the memtables and closes the store, after the done callbacks of all commits have been
@@ -26,6 +28,7 @@ func (e *Engine) Close() error {
 
 // closeDatabase closes all that Open has opened, except the lock.
 func (e *Engine) closeDatabase() error {
+	e.footprint.stop()
 	err := errors.Join(e.db.Close(), e.live.close())
 	e.fs.Recorder.Close()
 	e.stalls.Close()
@@ -34,20 +37,24 @@ func (e *Engine) closeDatabase() error {
 
 // flush blocks until all memtables are flushed, or the engine has failed. Pebble's own Flush waits
 // for ever if the disk fails.
-func (e *Engine) flush() (err error) {
-	defer func() {
-		if r := recover(); r != nil { // Pebble panics if it cannot close or create a WAL
-			e.fail(fmt.Errorf("flush: %v", r))
-			err = e.failure()
-		}
-	}()
-	flushed, err := e.db.AsyncFlush()
-	if err != nil {
-		e.fail(fmt.Errorf("flush: %w", err))
-	}
+func (e *Engine) flush() error {
 	select {
-	case <-flushed:
+	case <-beginFlush(e.db, e.fail):
 	case <-e.reported:
 	}
 	return e.failure()
+}
+
+// beginFlush returns a channel that is closed when all memtables are flushed, or calls fail and returns nil.
+func beginFlush(db *pebble.DB, fail func(error)) <-chan struct{} {
+	defer func() {
+		if r := recover(); r != nil { // Pebble panics if it cannot close or create a WAL
+			fail(fmt.Errorf("flush: %v", r))
+		}
+	}()
+	flushed, err := db.AsyncFlush()
+	if err != nil {
+		fail(fmt.Errorf("flush: %w", err))
+	}
+	return flushed
 }

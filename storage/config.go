@@ -24,7 +24,7 @@ type Config struct {
 	Dir string
 	// FS is the file system of Dir; default: the operating system's.
 	FS vfs.FS
-	// MemoryBytes is the node's budget, of which block cache, memtables and entry cache take thirteen
+	// MemoryBytes is the node's budget, of which block cache, memtables and entry cache take up to thirteen
 	// sixteenths; default: DefaultMemoryBytes. Batches and pages of the callers are not part of it.
 	MemoryBytes int64
 	// SetAside: Dir is a copy that Engine.SetAside has made. No node may run on it.

@@ -28,6 +28,7 @@ type Engine struct {
 	compactions disk.CompactionScheduler
 	blobs       blobPolicy
 	upkeep      blobUpkeep
+	footprint   footprint
 	db          *pebble.DB
 	lock        *pebble.Lock
 	gate        *clusterversion.Gate
@@ -36,7 +37,7 @@ type Engine struct {
 	progress    progressIndex
 	// sstOptions are db's options with defaults filled in, for the SST files of imports.
 	sstOptions    *pebble.Options
-	memtableBytes uint64 // set with sstOptions
+	memtableBytes uint64 // of the largest memtable; set with sstOptions
 
 	failed   atomic.Pointer[error] // the first failure; set once
 	reported chan struct{}         // closed when Config.Fatal has returned
@@ -75,6 +76,7 @@ func newEngine(cfg Config) *Engine {
 	if cfg.LiveCopies {
 		linger := &disk.LingerFS{FS: e.cfg.FS, Dir: cfg.Dir}
 		e.fs.FS, e.live = linger, &liveCopies{points: disk.CopyPoints{FS: linger, Recorder: &e.fs.Recorder}, gate: e.gate}
+		e.fs.Reuse.Lingers = true
 	}
 	e.entryCache.budget = memory.Divide(cfg.MemoryBytes).EntryCache
 	e.progress.byShard = make(map[shard.ID]journal.Progress)

@@ -144,6 +144,13 @@ func TestLiveCopyOpensWholeOrNotAtAll(t *testing.T) {
 				mustFlush(c, c.e)
 			}
 		}},
+		"small memtables are flushed": {4, func(c *copier) {
+			c.e.fs.Reuse.BytesMax.Store(6 << 20)
+			for range 3 {
+				c.put()
+				mustFlush(c, c.e)
+			}
+		}},
 		"an ingest after the WAL":  {3, func(c *copier) { c.take(".log"); c.ingest() }},
 		"an ingest before the WAL": {refused, func(c *copier) { c.take("MANIFEST"); c.take("SYNCED"); c.ingest() }},
 		"links, and an ingest":     {refused, func(c *copier) { c.take("MANIFEST"); c.keepLinks(); c.ingest() }},

@@ -119,6 +119,8 @@ func (e *Engine) openLocked(format formatFile) (err error) {
 	opts.FormatMajorVersion = pebbleFormat(format.minimum)
 	opts.ErrorIfNotExists = status == storeReady
 	opts.Lock = e.lock
+	opts.Cache = pebble.NewCache(opts.CacheSize)
+	defer opts.Cache.Unref() // the database has its own reference
 	db, err := pebble.Open(dir, opts)
 	if err != nil {
 		return fmt.Errorf("%w: %s: %w", openErrorKind(err), dir, err)
@@ -143,6 +145,7 @@ func (e *Engine) openLocked(format formatFile) (err error) {
 	if !e.cfg.Simulated {
 		e.syncTimes = db.Metrics().LogWriter.FsyncLatency
 		e.commitTimes = newCommitTimes()
+		e.footprint.start(db, opts)
 	}
 	opts.EnsureDefaults()
 	e.sstOptions = opts

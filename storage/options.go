@@ -12,15 +12,14 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/memory"
+	"github.com/kiloraft/kiloraft/storage/internal/sizing"
 )
 
 // Writes wait when memtablesMax memtables exist. Pebble takes the memory of memtables out of the block
 // cache, so the cache's size is the budget of both. A memtable costs disk space, too: Pebble keeps
-// memtablesMax+2 WALs of that size, and there is the ballast.
-const (
-	memtablesMax     = 3
-	memtableBytesMin = 4 << 20
-)
+// memtablesMax+2 WALs of that size, and there is the ballast. The options have the ceilings; footprint.go keeps a
+// store with little load below them.
+const memtablesMax = 3
 
 // simulatedMemtableBytes is the size that Pebble gives its first memtable, whatever its
 // options say. A simulated engine uses it for all memtables. Else the size from which a
@@ -61,7 +60,7 @@ func serverOptions(memoryBytes int64, diskBytes uint64) *pebble.Options {
 	if diskBytes > 0 {
 		o.MemTableSize = min(o.MemTableSize, diskBytes/memtablesPerDisk)
 	}
-	o.MemTableSize = max(o.MemTableSize, memtableBytesMin)
+	o.MemTableSize = max(o.MemTableSize, sizing.MemtableBytesMin)
 	o.MemTableStopWritesThreshold = memtablesMax
 	o.LBaseMaxBytes = max(64<<20, int64(o.MemTableSize))
 	// A flush adds one sublevel. Writes are stopped late, because a stall stops all groups

@@ -155,7 +155,7 @@ func (d *disks) figures() *diskFigures {
 	return f
 }
 
-// check looks at this node's disk, and repeats that.
+// check looks at this node's disk, fits the engine to its load, and repeats that.
 func (d *disks) check() {
 	n, limits := d.node, d.limits
 	n.diskQueue.Submit(func() {
@@ -163,6 +163,7 @@ func (d *disks) check() {
 		capacity, available := n.cfg.Engine.DiskSpace()
 		pressure := readPressure(n.cfg.Engine, limits, capacity, available)
 		n.queue.Submit(func() { d.checked(pressure, capacity, available) })
+		storage.AdjustFootprint(n.cfg.Engine, n.cfg.Env.Now())
 	})
 }
 

@@ -14,7 +14,7 @@ var layers = [][]string{
 	{"shard", "internal/env", "internal/auth", "internal/autocompact"},
 	{"internal/retry", "internal/ownwrites", "internal/successor", "internal/quarantine", "internal/clusterid"},
 	{"internal/limits", "internal/dialer/links", "internal/limits/refusals"},
-	{"storage/internal/disk", "storage/internal/journal", "internal/ratelimit"},
+	{"storage/internal/disk", "storage/internal/journal", "storage/internal/sizing", "internal/ratelimit"},
 	{"storage", "placement", "api", "shard/quota", "shard/usage"},
 	{"raftgroup", "router", "internal/describe", "internal/describe/upgrade", "internal/describe/backupstatus", "internal/describe/limitstatus"},
 	{"raftgroup/transport", "shard/machine", "shard/splitkey", "shard/keycount", "shard/feed"},

@@ -32,6 +32,7 @@ var Adapters = map[string]string{
 	"storage/internal/disk/descriptors.go":          "waits for file descriptors",
 	"storage/internal/disk/linger.go":               "delays deletions; a simulated engine does not",
 	"storage/internal/disk/copy_point.go":           "spaces copy points; a simulated engine has none",
+	"storage/internal/disk/wal_reuse.go":            "delays the reuse of WALs; a simulated engine does not",
 	"storage/sync_wait.go":                          "waits for Pebble to sync the WAL",
 }
 

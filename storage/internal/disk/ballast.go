@@ -11,8 +11,9 @@ import (
 
 // Ballast is a file that only takes up space. It is deleted when a write finds the disk full,
 // and the write is repeated. So a store whose disk was filled, by whomever, can still start, replay
-// its WAL and flush it, and serve the deletes that free space. The ballast is as large as a
-// memtable: that is what a flush needs before it can delete a WAL.
+// its WAL and flush it, and serve the deletes that free space. The ballast is as large as the
+// largest memtable: that is what a flush needs before it can delete a WAL. It does not shrink with the
+// memtables, because they can grow on a disk that has no space for a larger ballast.
 //
 // A failed write may be repeated, because the file system has refused it before it took any data.
 // A failed sync may not, and ends the process as on any other disk.

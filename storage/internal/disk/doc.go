@@ -4,7 +4,7 @@
 // Package storage stacks these file systems, from Pebble down:
 //
 //	BlobFS              checks blob files before Pebble reads them          blob_damage.go
-//	WALFS               writes WALs ahead, and records what was synced      wal_file.go, synced_lengths.go
+//	WALFS               writes WALs ahead, and records what was synced      wal_file.go, wal_reuse.go, synced_lengths.go
 //	LingerFS            delays deletions, if the folder may be copied       linger.go, copy_point.go
 //	WithBallast         frees space when the disk is full                   ballast.go
 //	WaitForDescriptors  waits when no file descriptor is left               descriptors.go
@@ -24,6 +24,7 @@
 //   - how it reads blob files, and which damage to them it overlooks (blob_damage.go);
 //   - the locks that it holds when it calls a scheduler (compaction_scheduler.go);
 //   - how long its description of the LSM may be read (lsm_files.go);
+//   - two private fields that size memtables, and the lock of one (memtable_size.go);
 //   - the names, sizes, error texts and metrics in pebble.go.
 //
 // pebble_test.go checks them against the linked Pebble. No test can see the locks or the order of syncs, so it also

@@ -260,3 +260,27 @@ func must(t *testing.T, err error) {
 		t.Fatal(err)
 	}
 }
+
+func TestPebbleTakesTheSizeOfItsNextMemtable(t *testing.T) {
+	o := testOptions(vfs.NewMem())
+	o.MemTableSize = 8 << 20
+	db := openDB(t, o)
+	defer db.Close()
+	size := NewMemtableSize(db)
+	if size == nil {
+		t.Fatal("Pebble lacks the fields")
+	}
+	for i, want := range []uint64{8 << 20, 1 << 20, 3 << 20} {
+		must(t, db.Set(testKey(i), nil, pebble.NoSync))
+		size.SetNext(int64(want))
+		must(t, errors.Join(db.Apply(size.RotatingBatch(), pebble.NoSync), db.Flush()))
+		if got := db.Metrics().MemTable.Size; got != want {
+			t.Errorf("a memtable of %d bytes, want %d", got, want)
+		}
+	}
+	for _, path := range [][]string{{"missing"}, {"missing", "field"}, {"mu", "mem"}} {
+		if privateField[uint64](db, path...) != nil {
+			t.Errorf("%v passes for a number", path)
+		}
+	}
+}

@@ -30,7 +30,12 @@ const walAheadBytes = 1 << 20
 // more than the commits to the journal.
 const walLargeSyncBytes = 32 << 10
 
-var walZeros [walAheadBytes]byte
+// walReserveBytes is how much of a WAL is reserved at a time. Pebble asks for the size of its largest memtable.
+const walReserveBytes = 2 << 20
+
+// walZeros is one write of zeros. Linux caches a larger write in larger pages (folios), and each sync of a few bytes
+// would dirty a whole one.
+var walZeros [16 << 10]byte
 
 // WALFS records the syncs of the store's WALs and manifests, and writes the WALs ahead. It leaves the
 // files in other folders alone, which are those of copies.
@@ -39,6 +44,7 @@ type WALFS struct {
 	Dir      string
 	Syncs    atomic.Uint64 // of WALs
 	Recorder SyncRecorder
+	Reuse    WALReuse
 	Copying  atomic.Bool // the store is being copied
 }
 
@@ -71,7 +77,7 @@ func (fs *WALFS) Create(path string, category vfs.DiskWriteCategory) (vfs.File, 
 
 // ReuseForWrite implements vfs.FS.
 func (fs *WALFS) ReuseForWrite(oldPath, newPath string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	f, err := fs.FS.ReuseForWrite(oldPath, newPath, category)
+	f, err := fs.Reuse.open(fs.FS, oldPath, newPath, category)
 	number, ok := WALNumber(fs.ownName(newPath))
 	if err != nil || !ok {
 		return f, err
@@ -144,22 +150,35 @@ type walFile struct {
 	number    uint64
 	end       int64 // of the log
 	written   int64 // the file's blocks up to here were written once
+	requested int64 // Pebble has asked for blocks up to here
 	reserved  int64 // the file system has reserved blocks up to here
 	synced    int64 // end at the last sync
 	syncBytes int64 // moving average of what a sync writes
 }
 
-// Preallocate implements vfs.File.
+// Preallocate implements vfs.File. The blocks are reserved when the log approaches them.
 func (f *walFile) Preallocate(offset, length int64) error {
-	err := f.File.Preallocate(offset, length)
-	if err == nil {
-		f.reserved = offset + length
+	f.requested = offset + length
+	return nil
+}
+
+// reserve reserves the requested blocks for a log that ends at end, and for the zeros after it. After a failure the file
+// grows by its writes.
+func (f *walFile) reserve(end int64) {
+	if end <= f.written || f.reserved >= min(end+walAheadBytes, f.requested) {
+		return
 	}
-	return err
+	limit := min(end+walReserveBytes, f.requested)
+	if err := f.File.Preallocate(f.reserved, limit-f.reserved); err != nil {
+		f.requested = 0
+		return
+	}
+	f.reserved = limit
 }
 
 // Write implements vfs.File.
 func (f *walFile) Write(p []byte) (int, error) {
+	f.reserve(f.end + int64(len(p)))
 	n, err := f.File.Write(p)
 	f.end += int64(n)
 	if err == nil && f.end > f.written && f.syncBytes < walLargeSyncBytes {
@@ -172,15 +191,16 @@ func (f *walFile) Write(p []byte) (int, error) {
 // the log would not take. If it fails, the file is not written ahead any more. A disk that is broken
 // fails the next write or sync, too.
 func (f *walFile) writeAhead() {
-	n := min(f.reserved-f.end, walAheadBytes)
-	if n <= 0 {
-		return
+	const size = int64(len(walZeros))
+	limit := min(f.reserved, f.end+walAheadBytes)
+	for f.written = f.end; f.written < limit; {
+		n := min(size-f.written%size, limit-f.written)
+		if _, err := f.File.WriteAt(walZeros[:n], f.written); err != nil {
+			f.requested, f.reserved = 0, 0
+			return
+		}
+		f.written += n
 	}
-	if _, err := f.File.WriteAt(walZeros[:n], f.end); err != nil {
-		f.reserved = 0
-		return
-	}
-	f.written = f.end + n
 }
 
 // Sync implements vfs.File.

@@ -12,6 +12,9 @@ import (
 type reservingFS struct {
 	vfs.FS
 	full bool // zeros cannot be written ahead
+
+	reserved int64
+	zerosMax int
 }
 
 func (fs *reservingFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
@@ -28,7 +31,13 @@ func (f *reservingFile) WriteAt(p []byte, offset int64) (int, error) {
 	if f.fs.full {
 		return 0, errors.New("full")
 	}
+	f.fs.zerosMax = max(f.fs.zerosMax, len(p))
 	return f.File.WriteAt(p, offset)
+}
+
+func (f *reservingFile) Preallocate(_, length int64) error {
+	f.fs.reserved += length
+	return nil
 }
 
 // A new WAL file is written ahead, but not beyond its reserved blocks. A reused one has been written.
@@ -108,5 +117,23 @@ func TestWALWithLargeSyncsIsWrittenOnce(t *testing.T) {
 		if info, _ := f.Stat(); (info.Size() > end) != (size == 100) {
 			t.Errorf("after syncs of %d bytes the log has %d bytes and its file %d", size, end, info.Size())
 		}
+	}
+}
+
+func TestWALTakesSpaceInSmallSteps(t *testing.T) {
+	disk := &reservingFS{FS: vfs.NewMem()}
+	f, err := (&WALFS{FS: disk}).Create("1.log", vfs.WriteCategoryUnspecified)
+	must(t, err)
+	defer f.Close()
+	must(t, f.Preallocate(0, 64<<20))
+	const size = 100_000
+	for end := int64(size); end < 3*walReserveBytes; end += size {
+		_, err := f.Write(make([]byte, size))
+		if must(t, err); disk.reserved < end || disk.reserved > end+walReserveBytes {
+			t.Fatalf("%d bytes are reserved for a log of %d", disk.reserved, end)
+		}
+	}
+	if disk.zerosMax != 16<<10 {
+		t.Errorf("%d zeros were written at once", disk.zerosMax)
 	}
 }

@@ -1,0 +1,99 @@
+package storage
+
+import (
+	"sync"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
+	"github.com/kiloraft/kiloraft/storage/internal/sizing"
+)
+
+// footprintIntervalMin is the least time between two samples.
+const footprintIntervalMin = 900 * time.Millisecond
+
+// footprint is the state of AdjustFootprint.
+type footprint struct {
+	mu           sync.Mutex
+	blocks       *pebble.Cache      // nil if the engine is simulated or closed
+	memtableSize *disk.MemtableSize // nil: memtables are left to Pebble
+
+	memtables sizing.Memtables
+	cache     sizing.Cache
+	sampledAt time.Duration
+	written   uint64 // to the WAL until then
+}
+
+// AdjustFootprint fits the memtables, the block cache and the WALs of e to its data and its load. Call it at least once
+// a second, with the time of a monotonic clock. Without it they grow to their budgets and stay there. It may wait for a
+// few syncs, and is safe for concurrent use. A failure goes to Config.Fatal.
+func AdjustFootprint(e *Engine, now time.Duration) {
+	f := &e.footprint
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.blocks == nil || now-f.sampledAt < footprintIntervalMin || e.failure() != nil {
+		return
+	}
+	m := e.db.Metrics()
+	sample := f.sample(m, now)
+	f.trimCache(m, f.cache.Keep(sample.Elapsed, m.BlockCache.Size))
+	if f.memtableSize == nil {
+		return
+	}
+	sample.DiskIsShort = !e.diskHasRoomForFlush()
+	plan := f.memtables.Plan(sample)
+	e.fs.Reuse.BytesMax.Store(plan.WALBytesMax)
+	f.memtableSize.SetNext(plan.MemtableBytes)
+	if plan.Action == sizing.Shrink {
+		b := f.memtableSize.RotatingBatch()
+		if _, err := e.apply(b, false); err != nil {
+			return
+		}
+		b.Close()
+	}
+	if plan.Action != sizing.Leave {
+		beginFlush(e.db, e.fail)
+	}
+}
+
+func (f *footprint) sample(m *pebble.Metrics, now time.Duration) sizing.Sample {
+	s := sizing.Sample{
+		Elapsed:        now - f.sampledAt,
+		Written:        int64(m.WAL.BytesIn - f.written),
+		Memtables:      m.MemTable.Count,
+		MemtableBytes:  int64(m.MemTable.Size),
+		UnflushedBytes: int64(m.WAL.Size),
+		Flushes:        m.Flush.Count,
+		Flushing:       m.Flush.NumInProgress > 0,
+		TableBytes:     tableBytes(m) - int64(m.BlobFiles.LiveSize),
+		BlobBytes:      int64(m.BlobFiles.LiveSize),
+		Sublevels:      int(m.Levels[0].Sublevels),
+	}
+	if m.MemTable.ZombieCount == 1 { // further ones are held by iterators, and no flush frees them
+		s.RecycledBytes = int64(m.MemTable.ZombieSize)
+	}
+	f.sampledAt, f.written = now, m.WAL.BytesIn
+	return s
+}
+
+// trimCache evicts the blocks beyond keptBytes. The reservation does not last: memtables are reserved from the same
+// cache, so the next large one would leave no room for blocks.
+func (f *footprint) trimCache(m *pebble.Metrics, keptBytes int64) {
+	surplus := f.blocks.MaxSize() - int64(m.MemTable.Size+m.MemTable.ZombieSize) - keptBytes
+	if keptBytes < m.BlockCache.Size && surplus > 0 {
+		release := f.blocks.Reserve(int(surplus))
+		release()
+	}
+}
+
+func (f *footprint) start(db *pebble.DB, o *pebble.Options) {
+	f.blocks, f.memtableSize = o.Cache, disk.NewMemtableSize(db)
+	f.memtables.Ceiling = int64(o.MemTableSize)
+}
+
+func (f *footprint) stop() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.blocks = nil
+}
