@@ -41,7 +41,9 @@ type segment struct {
 	span  shard.Span // what was not read yet
 	found int        // rows so far
 	rows  int        // that the page may have
-	page  *call      // nil while there is none
+	// The same in bytes of keys and values.
+	foundBytes, bytes int
+	page              *call // nil while there is none
 }
 
 // run hands the pages of the range to yield, in order, until yield returns false or the caller has
@@ -188,7 +190,8 @@ func (s *scan) take(res *shard.Result, span shard.Span) (more bool) {
 // countEmpty counts shards in a row that had next to nothing.
 func (s *scan) countEmpty(p *segment, res *shard.Result) {
 	p.found += len(res.Rows)
-	if isEmpty(p.span) && p.found <= p.rows/8 {
+	p.foundBytes += res.Bytes()
+	if isEmpty(p.span) && p.found <= p.rows/8 && p.foundBytes <= p.bytes/8 {
 		s.emptyShards++
 	} else {
 		s.emptyShards = 0
@@ -222,7 +225,8 @@ func (s *scan) requestPages() error {
 			continue
 		}
 		p.page, p.rows = newCall(nil), min(s.pageRows, s.rowsLeft)
-		cmd := s.command(p.span, p.rows, min(shard.PageBytesMax, prefetchBytes/n, s.bytesLeft))
+		p.bytes = min(shard.PageBytesMax, s.bytesLeft)
+		cmd := s.command(p.span, p.rows, min(p.bytes, prefetchBytes/n))
 		err = s.c.router.Prepare(&p.page.request, &cmd, &router.Options{}, p.page)
 		added, requests = append(added, p), append(requests, &p.page.request)
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -229,4 +230,30 @@ func TestPrefixEnd(t *testing.T) {
 			t.Fatalf("%x is in [%x, %x): %v", key, prefix, end, inRange)
 		}
 	})
+}
+
+// A shard with few but large values is not nearly empty, so the shards after the next one are not read in vain.
+func TestAPageOfLargeValuesAsksOnlyItsShards(t *testing.T) {
+	cluster, c := openCluster(t, 256) // by the first byte
+	var pairs []client.KeyValue
+	for i := range byte(60) {
+		pairs = append(pairs, client.KeyValue{Key: []byte{10 + i/10, i}, Value: make([]byte, 998)})
+	}
+	revisions, errs := c.MultiPut(t.Context(), pairs)
+	if errs != nil {
+		t.Fatal(errs)
+	}
+	var pages atomic.Int64
+	cluster.Change(func() {
+		cluster.Answer = func(_ shard.NodeID, _ *shard.Request, cmd *shard.Command) (shard.Response, bool) {
+			if cmd.Kind == shard.KindScan && !cmd.System() {
+				pages.Add(1)
+			}
+			return shard.Response{}, false
+		}
+	})
+	o := client.ScanOptions{Start: []byte{10, 0}, PageBytes: 35_500, Revision: slices.Max(revisions)}
+	if rows, _, err := c.ScanPage(t.Context(), o); err != nil || len(rows) < 35 || pages.Load() != 4 {
+		t.Errorf("%d rows from %d shards, want 35 from 4: %v", len(rows), pages.Load(), err)
+	}
 }
