@@ -162,8 +162,7 @@ func (s *localStream) Send(frame []byte, pool *api.FramePool) error {
 	}
 	s.bytes.Add(uint64(len(frame)))
 	if s.accepted {
-		s.handler.Received(bytes.Clone(frame))
-		pool.Recycle(frame)
+		s.handler.Received(takeFrame(frame, pool))
 		return nil
 	}
 	handshake, err := shard.DecodeServerHandshake(frame)
@@ -171,4 +170,14 @@ func (s *localStream) Send(frame []byte, pool *api.FramePool) error {
 		s.handler.Accepted(handshake)
 	}
 	return err
+}
+
+// takeFrame returns a frame that its receiver may keep. A large one that fills its buffer is not copied: that buffer
+// was made for it, usually for a page of a scan.
+func takeFrame(frame []byte, pool *api.FramePool) []byte {
+	if len(frame) >= frameBytesTarget && len(frame) >= cap(frame)/8*7 {
+		return frame
+	}
+	defer pool.Recycle(frame)
+	return bytes.Clone(frame)
 }

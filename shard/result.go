@@ -2,6 +2,7 @@ package shard
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
 )
@@ -149,6 +150,9 @@ const (
 	resultKnown  = 1<<7 - 1
 )
 
+// usualRowOverheadBytes is enough for the lengths, revisions and lease of nearly every encoded row.
+const usualRowOverheadBytes = 32
+
 func appendResult(b []byte, res *Result) []byte {
 	var flags byte
 	if res.Found {
@@ -181,6 +185,8 @@ func appendResult(b []byte, res *Result) []byte {
 		b = codec.AppendBytes(b, res.Value)
 	}
 	if flags&resultRows != 0 {
+		// Growing row by row would allocate five times the size of a page.
+		b = slices.Grow(b, res.Bytes()+len(res.Resume)+len(res.Rows)*usualRowOverheadBytes)
 		b = codec.AppendUvarints(b, uint64(len(res.Rows)))
 		for i := range res.Rows {
 			row := &res.Rows[i]

@@ -315,3 +315,12 @@ func BenchmarkDecodeCommand(b *testing.B) {
 		}
 	}
 }
+
+func TestAPageGrowsItsFrameOnce(t *testing.T) {
+	row := Row{Key: []byte("key"), Value: make([]byte, 2048), Revision: 1 << 32}
+	p, frame := &Response{Result: Result{Rows: slices.Repeat([]Row{row}, 500), Resume: row.Key}}, make([]byte, 0, 64)
+	// Under the race detector slices.Grow allocates twice.
+	if n := testing.AllocsPerRun(10, func() { AppendResponse(frame, p) }); n > 2 {
+		t.Errorf("%v allocations", n)
+	}
+}

@@ -30,7 +30,7 @@ type PageMemory struct {
 // Bounds of what a PageMemory keeps after a large page.
 const (
 	keptRows       = 2 * shard.PageRowsMax // append may leave room for more than a page has
-	keptArenaBytes = 128 << 10
+	keptArenaBytes = 1 << 20               // the largest page of a range of etcd's API
 )
 
 // take returns the memory, empty.
@@ -228,7 +228,6 @@ func (s *scan) takeNewest(rev shard.Revision) (fits, ok bool, err error) {
 	}
 	// Copy the value before the iterator moves on to find out whether this is the newest
 	// version.
-	saved := s.arena
 	row := s.copyRow(s.current, value, rev, h.KeyMeta)
 	ok = it.Prev()
 	if ok {
@@ -237,7 +236,7 @@ func (s *scan) takeNewest(rev shard.Revision) (fits, ok bool, err error) {
 			return false, false, err
 		}
 		if bytes.Equal(above, s.current) {
-			s.arena = saved
+			s.dropRow(row)
 			if rev, err = s.seekVisible(); err != nil {
 				return false, false, err
 			}
@@ -256,7 +255,7 @@ func (s *scan) takeNewest(rev shard.Revision) (fits, ok bool, err error) {
 	}
 	if h.Tombstone {
 		s.walk.passDead(s.current, rev)
-		s.arena = saved
+		s.dropRow(row)
 		return true, ok, nil
 	}
 	s.walk.pass(s.current)
@@ -355,10 +354,13 @@ func (s *scan) resolve(h *VersionHeader, key, value []byte, rev shard.Revision) 
 	return value, rev, nil
 }
 
-// add adds a row, unless the page would exceed its bytes. The first row always fits.
+// fits reports whether the page has room for a row of n bytes. The first row always fits.
+func (s *scan) fits(n int) bool { return len(s.rows) == 0 || s.bytes+n <= s.options.BytesMax }
+
+// add adds a row if it fits.
 func (s *scan) add(row shard.Row) bool {
 	n := len(row.Key) + len(row.Value)
-	if len(s.rows) > 0 && s.bytes+n > s.options.BytesMax {
+	if !s.fits(n) {
 		return false
 	}
 	s.bytes += n
@@ -369,14 +371,28 @@ func (s *scan) add(row shard.Row) bool {
 // arenaBytes is the size of the first allocation that rows share. Later ones are larger.
 const arenaBytes = 16 << 10
 
-// copyRow copies a row out of the iterator's buffers.
+// copyRow copies a row out of the iterator's buffers. Of a row that does not fit only the lengths are valid.
 func (s *scan) copyRow(key, value []byte, rev shard.Revision, meta shard.KeyMeta) shard.Row {
 	n := len(key) + len(value)
+	if !s.fits(n) {
+		return shard.Row{Key: key, Value: value}
+	}
 	if cap(s.arena)-len(s.arena) < n {
-		s.arena = make([]byte, 0, max(n, min(max(arenaBytes, 2*cap(s.arena)), keptArenaBytes, s.options.BytesMax)))
+		useful := s.options.BytesMax // the next page reuses the last arena
+		if s.options.Memory == nil {
+			useful -= s.bytes
+		}
+		s.arena = make([]byte, 0, max(n, min(max(arenaBytes, 2*cap(s.arena)), keptArenaBytes, useful)))
 	}
 	at := len(s.arena)
 	s.arena = append(append(s.arena, key...), value...)
 	kept := s.arena[at : at+n : at+n]
 	return shard.Row{Key: kept[:len(key):len(key)], Value: kept[len(key):], Revision: rev, KeyMeta: meta}
+}
+
+// dropRow undoes the last copyRow, whose row was not added.
+func (s *scan) dropRow(row shard.Row) {
+	if n := len(row.Key) + len(row.Value); s.fits(n) {
+		s.arena = s.arena[:len(s.arena)-n]
+	}
 }

@@ -391,3 +391,40 @@ func TestPutsPanicOnContradictions(t *testing.T) {
 		}()
 	}
 }
+
+// The second of two full pages finds room for all its rows, also if it passes old versions and tombstones.
+func TestFullPagesReuseTheirMemory(t *testing.T) {
+	e := open(t, Config{})
+	value := func(key []byte) []byte { return bytes.Repeat(key, 400) }
+	commit(t, e, func(b *Batch) {
+		for i := range 900 {
+			key := userKey(fmt.Sprintf("%04d", i))
+			b.PutVersion(key, 1, VersionHeader{}, make([]byte, i%4*1000))
+			if i%5 == 0 {
+				b.PutVersion(key, 2, VersionHeader{Tombstone: true}, nil)
+			} else {
+				b.PutVersion(key, 2, VersionHeader{}, value(key))
+			}
+		}
+	})
+	v := e.NewView()
+	defer v.Close()
+	for _, reverse := range []bool{false, true} {
+		o := ScanOptions{Span: shard.UserSpan(), At: shard.MaxRevision, Reverse: reverse, BytesMax: 1 << 20}
+		o.Memory = new(PageMemory)
+		if _, _, err := v.Scan(o); err != nil {
+			t.Fatal(err)
+		}
+		arena := o.Memory.arena
+		rows, resume, err := v.Scan(o)
+		if err != nil || resume == nil {
+			t.Fatalf("reverse %t: the page is not full: %v", reverse, err)
+		}
+		if &arena[0] != &o.Memory.arena[0] {
+			t.Errorf("reverse %t: the second page has allocated memory for its rows", reverse)
+		}
+		if slices.ContainsFunc(rows, func(r shard.Row) bool { return !bytes.Equal(r.Value, value(r.Key)) }) {
+			t.Errorf("reverse %t: a row has a wrong value", reverse)
+		}
+	}
+}

@@ -27,7 +27,7 @@ func (c *Config) budgetBytes() (calls, watches int) {
 	return int(b.Calls), int(b.Watches)
 }
 
-// answerBytes returns the bound of an answer, and the size at which a range with a limit ends early. An answer takes twice
+// answerBytes returns the bound of an answer, and the size at which a range with a limit ends early. An answer may take twice
 // its size while it is encoded. A page leaves room for its JSON.
 func (c *Config) answerBytes() (answer, page int) {
 	answer = int(min(2*memory.Divide(c.MemoryBytes).Calls, answerBytesMax))

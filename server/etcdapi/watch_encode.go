@@ -136,13 +136,17 @@ func encodedEventSize(e, previous *client.Event) int {
 }
 
 func appendKeyValueField(b []byte, field protowire.Number, kv *client.KeyValue) []byte {
+	return appendNumberField(append(appendBeforeValue(b, field, kv), kv.Value...), fieldLease, uint64(kv.Lease))
+}
+
+// appendBeforeValue is appendKeyValueField without the bytes of the value, and the lease that follows them.
+func appendBeforeValue(b []byte, field protowire.Number, kv *client.KeyValue) []byte {
 	b = appendFieldHead(b, field, encodedKeyValueSize(kv))
 	b = append(appendFieldHead(b, fieldKey, len(kv.Key)), kv.Key...)
 	b = appendNumberField(b, fieldCreateRevision, uint64(kv.CreateRevision))
 	b = appendNumberField(b, fieldModRevision, uint64(kv.Revision))
 	b = appendNumberField(b, fieldVersion, kv.Version)
-	b = append(appendFieldHead(b, fieldValue, len(kv.Value)), kv.Value...)
-	return appendNumberField(b, fieldLease, uint64(kv.Lease))
+	return appendFieldHead(b, fieldValue, len(kv.Value))
 }
 
 func encodedKeyValueSize(kv *client.KeyValue) int {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
@@ -31,7 +32,9 @@ type Call struct {
 	Caller authn.Caller
 	Memory admission.Reservation
 	Paid   *ratelimit.Charge // nil unless Config.Admit has charged the request to a rate
-	Tail   TailedMessage     // more fields of the response, if the handler of a unary call has set it
+	// Tail is the encoding of more fields of the response, if the handler of a unary call has set it. It is sent
+	// without a copy. Its last buffer is not empty.
+	Tail []mem.SliceBuffer
 
 	cancel          context.CancelCauseFunc // nil until AllowCancel
 	requestBytesMax int

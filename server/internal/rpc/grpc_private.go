@@ -10,6 +10,7 @@ package rpc
 import (
 	"context"
 	"net"
+	"slices"
 	"sync/atomic"
 
 	"google.golang.org/grpc"
@@ -64,12 +65,24 @@ func connectionOf(ctx context.Context) context.Context {
 // encodedResponse is a mem.Buffer that holds memory of the budget while gRPC refers to it.
 type encodedResponse struct {
 	mem.SliceBuffer
+	tail       []mem.SliceBuffer // follows SliceBuffer
 	references atomic.Int32
 	memory     admission.Reservation
 	inSlot     bool // it was collected in the slot for a large answer
 	copied     bool // gRPC never refers to it
 	call       *Call
 }
+
+// ReadOnlyData implements mem.Buffer. It joins the buffers, for a transport that translates the response.
+func (r *encodedResponse) ReadOnlyData() []byte {
+	if len(r.tail) > 0 {
+		r.SliceBuffer, r.tail = slices.Concat(slices.Insert(r.tail, 0, r.SliceBuffer)...), nil
+	}
+	return r.SliceBuffer
+}
+
+// Len implements mem.Buffer.
+func (r *encodedResponse) Len() int { return len(r.ReadOnlyData()) }
 
 // Ref implements mem.Buffer.
 func (r *encodedResponse) Ref() { r.references.Add(1) }
@@ -85,7 +98,7 @@ func (r *encodedResponse) Free() {
 func (r *encodedResponse) ProtoReflect() protoreflect.Message {
 	r.copied = true
 	m := new(emptypb.Empty).ProtoReflect()
-	m.SetUnknown(protoreflect.RawFields(r.SliceBuffer))
+	m.SetUnknown(protoreflect.RawFields(r.ReadOnlyData()))
 	return m
 }
 
@@ -118,10 +131,8 @@ func (c serverCodec) Marshal(message any) (mem.BufferSlice, error) {
 	if !ok {
 		return c.of(message).Marshal(message)
 	}
-	buffers := mem.BufferSlice{r}
-	if r.inSlot {
-		buffers = r.chunks()
-	}
+	buffers := r.buffers()
+	r.expectProgress()
 	buffers.Ref()
 	return buffers, nil
 }
@@ -135,14 +146,37 @@ func (r *encodedResponse) AwaitCopy(ctx context.Context, bytes int) error {
 	return err
 }
 
-// chunks divides a response that holds the slot. gRPC frees each chunk when it has written it, which shows progress.
-func (r *encodedResponse) chunks() (chunks mem.BufferSlice) {
-	for rest := r.SliceBuffer; len(rest) > 0 || chunks == nil; {
-		n := min(len(rest), progressBytes)
-		chunks, rest = append(chunks, responseChunk{rest[:n], r}), rest[n:]
+// buffers returns the response for gRPC, which frees each buffer when it has written it. The last one keeps the
+// reservation. So does one after every progressBytes, whose end shows progress.
+func (r *encodedResponse) buffers() mem.BufferSlice {
+	if !r.inSlot && len(r.tail) == 0 {
+		return mem.BufferSlice{r}
 	}
-	r.memory.ExpectProgress(r.call.disconnect)
-	return chunks
+	size := len(r.SliceBuffer)
+	for _, b := range r.tail {
+		size += len(b)
+	}
+	buffers, room := make(mem.BufferSlice, 0, 1+len(r.tail)+size/progressBytes), progressBytes
+	add := func(b *mem.SliceBuffer) {
+		for len(*b) > room {
+			buffers = append(buffers, responseChunk{(*b)[:room], r})
+			b, room = new((*b)[room:]), progressBytes
+		}
+		buffers, room = append(buffers, b), room-len(*b) // a pointer needs no allocation
+	}
+	add(&r.SliceBuffer)
+	for i := range r.tail {
+		add(&r.tail[i])
+	}
+	last := &buffers[len(buffers)-1]
+	*last = responseChunk{(*last).ReadOnlyData(), r}
+	return buffers
+}
+
+func (r *encodedResponse) expectProgress() {
+	if r.inSlot {
+		r.memory.ExpectProgress(r.call.disconnect)
+	}
 }
 
 // responseChunk is a mem.Buffer that keeps its whole response.
@@ -157,5 +191,5 @@ func (c responseChunk) Ref() { c.response.Ref() }
 // Free implements mem.Buffer.
 func (c responseChunk) Free() {
 	c.response.Free()
-	c.response.memory.ExpectProgress(c.response.call.disconnect)
+	c.response.expectProgress()
 }

@@ -6,11 +6,13 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"testing"
 	"testing/synctest"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/proto"
@@ -100,10 +102,19 @@ func TestGRPCLetsAHandlerReadItsRequestInSteps(t *testing.T) {
 }
 
 func TestGRPCFreesAResponseWhenItIsWritten(t *testing.T) {
+	for _, bufferBytes := range []int{1000, progressBytes / 2, progressBytes + 1, 4 * progressBytes} {
+		testFreeingOfAResponse(t, bufferBytes)
+	}
+}
+
+func testFreeingOfAResponse(t *testing.T, bufferBytes int) {
 	synctest.Test(t, func(t *testing.T) {
-		encoded, _ := proto.Marshal(wrapperspb.Bytes(make([]byte, 1<<20)))
+		sent, received := wrapperspb.Bytes(slices.Repeat([]byte("abc"), progressBytes)), wrapperspb.Bytes(nil)
+		encoded, _ := proto.Marshal(sent)
 		budget := admission.NewBudget(8 << 20)
-		response := &encodedResponse{SliceBuffer: encoded, memory: budget.Connection(t.Context()).NewReservation()}
+		buffers := slices.Collect(slices.Chunk(mem.SliceBuffer(encoded), bufferBytes))
+		response := &encodedResponse{SliceBuffer: buffers[0], tail: buffers[1:]}
+		response.memory = budget.Connection(t.Context()).NewReservation()
 		if err := response.memory.Reserve(len(encoded)); err != nil {
 			t.Fatal(err)
 		}
@@ -112,8 +123,11 @@ func TestGRPCFreesAResponseWhenItIsWritten(t *testing.T) {
 		if held, _ := budget.Usage(); held != len(encoded) {
 			t.Errorf("%d bytes count while the client does not read", held)
 		}
-		err := stream.RecvMsg(&emptypb.Empty{})
+		err := stream.RecvMsg(received)
 		synctest.Wait()
+		if !proto.Equal(sent, received) || len(response.tail) != len(buffers)-1 {
+			t.Errorf("buffers of %d bytes were changed or joined", bufferBytes)
+		}
 		if held, _ := budget.Usage(); held != 0 || err != nil {
 			t.Errorf("%d bytes count after the client has read: %v", held, err)
 		}

@@ -22,6 +22,8 @@ import (
 const (
 	// QueuedBytes is what a message costs in a queue, beyond its encoding.
 	QueuedBytes = 256
+	// bufferBytes is what each buffer of Call.Tail costs: a slice and an interface.
+	bufferBytes = 40
 	// decodedFieldBytes is what a field may cost once it is decoded. On the wire it may have 2 bytes.
 	decodedFieldBytes = 128
 	// requestFieldsMax is far more than the largest transaction has.
@@ -149,17 +151,19 @@ func (c *Call) send(response proto.Message) error {
 	}
 	size := proto.Size(response)
 	tailed, hasTail := response.(TailedMessage)
-	if c.Tail != nil {
-		tailed, hasTail = c.Tail, true
-	}
 	if hasTail {
 		size += tailed.TailSize()
+	}
+	headBytes := size
+	for _, b := range c.Tail {
+		size += len(b)
 	}
 	if c.server.cfg.OnResponse != nil {
 		c.server.cfg.OnResponse(c, response, size)
 	}
 	out := &encodedResponse{call: c, memory: c.Memory.Connection().NewReservation()}
-	missing := size + QueuedBytes
+	out.tail, c.Tail = c.Tail, nil
+	missing := size + QueuedBytes + len(out.tail)*bufferBytes
 	if c.Method.Unary || c.collects {
 		missing, out.inSlot = c.Memory.Transfer(&out.memory, missing)
 	} else if hasTail && tailed.TailMemory() != nil {
@@ -170,7 +174,7 @@ func (c *Call) send(response proto.Message) error {
 		return ErrResponseDropped
 	}
 	var err error
-	if out.SliceBuffer, err = (proto.MarshalOptions{UseCachedSize: true}).MarshalAppend(make([]byte, 0, size), response); err == nil {
+	if out.SliceBuffer, err = (proto.MarshalOptions{UseCachedSize: true}).MarshalAppend(make([]byte, 0, headBytes), response); err == nil {
 		if hasTail {
 			out.SliceBuffer = tailed.AppendTail(out.SliceBuffer)
 		}
