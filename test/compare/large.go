@@ -82,6 +82,12 @@ func (l *largeTurn) measure(ctx context.Context) error {
 			}
 		}
 	}
+	// Each node has read its own replicas, and so from its disk. Now the values are cached.
+	for node := range clusterNodes {
+		if err := l.timeRead(ctx, largeReads[len(largeReads)-1], node, ", repeated"); err != nil {
+			return err
+		}
+	}
 	if err := l.getAtRandom(ctx); err != nil {
 		return err
 	}
