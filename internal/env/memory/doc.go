@@ -1,6 +1,6 @@
 // Package memory divides a node's --memory among its large consumers.
 //
-// The process may take twice --memory. Caches and memtables get about nine tenths of --memory, and fill them sooner or later. The
+// The process may take twice --memory. Caches and memtables get about nine tenths of --memory under full load. The
 // rest is for the program, for requests and messages under way, and for the garbage between two collections. Each kind of
 // request has a bound, and one load reaches few of them: at 512 MiB the bounds add up to more than there is.
 //
@@ -9,6 +9,8 @@
 // cache and memtables come from malloc, and the limit is lower by 5/4 of their size. In a container etcd's calls get
 // at most half of what Go may take beside the caches.
 //
-// Two consumers have a fixed size: recently written keys take 24 MiB, and the recent events for watches 28 MiB.
+// Two consumers have a fixed bound: 24 MiB for recently written keys, and 28 MiB for the recent events for watches.
+// All bounds are ceilings. The caches shrink to what the load uses (shard/replica/cache_trim.go), and so does the garbage
+// (cmd/kiloraft/internal/process/memory_headroom.go).
 // docs/operating/deploying.md has the table for operators.
 package memory
