@@ -79,6 +79,9 @@ func newCrashRun(t testing.TB, seed uint64, sampling crashSampling, shards []sha
 		cfg.LogBytesMax = 8 << 10
 		if r.crowded {
 			cfg.CrowdedGroups, cfg.journalBytes = -1, 3<<10
+			if slices.Equal(shards, splitShards) { // that run writes less
+				cfg.journalBytes /= 2
+			}
 		}
 		n := r.c.node(cfg.Node)
 		cfg.Transport = &recordingTransport{Transport: cfg.Transport, n: n, f: r.facts}
@@ -364,7 +367,7 @@ func TestCrashPoints(t *testing.T) {
 		}
 		clusters += r.clusters
 		if r.crowded && r.retirements < 10 {
-			t.Errorf("only %d generations of journals were retired", r.retirements)
+			t.Errorf("seed %d, shards %v: only %d generations of journals were retired", r.seed, r.shards, r.retirements)
 		}
 	}
 	for seed := range seeds {
