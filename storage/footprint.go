@@ -37,7 +37,7 @@ func AdjustFootprint(e *Engine, now time.Duration) {
 	}
 	m := e.db.Metrics()
 	sample := f.sample(m, now)
-	f.trimCache(m, f.cache.Keep(sample.Elapsed, m.BlockCache.Size))
+	f.trimCache(m, f.cache.Keep(sample))
 	if f.memtableSize == nil {
 		return
 	}
@@ -66,6 +66,7 @@ func (f *footprint) sample(m *pebble.Metrics, now time.Duration) sizing.Sample {
 		UnflushedBytes: int64(m.WAL.Size),
 		Flushes:        m.Flush.Count,
 		Flushing:       m.Flush.NumInProgress > 0,
+		CacheBytes:     m.BlockCache.Size,
 		TableBytes:     tableBytes(m) - int64(m.BlobFiles.LiveSize),
 		BlobBytes:      int64(m.BlobFiles.LiveSize),
 		Sublevels:      int(m.Levels[0].Sublevels),

@@ -1,14 +1,12 @@
 package sizing
 
-import "time"
-
 const (
 	cacheBytesMin = 8 * mib
 	// missedBytesPerSecond is the rate of misses that a smaller cache may cost: a few thousandths of a core.
 	missedBytesPerSecond = mib
 	// cacheDebtMax bounds the wait after a burst of reads to a minute.
 	cacheDebtMax = 60 * missedBytesPerSecond
-	// Each sample evicts 1/evictedFraction of the cache, and a MiB. 16 GiB are gone in 200 samples.
+	// Each sample evicts 1/evictedFraction of the cache, and the tolerated misses. 16 GiB are gone in 200 samples.
 	evictedFraction = 32
 )
 
@@ -18,16 +16,19 @@ const (
 // Misses are measured by the cache's growth. Pebble's counter includes those of compactions, which cache nothing.
 type Cache struct {
 	bytes int64 // after the last sample
-	debt  int64 // growth beyond missedBytesPerSecond
+	debt  int64 // growth beyond the tolerated misses
 }
 
-// Keep returns how many of the cache's bytes stay. elapsed is the time since the last call.
-func (c *Cache) Keep(elapsed time.Duration, bytes int64) int64 {
-	c.debt += max(bytes-c.bytes, 0) - int64(elapsed.Seconds()*missedBytesPerSecond)
-	c.debt = min(max(c.debt, 0), cacheDebtMax)
-	c.bytes = bytes
-	if c.debt == 0 && bytes > cacheBytesMin {
-		c.bytes = max(bytes-bytes/evictedFraction-mib, cacheBytesMin)
+// Keep takes the next sample, and returns how many of the cache's bytes stay.
+func (c *Cache) Keep(s Sample) int64 {
+	tolerated := int64(s.Elapsed.Seconds() * missedBytesPerSecond)
+	if float64(s.Written) < s.Elapsed.Seconds()*busyBytesPerSecond { // a busy store has no CPU for further misses
+		tolerated += s.Written // the first read of new data misses a cache of any size
+	}
+	c.debt = min(max(c.debt+s.CacheBytes-c.bytes-tolerated, 0), cacheDebtMax)
+	c.bytes = s.CacheBytes
+	if c.debt == 0 && c.bytes > cacheBytesMin {
+		c.bytes = max(c.bytes-c.bytes/evictedFraction-tolerated, cacheBytesMin)
 	}
 	return c.bytes
 }

@@ -2,7 +2,7 @@
 // caller passes a sample about once a second, and executes the decision.
 //
 //	plan := memtables.Plan(sample)
-//	keep := cache.Keep(elapsed, cachedBytes)
+//	keep := cache.Keep(sample)
 //
 // Invariant: growth never waits for a decision. Between two samples Pebble doubles its memtables and fills its cache up
 // to the budgets, so a sudden load meets no limit of this package.

@@ -20,7 +20,7 @@ const (
 	// Every second flush causes a compaction, which may rewrite all tables of a small store. So the time to fill a
 	// memtable grows by a second for each tableBytesPerSecond. Blob files are rewritten far less often.
 	fillTimeMin, fillTimeMax = 5 * time.Second, time.Minute
-	tableBytesPerSecond      = mib
+	tableBytesPerSecond      = 384 << 10
 	blobBytesPerSecond       = 128 * mib
 
 	// shrinkDelayMin is the least time for which memtables are too large before they shrink.
@@ -46,6 +46,7 @@ type Sample struct {
 	Flushes        int64 // since the start
 	Flushing       bool
 
+	CacheBytes            int64
 	TableBytes, BlobBytes int64
 	Sublevels             int
 	DiskIsShort           bool // the WALs must keep the space that they have

@@ -78,12 +78,26 @@ func TestCacheShrinksToTheWorkingSet(t *testing.T) {
 		var cache Cache
 		bytes, missed := c.filled, int64(0)
 		for range seconds {
-			kept := cache.Keep(time.Second, bytes)
+			kept := cache.Keep(Sample{Elapsed: time.Second, CacheBytes: bytes})
 			bytes = max(kept, c.workingSet)
 			missed += bytes - kept
 		}
 		if bytes != c.want || missed > seconds*missedBytesPerSecond {
 			t.Errorf("%+v: %d bytes are cached, and %d were missed", c, bytes, missed)
+		}
+	}
+}
+
+// Reads load 2 MiB of new blocks each second.
+func TestCacheUnderWrites(t *testing.T) {
+	for written, grows := range map[int64]bool{0: true, 2 * mib: false, busyBytesPerSecond: true} {
+		var cache Cache
+		var bytes int64
+		for range 100 {
+			bytes = cache.Keep(Sample{Elapsed: time.Second, Written: written, CacheBytes: bytes + 2*mib})
+		}
+		if (grows && bytes != 200*mib) || (!grows && bytes != cacheBytesMin) {
+			t.Errorf("with writes of %d bytes a second the cache has %d", written, bytes)
 		}
 	}
 }
