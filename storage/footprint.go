@@ -26,15 +26,26 @@ type footprint struct {
 }
 
 // AdjustFootprint fits the memtables, the block cache and the WALs of e to its data and its load. Call it at least once
-// a second, with the time of a monotonic clock. Without it they grow to their budgets and stay there. It may wait for a
-// few syncs, and is safe for concurrent use. A failure goes to Config.Fatal.
+// a second, with the time of a monotonic clock. Without it they grow to their budgets and stay there. It does not wait,
+// and is safe for concurrent use. A failure goes to Config.Fatal.
 func AdjustFootprint(e *Engine, now time.Duration) {
 	f := &e.footprint
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.blocks == nil || now-f.sampledAt < footprintIntervalMin || e.failure() != nil {
+	idle := f.mu.TryLock()
+	if !idle {
 		return
 	}
+	if f.blocks == nil || now-f.sampledAt < footprintIntervalMin || e.failed.Load() != nil {
+		f.mu.Unlock()
+		return
+	}
+	go func() {
+		defer f.mu.Unlock()
+		f.adjustLocked(e, now)
+	}()
+}
+
+// adjustLocked may wait for a few syncs.
+func (f *footprint) adjustLocked(e *Engine, now time.Duration) {
 	m := e.db.Metrics()
 	sample := f.sample(m, now)
 	f.trimCache(m, f.cache.Keep(sample))
@@ -45,6 +56,14 @@ func AdjustFootprint(e *Engine, now time.Duration) {
 	plan := f.memtables.Plan(sample)
 	e.fs.Reuse.BytesMax.Store(plan.WALBytesMax)
 	f.memtableSize.SetNext(plan.MemtableBytes)
+	if plan.Action == sizing.Leave {
+		return
+	}
+	// Pebble syncs the old WAL of a flush while all commits wait. If the disk hangs, this sync hangs in its place, and
+	// the node can still hand its leaders over.
+	if err := e.syncWAL(); err != nil {
+		return
+	}
 	if plan.Action == sizing.Shrink {
 		b := f.memtableSize.RotatingBatch()
 		if _, err := e.apply(b, false); err != nil {
@@ -52,9 +71,7 @@ func AdjustFootprint(e *Engine, now time.Duration) {
 		}
 		b.Close()
 	}
-	if plan.Action != sizing.Leave {
-		beginFlush(e.db, e.fail)
-	}
+	beginFlush(e.db, e.fail)
 }
 
 func (f *footprint) sample(m *pebble.Metrics, now time.Duration) sizing.Sample {

@@ -2,10 +2,12 @@ package storage
 
 import (
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
@@ -26,6 +28,70 @@ func footprintMiB(e *Engine) (memtables, cache, wals int64) {
 	return int64(m.MemTable.Size+m.MemTable.ZombieSize) >> 20, m.BlockCache.Size >> 20, wals >> 20
 }
 
+// adjustFootprint is AdjustFootprint, and waits for its work.
+func adjustFootprint(e *Engine, now time.Duration) {
+	AdjustFootprint(e, now)
+	e.footprint.mu.Lock()
+	defer e.footprint.mu.Unlock()
+}
+
+// heldSyncFS holds up one sync of a WAL.
+type heldSyncFS struct {
+	vfs.FS
+	armed         atomic.Bool
+	held, release chan struct{}
+}
+
+func (fs *heldSyncFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := fs.FS.Create(name, c)
+	if _, ok := disk.WALNumber(fs.PathBase(name)); ok {
+		f = heldSyncFile{f, fs}
+	}
+	return f, err
+}
+
+func (fs *heldSyncFS) ReuseForWrite(old, name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := fs.FS.ReuseForWrite(old, name, c)
+	return heldSyncFile{f, fs}, err
+}
+
+type heldSyncFile struct {
+	vfs.File
+	fs *heldSyncFS
+}
+
+func (f heldSyncFile) SyncData() error {
+	armed := f.fs.armed.Swap(false)
+	if armed {
+		close(f.fs.held)
+		<-f.fs.release
+	}
+	return f.File.SyncData()
+}
+
+func TestFlushThatMeetsAHangingDiskHoldsUpNoCommit(t *testing.T) {
+	fs := &heldSyncFS{FS: vfs.NewMem(), held: make(chan struct{}), release: make(chan struct{})}
+	e := open(t, Config{FS: fs})
+	putKey(t, e, 0, 5<<20)
+	for e.db.Metrics().Flush.NumInProgress > 0 {
+		time.Sleep(time.Millisecond)
+	}
+	fs.armed.Store(true)
+	defer close(fs.release)
+	AdjustFootprint(e, time.Hour)
+	<-fs.held
+	committed := make(chan error, 1)
+	go func() { committed <- e.db.LogData(nil, pebble.NoSync) }()
+	select {
+	case err := <-committed:
+		if err != nil {
+			t.Fatal(err)
+		}
+	case <-time.After(20 * time.Second):
+		t.Error("a commit without a sync waits for the disk")
+	}
+}
+
 func TestFootprintFollowsTheLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e, began, keys := open(t, Config{MemoryBytes: 192 << 20}), time.Now(), 0
@@ -36,7 +102,7 @@ func TestFootprintFollowsTheLoad(t *testing.T) {
 					keys++
 					putKey(t, e, keys, 64<<10)
 				}
-				AdjustFootprint(e, time.Since(began))
+				adjustFootprint(e, time.Since(began))
 				time.Sleep(time.Second)
 			}
 		}
@@ -80,7 +146,7 @@ func TestShrinkingLosesNoWrite(t *testing.T) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	var shrinking sync.WaitGroup
-	shrinking.Go(func() { AdjustFootprint(e, time.Hour) })
+	shrinking.Go(func() { adjustFootprint(e, time.Hour) })
 	for n := 2; n < 49; n++ {
 		putKey(t, e, n, 100)
 	}

@@ -8,8 +8,7 @@ import (
 )
 
 // This file is the adapter between Pebble, where a caller waits for a sync, and the steps
-// above, which never wait. Its goroutines and Pebble's own are the only ones of this
-// package.
+// above, which never wait.
 
 // syncWaitersMax is the number of goroutines that wait for syncs. A single one was a
 // bottleneck at some hundred thousand callbacks per second.
