@@ -15,7 +15,7 @@
 #
 # If your Prometheus selects monitors and rules by a label, like kube-prometheus-stack by "release", add that label to both.
 #
-# Generated from the chart by `make manifests`. Checksum: 2397d27d411e
+# Generated from the chart by `make manifests`. Checksum: a042b465238d
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:

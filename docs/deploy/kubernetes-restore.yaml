@@ -8,7 +8,7 @@
 #
 # Then start the clients, and apply kubernetes-backup.yaml again.
 #
-# Generated from the chart by `make manifests`. Checksum: 508ae3f7ea5d
+# Generated from the chart by `make manifests`. Checksum: 593cfaf82d6e
 apiVersion: batch/v1
 kind: Job
 metadata:

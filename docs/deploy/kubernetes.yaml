@@ -17,7 +17,7 @@
 # the cluster. Each pod needs a machine of its own. Before replicas are taken away, decommission their nodes
 # (kiloraft node decommission). Afterwards delete their volume claims: such a store never joins again.
 #
-# Generated from the chart by `make manifests`. Checksum: f4880cd3e660
+# Generated from the chart by `make manifests`. Checksum: 43fd5c8a7b65
 apiVersion: v1
 kind: Service
 metadata:
