@@ -102,6 +102,7 @@ func toReport(r *pb.NodeReportResponse) driver.Report {
 	for _, peer := range r.RoundTrips {
 		out.RoundTrips[shard.NodeID(peer.Node)] = time.Duration(peer.Nanoseconds)
 	}
+	out.Replicas = slices.Grow(out.Replicas, len(r.Replicas))
 	for _, info := range r.Replicas {
 		d, err := api.ToDescriptor(info.Descriptor_)
 		if err != nil {

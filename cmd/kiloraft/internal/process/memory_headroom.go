@@ -87,10 +87,10 @@ func (h *headroom) review(now time.Time, use heapUse) headroomAction {
 	return reviewAgain
 }
 
-// gcPercent returns GOGC for an allocation rate in bytes per second. The headroom is never below the scanned bytes, so
-// a sudden load on a node with many shards does not begin with a long collection.
+// gcPercent returns GOGC for an allocation rate in bytes per second. The headroom is at least half of the scanned
+// bytes, so a sudden load on a node with many shards does not begin with a long collection.
 func (u heapUse) gcPercent(rate float64) int {
-	bytes := float64(max(u.scanned, scannedBytesMin)) * max(rate/scanBytesPerSecond, 1)
+	bytes := float64(max(u.scanned, scannedBytesMin)) * max(rate/scanBytesPerSecond, 0.5)
 	percent := 100 * max(bytes, headroomBytesMin) / float64(max(u.marked, 1))
 	return int(min(max(percent, gcPercentMin), gcPercentMax))
 }

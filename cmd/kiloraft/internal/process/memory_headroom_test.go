@@ -94,7 +94,7 @@ func TestIdleNodeReleasesWhatItsCachesDrop(t *testing.T) {
 }
 
 func TestHeadroomCoversAHeapOfPointers(t *testing.T) {
-	if percent := (heapUse{marked: 400 << 20, scanned: 300 << 20}).gcPercent(0); percent != 75 {
+	if percent := (heapUse{marked: 400 << 20, scanned: 300 << 20}).gcPercent(0); percent != 37 {
 		t.Errorf("GOGC is %d", percent)
 	}
 }
