@@ -5,8 +5,8 @@ package process
 //
 //	scanned bytes × allocation rate / headroom
 //
-// So the node sets GOGC such that this stays within scanBytesPerSecond. When a full load begins, the headroom multiplies
-// with each collection until GOGC is gcPercentMax. Go's memory limit applies on top of that (memoryPlan).
+// So the node sets GOGC such that this stays within scanBytesPerSecond. When a full load begins, the headroom grows
+// until GOGC is gcPercentMax. Go's memory limit applies on top of that (memoryPlan).
 
 import (
 	"context"
@@ -31,6 +31,9 @@ const (
 	// would show in its p99, so its headroom is multiplied by the square of the ratio.
 	busyBytesPerSecond = 20 << 20
 	busyWindow         = 10 * time.Second
+	// rampBytesPerSecond is how much the rate for which the headroom is sized may rise in a second. The kernel has to map
+	// and clear new memory, so for a short burst, like a few large lists, collections are cheaper than a larger heap.
+	rampBytesPerSecond = 8 << 20
 	// reviewInterval is the longest that a raised headroom stands without a look at the rate.
 	reviewInterval = 5 * time.Second
 	// releaseDelay is how long memory must be surplus before it goes back to the operating system. The runtime would
@@ -43,6 +46,7 @@ type headroom struct {
 	percent   int       // GOGC
 	rate      float64   // of allocations, in bytes per second
 	sustained float64   // likewise, over busyWindow
+	planned   float64   // the rate for which the headroom is sized
 	allocated int64     // at the last review
 	reviewed  time.Time // likewise
 	surplusAt time.Time // since when the heap holds much more than it needs; zero if it does not
@@ -63,10 +67,11 @@ func (h *headroom) review(now time.Time, use heapUse) headroomAction {
 		rate := float64(use.allocated-h.allocated) / seconds
 		h.rate = rate + (h.rate-rate)*math.Exp(-seconds/rateWindow.Seconds())
 		h.sustained = rate + (h.sustained-rate)*math.Exp(-seconds/busyWindow.Seconds())
+		busy := max(h.sustained/busyBytesPerSecond, 1)
+		h.planned = min(h.rate*busy*busy, h.planned+rampBytesPerSecond*seconds)
 		h.allocated, h.reviewed = use.allocated, now
 	}
-	busy := max(h.sustained/busyBytesPerSecond, 1)
-	wanted := use.gcPercent(h.rate * busy * busy)
+	wanted := use.gcPercent(h.planned)
 	if wanted == gcPercentMax || 8*max(wanted-h.percent, h.percent-wanted) > h.percent { // a change stops the world
 		h.percent = wanted
 	}

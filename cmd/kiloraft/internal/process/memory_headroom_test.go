@@ -71,8 +71,12 @@ func TestHeadroomFollowsTheLoad(t *testing.T) {
 				t.Errorf("%d MiB/s: %d timers and %d releases in an hour", light, m.timers, m.releases)
 			}
 			m.run(3*time.Second, 300)
-			if m.percent != gcPercentMax || m.collections > 7 {
-				t.Errorf("a full load has GOGC=%d after %d collections", m.percent, m.collections)
+			if m.use.held > 200<<20 || m.collections > 30 {
+				t.Errorf("a short burst takes %d MiB and %d collections", m.use.held>>20, m.collections)
+			}
+			m.run(15*time.Second, 300)
+			if m.percent != gcPercentMax {
+				t.Errorf("a full load has GOGC=%d", m.percent)
 			}
 			m.run(time.Minute, 50)
 			if m.percent != gcPercentMax || m.releases > 0 {
