@@ -8,7 +8,6 @@ import (
 	"crypto/tls"
 	"net"
 	"net/http"
-	"net/http/pprof"
 	"net/url"
 	"time"
 
@@ -24,6 +23,7 @@ import (
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
 	"github.com/kiloraft/kiloraft/server/internal/httpport"
+	"github.com/kiloraft/kiloraft/server/internal/profiles"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
@@ -79,15 +79,9 @@ func (s *server) clientRoutes(hosts []string) http.Handler {
 
 // monitoringRoutes returns the routes of the HTTP port.
 func (s *server) monitoringRoutes(hosts []string) http.Handler {
-	profiles := http.NewServeMux()
-	profiles.HandleFunc("/debug/pprof/", pprof.Index)
-	profiles.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
-	profiles.HandleFunc("/debug/pprof/profile", pprof.Profile)
-	profiles.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-	profiles.HandleFunc("/debug/pprof/trace", pprof.Trace)
 	g := s.security.gate()
 	mux := s.commonRoutes()
-	mux.Handle("/debug/pprof/", g.http(rpc.Admins, loopbackOnly(httpport.SameOrigin(hosts, httpport.OwnHost(hosts, profiles)))))
+	mux.Handle("/debug/pprof/", g.http(rpc.Admins, loopbackOnly(httpport.SameOrigin(hosts, httpport.OwnHost(hosts, profiles.Handler())))))
 	s.addConsoleRedirects(mux, g.http(rpc.Clients, http.NotFoundHandler()))
 	return mux
 }

@@ -9,7 +9,8 @@
 //
 // A store handles no signals, and changes neither Go's collector nor gRPC's codec for protobuf. It adds gzip to gRPC's
 // compressors, as etcd's server does. A disk that fails ends the store, and not the process; see Node.Err.
-// The package links net/http/pprof, which adds /debug/pprof/ to http.DefaultServeMux.
+// It adds no route to http.DefaultServeMux. Its libraries do in every program that links them: gRPC adds
+// /debug/requests and /debug/events, and Prometheus' client /debug/vars.
 //
 // A program cannot also link etcd's server: that of 3.7 needs another release of raft, and has the same protobuf names.
 //

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"reflect"
 	"runtime"
 	"strings"
@@ -107,5 +109,14 @@ func BenchmarkStartAndPut(b *testing.B) {
 		b.StopTimer()
 		_ = n.Close() // ForTest reports its error
 		b.StartTimer()
+	}
+}
+
+func TestAStorePublishesNoRoute(t *testing.T) {
+	ForTest(t)
+	for _, path := range []string{"/", "/debug/pprof/", "/debug/pprof/profile", "/metrics"} {
+		if _, route := http.DefaultServeMux.Handler(httptest.NewRequest(http.MethodGet, path, nil)); route != "" {
+			t.Errorf("the program serves %s", route)
+		}
 	}
 }

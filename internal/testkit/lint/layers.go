@@ -22,7 +22,7 @@ var layers = [][]string{
 	{"shard/replica", "placement/catalog"},
 	{"shard/revision", "shard/lessor"},
 	{"placement/driver"},
-	{"server/node", "server/internal/await", "server/internal/history", "server/internal/audit", "client", "internal/backup/location"},
+	{"server/node", "server/internal/await", "server/internal/history", "server/internal/profiles", "server/internal/audit", "client", "internal/backup/location"},
 	{"server/internal/authn", "server/internal/rejoin", "internal/bulkload", "internal/backup/repository", "server/etcdapi/concurrencypb"},
 	{"server/internal/rpc"},
 	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "server/internal/httpport", "server/internal/listener", "internal/backup", "internal/etcd/etcdimport", "internal/backup/restore", "internal/format1"},
