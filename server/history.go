@@ -10,6 +10,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/internal/history"
@@ -88,7 +89,8 @@ func (s *server) copyHistories(ctx context.Context) error {
 
 func (s *server) newHistory() *history.Service {
 	return history.NewService(history.Config{Recorder: s.recorder, Journal: s.journal,
-		Ask: s.peers.nodeHistory, Heard: s.node.Host().SupportedBy, Shards: s.listShards, WallClock: time.Now})
+		CopiesKeys: func() bool { return s.engine.Gate().IsActive(clusterversion.V9) },
+		Ask:        s.peers.nodeHistory, Heard: s.node.Host().SupportedBy, Shards: s.listShards, WallClock: time.Now})
 }
 
 // listShards is history.Config.Shards.

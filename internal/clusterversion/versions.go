@@ -140,6 +140,8 @@ var All = []Entry{
 			"an answer to a request for support says whether its sender gets late answers, too",
 			"a store's record of the spans in quarantine; reports have their levels, which needs no finalization",
 			"padding in the call Info, and a protocol in ALPN by which a relay vouches; neither needs finalization",
+			"the copies of a node's history have samples of keys",
+			"a list of shards names the silent nodes, which needs no finalization",
 		},
 	},
 }

@@ -17,14 +17,15 @@ func checkNodesAnswer(s *clusterState, n *pb.NodeInfo) *Finding {
 		return nil
 	}
 	f := &Finding{Severity: Warning, What: "not answering at " + n.GetAddress(), SinceSeconds: n.GetSilentSeconds(),
-		Doing: n.GetOutlook(), Todo: "start it again with its store"}
+		Doing: n.GetOutlook(), Todo: "start it again with its store; `kiloraft status --wait` returns when it is back"}
 	switch {
 	case !s.metaShardServes():
 		f.Doing = "nothing, because the meta shard has no leader"
 	case s.paused():
 		f.Doing, f.Todo = "nothing, because placement is paused", "start it again with its store, or `kiloraft placement resume`"
 	case n.GetDead():
-		f.Todo = fmt.Sprintf("start it again with its store; if it is lost for good, `kiloraft node decommission %d`", n.GetId())
+		f.Todo += fmt.Sprintf(". Only if it is lost for good, run `kiloraft node decommission %d`, which cannot be undone",
+			n.GetId())
 	}
 	if r := s.refusedStore(n.GetId()); r != nil {
 		f.What += fmt.Sprintf("; a process at %s was refused, because its store is a copy or went back in time", r.GetAddress())

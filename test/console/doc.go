@@ -3,7 +3,7 @@
 //	make console-test                    all pages, hostile keys, other sites, faults, logins and certificates
 //	make console-test ARGS=-short        each page in two looks instead of four, and fewer faults
 //	make console-test ARGS='-run FirstView -v -shards 10000'
-//	make screenshot                      the README's picture
+//	make screenshot                      the manual's picture
 //
 // Whatever a test does, it fails on an error or a warning in the browser's console, which includes violations of the content security
 // policy, on a dialog, and on a request to another host. The browser itself reports each request that a dead node does not answer, so

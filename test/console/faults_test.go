@@ -33,12 +33,18 @@ func (s *suite) faults(t *testing.T) {
 	}
 
 	s.Nodes[2].Kill()
-	b.awaitText("Degraded", "2 of 3 nodes live")
+	b.awaitText("Degraded", "2 of 3 nodes live", "The next failure of a node can stop shards")
 	if !testing.Short() {
 		b.awaitText("Not answering at " + s.Nodes[2].Address) // the doctor's finding
+		if text := b.text(); !strings.Contains(text, "kiloraft status --wait") || strings.Contains(text, "decommission") {
+			t.Errorf("the advice for a node that has just stopped is not to wait for it:\n%s", text)
+		}
 	}
 	b.await(isCurrent)
 	b.inspect("node-killed")
+	b.visit("shards")
+	b.await(`[...new Set([...document.querySelectorAll('td .node-chip.silent')].map((chip) => chip.title))].join() ===
+		'Node 3: voter, not answering'`)
 	b.visit("node/3")
 	b.awaitText("Node 3 has stopped answering node", "no answer", "node 3: not answering")
 	b.await(`Object.values(` + readChart + `).some((legend) => /Writes \d/.test(legend))`)
@@ -70,6 +76,12 @@ const readChart = `(() => {
 	return read;
 })()`
 
+// wholeHeatSteps returns the number of the heat map's steps in which no node is missing.
+func wholeHeatSteps(b *tab) int {
+	return evaluate[int](b, `import('./api.js').then(({call}) => call('HeatMap', {seconds: 900}, {}))
+		.then(({timeline}) => timeline.missing_nodes.filter((nodes) => nodes === 0).length)`)
+}
+
 // pastOutlastsANode kills a node that has served, and expects the same chart, also after a reload.
 func (s *suite) pastOutlastsANode(t *testing.T) {
 	defer s.revive(t)
@@ -83,6 +95,7 @@ func (s *suite) pastOutlastsANode(t *testing.T) {
 	b.await(hasWrites)
 	before := evaluate[map[string]string](b, readChart)
 	maps.DeleteFunc(before, func(_, legend string) bool { return strings.ContainsAny(legend, "–≥") })
+	heat := wholeHeatSteps(b)
 	s.Nodes[2].Kill()
 
 	for range 2 {
@@ -98,6 +111,9 @@ func (s *suite) pastOutlastsANode(t *testing.T) {
 		}
 		if compared == 0 || !strings.Contains(b.text(), "Writes ≥") {
 			t.Errorf("%d steps are left, or the sum without node 3 passes for the whole:\n%s", compared, b.text())
+		}
+		if left := wholeHeatSteps(b); heat == 0 || left < heat-5 {
+			t.Errorf("the heat map had %d whole steps, and has %d", heat, left)
 		}
 		b.inspect("past-of-a-dead-node")
 		run(b, chromedp.Reload())

@@ -14,7 +14,7 @@ var (
 	binary      = flag.String("kiloraft", "../../bin/kiloraft", "the binary to test")
 	screenshots = flag.String("screenshots", "../../bin/console-screenshots", "the folder for the pictures of all pages")
 	shardCount  = flag.Int("shards", 0, "measure the first view of a cluster with so many shards")
-	picture     = flag.String("picture", "", "the file for the README's picture")
+	picture     = flag.String("picture", "", "the file for the manual's picture")
 )
 
 // otherName is a name that leads to the nodes, but that none of them advertises.

@@ -19,7 +19,7 @@ import (
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
-// TestScreenshot loads a demo for two minutes, and makes the README's picture of its heat map.
+// TestScreenshot loads a demo for two minutes, and makes the manual's picture of its heat map.
 func TestScreenshot(t *testing.T) {
 	if *picture == "" {
 		t.Skip("`make screenshot` runs it on a demo")

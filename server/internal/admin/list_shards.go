@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -63,5 +64,6 @@ func (v *clusterView) listShards(q *pb.ListShardsRequest) *pb.ListShardsResponse
 	if q.Limit != 0 && q.Limit < uint64(len(page)) {
 		page = page[:q.Limit]
 	}
-	return &pb.ListShardsResponse{Shards: page, Total: proto.Uint64(total)}
+	silent := slices.DeleteFunc(slices.Sorted(maps.Keys(v.nodes)), func(id uint64) bool { return v.reports[id] != nil })
+	return &pb.ListShardsResponse{Shards: page, Total: proto.Uint64(total), SilentNodes: silent}
 }

@@ -217,7 +217,8 @@ func silentText(n *pb.PlacementNode, p *pb.PlacementReport) string {
 	return fmt.Sprintf("has not answered for %s: %s", seconds(n.SilentSeconds), outlook(n, p))
 }
 
-// outlook says what happens to the replicas of a silent node.
+// outlook says what happens to the replicas of a silent node. It offers no decommission, which cannot be undone: most
+// silent nodes return.
 func outlook(n *pb.PlacementNode, p *pb.PlacementReport) string {
 	left := p.DeadAfterSeconds - n.SilentSeconds
 	if n.Dead { // early, if its store was replaced
@@ -227,7 +228,7 @@ func outlook(n *pb.PlacementNode, p *pb.PlacementReport) string {
 	case n.Replicas == 0 && left > 0:
 		return "it has no replicas, so nothing is missing"
 	case n.Replicas == 0:
-		return fmt.Sprintf("it has no replicas; `kiloraft node decommission %d` removes it from the cluster", n.Id)
+		return "it has no replicas, and stays in the cluster until it is decommissioned"
 	case p.Paused:
 		return fmt.Sprintf("its %s will not be replaced, because placement is paused; run `kiloraft placement resume`", words.PlainPlural(n.Replicas, "replica"))
 	case p.DeadAfterSeconds == 0:
@@ -238,8 +239,7 @@ func outlook(n *pb.PlacementNode, p *pb.PlacementReport) string {
 			when = "in " + seconds(left)
 		}
 		return fmt.Sprintf("its %s must be replaced %s, but no other node can take them: "+
-			"start another node, or restart node %d; `kiloraft node decommission %d --shrink` gives them up",
-			words.PlainPlural(n.Replicas, "replica"), when, n.Id, n.Id)
+			"restart node %d, or start another node", words.PlainPlural(n.Replicas, "replica"), when, n.Id)
 	case left > 0:
 		return fmt.Sprintf("its %s will be replaced in %s unless it returns", words.PlainPlural(n.Replicas, "replica"), seconds(left))
 	}

@@ -29,6 +29,9 @@ const (
 	// Each of the two ranges of cells fits into one question. Together they cover the longest timeline.
 	recentCells = stepsMax - slotsMerged
 	oldCells    = int(kept/Interval) + 2*slotsMerged - recentCells
+
+	// inheritedStepsMax bounds the steps of today's nodes in one answer, to about 1 MiB. Removed nodes add theirs.
+	inheritedStepsMax = 256
 )
 
 // copies has a copy of each node's figures. It is safe for concurrent use.
@@ -51,6 +54,14 @@ type nodeCopy struct {
 // cellRange is the cells [first, end), in steps of width cells.
 type cellRange struct{ first, end, width int }
 
+// split divides a range into ranges of at most so many steps.
+func (r cellRange) split(steps int) (ranges []cellRange) {
+	for first := r.first; first < r.end; first += steps * r.width {
+		ranges = append(ranges, cellRange{first, min(first+steps*r.width, r.end), r.width})
+	}
+	return ranges
+}
+
 // newCopies aligns the cells with the steps of all timelines, and lets those of the last hours have positive numbers.
 func newCopies(now, wall time.Duration) *copies {
 	origin := now - wall%(slotsMerged*Interval) - 3*kept
@@ -66,9 +77,9 @@ func (c *copies) rangeOf(g grid) cellRange {
 	return cellRange{c.cellAt(g.start), c.cellAt(g.end()), max(int(g.step/Interval), 1)}
 }
 
-func (c *copies) question(r cellRange, now time.Duration) *pb.NodeHistoryRequest {
+func (c *copies) question(r cellRange, v *survey) *pb.NodeHistoryRequest {
 	g := grid{c.startOf(r.first), time.Duration(r.width) * Interval, max(r.end-r.first, 0) / r.width}
-	return g.question(&pb.NodeHistoryRequest{Series: true}, now)
+	return g.question(&pb.NodeHistoryRequest{Series: true, Keys: v.CopiesKeys()}, v.now())
 }
 
 // refresh brings the copies of a survey's nodes up to date.
@@ -78,7 +89,8 @@ func (c *copies) refresh(ctx context.Context, v *survey) {
 	old, recent := cellRange{border - oldCells, border, slotsMerged}, cellRange{border, end, 1}
 	c.fetch(ctx, v, old)
 	c.fetch(ctx, v, recent)
-	c.inherit(ctx, v, old, recent)
+	steps := max(inheritedStepsMax/max(len(v.nodes), 1), 1)
+	c.inherit(ctx, v, append(old.split(steps), recent.split(steps)...)...)
 	c.age(old)
 }
 
@@ -92,7 +104,7 @@ func (c *copies) fetch(ctx context.Context, v *survey, r cellRange) {
 			return nil
 		}
 		asked[n] = lacking
-		return c.question(lacking, v.now())
+		return c.question(lacking, v)
 	})
 	for n, lacking := range asked {
 		if n.answer != nil {
@@ -117,7 +129,7 @@ func (c *copies) inherit(ctx context.Context, v *survey, ranges ...cellRange) {
 		return
 	}
 	for _, r := range ranges {
-		q := c.question(r, v.now())
+		q := c.question(r, v)
 		q.Copies = true
 		v.askEach(ctx, func(n *surveyed) *pb.NodeHistoryRequest {
 			if n != oldest {
@@ -174,7 +186,7 @@ func (c *copies) age(old cellRange) {
 			maps.DeleteFunc(n.cells, func(cell int, _ *pb.NodeStep) bool { return cell < old.first })
 		}
 		for n.merged = max(n.merged, old.first); n.merged < old.end; n.merged += slotsMerged {
-			shared := mean(n.filled(n.merged, n.merged+slotsMerged))
+			shared := meanWithKeys(n.filled(n.merged, n.merged+slotsMerged))
 			for cell := n.merged; cell < n.merged+slotsMerged; cell++ {
 				if n.cells[cell] != nil {
 					n.cells[cell] = shared
@@ -199,10 +211,10 @@ func (n *nodeCopy) filled(first, end int) (steps []*pb.NodeStep) {
 
 // steps returns a node's figures for a range. A step with a hole has none: the rest of it says nothing about the hole.
 // It is called under mu.
-func (c *copies) steps(n *nodeCopy, r cellRange) (steps []*pb.NodeStep) {
+func (c *copies) steps(n *nodeCopy, r cellRange, average func([]*pb.NodeStep) *pb.NodeStep) (steps []*pb.NodeStep) {
 	for first := r.first; first < r.end; first += r.width {
 		end := min(first+r.width, r.end)
-		step := mean(n.filled(first, end))
+		step := average(n.filled(first, end))
 		for cell := first; cell < end; cell++ {
 			if n.cells[cell] == nil && c.startOf(cell) > n.joined {
 				step = new(pb.NodeStep)
@@ -225,18 +237,30 @@ func (c *copies) remembered(now time.Duration) (longest time.Duration) {
 	return longest
 }
 
-// draw gives the nodes of a survey the steps of their copies. It adds the nodes that only a copy remembers.
+// addNodes adds the nodes to a survey that only a copy remembers, and tells it when each node has joined.
+func (c *copies) addNodes(v *survey) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for id, n := range c.byNode {
+		if n.end > c.cellAt(v.grid.start) {
+			v.addRemoved(id, c.startOf(n.end)+CopyInterval+lag) // it may have served that long
+		}
+		if target := v.node(id); target != nil {
+			target.joined = n.joined
+		}
+	}
+}
+
+// draw gives the nodes of a survey the steps of their copies.
 func (c *copies) draw(v *survey) {
+	c.addNodes(v)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r := c.rangeOf(v.grid)
 	r.end = min(r.end, c.cellAt(v.endOfSteps(Interval)))
-	for id, n := range c.byNode {
-		if n.end > r.first {
-			v.addRemoved(id, c.startOf(n.end)+CopyInterval+lag) // it may have served that long
-		}
-		if target := v.node(id); target != nil {
-			target.steps, target.joined = c.steps(n, r), n.joined
+	for _, target := range v.nodes {
+		if n := c.byNode[target.id]; n != nil {
+			target.steps = c.steps(n, r, mean)
 		}
 	}
 }
@@ -247,7 +271,7 @@ func (c *copies) describe(g grid, now time.Duration) (all []*pb.NodeHistoryRespo
 	defer c.mu.Unlock()
 	for id, n := range c.byNode {
 		described := &pb.NodeHistoryResponse{NodeId: uint64(id), Restarted: n.joined == longAgo}
-		described.Steps = c.steps(n, c.rangeOf(g))
+		described.Steps = c.steps(n, c.rangeOf(g), meanWithKeys)
 		if !described.Restarted {
 			described.AgeSeconds = (now - n.joined).Seconds()
 		}

@@ -6,7 +6,8 @@
 //	key_sample.go   packs the keys of a slot into a bounded number of bytes
 //	node_history.go answers for one node: it spreads its slots over the steps that the called node names
 //	service.go      asks all nodes, and knows which of them have figures for which steps
-//	copies.go       copies the figures of all nodes every 4 s, without keys, so that they outlast their node
+//	copies.go       copies the figures of all nodes every 4 s, so that they outlast their node
+//	copied_keys.go  adds a small sample of keys to each copy
 //	series.go       adds the copies up to rates and percentiles
 //	heat_map.go     asks for a sample of keys, lets rows.go divide the keys into rows, and asks for the load of these rows
 //	journal.go      notes the changes of leaders, nodes and settings that a node sees; events.go merges all journals
@@ -17,13 +18,13 @@
 // that it lacks, and its own series has NaN there. A node that joined later is not missing before that.
 //
 // A node's death or restart changes no step of a series that another node has answered. What a node has served in its
-// last 8 s may be lost. Samples of keys are too large to be copied, so a heat map lacks a dead node's whole hour.
+// last 8 s may be lost. Its part of the heat map stays too, with an eighth of the keys.
 //
 // Nodes never compare clocks. They exchange ages, which are off by the time that a request is under way.
 //
-// Memory depends neither on the number of shards nor on the rate of requests. A node has at most 360 slots of at most 34 KiB, which
-// are 12 MiB, besides 3 MiB for the samplers and the events. A slot of an idle node has 2 KiB. The recorder's CPU time is bounded
-// likewise, except that the gauges visit every replica each 10 s. The copies take at most 0.75 MiB for each node that
+// Memory depends neither on the number of shards nor on the rate of requests. A node has at most 360 slots of at most 38 KiB, which
+// are 14 MiB, besides 3 MiB for the samplers and the events. A slot of an idle node has 2 KiB. The recorder's CPU time is bounded
+// likewise, except that the gauges visit every replica each 10 s. The copies take at most 2.25 MiB for each node that
 // the cluster has had within the hour. The journal takes 0.5 MiB, and reads each replica's leader every 2 s.
 //
 // # Precision

@@ -35,14 +35,16 @@ func (s *Service) HeatMap(ctx context.Context, q *pb.HeatMapRequest) (*pb.HeatMa
 		return nil, ctx.Err()
 	}
 	v := s.newSurvey()
-	if err := v.chooseWindow(q.Seconds, func() time.Duration { return v.remembered(ctx) }); err != nil {
+	remembered := func() time.Duration { return max(v.remembered(ctx), s.copies.remembered(v.began)) }
+	if err := v.chooseWindow(q.Seconds, remembered); err != nil {
 		return nil, err
 	}
+	s.copies.addNodes(v)
 	span := prefixSpan(q.Prefix)
 	directory := make(chan []*pb.Descriptor, 1)
 	go func() { directory <- s.cfg.Shards(ctx) }()
 	v.ask(ctx, &pb.NodeHistoryRequest{Sample: true, Start: span.Start, End: span.End})
-	keys, shards := v.sampledKeys(span), shardsWithin(span, <-directory)
+	keys, shards := v.sampledKeys(span, s.copies), shardsWithin(span, <-directory)
 
 	r := new(pb.HeatMapResponse)
 	var starts [][]byte
@@ -54,6 +56,7 @@ func (s *Service) HeatMap(ctx context.Context, q *pb.HeatMapRequest) (*pb.HeatMa
 	r.Events, r.EventsOmitted = v.events(starts)
 
 	v.ask(ctx, &pb.NodeHistoryRequest{Rows: starts, Start: span.Start, End: span.End})
+	s.copies.fillRows(v, starts, span)
 	for i, row := range r.Rows {
 		row.ReadsPerSecond, row.WritesPerSecond = v.ratesOfRow(i, (*pb.NodeStep).GetRowReads), v.ratesOfRow(i, (*pb.NodeStep).GetRowWrites)
 	}
@@ -91,14 +94,20 @@ type keyLoads struct {
 	total     float64
 }
 
-func (v *survey) sampledKeys(span shard.Span) (l keyLoads) {
+func (v *survey) sampledKeys(span shard.Span, c *copies) (l keyLoads) {
 	perSecond := map[string]float64{}
-	for _, n := range v.nodes {
-		for _, k := range n.answer.GetKeys() {
-			if span.Contains(k.Key) {
-				perSecond[string(k.Key)] += k.PerSecond
+	add := func(keys []*pb.HotKey, weight float64) {
+		for _, k := range keys {
+			if span.Contains(k.Key) && weight > 0 {
+				perSecond[string(k.Key)] += k.PerSecond * weight
 			}
 		}
+	}
+	for _, n := range v.nodes {
+		lost := c.lostSlots(v, n)
+		share := shareOfTime(lost, v, n)
+		add(sampleKeys(lost, span), share)
+		add(n.answer.GetKeys(), 1-share)
 	}
 	for _, key := range slices.Sorted(maps.Keys(perSecond)) {
 		l.keys, l.perSecond, l.total = append(l.keys, []byte(key)), append(l.perSecond, perSecond[key]), l.total+perSecond[key]

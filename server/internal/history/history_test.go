@@ -45,6 +45,7 @@ func (c *cluster) newService(r *Recorder) *Service {
 	journal := NewJournal(r.cfg.Now, r.cfg.Node, map[bool]uint64{false: 1, true: 2}[r.cfg.Restarted])
 	return NewService(Config{Recorder: r, Journal: journal, Heard: func(shard.NodeID) bool { return true },
 		Shards: func(context.Context) []*pb.Descriptor { return c.shards }, WallClock: func() time.Time { return time.Unix(1e9, 0).Add(c.now) },
+		CopiesKeys: func() bool { return true },
 		Ask: func(_ context.Context, address string, q *pb.NodeHistoryRequest) (*pb.NodeHistoryResponse, error) {
 			if err := c.failures[address]; err != nil {
 				return nil, err

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"iter"
+	"math"
 	"slices"
 
 	"github.com/kiloraft/kiloraft/shard/traffic"
@@ -24,14 +25,15 @@ type access struct {
 }
 
 // keySample is an immutable list of accesses in order of key. Each is packed as its start, its end and its number of draws. A key is
-// packed as the length that it shares with the start before it, the length of the rest, and the rest. The bytes never leave the process.
+// packed as the length that it shares with the start before it, the length of the rest, and the rest.
+// Nodes exchange these bytes in pb.StepKeys.
 type keySample struct {
 	packed          []byte
 	requestsPerDraw float64
 }
 
-// newKeySample draws from accesses, which it sorts, as often as draws and sampleBytesMax allow. See drawer for offset.
-func newKeySample(accesses []access, draws int, offset float64) keySample {
+// newKeySample draws from accesses, which it sorts, as often as draws and bytesMax allow. See drawer for offset.
+func newKeySample(accesses []access, draws, bytesMax int, offset float64) keySample {
 	var requests float64
 	for i := range accesses {
 		requests += accesses[i].requests
@@ -45,13 +47,13 @@ func newKeySample(accesses []access, draws int, offset float64) keySample {
 		}
 		return bytes.Compare(a.end, b.end)
 	})
-	packed := make([]byte, 0, 2*sampleBytesMax)
+	packed := make([]byte, 0, 2*bytesMax)
 	for {
 		d := newDrawer(requests, draws, offset)
-		if packed = pack(packed[:0], accesses, d); len(packed) <= sampleBytesMax {
+		if packed = pack(packed[:0], accesses, d); len(packed) <= bytesMax {
 			return keySample{bytes.Clone(packed), d.interval}
 		}
-		draws = draws * (sampleBytesMax * 9 / 10) / len(packed)
+		draws = draws * (bytesMax * 9 / 10) / len(packed)
 	}
 }
 
@@ -102,15 +104,46 @@ func unpackKey(memory, previous, b []byte) (key, rest []byte) {
 	return append(append(memory[:0], previous[:shared]...), b[2:end]...), b[end:]
 }
 
+// isValid reports whether a sample of another node can be read and drawn from.
+func (s keySample) isValid() bool {
+	startLength := 0
+	for b := s.packed; len(b) > 0; {
+		for _, isStart := range [...]bool{true, false} {
+			if len(b) < 2 {
+				return false
+			}
+			shared, rest := int(b[0]), int(b[1])
+			if shared > startLength || shared+rest > math.MaxUint8 || 2+rest > len(b) {
+				return false
+			}
+			if isStart {
+				startLength = shared + rest
+			}
+			b = b[2+rest:]
+		}
+		_, n := binary.Uvarint(b)
+		if n <= 0 {
+			return false
+		}
+		b = b[n:]
+	}
+	isRate := s.requestsPerDraw >= math.SmallestNonzeroFloat32 && s.requestsPerDraw <= math.MaxFloat32
+	return isRate || len(s.packed) == 0
+}
+
+func (s keySample) scaled(factor float64) keySample {
+	return keySample{s.packed, s.requestsPerDraw * factor}
+}
+
 // mergeKeySamples returns one sample that stands for the requests of several.
-func mergeKeySamples(samples []keySample, offset float64) keySample {
+func mergeKeySamples(samples []keySample, bytesMax int, offset float64) keySample {
 	var accesses []access
 	for _, s := range samples {
 		for a := range s.all() {
 			accesses = append(accesses, access{bytes.Clone(a.start), bytes.Clone(a.end), a.requests})
 		}
 	}
-	return newKeySample(accesses, drawsMax, offset)
+	return newKeySample(accesses, drawsMax*bytesMax/sampleBytesMax, bytesMax, offset)
 }
 
 // drawer samples systematically: it draws every so many requests, in order of key. So the requests of any range of keys are off by

@@ -49,6 +49,17 @@ func (g grid) overlaps(s *slot) iter.Seq2[int, float64] {
 	}
 }
 
+// covered returns for each step the seconds that it shares with slots.
+func (g grid) covered(slots []*slot) []float64 {
+	covered := make([]float64, g.steps)
+	for _, s := range slots {
+		for i, shared := range g.overlaps(s) {
+			covered[i] += shared
+		}
+	}
+	return covered
+}
+
 // NodeHistory answers Peer.NodeHistory with the node's own figures.
 func (r *Recorder) NodeHistory(q *pb.NodeHistoryRequest) (*pb.NodeHistoryResponse, error) {
 	slots, _ := r.recorded()
@@ -71,6 +82,9 @@ func (r *Recorder) NodeHistory(q *pb.NodeHistoryRequest) (*pb.NodeHistoryRespons
 		answer.Steps = spread(g, slots, figuresOf)
 		for _, step := range answer.Steps {
 			step.Reads, step.Writes = trimmed(step.Reads), trimmed(step.Writes)
+		}
+		if q.Keys {
+			addKeys(answer.Steps, g, slots)
 		}
 	case q.Sample:
 		answer.Keys = sampleKeys(slots, span)
@@ -98,12 +112,7 @@ type addTo func(step *pb.NodeStep, weight float64)
 
 // spread returns the steps of a grid. Each is the average of the slots that overlap it.
 func spread(g grid, slots []*slot, prepare func(*slot) addTo) []*pb.NodeStep {
-	covered := make([]float64, g.steps)
-	for _, s := range slots {
-		for i, shared := range g.overlaps(s) {
-			covered[i] += shared
-		}
-	}
+	covered := g.covered(slots)
 	steps := make([]*pb.NodeStep, g.steps)
 	for i := range steps {
 		steps[i] = &pb.NodeStep{Recorded: covered[i] >= coveredMin.Seconds()}

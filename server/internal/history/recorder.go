@@ -87,6 +87,14 @@ type syncs struct {
 type served struct {
 	latencies [traffic.Buckets]uint32
 	keys      keySample
+	copied    keySample // fewer of the keys; see copied_keys.go
+}
+
+func (s *served) setKeys(keys keySample, offset float64) {
+	s.keys, s.copied = keys, keys
+	if len(keys.packed) > copiedBytesMax {
+		s.copied = mergeKeySamples([]keySample{keys}, copiedBytesMax, offset)
+	}
 }
 
 // source is the reads or the writes of the meter.
@@ -145,7 +153,7 @@ func (s *source) take(target *served, offset float64) (errors uint64) {
 		for i, a := range s.spare {
 			accesses[i] = access{a.Start, a.End, requests / float64(len(accesses))}
 		}
-		target.keys = newKeySample(accesses, len(accesses), offset)
+		target.setKeys(newKeySample(accesses, len(accesses), sampleBytesMax, offset), offset)
 	}
 	return s.counts.Errors - before.Errors
 }
@@ -187,7 +195,8 @@ func mergeSlots(slots []*slot, offset float64) *slot {
 		}
 		reads, writes = append(reads, s.reads.keys), append(writes, s.writes.keys)
 	}
-	sum.reads.keys, sum.writes.keys = mergeKeySamples(reads, offset), mergeKeySamples(writes, offset)
+	sum.reads.setKeys(mergeKeySamples(reads, sampleBytesMax, offset), offset)
+	sum.writes.setKeys(mergeKeySamples(writes, sampleBytesMax, offset), offset)
 	return sum
 }
 

@@ -56,6 +56,8 @@ type Config struct {
 	// Shards returns the shards of the directory in order of key, or nil if it cannot be read in time.
 	Shards    func(context.Context) []*pb.Descriptor
 	WallClock func() time.Time
+	// CopiesKeys reports whether the cluster's version lets copies have keys.
+	CopiesKeys func() bool
 }
 
 // Service answers for the whole cluster. It is safe for concurrent use.

@@ -27,7 +27,7 @@ function mayFail(tolerance) {
   if (!tolerance) return '';
   const nodes = number(tolerance.nodes) > 0 && `any ${plural(tolerance.nodes, 'node')}`;
   const localities = tolerance.localities?.length > 0 && `all of ${tolerance.localities.join(', or of ')}`;
-  if (!nodes) return localities ? ` May fail: only ${localities}.` : ' Nothing may fail.';
+  if (!nodes) return localities ? ` May fail: only ${localities}.` : [' ', h('strong', 'The next failure of a node can stop shards.')];
   return ` May fail: ${nodes}${localities ? `, or ${localities}` : ''}.`;
 }
 

@@ -62,8 +62,8 @@ export function show(page) {
       search.ariaInvalid = found.problem ? 'true' : null;
       if (found.total > 0 && view.offset >= found.total) return change({ offset: Math.floor((found.total - 1) / pageSize) * pageSize });
       update(content,
-        found.byID && h('.by-id', h('h2', 'With this ID'), shardTable([found.byID], view.order, 'The shard with this ID'), h('h2', 'With keys that begin like this')),
-        shardTable(found.shards, view.order, 'Shards', view.show && !view.q ? 'No shard is under-replicated.' : 'No shard matches.'),
+        found.byID && h('.by-id', h('h2', 'With this ID'), shardTable([found.byID], found.silent, view.order, 'The shard with this ID'), h('h2', 'With keys that begin like this')),
+        shardTable(found.shards, found.silent, view.order, 'Shards', view.show && !view.q ? 'No shard is under-replicated.' : 'No shard matches.'),
         found.total > 0 && pager(view.offset, found.total, (offset) => change({ offset })));
     },
   });
@@ -87,16 +87,16 @@ async function find(view, signal) {
   try {
     prefix = toBase64(parseKey(view.q));
   } catch (error) {
-    return { shards: [], total: 0, problem: error.message };
+    return { shards: [], silent: [], total: 0, problem: error.message };
   }
   const id = view.q.trim().replace(/^(shard\s*|#)/i, '');
   const request = { prefix, node: view.node || undefined, under_replicated: view.show !== '', order: view.order, offset: view.offset, limit: pageSize };
   const [byKey, byID] = await Promise.all([call('ListShards', request, { signal }), isID(id) && call('ListShards', { id }, { signal })]);
-  return { shards: byKey.shards ?? [], total: number(byKey.total), byID: byID.shards?.[0] };
+  return { shards: byKey.shards ?? [], silent: byKey.silent_nodes ?? [], total: number(byKey.total), byID: byID.shards?.[0] };
 }
 
 // On a phone the table has one figure: the one that it is sorted by.
-function shardTable(shards, order, label, empty) {
+function shardTable(shards, silent, order, label, empty) {
   const load = (field) => (shard) => (leaderOf(shard) ? quiet(compact(leaderOf(shard)[field])) : '–');
   return table({
     label,
@@ -107,7 +107,7 @@ function shardTable(shards, order, label, empty) {
       { title: 'Start', cell: (shard) => [isMeta(shard) ? h('span.muted', '(meta shard)') : bound(shard, 'start', 80), h('.narrow', troubles(shard))] },
       { title: 'End', wide: true, cell: (shard) => !isMeta(shard) && bound(shard, 'end', 80) },
       { title: 'State', wide: true, cell: state },
-      { title: 'Nodes', cell: (shard) => h('span.nowrap', members(shard).map((member) => nodeChip(member.node, roleOf(shard, member)))) },
+      { title: 'Nodes', cell: (shard) => h('span.nowrap', members(shard).map((member) => nodeChip(member.node, roleOf(shard, member), silent.includes(member.node)))) },
       { title: 'Keys', numeric: true, wide: true, cell: (shard) => (isMeta(shard) ? '–' : quiet(count(shard.keys))) },
       { title: 'Size', numeric: true, wide: order === 'reads' || order === 'writes', cell: (shard) => quiet(size(shard.bytes)) },
       { title: 'Reads/s', numeric: true, wide: order !== 'reads', cell: load('reads_per_second') },
@@ -126,14 +126,16 @@ function state(shard) {
   return badges.length > 0 ? badges : badge('serving', 'good');
 }
 
-function nodeChip(node, role) {
-  return h('span.node-chip', { class: role, title: `Node ${node}: ${role}` }, node, h('span.visually-hidden', ` ${role}, `));
+function nodeChip(node, role, isSilent) {
+  const text = isSilent ? `${role}, not answering` : role;
+  return h('span.node-chip', { class: isSilent ? 'silent' : role, title: `Node ${node}: ${text}` }, node, h('span.visually-hidden', ` ${text}, `));
 }
 
 function pager(offset, total, turn) {
   const button = (text, target, disabled) => h('button', { type: 'button', 'aria-disabled': disabled, onclick: () => disabled || turn(target) }, text);
   return h('.pager',
     h('span.muted', { role: 'status' }, total > pageSize ? `${count(offset + 1)} to ${count(Math.min(offset + pageSize, total))} of ` : '', plural(total, 'shard')),
-    h('span.muted.small.wide', { 'aria-hidden': true }, h('span.node-chip.leader', 'n'), 'leader ', h('span.node-chip', 'n'), 'voter ', h('span.node-chip.learner', 'n'), 'learner'),
+    h('span.muted.small.wide', { 'aria-hidden': true }, h('span.node-chip.leader', 'n'), 'leader ', h('span.node-chip', 'n'), 'voter ', h('span.node-chip.learner', 'n'), 'learner ',
+      h('span.node-chip.silent', 'n'), 'silent'),
     total > pageSize && h('.toolbar', button('Previous', Math.max(0, offset - pageSize), offset === 0), button('Next', offset + pageSize, offset + pageSize >= total)));
 }
