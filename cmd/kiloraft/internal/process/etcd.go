@@ -5,12 +5,14 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"os"
 	"runtime"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/dropin"
+	"github.com/kiloraft/kiloraft/internal/etcd/spool"
 	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement/catalog"
@@ -49,6 +51,7 @@ func etcdCommand(cc *cli.Context, runServer func(context.Context, server.Config)
 				if err := readOwnFlags(flags, &server.Config{Logger: cc.Logger("warn")}); err != nil {
 					return err
 				}
+				findTempDir(string(flags.Dir()))
 				return flags.Check(cmd.Context(), cc.Stdout)
 			}
 			return runAsEtcd(cmd.Context(), cc, flags, runServer)
@@ -64,6 +67,7 @@ func runAsEtcd(ctx context.Context, cc *cli.Context, flags *dropin.Flags,
 	if err != nil {
 		return err
 	}
+	findTempDir(string(flags.Dir()))
 	node, err := flags.Translate(ctx, log)
 	if err != nil {
 		return err
@@ -108,6 +112,18 @@ func runAsEtcd(ctx context.Context, cc *cli.Context, flags *dropin.Flags,
 		return nil // a signal has stopped the node
 	}
 	return err
+}
+
+// findTempDir puts temporary files into the data directory if their usual folder cannot be written. etcd needs no such
+// folder, so its containers and units may have none.
+func findTempDir(dataDir string) {
+	for _, dir := range []string{os.TempDir(), dataDir} {
+		if f, err := spool.TempFile(dir); err == nil {
+			_ = f.Close()
+			_ = os.Setenv("TMPDIR", dir) // fails only for a NUL, which no path has
+			return
+		}
+	}
 }
 
 // readOwnFlags reads those that `kiloraft start` has, too.
