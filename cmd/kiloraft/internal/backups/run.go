@@ -75,7 +75,7 @@ Each cluster needs a location of its own; one that was restored may go on in the
 	f.BoolVar(&b.config.Once, "once", false, "make one full backup, and exit; this sets no alarm")
 	f.Var((*cli.DaysFlag)(&b.config.Keep), "keep", "delete what no restore of the last `DURATION` needs; the two newest full backups always stay")
 	f.Var((*rateFlag)(&b.config.Rate), "rate", "copy at most `BYTES` a second in a full backup; 0 is no limit; writes are saved at any rate")
-	f.BoolVar(&b.config.SkipUsers, "skip-users", false, "with --once, save no users and roles; for nodes of 0.5.0, which do not reveal them")
+	f.BoolVar(&b.config.SkipUsers, "skip-users", false, "with --once, save no users and roles")
 	cli.AddLogLevelFlag(cmd, &b.logLevel)
 	b.AddLogFormatFlag(cmd)
 	cli.GiveVariables(cmd, "to", "keep", "rate", "log-level", "log-format")

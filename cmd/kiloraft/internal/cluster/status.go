@@ -107,9 +107,10 @@ func statusCommand(cc *cli.Context) *cobra.Command {
 		Args: cli.NoArguments,
 	}
 	wait := cmd.Flags().Bool("wait", false, "wait until all nodes are live and all shards are served and replicated, or for --timeout if that is given")
+	nodes := cmd.Flags().Uint64("nodes", 0, "like --wait, and also until at least `N` nodes have joined")
 	cmd.RunE = cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
-		if *wait {
-			return waitAndPrintStatus(ctx, cc, c)
+		if *wait || *nodes > 0 {
+			return waitAndPrintStatus(ctx, cc, c, *nodes)
 		}
 		s, err := c.Status(ctx)
 		if err != nil {
@@ -126,8 +127,13 @@ func statusCommand(cc *cli.Context) *cobra.Command {
 	return cmd
 }
 
-func waitAndPrintStatus(ctx context.Context, cc *cli.Context, c *connection.Conn) error {
-	s, err := cc.WaitWithProgress(ctx, c, connection.FullyReplicated)
+func waitAndPrintStatus(ctx context.Context, cc *cli.Context, c *connection.Conn, nodes uint64) error {
+	s, err := cc.WaitWithProgress(ctx, c, func(s *kiloraftpb.StatusResponse) bool {
+		return connection.FullyReplicated(s) && s.GetNodes() >= nodes
+	})
+	if s != nil && s.GetNodes() < nodes {
+		err = fmt.Errorf("%w; %d of the %d nodes of --nodes have joined", err, s.GetNodes(), nodes)
+	}
 	if s != nil {
 		if printErr := printStatus(cc, s); printErr != nil {
 			return printErr

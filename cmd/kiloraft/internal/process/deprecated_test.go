@@ -16,6 +16,10 @@ func TestInitialShardsFlag(t *testing.T) {
 		stderr          string
 	}{
 		{},
+		{flags: "--init-alone", shards: 1},
+		{flags: "--init-alone --join 127.0.0.1:7400", shards: 1},
+		{flags: "--init-alone --join 127.0.0.1:7400 --advertise 127.0.0.2:7400"},
+		{flags: "--init-alone --join 127.0.0.1:7400,127.0.0.2:7400"},
 		{flags: "--initial-shards 8", shards: 8, stderr: "a supervisor that restarts this node after its disk was lost creates a second cluster"},
 		{variable: "4", shards: 4, stderr: "(--initial-shards comes from KILORAFT_INITIAL_SHARDS)"},
 		{flags: "--initial-shards 8 --join 127.0.0.1:1", shards: 8, stderr: "has no effect with --join"},

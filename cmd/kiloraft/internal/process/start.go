@@ -1,8 +1,10 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -21,11 +23,12 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 	memory := cli.BytesFlag(storage.DefaultMemoryBytes)
 	locality := ""
 	var level string
+	var initAlone bool
 	cmd := &cobra.Command{
 		Use:   "start --store DIR (--certs-dir DIR | --insecure)",
 		Short: "Run a node",
 		Long: "Run a node until SIGINT or SIGTERM. It hands its leaders over before it ends; a second signal ends it at once.\n\n" +
-			"With an existing store it continues as the same node of the same cluster. With an empty store it joins the cluster that --join leads to, and waits as long as there is none. Without --initial-shards a start never creates a " +
+			"With an existing store it continues as the same node of the same cluster. With an empty store it joins the cluster that --join leads to, and waits as long as there is none. Without --init-alone or --initial-shards a start never creates a " +
 			"second cluster, so a supervisor may repeat it after a disk was lost.\n\n" +
 			"A cluster is created by `kiloraft init`, once, against a node that was started without --join. Or give all nodes the same " +
 			"--join list of at least three addresses, their own included: they create a cluster when all of them are up and empty.\n\n" +
@@ -43,6 +46,9 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 			}
 			if err := checkInitialShards(cc, cmd, &c); err != nil {
 				return err
+			}
+			if initAlone {
+				foundIfAlone(&c)
 			}
 			var err error
 			if c.Locality, err = parseLocality(locality, cc.Logger(level)); err != nil {
@@ -68,6 +74,8 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 	f.Var(cli.WordFlag(&c.Advertise), "advertise", "`ADDRESS` at which others reach this node (default: that of --listen)")
 	f.Var(cli.WordFlag(&c.HTTP), "http", "serve /livez, /readyz, /metrics and /debug/pprof/ on `ADDRESS`; empty disables it")
 	f.StringSliceVar(&c.Join, "join", nil, "`ADDRESSES` of nodes of the cluster: host:port,host:port,...; this node's own may be among them")
+	f.BoolVar(&initAlone, "init-alone", false, "with an empty store, create a cluster if --join names no other node; "+
+		"for a cluster of one node, because it does so again after a disk was lost")
 	f.StringVar(&locality, "locality", "", "where the node is, as `K=V,K=V`, with tiers, broadest first: region=eu,zone=a; the replicas of a shard are spread over them")
 	f.BoolVar(&c.Insecure, "insecure", false, "serve plaintext, on loopback addresses only")
 	cli.AddLogLevelFlag(cmd, &level)
@@ -76,7 +84,7 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 	f.Var(cc.PathFlag(&c.AuditLog), "audit-log", "append to `FILE` who changed users, roles, settings or the cluster, and who was refused")
 	cli.GroupFlags(cmd, "Store", "config", "store", "memory")
 	cli.GroupFlags(cmd, "Addresses", "listen", "advertise", "http")
-	cli.GroupFlags(cmd, "Cluster", "join", "locality")
+	cli.GroupFlags(cmd, "Cluster", "join", "init-alone", "locality")
 	cli.GroupFlags(cmd, "Security and logs", "insecure", "log-level", "log-format", "audit-log")
 	addEtcdPortFlags(cc, cmd, &c.EtcdPort)
 	addInitialShardsFlag(cmd, &c)
@@ -117,6 +125,16 @@ func completeStartConfig(cc *cli.Context, c *server.Config) (err error) {
 		return err
 	}
 	return checkInsecure(c, "--join", c.Join...)
+}
+
+// foundIfAlone lets an empty store found a cluster, unless --join names another node. So further nodes with the same
+// flags join the first one.
+func foundIfAlone(c *server.Config) {
+	own := cmp.Or(c.Advertise, c.Listen)
+	if !slices.ContainsFunc(c.Join, func(address string) bool { return address != own }) {
+		//lint:ignore SA1019 The field's hazard is this flag's purpose.
+		c.Join, c.InitialShards = nil, max(c.InitialShards, 1)
+	}
 }
 
 // checkInsecure refuses addresses of other machines under --insecure.
