@@ -1,16 +1,19 @@
 # Kiloraft's targets. A fresh machine needs Go and make, nothing else:
 # `make demo` and `make test` fetch and build all there is to fetch and build.
 .DEFAULT_GOAL := help
-.PHONY: help build release profile demo test test-all e2e race sim sim-availability sim-planted chaos chaos-upgrade upgrade-load etcd-suites etcd-apps backup-drill console-test screenshot releases lint generate manifests bench bench-elastic compare fuzz badinput crash soak clean
+.PHONY: help build release release-test release-twice profile demo test test-all e2e race sim sim-availability sim-planted chaos chaos-upgrade upgrade-load etcd-suites etcd-apps backup-drill console-test screenshot releases lint generate manifests bench bench-elastic compare fuzz badinput crash soak clean
 
 GO        ?= go
 VERSION   ?= $(shell sed -n 's/^const sourceVersion = "\(.*\)"$$/\1/p' cmd/kiloraft/version.go)
 # Absent outside a git checkout; the binary then reports its version alone.
-COMMIT    ?= $(shell git rev-parse --short HEAD 2>/dev/null)
+COMMIT    ?= $(shell git rev-parse --short=8 HEAD 2>/dev/null)
+# The time of a release's files.
+SOURCE_DATE_EPOCH ?= $(or $(shell git log -1 --format=%ct 2>/dev/null),1)
 LDFLAGS   := -X main.version=$(VERSION) -X main.commit=$(COMMIT)
 # What releases ship, and what `make compare` measures. The profile is not named default.pgo, because every test of the binary would
 # then compile all its packages a second time.
-RELEASE_BUILD := CGO_ENABLED=0 $(GO) build -pgo=cmd/kiloraft/release.pprof -ldflags '-s -w $(LDFLAGS)'
+PGO       ?= cmd/kiloraft/release.pprof
+RELEASE_BUILD := CGO_ENABLED=0 $(GO) build -pgo=$(PGO) -buildvcs=false -ldflags '-s -w $(LDFLAGS)'
 # Options of one run, e.g. make demo ARGS='--nodes 5', make test ARGS='-run Key'.
 ARGS      ?=
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/arm64
@@ -33,13 +36,24 @@ help: ## list the targets (the default)
 build: ## build bin/kiloraft
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/kiloraft ./cmd/kiloraft
 
-release: ## build bin/release: the binary for PLATFORMS, named with VERSION, and their checksums
+release: build ## build archives, packages, images and the chart for PLATFORMS into bin/release, named with VERSION (PGO=off: sooner)
+	$(GO) build -C internal/tools/release -o $(CURDIR)/bin/release-tool .
 	rm -rf bin/release
 	for platform in $(PLATFORMS); do \
 	  GOOS=$${platform%/*} GOARCH=$${platform#*/} $(RELEASE_BUILD) \
 	    -o bin/release/kiloraft-$(VERSION)-$${platform%/*}-$${platform#*/} ./cmd/kiloraft || exit 1; \
 	done
-	cd bin/release && sha256sum kiloraft-* > SHA256SUMS
+	GO=$(GO) bin/release-tool -version '$(VERSION)' -commit '$(COMMIT)' -time $(SOURCE_DATE_EPOCH) $(PLATFORMS)
+
+release-test: PLATFORMS = linux/$(shell $(GO) env GOARCH)
+release-test: release ## install this machine's packages into a fresh root, and run its images (needs root and apt; CHECKS=deb: one)
+	$(GO) build -C test/etcd -o $(CURDIR)/bin/etcd-suites .
+	@cd test/etcd && KILORAFT=$(CURDIR)/bin/kiloraft SUITES_BIN=$(abspath $(or $(SUITES_BIN),bin/suites)) $(CURDIR)/bin/etcd-suites \
+	  -apps '$(abspath $(APPS_CACHE))' -release -suites '$(CHECKS)' $(ARGS)
+
+release-twice: release ## make release again in a clone of HEAD, with another umask and time zone, and compare the checksums
+	clone="$$(mktemp -d)" && trap 'rm -rf "$$clone"' EXIT && umask 077 && git clone -q . "$$clone" && \
+	  TZ=Asia/Tokyo $(MAKE) -C "$$clone" release && diff bin/release/SHA256SUMS "$$clone/bin/release/SHA256SUMS"
 
 profile: build ## record the CPU profile with which releases are optimized (a minute)
 	bin/kiloraft demo --shards 4 --exec internal/tools/profile

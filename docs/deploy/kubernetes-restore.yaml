@@ -8,7 +8,7 @@
 #
 # Then start the clients, and apply kubernetes-backup.yaml again.
 #
-# Generated from the chart by `make manifests`. Checksum: 593cfaf82d6e
+# Generated from the chart by `make manifests`. Checksum: c927219f8b07
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -1,6 +1,6 @@
 # A cluster of three nodes. All have the same command line: they create the cluster together, and a
 # pod that has lost its volume joins the cluster that the others have.
-# Build the image with the Dockerfile beside this file. Put your registry in front, or load it onto the machines.
+# `make release` builds the image. Put your registry in front, or load it onto the machines.
 #
 # The nodes share a certificate, in a secret. Its wildcards cover every pod, also those that are added later.
 # Put your namespace in place of "default". localhost and 127.0.0.1 are for kubectl port-forward.
@@ -17,7 +17,7 @@
 # the cluster. Each pod needs a machine of its own. Before replicas are taken away, decommission their nodes
 # (kiloraft node decommission). Afterwards delete their volume claims: such a store never joins again.
 #
-# Generated from the chart by `make manifests`. Checksum: 43fd5c8a7b65
+# Generated from the chart by `make manifests`. Checksum: a26b3bb06308
 apiVersion: v1
 kind: Service
 metadata:
@@ -44,6 +44,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: kiloraft
+  annotations: {kiloraft/rollout: "1440fb6429d007ce"}
 spec:
   serviceName: kiloraft
   replicas: 3

@@ -1,16 +1,20 @@
 # NAME is the release's name, with "-kiloraft" appended unless it contains "kiloraft".
 
-image: # build it with the Dockerfile beside this file
+image: # `make release` builds it
   repository: kiloraft
   tag: "" # default: the chart's appVersion
   pullSecrets: [] # names of secrets
 
-replicas: 3 # nodes; each shard has three replicas until you set placement.replicas
+replicas: 3 # nodes: 1, or at least 3; each shard has three replicas until you set placement.replicas
 # --memory, a ceiling. A pod requests three times as much, so that it is not evicted under full load; that is its limit, too.
 # The least, 256MiB, is enough for a small store with a few hundred writes a second.
 memory: 1GiB
 cpu: "1" # a pod's request; there is no limit
 logFormat: text # or json
+
+# An admission policy that pauses every rollout while a pod is not ready, and keeps voters from being scaled away.
+# It needs Kubernetes 1.30, and the right to create objects outside the namespace.
+rolloutGuard: false
 
 # Further flags of `kiloraft start`. These open a port for etcd's clients that have a password:
 # [--listen-client-urls=https://0.0.0.0:2379, --cert-file=/certs/node.crt, --key-file=/certs/node.key]

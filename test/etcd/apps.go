@@ -37,6 +37,8 @@ var apps = []suite{
 	withTools(app("envtest", "TestEnvtest", kubernetes), goTests("kubernetes", "./envtest")),
 	app("helm-values", "TestHelmValues", helm),
 	app("helm", "TestHelm", helm, kubernetes, kubectl),
+	app("helm-one-pod", "TestHelmFromOnePod", helm, kubernetes, kubectl),
+	app("helm-pod-down", "TestHelmWhileAPodIsDown", helm, kubernetes, kubectl),
 	app("systemd-unit", "TestSystemdUnit"),
 	app("takeover-3.4", "TestTakeoverOf34", debian{packages: []string{"etcd-server"}, command: "etcd"}),
 	app("takeover-3.5", "TestTakeoverOf35", etcdRelease("v3.5.16")), // its database lists promoted members as learners
@@ -70,7 +72,8 @@ mount -t tmpfs shm /dev/shm
 wait $!
 `
 
-var unshare = []string{"--user", "--map-root-user", "--net", "--ipc", "--pid", "--mount-proc", "--fork", "--kill-child"}
+// namespaces are arguments of unshare.
+var namespaces = []string{"--net", "--ipc", "--pid", "--mount-proc", "--fork", "--kill-child"}
 
 // withTools returns a suite that also builds programs, and has their folder in its PATH.
 func withTools(s suite, tools builder) suite {
@@ -96,7 +99,13 @@ func etcdTools(ctx context.Context, c *config) (*exec.Cmd, error) {
 }
 
 func app(name, test string, sources ...source) suite {
-	return suite{name: name, build: func(ctx context.Context, c *config) (*exec.Cmd, error) {
+	unshare := append([]string{"--user", "--map-root-user"}, namespaces...)
+	return suite{name: name, build: isolatedTest(unshare, test, sources)}
+}
+
+// isolatedTest builds a test of package apps, which runs with these arguments of unshare.
+func isolatedTest(unshare []string, test string, sources []source) builder {
+	return func(ctx context.Context, c *config) (*exec.Cmd, error) {
 		if _, err := output(ctx, "unshare", append(unshare, "true")...); err != nil {
 			return nil, fmt.Errorf("the programs run only in namespaces of their own, which this machine refuses to this user: %w", err)
 		}
@@ -115,5 +124,5 @@ func app(name, test string, sources ...source) suite {
 		cmd.Args = append(cmd.Args, "-test.timeout=15m", "-test.run=^"+test+"$/"+c.only)
 		cmd.Dir, cmd.Env = "apps", append(cmd.Env, variables...)
 		return cmd, err
-	}}
+	}
 }

@@ -28,6 +28,7 @@ var searchPaths = map[string][]string{
 	"LD_LIBRARY_PATH": {"lib/*-linux-gnu", "usr/lib/*-linux-gnu"},
 	"PYTHONPATH":      {"usr/lib/python3/dist-packages"},
 	"NODE_PATH":       {"node_modules"},
+	"DEBIAN_ROOT":     {"rootfs"},
 }
 
 // install installs what the cache lacks, and returns the environment variables that lead to all sources.

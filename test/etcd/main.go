@@ -42,6 +42,7 @@ var (
 	etcdSuites  = target{name: "etcd-suites", noun: "suite", suites: suites, remark: "faults"}
 	etcdApps    = target{name: "etcd-apps", noun: "program", suites: apps, remark: "version"}
 	backupDrill = target{name: "backup-drill", noun: "drill", suites: drills, remark: "version"}
+	releaseTest = target{name: "release-test", noun: "check", suites: releaseChecks, remark: "version"}
 )
 
 func main() {
@@ -65,6 +66,7 @@ func readConfig() (*config, error) {
 	cacheDir := flag.String("apps", "", "test real programs, and install them into `DIR`")
 	flag.BoolVar(&c.control, "etcd", false, "with -apps: run the programs against etcd, as a control")
 	drill := flag.Bool("drill", false, "with -apps: run the drills of backup and restore")
+	release := flag.Bool("release", false, "with -apps: install and run the files of bin/release")
 	flag.BoolVar(&c.short, "short", false, "skip long tests")
 	flag.StringVar(&c.only, "run", "", "run only the Go tests that match `PATTERN`")
 	flag.Parse()
@@ -72,9 +74,11 @@ func readConfig() (*config, error) {
 		c.target, c.cache = etcdApps, cache(*cacheDir)
 		if *drill {
 			c.target = backupDrill
+		} else if *release {
+			c.target = releaseTest
 		}
-	} else if *drill {
-		return c, errors.New("-drill is a flag of `make backup-drill`")
+	} else if *drill || *release {
+		return c, errors.New("-drill and -release are flags of `make backup-drill` and `make release-test`")
 	}
 	if c.control && c.target.name != etcdApps.name {
 		return c, errors.New("-etcd is a flag of `make etcd-apps`")

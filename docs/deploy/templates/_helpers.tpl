@@ -2,9 +2,11 @@
 {{ .Release.Name }}{{ if not (contains "kiloraft" .Release.Name) }}-kiloraft{{ end }}
 {{- end }}
 
-{{/* Three addresses find a cluster of any size. So a change of replicas restarts no pod. */}}
+{{/* Three addresses find a cluster of any size. So from three on, a change of replicas restarts no pod. */}}
 {{- define "kiloraft.endpoints" -}}
-{{ printf "%[1]s-0.%[1]s:7400,%[1]s-1.%[1]s:7400,%[1]s-2.%[1]s:7400" (include "kiloraft.name" .) }}
+{{- range $ordinal := until (min 3 .Values.replicas | int) -}}
+{{ if $ordinal }},{{ end }}{{ printf "%[1]s-%[2]d.%[1]s:7400" (include "kiloraft.name" $) $ordinal }}
+{{- end }}
 {{- end }}
 
 {{/* An argument with a user's text. The kubelet would expand $(NAME) in it, and reads $$ as $. */}}

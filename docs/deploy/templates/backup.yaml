@@ -5,7 +5,10 @@ kind: Deployment
 metadata:
   name: {{ $name }}
 spec:
-  replicas: 2 # one backs up, and one stands by
+  replicas: {{ min 2 .Values.replicas }} # one backs up, and one stands by
+  {{- if eq (int .Values.replicas) 1 }}
+  strategy: {rollingUpdate: {maxUnavailable: 1}} # there may be no second machine for the new pod
+  {{- end }}
   selector:
     matchLabels: {app: {{ $name }}}
   template:

@@ -5,6 +5,10 @@
 {{- fail (printf "choose another release name: %s must begin with a letter, and have no dot and at most 52 characters" $name) }}
 {{- end }}
 
+{{- if eq (int .Values.replicas) 2 }}
+{{- fail "replicas: give 1, or at least 3; two nodes lose their majority whenever one stops" }}
+{{- end }}
+
 {{- if eq (toString .Values.image.tag) "latest" }}
 {{- fail "image.tag: give each build a tag of its own; with latest, a restarted pod could get another binary" }}
 {{- end }}
@@ -14,7 +18,7 @@
 {{- end }}
 
 {{- range .Values.extraArgs }}
-{{- if regexMatch "^--(store|certs-dir|insecure|listen|http|advertise|join|initial-shards|locality|config|memory)(=|$)" . }}
+{{- if regexMatch "^--(store|certs-dir|insecure|listen|http|advertise|join|init-alone|initial-shards|locality|config|memory)(=|$)" . }}
 {{- fail (printf "extraArgs: remove %s, which conflicts with the chart's own flags" .) }}
 {{- end }}
 {{- end }}
@@ -32,13 +36,31 @@
 {{- fail "zones.required: set zones.lookupImage; before Kubernetes 1.35 a pod cannot see its zone, so one zone could get all replicas of a shard" }}
 {{- end }}
 
-{{- /* A decommissioned node ends, and does not start again. So a pod that is ready still has votes. */}}
-{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "replicas" 0 | int }}
-{{- range $ordinal := untilStep (int .Values.replicas) $running 1 }}
+{{- /*
+A rollout restarts the pods from the highest ordinal down. It waits for those that it has passed, and looks neither at
+lower ones nor at the disruption budget. So it must not begin while a pod is down and a higher one serves.
+A decommissioned node ends, and does not start again. So a pod that is ready still has votes.
+*/}}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $running := dig "spec" "replicas" 0 $set | int }}
+{{- $changes := ne (dig "metadata" "annotations" "kiloraft/rollout" "" $set) (include "kiloraft.rollout" . | sha256sum | trunc 16) }}
+{{- $rolls := and $changes (ne (dig "spec" "updateStrategy" "type" "" $set) "OnDelete") }}
+{{- $down := "" }}
+{{- range $ordinal := until $running }}
 {{- $pod := printf "%s-%d" $name $ordinal }}
-{{- range lookup "v1" "Pod" $.Release.Namespace $pod | dig "status" "conditions" list }}
-{{- if and (eq .type "Ready") (eq .status "True") }}
-{{- fail (printf "replicas: %s still serves; keep replicas at %d, or first run `kiloraft node decommission` for its node" $pod $running) }}
+{{- $found := lookup "v1" "Pod" $.Release.Namespace $pod }}
+{{- $ready := false }}
+{{- range dig "status" "conditions" list $found }}
+{{- $ready = or $ready (and (eq .type "Ready") (eq .status "True")) }}
 {{- end }}
+{{- if and $ready (ge $ordinal (int $.Values.replicas)) }}
+{{- fail (printf "replicas: %s still serves; keep replicas at %d, or first run `kiloraft node decommission` for its node" $pod $running) }}
+{{- else if or (not $ready) (dig "metadata" "deletionTimestamp" "" $found) }}
+{{- $down = $pod }}
+{{- else if and $rolls $down }}
+{{- $patch := printf `kubectl -n %s patch statefulset %s -p '{"spec":{"updateStrategy":%%s}}'` $.Release.Namespace $name }}
+{{- $pause := printf $patch `{"type":"OnDelete","rollingUpdate":null}` }}
+{{- $resume := printf $patch `{"type":"RollingUpdate","rollingUpdate":{"partition":0}}` }}
+{{- fail (printf "%[1]s is not ready, and this change would stop %[2]s too, which can cost the majority. Wait for %[1]s. If it needs the change, run `%[3]s`, upgrade, and delete it; when it is ready, run `%[4]s`" $down $pod $pause $resume) }}
 {{- end }}
 {{- end }}

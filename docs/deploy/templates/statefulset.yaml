@@ -1,16 +1,32 @@
-{{- $name := include "kiloraft.name" . }}
-{{- $lookup := .Values.zones.lookupImage }}
-{{- $limit := print (regexFind "^[0-9]+" .Values.memory | atoi | mul 3) (regexFind "[MG]i" .Values.memory) -}}
+{{- $name := include "kiloraft.name" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
+  annotations: {kiloraft/rollout: {{ include "kiloraft.rollout" . | sha256sum | trunc 16 | quote }}}
 spec:
   serviceName: {{ $name }}
   replicas: {{ int .Values.replicas }}
   podManagementPolicy: Parallel # no node is ready without a majority, and the first start needs all
   selector:
     matchLabels: {app: {{ $name }}}
+  {{- include "kiloraft.rollout" . }}
+  volumeClaimTemplates: # the claims outlive their pods, and the StatefulSet
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ .Values.storage.size }}}
+
+{{- /* All whose change restarts pods. checks.yaml compares its checksum with that of the running StatefulSet. */}}
+{{- define "kiloraft.rollout" }}
+{{- $name := include "kiloraft.name" . }}
+{{- $lookup := .Values.zones.lookupImage }}
+{{- $limit := print (regexFind "^[0-9]+" .Values.memory | atoi | mul 3) (regexFind "[MG]i" .Values.memory) }}
   template:
     {{- include "kiloraft.pod" (list . $name) | nindent 4 }}
       topologySpreadConstraints:
@@ -63,6 +79,9 @@ spec:
             - --http=0.0.0.0:7401
             - --advertise=$(POD_NAME).{{ $name }}:7400
             - --join={{ include "kiloraft.endpoints" . }}
+            {{- if eq (int .Values.replicas) 1 }}
+            - --init-alone
+            {{- end }}
             - {{ if $lookup }}--config=/zone/config.yaml{{ else }}--locality=zone=$(ZONE){{ end }}
             - --memory={{ .Values.memory }}
             {{- if eq .Values.logFormat "json" }}
@@ -106,13 +125,4 @@ spec:
               - serviceAccountToken: {path: token}
               - configMap: {name: kube-root-ca.crt}
         {{- end }}
-  volumeClaimTemplates: # the claims outlive their pods, and the StatefulSet
-    - metadata:
-        name: data
-      spec:
-        accessModes: [ReadWriteOnce]
-        {{- with .Values.storage.className }}
-        storageClassName: {{ quote . }}
-        {{- end }}
-        resources:
-          requests: {storage: {{ .Values.storage.size }}}
+{{- end }}

@@ -8,6 +8,8 @@
 //
 // `make backup-drill` runs the tests of backup*_test.go, which back up and restore with some of these programs.
 //
+// `make release-test` runs those of release*_test.go, which install and run the files of `make release`.
+//
 // helm*_test.go test the chart of docs/deploy with the commands of docs/operating/helm.md.
 //
 // The page names fixed ports, and the programs must reach no other host. So the tests run one at a time, and only in a network

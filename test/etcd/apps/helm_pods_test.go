@@ -1,6 +1,7 @@
 package apps
 
 import (
+	"cmp"
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
@@ -45,10 +46,12 @@ type pod struct {
 		NodeName, RestartPolicy, ServiceAccountName string
 		InitContainers, Containers                  []container
 		Volumes                                     []volume
+		SecurityContext                             struct{ RunAsUser int }
 	}
 }
 
 type container struct {
+	Image         string
 	Command, Args []string
 	Env           []struct {
 		Name      string
@@ -56,6 +59,7 @@ type container struct {
 	}
 	EnvFrom                       []struct{ SecretRef struct{ Name string } }
 	VolumeMounts                  []struct{ Name, MountPath string }
+	StartupProbe                  *probe
 	LivenessProbe, ReadinessProbe *probe
 	Ports                         []struct {
 		Name          string
@@ -64,7 +68,7 @@ type container struct {
 }
 
 type probe struct {
-	HTTPGet struct{ Scheme, Port, Path string }
+	HTTPGet struct{ Scheme, Host, Port, Path string }
 }
 
 type volume struct {
@@ -206,7 +210,8 @@ func passes(p pod, probe *probe) bool {
 	}
 	for _, port := range p.Spec.Containers[0].Ports {
 		if get := probe.HTTPGet; port.Name == get.Port {
-			url := fmt.Sprint(get.Scheme, "://", podAddress(p.Metadata.Name), ":", port.ContainerPort, get.Path)
+			host := cmp.Or(get.Host, podAddress(p.Metadata.Name))
+			url := fmt.Sprint(get.Scheme, "://", host, ":", port.ContainerPort, get.Path)
 			response, err := prober.Get(url)
 			return err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusOK
 		}

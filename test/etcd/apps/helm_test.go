@@ -63,7 +63,8 @@ func startKubernetes(t *testing.T) *kubelets {
 	startAPIServer(s, kubeadmClient, "--authorization-mode=RBAC", "--disable-admission-plugins=TaintNodesByCondition")
 	const flags = " --kubeconfig .kube/config --leader-elect=false --secure-port=0"
 	s.start("scheduler.log", "exec kube-scheduler"+flags)
-	s.start("controllers.log", "exec kube-controller-manager"+flags+" --controllers=statefulset,deployment,replicaset,"+
+	s.start("controllers.log", "exec kube-controller-manager"+flags+" --use-service-account-credentials "+
+		"--controllers=statefulset,deployment,replicaset,"+
 		"job,disruption,serviceaccount,garbagecollector,persistentvolume-binder,pvc-protection")
 	var objects string
 	for i, zone := range machines {
