@@ -20,14 +20,6 @@ type windowJSON struct {
 	LastTime     time.Time `json:"last_time"`
 }
 
-// newest returns the zero value if nothing is restorable.
-func (l backupListJSON) newest() windowJSON {
-	if len(l.Windows) == 0 {
-		return windowJSON{}
-	}
-	return l.Windows[len(l.Windows)-1]
-}
-
 // startBackup starts `kiloraft backup run`, which knows one node only.
 func (c *cluster) startBackup(name string, node *process, flags ...string) *process {
 	p := &process{localcluster.Node{LogFile: filepath.Join(c.Dir, name+".log")}, c.t, name}

@@ -56,12 +56,12 @@ func hasAnchor(text, anchor string) bool {
 	})
 }
 
-// TestManualLinks checks that relative links lead somewhere, and that the README leads to every page.
+// TestManualLinks checks that relative links lead somewhere, and that the index leads to every page.
 func TestManualLinks(t *testing.T) {
-	paths, readme := modulePaths(t), readFile(t, path.Join(moduleRoot, "README.md"))
+	paths, index := modulePaths(t), readFile(t, path.Join(moduleRoot, "docs/README.md"))
 	for _, p := range readPages(t) {
-		if p.path != "README.md" && !strings.Contains(readme, "]("+p.path+")") {
-			t.Errorf("the README's table lacks %s", p.path)
+		if path.Base(p.path) != "README.md" && !strings.Contains(index, strings.TrimPrefix(p.path, "docs/")+")") {
+			t.Errorf("docs/README.md lacks %s", p.path)
 		}
 		for _, m := range link.FindAllStringSubmatch(codeBlock.ReplaceAllString(p.text, ""), -1) {
 			target, anchor := p.path, m[2]

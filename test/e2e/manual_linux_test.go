@@ -3,7 +3,6 @@ package e2e
 import (
 	"bufio"
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -25,9 +24,9 @@ import (
 // A block whose first line begins with "# Needs" is left out, unless it names just a program that is installed. A block of the language
 // console has commands after "$ ", and what they print; see checkOutput.
 //
-// Four things differ. Each page's nodes listen on loopback addresses of their own, so that nothing else is in the way.
-// Benchmarks are small and take a second. `make` and `go` only say what they would do. While a backup runs, `sleep` takes
-// as long as the backup needs.
+// Three things differ. Each page's nodes listen on loopback addresses of their own, so that nothing else is in the way.
+// Benchmarks are small and take a second. `make` and `go` only say what they would do. The test makes no pause that the
+// page does not have.
 func TestManual(t *testing.T) {
 	cputest.Long(t)
 	t.Parallel()
@@ -86,9 +85,6 @@ type reader struct {
 
 	terminals []*exec.Cmd       // that run nodes, a backup or the demo
 	demo      string            // endpoints that the demo has printed; empty: it does not run
-	nodes     int               // nodes in terminals
-	cluster   string            // flags that lead to their cluster; empty: not created yet
-	backup    string            // location of the backup that runs in a terminal; empty: none
 	revisions map[string]string // those that were printed, by those in the text
 }
 
@@ -191,21 +187,13 @@ func (r *reader) typeLine(text string) (o output) {
 	case line == "make demo":
 		r.check(text, comment, r.run(line))
 		r.startDemo()
-	case strings.HasPrefix(line, "kiloraft start "):
+	case strings.HasPrefix(line, "kiloraft start "),
+		strings.HasPrefix(line, "kiloraft backup run --to ") && strings.HasSuffix(line, "&"):
 		r.startTerminal(line)
-		r.nodes++
-		r.awaitNodes()
-	case strings.HasPrefix(line, "kiloraft backup run --to ") && strings.HasSuffix(line, "&"):
-		r.startTerminal(line)
-		r.backup = strings.Fields(line)[4]
-	case strings.HasPrefix(line, "sleep ") && r.backup != "":
-		r.awaitBackup()
 	case line == "kill -9 $(jobs -p); wait":
 		r.killTerminals()
 	case line == "kill -9 %1":
 		_ = r.terminals[0].Process.Kill()
-		_ = r.terminals[0].Wait()
-		r.terminals, r.nodes = r.terminals[1:], r.nodes-1
 	case strings.HasPrefix(line, "kiloraft bench kubernetes "):
 		r.check(text, comment, r.run(line+" --duration 1s --nodes 100"))
 	case strings.HasPrefix(line, "kiloraft bench "):
@@ -213,10 +201,6 @@ func (r *reader) typeLine(text string) (o output) {
 	default:
 		o = r.run(line)
 		r.check(text, comment, o)
-		if _, flags, ok := strings.Cut(line, "kiloraft init "); ok {
-			r.cluster, _, _ = strings.Cut(flags, " --shards")
-			r.awaitNodes()
-		}
 	}
 	return o
 }
@@ -296,7 +280,7 @@ func (r *reader) killTerminals() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 	}
-	r.terminals, r.nodes, r.cluster, r.backup = nil, 0, "", ""
+	r.terminals = nil
 }
 
 func (r *reader) startDemo() {
@@ -316,35 +300,7 @@ func (r *reader) imitateDemo() {
 	r.typeLine("kiloraft start --insecure --store demo2 --listen 127.0.0.1:7402 --http 127.0.0.1:7403 --join 127.0.0.1:7400")
 	r.typeLine("kiloraft start --insecure --store demo3 --listen 127.0.0.1:7404 --http 127.0.0.1:7405 --join 127.0.0.1:7400")
 	r.typeLine("kiloraft init --endpoints 127.0.0.1:7400")
-}
-
-// awaitNodes waits until all nodes are part of the cluster and all shards are replicated, if the
-// cluster exists.
-func (r *reader) awaitNodes() {
-	r.t.Helper()
-	if r.cluster == "" {
-		return
-	}
-	r.await("the cluster", filepath.Join(r.dir, "stdout"), func() bool {
-		o := r.run("kiloraft status -o json " + r.cluster)
-		var s struct {
-			Live            int `json:"nodes_live"`
-			UnderReplicated int `json:"under_replicated"`
-		}
-		return o.Code == 0 && json.Unmarshal([]byte(o.Stdout), &s) == nil && s.Live == r.nodes && s.UnderReplicated == 0
-	})
-}
-
-// awaitBackup waits until the newest revision is restorable, also at the time that `date` prints, which has no fraction.
-func (r *reader) awaitBackup() {
-	r.t.Helper()
-	var status struct{ Revision uint64 }
-	decodeJSON(r.t, r.run("kiloraft status -o json "+r.cluster).Stdout, &status)
-	var list backupListJSON
-	r.await("the backup", filepath.Join(r.dir, "stderr"), func() bool {
-		return r.run("kiloraft backup list -o json --from "+r.backup).Decode(&list) == nil && list.newest().LastRevision >= status.Revision
-	})
-	time.Sleep(time.Until(list.newest().LastTime.Truncate(time.Second).Add(time.Second)))
+	r.typeLine("kiloraft status --wait --nodes 3")
 }
 
 // await waits until ready reports true. log is for the error.
