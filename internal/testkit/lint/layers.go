@@ -56,7 +56,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// The data directory of etcd consists of real files.
 	"internal/etcd/datadir": {importers: []string{"server", "server/internal/rejoin", "cmd", "internal/etcd/takeover", "internal/etcd/force"}},
 	// Snapshots of etcd need real files.
-	"internal/etcd/spool":         {importers: []string{"internal/backup/restore", "internal/etcd/etcdsnapshot", "internal/etcd/etcdimport"}},
+	"internal/etcd/spool":         {importers: []string{"cmd", "internal/backup/restore", "internal/etcd/etcdsnapshot", "internal/etcd/etcdimport"}},
 	"internal/etcd/etcdsnapshot":  {imports: []string{"internal/etcd/spool"}, importers: []string{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "internal/etcd/etcdimport", "internal/etcd/takeover"}},
 	"internal/testkit/lint":       {},
 	"internal/testkit/cputest":    {},
