@@ -76,6 +76,17 @@ func TestStatusWait(t *testing.T) {
 	}
 }
 
+func TestStatusNodesCountsOnlyNodesWithARecord(t *testing.T) {
+	s := clitest.HealthyStatus()
+	s.NodeInfos = []*kiloraftpb.NodeInfo{{Id: 1, Live: true, State: "serving"}, {Id: 2, Live: true}}
+	endpoint := clitest.Serve(t, &clitest.Cluster{Status: s})
+	clitest.Command{}.Run(t, "status", "--nodes", "1", "-o", "json", "--endpoints", endpoint).HasJSON(t, `{"healthy": true}`)
+	r := clitest.Command{}.Run(t, "status", "--nodes", "2", "--timeout", "1s", "--endpoints", endpoint)
+	if r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "1 of the 2 nodes of --nodes have joined") {
+		t.Errorf("%+v", r)
+	}
+}
+
 func TestStatusWaitGivesUp(t *testing.T) {
 	s := clitest.HealthyStatus()
 	s.Healthy, s.Leaderless = false, 4

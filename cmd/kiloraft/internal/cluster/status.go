@@ -127,12 +127,22 @@ func statusCommand(cc *cli.Context) *cobra.Command {
 	return cmd
 }
 
+// joinedNodes counts the nodes whose records the cluster has. A new node answers a little sooner.
+func joinedNodes(s *kiloraftpb.StatusResponse) (count uint64) {
+	for _, n := range s.GetNodeInfos() {
+		if n.GetLive() && n.GetState() != "" {
+			count++
+		}
+	}
+	return count
+}
+
 func waitAndPrintStatus(ctx context.Context, cc *cli.Context, c *connection.Conn, nodes uint64) error {
 	s, err := cc.WaitWithProgress(ctx, c, func(s *kiloraftpb.StatusResponse) bool {
-		return connection.FullyReplicated(s) && s.GetNodes() >= nodes
+		return connection.FullyReplicated(s) && joinedNodes(s) >= nodes
 	})
-	if s != nil && s.GetNodes() < nodes {
-		err = fmt.Errorf("%w; %d of the %d nodes of --nodes have joined", err, s.GetNodes(), nodes)
+	if s != nil && joinedNodes(s) < nodes {
+		err = fmt.Errorf("%w; %d of the %d nodes of --nodes have joined", err, joinedNodes(s), nodes)
 	}
 	if s != nil {
 		if printErr := printStatus(cc, s); printErr != nil {
