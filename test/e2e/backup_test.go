@@ -16,8 +16,7 @@ type backupListJSON struct{ Windows []windowJSON }
 
 type windowJSON struct {
 	Chain        string
-	LastRevision uint64    `json:"last_revision"`
-	LastTime     time.Time `json:"last_time"`
+	LastRevision uint64 `json:"last_revision"`
 }
 
 // startBackup starts `kiloraft backup run`, which knows one node only.
