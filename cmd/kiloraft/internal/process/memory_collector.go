@@ -14,6 +14,7 @@ type heapUse struct {
 
 	held      int64 // objects, garbage and free pages that the operating system has not got back
 	allocated int64 // since the process began
+	objects   int64 // the number of those allocations
 }
 
 const (
@@ -39,6 +40,7 @@ func readHeapUse() heapUse {
 		marked:    marked,
 		held:      sumMetrics("/memory/classes/heap/objects:bytes", "/memory/classes/heap/free:bytes"),
 		allocated: sumMetrics("/gc/heap/allocs:bytes"),
+		objects:   sumMetrics("/gc/heap/allocs:objects"),
 	}
 }
 

@@ -31,8 +31,10 @@ const (
 	// would show in its p99, so its headroom is multiplied by the square of the ratio.
 	busyBytesPerSecond = 20 << 20
 	busyWindow         = 10 * time.Second
-	// rampBytesPerSecond is how much the rate for which the headroom is sized may rise in a second. The kernel has to map
-	// and clear new memory, so for a short burst, like a few large lists, collections are cheaper than a larger heap.
+	// While the mean allocation has over bulkBytesMin, the rate for which the headroom is sized rises by at most
+	// rampBytesPerSecond in a second. The kernel has to map and clear new memory, so for a few large lists collections
+	// are cheaper than a larger heap. Small requests get their headroom at once, because collections show in their p99.
+	bulkBytesMin       = 512
 	rampBytesPerSecond = 8 << 20
 	// reviewInterval is the longest that a raised headroom stands without a look at the rate.
 	reviewInterval = 5 * time.Second
@@ -48,6 +50,7 @@ type headroom struct {
 	sustained float64   // likewise, over busyWindow
 	planned   float64   // the rate for which the headroom is sized
 	allocated int64     // at the last review
+	objects   int64     // likewise
 	reviewed  time.Time // likewise
 	surplusAt time.Time // since when the heap holds much more than it needs; zero if it does not
 }
@@ -68,8 +71,11 @@ func (h *headroom) review(now time.Time, use heapUse) headroomAction {
 		h.rate = rate + (h.rate-rate)*math.Exp(-seconds/rateWindow.Seconds())
 		h.sustained = rate + (h.sustained-rate)*math.Exp(-seconds/busyWindow.Seconds())
 		busy := max(h.sustained/busyBytesPerSecond, 1)
-		h.planned = min(h.rate*busy*busy, h.planned+rampBytesPerSecond*seconds)
-		h.allocated, h.reviewed = use.allocated, now
+		planned := h.rate * busy * busy
+		if use.allocated-h.allocated > (use.objects-h.objects)*bulkBytesMin {
+			planned = min(planned, h.planned+rampBytesPerSecond*seconds)
+		}
+		h.planned, h.allocated, h.objects, h.reviewed = planned, use.allocated, use.objects, now
 	}
 	wanted := use.gcPercent(h.planned)
 	if wanted == gcPercentMax || 8*max(wanted-h.percent, h.percent-wanted) > h.percent { // a change stops the world
@@ -103,7 +109,7 @@ func (u heapUse) gcPercent(rate float64) int {
 // adjustHeadroom sets GOGC, which is gcPercentMax at first, until ctx ends. It has no timer while the process is idle.
 func adjustHeadroom(ctx context.Context, collected <-chan heapUse) {
 	last := readHeapUse()
-	h := headroom{percent: gcPercentMax, allocated: last.allocated, reviewed: time.Now()}
+	h := headroom{percent: gcPercentMax, allocated: last.allocated, objects: last.objects, reviewed: time.Now()}
 	timer := time.NewTimer(reviewInterval)
 	for {
 		select {

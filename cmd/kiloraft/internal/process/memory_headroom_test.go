@@ -12,9 +12,10 @@ import (
 // modelHeap plays the runtime for a headroom. It releases memory only when it is told to.
 type modelHeap struct {
 	headroom
-	use      heapUse
-	garbage  int64
-	now, due time.Time // due is zero without a timer
+	use         heapUse
+	garbage     int64
+	objectBytes int64
+	now, due    time.Time // due is zero without a timer
 
 	collections, timers, releases int // of the last run
 }
@@ -22,7 +23,7 @@ type modelHeap struct {
 func newModelHeap(markedMiB, scannedMiB int64) *modelHeap {
 	now := time.Unix(1, 0)
 	return &modelHeap{headroom: headroom{percent: gcPercentMax, reviewed: now}, now: now, due: now.Add(reviewInterval),
-		use: heapUse{marked: markedMiB << 20, scanned: scannedMiB << 20}}
+		objectBytes: 128, use: heapUse{marked: markedMiB << 20, scanned: scannedMiB << 20}}
 }
 
 func (m *modelHeap) run(d time.Duration, mibPerSecond int64) {
@@ -30,6 +31,7 @@ func (m *modelHeap) run(d time.Duration, mibPerSecond int64) {
 	for end := m.now.Add(d); m.now.Before(end); m.now = m.now.Add(10 * time.Millisecond) {
 		m.garbage += mibPerSecond << 20 / 100
 		m.use.allocated += mibPerSecond << 20 / 100
+		m.use.objects += mibPerSecond << 20 / 100 / m.objectBytes
 		m.use.held = max(m.use.held, m.use.marked+m.garbage)
 		if m.garbage >= m.use.marked*int64(m.percent)/100 {
 			m.collect()
@@ -71,18 +73,28 @@ func TestHeadroomFollowsTheLoad(t *testing.T) {
 				t.Errorf("%d MiB/s: %d timers and %d releases in an hour", light, m.timers, m.releases)
 			}
 			m.run(3*time.Second, 300)
-			if m.use.held > 200<<20 || m.collections > 30 {
-				t.Errorf("a short burst takes %d MiB and %d collections", m.use.held>>20, m.collections)
-			}
-			m.run(15*time.Second, 300)
-			if m.percent != gcPercentMax {
-				t.Errorf("a full load has GOGC=%d", m.percent)
+			if m.percent != gcPercentMax || m.collections > 7 {
+				t.Errorf("a full load has GOGC=%d after %d collections", m.percent, m.collections)
 			}
 			m.run(time.Minute, 50)
 			if m.percent != gcPercentMax || m.releases > 0 {
 				t.Errorf("a full load has GOGC=%d, and %d releases", m.percent, m.releases)
 			}
 		}
+	}
+}
+
+func TestLargeListsRaiseTheHeadroomGradually(t *testing.T) {
+	m := newModelHeap(80, 10)
+	m.run(90*time.Second, 1)
+	m.objectBytes = 2 << 10
+	m.run(3*time.Second, 300)
+	if m.use.held > 200<<20 || m.collections > 30 {
+		t.Errorf("a short burst takes %d MiB and %d collections", m.use.held>>20, m.collections)
+	}
+	m.run(15*time.Second, 300)
+	if m.percent != gcPercentMax {
+		t.Errorf("a full load has GOGC=%d", m.percent)
 	}
 }
 
