@@ -48,7 +48,9 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 				return err
 			}
 			if initAlone {
-				foundIfAlone(&c)
+				if err := foundAlone(&c); err != nil {
+					return err
+				}
 			}
 			var err error
 			if c.Locality, err = parseLocality(locality, cc.Logger(level)); err != nil {
@@ -74,8 +76,8 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 	f.Var(cli.WordFlag(&c.Advertise), "advertise", "`ADDRESS` at which others reach this node (default: that of --listen)")
 	f.Var(cli.WordFlag(&c.HTTP), "http", "serve /livez, /readyz, /metrics and /debug/pprof/ on `ADDRESS`; empty disables it")
 	f.StringSliceVar(&c.Join, "join", nil, "`ADDRESSES` of nodes of the cluster: host:port,host:port,...; this node's own may be among them")
-	f.BoolVar(&initAlone, "init-alone", false, "with an empty store, create a cluster if --join names no other node; "+
-		"for a cluster of one node, because it does so again after a disk was lost")
+	f.BoolVar(&initAlone, "init-alone", false, "with an empty store, create a cluster; "+
+		"only for a cluster of one node, because it does so again after a disk was lost")
 	f.StringVar(&locality, "locality", "", "where the node is, as `K=V,K=V`, with tiers, broadest first: region=eu,zone=a; the replicas of a shard are spread over them")
 	f.BoolVar(&c.Insecure, "insecure", false, "serve plaintext, on loopback addresses only")
 	cli.AddLogLevelFlag(cmd, &level)
@@ -127,14 +129,17 @@ func completeStartConfig(cc *cli.Context, c *server.Config) (err error) {
 	return checkInsecure(c, "--join", c.Join...)
 }
 
-// foundIfAlone lets an empty store found a cluster, unless --join names another node. So further nodes with the same
-// flags join the first one.
-func foundIfAlone(c *server.Config) {
+// foundAlone lets an empty store found a cluster. It refuses further nodes with the first one's flags, like those of
+// `kubectl scale`: after a lost disk, the first would found a second cluster beside them.
+func foundAlone(c *server.Config) error {
 	own := cmp.Or(c.Advertise, c.Listen)
-	if !slices.ContainsFunc(c.Join, func(address string) bool { return address != own }) {
-		//lint:ignore SA1019 The field's hazard is this flag's purpose.
-		c.Join, c.InitialShards = nil, max(c.InitialShards, 1)
+	if slices.ContainsFunc(c.Join, func(address string) bool { return address != own }) {
+		return cli.Usagef("--init-alone is for a cluster of one node, and --join names another; " +
+			"remove it from all nodes, the first one too (with Helm: helm upgrade --set replicas=3)")
 	}
+	//lint:ignore SA1019 The field's hazard is this flag's purpose.
+	c.Join, c.InitialShards = nil, max(c.InitialShards, 1)
+	return nil
 }
 
 // checkInsecure refuses addresses of other machines under --insecure.
