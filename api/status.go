@@ -74,7 +74,7 @@ func codeOf(err error) (code codes.Code, closed bool) {
 	case errors.As(err, &invalid), errors.Is(err, shard.ErrMalformed):
 		return codes.InvalidArgument, true
 	case errors.As(err, &notLeader), errors.As(err, &noCluster), errors.Is(err, shard.ErrUnavailable), errors.Is(err, shard.ErrNoRevision),
-		errors.Is(err, shard.ErrRestoring):
+		errors.Is(err, shard.ErrRestoring), errors.Is(err, shard.ErrStandby):
 		return codes.Unavailable, true
 	case errors.As(err, &wrongShard), errors.Is(err, shard.ErrDropped), errors.Is(err, shard.ErrConflict):
 		return codes.Aborted, true // route or begin again, then repeat

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
@@ -28,9 +29,11 @@ func (s *server) openAudit() (err error) {
 // auditingAdmins returns an interceptor that calls next, and then records the call if it is one of the service Admin.
 func auditingAdmins(next grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
 	prefix := "/" + pb.Admin_ServiceDesc.ServiceName + "/"
+	standby := "/" + standbypb.Standby_ServiceDesc.ServiceName + "/"
 	return func(ctx context.Context, request any, info *grpc.UnaryServerInfo, serve grpc.UnaryHandler) (any, error) {
 		response, err := next(ctx, request, info, serve)
-		if strings.HasPrefix(info.FullMethod, prefix) {
+		ofStandby := strings.HasPrefix(info.FullMethod, standby) && rpc.Table[info.FullMethod].Has(rpc.Admins)
+		if strings.HasPrefix(info.FullMethod, prefix) || ofStandby {
 			kind := audit.Change
 			if rpc.Table[info.FullMethod].Has(rpc.Routine) {
 				kind = audit.Routine

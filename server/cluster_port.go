@@ -8,6 +8,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/server/internal/admin"
 	"github.com/kiloraft/kiloraft/server/internal/legacy"
 )
@@ -30,6 +31,8 @@ func (s *server) newClusterRPC() *grpc.Server {
 	pb.RegisterClusterServer(s.control, memberInfo{service, s.node.Members()})
 	pb.RegisterClusterServer(s.console.control, service)
 	pb.RegisterAdminServer(s.control, service)
+	s.standby.service.Store(admin.NewStandby(service))
+	standbypb.RegisterStandbyServer(s.control, s.standby.service.Load())
 	pb.RegisterDebugServer(s.control, &debugService{metrics: s.metrics, stopping: s.signals.ending})
 	pb.RegisterPeerServer(s.control,
 		&peerService{node: s.node, peers: s.peers, ofMembers: s.cfg.Peers != nil, history: s.history})

@@ -55,7 +55,10 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 		Refusals:      s.node.Refusals(),
 		Rates:         s.node.Rates(),
 		Authenticator: s.security.authenticator,
-		Policy:        restoreGuard{s.node.Policy(), s.node.Catalog()},
+		Policy:        standbyGuard{restoreGuard{s.node.Policy(), s.node.Catalog()}, s.node.Router()},
+
+		MayBeStandby: &s.standby.hint,
+		ReadStandby:  s.standby.read,
 	})
 }
 

@@ -39,6 +39,8 @@ func (h *health) addRoutes(mux *http.ServeMux) {
 			mux.Handle("GET "+path+c.name, answerChecks(c))
 		}
 	}
+	serving := check{"serving", func(ctx context.Context) error { return checkServes(ctx, h.node.Load()) }}
+	mux.Handle("GET /readyz/serving", answerChecks(append(slices.Clone(ready), serving)...))
 	mux.HandleFunc("GET /health", h.answerHealth)
 	mux.HandleFunc("GET /version", answerVersion)
 }

@@ -114,7 +114,8 @@ func (u *uninitializedNode) Info(ctx context.Context, q *pb.InfoRequest) (*pb.In
 func (u *uninitializedNode) Init(ctx context.Context, q *pb.InitRequest) (*pb.InitResponse, error) {
 	id, err := await.Result(ctx, func(done func(storage.Identity, error)) {
 		version := clusterversion.Version(q.ClusterVersion)
-		u.InitWith(node.InitOptions{Shards: int(q.Shards), Version: version, Replicas: int(q.Replicas)}, done)
+		o := node.InitOptions{Shards: int(q.Shards), Version: version, Replicas: int(q.Replicas), Standby: q.Standby}
+		u.InitWith(o, done)
 	})
 	if err != nil {
 		return nil, api.Status(err)

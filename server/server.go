@@ -123,6 +123,7 @@ type server struct {
 	probes       *probeMetrics
 	signals      *stopSignals
 	admin        atomic.Pointer[admin.Service] // nil until the node serves
+	standby      standbyState
 	calls        openCalls
 
 	env      *prod.Env
@@ -191,6 +192,7 @@ func (s *server) startNode(ctx context.Context) error {
 		Identity: s.identity, Env: s.env, Engine: s.engine, Addresses: addresses, Transport: s.transport, Witness: s.witness,
 		Member: s.cfg.Member, MemberCaller: s.peers,
 		Dialer: s.dialer, Peers: s.peers, Links: s.links, ContinueRestore: s.continueRestore,
+		ContinueStandby: s.standby.resume, MayBeStandby: &s.standby.hint,
 		Advertise: s.advertise, HTTPAddress: s.cfg.HTTP, EtcdURLs: s.etcdPort.advertised(), Version: s.cfg.Version, Locality: s.cfg.Locality, Logger: s.log,
 		ProcessorTime: processorTime, Gauges: s.gauges, Probes: s.probes, Stop: s.stop, Raft: s.cfg.Raft,
 		Cores: runtime.GOMAXPROCS(0),

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/standby/role"
 )
 
 // Kind is what a command does. Numbers are never reused, because they are stored in logs. Every kind has
@@ -24,7 +25,8 @@ const (
 	// revision; user keyspace only.
 	KindDeleteRange Kind = 8
 	// KindAllocate allocates Limit revisions and returns the last. With Limit 0 it returns the newest
-	// revision that was allocated. The meta shard's leader serves it, without its log.
+	// revision that was allocated. The meta shard's leader serves it, without its log. A standby answers only with
+	// Remove, which says that the caller makes no linearizable read of it.
 	KindAllocate Kind = 9
 	// KindDeleteLeased is an operation of a batch that only nodes send. It deletes Key if its value
 	// names Lease and was not written above Revision. Then Count is 1 in its result. Otherwise it does
@@ -250,7 +252,7 @@ func AppendCommand(b []byte, c *Command) []byte {
 	case KindIncrement:
 		b = codec.AppendUvarints(b, c.Delta)
 		b = append(b, c.Key...)
-	case KindCompareAndPut:
+	case KindCompareAndPut, role.KindAssign, role.KindAssignOracle, role.KindReplay, role.KindWriteIf:
 		b = codec.AppendBytes(b, c.Key)
 		b = codec.AppendBytes(b, c.Expect)
 		b = append(b, c.Value...)
@@ -333,7 +335,7 @@ func DecodeCommand(b []byte, c *Command) error {
 	case KindIncrement:
 		c.Delta = r.Uvarint()
 		c.Key = r.Rest()
-	case KindCompareAndPut:
+	case KindCompareAndPut, role.KindAssign, role.KindAssignOracle, role.KindReplay, role.KindWriteIf:
 		c.Key = r.Bytes()
 		c.Expect = r.Bytes()
 		c.Value = r.Rest()

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 
+	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/internal/words"
 )
 
@@ -44,6 +45,10 @@ func (c *Command) Check() error {
 		}
 	case KindMerge, KindFreeze, KindThaw, KindKeep, KindMergeReady:
 		if err := c.checkMerge(); err != nil {
+			return err
+		}
+	case role.KindAssign, role.KindAssignOracle, role.KindReplay, role.KindWriteIf:
+		if err := c.checkStandby(); err != nil {
 			return err
 		}
 	case KindCompact:

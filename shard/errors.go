@@ -245,6 +245,7 @@ const (
 	codeRestoring      errorCode = 28
 	codeQuota          errorCode = 29
 	codeRateLimit      errorCode = 30
+	codeStandby        errorCode = 31
 )
 
 var codesOfErrors = []struct {
@@ -256,13 +257,16 @@ var codesOfErrors = []struct {
 	{codeCompacted, ErrCompacted}, {codeMalformed, ErrMalformed}, {codeNoRevision, ErrNoRevision},
 	{codeSpansShards, ErrSpansShards}, {codeRangeTooWide, ErrRangeTooWide}, {codeConflict, ErrConflict},
 	{codeLeaseNotFound, ErrLeaseNotFound}, {codeLeaseExists, ErrLeaseExists}, {codeTooManyLeases, ErrTooManyLeases},
-	{codeRestoring, ErrRestoring},
+	{codeRestoring, ErrRestoring}, {codeStandby, ErrStandby},
 }
 
 // ErrorFor returns the error that a client gets in place of err, if its newest cluster version is the given one.
 func ErrorFor(client clusterversion.Version, err error) error {
 	if full, ok := errors.AsType[*QuotaError](err); ok && client < clusterversion.V7 {
 		return full.asInvalid()
+	}
+	if client < clusterversion.V9 && errors.Is(err, ErrStandby) {
+		return &InvalidError{Field: "request", Reason: "is refused: " + ErrStandby.Error()}
 	}
 	if client < clusterversion.V6 && errors.Is(err, ErrRestoring) {
 		return ErrBusy

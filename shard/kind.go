@@ -1,6 +1,9 @@
 package shard
 
-import "github.com/kiloraft/kiloraft/internal/clusterversion"
+import (
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/standby/role"
+)
 
 // Sender says who may send a kind of command.
 type Sender byte
@@ -90,6 +93,11 @@ var kinds = [256]struct {
 	KindEndMerge:    {"end-merge", SenderLeader, clusterversion.V6, logged | aboutMerge},
 	KindKeep:        {"keep", SenderNode, clusterversion.V6, logged | aboutMerge},
 	KindMergeReady:  {"merge-ready", SenderNode, clusterversion.V6, aboutMerge},
+
+	role.KindAssign:       {"assign", SenderNode, clusterversion.V9, logged},
+	role.KindAssignOracle: {"assign-oracle", SenderNode, clusterversion.V9, 0},
+	role.KindReplay:       {"replay", SenderNode, clusterversion.V9, logged},
+	role.KindWriteIf:      {"write-if", SenderNode, clusterversion.V9, logged},
 }
 
 // Name returns the kind's name, such as "delete-range". It is empty for a number that is no kind.

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -49,6 +50,8 @@ type ReplicaState struct {
 
 	// Restore stays after the restore has ended. It belongs to cluster version 6.
 	Restore shard.Restore
+	// Role is zero unless the cluster is or was a standby. It belongs to cluster version 9.
+	Role role.Role
 }
 
 // Restoring reports whether a restore has begun in the shard and has not ended.
@@ -232,7 +235,13 @@ func (b *Batch) putCommit(id shard.ID, c commitState) {
 // restoredStateFormat is the format of a state with a restore: its ID and threshold, then as in recordFormat.
 const restoredStateFormat byte = 2
 
+// roleStateFormat is the format of a state with a role: that, then a state of another format.
+const roleStateFormat byte = 3
+
 func appendReplicaState(b []byte, s *ReplicaState) []byte {
+	if s.Role.Number != 0 {
+		b = s.Role.Append(append(b, roleStateFormat))
+	}
 	if s.Restore.ID == 0 {
 		b = append(b, recordFormat)
 	} else {
@@ -247,6 +256,11 @@ func appendReplicaState(b []byte, s *ReplicaState) []byte {
 // their own.
 func decodeReplicaState(b []byte) (ReplicaState, transactionCounts, error) {
 	r := newReader(b)
+	var assigned role.Role
+	if len(b) > 0 && b[0] == roleStateFormat {
+		r.Byte()
+		assigned = role.Read(&r.Reader)
+	}
 	var restore shard.Restore
 	if r.Format(recordFormat, restoredStateFormat) == restoredStateFormat {
 		if restore = (shard.Restore{ID: shard.RestoreID(r.Uvarint()), Threshold: r.revision()}); restore.ID == 0 {
@@ -254,7 +268,7 @@ func decodeReplicaState(b []byte) (ReplicaState, transactionCounts, error) {
 		}
 	}
 	s := ReplicaState{Applied: r.Uvarint(), AppliedTerm: r.Uvarint(), LastRevision: r.revision(), GCThreshold: r.revision(),
-		Versions: r.Uvarint(), Bytes: r.Uvarint(), Restore: restore}
+		Versions: r.Uvarint(), Bytes: r.Uvarint(), Restore: restore, Role: assigned}
 	counts := transactionCounts{parts: r.Uvarint(), decisions: r.Uvarint()}
 	s.Fence = shard.ReadAttemptID(&r.Reader)
 	descriptor := r.Rest()

@@ -755,6 +755,7 @@ type InitRequest struct {
 	Shards         uint32                 `protobuf:"varint,1,opt,name=shards,proto3" json:"shards,omitempty"`                                       // the shards that divide the keys at first
 	ClusterVersion uint32                 `protobuf:"varint,2,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"` // 0: the newest that all founding nodes support
 	Replicas       uint32                 `protobuf:"varint,3,opt,name=replicas,proto3" json:"replicas,omitempty"`                                   // the setting placement.replicas; 0: no value. Nodes before cluster version 8 ignore it
+	Standby        bool                   `protobuf:"varint,4,opt,name=standby,proto3" json:"standby,omitempty"`                                     // nodes before cluster version 9 ignore it
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -808,6 +809,13 @@ func (x *InitRequest) GetReplicas() uint32 {
 		return x.Replicas
 	}
 	return 0
+}
+
+func (x *InitRequest) GetStandby() bool {
+	if x != nil {
+		return x.Standby
+	}
+	return false
 }
 
 type InitResponse struct {
@@ -11636,11 +11644,12 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\fetcd_applied\x18\a \x01(\x04R\vetcdApplied\x12&\n" +
 	"\x0fetcd_last_write\x18\b \x01(\x04R\retcdLastWrite\x12\x1f\n" +
 	"\vetcd_digest\x18\t \x01(\x06R\n" +
-	"etcdDigest\"j\n" +
+	"etcdDigest\"\x84\x01\n" +
 	"\vInitRequest\x12\x16\n" +
 	"\x06shards\x18\x01 \x01(\rR\x06shards\x12'\n" +
 	"\x0fcluster_version\x18\x02 \x01(\rR\x0eclusterVersion\x12\x1a\n" +
-	"\breplicas\x18\x03 \x01(\rR\breplicas\"o\n" +
+	"\breplicas\x18\x03 \x01(\rR\breplicas\x12\x18\n" +
+	"\astandby\x18\x04 \x01(\bR\astandby\"o\n" +
 	"\fInitResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x17\n" +

@@ -131,6 +131,7 @@ var All = []Entry{
 		Version: V9, Release: "0.9.0", PebbleFormat: 24,
 		Changes: []string{
 			// One line for each change.
+			"a cluster can be a standby, or hand over to one",
 			"the settings etcd.compaction and etcd.history_size",
 			"the roster records that no caller has been told of a promotion",
 			"calls between nodes have a header with the caller's cluster, which needs no finalization",

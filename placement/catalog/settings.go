@@ -317,8 +317,9 @@ func (c *Catalog) ListSettings(done func([]SettingValue, error)) {
 type BackupState struct {
 	Backup  *Backup // nil: there is none
 	Restore RestoreRecord
-	Limited bool  // the cluster has had limits; ReadLimits has them
-	Err     error // a record does not decode, and is missing here
+	Limited bool   // the cluster has had limits; ReadLimits has them
+	Standby string // the standby's record, encoded; empty if there is none
+	Err     error  // a record does not decode, and is missing here
 }
 
 // ListSettingsAndBackup is ListSettings for a node. The same read brings the records of the backup and the restore, so a cluster
@@ -352,7 +353,9 @@ func findBackupState(records []shard.Row) BackupState {
 	value, _ = findValue(records, RestoreKey())
 	restore, restoreErr := DecodeRestoreRecord(value)
 	_, limited := findValue(records, limitsMark().Key)
-	return BackupState{Backup: backup.Backup, Restore: restore, Limited: limited, Err: errors.Join(backupErr, restoreErr)}
+	standby, _ := findValue(records, settingKey("~standby"))
+	return BackupState{Backup: backup.Backup, Restore: restore, Limited: limited, Standby: string(standby),
+		Err: errors.Join(backupErr, restoreErr)}
 }
 
 func findValue(records []shard.Row, key []byte) (value []byte, found bool) {

@@ -38,10 +38,15 @@ func (s *Server) callConfig() rpc.Config {
 
 // identify admits a stream of watches without rights, if its refusal is told by responses.
 func (s *Server) identify(ctx context.Context, method string) (authn.Caller, error) {
+	if err := s.standby.checkMethod(ctx, method); err != nil {
+		return authn.Caller{}, err
+	}
 	caller, err := s.cfg.Identify(ctx, method)
 	switch {
 	case err == nil:
 		return caller, nil
+	case s.standby.isClosed(ctx): // the token may be of the cluster that serves
+		return caller, standbyRefusal(method)
 	case refusesEachWatch(method, err) && s.cfg.Authenticator != nil:
 		return s.cfg.Authenticator.Unidentified(ctx), nil
 	}
@@ -67,6 +72,9 @@ func needsLeader(ctx context.Context) bool {
 
 // admit charges a request after it is authorized. Otherwise a stranger could empty a tenant's bucket.
 func (s *Server) admit(c *rpc.Call, request proto.Message) error {
+	if err := s.standby.checkRequest(c, request); err != nil {
+		return err
+	}
 	if !permits(c.Caller.Rights(), request) {
 		return deny(c, c.Method.Name, request)
 	}
@@ -78,6 +86,7 @@ func (s *Server) admit(c *rpc.Call, request proto.Message) error {
 
 // statusOfCall is statusOf, but chooses between "no leader" and "request timed out" by what the node knows and the caller expects.
 func (s *Server) statusOfCall(c *rpc.Call, cause error) error {
+	s.standby.notice(cause)
 	switch err := statusOf(c, cause); {
 	case c.Err() == nil && c.Method.ClientStreams && errors.Is(cause, client.ErrBusy):
 		return rpctypes.ErrGRPCTimeout // after "too many requests" etcd's client gives up its watches

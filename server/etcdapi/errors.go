@@ -113,7 +113,7 @@ func concealed(err error, code codes.Code) error {
 	case isDenied:
 		return api.Status(denied)
 	}
-	for _, plain := range []error{shard.ErrRestoring, shard.ErrTooManyLeases, context.Canceled} {
+	for _, plain := range []error{shard.ErrRestoring, shard.ErrStandby, shard.ErrTooManyLeases, context.Canceled} {
 		if errors.Is(err, plain) {
 			return api.Status(plain)
 		}

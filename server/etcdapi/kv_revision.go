@@ -18,6 +18,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
 )
 
@@ -39,11 +40,14 @@ func (s *kvService) linearizableView(ctx context.Context, r *pb.RangeRequest, ke
 	kvView, client.Revision, error,
 ) {
 	v := kvView{s: s}
-	if r.Revision <= 0 && s.leaderAsksForRevision(keys) {
+	if r.Revision <= 0 && !s.standby.isPossible() && s.leaderAsksForRevision(keys) {
 		err := v.fetch(ctx, keys.start, client.ReportRevision(&v.at))
 		return v, v.at, err
 	}
 	revisions, err := s.client.Revisions(ctx)
+	if r.Serializable && errors.Is(err, shard.ErrStandby) {
+		revisions, err = s.standby.revisions(ctx)
+	}
 	if err == nil {
 		v.at, err = revisionToRead(r.Revision, revisions)
 	}

@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -53,11 +54,15 @@ func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*
 	if err != nil {
 		newest = s.localRevision()
 	}
+	standby := errors.Is(err, shard.ErrStandby)
+	if standby {
+		err = nil
+	}
 	leader, _ := s.cfg.MetaLeader()
 	header, size := s.header(newest), s.cfg.Member.StoreBytes()
 	r := &pb.StatusResponse{Header: header, Version: Version, DbSize: size, DbSizeInUse: size, Leader: uint64(leader),
 		RaftTerm: header.RaftTerm, RaftIndex: uint64(newest), RaftAppliedIndex: uint64(newest), DowngradeInfo: &pb.DowngradeInfo{}}
-	r.StorageVersion, r.IsLearner = MinorVersion+".0", s.isLearner(ctx)
+	r.StorageVersion, r.IsLearner = MinorVersion+".0", standby || s.isLearner(ctx)
 	if s.cfg.QuotaBytes != nil {
 		r.DbSizeQuota = s.cfg.QuotaBytes()
 	}

@@ -22,6 +22,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // Silence is counted in ticks, so a pause of the process is none.
@@ -170,6 +171,11 @@ func (s *Server) Monitor() {
 		case <-s.cfg.Stopping:
 			return
 		case err := <-answers:
+			if errors.Is(err, shard.ErrStandby) {
+				s.standby.notice(err)
+				s.monitor.endWaits()
+				err = nil
+			}
 			if asking = false; err == nil || errors.Is(err, client.ErrBusy) { // overload is no reason to end watches
 				s.monitor.answered()
 			}

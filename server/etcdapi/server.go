@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -16,6 +17,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
@@ -86,6 +88,9 @@ type Config struct {
 	NoSpace func() []shard.NodeID
 	// Stopping is closed when clients should leave the node.
 	Stopping <-chan struct{}
+	// While MayBeStandby is true, each call asks ReadStandby whether the cluster serves. Both may be nil.
+	MayBeStandby *atomic.Bool
+	ReadStandby  func(context.Context) (*standbypb.Record, error)
 }
 
 // Server is the state that the services of one node share. It is safe for concurrent use.
@@ -102,6 +107,7 @@ type Server struct {
 	monitor       monitor
 	durations     *prometheus.HistogramVec
 	leaders       leaderChanges
+	standby       standbyGate
 }
 
 // New returns the services of a node.
@@ -119,6 +125,7 @@ func New(cfg Config) *Server {
 		joinSlot:    make(chan struct{}, 1),
 		monitor:     monitor{calls: map[*rpc.Call]monitored{}},
 		durations:   newDurations(),
+		standby:     standbyGate{cfg.MayBeStandby, cfg.ReadStandby},
 	}
 	s.calls, s.guests = rpc.NewServer(s.callConfig()), rpc.NewServer(s.guestConfig())
 	return s

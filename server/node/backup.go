@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
@@ -23,9 +24,11 @@ func (n *Node) followBackup(state catalog.BackupState) {
 	if state.Backup != nil {
 		position = state.Backup.Position
 	}
-	n.store.SetBackupPosition(position)
+	leader, _ := n.MetaLeader()
+	held := followStandby(&n.cfg, state.Standby, leader)
+	n.store.SetBackupPosition(min(cmp.Or(position, held), cmp.Or(held, position)))
 	if state.Restore.Phase.Transient() && n.cfg.ContinueRestore != nil {
-		if leader, _ := n.MetaLeader(); leader == n.cfg.Identity.Node {
+		if leader == n.cfg.Identity.Node {
 			n.cfg.ContinueRestore()
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/standby/keeper"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
@@ -39,9 +40,17 @@ func bootstrap(e *storage.Engine, environment env.Env, advertise string, o InitO
 	id := storage.Identity{Cluster: randomClusterID(environment), Node: firstNode, Incarnation: 1}
 	b := e.NewBatch()
 	b.PutIdentity(id)
+	revisions := revision.InitialRecord()
+	if o.Standby {
+		revisions.Role = keeper.FirstRole
+	}
 	for i := range descriptors {
 		d := &descriptors[i]
-		b.PutInitialReplica(d.Replicas[0].ID, &storage.ReplicaState{LastRevision: shard.InitialRevision, Descriptor: *d})
+		state := storage.ReplicaState{LastRevision: shard.InitialRevision, Descriptor: *d}
+		if d.ID != shard.MetaID {
+			state.Role = revisions.Role
+		}
+		b.PutInitialReplica(d.Replicas[0].ID, &state)
 	}
 	// The record has incarnation 0: the node registers itself later, like any other.
 	first := router.NodeRecord{ID: firstNode, Address: advertise}
@@ -51,7 +60,7 @@ func bootstrap(e *storage.Engine, environment env.Env, advertise string, o InitO
 	if o.voters > 0 {
 		b.PutFounding()
 	}
-	b.PutUnversioned(revision.RecordKey(), revision.InitialRecord().Encode())
+	b.PutUnversioned(revision.RecordKey(), revisions.Encode())
 	return e.CommitSync(b, 0, func() { done(id) })
 }
 

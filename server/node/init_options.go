@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/standby/keeper"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
@@ -14,6 +15,7 @@ type InitOptions struct {
 	Shards   int                    // that divide the keys at first
 	Version  clusterversion.Version // 0: the newest that all nodes of --join support
 	Replicas int                    // the setting placement.replicas; 0: it gets no value
+	Standby  bool                   // the cluster serves nothing until it is promoted
 
 	voters int            // that each shard needs before clients are served (Founding); 0: one
 	roster catalog.Roster // of a cluster that etcd's flags found
@@ -36,6 +38,10 @@ func optionsOfList(addresses int, version clusterversion.Version) InitOptions {
 
 // checkAt returns an InvalidError if a cluster version lacks what the options need.
 func (o InitOptions) checkAt(version clusterversion.Version) error {
+	if o.Standby && version < clusterversion.V9 {
+		reason := fmt.Sprintf("needs cluster version 9, and this cluster would begin at %d", version)
+		return &shard.InvalidError{Field: "a standby", Reason: reason}
+	}
 	if o.Replicas != 0 && version < clusterversion.V8 {
 		reason := fmt.Sprintf("need cluster version 8, and this cluster would begin at %d", version)
 		return &shard.InvalidError{Field: "replicas", Reason: reason}
@@ -47,6 +53,9 @@ func (o InitOptions) checkAt(version clusterversion.Version) error {
 func (o InitOptions) records(shards int) (records []catalog.Record, err error) {
 	if shards < o.Shards {
 		records = append(records, catalog.InitialShardsRecord(o.Shards))
+	}
+	if o.Standby {
+		records = append(records, catalog.Record{Key: keeper.RecordKey(), Value: keeper.FirstRecord()})
 	}
 	if o.voters > 0 {
 		records = append(records, catalog.InitialVotersRecord(o.voters))

@@ -100,6 +100,10 @@ type Config struct {
 	WrapMachine func(*raftgroup.Group, raftgroup.Machine) raftgroup.Machine
 	// IgnorePolicy keeps the node from reading users and roles by itself. It is for simulations that have none.
 	IgnorePolicy bool
+	// MayBeStandby, if it is not nil, is kept true while the node has a sign that the cluster does not serve.
+	MayBeStandby *atomic.Bool
+	// ContinueStandby is like ContinueRestore, for the record of a standby.
+	ContinueStandby func()
 }
 
 // RaftConfig is the part of raftgroup.Config that a node passes on.
@@ -223,20 +227,23 @@ func New(cfg Config) (*Node, error) {
 	n.driver = driver.New(driver.Config{Env: cfg.Env, Cluster: (*driverCluster)(n), Records: n.maintenance.catalog, Logger: cfg.Logger, UnixNow: cfg.UnixNow,
 		Roster: n.maintenance.catalog, Home: homeRecord{n.maintenance.catalog, n.gate()}})
 	// The oracle reads n.store, which is set before the first allocation.
-	n.oracle = revision.NewOracle(revision.OracleConfig{Meta: func() (revision.Meta, bool) { return revision.MetaIn(n.store) }, Now: cfg.Env.Now, AdvanceBy: cfg.AdvanceBoundBy})
+	roleChanges := new(atomic.Uint64)
+	n.oracle = revision.NewOracle(revision.OracleConfig{Meta: func() (revision.Meta, bool) { return revision.MetaIn(n.store) }, Now: cfg.Env.Now, AdvanceBy: cfg.AdvanceBoundBy,
+		RoleChanges: roleChanges})
 	n.revisions = revision.NewClient(revision.ClientConfig{Env: cfg.Env, Queue: cfg.Env.NewQueue("revisions"), KV: n.router, Oracle: n.oracle, Datagrams: (*datagramSender)(n), Gate: n.gate(),
 		MetaLeader: n.otherMetaLeader, RoundTrip: &n.roundTrip})
 	n.cutoffs = revision.NewCutoffKeeper(n.oracle, n.router, n.gate())
 	n.cutoffs.Presume(cfg.Engine)
 	n.lessor = lessor.New(lessor.Config{Env: cfg.Env, Gate: n.gate(), Meta: func() (lessor.Meta, bool) { return lessor.MetaIn(n.store) }, KV: n.router, Nodes: n.addresses.Nodes, Logger: cfg.Logger,
-		BeforeEnd: n.oracle.NoteLeaseEnd, Policy: n.policy.View, Restore: n.appliedRestorePhase, NamedKeysMax: cfg.NamedLeaseKeysMax})
+		BeforeEnd: n.oracle.NoteLeaseEnd, Policy: n.policy.View, Restore: n.appliedRestorePhase, NamedKeysMax: cfg.NamedLeaseKeysMax,
+		Standby: func() bool { return isStandby(cfg.Engine) }, RoleChanges: roleChanges})
 	n.leases = lessor.NewRememberingClient(n.router, n.revisions)
 	cores := max(cfg.Cores, 2)
 	diskWorkers := max(diskWorkersMin, diskWorkersPerCore*cores)
 	n.store = replica.NewStore(replica.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Revisions: n.revisions, Shards: n.router, Router: n.router, Oracle: n.cutoffs, Cutoffs: n.cutoffs.Known,
 		DiskPool: cfg.Env.NewPool("reads", diskWorkers), Address: n.addresses.Lookup, FeedBytes: cfg.FeedBytes, RowCacheBytes: cfg.RowCacheBytes,
-		DiskWorkers: diskWorkers, ReadConcurrency: cores,
+		DiskWorkers: diskWorkers, ReadConcurrency: cores, MayBeStandby: cfg.MayBeStandby,
 		MaintenancePool: cfg.Env.NewPool("maintenance", maintenanceWorkers),
 		ScanPool:        cfg.Env.NewPool("scans", cores), Counts: cfg.Counts, Sweeps: cfg.Sweeps, Rates: n.rates, WriteBytesMax: cfg.WriteBytesMax,
 		Lessor: n.lessor, Leases: n.leases, LeasesKnownAlive: n.leases.KnownAlive, MetaRecovered: n.metaRecovered, CommandVersion: cfg.CommandVersion,

@@ -260,7 +260,7 @@ func stageMetaRecovery(e *storage.Engine, b *storage.Batch) error {
 		last = max(last, state.LastRevision)
 	}
 	last += recoveredRevisions
-	b.PutUnversioned(revision.RecordKey(), revision.Record{Bound: last, Compacted: last}.Encode())
+	b.PutUnversioned(revision.RecordKey(), revision.Record{Bound: last, Compacted: last, Role: record.Role}.Encode())
 	if value, err := get(revision.CutoffsKey()); err == nil && len(value) > 0 { // without a record all that is compacted counts as requested
 		cutoffs, _ := revision.DecodeCutoffs(value)
 		cutoffs.Requested, cutoffs.Restored = last, min(cutoffs.Restored, last)

@@ -38,6 +38,10 @@ type Config struct {
 	BeforeEnd func()
 	// Restore returns the phase of the restore that this node's replica of the meta shard has applied. If it is nil, there is none.
 	Restore func() catalog.RestorePhase
+	// Standby reports whether that replica has applied a role which does not serve. RoleChanges is the oracle's count.
+	// Both may be nil.
+	Standby     func() bool
+	RoleChanges *atomic.Uint64
 }
 
 // Lessor keeps the leases while its node leads the meta shard. Otherwise it answers with a NotLeaderError. It is safe
@@ -84,6 +88,10 @@ func New(cfg Config) *Lessor {
 		off := auth.NewView(&auth.Policy{})
 		cfg.Policy = func() (*auth.View, bool) { return off, true }
 	}
+	if cfg.Standby == nil {
+		cfg.Standby = func() bool { return false }
+	}
+	cfg.RoleChanges = cmp.Or(cfg.RoleChanges, new(atomic.Uint64))
 	return &Lessor{cfg: cfg, queue: cfg.Env.NewQueue("lessor")}
 }
 
@@ -134,12 +142,14 @@ func (l *Lessor) currentTerm() *term {
 			number = leadership.Term
 		}
 	}
-	if l.term != nil && (l.term.number != number || l.term.suspended && !l.term.restorePhase().Running()) {
+	roleChanges := l.cfg.RoleChanges.Load()
+	if l.term != nil && (l.term.number != number || l.term.roleChanges != roleChanges || l.term.mayResume()) {
 		l.term.close()
 		l.term = nil
 	}
 	if l.term == nil && number != 0 {
 		l.term = &term{lessor: l, cfg: &l.cfg, stats: &l.stats, meta: meta, number: number, recovered: meta.Recovered(), leases: map[shard.LeaseID]*lease{}}
+		l.term.roleChanges = roleChanges
 		l.term.load(clockID, nil)
 	}
 	return l.term
@@ -154,8 +164,10 @@ type term struct {
 	meta   Meta
 	number uint64
 
-	recovered bool // Meta.Recovered at the beginning
-	suspended bool // by a restore (restore.go)
+	recovered   bool   // Meta.Recovered at the beginning
+	suspended   bool   // by a restore, or by the cluster's role (restore.go)
+	standby     bool   // by the latter
+	roleChanges uint64 // at the beginning
 
 	leases map[shard.LeaseID]*lease
 

@@ -9,8 +9,11 @@ package lessor
 //
 // Invariant: a lessor that has refused a command with shard.ErrRestoring has no leases, and neither it nor a successor grants one
 // until the restore is over. A lessor with leases is never suspended, so a restore that is refused does not disturb it.
+//
+// The lessor of a standby or of a fenced cluster is suspended too. Each change of the role begins its term anew.
 
 import (
+	"slices"
 	"time"
 
 	"github.com/kiloraft/kiloraft/placement/catalog"
@@ -32,10 +35,15 @@ func (t *term) restorePhase() catalog.RestorePhase {
 func (t *term) mayLoad(before catalog.RestorePhase) bool {
 	phase := t.restorePhase()
 	imported := phase == catalog.RestoreLoading || phase == catalog.RestoreEnding
-	if (phase != before && phase == catalog.RestoreFinished) || imported {
+	t.standby = t.cfg.Standby()
+	if (phase != before && phase == catalog.RestoreFinished) || imported || t.standby {
 		t.suspend() // a restore that has just finished may have written records that the read has missed
 	}
 	return !t.suspended
+}
+
+func (t *term) mayResume() bool {
+	return t.suspended && !t.restorePhase().Running() && !t.cfg.Standby()
 }
 
 // suspendIfRestoring suspends a term that has no leases, if a restore has begun.
@@ -56,6 +64,8 @@ type Grant struct {
 	ID    shard.LeaseID
 	TTL   time.Duration
 	Owner string // "": none
+	// Ending says that the lease is dead, and its keys are still to be deleted. Only a standby takes such leases over.
+	Ending bool
 }
 
 // Import returns the command that writes the lease's record while the lessor is suspended. It changes no record that exists.
@@ -68,7 +78,7 @@ func (g Grant) Import() (shard.Command, error) {
 	if err := request.Check(); err != nil {
 		return shard.Command{}, err
 	}
-	c := (&record{id: g.ID, ttl: max(g.TTL, shard.LeaseTTLMin), owner: g.Owner, renewed: true}).put()
+	c := (&record{id: g.ID, ttl: max(g.TTL, shard.LeaseTTLMin), owner: g.Owner, renewed: true, ending: g.Ending}).put()
 	c.Kind, c.ExpectAbsent = shard.KindCompareAndPut, true
 	return *c, nil
 }
@@ -81,10 +91,16 @@ func ScanGrants(first, last shard.LeaseID) shard.Command {
 
 // DecodeGrants returns the leases in the result of ScanGrants that are not ending. next is the first ID of the next page, or 0.
 func DecodeGrants(res shard.Result) (grants []Grant, next shard.LeaseID, err error) {
+	grants, next, err = DecodeAllGrants(res)
+	return slices.DeleteFunc(grants, func(g Grant) bool { return g.Ending }), next, err
+}
+
+// DecodeAllGrants is DecodeGrants with the leases that are ending.
+func DecodeAllGrants(res shard.Result) (grants []Grant, next shard.LeaseID, err error) {
 	page, next, err := decodePage(res)
 	for _, r := range page {
-		if r.id != clockID && !r.ending {
-			grants = append(grants, Grant{ID: r.id, TTL: r.ttl, Owner: r.owner})
+		if r.id != clockID {
+			grants = append(grants, Grant{ID: r.id, TTL: r.ttl, Owner: r.owner, Ending: r.ending})
 		}
 	}
 	return grants, next, err

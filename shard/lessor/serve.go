@@ -7,6 +7,10 @@ import (
 // serve carries out a request after the leadership was confirmed for it. A request that has to wait for the write of a
 // record is served again afterwards.
 func (t *term) serve(q *request) {
+	if t.standby {
+		t.fail(q, shard.ErrStandby)
+		return
+	}
 	if t.suspendIfRestoring(); t.suspended {
 		t.fail(q, shard.ErrRestoring)
 		return

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -70,6 +71,7 @@ type savedState struct {
 	decisions                 []*shard.Decision
 	fence                     shard.AttemptID
 	restore                   shard.Restore
+	role                      role.Role
 }
 
 // New returns a machine in the given state, which it copies. A nil state means that the replica
@@ -133,7 +135,7 @@ func (m *Machine) beginEntry(position raftgroup.Position) error {
 	}
 	if position.Index != m.position.Index {
 		s := &m.state
-		m.saved = savedState{s.LastRevision, s.GCThreshold, s.Versions, s.Bytes, s.Descriptor, s.Parts, s.Decisions, s.Fence, s.Restore}
+		m.saved = savedState{s.LastRevision, s.GCThreshold, s.Versions, s.Bytes, s.Descriptor, s.Parts, s.Decisions, s.Fence, s.Restore, s.Role}
 		m.turn.beginEntry()
 	}
 	m.position = position
@@ -148,6 +150,7 @@ func (m *Machine) rollBackEntry() {
 	m.state.Versions, m.state.Bytes = m.saved.versions, m.saved.bytes
 	m.state.Descriptor, m.state.Restore = m.saved.descriptor, m.saved.restore
 	m.state.Parts, m.state.Decisions, m.state.Fence = m.saved.parts, m.saved.decisions, m.saved.fence
+	m.state.Role = m.saved.role
 	m.turn.rollBackEntry()
 	m.clearRecent()
 	m.checks = slices.DeleteFunc(m.checks, func(c Check) bool { return c.Position == m.position })
@@ -199,6 +202,8 @@ func (m *Machine) apply(b *storage.Batch, op []byte) (raftgroup.Result, error) {
 		return m.forget(b, &c), nil
 	case shard.KindSweep:
 		return m.sweep(b, &c)
+	case role.KindAssign, role.KindReplay, role.KindWriteIf:
+		return m.applyStandby(b, &c)
 	case shard.KindBeginRestore:
 		return m.beginRestore(&c), nil
 	case shard.KindRestore:
@@ -238,6 +243,9 @@ func (m *Machine) refuse(h *Header, c *shard.Command) error {
 	if d.Span.Start[0] == shard.SystemKeyspace {
 		return refuseUnversioned(h, c)
 	}
+	if err := m.refuseForRole(c.Kind); err != nil {
+		return err
+	}
 	if c.Kind.IsAboutRestore() || c.Kind.IsAboutMerge() {
 		return nil
 	}
@@ -245,7 +253,8 @@ func (m *Machine) refuse(h *Header, c *shard.Command) error {
 		return shard.ErrRestoring
 	}
 	switch c.Kind {
-	case shard.KindSetGCThreshold, shard.KindPrepare, shard.KindResolve, shard.KindFence, shard.KindForget, shard.KindSweep:
+	case shard.KindSetGCThreshold, shard.KindPrepare, shard.KindResolve, shard.KindFence, shard.KindForget, shard.KindSweep,
+		role.KindAssign, role.KindReplay:
 		return nil
 	case shard.KindPut, shard.KindDelete, shard.KindBatch, shard.KindDeleteRange, shard.KindDecide:
 	default:

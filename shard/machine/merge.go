@@ -61,6 +61,8 @@ func (m *Machine) refuseMergeStep(c *shard.Command) error {
 	switch {
 	case (c.Kind == shard.KindBeginMerge || c.Kind == shard.KindFreeze) && s.Restoring():
 		reason = reasonRestore // a higher last revision would end it
+	case (c.Kind == shard.KindBeginMerge || c.Kind == shard.KindFreeze) && s.Role.Mode.Replays():
+		reason = "the cluster is a standby" // the commit could pass on a role that is over
 	case c.Kind == shard.KindBeginMerge && isSweeping(s):
 		reason = reasonSweep // it may hold the commit back for long
 	case c.Kind == shard.KindFreeze:

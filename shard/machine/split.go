@@ -32,6 +32,7 @@ func (m *Machine) split(h *Header, c *shard.Command) raftgroup.Result {
 	}
 	state := &storage.ReplicaState{LastRevision: m.state.LastRevision, GCThreshold: m.state.GCThreshold, Descriptor: child,
 		Versions: min(c.ChildKeys, m.state.Versions), Bytes: min(c.ChildBytes, m.state.Bytes), Fence: m.state.Fence, Restore: m.state.Restore}
+	state.Role = m.state.Role
 	if state.Restoring() {
 		state.Versions = max(state.Versions, min(m.state.Versions, 1)) // see cancelRestore
 	}

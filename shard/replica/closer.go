@@ -158,7 +158,8 @@ func (c *Closer) askOracle(ageMax time.Duration) {
 	now := cfg.Env.Now()
 	c.freshness.tick(now, ageMax)
 	options := router.Options{Timeout: staleAgeMax + cfg.RoundTrip.Times(4)}
-	cfg.Router.DoWith(shard.Command{Kind: shard.KindAllocate}, options, func(res shard.Result, err error) {
+	question := shard.Command{Kind: shard.KindAllocate, Remove: c.store.gate.IsActive(clusterversion.V9)}
+	cfg.Router.DoWith(question, options, func(res shard.Result, err error) {
 		if err != nil {
 			return
 		}

@@ -3,6 +3,7 @@ package replica
 import (
 	"bytes"
 
+	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -75,5 +76,5 @@ func (c *Closer) Serving(key []byte, reverse bool, revision shard.Revision) (sha
 // servesReads reports whether a read would neither be refused nor wait for a snapshot.
 func (r *Replica) servesReads(d *shard.Descriptor) bool {
 	_, stable := r.seq.begin()
-	return stable && !d.IsFrozen() && !r.restoring.Load() && !r.withheld(d)
+	return stable && !d.IsFrozen() && !r.restoring.Load() && !r.withheld(d) && r.mode() != role.Copying
 }

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
@@ -113,6 +114,8 @@ type Config struct {
 	CheckInterval time.Duration // between consistency checks of a shard; 0: none
 	// Quarantine has the spans whose data is in doubt. Default: an empty set.
 	Quarantine *quarantine.Set
+	// MayBeStandby, if it is not nil, is set before a standby's replica serves anything.
+	MayBeStandby *atomic.Bool
 }
 
 func (c *Config) setDefaults() {

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/internal/maintenance"
 	"github.com/kiloraft/kiloraft/shard/keycount"
@@ -64,6 +65,9 @@ func (r *Replica) openCountIndex() {
 	}
 	s, l := r.machine.State(), r.leadership.Load()
 	if _, stable := r.seq.begin(); !stable || l.Leader == 0 || s.AppliedTerm != l.Term || s.Descriptor.Span.Start[0] != shard.UserKeyspace {
+		return
+	}
+	if s.Role.Mode == role.Copying {
 		return
 	}
 	builder := &r.store.countBuilder

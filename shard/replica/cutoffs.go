@@ -45,7 +45,7 @@ func (s *Store) checkCutoff(r *Replica, c *shard.Command) error {
 // checkHistory returns nil if a view has all events of a span from a revision on, although that may be below the GC threshold.
 func (r *Replica) checkHistory(v *storage.View, span shard.Span, start shard.Revision, flags shard.WatchFlags) error {
 	// Deletes and lost writes from before a restore have left no trace. The cutoffs say so too, once this node has read them.
-	if state, _ := r.State(); start <= state.Restore.Threshold {
+	if state, _ := r.State(); start <= max(state.Restore.Threshold, shard.Revision(state.Role.Floor)) {
 		return &shard.CompactedError{Threshold: state.GCThreshold}
 	}
 	// What the view lacks was removed under this threshold, and is in this summary.

@@ -3,6 +3,7 @@ package replica
 import (
 	"fmt"
 
+	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -72,7 +73,7 @@ func (s *Store) execute(q *shard.Request, trusted bool, st *Stream, reply func(s
 	case c.Kind.IsAboutLeases():
 		s.serveLeases(r, q, &c, st, reply)
 		return
-	case c.Kind == shard.KindAllocate || c.Kind.Compacts():
+	case c.Kind == shard.KindAllocate || c.Kind.Compacts() || c.Kind == role.KindAssignOracle:
 		s.serveRevisions(r, q.ID, &c, st.reportCompaction(&c, reply))
 		return
 	}
@@ -113,6 +114,9 @@ func (s *Store) admit(t *shard.Target, c *shard.Command) (*Replica, error) {
 	// It names the leader instead.
 	if !matches && (l.Leading || t.EpochVersion <= d.Epoch.Version) {
 		return nil, s.wrongShard(t.Shard, r, c)
+	}
+	if err := r.checkRole(c); err != nil {
+		return nil, err
 	}
 	if err := s.checkCutoff(r, c); err != nil {
 		return nil, err

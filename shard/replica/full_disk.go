@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -127,7 +128,7 @@ func (l diskLevels) spares(d *shard.Descriptor, node shard.NodeID) bool {
 // if the command may only update keys.
 func (g *DiskGuard) check(r *Replica, c *shard.Command) (full shard.NodeID, err error) {
 	levels := g.levels.Load()
-	if levels == nil || c.System() || !c.StoresValue() {
+	if levels == nil || ((c.System() || !c.StoresValue()) && c.Kind != role.KindReplay) {
 		return 0, nil
 	}
 	d := r.descriptor.Load()
@@ -138,7 +139,7 @@ func (g *DiskGuard) check(r *Replica, c *shard.Command) (full shard.NodeID, err 
 			if m.ID == r.replicaID {
 				return 0, shard.ErrBusy // it is about to hand its leaders over
 			}
-		case level == DiskExhausted || c.Kind == shard.KindRestore:
+		case level == DiskExhausted || c.Kind == shard.KindRestore || c.Kind == role.KindReplay:
 			return 0, &shard.DiskFullError{Node: m.Node}
 		default:
 			full = m.Node

@@ -272,6 +272,9 @@ func (rd *read) evaluate(v view, d *shard.Descriptor) (shard.Result, error) {
 	if rd.r.withheld(d) {
 		return shard.Result{}, rd.r.notLeader()
 	}
+	if err := rd.r.checkRole(c); err != nil {
+		return shard.Result{}, err
+	}
 	if rd.r.restoring.Load() {
 		return shard.Result{}, shard.ErrRestoring
 	}

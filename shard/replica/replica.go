@@ -44,6 +44,7 @@ type Replica struct {
 	lastRevision atomic.Uint64 // of the published state, like gcThreshold and parts
 	gcThreshold  atomic.Uint64
 	restoring    atomic.Bool                   // of the published state; changes during a write of seq (restore.go)
+	roleMode     atomic.Uint32                 // a role.Mode
 	parts        atomic.Pointer[[]*shard.Part] // nil if there are none
 
 	applied     atomic.Uint64           // index of the published state

@@ -37,7 +37,11 @@ func (m stateMachine) Apply(b *storage.Batch, position raftgroup.Position, op []
 		x.applying(machine.KindOf(op))
 	}
 	restoring, epoch := m.machine.State().Restoring(), m.machine.State().Descriptor.Epoch
+	role := m.machine.State().Role
 	res, err := m.machine.Apply(b, position, op)
+	if m.machine.State().Role != role {
+		m.roleChanged(role)
+	}
 	if m.machine.State().Restoring() != restoring {
 		m.restoreChanged()
 	}
@@ -252,6 +256,10 @@ func (r *Replica) publish() {
 	r.publishParts(s.Parts)
 	r.resolver.statePublished(&before, s)
 	r.restoring.Store(s.Restoring())
+	r.roleMode.Store(uint32(s.Role.Mode))
+	if hint := r.store.cfg.MayBeStandby; hint != nil && s.Role.Mode.Replays() {
+		hint.Store(true)
+	}
 	r.gcThreshold.Store(uint64(s.GCThreshold))
 	r.lastRevision.Store(uint64(s.LastRevision))
 	r.store.learnRevision(s.LastRevision)

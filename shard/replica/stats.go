@@ -114,7 +114,7 @@ func (e *ErrorStats) counterOf(err error) *uint64 {
 		{shard.ErrFutureRevision, &e.Revision}, {shard.ErrCompacted, &e.Revision},
 		{shard.ErrSpansShards, &e.Invalid}, {shard.ErrNoRevision, &e.Unavailable},
 		{shard.ErrLeaseExists, &e.Invalid}, {shard.ErrTooManyLeases, &e.Busy},
-		{shard.ErrRangeTooWide, &e.Invalid}, {shard.ErrRestoring, &e.Unavailable},
+		{shard.ErrRangeTooWide, &e.Invalid}, {shard.ErrRestoring, &e.Unavailable}, {shard.ErrStandby, &e.Unavailable},
 	} {
 		if errors.Is(err, k.err) {
 			return k.kind

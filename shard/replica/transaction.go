@@ -337,7 +337,7 @@ func isFinal(err error) bool {
 	var full *shard.DiskFullError
 	var lost *shard.OutcomeLostError
 	return errors.As(err, &invalid) || errors.As(err, &full) || errors.As(err, &lost) || errors.Is(err, shard.ErrCompacted) || errors.Is(err, shard.ErrRangeTooWide) ||
-		errors.Is(err, shard.ErrRestoring) || errors.As(err, new(*shard.QuotaError))
+		errors.Is(err, shard.ErrRestoring) || errors.Is(err, shard.ErrStandby) || errors.As(err, new(*shard.QuotaError))
 }
 
 // decide makes the write the decision. It waits for a revision like any other.

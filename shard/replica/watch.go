@@ -247,6 +247,8 @@ func (x *feedSource) endIfOver() bool {
 		x.end(r.notLeader())
 	case d.Epoch.Version != x.target.EpochVersion:
 		x.end(r.store.wrongShard(r.shardID, r, &shard.Command{Key: d.Span.End})) // names the child, too
+	case r.mode().Replays():
+		x.end(shard.ErrStandby)
 	case r.restoring.Load():
 		x.end(shard.ErrRestoring)
 	case d.IsFrozen():

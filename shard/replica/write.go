@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
@@ -90,7 +91,8 @@ func (s *Store) write(r *Replica, q *shard.Request, c *shard.Command, st *Stream
 func (w *write) begin(c *shard.Command) {
 	r, s := w.r, w.r.store
 	switch {
-	case c.System() || c.Kind.IsAboutRestore() || c.Kind.IsAboutMerge():
+	case c.System() || c.Kind.IsAboutRestore() || c.Kind.IsAboutMerge(),
+		c.Kind == role.KindAssign || c.Kind == role.KindReplay:
 		w.proposeWithoutRevision()
 	case c.Kind == shard.KindBatch && (!c.Within(r.descriptor.Load().Span) || c.DeletesAll()):
 		s.beginTransaction(w, c)

@@ -123,8 +123,8 @@ func (c *Client) Allocations() (requests, revisions uint64) {
 	return c.requests.Load(), c.allocated.Load()
 }
 
-// Allocate implements replica.RevisionClient. n is at most shard.AllocateMax. The only
-// error is ErrNoRevision. If two callers share a request, the earlier one gets the smaller
+// Allocate implements replica.RevisionClient. n is at most shard.AllocateMax. The error is
+// ErrNoRevision or ErrStandby. If two callers share a request, the earlier one gets the smaller
 // revisions. If n is 0, first is the one after the newest revision that was allocated.
 func (c *Client) Allocate(n int, done func(first shard.Revision, err error)) {
 	c.mu.Lock()
@@ -162,7 +162,7 @@ func (c *Client) Compact(r shard.Revision, done func(compacted shard.Revision, e
 	marked := c.isActive(clusterversion.V3)
 	c.cfg.KV.Do(shard.Command{Kind: shard.KindCompact, Revision: r, Remove: marked}, c.cfg.Timeout, func(res shard.Result, err error) {
 		if errors.Is(err, shard.ErrCompacted) {
-			c.cfg.KV.Do(shard.Command{Kind: shard.KindAllocate}, c.cfg.Timeout, answered)
+			c.cfg.KV.Do(allocation(c.cfg.Gate, 0), c.cfg.Timeout, answered)
 			return
 		}
 		answered(res, err)
@@ -326,7 +326,11 @@ func (c *Client) askRouter(number uint64, n int) {
 		return
 	}
 	c.startTimer(number, c.cfg.Timeout, func() { c.finish(number, 0, unknownLeaseEnd, shard.ErrNoRevision) })
-	c.cfg.KV.Do(shard.Command{Kind: shard.KindAllocate, Limit: uint64(n)}, c.cfg.Timeout, func(res shard.Result, err error) {
+	c.cfg.KV.Do(allocation(c.cfg.Gate, n), c.cfg.Timeout, func(res shard.Result, err error) {
+		if n > 0 && errors.Is(err, shard.ErrStandby) {
+			c.refuseWrites(number)
+			return
+		}
 		if err == nil && res.Count != uint64(n) {
 			err = shard.ErrMalformed
 		}

@@ -175,7 +175,7 @@ func (k *CutoffKeeper) load(done func(c replica.Cutoffs, stored []byte, err erro
 			c, err := DecodeCutoffs(res.Value)
 			done(c, res.Value, err)
 		default:
-			k.kv.Do(shard.Command{Kind: shard.KindAllocate}, defaultTimeout, func(res shard.Result, err error) {
+			k.kv.Do(allocation(k.gate, 0), defaultTimeout, func(res shard.Result, err error) {
 				var revisions shard.Revisions
 				if err == nil {
 					revisions, err = res.Revisions()

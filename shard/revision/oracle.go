@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
 )
@@ -34,6 +35,8 @@ type OracleConfig struct {
 	// AdvanceBy is the number of revisions by which the upper bound is advanced, unless calls need more.
 	// Tests set it. The default is twice what the last second has allocated, at least 100.
 	AdvanceBy uint64
+	// RoleChanges, if it is not nil, is raised before a change of the cluster's role is answered.
+	RoleChanges *atomic.Uint64
 }
 
 // Oracle allocates revisions and keeps the compacted revision, on the leader of the meta shard. On other
@@ -68,6 +71,9 @@ type call struct {
 	retry    bool
 	done     func(shard.Revisions, error)
 
+	inAnyRole  bool
+	assignment *role.Assignment
+
 	answer shard.Revisions
 	err    error
 }
@@ -98,7 +104,7 @@ func (o *Oracle) Allocate(n int, done func(first shard.Revision, err error)) {
 		done(0, &shard.InvalidError{Field: "allocation", Reason: fmt.Sprintf("of %d revisions, the limits are 0 and %d", n, shard.AllocateMax)})
 		return
 	}
-	o.Serve(shard.Command{Kind: shard.KindAllocate, Limit: uint64(n)}, func(r shard.Revisions, err error) {
+	o.Serve(shard.Command{Kind: shard.KindAllocate, Limit: uint64(n), Remove: true}, func(r shard.Revisions, err error) {
 		if err != nil {
 			done(0, err)
 			return
@@ -115,7 +121,13 @@ func (o *Oracle) Serve(c shard.Command, done func(shard.Revisions, error)) {
 		done(shard.Revisions{}, shard.ErrBusy)
 		return
 	}
-	o.waiting = append(o.waiting, call{kind: c.Kind, n: shard.Revision(c.Limit), revision: c.Revision, retry: c.Retry, done: done})
+	next := call{kind: c.Kind, n: shard.Revision(c.Limit), revision: c.Revision, retry: c.Retry, done: done,
+		inAnyRole: c.Remove}
+	if c.Kind == role.KindAssignOracle {
+		a, _ := role.DecodeAssignment(c.Value) // the command was checked
+		next.assignment = &a
+	}
+	o.waiting = append(o.waiting, next)
 	o.unlockAndBeginRound()
 }
 
@@ -203,6 +215,12 @@ func (o *Oracle) takeRound() {
 // decide gives a call its answer, and reports whether the stored record was enough for that. mu is held.
 func (o *Oracle) decide(c *call) bool {
 	switch {
+	case o.record.refuses(c):
+		c.n, c.err = 0, shard.ErrStandby
+	case c.assignment != nil:
+		if o.record.assigned(*c.assignment) != o.record {
+			return false
+		}
 	case c.kind == shard.KindAllocate:
 		if o.newest+c.n > o.record.Bound {
 			return false
@@ -252,6 +270,9 @@ func (o *Oracle) nextRecord(taken shard.Revision) (next Record, write bool) {
 	next = o.record
 	var needed shard.Revision
 	for i := range o.parked {
+		if a := o.parked[i].assignment; a != nil {
+			next = next.assigned(*a)
+		}
 		needed += o.parked[i].n
 		next.Compacted = max(next.Compacted, o.parked[i].revision)
 	}
@@ -294,7 +315,8 @@ func (o *Oracle) written(term uint64, proposed, stored Record, err error) {
 		// Any revision up to the bound may have been allocated.
 		o.newest = stored.Bound
 		o.noteLeaseEndLocked()
-		o.record, o.loaded, o.waiting = stored, true, append(parked, o.waiting...)
+		o.setRecord(stored)
+		o.loaded, o.waiting = true, append(parked, o.waiting...)
 	}
 	o.unlockAndBeginRound()
 	for _, c := range answered {
@@ -307,7 +329,8 @@ func (o *Oracle) written(term uint64, proposed, stored Record, err error) {
 // other calls are first in the next round. mu is held.
 func (o *Oracle) adopt(stored Record, parked []call) (answered []call) {
 	compacted := o.record.Compacted
-	o.record, o.newest = stored, max(o.newest, stored.Compacted)
+	o.setRecord(stored)
+	o.newest = max(o.newest, stored.Compacted)
 	rest := parked[:0]
 	for _, c := range parked {
 		if !c.kind.Compacts() || c.revision > stored.Compacted {

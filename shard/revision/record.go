@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -13,6 +15,7 @@ import (
 type Record struct {
 	Bound     shard.Revision // no revision above it was ever allocated
 	Compacted shard.Revision
+	Role      role.Role // belongs to cluster version 9
 }
 
 // InitialRecord returns the record of a new cluster.
@@ -21,18 +24,24 @@ func InitialRecord() Record { return Record{Bound: shard.InitialRevision} }
 // RecordKey returns the full key of the record.
 func RecordKey() []byte { return append([]byte{shard.SystemKeyspace}, "rev/record"...) }
 
-// Encode returns both revisions, in 8 bytes each, big endian.
+// Encode returns both revisions, in 8 bytes each, big endian. The role follows, unless it is zero.
 func (r Record) Encode() []byte {
-	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(r.Bound)), uint64(r.Compacted))
+	b := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(r.Bound)), uint64(r.Compacted))
+	if r.Role.Number != 0 {
+		b = r.Role.Append(b)
+	}
+	return b
 }
 
 // DecodeRecord decodes what Encode returned. The error is an InternalError.
 func DecodeRecord(b []byte) (Record, error) {
-	if len(b) == 16 {
-		r := Record{shard.Revision(binary.BigEndian.Uint64(b)), shard.Revision(binary.BigEndian.Uint64(b[8:]))}
-		if r.Compacted <= r.Bound && r.Bound < shard.MaxRevision {
-			return r, nil
-		}
+	reader := codec.NewReader(b)
+	r := Record{Bound: shard.Revision(reader.Uint64()), Compacted: shard.Revision(reader.Uint64())}
+	if reader.Len() > 0 {
+		r.Role = role.Read(&reader)
+	}
+	if reader.Done() == nil && r.Compacted <= r.Bound && r.Bound < shard.MaxRevision {
+		return r, nil
 	}
 	return Record{}, &shard.InternalError{Reason: fmt.Sprintf("the meta shard's record of revisions is corrupt: %.32x", b)}
 }

@@ -20,9 +20,20 @@ const (
 
 // ExportLeases reads the records of leases, which have their owners. The lessor's commands do not tell these.
 func (s *Service) ExportLeases(ctx context.Context, q *pb.ExportLeasesRequest) (*pb.ExportLeasesResponse, error) {
+	grants, next, err := s.readGrants(ctx, q, lessor.DecodeGrants)
+	r := &pb.ExportLeasesResponse{NextId: uint64(next)}
+	for _, g := range grants {
+		r.Leases = append(r.Leases, &pb.GrantedLease{Id: uint64(g.ID), TtlNanos: int64(g.TTL), Owner: g.Owner})
+	}
+	return r, err
+}
+
+func (s *Service) readGrants(
+	ctx context.Context, q *pb.ExportLeasesRequest, decode func(shard.Result) ([]lessor.Grant, shard.LeaseID, error),
+) (all []lessor.Grant, next shard.LeaseID, err error) {
 	ids := slices.Compact(slices.Sorted(slices.Values(q.Ids)))
 	if len(ids) > shard.LeaseIDsMax || slices.Max(append(ids, q.FirstId)) > uint64(shard.MaxLeaseID) {
-		return nil, invalidf("request", "names more than %d leases, or an ID above %v", shard.LeaseIDsMax, shard.MaxLeaseID)
+		return nil, 0, invalidf("request", "names more than %d leases, or an ID above %v", shard.LeaseIDsMax, shard.MaxLeaseID)
 	}
 	var scans []shard.Command
 	for _, id := range ids {
@@ -33,22 +44,19 @@ func (s *Service) ExportLeases(ctx context.Context, q *pb.ExportLeasesRequest) (
 	}
 	pages, err := s.doAll(ctx, scans)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
-	r := &pb.ExportLeasesResponse{}
+	if len(ids) == 0 {
+		return decode(pages[0])
+	}
 	for _, page := range pages {
-		grants, next, err := lessor.DecodeGrants(page)
+		grants, _, err := decode(page)
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
-		for _, g := range grants {
-			r.Leases = append(r.Leases, &pb.GrantedLease{Id: uint64(g.ID), TtlNanos: int64(g.TTL), Owner: g.Owner})
-		}
-		if len(ids) == 0 {
-			r.NextId = uint64(next)
-		}
+		all = append(all, grants...)
 	}
-	return r, nil
+	return all, 0, nil
 }
 
 // ImportLeases writes the records of leases while a restore keeps the lessor suspended.

@@ -136,19 +136,7 @@ func (s *Service) ImportLimits(ctx context.Context, q *pb.ImportLimitsRequest) (
 	if err := s.requireLoading(ctx, q.RestoreId); err != nil {
 		return nil, err
 	}
-	var borders [][]byte
-	for _, key := range slices.Sorted(maps.Keys(after.Borders())) {
-		borders = append(borders, []byte(key))
-	}
-	if _, err := s.keepBorders(ctx, borders, false); err != nil {
-		return nil, err
-	}
-	_, _, err = s.changeLimits(ctx, func(current *limits.Set) (*limits.Set, error) {
-		if !current.Equal(before) && !current.Equal(after) { // a slow call must not undo what an operator changes after the restore
-			return nil, shard.ErrBusy
-		}
-		return after, nil
-	})
+	err = s.swapLimits(ctx, before, after)
 	r := &pb.ImportLimitsResponse{}
 	for _, l := range imported {
 		if set, _ := after.Find(l.Target); set != l {
@@ -156,6 +144,24 @@ func (s *Service) ImportLimits(ctx context.Context, q *pb.ImportLimitsRequest) (
 		}
 	}
 	return r, err
+}
+
+// swapLimits replaces limits that were read before. A slow call must not undo what an operator has changed since.
+func (s *Service) swapLimits(ctx context.Context, before, after *limits.Set) error {
+	var borders [][]byte
+	for _, key := range slices.Sorted(maps.Keys(after.Borders())) {
+		borders = append(borders, []byte(key))
+	}
+	if _, err := s.keepBorders(ctx, borders, false); err != nil {
+		return err
+	}
+	_, _, err := s.changeLimits(ctx, func(current *limits.Set) (*limits.Set, error) {
+		if !current.Equal(before) && !current.Equal(after) {
+			return nil, shard.ErrBusy
+		}
+		return after, nil
+	})
+	return err
 }
 
 func (s *Service) readLimits(ctx context.Context) (*limits.Set, error) {

@@ -25,19 +25,24 @@ func (s *Service) ExportPolicy(ctx context.Context, _ *pb.ExportPolicyRequest) (
 // A call that is slow must not undo what users change after the restore's end. So it replaces only the policy that it has read
 // before it found the restore running.
 func (s *Service) ImportPolicy(ctx context.Context, q *pb.ImportPolicyRequest) (*pb.ImportPolicyResponse, error) {
-	if len(q.Policy) > auth.RecordBytesMax {
-		return nil, auth.ErrTooLarge
+	err := s.replacePolicy(ctx, q.Policy, func() error { return s.requireLoading(ctx, q.RestoreId) })
+	return &pb.ImportPolicyResponse{}, err
+}
+
+func (s *Service) replacePolicy(ctx context.Context, exported []byte, check func() error) error {
+	if len(exported) > auth.RecordBytesMax {
+		return auth.ErrTooLarge
 	}
-	imported, err := auth.DecodeExport(q.Policy)
+	imported, err := auth.DecodeExport(exported)
 	if err != nil {
-		return nil, invalidf("policy", "is not an export: %v", err)
+		return invalidf("policy", "is not an export: %v", err)
 	}
 	before, err := await.Meta(ctx, s.cfg.Node.Policy().Read)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if err := s.requireLoading(ctx, q.RestoreId); err != nil {
-		return nil, err
+	if err := check(); err != nil {
+		return err
 	}
 	tokenKey := make([]byte, auth.TokenKeyBytes)
 	rand.Read(tokenKey)
@@ -50,5 +55,5 @@ func (s *Service) ImportPolicy(ctx context.Context, q *pb.ImportPolicyRequest) (
 			return nil
 		}, done)
 	})
-	return &pb.ImportPolicyResponse{}, err
+	return err
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 )
 
@@ -56,6 +57,13 @@ var Table = map[string]Rule{
 	// These show the hashes of passwords, and the leases of all users.
 	pb.Admin_ExportPolicy_FullMethodName: Admins | RootUser | Routine,
 	pb.Admin_ExportLeases_FullMethodName: Admins | RootUser | Routine,
+
+	standbypb.Standby_Get_FullMethodName:           Clients | RootUser | UnlessInsecure,
+	standbypb.Standby_Advance_FullMethodName:       Admins | Routine,
+	standbypb.Standby_Switch_FullMethodName:        Admins,
+	standbypb.Standby_ReplaceAccess_FullMethodName: Admins,
+	standbypb.Standby_Scan_FullMethodName:          Admins | RootUser | Routine,
+	standbypb.Standby_ListLeases_FullMethodName:    Admins | RootUser | Routine,
 
 	pb.Admin_GetBackup_FullMethodName:           Admins | Routine,
 	pb.Admin_UpdateBackup_FullMethodName:        Admins | Routine,

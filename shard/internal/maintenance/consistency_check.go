@@ -291,6 +291,9 @@ func digestedState(s *storage.ReplicaState) []byte {
 	for _, d := range s.Decisions {
 		b = shard.AppendDecision(b, d)
 	}
+	if s.Role.Number != 0 {
+		b = s.Role.Append(b)
+	}
 	if s.Restore.ID != 0 {
 		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(s.Restore.ID)), uint64(s.Restore.Threshold))
 	}

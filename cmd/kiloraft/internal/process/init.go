@@ -24,6 +24,7 @@ const initialShardsHelp = "begin with `N` shards, cut evenly over all bytes; key
 func initCommand(cc *cli.Context) *cobra.Command {
 	shards := 1
 	var version, replicas uint32
+	var standby bool
 	cmd := &cobra.Command{
 		Use:   "init",
 		Short: "Create a cluster",
@@ -50,6 +51,12 @@ func initCommand(cc *cli.Context) *cobra.Command {
 				return err
 			}
 			request := &kiloraftpb.InitRequest{Shards: uint32(shards), ClusterVersion: version, Replicas: replicas}
+			if standby {
+				if err := checkFoundingStandby(ctx, c); err != nil {
+					return err
+				}
+				request.Standby = true
+			}
 			r, err := createCluster(ctx, c, request)
 			if err != nil {
 				return err
@@ -71,7 +78,18 @@ func initCommand(cc *cli.Context) *cobra.Command {
 	cmd.Flags().IntVar(&shards, "shards", 1, initialShardsHelp)
 	cmd.Flags().Uint32Var(&replicas, "replicas", 0, "keep `N` replicas of each shard: 3, 5 or 7 (default 3)")
 	cmd.Flags().Uint32Var(&version, "cluster-version", 0, "begin at cluster version `N`, so that older binaries can join (default: the newest that the node supports)")
+	cmd.Flags().BoolVar(&standby, "standby", false, "create a standby, which follows another cluster until it is promoted")
 	return cmd
+}
+
+// checkFoundingStandby refuses a node that would ignore the flag, and serve an empty store.
+func checkFoundingStandby(ctx context.Context, c *connection.Conn) error {
+	newest, err := newestVersionOfNode(ctx, c)
+	if err == nil && newest < clusterversion.V9 {
+		return fmt.Errorf("--standby needs cluster version 9, and the node supports up to %s; start it with a newer binary",
+			newest.Describe())
+	}
+	return err
 }
 
 // checkFoundingVersion refuses a cluster version that this program or the node does not support. A node

@@ -1,0 +1,168 @@
+package keeper
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/standby/role"
+	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/lessor"
+)
+
+const (
+	// PieceBytes is the size at which a piece ends. Its last row may exceed that.
+	PieceBytes    = 1 << 20
+	pieceBytesMax = 2*PieceBytes + shard.ValueBytesMax
+	// unsealedMax bounds the pieces of one revision, or of one difference.
+	unsealedMax = 2048
+
+	holdsMax = 16
+	// holdAgeMax is when the hold of a silent standby gives way. backup.hold bounds what it keeps until then.
+	holdAgeMax = 24 * time.Hour
+)
+
+// change is the next record, and what is written with it.
+type change struct {
+	*pb.Record
+	writes []byte
+}
+
+func refusef(format string, args ...any) error {
+	return &shard.InvalidError{Field: "the cluster", Reason: fmt.Sprintf(format, args...)}
+}
+
+// Advance makes a change of the process that follows. The error is shard.ErrConflict if another request came first.
+func Advance(cluster Cluster, q *pb.AdvanceRequest, now int64) (*pb.Record, error) {
+	if h := q.GetHold(); h != nil {
+		return update(cluster, func(c *change) error { return c.hold(h.Standby, h.Revision, now) })
+	}
+	return update(cluster, func(c *change) error {
+		switch {
+		case q.Sequence != c.Sequence:
+			return shard.ErrConflict
+		case !Mode(c.Record).Replays() || c.State == pb.State_DRAINED:
+			return refusef("follows nothing: it is %s", StateName(c.Record))
+		case !IsSettled(c.Record):
+			return errUnsettled
+		}
+		c.Sequence++
+		switch {
+		case q.GetAttach() != nil:
+			return c.attach(q.GetAttach())
+		case c.Source.GetName() == "":
+			return refusef("has no source yet")
+		case q.GetPiece() != nil:
+			return c.stage(q.GetPiece())
+		}
+		return c.writeLeases(q.GetLeases().GetLeases())
+	})
+}
+
+func (c *change) attach(source *pb.Source) error {
+	switch {
+	case c.Source != nil && c.Source.Id != source.Id:
+		return refusef("follows %s, and not %s; another source needs a new standby", c.Source.Id, source.Id)
+	case c.Source.GetName() == "":
+		c.Source = source
+	}
+	c.Source.Name = source.Name
+	c.Fence = nil // its standby serves, so it must never be lifted
+	if c.State == pb.State_EMPTY {
+		c.State = pb.State_COPYING
+	}
+	c.discardUnsealed()
+	return nil
+}
+
+func (c *change) discardUnsealed() {
+	for ; c.Staged > c.Sealed; c.Staged-- {
+		c.writes = role.AppendWrite(c.writes, pieceKey(c.Staged-1), nil)
+	}
+}
+
+func (c *change) stage(p *pb.Piece) error {
+	if err := c.checkPiece(p); err != nil {
+		return err
+	}
+	if len(p.Rows) > 0 {
+		c.writes = role.AppendWrite(c.writes, pieceKey(c.Staged), p.Rows)
+		c.Staged++
+	}
+	if p.Seal == nil {
+		return nil
+	}
+	c.Sealed, c.Target = c.Staged, p.Seal
+	switch {
+	case p.EndsDifference:
+		if c.State == pb.State_COPYING {
+			c.State = pb.State_FOLLOWING
+		}
+		if p.Seal.Revision > uint64(shard.InitialRevision) {
+			c.Floor = p.Seal.Revision
+		}
+		c.changeRole()
+	case p.Seal.Revision > c.Position.GetRevision():
+		c.AssignOracle = true
+	default:
+		c.Position = p.Seal
+	}
+	return nil
+}
+
+// checkPiece refuses what a shard would refuse or skip. A sealed piece cannot be taken back.
+func (c *change) checkPiece(p *pb.Piece) error {
+	after, upTo := shard.Revision(c.Position.GetRevision()), shard.AdvanceRevisionMax
+	if p.Seal != nil {
+		upTo = shard.Revision(p.Seal.Revision)
+	}
+	switch {
+	case len(p.Rows) > pieceBytesMax || upTo < after || upTo > shard.AdvanceRevisionMax:
+		return refusef("is at revision %d, and takes no piece of %d bytes up to %d", after, len(p.Rows), upTo)
+	case c.Staged-c.Sealed >= unsealedMax:
+		return refusef("cannot take more than %d MiB of its source at once; it stays at revision %d, "+
+			"so create a new standby beside it", unsealedMax*PieceBytes>>20, after)
+	case len(p.Rows) == 0:
+		return nil
+	}
+	rows := shard.RestoreRows(p.Rows)
+	for row := range rows.All() {
+		if row.Revision > upTo || (row.Revision <= after && c.State != pb.State_COPYING) {
+			return refusef("takes revisions above %d and up to %d, not %d", after, upTo, row.Revision)
+		}
+	}
+	return (&shard.Command{Kind: role.KindReplay, Key: rows.FirstKey(), Value: rows}).Check()
+}
+
+func (c *change) writeLeases(leases []*pb.Lease) error {
+	if len(leases) > shard.LeaseIDsMax {
+		return refusef("takes %d leases at once, not %d", shard.LeaseIDsMax, len(leases))
+	}
+	for _, l := range leases {
+		ttl := cmp.Or(time.Duration(l.TtlNanos), shard.LeaseTTLMin)
+		put, err := lessor.Grant{ID: shard.LeaseID(l.Id), TTL: ttl, Owner: l.Owner, Ending: l.Ending}.Import()
+		if err != nil {
+			return err
+		}
+		if l.TtlNanos == 0 {
+			put.Value = nil
+		}
+		c.writes = role.AppendWrite(c.writes, put.Key, put.Value)
+	}
+	return nil
+}
+
+func (c *change) hold(standby string, revision uint64, now int64) error {
+	c.Holds = slices.DeleteFunc(c.Holds, func(h *pb.Hold) bool {
+		return h.Standby == standby || time.Duration(now-h.Time) > holdAgeMax
+	})
+	if len(c.Holds) == holdsMax {
+		return refusef("has had %d standbys within a day, which is the limit", holdsMax)
+	}
+	if revision != 0 && !Mode(c.Record).Replays() {
+		c.Holds = append(c.Holds, &pb.Hold{Standby: standby, Revision: revision, Time: now})
+	}
+	return nil
+}

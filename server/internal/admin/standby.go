@@ -1,0 +1,158 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/limits"
+	"github.com/kiloraft/kiloraft/internal/standby/keeper"
+	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/server/internal/await"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/lessor"
+)
+
+// Standby implements standbypb.StandbyServer on package keeper. It is safe for concurrent use.
+type Standby struct {
+	pb.UnimplementedStandbyServer
+	admin      *Service
+	continuing atomic.Bool
+}
+
+// NewStandby returns the service of a node.
+func NewStandby(admin *Service) *Standby { return &Standby{admin: admin} }
+
+// commander implements keeper.Cluster for one call.
+type commander struct {
+	ctx   context.Context
+	admin *Service
+}
+
+func (c commander) Do(commands ...shard.Command) ([]shard.Result, error) {
+	return c.admin.doAll(c.ctx, commands)
+}
+
+func (c commander) Locate(keys []shard.KeyRange) ([]shard.Span, error) {
+	return await.Result(c.ctx, func(done func([]shard.Span, error)) {
+		c.admin.cfg.Router.Locate(keys, commandTimeout, done)
+	})
+}
+
+func (s *Standby) status(r *pb.Record, err error) (*pb.Status, error) {
+	if err != nil {
+		return nil, err
+	}
+	cfg := &s.admin.cfg
+	return &pb.Status{Record: r, Id: cfg.Identity.Cluster.String(), Now: time.Now().UnixNano(),
+		ClusterVersion: uint32(cfg.Node.ClusterVersions().Active)}, nil
+}
+
+// Get returns the record.
+func (s *Standby) Get(ctx context.Context, q *pb.GetRequest) (*pb.Status, error) {
+	if q.Settle {
+		return s.status(keeper.Settle(commander{ctx, s.admin}))
+	}
+	return s.status(keeper.Read(commander{ctx, s.admin}))
+}
+
+// Advance is keeper.Advance.
+func (s *Standby) Advance(ctx context.Context, q *pb.AdvanceRequest) (*pb.Status, error) {
+	if err := s.checkVersion(); err != nil {
+		return nil, err
+	}
+	return s.status(keeper.Advance(commander{ctx, s.admin}, q, time.Now().UnixNano()))
+}
+
+// Switch is keeper.Switch.
+func (s *Standby) Switch(ctx context.Context, q *pb.SwitchRequest) (*pb.Status, error) {
+	if err := s.checkVersion(); err != nil {
+		return nil, err
+	}
+	return s.status(keeper.Switch(commander{ctx, s.admin}, q, time.Now().UnixNano()))
+}
+
+// checkVersion keeps the commands from a leader that cannot decode them.
+func (s *Standby) checkVersion() error {
+	if s.admin.cfg.Node.ClusterVersions().Active < clusterversion.V9 {
+		return invalidf("a standby", "needs cluster version 9; upgrade all nodes, then run `kiloraft upgrade finalize`")
+	}
+	return nil
+}
+
+// Continue settles a record whose caller has failed. It returns at once.
+func (s *Standby) Continue() {
+	if ok := s.continuing.CompareAndSwap(false, true); !ok {
+		return
+	}
+	go func() { // its commands fail when the node's router is closed
+		defer s.continuing.Store(false)
+		if _, err := keeper.Settle(commander{context.Background(), s.admin}); err != nil {
+			s.admin.cfg.Logger.Warn("the standby does not advance; trying again", "err", err)
+		}
+	}()
+}
+
+// ReplaceAccess replaces only what it has read before it found the cluster a standby, as ImportPolicy does.
+func (s *Standby) ReplaceAccess(ctx context.Context, q *pb.Access) (status *pb.Status, err error) {
+	check := func() error {
+		status, err = s.Get(ctx, &pb.GetRequest{})
+		if err == nil && (!keeper.Mode(status.Record).Replays() || status.Record.Attempt != q.Attempt) {
+			return shard.ErrConflict
+		}
+		return err
+	}
+	var limitsErr error
+	if !q.KeepLimits {
+		limitsErr = s.replaceLimits(ctx, q.Limits, check)
+	}
+	err = errors.Join(limitsErr, s.admin.replacePolicy(ctx, q.Policy, check))
+	return status, err
+}
+
+func (s *Standby) replaceLimits(ctx context.Context, wanted []*kiloraftpb.Limit, check func() error) error {
+	var all []limits.Limit
+	for _, m := range wanted {
+		all = append(all, api.ToLimit(m))
+	}
+	after, err := limits.NewSet(all...)
+	if err != nil {
+		return err
+	}
+	before, err := s.admin.readLimits(ctx)
+	if err != nil || before.Equal(after) {
+		return err
+	}
+	if err := check(); err != nil {
+		return err
+	}
+	return s.admin.swapLimits(ctx, before, after)
+}
+
+// Scan returns a page of keys, also during the copy.
+func (s *Standby) Scan(ctx context.Context, q *pb.ScanRequest) (*pb.Page, error) {
+	res, err := s.admin.do(ctx, shard.Command{Kind: shard.KindScan, Start: shard.UserKey(q.Start),
+		End: shard.UserSpan().End, Revision: shard.Revision(q.Revision), Limit: q.Limit, Bytes: keeper.PieceBytes})
+	page := &pb.Page{}
+	for _, row := range res.Rows {
+		page.Rows = shard.RestoreRows(page.Rows).Append(row.Key[1:], row.Value, row.Revision, row.KeyMeta)
+	}
+	if len(res.Resume) > 0 {
+		page.Next = res.Resume[1:]
+	}
+	return page, err
+}
+
+// ListLeases reads the records of leases.
+func (s *Standby) ListLeases(ctx context.Context, q *kiloraftpb.ExportLeasesRequest) (*pb.Leases, error) {
+	grants, next, err := s.admin.readGrants(ctx, q, lessor.DecodeAllGrants)
+	r := &pb.Leases{NextId: uint64(next)}
+	for _, g := range grants {
+		r.Leases = append(r.Leases, &pb.Lease{Id: uint64(g.ID), TtlNanos: int64(g.TTL), Owner: g.Owner, Ending: g.Ending})
+	}
+	return r, err
+}

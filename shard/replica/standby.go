@@ -1,0 +1,44 @@
+package replica
+
+import (
+	"github.com/kiloraft/kiloraft/internal/standby/role"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/machine"
+)
+
+// A standby's shard has rows above its last revision (package machine), and another cluster has newer ones still. So it
+// serves only reads at a revision. A change of its role counts as one of the descriptor, as in restore.go.
+
+func (r *Replica) mode() role.Mode { return role.Mode(r.roleMode.Load()) }
+
+// checkRole refuses a command that a standby does not serve. A follower may not know of a promotion yet.
+func (r *Replica) checkRole(c *shard.Command) error {
+	switch mode := r.mode(); {
+	case !mode.Replays() || standbyServes(mode, c):
+		return nil
+	case !r.leadership.Load().Leading:
+		return r.notLeader()
+	}
+	return shard.ErrStandby
+}
+
+func standbyServes(mode role.Mode, c *shard.Command) bool {
+	switch c.Kind {
+	case role.KindAssign, role.KindReplay:
+		return true
+	case shard.KindGet, shard.KindScan, shard.KindUsage:
+		return c.Revision != 0 && (mode == role.Following || !c.AnyReplica)
+	}
+	return !machine.WaitsForRestore(c.Kind)
+}
+
+// roleChanged is called after the operation that has changed the role, before its batch is committed.
+func (m stateMachine) roleChanged(before role.Role) {
+	m.beginDescriptorChange()
+	if m.machine.State().Role.Floor != before.Floor {
+		m.closeCountIndex() // it has missed creates and deletes
+	}
+	if x := m.source.Load(); x != nil {
+		x.end(shard.ErrBusy) // the next subscription learns the role
+	}
+}
