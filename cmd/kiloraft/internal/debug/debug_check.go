@@ -127,27 +127,35 @@ func checkShards(ctx context.Context, cc *cli.Context, ids []uint64) error {
 func checkShard(ctx context.Context, c *connection.Conn, id uint64) (checkRecord, error) {
 	r := checkRecord{Shard: id, Verdict: verdictIncomplete, Replicas: []checkReplicaRecord{}}
 	last := errors.New("it has no leader")
-	for begun := false; ; {
+	var begun *kiloraftpb.ShardInfo // the shard just before the check; nil while none is under way
+	for {
 		s, leader, err := shardAndLeader(ctx, c, id)
 		switch {
 		case err != nil && ctx.Err() == nil:
 			r.Error = connection.PlainText(err.Error())
 			return r, nil
 		case err != nil:
-		case !begun && leader != nil:
+		case begun == nil && leader != nil:
 			if r.Index, last = startCheck(ctx, c, leader, id); last == nil {
-				begun = true
+				begun = s
 				continue
 			}
 			if denied := new(shard.DeniedError); errors.As(last, &denied) {
 				return r, last
 			}
-		case begun:
+		case begun != nil:
 			if r.update(s) {
 				if !r.metWrite() {
 					return r, nil
 				}
-				begun, last = false, errors.New("the shard was written during each check")
+				begun, last = nil, errors.New("the shard was written during each check")
+				break
+			}
+			if r.interrupted(begun, s) {
+				if r.Verdict == verdictDiffers {
+					return r, nil
+				}
+				begun, last = nil, errors.New("the shard's leader, span or replicas changed during the check")
 				break
 			}
 			last = errors.New("not all replicas have finished; give it a longer --timeout")
@@ -230,6 +238,16 @@ func (r *checkRecord) update(s *kiloraftpb.ShardInfo) bool {
 		r.Verdict = verdictIncomplete
 	}
 	return finished
+}
+
+// interrupted reports whether missing results may never come. A leader's digest is lost with its term, or in a split
+// or merge. A replica that is past the check and knows nothing of it has got a snapshot, or was restarted.
+func (r *checkRecord) interrupted(begun, now *kiloraftpb.ShardInfo) bool {
+	return now.GetTerm() > begun.GetTerm() ||
+		now.GetDescriptor_().GetEpoch().GetVersion() > begun.GetDescriptor_().GetEpoch().GetVersion() ||
+		slices.ContainsFunc(now.GetReplicas(), func(p *kiloraftpb.ReplicaInfo) bool {
+			return p.GetApplied() >= r.Index && p.GetCheck().GetIndex() < r.Index
+		})
 }
 
 // metWrite reports whether replicas were not compared only because a write came between them. Then

@@ -2,6 +2,7 @@ package debug
 
 import (
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -64,6 +65,56 @@ func TestDebugCheckMeetsAWrite(t *testing.T) {
 	})
 	if r := (clitest.Command{}).Run(t, "debug", "check", "--all", "--endpoints", address); r.Code != cli.ExitDone || checks != 3 || !strings.Contains(r.Stdout, "same") {
 		t.Errorf("after %d checks: %+v", checks, r)
+	}
+}
+
+// A check whose results will not come is made again. One that is only slow is not, nor one that has found a difference.
+func TestDebugCheckIsInterrupted(t *testing.T) {
+	type info = kiloraftpb.ShardInfo
+	for _, c := range []struct {
+		name    string
+		change  func(*info) // the first report of the first check, in which both replicas wait
+		checks  uint64
+		verdict string
+	}{
+		{"new leader", func(s *info) { s.Term++ }, 2, "same"},
+		{"split", func(s *info) { s.Descriptor_.Epoch.Version++ }, 2, "same"},
+		{"snapshot or restart", func(s *info) { s.Replicas[1].Check = nil }, 2, "same"},
+		{"slow digest", func(*info) {}, 1, "same"},
+		{"slow follower", func(s *info) { s.Replicas[1].Check, s.Replicas[1].Applied = nil, 0 }, 1, "same"},
+		{"difference", func(s *info) { s.Term, s.Replicas[1].Check.State = s.Term+1, "differs" }, 1, "differs"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			var address string
+			var checks, reports atomic.Uint64
+			address = clitest.Serve(t, &clitest.Cluster{
+				Node: 1,
+				OnListShards: func(*kiloraftpb.ListShardsRequest) (*kiloraftpb.ListShardsResponse, error) {
+					d := &kiloraftpb.Descriptor{Id: 5, Epoch: &kiloraftpb.Epoch{Version: 1}}
+					s, index := &info{LeaderNode: 1, Term: 7, Descriptor_: d}, checks.Load()
+					for _, id := range []uint64{1, 2} {
+						d.Replicas = append(d.Replicas, &kiloraftpb.Replica{Id: id, Node: id})
+						s.Replicas = append(s.Replicas, &kiloraftpb.ReplicaInfo{Replica: id, Node: id, Applied: index,
+							Check: &kiloraftpb.ReplicaCheck{Index: index, State: "same"}})
+					}
+					if index == 1 && reports.Add(1) == 1 {
+						s.Replicas[0].Check.State, s.Replicas[1].Check.State = "waiting", "waiting"
+						c.change(s)
+					}
+					return &kiloraftpb.ListShardsResponse{Shards: []*info{s}}, nil
+				},
+				OnListNodes: func() (*kiloraftpb.ListNodesResponse, error) {
+					return &kiloraftpb.ListNodesResponse{Nodes: []*kiloraftpb.NodeInfo{{Id: 1, Address: address}}}, nil
+				},
+				OnCheckShard: func(*kiloraftpb.CheckShardRequest) (*kiloraftpb.CheckShardResponse, error) {
+					return &kiloraftpb.CheckShardResponse{Index: checks.Add(1)}, nil
+				},
+			})
+			r := clitest.Command{}.Run(t, "debug", "check", "5", "-o", "json", "--endpoints", address)
+			if checks.Load() != c.checks || !strings.Contains(r.Stdout, `"verdict": "`+c.verdict+`"`) {
+				t.Errorf("after %d checks: %+v", checks.Load(), r)
+			}
+		})
 	}
 }
 
