@@ -330,7 +330,7 @@ type Checkpoint struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	Time          int64                  `protobuf:"varint,2,opt,name=time,proto3" json:"time,omitempty"`      // at which the source had no newer revision; 0: unknown
-	Witness       []byte                 `protobuf:"bytes,3,opt,name=witness,proto3" json:"witness,omitempty"` // the user key that was put last, by which another history is noticed
+	Witness       []byte                 `protobuf:"bytes,3,opt,name=witness,proto3" json:"witness,omitempty"` // the user key that was written last, by which another history is noticed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

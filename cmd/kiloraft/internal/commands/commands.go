@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/debug"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/keys"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/process"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/standbys"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/users"
 	"github.com/kiloraft/kiloraft/server"
 )
@@ -20,5 +21,6 @@ import (
 // All returns all commands, in the order in which help lists them. `start` runs its node with runServer.
 func All(cc *cli.Context, runServer func(context.Context, server.Config) error) []*cobra.Command {
 	return slices.Concat(process.Commands(cc, runServer), keys.Commands(cc), cluster.Commands(cc), users.Commands(cc), backups.Commands(cc), []*cobra.Command{
+		standbys.Command(cc),
 		keys.ImportCommand(cc), benchmark.Command(cc), process.CertCommand(cc), debug.Command(cc), process.VersionCommand(cc)})
 }

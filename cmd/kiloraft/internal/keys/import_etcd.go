@@ -1,7 +1,6 @@
 package keys
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,12 +16,9 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/bulkload"
-	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/describe/upgrade"
 	"github.com/kiloraft/kiloraft/internal/etcd/etcdimport"
-	"github.com/kiloraft/kiloraft/internal/input"
-	"github.com/kiloraft/kiloraft/internal/input/address"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -32,7 +28,7 @@ type etcdImport struct {
 	*cli.Context
 	config   etcdimport.Config
 	etcd     etcdimport.Etcd
-	tls      struct{ ca, cert, key string } // files
+	tls      cli.TLSFiles
 	snapshot string
 	into     []string
 	once     bool
@@ -77,9 +73,9 @@ Users keep their passwords. If authentication is on in etcd, the import switches
 	f.Var(cc.PathFlag(&m.snapshot), "snapshot",
 		"read a snapshot or member/snap/db instead, from a `FILE`, archive or folder; - is standard input")
 	f.BoolVar(&m.skipHashCheck, "skip-hash-check", false, "take a --snapshot that ends where its checksum would begin")
-	f.Var(cc.PathFlag(&m.tls.ca), "etcd-cacert", "`FILE` with the CA of etcd's certificates")
-	f.Var(cc.PathFlag(&m.tls.cert), "etcd-cert", "`FILE` with a client certificate for etcd")
-	f.Var(cc.PathFlag(&m.tls.key), "etcd-key", "`FILE` with the key of --etcd-cert")
+	f.Var(cc.PathFlag(&m.tls.CA), "etcd-cacert", "`FILE` with the CA of etcd's certificates")
+	f.Var(cc.PathFlag(&m.tls.Cert), "etcd-cert", "`FILE` with a client certificate for etcd")
+	f.Var(cc.PathFlag(&m.tls.Key), "etcd-key", "`FILE` with the key of --etcd-cert")
 	f.StringVar(&m.etcd.User, "etcd-user", "", "`NAME` or NAME:PASSWORD of root, or of a user who may read all keys; the password may be in ETCDCTL_PASSWORD")
 	cli.GroupFlags(cmd, "Source", "endpoints", "snapshot", "skip-hash-check",
 		"etcd-cacert", "etcd-cert", "etcd-key", "etcd-user")
@@ -95,7 +91,7 @@ Users keep their passwords. If authentication is on in etcd, the import switches
 }
 
 // checkSource checks the flags of the source, and completes m.etcd.
-func (m *etcdImport) checkSource(cmd *cobra.Command) (err error) {
+func (m *etcdImport) checkSource(cmd *cobra.Command) error {
 	if m.snapshot == "-" && m.IsTerminal(m.Stdin) {
 		return cli.Usagef("--snapshot - reads standard input, which is a terminal; pipe the snapshot into it")
 	}
@@ -110,36 +106,13 @@ func (m *etcdImport) checkSource(cmd *cobra.Command) (err error) {
 	if len(m.etcd.Endpoints) == 0 {
 		return cli.Usagef("the source is missing: give the --endpoints of etcd, or a --snapshot")
 	}
-	if (m.tls.cert == "") != (m.tls.key == "") {
-		return cli.Usagef("--etcd-cert and --etcd-key need each other")
-	}
-	m.etcd.Timeout = m.Global.Timeout
-	for i, text := range m.etcd.Endpoints {
-		// etcd's client judges the others, like unix://etcd.sock.
-		if p, err := address.Parse(text); err == nil {
-			m.etcd.Endpoints[i] = strings.TrimPrefix(p.Scheme+"://", "://") + p.String()
-		}
-	}
-	user, password, _ := strings.Cut(m.etcd.User, ":")
-	if m.etcd.User = input.Clean(user); m.etcd.User != "" {
-		variable, _ := m.LookupEnv("ETCDCTL_PASSWORD")
-		// Blanks and quotes may belong to a password. A line end does not.
-		if m.etcd.Password = cmp.Or(strings.TrimRight(password, "\r\n"), strings.TrimRight(variable, "\r\n")); m.etcd.Password == "" {
-			return cli.Usagef("--etcd-user: the password is missing: set ETCDCTL_PASSWORD")
-		}
-	}
-	if m.tls.ca != "" || m.tls.cert != "" {
-		if m.etcd.TLS, err = certs.ForeignClientConfig(m.tls.ca, m.tls.cert, m.tls.key); err != nil {
-			return fmt.Errorf("the certificates for etcd: %w", err)
-		}
-	}
-	return nil
+	return m.CompleteEtcd(&m.etcd, m.tls, "etcd", "ETCDCTL_PASSWORD")
 }
 
 // resumeCommand returns a command that resumes the import. It lacks passwords, and the certificates and the user for the target.
 func (m *etcdImport) resumeCommand() string {
 	return cli.CommandLine{"import", "etcd"}.With("endpoints", strings.Join(m.etcd.Endpoints, ",")).With("snapshot", m.snapshot).
-		With("etcd-cacert", m.tls.ca).With("etcd-cert", m.tls.cert).With("etcd-key", m.tls.key).With("etcd-user", m.etcd.User).
+		With("etcd-cacert", m.tls.CA).With("etcd-cert", m.tls.Cert).With("etcd-key", m.tls.Key).With("etcd-user", m.etcd.User).
 		With("into", strings.Join(m.into, ",")).WithSwitch("once", m.once).WithSwitch("skip-hash-check", m.skipHashCheck).
 		WithSwitch("skip-unsupported", m.config.SkipUnsupported).WithSwitch("skip-users", m.config.SkipUsers).String()
 }

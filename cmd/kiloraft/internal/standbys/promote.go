@@ -1,0 +1,92 @@
+package standbys
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/internal/bulkload"
+	"github.com/kiloraft/kiloraft/internal/standby"
+	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// promote is one run of `standby promote`.
+type promote struct {
+	*cli.Context
+	cancel, sourceStopped, acceptLoss, yes bool
+	minRevision                            uint64
+}
+
+func promoteCommand(cc *cli.Context) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "promote",
+		Short: "Let the standby serve",
+		Long: "With --from it stops the source's writes, copies the last ones, and lets the standby serve. Nothing is " +
+			"lost. A Kiloraft becomes a standby in turn. For an etcd list all members, and stop them when the command " +
+			"says so. The same command resumes an interrupted promotion, and Ctrl-C cancels it.\n\n" +
+			"With --accept-loss it never calls the source. Writes after the standby's position are lost, revisions " +
+			"jump, and all watchers must list again. Make sure that no client reaches the source any more.",
+		Example: "  kiloraft standby promote --from 127.0.0.1:2379\n  kiloraft standby promote --accept-loss",
+		Args:    cli.NoArguments,
+	}
+	p, from, f := &promote{Context: cc}, addSourceFlags(cc, cmd), cmd.Flags()
+	f.BoolVar(&p.cancel, "cancel", false, "take an unfinished promotion back, and let the source serve again")
+	f.BoolVar(&p.sourceStopped, "source-stopped", false, "finish a drained promotion: you have stopped the whole source")
+	f.BoolVar(&p.acceptLoss, "accept-loss", false, "serve without the source, and without its last writes")
+	f.BoolVar(&p.yes, "yes", false, "do not ask before --accept-loss")
+	f.Uint64Var(&p.minRevision, "min-revision", 0, "with --accept-loss, begin at this `REVISION` at least")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		switch {
+		case (p.cancel && p.sourceStopped) || (p.acceptLoss && (p.cancel || p.sourceStopped)):
+			return cli.Usagef("give only one of --cancel, --source-stopped and --accept-loss")
+		case p.acceptLoss:
+			from = nil
+		case p.minRevision != 0:
+			return cli.Usagef("--min-revision is for --accept-loss; a planned promotion keeps the revisions")
+		}
+		return withStandby(cmd.Context(), cc, from, func(cfg standby.Config) error { return p.run(cmd.Context(), cfg) })
+	}
+	return cmd
+}
+
+func (p *promote) run(ctx context.Context, cfg standby.Config) (err error) {
+	switch {
+	case p.cancel:
+		err = standby.Cancel(ctx, cfg)
+	case p.sourceStopped:
+		err = standby.PromoteStopped(ctx, cfg)
+	case p.acceptLoss:
+		err = standby.AcceptLoss(ctx, cfg, shard.Revision(p.minRevision), func(s *pb.Status) error { return p.confirm(ctx, s) })
+	default:
+		err = standby.Promote(ctx, cfg)
+	}
+	switch {
+	case errors.Is(err, standby.ErrPromoted) && !p.cancel:
+		cfg.Say("nothing was changed: this cluster was promoted before")
+	case errors.Is(err, bulkload.ErrClock):
+		return fmt.Errorf("%w; set the clock, or give a --min-revision above all that clients have seen", err)
+	case err != nil:
+		return err
+	case p.cancel:
+		cfg.Say("the promotion is cancelled, and its fence is lifted")
+	default:
+		cfg.Say("The standby is promoted. Remove the source from the clients' endpoints, and start a backup of this cluster.")
+	}
+	return printStatus(context.WithoutCancel(ctx), p.Context, cfg.Standby)
+}
+
+func (p *promote) confirm(ctx context.Context, s *pb.Status) error {
+	_, text := describe(s)
+	p.PrintMessage("The standby is %s. Later writes are lost, and the source is not fenced.", text)
+	if p.yes {
+		return nil
+	}
+	if ok := p.CanAsk() && p.Confirmed(ctx, "promote", "if no client can reach the source"); !ok {
+		return errors.New("nothing was done: it was not confirmed; a script gives --yes")
+	}
+	return nil
+}

@@ -1,0 +1,92 @@
+package etcdimport
+
+import (
+	"context"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc"
+
+	"github.com/kiloraft/kiloraft/internal/etcd/etcdsnapshot"
+)
+
+// ErrCompacted is the error of a Reader that is asked for a compacted revision.
+var ErrCompacted = errCompacted
+
+// Reader reads a running etcd as an import does. It is safe for concurrent use, but Keys and Users not with themselves.
+type Reader struct {
+	etcd *running
+
+	// etcd before 3.5 does not tell whether its users have changed. These are of its last snapshot.
+	users     etcdsnapshot.Auth
+	usersTime time.Time
+}
+
+// Open returns a Reader, which the caller closes. It may fail with ErrSourceIsKiloraft.
+func Open(ctx context.Context, e Etcd) (*Reader, error) {
+	s, err := connect(ctx, e)
+	if err != nil {
+		return nil, err
+	}
+	return &Reader{etcd: s}, nil
+}
+
+// Close closes the connection.
+func (r *Reader) Close() { _ = r.etcd.client.Close() }
+
+// Conn returns the connection, which logs in by itself.
+func (r *Reader) Conn() *grpc.ClientConn { return r.etcd.conn }
+
+// Call repeats a call on Conn while etcd is unavailable, for up to the timeout.
+func Call[Q, R any](
+	ctx context.Context, r *Reader, method func(context.Context, *Q, ...grpc.CallOption) (*R, error), q *Q,
+) (*R, error) {
+	return call(ctx, r.etcd.timeout, method, q)
+}
+
+// Keys passes all keys of a revision to visit, in order, with their number.
+func (r *Reader) Keys(ctx context.Context, at int64, visit func(kv *mvccpb.KeyValue, total int64) error) error {
+	_, err := r.etcd.keys(ctx, at, visit)
+	return err
+}
+
+// Watch passes the events from a revision on to deliver, whole revisions at a time. It returns why it has ended.
+func (r *Reader) Watch(ctx context.Context, start int64, deliver func(*pb.WatchResponse) error) error {
+	return r.etcd.watch(ctx, start, deliver)
+}
+
+// LeaseIDs returns the leases that one member has applied.
+func (r *Reader) LeaseIDs(ctx context.Context) ([]int64, error) { return r.etcd.leaseIDs(ctx) }
+
+// LeaseTTL returns the granted time to live in seconds, or 0 if there is no such lease.
+func (r *Reader) LeaseTTL(ctx context.Context, id int64) (int64, error) {
+	return r.etcd.leaseTTL(ctx, id)
+}
+
+// Users returns users and roles as auth.Policy.Export does. Those of an etcd before 3.5 may be up to ageMax old.
+func (r *Reader) Users(ctx context.Context, ageMax time.Duration) ([]byte, error) {
+	if r.users.Revision <= r.etcd.downloaded.Revision || time.Since(r.usersTime) >= ageMax {
+		users, err := r.etcd.auth(ctx, func(Progress) {})
+		if err != nil {
+			return nil, err
+		}
+		r.users, r.usersTime = users, time.Now()
+	}
+	p, err := newPolicy(r.users)
+	if err != nil {
+		return nil, err
+	}
+	p.Revision = r.users.Revision
+	return p.Export()
+}
+
+// UsersChanged reports whether etcd says that its users differ from those that Users has returned last.
+func (r *Reader) UsersChanged(ctx context.Context) bool {
+	if r.users.Revision == 0 {
+		has, err := r.etcd.hasUsers(ctx)
+		return err == nil && has
+	}
+	state, err := Call(ctx, r, pb.NewAuthClient(r.Conn()).AuthStatus, &pb.AuthStatusRequest{})
+	return err == nil && (state.AuthRevision > r.users.Revision || state.Enabled != r.users.Enabled)
+}

@@ -1,0 +1,25 @@
+// Package standby is the process that feeds a standby from its source, which is an etcd or a Kiloraft, and promotes it.
+// It keeps no state: each step is in the standby's record, which package keeper explains.
+//
+// # Following
+//
+// A session lasts until the first error. It checks that the source still has the standby's history, and then turns one
+// watch of all keys into pieces. If there are no events to follow, it sends the difference of two scans instead. The first
+// copy is such a difference, so it resumes at any revision. Leases, users and limits have no revisions, and are polled.
+//
+// # A planned promotion
+//
+//	standby    source
+//	draining               the attempt is recorded; Run waits, and Promote follows
+//	           fenced      its last revision is fixed
+//	drained                the standby has that revision, all leases and the users
+//	           silent      an etcd is stopped; a Kiloraft becomes a standby
+//	serving                the point of no return
+//
+// # Invariants
+//
+//   - A session's requests carry the record's sequence number. So a second process ends the session, and harms nothing.
+//   - Each lease that a key of the standby names has a record there.
+//   - A fence is lifted only after the standby has recorded that its attempt is over.
+//   - Lag is the age of a question whose answer the position has reached. A process that hangs cannot keep it low.
+package standby

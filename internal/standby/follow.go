@@ -1,0 +1,119 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/kiloraft/kiloraft/internal/retry"
+	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+const (
+	pieceInterval    = 100 * time.Millisecond // at which a piece is sent that is not full
+	questionInterval = 250 * time.Millisecond // between questions for the source's revision
+	pollInterval     = 2 * time.Second        // of leases, users and the hold
+	checkInterval    = 30 * time.Second       // of checkSource
+	watchSilenceMax  = 30 * time.Second       // while the source has newer revisions
+	questionsMax     = 4096                   // that wait for the position
+)
+
+var errReached = errors.New("the position is reached")
+
+// follow feeds the standby until done reports true. done is asked after each sealed piece.
+func (s *session) follow(ctx context.Context, done func() bool) error {
+	for scan := s.isCopying(); ; scan = true {
+		if scan {
+			if err := s.sendDifference(ctx); err != nil {
+				return err
+			}
+		}
+		s.cfg.Log.Info("following", "source", s.status().Record.Source.Name, "position", uint64(s.position()))
+		err := s.followEvents(ctx, done)
+		if !isCompacted(err) && !errors.Is(err, errNoEvents) {
+			return err
+		}
+		s.cfg.Log.Warn("comparing all keys, because events are missing", "error", err)
+		if err := s.attach(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+func (s *session) followEvents(ctx context.Context, done func() bool) error {
+	tasks, ctx := errgroup.WithContext(ctx)
+	position := s.position()
+	c := newCollector(s.status().Record.Position)
+	tasks.Go(func() error {
+		return s.source.watch(ctx, position, func(e events) error { return send(ctx, c.events, e) })
+	})
+	tasks.Go(func() error { return s.keepAsking(ctx, c.answers) })
+	tasks.Go(func() error { return c.run(ctx) })
+	tasks.Go(func() error {
+		for p := range c.pieces {
+			if err := s.write(ctx, p); err != nil {
+				return err
+			}
+			if p.seal != nil && done() {
+				return errReached
+			}
+		}
+		return nil
+	})
+	poll := func(task string, interval time.Duration, do func() error) {
+		tasks.Go(func() error { return s.poll(ctx, task, interval, do) })
+	}
+	if s.status().Record.Attempt == 0 { // a promotion does these itself
+		poll("copy the leases", pollInterval, func() error { return s.leases.sync(ctx, false) })
+		poll("copy users and limits", pollInterval, func() error { return s.syncAccess(ctx, accessAgeMax) })
+		poll("hold the history", pollInterval, func() error { return s.source.hold(ctx, s.status().Id, s.position()) })
+		poll("check the source", checkInterval, func() error {
+			_, err := checkSource(ctx, s.cfg.Standby, s.source, s.status())
+			return err
+		})
+	}
+	if err := tasks.Wait(); err != errReached {
+		return err
+	}
+	return nil
+}
+
+func (s *session) keepAsking(ctx context.Context, answers chan<- *pb.Checkpoint) error {
+	for ; ; _ = retry.Sleep(ctx, questionInterval) {
+		newest, err := s.ask(ctx)
+		if err == nil {
+			err = send(ctx, answers, newest)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// poll repeats a task for at most a fifth of the time. Its failure does not stop the position.
+func (s *session) poll(ctx context.Context, task string, interval time.Duration, do func() error) error {
+	for {
+		began := time.Now()
+		switch err := do(); {
+		case errors.Is(err, ErrOtherHistory):
+			return err
+		case err != nil && ctx.Err() == nil && !errors.Is(err, shard.ErrConflict):
+			s.cfg.Log.Warn("cannot "+task+"; trying again", "error", err)
+		}
+		if err := retry.Sleep(ctx, max(interval, 4*time.Since(began))); err != nil {
+			return err
+		}
+	}
+}
+
+func send[T any](ctx context.Context, c chan<- T, value T) error {
+	select {
+	case c <- value:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

@@ -1,0 +1,91 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/bulkload"
+	"github.com/kiloraft/kiloraft/internal/standby/keeper"
+	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// This file has the operator's decisions, which a planned promotion cannot make by itself.
+
+// Cancel takes a planned promotion back, and lifts the standby's fences. It changes nothing unless the source answers.
+func Cancel(ctx context.Context, cfg Config) error {
+	status, err := readWhole(ctx, cfg.Standby)
+	if err != nil {
+		return err
+	}
+	p := &promotion{cfg: cfg, status: status}
+	source, err := connect(ctx, cfg, status)
+	if err != nil {
+		return p.advise(err)
+	}
+	defer source.Close()
+	err = p.step(ctx, pb.Step_CANCEL, nil)
+	if err == nil { // an attempt is the sequence number at its beginning
+		err = source.lift(ctx, &pb.Fence{Standby: status.Id, Attempt: p.status.Record.Sequence})
+	}
+	if err != nil {
+		return fmt.Errorf("%w; the source may still be fenced: run the promotion with --cancel", err)
+	}
+	return nil
+}
+
+// PromoteStopped ends a planned promotion on the operator's word that the source has stopped.
+func PromoteStopped(ctx context.Context, cfg Config) error {
+	status, err := readWhole(ctx, cfg.Standby)
+	if err != nil {
+		return err
+	}
+	if status.Record.State != pb.State_DRAINED {
+		return fmt.Errorf("the standby is %s, not drained, so it may lack writes; promote it while the source runs, "+
+			"or with --accept-loss", keeper.StateName(status.Record))
+	}
+	short, cancel := context.WithTimeout(ctx, memberTimeout)
+	defer cancel()
+	if source, err := cfg.Connect(short); err == nil {
+		defer source.Close()
+		if id, _ := source.id(short); id != status.Id { // else its address was moved to the standby
+			return errors.New("the source still answers; stop all of it, or leave --source-stopped out")
+		}
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return (&promotion{cfg: cfg, status: status}).step(ctx, pb.Step_DECIDE, nil)
+}
+
+// AcceptLoss promotes the standby at its position, if confirm agrees. It never calls the source. Revisions jump as after a
+// restore, and at least to least.
+func AcceptLoss(ctx context.Context, cfg Config, least shard.Revision, confirm func(*pb.Status) error) error {
+	c := cfg.Standby
+	status, err := readWhole(ctx, c)
+	if err != nil {
+		return err
+	}
+	recoveries, err := c.recoveries(ctx)
+	if err != nil {
+		return err
+	}
+	if hasNewRecovery(status, recoveries) {
+		cfg.Say("warning: a shard of the standby was recovered, so it may also lack writes below the position")
+	}
+	if err := confirm(status); err != nil {
+		return err
+	}
+	history := bulkload.History{Highest: positionOf(status), Time: time.Unix(0, status.Record.Position.Time)}
+	first, err := bulkload.Target{Cluster: c.nodes}.FirstRevision(ctx, history, least, cfg.Say)
+	if err != nil {
+		return err
+	}
+	_, err = c.service.Switch(ctx, &pb.SwitchRequest{Step: pb.Step_ACCEPT_LOSS, Revision: uint64(first)})
+	if s, readErr := c.settled(ctx); readErr == nil && keeper.Serves(s.Record) { // only the answer may be lost
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,236 @@
+package standby
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/internal/standby/keeper"
+	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+const (
+	// lagMax is the lag from which the source is not fenced. The standby has catchUpTimeout to get below it.
+	lagMax         = 5 * time.Second
+	catchUpTimeout = time.Minute
+	// drainTimeout is how long a fence may last before the standby has everything.
+	drainTimeout = 30 * time.Second
+)
+
+var errAttemptOver = errors.New("another command has taken over, finished or cancelled the promotion")
+
+// promotion is one command's part of an attempt.
+type promotion struct {
+	cfg    Config
+	source Source
+	status *pb.Status // of the standby, after this command's last request
+	fence  *pb.Fence
+}
+
+// Promote makes a planned promotion, or resumes one. It cancels it when ctx ends, or if it fails before the standby has
+// everything. The error may be ErrPromoted.
+func Promote(ctx context.Context, cfg Config) error {
+	status, err := readWhole(ctx, cfg.Standby)
+	if err != nil {
+		return err
+	}
+	p := &promotion{cfg: cfg, status: status}
+	if p.source, err = connect(ctx, cfg, status); err != nil {
+		return p.advise(err)
+	}
+	defer p.source.Close()
+	if err := p.check(ctx); err != nil {
+		return p.advise(err)
+	}
+	if err := p.run(ctx); err != nil {
+		return p.abandon(ctx, err)
+	}
+	return nil
+}
+
+// check finds before the fence what would fail after it. It also reads what is slow the first time.
+func (p *promotion) check(ctx context.Context) error {
+	if err := cmp.Or(p.cfg.Standby.checkHandover(ctx), p.source.checkHandover(ctx)); err != nil {
+		return err
+	}
+	if _, err := p.source.access(ctx, accessAgeMax); err != nil {
+		return err
+	}
+	_, err := p.cfg.Standby.count(ctx, positionOf(p.status))
+	return err
+}
+
+func (p *promotion) run(ctx context.Context) error {
+	if attempt := p.status.Record.Attempt; attempt != 0 {
+		p.fence = &pb.Fence{Standby: p.status.Id, Attempt: attempt}
+	}
+	for drained := p.status.Record.State == pb.State_DRAINED; ; drained = false {
+		if !drained {
+			if err := p.drain(ctx); err != nil {
+				return err
+			}
+		}
+		err := p.silence(ctx)
+		if err == nil {
+			return p.decide(ctx)
+		}
+		if !errors.Is(err, errFenceLifted) {
+			return err
+		}
+		p.cfg.Say("Do not stop etcd yet: its alarm was disarmed, or its users have changed.")
+	}
+}
+
+// step is not interrupted: the command must learn which attempt it has to cancel.
+func (p *promotion) step(ctx context.Context, step pb.Step, fence *pb.Fence) error {
+	q := &pb.SwitchRequest{Step: step, Sequence: p.status.Record.Sequence, Fence: fence}
+	status, err := p.cfg.Standby.service.Switch(context.WithoutCancel(ctx), q)
+	if err == nil {
+		p.status = status
+	}
+	return err
+}
+
+// drain fences the source, and gives the standby all that it has.
+func (p *promotion) drain(ctx context.Context) (err error) {
+	if err := p.step(ctx, pb.Step_DRAIN, p.fence); err != nil {
+		return err
+	}
+	p.fence = &pb.Fence{Standby: p.status.Id, Attempt: p.status.Record.Attempt}
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	deadline := time.AfterFunc(catchUpTimeout, func() {
+		fail(errors.New("the standby does not catch up in time; let `kiloraft standby run` bring its lag below 5s"))
+	})
+	defer deadline.Stop()
+	defer func() { err = cmp.Or(context.Cause(ctx), err) }()
+
+	s, err := newSession(ctx, p.cfg, p.source, p.status)
+	if err != nil {
+		return err
+	}
+	if err := s.approach(ctx); err != nil {
+		return err
+	}
+	deadline.Reset(drainTimeout)
+	last, err := p.source.fence(ctx, p.fence)
+	if err != nil {
+		return err
+	}
+	p.cfg.Say(fmt.Sprintf("the source is fenced at revision %d", last))
+	err = s.finish(ctx, last)
+	p.status = s.status()
+	return err
+}
+
+// approach leaves as little as it can for the time of the fence.
+func (s *session) approach(ctx context.Context) error {
+	if err := cmp.Or(s.syncAccess(ctx, accessAgeMax), s.leases.sync(ctx, false)); err != nil {
+		return err
+	}
+	began := s.now()
+	return s.follow(ctx, func() bool {
+		lag, _ := keeper.Lag(s.status())
+		return s.status().Record.Position.Time >= began && lag < lagMax
+	})
+}
+
+// finish brings the standby to the last revision of a fenced source.
+func (s *session) finish(ctx context.Context, last shard.Revision) error {
+	if reached := func() bool { return s.position() >= last }; !reached() {
+		if err := s.follow(ctx, reached); err != nil {
+			return err
+		}
+	}
+	var tasks errgroup.Group
+	tasks.Go(func() error { return s.leases.sync(ctx, true) })
+	tasks.Go(func() error { return s.syncAccess(ctx, 0) })
+	tasks.Go(func() error {
+		_, err := checkSource(ctx, s.cfg.Standby, s.source, s.status())
+		return err
+	})
+	tasks.Go(func() error {
+		theirs, sourceErr := s.source.count(ctx, s.position())
+		ours, err := s.cfg.Standby.count(ctx, s.position())
+		if err = cmp.Or(sourceErr, err); err == nil && theirs != ours {
+			return fmt.Errorf("the source has %d keys, and the standby %d; see `kiloraft standby verify`", theirs, ours)
+		}
+		return err
+	})
+	return tasks.Wait()
+}
+
+func (p *promotion) silence(ctx context.Context) error {
+	access, err := p.cfg.Standby.access(ctx, 0)
+	if err != nil {
+		return err
+	}
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	go func(attempt uint64) {
+		for ; ctx.Err() == nil; _ = retry.Sleep(ctx, retryInterval) {
+			if s, err := p.cfg.Standby.Status(ctx); err == nil && s.Record.Attempt != attempt {
+				end(errAttemptOver)
+			}
+		}
+	}(p.fence.Attempt)
+	err = p.source.silence(ctx, handover{fence: p.fence, position: positionOf(p.status), policy: access.Policy,
+		say: p.cfg.Say, drained: func() error { return p.step(ctx, pb.Step_END_DRAIN, nil) }})
+	if err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	return nil
+}
+
+func (p *promotion) decide(ctx context.Context) error {
+	if _, follows := p.source.(*Cluster); follows {
+		return p.step(ctx, pb.Step_DECIDE, p.fence)
+	}
+	return p.step(ctx, pb.Step_DECIDE, nil)
+}
+
+// abandon leaves a cluster that serves if it can, and otherwise says how to go on.
+func (p *promotion) abandon(ctx context.Context, cause error) error {
+	interrupted := ctx.Err() != nil
+	ctx = context.WithoutCancel(ctx)
+	if errors.Is(cause, shard.ErrConflict) {
+		cause = errors.New("another command has changed the standby, or one of its nodes has failed")
+	}
+	status, err := readStandby(ctx, p.cfg.Standby)
+	switch {
+	case errors.Is(err, ErrPromoted):
+		return nil
+	case err != nil:
+		return p.advise(cause)
+	}
+	p.status = status
+	switch {
+	case p.fence == nil:
+		return p.advise(cause)
+	case status.Record.Attempt != p.fence.Attempt: // the fence may have arrived after the other command's lift
+		return errors.Join(errAttemptOver, p.source.lift(ctx, p.fence))
+	case status.Record.State == pb.State_DRAINED && !interrupted: // the operator may be stopping etcd
+		return p.advise(cause)
+	}
+	if err := Cancel(ctx, p.cfg); err != nil {
+		return fmt.Errorf("%v; cancelling has failed: %w", cause, err)
+	}
+	return fmt.Errorf("%v; the promotion is cancelled, and the source serves", cause)
+}
+
+func (p *promotion) advise(err error) error {
+	switch p.status.Record.State {
+	case pb.State_DRAINED:
+		return fmt.Errorf("%v; the source is fenced, and the standby has all of it: run the promotion again, or with "+
+			"--cancel, or stop the whole source and give --source-stopped", err)
+	case pb.State_DRAINING:
+		return fmt.Errorf("%v; the source may be fenced: run the promotion again, or with --cancel", err)
+	}
+	return fmt.Errorf("%w; nothing was changed", err)
+}

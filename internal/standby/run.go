@@ -1,0 +1,134 @@
+package standby
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/etcd/etcdimport"
+	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/internal/standby/keeper"
+	"github.com/kiloraft/kiloraft/internal/standby/role"
+	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+const (
+	retryInterval = 500 * time.Millisecond
+	// quietTime is how long another process must leave the record alone before this one takes over.
+	quietTime = 5 * time.Second
+)
+
+// ErrPromoted: the cluster was a standby, and serves now.
+var ErrPromoted = errors.New("the standby has been promoted, and serves")
+
+var errPromoting = errors.New("a promotion is under way; if its command has ended, run it again, or with --cancel")
+
+// readStandby returns the settled record of a standby.
+func readStandby(ctx context.Context, c *Cluster) (*pb.Status, error) {
+	s, err := c.settled(ctx)
+	switch {
+	case err != nil || keeper.Mode(s.Record).Replays():
+		return s, err
+	case keeper.Serves(s.Record) && s.Record.Source.GetName() != "":
+		return s, ErrPromoted
+	}
+	return s, &shard.InvalidError{Field: c.name,
+		Reason: "is no standby; --endpoints names a cluster that was created by `kiloraft init --standby`"}
+}
+
+// readWhole is readStandby for a standby that has finished its copy.
+func readWhole(ctx context.Context, c *Cluster) (*pb.Status, error) {
+	s, err := readStandby(ctx, c)
+	if err == nil && keeper.Mode(s.Record) == role.Copying {
+		err = errors.New("the standby has no whole copy yet; let `kiloraft standby run` finish it")
+	}
+	return s, err
+}
+
+// connect returns the source, if it is the standby's.
+func connect(ctx context.Context, cfg Config, status *pb.Status) (Source, error) {
+	source, err := cfg.Connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	id, err := source.id(ctx)
+	if err = cmp.Or(err, checkID(status, id)); err != nil {
+		source.Close()
+		return nil, err
+	}
+	return source, nil
+}
+
+func isFinal(err error) bool {
+	return errors.Is(err, ErrOtherHistory) || errors.Is(err, etcdimport.ErrUnsupported) || retry.IsFinal(err)
+}
+
+// Run follows the source until ctx ends, or returns nil after a promotion. Once it has begun, it outlasts any outage.
+func Run(ctx context.Context, cfg Config) error {
+	status, err := readStandby(ctx, cfg.Standby)
+	if err != nil {
+		return err
+	}
+	source, err := connect(ctx, cfg, status)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	if _, err := checkSource(ctx, cfg.Standby, source, status); err != nil {
+		return err
+	}
+	if _, err := source.access(ctx, accessAgeMax); err != nil {
+		return err
+	}
+	for ; ; _ = retry.Sleep(ctx, retryInterval) {
+		switch err := runSession(ctx, cfg, source); {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case errors.Is(err, ErrPromoted):
+			return nil
+		case isFinal(err):
+			return err
+		case errors.Is(err, shard.ErrConflict):
+			cfg.Log.Info("waiting while another process feeds the standby")
+			awaitQuiet(ctx, cfg.Standby)
+		default:
+			cfg.Log.Warn("cannot follow; trying again", "error", err)
+		}
+	}
+}
+
+func runSession(ctx context.Context, cfg Config, source Source) error {
+	status, err := readStandby(ctx, cfg.Standby)
+	if err != nil {
+		return err
+	}
+	if status.Record.Attempt != 0 {
+		return errPromoting
+	}
+	s, err := newSession(ctx, cfg, source, status)
+	if err != nil {
+		return err
+	}
+	if s.isCopying() { // no key is readable before the users protect it
+		if err := s.syncAccess(ctx, accessAgeMax); err != nil {
+			return err
+		}
+	}
+	return s.follow(ctx, func() bool { return false })
+}
+
+// awaitQuiet returns when nobody else follows.
+func awaitQuiet(ctx context.Context, c *Cluster) {
+	var version uint64
+	for changed := time.Now(); time.Since(changed) < quietTime; _ = retry.Sleep(ctx, retryInterval) {
+		s, err := c.Status(ctx)
+		if err != nil || !keeper.Mode(s.Record).Replays() {
+			return
+		}
+		if s.Record.Version != version {
+			version, changed = s.Record.Version, time.Now()
+		}
+	}
+}

@@ -1,0 +1,200 @@
+package standby
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kiloraft/kiloraft/internal/standby/keeper"
+	"github.com/kiloraft/kiloraft/internal/standby/role"
+	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// accessAgeMax is how often the users of an etcd before 3.5 are read. That takes a snapshot each time.
+const accessAgeMax = 10 * time.Minute
+
+// writer changes the standby's record, one request after the other. It is safe for concurrent use.
+type writer struct {
+	// ctx outlasts the callers' tasks: after an abandoned request the sequence number is unknown.
+	ctx     context.Context
+	service pb.StandbyClient
+	mu      sync.Mutex // is held during a request
+	last    atomic.Pointer[answer]
+}
+
+type answer struct {
+	*pb.Status
+	received time.Time
+}
+
+func (w *writer) status() *pb.Status       { return w.last.Load().Status }
+func (w *writer) position() shard.Revision { return positionOf(w.status()) }
+
+// now returns the time by the standby's clock, with which it computes the lag.
+func (w *writer) now() int64 {
+	a := w.last.Load()
+	return a.Now + int64(time.Since(a.received))
+}
+
+func (w *writer) advance(q *pb.AdvanceRequest) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	q.Sequence = w.status().Record.Sequence
+	status, err := w.service.Advance(w.ctx, q)
+	if err == nil {
+		w.last.Store(&answer{status, time.Now()})
+	}
+	return err
+}
+
+// session feeds the standby until the first error.
+type session struct {
+	*writer
+	cfg    Config
+	source Source
+	leases *leases
+	access *pb.Access // that was written last
+}
+
+// newSession takes over from any other process. status is settled.
+func newSession(ctx context.Context, cfg Config, source Source, status *pb.Status) (s *session, err error) {
+	s = &session{writer: &writer{ctx: ctx, service: cfg.Standby.service}, cfg: cfg, source: source}
+	s.last.Store(&answer{status, time.Now()})
+	if err := s.attach(ctx); err != nil {
+		return nil, err
+	}
+	s.leases = &leases{source: source, standby: s.writer, named: map[uint64]shard.Revision{}}
+	s.leases.stored, err = cfg.Standby.listLeases(ctx)
+	return s, err
+}
+
+func (s *session) attach(ctx context.Context) error {
+	source, err := checkSource(ctx, s.cfg.Standby, s.source, s.status())
+	if err != nil {
+		return err
+	}
+	if err := s.checkWitness(ctx); err != nil {
+		return err
+	}
+	return s.advance(&pb.AdvanceRequest{Change: &pb.AdvanceRequest_Attach{Attach: source}})
+}
+
+func checkID(status *pb.Status, id string) error {
+	if recorded := status.Record.Source; recorded != nil && recorded.Id != id {
+		return otherHistoryf("it is %s, and the standby follows %s", id, recorded.Id)
+	}
+	return nil
+}
+
+// checkSource returns the source as the record would have it, if the standby may go on with it.
+func checkSource(ctx context.Context, standby *Cluster, source Source, status *pb.Status) (*pb.Source, error) {
+	found, err := source.describe(ctx, status)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkID(status, found.Id); err != nil {
+		return nil, err
+	}
+	own, err := standby.recoveries(ctx)
+	found.Recoveries = append(found.Recoveries, own...)
+	if hasNewRecovery(status, found.Recoveries) {
+		return nil, otherHistoryf("a shard of one of the two was recovered, and may have lost writes")
+	}
+	return found, err
+}
+
+func hasNewRecovery(status *pb.Status, recoveries []uint64) bool {
+	recorded := status.Record.Source
+	isNew := func(n uint64) bool { return !slices.Contains(recorded.Recoveries, n) }
+	return recorded.GetName() != "" && slices.ContainsFunc(recoveries, isNew)
+}
+
+// checkWitness compares the last key that was written, after and before the position. An etcd that was wiped or
+// restored may have the same ID and a higher revision.
+func (s *session) checkWitness(ctx context.Context) error {
+	if _, err := s.ask(ctx); err != nil || s.isCopying() {
+		return err
+	}
+	key := s.status().Record.Position.GetWitness()
+	for _, at := range []shard.Revision{s.position(), max(s.position()-1, shard.InitialRevision)} {
+		theirs, sourceErr := s.source.first(ctx, key, at)
+		ours, err := s.cfg.Standby.first(ctx, key, at)
+		switch err = cmp.Or(sourceErr, err); {
+		case isCompacted(err):
+		case err != nil:
+			return err
+		case !sameRow(theirs, ours):
+			return otherHistoryf("it has other keys at revision %d", at)
+		}
+	}
+	return nil
+}
+
+func (s *session) isCopying() bool { return keeper.Mode(s.status().Record) == role.Copying }
+
+// ask returns the source's newest revision, with the time before the question.
+func (s *session) ask(ctx context.Context) (*pb.Checkpoint, error) {
+	now, position := s.now(), s.position()
+	newest, err := s.source.revision(ctx)
+	if err == nil && newest < position {
+		err = otherHistoryf("it is at revision %d, and the standby at %d", newest, position)
+	}
+	return &pb.Checkpoint{Revision: uint64(newest), Time: now}, err
+}
+
+func (s *session) syncAccess(ctx context.Context, ageMax time.Duration) error {
+	access, err := s.source.access(ctx, ageMax)
+	if err != nil {
+		return err
+	}
+	access.Attempt = s.status().Record.Attempt
+	if proto.Equal(access, s.access) {
+		return nil
+	}
+	if _, err := s.ask(ctx); err != nil { // a wiped source must not switch authentication off
+		return err
+	}
+	s.access = nil
+	if _, err = s.service.ReplaceAccess(s.ctx, access); err == nil {
+		s.access = access
+	}
+	return err
+}
+
+// piece is a pb.Piece whose rows are neither sorted nor encoded yet.
+type piece struct {
+	rows           []shard.Row
+	bytes          int
+	seal           *pb.Checkpoint
+	endsDifference bool
+}
+
+func (p *piece) add(row shard.Row) {
+	const framingBytesMax = 48
+	p.rows = append(p.rows, row)
+	p.bytes += len(row.Key) + len(row.Value) + framingBytesMax
+}
+
+func (p *piece) isFull() bool { return p.bytes >= keeper.PieceBytes }
+
+func (s *session) write(ctx context.Context, p piece) error {
+	if err := s.leases.provide(ctx, p.rows); err != nil {
+		return err
+	}
+	slices.SortFunc(p.rows, func(a, b shard.Row) int {
+		return cmp.Or(bytes.Compare(a.Key, b.Key), cmp.Compare(a.Revision, b.Revision))
+	})
+	rows := make(shard.RestoreRows, 0, p.bytes)
+	for _, row := range p.rows {
+		rows = rows.Append(row.Key[1:], row.Value, row.Revision, row.KeyMeta)
+	}
+	encoded := &pb.Piece{Rows: rows, Seal: p.seal, EndsDifference: p.endsDifference}
+	return s.advance(&pb.AdvanceRequest{Change: &pb.AdvanceRequest_Piece{Piece: encoded}})
+}

@@ -1,0 +1,104 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/etcd/etcdimport"
+	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// Config is what the functions of this package work with.
+type Config struct {
+	Standby *Cluster
+	// Connect returns the source. It is not called where the source may be lost.
+	Connect func(context.Context) (Source, error)
+	Log     *slog.Logger
+	// Say tells the operator of a promotion what happens, or what to do.
+	Say func(text string)
+	// Progress is called when a scan of all keys begins.
+	Progress func() (show func(keys, total int64), stop func())
+}
+
+// ErrOtherHistory: the standby keeps its position, and can still be promoted with a loss.
+var ErrOtherHistory = errors.New("the source does not have the standby's history")
+
+var (
+	errNoEvents    = errors.New("the source cannot send these events")
+	errFenceLifted = errors.New("the source has changed since it was fenced")
+)
+
+func otherHistoryf(format string, args ...any) error {
+	return fmt.Errorf("%w: %s; correct --from, or create a new standby; this one keeps its keys for `promote --accept-loss`",
+		ErrOtherHistory, fmt.Sprintf(format, args...))
+}
+
+func isCompacted(err error) bool {
+	return errors.Is(err, shard.ErrCompacted) || errors.Is(err, etcdimport.ErrCompacted)
+}
+
+// Source is the cluster that a standby follows. Rows have full keys, and a delete has version 0.
+type Source interface {
+	Close()
+
+	id(context.Context) (string, error)
+	// describe fails unless the standby may follow the source now.
+	describe(ctx context.Context, standby *pb.Status) (*pb.Source, error)
+	revision(context.Context) (shard.Revision, error)
+	count(ctx context.Context, at shard.Revision) (int64, error)
+	// first returns the first row from a user key on, or the zero Row.
+	first(ctx context.Context, start []byte, at shard.Revision) (shard.Row, error)
+	scan(ctx context.Context, at shard.Revision, visit func(shard.Row) error) error
+	watch(ctx context.Context, after shard.Revision, deliver func(events) error) error
+	// hold asks the source to keep its history from a revision on.
+	hold(ctx context.Context, standby string, from shard.Revision) error
+	// listLeases may be stale, and may leave the times to live 0.
+	listLeases(context.Context) (leaseSet, error)
+	// findLeases returns those that exist.
+	findLeases(ctx context.Context, ids []uint64) (leaseSet, error)
+	// access returns users, roles and limits, which may be ageMax old.
+	access(ctx context.Context, ageMax time.Duration) (*pb.Access, error)
+
+	// checkHandover fails if silence would. It changes nothing.
+	checkHandover(context.Context) error
+	// fence stops the writes, and returns the last revision. From then on listLeases is not stale.
+	fence(context.Context, *pb.Fence) (shard.Revision, error)
+	// silence returns when the source serves no client any more. It may fail with errFenceLifted.
+	silence(context.Context, handover) error
+	// lift removes the fences of the standby up to an attempt.
+	lift(context.Context, *pb.Fence) error
+}
+
+// events are rows in order of revision. With them all rows up to complete were delivered.
+type events struct {
+	rows     []shard.Row
+	complete shard.Revision
+}
+
+type leaseSet map[uint64]*pb.Lease
+
+// handover is what a standby has of a fenced source.
+type handover struct {
+	fence    *pb.Fence
+	position shard.Revision
+	policy   []byte
+	drained  func() error // records that; it is called before the source falls silent
+	say      func(string)
+}
+
+// samePolicy compares the users and roles of two exports.
+func samePolicy(a, b []byte) bool {
+	p, errA := auth.DecodeExport(a)
+	q, errB := auth.DecodeExport(b)
+	if errA != nil || errB != nil {
+		return false
+	}
+	before := p.Revision
+	p.Replace(q, nil)
+	return p.Revision == before
+}

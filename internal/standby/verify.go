@@ -1,0 +1,89 @@
+package standby
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"hash/crc32"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// Verdict is the result of Verify.
+type Verdict struct {
+	Position    shard.Revision `json:"position"`
+	Keys        uint64         `json:"keys"` // of either side
+	Differing   uint64         `json:"differing"`
+	Differences []Difference   `json:"differences,omitempty"` // the first hundred
+	SameUsers   bool           `json:"same_users"`
+}
+
+// Difference is a user key, and what is wrong with it.
+type Difference struct {
+	Key  string `json:"key"` // as commands take it
+	Text string `json:"text"`
+}
+
+const differencesMax = 100
+
+// Verify compares all keys at the standby's position, and then the users. It changes nothing.
+func Verify(ctx context.Context, cfg Config) (v Verdict, err error) {
+	status, err := readWhole(ctx, cfg.Standby)
+	if err != nil {
+		return v, err
+	}
+	source, err := connect(ctx, cfg, status)
+	if err != nil {
+		return v, err
+	}
+	defer source.Close()
+	v.Position = positionOf(status)
+	err = join(ctx, cfg, source, v.Position, cfg.Standby.cursorAt(v.Position), func(theirs, ours shard.Row) error {
+		v.note(theirs, ours)
+		return nil
+	})
+	if isCompacted(err) {
+		return v, fmt.Errorf("revision %d is compacted; let `kiloraft standby run` catch up, and verify again", v.Position)
+	}
+	if err == nil {
+		v.SameUsers, err = awaitSameUsers(ctx, cfg.Standby, source)
+	}
+	return v, err
+}
+
+func (v *Verdict) note(theirs, ours shard.Row) {
+	v.Keys++
+	if sameRow(theirs, ours) {
+		return
+	}
+	v.Differing++
+	if len(v.Differences) < differencesMax {
+		text := fmt.Sprintf("the source has %s; the standby has %s", describeRow(theirs), describeRow(ours))
+		key := shard.FormatUserKey(shard.MaxKey(theirs.Key, ours.Key)[1:])
+		v.Differences = append(v.Differences, Difference{key, text})
+	}
+}
+
+func describeRow(r shard.Row) string {
+	if r.Key == nil {
+		return "no such key"
+	}
+	return fmt.Sprintf("revision %d, created at %d, version %d, lease %v, %d bytes with CRC %08x",
+		r.Revision, r.CreateRevision, r.Version, r.Lease, len(r.Value), crc32.ChecksumIEEE(r.Value))
+}
+
+// awaitSameUsers allows for the next poll: users cannot be read at a revision.
+func awaitSameUsers(ctx context.Context, standby *Cluster, source Source) (bool, error) {
+	for end := time.Now().Add(2 * pollInterval); ; _ = retry.Sleep(ctx, questionInterval) {
+		theirs, sourceErr := source.access(ctx, accessAgeMax)
+		ours, err := standby.access(ctx, 0)
+		if err = cmp.Or(sourceErr, err); err != nil {
+			return false, err
+		}
+		if same := samePolicy(theirs.Policy, ours.Policy); same || time.Now().After(end) {
+			return same, nil
+		}
+	}
+}
