@@ -35,6 +35,8 @@ const (
 type MergePolicy struct {
 	// Supported is set once the cluster's version allows merges.
 	Supported bool
+	// Standby is set while the cluster is a standby, whose shards refuse merges.
+	Standby bool
 	// Size is the most bytes that two shards have together if they are merged automatically; 0: none are.
 	Size uint64
 	// After is how long they have been small and cold by then.
@@ -59,7 +61,8 @@ func (m *MergePolicy) loadMax() float64 {
 
 // SmallAndCold reports whether two neighbours are candidates for an automatic merge. Shard.ColdFor is how long that has held.
 func (m *MergePolicy) SmallAndCold(left, right *Shard) bool {
-	return m.Supported && m.Size > 0 && right.Descriptor.Mergeable && !left.Restoring && !right.Restoring &&
+	return m.Supported && !m.Standby && m.Size > 0 && right.Descriptor.Mergeable &&
+		!left.Restoring && !right.Restoring &&
 		bytesTogether(left, right) <= m.bytesMax() && loadTogether(left, right) < m.loadMax()
 }
 
@@ -159,6 +162,9 @@ func (p *Plan) isColdEnough(left, right *Shard) bool {
 
 // MergeRefusal returns why two shards cannot be merged even if an operator asks for it, or "".
 func (p *Plan) MergeRefusal(pair *Pair) string {
+	if p.merging.Standby {
+		return "not while the cluster is a standby"
+	}
 	if !p.merging.Supported {
 		return "shards merge once the upgrade is finalized (kiloraft upgrade finalize)"
 	}

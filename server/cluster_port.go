@@ -24,7 +24,7 @@ func (s *server) newClusterRPC() *grpc.Server {
 		Node: s.node, Store: s.node.Store(), Router: s.node.Router(), Catalog: s.node.Catalog(), Peers: s.peers, Logger: s.log, Stopping: s.signals.ending,
 		Info: s.info, SupportedBy: s.node.Host().SupportedBy, UnixNow: unixNow, Rates: s.node.Rates(),
 		Roster:  s.node.Members().Known,
-		History: s.history, Founding: s.node.Founding().Err,
+		History: s.history, Founding: s.node.Founding().Err, MayBeStandby: s.standby.hint.Load,
 	})
 	s.admin.Store(service)
 	s.control = s.security.gate().control(rpc, refusingOtherClusters(s.identity.Cluster, s.calls.countUnary))

@@ -53,6 +53,8 @@ type Config struct {
 	//
 	// Deprecated: a restart after a lost disk founds a second cluster. Call Admin.Init once instead.
 	InitialShards int
+	// Standby makes a cluster that this node founds a standby. It has no effect on a cluster that exists.
+	Standby bool
 	// Ready, if it is not nil, is called once, when the node serves. With Member, see node.Members.Ready.
 	Ready func(storage.Identity)
 	// Bound, if it is not nil, is told the advertised address before Ready is called. It shows what port 0 has become.

@@ -38,8 +38,8 @@ func (s *server) initialize(ctx context.Context) (storage.Identity, error) {
 	waiting := &uninitializedNode{gate: s.engine.Gate(), secret: s.security.secret}
 	waiting.Initializer = node.NewInitializer(node.InitializerConfig{
 		Env: s.env, Engine: s.engine, Peers: s.peers, Advertise: s.advertise, Join: s.cfg.Join, Logger: s.log,
-		Member: member,
-		Done:   func(id storage.Identity, err error) { done <- outcome{id, err} },
+		Member: member, Standby: s.cfg.Standby,
+		Done: func(id storage.Identity, err error) { done <- outcome{id, err} },
 	})
 	defer waiting.Close()
 	if s.cfg.foundsAtStart() {

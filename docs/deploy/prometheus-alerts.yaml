@@ -131,6 +131,23 @@ groups:
           summary: "The backup of {{ $labels.job }} cannot restore the writes of the last minute."
           runbook: docs/operating/alerts.md#kiloraftbackupisold
 
+      - alert: KiloraftStandbyIsBehind
+        # A node that is cut off has an old record.
+        expr: max by (job) (kiloraft_standby_lag_seconds > 60 and etcd_server_has_leader == 1)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby {{ $labels.job }} is {{ $value | humanizeDuration }} behind its source."
+          runbook: docs/operating/alerts.md#kiloraftstandbyisbehind
+
+      - alert: KiloraftPromotionIsUnfinished
+        expr: max by (job) (kiloraft_standby_promoting == 1 and etcd_server_has_leader == 1)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} takes no writes, because the promotion of a standby has not ended."
+          runbook: docs/operating/alerts.md#kiloraftpromotionisunfinished
+
   - name: kiloraft-disks
     rules:
       - alert: KiloraftDiskIsFull

@@ -10,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // process is one call of Run.
@@ -74,6 +75,9 @@ func (p *process) start(ctx context.Context) (record recordState, err error) {
 	} else if !p.Once {
 		return record, fmt.Errorf("%w, and version %d is active: upgrade all nodes and run `kiloraft upgrade finalize`; until then --once takes a single backup",
 			ErrNotFinalized, p.version)
+	}
+	if _, err := p.readRevision(ctx); errors.Is(err, shard.ErrStandby) {
+		return record, errors.New("the cluster is a standby; back up its source, or this cluster after its promotion")
 	}
 	// A caller that may not read everything is refused before it leaves a trace.
 	if _, err := p.readPolicy(ctx); err != nil {

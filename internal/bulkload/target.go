@@ -76,7 +76,7 @@ func isFinal(err error) bool {
 	code := status.Code(err)
 	return retry.IsFinal(err) || diskFull || prefixFull || errors.Is(err, client.ErrClosed) ||
 		errors.Is(err, client.ErrTooManyLeases) || errors.Is(err, client.ErrLeaseNotFound) ||
-		errors.Is(err, client.ErrLeaseExists) ||
+		errors.Is(err, client.ErrLeaseExists) || errors.Is(err, shard.ErrStandby) ||
 		code == codes.InvalidArgument || code == codes.PermissionDenied || code == codes.Unauthenticated
 }
 

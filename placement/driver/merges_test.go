@@ -127,6 +127,7 @@ func TestWhatIsNotMerged(t *testing.T) {
 		"moves to it resume at 20 % free":    func(w *cluster, _ *Driver) { w.disks = map[shard.NodeID][2]uint64{2: {100 << 30, 10 << 30}} },
 		"placement.rebalance is false":       tune(func(t *Tuning) { t.Rebalance = false }),
 		"not while placement is paused":      tune(func(t *Tuning) { t.Paused = true }),
+		"while the cluster is a standby":     tune(func(t *Tuning) { t.Merging.Standby = true }),
 		"the setting merge.size is 0":        tune(func(t *Tuning) { t.Merging.Size = 0 }),
 		"are merged after 1h (setting merge": tune(func(t *Tuning) { t.Merging.After = time.Hour }),
 	} {

@@ -15,6 +15,18 @@ func checkBackup(s *clusterState) []Finding {
 	return nil
 }
 
+// checkStandby notes that the cluster is a standby, and finds one that is behind or whose promotion has not ended.
+func checkStandby(s *clusterState) []Finding {
+	standby := s.now.GetStandby()
+	if standby == nil {
+		return nil
+	}
+	if alarm := backupstatus.StandbyAlarm(standby); alarm != nil {
+		return []Finding{newBackupFinding(Warning, "standby", alarm)}
+	}
+	return []Finding{{Severity: Note, About: "standby", What: backupstatus.StandbySummary(standby)}}
+}
+
 // checkRestores finds restores that have not finished. A cluster that waits for a silent process serves nothing for good.
 func checkRestores(s *clusterState) (found []Finding) {
 	b := s.now.GetBackup()

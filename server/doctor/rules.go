@@ -31,6 +31,7 @@ var rules = []rule{
 	eachLiveNode(checkDiskSpace),
 	wholeCluster(checkShortRetention),
 	checkBackup,
+	checkStandby,
 	checkLimits,
 	checkRefusals,
 	eachLiveNode(checkSetAside),
@@ -66,7 +67,7 @@ type rule func(*clusterState) []Finding
 // Finding is a problem of the cluster, or a hint.
 type Finding struct {
 	Severity     Severity
-	About        string // "node 3", "shard 7", "operation 4", "backup", "restore", "cluster", or a prefix or user with a limit
+	About        string // "node 3", "shard 7", "operation 4", "backup", "restore", "standby", "cluster", or a limit's target
 	What         string
 	SinceSeconds uint64 // 0: unknown
 	Doing        string // what happens automatically

@@ -80,6 +80,15 @@ func TestChecks(t *testing.T) {
 		{"nothing", func(*clusterState) {}, nil},
 		{"plaintext", func(f *clusterState) { f.plaintext = true }, []string{"note cluster|plaintext|--certs-dir"}},
 		{"a silent node", func(f *clusterState) { silent(f, false) }, []string{"warning node 3|not answering at n3:1|(for 2m 10s)|its 9 replicas are replaced in 2m50s|start it again with its store"}},
+		{"a standby", func(f *clusterState) {
+			f.now.Standby = &pb.StandbyStatus{State: "following", LagSeconds: new(60.0)}
+		}, []string{"note standby|following, lag 1m"}},
+		{"a standby that is behind", func(f *clusterState) {
+			f.now.Standby = &pb.StandbyStatus{State: "following", Source: "e:1", LagSeconds: new(61.0)}
+		}, []string{"warning standby|1m 1s behind e:1|standby run"}},
+		{"a fence", func(f *clusterState) {
+			f.now.Standby = &pb.StandbyStatus{State: "fenced"}
+		}, []string{"warning standby|is fenced|--cancel"}},
 		{"a first copy", func(f *clusterState) { f.now.Backup = &pb.BackupStatus{Backup: &pb.Backup{Owner: "h:1"}} }, []string{"note backup|nothing is restorable yet"}},
 		{"a fresh backup", func(f *clusterState) {
 			f.now.Backup = &pb.BackupStatus{Backup: &pb.Backup{RestorableUnixNanos: 1}, AgeSeconds: 3}

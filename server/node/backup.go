@@ -25,7 +25,7 @@ func (n *Node) followBackup(state catalog.BackupState) {
 		position = state.Backup.Position
 	}
 	leader, _ := n.MetaLeader()
-	held := followStandby(&n.cfg, state.Standby, leader)
+	held := followStandby(&n.cfg, n.driver, state.Standby, leader)
 	n.store.SetBackupPosition(min(cmp.Or(position, held), cmp.Or(held, position)))
 	if state.Restore.Phase.Transient() && n.cfg.ContinueRestore != nil {
 		if leader == n.cfg.Identity.Node {

@@ -57,6 +57,7 @@ type InitializerConfig struct {
 	Peers     Introducer
 	Advertise string   // address at which others reach this node
 	Join      []string // addresses that may lead to the cluster; the node's own may be among them
+	Standby   bool     // sets InitOptions.Standby, however the cluster is founded
 	// Member, if it is not nil, replaces Join; see initialize_member.go. It has passed its Check.
 	Member *etcdmember.Config
 	Logger *slog.Logger
@@ -220,7 +221,7 @@ func (i *Initializer) decide() {
 		i.foundAsMember()
 	case d.found:
 		version, _ := i.foundingVersion(0) // only a requested version is refused
-		i.bootstrap(initRequest{optionsOfList(len(i.addresses), version), func(storage.Identity, error) {}})
+		i.bootstrap(initRequest{optionsOfList(len(i.addresses), version), i.end})
 	case len(d.members) > 0:
 		i.join(d.members)
 	default:
@@ -260,6 +261,7 @@ func (i *Initializer) wait(reason string, err error) {
 }
 
 func (i *Initializer) bootstrap(r initRequest) {
+	r.Standby = r.Standby || i.cfg.Standby
 	version, err := i.foundingVersion(r.Version)
 	if err == nil {
 		err = r.checkAt(version)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -118,5 +119,23 @@ func TestInitIsNotAnsweredByOldNews(t *testing.T) {
 		}
 	case <-time.After(20 * time.Second):
 		t.Error("`kiloraft init` gets no answer from a node that has just joined")
+	}
+}
+
+func TestListWithAnOldNodeFoundsNoStandby(t *testing.T) {
+	e, env := openEmptyStore(t)
+	asked, ended, list := make(introductions, 2), make(chan error, 1), []string{"a:1", "b:1", "c:1"}
+	NewInitializer(InitializerConfig{Env: env, Engine: e, Peers: asked, Advertise: "a:1", Join: list, Standby: true,
+		Logger: slog.New(slog.DiscardHandler), Done: func(_ storage.Identity, err error) { ended <- err }})
+	for token := range uint64(2) {
+		(<-asked)(Introduction{Token: 8 + token, Addresses: list, Newest: clusterversion.V8}, nil)
+	}
+	select {
+	case err := <-ended:
+		if err == nil || !strings.Contains(err.Error(), "needs cluster version 9") {
+			t.Errorf("the start ends with %v", err)
+		}
+	case <-asked:
+		t.Error("the node asks again")
 	}
 }

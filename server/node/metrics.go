@@ -206,6 +206,7 @@ func (n *Node) gauges(engine *diskFigures, host raftgroup.HostStats, peers trans
 	all = append(all, n.policyGauges()...)
 	all = append(all, n.quotaGauges()...)
 	all = append(all, n.backupGauges()...)
+	all = append(all, standbyGauges(n.backup.Load(), n.cfg.UnixNow)...)
 	if n.cfg.Gauges != nil {
 		all = append(all, n.cfg.Gauges()...)
 	}

@@ -2,10 +2,14 @@ package node
 
 import (
 	"errors"
+	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/standby/keeper"
 	"github.com/kiloraft/kiloraft/internal/standby/role"
+	"github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/placement/driver"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/revision"
 	"github.com/kiloraft/kiloraft/storage"
@@ -23,7 +27,7 @@ func isStandby(e *storage.Engine) bool {
 }
 
 // followStandby applies the standby's record. It returns the revision from which history is held, or 0.
-func followStandby(cfg *Config, value string, metaLeader shard.NodeID) shard.Revision {
+func followStandby(cfg *Config, placement placementSettings, value string, metaLeader shard.NodeID) shard.Revision {
 	record, err := keeper.Decode([]byte(value))
 	if err != nil {
 		return shard.InitialRevision // `kiloraft standby status` reports it
@@ -31,8 +35,32 @@ func followStandby(cfg *Config, value string, metaLeader shard.NodeID) shard.Rev
 	if cfg.MayBeStandby != nil {
 		cfg.MayBeStandby.Store(!keeper.Serves(record))
 	}
+	if value != "" {
+		placement.Tune(func(t *driver.Tuning) { t.Merging.Standby = keeper.Mode(record).Replays() })
+	}
 	if !keeper.IsSettled(record) && metaLeader == cfg.Identity.Node && cfg.ContinueStandby != nil {
 		cfg.ContinueStandby()
 	}
 	return keeper.Held(record)
+}
+
+// standbyGauges describes the record as it was last read. state and unixNow may be nil.
+func standbyGauges(state *catalog.BackupState, unixNow func() uint64) []Gauge {
+	var standby, lagSeconds, promoting float64
+	if state != nil && unixNow != nil {
+		if r, err := keeper.Decode([]byte(state.Standby)); err == nil && !keeper.Serves(r) {
+			standby = 1
+			if lag, known := keeper.Lag(&standbypb.Status{Record: r, Now: int64(unixNow()) * 1e9}); known {
+				lagSeconds = lag.Round(time.Second).Seconds()
+			}
+			if r.Attempt != 0 || !keeper.Mode(r).Replays() {
+				promoting = 1
+			}
+		}
+	}
+	return []Gauge{
+		{"standby", "1 while the cluster is a standby, or hands over to one.", standby},
+		{"standby_lag_seconds", "How far a standby is behind its source. 0 until its first copy is whole.", lagSeconds},
+		{"standby_promoting", "1 while the cluster is fenced, draining, drained or promoting.", promoting},
+	}
 }

@@ -30,6 +30,7 @@ func (s *suite) preparedAnswers(t *testing.T) {
 	for name, test := range map[string]func(*tab){
 		"Upgrade":           upgradeIsShown,
 		"RestoreAndBackup":  restoreAndBackupAreShown,
+		"Standby":           standbyIsShown,
 		"Findings":          findingsAreShown,
 		"GapsInHistory":     gapsInHistoryAreShown,
 		"ManyShards":        manyShardsArePaged,
@@ -149,6 +150,15 @@ func restoreAndBackupAreShown(b *tab) {
 	b.prepare("Status", status)
 	b.visit("overview")
 	b.awaitText("the meta shard does not answer")
+}
+
+func standbyIsShown(b *tab) {
+	status := healthyStatus(&pb.ClusterVersions{})
+	status.Standby = &pb.StandbyStatus{State: "following", Source: hostileText, Position: 1204, LagSeconds: new(42.0)}
+	b.prepare("Status", status)
+	b.visit("overview")
+	b.awaitText("This cluster is a standby", "following", "1,204", "42s")
+	b.inspectBoth("standby")
 }
 
 func findingsAreShown(b *tab) {

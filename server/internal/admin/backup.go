@@ -62,6 +62,9 @@ func (s *Service) PutPrefixRestore(ctx context.Context, q *pb.PutPrefixRestoreRe
 	if err := s.requireBackupVersion("a restore"); err != nil {
 		return nil, err
 	}
+	if err := s.requireServing(ctx); err != nil {
+		return nil, err
+	}
 	p := q.Restore
 	if p == nil {
 		return nil, invalidf("restore", "is missing")

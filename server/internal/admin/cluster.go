@@ -30,6 +30,7 @@ func (s *Service) Status(ctx context.Context, q *pb.StatusRequest) (*pb.StatusRe
 	if !v.metaSilent {
 		s.addRevisions(ctx, r)
 		s.addBackup(ctx, v, r)
+		s.addStandby(ctx, r)
 	}
 	s.addLimits(v, r)
 	if q.Shards {

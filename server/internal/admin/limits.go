@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -50,6 +51,9 @@ func (s *Service) SetLimit(ctx context.Context, q *pb.SetLimitRequest) (*pb.SetL
 	if err := s.cfg.Node.Limits().CheckVersion(); err != nil {
 		return nil, err
 	}
+	if err := s.requireServing(ctx); err != nil {
+		return nil, err
+	}
 	before, err := s.readLimits(ctx)
 	if err != nil {
 		return nil, err
@@ -69,7 +73,7 @@ func (s *Service) SetLimit(ctx context.Context, q *pb.SetLimitRequest) (*pb.SetL
 		return nil, err
 	}
 	if !q.DryRun {
-		if after, r.SilentNodes, err = s.changeLimits(ctx, edit); err != nil {
+		if after, r.SilentNodes, err = s.changeOwnLimits(ctx, edit); err != nil {
 			return nil, err
 		}
 	}
@@ -91,6 +95,9 @@ func (s *Service) RemoveLimit(ctx context.Context, q *pb.RemoveLimitRequest) (*p
 	if err := target.Check(); err != nil {
 		return nil, err
 	}
+	if err := s.requireServing(ctx); err != nil {
+		return nil, err
+	}
 	before, err := s.readLimits(ctx)
 	if err != nil {
 		return nil, err
@@ -102,7 +109,8 @@ func (s *Service) RemoveLimit(ctx context.Context, q *pb.RemoveLimitRequest) (*p
 	r := &pb.RemoveLimitResponse{Removed: api.FromLimit(removed)}
 	after := before.Without(target)
 	if !q.DryRun {
-		after, r.SilentNodes, err = s.changeLimits(ctx, func(current *limits.Set) (*limits.Set, error) { return current.Without(target), nil })
+		edit := func(current *limits.Set) (*limits.Set, error) { return current.Without(target), nil }
+		after, r.SilentNodes, err = s.changeOwnLimits(ctx, edit)
 	}
 	if err != nil {
 		return nil, err
@@ -170,6 +178,19 @@ func (s *Service) readLimits(ctx context.Context) (*limits.Set, error) {
 		return nil, err
 	}
 	return record.Set, nil
+}
+
+// changeOwnLimits acknowledges an operator's change only if it precedes a fence, after which a standby reads it.
+func (s *Service) changeOwnLimits(
+	ctx context.Context, edit func(*limits.Set) (*limits.Set, error),
+) (after *limits.Set, silent []uint64, err error) {
+	if after, silent, err = s.changeLimits(ctx, edit); err != nil {
+		return nil, nil, err
+	}
+	if err := s.requireServing(ctx); err != nil {
+		return nil, nil, fmt.Errorf("%w: %v", shard.ErrUndetermined, err)
+	}
+	return after, silent, nil
 }
 
 // changeLimits commits a change, and returns when every node enforces it or has failed to say so. silent has the latter.

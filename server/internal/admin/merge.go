@@ -28,6 +28,9 @@ func (s *Service) MergeShards(ctx context.Context, q *pb.MergeShardsRequest) (*p
 	if err := s.checkNoLimitAt(ctx, q.Key); err != nil {
 		return nil, err
 	}
+	if err := s.requireServing(ctx); err != nil {
+		return nil, err
+	}
 	policy, err := s.mergePolicy(ctx)
 	if err != nil {
 		return nil, err

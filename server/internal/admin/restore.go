@@ -20,6 +20,9 @@ func (s *Service) BeginRestore(ctx context.Context, q *pb.BeginRestoreRequest) (
 	if err := s.checkBeginRestore(q); err != nil {
 		return nil, err
 	}
+	if err := s.requireServing(ctx); err != nil {
+		return nil, err
+	}
 	record, err := await.Meta(ctx, s.cfg.Catalog.ReadRestore)
 	if err != nil {
 		return nil, err

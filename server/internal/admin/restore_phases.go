@@ -38,9 +38,6 @@ const (
 // checkUnused returns an InvalidError if the cluster has had keys, or has leases or users. It changes nothing, so a cluster in
 // use never notices that somebody has aimed a restore at it.
 func (s *Service) checkUnused(ctx context.Context) error {
-	if _, err := s.do(ctx, shard.Command{Kind: shard.KindAllocate}); errors.Is(err, shard.ErrStandby) {
-		return usedError("it is a standby")
-	}
 	if err := s.checkUnwritten(ctx); err != nil {
 		return err
 	}

@@ -41,6 +41,8 @@ type Config struct {
 	Roster func() catalog.Roster
 	// Founding returns why a new cluster does not serve yet, or nil.
 	Founding func() error
+	// MayBeStandby reports whether the node has a sign that the cluster does not serve.
+	MayBeStandby func() bool
 	// UnixNow returns the wall clock, for records that operators read.
 	UnixNow func() uint64
 }

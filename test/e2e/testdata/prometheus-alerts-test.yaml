@@ -230,6 +230,33 @@ tests:
               summary: 'The backup of kiloraft cannot restore the writes of the last minute.'
               runbook: docs/operating/alerts.md#kiloraftbackupisold
 
+  - name: a promotion stands still after five minutes; one node is cut off
+    interval: 1m
+    input_series:
+      - {series: 'kiloraft_standby_lag_seconds{job="kiloraft",instance="n1"}', values: '1x5 60+60x5'}
+      - {series: 'kiloraft_standby_promoting{job="kiloraft",instance="n1"}', values: '0x5 1x5'}
+      - {series: 'etcd_server_has_leader{job="kiloraft",instance="n1"}', values: '1x10'}
+      - {series: 'kiloraft_standby_lag_seconds{job="kiloraft",instance="n2"}', values: '0+60x10'}
+      - {series: 'kiloraft_standby_promoting{job="kiloraft",instance="n2"}', values: '1x10'}
+      - {series: 'etcd_server_has_leader{job="kiloraft",instance="n2"}', values: '0x10'}
+    alert_rule_test:
+      - {alertname: KiloraftStandbyIsBehind, eval_time: 7m}
+      - {alertname: KiloraftPromotionIsUnfinished, eval_time: 7m}
+      - alertname: KiloraftStandbyIsBehind
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft}
+            exp_annotations:
+              summary: 'The standby kiloraft is 3m 0s behind its source.'
+              runbook: docs/operating/alerts.md#kiloraftstandbyisbehind
+      - alertname: KiloraftPromotionIsUnfinished
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kiloraft}
+            exp_annotations:
+              summary: 'kiloraft takes no writes, because the promotion of a standby has not ended.'
+              runbook: docs/operating/alerts.md#kiloraftpromotionisunfinished
+
   - name: a disk is low on space, then full
     interval: 1m
     input_series:

@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/server"
 )
 
 // suggestion returns the command that a refusal names after some words.
@@ -66,6 +67,18 @@ func TestNoRefusalIsADeadEnd(t *testing.T) {
 		}
 		runOn(t, original, suggestion(t, runOn(t, original, restore+c.flags), "to give it up, run")).Succeeds(t, "forgot")
 		runOn(t, original, restore+c.flags).Succeeds(t, "restored")
+	}
+}
+
+func TestStandbyRefusesBackupsAndRestores(t *testing.T) {
+	t.Parallel()
+	source, dir := clustertest.Start(t, clustertest.Config{}), t.TempDir()
+	standby := clustertest.Start(t, clustertest.Config{Change: func(c *server.Config) { c.Standby = true }})
+	putKey(t, source, "a")
+	runOn(t, source, "backup run --once --to "+dir).Succeeds(t)
+	runOn(t, standby, "backup run --to "+t.TempDir()).Fails(t, cli.ExitFailed, "back up its source")
+	for _, flags := range []string{"", " --replace --yes", " --prefix a", " --prefix a --dry-run"} {
+		runOn(t, standby, "restore --from "+dir+flags).Fails(t, cli.ExitFailed, "is a standby", "`kiloraft standby")
 	}
 }
 

@@ -54,6 +54,16 @@ func TestStatusOfBackupAndRestore(t *testing.T) {
 	status(restoring, "-o", "json").HasJSON(t, `{"restore": {"phase": "loading", "command": "kiloraft restore", "bytes_done": 5}}`)
 }
 
+func TestStatusOfAStandby(t *testing.T) {
+	s := clitest.HealthyStatus()
+	s.Standby = &kiloraftpb.StandbyStatus{State: "following", Source: "e:1", Position: 1204, LagSeconds: new(2.25)}
+	s.Backup = &kiloraftpb.BackupStatus{}
+	args := []string{"status", "--endpoints", clitest.Serve(t, &clitest.Cluster{Status: s})}
+	clitest.Command{}.Run(t, args...).Succeeds(t, "standby   following, source e:1, position 1204, lag 2s\nauth")
+	clitest.Command{}.Run(t, append(args, "-o", "json")...).
+		HasJSON(t, `{"standby": {"state": "following", "source": "e:1", "position": 1204, "lag_seconds": 2.25}}`)
+}
+
 func TestStatusWait(t *testing.T) {
 	var asked atomic.Int64
 	f := &clitest.Cluster{OnStatus: func() (*kiloraftpb.StatusResponse, error) {

@@ -51,7 +51,16 @@ type statusRecord struct {
 	MayFail                *mayFailRecord `json:"may_fail"` // null if the node is too old to tell
 	Home                   []uint64       `json:"home"`     // the nodes on which leaders are to be; empty: all
 	// GatheredOn is the node that leads the only shard, or those that write much, with the meta shard; 0: none.
-	GatheredOn uint64 `json:"gathered_on"`
+	GatheredOn uint64         `json:"gathered_on"`
+	Standby    *standbyRecord `json:"standby"` // null if the cluster serves, or the meta shard does not answer
+}
+
+// standbyRecord is a standby, or a cluster that hands over to one, as JSON.
+type standbyRecord struct {
+	State      string   `json:"state"`
+	Source     string   `json:"source"`
+	Position   uint64   `json:"position"`
+	LagSeconds *float64 `json:"lag_seconds"` // null if it is unknown
 }
 
 // mayFailRecord is what may fail now, so that every shard keeps its majority.
@@ -85,6 +94,9 @@ func newStatusRecord(s *kiloraftpb.StatusResponse) statusRecord {
 	r.Replicas = max(s.GetReplicas(), placement.ReplicationFactor)
 	if t := s.GetMayFail(); t != nil {
 		r.MayFail = &mayFailRecord{Nodes: t.GetNodes(), Localities: append([]string{}, t.GetLocalities()...)}
+	}
+	if t := s.GetStandby(); t != nil {
+		r.Standby = &standbyRecord{State: t.State, Source: t.Source, Position: t.Position, LagSeconds: t.LagSeconds}
 	}
 	u := upgrade.Of(s.GetNodeInfos())
 	r.ClusterVersion, r.Problems = u.Cluster.Active, append(r.Problems, u.Problems()...)
@@ -155,12 +167,13 @@ func waitAndPrintStatus(ctx context.Context, cc *cli.Context, c *connection.Conn
 func printStatus(cc *cli.Context, s *kiloraftpb.StatusResponse) error {
 	r := newStatusRecord(s)
 	return cc.Print(r, func(w io.Writer) error {
-		return errors.Join(writeHealth(cc, w, &r, s.GetBackup()), writeNodeTable(w, r.NodeDetails))
+		return errors.Join(writeHealth(cc, w, &r, s), writeNodeTable(w, r.NodeDetails))
 	})
 }
 
 // writeHealth writes the cluster's health, its problems, its size and its backup.
-func writeHealth(cc *cli.Context, w io.Writer, r *statusRecord, backup *kiloraftpb.BackupStatus) error {
+func writeHealth(cc *cli.Context, w io.Writer, r *statusRecord, s *kiloraftpb.StatusResponse) error {
+	backup, standby := s.GetBackup(), s.GetStandby()
 	var b strings.Builder
 	nodes := fmt.Sprintf("%d of %d nodes live", r.NodesLive, r.Nodes)
 	if len(r.Joining) > 0 {
@@ -197,7 +210,10 @@ func writeHealth(cc *cli.Context, w io.Writer, r *statusRecord, backup *kiloraft
 		revisions += ", compacted " + output.Decimal(*r.CompactedRevision)
 	}
 	fmt.Fprintf(&b, "cluster   %s   revision %s   %s in %s (estimates)\n", r.Cluster, revisions, words.Size(r.Bytes), words.Plural(r.Keys, "key"))
-	if backup != nil {
+	if standby != nil {
+		fmt.Fprintf(&b, "standby   %s\n", backupstatus.StandbySummary(standby))
+	}
+	if backup != nil && (standby == nil || backup.Backup != nil) { // a standby refuses to begin one
 		fmt.Fprintf(&b, "backup    %s\n", backupstatus.Summary(backup))
 	}
 	if r.AuthEnabled {

@@ -78,6 +78,8 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 	f.StringSliceVar(&c.Join, "join", nil, "`ADDRESSES` of nodes of the cluster: host:port,host:port,...; this node's own may be among them")
 	f.BoolVar(&initAlone, "init-alone", false, "with an empty store, create a cluster; "+
 		"only for a cluster of one node, because it does so again after a disk was lost")
+	f.BoolVar(&c.Standby, "standby", false, "if this node creates a cluster, create a standby; give it to all nodes; "+
+		"it has no effect on a cluster that exists")
 	f.StringVar(&locality, "locality", "", "where the node is, as `K=V,K=V`, with tiers, broadest first: region=eu,zone=a; the replicas of a shard are spread over them")
 	f.BoolVar(&c.Insecure, "insecure", false, "serve plaintext, on loopback addresses only")
 	cli.AddLogLevelFlag(cmd, &level)
@@ -86,7 +88,7 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 	f.Var(cc.PathFlag(&c.AuditLog), "audit-log", "append to `FILE` who changed users, roles, settings or the cluster, and who was refused")
 	cli.GroupFlags(cmd, "Store", "config", "store", "memory")
 	cli.GroupFlags(cmd, "Addresses", "listen", "advertise", "http")
-	cli.GroupFlags(cmd, "Cluster", "join", "init-alone", "locality")
+	cli.GroupFlags(cmd, "Cluster", "join", "init-alone", "standby", "locality")
 	cli.GroupFlags(cmd, "Security and logs", "insecure", "log-level", "log-format", "audit-log")
 	addEtcdPortFlags(cc, cmd, &c.EtcdPort)
 	addInitialShardsFlag(cmd, &c)

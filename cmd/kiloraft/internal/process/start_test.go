@@ -170,3 +170,9 @@ func TestInitOfANodeThatIsDown(t *testing.T) {
 	r := clitest.Command{}.Run(t, "init", "--timeout", "1s", "--endpoints", dead)
 	r.Fails(t, cli.ExitFailed, "timed out after 1s (--timeout): "+dead+" does not serve: connection refused")
 }
+
+func TestStandbyFlag(t *testing.T) {
+	if c, r := startConfig(t, nil, "--insecure", "--store", "d", "--standby"); !c.Standby {
+		t.Errorf("no standby: %+v", r)
+	}
+}

@@ -1,16 +1,17 @@
-// What a status says is under way in the whole cluster: an upgrade, restores, the full copy of a backup.
+// What a status says is under way in the whole cluster: an upgrade, a standby, restores, the full copy of a backup.
 
 import { formatName, fromBase64 } from './bytes.js';
 import { command } from './command.js';
 import { h } from './dom.js';
-import { number, plural, size } from './format.js';
-import { card, keyText, meter } from './widgets.js';
+import { count, elapsed, number, plural, size } from './format.js';
+import { card, facts, keyText, meter } from './widgets.js';
 
 /** activities returns a card for each. */
-export function activities({ node_infos: nodes = [], backup = {} }) {
+export function activities({ node_infos: nodes = [], backup = {}, standby }) {
   const copy = backup.backup?.copy;
   return [
     upgradeCard(upgradeOf(nodes)),
+    standby && standbyCard(standby),
     backup.restore && card('A restore is under way',
       h('p', `From ${formatName(backup.restore.description ?? '')}. The cluster serves no keys until it ends.`), progress(backup.restore.progress ?? {})),
     (backup.prefix_restores ?? []).map((restore) => card('A prefix is partly restored',
@@ -37,6 +38,12 @@ function upgradeCard({ phase, active, target, nodes, ready }) {
     h('p', phase === 'finalizing' ? `It is being finalized, and no node can go back. Done on ${fraction}.` : `The new binary runs on ${fraction}. Every node can still go back.`),
     meter(ready.length / nodes.length),
     canFinalize ? command('kiloraft upgrade finalize', 'Finalize it, which ends the way back') : command('kiloraft upgrade status', 'See what is left to do'));
+}
+
+function standbyCard({ state, source, position, lag_seconds: lag }) {
+  return card(state === 'fenced' ? 'This cluster hands over to its standby' : 'This cluster is a standby',
+    facts(['State', state], source && ['Source', formatName(source)], position && ['Position', count(position)],
+      lag !== undefined && ['Lag', elapsed(lag)]));
 }
 
 function progress({ bytes_done: done, bytes_total: total }) {
