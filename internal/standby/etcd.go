@@ -2,6 +2,7 @@ package standby
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -10,6 +11,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/etcd/etcdimport"
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/shard"
@@ -30,6 +33,13 @@ func OpenEtcd(ctx context.Context, cfg etcdimport.Etcd) (Source, error) {
 	r, err := etcdimport.Open(ctx, cfg)
 	if err != nil {
 		return nil, err
+	}
+	limited, cancel := context.WithTimeout(ctx, cfg.Timeout)
+	defer cancel()
+	_, err = kiloraftpb.NewClusterClient(r.Conn()).Info(limited, &kiloraftpb.InfoRequest{})
+	if err == nil || errors.Is(api.Error(err), shard.ErrDenied) { // it needs a user, or this is its port for etcd's API
+		r.Close()
+		return nil, etcdimport.ErrSourceIsKiloraft
 	}
 	return &etcd{Reader: r, cfg: cfg}, nil
 }
@@ -54,6 +64,9 @@ func readHeader(ctx context.Context, r *etcdimport.Reader) (*etcdpb.ResponseHead
 
 func (e *etcd) id(ctx context.Context) (string, error) {
 	h, err := readHeader(ctx, e.Reader)
+	if etcdimport.IsDenied(err) {
+		err = fmt.Errorf("%w; --from-user names a user with the role root", err)
+	}
 	return fmt.Sprintf("etcd cluster %x", h.GetClusterId()), err
 }
 

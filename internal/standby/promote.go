@@ -59,6 +59,11 @@ func (p *promotion) check(ctx context.Context) error {
 	if err := cmp.Or(p.cfg.Standby.checkHandover(ctx), p.source.checkHandover(ctx)); err != nil {
 		return err
 	}
+	if p.status.Record.Attempt == 0 {
+		if _, err := checkSource(ctx, p.cfg.Standby, p.source, p.status); err != nil {
+			return err
+		}
+	}
 	if _, err := p.source.access(ctx, accessAgeMax); err != nil {
 		return err
 	}
@@ -221,7 +226,7 @@ func (p *promotion) abandon(ctx context.Context, cause error) error {
 	if err := Cancel(ctx, p.cfg); err != nil {
 		return fmt.Errorf("%v; cancelling has failed: %w", cause, err)
 	}
-	return fmt.Errorf("%v; the promotion is cancelled, and the source serves", cause)
+	return fmt.Errorf("%v; the promotion is cancelled, and its fence is lifted", cause)
 }
 
 func (p *promotion) advise(err error) error {

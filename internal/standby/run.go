@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/etcd/etcdimport"
@@ -56,7 +57,7 @@ func connect(ctx context.Context, cfg Config, status *pb.Status) (Source, error)
 	id, err := source.id(ctx)
 	if err = cmp.Or(err, checkID(status, id)); err != nil {
 		source.Close()
-		return nil, err
+		return nil, fmt.Errorf("--from: %w", err)
 	}
 	return source, nil
 }

@@ -7,12 +7,18 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 
 	"github.com/kiloraft/kiloraft/internal/etcd/etcdsnapshot"
 )
 
 // ErrCompacted is the error of a Reader that is asked for a compacted revision.
 var ErrCompacted = errCompacted
+
+// IsDenied reports whether etcd has refused a valid request because of its user, or because it has none.
+func IsDenied(err error) bool {
+	return refusedWith(err, codes.PermissionDenied) || refusedWith(err, codes.InvalidArgument)
+}
 
 // Reader reads a running etcd as an import does. It is safe for concurrent use, but Keys and Users not with themselves.
 type Reader struct {

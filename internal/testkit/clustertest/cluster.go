@@ -33,6 +33,7 @@ type Config struct {
 	Shards  int                    // user shards; 0: 1
 	Version clusterversion.Version // 0: the newest
 	Change  func(*server.Config)   // is called once for each node; may be nil
+	Standby bool
 }
 
 // Cluster is a cluster whose nodes are counted from 0. Its methods fail the test, so they belong on its goroutine.
@@ -72,7 +73,8 @@ func Start(t testing.TB, cfg Config) *Cluster {
 	}
 	conn, shards := c.dial(c.Endpoints[:1], nil), cmp.Or(cfg.Shards, 1)
 	Eventually(t, "the cluster is founded", func() error {
-		_, err := pb.NewAdminClient(conn).Init(t.Context(), &pb.InitRequest{Shards: uint32(shards), ClusterVersion: uint32(cfg.Version)})
+		q := &pb.InitRequest{Shards: uint32(shards), ClusterVersion: uint32(cfg.Version), Standby: cfg.Standby}
+		_, err := pb.NewAdminClient(conn).Init(t.Context(), q)
 		return err
 	})
 	Eventually(t, "the cluster is healthy", func() error {

@@ -1,0 +1,184 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/standby/keeper"
+	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+func TestFollowsLargeValuesDeletesAndLimits(t *testing.T) {
+	a, b := newPair(t)
+	b.run(a)
+	b.await(1)
+	a.fill()
+	a.put("largest", strings.Repeat("v", client.ValueBytesMax))
+	var pairs []client.KeyValue
+	for i := range 3000 { // their delete takes three pieces
+		pairs = append(pairs, client.KeyValue{Key: fmt.Appendf(nil, "%c%01000d", 'A'+i%50, i)})
+	}
+	_, errs := a.keys.MultiPut(a.ctx, pairs)
+	a.check(errors.Join(errs...))
+	must(a.admin.SetLimit(a.ctx, &kiloraftpb.SetLimitRequest{Prefix: []byte("q/"), Keys: new(uint64(5))}))
+	b.await(a.put("q/1", ""))
+	b.expectSame(a)
+	must(a.keys.DeleteRange(a.ctx, []byte("A"), []byte("z")))
+	b.await(a.put("last", ""))
+	b.expectSame(a)
+	waittest.Until(t, "the limit has arrived", func() bool { return len(must(b.access(b.ctx, 0)).Limits) == 1 })
+	if held := keeper.Held(must(a.Status(a.ctx)).Record); held == 0 || held > positionOf(must(b.Status(b.ctx))) {
+		t.Errorf("the source holds its history from %d", held)
+	}
+}
+
+func TestCopyResumesAtALaterRevision(t *testing.T) {
+	a, b := newPair(t)
+	a.fill()
+	a.put("\x00gone", "")
+	cfg := b.crashing(a, 3, pb.Standby_Advance_FullMethodName) // the attachment, the hold, one piece
+	b.refuses(runSession(b.ctx, cfg, must(cfg.Connect(b.ctx))), "crashed")
+	b.refuses(Promote(b.ctx, b.from(a)), "no whole copy")
+	b.refuses(AcceptLoss(b.ctx, b.from(nil), 0, nil), "no whole copy")
+	must(a.keys.Delete(a.ctx, []byte("\x00gone")))
+	a.check(a.keys.Compact(a.ctx, a.put("\x00f", "changed")))
+	b.catchUp(a)
+	b.expectSame(a)
+}
+
+func TestCatchesUpAfterACompaction(t *testing.T) {
+	a, b := newPair(t)
+	for _, key := range []string{"\x00", "stays", "changed", "again", "\xff\xff"} {
+		a.put(key, "1")
+	}
+	b.catchUp(a)
+	b.expectSame(a)
+	for _, key := range []string{"\x00", "again", "\xff\xff"} {
+		must(a.keys.Delete(a.ctx, []byte(key)))
+	}
+	a.fill()
+	a.put("again", "1")
+	a.put("again", "2")
+	a.check(a.keys.Compact(a.ctx, a.put("changed", "2")))
+	b.catchUp(a)
+	b.expectSame(a)
+	if must(b.Status(b.ctx)).Record.Floor < 30 {
+		t.Error("the history does not begin anew")
+	}
+}
+
+// impostor has the keys of one cluster and the ID of another, like an etcd that was wiped.
+type impostor struct {
+	Source
+	original Source
+}
+
+func (i impostor) id(ctx context.Context) (string, error) { return i.original.id(ctx) }
+
+func (i impostor) describe(ctx context.Context, s *pb.Status) (*pb.Source, error) {
+	return i.original.describe(ctx, s)
+}
+
+func TestRefusesAnotherHistory(t *testing.T) {
+	a, b := newPair(t)
+	a.put("a", "1")
+	position := a.put("b", "1")
+	b.catchUp(a)
+	other := newSite(t, clustertest.Config{})
+	follow := func(source Source) error {
+		s, err := newSession(b.ctx, b.from(source), source, must(b.settled(b.ctx)))
+		if err != nil {
+			return err
+		}
+		return s.follow(b.ctx, func() bool { return true })
+	}
+	b.refuses(follow(other), "and the standby follows")
+	b.refuses(follow(impostor{other, a}), "it is at revision")
+	for i := 0; other.put(fmt.Sprint("b", i), "") <= position; i++ {
+	}
+	b.refuses(follow(impostor{other, a}), "other keys at revision")
+	v := must(Verify(b.ctx, b.from(impostor{other, a})))
+	if v.Differing != v.Keys || v.Keys < 3 || v.Differences[0].Key != "a" || !v.SameUsers {
+		t.Errorf("verdict %+v", v)
+	}
+	other.check(other.keys.Compact(b.ctx, other.put("c", "")))
+	b.refuses(follow(impostor{other, a}), "differed at revision")
+	b.expectSame(a)
+
+	b.refuses(Run(b.ctx, other.from(a)), "is no standby")
+	b.refuses(follow(b), "is a standby itself")
+}
+
+func TestKeysOfAnEndedLeaseGoAfterALoss(t *testing.T) {
+	a, b := newPair(t)
+	b.catchUp(a)
+	lease := must(a.keys.Grant(a.ctx, time.Hour)).ID
+	at := a.put("lock", "", client.WithLease(lease))
+	a.check(a.keys.Revoke(a.ctx, lease))
+	s := b.session(a)
+	b.check(s.write(b.ctx, piece{rows: []shard.Row{must(a.first(a.ctx, nil, at))}, seal: &pb.Checkpoint{Revision: uint64(at)}}))
+	b.check(s.leases.sync(b.ctx, true))
+	if !must(b.listLeases(b.ctx))[uint64(lease)].GetEnding() {
+		t.Fatal("the lock's lease has no record that ends it")
+	}
+	b.check(AcceptLoss(b.ctx, b.from(nil), 0, func(*pb.Status) error { return nil }))
+	waittest.Until(t, "the lock is free", func() bool { return len(b.rows(0)) == 0 })
+}
+
+func TestLagCountsOnlyWhatIsReached(t *testing.T) {
+	c := newCollector(&pb.Checkpoint{Revision: 5, Time: 1})
+	c.questions = []*pb.Checkpoint{{Revision: 7, Time: 2}, {Revision: 7, Time: 3}, {Revision: 9, Time: 4}}
+	for i, want := range []int64{1, 3, 3, 4} {
+		c.reach(shard.Revision(6 + i))
+		if c.reached.Time != want {
+			t.Fatalf("reached %v, want the time %d", c.reached, want)
+		}
+	}
+}
+
+func TestPiecesAreSealedOnlyBetweenRevisions(t *testing.T) {
+	c := newCollector(&pb.Checkpoint{Revision: 1})
+	c.pieces = make(chan piece, 10)
+	for _, revision := range []shard.Revision{2, 3, 3, 5, 5, 6} {
+		row := shard.Row{Key: shard.UserKey([]byte("k")), Value: make([]byte, keeper.PieceBytes/2), Revision: revision}
+		must(0, c.add(t.Context(), events{rows: []shard.Row{row}}))
+		c.offer()
+	}
+	close(c.pieces)
+	var got []string
+	for p := range c.pieces {
+		got = append(got, fmt.Sprint(len(p.rows), " to ", p.seal.GetRevision()))
+	}
+	if want := []string{"2 to 0", "1 to 4", "2 to 5"}; !slices.Equal(got, want) {
+		t.Fatalf("got %q, want %q", got, want)
+	}
+}
+
+func TestOutlastsRestartsAndASecondProcess(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	stopFirst := b.run(a)
+	b.await(a.put("1", ""))
+	for _, s := range []*site{a, b} {
+		s.running.StopNode(0)
+		s.running.StartNode(0)
+		b.await(a.put(s.name, ""))
+	}
+	stopSecond := b.run(a)
+	a.fill()
+	b.await(a.put("2", ""))
+	stopSecond()
+	b.await(a.put("3", ""))
+	stopFirst()
+	b.expectSame(a)
+}

@@ -1,0 +1,122 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kiloraft/kiloraft/client"
+	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
+)
+
+const promotionSteps = 5 // DRAIN, FENCE, END_DRAIN, DEMOTE, DECIDE
+
+// The two clusters change places in each round, without a copy.
+func TestPromotionResumesAfterEachStep(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	b.catchUp(a)
+	for steps := 1; steps <= promotionSteps; steps++ {
+		lease := must(a.keys.Grant(a.ctx, time.Hour)).ID
+		written := a.put(fmt.Sprint(steps), "")
+		b.refuses(Promote(b.ctx, b.crashing(a, steps, pb.Standby_Switch_FullMethodName)), "crashed")
+		if a.takesWrites() != (steps == 1) || b.takesWrites() != (steps == promotionSteps) {
+			t.Fatalf("after %d steps the wrong cluster takes writes", steps)
+		}
+		if err := Promote(b.ctx, b.from(a)); !errors.Is(err, ErrPromoted) {
+			b.check(err)
+		}
+		if a.takesWrites() || !b.takesWrites() {
+			t.Fatal("the clusters have not changed places")
+		}
+		b.expectSame(a)
+		must(b.keys.KeepAlive(b.ctx, lease))
+		_, err := a.keys.KeepAlive(a.ctx, lease)
+		a.refuses(err, "standby")
+		w := must(b.keys.Watch(b.ctx, client.WatchOptions{From: written}))
+		if r := must(w.Next()); r.Events[0].Revision != written {
+			t.Fatalf("a watch from %d begins with %+v", written, r)
+		}
+		w.Close()
+		a, b = b, a
+	}
+}
+
+func TestPromotionIsCancelledAfterEachStep(t *testing.T) {
+	a, b := newPair(t)
+	b.catchUp(a)
+	for steps := promotionSteps - 1; steps > 0; steps-- {
+		b.refuses(Promote(b.ctx, b.crashing(a, steps, pb.Standby_Switch_FullMethodName)), "crashed")
+		b.refuses(Cancel(b.ctx, b.crashing(a, 1, pb.Standby_Switch_FullMethodName)), "--cancel")
+		lost := b.from(nil)
+		lost.Connect = func(context.Context) (Source, error) { return nil, errCrashed }
+		b.refuses(PromoteStopped(b.ctx, lost), "not drained")
+		b.check(Cancel(b.ctx, b.from(a)))
+		if !a.takesWrites() || b.takesWrites() {
+			t.Fatalf("after %d steps and a cancel the wrong cluster takes writes", steps)
+		}
+	}
+	b.catchUp(a)
+	b.expectSame(a)
+}
+
+func TestOnlyOneStandbyFencesASource(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	c := newSite(t, clustertest.Config{Standby: true})
+	b.catchUp(a)
+	c.catchUp(a)
+	b.refuses(Promote(b.ctx, b.crashing(a, 3, pb.Standby_Switch_FullMethodName)), "crashed")
+	c.refuses(Promote(c.ctx, c.from(a)), "is fenced for the standby")
+	c.check(Cancel(c.ctx, c.from(a)))
+	if a.takesWrites() {
+		t.Fatal("another standby has lifted the fence")
+	}
+	_, err := etcdpb.NewAuthClient(a.conn).RoleAdd(a.ctx, &etcdpb.AuthRoleAddRequest{Name: "late"})
+	if err == nil {
+		t.Fatal("a fenced source changes its roles")
+	}
+	b.refuses(PromoteStopped(b.ctx, b.from(a)), "still answers")
+}
+
+func TestPromotionUnderLoadLosesNothing(t *testing.T) {
+	t.Parallel()
+	a := newSite(t, clustertest.Config{Nodes: 3, Shards: 4})
+	b := newSite(t, clustertest.Config{Nodes: 3, Shards: 3, Standby: true})
+	b.run(a)
+	var writers sync.WaitGroup
+	acknowledged := make([]atomic.Uint64, 4)
+	for i := range acknowledged {
+		writers.Go(func() {
+			ops := []client.BatchOp{client.PutOp([]byte{byte(i)}, nil), client.PutOp([]byte{0xff, byte(i)}, nil)}
+			for ; ; time.Sleep(time.Millisecond) {
+				r, err := a.keys.Batch(a.ctx, client.BatchRequest{Then: ops[:1+i%2]})
+				if err != nil {
+					return
+				}
+				acknowledged[i].Store(uint64(r.Revision))
+			}
+		})
+	}
+	waittest.Until(t, "transactions run", func() bool { return acknowledged[1].Load() > 200 })
+	b.await(200)
+	b.check(Promote(b.ctx, b.from(a)))
+	writers.Wait()
+	b.expectSame(a)
+	for i := range acknowledged {
+		if kv := must(b.keys.Get(b.ctx, []byte{byte(i)})); uint64(kv.Revision) < acknowledged[i].Load() {
+			t.Errorf("writer %d has lost revision %d", i, acknowledged[i].Load())
+		}
+	}
+	b.put("after", "")
+	a.catchUp(b)
+	a.expectSame(b)
+}
