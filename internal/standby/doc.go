@@ -4,8 +4,8 @@
 // # Following
 //
 // A session lasts until the first error. It checks that the source still has the standby's history, and then turns one
-// watch of all keys into pieces. If there are no events to follow, it sends the difference of two scans instead. The first
-// copy is such a difference, so it resumes at any revision. Leases, users and limits have no revisions, and are polled.
+// watch of all keys into pieces. If there are no events to follow, it sends the difference of two scans instead.
+// The first copy is such a difference, so it resumes at any revision. Leases, users and limits are polled.
 //
 // # A planned promotion
 //

@@ -96,7 +96,9 @@ func rowOf(kv *mvccpb.KeyValue) (shard.Row, error) {
 	if err := etcdimport.CheckKey(kv); err != nil {
 		return shard.Row{}, fmt.Errorf("%w; delete it in etcd, and compact etcd up to that delete", err)
 	}
-	return shard.Row{Key: shard.UserKey(kv.Key), Value: kv.Value, Revision: shard.Revision(kv.ModRevision), KeyMeta: meta}, nil
+	return shard.Row{
+		Key: shard.UserKey(kv.Key), Value: kv.Value, Revision: shard.Revision(kv.ModRevision), KeyMeta: meta,
+	}, nil
 }
 
 func (e *etcd) first(ctx context.Context, start []byte, at shard.Revision) (shard.Row, error) {

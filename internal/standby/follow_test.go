@@ -51,9 +51,28 @@ func TestCopyResumesAtALaterRevision(t *testing.T) {
 	b.refuses(Promote(b.ctx, b.from(a)), "no whole copy")
 	b.refuses(AcceptLoss(b.ctx, b.from(nil), 0, nil), "no whole copy")
 	must(a.keys.Delete(a.ctx, []byte("\x00gone")))
-	a.check(a.keys.Compact(a.ctx, a.put("\x00f", "changed")))
-	b.catchUp(a)
+	b.catchUp(compacted{a, a.put("\x00f", "changed")})
 	b.expectSame(a)
+}
+
+// compacted has no history below a revision. A Kiloraft would keep it for its retention.
+type compacted struct {
+	Source
+	below shard.Revision
+}
+
+func (c compacted) first(ctx context.Context, start []byte, at shard.Revision) (shard.Row, error) {
+	if at < c.below {
+		return shard.Row{}, shard.ErrCompacted
+	}
+	return c.Source.first(ctx, start, at)
+}
+
+func (c compacted) watch(ctx context.Context, after shard.Revision, deliver func(events) error) error {
+	if after < c.below {
+		return shard.ErrCompacted
+	}
+	return c.Source.watch(ctx, after, deliver)
 }
 
 func TestCatchesUpAfterACompaction(t *testing.T) {
@@ -69,8 +88,7 @@ func TestCatchesUpAfterACompaction(t *testing.T) {
 	a.fill()
 	a.put("again", "1")
 	a.put("again", "2")
-	a.check(a.keys.Compact(a.ctx, a.put("changed", "2")))
-	b.catchUp(a)
+	b.catchUp(compacted{a, a.put("changed", "2")})
 	b.expectSame(a)
 	if must(b.Status(b.ctx)).Record.Floor < 30 {
 		t.Error("the history does not begin anew")
@@ -111,8 +129,7 @@ func TestRefusesAnotherHistory(t *testing.T) {
 	if v.Differing != v.Keys || v.Keys < 3 || v.Differences[0].Key != "a" || !v.SameUsers {
 		t.Errorf("verdict %+v", v)
 	}
-	other.check(other.keys.Compact(b.ctx, other.put("c", "")))
-	b.refuses(follow(impostor{other, a}), "differed at revision")
+	b.refuses(follow(impostor{compacted{other, other.put("c", "")}, a}), "differed at revision")
 	b.expectSame(a)
 
 	b.refuses(Run(b.ctx, other.from(a)), "is no standby")
@@ -126,7 +143,8 @@ func TestKeysOfAnEndedLeaseGoAfterALoss(t *testing.T) {
 	at := a.put("lock", "", client.WithLease(lease))
 	a.check(a.keys.Revoke(a.ctx, lease))
 	s := b.session(a)
-	b.check(s.write(b.ctx, piece{rows: []shard.Row{must(a.first(a.ctx, nil, at))}, seal: &pb.Checkpoint{Revision: uint64(at)}}))
+	rows := []shard.Row{must(a.first(a.ctx, nil, at))}
+	b.check(s.write(b.ctx, piece{rows: rows, seal: &pb.Checkpoint{Revision: uint64(at)}}))
 	b.check(s.leases.sync(b.ctx, true))
 	if !must(b.listLeases(b.ctx))[uint64(lease)].GetEnding() {
 		t.Fatal("the lock's lease has no record that ends it")

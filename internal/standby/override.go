@@ -60,8 +60,8 @@ func PromoteStopped(ctx context.Context, cfg Config) error {
 	return (&promotion{cfg: cfg, status: status}).step(ctx, pb.Step_DECIDE, nil)
 }
 
-// AcceptLoss promotes the standby at its position, if confirm agrees. It never calls the source. Revisions jump as after a
-// restore, and at least to least.
+// AcceptLoss promotes the standby at its position, if confirm agrees. It never calls the source. Revisions jump as
+// after a restore, and at least to least.
 func AcceptLoss(ctx context.Context, cfg Config, least shard.Revision, confirm func(*pb.Status) error) error {
 	c := cfg.Standby
 	status, err := readWhole(ctx, c)

@@ -34,8 +34,8 @@ var (
 )
 
 func otherHistoryf(format string, args ...any) error {
-	return fmt.Errorf("%w: %s; correct --from, or create a new standby; this one keeps its keys for `promote --accept-loss`",
-		ErrOtherHistory, fmt.Sprintf(format, args...))
+	return fmt.Errorf("%w: %s; correct --from, or create a new standby; "+
+		"this one keeps its keys for `promote --accept-loss`", ErrOtherHistory, fmt.Sprintf(format, args...))
 }
 
 func isCompacted(err error) bool {

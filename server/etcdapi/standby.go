@@ -22,8 +22,8 @@ import (
 
 // standbyGate lets a standby answer like etcd's learner: Status, and serializable ranges.
 //
-// Invariant: only a call that has not begun gets the learner's error, because etcd's client then repeats even a write at
-// its next endpoint. The hint may be late. Then the oracle, the lessor or a shard refuses, which is Unavailable.
+// Invariant: only a call that has not begun gets the learner's error, because etcd's client then repeats even a write
+// at its next endpoint. The hint may be late. Then the oracle, the lessor or a shard refuses, which is Unavailable.
 type standbyGate struct {
 	hint *atomic.Bool
 	read func(context.Context) (*standbypb.Record, error)

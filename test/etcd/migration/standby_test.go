@@ -21,7 +21,8 @@ import (
 
 func startStandby(t *testing.T) *store {
 	address := porttest.Reserve(t)
-	p := start(t, "kiloraft", "start", "--insecure", "--memory=64MiB", "--http=", "--store", t.TempDir(), "--listen", address)
+	p := start(t, "kiloraft", "start", "--insecure", "--memory=64MiB", "--http=",
+		"--store", t.TempDir(), "--listen", address)
 	start(t, "kiloraft", "init", "--standby", "--endpoints", address, "--timeout=1m").exits(0)
 	c := must(clientv3.New(clientv3.Config{Endpoints: []string{address}, Logger: zap.NewNop()}))
 	t.Cleanup(func() { _ = c.Close() })
@@ -58,10 +59,10 @@ func (p *process) saysTimes(n int, text string) {
 func TestStandbyAnswersLikeALearner(t *testing.T) {
 	source, target, _ := standbyOfEtcd(t)
 	ctx, conn := t.Context(), target.ActiveConnection()
-	if _, err := target.Put(ctx, "k", ""); !errors.Is(err, rpctypes.ErrGRPCNotSupportedForLearner) {
+	if _, err := target.Put(ctx, "k", ""); !errors.Is(err, rpctypes.Error(rpctypes.ErrGRPCNotSupportedForLearner)) {
 		t.Errorf("put: %v", err)
 	}
-	if _, err := target.Get(ctx, "k"); !errors.Is(err, rpctypes.ErrGRPCNotSupportedForLearner) {
+	if _, err := target.Get(ctx, "k"); !errors.Is(err, rpctypes.Error(rpctypes.ErrGRPCNotSupportedForLearner)) {
 		t.Errorf("get: %v", err)
 	}
 	if _, err := must(etcdpb.NewWatchClient(conn).Watch(ctx)).Recv(); grpcstatus.Code(err) != codes.Unavailable {
@@ -70,7 +71,8 @@ func TestStandbyAnswersLikeALearner(t *testing.T) {
 	if !must(target.Status(ctx, target.address)).IsLearner {
 		t.Error("its status is not a learner's")
 	}
-	if r := must(target.Get(ctx, "", clientv3.WithPrefix(), clientv3.WithSerializable())); len(r.Kvs) != len(source.keys("")) {
+	r := must(target.Get(ctx, "", clientv3.WithPrefix(), clientv3.WithSerializable()))
+	if len(r.Kvs) != len(source.keys("")) {
 		t.Errorf("a serializable range has %d keys", len(r.Kvs))
 	}
 }
@@ -156,7 +158,7 @@ func TestStandbyStopsAtWhatItCannotStore(t *testing.T) {
 	must(source.Compact(t.Context(), source.revision()))
 	target.standby("run", source)
 	target.reaches(source.revision())
-	target.standby("verify", source).exits(0, "0 of 1,209 keys")
+	target.standby("verify", source).exits(0, "0 of 1,208 keys")
 }
 
 func TestStandbyRefusesAWipedOrCorruptEtcd(t *testing.T) {

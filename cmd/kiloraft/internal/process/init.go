@@ -71,6 +71,9 @@ func initCommand(cc *cli.Context) *cobra.Command {
 					return err
 				}
 			}
+			if standby {
+				cc.PrintMessage("The cluster is a standby. `kiloraft standby run --from SOURCE` fills it.")
+			}
 			return cc.PrintLine(initRecord{Cluster: cluster.String(), Node: r.GetNodeId(), Shards: shards, ClusterVersion: api.ToClusterVersion(r.GetClusterVersion())},
 				"created cluster %v with %s; other nodes join it with --join %s", cluster, words.Plural(uint64(shards), "shard"), c.Endpoints[0])
 		}),

@@ -60,7 +60,8 @@ func (p *promote) run(ctx context.Context, cfg standby.Config) (err error) {
 	case p.sourceStopped:
 		err = standby.PromoteStopped(ctx, cfg)
 	case p.acceptLoss:
-		err = standby.AcceptLoss(ctx, cfg, shard.Revision(p.minRevision), func(s *pb.Status) error { return p.confirm(ctx, s) })
+		confirm := func(s *pb.Status) error { return p.confirm(ctx, s) }
+		err = standby.AcceptLoss(ctx, cfg, shard.Revision(p.minRevision), confirm)
 	default:
 		err = standby.Promote(ctx, cfg)
 	}

@@ -34,7 +34,7 @@ func addSourceFlags(cc *cli.Context, cmd *cobra.Command) *source {
 	f.Var(cc.PathFlag(&s.files.CA), "from-cacert", "`FILE` with the CA of the source's certificates")
 	f.Var(cc.PathFlag(&s.files.Cert), "from-cert", "`FILE` with a client certificate for the source")
 	f.Var(cc.PathFlag(&s.files.Key), "from-key", "`FILE` with the key of --from-cert")
-	f.Var(cc.PathFlag(&s.certsDir), "from-certs-dir", "`FOLDER` with the certificates of a Kiloraft, instead of these three")
+	f.Var(cc.PathFlag(&s.certsDir), "from-certs-dir", "`FOLDER` with the certificates of a Kiloraft source")
 	f.Var(cli.WordFlag(&s.client), "from-client", "`NAME` of the certificate in --from-certs-dir, if it has several")
 	f.Var(cli.SecretFlag(&s.etcd.User), "from-user",
 		"`NAME` or NAME:PASSWORD of a user with the role root; the password may be in KILORAFT_FROM_PASSWORD")
