@@ -48,7 +48,7 @@ func newEtcdRPC(unknown grpc.StreamHandler) *grpc.Server {
 }
 
 // errNotClusterPort is an error that clients and nodes of all releases take as final.
-var errNotClusterPort = api.Status(&shard.DeniedError{Reason: "this port serves etcd's clients only; Kiloraft's commands, clients and nodes need the node's --advertise address"})
+var errNotClusterPort = api.Status(&shard.DeniedError{Reason: "this port serves etcd's clients only; Kiloraft's commands, clients and nodes need the node's --advertise address, or a member's peer address"})
 
 func isKiloraftMethod(method string) bool { return strings.HasPrefix(method, "/kiloraft.") }
 

@@ -216,3 +216,35 @@ func TestStandbyWithUsers(t *testing.T) {
 	}
 	checkEnforces(t, second)
 }
+
+// The member and the standby have different certificate authorities.
+func TestStandbyOfAMemberAndBack(t *testing.T) {
+	t.Parallel()
+	m, dir, address := newMachines(t, 1)[0], t.TempDir(), porttest.Reserve(t)
+	source := runAll("kiloraft", m)
+	source.fill()
+	kiloraft := func(args ...string) *process { return start(t, "kiloraft", args...) }
+	kiloraft("cert", "create-ca", "--certs-dir", dir+"/ca").exits(0)
+	kiloraft("cert", "create-node", "127.0.0.1", "--ca-dir", dir+"/ca", "--certs-dir", dir+"/node").exits(0)
+	kiloraft("cert", "create-client", "ops", "--admin", "--ca-dir", dir+"/ca", "--certs-dir", dir+"/ops").exits(0)
+	kiloraft("start", "--standby", "--init-alone", "--memory=64MiB", "--http=", "--store", dir+"/store",
+		"--listen", address, "--certs-dir", dir+"/node")
+	type side struct{ address, certs string }
+	member, node := side{strings.TrimPrefix(m.peer, "http://"), m.dir + "/member"}, side{address, dir + "/ops"}
+	standby := func(verb string, target, source side) *process {
+		return kiloraft("standby", verb, "--endpoints", target.address, "--certs-dir", target.certs,
+			"--from", source.address, "--from-certs-dir", source.certs)
+	}
+	kiloraft("standby", "run", "--endpoints", address, "--certs-dir", node.certs, "--from", m.address).exits(1, "peer")
+	standby("run", node, member).says("following")
+	want := source.content(true)
+	standby("promote", node, member).exits(0, "serving")
+	kiloraft("kv", "put", "meanwhile", "1", "--endpoints", address, "--certs-dir", node.certs).exits(0)
+	stopAll(m)
+	m.run("kiloraft").says("ready to serve client requests")
+	standby("promote", member, node).exits(0, "serving")
+	if must(source.Delete(t.Context(), "meanwhile")).Deleted != 1 {
+		t.Error("the member lacks a write of its standby")
+	}
+	checkSame(t, want, source.content(true))
+}
