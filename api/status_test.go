@@ -63,6 +63,7 @@ func closedSet() []struct {
 		{&shard.NotReadyError{Shard: 7, Reason: "replica 4 is not caught up"}, codes.FailedPrecondition},
 		{&shard.NoClusterError{WaitsFor: "`kiloraft init`"}, codes.Unavailable},
 		{shard.ErrRestoring, codes.Unavailable},
+		{shard.ErrStandby, codes.Unavailable},
 		{&shard.DiskFullError{Node: 3}, codes.ResourceExhausted},
 		{&shard.QuotaError{Prefix: "a/", Keys: 10}, codes.ResourceExhausted},
 		{&shard.RateLimitError{Prefix: "a/", Rate: 10}, codes.ResourceExhausted},

@@ -143,7 +143,7 @@ func TestEveryRPCChecksTheRole(t *testing.T) {
 		"grpc.health.v1.Health": {certs.Client, certs.Admin, certs.Node},
 		"Admin":                 {certs.Admin}, "Peer": {certs.Node}, "PeerStream": {certs.Node},
 	}
-	may["Debug"] = may["Admin"]
+	may["Debug"], may["kiloraft.standby.Standby"] = may["Admin"], may["Admin"]
 	may["etcdserverpb.Cluster"], may["etcdserverpb.Maintenance"], may["etcdserverpb.Auth"] = may["Admin"], may["Admin"], may["Admin"]
 	for _, service := range []string{"KV", "Relay", "etcdserverpb.KV", "etcdserverpb.Watch", "etcdserverpb.Lease", "v3lockpb.Lock", "v3electionpb.Election"} {
 		may[service] = may["Cluster"]
@@ -152,6 +152,7 @@ func TestEveryRPCChecksTheRole(t *testing.T) {
 	for _, name := range []string{"AuthStatus", "Authenticate", "UserGet", "UserList", "RoleGet", "RoleList"} {
 		forClients = append(forClients, "/etcdserverpb.Auth/"+name)
 	}
+	forClients = append(forClients, "/kiloraft.standby.Standby/Get")
 	methods := 0
 	for service, info := range n.rpc.GetServiceInfo() {
 		allowed, known := may[strings.TrimPrefix(service, "kiloraft.v1.")]

@@ -68,8 +68,8 @@ func (c *Cluster) describe(ctx context.Context, standby *pb.Status) (*pb.Source,
 	}
 	fence, replays := s.Record.Fence, keeper.Mode(s.Record).Replays()
 	switch {
-	case replays && fence.GetStandby() == standby.Id:
-		return nil, errors.New("the source is still stopped by a promotion; run `kiloraft standby promote --cancel`")
+	case fence.GetStandby() == standby.Id && (replays || standby.Record.Attempt == 0):
+		return nil, errFenceLeft
 	case replays:
 		return nil, errors.New("the source is a standby itself; --from names the cluster that serves")
 	case fence != nil && fence.Standby != standby.Id:

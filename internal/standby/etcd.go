@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -25,7 +26,8 @@ const leaseCallsMax = 1000
 type etcd struct {
 	*etcdimport.Reader
 	cfg     etcdimport.Etcd
-	members []*member // after checkHandover
+	cluster atomic.Uint64 // that has answered first
+	members []*member     // after checkHandover
 }
 
 // OpenEtcd returns an etcd as a source, until ctx ends. It may fail with etcdimport.ErrSourceIsKiloraft.
@@ -57,13 +59,24 @@ func readRange(ctx context.Context, r *etcdimport.Reader, q *etcdpb.RangeRequest
 }
 
 // readHeader makes a linearizable read.
-func readHeader(ctx context.Context, r *etcdimport.Reader) (*etcdpb.ResponseHeader, error) {
+func (e *etcd) readHeader(ctx context.Context, r *etcdimport.Reader) (*etcdpb.ResponseHeader, error) {
 	res, err := readRange(ctx, r, &etcdpb.RangeRequest{Key: lowestKey, CountOnly: true})
-	return res.GetHeader(), err
+	if err != nil {
+		return nil, err
+	}
+	return res.Header, e.checkCluster(res.Header)
+}
+
+func (e *etcd) checkCluster(h *etcdpb.ResponseHeader) error {
+	e.cluster.CompareAndSwap(0, h.GetClusterId())
+	if first := e.cluster.Load(); h.GetClusterId() != first {
+		return otherHistoryf("both etcd cluster %x and %x have answered", first, h.GetClusterId())
+	}
+	return nil
 }
 
 func (e *etcd) id(ctx context.Context) (string, error) {
-	h, err := readHeader(ctx, e.Reader)
+	h, err := e.readHeader(ctx, e.Reader)
 	if etcdimport.IsDenied(err) {
 		err = fmt.Errorf("%w; --from-user names a user with the role root", err)
 	}
@@ -72,14 +85,18 @@ func (e *etcd) id(ctx context.Context) (string, error) {
 
 func (e *etcd) describe(ctx context.Context, standby *pb.Status) (*pb.Source, error) {
 	id, err := e.id(ctx)
-	if err == nil {
-		_, err = e.isFenced(ctx, &pb.Fence{Standby: standby.Id})
+	if err != nil {
+		return nil, err
+	}
+	alarms, err := e.ownAlarms(ctx, &pb.Fence{Standby: standby.Id})
+	if len(alarms) > 0 && standby.Record.Attempt == 0 {
+		return nil, errFenceLeft
 	}
 	return &pb.Source{Id: id, Name: "the etcd at " + strings.Join(e.cfg.Endpoints, ",")}, err
 }
 
 func (e *etcd) revision(ctx context.Context) (shard.Revision, error) {
-	h, err := readHeader(ctx, e.Reader)
+	h, err := e.readHeader(ctx, e.Reader)
 	return shard.Revision(h.GetRevision()), err
 }
 
@@ -111,6 +128,11 @@ func (e *etcd) first(ctx context.Context, start []byte, at shard.Revision) (shar
 }
 
 func (e *etcd) scan(ctx context.Context, at shard.Revision, visit func(shard.Row) error) error {
+	for range e.cfg.Endpoints { // they answer in turn, so the pages will come from all
+		if _, err := e.revision(ctx); err != nil {
+			return err
+		}
+	}
 	return e.Keys(ctx, int64(at), func(kv *mvccpb.KeyValue, _ int64) error {
 		row, err := rowOf(kv)
 		if err != nil {
@@ -141,6 +163,9 @@ func (e *etcd) watch(ctx context.Context, after shard.Revision, deliver func(eve
 		}
 		if len(rows) == 0 {
 			return nil
+		}
+		if err := e.checkCluster(r.Header); err != nil {
+			return err
 		}
 		return deliver(events{rows, rows[len(rows)-1].Revision})
 	})

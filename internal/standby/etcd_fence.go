@@ -40,16 +40,16 @@ func (e *etcd) alarm(ctx context.Context, action etcdpb.AlarmRequest_AlarmAction
 	return ids, err
 }
 
-// isFenced fails if etcd has an alarm that is not the standby's.
-func (e *etcd) isFenced(ctx context.Context, f *pb.Fence) (bool, error) {
+// ownAlarms fails if etcd has an alarm that is not the standby's.
+func (e *etcd) ownAlarms(ctx context.Context, f *pb.Fence) ([]uint64, error) {
 	ids, err := e.alarm(ctx, etcdpb.AlarmRequest_GET, 0)
 	for _, id := range ids {
 		if !isOwnAlarm(id, f) {
-			return false, &shard.InvalidError{Field: "etcd", Reason: fmt.Sprintf("has the alarm CORRUPT for %x; if that is "+
+			return nil, &shard.InvalidError{Field: "etcd", Reason: fmt.Sprintf("has the alarm CORRUPT for %x; if that is "+
 				"a member, repair it; if not, finish or cancel the promotion of another standby", id)}
 		}
 	}
-	return slices.Contains(ids, alarmID(f)), err
+	return ids, err
 }
 
 // fence arms first and lists afterwards. So of two standbys at least one sees the other.
@@ -57,11 +57,11 @@ func (e *etcd) fence(ctx context.Context, f *pb.Fence) (last shard.Revision, err
 	if _, err := e.alarm(ctx, etcdpb.AlarmRequest_ACTIVATE, alarmID(f)); err != nil {
 		return 0, err
 	}
-	if _, err := e.isFenced(ctx, f); err != nil {
+	if _, err := e.ownAlarms(ctx, f); err != nil {
 		return 0, err
 	}
 	for _, m := range e.members { // each then has all leases and users
-		h, err := readHeader(ctx, m.Reader)
+		h, err := e.readHeader(ctx, m.Reader)
 		if err != nil {
 			return 0, err
 		}
@@ -95,8 +95,7 @@ func (e *etcd) silence(ctx context.Context, h handover) error {
 	if err := h.drained(); err != nil {
 		return err
 	}
-	h.say("Stop and disable all members of etcd now. The standby serves as soon as they refuse connections.\n" +
-		"If their machines or addresses vanish instead, run this command with --source-stopped beside this one.")
+	h.say("Stop and disable all members of etcd now. " + e.stopAdvice())
 	guard := func(check func() error) { // any other error is expected of an etcd that stops
 		tasks.Go(func() error {
 			for ; ctx.Err() == nil; _ = retry.Sleep(ctx, questionInterval) {
@@ -115,7 +114,7 @@ func (e *etcd) silence(ctx context.Context, h handover) error {
 }
 
 func (e *etcd) checkUnchanged(ctx context.Context, h handover) error {
-	if fenced, err := e.isFenced(ctx, h.fence); err != nil || !fenced {
+	if ids, err := e.ownAlarms(ctx, h.fence); err != nil || !slices.Contains(ids, alarmID(h.fence)) {
 		return cmp.Or(err, errFenceLifted)
 	}
 	if newest, err := e.revision(ctx); err != nil || newest != h.position {

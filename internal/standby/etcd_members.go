@@ -16,7 +16,8 @@ import (
 )
 
 // A member of etcd has stopped when it refuses connections and a stream from before has broken. Refusing alone proves
-// nothing: after SIGTERM etcd closes its port at once, and renews leases on open streams for seconds.
+// nothing: after SIGTERM etcd closes its port at once, and renews leases on open streams for seconds. A tunnel that
+// ends does both, so an address that the member advertises must refuse.
 
 const (
 	stopPollInterval = 50 * time.Millisecond
@@ -26,8 +27,9 @@ const (
 // member is one endpoint of etcd.
 type member struct {
 	*etcdimport.Reader
-	endpoint string
-	stream   context.Context // ends when the stream breaks
+	endpoint   string
+	advertised string          // its own URL that was reachable; empty if none was
+	stream     context.Context // ends when the stream breaks
 }
 
 func (e *etcd) closeMembers() {
@@ -40,7 +42,7 @@ func (e *etcd) closeMembers() {
 // checkHandover connects to each endpoint. Together they must be all voters.
 func (e *etcd) checkHandover(ctx context.Context) error {
 	e.closeMembers()
-	reached := map[uint64]bool{}
+	reached := map[uint64][]*member{}
 	for _, endpoint := range e.cfg.Endpoints {
 		cfg := e.cfg
 		cfg.Endpoints = []string{endpoint}
@@ -48,22 +50,50 @@ func (e *etcd) checkHandover(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("%w; a promotion needs all members: start this one, or remove it from etcd", err)
 		}
-		e.members = append(e.members, &member{Reader: r, endpoint: endpoint})
-		h, err := readHeader(ctx, r)
+		m := &member{Reader: r, endpoint: endpoint}
+		e.members = append(e.members, m)
+		h, err := e.readHeader(ctx, r)
 		if err != nil {
 			return fmt.Errorf("%s: %w", endpoint, err)
 		}
-		reached[h.MemberId] = true
+		reached[h.MemberId] = append(reached[h.MemberId], m)
 	}
 	q := &etcdpb.MemberListRequest{Linearizable: true}
 	list, err := etcdimport.Call(ctx, e.Reader, etcdpb.NewClusterClient(e.Conn()).MemberList, q)
 	for _, m := range list.GetMembers() {
-		if !m.IsLearner && !reached[m.ID] {
+		for _, r := range reached[m.ID] {
+			r.advertised = chooseURL(ctx, m.ClientURLs, r.endpoint)
+		}
+		if !m.IsLearner && reached[m.ID] == nil {
 			return fmt.Errorf("--from lacks etcd's member %q at %q; list each member, and no load balancer",
 				m.Name, strings.Join(m.ClientURLs, ","))
 		}
 	}
 	return err
+}
+
+// chooseURL returns one that accepts connections, or "". It prefers the endpoint.
+func chooseURL(ctx context.Context, urls []string, endpoint string) (chosen string) {
+	for _, url := range urls {
+		if url == endpoint || strings.HasSuffix(url, "//"+endpoint) {
+			return endpoint
+		}
+		if chosen == "" && dial(ctx, url) == nil {
+			chosen = url
+		}
+	}
+	return chosen
+}
+
+func (e *etcd) stopAdvice() string {
+	for _, m := range e.members {
+		if m.advertised == "" {
+			return "Then run this command with --source-stopped beside this one.\n" +
+				"It cannot see " + m.endpoint + " stop, because it reaches no URL that this member advertises."
+		}
+	}
+	return "The standby serves as soon as they refuse connections.\n" +
+		"If their machines or addresses vanish instead, run this command with --source-stopped beside this one."
 }
 
 // openStream returns when the member has answered on a stream of renewals.
@@ -93,9 +123,9 @@ func (e *etcd) awaitStopped(ctx context.Context) error {
 		running := 0
 		for _, m := range e.members {
 			switch {
-			case m.stream.Err() == nil:
+			case m.stream.Err() == nil || m.advertised == "":
 				running++
-			case !refuses(ctx, m.endpoint):
+			case !refuses(ctx, m.advertised):
 				running++
 				m.Conn().ResetConnectBackoff()
 				_ = m.openStream(ctx) // the next round tries again
@@ -111,6 +141,11 @@ func (e *etcd) awaitStopped(ctx context.Context) error {
 }
 
 func refuses(ctx context.Context, endpoint string) bool {
+	err := dial(ctx, endpoint)
+	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT)
+}
+
+func dial(ctx context.Context, endpoint string) error {
 	network := "tcp"
 	if scheme, rest, ok := strings.Cut(endpoint, "://"); ok {
 		endpoint = rest
@@ -122,5 +157,5 @@ func refuses(ctx context.Context, endpoint string) bool {
 	if err == nil {
 		_ = conn.Close()
 	}
-	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT)
+	return err
 }

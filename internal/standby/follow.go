@@ -67,7 +67,7 @@ func (s *session) followEvents(ctx context.Context, done func() bool) error {
 		tasks.Go(func() error { return s.poll(ctx, task, interval, do) })
 	}
 	if s.status().Record.Attempt == 0 { // a promotion does these itself
-		poll("copy the leases", pollInterval, func() error { return s.leases.sync(ctx, false) })
+		poll("copy the leases", pollInterval, func() error { return s.leases.sync(ctx, rereadNone) })
 		poll("copy users and limits", pollInterval, func() error { return s.syncAccess(ctx, accessAgeMax) })
 		poll("hold the history", pollInterval, func() error { return s.source.hold(ctx, s.status().Id, s.position()) })
 		poll("check the source", checkInterval, func() error {
@@ -84,7 +84,7 @@ func (s *session) followEvents(ctx context.Context, done func() bool) error {
 func (s *session) keepAsking(ctx context.Context, answers chan<- *pb.Checkpoint) error {
 	for ; ; _ = retry.Sleep(ctx, questionInterval) {
 		newest, err := s.ask(ctx)
-		if err == nil {
+		if err == nil && s.failingPolls.Load() == 0 {
 			err = send(ctx, answers, newest)
 		}
 		if err != nil {
@@ -93,17 +93,24 @@ func (s *session) keepAsking(ctx context.Context, answers chan<- *pb.Checkpoint)
 	}
 }
 
-// poll repeats a task for at most a fifth of the time. Its failure does not stop the position.
+// poll repeats a task for at most a fifth of the time. While it fails the position advances, but the lag rises.
 func (s *session) poll(ctx context.Context, task string, interval time.Duration, do func() error) error {
+	var failing int32
+	setFailing := func(n int32) { s.failingPolls.Add(n - failing); failing = n }
+	defer setFailing(0)
 	for {
-		began := time.Now()
+		began, pause := time.Now(), interval
 		switch err := do(); {
 		case errors.Is(err, ErrOtherHistory):
 			return err
-		case err != nil && ctx.Err() == nil && !errors.Is(err, shard.ErrConflict):
+		case err == nil:
+			setFailing(0)
+		case ctx.Err() == nil && !errors.Is(err, shard.ErrConflict):
 			s.cfg.Log.Warn("cannot "+task+"; trying again", "error", err)
+			setFailing(1)
+			pause = pollInterval
 		}
-		if err := retry.Sleep(ctx, max(interval, 4*time.Since(began))); err != nil {
+		if err := retry.Sleep(ctx, max(pause, 4*time.Since(began))); err != nil {
 			return err
 		}
 	}

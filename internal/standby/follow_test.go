@@ -37,7 +37,11 @@ func TestFollowsLargeValuesDeletesAndLimits(t *testing.T) {
 	b.await(a.put("last", ""))
 	b.expectSame(a)
 	waittest.Until(t, "the limit has arrived", func() bool { return len(must(b.access(b.ctx, 0)).Limits) == 1 })
-	if held := keeper.Held(must(a.Status(a.ctx)).Record); held == 0 || held > positionOf(must(b.Status(b.ctx))) {
+	source := must(a.Status(a.ctx))
+	if held := keeper.Held(source.Record, source.Now+int64(25*time.Hour)); held != 0 {
+		t.Errorf("a day later the source holds its history from %d", held)
+	}
+	if held := keeper.Held(source.Record, source.Now); held == 0 || held > positionOf(must(b.Status(b.ctx))) {
 		t.Errorf("the source holds its history from %d", held)
 	}
 }
@@ -145,7 +149,7 @@ func TestKeysOfAnEndedLeaseGoAfterALoss(t *testing.T) {
 	s := b.session(a)
 	rows := []shard.Row{must(a.first(a.ctx, nil, at))}
 	b.check(s.write(b.ctx, piece{rows: rows, seal: &pb.Checkpoint{Revision: uint64(at)}}))
-	b.check(s.leases.sync(b.ctx, true))
+	b.check(s.leases.sync(b.ctx, rereadAll))
 	if !must(b.listLeases(b.ctx))[uint64(lease)].GetEnding() {
 		t.Fatal("the lock's lease has no record that ends it")
 	}
@@ -162,6 +166,21 @@ func TestLagCountsOnlyWhatIsReached(t *testing.T) {
 			t.Fatalf("reached %v, want the time %d", c.reached, want)
 		}
 	}
+}
+
+type withoutLeases struct{ Source }
+
+func (withoutLeases) listLeases(context.Context) (leaseSet, error) { return nil, errCrashed }
+
+func TestLagRisesWhileAPollFails(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	b.run(withoutLeases{a})
+	waittest.Until(t, "the lag rises", func() bool {
+		b.await(a.put("k", ""))
+		lag, _ := keeper.Lag(must(b.Status(b.ctx)))
+		return lag > time.Second
+	})
 }
 
 func TestPiecesAreSealedOnlyBetweenRevisions(t *testing.T) {

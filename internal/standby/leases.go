@@ -52,8 +52,18 @@ func (l *leases) provide(ctx context.Context, rows []shard.Row) error {
 	return l.writeLocked(missing)
 }
 
-// sync brings all records up to date. Unless it is thorough, it trusts that an ID of etcd keeps its time to live.
-func (l *leases) sync(ctx context.Context, thorough bool) error {
+// reread says which of etcd's known leases are looked up again. Each takes a call, and changes only if its ID is
+// granted anew.
+type reread int
+
+const (
+	rereadNone  reread = iota
+	rereadNamed        // by a row of this session
+	rereadAll
+)
+
+// sync brings all records up to date.
+func (l *leases) sync(ctx context.Context, known reread) error {
 	if err := l.write(leaseSet{}); err != nil {
 		return err
 	}
@@ -61,7 +71,7 @@ func (l *leases) sync(ctx context.Context, thorough bool) error {
 	if err != nil {
 		return err
 	}
-	ids := l.doubtful(listed, thorough)
+	ids := l.doubtful(listed, known)
 	found, err := l.source.findLeases(ctx, ids)
 	if err != nil {
 		return err
@@ -79,11 +89,12 @@ func (l *leases) sync(ctx context.Context, thorough bool) error {
 }
 
 // doubtful returns the leases about which a list says too little.
-func (l *leases) doubtful(listed leaseSet, thorough bool) (ids []uint64) {
+func (l *leases) doubtful(listed leaseSet, known reread) (ids []uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for id, lease := range listed {
-		if lease.TtlNanos == 0 && (thorough || l.stored[id] == nil || l.stored[id].Ending) {
+		again := known == rereadAll || (known == rereadNamed && l.named[id] != 0)
+		if lease.TtlNanos == 0 && (again || l.stored[id] == nil || l.stored[id].Ending) {
 			ids = append(ids, id)
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/bulkload"
+	"github.com/kiloraft/kiloraft/internal/etcd/etcdimport"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/internal/standby/keeper"
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/shard"
@@ -16,9 +18,12 @@ import (
 
 // Cancel takes a planned promotion back, and lifts the standby's fences. It changes nothing unless the source answers.
 func Cancel(ctx context.Context, cfg Config) error {
-	status, err := readWhole(ctx, cfg.Standby)
+	status, err := cfg.Standby.asStandby(cfg.Standby.Status(ctx))
 	if err != nil {
 		return err
+	}
+	if status.Record.Fence != nil && status.Record.Attempt == 0 {
+		return errHandsOver
 	}
 	p := &promotion{cfg: cfg, status: status}
 	source, err := connect(ctx, cfg, status)
@@ -48,7 +53,10 @@ func PromoteStopped(ctx context.Context, cfg Config) error {
 	}
 	short, cancel := context.WithTimeout(ctx, memberTimeout)
 	defer cancel()
-	if source, err := cfg.Connect(short); err == nil {
+	switch source, err := cfg.Connect(short); {
+	case etcdimport.IsDenied(err) || retry.IsFinal(err):
+		return fmt.Errorf("%w; the source may still run", err)
+	case err == nil:
 		defer source.Close()
 		if id, _ := source.id(short); id != status.Id { // else its address was moved to the standby
 			return errors.New("the source still answers; stop all of it, or leave --source-stopped out")
@@ -61,11 +69,11 @@ func PromoteStopped(ctx context.Context, cfg Config) error {
 }
 
 // AcceptLoss promotes the standby at its position, if confirm agrees. It never calls the source. Revisions jump as
-// after a restore, and at least to least.
+// after a restore, and at least to least. It also takes a fenced source whose standby is lost.
 func AcceptLoss(ctx context.Context, cfg Config, least shard.Revision, confirm func(*pb.Status) error) error {
 	c := cfg.Standby
 	status, err := readWhole(ctx, c)
-	if err != nil {
+	if err != nil && !errors.Is(err, errHandsOver) {
 		return err
 	}
 	recoveries, err := c.recoveries(ctx)
@@ -77,6 +85,12 @@ func AcceptLoss(ctx context.Context, cfg Config, least shard.Revision, confirm f
 	}
 	if err := confirm(status); err != nil {
 		return err
+	}
+	if r := status.Record; r.State == pb.State_FENCED {
+		q := &pb.SwitchRequest{Step: pb.Step_DEMOTE, Fence: r.Fence, Revision: r.Position.GetRevision()}
+		if status, err = c.service.Switch(ctx, q); err != nil {
+			return err
+		}
 	}
 	history := bulkload.History{Highest: positionOf(status), Time: time.Unix(0, status.Record.Position.Time)}
 	first, err := bulkload.Target{Cluster: c.nodes}.FirstRevision(ctx, history, least, cfg.Say)

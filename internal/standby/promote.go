@@ -136,7 +136,7 @@ func (p *promotion) drain(ctx context.Context) (err error) {
 
 // approach leaves as little as it can for the time of the fence.
 func (s *session) approach(ctx context.Context) error {
-	if err := cmp.Or(s.syncAccess(ctx, accessAgeMax), s.leases.sync(ctx, false)); err != nil {
+	if err := cmp.Or(s.syncAccess(ctx, accessAgeMax), s.leases.sync(ctx, rereadAll)); err != nil {
 		return err
 	}
 	began := s.now()
@@ -154,7 +154,7 @@ func (s *session) finish(ctx context.Context, last shard.Revision) error {
 		}
 	}
 	var tasks errgroup.Group
-	tasks.Go(func() error { return s.leases.sync(ctx, true) })
+	tasks.Go(func() error { return s.leases.sync(ctx, rereadNamed) })
 	tasks.Go(func() error { return s.syncAccess(ctx, 0) })
 	tasks.Go(func() error {
 		_, err := checkSource(ctx, s.cfg.Standby, s.source, s.status())
@@ -207,12 +207,17 @@ func (p *promotion) abandon(ctx context.Context, cause error) error {
 	if errors.Is(cause, shard.ErrConflict) {
 		cause = errors.New("another command has changed the standby, or one of its nodes has failed")
 	}
-	status, err := readStandby(ctx, p.cfg.Standby)
+	status, err := p.cfg.Standby.asStandby(p.cfg.Standby.Status(ctx))
 	switch {
 	case errors.Is(err, ErrPromoted):
+		if _, err := p.cfg.Standby.settled(ctx); err != nil {
+			return fmt.Errorf("%w; the promotion is decided, and ends once every shard has a leader", err)
+		}
 		return nil
 	case err != nil:
 		return p.advise(cause)
+	case status.Record.Source.GetId() != p.status.Record.Source.GetId(): // it has served since, so the fence stays
+		return errAttemptOver
 	}
 	p.status = status
 	switch {
@@ -232,8 +237,8 @@ func (p *promotion) abandon(ctx context.Context, cause error) error {
 func (p *promotion) advise(err error) error {
 	switch p.status.Record.State {
 	case pb.State_DRAINED:
-		return fmt.Errorf("%v; the source is fenced, and the standby has all of it: run the promotion again, or with "+
-			"--cancel, or stop the whole source and give --source-stopped", err)
+		return fmt.Errorf("%v; the standby has all writes up to the fence: run the promotion again, or with --cancel; "+
+			"if the whole source is stopped, and nobody has disarmed etcd's alarm, give --source-stopped", err)
 	case pb.State_DRAINING:
 		return fmt.Errorf("%v; the source may be fenced: run the promotion again, or with --cancel", err)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/client"
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
@@ -56,6 +57,10 @@ func TestPromotionIsCancelledAfterEachStep(t *testing.T) {
 	for steps := promotionSteps - 1; steps > 0; steps-- {
 		b.refuses(Promote(b.ctx, b.crashing(a, steps, pb.Standby_Switch_FullMethodName)), "crashed")
 		b.refuses(Cancel(b.ctx, b.crashing(a, 1, pb.Standby_Switch_FullMethodName)), "--cancel")
+		if steps > 1 {
+			b.refuses(runSession(b.ctx, b.from(a), a), "still stopped by a promotion")
+			a.refuses(Cancel(a.ctx, a.from(b)), "names the source")
+		}
 		lost := b.from(nil)
 		lost.Connect = func(context.Context) (Source, error) { return nil, errCrashed }
 		b.refuses(PromoteStopped(b.ctx, lost), "not drained")
@@ -119,4 +124,58 @@ func TestPromotionUnderLoadLosesNothing(t *testing.T) {
 	b.put("after", "")
 	a.catchUp(b)
 	a.expectSame(b)
+}
+
+// stuck is a standby that cannot settle its record, as if a shard were down.
+type stuck struct{ pb.StandbyClient }
+
+func (s stuck) Get(ctx context.Context, q *pb.GetRequest, _ ...grpc.CallOption) (*pb.Status, error) {
+	if q.Settle {
+		return nil, context.DeadlineExceeded
+	}
+	return s.StandbyClient.Get(ctx, q)
+}
+
+func TestCancelWaitsForNoShard(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	b.catchUp(a)
+	b.refuses(Promote(b.ctx, b.crashing(a, 3, pb.Standby_Switch_FullMethodName)), "crashed")
+	late := must(a.access(a.ctx, 0))
+	late.Attempt = must(b.Status(b.ctx)).Record.Attempt
+	if _, err := b.service.ReplaceAccess(b.ctx, late); err == nil {
+		t.Error("a drained standby changes its users")
+	}
+	b.service = stuck{b.service}
+	b.check(Cancel(b.ctx, b.from(a)))
+	a.put("serves", "again")
+}
+
+func TestSourceServesAgainWithoutItsStandby(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	a.put("k", "v")
+	b.catchUp(a)
+	b.refuses(Promote(b.ctx, b.crashing(a, 2, pb.Standby_Switch_FullMethodName)), "crashed")
+	a.check(AcceptLoss(a.ctx, a.from(nil), 0, func(*pb.Status) error { return nil }))
+	if len(a.rows(0)) != 1 || !a.takesWrites() {
+		t.Fatal("the source does not serve its key")
+	}
+}
+
+func TestSuspendedPromotionLiftsNoLaterFence(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	c := newSite(t, clustertest.Config{Standby: true})
+	b.catchUp(a)
+	suspended := b.from(a)
+	suspended.Say = func(string) {
+		b.check(Promote(b.ctx, b.from(a)))
+		c.catchUp(b)
+		c.check(Promote(c.ctx, c.from(b)))
+	}
+	b.refuses(Promote(b.ctx, suspended), "another command")
+	if a.takesWrites() || b.takesWrites() || !c.takesWrites() {
+		t.Fatal("the wrong clusters take writes")
+	}
 }

@@ -24,15 +24,25 @@ const (
 // ErrPromoted: the cluster was a standby, and serves now.
 var ErrPromoted = errors.New("the standby has been promoted, and serves")
 
-var errPromoting = errors.New("a promotion is under way; if its command has ended, run it again, or with --cancel")
+var (
+	errPromoting = errors.New("a promotion is under way; if its command has ended, run it again, or with --cancel")
+	errFenceLeft = errors.New("the source is still stopped by a promotion; run `kiloraft standby promote --cancel`")
+	errHandsOver = errors.New("--endpoints names the source of a promotion; name its standby, " +
+		"or if that is lost, let this cluster serve again by `kiloraft standby promote --accept-loss`")
+)
 
 // readStandby returns the settled record of a standby.
 func readStandby(ctx context.Context, c *Cluster) (*pb.Status, error) {
-	s, err := c.settled(ctx)
+	return c.asStandby(c.settled(ctx))
+}
+
+func (c *Cluster) asStandby(s *pb.Status, err error) (*pb.Status, error) {
 	switch {
 	case err != nil || keeper.Mode(s.Record).Replays():
 		return s, err
-	case keeper.Serves(s.Record) && s.Record.Source.GetName() != "":
+	case s.Record.State == pb.State_FENCED:
+		return s, errHandsOver
+	case s.Record.Source.GetName() != "":
 		return s, ErrPromoted
 	}
 	return s, &shard.InvalidError{Field: c.name,
@@ -106,7 +116,7 @@ func runSession(ctx context.Context, cfg Config, source Source) error {
 		return err
 	}
 	if status.Record.Attempt != 0 {
-		return errPromoting
+		return cmp.Or(guardDrained(ctx, cfg.Standby, source, status), errPromoting)
 	}
 	s, err := newSession(ctx, cfg, source, status)
 	if err != nil {
@@ -120,12 +130,28 @@ func runSession(ctx context.Context, cfg Config, source Source) error {
 	return s.follow(ctx, func() bool { return false })
 }
 
+// guardDrained notices an etcd that was disarmed after the promotion's command has died. --source-stopped would lose
+// its writes.
+func guardDrained(ctx context.Context, standby *Cluster, source Source, status *pb.Status) error {
+	if status.Record.State != pb.State_DRAINED {
+		return nil
+	}
+	short, cancel := context.WithTimeout(ctx, memberTimeout)
+	defer cancel()
+	if newest, err := source.revision(short); err != nil || newest <= positionOf(status) { // it may have stopped
+		return nil
+	}
+	q := &pb.SwitchRequest{Step: pb.Step_UNDO_END_DRAIN, Sequence: status.Record.Sequence}
+	_, err := standby.service.Switch(ctx, q)
+	return err
+}
+
 // awaitQuiet returns when nobody else follows.
 func awaitQuiet(ctx context.Context, c *Cluster) {
 	var version uint64
 	for changed := time.Now(); time.Since(changed) < quietTime; _ = retry.Sleep(ctx, retryInterval) {
 		s, err := c.Status(ctx)
-		if err != nil || !keeper.Mode(s.Record).Replays() {
+		if err != nil || !keeper.Mode(s.Record).Replays() || s.Record.State == pb.State_DRAINED {
 			return
 		}
 		if s.Record.Version != version {

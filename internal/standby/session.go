@@ -61,6 +61,8 @@ type session struct {
 	source Source
 	leases *leases
 	access *pb.Access // that was written last
+
+	failingPolls atomic.Int32
 }
 
 // newSession takes over from any other process. status is settled.

@@ -41,7 +41,11 @@ func followStandby(cfg *Config, placement placementSettings, value string, metaL
 	if !keeper.IsSettled(record) && metaLeader == cfg.Identity.Node && cfg.ContinueStandby != nil {
 		cfg.ContinueStandby()
 	}
-	return keeper.Held(record)
+	var now int64
+	if cfg.UnixNow != nil {
+		now = int64(cfg.UnixNow()) * int64(time.Second)
+	}
+	return keeper.Held(record, now)
 }
 
 // standbyGauges describes the record as it was last read. state and unixNow may be nil.

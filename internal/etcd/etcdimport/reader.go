@@ -2,10 +2,12 @@ package etcdimport
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
@@ -17,7 +19,8 @@ var ErrCompacted = errCompacted
 
 // IsDenied reports whether etcd has refused a valid request because of its user, or because it has none.
 func IsDenied(err error) bool {
-	return refusedWith(err, codes.PermissionDenied) || refusedWith(err, codes.InvalidArgument)
+	return refusedWith(err, codes.PermissionDenied) || refusedWith(err, codes.InvalidArgument) ||
+		errors.Is(err, rpctypes.ErrAuthFailed)
 }
 
 // Reader reads a running etcd as an import does. It is safe for concurrent use, but Keys and Users not with themselves.

@@ -27,7 +27,8 @@ const (
 // change is the next record, and what is written with it.
 type change struct {
 	*pb.Record
-	writes []byte
+	writes      []byte
+	settleLater bool // a shard that is down must not keep the source fenced
 }
 
 func refusef(format string, args ...any) error {
@@ -156,7 +157,7 @@ func (c *change) writeLeases(leases []*pb.Lease) error {
 
 func (c *change) hold(standby string, revision uint64, now int64) error {
 	c.Holds = slices.DeleteFunc(c.Holds, func(h *pb.Hold) bool {
-		return h.Standby == standby || time.Duration(now-h.Time) > holdAgeMax
+		return h.Standby == standby || hasExpired(h, now)
 	})
 	if len(c.Holds) == holdsMax {
 		return refusef("has had %d standbys within a day, which is the limit", holdsMax)

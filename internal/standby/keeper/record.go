@@ -73,9 +73,13 @@ func Lag(s *pb.Status) (lag time.Duration, known bool) {
 }
 
 // Held returns the oldest revision that a standby of this cluster needs, or 0.
-func Held(r *pb.Record) (oldest shard.Revision) {
+func Held(r *pb.Record, now int64) (oldest shard.Revision) {
 	for _, h := range r.Holds {
-		oldest = min(cmp.Or(oldest, shard.MaxRevision), shard.Revision(h.Revision))
+		if !hasExpired(h, now) {
+			oldest = min(cmp.Or(oldest, shard.MaxRevision), shard.Revision(h.Revision))
+		}
 	}
 	return oldest
 }
+
+func hasExpired(h *pb.Hold, now int64) bool { return time.Duration(now-h.Time) > holdAgeMax }

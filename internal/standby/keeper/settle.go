@@ -66,6 +66,9 @@ func update(cluster Cluster, edit func(*change) error) (*pb.Record, error) {
 		case errUnsettled:
 			err = k.settle()
 		case nil:
+			if c.settleLater {
+				return k.record, nil
+			}
 			if err := k.settle(); err != nil {
 				return nil, err
 			}

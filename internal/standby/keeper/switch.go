@@ -11,7 +11,8 @@ import (
 // Switch makes a step of a promotion. The error is shard.ErrConflict if another request came first.
 func Switch(cluster Cluster, q *pb.SwitchRequest, now int64) (*pb.Record, error) {
 	return update(cluster, func(c *change) error {
-		if (q.Step == pb.Step_END_DRAIN || q.Step == pb.Step_DECIDE) && q.Sequence != c.Sequence {
+		conditional := q.Step == pb.Step_END_DRAIN || q.Step == pb.Step_UNDO_END_DRAIN || q.Step == pb.Step_DECIDE
+		if conditional && q.Sequence != c.Sequence {
 			return shard.ErrConflict
 		}
 		c.Sequence++
@@ -35,7 +36,7 @@ func (c *change) promote(q *pb.SwitchRequest, now int64) error {
 	case Mode(c.Record) != role.Following:
 		return refusef("is no standby: it is %s", StateName(c.Record))
 	case q.Step == pb.Step_CANCEL:
-		c.State, c.Attempt = pb.State_FOLLOWING, 0
+		c.State, c.Attempt, c.settleLater = pb.State_FOLLOWING, 0, true
 	case !IsSettled(c.Record):
 		return errUnsettled
 	case q.Step == pb.Step_DRAIN && q.Fence == nil && c.Attempt == 0:
@@ -44,6 +45,8 @@ func (c *change) promote(q *pb.SwitchRequest, now int64) error {
 		c.State = pb.State_DRAINING
 	case q.Step == pb.Step_END_DRAIN && c.Attempt != 0:
 		c.State = pb.State_DRAINED
+	case q.Step == pb.Step_UNDO_END_DRAIN && c.Attempt != 0:
+		c.State = pb.State_DRAINING
 	case q.Step == pb.Step_DECIDE && c.State == pb.State_DRAINED:
 		c.serve()
 		if q.Fence != nil { // the source follows now

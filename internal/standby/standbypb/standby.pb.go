@@ -88,11 +88,12 @@ type Step int32
 const (
 	Step_NO_STEP Step = 0
 	// At the standby:
-	Step_DRAIN       Step = 1
-	Step_END_DRAIN   Step = 2
-	Step_DECIDE      Step = 3
-	Step_CANCEL      Step = 4
-	Step_ACCEPT_LOSS Step = 5
+	Step_DRAIN          Step = 1
+	Step_END_DRAIN      Step = 2
+	Step_DECIDE         Step = 3
+	Step_CANCEL         Step = 4
+	Step_ACCEPT_LOSS    Step = 5
+	Step_UNDO_END_DRAIN Step = 9 // the source has taken writes since
 	// At the source:
 	Step_FENCE  Step = 6
 	Step_DEMOTE Step = 7
@@ -108,20 +109,22 @@ var (
 		3: "DECIDE",
 		4: "CANCEL",
 		5: "ACCEPT_LOSS",
+		9: "UNDO_END_DRAIN",
 		6: "FENCE",
 		7: "DEMOTE",
 		8: "LIFT",
 	}
 	Step_value = map[string]int32{
-		"NO_STEP":     0,
-		"DRAIN":       1,
-		"END_DRAIN":   2,
-		"DECIDE":      3,
-		"CANCEL":      4,
-		"ACCEPT_LOSS": 5,
-		"FENCE":       6,
-		"DEMOTE":      7,
-		"LIFT":        8,
+		"NO_STEP":        0,
+		"DRAIN":          1,
+		"END_DRAIN":      2,
+		"DECIDE":         3,
+		"CANCEL":         4,
+		"ACCEPT_LOSS":    5,
+		"UNDO_END_DRAIN": 9,
+		"FENCE":          6,
+		"DEMOTE":         7,
+		"LIFT":           8,
 	}
 )
 
@@ -976,7 +979,7 @@ func (x *Lease) GetEnding() bool {
 type SwitchRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Step          Step                   `protobuf:"varint,1,opt,name=step,proto3,enum=kiloraft.standby.Step" json:"step,omitempty"`
-	Sequence      uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"` // that the record must have for END_DRAIN and DECIDE
+	Sequence      uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"` // that the record must have for END_DRAIN, UNDO_END_DRAIN and DECIDE
 	Fence         *Fence                 `protobuf:"bytes,3,opt,name=fence,proto3" json:"fence,omitempty"`        // for DRAIN: of the attempt that goes on, or absent for a new one
 	Revision      uint64                 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"` // ACCEPT_LOSS: to jump to; DEMOTE: the standby's position
 	unknownFields protoimpl.UnknownFields
@@ -1317,7 +1320,7 @@ const file_internal_standby_standbypb_standby_proto_rawDesc = "" +
 	"\bDRAINING\x10\x04\x12\v\n" +
 	"\aDRAINED\x10\x05\x12\n" +
 	"\n" +
-	"\x06FENCED\x10\x06*w\n" +
+	"\x06FENCED\x10\x06*\x8b\x01\n" +
 	"\x04Step\x12\v\n" +
 	"\aNO_STEP\x10\x00\x12\t\n" +
 	"\x05DRAIN\x10\x01\x12\r\n" +
@@ -1326,7 +1329,8 @@ const file_internal_standby_standbypb_standby_proto_rawDesc = "" +
 	"\x06DECIDE\x10\x03\x12\n" +
 	"\n" +
 	"\x06CANCEL\x10\x04\x12\x0f\n" +
-	"\vACCEPT_LOSS\x10\x05\x12\t\n" +
+	"\vACCEPT_LOSS\x10\x05\x12\x12\n" +
+	"\x0eUNDO_END_DRAIN\x10\t\x12\t\n" +
 	"\x05FENCE\x10\x06\x12\n" +
 	"\n" +
 	"\x06DEMOTE\x10\a\x12\b\n" +

@@ -101,7 +101,8 @@ func (s *Standby) Continue() {
 func (s *Standby) ReplaceAccess(ctx context.Context, q *pb.Access) (status *pb.Status, err error) {
 	check := func() error {
 		status, err = s.Get(ctx, &pb.GetRequest{})
-		if err == nil && (!keeper.Mode(status.Record).Replays() || status.Record.Attempt != q.Attempt) {
+		r := status.GetRecord()
+		if err == nil && (!keeper.Mode(r).Replays() || r.Attempt != q.Attempt || r.State == pb.State_DRAINED) {
 			return shard.ErrConflict
 		}
 		return err

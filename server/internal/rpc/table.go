@@ -58,7 +58,7 @@ var Table = map[string]Rule{
 	pb.Admin_ExportPolicy_FullMethodName: Admins | RootUser | Routine,
 	pb.Admin_ExportLeases_FullMethodName: Admins | RootUser | Routine,
 
-	standbypb.Standby_Get_FullMethodName:           Clients | RootUser | UnlessInsecure,
+	standbypb.Standby_Get_FullMethodName:           Clients | RootUser,
 	standbypb.Standby_Advance_FullMethodName:       Admins | Routine,
 	standbypb.Standby_Switch_FullMethodName:        Admins,
 	standbypb.Standby_ReplaceAccess_FullMethodName: Admins,

@@ -205,6 +205,7 @@ func TestStandbyWithUsers(t *testing.T) {
 	first.standby("verify", source, root...).exits(0, "are the same")
 	p := first.standby("promote", source, root...)
 	p.says(stopEtcd)
+	first.standby("promote", source, "--source-stopped", "--from-user=root:wrong", root[1]).exits(1, "may still run")
 	source.Kill()
 	p.exits(0)
 	write()
@@ -247,4 +248,41 @@ func TestStandbyOfAMemberAndBack(t *testing.T) {
 		t.Error("the member lacks a write of its standby")
 	}
 	checkSame(t, want, source.content(true))
+}
+
+func TestStandbyNoticesWritesAfterItsPromotionDied(t *testing.T) {
+	source, target, _ := standbyOfEtcd(t)
+	p := target.standby("promote", source)
+	p.says(stopEtcd)
+	p.Kill()
+	must(source.AlarmDisarm(t.Context(), &clientv3.AlarmMember{}))
+	source.put("late", "")
+	waittest.Until(t, "the standby is no longer drained", func() bool {
+		status := start(t, "kiloraft", "standby", "status", "--endpoints", target.address)
+		status.exits(0)
+		return strings.Contains(status.Log(), "draining")
+	})
+	source.Kill()
+	target.standby("promote", source, "--source-stopped").exits(1, "not drained")
+}
+
+func TestStandbyTakesNoDeadTunnelForAStoppedEtcd(t *testing.T) {
+	source, target, _ := standbyOfEtcd(t)
+	tunnel := &store{address: porttest.Reserve(t)}
+	tunnel.process = start(t, "etcd", "gateway", "start", "--endpoints", source.address, "--listen-addr", tunnel.address)
+	p := target.standby("promote", tunnel)
+	p.says(stopEtcd)
+	tunnel.Kill()
+	time.Sleep(time.Second)
+	if _, err := target.Get(t.Context(), "any"); err == nil {
+		t.Fatal("the standby serves beside etcd")
+	}
+	source.Kill()
+	p.exits(0, "serving")
+}
+
+func TestStandbyRefusesTwoEtcds(t *testing.T) {
+	t.Parallel()
+	one, other := runAll("etcd", newMachines(t, 1)...), runAll("etcd", newMachines(t, 1)...)
+	startStandby(t).standby("run", one, "--from", other.address).exits(1, "have answered")
 }

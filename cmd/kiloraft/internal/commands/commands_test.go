@@ -22,7 +22,7 @@ func TestWrongUsage(t *testing.T) {
 		{"delete x", "did you mean kv del or node decommission or user delete or role delete?"},
 		{"backup restore", "did you mean kiloraft restore?"},
 		{"backup start", "did you mean run?"},
-		{"run", "did you mean start or backup run?"},
+		{"run", "did you mean start or backup run or standby run?"},
 		{"kv list", "did you mean scan?"},
 		{"kv delete a", "did you mean del?"},
 		{"node describe 1", "did you mean show?"},
@@ -254,6 +254,9 @@ func TestOnlyGlobalFlagsHaveEnvironmentVariables(t *testing.T) {
 			err := cmd.Root().PersistentPreRunE(cmd, nil) // not every flag takes the value
 			want := cmd.Name() == "start" || f.Name == "dry-run" || slices.Contains(global, f.Name) && cmd.LocalFlags().Lookup(f.Name) == nil
 			if line := cmd.CommandPath(); strings.HasPrefix(f.Name, "s3-") || line == "kiloraft backup run" && slices.Contains(supervised, f.Name) {
+				want = true
+			}
+			if cmd.Parent().Name() == "standby" && (strings.HasPrefix(f.Name, "from") || slices.Contains(supervised, f.Name)) {
 				want = true
 			}
 			if got := f.Changed || err != nil; got != want {

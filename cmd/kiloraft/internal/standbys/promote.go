@@ -82,11 +82,11 @@ func (p *promote) run(ctx context.Context, cfg standby.Config) (err error) {
 
 func (p *promote) confirm(ctx context.Context, s *pb.Status) error {
 	_, text := describe(s)
-	p.PrintMessage("The standby is %s. Later writes are lost, and the source is not fenced.", text)
+	p.PrintMessage("This cluster is %s. Later writes of the other cluster are lost, and nothing stops it.", text)
 	if p.yes {
 		return nil
 	}
-	if ok := p.CanAsk() && p.Confirmed(ctx, "promote", "if no client can reach the source"); !ok {
+	if ok := p.CanAsk() && p.Confirmed(ctx, "promote", "if no client can reach the other cluster"); !ok {
 		return errors.New("nothing was done: it was not confirmed; a script gives --yes")
 	}
 	return nil
