@@ -1,7 +1,7 @@
 # Kiloraft's targets. A fresh machine needs Go and make, nothing else:
 # `make demo` and `make test` fetch and build all there is to fetch and build.
 .DEFAULT_GOAL := help
-.PHONY: help build release release-test release-twice profile demo test test-all e2e race sim sim-availability sim-planted chaos chaos-upgrade upgrade-load etcd-suites etcd-apps backup-drill console-test screenshot releases lint generate manifests bench bench-elastic compare fuzz badinput crash soak clean
+.PHONY: help build release release-test release-twice profile demo test test-all e2e race sim sim-availability sim-standby sim-planted chaos chaos-upgrade upgrade-load etcd-suites etcd-apps backup-drill console-test screenshot releases lint generate manifests bench bench-elastic compare fuzz badinput crash soak clean
 
 GO        ?= go
 VERSION   ?= $(shell sed -n 's/^const sourceVersion = "\(.*\)"$$/\1/p' cmd/kiloraft/version.go)
@@ -84,6 +84,10 @@ sim: ## simulate SEEDS (500) whole clusters from seed START (1) on, or replay SE
 sim-availability: ## check the service while each lasting fault lasts, with SEEDS (48) from START (1) on (FAULT=part of a name; LASTS=90s; TRACE=file)
 	$(GO) test -count=1 -timeout 0 -v ./test/sim -run '^TestServiceWhileAFaultLasts$$/$(FAULT)' -sim.start=$(START) \
 		-sim.lasting-seeds=$(if $(filter file,$(origin SEEDS)),48,$(SEEDS)) $(if $(LASTS),-sim.lasts=$(LASTS)) $(if $(TRACE),-sim.trace=$(abspath $(TRACE)))
+
+sim-standby: ## simulate a standby and its source, with SEEDS (50) for each scenario from START (1) on
+	$(GO) test -count=1 -timeout 0 ./test/sim -run '^TestStandbyScenarios$$' -sim.start=$(START) \
+		-sim.script-seeds=$(if $(filter file,$(origin SEEDS)),50,$(SEEDS))
 
 PLANTED := -tags planted -overlay bin/planted/overlay.json
 PLANTED_PACKAGES ?= ./storage ./shard ./shard/machine ./shard/replica ./shard/feed ./shard/lessor ./router ./placement/driver ./raftgroup ./server ./server/etcdapi ./server/internal/httpport ./server/internal/console ./server/internal/authn ./cmd/kiloraft/internal/dropin ./internal/backup ./internal/bulkload ./internal/backup/restore ./internal/backup/repository

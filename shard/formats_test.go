@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 )
 
@@ -122,6 +123,9 @@ func TestFormatOfMembershipChanges(t *testing.T) {
 func TestAcceptedCommandsHaveTheirClusterVersion(t *testing.T) {
 	l := goldentest.NewList(t, "commands", *update)
 	l.Constants("declared kind", "Kind")
+	for _, kind := range []Kind{role.KindAssign, role.KindAssignOracle, role.KindReplay, role.KindWriteIf} {
+		l.Add("declared kind %d", kind)
+	}
 	l.Constants("declared kind of compare", "CompareKind")
 
 	accepted := probeKinds(l)

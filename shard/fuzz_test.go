@@ -29,6 +29,9 @@ func FuzzDecodeCommand(f *testing.F) {
 	for _, c := range mergeCommands(f) {
 		f.Add(AppendCommand(nil, &c))
 	}
+	for _, c := range standbyCommands() {
+		f.Add(AppendCommand(nil, &c))
+	}
 	f.Add(AppendCommand(nil, sampleLeaseCommand(KindFindLeased)))
 	f.Add([]byte{})
 	f.Add(bytes.Repeat([]byte{0xff}, 40))

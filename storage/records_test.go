@@ -242,6 +242,7 @@ func FuzzSupportDuration(f *testing.F) {
 }
 
 func FuzzReplicaState(f *testing.F) {
+	f.Add(appendReplicaState(nil, new(stateOfStandby())))
 	fuzzDecoder(f, func(b []byte) (ReplicaState, error) {
 		s, counts, err := decodeReplicaState(b)
 		if err == nil && counts != (transactionCounts{}) { // their records are missing

@@ -149,7 +149,7 @@ func (l *Lessor) currentTerm() *term {
 	}
 	if l.term == nil && number != 0 {
 		l.term = &term{lessor: l, cfg: &l.cfg, stats: &l.stats, meta: meta, number: number, recovered: meta.Recovered(), leases: map[shard.LeaseID]*lease{}}
-		l.term.roleChanges = roleChanges
+		l.term.roleChanges, l.term.standby = roleChanges, l.cfg.Standby()
 		l.term.load(clockID, nil)
 	}
 	return l.term

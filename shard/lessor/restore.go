@@ -10,7 +10,8 @@ package lessor
 // Invariant: a lessor that has refused a command with shard.ErrRestoring has no leases, and neither it nor a successor grants one
 // until the restore is over. A lessor with leases is never suspended, so a restore that is refused does not disturb it.
 //
-// The lessor of a standby or of a fenced cluster is suspended too. Each change of the role begins its term anew.
+// The lessor of a standby or of a fenced cluster is suspended too. Each such role begins its term anew. A role that
+// serves must not: the new term could read the records before a write of the old one is applied.
 
 import (
 	"slices"
@@ -35,7 +36,7 @@ func (t *term) restorePhase() catalog.RestorePhase {
 func (t *term) mayLoad(before catalog.RestorePhase) bool {
 	phase := t.restorePhase()
 	imported := phase == catalog.RestoreLoading || phase == catalog.RestoreEnding
-	t.standby = t.cfg.Standby()
+	t.standby = t.standby || t.cfg.Standby()
 	if (phase != before && phase == catalog.RestoreFinished) || imported || t.standby {
 		t.suspend() // a restore that has just finished may have written records that the read has missed
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -79,6 +80,9 @@ func FuzzApply(f *testing.F) {
 		f.Add(versioned(6, 1, c))
 	}
 	f.Add(system(shard.Command{Kind: shard.KindIncrement, Key: []byte("\x01k"), Delta: 1}))
+	f.Add(operation(0, 2, assign(1, role.Following, 10, 10)))
+	f.Add(operation(0, 2, replay("c@11 -c@12")))
+	f.Add(system(writeIf("", "one")))
 	f.Add(operation(6, 2, shard.Command{Kind: shard.KindDeleteRange, Start: key("y"), End: key("b")}))
 	f.Add(operation(6, 2, shard.Command{Kind: shard.KindDeleteRange, Start: key("c"), End: key("d")}))
 	f.Add(operation(6, 2, shard.Command{Kind: shard.KindBatch, Then: []shard.BatchOp{{Kind: shard.KindPut}}}))

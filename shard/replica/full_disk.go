@@ -128,7 +128,8 @@ func (l diskLevels) spares(d *shard.Descriptor, node shard.NodeID) bool {
 // if the command may only update keys.
 func (g *DiskGuard) check(r *Replica, c *shard.Command) (full shard.NodeID, err error) {
 	levels := g.levels.Load()
-	if levels == nil || ((c.System() || !c.StoresValue()) && c.Kind != role.KindReplay) {
+	piece := c.Kind == role.KindWriteIf && role.StoresPiece(c.Value)
+	if levels == nil || ((c.System() || !c.StoresValue()) && c.Kind != role.KindReplay && !piece) {
 		return 0, nil
 	}
 	d := r.descriptor.Load()
@@ -139,8 +140,9 @@ func (g *DiskGuard) check(r *Replica, c *shard.Command) (full shard.NodeID, err 
 			if m.ID == r.replicaID {
 				return 0, shard.ErrBusy // it is about to hand its leaders over
 			}
-		case level == DiskExhausted || c.Kind == shard.KindRestore || c.Kind == role.KindReplay:
+		case level == DiskExhausted || c.Kind == shard.KindRestore || piece:
 			return 0, &shard.DiskFullError{Node: m.Node}
+		case c.Kind == role.KindReplay: // it may use the reserve, because a promotion waits for all sealed pieces
 		default:
 			full = m.Node
 		}

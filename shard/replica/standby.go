@@ -14,12 +14,19 @@ func (r *Replica) mode() role.Mode { return role.Mode(r.roleMode.Load()) }
 // checkRole refuses a command that a standby does not serve. A follower may not know of a promotion yet.
 func (r *Replica) checkRole(c *shard.Command) error {
 	switch mode := r.mode(); {
+	case mode == role.Copying && c.Revision != 0 && !c.Kind.IsWrite() && r.hasFloor():
+		return shard.ErrBusy // until all shards know of the gap below it
 	case !mode.Replays() || standbyServes(mode, c):
 		return nil
 	case !r.leadership.Load().Leading:
 		return r.notLeader()
 	}
 	return shard.ErrStandby
+}
+
+func (r *Replica) hasFloor() bool {
+	state, _ := r.State()
+	return state.Role.Floor != 0
 }
 
 func standbyServes(mode role.Mode, c *shard.Command) bool {

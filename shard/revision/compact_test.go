@@ -126,6 +126,7 @@ func TestAdvancesFollowTheDemand(t *testing.T) {
 
 func FuzzDecodeRecord(f *testing.F) {
 	f.Add(InitialRecord().Encode())
+	f.Add(recordOfStandby.Encode())
 	f.Add(Record{Bound: 1, Compacted: 2}.Encode())
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -35,7 +35,7 @@ type OracleConfig struct {
 	// AdvanceBy is the number of revisions by which the upper bound is advanced, unless calls need more.
 	// Tests set it. The default is twice what the last second has allocated, at least 100.
 	AdvanceBy uint64
-	// RoleChanges, if it is not nil, is raised before a change of the cluster's role is answered.
+	// RoleChanges, if it is not nil, is raised before a new role that does not serve is answered.
 	RoleChanges *atomic.Uint64
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -17,6 +18,7 @@ import (
 type metaGroup struct {
 	bound     uint64
 	compacted shard.Revision
+	role      role.Role
 	term      uint64
 	leader    *fakeMeta
 }
@@ -63,7 +65,9 @@ func (m *fakeMeta) confirm() {
 	done(m.group.term, nil)
 }
 
-func (g *metaGroup) record() Record { return Record{shard.Revision(g.bound), g.compacted} }
+func (g *metaGroup) record() Record {
+	return Record{shard.Revision(g.bound), g.compacted, g.role}
+}
 
 func (m *fakeMeta) SwapRecord(term uint64, known, next Record, done func(Record, error)) {
 	m.answerLast = func(bound uint64) { done(Record{Bound: shard.Revision(bound)}, nil) }
@@ -74,7 +78,7 @@ func (m *fakeMeta) SwapRecord(term uint64, known, next Record, done func(Record,
 			return
 		}
 		if g.record() == known {
-			g.bound, g.compacted = uint64(next.Bound), next.Compacted
+			g.bound, g.compacted, g.role = uint64(next.Bound), next.Compacted, next.Role
 		}
 		done(g.record(), m.swapErr)
 	})

@@ -33,7 +33,9 @@ func (ck *Checker) checkContent(node string, e *storage.Engine) {
 		case first.text != mark.text:
 			ck.Fail("shard %d has different content at index %d: %s: %s; %s: %s", r.Shard, s.Applied, first.by, first.text, node, mark.text)
 		}
-		if s.Descriptor.Span.Start[0] == shard.UserKeyspace && !s.Restoring() {
+		if s.Role.Number != 0 {
+			ck.checkReplayed(node, v, s)
+		} else if s.Descriptor.Span.Start[0] == shard.UserKeyspace && !s.Restoring() {
 			ck.checkVersions(node, v, s)
 		}
 	})

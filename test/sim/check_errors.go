@@ -20,7 +20,7 @@ func (w *Workload) checkCallerError(c *shard.Command, err error) {
 		if c.Within(checker.coverage.smallestSpanAround(c.RoutingKey())) {
 			checker.Fail("a caller got %q, but at all times one shard covers all keys of %+v", err, *c)
 		}
-	case errors.Is(err, shard.ErrUndetermined):
+	case errors.Is(err, shard.ErrUndetermined), checker.isStandbyRefusal(err):
 	case errors.Is(err, shard.ErrCompacted), errors.Is(err, shard.ErrFutureRevision): // see Workload.checkRefusedRead
 	case errors.Is(err, shard.ErrLeaseExists) && c.Kind == shard.KindGrant && c.Leases.ID != 0:
 	case errors.Is(err, shard.ErrLeaseNotFound) && c.Kind == shard.KindRevoke: // see workloadClient.revoke

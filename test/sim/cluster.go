@@ -37,6 +37,7 @@ type Cluster struct {
 	bootstrap          bool                   // see ClusterConfig
 	foundedByList      bool                   // see ClusterConfig
 	founders           int                    // see ClusterConfig
+	standby            bool                   // see ClusterConfig
 	forced             bool                   // it goes on with a store of the run's cluster, so its checker cannot follow the logs
 	hasPolicy          bool                   // see Config.Policy
 	hasRelays          bool                   // see Config.Relays
@@ -68,6 +69,8 @@ type ClusterConfig struct {
 	// Founders, with FoundedByList: the nodes have etcd's flags, and the first so many list each other. The others
 	// stay down until a script adds them (members_test.go).
 	Founders int
+	// Standby: the cluster is founded as one. Its nodes are called s1, s2 and so on.
+	Standby bool
 	// Binaries: see Config.
 	Binaries []clusterversion.Version
 	DriftPPM int // clock rates differ from the true one by up to this many millionths
@@ -91,7 +94,7 @@ const exactClockRate = 1_000_000
 func NewCluster(loop *Loop, trace *Trace, checker *Checker, cfg ClusterConfig) (*Cluster, error) {
 	c := &Cluster{loop: loop, trace: trace, checker: checker, raft: cfg.Raft, bootstrap: cfg.Bootstrap, initialShards: cfg.InitialShards, foundedByList: cfg.FoundedByList, drainRequested: make(map[shard.NodeID]bool),
 		advanceBoundBy: cfg.AdvanceBoundBy, syncsEarlyPerMille: cfg.SyncsEarlyPerMille, sweeps: replica.SweepConfig{StepKeys: sweepKeysMax}}
-	checker.cluster, c.founders = c, cfg.Founders
+	checker.cluster, c.founders, c.standby = c, cfg.Founders, cfg.Standby
 	c.net = &Network{loop: loop, trace: trace, checker: checker, cluster: c, onSend: func(*Node) {}, injected: new(FaultCounts),
 		peerFlows: make(map[link]flow)}
 	c.peers = transporttest.NewNetwork(loop.NewEnv("peers", exactClockRate), transporttest.NetworkConfig{Hook: c.net.fate})
@@ -104,6 +107,9 @@ func NewCluster(loop *Loop, trace *Trace, checker *Checker, cfg ClusterConfig) (
 			rate += int64(loop.rand.IntN(2*d+1) - d)
 		}
 		name := fmt.Sprint("n", i+1)
+		if cfg.Standby {
+			name = fmt.Sprint("s", i+1)
+		}
 		c.nodes = append(c.nodes, &Node{Name: name, Address: fmt.Sprintf("%s:%d", name, firstPort), cluster: c, disk: NewDisk(), clockRate: rate, binary: cfg.Binaries[i%len(cfg.Binaries)]})
 	}
 	ds, err := catalog.InitialDescriptors(1, cfg.UserShards)

@@ -56,6 +56,7 @@
 //   - Large deletes: the model deletes all keys at the decision, and the steps of the sweeps write
 //     exactly those tombstones (check_sweep.go).
 //   - Restores: no client gets an answer that lacks a row, and no row follows the end (check_restore.go).
+//   - A standby and its source: their clients have one history, through all promotions (standby_test.go).
 //   - Service: puts, lists, watch events and ends of leases go on while a fault lasts (availability_test.go,
 //     service_probe_test.go).
 //   - Distance: how many round trips an operation takes (round_trips_test.go).

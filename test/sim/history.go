@@ -34,7 +34,7 @@ func classify(err error) Outcome {
 		errors.Is(err, shard.ErrNoRevision), errors.Is(err, shard.ErrRestoring), errors.Is(err, shard.ErrSpansShards), errors.Is(err, shard.ErrRangeTooWide),
 		errors.Is(err, shard.ErrCompacted), errors.Is(err, shard.ErrFutureRevision), errors.Is(err, shard.ErrLeaseNotFound),
 		errors.As(err, new(*shard.InvalidError)), errors.As(err, new(*shard.DiskFullError)), errors.As(err, new(*shard.NotLeaderError)), errors.As(err, new(*shard.WrongShardError)),
-		errors.As(err, &gaveUp) && !gaveUp.Undetermined:
+		errors.Is(err, shard.ErrStandby), errors.As(err, &gaveUp) && !gaveUp.Undetermined:
 		return refused
 	}
 	return undetermined

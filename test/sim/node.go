@@ -11,6 +11,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
+	"github.com/kiloraft/kiloraft/internal/standby/keeper"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
@@ -139,7 +140,7 @@ func (n *Node) initIdentity() {
 		join = nil
 	}
 	n.initializer = node.NewInitializer(node.InitializerConfig{Env: n.env, Engine: n.engine, Peers: (*peerCalls)(n), Advertise: n.Address, Join: join,
-		Member: n.member(),
+		Member: n.member(), Standby: c.standby,
 		Logger: c.logger(n.Name), Done: func(id storage.Identity, err error) {
 			n.initializer = nil
 			if errors.As(err, new(*shard.DeniedError)) && n.binary < c.checker.versions.minimum {
@@ -171,10 +172,18 @@ func (n *Node) writeInitialState() error {
 	}
 	b := n.engine.NewBatch()
 	b.PutIdentity(id)
+	revisions := revision.InitialRecord()
+	if c.standby {
+		revisions.Role = keeper.FirstRole
+	}
 	for i := range c.descriptors {
 		d := c.descriptors[i]
 		if r, here := d.ReplicaOn(id.Node); here {
-			b.PutInitialReplica(r.ID, &storage.ReplicaState{LastRevision: shard.InitialRevision, Descriptor: d})
+			state := storage.ReplicaState{LastRevision: shard.InitialRevision, Descriptor: d}
+			if d.ID != shard.MetaID {
+				state.Role = revisions.Role
+			}
+			b.PutInitialReplica(r.ID, &state)
 		}
 	}
 	if _, here := c.descriptors[0].ReplicaOn(id.Node); here {
@@ -183,7 +192,10 @@ func (n *Node) writeInitialState() error {
 		for _, w := range catalog.BootstrapRecords(router.NodeRecord{ID: c.initialNodeID(c.nodes[last]), Address: c.nodes[last].Address}, c.descriptors) {
 			b.PutUnversioned(w.Key, w.Value)
 		}
-		b.PutUnversioned(revision.RecordKey(), revision.InitialRecord().Encode())
+		b.PutUnversioned(revision.RecordKey(), revisions.Encode())
+		if c.standby {
+			b.PutUnversioned(keeper.RecordKey(), keeper.FirstRecord())
+		}
 		if c.initialShards > 0 {
 			r := catalog.InitialShardsRecord(c.initialShards)
 			b.PutUnversioned(r.Key, r.Value)

@@ -148,7 +148,7 @@ func (m *observedMachine) Published() {
 		m.checker.Fail("%s shard %d: last revision goes from %d back to %d", m.node, m.shard, m.lastRevision, s.LastRevision)
 	}
 	m.lastRevision = s.LastRevision
-	m.checkGCThreshold(s.GCThreshold)
+	m.checkGCThreshold(s.GCThreshold, shard.Revision(s.Role.Floor))
 	m.checkRestored(&s)
 	m.recordAbsorbed()
 	m.checker.recordDescriptor(m.node, &s.Descriptor)
@@ -158,12 +158,12 @@ func (m *observedMachine) Published() {
 }
 
 // checkGCThreshold checks that the GC threshold never decreases, never exceeds the last
-// revision, and stays below the compacted one.
-func (m *observedMachine) checkGCThreshold(gcThreshold shard.Revision) {
+// revision, and stays below the compacted one once it is above the role's floor.
+func (m *observedMachine) checkGCThreshold(gcThreshold, floor shard.Revision) {
 	if gcThreshold < m.gcThreshold || gcThreshold > m.lastRevision {
 		m.checker.Fail("%s shard %d: the GC threshold goes from %d to %d, with last revision %d", m.node, m.shard, m.gcThreshold, gcThreshold, m.lastRevision)
 	}
-	if compacted := m.checker.compaction.record.Compacted; gcThreshold != 0 && gcThreshold >= compacted {
+	if compacted := m.checker.compaction.record.Compacted; gcThreshold > floor && gcThreshold >= compacted {
 		m.checker.Fail("%s shard %d: the GC threshold %d is not below the compacted revision %d", m.node, m.shard, gcThreshold, compacted)
 	}
 	m.gcThreshold = gcThreshold
@@ -189,7 +189,7 @@ func (m *observedMachine) InstallEnd(s *storage.ReplicaState) {
 		m.checker.Fail("%s shard %d: a snapshot at %d replaced the state at %d", m.node, m.shard, s.Applied, m.applied.Index)
 	}
 	m.applied, m.lastRevision = raftgroup.Position{Index: s.Applied, Term: s.AppliedTerm}, s.LastRevision
-	m.checkGCThreshold(s.GCThreshold)
+	m.checkGCThreshold(s.GCThreshold, shard.Revision(s.Role.Floor))
 	m.checker.recordDescriptor(m.node, &s.Descriptor)
 	m.checker.checkState(m.node, s, formatState(s))
 	m.checker.installs++

@@ -26,6 +26,8 @@ const noService = "has served no|does not serve"
 
 const wrongCount = "a count differs from a walk"
 
+const wrongCopy = "contradicts the logs|" + wrongCount
+
 const wrongEvents = "a watch contradicts the logs"
 
 // plantedBugs lists in how many seeds each bug must be found, and by which check. message has
@@ -161,6 +163,19 @@ var plantedBugs = []struct {
 	{planted.ReturnsEarly, 1, "a revocation holds on every node", oldPolicy, "", "RevokeWithNodeCutOff"},
 	{planted.EnableSkipsNode, 1, "authentication is on at every node", "serves with authentication off", "", "EnableWithNodeDown"},
 	{planted.RecoverOpens, 1, "authentication is on at every node", "has switched authentication off", "", "RecoverKeepsPolicy"},
+	{planted.EmptyServes, 3, "a standby serves no client", "and serves a", "", "StandbyFounded"},
+	{planted.StagedBlindly, 3, "a standby equals its source", wrongCopy, "", "StandbyHasTwoProcesses"},
+	{planted.OpenRevisionApplied, 3, "a loss leaves one revision", wrongCopy, "", "StandbyAcceptsLoss"},
+	{planted.PieceOvertakes, 3, "a standby equals its source", wrongCopy, "", "StandbyMidReplay"},
+	{planted.ChildForgetsRole, 3, "a standby serves no client", "and serves a", "GC threshold", "StandbyMidReplay"},
+	{planted.MergedWhileFollowing, 3, "a promotion reaches all shards", "is left behind", "", "StandbyMergeInPromotion"},
+	{planted.NewestFromShard, 3, "a standby equals its source", wrongCopy, "", "StandbyMidReplay"},
+	{planted.PromotedMidPiece, 3, "a loss leaves one revision", wrongCopy, "", "StandbyLossMidReplay"},
+	{planted.NoJump, 3, "old revisions are compacted", "an old watcher", "", "StandbyAcceptsLoss"},
+	{planted.ReadInGap, 3, "a standby equals its source", wrongCopy, "", "StandbyCrossesGap"},
+	{planted.OldRoleReturns, 3, "a promotion reaches all shards", "is left behind", "", "StandbyMergeInPromotion"},
+	{planted.LaterFenceLifted, 3, "one cluster takes writes", "and serves a", "", "StandbyAndBack"},
+	{planted.StagedOnFullDisk, 3, "a full disk keeps its reserve", "takes pieces", "", "StandbyOnFullDisks"},
 }
 
 var onlyFlag = flag.String("sim.only", "", "plant only bugs whose names contain this")

@@ -68,6 +68,8 @@ type Config struct {
 
 	TraceTo    io.Writer    // receives every line of the trace; may be nil
 	OnTimeline func(string) // receives the timeline of a run that passed; may be nil
+
+	standby bool // see ClusterConfig
 }
 
 const (
@@ -202,8 +204,12 @@ type run struct {
 }
 
 func newRun(cfg Config) (*run, error) {
-	r := &run{cfg: cfg, trace: NewTrace(cfg.TraceTo)}
-	r.loop = NewLoop(cfg.Seed, r.trace)
+	return newRunOn(NewLoop(cfg.Seed, NewTrace(cfg.TraceTo)), cfg)
+}
+
+// newRunOn creates a cluster with its clients, checker and nemesis. Several may share a loop.
+func newRunOn(loop *Loop, cfg Config) (*run, error) {
+	r := &run{cfg: cfg, trace: loop.trace, loop: loop}
 	r.checker = NewChecker(r.loop, r.trace)
 	r.checker.ignore = cfg.Ignore
 	if r.cfg.Duration == 0 {
@@ -229,7 +235,7 @@ func newRun(cfg Config) (*run, error) {
 	if cfg.FoundedByList || bootstrap && nodes >= replicationFactor && cfg.Scenario == nil && r.loop.rand.IntN(2) == 0 {
 		c.FoundedByList, c.UserShards = true, 1
 	}
-	c.Founders = cfg.Founders
+	c.Founders, c.Standby = cfg.Founders, cfg.standby
 	if c.Binaries = cfg.Binaries; c.Binaries == nil && faults.Has(UpgradeNodes) {
 		c.Binaries = initialBinaries(r.loop)
 	}

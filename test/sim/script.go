@@ -31,9 +31,9 @@ func Scripted(body func(*Script)) func(*Scenario) {
 // scriptEnded unwinds the body of a script whose run has failed.
 type scriptEnded struct{}
 
-// play runs the loop until the script has returned.
-func (s *Script) play() error {
-	next, stop := iter.Pull(func(yield func(wait) bool) {
+// coroutine returns a function that runs the body until it waits, and one that ends it.
+func (s *Script) coroutine() (next func() (wait, bool), stop func()) {
+	return iter.Pull(func(yield func(wait) bool) {
 		defer func() {
 			if p := recover(); p != nil && p != (scriptEnded{}) {
 				panic(p)
@@ -42,6 +42,25 @@ func (s *Script) play() error {
 		s.yield = yield
 		s.body(s)
 	})
+}
+
+// Go runs another script beside this one, until it returns or is stopped. It acts within pollInterval of what it
+// waits for. The caller must call stop.
+func (s *Script) Go(body func(*Script)) (stop func()) {
+	next, stop := (&Script{Scenario: s.Scenario, body: body}).coroutine()
+	var resume func()
+	resume = func() {
+		if w, ok := next(); ok {
+			s.When(w.over, resume)
+		}
+	}
+	s.After(0, resume)
+	return stop
+}
+
+// play runs the loop until the script has returned.
+func (s *Script) play() error {
+	next, stop := s.coroutine()
 	defer stop()
 	for w, more := next(); more; w, more = next() {
 		over, err := s.run.runFor(scriptTimeout-s.run.loop.Now(), w.over)

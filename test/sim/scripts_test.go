@@ -35,7 +35,7 @@ func (s scripted) config(t *testing.T, seed uint64) Config {
 	return cfg
 }
 
-var scriptSeedsFlag = flag.Uint64("sim.script-seeds", 1, "run each scenario of merges and large deletes with this many seeds")
+var scriptSeedsFlag = flag.Uint64("sim.script-seeds", 1, "run each script with this many seeds, from -sim.start on")
 
 // runScripts runs each script as a subtest.
 func runScripts(t *testing.T, names []string) {
@@ -45,7 +45,7 @@ func runScripts(t *testing.T, names []string) {
 	for _, name := range names {
 		t.Run(name, func(t *testing.T) {
 			for i := range *scriptSeedsFlag {
-				runSeed(t, scenarioConfig(t, firstSeed+i, name))
+				runSeed(t, scenarioConfig(t, *startFlag+i, name))
 			}
 		})
 	}

@@ -102,6 +102,7 @@ func (x *watcher) checkEnd(err error) {
 	var compacted *shard.CompactedError
 	switch {
 	case err == context.Canceled, ck.hadCorruption && errors.As(err, new(*shard.InternalError)):
+	case ck.isStandbyRefusal(err):
 	case errors.Is(err, shard.ErrFutureRevision):
 		ck.Fail("an allocated revision was refused as a future one: %v", x)
 	case !errors.As(err, &compacted):

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
@@ -109,7 +110,7 @@ func (ck *Checker) checkOperation(o *observedMachine, position raftgroup.Positio
 	if o.shard == shard.MetaID && len(c.Key) > 0 {
 		ck.checkVersionWrite(opPosition{position.Index, o.currentOps}, c, res)
 	}
-	if !inUserKeyspace(c) && leaseOfRecord(c.Key) == 0 {
+	if !inUserKeyspace(c) && leaseOfRecord(c.Key) == 0 && c.Kind != role.KindWriteIf {
 		return
 	}
 	here := loggedOpPosition{o.shard, opPosition{position.Index, o.currentOps}}
@@ -136,6 +137,10 @@ func (ck *Checker) checkOperation(o *observedMachine, position raftgroup.Positio
 	}
 	if d := o.Machine.Descriptor(); h.EpochVersion != d.Epoch.Version || !c.Within(d.Span) {
 		ck.Fail("shard %d: at index %d an operation for version %d is applied to version %d, which covers %v: %+v", o.shard, position.Index, h.EpochVersion, d.Epoch.Version, d.Span, *c)
+		return
+	}
+	if c.Kind == role.KindAssign || c.Kind == role.KindReplay || c.Kind == role.KindWriteIf {
+		ck.applyStandby(c, res)
 		return
 	}
 	if c.Kind.IsAboutRestore() {

@@ -164,16 +164,16 @@ func TestGCThresholdVerdicts(t *testing.T) {
 		run  func(o *observedMachine, w *Workload)
 		want string
 	}{
-		{"rises", func(o *observedMachine, w *Workload) { o.checkGCThreshold(3); o.checkGCThreshold(5) }, ""},
-		{"falls", func(o *observedMachine, w *Workload) { o.checkGCThreshold(5); o.checkGCThreshold(3) }, "goes from 5 to 3"},
-		{"is above what was written", func(o *observedMachine, w *Workload) { o.checkGCThreshold(9) }, "goes from 0 to 9"},
-		{"reaches the compacted revision", func(o *observedMachine, w *Workload) { o.checkGCThreshold(6) }, "not below the compacted"},
+		{"rises", func(o *observedMachine, w *Workload) { o.checkGCThreshold(3, 0); o.checkGCThreshold(5, 0) }, ""},
+		{"falls", func(o *observedMachine, w *Workload) { o.checkGCThreshold(5, 0); o.checkGCThreshold(3, 0) }, "goes from 5 to 3"},
+		{"is above what was written", func(o *observedMachine, w *Workload) { o.checkGCThreshold(9, 0) }, "goes from 0 to 9"},
+		{"reaches the compacted revision", func(o *observedMachine, w *Workload) { o.checkGCThreshold(6, 0) }, "not below the compacted"},
 		{"refuses below", func(o *observedMachine, w *Workload) {
-			o.checkGCThreshold(5)
+			o.checkGCThreshold(5, 0)
 			w.checkRefusedRead(4, shard.ErrCompacted)
 		}, ""},
 		{"refuses its own revision", func(o *observedMachine, w *Workload) {
-			o.checkGCThreshold(5)
+			o.checkGCThreshold(5, 0)
 			w.checkRefusedRead(5, shard.ErrCompacted)
 		}, "no GC threshold is above"},
 		{"is not known to those who refuse", func(o *observedMachine, w *Workload) { w.checkRefusedRead(4, shard.ErrCompacted) }, "no GC threshold is above"},

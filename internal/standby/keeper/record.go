@@ -18,7 +18,7 @@ import (
 func RecordKey() []byte { return append([]byte{shard.SystemKeyspace}, "set/~standby"...) }
 
 func pieceKey(number uint64) []byte {
-	return binary.BigEndian.AppendUint64(append([]byte{shard.SystemKeyspace}, "standby/"...), number)
+	return binary.BigEndian.AppendUint64([]byte(role.PiecePrefix), number)
 }
 
 // FirstRole is the role with which a standby is founded.

@@ -144,12 +144,12 @@ func (k *keeper) step(c *change) error {
 		return k.sendPiece(c.Replayed-1, replayCommand)
 	case c.AssignShards:
 		c.AssignShards = false
-		if err := k.assignAll(); err != nil || c.State != pb.State_SERVING {
+		if err := k.assignShards(); err != nil || c.State != pb.State_SERVING {
 			return err
 		}
 		return k.renewLeases()
 	case c.AssignOracle:
-		res, err := k.do(shard.Command{Kind: role.KindAssignOracle, Key: RecordKey(), Value: k.assignment()})
+		res, err := k.do(shard.Command{Kind: role.KindAssignOracle, Key: RecordKey(), Value: k.assignment().Encode()})
 		if c.State == pb.State_FENCED {
 			c.Target = &pb.Checkpoint{Revision: uint64(res.Revision)}
 		}
@@ -161,17 +161,19 @@ func (k *keeper) step(c *change) error {
 	if c.State == pb.State_COPYING {
 		return nil
 	}
-	return k.sendPiece(c.Dropped-1, func(rows []shard.Row) shard.Command { return k.assignCommand(rows[0].Key) })
+	return k.sendPiece(c.Dropped-1, func(rows []shard.Row) shard.Command {
+		return assignCommand(rows[0].Key, k.assignment())
+	})
 }
 
-func (k *keeper) assignment() []byte {
+func (k *keeper) assignment() role.Assignment {
 	r := k.record
 	current := role.Role{Number: r.RoleNumber, Mode: Mode(r), Floor: r.Floor}
-	return role.Assignment{Role: current, Revision: max(r.Target.GetRevision(), r.Floor)}.Encode()
+	return role.Assignment{Role: current, Revision: max(r.Target.GetRevision(), r.Floor)}
 }
 
-func (k *keeper) assignCommand(key []byte) shard.Command {
-	return shard.Command{Kind: role.KindAssign, Key: key, Value: k.assignment()}
+func assignCommand(key []byte, a role.Assignment) shard.Command {
+	return shard.Command{Kind: role.KindAssign, Key: key, Value: a.Encode()}
 }
 
 func replayCommand(rows []shard.Row) shard.Command {
@@ -231,8 +233,20 @@ func countBelow(rows []shard.Row, key []byte) int {
 	return n
 }
 
+// assignShards gives all shards the role. Nodes learn a new floor from the first shard that has it, and would then read
+// the others within the gap in their history. So all stop reading first.
+func (k *keeper) assignShards() error {
+	if a := k.assignment(); a.Floor > k.record.Position.GetRevision() {
+		a.Number, a.Mode = a.Number-1, role.Copying
+		if err := k.assignAll(a); err != nil {
+			return err
+		}
+	}
+	return k.assignAll(k.assignment())
+}
+
 // assignAll returns when shards that cover all keys have the role.
-func (k *keeper) assignAll() error {
+func (k *keeper) assignAll(a role.Assignment) error {
 	for rest := []shard.KeyRange{shard.KeyRange(shard.UserSpan())}; len(rest) > 0; {
 		spans, err := k.cluster.Locate(rest)
 		if err != nil {
@@ -240,7 +254,7 @@ func (k *keeper) assignAll() error {
 		}
 		commands := make([]shard.Command, len(spans))
 		for i, span := range spans {
-			commands[i] = k.assignCommand(span.Start)
+			commands[i] = assignCommand(span.Start, a)
 		}
 		results, err := k.cluster.Do(commands...)
 		if err != nil {

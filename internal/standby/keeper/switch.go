@@ -65,7 +65,7 @@ func (c *change) promote(q *pb.SwitchRequest, now int64) error {
 }
 
 func (c *change) changeRole() {
-	c.RoleNumber++
+	c.RoleNumber += 2 // assignShards needs the number between
 	c.AssignOracle, c.AssignShards = true, true
 }
 

@@ -1,6 +1,10 @@
 package role
 
-import "github.com/kiloraft/kiloraft/internal/codec"
+import (
+	"bytes"
+
+	"github.com/kiloraft/kiloraft/internal/codec"
+)
 
 // Kinds of commands (shard.Kind). Only nodes send them, from cluster version 9 on. A second effect changes nothing.
 const (
@@ -23,7 +27,7 @@ const (
 	Serving   Mode = iota
 	Fenced         // serves reads and watches, but allocates no revision and keeps no lease alive
 	Following      // replays another cluster's writes, and serves reads at a revision
-	Copying        // like Following, but has no whole state yet
+	Copying        // like Following, but has no whole state yet, or is about to raise its floor
 )
 
 // Replays reports whether shards take their writes from another cluster.
@@ -75,4 +79,13 @@ func DecodeAssignment(b []byte) (Assignment, error) {
 // AppendWrite appends one write of KindWriteIf. An empty value deletes the key.
 func AppendWrite(writes, key, value []byte) []byte {
 	return codec.AppendBytes(codec.AppendBytes(writes, key), value)
+}
+
+// PiecePrefix begins the system key of a stored piece.
+const PiecePrefix = "\x01standby/"
+
+// StoresPiece reports whether the writes of KindWriteIf begin with a new piece.
+func StoresPiece(writes []byte) bool {
+	r := codec.NewReader(writes)
+	return bytes.HasPrefix(r.Bytes(), []byte(PiecePrefix)) && len(r.Bytes()) > 0
 }

@@ -272,6 +272,23 @@ const (
 	UndoOverwrites              Bug = "undo-overwrites: a prefix is restored by blind puts"
 )
 
+// Bugs of a standby's nodes. BUG=standby selects them.
+const (
+	EmptyServes          Bug = "standby-empty-serves: a standby is founded without its role"
+	StagedBlindly        Bug = "standby-staged-blindly: a piece is staged after another process has attached"
+	OpenRevisionApplied  Bug = "standby-open-revision-applied: a piece is replayed before it is sealed"
+	PieceOvertakes       Bug = "standby-piece-overtakes: a piece is replayed before the one ahead of it"
+	ChildForgetsRole     Bug = "standby-child-forgets-role: the child of a split has no role"
+	MergedWhileFollowing Bug = "standby-merged-while-following: shards with different roles merge"
+	NewestFromShard      Bug = "standby-newest-from-shard: a node learns the revision of a replayed row"
+	PromotedMidPiece     Bug = "standby-promoted-mid-piece: a promotion drops sealed pieces"
+	NoJump               Bug = "standby-no-jump: revisions go on from the position after a loss"
+	ReadInGap            Bug = "standby-read-in-gap: a shard serves reads while another has a new floor"
+	OldRoleReturns       Bug = "standby-old-role-returns: a shard takes a late assignment"
+	LaterFenceLifted     Bug = "standby-later-fence-lifted: a late cancellation lifts any fence"
+	StagedOnFullDisk     Bug = "standby-staged-on-full-disk: pieces pass the disk guard"
+)
+
 // Bugs lists all names.
 func Bugs() []Bug {
 	return []Bug{AckBeforeQuorum, NoFsyncBeforeAck, VoteBeforeEarlierSync, StateApartFromData, EpochNotChecked, DescriptorNotRechecked,
@@ -320,5 +337,7 @@ func Bugs() []Bug {
 		OldStoreAdmitted,
 		CutUnclosed, ClockReadFirst, RangeAtLatest, GapSkipped, RecoveryUnnoticed, ResumeAtHighest,
 		EndedEarly, UndoOverwrites,
+		EmptyServes, StagedBlindly, OpenRevisionApplied, PieceOvertakes, ChildForgetsRole, MergedWhileFollowing,
+		NewestFromShard, PromotedMidPiece, NoJump, ReadInGap, OldRoleReturns, LaterFenceLifted, StagedOnFullDisk,
 		RevokedRootWrites, LeaseFromAnswer, StaleServes, ReturnsEarly, EnableSkipsNode, RecoverOpens}
 }

@@ -1,0 +1,50 @@
+package revision
+
+import (
+	"sync/atomic"
+	"testing"
+
+	"github.com/kiloraft/kiloraft/internal/standby/role"
+	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+var recordOfStandby = Record{Bound: 2000, Compacted: 1000,
+	Role: role.Role{Number: 300, Mode: role.Following, Floor: 1000}}
+
+func TestFormatOfRecordWithARole(t *testing.T) {
+	s := goldentest.NewSamples(t, "v9_record_with_role", *update)
+	if got, err := DecodeRecord(s.Bytes("following", recordOfStandby.Encode())); got != recordOfStandby || err != nil {
+		t.Errorf("decoded %+v, %v", got, err)
+	}
+	s.Check()
+}
+
+// A lessor that began its term anew while it serves would miss its own writes that are in flight.
+func TestOnlyAFenceInterruptsTheLessor(t *testing.T) {
+	m := &fakeMeta{group: &metaGroup{role: role.Role{Number: 1}}}
+	m.group.elect(m)
+	o := m.oracle()
+	o.cfg.RoleChanges = new(atomic.Uint64)
+	for _, step := range []struct {
+		name    string
+		role    role.Role
+		changes uint64
+		err     error
+	}{
+		{"a new leader of a promoted cluster", role.Role{Number: 1}, 0, nil},
+		{"a lift that overtakes its fence", role.Role{Number: 3}, 0, nil},
+		{"that fence", role.Role{Number: 2, Mode: role.Fenced}, 0, nil},
+		{"another fence", role.Role{Number: 4, Mode: role.Fenced}, 1, shard.ErrStandby},
+		{"its lift", role.Role{Number: 5}, 1, nil},
+	} {
+		assignment := role.Assignment{Role: step.role}.Encode()
+		o.Serve(shard.Command{Kind: role.KindAssignOracle, Value: assignment}, func(shard.Revisions, error) {})
+		m.runAll()
+		r := allocateFrom(o, 1)
+		m.runAll()
+		if changes := o.cfg.RoleChanges.Load(); changes != step.changes || r.calls != 1 || r.err != step.err {
+			t.Errorf("%s: %d changes, and an allocation gets %+v", step.name, changes, r)
+		}
+	}
+}
