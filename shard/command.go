@@ -152,7 +152,7 @@ type Command struct {
 	Lease        LeaseID // KindPut: the key is deleted when this lease ends
 	Delta        uint64
 	Expect       []byte // KindCompareAndPut: the value that the key must have; see also KindGetChanged
-	ExpectAbsent bool   // KindCompareAndPut: the key must have no value
+	ExpectAbsent bool   // KindCompareAndPut: the key must have no value. KindScan: a standby's partial copy will do
 	Remove       bool   // KindCompareAndPut: delete the key instead of writing Value
 
 	Start, End []byte // full keys, [Start, End)

@@ -34,7 +34,8 @@ func standbyServes(mode role.Mode, c *shard.Command) bool {
 	case role.KindAssign, role.KindReplay:
 		return true
 	case shard.KindGet, shard.KindScan, shard.KindUsage:
-		return c.Revision != 0 && (mode == role.Following || !c.AnyReplica)
+		resumesCopy := c.Kind == shard.KindScan && c.ExpectAbsent && !c.AnyReplica
+		return c.Revision != 0 && (mode == role.Following || resumesCopy)
 	}
 	return !machine.WaitsForRestore(c.Kind)
 }

@@ -173,6 +173,7 @@ var plantedBugs = []struct {
 	{planted.PromotedMidPiece, 3, "a loss leaves one revision", wrongCopy, "", "StandbyLossMidReplay"},
 	{planted.NoJump, 3, "old revisions are compacted", "an old watcher", "", "StandbyAcceptsLoss"},
 	{planted.ReadInGap, 3, "a standby equals its source", wrongCopy, "", "StandbyCrossesGap"},
+	{planted.PartialCopyRead, 3, "a standby equals its source", wrongCopy, "", "StandbyMidCopy"},
 	{planted.OldRoleReturns, 3, "a promotion reaches all shards", "is left behind", "", "StandbyMergeInPromotion"},
 	{planted.LaterFenceLifted, 3, "one cluster takes writes", "and serves a", "", "StandbyAndBack"},
 	{planted.StagedOnFullDisk, 3, "a full disk keeps its reserve", "takes pieces", "", "StandbyOnFullDisks"},

@@ -141,11 +141,12 @@ func (c keeperCluster) newest() shard.Revision {
 	return c.do(shard.Command{Kind: shard.KindAllocate, Remove: true}).Revision
 }
 
-func (c keeperCluster) scan(at shard.Revision, countOnly bool) (all shard.Result) {
-	for rest := shard.UserSpan(); rest.Start != nil; {
-		page := c.do(shard.Command{Kind: shard.KindScan, Start: rest.Start, End: rest.End, Revision: at,
-			CountOnly: countOnly})
-		all.Rows, all.Count, rest.Start = append(all.Rows, page.Rows...), all.Count+page.Count, page.Resume
+// scan reads all keys, with the revision and the flags of q.
+func (c keeperCluster) scan(q shard.Command) (all shard.Result) {
+	q.Kind, q.End = shard.KindScan, shard.UserSpan().End
+	for q.Start = shard.UserSpan().Start; q.Start != nil; {
+		page := c.do(q)
+		all.Rows, all.Count, q.Start = append(all.Rows, page.Rows...), all.Count+page.Count, page.Resume
 	}
 	return all
 }
@@ -242,8 +243,9 @@ func (p *standbyProcess) events(target shard.Revision) (rows []shard.Row, comple
 }
 
 func (p *standbyProcess) difference(target shard.Revision) (rows []shard.Row) {
-	wanted := p.at(p.source).scan(target, false)
-	held := rowsByKey(new(p.at(p.standby).scan(max(p.position(), shard.InitialRevision), false)))
+	wanted := p.at(p.source).scan(shard.Command{Revision: target})
+	partial := shard.Command{Revision: max(p.position(), shard.InitialRevision), ExpectAbsent: true}
+	held := rowsByKey(new(p.at(p.standby).scan(partial)))
 	for _, row := range wanted.Rows {
 		if old := held[string(row.Key)]; old == nil || old.Revision != row.Revision {
 			rows = append(rows, row)
@@ -291,14 +293,14 @@ func (p *standbyProcess) verify() { p.verifyAt(p.at(p.standby).newest()) }
 
 func (p *standbyProcess) verifyAt(at shard.Revision) {
 	standby, ck := p.at(p.standby), p.standby.checker
-	rows := standby.scan(at, false).Rows
+	rows := standby.scan(shard.Command{Revision: at}).Rows
 	for _, row := range rows {
 		got := version{revision: row.Revision, found: true, value: string(row.Value), meta: row.KeyMeta}
 		want := ck.writes.model.get(string(row.Key), at)
 		p.Require(got == want, "the standby contradicts the logs at %d: %q has %v, not %v", at, row.Key, got, want)
 	}
 	ck.checkCount(shard.UserSpan(), at, uint64(len(rows)))
-	ck.checkCount(shard.UserSpan(), at, standby.scan(at, true).Count)
+	ck.checkCount(shard.UserSpan(), at, standby.scan(shard.Command{Revision: at, CountOnly: true}).Count)
 }
 
 func (p *standbyProcess) follow() {

@@ -25,6 +25,7 @@ var standbyScenarios = addScripts(map[string]scripted{
 	"StandbyOnFullDisks":      {withStandby(standbyOnFullDisks), standbyIdle},
 	"StandbyFounded":          {withStandby(standbyFounded), func(cfg *Config) { cfg.Bootstrap = new(true) }},
 	"StandbyHasTwoProcesses":  {withStandby(standbyHasTwoProcesses), standbyIdle},
+	"StandbyMidCopy":          {withStandby(standbyMidCopy), standbyIdle},
 	"StandbyMidReplay":        {withStandby(standbyMidReplay), standbyIdle},
 	"StandbyMergeInPromotion": {withStandby(standbyMergeInPromotion), standbyIdle},
 })
@@ -61,6 +62,20 @@ func standbyFounded(x *clusterPair) {
 	x.followFor(time.Second)
 	x.promote()
 	x.promote()
+}
+
+// standbyMidCopy is read at the revision of a copy that lacks keys. The copy then resumes at a later one.
+func standbyMidCopy(x *clusterPair) {
+	x.complete(func(p *standbyProcess) {
+		p.attach()
+		target := p.at(p.source).newest()
+		p.stage(&pb.Piece{Seal: &pb.Checkpoint{Revision: uint64(target)}}, p.difference(target)[:pieceRows])
+	})
+	err := x.process(x.Script).try((*standbyProcess).verify)
+	x.Require(errors.Is(err, shard.ErrStandby), "a read of a partial copy is not refused: %v", err)
+	deleted := x.DeleteAll(shard.Span{Start: shard.UserSpan().Start, End: x.middleKey()})
+	x.Until("the copied keys are deleted", func() bool { return deleted.Outcome == done })
+	x.followFor(0)
 }
 
 // standbyHasTwoProcesses lets one process seal a revision after another has discarded its first piece.
@@ -126,7 +141,7 @@ func standbyMergeInPromotion(x *clusterPair) {
 	x.beforeSend = nil
 	x.Require(asked, "no merge was asked for")
 	requireService := func(p *standbyProcess) {
-		err := p.try(func(p *standbyProcess) { p.at(p.standby).scan(0, false) })
+		err := p.try(func(p *standbyProcess) { p.at(p.standby).scan(shard.Command{}) })
 		p.Require(!errors.Is(err, shard.ErrStandby), "a shard is left behind by the promotion")
 		endUnlessNil(err)
 	}

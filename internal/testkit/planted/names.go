@@ -284,6 +284,7 @@ const (
 	PromotedMidPiece     Bug = "standby-promoted-mid-piece: a promotion drops sealed pieces"
 	NoJump               Bug = "standby-no-jump: revisions go on from the position after a loss"
 	ReadInGap            Bug = "standby-read-in-gap: a shard serves reads while another has a new floor"
+	PartialCopyRead      Bug = "standby-partial-copy-read: clients read a copy that lacks keys"
 	OldRoleReturns       Bug = "standby-old-role-returns: a shard takes a late assignment"
 	LaterFenceLifted     Bug = "standby-later-fence-lifted: a late cancellation lifts any fence"
 	StagedOnFullDisk     Bug = "standby-staged-on-full-disk: pieces pass the disk guard"
@@ -338,6 +339,6 @@ func Bugs() []Bug {
 		CutUnclosed, ClockReadFirst, RangeAtLatest, GapSkipped, RecoveryUnnoticed, ResumeAtHighest,
 		EndedEarly, UndoOverwrites,
 		EmptyServes, StagedBlindly, OpenRevisionApplied, PieceOvertakes, ChildForgetsRole, MergedWhileFollowing,
-		NewestFromShard, PromotedMidPiece, NoJump, ReadInGap, OldRoleReturns, LaterFenceLifted, StagedOnFullDisk,
+		NewestFromShard, PromotedMidPiece, NoJump, ReadInGap, PartialCopyRead, OldRoleReturns, LaterFenceLifted, StagedOnFullDisk,
 		RevokedRootWrites, LeaseFromAnswer, StaleServes, ReturnsEarly, EnableSkipsNode, RecoverOpens}
 }
