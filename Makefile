@@ -86,7 +86,7 @@ sim-availability: ## check the service while each lasting fault lasts, with SEED
 		-sim.lasting-seeds=$(if $(filter file,$(origin SEEDS)),48,$(SEEDS)) $(if $(LASTS),-sim.lasts=$(LASTS)) $(if $(TRACE),-sim.trace=$(abspath $(TRACE)))
 
 sim-standby: ## simulate a standby and its source, with SEEDS (50) for each scenario from START (1) on
-	$(GO) test -count=1 -timeout 0 ./test/sim -run '^TestStandbyScenarios$$' -sim.start=$(START) \
+	$(GO) test -count=1 -timeout 0 ./test/sim -run '^TestStandbyScenarios' -sim.start=$(START) \
 		-sim.script-seeds=$(if $(filter file,$(origin SEEDS)),50,$(SEEDS))
 
 PLANTED := -tags planted -overlay bin/planted/overlay.json

@@ -29,6 +29,13 @@ func (s *site) watch(span shard.Span, after, progress shard.Revision) *watcher {
 	return x
 }
 
+func (s *site) losePower() {
+	for _, n := range s.cluster.nodes {
+		n.Crash(false, 0)
+		n.Start()
+	}
+}
+
 func (s *site) sendLate() {
 	if n := s.nemesis.randomNode(); n.Serving() && len(s.sent) > 0 && !s.nemesis.stopped {
 		n.node.Router().Do(s.sent[s.loop.rand.IntN(len(s.sent))], time.Second, func(shard.Result, error) {})
@@ -40,6 +47,7 @@ type clusterPair struct {
 	*Script
 	source, standby *site          // a planned promotion exchanges them
 	kills           map[string]int // by step (keeperCluster.Do); nil: no process is killed
+	powerFails      bool           // the second kill at each step crashes the whole cluster
 	punctual        bool           // no command arrives late
 	stops           []func()       // of the processes in the background
 	// beforeSend, if it is not nil, runs before each write of package keeper. These then go one by one, the last first.

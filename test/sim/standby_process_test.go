@@ -125,6 +125,9 @@ func (c keeperCluster) Do(commands ...shard.Command) ([]shard.Result, error) {
 	}
 	c.pair.kills[step]++
 	_, err := c.send(commands[:len(commands)*c.pair.kills[step]/2]...)
+	if c.pair.powerFails && c.pair.kills[step] == 2 {
+		c.site.losePower()
+	}
 	return nil, cmp.Or(err, errKilled)
 }
 

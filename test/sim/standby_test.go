@@ -10,13 +10,13 @@ import (
 	"github.com/kiloraft/kiloraft/internal/standby/keeper"
 	"github.com/kiloraft/kiloraft/internal/standby/role"
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 var standbyScenarios = addScripts(map[string]scripted{
 	"StandbyAndBack":          {withStandby(standbyAndBack), standbyLoad},
 	"StandbyKilled":           {withStandby(standbyKilled), standbyLoad},
-	"StandbyUnderFaults":      {withStandby(standbyUnderFaults), standbyFaults},
 	"StandbyFallsBehind":      {withStandby(standbyFallsBehind), standbyWithGC},
 	"StandbyCrossesGap":       {withStandby(standbyCrossesGap), standbyIdle},
 	"StandbyAcceptsLoss":      {withStandby(standbyAcceptsLoss), standbyLoad},
@@ -31,6 +31,16 @@ var standbyScenarios = addScripts(map[string]scripted{
 })
 
 func TestStandbyScenarios(t *testing.T) { runScripts(t, standbyScenarios) }
+
+var standbyCrashScenarios = addScripts(map[string]scripted{
+	"StandbyUnderFaults": {withStandby(standbyUnderFaults), standbyFaults},
+	"StandbyLosesPower":  {withStandby(standbyLosesPower), standbyIdle},
+})
+
+func TestStandbyScenariosWithCrashes(t *testing.T) {
+	cputest.Long(t)
+	runScripts(t, standbyCrashScenarios)
+}
 
 func standbyIdle(cfg *Config) {
 	cfg.Workload.Concurrent, cfg.Workload.RawClientInterval = 0, 1000*time.Hour
@@ -181,12 +191,28 @@ func standbyKilled(x *clusterPair) {
 	standbyAndBack(x)
 }
 
+// standbyLosesPower crashes all nodes of a cluster after each step of a copy and a promotion.
+func standbyLosesPower(x *clusterPair) {
+	x.shareHistory()
+	x.kills, x.powerFails = make(map[string]int), true
+	x.complete((*standbyProcess).follow)
+	x.Fill(shard.UserSpan())
+	x.promote()
+	x.kills = nil
+	x.promote()
+}
+
 // standbyUnderFaults has nodes that crash and are cut off. Promotions race cancellations.
 func standbyUnderFaults(x *clusterPair) {
 	x.shareHistory()
+	if x.run.loop.chance(500) {
+		x.followFor(0) // or the copy may outlast the crashes
+	}
 	x.startFaults()
-	x.After(15*time.Second, x.source.nemesis.ChangesOnly)
-	x.After(15*time.Second, x.standby.nemesis.ChangesOnly)
+	for _, s := range []*site{x.source, x.standby} {
+		x.After(15*time.Second, s.nemesis.ChangesOnly)
+		x.After(30*time.Second, func() { s.cluster.net.faults = NetworkFaults{} })
+	}
 	for range 2 {
 		x.followFor(time.Second)
 		cancels := 2
@@ -285,10 +311,7 @@ func (x *clusterPair) loseSourceWhen(now func(*pb.Record) bool) {
 	x.Until("the standby is within a revision", func() bool { return now(x.standby.record) })
 	x.stopProcesses()
 	x.source.workload.Stop()
-	for _, n := range x.standby.cluster.nodes {
-		n.Crash(false, 0)
-		n.Start()
-	}
+	x.standby.losePower()
 	x.kills = make(map[string]int)
 	x.complete((*standbyProcess).acceptLoss)
 	x.complete((*standbyProcess).verify)
