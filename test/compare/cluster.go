@@ -36,6 +36,8 @@ type cluster struct {
 	proxy   *proxy.Proxy // between the nodes; nil: none
 	certs   string       // their folder; "": no TLS
 
+	initFlags []string // further flags of `kiloraft init`
+
 	spawning sync.Mutex // see processOf
 }
 

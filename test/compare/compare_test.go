@@ -115,6 +115,7 @@ func TestFlags(t *testing.T) {
 		"-stores tikv", "-guarded-keys 1", "-large-keys 1", "-survive-downtime -1s", "-delete-keys 1", "-delete-shards 1", "-delete-leased-keys 0", "-merge-shards 1",
 		"-groups nothing", "-groups-shards 0", "-groups-rates -1", "-groups-puts 0", "-binary sh", "-binary etcd=sh", "-binary a=sh -binary a=sh", "-binary a=/nothing",
 		"-everyday nothing", "-everyday-after 3", "-everyday-after 3m,0s", "-everyday-window 0s", "-everyday-rest -1s",
+		"-standby nothing", "-standby-nodes 0", "-standby-duration 0s", "-standby-rate-duration 0s", "-standby-mib 0",
 		"-faults nothing", "-fault-duration 1s", "-faults-at-once 0",
 		"-sustained-sides 3", "-sustained-nodes 0", "-sustained-pods -1", "-retention 1s", "-round-trip 0s", "-disk-delay 1h"} {
 		if c, err := readFlags(strings.Fields(wrong)); err == nil {

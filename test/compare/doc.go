@@ -39,6 +39,8 @@
 //
 // -last-release and -binary add stores to it, to the workloads, and to the parts guarded and large (binaries.go).
 //
+// The part `standby`, not a default one, measures the lag of a distant standby, and the pause of a planned promotion.
+//
 // The part `overload` asks each store for ten times what it can serve, and the part `idle` measures
 // clusters without any load, once each.
 //

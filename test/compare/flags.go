@@ -42,6 +42,7 @@ type config struct {
 	diskDelay       time.Duration
 	everyday        everydayConfig
 	sustained       sustainedConfig
+	standby         standbyConfig
 	watchSteps      []string
 	watchEvents     uint64
 	idleShards      []int
@@ -94,7 +95,7 @@ func (c *config) addCommonFlags(f *flags) {
 	f.Func("binary", "also measure the Kiloraft `NAME=PATH` in the workloads and the parts guarded, everyday, groups and large; "+
 		"may be repeated", c.addBinary)
 	bounded(f, &c.memoryMiB, "memory-mib", 512, 64, 1<<20, "where etcd is compared with one Kiloraft, its --memory is `N` MiB; "+
-		"not in the parts everyday and sustained")
+		"not in the parts everyday, sustained and standby")
 	bounded(f, &c.rounds, "rounds", 3, 1, 100, "measure each figure `N` times")
 	bounded(f, &c.keys, "keys", 100_000, 1000, 100_000_000, "`N` different keys")
 	seconds := f.Float64("seconds", 4, "measure each figure for `SECONDS`")

@@ -70,7 +70,7 @@ var parts = []part{{
 	name: "distance",
 	flags: func(c *config, f *flags) {
 		bounded(f, &c.roundTrip, "round-trip", 80*time.Millisecond, time.Millisecond, time.Second,
-			"the part distance has this `DURATION` between nodes")
+			"the part distance has this `DURATION` between nodes, and the part standby between clusters")
 	},
 	takes:   func(c *config) time.Duration { return c.pairsTime(distanceTurnTime) },
 	measure: inPairs((*config).measureDistance),
@@ -106,7 +106,7 @@ var parts = []part{{
 		})
 		bounded(f, &c.sustained.podsPerNode, "sustained-pods", 5, 0, 1000, "with `N` standing pods for each node")
 		bounded(f, &c.sustained.retention, "retention", defaultRetention, 10*time.Second, 12*time.Hour,
-			"the part sustained runs for twice this `DURATION`, which is kv.retention")
+			"the part sustained runs for twice this `DURATION`, which is kv.retention, also of a standby")
 	},
 	needs: func(c *config) error { return c.sustained.checkMachine() },
 	takes: func(c *config) time.Duration {
@@ -114,6 +114,13 @@ var parts = []part{{
 	},
 	measure: (*config).measureSustained,
 	tables:  func(r *report) []table { return []table{r.sustainedTable()} },
+}, {
+	name:    "standby",
+	flags:   (*config).addStandbyFlags,
+	needs:   func(c *config) error { return c.standby.checkMachine() },
+	takes:   (*config).standbyTime,
+	measure: once((*config).standbySources, (*config).measureStandby),
+	tables:  func(r *report) []table { return []table{r.standbyTable()} },
 }, {
 	name: "watch",
 	flags: func(c *config, f *flags) {

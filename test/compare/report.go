@@ -44,6 +44,7 @@ type report struct {
 	SlowDisk       namedFigures     `json:"slow_disk"`
 	Everyday       namedFigures     `json:"everyday"`
 	Sustained      []sustainedRun   `json:"sustained"`
+	Standby        namedFigures     `json:"standby"` // by the source
 	Groups         []groupsRun      `json:"groups"`
 	Faults         []faultFigures   `json:"faults"`
 	KubernetesRuns []kubernetesRun  `json:"kubernetes_runs"` // of the parts kubernetes and survive

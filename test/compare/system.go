@@ -133,7 +133,8 @@ func (c *config) startKiloraft(ctx context.Context, cluster *cluster, shards int
 		}
 	}
 	cluster.Binary = c.kiloraft
-	if err := c.command(ctx, cluster, "init", "--shards", strconv.Itoa(shards), "--timeout", timeout.String()); err != nil {
+	initArgs := []string{"init", "--shards", strconv.Itoa(shards), "--timeout", timeout.String()}
+	if err := c.command(ctx, cluster, append(initArgs, cluster.initFlags...)...); err != nil {
 		return err
 	}
 	if err := cluster.waitUntil(ctx, timeout, func(ctx context.Context) bool { return c.kiloraftIsReady(ctx, cluster) }); err != nil {
