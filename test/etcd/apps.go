@@ -30,6 +30,7 @@ var apps = []suite{
 	app("node-etcd3", "TestNodeEtcd3", npm{spec: "etcd3@1.1.2"}),
 	app("kubeadm", "TestKubeadm", kubernetes),
 	app("kubernetes-faults", "TestKubernetesThroughFaults", kubernetes),
+	withTools(app("kubernetes-standby", "TestKubernetesMovesToAStandby", kubernetes), etcdServer),
 	withTools(app("kubeadm-stacked", "TestKubeadmStacked", kubernetes, kubectl), etcdTools),
 	withTools(app("kubeadm-upgrade", "TestKubeadmUpgrade", kubernetes, kubectl), etcdTools),
 	withTools(app("kwokctl", "TestKwokctl", kubernetes, kubectl,
@@ -98,6 +99,10 @@ func etcdTools(ctx context.Context, c *config) (*exec.Cmd, error) {
 		"etcdctl": "go.etcd.io/etcd/etcdctl/v3", "etcdutl": "go.etcd.io/etcd/etcdutl/v3"})
 }
 
+func etcdServer(ctx context.Context, c *config) (*exec.Cmd, error) {
+	return nil, c.buildPrograms(ctx, map[string]string{"etcd": "go.etcd.io/etcd/server/v3"})
+}
+
 func app(name, test string, sources ...source) suite {
 	unshare := append([]string{"--user", "--map-root-user"}, namespaces...)
 	return suite{name: name, build: isolatedTest(unshare, test, sources)}
@@ -114,7 +119,7 @@ func isolatedTest(unshare []string, test string, sources []source) builder {
 			return nil, err
 		}
 		if c.control {
-			if err := c.buildPrograms(ctx, map[string]string{"etcd": "go.etcd.io/etcd/server/v3"}); err != nil {
+			if _, err := etcdServer(ctx, c); err != nil {
 				return nil, err
 			}
 			variables = append(variables, "APPS_CONTROL="+filepath.Join(c.bin, "etcd"))

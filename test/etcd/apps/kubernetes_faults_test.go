@@ -107,13 +107,14 @@ type configMapWork struct {
 
 const defaultConfigMaps = namespaces + "/default/configmaps"
 
-func (s apiServer) startWork() *configMapWork {
+func (s apiServer) startWork(curlFlags ...string) *configMapWork {
 	s.Helper()
 	w := &configMapWork{apiServer: s, cacheStarts: s.startsOfCaches()}
 	w.watch = s.start("watch.log", "exec "+defaultConfigMaps+"?watch=true --no-buffer -m 900")
+	create := defaultConfigMaps + " " + strings.Join(curlFlags, " ")
 	w.writer = s.start("writer.log", `for ((i = 1; ; i++)); do
 		[ ! -e enough ] || exit 0
-		`+defaultConfigMaps+` -d '{"metadata":{"name":"map-'$i'"}}' -o /dev/null -w '%{http_code} %{time_total}\n'
+		`+create+` -d '{"metadata":{"name":"map-'$i'"}}' -o /dev/null -w '%{http_code} %{time_total}\n'
 		sleep 0.2
 	done`)
 	return w
