@@ -135,7 +135,8 @@ func (m *Machine) beginEntry(position raftgroup.Position) error {
 	}
 	if position.Index != m.position.Index {
 		s := &m.state
-		m.saved = savedState{s.LastRevision, s.GCThreshold, s.Versions, s.Bytes, s.Descriptor, s.Parts, s.Decisions, s.Fence, s.Restore, s.Role}
+		m.saved = savedState{s.LastRevision, s.GCThreshold, s.Versions, s.Bytes, s.Descriptor,
+			s.Parts, s.Decisions, s.Fence, s.Restore, s.Role}
 		m.turn.beginEntry()
 	}
 	m.position = position

@@ -339,6 +339,7 @@ func Bugs() []Bug {
 		CutUnclosed, ClockReadFirst, RangeAtLatest, GapSkipped, RecoveryUnnoticed, ResumeAtHighest,
 		EndedEarly, UndoOverwrites,
 		EmptyServes, StagedBlindly, OpenRevisionApplied, PieceOvertakes, ChildForgetsRole, MergedWhileFollowing,
-		NewestFromShard, PromotedMidPiece, NoJump, ReadInGap, PartialCopyRead, OldRoleReturns, LaterFenceLifted, StagedOnFullDisk,
+		NewestFromShard, PromotedMidPiece, NoJump, ReadInGap, PartialCopyRead, OldRoleReturns, LaterFenceLifted,
+		StagedOnFullDisk,
 		RevokedRootWrites, LeaseFromAnswer, StaleServes, ReturnsEarly, EnableSkipsNode, RecoverOpens}
 }
