@@ -5,12 +5,48 @@ import (
 	"context"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 func sameRow(a, b shard.Row) bool {
 	return bytes.Equal(a.Key, b.Key) && bytes.Equal(a.Value, b.Value) && a.Revision == b.Revision && a.KeyMeta == b.KeyMeta
+}
+
+// scanAhead is Source.scan, but fetches the next page while the rows of one are written.
+func scanAhead(ctx context.Context, source Source, at shard.Revision, visit func(shard.Row) error) error {
+	const piecesAhead = 8
+	batches := make(chan []shard.Row, piecesAhead)
+	tasks, ctx := errgroup.WithContext(ctx)
+	tasks.Go(func() error {
+		defer close(batches)
+		var next piece
+		err := source.scan(ctx, at, func(row shard.Row) (err error) {
+			next.add(row)
+			if next.isFull() {
+				err = send(ctx, batches, next.rows)
+				next = piece{}
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		return send(ctx, batches, next.rows)
+	})
+	tasks.Go(func() error {
+		for rows := range batches {
+			for _, row := range rows {
+				if err := visit(row); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+	return tasks.Wait()
 }
 
 // join passes each key of the source at a revision, or of the standby, to visit. A side that lacks it has the zero Row.
@@ -41,7 +77,7 @@ func join(
 	show, stop := cfg.Progress()
 	defer stop()
 	var keys int64
-	err = source.scan(ctx, at, func(theirs shard.Row) error {
+	err = scanAhead(ctx, source, at, func(theirs shard.Row) error {
 		keys++
 		show(keys, total)
 		if err := consumeBelow(theirs.Key); err != nil {

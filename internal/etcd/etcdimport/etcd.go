@@ -50,7 +50,8 @@ const (
 	pageKeysFirst = 16
 	pageKeysMax   = 10_000
 	// pageBytesMax is the size from which a page is refused, and asked for again with fewer keys.
-	pageBytesMax = 128 << 20
+	pageBytesMax   = 2 * pageBytes
+	answerBytesMax = 128 << 20
 )
 
 // allKeys is both key and range_end of the range of all keys.
@@ -104,7 +105,7 @@ func call[Q, R any](ctx context.Context, timeout time.Duration, method func(cont
 	limited, cancel := context.WithTimeout(clientv3.WithRequireLeader(ctx), timeout)
 	defer cancel()
 	for {
-		r, err := method(limited, q, grpc.MaxCallRecvMsgSize(pageBytesMax))
+		r, err := method(limited, q, grpc.MaxCallRecvMsgSize(answerBytesMax))
 		if err == nil {
 			return r, nil
 		}
@@ -162,7 +163,7 @@ func (s *running) keys(ctx context.Context, at int64, visit func(*mvccpb.KeyValu
 	revision := cmp.Or(at, newest)
 	q := &pb.RangeRequest{Key: allKeys, RangeEnd: allKeys, Revision: revision, Limit: pageKeysFirst}
 	for total := int64(0); ; {
-		page, err := call(ctx, s.timeout, pb.NewKVClient(s.conn).Range, q)
+		page, err := call(ctx, s.timeout, s.readPage, q)
 		if refusedWith(err, codes.ResourceExhausted) && q.Limit > 1 {
 			q.Limit = max(q.Limit/16, 1)
 			continue
@@ -182,6 +183,13 @@ func (s *running) keys(ctx context.Context, at int64, visit func(*mvccpb.KeyValu
 		q.Key = append(page.Kvs[len(page.Kvs)-1].Key, 0)
 		q.Limit = min(1+q.Limit*pageBytes/int64(proto.Size(page)), 2*q.Limit, pageKeysMax)
 	}
+}
+
+func (s *running) readPage(ctx context.Context, q *pb.RangeRequest, o ...grpc.CallOption) (*pb.RangeResponse, error) {
+	if q.Limit > 1 {
+		o = append(o, grpc.MaxCallRecvMsgSize(pageBytesMax))
+	}
+	return pb.NewKVClient(s.conn).Range(ctx, q, o...)
 }
 
 func (s *running) voters(ctx context.Context) (voters int, err error) {

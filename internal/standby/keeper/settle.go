@@ -47,6 +47,9 @@ func Settle(cluster Cluster) (*pb.Record, error) {
 	if err == nil {
 		err = k.settle()
 	}
+	if err == nil && Serves(k.record) && k.record.Source != nil { // a recovered shard may have missed the promotion
+		err = k.assignAll(k.assignment())
+	}
 	return k.record, err
 }
 

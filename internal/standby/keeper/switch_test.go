@@ -30,3 +30,11 @@ func TestCancelNeedsOnlyTheMetaShard(t *testing.T) {
 		t.Fatalf("got %v, %v", r, err)
 	}
 }
+
+func TestOnlyAFormerStandbyTellsItsShardsAgain(t *testing.T) {
+	for _, source := range []*pb.Source{nil, {Id: "etcd"}} {
+		if _, err := Settle(onlyMeta{&pb.Record{Source: source}}); (err != nil) != (source != nil) {
+			t.Errorf("with the source %v: %v", source, err)
+		}
+	}
+}
