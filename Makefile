@@ -90,7 +90,7 @@ sim-standby: ## simulate a standby and its source, with SEEDS (50) for each scen
 		-sim.script-seeds=$(if $(filter file,$(origin SEEDS)),50,$(SEEDS))
 
 PLANTED := -tags planted -overlay bin/planted/overlay.json
-PLANTED_PACKAGES ?= ./storage ./shard ./shard/machine ./shard/replica ./shard/feed ./shard/lessor ./router ./placement/driver ./raftgroup ./server ./server/etcdapi ./server/internal/httpport ./server/internal/console ./server/internal/authn ./cmd/kiloraft/internal/dropin ./internal/backup ./internal/bulkload ./internal/backup/restore ./internal/backup/repository
+PLANTED_PACKAGES ?= ./storage ./shard ./shard/machine ./shard/replica ./shard/feed ./shard/lessor ./router ./placement/driver ./raftgroup ./server ./server/etcdapi ./server/internal/httpport ./server/internal/console ./server/internal/authn ./cmd/kiloraft/internal/dropin ./internal/backup ./internal/bulkload ./internal/backup/restore ./internal/backup/repository ./internal/standby
 
 sim-planted: ## plant known bugs, one at a time, and show which seed and which check catch them (BUG=part of a name; REMEMBER=1 saves the seeds)
 	$(GO) run ./internal/testkit/planted/overlay bin/planted

@@ -11,6 +11,9 @@ import (
 
 func TestPlantedBugs(t *testing.T) {
 	plantedtest.AllFail(t, []plantedtest.Case{
+		{Bug: planted.AllUnavailable, Test: TestOnlyACallThatHasNotBegunGetsTheLearnersError},
+		{Bug: planted.StreamsAsLearner, Test: TestOnlyACallThatHasNotBegunGetsTheLearnersError},
+		{Bug: planted.RefusedAfterEffect, Test: TestOnlyACallThatHasNotBegunGetsTheLearnersError},
 		{Bug: planted.OpenEndAsKey, Test: TestRightsAtBothEdgesOfARange},
 		{Bug: planted.EtcdPrevKV, Test: TestRightsAtBothEdgesOfARange},
 		{Bug: planted.EtcdNestedTxn, Test: TestRightsAtBothEdgesOfARange},

@@ -290,6 +290,18 @@ const (
 	StagedOnFullDisk     Bug = "standby-staged-on-full-disk: pieces pass the disk guard"
 )
 
+// Bugs of the process that feeds a standby, and of a standby's answers to etcd's clients.
+const (
+	LeaseBeforeDeletes  Bug = "standby-lease-before-deletes: a lease's record goes before its keys"
+	LagFromHeartbeat    Bug = "standby-lag-from-heartbeat: any answer of the source resets the lag"
+	CompactionSkipped   Bug = "standby-gap-skipped: after a compaction the keys are not compared"
+	WipedSourceFollowed Bug = "standby-wiped-source-followed: a source is known by its ID alone"
+	UnfencedFirst       Bug = "standby-unfenced-first: a cancel lifts the fence before it is recorded"
+	AllUnavailable      Bug = "standby-all-unavailable: no call gets the learner's error"
+	StreamsAsLearner    Bug = "standby-streams-as-learner: a stream gets the learner's error"
+	RefusedAfterEffect  Bug = "standby-refused-after-effect: a call that has begun gets the learner's error"
+)
+
 // Bugs lists all names.
 func Bugs() []Bug {
 	return []Bug{AckBeforeQuorum, NoFsyncBeforeAck, VoteBeforeEarlierSync, StateApartFromData, EpochNotChecked, DescriptorNotRechecked,
@@ -341,5 +353,7 @@ func Bugs() []Bug {
 		EmptyServes, StagedBlindly, OpenRevisionApplied, PieceOvertakes, ChildForgetsRole, MergedWhileFollowing,
 		NewestFromShard, PromotedMidPiece, NoJump, ReadInGap, PartialCopyRead, OldRoleReturns, LaterFenceLifted,
 		StagedOnFullDisk,
+		LeaseBeforeDeletes, LagFromHeartbeat, CompactionSkipped, WipedSourceFollowed, UnfencedFirst,
+		AllUnavailable, StreamsAsLearner, RefusedAfterEffect,
 		RevokedRootWrites, LeaseFromAnswer, StaleServes, ReturnsEarly, EnableSkipsNode, RecoverOpens}
 }
