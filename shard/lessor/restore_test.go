@@ -109,6 +109,9 @@ func FuzzDecodeGrants(f *testing.F) {
 		res := shard.Result{Rows: []shard.Row{{Key: key, Value: value}}}
 		page, _, pageErr := decodePage(res)
 		grants, _, err := DecodeGrants(res)
+		if all, _, allErr := DecodeAllGrants(res); (allErr == nil) != (err == nil) || len(all) < len(grants) {
+			t.Errorf("with those that end: %+v, %v", all, allErr)
+		}
 		if (err == nil) != (pageErr == nil) || len(grants) > len(page) || len(grants) == 1 && (page[0].ending || grants[0].ID == clockID) {
 			t.Errorf("%+v, %v from %+v, %v", grants, err, page, pageErr)
 		}
