@@ -63,7 +63,8 @@ func withStandby(body func(*clusterPair)) func(*Script) {
 		second, err := newRunOn(s.run.loop, cfg)
 		s.Require(err == nil, "creating the standby: %v", err)
 		defer second.close()
-		second.checker.writes.model, second.checker.writes.byValue = s.run.checker.writes.model, s.run.checker.writes.byValue
+		second.checker.writes.model = s.run.checker.writes.model
+		second.checker.writes.byValue = s.run.checker.writes.byValue
 		second.cluster.Start()
 		second.cluster.configureGC(cfg.Duration)
 		second.cluster.runDigestChecks()

@@ -268,7 +268,8 @@ func standbyCrossesGap(x *clusterPair) {
 		_ = x.process(x.Script).try(func(p *standbyProcess) { // it is killed
 			p.attach()
 			target = p.at(p.source).newest()
-			p.stage(&pb.Piece{Seal: &pb.Checkpoint{Revision: uint64(target)}, EndsDifference: true}, p.difference(target))
+			seal := &pb.Checkpoint{Revision: uint64(target)}
+			p.stage(&pb.Piece{Seal: seal, EndsDifference: true}, p.difference(target))
 		})
 	}
 	x.Sleep(time.Second)
@@ -375,7 +376,8 @@ func standbyOnFullDisks(x *clusterPair) {
 	x.Sleep(8 * time.Second)
 	err := x.process(x.Script).try((*standbyProcess).follow)
 	r := x.standby.record
-	x.Require(errors.As(err, new(*shard.DiskFullError)) && r.Staged == sealed.Staged, "a full disk takes pieces: %v", err)
+	x.Require(errors.As(err, new(*shard.DiskFullError)) && r.Staged == sealed.Staged,
+		"a full disk takes pieces: %v", err)
 	x.Require(r.Position.Revision == sealed.Target.Revision, "sealed pieces are not replayed")
 	for _, n := range x.standby.cluster.nodes {
 		n.disk.free.Store(exhaustedBytes)

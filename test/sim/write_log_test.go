@@ -165,9 +165,12 @@ func TestGCThresholdVerdicts(t *testing.T) {
 		want string
 	}{
 		{"rises", func(o *observedMachine, w *Workload) { o.checkGCThreshold(3, 0); o.checkGCThreshold(5, 0) }, ""},
-		{"falls", func(o *observedMachine, w *Workload) { o.checkGCThreshold(5, 0); o.checkGCThreshold(3, 0) }, "goes from 5 to 3"},
-		{"is above what was written", func(o *observedMachine, w *Workload) { o.checkGCThreshold(9, 0) }, "goes from 0 to 9"},
-		{"reaches the compacted revision", func(o *observedMachine, w *Workload) { o.checkGCThreshold(6, 0) }, "not below the compacted"},
+		{"falls", func(o *observedMachine, w *Workload) { o.checkGCThreshold(5, 0); o.checkGCThreshold(3, 0) },
+			"goes from 5 to 3"},
+		{"is above what was written", func(o *observedMachine, w *Workload) { o.checkGCThreshold(9, 0) },
+			"goes from 0 to 9"},
+		{"reaches the compacted revision", func(o *observedMachine, w *Workload) { o.checkGCThreshold(6, 0) },
+			"not below the compacted"},
 		{"refuses below", func(o *observedMachine, w *Workload) {
 			o.checkGCThreshold(5, 0)
 			w.checkRefusedRead(4, shard.ErrCompacted)
