@@ -60,7 +60,7 @@ func TestOpensClusterWithANodeBehind(t *testing.T) {
 		if got := c.layout(); got != layout {
 			t.Errorf("the cluster is\n%s\nand was\n%s", got, layout)
 		}
-		c.MustRun(nil, "debug", "check", "--all")
+		c.CompareReplicas()
 		c.leadFrom(3)
 		for _, at := range append(revisions, 0) {
 			m.compare(c, at)
@@ -110,7 +110,7 @@ func expectWaysBack(c *cluster, m *model) {
 		n.Store = filepath.Join(n.Store, format1.KeptDir)
 	}
 	c.start(releasetest.Binary(c.T, history.ReleaseF564b88))
-	c.MustRun(nil, "debug", "check", "--all")
+	c.CompareReplicas()
 	// Today's client does not speak with f564b88, so the keys are read after a second conversion.
 	c.stop(syscall.SIGKILL)
 	c.start(today)
