@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -107,9 +108,12 @@ func TestStandbyCollectsItsHistory(t *testing.T) {
 	for revision := uint64(2); revision < 8; revision++ {
 		x.put(revision, 0)
 	}
-	waittest.Until(t, "old versions are removed", func() bool {
+	waittest.Eventually(t, "old versions are removed", func() error {
 		key := succeed(pb.NewClusterClient(x.conn).InspectKey(x.ctx, &pb.InspectKeyRequest{Key: []byte("k")}))
-		return len(key.Versions) == 2
+		if len(key.Versions) != 2 {
+			return fmt.Errorf("the key is %v", key)
+		}
+		return nil
 	})
 	if s := x.status(); s.Revision != 7 || s.GetCompactedRevision() != 7 {
 		t.Errorf("revision %d, compacted %d", s.Revision, s.GetCompactedRevision())

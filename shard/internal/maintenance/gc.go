@@ -179,12 +179,17 @@ func (t *Tracker) gcNeed() gcNeed {
 		return gcWorthwhile
 	}
 	reached, m := &t.history.reached, t.m
+	written := reached.versions > s.reached.versions
+	// The last run may have counted a standby's versions that were still above its threshold.
+	replayed := t.history.replayedUpTo != 0 && s.reached.revision <= t.history.replayedUpTo &&
+		reached.revision > s.reached.revision
 	switch {
 	case s.deleted.Keys > m.toleratedGarbage(s.versionsLeft)/4 && threshold >= s.deleted.UpTo: // each has two versions
 		return gcWorthwhile
-	case reached.versions <= s.reached.versions:
+	case !written && !replayed:
 		return gcNotNeeded
-	case reached.versions-s.reached.versions >= m.toleratedGarbage(s.versionsLeft)/2 || reached.bytes-s.reached.bytes >= m.toleratedGarbage(s.bytesLeft)/2:
+	case written && (reached.versions-s.reached.versions >= m.toleratedGarbage(s.versionsLeft)/2 ||
+		reached.bytes-s.reached.bytes >= m.toleratedGarbage(s.bytesLeft)/2):
 		return gcWorthwhile
 	case threshold >= last:
 		return gcFinal

@@ -24,6 +24,9 @@ import (
 // revision. So a new leader can advance the threshold at once. Otherwise a shard whose leader
 // changes more often than once per retention would keep all versions.
 //
+// A standby writes versions before its last revision reaches them. So it keeps the first counts that it took for a
+// revision, and even those may be too high.
+//
 // The maintenance queue owns the fields, except the atomic ones.
 type revisionHistory struct {
 	samples []revisionSample // oldest first; times and revisions strictly increase
@@ -31,6 +34,8 @@ type revisionHistory struct {
 	written uint64           // versions, at the last tick
 	bytes   uint64           // likewise
 	end     []byte           // of the span, likewise
+
+	replayedUpTo shard.Revision // the last revision at the last tick as a standby, or 0
 
 	proposing atomic.Bool   // a threshold is in flight
 	goneBytes atomic.Uint64 // written, and not in the tables when the replica was loaded or replaced
@@ -55,6 +60,12 @@ func (h *revisionHistory) record(s *storage.ReplicaState, now, retention time.Du
 		return
 	}
 	h.forget(s.GCThreshold)
+	if s.Role.Mode.Replays() {
+		h.replayedUpTo = s.LastRevision
+		if h.newestRevision() == s.LastRevision {
+			return
+		}
+	}
 	if s.GCThreshold == s.LastRevision {
 		// All versions are at or below the threshold. If this replica was down while the last of
 		// them were written, it has no sample of that time, and gcNeed would not count them.
@@ -74,6 +85,13 @@ func (h *revisionHistory) record(s *storage.ReplicaState, now, retention time.Du
 		}
 		h.samples = append(h.samples, revisionSample{takenAt: now, revision: s.LastRevision, versions: s.Versions, bytes: s.Bytes})
 	}
+}
+
+func (h *revisionHistory) newestRevision() shard.Revision {
+	if n := len(h.samples); n > 0 {
+		return h.samples[n-1].revision
+	}
+	return h.reached.revision
 }
 
 // skipMerged moves all that a merge has added to the replica's bytes below the threshold. It is the total of the other
