@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -26,8 +25,7 @@ const leaseCallsMax = 1000
 type etcd struct {
 	*etcdimport.Reader
 	cfg     etcdimport.Etcd
-	cluster atomic.Uint64 // that has answered first
-	members []*member     // after checkHandover
+	members []*member // after checkHandover
 }
 
 // OpenEtcd returns an etcd as a source, until ctx ends. It may fail with etcdimport.ErrSourceIsKiloraft.
@@ -68,9 +66,8 @@ func (e *etcd) readHeader(ctx context.Context, r *etcdimport.Reader) (*etcdpb.Re
 }
 
 func (e *etcd) checkCluster(h *etcdpb.ResponseHeader) error {
-	e.cluster.CompareAndSwap(0, h.GetClusterId())
-	if first := e.cluster.Load(); h.GetClusterId() != first {
-		return otherHistoryf("both etcd cluster %x and %x have answered", first, h.GetClusterId())
+	if err := e.CheckCluster(h); err != nil {
+		return otherHistoryf("%v", err)
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -63,7 +64,7 @@ type running struct {
 	client  *clientv3.Client
 	conn    *grpc.ClientConn
 	timeout time.Duration
-	cluster uint64 // 0: not known yet
+	cluster atomic.Uint64 // that has answered first; 0: none yet
 
 	downloaded etcdsnapshot.Auth // of the last snapshot
 }
@@ -144,12 +145,18 @@ func (s *running) revision(ctx context.Context) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	id := r.GetHeader().GetClusterId()
-	if s.cluster != 0 && id != s.cluster {
-		return 0, fmt.Errorf("the source was etcd cluster %x, and now %x answers", s.cluster, id)
+	if err := s.checkCluster(r.Header); err != nil {
+		return 0, err
 	}
-	s.cluster = id
 	return r.GetHeader().GetRevision(), nil
+}
+
+func (s *running) checkCluster(h *pb.ResponseHeader) error {
+	s.cluster.CompareAndSwap(0, h.GetClusterId())
+	if first := s.cluster.Load(); h.GetClusterId() != first {
+		return fmt.Errorf("the source was etcd cluster %x, and now %x answers", first, h.GetClusterId())
+	}
+	return nil
 }
 
 func (s *running) keys(ctx context.Context, at int64, visit func(*mvccpb.KeyValue, int64) error) (int64, error) {

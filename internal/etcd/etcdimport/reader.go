@@ -54,6 +54,9 @@ func Call[Q, R any](
 	return call(ctx, r.etcd.timeout, method, q)
 }
 
+// CheckCluster fails unless an answer is of the cluster that has answered first.
+func (r *Reader) CheckCluster(h *pb.ResponseHeader) error { return r.etcd.checkCluster(h) }
+
 // Keys passes all keys of a revision to visit, in order, with their number.
 func (r *Reader) Keys(ctx context.Context, at int64, visit func(kv *mvccpb.KeyValue, total int64) error) error {
 	_, err := r.etcd.keys(ctx, at, visit)

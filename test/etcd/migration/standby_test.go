@@ -284,5 +284,5 @@ func TestStandbyTakesNoDeadTunnelForAStoppedEtcd(t *testing.T) {
 func TestStandbyRefusesTwoEtcds(t *testing.T) {
 	t.Parallel()
 	one, other := runAll("etcd", newMachines(t, 1)...), runAll("etcd", newMachines(t, 1)...)
-	startStandby(t).standby("run", one, "--from", other.address).exits(1, "have answered")
+	startStandby(t).standby("run", one, "--from", other.address).exits(1, "the source was etcd cluster")
 }
