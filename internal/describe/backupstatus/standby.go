@@ -7,16 +7,36 @@ import (
 	"github.com/kiloraft/kiloraft/internal/words"
 )
 
+// StandbyRecord is a standby, or a cluster that hands over to one, as JSON.
+type StandbyRecord struct {
+	State      string   `json:"state"`
+	Source     string   `json:"source"`
+	Position   uint64   `json:"position"`
+	LagSeconds *float64 `json:"lag_seconds"` // null if it is unknown
+}
+
+// NewStandbyRecord returns nil for nil.
+func NewStandbyRecord(s *pb.StandbyStatus) *StandbyRecord {
+	if s == nil {
+		return nil
+	}
+	return &StandbyRecord{State: s.State, Source: s.Source, Position: s.Position, LagSeconds: s.LagSeconds}
+}
+
 // StandbySummary says in one line what a cluster does instead of serving.
 func StandbySummary(s *pb.StandbyStatus) string {
 	text := s.State
 	if s.Source != "" {
 		text += ", source " + printable(s.Source)
 	}
-	if s.Position != 0 {
+	if s.Position != 0 && s.State != "serving" {
 		text += fmt.Sprintf(", position %d", s.Position)
 	}
-	if s.LagSeconds != nil {
+	switch {
+	case s.LagSeconds == nil:
+	case *s.LagSeconds < 1:
+		text += fmt.Sprintf(", lag %.0fms", *s.LagSeconds*1000)
+	default:
 		text += ", lag " + words.Elapsed(*s.LagSeconds)
 	}
 	if s.State == "empty" {

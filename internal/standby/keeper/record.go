@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/standby/role"
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/shard"
@@ -70,6 +71,19 @@ func StateName(r *pb.Record) string {
 func Lag(s *pb.Status) (lag time.Duration, known bool) {
 	at := s.Record.GetPosition().GetTime()
 	return time.Duration(max(s.Now-at, 0)), at != 0 && Mode(s.Record) == role.Following
+}
+
+// Describe returns what people see of a status.
+func Describe(s *pb.Status) *kiloraftpb.StandbyStatus {
+	r := s.Record
+	d := &kiloraftpb.StandbyStatus{State: StateName(r), Position: r.Position.GetRevision()}
+	if Mode(r).Replays() {
+		d.Source = cmp.Or(r.Source.GetName(), r.Source.GetId())
+	}
+	if lag, known := Lag(s); known {
+		d.LagSeconds = new(lag.Seconds())
+	}
+	return d
 }
 
 // Held returns the oldest revision that a standby of this cluster needs, or 0.

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -22,13 +21,7 @@ func (s *Service) addStandby(ctx context.Context, status *pb.StatusResponse) {
 	if err != nil || keeper.Serves(r) {
 		return
 	}
-	status.Standby = &pb.StandbyStatus{State: keeper.StateName(r), Position: r.Position.GetRevision()}
-	if keeper.Mode(r).Replays() {
-		status.Standby.Source = cmp.Or(r.Source.GetName(), r.Source.GetId())
-	}
-	if lag, known := keeper.Lag(&standbypb.Status{Record: r, Now: time.Now().UnixNano()}); known {
-		status.Standby.LagSeconds = new(lag.Seconds())
-	}
+	status.Standby = keeper.Describe(&standbypb.Status{Record: r, Now: time.Now().UnixNano()})
 	if alarm := backupstatus.StandbyAlarm(status.Standby); alarm != nil {
 		status.Healthy, status.Problems = false, append(status.Problems, alarm.String())
 	}

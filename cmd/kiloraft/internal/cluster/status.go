@@ -51,16 +51,9 @@ type statusRecord struct {
 	MayFail                *mayFailRecord `json:"may_fail"` // null if the node is too old to tell
 	Home                   []uint64       `json:"home"`     // the nodes on which leaders are to be; empty: all
 	// GatheredOn is the node that leads the only shard, or those that write much, with the meta shard; 0: none.
-	GatheredOn uint64         `json:"gathered_on"`
-	Standby    *standbyRecord `json:"standby"` // null if the cluster serves, or the meta shard does not answer
-}
-
-// standbyRecord is a standby, or a cluster that hands over to one, as JSON.
-type standbyRecord struct {
-	State      string   `json:"state"`
-	Source     string   `json:"source"`
-	Position   uint64   `json:"position"`
-	LagSeconds *float64 `json:"lag_seconds"` // null if it is unknown
+	GatheredOn uint64 `json:"gathered_on"`
+	// Standby is null if the cluster serves, or the meta shard does not answer.
+	Standby *backupstatus.StandbyRecord `json:"standby"`
 }
 
 // mayFailRecord is what may fail now, so that every shard keeps its majority.
@@ -95,9 +88,7 @@ func newStatusRecord(s *kiloraftpb.StatusResponse) statusRecord {
 	if t := s.GetMayFail(); t != nil {
 		r.MayFail = &mayFailRecord{Nodes: t.GetNodes(), Localities: append([]string{}, t.GetLocalities()...)}
 	}
-	if t := s.GetStandby(); t != nil {
-		r.Standby = &standbyRecord{State: t.State, Source: t.Source, Position: t.Position, LagSeconds: t.LagSeconds}
-	}
+	r.Standby = backupstatus.NewStandbyRecord(s.GetStandby())
 	u := upgrade.Of(s.GetNodeInfos())
 	r.ClusterVersion, r.Problems = u.Cluster.Active, append(r.Problems, u.Problems()...)
 	if id, err := api.ToClusterID(s.GetClusterId()); err == nil {

@@ -4,15 +4,14 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+	"github.com/kiloraft/kiloraft/internal/describe/backupstatus"
 	"github.com/kiloraft/kiloraft/internal/standby"
 	"github.com/kiloraft/kiloraft/internal/standby/keeper"
-	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/internal/words"
 )
 
@@ -66,31 +65,13 @@ func statusCommand(cc *cli.Context) *cobra.Command {
 	}
 }
 
-type statusRecord struct {
-	State      string   `json:"state"`
-	Source     string   `json:"source"`
-	Position   uint64   `json:"position"`
-	LagSeconds *float64 `json:"lag_seconds"`
-}
-
-func describe(s *pb.Status) (record statusRecord, text string) {
-	r := s.Record
-	record = statusRecord{State: keeper.StateName(r), Source: r.Source.GetName(), Position: r.Position.GetRevision()}
-	text = record.State
-	if lag, known := keeper.Lag(s); known {
-		record.LagSeconds = new(lag.Seconds())
-		text += fmt.Sprintf(", at revision %d, with a lag of %v", record.Position, lag.Round(time.Millisecond))
-	}
-	return record, text
-}
-
 func printStatus(ctx context.Context, cc *cli.Context, c *standby.Cluster) error {
 	s, err := c.Status(ctx)
 	if err != nil {
 		return err
 	}
-	record, text := describe(s)
-	return cc.PrintLine(record, "%s", text)
+	status := keeper.Describe(s)
+	return cc.PrintLine(backupstatus.NewStandbyRecord(status), "%s", backupstatus.StandbySummary(status))
 }
 
 func verifyCommand(cc *cli.Context) *cobra.Command {

@@ -9,7 +9,9 @@ import (
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/internal/bulkload"
+	"github.com/kiloraft/kiloraft/internal/describe/backupstatus"
 	"github.com/kiloraft/kiloraft/internal/standby"
+	"github.com/kiloraft/kiloraft/internal/standby/keeper"
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -81,7 +83,7 @@ func (p *promote) run(ctx context.Context, cfg standby.Config) (err error) {
 }
 
 func (p *promote) confirm(ctx context.Context, s *pb.Status) error {
-	_, text := describe(s)
+	text := backupstatus.StandbySummary(keeper.Describe(s))
 	p.PrintMessage("This cluster is %s. Later writes of the other cluster are lost, and nothing stops it.", text)
 	if p.yes {
 		return nil
