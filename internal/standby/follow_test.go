@@ -211,7 +211,7 @@ func TestOutlastsRestartsAndASecondProcess(t *testing.T) {
 		s.running.StartNode(0)
 		b.await(a.put(s.name, ""))
 	}
-	stopSecond := b.run(a)
+	stopSecond := b.run(dialSite(t, a.running)) // the first one's connection may still wait to reconnect
 	a.fill()
 	b.await(a.put("2", ""))
 	stopSecond()

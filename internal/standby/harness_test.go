@@ -29,7 +29,10 @@ type site struct {
 }
 
 func newSite(t *testing.T, cfg clustertest.Config) *site {
-	c := clustertest.Start(t, cfg)
+	return dialSite(t, clustertest.Start(t, cfg))
+}
+
+func dialSite(t *testing.T, c *clustertest.Cluster) *site {
 	s := &site{t: t, ctx: t.Context(), running: c, conn: c.Conn()}
 	s.Cluster = NewCluster(c.Endpoints[0], s.conn, c.Client(), func() {})
 	return s
