@@ -52,7 +52,7 @@ spec:
           emptyDir: {}
       containers:
         - name: backup
-          image: "kiloraft:0.9.0"
+          image: "kiloraft:0.10.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

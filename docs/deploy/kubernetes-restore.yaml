@@ -48,7 +48,7 @@ spec:
           emptyDir: {}
       containers:
         - name: restore
-          image: "kiloraft:0.9.0"
+          image: "kiloraft:0.10.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

@@ -80,7 +80,7 @@ spec:
             matchLabels: {app: kiloraft}
       containers:
         - name: kiloraft
-          image: "kiloraft:0.9.0"
+          image: "kiloraft:0.10.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

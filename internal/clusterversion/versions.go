@@ -4,18 +4,19 @@ package clusterversion
 type Version uint32
 
 const (
-	V1 Version = 1
-	V2 Version = 2
-	V3 Version = 3
-	V4 Version = 4
-	V5 Version = 5
-	V6 Version = 6
-	V7 Version = 7
-	V8 Version = 8
-	V9 Version = 9
+	V1  Version = 1
+	V2  Version = 2
+	V3  Version = 3
+	V4  Version = 4
+	V5  Version = 5
+	V6  Version = 6
+	V7  Version = 7
+	V8  Version = 8
+	V9  Version = 9
+	V10 Version = 10
 
 	// Newest is the newest version that this binary supports.
-	Newest = V9
+	Newest = V10
 
 	// ForTests is the newest version of some simulated nodes, and of no binary. It changes how a put is
 	// applied, so that the simulation has a version on whose effect replicas could disagree.
@@ -130,7 +131,6 @@ var All = []Entry{
 	{
 		Version: V9, Release: "0.9.0", PebbleFormat: 24,
 		Changes: []string{
-			// One line for each change.
 			"a cluster can be a standby, or hand over to one",
 			"the settings etcd.compaction and etcd.history_size",
 			"the roster records that no caller has been told of a promotion",
@@ -143,6 +143,13 @@ var All = []Entry{
 			"padding in the call Info, and a protocol in ALPN by which a relay vouches; neither needs finalization",
 			"the copies of a node's history have samples of keys",
 			"a list of shards names the silent nodes, which needs no finalization",
+		},
+	},
+	{
+		Version: V10, Release: "0.10.0", PebbleFormat: 24,
+		Changes: []string{
+			// One line for each change.
+			"store format 13, which differs from 12 only by its number",
 		},
 	},
 }

@@ -20,4 +20,5 @@ var EarlierVersions = []EarlierVersion{
 	{clusterversion.V6, "bba7206"},
 	{clusterversion.V7, Release51d00b4b},
 	{clusterversion.V8, Release34310602},
+	{clusterversion.V9, ReleaseB03afe5c},
 }

@@ -17,10 +17,11 @@ const (
 	Release6e50a5b  = "6e50a5b"  // store format 4
 	Release51d00b4b = "51d00b4b" // cluster version 7
 	Release34310602 = "34310602" // cluster version 8
+	ReleaseB03afe5c = "b03afe5c" // cluster version 9
 )
 
 // Releases lists all releases, the oldest first.
-var Releases = []string{ReleaseF564b88, Release6e50a5b, Release51d00b4b, Release34310602}
+var Releases = []string{ReleaseF564b88, Release6e50a5b, Release51d00b4b, Release34310602, ReleaseB03afe5c}
 
 // Root returns the folder of the module that the working directory is in.
 func Root() (string, error) {
