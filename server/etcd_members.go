@@ -221,10 +221,25 @@ func (s *server) announceMember(ctx context.Context) {
 		err = s.raiseSnapshotRate(ctx)
 		return err != nil, err
 	})
+	s.logStandby(ctx)
 	if ctx.Err() == nil && s.cfg.Ready != nil {
 		s.cfg.Ready(s.identity)
 	}
 	history.writeWhenFinalized(ctx)
+}
+
+// logStandby says what --standby has come to. Tools wait for the line about readiness, so a standby logs that too.
+func (s *server) logStandby(ctx context.Context) {
+	if !s.cfg.Standby && !s.standby.hint.Load() {
+		return
+	}
+	switch err := checkServes(ctx, s.node); {
+	case errors.Is(err, shard.ErrStandby):
+		s.log.Info("this cluster is a standby: `kiloraft standby run` fills it, and it serves after a promotion")
+	case err == nil && s.cfg.Standby:
+		s.log.Warn("--standby has no effect, because this cluster exists and serves clients; a new standby needs " +
+			"empty data directories on all members")
+	}
 }
 
 // raiseSnapshotRate leaves a value that an operator has set.

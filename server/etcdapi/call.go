@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
@@ -38,7 +39,7 @@ func (s *Server) callConfig() rpc.Config {
 
 // identify admits a stream of watches without rights, if its refusal is told by responses.
 func (s *Server) identify(ctx context.Context, method string) (authn.Caller, error) {
-	if err := s.standby.checkMethod(ctx, method); err != nil {
+	if err := s.standby.checkMethod(ctx, method); err != nil && !s.isMemberCallOnPeerPort(ctx, method) {
 		return authn.Caller{}, err
 	}
 	caller, err := s.cfg.Identify(ctx, method)
@@ -51,6 +52,13 @@ func (s *Server) identify(ctx context.Context, method string) (authn.Caller, err
 		return s.cfg.Authenticator.Unidentified(ctx), nil
 	}
 	return caller, statusOf(authn.NewContext(ctx, authn.Trusted), err) // its text is meant for the caller
+}
+
+// isMemberCallOnPeerPort reports whether a standby serves a call about its own members. At a client URL such a call may
+// be meant for the source, by a client that lists both clusters.
+func (s *Server) isMemberCallOnPeerPort(ctx context.Context, method string) bool {
+	return s.cfg.Members != nil && strings.HasPrefix(method, "/etcdserverpb.Cluster/") &&
+		s.cfg.Authenticator != nil && s.cfg.Authenticator.ByCertificate(ctx).PortKind() != authn.EtcdPort
 }
 
 // serve gives a call to the monitor, if it waits or needs a leader.

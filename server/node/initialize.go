@@ -129,7 +129,7 @@ func NewInitializer(cfg InitializerConfig) *Initializer {
 	i.addresses = slices.Compact(i.addresses)
 	i.others = slices.DeleteFunc(slices.Clone(i.addresses), func(a string) bool { return a == cfg.Advertise })
 	if cfg.Member != nil {
-		i.member = newMemberStart(cfg.Member)
+		i.member = newMemberStart(cfg.Member, cfg.Standby)
 	}
 	i.queue.Submit(i.ask)
 	return i

@@ -29,6 +29,9 @@ const (
 	loneRounds = int(3 * time.Second / initializeInterval)
 	// callersMax bounds the callers that an Initializer asks. One is enough to keep it from founding.
 	callersMax = 8
+	// standbySuffix ends InitialCluster.Members under --standby. A release without that flag would ignore a new field,
+	// and found a cluster that serves. This way it sees another list, and waits.
+	standbySuffix = " --standby"
 )
 
 // InitialCluster is what a node with etcd's flags and an empty store says of them.
@@ -49,7 +52,7 @@ type memberStart struct {
 	listens int // rounds that are left before it may found
 }
 
-func newMemberStart(cfg *etcdmember.Config) *memberStart {
+func newMemberStart(cfg *etcdmember.Config, standby bool) *memberStart {
 	m := &memberStart{cfg: cfg}
 	var entries []string
 	for _, p := range cfg.InitialCluster {
@@ -67,6 +70,9 @@ func newMemberStart(cfg *etcdmember.Config) *memberStart {
 		digest := fnv.New64a()
 		_, _ = digest.Write([]byte(cfg.Token)) // it never fails
 		m.said.Members, m.said.TokenDigest = strings.Join(slices.Sorted(slices.Values(entries)), ","), digest.Sum64()
+		if standby {
+			m.said.Members += standbySuffix
+		}
 	}
 	if cfg.Etcd != nil {
 		m.said.Etcd = cfg.Etcd.EtcdState
@@ -188,6 +194,10 @@ func (m *memberStart) disagreement(other InitialCluster) string {
 		return "has the data of another cluster of etcd, or another list of its members; " + etcdmember.FlushAdvice
 	case other.Members == "":
 		return "does not have --initial-cluster-state=new"
+	case other.Members == m.said.Members+standbySuffix:
+		return "has --standby, and this member does not"
+	case other.Members+standbySuffix == m.said.Members:
+		return "does not have --standby, and this member does"
 	case other.Members != m.said.Members:
 		return fmt.Sprintf("has --initial-cluster %s, and this member %s", other.Members, m.said.Members)
 	case other.TokenDigest != m.said.TokenDigest:
@@ -225,9 +235,13 @@ func (m *memberStart) options(advertise string, token uint64) InitOptions {
 	return o
 }
 
-// foundAsMember raises the store first, so that no crash leaves a roster in a cluster of an older version.
+// foundAsMember raises the store first, so that no crash leaves a roster or a standby in an older cluster version.
 func (i *Initializer) foundAsMember() {
-	i.raise(clusterversion.V8, clusterversion.V8, func(err error) {
+	version := clusterversion.V8
+	if i.cfg.Standby {
+		version = clusterversion.V9
+	}
+	i.raise(version, version, func(err error) {
 		if err != nil {
 			i.end(storage.Identity{}, err)
 			return

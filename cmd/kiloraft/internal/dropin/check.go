@@ -75,6 +75,8 @@ func (f *Flags) Check(ctx context.Context, w io.Writer) error {
 	}
 	switch {
 	case n.Config.Member == nil:
+	case n.Config.Standby:
+		r.checkStandby(n)
 	case n.state == datadir.Etcd:
 		r.refuse(r.checkTakeover(ctx, n))
 	case n.state == datadir.Kiloraft:

@@ -8,6 +8,7 @@
 //	member.go          the name, the flags --initial-* and the data directory
 //	resolve.go         names in --initial-cluster, and --discovery-srv
 //	takeover.go        a data directory that has etcd's files
+//	standby.go         --standby
 //	check.go           --check
 //	commands.go        how Kiloraft's commands reach the member
 //	log.go             etcd's format of the log, and the notification of systemd

@@ -46,7 +46,7 @@ func Parse(args, environment []string) (*Flags, error) {
 	} else {
 		err = f.readVariables(variables)
 	}
-	if err != nil {
+	if err = cmp.Or(err, f.readStandbyVariables(variables)); err != nil {
 		return nil, err
 	}
 	for name, d := range f.known {
@@ -86,7 +86,7 @@ func (f *Flags) readArguments(args []string) error {
 func (f *Flags) readVariables(variables map[string]string) error {
 	for _, variable := range slices.Sorted(maps.Keys(variables)) {
 		name, isEtcds := strings.CutPrefix(variable, "ETCD_")
-		if !isEtcds {
+		if !isEtcds || variable == etcdStandbyVariable {
 			continue
 		}
 		d, known := f.known[strings.ReplaceAll(strings.ToLower(name), "_", "-")]

@@ -60,6 +60,7 @@ var table = []row{
 
 	{own, "check?", "[says what a start would do](#check), and changes nothing; only on the command line"},
 	{own, "memory locality audit-log", "as in `kiloraft start`; their variables begin with KILORAFT_"},
+	{own, "standby?", "a new cluster is [a standby](#members-of-a-standby); also KILORAFT_STANDBY or ETCD_STANDBY"},
 
 	{ignored, "heartbeat-interval election-timeout initial-election-tick-advance? pre-vote? snapshot-count " +
 		"snapshot-catchup-entries max-snapshots max-wals raft-read-timeout raft-write-timeout " +

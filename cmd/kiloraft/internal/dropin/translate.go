@@ -47,6 +47,9 @@ func (f *Flags) translate(ctx context.Context, n *Node, log *slog.Logger) (err e
 	if n.saved, err = n.dir.Intent(); err != nil {
 		return err
 	}
+	if err := f.standby(n); err != nil {
+		return err
+	}
 	c := &n.Config
 	if n.intent = f.intent(n.saved); n.state == datadir.Etcd {
 		err = f.takeOver(ctx, n, log)

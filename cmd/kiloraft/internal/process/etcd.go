@@ -30,6 +30,8 @@ func etcdCommand(cc *cli.Context, runServer func(context.Context, server.Config)
 			"Without any flag it serves a single node on localhost:2379, with its data in ./default.etcd. " +
 			"Flags that tune etcd are ignored and logged, and those that cannot work are refused. " +
 			"--memory, --locality and --audit-log are those of `kiloraft start`.\n\n" +
+			"With --standby on all members, empty data directories become a standby; see `kiloraft standby`. " +
+			"The flag has no effect on a cluster that exists.\n\n" +
 			"With --check it changes nothing, and etcd may be running. It lists what would be refused or ignored, " +
 			"and estimates the space and the pause of the takeover.",
 		Example: `  kiloraft etcd
