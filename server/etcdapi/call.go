@@ -47,7 +47,7 @@ func (s *Server) identify(ctx context.Context, method string) (authn.Caller, err
 	case err == nil:
 		return caller, nil
 	case s.standby.isClosed(ctx): // the token may be of the cluster that serves
-		return caller, standbyRefusal(method)
+		return caller, standbyRefusal(ctx, method)
 	case refusesEachWatch(method, err) && s.cfg.Authenticator != nil:
 		return s.cfg.Authenticator.Unidentified(ctx), nil
 	}

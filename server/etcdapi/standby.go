@@ -3,12 +3,15 @@ package etcdapi
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/api"
@@ -22,7 +25,7 @@ import (
 
 // standbyGate lets a standby answer like etcd's learner: Status, and serializable ranges.
 //
-// Invariant: only a call that has not begun gets the learner's error, because etcd's client then repeats even a write
+// Invariant: only a call that has not begun gets a retryableRefusal, because etcd's client then repeats even a write
 // at its next endpoint. The hint may be late. Then the oracle, the lessor or a shard refuses, which is Unavailable.
 type standbyGate struct {
 	hint *atomic.Bool
@@ -72,7 +75,7 @@ func (g standbyGate) checkMethod(ctx context.Context, method string) error {
 	case method == pb.Auth_Authenticate_FullMethodName && !isEtcdClient(ctx): // that needs the other cluster's token
 		return nil
 	case g.isClosed(ctx):
-		return standbyRefusal(method)
+		return standbyRefusal(ctx, method)
 	}
 	return nil
 }
@@ -90,13 +93,26 @@ func (g standbyGate) checkRequest(ctx context.Context, request proto.Message) er
 	if serves || (readable && r.Serializable) {
 		return nil
 	}
-	return rpctypes.ErrGRPCNotSupportedForLearner
+	return retryableRefusal(ctx)
 }
 
 // standbyRefusal gives a stream Unavailable. After the learner's error etcd's client would give its watches up.
-func standbyRefusal(method string) error {
+func standbyRefusal(ctx context.Context, method string) error {
 	if rpc.Table[method].Has(rpc.Lasting) {
 		return api.Status(shard.ErrStandby)
+	}
+	return retryableRefusal(ctx)
+}
+
+// errNotSent is gRPC's former error for a call that never left the client. etcd's client compares the whole text.
+var errNotSent = status.Error(codes.Unavailable, "there is no connection available")
+
+// retryableRefusal returns the error after which the caller repeats any call at its next endpoint. Before 3.6 the
+// learner's error had the code Unavailable. That would not do either: 3.4.23 and 3.5.0 repeat no write after it.
+func retryableRefusal(ctx context.Context) error {
+	versions := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey)
+	if slices.Contains(versions, "3.4") || slices.Contains(versions, "3.5") {
+		return errNotSent
 	}
 	return rpctypes.ErrGRPCNotSupportedForLearner
 }
