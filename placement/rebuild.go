@@ -6,7 +6,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// outvoted returns a member whose data a majority of digests has proved wrong: a learner, if there is one.
+// outvoted returns a member whose data a majority of digests contradicts: a learner, if there is one.
 func (s *Shard) outvoted() (member shard.Replica, ok bool) {
 	for _, r := range s.Descriptor.Replicas {
 		if m := s.progress(r.ID); m != nil && m.Outvoted && (!ok || r.Role == shard.Learner) {

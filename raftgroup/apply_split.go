@@ -44,8 +44,7 @@ func (w *applyWork) stageChild(b *storage.Batch, state *storage.ReplicaState) er
 	h, d := w.group.host, &state.Descriptor
 	m, member := d.ReplicaOn(h.cfg.Node)
 	if !member {
-		b.DeleteSpan(d.Span)
-		return nil
+		return h.discardChild(b, d)
 	}
 	h.createMu.Lock()
 	defer h.createMu.Unlock()
@@ -58,8 +57,7 @@ func (w *applyWork) stageChild(b *storage.Batch, state *storage.ReplicaState) er
 	case initialized || found && child.replica < m.ID || h.reservedChildren[d.ID]:
 		return fmt.Errorf("%w: shard %d, which shard %d splits off, has a replica here already", shard.ErrMalformed, d.ID, w.group.shard)
 	case lowest > m.ID || found && child.replica > m.ID:
-		b.DeleteSpan(d.Span)
-		return nil
+		return h.discardChild(b, d)
 	}
 	// After a merge in the same batch the stored summary lacks the right shard's tombstones. The child gets none then, which is safe.
 	if w.absorbed == nil {
@@ -70,6 +68,16 @@ func (w *applyWork) stageChild(b *storage.Batch, state *storage.ReplicaState) er
 	h.reservedChildren[d.ID] = true
 	b.PutChildReplica(m.ID, state)
 	w.children = append(w.children, splitChild{id: d.ID, replica: m.ID, group: child})
+	return nil
+}
+
+// discardChild stages the deletion of a child that has no replica here. Its error stops the parent's replica, which
+// keeps its data until it is removed.
+func (h *Host) discardChild(b *storage.Batch, child *shard.Descriptor) error {
+	if h.cfg.Quarantine.NeedsCopy(child.Span) {
+		return fmt.Errorf("splitting off shard %d would erase data in quarantine; this replica must be replaced", child.ID)
+	}
+	b.DeleteSpan(child.Span)
 	return nil
 }
 

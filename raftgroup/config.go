@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/quarantine"
 	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -47,6 +48,9 @@ type Config struct {
 
 	// Withholds reports whether no snapshot may be made of a span. It must not block. Default: none is withheld.
 	Withholds func(span shard.Span) bool
+
+	// Quarantine has the spans whose data is set aside before it is erased or replaced. Default: an empty set.
+	Quarantine *quarantine.Set
 
 	// Nodes returns the nodes of the cluster, as far as this one knows them. A replica without a
 	// leader asks them whether it was removed. It must not block. Default: only the nodes of the
@@ -170,6 +174,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.Covers == nil {
 		c.Covers = func(shard.ID, []byte) bool { return false }
+	}
+	if c.Quarantine == nil {
+		c.Quarantine = new(quarantine.Set)
 	}
 	if c.Withholds == nil {
 		c.Withholds = func(shard.Span) bool { return false }

@@ -9,7 +9,7 @@ import (
 )
 
 // A replica is erased when there is evidence that it was removed from its shard. The evidence
-// must stay true forever, because nothing brings the data back, except after a recovery
+// must stay true forever, because nothing brings the data back, except after a recovery or a quarantine
 // (set_aside.go). Replica IDs are given in ascending order and never twice, so there are two kinds of
 // it, besides the end of the whole shard by a recovery (Host.GiveUp) or a merge (merge.go):
 //
@@ -44,6 +44,7 @@ type removal struct {
 	inquiry         inquiry
 	frozen          bool // as of the last tick; used on the turn only
 	pinned          bool // the last attempt to erase the replica found it pinned; used on the turn only
+	quarantined     bool // likewise, in quarantine and without a copy
 }
 
 // wasRemoved reports whether d, which may be nil, proves that a replica was removed.
@@ -179,6 +180,10 @@ func (r *removal) erase(nextAllowed shard.ReplicaID) {
 		g.machine.Stopped(ErrRemoved)
 	}
 	if r.pinned = g.isPinned(); r.pinned || r.awaitsCopy(nextAllowed) {
+		return
+	}
+	r.quarantined = r.awaitsQuarantinedCopy()
+	if r.quarantined {
 		return
 	}
 	if h.eraseReplica(g, nextAllowed) {

@@ -1,9 +1,11 @@
 package raftgroup
 
 import (
+	"fmt"
 	"sync"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/quarantine"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -22,6 +24,12 @@ import (
 // Invariant: a replica that was removed by a recovery is erased only when a copy of the store is
 // durable that was begun after the replica had stopped. A crash in between brings the replica back.
 // It learns of its removal again, and another copy is made.
+//
+// Data in quarantine is set aside too, because the minority may be right. There are three ways in which it could go:
+//
+//   - Its replica is removed. The removal waits for the copy.
+//   - A snapshot replaces it, or absorbs its replica. The snapshot is refused until there is a copy.
+//   - A split has no child on this node (apply_split.go). A split cannot wait, so the parent's replica stops.
 const (
 	setAsideDelay = 5 * time.Second
 	// setAsideBackoff is the time until the next attempt after one that has failed, for example
@@ -29,13 +37,15 @@ const (
 	setAsideBackoff = 30 * time.Second
 )
 
-// setAside sets the store aside for replicas that a recovery has removed.
+// setAside sets the store aside for replicas that a recovery has removed, and for data in quarantine.
 type setAside struct {
 	h *Host
 
 	mu      sync.Mutex
 	waiting []*Group // stopped
 	running bool     // the next copy is scheduled, or being made
+
+	pausedUntil time.Duration // a copy has failed, and awaited asks for no other until then
 }
 
 // add makes a copy of the store before g, which has stopped, is erased.
@@ -47,6 +57,21 @@ func (s *setAside) add(g *Group) {
 		s.running = true
 		s.h.env.AfterFunc(setAsideDelay, s.h.ingestQueue, s.run)
 	}
+}
+
+// awaited reports whether a span has data in quarantine that must be set aside before it goes, and if so asks for the
+// copy. That has no delay, because the shard may lack a voter meanwhile.
+func (s *setAside) awaited(span shard.Span) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.h.cfg.Quarantine.NeedsCopy(span) {
+		return false
+	}
+	if !s.running && s.h.env.Now() >= s.pausedUntil {
+		s.running = true
+		s.h.ingestQueue.Submit(s.run)
+	}
+	return true
 }
 
 // run makes one copy for all replicas that wait. It blocks on the disk.
@@ -61,12 +86,16 @@ func (s *setAside) run() {
 	groups := s.waiting
 	s.waiting = nil
 	s.mu.Unlock()
-	dir, err := h.engine.SetAside()
+	dir, err := s.makeCopy(len(groups) > 0)
 	next := setAsideDelay
-	if err != nil {
-		h.log.Error("replicas that a recovery has removed keep their data in the store, because it cannot be set aside", "replicas", len(groups), "error", err)
+	switch {
+	case err != nil:
+		h.log.Error("replicas that are in quarantine, or that a recovery has removed, keep their data in the store, "+
+			"because it cannot be set aside", "error", err)
 		next = setAsideBackoff
-	} else {
+	case len(groups) == 0:
+		h.log.Warn("a replica that differs from others is replaced; the store as it was before is set aside", "copy", dir)
+	default:
 		h.log.Warn("a recovery has removed replicas of this node; the store as it was before is set aside", "replicas", len(groups), "copy", dir)
 		for _, g := range groups {
 			g.removal.copied.Store(true) // the next tick erases the replica
@@ -76,9 +105,60 @@ func (s *setAside) run() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.waiting = append(s.waiting, groups...)
-	if s.running = len(s.waiting) > 0; s.running {
+	s.running = len(s.waiting) > 0
+	if s.running {
 		h.env.AfterFunc(next, h.ingestQueue, s.run)
 	}
+	if err != nil {
+		s.pausedUntil = h.env.Now() + setAsideBackoff
+	}
+}
+
+// makeCopy sets the store aside. The number of copies does not limit a recovery, which an operator has asked for.
+func (s *setAside) makeCopy(recovered bool) (dir string, err error) {
+	if copies, _ := s.h.engine.SetAsideCopies(); copies >= quarantine.CopiesMax && !recovered {
+		return "", fmt.Errorf("its folder set-aside has %d copies; delete one, as `kiloraft doctor` says", copies)
+	}
+	complete := s.h.cfg.Quarantine.BeginCopy()
+	if dir, err = s.h.engine.SetAside(); err == nil {
+		complete()
+	}
+	return dir, err
+}
+
+// refuseIfQuarantined returns an error while a snapshot could replace data in quarantine that has no copy. It reads the
+// store, and is safe for concurrent use.
+func (g *Group) refuseIfQuarantined() error {
+	h := g.host
+	if h.cfg.Quarantine.IsEmpty() {
+		return nil
+	}
+	state, found, err := h.engine.ReplicaState(g.shard)
+	if !found {
+		return err
+	}
+	span := state.Descriptor.Span
+	if merge := state.Descriptor.Merge; merge.Phase == shard.MergeOpen {
+		if state, found, err = h.engine.ReplicaState(merge.Right); found {
+			span.End = state.Descriptor.Span.End
+		}
+	}
+	if h.setAside.awaited(span) {
+		return fmt.Errorf("the replica of shard %d is in quarantine, and not set aside yet: %w", g.shard, shard.ErrBusy)
+	}
+	return err
+}
+
+// awaitsQuarantinedCopy is awaitsCopy for data in quarantine. An absorbed replica leaves its data to another one.
+func (r *removal) awaitsQuarantinedCopy() bool {
+	h := r.g.host
+	if h.cfg.Quarantine.IsEmpty() {
+		return false
+	}
+	// The stored span is what goes; a machine that has failed may have another. After an error the erasure fails, too.
+	state, found, _ := h.engine.ReplicaState(r.g.shard)
+	absorbed, _ := h.hasTombstone(r.g.shard, r.g.replica)
+	return found && !absorbed && h.setAside.awaited(state.Descriptor.Span)
 }
 
 // awaitsCopy reports whether the store must be set aside before this replica may be erased. The
@@ -96,5 +176,5 @@ func (r *removal) awaitsCopy(nextAllowed shard.ReplicaID) bool {
 // atRest reports whether the replica's removal needs no further turn for now. A replica that waits
 // for a copy of the store, or for the end of a pin, continues with a tick.
 func (r *removal) atRest() bool {
-	return r.erased.Load() || r.pinned || r.copying.Load() && !r.copied.Load()
+	return r.erased.Load() || r.pinned || r.quarantined || (r.copying.Load() && !r.copied.Load())
 }

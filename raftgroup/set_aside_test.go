@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/quarantine"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -116,4 +117,97 @@ func TestShardIsGivenUp(t *testing.T) {
 			t.Errorf("a message could create a replica of the shard on node %d: %v", n.id, err)
 		}
 	}
+}
+
+func (n *testNode) copies() int {
+	copies, _ := n.engine.SetAsideCopies()
+	return copies
+}
+
+func (n *testNode) outvote(span shard.Span) { n.host.cfg.Quarantine.Put(span, quarantine.Outvoted) }
+
+func TestOutvotedReplicaWaitsForRoomForItsCopy(t *testing.T) {
+	c, l := newAgreedCluster(t, 331, 3)
+	n := c.node(l.id%3 + 1)
+	for range quarantine.CopiesMax {
+		if _, err := n.engine.SetAside(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.put(5, "new=1")
+	c.mustAgree(5)
+	last, _ := n.group(5).log.LastIndex()
+	n.outvote(testSpan(5))
+	n.group(5).removal.learn(4)
+	c.runFor(2 * setAsideBackoff)
+	if n.rows(testSpan(5)) != 2 || n.copies() != quarantine.CopiesMax {
+		t.Fatalf("the node has %v and %d copies", n.holds(5), n.copies())
+	}
+	if err := n.fs.RemoveAll("store/set-aside/1"); err != nil {
+		t.Fatal(err)
+	}
+	c.runFor(setAsideBackoff + time.Second)
+	if !n.free(5) || n.setAside() < last {
+		t.Errorf("the node has %v, and its copy %d of %d entries", n.holds(5), n.setAside(), last)
+	}
+}
+
+func TestSnapshotWaitsForTheCopyOfAnOutvotedReplica(t *testing.T) {
+	for _, duringTransfer := range []bool{false, true} {
+		c, l := newAgreedCluster(t, 332, 3)
+		n := c.node(l.id%3 + 1)
+		last, _ := n.group(5).log.LastIndex()
+		c.filter = func(_, to shard.NodeID, _ *envelope) bool { return to != n.id }
+		c.put(5, "new=1")
+		m, chunks := l.snapshotNow(5, shard.ReplicaID(n.id), l.group(5).Status().Term)
+		if !duringTransfer {
+			n.outvote(testSpan(5))
+		}
+		if err := n.receive(l.id, 5, m, chunks); errors.Is(err, shard.ErrBusy) == duringTransfer {
+			t.Fatalf("the first snapshot: %v", err)
+		}
+		n.outvote(testSpan(5))
+		c.until("the store is set aside", func() bool { return n.copies() > 0 })
+		if err := n.receive(l.id, 5, m, chunks); err != nil {
+			t.Fatal(err)
+		}
+		c.until("the snapshot is installed", func() bool { return n.rows(testSpan(5)) == 2 })
+		if n.copies() != 1 || n.setAside() != last {
+			t.Errorf("%d copies; the last has %d entries, want %d", n.copies(), n.setAside(), last)
+		}
+	}
+}
+
+func TestSnapshotOfAnOpenMergeWaitsForTheCopyOfTheRightReplica(t *testing.T) {
+	c := newCluster(t, 333, 3)
+	c.bootstrap(6, 1, 2, 3)
+	c.startAndPut()
+	n := c.node(1)
+	n.outvote(testSpan(6))
+	c.mustAgree(5)
+	if err := n.group(5).refuseIfQuarantined(); err != nil {
+		t.Errorf("without a merge: %v", err)
+	}
+	n.setMerge(shard.Merge{Phase: shard.MergeOpen, ID: shard.MergeID{Left: 5, ConfVersion: 1}, Right: 6})
+	if err := n.group(5).refuseIfQuarantined(); !errors.Is(err, shard.ErrBusy) {
+		t.Errorf("in a merge: %v", err)
+	}
+}
+
+func TestSplitKeepsOutvotedDataOfARemovedChild(t *testing.T) {
+	c := clusterToSplit(t, 334, 3)
+	c.mustAgree(5)
+	n := c.node(c.waitLeader(5).id%3 + 1)
+	b := n.engine.NewBatch()
+	b.PutTombstone(9, storage.Tombstone{NextReplica: 100})
+	n.commitSync(b)
+	n.outvote(shard.Span{Start: testKey(5, "m"), End: testSpan(5).End})
+	rows := n.rows(testSpan(5))
+	c.split(5, "m", 9)
+	c.runFor(time.Second)
+	if left := n.rows(testSpan(5)); left != rows {
+		t.Fatalf("%d of %d keys are left", left, rows)
+	}
+	n.group(5).removal.learn(4)
+	c.until("it is set aside and erased", func() bool { return n.free(5) && n.copies() == 1 })
 }

@@ -63,6 +63,9 @@ func (h *Host) ReceiveSnapshot(node shard.NodeID, header []byte, large bool) (Sn
 		// ReserveSpan would find this too, but only after all data was sent.
 		return nil, fmt.Errorf("a replica of another shard covers where shard %d starts: %w", e.shard, shard.ErrBusy)
 	}
+	if err := g.refuseIfQuarantined(); err != nil {
+		return nil, err
+	}
 	if err := g.incomingSnapshot.reserve(large); err != nil {
 		return nil, err
 	}
@@ -208,6 +211,10 @@ func (s *receivedSnapshot) check(id shard.ID, state storage.ReplicaState) error 
 // step offers the snapshot to raft. If raft accepts it, the next Ready has it.
 func (s *incomingSnapshot) step(r *receivedSnapshot) {
 	if !s.g.heardFrom(shard.ReplicaID(r.msg.From), r.node) {
+		s.discard(r)
+		return
+	}
+	if err := s.g.refuseIfQuarantined(); err != nil { // the quarantine began during the transfer
 		s.discard(r)
 		return
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// OpenSetAside opens the copy of a store that a node has set aside when a recovery removed its
+// OpenSetAside opens the copy of a store that a node has set aside when a recovery or a quarantine removed its
 // replicas, and applies what their logs hold. The caller closes it. Anything else is an error.
 func OpenSetAside(dir string) (*Offline, error) {
 	o, err := openOffline(storage.Config{Dir: dir, SetAside: true})

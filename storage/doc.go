@@ -83,7 +83,7 @@
 // Besides Pebble's own files the store's folder contains the format file KILORAFT, which has the
 // minimum cluster version (format_file.go), a file BALLAST that is deleted when the disk is full (disk/ballast.go), a folder
 // "incoming" for snapshots that are being received and for the tables of a restore (restore_rows.go), and a folder "set-aside" for copies of the
-// store from before a recovery removed replicas (set_aside.go).
+// store from before a recovery or a quarantine removed replicas (set_aside.go).
 //
 // From cluster version 3 on the file SYNCED says how far the logs were synced (disk/synced_lengths.go). Folders
 // "damaged-N" keep the files of a store whose logs Config.AcceptLoss has cut (accept_loss.go). Open refuses

@@ -15,7 +15,8 @@ import (
 
 // Nothing brings back what a store deletes. A replica that a recovery has removed may hold writes
 // that the recovered replica lacks. So before its data is deleted, the whole store is set aside: a
-// copy is made in a folder of its own, from which `kiloraft debug restore` writes them back.
+// copy is made in a folder of its own, from which `kiloraft debug restore` writes them back. The same goes for a
+// replica in quarantine.
 //
 // The copy consists of hard links to Pebble's files, which never change, and of a copy of the WAL up to its
 // last sync (disk.WALFS.Open). It takes next to no space at first. As compactions replace the store's files, it grows
@@ -33,7 +34,7 @@ const (
 
 var (
 	// ErrSetAside: the directory is the copy of a store, on which no node may run.
-	ErrSetAside = errors.New("this is a copy of a store from before a recovery removed replicas; `kiloraft debug restore` reads it")
+	ErrSetAside = errors.New("this is a copy of a store from before replicas were removed; `kiloraft debug restore` reads it")
 	// ErrNotSetAside: the directory is no copy, and Config.SetAside asks for one.
 	ErrNotSetAside = errors.New("this is not a copy that a node has set aside; these are in the folder set-aside of its store")
 )

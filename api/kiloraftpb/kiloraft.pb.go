@@ -2755,19 +2755,20 @@ type ReplicaInfo struct {
 	BytesWrittenPerSecond float64 `protobuf:"fixed64,21,opt,name=bytes_written_per_second,json=bytesWrittenPerSecond,proto3" json:"bytes_written_per_second,omitempty"`
 	// For a leader whose shard exceeds split.size, or split.load while processors are its bottleneck: the
 	// split suggestion, which is a full key and the reason, or why no key would help.
-	SplitKey      []byte    `protobuf:"bytes,22,opt,name=split_key,json=splitKey,proto3" json:"split_key,omitempty"`
-	SplitReason   string    `protobuf:"bytes,23,opt,name=split_reason,json=splitReason,proto3" json:"split_reason,omitempty"` // "size" or "load"; empty: the shard need not be split
-	SplitRefusal  string    `protobuf:"bytes,24,opt,name=split_refusal,json=splitRefusal,proto3" json:"split_refusal,omitempty"`
-	HotKeys       []*HotKey `protobuf:"bytes,25,rep,name=hot_keys,json=hotKeys,proto3" json:"hot_keys,omitempty"`            // of a leader: the keys with the most requests, the hottest first
-	Lease         bool      `protobuf:"varint,26,opt,name=lease,proto3" json:"lease,omitempty"`                              // a leader's
-	Asleep        bool      `protobuf:"varint,27,opt,name=asleep,proto3" json:"asleep,omitempty"`                            // nothing to do: no ticks, no messages
-	WorkerBusy    float64   `protobuf:"fixed64,28,opt,name=worker_busy,json=workerBusy,proto3" json:"worker_busy,omitempty"` // of a leader: part of the time for which the worker of its group has worked
-	OldParts      *OldParts `protobuf:"bytes,29,opt,name=old_parts,json=oldParts,proto3" json:"old_parts,omitempty"`         // of a leader; absent: there are none
-	Restoring     bool      `protobuf:"varint,30,opt,name=restoring,proto3" json:"restoring,omitempty"`                      // a restore fills it, and it serves nothing
-	Sweeps        []*Sweep  `protobuf:"bytes,31,rep,name=sweeps,proto3" json:"sweeps,omitempty"`                             // of a leader, the first few
-	Quarantine    uint32    `protobuf:"varint,32,opt,name=quarantine,proto3" json:"quarantine,omitempty"`                    // its data is 0: trusted, 1: disputed, 2: suspect, 3: outvoted
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SplitKey       []byte    `protobuf:"bytes,22,opt,name=split_key,json=splitKey,proto3" json:"split_key,omitempty"`
+	SplitReason    string    `protobuf:"bytes,23,opt,name=split_reason,json=splitReason,proto3" json:"split_reason,omitempty"` // "size" or "load"; empty: the shard need not be split
+	SplitRefusal   string    `protobuf:"bytes,24,opt,name=split_refusal,json=splitRefusal,proto3" json:"split_refusal,omitempty"`
+	HotKeys        []*HotKey `protobuf:"bytes,25,rep,name=hot_keys,json=hotKeys,proto3" json:"hot_keys,omitempty"`                         // of a leader: the keys with the most requests, the hottest first
+	Lease          bool      `protobuf:"varint,26,opt,name=lease,proto3" json:"lease,omitempty"`                                           // a leader's
+	Asleep         bool      `protobuf:"varint,27,opt,name=asleep,proto3" json:"asleep,omitempty"`                                         // nothing to do: no ticks, no messages
+	WorkerBusy     float64   `protobuf:"fixed64,28,opt,name=worker_busy,json=workerBusy,proto3" json:"worker_busy,omitempty"`              // of a leader: part of the time for which the worker of its group has worked
+	OldParts       *OldParts `protobuf:"bytes,29,opt,name=old_parts,json=oldParts,proto3" json:"old_parts,omitempty"`                      // of a leader; absent: there are none
+	Restoring      bool      `protobuf:"varint,30,opt,name=restoring,proto3" json:"restoring,omitempty"`                                   // a restore fills it, and it serves nothing
+	Sweeps         []*Sweep  `protobuf:"bytes,31,rep,name=sweeps,proto3" json:"sweeps,omitempty"`                                          // of a leader, the first few
+	Quarantine     uint32    `protobuf:"varint,32,opt,name=quarantine,proto3" json:"quarantine,omitempty"`                                 // its data is 0: trusted, 1: disputed, 2: suspect, 3: outvoted
+	CannotSetAside bool      `protobuf:"varint,60,opt,name=cannot_set_aside,json=cannotSetAside,proto3" json:"cannot_set_aside,omitempty"` // its data is in quarantine and needs a copy, and the store has all the copies that it may
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ReplicaInfo) Reset() {
@@ -3022,6 +3023,13 @@ func (x *ReplicaInfo) GetQuarantine() uint32 {
 		return x.Quarantine
 	}
 	return 0
+}
+
+func (x *ReplicaInfo) GetCannotSetAside() bool {
+	if x != nil {
+		return x.CannotSetAside
+	}
+	return false
 }
 
 // Sweep is what a shard has left to do of a large delete.
@@ -11916,7 +11924,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x05lease\x18\b \x01(\bR\x05lease\x12\x1c\n" +
 	"\trestoring\x18\t \x01(\bR\trestoring\x12)\n" +
 	"\x10under_replicated\x18\n" +
-	" \x01(\bR\x0funderReplicated\"\xad\b\n" +
+	" \x01(\bR\x0funderReplicated\"\xd7\b\n" +
 	"\vReplicaInfo\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\x04R\areplica\x12\x12\n" +
@@ -11956,7 +11964,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x06sweeps\x18\x1f \x03(\v2\x12.kiloraft.v1.SweepR\x06sweeps\x12\x1e\n" +
 	"\n" +
 	"quarantine\x18  \x01(\rR\n" +
-	"quarantine\"\x82\x01\n" +
+	"quarantine\x12(\n" +
+	"\x10cannot_set_aside\x18< \x01(\bR\x0ecannotSetAside\"\x82\x01\n" +
 	"\x05Sweep\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1f\n" +
 	"\vage_seconds\x18\x02 \x01(\x01R\n" +

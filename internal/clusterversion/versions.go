@@ -150,6 +150,7 @@ var All = []Entry{
 		Changes: []string{
 			// One line for each change.
 			"store format 13, which differs from 12 only by its number",
+			"a report says that a replica in quarantine cannot be set aside, which needs no finalization",
 		},
 	},
 }

@@ -12,8 +12,13 @@ func Difference(sh *pb.ShardInfo, r *pb.ReplicaInfo) (what, todo string) {
 	id, level := sh.GetDescriptor_().GetId(), quarantine.Level(r.GetQuarantine())
 	digests := fmt.Sprintf("`kiloraft debug check %d` shows all digests; ", id)
 	switch {
+	case level == quarantine.Outvoted && r.GetCannotSetAside():
+		return fmt.Sprintf("the replica on node %d differs from the majority, and serves nothing; it is not rebuilt "+
+				"while the folder set-aside of that store has %d copies", r.Node, quarantine.CopiesMax),
+			"test that machine's memory and disk; compare the copies with `kiloraft debug restore --dry-run`, and delete one"
 	case level == quarantine.Outvoted:
-		return fmt.Sprintf("the replica on node %d differs from the majority: it has corrupt data, and serves nothing", r.Node),
+		return fmt.Sprintf("the replica on node %d differs from the majority: it probably has corrupt data, "+
+				"and serves nothing", r.Node),
 			digests + "the replica is rebuilt by itself unless placement is paused; test that machine's memory and disk"
 	case level.Undecided():
 		return fmt.Sprintf("the replica on node %d differs from another: one of them has corrupt data, and no majority of "+

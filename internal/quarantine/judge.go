@@ -11,7 +11,7 @@ const (
 	Disputed
 	// Suspect data differed from the leader's. It is not served.
 	Suspect
-	// Outvoted data differed from the majority's. It is not served, and may be erased.
+	// Outvoted data differed from the majority's. It is not served, and its replica is replaced.
 	Outvoted
 )
 

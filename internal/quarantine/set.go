@@ -17,11 +17,15 @@ type Set struct {
 	mu        sync.Mutex              // of writers
 	entries   atomic.Pointer[[]entry] // disjoint, in order, never modified
 	observers []func(shard.Span)
+
+	puts   uint64        // calls of Put so far; guarded by mu
+	copied atomic.Uint64 // puts before the last copy of the store was begun
 }
 
 type entry struct {
 	span  shard.Span
 	level Level
+	put   uint64 // the number of the Put that has set the level
 }
 
 func (s *Set) load() []entry {
@@ -57,17 +61,18 @@ func (s *Set) Holds(span shard.Span) bool { return s.Of(span) != Trusted }
 // Put gives all keys of a span a level, and notifies the observers. It keeps the span's keys.
 func (s *Set) Put(span shard.Span, level Level) {
 	s.mu.Lock()
+	s.puts++
 	old := s.load()
 	first, end := overlapping(old, span)
 	all := slices.Clone(old[:first])
 	if first < end && bytes.Compare(old[first].span.Start, span.Start) < 0 {
-		all = append(all, entry{shard.Span{Start: old[first].span.Start, End: span.Start}, old[first].level})
+		all = append(all, entry{shard.Span{Start: old[first].span.Start, End: span.Start}, old[first].level, old[first].put})
 	}
 	if level != Trusted {
-		all = append(all, entry{span, level})
+		all = append(all, entry{span, level, s.puts})
 	}
 	if first < end && bytes.Compare(span.End, old[end-1].span.End) < 0 {
-		all = append(all, entry{shard.Span{Start: span.End, End: old[end-1].span.End}, old[end-1].level})
+		all = append(all, entry{shard.Span{Start: span.End, End: old[end-1].span.End}, old[end-1].level, old[end-1].put})
 	}
 	all = append(all, old[end:]...)
 	s.entries.Store(&all)

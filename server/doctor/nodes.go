@@ -6,6 +6,7 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/quarantine"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
@@ -83,15 +84,23 @@ func checkSlowNodes(s *clusterState, n *pb.NodeInfo) *Finding {
 	return f
 }
 
-// checkSetAside finds nodes whose replicas were removed by a recovery. They may have had what the
+// checkSetAside finds nodes whose replicas were outvoted, or removed by a recovery. They may have had what the
 // cluster lacks since.
 func checkSetAside(_ *clusterState, n *pb.NodeInfo) *Finding {
-	if n.GetGauges()["set_aside_copies"] == 0 {
+	copies := int(n.GetGauges()["set_aside_copies"])
+	if copies == 0 {
 		return nil
 	}
-	return &Finding{Severity: Warning, What: fmt.Sprintf("a recovery removed replicas of it, which may have had newer data; the folder set-aside of its store keeps them (up to %s)",
-		words.Size(uint64(n.GetGauges()["set_aside_bytes"]))),
-		Todo: "on its machine, `kiloraft debug restore --store STORE/set-aside/1 --dry-run` lists what is newer there; then delete the folder"}
+	f := &Finding{Severity: Warning,
+		What: fmt.Sprintf("replicas of it were outvoted or removed by a recovery, and may have had better data; "+
+			"the folder set-aside of its store keeps them (%s, up to %s)",
+			words.Plural(uint64(copies), "subfolder"), words.Size(uint64(n.GetGauges()["set_aside_bytes"]))),
+		Todo: "on its machine, `kiloraft debug restore --store STORE/set-aside/N --dry-run` lists what differs or is " +
+			"newer in subfolder N; write back what is right, and then delete that subfolder"}
+	if copies >= quarantine.CopiesMax {
+		f.Doing = "it rebuilds no further outvoted replica of this node until a copy is deleted"
+	}
+	return f
 }
 
 func checkCertificates(s *clusterState, n *pb.NodeInfo) *Finding {

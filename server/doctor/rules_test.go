@@ -180,6 +180,10 @@ func TestChecks(t *testing.T) {
 		{"voters that lag", func(f *clusterState) { f.now.UnderReplicated = 1 }, []string{"warning cluster|1 of 2 shards have voters that are not caught up"}},
 		{"a stopped replica", func(f *clusterState) { f.now.ShardInfos[0].Replicas[1].Stopped = "checksum" }, []string{"critical shard 1|node 2 has stopped: checksum"}},
 		{"an outvoted replica", func(f *clusterState) { f.now.ShardInfos[0].Replicas[1].Quarantine = 3 }, []string{"critical shard 1|node 2 differs from the majority|rebuilt by itself"}},
+		{"an outvoted replica that cannot be set aside", func(f *clusterState) {
+			r := f.now.ShardInfos[0].Replicas[1]
+			r.Quarantine, r.CannotSetAside, node(f, 2).Gauges["set_aside_copies"] = 3, true, 3
+		}, []string{"critical shard 1|not rebuilt|delete one", "warning node 2|3 subfolders|until a copy is deleted"}},
 		{"no majority of digests", func(f *clusterState) { f.now.ShardInfos[0].Replicas[1].Quarantine = 2 }, []string{"critical shard 1|nothing is erased|nodes that are down"}},
 		{"a replica that differs", func(f *clusterState) { f.now.ShardInfos[0].Replicas[1].Check = &pb.ReplicaCheck{Differs: true} }, []string{"critical shard 1|node 2 differs from the leader's on node 1|debug check 1"}},
 		{"a joint configuration for a while", func(f *clusterState) {

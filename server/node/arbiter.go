@@ -120,6 +120,11 @@ func (a *Arbiter) memberLevel(id shard.ID, member shard.ReplicaID) quarantine.Le
 // describe adds the levels to the report of a replica.
 func (a *Arbiter) describe(info *pb.ReplicaInfo, r *replica.Replica) {
 	info.Quarantine = uint32(a.levelOf(r))
+	if info.Quarantine != 0 && a.engine.DiskStall() == 0 {
+		state, _ := r.State()
+		copies, _ := a.engine.SetAsideCopies()
+		info.CannotSetAside = copies >= quarantine.CopiesMax && a.spans.NeedsCopy(state.Descriptor.Span)
+	}
 	for _, p := range info.Progress {
 		p.Quarantine = uint32(a.memberLevel(shard.ID(info.Shard), shard.ReplicaID(p.Replica)))
 	}

@@ -262,6 +262,7 @@ func New(cfg Config) (*Node, error) {
 		Logger: cfg.Logger, NewMachine: n.newMachine, ReserveSpan: n.store.ReserveSpan, Pinned: n.store.Pinned, Covers: n.store.Covers, OnDatagram: n.receiveDatagram, Nodes: n.addresses.Nodes,
 		Spares:      n.store.Disks().Spares,
 		Withholds:   n.arbiter.spans.Holds,
+		Quarantine:  n.arbiter.spans,
 		OnForgotten: n.forgotten, Workers: cfg.Raft.Workers, Tick: cfg.Raft.Tick, ElectionTicks: cfg.Raft.ElectionTicks,
 		HeartbeatTicks: cfg.Raft.HeartbeatTicks, LogBytesMax: cfg.Raft.LogBytesMax, SupportDuration: cfg.Raft.SupportDuration,
 		ProposalBytesMax: cfg.RaftQueueBytesMax, IncomingBytesMax: cfg.RaftQueueBytesMax, RoundTrip: &n.roundTrip,

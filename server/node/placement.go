@@ -80,13 +80,35 @@ func (n *Node) metaVersion() uint64 {
 func (c *driverCluster) Reports(only []shard.ID, done func([]driver.Report)) {
 	n := (*Node)(c)
 	query := ReportQuery{Replicas: true, Shards: only, LeadingOnly: true}
-	reports := []driver.Report{toReport(n.Report(query))}
+	reports := []*pb.NodeReportResponse{n.Report(query)}
 	n.askForReports(n.others(), query, within(reportTimeout), func(_ shard.NodeID, r *pb.NodeReportResponse, err error) {
 		// A node that the others refuse is as good as silent.
 		if err == nil && n.gate().State().CheckPeer(api.ToClusterVersions(r.Node.ClusterVersions)) == nil {
-			reports = append(reports, toReport(r))
+			reports = append(reports, r)
 		}
-	}, func() { done(reports) })
+	}, func() { done(toReports(reports)) })
+}
+
+// toReports converts the reports of one poll. A replica that its node cannot set aside does not count as outvoted: its
+// removal would cost the shard a vote, and the node could take no new replica.
+func toReports(responses []*pb.NodeReportResponse) (reports []driver.Report) {
+	kept := map[shard.ID][]shard.ReplicaID{}
+	for _, r := range responses {
+		reports = append(reports, toReport(r))
+		for _, info := range r.Replicas {
+			if id := shard.ID(info.Shard); info.CannotSetAside {
+				kept[id] = append(kept[id], shard.ReplicaID(info.Replica))
+			}
+		}
+	}
+	for _, report := range reports {
+		for _, r := range report.Replicas {
+			for i, p := range r.Progress {
+				r.Progress[i].Outvoted = p.Outvoted && !slices.Contains(kept[r.Descriptor.ID], p.Replica)
+			}
+		}
+	}
+	return reports
 }
 
 // toReport converts a node's report for the driver. It leaves out replicas that are not

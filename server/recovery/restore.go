@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -33,9 +34,21 @@ type Client interface {
 
 // Restore writes back the values of a copy that are newer than the cluster's.
 type Restore struct {
-	Compared uint64     // keys of the copy so far
-	Newer    []NewerKey // those whose value in the copy is newer
-	source   Copy
+	// Only, unless it is empty, restricts Run to these user keys. They are written back if they differ, too.
+	Only [][]byte
+
+	Compared  uint64     // keys of the copy so far
+	Newer     []NewerKey // those whose value in the copy is newer
+	Differing []DifferingKey
+	source    Copy
+}
+
+// DifferingKey is a key that has another value in the copy, and not a newer one. If the revisions are equal, one of the
+// values is damaged, and only a person can say which. A key that was written since counts only if Restore.Only has it,
+// and is never restored.
+type DifferingKey struct {
+	NewerKey
+	Value, CurrentValue []byte // in the copy, and in the cluster before
 }
 
 // NewerKey is a key whose value in the copy is newer than the cluster's.
@@ -63,7 +76,7 @@ func NewRestore(source Copy, info *pb.InfoResponse) (*Restore, error) {
 // Run compares all keys of the copy, and writes the newer ones unless dryRun is set. Each key has keyTimeout. A restore
 // that has failed is safe to repeat.
 func (r *Restore) Run(ctx context.Context, c Client, keyTimeout time.Duration, dryRun bool) error {
-	r.Compared, r.Newer = 0, nil
+	r.Compared, r.Newer, r.Differing = 0, nil, nil
 	for start := []byte(nil); ; {
 		rows, resume, err := r.source.UserKeys(start)
 		if err == nil {
@@ -77,14 +90,20 @@ func (r *Restore) Run(ctx context.Context, c Client, keyTimeout time.Duration, d
 
 // restoreRows restores a page of the copy.
 func (r *Restore) restoreRows(ctx context.Context, c Client, rows []shard.Row, keyTimeout time.Duration, dryRun bool) error {
-	found := make([]NewerKey, len(rows))
+	named := len(r.Only) > 0
+	if named {
+		rows = slices.DeleteFunc(rows, func(row shard.Row) bool {
+			return !slices.ContainsFunc(r.Only, func(key []byte) bool { return bytes.Equal(key, row.Key[1:]) })
+		})
+	}
+	found := make([]DifferingKey, len(rows))
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(restoreConcurrency)
 	for i := range rows {
 		group.Go(func() (err error) {
 			ctx, cancel := context.WithTimeout(ctx, keyTimeout)
 			defer cancel()
-			found[i], err = restoreKey(ctx, c, &rows[i], dryRun)
+			found[i], err = restoreKey(ctx, c, &rows[i], named, dryRun)
 			return err
 		})
 	}
@@ -92,23 +111,34 @@ func (r *Restore) restoreRows(ctx context.Context, c Client, rows []shard.Row, k
 		return err
 	}
 	r.Compared += uint64(len(rows))
-	r.Newer = append(r.Newer, slices.DeleteFunc(found, func(k NewerKey) bool { return k.Revision == 0 })...)
+	for _, k := range found {
+		switch {
+		case k.Revision > k.Current:
+			r.Newer = append(r.Newer, k.NewerKey)
+		case k.Revision != 0:
+			k.Value, k.CurrentValue = bytes.Clone(k.Value), bytes.Clone(k.CurrentValue) // they alias whole pages
+			r.Differing = append(r.Differing, k)
+		}
+	}
 	return nil
 }
 
-// restoreKey writes a key if its value in the copy is newer than the cluster's. Revisions have one
-// order over the recovery. The condition protects a write of this moment.
-func restoreKey(ctx context.Context, c Client, row *shard.Row, dryRun bool) (k NewerKey, err error) {
+// restoreKey writes a key if its value in the copy is newer than the cluster's, or if it was named and differs at the
+// same revision. Revisions have one order over the recovery. The condition protects a write of this moment.
+func restoreKey(ctx context.Context, c Client, row *shard.Row, named, dryRun bool) (k DifferingKey, err error) {
 	key := row.Key[1:]
 	current, err := c.Get(ctx, key)
 	if errors.Is(err, client.ErrNotFound) {
 		current, err = client.KeyValue{}, nil
 	}
-	if err != nil || current.Revision >= row.Revision {
+	newer, same := row.Revision > current.Revision, row.Revision == current.Revision
+	differs := (same || named) && !bytes.Equal(row.Value, current.Value)
+	if err != nil || !(newer || differs) {
 		return k, err
 	}
-	k = NewerKey{Key: shard.FormatUserKey(key), Revision: row.Revision, Current: current.Revision}
-	if dryRun {
+	k.NewerKey = NewerKey{Key: shard.FormatUserKey(key), Revision: row.Revision, Current: current.Revision}
+	k.Value, k.CurrentValue = row.Value, current.Value
+	if dryRun || !(newer || (same && named)) {
 		return k, nil
 	}
 	condition := client.IfAbsent()

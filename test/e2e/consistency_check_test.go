@@ -4,6 +4,8 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -137,6 +139,48 @@ func TestConsistencyCheck(t *testing.T) {
 				strings.Contains(answer(http.Get(url+"/health")), "CORRUPT") &&
 				strings.Contains(answer(http.Get(url+"/health?exclude=CORRUPT")), `"true"`)
 		})
+	}
+}
+
+// TestOutvotedReplicaWasRight takes the steps of "The copy of an outvoted replica" in the manual.
+func TestOutvotedReplicaWasRight(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
+	c := startCluster(t, 3, 1)
+	c.mustRun(nil, "kv", "put", "app/k", "right")
+	c.mustRun(nil, "kv", "put", "app/deleted", "v")
+	c.waitReplicasEqual()
+	c.signalAll(syscall.SIGTERM)
+	for _, p := range c.Nodes[1:] {
+		overwriteValue(t, p.Store, "app/k")
+	}
+	c.startAll()
+	c.waitHealthy()
+	c.run("debug", "check", "--all")
+	c.awaitDoctor("outvoted", "set-aside")
+	c.waitHealthy()
+
+	copied := filepath.Join(c.Nodes[0].Store, "set-aside", "1")
+	restore := func(want string, flags ...string) {
+		t.Helper()
+		o := c.run(append([]string{"debug", "restore", "--store", copied}, flags...)...)
+		if o.Code != 0 || !strings.Contains(strings.Join(strings.Fields(o.Stdout), " "), want) {
+			t.Fatalf("%v: %+v", flags, o)
+		}
+	}
+	restore(`app/k "right" "another value" no`, "--dry-run")
+	restore(`app/k "right" "another value" no`)
+	c.mustRun(nil, "kv", "del", "app/deleted")
+	restore(`app/k "right" "another value" yes`, "--key", "app/k")
+	c.mustGet("app/k", "right")
+	expectFailure(t, c.run("kv", "get", "app/deleted"), 3)
+	c.mustRun(nil, "kv", "put", "app/k", "later")
+	restore("written since", "--key", "app/k")
+	c.mustGet("app/k", "later")
+
+	c.must(os.RemoveAll(copied))
+	if o := c.run("doctor"); strings.Contains(o.Stdout, "set-aside") {
+		t.Errorf("%+v", o)
 	}
 }
 

@@ -23,6 +23,7 @@ var damageScenarios = addScripts(map[string]scripted{
 	"DamageWithoutMajority": {script: damageWithoutMajority, adjust: withDamage(4)},
 	"DamageWhileNodeIsDown": {script: damageWhileNodeIsDown, adjust: withDamage(3)},
 	"DamagedLeaderIsLost":   {script: damagedLeaderIsLost, adjust: withDamage(3)},
+	"DamageRecurs":          {script: damageRecurs, adjust: withDamage(3)},
 	"DamageInUpgrade": {script: damageInUpgrade, adjust: func(cfg *Config) {
 		withDamage(3)(cfg)
 		cfg.Binaries = []clusterversion.Version{clusterversion.V8}
@@ -171,7 +172,35 @@ func rebuilds(key []byte, holders ...int) func(*Script) {
 			})
 		}
 		x.untilRebuilt()
+		for _, n := range victims {
+			x.requireCopies(n, 1)
+		}
 	}
+}
+
+func (x *damage) requireCopies(n *Node, want int) {
+	copies, _ := n.engine.SetAsideCopies()
+	x.Require(copies == want, "%s has set aside %d copies, not %d", n.Name, copies, want)
+}
+
+// damageRecurs: each damage gets a copy. At their limit the replica keeps its vote, until an operator deletes one.
+func damageRecurs(s *Script) {
+	x := newDamage(s, tenantKey(1))
+	victim := x.holders[1]
+	for range quarantine.CopiesMax - 1 {
+		_, err := victim.engine.SetAside()
+		x.Require(err == nil, "no copy: %v", err)
+	}
+	x.flip(victim)
+	x.untilRebuilt()
+	before := x.descriptorOf(x.key).Epoch
+	x.flip(victim)
+	x.Sleep(5 * time.Second)
+	x.requireLevel(victim, quarantine.Outvoted)
+	x.Require(x.descriptorOf(x.key).Epoch == before, "a vote is given up that cannot come back")
+	x.Require(victim.disk.FS().RemoveAll("store/set-aside/1") == nil, "the copy is not deleted")
+	x.untilRebuilt()
+	x.requireCopies(victim, quarantine.CopiesMax)
 }
 
 // damageStaysWithheld: a quarantine outlives a crash, and follows the key into a child and back.
@@ -188,6 +217,7 @@ func damageStaysWithheld(s *Script) {
 	x.Merge(x.key)
 	x.requireWithheld(victim)
 	x.untilRebuilt()
+	x.requireCopies(victim, 1)
 }
 
 // damageAndPowerFailure: all nodes forget the dispute, and the damaged one opens it again.
@@ -203,6 +233,7 @@ func damageAndPowerFailure(s *Script) {
 	}
 	x.requireAlarms(1)
 	x.untilRebuilt()
+	x.requireCopies(x.holders[1], 1)
 }
 
 // damageWithoutMajority: of three different replicas none is erased or copied, until an operator has chosen one.

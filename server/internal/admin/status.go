@@ -197,7 +197,7 @@ func nodeProblems(n *pb.NodeInfo, p *pb.PlacementReport) (problems []string) {
 		problems = append(problems, fmt.Sprintf("node %d is catching up; stop no other node until it is ready", n.Id))
 	}
 	if n.Gauges["set_aside_copies"] > 0 {
-		problems = append(problems, fmt.Sprintf("node %d has set aside what a recovery removed; see `kiloraft doctor`", n.Id))
+		problems = append(problems, fmt.Sprintf("node %d has set aside replicas that it erased; see `kiloraft doctor`", n.Id))
 	}
 	switch n.State {
 	case shard.Draining.String():

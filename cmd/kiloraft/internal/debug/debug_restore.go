@@ -25,9 +25,10 @@ import (
 
 // restoreRecord is the JSON output of restore.
 type restoreRecord struct {
-	Compared uint64        `json:"compared"` // keys in the copy
-	Newer    []restoredKey `json:"newer"`    // those whose value in the copy is newer
-	DryRun   bool          `json:"dry_run"`
+	Compared  uint64         `json:"compared"`  // keys in the copy
+	Newer     []restoredKey  `json:"newer"`     // those whose value in the copy is newer
+	Differing []differingKey `json:"differing"` // those with another value that is not newer
+	DryRun    bool           `json:"dry_run"`
 }
 
 // restoredKey is a recovery.NewerKey as JSON.
@@ -40,10 +41,11 @@ type restoredKey struct {
 
 func debugRestoreCommand(cc *cli.Context) *cobra.Command {
 	var store string
+	var keys []string
 	var dryRun *bool
 	cmd := &cobra.Command{
 		Use:   "restore --store DIR",
-		Short: "Write back what `debug recover` has removed; this is not for backups",
+		Short: "Write back what a recovery or a rebuild has removed; this is not for backups",
 		Long: "Write back what a recovery has removed. If `kiloraft debug recover` made one replica of a shard the only one, and the " +
 			"others turn up after all, their nodes delete them. Before that a node sets its whole store aside: its folder " +
 			"set-aside/N is a copy from that moment.\n\n" +
@@ -51,6 +53,9 @@ func debugRestoreCommand(cc *cli.Context) *cobra.Command {
 			"It overwrites nothing that was written after the recovery. A key that was deleted after the recovery comes back, and a " +
 			"deletion that only the copy knows is not repeated: look at the list of --dry-run first. Keys with a lease are " +
 			"left out: they belong to a program that may be gone.\n\n" +
+			"A node also sets its store aside before a replica is rebuilt that differs from the majority, which may be wrong. " +
+			"Keys with two values at one revision are listed, and written only if --key names them. Give such a copy " +
+			"--dry-run or --key, or else the keys come back that were deleted since.\n\n" +
 			"Run it for the copies of all nodes. Then delete these folders, also while their nodes run: they take as much space as " +
 			"the stores had.\n\n" +
 			"--store also takes the data directory of a member of `kiloraft etcd`. One that has missed the recovery, or was left " +
@@ -63,15 +68,23 @@ func debugRestoreCommand(cc *cli.Context) *cobra.Command {
 			if store == "" {
 				return cli.Usagef("--store is missing: the folder set-aside/N of a node's store")
 			}
-			return restore(cmd.Context(), cc, store, *dryRun)
+			return restore(cmd.Context(), cc, store, keys, *dryRun)
 		},
 	}
 	cmd.Flags().Var(cc.PathFlag(&store), "store", "`DIR` of the copy: the folder set-aside/N of a node's store, or a member's --data-dir")
+	cmd.Flags().StringArrayVar(&keys, "key", nil,
+		"write back only this `KEY`, also if the cluster has another value at the same revision; may be repeated")
 	dryRun = cli.AddDryRunFlag(cmd)
 	return cmd
 }
 
-func restore(ctx context.Context, cc *cli.Context, dir string, dryRun bool) error {
+func restore(ctx context.Context, cc *cli.Context, dir string, keys []string, dryRun bool) (err error) {
+	only := make([][]byte, len(keys))
+	for i, text := range keys {
+		if only[i], err = cli.ParseKey(text); err != nil {
+			return err
+		}
+	}
 	t, err := cc.Target()
 	if err != nil {
 		return err
@@ -94,6 +107,7 @@ func restore(ctx context.Context, cc *cli.Context, dir string, dryRun bool) erro
 	if err != nil {
 		return err
 	}
+	job.Only = only
 	t.ForBackup = true
 	c, err := cc.OpenClient(ctx, t)
 	if err != nil {
@@ -104,6 +118,10 @@ func restore(ctx context.Context, cc *cli.Context, dir string, dryRun bool) erro
 		return fmt.Errorf("%w; %s were compared until then, and the command can be repeated", err, words.Plural(job.Compared, "key"))
 	}
 	r := restoreRecord{Compared: job.Compared, DryRun: dryRun, Newer: output.ConvertAll(job.Newer, func(k recovery.NewerKey) restoredKey { return restoredKey(k) })}
+	r.Differing = output.ConvertAll(job.Differing, newDifferingKey)
+	if job.Compared < uint64(len(only)) {
+		cc.PrintMessage("warning: of the %d keys of --key, the copy has %d without a lease", len(only), job.Compared)
+	}
 	return cc.Print(r, func(w io.Writer) error { return writeRestored(w, &r) })
 }
 
@@ -178,5 +196,8 @@ func writeRestored(w io.Writer, r *restoreRecord) error {
 		}
 	}
 	_, err := fmt.Fprintf(w, "%s compared, %s newer in the copy, %s restored\n", words.Plural(r.Compared, "key"), words.Count(len(rows)), words.Count(restored))
-	return err
+	if err != nil || len(r.Differing) == 0 {
+		return err
+	}
+	return writeDiffering(w, r.Differing)
 }
