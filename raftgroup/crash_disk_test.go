@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/crashtest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -105,7 +106,7 @@ func (d *disks) clone(node shard.NodeID, keep int, seed uint64) *vfs.MemFS {
 		if grown := len(now) - len(synced[path]); grown > 0 && fileKind(path) == "WAL" && bytes.HasPrefix(now, synced[path]) && rnd.IntN(2) == 0 {
 			torn = now[:len(now)-rnd.IntN(grown)] // the last parts are lost
 		} else {
-			torn = tearBlocks(synced[path], now, func() bool { return rnd.IntN(100) < keep })
+			torn = crashtest.TearBlocks(synced[path], now, func() bool { return rnd.IntN(100) < keep })
 		}
 		if !bytes.Equal(torn, now) {
 			writeFile(all, path, torn)
@@ -138,23 +139,6 @@ func content(fs *vfs.MemFS, path string) []byte {
 		panic(err)
 	}
 	return b
-}
-
-// tearBlocks returns now without some of the blocks in which it differs from before.
-func tearBlocks(before, now []byte, kept func() bool) []byte {
-	const block = 4096
-	torn := bytes.Clone(before)
-	for i := 0; i < len(now); i += block {
-		end := min(i+block, len(now))
-		if end <= len(before) && bytes.Equal(before[i:end], now[i:end]) || !kept() {
-			continue
-		}
-		if grow := end - len(torn); grow > 0 {
-			torn = append(torn, make([]byte, grow)...)
-		}
-		copy(torn[i:], now[i:end])
-	}
-	return torn
 }
 
 func writeFile(fs vfs.FS, path string, content []byte) {

@@ -60,6 +60,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/etcd/spool":         {importers: []string{"cmd", "internal/backup/restore", "internal/etcd/etcdsnapshot", "internal/etcd/etcdimport"}},
 	"internal/etcd/etcdsnapshot":  {imports: []string{"internal/etcd/spool"}, importers: []string{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "internal/etcd/etcdimport", "internal/etcd/takeover"}},
 	"internal/testkit/lint":       {},
+	"internal/testkit/crashtest":  {},
 	"internal/testkit/cputest":    {},
 	"internal/testkit/porttest":   {imports: []string{"internal/env/child"}, importers: []string{"test/releases", "internal/testkit/clustertest"}},
 	"internal/testkit/goldentest": {imports: []string{"internal/clusterversion"}},
