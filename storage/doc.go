@@ -88,6 +88,7 @@
 // From cluster version 3 on the file SYNCED says how far the logs were synced (disk/synced_lengths.go). Folders
 // "damaged-N" keep the files of a store whose logs Config.AcceptLoss has cut (accept_loss.go). Open refuses
 // a store that has the file CONDEMNED (condemn.go). The files SYNCED.* let a copy of a running store open (live_copy.go).
+// Folders "cut-N" keep the logs of such a copy as they were before its first start (cut_logs.go).
 //
 // # Deleted keys
 //

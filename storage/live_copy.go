@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	iofs "io/fs"
-	"maps"
-	"slices"
 	"strings"
 	"sync"
 
@@ -19,7 +17,7 @@ import (
 // With Config.LiveCopies the folder may be copied while the store runs; disk/linger.go and disk/copy_point.go say how.
 //
 // Invariant: such a copy opens as the store would have after a crash at some moment since the copy's newest copy point,
-// or it is refused.
+// or it is refused. A copy of a store that had crashed is judged like the original (disk/copy_end.go).
 //
 // The WALs can replace all that the manifest has got since then, except for an ingest. A WAL that was copied after an
 // ingest would claim rows that the copy lacks. So each ingest is followed by a record of the manifest's length.
@@ -76,7 +74,7 @@ func checkLastIngest(db *pebble.DB, manifest disk.ManifestScan) error {
 }
 
 // settleLiveCopy turns a copy of a running store into a store that has crashed. It changes nothing in any other store,
-// or in a copy that is torn. After a crash it is repeated.
+// or in a copy that is torn or damaged. After a crash it is repeated.
 func settleLiveCopy(cfg Config, lock *pebble.Lock, log pebble.Logger) error {
 	fs, dir := cfg.FS, cfg.Dir
 	found, err := disk.FindLiveCopy(fs, dir)
@@ -87,14 +85,14 @@ func settleLiveCopy(cfg Config, lock *pebble.Lock, log pebble.Logger) error {
 		return nil
 	}
 	var view *disk.PrefixFS
+	var logs disk.LogCheck
 	for _, atPoint := range []bool{false, true} {
-		var manifest disk.ManifestScan
-		if view, manifest, err = found.View(atPoint); err != nil {
+		if view, logs, err = found.View(atPoint); err != nil {
 			continue
 		}
 		o := baseOptions()
 		o.FS, o.Lock, o.Logger, o.ReadOnly = view, lock, log, true
-		if err = checkTables(dir, o, manifest); err == nil {
+		if err = checkTables(dir, o, logs.Manifest); err == nil {
 			break
 		}
 	}
@@ -102,13 +100,22 @@ func settleLiveCopy(cfg Config, lock *pebble.Lock, log pebble.Logger) error {
 		first, _, _ := strings.Cut(err.Error(), "\n") // Pebble has a line for each table
 		return fmt.Errorf("%w: %s is a torn copy of a store that was running: %s", ErrDamaged, dir, first)
 	}
+	var end disk.CopyEnd
 	if err == nil {
-		err = cutToView(view, dir)
+		end, err = found.CheckEnd(logs)
+	}
+	switch {
+	case err != nil: // returned below
+	case end.Damaged:
+		return fmt.Errorf("%w: %s: %s; writes that were acknowledged may be missing", ErrDamaged, dir, end.Lacks)
+	case end.Lacks != "":
+		err = cutToView(cfg, view, logs.Manifest.Name, end.Lacks)
+	default:
+		cfg.Logger.Warn("storage: this is a copy of a store that had not stopped; it lacks what was written since")
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
 	}
-	cfg.Logger.Warn("storage: this is a copy of a store that had not stopped; it lacks what was written since")
 	return nil
 }
 
@@ -119,16 +126,4 @@ func checkTables(dir string, readOnly *pebble.Options, manifest disk.ManifestSca
 		return err
 	}
 	return errors.Join(disk.CheckBlobFiles(db, readOnly.FS, dir), checkLastIngest(db, manifest), db.Close())
-}
-
-func cutToView(view *disk.PrefixFS, dir string) error {
-	for _, name := range slices.Sorted(maps.Keys(view.Bytes)) {
-		if err := cutFile(view.FS, dir, dir, name, view.Bytes[name]); err != nil {
-			return err
-		}
-	}
-	if err := view.Remove(view.PathJoin(dir, disk.SyncedFileName)); err != nil && !errors.Is(err, iofs.ErrNotExist) {
-		return err
-	}
-	return syncDirectory(view, dir)
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -20,6 +21,8 @@ import (
 // are in the copy (linger.go), and so are the WALs that follow them. The copy point takes the place of SYNCED there.
 //
 // The original must not be judged so leniently. Its file SYNCED has a second name, and `cp -r` makes two files of them.
+// Nor must a copy of a store that had crashed (copy_end.go).
+//
 // All of this exists from cluster version 9 on, and only while the store is open or has crashed.
 const (
 	copyFilePrefix  = SyncedFileName + "."
@@ -98,12 +101,24 @@ type LiveCopy struct {
 	fs    vfs.FS
 	dir   string
 	point SyncedLengths
+	// synced and second are what the two names of SYNCED had when each was copied.
+	synced, second SyncedLengths
 }
 
-// FindLiveCopy returns nil unless the store in dir is such a copy, and has a copy point.
+// FindLiveCopy returns nil unless the store in dir is such a copy, has a copy point, and was not opened since.
 func FindLiveCopy(fs vfs.FS, dir string) (*LiveCopy, error) {
 	if !isCopy(fs, dir) {
 		return nil, nil
+	}
+	synced, err := readSyncedLengths(fs, dir)
+	second, secondErr := readSyncedFile(fs, fs.PathJoin(dir, secondName))
+	current, peekErr := pebble.Peek(dir, fs)
+	if err = errors.Join(err, secondErr, peekErr); err != nil {
+		return nil, err
+	}
+	manifest, _ := manifestNumber(fs.PathBase(current.ManifestFilename))
+	if manifest > max(synced.manifest.File, second.manifest.File) {
+		return nil, nil // a start has begun a manifest, and crashed before it removed the points of the old one
 	}
 	names, err := fs.List(dir)
 	slices.Sort(names)
@@ -112,7 +127,7 @@ func FindLiveCopy(fs vfs.FS, dir string) (*LiveCopy, error) {
 			continue
 		}
 		if point, err := readSyncedFile(fs, fs.PathJoin(dir, name)); err != nil || len(point.WALs) > 0 {
-			return &LiveCopy{fs, dir, point}, err
+			return &LiveCopy{fs, dir, point, synced, second}, err
 		}
 	}
 	return nil, err
@@ -120,7 +135,7 @@ func FindLiveCopy(fs vfs.FS, dir string) (*LiveCopy, error) {
 
 // View shows the copy with logs that end as after a crash. With atPoint the manifest ends at the copy point. It returns
 // an error if the logs lack anything from before that. It does not look at tables.
-func (c *LiveCopy) View(atPoint bool) (*PrefixFS, ManifestScan, error) {
+func (c *LiveCopy) View(atPoint bool) (*PrefixFS, LogCheck, error) {
 	view := &PrefixFS{FS: c.fs, Bytes: map[string]uint64{}}
 	if atPoint {
 		view.Bytes[fmt.Sprintf("MANIFEST-%06d", c.point.manifest.File)] = c.point.manifest.Bytes
@@ -129,23 +144,22 @@ func (c *LiveCopy) View(atPoint bool) (*PrefixFS, ManifestScan, error) {
 	if err == nil && len(logs.Damage) > 0 {
 		err = errors.New(strings.Join(logs.Damage, "; "))
 	}
-	later, laterErr := readSyncedLengths(c.fs, c.dir)
-	if err = errors.Join(err, laterErr); err != nil {
-		return nil, logs.Manifest, err
+	if err != nil {
+		return nil, logs, err
 	}
 	if len(logs.WALs) == 0 {
-		return nil, logs.Manifest, errors.New("it has no WAL")
+		return nil, logs, errors.New("it has no WAL")
 	}
 	first := max(logs.Manifest.firstWAL, c.point.WALs[0].File) // after a start the manifest has a number of no WAL
 	last := logs.WALs[len(logs.WALs)-1]
-	for _, known := range slices.Concat(c.point.WALs, later.WALs, []LogLength{{File: first}}) {
+	for _, known := range slices.Concat(c.point.WALs, c.synced.WALs, []LogLength{{File: first}}) {
 		present := slices.ContainsFunc(logs.WALs, func(w LogLength) bool { return w.File == known.File })
 		if !present && first <= known.File && known.File < last.File {
-			return nil, logs.Manifest, errors.New(WALName(known.File) + " is missing")
+			return nil, logs, errors.New(WALName(known.File) + " is missing")
 		}
 	}
 	view.Bytes = map[string]uint64{logs.Manifest.Name: logs.Manifest.Intact, WALName(last.File): last.Bytes}
-	return view, logs.Manifest, nil
+	return view, logs, nil
 }
 
 // PrefixFS shows only the beginning of some logs.

@@ -20,7 +20,8 @@
 //
 // Pebble's API promises none of this:
 //
-//   - the names and formats of WALs and manifests, and their order of syncs (wal_scan.go, manifest.go, damage.go);
+//   - the names and formats of WALs and manifests, and their order of syncs (wal_scan.go, manifest.go, damage.go,
+//     copy_end.go);
 //   - how it reads blob files, and which damage to them it overlooks (blob_damage.go);
 //   - the locks that it holds when it calls a scheduler (compaction_scheduler.go);
 //   - how long its description of the LSM may be read (lsm_files.go);

@@ -1,0 +1,87 @@
+package storage
+
+import (
+	"errors"
+	iofs "io/fs"
+	"log/slog"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
+)
+
+// Before the logs of a live copy are cut, they get a second name in a folder "cut-N". N is the number of the manifest,
+// which each start raises. So a start that is repeated after a crash finds its folder, and leaves it as it is.
+//
+// A folder has one WAL, the manifest and SYNCED. It has no tables, which would double the store and each later copy.
+const (
+	cutDirPrefix = "cut-"
+	// cutDirsMax bounds these folders. All but the newest came with the copy, so its original had them.
+	cutDirsMax = 3
+)
+
+// cutToView cuts the logs of a live copy to what view shows of them. lacks says why.
+func cutToView(cfg Config, view *disk.PrefixFS, manifest, lacks string) error {
+	fs, dir, names := cfg.FS, cfg.Dir, slices.Sorted(maps.Keys(view.Bytes))
+	kept := fs.PathJoin(dir, cutDirPrefix+strings.TrimPrefix(manifest, "MANIFEST-"))
+	if err := keepLogs(fs, dir, kept, append([]string{disk.SyncedFileName}, names...)); err != nil {
+		return err
+	}
+	cfg.Logger.Error("storage: this is a copy of a store that had not stopped, and its logs are cut. It lacks the writes "+
+		"from the time of copying. If the store did not run then, these are lost to damage: use another copy",
+		slog.String("reason", lacks), slog.String("kept", kept))
+	if err := removeOldCutLogs(cfg); err != nil {
+		return err
+	}
+	for _, name := range names {
+		if err := cutFile(fs, dir, dir, name, view.Bytes[name]); err != nil {
+			return err
+		}
+	}
+	if err := fs.Remove(fs.PathJoin(dir, disk.SyncedFileName)); err != nil && !errors.Is(err, iofs.ErrNotExist) {
+		return err
+	}
+	return syncDirectory(fs, dir)
+}
+
+// keepLogs links files of dir into the folder kept, atomically and durably, unless that exists.
+func keepLogs(fs vfs.FS, dir, kept string, names []string) error {
+	if _, err := fs.Stat(kept); !errors.Is(err, iofs.ErrNotExist) {
+		return errors.Join(err, syncDirectory(fs, dir))
+	}
+	temp := kept + setAsideTemp
+	if err := errors.Join(fs.RemoveAll(temp), makeDirectory(fs, temp)); err != nil {
+		return err
+	}
+	for _, name := range names {
+		err := vfs.LinkOrCopy(fs, fs.PathJoin(dir, name), fs.PathJoin(temp, name))
+		if err != nil && !errors.Is(err, iofs.ErrNotExist) {
+			return err
+		}
+	}
+	if err := syncDirectory(fs, temp); err != nil {
+		return err
+	}
+	return errors.Join(fs.Rename(temp, kept), syncDirectory(fs, dir))
+}
+
+func removeOldCutLogs(cfg Config) error {
+	names, err := cfg.FS.List(cfg.Dir)
+	byNumber := map[uint64]string{}
+	for _, name := range names {
+		digits, ok := strings.CutPrefix(name, cutDirPrefix)
+		if number, err := strconv.ParseUint(digits, 10, 64); ok && err == nil {
+			byNumber[number] = cfg.FS.PathJoin(cfg.Dir, name)
+		}
+	}
+	numbers := slices.Sorted(maps.Keys(byNumber))
+	for _, number := range numbers[:max(0, len(numbers)-cutDirsMax)] {
+		cfg.Logger.Warn("storage: removing what was cut from an earlier copy", slog.String("folder", byNumber[number]))
+		err = errors.Join(err, cfg.FS.RemoveAll(byNumber[number]))
+	}
+	return err
+}
