@@ -219,6 +219,16 @@ func (f *Files) reporter() func(etcdimport.Progress) {
 
 // Load fills a new cluster, or resumes that. conn is an admin's, and its errors are those of api.Error.
 func (f *Files) Load(ctx context.Context, c *client.Client, conn grpc.ClientConnInterface) error {
+	err := f.load(ctx, c, conn)
+	if errors.Is(err, etcdimport.ErrNotEmpty) || errors.Is(err, etcdimport.ErrTargetHasUsers) {
+		// The nodes finish a load by themselves if a crash has interrupted its end, and may have done so since its record
+		// was read. A finished record stays finished, so a second look decides.
+		err = f.load(ctx, c, conn)
+	}
+	return err
+}
+
+func (f *Files) load(ctx context.Context, c *client.Client, conn grpc.ClientConnInterface) error {
 	target := bulkload.Target{Client: c, Admin: pb.NewAdminClient(conn), Cluster: pb.NewClusterClient(conn)}
 	auth := etcdpb.NewAuthClient(conn)
 	record, err := bulkload.ReadRecord(ctx, target)
