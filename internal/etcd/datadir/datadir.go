@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -135,7 +136,7 @@ func (d Dir) Fence() error {
 		return err
 	}
 	kept := d.Database() + ".etcd"
-	if err := os.Remove(kept); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := d.vacate(kept); err != nil {
 		return err
 	}
 	if err := os.Link(d.Database(), kept); err != nil {
@@ -147,6 +148,44 @@ func (d Dir) Fence() error {
 	return d.PlaceDecoy()
 }
 
+// vacate frees the name for etcd's database. The file there is removed if it has the same bytes, as after a crash in
+// Fence. Otherwise it is from an earlier takeover, and gets a number. Only an operator can cause another takeover.
+func (d Dir) vacate(kept string) error {
+	earlier, err := digestOf(kept)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	current, currentErr := digestOf(d.Database())
+	if err = errors.Join(err, currentErr); err != nil {
+		return err
+	}
+	if earlier == current {
+		return os.Remove(kept)
+	}
+	for n := 1; ; n++ {
+		numbered := fmt.Sprintf("%s.%d", kept, n)
+		if _, err := os.Lstat(numbered); errors.Is(err, fs.ErrNotExist) {
+			return os.Rename(kept, numbered)
+		} else if err != nil {
+			return err
+		}
+	}
+}
+
+func digestOf(path string) (string, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	sum := sha256.New()
+	_, err = io.Copy(sum, f)
+	return string(sum.Sum(nil)), err
+}
+
+// Sync makes a file or a folder durable. Tests replace it to simulate a loss of power.
+var Sync = (*os.File).Sync
+
 // WriteFile creates or replaces a private file, and its folders, atomically and durably.
 func WriteFile(path string, content []byte) error {
 	if err := makeDir(filepath.Dir(path)); err != nil {
@@ -157,13 +196,22 @@ func WriteFile(path string, content []byte) error {
 		return err
 	}
 	_, err = f.Write(content)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+	if err = errors.Join(err, Sync(f), f.Close()); err != nil {
 		return err
 	}
 	if err := os.Rename(f.Name(), path); err != nil {
 		return err
 	}
 	return syncDir(filepath.Dir(path))
+}
+
+// RemoveFile removes a file durably, if there is one.
+func RemoveFile(path string) error {
+	err := os.Remove(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return errors.Join(err, syncDir(filepath.Dir(path)))
 }
 
 // makeDir is os.MkdirAll, and syncs each folder to which it adds one.
@@ -186,5 +234,5 @@ func syncDir(path string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return errors.Join(Sync(dir), dir.Close())
 }

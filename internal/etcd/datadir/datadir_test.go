@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -57,5 +58,23 @@ func TestEtcdCannotOpenTheDecoy(t *testing.T) {
 	}
 	if _, err := os.Stat(d.WAL()); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestFenceKeepsTheDatabasesOfEarlierTakeovers(t *testing.T) {
+	d := Dir(t.TempDir())
+	for _, content := range []string{"first", "second", "third"} {
+		err := WriteFile(d.Database(), []byte(content))
+		if content == "first" { // as after a crash before the decoy
+			err = errors.Join(err, os.Link(d.Database(), d.Database()+".etcd"))
+		}
+		if err = errors.Join(err, d.Fence()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for suffix, want := range map[string]string{"": decoy, ".etcd": "third", ".etcd.1": "first", ".etcd.2": "second"} {
+		if got, err := os.ReadFile(d.Database() + suffix); string(got) != want {
+			t.Errorf("db%s has %q, %v; want %q", suffix, got, err, want)
+		}
 	}
 }

@@ -10,7 +10,7 @@
 //	member/kiloraft.certs/        for these, links to the files of the peer certificate
 //	member/auto-tls.pem           the certificate of --auto-tls, unless etcd has left one in fixtures/client
 //	member/snap/db                the decoy: a line of text in place of etcd's database
-//	member/snap/db.etcd           etcd's database, after a takeover
+//	member/snap/db.etcd           etcd's database, after a takeover; db.etcd.N are those of earlier ones
 //	member/wal/                   empty, unless etcd has left files there
 //
 // Tools take snap/db and wal/ for the sign that a member has joined. etcd refuses the decoy; without it, etcd would

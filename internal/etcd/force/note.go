@@ -33,8 +33,8 @@ func (n Note) Write() error {
 		"that flag is ignored.\n"))
 }
 
-// Remove removes the file, if there is one.
-func (n Note) Remove() error { return os.RemoveAll(string(n)) }
+// Remove removes the file durably, if there is one.
+func (n Note) Remove() error { return datadir.RemoveFile(string(n)) }
 
 // Advice says why the flag is ignored, and how to make it count.
 func (n Note) Advice() string {
