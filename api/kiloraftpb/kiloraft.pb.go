@@ -1567,6 +1567,7 @@ type StandbyStatus struct {
 	Source        string                 `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`                                   // that it follows; empty if there is none
 	Position      uint64                 `protobuf:"varint,3,opt,name=position,proto3" json:"position,omitempty"`                              // all shards have all writes up to this revision
 	LagSeconds    *float64               `protobuf:"fixed64,4,opt,name=lag_seconds,json=lagSeconds,proto3,oneof" json:"lag_seconds,omitempty"` // missing if it is unknown, as during the first copy
+	Stopped       string                 `protobuf:"bytes,5,opt,name=stopped,proto3" json:"stopped,omitempty"`                                 // why it refuses to follow its source; empty if it does not
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1627,6 +1628,13 @@ func (x *StandbyStatus) GetLagSeconds() float64 {
 		return *x.LagSeconds
 	}
 	return 0
+}
+
+func (x *StandbyStatus) GetStopped() string {
+	if x != nil {
+		return x.Stopped
+	}
+	return ""
 }
 
 // FaultTolerance is what may fail now, so that every shard keeps a majority of live and caught-up voters.
@@ -1869,6 +1877,7 @@ type NodeInfo struct {
 	Processors        *Processors            `protobuf:"bytes,23,opt,name=processors,proto3" json:"processors,omitempty"`                                                                     // absent: not known
 	ClusterVersions   *ClusterVersions       `protobuf:"bytes,24,opt,name=cluster_versions,json=clusterVersions,proto3" json:"cluster_versions,omitempty"`                                    // absent if it is live: all are 1
 	RefusedStores     []*RefusedStore        `protobuf:"bytes,25,rep,name=refused_stores,json=refusedStores,proto3" json:"refused_stores,omitempty"`                                          // of other nodes
+	IncarnationNonce  uint64                 `protobuf:"fixed64,27,opt,name=incarnation_nonce,json=incarnationNonce,proto3" json:"incarnation_nonce,omitempty"`                               // tells apart two starts from copies of one store; 0: not known
 	EtcdUrls          []string               `protobuf:"bytes,26,rep,name=etcd_urls,json=etcdUrls,proto3" json:"etcd_urls,omitempty"`                                                         // of its port for etcd's clients; none: it has no such port
 	BrokenLinks       []*BrokenLink          `protobuf:"bytes,40,rep,name=broken_links,json=brokenLinks,proto3" json:"broken_links,omitempty"`                                                // to other nodes
 	RecurringRefusals []*RecurringRefusal    `protobuf:"bytes,60,rep,name=recurring_refusals,json=recurringRefusals,proto3" json:"recurring_refusals,omitempty"`
@@ -2082,6 +2091,13 @@ func (x *NodeInfo) GetRefusedStores() []*RefusedStore {
 		return x.RefusedStores
 	}
 	return nil
+}
+
+func (x *NodeInfo) GetIncarnationNonce() uint64 {
+	if x != nil {
+		return x.IncarnationNonce
+	}
+	return 0
 }
 
 func (x *NodeInfo) GetEtcdUrls() []string {
@@ -11807,13 +11823,14 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\vgathered_on\x18\x1f \x01(\x04R\n" +
 	"gatheredOn\x124\n" +
 	"\astandby\x18  \x01(\v2\x1a.kiloraft.v1.StandbyStatusR\astandbyB\x15\n" +
-	"\x13_compacted_revision\"\x8f\x01\n" +
+	"\x13_compacted_revision\"\xa9\x01\n" +
 	"\rStandbyStatus\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x04R\bposition\x12$\n" +
 	"\vlag_seconds\x18\x04 \x01(\x01H\x00R\n" +
-	"lagSeconds\x88\x01\x01B\x0e\n" +
+	"lagSeconds\x88\x01\x01\x12\x18\n" +
+	"\astopped\x18\x05 \x01(\tR\astoppedB\x0e\n" +
 	"\f_lag_seconds\"F\n" +
 	"\x0eFaultTolerance\x12\x14\n" +
 	"\x05nodes\x18\x01 \x01(\x04R\x05nodes\x12\x1e\n" +
@@ -11825,7 +11842,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x17AdvanceRevisionResponse\"\x12\n" +
 	"\x10ListNodesRequest\"@\n" +
 	"\x11ListNodesResponse\x12+\n" +
-	"\x05nodes\x18\x01 \x03(\v2\x15.kiloraft.v1.NodeInfoR\x05nodes\"\xb5\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x15.kiloraft.v1.NodeInfoR\x05nodes\"\xe2\n" +
 	"\n" +
 	"\bNodeInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
@@ -11856,7 +11873,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"processors\x18\x17 \x01(\v2\x17.kiloraft.v1.ProcessorsR\n" +
 	"processors\x12G\n" +
 	"\x10cluster_versions\x18\x18 \x01(\v2\x1c.kiloraft.v1.ClusterVersionsR\x0fclusterVersions\x12@\n" +
-	"\x0erefused_stores\x18\x19 \x03(\v2\x19.kiloraft.v1.RefusedStoreR\rrefusedStores\x12\x1b\n" +
+	"\x0erefused_stores\x18\x19 \x03(\v2\x19.kiloraft.v1.RefusedStoreR\rrefusedStores\x12+\n" +
+	"\x11incarnation_nonce\x18\x1b \x01(\x06R\x10incarnationNonce\x12\x1b\n" +
 	"\tetcd_urls\x18\x1a \x03(\tR\betcdUrls\x12:\n" +
 	"\fbroken_links\x18( \x03(\v2\x17.kiloraft.v1.BrokenLinkR\vbrokenLinks\x12L\n" +
 	"\x12recurring_refusals\x18< \x03(\v2\x1d.kiloraft.v1.RecurringRefusalR\x11recurringRefusals\x12;\n" +

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -27,13 +28,17 @@ type Cluster struct {
 	admin   kiloraftpb.AdminClient
 	nodes   kiloraftpb.ClusterClient
 	keys    *client.Client
+	dialed  *Connections
 	close   func()
 }
 
-// NewCluster returns the cluster behind conn, whose calls have a timeout and fail as api.Error does. Close calls close.
-func NewCluster(name string, conn grpc.ClientConnInterface, keys *client.Client, close func()) *Cluster {
+// NewCluster returns the cluster behind conn, whose calls have a timeout and fail as api.Error does. dialed counts the
+// connections of conn and keys. Close calls close.
+func NewCluster(
+	name string, conn grpc.ClientConnInterface, keys *client.Client, dialed *Connections, close func(),
+) *Cluster {
 	return &Cluster{name: name, service: pb.NewStandbyClient(conn), admin: kiloraftpb.NewAdminClient(conn),
-		nodes: kiloraftpb.NewClusterClient(conn), keys: keys, close: close}
+		nodes: kiloraftpb.NewClusterClient(conn), keys: keys, dialed: dialed, close: close}
 }
 
 // Close closes the connections.
@@ -54,6 +59,11 @@ func (c *Cluster) get(ctx context.Context, q *pb.GetRequest) (*pb.Status, error)
 		return nil, fmt.Errorf("%s is below cluster version 9, which a standby and its source need; upgrade it", c.name)
 	}
 	return s, err
+}
+
+func (c *Cluster) step(ctx context.Context, q *pb.SwitchRequest) (*pb.Status, error) {
+	q.Id = rand.Uint64()
+	return c.service.Switch(ctx, q)
 }
 
 func (c *Cluster) id(ctx context.Context) (string, error) {
@@ -92,6 +102,24 @@ func (c *Cluster) recoveries(ctx context.Context) (all []uint64, err error) {
 	slices.Sort(all)
 	return slices.Compact(all), err
 }
+
+func (c *Cluster) connections() uint64 { return c.dialed.made.Load() }
+
+func (c *Cluster) continuity(ctx context.Context) (*pb.Continuity, error) {
+	list, err := c.nodes.ListNodes(ctx, &kiloraftpb.ListNodesRequest{})
+	found := &pb.Continuity{}
+	for _, n := range list.GetNodes() {
+		if n.Live {
+			found.Processes = append(found.Processes, &pb.Process{Member: n.Id, Start: n.Incarnation ^ n.IncarnationNonce})
+		}
+	}
+	return found, err
+}
+
+// isRewound has nothing to report: a Kiloraft that is restored gets a new ID.
+func (*Cluster) isRewound(context.Context, *pb.Continuity) (bool, error) { return false, nil }
+
+func (*Cluster) forgetAccess() {}
 
 func (c *Cluster) revision(ctx context.Context) (shard.Revision, error) { return c.keys.Revision(ctx) }
 
@@ -212,7 +240,7 @@ func (c *Cluster) access(ctx context.Context, _ time.Duration) (*pb.Access, erro
 	return a, err
 }
 
-func (c *Cluster) checkHandover(ctx context.Context) error {
+func (c *Cluster) checkHandover(ctx context.Context, _ Config) error {
 	s, err := c.nodes.Status(ctx, &kiloraftpb.StatusRequest{})
 	if s.GetLeaderless() > 0 {
 		return fmt.Errorf("%s has %s without a leader; see `kiloraft status`", c.name, words.Plural(s.Leaderless, "shard"))
@@ -221,7 +249,7 @@ func (c *Cluster) checkHandover(ctx context.Context) error {
 }
 
 func (c *Cluster) fence(ctx context.Context, f *pb.Fence) (shard.Revision, error) {
-	s, err := c.service.Switch(ctx, &pb.SwitchRequest{Step: pb.Step_FENCE, Fence: f})
+	s, err := c.step(ctx, &pb.SwitchRequest{Step: pb.Step_FENCE, Fence: f})
 	return positionOf(s), err
 }
 
@@ -229,12 +257,13 @@ func (c *Cluster) silence(ctx context.Context, h handover) error {
 	if err := h.drained(); err != nil {
 		return err
 	}
-	_, err := c.service.Switch(ctx, &pb.SwitchRequest{Step: pb.Step_DEMOTE, Fence: h.fence, Revision: uint64(h.position)})
+	_, err := c.step(ctx, &pb.SwitchRequest{Step: pb.Step_DEMOTE, Fence: h.fence, Revision: uint64(h.position),
+		Continuity: h.continuity})
 	return err
 }
 
 func (c *Cluster) lift(ctx context.Context, f *pb.Fence) error {
-	_, err := c.service.Switch(ctx, &pb.SwitchRequest{Step: pb.Step_LIFT, Fence: f})
+	_, err := c.step(ctx, &pb.SwitchRequest{Step: pb.Step_LIFT, Fence: f})
 	return err
 }
 

@@ -132,7 +132,7 @@ func (s *session) sendDifference(ctx context.Context) error {
 		switch {
 		case sameRow(theirs, ours):
 		case !canFollow(ours, theirs, known, at):
-			return otherHistoryf("%s differed at revision %d", shard.FormatKey(shard.MaxKey(theirs.Key, ours.Key)), known)
+			return differedAt(theirs, ours, known)
 		case theirs.Key == nil:
 			next.add(shard.Row{Key: bytes.Clone(ours.Key), Revision: at})
 		default: // a few rows must not keep many pages in memory

@@ -3,13 +3,14 @@
 //
 // # Following
 //
-// A session lasts until the first error. It checks that the source still has the standby's history, and then turns one
-// watch of all keys into pieces. If there are no events to follow, it sends the difference of two scans instead.
+// A session lasts until the first error. It checks that the source still has the standby's history (history.go), and
+// then turns one watch of all keys into pieces. If there are no events to follow, it sends the difference of two scans.
 // The first copy is such a difference, so it resumes at any revision. Leases, users and limits are polled.
 //
 // # A planned promotion
 //
 //	standby    source
+//	following              obstacles are looked for (promote_check.go)
 //	draining               the attempt is recorded; Run waits, and Promote follows
 //	           fenced      its last revision is fixed
 //	drained                the standby has that revision, all leases and the users
@@ -19,6 +20,7 @@
 // # Invariants
 //
 //   - A session's requests carry the record's sequence number. So a second process ends the session, and harms nothing.
+//   - Nothing that a source has sent reaches a whole standby before that source is known to have its history.
 //   - Each lease that a key of the standby names has a record there.
 //   - A fence is lifted only after the standby has recorded that its attempt is over.
 //   - Lag is the age of a question whose answer the position has reached. A process that hangs cannot keep it low.

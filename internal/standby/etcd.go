@@ -25,11 +25,22 @@ const leaseCallsMax = 1000
 type etcd struct {
 	*etcdimport.Reader
 	cfg     etcdimport.Etcd
+	dialed  *Connections
 	members []*member // after checkHandover
 }
 
 // OpenEtcd returns an etcd as a source, until ctx ends. It may fail with etcdimport.ErrSourceIsKiloraft.
 func OpenEtcd(ctx context.Context, cfg etcdimport.Etcd) (Source, error) {
+	e, err := openEtcd(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	return e, nil
+}
+
+func openEtcd(ctx context.Context, cfg etcdimport.Etcd) (*etcd, error) {
+	dialed := new(Connections)
+	cfg.DialOptions = append(cfg.DialOptions, dialed.DialOption())
 	r, err := etcdimport.Open(ctx, cfg)
 	if err != nil {
 		return nil, err
@@ -41,7 +52,7 @@ func OpenEtcd(ctx context.Context, cfg etcdimport.Etcd) (Source, error) {
 		r.Close()
 		return nil, etcdimport.ErrSourceIsKiloraft
 	}
-	return &etcd{Reader: r, cfg: cfg}, nil
+	return &etcd{Reader: r, cfg: cfg, dialed: dialed}, nil
 }
 
 func (e *etcd) Close() {

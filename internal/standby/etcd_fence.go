@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
+	"sync/atomic"
 
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
@@ -95,7 +96,7 @@ func (e *etcd) silence(ctx context.Context, h handover) error {
 	if err := h.drained(); err != nil {
 		return err
 	}
-	h.say("Stop and disable all members of etcd now. " + e.stopAdvice())
+	h.say("Stop and disable all members of etcd now. " + e.stopAdvice(h))
 	guard := func(check func() error) { // any other error is expected of an etcd that stops
 		tasks.Go(func() error {
 			for ; ctx.Err() == nil; _ = retry.Sleep(ctx, questionInterval) {
@@ -108,7 +109,14 @@ func (e *etcd) silence(ctx context.Context, h handover) error {
 	}
 	guard(func() error { return e.checkUnchanged(ctx, h) })
 	guard(func() error { return e.watch(ctx, h.position, func(events) error { return errFenceLifted }) })
-	err := e.awaitStopped(ctx)
+	var confirmed atomic.Bool
+	if h.awaitConfirmation != nil {
+		tasks.Go(func() error {
+			confirmed.Store(h.awaitConfirmation(ctx))
+			return nil
+		})
+	}
+	err := e.awaitStopped(ctx, h, &confirmed)
 	stop()
 	return cmp.Or(tasks.Wait(), err)
 }

@@ -51,7 +51,7 @@ func TestCopyResumesAtALaterRevision(t *testing.T) {
 	a.fill()
 	a.put("\x00gone", "")
 	cfg := b.crashing(a, 3, pb.Standby_Advance_FullMethodName) // the attachment, the hold, one piece
-	b.refuses(runSession(b.ctx, cfg, must(cfg.Connect(b.ctx))), "crashed")
+	b.refuses(runSession(b.ctx, newHistory(cfg, must(cfg.Connect(b.ctx)))), "crashed")
 	b.refuses(Promote(b.ctx, b.from(a)), "no whole copy")
 	b.refuses(AcceptLoss(b.ctx, b.from(nil), 0, nil), "no whole copy")
 	must(a.keys.Delete(a.ctx, []byte("\x00gone")))
@@ -70,6 +70,13 @@ func (c compacted) first(ctx context.Context, start []byte, at shard.Revision) (
 		return shard.Row{}, shard.ErrCompacted
 	}
 	return c.Source.first(ctx, start, at)
+}
+
+func (c compacted) count(ctx context.Context, at shard.Revision) (int64, error) {
+	if at < c.below {
+		return 0, shard.ErrCompacted
+	}
+	return c.Source.count(ctx, at)
 }
 
 func (c compacted) watch(ctx context.Context, after shard.Revision, deliver func(events) error) error {
@@ -118,7 +125,7 @@ func TestRefusesAnotherHistory(t *testing.T) {
 	b.catchUp(a)
 	other := newSite(t, clustertest.Config{})
 	follow := func(source Source) error {
-		s, err := newSession(b.ctx, b.from(source), source, must(b.settled(b.ctx)))
+		s, err := newSession(b.ctx, newHistory(b.from(source), source), must(b.settled(b.ctx)))
 		if err != nil {
 			return err
 		}

@@ -10,12 +10,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -33,8 +35,13 @@ func newSite(t *testing.T, cfg clustertest.Config) *site {
 }
 
 func dialSite(t *testing.T, c *clustertest.Cluster) *site {
-	s := &site{t: t, ctx: t.Context(), running: c, conn: c.Conn()}
-	s.Cluster = NewCluster(c.Endpoints[0], s.conn, c.Client(), func() {})
+	dialed := new(Connections)
+	dialer := router.NewGRPCDialer(nil, dialed.DialOption())
+	keys := must(client.Open(t.Context(), client.Options{Endpoints: c.Endpoints, Dialer: dialer, DialTimeout: time.Minute,
+		Logger: slog.New(slog.DiscardHandler)}))
+	t.Cleanup(func() { _ = keys.Close() })
+	s := &site{t: t, ctx: t.Context(), running: c, conn: c.Conn(dialed.DialOption())}
+	s.Cluster = NewCluster(c.Endpoints[0], s.conn, keys, dialed, func() {})
 	return s
 }
 
@@ -104,7 +111,7 @@ func (s *site) run(source Source) (stop func()) {
 }
 
 func (s *site) session(source Source) *session {
-	return must(newSession(s.ctx, s.from(source), source, must(s.settled(s.ctx))))
+	return must(newSession(s.ctx, newHistory(s.from(source), source), must(s.settled(s.ctx))))
 }
 
 // catchUp follows up to the source's newest revision.
@@ -162,7 +169,7 @@ func (c crash) Invoke(ctx context.Context, method string, q, r any, options ...g
 func (s *site) crashing(source *site, changes int, methods ...string) Config {
 	left := new(atomic.Int32)
 	left.Store(int32(changes))
-	cfg := s.from(NewCluster(source.name, crash{source.conn, left, methods}, source.keys, func() {}))
-	cfg.Standby = NewCluster(s.name, crash{s.conn, left, methods}, s.keys, func() {})
+	cfg := s.from(NewCluster(source.name, crash{source.conn, left, methods}, source.keys, source.dialed, func() {}))
+	cfg.Standby = NewCluster(s.name, crash{s.conn, left, methods}, s.keys, s.dialed, func() {})
 	return cfg
 }

@@ -88,7 +88,7 @@ func AcceptLoss(ctx context.Context, cfg Config, least shard.Revision, confirm f
 	}
 	if r := status.Record; r.State == pb.State_FENCED {
 		q := &pb.SwitchRequest{Step: pb.Step_DEMOTE, Fence: r.Fence, Revision: r.Position.GetRevision()}
-		if status, err = c.service.Switch(ctx, q); err != nil {
+		if status, err = c.step(ctx, q); err != nil {
 			return err
 		}
 	}
@@ -97,7 +97,7 @@ func AcceptLoss(ctx context.Context, cfg Config, least shard.Revision, confirm f
 	if err != nil {
 		return err
 	}
-	_, err = c.service.Switch(ctx, &pb.SwitchRequest{Step: pb.Step_ACCEPT_LOSS, Revision: uint64(first)})
+	_, err = c.step(ctx, &pb.SwitchRequest{Step: pb.Step_ACCEPT_LOSS, Revision: uint64(first)})
 	if s, readErr := c.settled(ctx); readErr == nil && keeper.Serves(s.Record) { // only the answer may be lost
 		return nil
 	}

@@ -31,44 +31,23 @@ type promotion struct {
 	source Source
 	status *pb.Status // of the standby, after this command's last request
 	fence  *pb.Fence
+
+	history    *history
+	continuity *pb.Continuity // of the standby, for a source that follows it in turn
 }
 
 // Promote makes a planned promotion, or resumes one. It cancels it when ctx ends, or if it fails before the standby has
 // everything. The error may be ErrPromoted.
 func Promote(ctx context.Context, cfg Config) error {
-	status, err := readWhole(ctx, cfg.Standby)
+	p, err := preparePromotion(ctx, cfg)
 	if err != nil {
 		return err
 	}
-	p := &promotion{cfg: cfg, status: status}
-	if p.source, err = connect(ctx, cfg, status); err != nil {
-		return p.advise(err)
-	}
 	defer p.source.Close()
-	if err := p.check(ctx); err != nil {
-		return p.advise(err)
-	}
 	if err := p.run(ctx); err != nil {
 		return p.abandon(ctx, err)
 	}
 	return nil
-}
-
-// check finds before the fence what would fail after it. It also reads what is slow the first time.
-func (p *promotion) check(ctx context.Context) error {
-	if err := cmp.Or(p.cfg.Standby.checkHandover(ctx), p.source.checkHandover(ctx)); err != nil {
-		return err
-	}
-	if p.status.Record.Attempt == 0 {
-		if _, err := checkSource(ctx, p.cfg.Standby, p.source, p.status); err != nil {
-			return err
-		}
-	}
-	if _, err := p.source.access(ctx, accessAgeMax); err != nil {
-		return err
-	}
-	_, err := p.cfg.Standby.count(ctx, positionOf(p.status))
-	return err
 }
 
 func (p *promotion) run(ctx context.Context) error {
@@ -95,7 +74,7 @@ func (p *promotion) run(ctx context.Context) error {
 // step is not interrupted: the command must learn which attempt it has to cancel.
 func (p *promotion) step(ctx context.Context, step pb.Step, fence *pb.Fence) error {
 	q := &pb.SwitchRequest{Step: step, Sequence: p.status.Record.Sequence, Fence: fence}
-	status, err := p.cfg.Standby.service.Switch(context.WithoutCancel(ctx), q)
+	status, err := p.cfg.Standby.step(context.WithoutCancel(ctx), q)
 	if err == nil {
 		p.status = status
 	}
@@ -116,7 +95,7 @@ func (p *promotion) drain(ctx context.Context) (err error) {
 	defer deadline.Stop()
 	defer func() { err = cmp.Or(context.Cause(ctx), err) }()
 
-	s, err := newSession(ctx, p.cfg, p.source, p.status)
+	s, err := newSession(ctx, p.history, p.status)
 	if err != nil {
 		return err
 	}
@@ -160,15 +139,11 @@ func (s *session) finish(ctx context.Context, last shard.Revision) error {
 		_, err := checkSource(ctx, s.cfg.Standby, s.source, s.status())
 		return err
 	})
-	tasks.Go(func() error {
-		theirs, sourceErr := s.source.count(ctx, s.position())
-		ours, err := s.cfg.Standby.count(ctx, s.position())
-		if err = cmp.Or(sourceErr, err); err == nil && theirs != ours {
-			return fmt.Errorf("the source has %d keys, and the standby %d; see `kiloraft standby verify`", theirs, ours)
-		}
+	tasks.Go(func() error { return compareCounts(ctx, s.cfg.Standby, s.source, s.position()) })
+	if err := tasks.Wait(); err != nil {
 		return err
-	})
-	return tasks.Wait()
+	}
+	return s.history.confirm(ctx, s.status())
 }
 
 func (p *promotion) silence(ctx context.Context) error {
@@ -186,6 +161,7 @@ func (p *promotion) silence(ctx context.Context) error {
 		}
 	}(p.fence.Attempt)
 	err = p.source.silence(ctx, handover{fence: p.fence, position: positionOf(p.status), policy: access.Policy,
+		continuity: p.continuity, awaitConfirmation: p.cfg.AwaitConfirmation,
 		say: p.cfg.Say, drained: func() error { return p.step(ctx, pb.Step_END_DRAIN, nil) }})
 	if err != nil {
 		return cmp.Or(context.Cause(ctx), err)

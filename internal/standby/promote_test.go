@@ -58,7 +58,7 @@ func TestPromotionIsCancelledAfterEachStep(t *testing.T) {
 		b.refuses(Promote(b.ctx, b.crashing(a, steps, pb.Standby_Switch_FullMethodName)), "crashed")
 		b.refuses(Cancel(b.ctx, b.crashing(a, 1, pb.Standby_Switch_FullMethodName)), "--cancel")
 		if steps > 1 {
-			b.refuses(runSession(b.ctx, b.from(a), a), "still stopped by a promotion")
+			b.refuses(runSession(b.ctx, newHistory(b.from(a), a)), "still stopped by a promotion")
 			a.refuses(Cancel(a.ctx, a.from(b)), "names the source")
 		}
 		lost := b.from(nil)
@@ -177,5 +177,39 @@ func TestSuspendedPromotionLiftsNoLaterFence(t *testing.T) {
 	b.refuses(Promote(b.ctx, suspended), "another command")
 	if a.takesWrites() || b.takesWrites() || !c.takesWrites() {
 		t.Fatal("the wrong clusters take writes")
+	}
+}
+
+// twice makes each call again, as the command line does if the answer is late.
+type twice struct{ grpc.ClientConnInterface }
+
+func (c twice) Invoke(ctx context.Context, method string, q, r any, options ...grpc.CallOption) error {
+	_ = c.ClientConnInterface.Invoke(ctx, method, q, r, options...)
+	return c.ClientConnInterface.Invoke(ctx, method, q, r, options...)
+}
+
+func TestPromotionOutlastsItsOwnRepeatedCalls(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	b.catchUp(a)
+	a.put("k", "", client.WithLease(must(a.keys.Grant(a.ctx, time.Hour)).ID))
+	a.service, b.service = pb.NewStandbyClient(twice{a.conn}), pb.NewStandbyClient(twice{b.conn})
+	b.check(Promote(b.ctx, b.from(a)))
+	b.expectSame(a)
+	if a.takesWrites() || !b.takesWrites() {
+		t.Fatal("the clusters have not changed places")
+	}
+}
+
+func TestCheckOfAPromotionChangesNothing(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	b.refuses(CheckPromotion(b.ctx, b.from(a)), "no whole copy")
+	b.catchUp(a)
+	a.put("k", "")
+	before := must(b.Status(b.ctx)).Record.Version
+	b.check(CheckPromotion(b.ctx, b.from(a)))
+	if must(b.Status(b.ctx)).Record.Version != before || must(a.Status(a.ctx)).Record.Sequence != 0 {
+		t.Fatal("a record has changed")
 	}
 }

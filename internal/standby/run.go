@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"strings"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/etcd/etcdimport"
@@ -73,7 +75,7 @@ func connect(ctx context.Context, cfg Config, status *pb.Status) (Source, error)
 }
 
 func isFinal(err error) bool {
-	return errors.Is(err, ErrOtherHistory) || errors.Is(err, etcdimport.ErrUnsupported) || retry.IsFinal(err)
+	return errors.Is(err, etcdimport.ErrUnsupported) || retry.IsFinal(err)
 }
 
 // Run follows the source until ctx ends, or returns nil after a promotion. Once it has begun, it outlasts any outage.
@@ -93,12 +95,14 @@ func Run(ctx context.Context, cfg Config) error {
 	if _, err := source.access(ctx, accessAgeMax); err != nil {
 		return err
 	}
-	for ; ; _ = retry.Sleep(ctx, retryInterval) {
-		switch err := runSession(ctx, cfg, source); {
+	for h := newHistory(cfg, source); ; _ = retry.Sleep(ctx, retryInterval) {
+		switch err := runSession(ctx, h); {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case errors.Is(err, ErrPromoted):
 			return nil
+		case isRefusal(err):
+			return errors.Join(err, recordRefusal(ctx, cfg.Standby, err))
 		case isFinal(err):
 			return err
 		case errors.Is(err, shard.ErrConflict):
@@ -110,15 +114,27 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 }
 
-func runSession(ctx context.Context, cfg Config, source Source) error {
-	status, err := readStandby(ctx, cfg.Standby)
+// recordRefusal shows a refusal in the standby's status. It also tells the next process: by then the source may have
+// overwritten and compacted what has given it away.
+func recordRefusal(ctx context.Context, standby *Cluster, refusal error) error {
+	status, err := standby.Status(ctx)
+	if err != nil || status.Record.Attempt != 0 {
+		return err
+	}
+	_, err = standby.service.Advance(ctx, &pb.AdvanceRequest{Id: rand.Uint64(), Sequence: status.Record.Sequence,
+		Stopped: strings.ToValidUTF8(refusal.Error(), "?")})
+	return err
+}
+
+func runSession(ctx context.Context, h *history) error {
+	status, err := readStandby(ctx, h.cfg.Standby)
 	if err != nil {
 		return err
 	}
 	if status.Record.Attempt != 0 {
-		return cmp.Or(guardDrained(ctx, cfg.Standby, source, status), errPromoting)
+		return cmp.Or(guardDrained(ctx, h.cfg.Standby, h.source, status), errPromoting)
 	}
-	s, err := newSession(ctx, cfg, source, status)
+	s, err := newSession(ctx, h, status)
 	if err != nil {
 		return err
 	}
@@ -142,7 +158,7 @@ func guardDrained(ctx context.Context, standby *Cluster, source Source, status *
 		return nil
 	}
 	q := &pb.SwitchRequest{Step: pb.Step_UNDO_END_DRAIN, Sequence: status.Record.Sequence}
-	_, err := standby.service.Switch(ctx, q)
+	_, err := standby.step(ctx, q)
 	return err
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -25,6 +26,7 @@ type writer struct {
 	// ctx outlasts the callers' tasks: after an abandoned request the sequence number is unknown.
 	ctx     context.Context
 	service pb.StandbyClient
+	history *history
 	mu      sync.Mutex // is held during a request
 	last    atomic.Pointer[answer]
 }
@@ -46,7 +48,10 @@ func (w *writer) now() int64 {
 func (w *writer) advance(q *pb.AdvanceRequest) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	q.Sequence = w.status().Record.Sequence
+	if err := w.history.confirm(w.ctx, w.status()); err != nil {
+		return err
+	}
+	q.Id, q.Sequence, q.Continuity = rand.Uint64(), w.status().Record.Sequence, w.history.continuity()
 	status, err := w.service.Advance(w.ctx, q)
 	if err == nil {
 		w.last.Store(&answer{status, time.Now()})
@@ -66,8 +71,9 @@ type session struct {
 }
 
 // newSession takes over from any other process. status is settled.
-func newSession(ctx context.Context, cfg Config, source Source, status *pb.Status) (s *session, err error) {
-	s = &session{writer: &writer{ctx: ctx, service: cfg.Standby.service}, cfg: cfg, source: source}
+func newSession(ctx context.Context, h *history, status *pb.Status) (s *session, err error) {
+	cfg, source := h.cfg, h.source
+	s = &session{writer: &writer{ctx: ctx, service: cfg.Standby.service, history: h}, cfg: cfg, source: source}
 	s.last.Store(&answer{status, time.Now()})
 	if err := s.attach(ctx); err != nil {
 		return nil, err
@@ -78,76 +84,19 @@ func newSession(ctx context.Context, cfg Config, source Source, status *pb.Statu
 }
 
 func (s *session) attach(ctx context.Context) error {
-	source, err := checkSource(ctx, s.cfg.Standby, s.source, s.status())
+	source, err := s.history.establish(ctx, s.status())
 	if err != nil {
-		return err
-	}
-	if err := s.checkWitness(ctx); err != nil {
 		return err
 	}
 	return s.advance(&pb.AdvanceRequest{Change: &pb.AdvanceRequest_Attach{Attach: source}})
-}
-
-func checkID(status *pb.Status, id string) error {
-	if recorded := status.Record.Source; recorded != nil && recorded.Id != id {
-		return otherHistoryf("it is %s, and the standby follows %s", id, recorded.Id)
-	}
-	return nil
-}
-
-// checkSource returns the source as the record would have it, if the standby may go on with it.
-func checkSource(ctx context.Context, standby *Cluster, source Source, status *pb.Status) (*pb.Source, error) {
-	found, err := source.describe(ctx, status)
-	if err != nil {
-		return nil, err
-	}
-	if err := checkID(status, found.Id); err != nil {
-		return nil, err
-	}
-	own, err := standby.recoveries(ctx)
-	found.Recoveries = append(found.Recoveries, own...)
-	if hasNewRecovery(status, found.Recoveries) {
-		return nil, otherHistoryf("a shard of one of the two was recovered, and may have lost writes")
-	}
-	return found, err
-}
-
-func hasNewRecovery(status *pb.Status, recoveries []uint64) bool {
-	recorded := status.Record.Source
-	isNew := func(n uint64) bool { return !slices.Contains(recorded.Recoveries, n) }
-	return recorded.GetName() != "" && slices.ContainsFunc(recoveries, isNew)
-}
-
-// checkWitness compares the last key that was written, after and before the position. An etcd that was wiped or
-// restored may have the same ID and a higher revision.
-func (s *session) checkWitness(ctx context.Context) error {
-	if _, err := s.ask(ctx); err != nil || s.isCopying() {
-		return err
-	}
-	key := s.status().Record.Position.GetWitness()
-	for _, at := range []shard.Revision{s.position(), max(s.position()-1, shard.InitialRevision)} {
-		theirs, sourceErr := s.source.first(ctx, key, at)
-		ours, err := s.cfg.Standby.first(ctx, key, at)
-		switch err = cmp.Or(sourceErr, err); {
-		case isCompacted(err):
-		case err != nil:
-			return err
-		case !sameRow(theirs, ours):
-			return otherHistoryf("it has other keys at revision %d", at)
-		}
-	}
-	return nil
 }
 
 func (s *session) isCopying() bool { return keeper.Mode(s.status().Record) == role.Copying }
 
 // ask returns the source's newest revision, with the time before the question.
 func (s *session) ask(ctx context.Context) (*pb.Checkpoint, error) {
-	now, position := s.now(), s.position()
-	newest, err := s.source.revision(ctx)
-	if err == nil && newest < position {
-		err = otherHistoryf("it is at revision %d, and the standby at %d", newest, position)
-	}
+	now := s.now()
+	newest, err := newestRevision(ctx, s.source, s.position())
 	return &pb.Checkpoint{Revision: uint64(newest), Time: now}, err
 }
 
@@ -161,6 +110,9 @@ func (s *session) syncAccess(ctx context.Context, ageMax time.Duration) error {
 		return nil
 	}
 	if _, err := s.ask(ctx); err != nil { // a wiped source must not switch authentication off
+		return err
+	}
+	if err := s.history.confirm(ctx, s.status()); err != nil {
 		return err
 	}
 	s.access = nil

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/etcd/etcdimport"
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
@@ -23,6 +24,13 @@ type Config struct {
 	Say func(text string)
 	// Progress is called when a scan of all keys begins.
 	Progress func() (show func(keys, total int64), stop func())
+	// TrustedPosition is the position from which the standby follows a source that is in doubt; 0: none.
+	TrustedPosition shard.Revision
+	// SkipClientCheck promotes a standby even if it refuses the credentials for the source.
+	SkipClientCheck bool
+	// AwaitConfirmation returns true when the operator has confirmed that etcd stays stopped, and false when its context
+	// ends. If it is nil, a promotion goes on as soon as all members are down.
+	AwaitConfirmation func(context.Context) bool
 }
 
 // ErrOtherHistory: the standby keeps its position, and can still be promoted with a loss.
@@ -64,8 +72,18 @@ type Source interface {
 	// access returns users, roles and limits, which may be ageMax old.
 	access(ctx context.Context, ageMax time.Duration) (*pb.Access, error)
 
+	// connections returns how many were made to the source.
+	connections() uint64
+	continuity(context.Context) (*pb.Continuity, error)
+	// isRewound reports whether the source's log cannot have grown from that of a continuity, which may be nil.
+	isRewound(context.Context, *pb.Continuity) (bool, error)
+	// forgetAccess drops what access has cached.
+	forgetAccess()
+
 	// checkHandover fails if silence would. It changes nothing.
-	checkHandover(context.Context) error
+	checkHandover(context.Context, Config) error
+	// checkClients fails if the standby's nodes are known to refuse the source's clients.
+	checkClients(ctx context.Context, standby []*kiloraftpb.NodeInfo, say func(string)) error
 	// fence stops the writes, and returns the last revision. From then on listLeases is not stale.
 	fence(context.Context, *pb.Fence) (shard.Revision, error)
 	// silence returns when the source serves no client any more. It may fail with errFenceLifted.
@@ -84,11 +102,14 @@ type leaseSet map[uint64]*pb.Lease
 
 // handover is what a standby has of a fenced source.
 type handover struct {
-	fence    *pb.Fence
-	position shard.Revision
-	policy   []byte
-	drained  func() error // records that; it is called before the source falls silent
-	say      func(string)
+	fence      *pb.Fence
+	position   shard.Revision
+	policy     []byte
+	continuity *pb.Continuity // of the standby
+	drained    func() error   // records that; it is called before the source falls silent
+	say        func(string)
+
+	awaitConfirmation func(context.Context) bool // as in Config
 }
 
 // samePolicy compares the users and roles of two exports.

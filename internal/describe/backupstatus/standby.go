@@ -12,7 +12,8 @@ type StandbyRecord struct {
 	State      string   `json:"state"`
 	Source     string   `json:"source"`
 	Position   uint64   `json:"position"`
-	LagSeconds *float64 `json:"lag_seconds"` // null if it is unknown
+	LagSeconds *float64 `json:"lag_seconds"`       // null if it is unknown
+	Stopped    string   `json:"stopped,omitempty"` // why it refuses its source
 }
 
 // NewStandbyRecord returns nil for nil.
@@ -20,12 +21,16 @@ func NewStandbyRecord(s *pb.StandbyStatus) *StandbyRecord {
 	if s == nil {
 		return nil
 	}
-	return &StandbyRecord{State: s.State, Source: s.Source, Position: s.Position, LagSeconds: s.LagSeconds}
+	return &StandbyRecord{State: s.State, Source: s.Source, Position: s.Position, LagSeconds: s.LagSeconds,
+		Stopped: s.Stopped}
 }
 
 // StandbySummary says in one line what a cluster does instead of serving.
 func StandbySummary(s *pb.StandbyStatus) string {
 	text := s.State
+	if s.Stopped != "" {
+		text = "stopped"
+	}
 	if s.Source != "" {
 		text += ", source " + printable(s.Source)
 	}
@@ -45,7 +50,8 @@ func StandbySummary(s *pb.StandbyStatus) string {
 	return text
 }
 
-// StandbyAlarm describes a promotion that has not ended, or a standby that is behind. Otherwise it returns nil.
+// StandbyAlarm describes a promotion that has not ended, or a standby that has stopped or is behind. Otherwise it
+// returns nil.
 func StandbyAlarm(s *pb.StandbyStatus) *Condition {
 	switch s.GetState() {
 	case "fenced", "draining", "drained":
@@ -53,6 +59,9 @@ func StandbyAlarm(s *pb.StandbyStatus) *Condition {
 			Todo: "if `kiloraft standby promote` has ended, run it again against the standby, or with --cancel"}
 	case "promoting":
 		return &Condition{What: "the cluster is being promoted", Doing: "it serves once every shard has a leader"}
+	}
+	if s.GetStopped() != "" {
+		return &Condition{What: "the standby has stopped: " + printable(s.Stopped)}
 	}
 	if s.GetLagSeconds() <= alarmAge.Seconds() {
 		return nil

@@ -33,6 +33,7 @@ type Etcd struct {
 	TLS            *tls.Config   // nil: plaintext, unless the URLs say https
 	User, Password string        // of a user who may read all keys, and root for the users; "": none
 	Timeout        time.Duration // of a request; more than 0
+	DialOptions    []grpc.DialOption
 }
 
 // ErrSourceIsKiloraft: source and target may have been confused. Nothing was changed.
@@ -72,7 +73,7 @@ type running struct {
 // connect returns a source whose client the caller closes.
 func connect(ctx context.Context, e Etcd) (*running, error) {
 	cfg := clientv3.Config{Context: ctx, Endpoints: e.Endpoints, TLS: e.TLS, Logger: zap.NewNop(),
-		DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: e.Timeout}
+		DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: e.Timeout, DialOptions: e.DialOptions}
 	if err := probe(ctx, cfg, e.Timeout); err != nil {
 		return nil, fmt.Errorf("%s: %w", strings.Join(e.Endpoints, ","), err)
 	}

@@ -93,6 +93,9 @@ func (r *Reader) Users(ctx context.Context, ageMax time.Duration) ([]byte, error
 	return p.Export()
 }
 
+// ForgetUsers makes Users read them anew, even if their revision has not risen. It must not run beside Users.
+func (r *Reader) ForgetUsers() { r.users, r.etcd.downloaded = etcdsnapshot.Auth{}, etcdsnapshot.Auth{} }
+
 // UsersChanged reports whether etcd says that its users differ from those that Users has returned last.
 func (r *Reader) UsersChanged(ctx context.Context) bool {
 	if r.users.Revision == 0 {

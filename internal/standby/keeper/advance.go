@@ -19,6 +19,8 @@ const (
 	// unsealedMax bounds the pieces of one revision, or of one difference.
 	unsealedMax = 2048
 
+	stoppedRunesMax = 1000
+
 	holdsMax = 16
 	// holdAgeMax is when the hold of a silent standby gives way. backup.hold bounds what it keeps until then.
 	holdAgeMax = 24 * time.Hour
@@ -31,6 +33,9 @@ type change struct {
 	settleLater bool // a shard that is down must not keep the source fenced
 }
 
+// hasApplied reports whether a request is the last one again. A caller repeats it at another node if the answer is late.
+func (c *change) hasApplied(request uint64) bool { return request != 0 && request == c.LastRequest }
+
 func refusef(format string, args ...any) error {
 	return &shard.InvalidError{Field: "the cluster", Reason: fmt.Sprintf(format, args...)}
 }
@@ -42,6 +47,8 @@ func Advance(cluster Cluster, q *pb.AdvanceRequest, now int64) (*pb.Record, erro
 	}
 	return update(cluster, func(c *change) error {
 		switch {
+		case c.hasApplied(q.Id):
+			return nil
 		case q.Sequence != c.Sequence:
 			return shard.ErrConflict
 		case !Mode(c.Record).Replays() || c.State == pb.State_DRAINED:
@@ -50,9 +57,13 @@ func Advance(cluster Cluster, q *pb.AdvanceRequest, now int64) (*pb.Record, erro
 			return errUnsettled
 		}
 		c.Sequence++
+		c.LastRequest, c.Continuity = q.Id, cmp.Or(q.Continuity, c.Continuity)
 		switch {
 		case q.GetAttach() != nil:
 			return c.attach(q.GetAttach())
+		case q.Stopped != "":
+			c.Stopped = fmt.Sprintf("%.*s", stoppedRunesMax, q.Stopped)
+			return nil
 		case c.Source.GetName() == "":
 			return refusef("has no source yet")
 		case q.GetPiece() != nil:
@@ -69,7 +80,7 @@ func (c *change) attach(source *pb.Source) error {
 	case c.Source.GetName() == "":
 		c.Source = source
 	}
-	c.Source.Name = source.Name
+	c.Source.Name, c.Stopped = source.Name, ""
 	c.Fence = nil // its standby serves, so it must never be lifted
 	if c.State == pb.State_EMPTY {
 		c.State = pb.State_COPYING

@@ -19,6 +19,7 @@
 // # Invariants
 //
 //   - A change is recorded before a shard or the oracle hears of it, and each write compares the whole record.
+//   - A request that is repeated before any other takes effect once, and succeeds again.
 //   - Any number of nodes may settle a record, and stop anywhere. Shards skip rows that they have and roles that are over.
 //   - A standby serves only after all sealed pieces are replayed. No other piece ever reaches a shard.
 //   - A fence names an attempt of one standby. A lift removes no fence of a later attempt.

@@ -76,7 +76,7 @@ func Lag(s *pb.Status) (lag time.Duration, known bool) {
 // Describe returns what people see of a status.
 func Describe(s *pb.Status) *kiloraftpb.StandbyStatus {
 	r := s.Record
-	d := &kiloraftpb.StandbyStatus{State: StateName(r), Position: r.Position.GetRevision()}
+	d := &kiloraftpb.StandbyStatus{State: StateName(r), Position: r.Position.GetRevision(), Stopped: r.Stopped}
 	if Mode(r).Replays() {
 		d.Source = cmp.Or(r.Source.GetName(), r.Source.GetId())
 	}

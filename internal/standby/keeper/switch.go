@@ -11,11 +11,16 @@ import (
 // Switch makes a step of a promotion. The error is shard.ErrConflict if another request came first.
 func Switch(cluster Cluster, q *pb.SwitchRequest, now int64) (*pb.Record, error) {
 	return update(cluster, func(c *change) error {
+		if c.hasApplied(q.Id) {
+			c.settleLater = q.Step == pb.Step_CANCEL
+			return nil
+		}
 		conditional := q.Step == pb.Step_END_DRAIN || q.Step == pb.Step_UNDO_END_DRAIN || q.Step == pb.Step_DECIDE
 		if conditional && q.Sequence != c.Sequence {
 			return shard.ErrConflict
 		}
 		c.Sequence++
+		c.LastRequest = q.Id
 		switch q.Step {
 		case pb.Step_FENCE:
 			return c.fence(q.Fence)
@@ -71,6 +76,7 @@ func (c *change) changeRole() {
 
 func (c *change) serve() {
 	c.State, c.Attempt, c.Fence = pb.State_SERVING, 0, nil
+	c.Continuity, c.Stopped = nil, ""
 	c.discardUnsealed()
 	c.changeRole()
 }
@@ -107,7 +113,7 @@ func (c *change) demote(q *pb.SwitchRequest, now int64) error {
 		return shard.ErrConflict
 	case c.State == pb.State_FENCED:
 		c.State, c.Source, c.Holds = pb.State_FOLLOWING, &pb.Source{Id: c.Fence.Standby}, nil
-		c.Target = &pb.Checkpoint{Revision: q.Revision, Time: now}
+		c.Target, c.Continuity = &pb.Checkpoint{Revision: q.Revision, Time: now}, q.Continuity
 		c.changeRole()
 	}
 	return nil

@@ -168,14 +168,18 @@ type Record struct {
 	Position     *Checkpoint            `protobuf:"bytes,8,opt,name=position,proto3" json:"position,omitempty"`                              // all shards have it
 	Target       *Checkpoint            `protobuf:"bytes,9,opt,name=target,proto3" json:"target,omitempty"`                                  // the position after the sealed pieces
 	// Numbers of pieces, in ascending order. Those from sealed to staged end within a revision.
-	Dropped       uint64  `protobuf:"varint,10,opt,name=dropped,proto3" json:"dropped,omitempty"`
-	Replayed      uint64  `protobuf:"varint,11,opt,name=replayed,proto3" json:"replayed,omitempty"`
-	Sealed        uint64  `protobuf:"varint,12,opt,name=sealed,proto3" json:"sealed,omitempty"`
-	Staged        uint64  `protobuf:"varint,13,opt,name=staged,proto3" json:"staged,omitempty"`
-	Source        *Source `protobuf:"bytes,14,opt,name=source,proto3" json:"source,omitempty"`
-	Attempt       uint64  `protobuf:"varint,15,opt,name=attempt,proto3" json:"attempt,omitempty"` // of the planned promotion that is under way; 0: none
-	Fence         *Fence  `protobuf:"bytes,16,opt,name=fence,proto3" json:"fence,omitempty"`      // by which this cluster has stopped serving
-	Holds         []*Hold `protobuf:"bytes,17,rep,name=holds,proto3" json:"holds,omitempty"`
+	Dropped  uint64  `protobuf:"varint,10,opt,name=dropped,proto3" json:"dropped,omitempty"`
+	Replayed uint64  `protobuf:"varint,11,opt,name=replayed,proto3" json:"replayed,omitempty"`
+	Sealed   uint64  `protobuf:"varint,12,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	Staged   uint64  `protobuf:"varint,13,opt,name=staged,proto3" json:"staged,omitempty"`
+	Source   *Source `protobuf:"bytes,14,opt,name=source,proto3" json:"source,omitempty"`
+	Attempt  uint64  `protobuf:"varint,15,opt,name=attempt,proto3" json:"attempt,omitempty"` // of the planned promotion that is under way; 0: none
+	Fence    *Fence  `protobuf:"bytes,16,opt,name=fence,proto3" json:"fence,omitempty"`      // by which this cluster has stopped serving
+	Holds    []*Hold `protobuf:"bytes,17,rep,name=holds,proto3" json:"holds,omitempty"`
+	// From cluster version 10 on. Before it, nodes ignore the fields of requests that set these.
+	Continuity    *Continuity `protobuf:"bytes,18,opt,name=continuity,proto3" json:"continuity,omitempty"`                        // of the source, when it was last known to have the standby's history
+	Stopped       string      `protobuf:"bytes,19,opt,name=stopped,proto3" json:"stopped,omitempty"`                              // why a process has refused the source since
+	LastRequest   uint64      `protobuf:"fixed64,20,opt,name=last_request,json=lastRequest,proto3" json:"last_request,omitempty"` // the ID of the request that has raised the sequence
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -329,6 +333,149 @@ func (x *Record) GetHolds() []*Hold {
 	return nil
 }
 
+func (x *Record) GetContinuity() *Continuity {
+	if x != nil {
+		return x.Continuity
+	}
+	return nil
+}
+
+func (x *Record) GetStopped() string {
+	if x != nil {
+		return x.Stopped
+	}
+	return ""
+}
+
+func (x *Record) GetLastRequest() uint64 {
+	if x != nil {
+		return x.LastRequest
+	}
+	return 0
+}
+
+// Continuity is a moment in the life of a source. A later one tells whether the source can have gone back in between.
+type Continuity struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Processes []*Process             `protobuf:"bytes,1,rep,name=processes,proto3" json:"processes,omitempty"`
+	// Only of an etcd:
+	RaftTerm      uint64 `protobuf:"varint,2,opt,name=raft_term,json=raftTerm,proto3" json:"raft_term,omitempty"`
+	RaftIndex     uint64 `protobuf:"varint,3,opt,name=raft_index,json=raftIndex,proto3" json:"raft_index,omitempty"`
+	Revision      uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"` // at least that at raft_index
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Continuity) Reset() {
+	*x = Continuity{}
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Continuity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Continuity) ProtoMessage() {}
+
+func (x *Continuity) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Continuity.ProtoReflect.Descriptor instead.
+func (*Continuity) Descriptor() ([]byte, []int) {
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Continuity) GetProcesses() []*Process {
+	if x != nil {
+		return x.Processes
+	}
+	return nil
+}
+
+func (x *Continuity) GetRaftTerm() uint64 {
+	if x != nil {
+		return x.RaftTerm
+	}
+	return 0
+}
+
+func (x *Continuity) GetRaftIndex() uint64 {
+	if x != nil {
+		return x.RaftIndex
+	}
+	return 0
+}
+
+func (x *Continuity) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+type Process struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Member        uint64                 `protobuf:"varint,1,opt,name=member,proto3" json:"member,omitempty"`
+	Start         uint64                 `protobuf:"fixed64,2,opt,name=start,proto3" json:"start,omitempty"` // differs after each restart
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Process) Reset() {
+	*x = Process{}
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Process) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Process) ProtoMessage() {}
+
+func (x *Process) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Process.ProtoReflect.Descriptor instead.
+func (*Process) Descriptor() ([]byte, []int) {
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Process) GetMember() uint64 {
+	if x != nil {
+		return x.Member
+	}
+	return 0
+}
+
+func (x *Process) GetStart() uint64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
 type Checkpoint struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -340,7 +487,7 @@ type Checkpoint struct {
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[1]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -352,7 +499,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[1]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -365,7 +512,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{1}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Checkpoint) GetRevision() uint64 {
@@ -400,7 +547,7 @@ type Source struct {
 
 func (x *Source) Reset() {
 	*x = Source{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[2]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -412,7 +559,7 @@ func (x *Source) String() string {
 func (*Source) ProtoMessage() {}
 
 func (x *Source) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[2]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -425,7 +572,7 @@ func (x *Source) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Source.ProtoReflect.Descriptor instead.
 func (*Source) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{2}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Source) GetId() string {
@@ -459,7 +606,7 @@ type Fence struct {
 
 func (x *Fence) Reset() {
 	*x = Fence{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[3]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -471,7 +618,7 @@ func (x *Fence) String() string {
 func (*Fence) ProtoMessage() {}
 
 func (x *Fence) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[3]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -484,7 +631,7 @@ func (x *Fence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fence.ProtoReflect.Descriptor instead.
 func (*Fence) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{3}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Fence) GetStandby() string {
@@ -513,7 +660,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[4]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -525,7 +672,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[4]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -538,7 +685,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{4}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Hold) GetStandby() string {
@@ -571,7 +718,7 @@ type GetRequest struct {
 
 func (x *GetRequest) Reset() {
 	*x = GetRequest{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[5]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -583,7 +730,7 @@ func (x *GetRequest) String() string {
 func (*GetRequest) ProtoMessage() {}
 
 func (x *GetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[5]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -596,7 +743,7 @@ func (x *GetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequest.ProtoReflect.Descriptor instead.
 func (*GetRequest) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{5}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GetRequest) GetSettle() bool {
@@ -618,7 +765,7 @@ type Status struct {
 
 func (x *Status) Reset() {
 	*x = Status{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[6]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -630,7 +777,7 @@ func (x *Status) String() string {
 func (*Status) ProtoMessage() {}
 
 func (x *Status) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[6]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -643,7 +790,7 @@ func (x *Status) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Status.ProtoReflect.Descriptor instead.
 func (*Status) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{6}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Status) GetRecord() *Record {
@@ -684,13 +831,16 @@ type AdvanceRequest struct {
 	//	*AdvanceRequest_Leases
 	//	*AdvanceRequest_Hold
 	Change        isAdvanceRequest_Change `protobuf_oneof:"change"`
+	Id            uint64                  `protobuf:"fixed64,6,opt,name=id,proto3" json:"id,omitempty"` // random, and the same in a repeated call; 0: none
+	Continuity    *Continuity             `protobuf:"bytes,7,opt,name=continuity,proto3" json:"continuity,omitempty"`
+	Stopped       string                  `protobuf:"bytes,8,opt,name=stopped,proto3" json:"stopped,omitempty"` // instead of a change
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AdvanceRequest) Reset() {
 	*x = AdvanceRequest{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[7]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -702,7 +852,7 @@ func (x *AdvanceRequest) String() string {
 func (*AdvanceRequest) ProtoMessage() {}
 
 func (x *AdvanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[7]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -715,7 +865,7 @@ func (x *AdvanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceRequest) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{7}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AdvanceRequest) GetSequence() uint64 {
@@ -768,6 +918,27 @@ func (x *AdvanceRequest) GetHold() *Hold {
 	return nil
 }
 
+func (x *AdvanceRequest) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *AdvanceRequest) GetContinuity() *Continuity {
+	if x != nil {
+		return x.Continuity
+	}
+	return nil
+}
+
+func (x *AdvanceRequest) GetStopped() string {
+	if x != nil {
+		return x.Stopped
+	}
+	return ""
+}
+
 type isAdvanceRequest_Change interface {
 	isAdvanceRequest_Change()
 }
@@ -807,7 +978,7 @@ type Piece struct {
 
 func (x *Piece) Reset() {
 	*x = Piece{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[8]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -819,7 +990,7 @@ func (x *Piece) String() string {
 func (*Piece) ProtoMessage() {}
 
 func (x *Piece) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[8]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -832,7 +1003,7 @@ func (x *Piece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Piece.ProtoReflect.Descriptor instead.
 func (*Piece) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{8}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Piece) GetRows() []byte {
@@ -866,7 +1037,7 @@ type Leases struct {
 
 func (x *Leases) Reset() {
 	*x = Leases{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[9]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -878,7 +1049,7 @@ func (x *Leases) String() string {
 func (*Leases) ProtoMessage() {}
 
 func (x *Leases) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[9]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -891,7 +1062,7 @@ func (x *Leases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leases.ProtoReflect.Descriptor instead.
 func (*Leases) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{9}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Leases) GetLeases() []*Lease {
@@ -920,7 +1091,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[10]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -932,7 +1103,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[10]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -945,7 +1116,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{10}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Lease) GetId() uint64 {
@@ -979,16 +1150,18 @@ func (x *Lease) GetEnding() bool {
 type SwitchRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Step          Step                   `protobuf:"varint,1,opt,name=step,proto3,enum=kiloraft.standby.Step" json:"step,omitempty"`
-	Sequence      uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"` // that the record must have for END_DRAIN, UNDO_END_DRAIN and DECIDE
-	Fence         *Fence                 `protobuf:"bytes,3,opt,name=fence,proto3" json:"fence,omitempty"`        // for DRAIN: of the attempt that goes on, or absent for a new one
-	Revision      uint64                 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"` // ACCEPT_LOSS: to jump to; DEMOTE: the standby's position
+	Sequence      uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`    // that the record must have for END_DRAIN, UNDO_END_DRAIN and DECIDE
+	Fence         *Fence                 `protobuf:"bytes,3,opt,name=fence,proto3" json:"fence,omitempty"`           // for DRAIN: of the attempt that goes on, or absent for a new one
+	Revision      uint64                 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`    // ACCEPT_LOSS: to jump to; DEMOTE: the standby's position
+	Id            uint64                 `protobuf:"fixed64,5,opt,name=id,proto3" json:"id,omitempty"`               // as in AdvanceRequest
+	Continuity    *Continuity            `protobuf:"bytes,6,opt,name=continuity,proto3" json:"continuity,omitempty"` // DEMOTE: of the standby, which becomes the source
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SwitchRequest) Reset() {
 	*x = SwitchRequest{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[11]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1000,7 +1173,7 @@ func (x *SwitchRequest) String() string {
 func (*SwitchRequest) ProtoMessage() {}
 
 func (x *SwitchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[11]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1013,7 +1186,7 @@ func (x *SwitchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchRequest.ProtoReflect.Descriptor instead.
 func (*SwitchRequest) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{11}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SwitchRequest) GetStep() Step {
@@ -1044,6 +1217,20 @@ func (x *SwitchRequest) GetRevision() uint64 {
 	return 0
 }
 
+func (x *SwitchRequest) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *SwitchRequest) GetContinuity() *Continuity {
+	if x != nil {
+		return x.Continuity
+	}
+	return nil
+}
+
 type Access struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Attempt       uint64                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"` // that the record must have
@@ -1056,7 +1243,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[12]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1068,7 +1255,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[12]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1081,7 +1268,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{12}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Access) GetAttempt() uint64 {
@@ -1123,7 +1310,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[13]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1135,7 +1322,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[13]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1148,7 +1335,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{13}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ScanRequest) GetRevision() uint64 {
@@ -1182,7 +1369,7 @@ type Page struct {
 
 func (x *Page) Reset() {
 	*x = Page{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[14]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1194,7 +1381,7 @@ func (x *Page) String() string {
 func (*Page) ProtoMessage() {}
 
 func (x *Page) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[14]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1207,7 +1394,7 @@ func (x *Page) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Page.ProtoReflect.Descriptor instead.
 func (*Page) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{14}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Page) GetRows() []byte {
@@ -1228,7 +1415,7 @@ var File_internal_standby_standbypb_standby_proto protoreflect.FileDescriptor
 
 const file_internal_standby_standbypb_standby_proto_rawDesc = "" +
 	"\n" +
-	"(internal/standby/standbypb/standby.proto\x12\x10kiloraft.standby\x1a\x12api/kiloraft.proto\"\xed\x04\n" +
+	"(internal/standby/standbypb/standby.proto\x12\x10kiloraft.standby\x1a\x12api/kiloraft.proto\"\xe8\x05\n" +
 	"\x06Record\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12-\n" +
@@ -1248,7 +1435,22 @@ const file_internal_standby_standbypb_standby_proto_rawDesc = "" +
 	"\x06source\x18\x0e \x01(\v2\x18.kiloraft.standby.SourceR\x06source\x12\x18\n" +
 	"\aattempt\x18\x0f \x01(\x04R\aattempt\x12-\n" +
 	"\x05fence\x18\x10 \x01(\v2\x17.kiloraft.standby.FenceR\x05fence\x12,\n" +
-	"\x05holds\x18\x11 \x03(\v2\x16.kiloraft.standby.HoldR\x05holds\"V\n" +
+	"\x05holds\x18\x11 \x03(\v2\x16.kiloraft.standby.HoldR\x05holds\x12<\n" +
+	"\n" +
+	"continuity\x18\x12 \x01(\v2\x1c.kiloraft.standby.ContinuityR\n" +
+	"continuity\x12\x18\n" +
+	"\astopped\x18\x13 \x01(\tR\astopped\x12!\n" +
+	"\flast_request\x18\x14 \x01(\x06R\vlastRequest\"\x9d\x01\n" +
+	"\n" +
+	"Continuity\x127\n" +
+	"\tprocesses\x18\x01 \x03(\v2\x19.kiloraft.standby.ProcessR\tprocesses\x12\x1b\n" +
+	"\traft_term\x18\x02 \x01(\x04R\braftTerm\x12\x1d\n" +
+	"\n" +
+	"raft_index\x18\x03 \x01(\x04R\traftIndex\x12\x1a\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\"7\n" +
+	"\aProcess\x12\x16\n" +
+	"\x06member\x18\x01 \x01(\x04R\x06member\x12\x14\n" +
+	"\x05start\x18\x02 \x01(\x06R\x05start\"V\n" +
 	"\n" +
 	"Checkpoint\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x12\n" +
@@ -1274,13 +1476,18 @@ const file_internal_standby_standbypb_standby_proto_rawDesc = "" +
 	"\x06record\x18\x01 \x01(\v2\x18.kiloraft.standby.RecordR\x06record\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x10\n" +
 	"\x03now\x18\x03 \x01(\x03R\x03now\x12'\n" +
-	"\x0fcluster_version\x18\x04 \x01(\rR\x0eclusterVersion\"\xfd\x01\n" +
+	"\x0fcluster_version\x18\x04 \x01(\rR\x0eclusterVersion\"\xe5\x02\n" +
 	"\x0eAdvanceRequest\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x122\n" +
 	"\x06attach\x18\x02 \x01(\v2\x18.kiloraft.standby.SourceH\x00R\x06attach\x12/\n" +
 	"\x05piece\x18\x03 \x01(\v2\x17.kiloraft.standby.PieceH\x00R\x05piece\x122\n" +
 	"\x06leases\x18\x04 \x01(\v2\x18.kiloraft.standby.LeasesH\x00R\x06leases\x12,\n" +
-	"\x04hold\x18\x05 \x01(\v2\x16.kiloraft.standby.HoldH\x00R\x04holdB\b\n" +
+	"\x04hold\x18\x05 \x01(\v2\x16.kiloraft.standby.HoldH\x00R\x04hold\x12\x0e\n" +
+	"\x02id\x18\x06 \x01(\x06R\x02id\x12<\n" +
+	"\n" +
+	"continuity\x18\a \x01(\v2\x1c.kiloraft.standby.ContinuityR\n" +
+	"continuity\x12\x18\n" +
+	"\astopped\x18\b \x01(\tR\astoppedB\b\n" +
 	"\x06change\"v\n" +
 	"\x05Piece\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\fR\x04rows\x120\n" +
@@ -1293,12 +1500,16 @@ const file_internal_standby_standbypb_standby_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1b\n" +
 	"\tttl_nanos\x18\x02 \x01(\x03R\bttlNanos\x12\x14\n" +
 	"\x05owner\x18\x03 \x01(\tR\x05owner\x12\x16\n" +
-	"\x06ending\x18\x04 \x01(\bR\x06ending\"\xa2\x01\n" +
+	"\x06ending\x18\x04 \x01(\bR\x06ending\"\xf0\x01\n" +
 	"\rSwitchRequest\x12*\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x16.kiloraft.standby.StepR\x04step\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12-\n" +
 	"\x05fence\x18\x03 \x01(\v2\x17.kiloraft.standby.FenceR\x05fence\x12\x1a\n" +
-	"\brevision\x18\x04 \x01(\x04R\brevision\"\x87\x01\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\x12\x0e\n" +
+	"\x02id\x18\x05 \x01(\x06R\x02id\x12<\n" +
+	"\n" +
+	"continuity\x18\x06 \x01(\v2\x1c.kiloraft.standby.ContinuityR\n" +
+	"continuity\"\x87\x01\n" +
 	"\x06Access\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\x04R\aattempt\x12\x16\n" +
 	"\x06policy\x18\x02 \x01(\fR\x06policy\x12*\n" +
@@ -1357,62 +1568,68 @@ func file_internal_standby_standbypb_standby_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_standby_standbypb_standby_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_standby_standbypb_standby_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_internal_standby_standbypb_standby_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_internal_standby_standbypb_standby_proto_goTypes = []any{
 	(State)(0),                             // 0: kiloraft.standby.State
 	(Step)(0),                              // 1: kiloraft.standby.Step
 	(*Record)(nil),                         // 2: kiloraft.standby.Record
-	(*Checkpoint)(nil),                     // 3: kiloraft.standby.Checkpoint
-	(*Source)(nil),                         // 4: kiloraft.standby.Source
-	(*Fence)(nil),                          // 5: kiloraft.standby.Fence
-	(*Hold)(nil),                           // 6: kiloraft.standby.Hold
-	(*GetRequest)(nil),                     // 7: kiloraft.standby.GetRequest
-	(*Status)(nil),                         // 8: kiloraft.standby.Status
-	(*AdvanceRequest)(nil),                 // 9: kiloraft.standby.AdvanceRequest
-	(*Piece)(nil),                          // 10: kiloraft.standby.Piece
-	(*Leases)(nil),                         // 11: kiloraft.standby.Leases
-	(*Lease)(nil),                          // 12: kiloraft.standby.Lease
-	(*SwitchRequest)(nil),                  // 13: kiloraft.standby.SwitchRequest
-	(*Access)(nil),                         // 14: kiloraft.standby.Access
-	(*ScanRequest)(nil),                    // 15: kiloraft.standby.ScanRequest
-	(*Page)(nil),                           // 16: kiloraft.standby.Page
-	(*kiloraftpb.Limit)(nil),               // 17: kiloraft.v1.Limit
-	(*kiloraftpb.ExportLeasesRequest)(nil), // 18: kiloraft.v1.ExportLeasesRequest
+	(*Continuity)(nil),                     // 3: kiloraft.standby.Continuity
+	(*Process)(nil),                        // 4: kiloraft.standby.Process
+	(*Checkpoint)(nil),                     // 5: kiloraft.standby.Checkpoint
+	(*Source)(nil),                         // 6: kiloraft.standby.Source
+	(*Fence)(nil),                          // 7: kiloraft.standby.Fence
+	(*Hold)(nil),                           // 8: kiloraft.standby.Hold
+	(*GetRequest)(nil),                     // 9: kiloraft.standby.GetRequest
+	(*Status)(nil),                         // 10: kiloraft.standby.Status
+	(*AdvanceRequest)(nil),                 // 11: kiloraft.standby.AdvanceRequest
+	(*Piece)(nil),                          // 12: kiloraft.standby.Piece
+	(*Leases)(nil),                         // 13: kiloraft.standby.Leases
+	(*Lease)(nil),                          // 14: kiloraft.standby.Lease
+	(*SwitchRequest)(nil),                  // 15: kiloraft.standby.SwitchRequest
+	(*Access)(nil),                         // 16: kiloraft.standby.Access
+	(*ScanRequest)(nil),                    // 17: kiloraft.standby.ScanRequest
+	(*Page)(nil),                           // 18: kiloraft.standby.Page
+	(*kiloraftpb.Limit)(nil),               // 19: kiloraft.v1.Limit
+	(*kiloraftpb.ExportLeasesRequest)(nil), // 20: kiloraft.v1.ExportLeasesRequest
 }
 var file_internal_standby_standbypb_standby_proto_depIdxs = []int32{
 	0,  // 0: kiloraft.standby.Record.state:type_name -> kiloraft.standby.State
-	3,  // 1: kiloraft.standby.Record.position:type_name -> kiloraft.standby.Checkpoint
-	3,  // 2: kiloraft.standby.Record.target:type_name -> kiloraft.standby.Checkpoint
-	4,  // 3: kiloraft.standby.Record.source:type_name -> kiloraft.standby.Source
-	5,  // 4: kiloraft.standby.Record.fence:type_name -> kiloraft.standby.Fence
-	6,  // 5: kiloraft.standby.Record.holds:type_name -> kiloraft.standby.Hold
-	2,  // 6: kiloraft.standby.Status.record:type_name -> kiloraft.standby.Record
-	4,  // 7: kiloraft.standby.AdvanceRequest.attach:type_name -> kiloraft.standby.Source
-	10, // 8: kiloraft.standby.AdvanceRequest.piece:type_name -> kiloraft.standby.Piece
-	11, // 9: kiloraft.standby.AdvanceRequest.leases:type_name -> kiloraft.standby.Leases
-	6,  // 10: kiloraft.standby.AdvanceRequest.hold:type_name -> kiloraft.standby.Hold
-	3,  // 11: kiloraft.standby.Piece.seal:type_name -> kiloraft.standby.Checkpoint
-	12, // 12: kiloraft.standby.Leases.leases:type_name -> kiloraft.standby.Lease
-	1,  // 13: kiloraft.standby.SwitchRequest.step:type_name -> kiloraft.standby.Step
-	5,  // 14: kiloraft.standby.SwitchRequest.fence:type_name -> kiloraft.standby.Fence
-	17, // 15: kiloraft.standby.Access.limits:type_name -> kiloraft.v1.Limit
-	7,  // 16: kiloraft.standby.Standby.Get:input_type -> kiloraft.standby.GetRequest
-	9,  // 17: kiloraft.standby.Standby.Advance:input_type -> kiloraft.standby.AdvanceRequest
-	13, // 18: kiloraft.standby.Standby.Switch:input_type -> kiloraft.standby.SwitchRequest
-	14, // 19: kiloraft.standby.Standby.ReplaceAccess:input_type -> kiloraft.standby.Access
-	15, // 20: kiloraft.standby.Standby.Scan:input_type -> kiloraft.standby.ScanRequest
-	18, // 21: kiloraft.standby.Standby.ListLeases:input_type -> kiloraft.v1.ExportLeasesRequest
-	8,  // 22: kiloraft.standby.Standby.Get:output_type -> kiloraft.standby.Status
-	8,  // 23: kiloraft.standby.Standby.Advance:output_type -> kiloraft.standby.Status
-	8,  // 24: kiloraft.standby.Standby.Switch:output_type -> kiloraft.standby.Status
-	8,  // 25: kiloraft.standby.Standby.ReplaceAccess:output_type -> kiloraft.standby.Status
-	16, // 26: kiloraft.standby.Standby.Scan:output_type -> kiloraft.standby.Page
-	11, // 27: kiloraft.standby.Standby.ListLeases:output_type -> kiloraft.standby.Leases
-	22, // [22:28] is the sub-list for method output_type
-	16, // [16:22] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	5,  // 1: kiloraft.standby.Record.position:type_name -> kiloraft.standby.Checkpoint
+	5,  // 2: kiloraft.standby.Record.target:type_name -> kiloraft.standby.Checkpoint
+	6,  // 3: kiloraft.standby.Record.source:type_name -> kiloraft.standby.Source
+	7,  // 4: kiloraft.standby.Record.fence:type_name -> kiloraft.standby.Fence
+	8,  // 5: kiloraft.standby.Record.holds:type_name -> kiloraft.standby.Hold
+	3,  // 6: kiloraft.standby.Record.continuity:type_name -> kiloraft.standby.Continuity
+	4,  // 7: kiloraft.standby.Continuity.processes:type_name -> kiloraft.standby.Process
+	2,  // 8: kiloraft.standby.Status.record:type_name -> kiloraft.standby.Record
+	6,  // 9: kiloraft.standby.AdvanceRequest.attach:type_name -> kiloraft.standby.Source
+	12, // 10: kiloraft.standby.AdvanceRequest.piece:type_name -> kiloraft.standby.Piece
+	13, // 11: kiloraft.standby.AdvanceRequest.leases:type_name -> kiloraft.standby.Leases
+	8,  // 12: kiloraft.standby.AdvanceRequest.hold:type_name -> kiloraft.standby.Hold
+	3,  // 13: kiloraft.standby.AdvanceRequest.continuity:type_name -> kiloraft.standby.Continuity
+	5,  // 14: kiloraft.standby.Piece.seal:type_name -> kiloraft.standby.Checkpoint
+	14, // 15: kiloraft.standby.Leases.leases:type_name -> kiloraft.standby.Lease
+	1,  // 16: kiloraft.standby.SwitchRequest.step:type_name -> kiloraft.standby.Step
+	7,  // 17: kiloraft.standby.SwitchRequest.fence:type_name -> kiloraft.standby.Fence
+	3,  // 18: kiloraft.standby.SwitchRequest.continuity:type_name -> kiloraft.standby.Continuity
+	19, // 19: kiloraft.standby.Access.limits:type_name -> kiloraft.v1.Limit
+	9,  // 20: kiloraft.standby.Standby.Get:input_type -> kiloraft.standby.GetRequest
+	11, // 21: kiloraft.standby.Standby.Advance:input_type -> kiloraft.standby.AdvanceRequest
+	15, // 22: kiloraft.standby.Standby.Switch:input_type -> kiloraft.standby.SwitchRequest
+	16, // 23: kiloraft.standby.Standby.ReplaceAccess:input_type -> kiloraft.standby.Access
+	17, // 24: kiloraft.standby.Standby.Scan:input_type -> kiloraft.standby.ScanRequest
+	20, // 25: kiloraft.standby.Standby.ListLeases:input_type -> kiloraft.v1.ExportLeasesRequest
+	10, // 26: kiloraft.standby.Standby.Get:output_type -> kiloraft.standby.Status
+	10, // 27: kiloraft.standby.Standby.Advance:output_type -> kiloraft.standby.Status
+	10, // 28: kiloraft.standby.Standby.Switch:output_type -> kiloraft.standby.Status
+	10, // 29: kiloraft.standby.Standby.ReplaceAccess:output_type -> kiloraft.standby.Status
+	18, // 30: kiloraft.standby.Standby.Scan:output_type -> kiloraft.standby.Page
+	13, // 31: kiloraft.standby.Standby.ListLeases:output_type -> kiloraft.standby.Leases
+	26, // [26:32] is the sub-list for method output_type
+	20, // [20:26] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_internal_standby_standbypb_standby_proto_init() }
@@ -1420,7 +1637,7 @@ func file_internal_standby_standbypb_standby_proto_init() {
 	if File_internal_standby_standbypb_standby_proto != nil {
 		return
 	}
-	file_internal_standby_standbypb_standby_proto_msgTypes[7].OneofWrappers = []any{
+	file_internal_standby_standbypb_standby_proto_msgTypes[9].OneofWrappers = []any{
 		(*AdvanceRequest_Attach)(nil),
 		(*AdvanceRequest_Piece)(nil),
 		(*AdvanceRequest_Leases)(nil),
@@ -1432,7 +1649,7 @@ func file_internal_standby_standbypb_standby_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_standby_standbypb_standby_proto_rawDesc), len(file_internal_standby_standbypb_standby_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   15,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

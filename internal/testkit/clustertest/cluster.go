@@ -135,15 +135,17 @@ func (c *Cluster) ClientAs(user, password string) *client.Client {
 
 // Conn returns a connection for unary calls without a user. As in the command line, a call goes to the first node that is
 // available, and its errors are those of api.Error.
-func (c *Cluster) Conn() grpc.ClientConnInterface { return c.dial(c.Endpoints, nil) }
+func (c *Cluster) Conn(options ...grpc.DialOption) grpc.ClientConnInterface {
+	return c.dial(c.Endpoints, nil, options...)
+}
 
 // ConnAs is Conn for a user.
 func (c *Cluster) ConnAs(user, password string) grpc.ClientConnInterface {
 	return c.dial(c.Endpoints, login.New(user, password))
 }
 
-func (c *Cluster) dial(addresses []string, user *login.Login) (all anyNode) {
-	options := append(append(api.DialOptions(), user.DialOptions()...), grpc.WithTransportCredentials(insecure.NewCredentials()))
+func (c *Cluster) dial(addresses []string, user *login.Login, more ...grpc.DialOption) (all anyNode) {
+	options := append(slices.Concat(api.DialOptions(), user.DialOptions(), more), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	for _, address := range addresses {
 		conn, err := grpc.NewClient("passthrough:///"+address, options...)
 		if err != nil {

@@ -65,6 +65,9 @@ func (s *Standby) Advance(ctx context.Context, q *pb.AdvanceRequest) (*pb.Status
 	if err := s.checkVersion(); err != nil {
 		return nil, err
 	}
+	if s.admin.cfg.Node.ClusterVersions().Active < clusterversion.V10 {
+		q.Id, q.Continuity, q.Stopped = 0, nil, ""
+	}
 	return s.status(keeper.Advance(commander{ctx, s.admin}, q, time.Now().UnixNano()))
 }
 
@@ -72,6 +75,9 @@ func (s *Standby) Advance(ctx context.Context, q *pb.AdvanceRequest) (*pb.Status
 func (s *Standby) Switch(ctx context.Context, q *pb.SwitchRequest) (*pb.Status, error) {
 	if err := s.checkVersion(); err != nil {
 		return nil, err
+	}
+	if s.admin.cfg.Node.ClusterVersions().Active < clusterversion.V10 {
+		q.Id, q.Continuity = 0, nil
 	}
 	return s.status(keeper.Switch(commander{ctx, s.admin}, q, time.Now().UnixNano()))
 }

@@ -72,9 +72,9 @@ func stopAll(machines ...*machine) {
 	}
 }
 
-func (m *machine) restore(snapshot string) {
+func (m *machine) restore(snapshot string, flags ...string) {
 	must(0, os.RemoveAll(m.dir))
-	start(m.t, "etcdutl", append([]string{"snapshot", "restore", snapshot}, m.identity()...)...).exits(0)
+	start(m.t, "etcdutl", append([]string{"snapshot", "restore", snapshot}, append(flags, m.identity()...)...)...).exits(0)
 }
 
 func TestTakeoverLoadsTheMostAdvancedMember(t *testing.T) {

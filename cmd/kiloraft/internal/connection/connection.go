@@ -34,6 +34,8 @@ type Target struct {
 	CertsDir  string        // empty: plaintext
 	Timeout   time.Duration // of a call; 0: until its context ends
 	ForBackup bool          // the client of OpenClient backs up, restores or imports; see api.ForBackup
+
+	DialOptions []grpc.DialOption // of all connections
 }
 
 // at returns the target for one address, with the same credentials.
@@ -81,7 +83,7 @@ func Dial(t Target, options ...grpc.DialOption) (*Conn, error) {
 
 func (t Target) dial(address string, options ...grpc.DialOption) (*endpoint, error) {
 	watched := certs.Monitor(t.Creds)
-	options = slices.Concat(dialer.Options(), t.User.DialOptions(), options)
+	options = slices.Concat(dialer.Options(), t.User.DialOptions(), t.DialOptions, options)
 	conn, err := grpc.NewClient("passthrough:///"+address, append(options, grpc.WithTransportCredentials(watched))...)
 	return &endpoint{address, conn, watched}, err
 }
@@ -275,7 +277,7 @@ func IsLoopback(address string) bool {
 
 // OpenClient returns a client for keys and values, which the caller closes.
 func OpenClient(ctx context.Context, t Target) (*client.Client, error) {
-	options := t.User.DialOptions()
+	options := slices.Concat(t.User.DialOptions(), t.DialOptions)
 	if t.ForBackup {
 		options = append(options, api.ForBackup())
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/standby"
 	"github.com/kiloraft/kiloraft/internal/standby/keeper"
 	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // Command returns `kiloraft standby`.
@@ -28,18 +29,21 @@ func runCommand(cc *cli.Context) *cobra.Command {
 		Long: "Copies the keys, leases and users of the source with their revisions, and follows it. --endpoints names " +
 			"a cluster that was created by `kiloraft init --standby`.\n\n" +
 			"Run it near the standby. It keeps no state, and goes on at the standby's position. A second process " +
-			"takes over if the first one fails.",
+			"takes over if the first one fails. If the source has gone back in time, it exits with 1, and the " +
+			"standby keeps its keys.",
 		Example: "  kiloraft standby run --from 127.0.0.1:2379",
 		Args:    cli.NoArguments,
 	}
 	from, level := addSourceFlags(cc, cmd), "info"
+	trusted := cmd.Flags().Uint64("trust-source-at", 0,
+		"follow a source that may have lost writes, and lose them too, if the standby is at this `POSITION`")
 	cli.AddLogLevelFlag(cmd, &level)
 	cc.AddLogFormatFlag(cmd)
 	cli.GiveVariables(cmd, "log-level", "log-format")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		ctx := cmd.Context()
 		return withStandby(ctx, cc, from, func(cfg standby.Config) error {
-			cfg.Log = cc.Logger(level)
+			cfg.Log, cfg.TrustedPosition = cc.Logger(level), shard.Revision(*trusted)
 			err := standby.Run(ctx, cfg)
 			if err == nil {
 				cfg.Log.Info(standby.ErrPromoted.Error())
@@ -60,7 +64,7 @@ func statusCommand(cc *cli.Context) *cobra.Command {
 		Example: "  kiloraft standby status -o json",
 		Args:    cli.NoArguments,
 		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
-			return printStatus(ctx, cc, standby.NewCluster("the cluster", c.Repeating(), nil, nil))
+			return printStatus(ctx, cc, standby.NewCluster("the cluster", c.Repeating(), nil, nil, nil))
 		}),
 	}
 }
@@ -71,7 +75,11 @@ func printStatus(ctx context.Context, cc *cli.Context, c *standby.Cluster) error
 		return err
 	}
 	status := keeper.Describe(s)
-	return cc.PrintLine(backupstatus.NewStandbyRecord(status), "%s", backupstatus.StandbySummary(status))
+	text := backupstatus.StandbySummary(status)
+	if status.Stopped != "" {
+		text += "\n" + backupstatus.StandbyAlarm(status).String()
+	}
+	return cc.PrintLine(backupstatus.NewStandbyRecord(status), "%s", text)
 }
 
 func verifyCommand(cc *cli.Context) *cobra.Command {

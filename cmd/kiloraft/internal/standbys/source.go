@@ -93,7 +93,8 @@ func (s *source) openKiloraft(ctx context.Context) (*standby.Cluster, error) {
 }
 
 func openCluster(ctx context.Context, cc *cli.Context, t connection.Target) (*standby.Cluster, error) {
-	t.ForBackup = true
+	dialed := new(standby.Connections)
+	t.ForBackup, t.DialOptions = true, append(t.DialOptions, dialed.DialOption())
 	keys, err := cc.OpenClient(ctx, t)
 	if err != nil {
 		return nil, err
@@ -104,7 +105,7 @@ func openCluster(ctx context.Context, cc *cli.Context, t connection.Target) (*st
 		return nil, err
 	}
 	conn.Follow(keys)
-	return standby.NewCluster("the cluster at "+strings.Join(t.Endpoints, ","), conn.Repeating(), keys, func() {
+	return standby.NewCluster("the cluster at "+strings.Join(t.Endpoints, ","), conn.Repeating(), keys, dialed, func() {
 		conn.Close()
 		keys.Close()
 	}), nil

@@ -1,0 +1,103 @@
+package standby
+
+import (
+	"context"
+	"io"
+	"math"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+	"sync"
+
+	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/common/model"
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kiloraft/kiloraft/internal/etcd/etcdimport"
+	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
+)
+
+const metricsBytesMax = 16 << 20
+
+func (e *etcd) connections() uint64 { return e.dialed.made.Load() }
+func (e *etcd) forgetAccess()       { e.ForgetUsers() }
+
+func (e *etcd) status(ctx context.Context) (*etcdpb.StatusResponse, error) {
+	return etcdimport.Call(ctx, e.Reader, etcdpb.NewMaintenanceClient(e.Conn()).Status, &etcdpb.StatusRequest{})
+}
+
+func (e *etcd) continuity(ctx context.Context) (*pb.Continuity, error) {
+	s, err := e.status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	h, err := e.readHeader(ctx, e.Reader)
+	if err != nil {
+		return nil, err
+	}
+	processes := make([]*pb.Process, len(e.cfg.Endpoints))
+	var reads sync.WaitGroup
+	for i, endpoint := range e.cfg.Endpoints {
+		reads.Go(func() { processes[i] = e.readProcess(ctx, endpoint) })
+	}
+	reads.Wait()
+	return &pb.Continuity{RaftTerm: h.RaftTerm, RaftIndex: s.RaftAppliedIndex, Revision: uint64(h.Revision),
+		Processes: slices.DeleteFunc(processes, func(p *pb.Process) bool { return p == nil })}, nil
+}
+
+// isRewound relies on each revision taking an entry of the raft log. A restore begins a new log, and keeps or raises
+// the revision. Without an earlier continuity, it reports a restore of any age.
+func (e *etcd) isRewound(ctx context.Context, before *pb.Continuity) (bool, error) {
+	for range 2 * len(e.cfg.Endpoints) { // they answer in turn, and one may lag
+		s, err := e.status(ctx)
+		if err != nil {
+			return false, err
+		}
+		entries := int64(s.RaftIndex) - int64(before.GetRaftIndex())
+		revisions := s.Header.GetRevision() - int64(before.GetRevision())
+		if entries >= max(revisions, 0) {
+			return false, nil
+		}
+	}
+	return true, nil
+}
+
+// readProcess returns nil if the endpoint serves no metrics. etcd's API does not tell when a member has started, and
+// its term is no substitute: two starts from one copy reach the same term.
+func (e *etcd) readProcess(ctx context.Context, endpoint string) *pb.Process {
+	p := parseEndpoint(endpoint)
+	url := "http://" + p.authority() + "/metrics"
+	if p.usesTLS(e.cfg) {
+		url = "https://" + p.authority() + "/metrics"
+	}
+	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
+	defer cancel()
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return nil
+	}
+	transport := &http.Transport{TLSClientConfig: e.cfg.TLS, TLSHandshakeTimeout: memberTimeout, DisableKeepAlives: true,
+		DialContext: func(context.Context, string, string) (net.Conn, error) { return p.dial(ctx) }}
+	response, err := transport.RoundTrip(request)
+	if err != nil {
+		return nil
+	}
+	defer response.Body.Close()
+	return parseProcess(io.LimitReader(response.Body, metricsBytesMax))
+}
+
+func parseProcess(metrics io.Reader) *pb.Process {
+	parser := expfmt.NewTextParser(model.UTF8Validation)
+	families, err := parser.TextToMetricFamilies(metrics)
+	ids, starts := families["etcd_server_id"].GetMetric(), families["process_start_time_seconds"].GetMetric()
+	if err != nil || len(ids) != 1 || len(ids[0].Label) != 1 || len(starts) != 1 {
+		return nil
+	}
+	member, err := strconv.ParseUint(ids[0].Label[0].GetValue(), 16, 64)
+	start := starts[0].GetGauge().GetValue()
+	if err != nil || start == 0 {
+		return nil
+	}
+	return &pb.Process{Member: member, Start: math.Float64bits(start)}
+}

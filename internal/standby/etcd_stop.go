@@ -1,0 +1,117 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kiloraft/kiloraft/internal/retry"
+)
+
+// A member of etcd has stopped when it refuses connections and a stream from before has broken. Refusing alone proves
+// nothing: after SIGTERM etcd closes its port at once, and renews leases on open streams for seconds. A tunnel that
+// ends does both, so an address that the member advertises must refuse.
+//
+// Only the operator knows that it will stay stopped. The fence fails etcd's older liveness probe, and the restart that
+// follows looks like a stop.
+
+const (
+	stopPollInterval = 50 * time.Millisecond
+	reminderInterval = 15 * time.Second // at which the operator hears of the members that still run
+)
+
+// warnOfUnconfirmedStop says before the fence where this command's own judgement may fail.
+func (e *etcd) warnOfUnconfirmedStop(say func(string)) {
+	say("warning: the fence fails etcd's /health. If a liveness probe then restarts etcd, that passes for your stop, " +
+		"and both clusters serve. Switch such a probe off, or give --await-confirmation.")
+	for _, m := range e.members {
+		if m.advertised == nil {
+			say("warning: this command cannot see " + m.endpoint + " stop, because it reaches that member at no URL " +
+				"that it advertises. You will have to confirm the stop with --source-stopped.")
+		}
+	}
+}
+
+func (e *etcd) stopAdvice(h handover) string {
+	if h.awaitConfirmation != nil {
+		return "The standby serves once you have confirmed that."
+	}
+	for _, m := range e.members {
+		if m.advertised == nil {
+			return "Then run this command with --source-stopped beside this one."
+		}
+	}
+	return "The standby serves as soon as they refuse connections.\n" +
+		"If their machines or addresses vanish instead, run this command with --source-stopped beside this one."
+}
+
+// awaitStopped returns when one round finds all members stopped. A supervisor may start one again meanwhile.
+func (e *etcd) awaitStopped(ctx context.Context, h handover, confirmation *atomic.Bool) error {
+	for reminded := time.Now(); ; {
+		confirmed := confirmation.Load()
+		var running []string
+		for _, m := range e.members {
+			if ok := m.hasStopped(ctx, confirmed); !ok {
+				running = append(running, m.endpoint)
+			}
+		}
+		switch {
+		case h.awaitConfirmation != nil && !confirmed:
+			reminded = time.Now()
+		case len(running) == 0:
+			return ctx.Err() // after a cancellation all calls fail
+		case time.Since(reminded) > reminderInterval:
+			h.say("Nothing takes writes, and etcd at " + strings.Join(running, ",") + " may still run. " +
+				"If it does not, run this command with --source-stopped beside this one.")
+			reminded = time.Now()
+		}
+		if err := retry.Sleep(ctx, stopPollInterval); err != nil {
+			return err
+		}
+	}
+}
+
+// hasStopped takes silence for a stop only on the operator's word. It opens a new stream to a member that is back.
+func (m *member) hasStopped(ctx context.Context, confirmed bool) bool {
+	if m.stream.Err() == nil {
+		return false
+	}
+	var listens bool
+	if m.advertised != nil {
+		err := m.advertised.probe(ctx)
+		if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT) {
+			return true
+		}
+		listens = err == nil
+	}
+	m.Conn().ResetConnectBackoff()
+	err := m.openStream(ctx)
+	return err != nil && confirmed && !listens
+}
+
+// openStream returns when the member has answered on a stream of renewals.
+func (m *member) openStream(ctx context.Context) error {
+	ctx, broken := context.WithCancel(ctx)
+	defer time.AfterFunc(memberTimeout, broken).Stop()
+	m.stream = ctx
+	stream, err := etcdpb.NewLeaseClient(m.Conn()).LeaseKeepAlive(ctx)
+	if err == nil {
+		_ = stream.Send(&etcdpb.LeaseKeepAliveRequest{}) // Recv returns the error
+		_, err = stream.Recv()
+	}
+	if err != nil {
+		broken()
+		return fmt.Errorf("%s: %w", m.endpoint, err)
+	}
+	go func() {
+		_, _ = stream.Recv() // etcd sends nothing more
+		broken()
+	}()
+	return nil
+}

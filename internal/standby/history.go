@@ -1,0 +1,201 @@
+package standby
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+
+	"github.com/kiloraft/kiloraft/internal/standby/keeper"
+	"github.com/kiloraft/kiloraft/internal/standby/role"
+	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// A source that is put back to a copy or a snapshot keeps its ID, and soon passes the standby's position again with
+// other writes. Following it would mix two histories, or delete the only copy of the writes that it has lost.
+//
+// To go back, a cluster has to stop. So the standby records which processes of the source were running, and goes on
+// while they still are. Otherwise it compares the two clusters first (history_compare.go). A new process needs a new
+// connection, so within a session the question is asked again only after one was made.
+
+var errRestarted = errors.New("the source has restarted, so the standby must be compared with it")
+
+// history checks that a source has the standby's history. It outlasts sessions, because a standby below cluster
+// version 10 records no continuity. After establish it is safe for concurrent use.
+type history struct {
+	cfg     Config
+	source  Source
+	checked atomic.Pointer[sighting] // the last one at which the source had the history
+}
+
+type sighting struct {
+	continuity  *pb.Continuity
+	connections uint64 // that had been made before
+}
+
+func newHistory(cfg Config, source Source) *history {
+	h := &history{cfg: cfg, source: source}
+	h.checked.Store(&sighting{})
+	return h
+}
+
+func (h *history) continuity() *pb.Continuity { return h.checked.Load().continuity }
+
+// establish returns the source as the record would have it, if the standby may follow it. It changes neither cluster.
+func (h *history) establish(ctx context.Context, status *pb.Status) (*pb.Source, error) {
+	source, now, err := h.look(ctx, status)
+	if err != nil {
+		return nil, err
+	}
+	if err := h.checkWitness(ctx, status); err != nil {
+		return nil, err
+	}
+	if keeper.Mode(status.Record) != role.Copying { // a copy compares all keys anyway
+		if err := h.compareIfRestarted(ctx, status, now.continuity); err != nil {
+			return nil, err
+		}
+	}
+	h.checked.Store(now)
+	return source, nil
+}
+
+func (h *history) compareIfRestarted(ctx context.Context, status *pb.Status, now *pb.Continuity) error {
+	before := h.continuity()
+	if !keptRunning(before, now) {
+		before = cmp.Or(status.Record.Continuity, before)
+	}
+	rewound, err := h.source.isRewound(ctx, before)
+	switch {
+	case err != nil:
+		return err
+	case rewound:
+		return h.compare(ctx, status, "its raft log is too short for its revision, as after a restore")
+	case status.Record.Stopped != "":
+		return h.compare(ctx, status, "the standby has refused it before")
+	case !keptRunning(before, now):
+		return h.compare(ctx, status, "")
+	}
+	return nil
+}
+
+// confirm fails unless all that was read from the source so far belongs to the history.
+func (h *history) confirm(ctx context.Context, status *pb.Status) error {
+	if h.source.connections() == h.checked.Load().connections {
+		return nil
+	}
+	return h.renew(ctx, status)
+}
+
+// renew is confirm, and always learns the source's processes. So a rolling restart needs no comparison.
+func (h *history) renew(ctx context.Context, status *pb.Status) error {
+	before := h.checked.Load()
+	_, now, err := h.look(ctx, status)
+	if err != nil {
+		return err
+	}
+	rewound, err := h.source.isRewound(ctx, before.continuity)
+	if err != nil || rewound || !keptRunning(before.continuity, now.continuity) {
+		return cmp.Or(err, errRestarted)
+	}
+	if now.connections != before.connections {
+		if err := h.checkWitness(ctx, status); err != nil {
+			return err
+		}
+	}
+	if len(now.continuity.Processes) == 0 {
+		now.continuity.Processes = before.continuity.Processes
+	}
+	h.checked.Store(now)
+	return nil
+}
+
+func (h *history) look(ctx context.Context, status *pb.Status) (source *pb.Source, now *sighting, err error) {
+	now = &sighting{connections: h.source.connections()}
+	if source, err = checkSource(ctx, h.cfg.Standby, h.source, status); err == nil {
+		now.continuity, err = h.source.continuity(ctx)
+	}
+	return source, now, err
+}
+
+// keptRunning reports whether at least half of the members that were seen both times have the same process. If there
+// are no such members, etcd's term decides: a restart of the cluster needs an election.
+func keptRunning(before, now *pb.Continuity) bool {
+	var same, restarted int
+	for _, p := range before.GetProcesses() {
+		i := slices.IndexFunc(now.Processes, func(q *pb.Process) bool { return q.Member == p.Member })
+		if i < 0 {
+			continue
+		}
+		if now.Processes[i].Start == p.Start {
+			same++
+		} else {
+			restarted++
+		}
+	}
+	if same+restarted == 0 {
+		return now.RaftTerm != 0 && now.RaftTerm == before.GetRaftTerm()
+	}
+	return same >= restarted
+}
+
+// checkWitness compares the last key that was written, after and before the position. That notices most other
+// histories without a scan, also that of a virtual machine which went back with its processes.
+func (h *history) checkWitness(ctx context.Context, status *pb.Status) error {
+	position, key := positionOf(status), status.Record.Position.GetWitness()
+	if _, err := newestRevision(ctx, h.source, position); err != nil || keeper.Mode(status.Record) == role.Copying {
+		return err
+	}
+	for _, at := range []shard.Revision{position, max(position-1, shard.InitialRevision)} {
+		theirs, sourceErr := h.source.first(ctx, key, at)
+		ours, err := h.cfg.Standby.first(ctx, key, at)
+		switch err = cmp.Or(sourceErr, err); {
+		case isCompacted(err): // there is nothing to compare
+		case err != nil:
+			return err
+		case !sameRow(theirs, ours):
+			return otherHistoryf("it has other keys at revision %d", at)
+		}
+	}
+	return nil
+}
+
+// newestRevision fails if the source is behind the standby's position.
+func newestRevision(ctx context.Context, source Source, position shard.Revision) (shard.Revision, error) {
+	newest, err := source.revision(ctx)
+	if err == nil && newest < position {
+		err = otherHistoryf("it is at revision %d, and the standby at %d", newest, position)
+	}
+	return newest, err
+}
+
+func checkID(status *pb.Status, id string) error {
+	if recorded := status.Record.Source; recorded != nil && recorded.Id != id {
+		return otherHistoryf("it is %s, and the standby follows %s", id, recorded.Id)
+	}
+	return nil
+}
+
+// checkSource returns the source as the record would have it, if the standby may go on with it.
+func checkSource(ctx context.Context, standby *Cluster, source Source, status *pb.Status) (*pb.Source, error) {
+	found, err := source.describe(ctx, status)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkID(status, found.Id); err != nil {
+		return nil, err
+	}
+	own, err := standby.recoveries(ctx)
+	found.Recoveries = append(found.Recoveries, own...)
+	if hasNewRecovery(status, found.Recoveries) {
+		return nil, otherHistoryf("a shard of one of the two was recovered, and may have lost writes")
+	}
+	return found, err
+}
+
+func hasNewRecovery(status *pb.Status, recoveries []uint64) bool {
+	recorded := status.Record.Source
+	isNew := func(n uint64) bool { return !slices.Contains(recorded.Recoveries, n) }
+	return recorded.GetName() != "" && slices.ContainsFunc(recoveries, isNew)
+}

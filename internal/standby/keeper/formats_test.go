@@ -1,0 +1,24 @@
+package keeper
+
+import (
+	"flag"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
+)
+
+var updateGolden = flag.Bool("update", false, "write the golden files")
+
+func TestFormatOfAStoppedStandby(t *testing.T) {
+	continuity := &pb.Continuity{Processes: []*pb.Process{{Member: 1, Start: 2}}, RaftTerm: 3, RaftIndex: 4, Revision: 5}
+	value, err := proto.Marshal(&pb.Record{State: pb.State_FOLLOWING, Continuity: continuity, Stopped: "x", LastRequest: 6})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := goldentest.NewSamples(t, "v10_standby_record", *updateGolden)
+	s.Bytes("a standby that has stopped", value)
+	s.Check()
+}

@@ -1,0 +1,172 @@
+package migration
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+)
+
+// rewindable is a source of one member, a copy of its directory, and a standby that follows it.
+type rewindable struct {
+	machine        *machine
+	program, copy  string
+	source, target *store
+	run            *process
+}
+
+// newRewindable makes the copy while the member is stopped. So etcd has the same term after both starts.
+func newRewindable(t *testing.T, program string) *rewindable {
+	t.Parallel()
+	r := &rewindable{machine: newMachines(t, 1)[0], program: program, copy: t.TempDir() + "/copy", target: startStandby(t)}
+	r.source = runAll(program, r.machine)
+	r.source.put("config", "good")
+	r.source.put("busy", "")
+	r.restart(func() { must(0, subprocess.Command(t.Context(), "cp", "-a", r.machine.dir, r.copy).Run()) })
+	r.run = r.standby("run")
+	r.catchesUp()
+	return r
+}
+
+func (r *rewindable) standby(verb string, flags ...string) *process {
+	if r.program == "etcd" {
+		return r.target.standby(verb, r.source, flags...)
+	}
+	peer := &store{address: strings.TrimPrefix(r.machine.peer, "http://")}
+	return r.target.standby(verb, peer, append(flags, "--from-certs-dir", r.machine.dir+"/member")...)
+}
+
+func (r *rewindable) catchesUp() { r.target.reaches(r.source.revision()) }
+
+func (r *rewindable) restart(meanwhile func()) {
+	r.machine.Kill()
+	meanwhile()
+	r.source = runAll(r.program, r.machine)
+}
+
+func (r *rewindable) goBack() {
+	r.restart(func() {
+		must(0, os.RemoveAll(r.machine.dir))
+		must(0, os.Rename(r.copy, r.machine.dir))
+	})
+}
+
+func (r *rewindable) work(writes int) {
+	for range writes {
+		r.source.put("busy", "")
+	}
+}
+
+// workAndCompact also makes entries without a revision, so that the length of etcd's log gives nothing away.
+func (r *rewindable) workAndCompact() {
+	for range 30 {
+		r.work(1)
+		must(r.source.Compact(r.machine.t.Context(), r.source.revision()))
+	}
+}
+
+func (r *rewindable) keeps(key, value string) {
+	t := r.machine.t
+	t.Helper()
+	kvs := must(r.target.Get(t.Context(), key, clientv3.WithSerializable())).Kvs
+	if len(kvs) != 1 || string(kvs[0].Value) != value {
+		t.Fatalf("the standby has %v, want %s=%s", kvs, key, value)
+	}
+}
+
+// Both histories have the same last writes and the same number of keys.
+func TestStandbyOfASourceThatWentBack(t *testing.T) {
+	t.Parallel()
+	for _, program := range []string{"etcd", "kiloraft"} {
+		t.Run(program, func(t *testing.T) {
+			r := newRewindable(t, program)
+			r.source.put("config", "today")
+			r.work(5)
+			r.catchesUp()
+			r.run.signal(syscall.SIGSTOP)
+			r.goBack()
+			r.source.put("config", "other")
+			r.work(10)
+			r.run.signal(syscall.SIGCONT)
+			r.run.exits(1, "does not have the standby's history")
+			r.standby("promote").exits(1, "does not have the standby's history", "nothing was changed")
+			start(t, "kiloraft", "standby", "status", "--endpoints", r.target.address).exits(0, "stopped, source")
+
+			r.source.put("config", "no trace is left")
+			r.workAndCompact()
+			r.standby("run").exits(1, "keeps its keys")
+			r.keeps("config", "today")
+		})
+	}
+}
+
+// Only etcd's log shows the restore: the lease of the lost key might have expired.
+func TestStandbyOfARestoredEtcd(t *testing.T) {
+	r := newRewindable(t, "etcd")
+	snapshot := r.source.saveSnapshot()
+	r.source.put("today", "1", clientv3.WithLease(r.source.grant(3600)))
+	r.catchesUp()
+	trust := fmt.Sprint("--trust-source-at ", r.source.revision())
+	r.restart(func() { r.machine.restore(snapshot, "--bump-revision=1000000000", "--mark-compacted") })
+	r.run.exits(1, "as after a restore", trust)
+	r.standby("run", "--trust-source-at=2").exits(1, trust)
+	r.keeps("today", "1")
+
+	r.run = r.standby("run", strings.Fields(trust)...)
+	r.catchesUp()
+	r.run.Kill()
+	r.restart(func() {}) // the old restore is no reason to stop again
+	r.workAndCompact()
+	r.standby("run")
+	r.catchesUp()
+	r.standby("verify").exits(0, "0 of 2 keys")
+}
+
+func TestStandbyOfAnEtcdThatWentBackAndCompacted(t *testing.T) {
+	r := newRewindable(t, "etcd")
+	r.source.put("today", "1")
+	r.catchesUp()
+	r.run.Kill()
+	r.goBack()
+	r.workAndCompact()
+	r.standby("promote").exits(1, "ever had the key today", "nothing was changed")
+	r.standby("run").exits(1, "ever had the key today")
+	r.keeps("today", "1")
+}
+
+func TestStandbyOfAnEtcdThatLostOnlyUsers(t *testing.T) {
+	r := newRewindable(t, "etcd")
+	must(r.source.RoleAdd(t.Context(), "today"))
+	waittest.Until(t, "the standby has the role", func() bool { return r.standby("verify").State().Success() })
+	r.goBack()
+	r.run.exits(1, "users and roles are older")
+	r.standby("verify").exits(1, "users and roles differ")
+}
+
+func TestStandbyCatchesUpWithAnEtcdThatKeptItsHistory(t *testing.T) {
+	r := newRewindable(t, "etcd")
+	r.restart(func() {})
+	r.source.put("last", "")
+	r.catchesUp()
+
+	r.run.Kill()
+	r.source.delete("last")
+	r.workAndCompact()
+	r.run = r.standby("run")
+	r.source.put("stays", "")
+	r.catchesUp()
+
+	r.run.Kill()
+	r.restart(func() {})
+	r.source.delete("config")
+	r.workAndCompact()
+	r.standby("run")
+	r.catchesUp()
+	r.standby("verify").exits(0, "0 of 2 keys")
+}
