@@ -117,6 +117,9 @@ func readCSV(s *source) error {
 		var malformed *csv.ParseError
 		switch {
 		case err == io.EOF:
+			if h.origin == exported && !s.atLineStart {
+				s.partial = "its last line has no end, unlike that of an export, so that value may be cut, too"
+			}
 			return nil
 		case errors.As(err, &malformed):
 			const rule = `a cell with " stands in quotes, and has "" in its place`

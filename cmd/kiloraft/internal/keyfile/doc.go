@@ -1,7 +1,8 @@
 // Package keyfile reads and writes the files of `kv export` and `kv import`, one record at a time.
 //
 // Invariant: Read returns every byte that was exported, by Kiloraft or by another program. A text that could mean two
-// things is an error that names its line, and the flag that decides (Options).
+// things is an error that names its line, and the flag that decides (Options). A file that shows itself to be a part
+// is read, with a warning (Options.Partial).
 //
 // # JSON
 //

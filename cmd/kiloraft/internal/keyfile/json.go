@@ -15,6 +15,7 @@ import (
 type jsonReader struct {
 	*source
 	decoder *json.Decoder
+	pages   *pages
 }
 
 // object is a record as JSON.
@@ -22,16 +23,18 @@ type object struct {
 	fields map[string]json.RawMessage // those that count
 	origin origin
 	line   int
+	page   page // if it is an answer of etcdctl
 }
 
 var errNoRecord = errors.New(`expected an object like {"key": "a", "value": "b"}`)
 
 func readJSON(s *source) error {
-	r := jsonReader{s, json.NewDecoder(s)}
+	r := jsonReader{s, json.NewDecoder(s), new(pages)}
 	for {
 		first, err := r.decoder.Token()
 		switch {
 		case err == io.EOF:
+			s.partial = r.pages.lack()
 			return nil
 		case err != nil:
 		case first == json.Delim('['):
@@ -74,7 +77,7 @@ func (r jsonReader) readObject(take func(object) error, outermost bool) error {
 		name, _ := token.(string) // the decoder has checked that
 		isAnswer = isAnswer || (outermost && (name == "header" || name == "kvs"))
 		if outermost && name == "kvs" {
-			err = r.readAnswer()
+			err = r.readAnswer(&o.page)
 		} else {
 			err = r.readField(&o, name)
 		}
@@ -82,8 +85,12 @@ func (r jsonReader) readObject(take func(object) error, outermost bool) error {
 			return err
 		}
 	}
-	if err := r.expect('}'); err != nil || (isAnswer && len(o.fields) == 0) {
+	if err := r.expect('}'); err != nil {
 		return err
+	}
+	if isAnswer && len(o.fields) == 0 {
+		r.pages.add(o.page)
+		return nil
 	}
 	return take(o)
 }
@@ -102,6 +109,7 @@ func (r jsonReader) readField(o *object, name string) error {
 		}
 		o.fields[name] = raw
 	default:
+		o.page.readField(name, raw)
 		o.origin = max(o.origin, originOf(name))
 	}
 	return nil

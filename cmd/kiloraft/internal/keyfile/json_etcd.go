@@ -13,12 +13,15 @@ type answer struct {
 	held      []Record
 }
 
-func (r jsonReader) readAnswer() error {
+func (r jsonReader) readAnswer(p *page) error {
 	if err := r.expect('['); err != nil {
 		return err
 	}
 	a := &answer{source: r.source, hasValues: r.EmptyValues}
-	err := r.readElements(a.add)
+	err := r.readElements(func(o object) error {
+		p.keys++
+		return a.add(o)
+	})
 	if err == nil && len(a.held) > 0 {
 		return &LineError{a.held[0].Line, errNoValue}
 	}

@@ -19,6 +19,9 @@ type Options struct {
 	Base64      string // which of the fields key and value are base64: None, Values or All
 	Escapes     string // Kiloraft or None
 	EmptyValues bool   // an object without a value has an empty one
+
+	// Partial, unless it is nil, is set to why the file looks like a part of what was exported, or to "".
+	Partial *string
 }
 
 var (

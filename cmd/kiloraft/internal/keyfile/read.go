@@ -35,6 +35,9 @@ func Read(file io.Reader, options Options, take func(Record) error) error {
 	default:
 		err = readCSV(s)
 	}
+	if options.Partial != nil {
+		*options.Partial = s.partial
+	}
 	switch {
 	case s.refusal != nil:
 		return s.refusal
@@ -51,8 +54,9 @@ type source struct {
 	rest        []byte // of the last line, or of the part of it that fits the buffer
 	line        int
 	atLineStart bool
-	recordBytes int  // read since the last record
-	endsInCR    bool // each CR has become LF
+	recordBytes int    // read since the last record
+	endsInCR    bool   // each CR has become LF
+	partial     string // for Options.Partial
 
 	converter
 	take    func(Record) error

@@ -165,3 +165,25 @@ func TestImportObeysTheFlagsThatItNames(t *testing.T) {
 		c.Run(t, "kv", "import", "-", flag, "yes").Fails(t, cli.ExitUsage, flag+" must be")
 	}
 }
+
+func TestImportWarnsOfAPart(t *testing.T) {
+	const one = `{"header":{},"kvs":[{"key":"YQ==","value":"YQ=="}],`
+	for _, c := range []struct{ text, want string }{
+		{one + `"count":1}`, ""},
+		{one + `"more":true,"count":3}`, "lacks 2 keys"},
+		{one + `"count":"2"}`, "lacks 1 key"},
+		{one + `"more":true}`, "more keys follow"},
+		{`{"header":{},"count":7}`, "lacks 7 keys"},
+		{one + `"more":true,"count":2}` + one + `"count":1}`, ""},
+		{one + `"more":true,"count":3}` + one + `"count":1}`, "lacks 2 keys"},
+		{`{"key":"a b","value":"c d","more":true,"count":3}`, ""},
+		{"key,value,value_base64\na,,AAAA", "last line has no end"},
+		{"key,value,value_base64\na,,AAAA\n", ""},
+		{"key,value\na,b", ""},
+	} {
+		r := clitest.Command{Stdin: c.text}.Run(t, "kv", "import", "-", "--dry-run")
+		if r.Code != 0 || !strings.Contains(r.Stderr, c.want) || (c.want == "" && r.Stderr != "") {
+			t.Errorf("%s: %+v", c.text, r)
+		}
+	}
+}

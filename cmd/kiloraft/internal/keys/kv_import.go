@@ -40,10 +40,11 @@ type kvImport struct {
 
 // importedKeys is the JSON output of `kv import`. A key counts as often as the file has it.
 type importedKeys struct {
-	Keys   uint64 `json:"keys"`
-	Bytes  uint64 `json:"bytes"`  // of keys and values
-	Leased uint64 `json:"leased"` // keys that had a lease, and have none now
-	DryRun bool   `json:"dry_run,omitzero"`
+	Keys    uint64 `json:"keys"`
+	Bytes   uint64 `json:"bytes"`            // of keys and values
+	Leased  uint64 `json:"leased"`           // keys that had a lease, and have none now
+	Partial string `json:"partial,omitzero"` // why the file looks like a part of an export
+	DryRun  bool   `json:"dry_run,omitzero"`
 }
 
 func kvImportCommand(cc *cli.Context) *cobra.Command {
@@ -129,6 +130,9 @@ func (m *kvImport) run(ctx context.Context, c *client.Client) error {
 	if c == nil {
 		verb, become = "would import", "would have"
 	}
+	if m.done.Partial != "" {
+		m.PrintMessage("warning: %s may be only a part of the data: %s", m.name, m.done.Partial)
+	}
 	if m.done.Leased > 0 {
 		m.PrintMessage("keys that had a lease %s none, and do not expire: %s", become, words.Count(m.done.Leased))
 	}
@@ -157,6 +161,7 @@ func (m *kvImport) copy(ctx context.Context, c *client.Client) error {
 		meter.Show(output.ProgressUpdate{Text: m.name + ": " + amountText(m.done.Keys, m.done.Bytes)})
 		switch {
 		case p.end == io.EOF:
+			m.done.Partial = p.partial
 			return nil
 		case p.end != nil:
 			return m.failed(p.end, "before it")
@@ -184,7 +189,9 @@ func (m *kvImport) read(ctx context.Context, portions chan<- *portion) {
 			return ctx.Err()
 		}
 	}
-	err := keyfile.Read(m.in, m.options, func(r keyfile.Record) error {
+	options := m.options
+	options.Partial = new(string)
+	err := keyfile.Read(m.in, options, func(r keyfile.Record) error {
 		if m.converted && (hasReplacement(r.Key) || hasReplacement(r.Value)) {
 			return &keyfile.LineError{Line: r.Line, Err: errors.New("the text is not in the encoding of --encoding")}
 		}
@@ -194,7 +201,7 @@ func (m *kvImport) read(ctx context.Context, portions chan<- *portion) {
 		}
 		return send()
 	})
-	p.end = cmp.Or(err, io.EOF)
+	p.end, p.partial = cmp.Or(err, io.EOF), *options.Partial
 	_ = send() // nobody waits after the end of ctx
 }
 
@@ -212,6 +219,7 @@ type portion struct {
 	firstLine           int
 	keys, bytes, leased uint64 // of all records
 	end                 error  // io.EOF, or what is wrong with the next record; nil: more portions follow
+	partial             string // with io.EOF: see keyfile.Options.Partial
 }
 
 func (p *portion) add(r keyfile.Record) {
