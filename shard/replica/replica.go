@@ -88,9 +88,7 @@ func (s *Store) newReplica(g group, id shard.ID, replicaID shard.ReplicaID, stat
 		d := state.Descriptor
 		r.descriptor.Store(&d)
 		r.publish()
-		if !state.IsInitial() { // a new child has its parent's estimate
-			r.tracker.EstimateFromTables()
-		}
+		r.tracker.Created()
 	}
 	return r
 }

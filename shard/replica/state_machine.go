@@ -37,7 +37,7 @@ func (m stateMachine) Apply(b *storage.Batch, position raftgroup.Position, op []
 		x.applying(machine.KindOf(op))
 	}
 	restoring, epoch := m.machine.State().Restoring(), m.machine.State().Descriptor.Epoch
-	role := m.machine.State().Role
+	role, total := m.machine.State().Role, m.machine.State().Bytes
 	res, err := m.machine.Apply(b, position, op)
 	if m.machine.State().Role != role {
 		m.roleChanged(role)
@@ -53,6 +53,7 @@ func (m stateMachine) Apply(b *storage.Batch, position raftgroup.Position, op []
 		m.store.traffic.Events.BorderChanged(m.store.cfg.Env.Now(), traffic.Split, m.shardID, &res.Child.Descriptor)
 	}
 	if res.Absorbed != nil {
+		m.tracker.Inherit(m.machine.State().Bytes - total)
 		m.mergeCommitted(res.Absorbed)
 		m.store.traffic.Events.BorderChanged(m.store.cfg.Env.Now(), traffic.Merge, m.shardID, res.Absorbed)
 	}
@@ -177,6 +178,8 @@ func (m stateMachine) InstallEnd(state *storage.ReplicaState) {
 		m.endWrite()
 		return
 	}
+	old, _ := m.State()
+	m.tracker.Inherit(state.Bytes - min(state.Bytes, old.Bytes))
 	m.machine.Reset(state)
 	m.publish()
 	m.tracker.SnapshotInstalled()

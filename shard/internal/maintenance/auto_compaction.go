@@ -1,6 +1,7 @@
 package maintenance
 
 import (
+	"cmp"
 	"math"
 	"sort"
 	"time"
@@ -45,6 +46,10 @@ func (s *compactionSchedule) advance(p autocompact.Policy, now time.Duration, ne
 //
 // The size of the history is that of the keys and values which the node's replicas got since the compacted revision.
 // etcd's database would have all of these. The size of the tables would not do: it falls long after a compaction.
+//
+// The replicas' totals overlap: a parent keeps the bytes of its children, wherever these move. So the quota leaves out
+// what a replica has inherited, and counts no byte twice. A disk that fills takes a fraction of the history. There all
+// bytes count, or a node that was just rebuilt would drop all history for the first percent.
 type historyBound struct {
 	relaxedBytes uint64 // the largest size since all disks last had space
 	quietUntil   time.Duration
@@ -54,32 +59,52 @@ const dropLogInterval = time.Minute
 
 // target returns the revision in [compacted, due] to which the node must compact for space.
 func (b *historyBound) target(r *autocompact.Rules, trackers []*Tracker, compacted, due shard.Revision) shard.Revision {
-	sizeAbove := func(revision shard.Revision) (bytes uint64) {
+	sizesAbove := func(revision shard.Revision) (all, own uint64) {
 		for _, t := range trackers {
 			if s, _ := t.replica.State(); s.LastRevision > max(revision, shard.InitialRevision) {
-				bytes += s.Bytes - min(s.Bytes, t.history.writtenUpTo(&s, revision).bytes)
+				bytes := s.Bytes - min(s.Bytes, t.history.writtenUpTo(&s, revision).bytes)
+				all += bytes
+				own += min(bytes, s.Bytes-min(s.Bytes, t.history.inheritedBytes.Load()))
 			}
 		}
-		return bytes
+		return all, own
 	}
-	size, limit := sizeAbove(compacted), uint64(math.MaxUint64)
+	all, own := sizesAbove(compacted)
+	room, quota := uint64(math.MaxUint64), uint64(math.MaxUint64)
 	if r.Pressure == 0 {
-		b.relaxedBytes = size
+		b.relaxedBytes = all
 	} else {
-		b.relaxedBytes = max(b.relaxedBytes, size)
-		limit = b.relaxedBytes * uint64(100-r.Pressure) / 100
+		b.relaxedBytes = max(b.relaxedBytes, all)
+		room = b.relaxedBytes * uint64(100-r.Pressure) / 100
 	}
 	if r.QuotaBytes > 0 {
-		limit = min(limit, uint64(r.QuotaBytes))
+		quota = uint64(r.QuotaBytes)
 	}
 	switch {
-	case size < limit || due <= compacted:
+	case (all < room && own < quota) || due <= compacted:
 		return compacted
-	case limit == 0:
+	case room == 0:
 		return due
 	}
-	fits := func(n int) bool { return sizeAbove(compacted+shard.Revision(n)) <= limit-limit/10 } // so drops are rare
+	fits := func(n int) bool {
+		all, own := sizesAbove(compacted + shard.Revision(n))
+		return all <= room-room/10 && own <= quota-quota/10 // so drops are rare
+	}
 	return compacted + shard.Revision(sort.Search(int(due-compacted), fits))
+}
+
+// Inherit records bytes of a replica's total that it has not applied itself: a snapshot or a merge has brought them. It
+// is called before that total is published.
+func (t *Tracker) Inherit(bytes uint64) { t.history.inheritedBytes.Add(bytes) }
+
+// Created begins the estimates of a replica that was loaded or split off. A loaded total has the bytes of all earlier
+// children, so only what the tables confirm is the replica's own.
+func (t *Tracker) Created() {
+	s, _ := t.replica.State()
+	if !s.IsInitial() { // a new child has its parent's estimate
+		t.EstimateFromTables()
+	}
+	t.Inherit(s.Bytes - cmp.Or(t.gc.estimate.Load(), new(sizeEstimate)).bytes)
 }
 
 // report counts and logs a compaction for space.

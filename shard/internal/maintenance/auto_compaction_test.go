@@ -163,3 +163,33 @@ func TestBackupHoldBeginsAfterThePeriod(t *testing.T) {
 		t.Errorf("threshold %d after the hold", threshold)
 	}
 }
+
+func TestQuotaCountsNoByteTwice(t *testing.T) {
+	for name, arrive := range map[string]func(*fakeReplica){
+		"split":    func(r *fakeReplica) { r.state.Applied = 0; r.Created() },
+		"start":    func(r *fakeReplica) { r.state.Applied = 100; r.state.Bytes += IndexedBytesMin; r.Created() },
+		"snapshot": func(r *fakeReplica) { r.Inherit(r.state.Bytes); r.SnapshotInstalled() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newHistoryTest(t, autocompact.Rules{Policy: compactionOff, QuotaBytes: 100 * 100})
+			h.write(80)
+			child := h.addShard(8, "\x02m", "\x02z")
+			child.state.LastRevision, child.state.Bytes = h.r.state.LastRevision, h.r.state.Bytes/2
+			arrive(child)
+			h.write(19)
+			h.expectKept(99, 99)
+			h.write(40)
+			h.expectKept(88, 100)
+		})
+	}
+}
+
+func TestMergeAndSplitBetweenTwoTicksAddNoHistory(t *testing.T) {
+	h := newHistoryTest(t, autocompact.Rules{Policy: compactionOff, QuotaBytes: 100 * 100})
+	h.write(150)
+	h.r.Inherit(1 << 30)
+	h.r.state.Bytes += 1 << 30
+	h.r.state.Descriptor.Epoch.Version += 2
+	h.write(20)
+	h.expectKept(88, 101)
+}

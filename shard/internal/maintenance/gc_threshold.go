@@ -29,16 +29,19 @@ import (
 //
 // The maintenance queue owns the fields, except the atomic ones.
 type revisionHistory struct {
-	samples []revisionSample // oldest first; times and revisions strictly increase
-	reached revisionSample   // the newest sample that is not above the GC threshold
-	written uint64           // versions, at the last tick
-	bytes   uint64           // likewise
-	end     []byte           // of the span, likewise
+	samples   []revisionSample // oldest first; times and revisions strictly increase
+	reached   revisionSample   // the newest sample that is not above the GC threshold
+	written   uint64           // versions, at the last tick
+	bytes     uint64           // likewise
+	version   uint64           // of the epoch, likewise
+	inherited uint64           // inheritedBytes, likewise
+	end       []byte           // of the span, likewise
 
 	replayedUpTo shard.Revision // the last revision at the last tick as a standby, or 0
 
-	proposing atomic.Bool   // a threshold is in flight
-	goneBytes atomic.Uint64 // written, and not in the tables when the replica was loaded or replaced
+	proposing      atomic.Bool   // a threshold is in flight
+	goneBytes      atomic.Uint64 // written, and not in the tables when the replica was loaded or replaced
+	inheritedBytes atomic.Uint64 // of the total, which another replica may count too (historyBound)
 }
 
 type revisionSample struct {
@@ -95,15 +98,18 @@ func (h *revisionHistory) newestRevision() shard.Revision {
 }
 
 // skipMerged moves all that a merge has added to the replica's bytes below the threshold. It is the total of the other
-// shard's life, and would count as recent history.
+// shard's life, and would count as recent history. The span does not show a merge that a split has followed.
 func (h *revisionHistory) skipMerged(s *storage.ReplicaState) {
-	if end := s.Descriptor.Span.End; h.end != nil && bytes.Compare(end, h.end) > 0 && s.Bytes > h.bytes {
+	end, version, inherited := s.Descriptor.Span.End, s.Descriptor.Epoch.Version, h.inheritedBytes.Load()
+	merged := bytes.Compare(end, h.end) > 0 || (version != h.version && inherited != h.inherited)
+	h.version, h.inherited = version, inherited
+	if h.end != nil && merged && s.Bytes > h.bytes {
 		h.reached.bytes += s.Bytes - h.bytes
 		for i := range h.samples {
 			h.samples[i].bytes += s.Bytes - h.bytes
 		}
 	}
-	h.end, h.bytes = s.Descriptor.Span.End, s.Bytes
+	h.end, h.bytes = end, s.Bytes
 }
 
 // newVersions returns how many versions the replica has written since the last call.
