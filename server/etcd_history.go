@@ -14,7 +14,8 @@ import (
 	"github.com/kiloraft/kiloraft/server/internal/await"
 )
 
-// historyFlags writes etcd's flags for compaction and quota into the cluster's settings.
+// historyFlags writes etcd's flags for compaction and quota into the cluster's settings. A flag that is left out
+// restores etcd's default, unless an operator has chosen the value or the default would shorten the history.
 //
 // Cluster version 8 has no settings for them. There a period goes into kv.retention, which a Compact then cuts short
 // (server/node/disks.go). After the finalization the period moves to etcd.compaction. Such a cluster has always been
@@ -95,7 +96,7 @@ func (h *historyFlags) changes(values []catalog.SettingValue, finalized bool) (c
 		switch preset := v.Format(v.Default); {
 		case !given && upgraded && !v.Set:
 			changes = append(changes, settingChange{v.Name, preset})
-		case given || !v.Set || (!upgraded && v.Canonical() != preset):
+		case given || !v.Set || (!upgraded && !v.Chosen && v.Canonical() != preset):
 			changes = append(changes, settingChange{v.Name, value})
 		}
 	}
@@ -104,6 +105,8 @@ func (h *historyFlags) changes(values []catalog.SettingValue, finalized bool) (c
 		changes = append(changes, settingChange{retention.Name, retention.Format(retention.Default)})
 	}
 	quota := min(cmp.Or(h.flags.QuotaBytes, etcdQuotaBytes), size.Max)
-	follow(size, h.flags.QuotaBytes != 0, strconv.FormatInt(quota, 10))
+	if given := h.flags.QuotaBytes != 0; given || size.Value < quota {
+		follow(size, given, strconv.FormatInt(quota, 10))
+	}
 	return changes
 }

@@ -19,6 +19,9 @@ func TestHistoryFlagsBecomeSettings(t *testing.T) {
 	}{
 		{"new", "off", "", true, "[{etcd.compaction off} {etcd.history_size 2147483648}]"},
 		{"flag removed", "off", ran + "etcd.compaction=8h etcd.history_size=0", true, "[{etcd.compaction off}]"},
+		{"a larger size", "off", ran + "etcd.compaction=retention etcd.history_size=20GiB", true, "[]"},
+		{"a small quota removed", "off", ran + "etcd.compaction=retention etcd.history_size=1MiB", true,
+			"[{etcd.history_size 2147483648}]"},
 		{"version 8", "8h", ran, false, "[{kv.retention 8h}]"},
 		{"version 8 without flags", "off", ran, false, "[]"},
 		{"upgraded", "8h", ran + "kv.retention=8h", true,

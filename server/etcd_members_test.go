@@ -332,6 +332,32 @@ func TestMembersCompactAsTheirFlagsSay(t *testing.T) {
 	}
 }
 
+func TestChosenHistorySettingsOutlastAStartWithoutFlags(t *testing.T) {
+	n := newEtcdNodes(t, 1, 1)[0]
+	restart := func(policy autocompact.Policy, quota int64, want string) {
+		t.Helper()
+		n.stop()
+		n.cfg.Member.Compaction, n.cfg.Member.QuotaBytes = policy, quota
+		startEtcdNodes(n)
+		values := map[string]string{}
+		q := &pb.ListSettingsRequest{}
+		for _, s := range must(pb.NewClusterClient(n.conn).ListSettings(t.Context(), q, grpc.WaitForReady(true))).Settings {
+			values[s.Name] = s.Value
+		}
+		if got := values[catalog.EtcdCompaction] + " " + values[catalog.EtcdHistorySize]; got != want {
+			t.Errorf("with %v and %d: %s, want %s", policy, quota, got, want)
+		}
+	}
+	startEtcdNodes(n)
+	for name, value := range map[string]string{catalog.EtcdCompaction: "8h", catalog.EtcdHistorySize: "1GiB"} {
+		q := &pb.SetSettingRequest{Name: name, Value: value}
+		must(pb.NewAdminClient(n.conn).SetSetting(t.Context(), q, grpc.WaitForReady(true)))
+	}
+	restart(autocompact.Policy{Off: true}, 0, "8h 1GiB")
+	restart(autocompact.Policy{Revisions: 5}, 1<<20, "5 revisions 1MiB")
+	restart(autocompact.Policy{Off: true}, 0, "off 2GiB")
+}
+
 func TestFiveMembersAreFiveVoters(t *testing.T) {
 	cputest.Long(t)
 	nodes := newEtcdNodes(t, 5, 3)

@@ -302,6 +302,8 @@ type SettingValue struct {
 	Err error
 	// Text is the value of a SettingText; "": the default.
 	Text string
+	// Chosen says that ChooseSetting has written this value of etcd.compaction or etcd.history_size.
+	Chosen bool
 }
 
 // Canonical returns the value as Setting.Format writes it, for settings of all kinds.
@@ -340,6 +342,8 @@ func (c *Catalog) ListSettingsAndBackup(done func([]SettingValue, BackupState, e
 				} else {
 					v = value
 				}
+				choice, found := findValue(records, choiceKey(s.Name))
+				v.Chosen = found && bytes.Equal(choice, record)
 			}
 			values = append(values, v)
 		}
@@ -369,6 +373,28 @@ func findValue(records []shard.Row, key []byte) (value []byte, found bool) {
 // InvalidError that says what is, and writes nothing. The last of several writers wins. The caller
 // has called Setting.CheckVersion.
 func (c *Catalog) SetSetting(name, text string, done func(SettingValue, error)) {
+	c.putSetting(settingKey(name), name, text, done)
+}
+
+// ChooseSetting is SetSetting for an operator, from cluster version 10 on. A member that starts without a flag takes
+// back what that flag had set. A second record with the same value tells it that no flag did.
+func (c *Catalog) ChooseSetting(name, text string, done func(SettingValue, error)) {
+	if name != EtcdCompaction && name != EtcdHistorySize {
+		c.SetSetting(name, text, done)
+		return
+	}
+	c.putSetting(choiceKey(name), name, text, func(v SettingValue, err error) {
+		if err != nil {
+			done(v, err)
+			return
+		}
+		c.SetSetting(name, text, done)
+	})
+}
+
+func choiceKey(name string) []byte { return settingKey("~chosen/" + name) }
+
+func (c *Catalog) putSetting(key []byte, name, text string, done func(SettingValue, error)) {
 	fail := func(err error) { done(SettingValue{}, err) }
 	s, err := FindSetting(name)
 	var v SettingValue
@@ -381,7 +407,7 @@ func (c *Catalog) SetSetting(name, text string, done func(SettingValue, error)) 
 	}
 	r := &request{c: c, what: "writing setting " + name, end: fail}
 	r.run(func() {
-		r.do(shard.Command{Kind: shard.KindPut, Key: settingKey(name), Value: v.encode()}, func(shard.Result) {
+		r.do(shard.Command{Kind: shard.KindPut, Key: key, Value: v.encode()}, func(shard.Result) {
 			done(v, nil)
 		})
 	})

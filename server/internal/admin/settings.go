@@ -5,6 +5,7 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/node"
@@ -32,8 +33,12 @@ func (s *Service) SetSetting(ctx context.Context, q *pb.SetSettingRequest) (*pb.
 	if err != nil {
 		return nil, err
 	}
+	write := s.cfg.Catalog.SetSetting
+	if s.cfg.Node.ClusterVersions().Active >= clusterversion.V10 {
+		write = s.cfg.Catalog.ChooseSetting
+	}
 	v, err := await.MetaWrite(ctx, func(done func(catalog.SettingValue, error)) {
-		s.cfg.Catalog.SetSetting(q.Name, q.Value, done)
+		write(q.Name, q.Value, done)
 	})
 	if err != nil {
 		return nil, err

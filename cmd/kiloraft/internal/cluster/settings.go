@@ -115,6 +115,13 @@ func writeSettingTable(w io.Writer, records []settingRecord) error {
 	return err
 }
 
+// memberFlags are the flags of etcd that write a setting at each start.
+var memberFlags = map[string]string{
+	catalog.AuthTokenTTL:    "--auth-token-ttl",
+	catalog.EtcdCompaction:  "--auto-compaction-retention",
+	catalog.EtcdHistorySize: "--quota-backend-bytes",
+}
+
 func settingsSetCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "set NAME VALUE",
@@ -133,6 +140,9 @@ func settingsSetCommand(cc *cli.Context) *cobra.Command {
 				return err
 			}
 			r := newSettingRecord(response.GetSetting())
+			if flag := memberFlags[r.Name]; flag != "" {
+				cc.PrintMessage("a member of `kiloraft etcd` that starts with %s replaces this value", flag)
+			}
 			return cc.PrintLine(r, "%s is now %v; all nodes apply it within seconds", r.Name, r.Value)
 		}),
 	}
