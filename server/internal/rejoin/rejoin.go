@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"time"
@@ -97,6 +99,11 @@ func (m Member) GiveUpStore(ctx context.Context, refusal error) error {
 	if err != nil || len(peers.Addresses) == 0 {
 		return errors.Join(fmt.Errorf("%w. This member knows no other one to rebuild it: put a whole copy of %s back, %s",
 			refusal, m.Dir, restoreAdvice), err)
+	}
+	aside := filepath.Join(m.Dir.OldStore(), "set-aside")
+	if copies, _ := os.ReadDir(aside); len(copies) > 0 {
+		return fmt.Errorf("%w. A rebuild would erase the copies in %s, which may have data that the cluster lacks "+
+			"(see `kiloraft debug restore --help`): move or delete that folder, and start again", refusal, aside)
 	}
 	lock, err := storage.Lock(vfs.Default, m.Dir.Store())
 	if err != nil {

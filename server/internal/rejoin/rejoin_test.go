@@ -1,8 +1,12 @@
 package rejoin
 
 import (
+	"context"
 	"errors"
+	"log/slog"
 	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -63,5 +67,19 @@ func TestSuccessorNeverFounds(t *testing.T) {
 		InitialCluster: []member.Peer{{Name: "a", URLs: urls}}})
 	if err != nil || m.Check() != nil || !m.Existing || len(m.InitialCluster) != 2 {
 		t.Errorf("got %+v, %v", m, err)
+	}
+}
+
+func TestRebuildKeepsTheCopiesOfAnEarlierStore(t *testing.T) {
+	dir := datadir.Dir(t.TempDir())
+	copied := filepath.Join(dir.OldStore(), "set-aside", "1")
+	if err := errors.Join(os.MkdirAll(copied, 0o700), dir.SavePeers(datadir.Peers{Addresses: []string{"b"}})); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	err := Member{Dir: dir, Log: slog.New(slog.DiscardHandler)}.GiveUpStore(ctx, errors.New("refused"))
+	if err == nil || !strings.Contains(err.Error(), filepath.Dir(copied)) {
+		t.Error(err)
 	}
 }
