@@ -5,12 +5,23 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
 // foundsAtStart reports whether an empty store founds a cluster without Admin.Init. A node with Join never does: its cluster may
 // only be silent.
-func (c *Config) foundsAtStart() bool { return c.InitialShards != 0 && len(c.Join) == 0 }
+func (c *Config) foundsAtStart() bool {
+	return c.InitialShards != 0 && len(c.Join) == 0 && !c.InitAlone
+}
+
+// loneCluster returns what InitAlone founds, or nil.
+func (c *Config) loneCluster() *node.InitOptions {
+	if !c.InitAlone || len(c.Join) > 0 || c.Member != nil {
+		return nil
+	}
+	return &node.InitOptions{Shards: max(c.InitialShards, 1)}
+}
 
 // foundAtStart does what Admin.Init does, before the node's port is served.
 func (s *server) foundAtStart(ctx context.Context, waiting *uninitializedNode) (storage.Identity, error) {

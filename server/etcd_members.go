@@ -174,11 +174,13 @@ func memberCallOf(ctx context.Context, q *pb.InfoRequest) (call node.MemberCall,
 // memberInfo is the service Cluster of a node that has started. It tells the node of calls.
 type memberInfo struct {
 	pb.ClusterServer
-	members *node.Members
+	members  *node.Members
+	insecure bool // every caller may act as a node
 }
 
 func (m memberInfo) Info(ctx context.Context, q *pb.InfoRequest) (*pb.InfoResponse, error) {
 	if call, ok := memberCallOf(ctx, q); ok {
+		call.Certified = call.Certified || m.insecure
 		m.members.Called(call)
 	}
 	return m.ClusterServer.Info(ctx, q)

@@ -190,7 +190,7 @@ func (s *server) startNode(ctx context.Context) error {
 	budget := s.cfg.budget()
 	s.node, err = node.New(node.Config{
 		Identity: s.identity, Env: s.env, Engine: s.engine, Addresses: addresses, Transport: s.transport, Witness: s.witness,
-		Member: s.cfg.Member, MemberCaller: s.peers,
+		Member: s.cfg.Member, MemberCaller: s.peers, InitAlone: s.cfg.InitAlone,
 		Dialer: s.dialer, Peers: s.peers, Links: s.links, ContinueRestore: s.continueRestore,
 		ContinueStandby: s.standby.resume, MayBeStandby: &s.standby.hint,
 		Advertise: s.advertise, HTTPAddress: s.cfg.HTTP, EtcdURLs: s.etcdPort.advertised(), Version: s.cfg.Version, Locality: s.cfg.Locality, Logger: s.log,

@@ -24,6 +24,7 @@ import (
 //     with the lowest address founds a cluster, and the others find it there. It serves once it is
 //     replicated (Founding).
 //   - Somebody runs `kiloraft init` against this node.
+//   - With --init-alone, no cluster has called the node for a while (initialize_alone.go).
 //
 // Invariant: starts alone never found a second cluster. A supervisor repeats them after a disk was
 // lost, and that node must find its old cluster again. A node of that cluster is on the list, or
@@ -37,6 +38,7 @@ type Initializer struct {
 	addresses []string     // of --join and the node's own, sorted
 	others    []string     // addresses without the node's own
 	member    *memberStart // nil without etcd's flags
+	lone      *loneStart   // nil without --init-alone
 
 	// These belong to the queue.
 	answers  map[string]introduced // of this round
@@ -60,6 +62,8 @@ type InitializerConfig struct {
 	Standby   bool     // sets InitOptions.Standby, however the cluster is founded
 	// Member, if it is not nil, replaces Join; see initialize_member.go. It has passed its Check.
 	Member *etcdmember.Config
+	// Alone, if it is not nil, replaces Join. The node founds such a cluster unless another one calls it.
+	Alone  *InitOptions
 	Logger *slog.Logger
 	// Done is called once, from a step, when the identity is durable, or with the error that
 	// makes waiting useless. It is not called after Close.
@@ -131,6 +135,9 @@ func NewInitializer(cfg InitializerConfig) *Initializer {
 	if cfg.Member != nil {
 		i.member = newMemberStart(cfg.Member, cfg.Standby)
 	}
+	if cfg.Alone != nil {
+		i.lone = new(loneStart)
+	}
 	i.queue.Submit(i.ask)
 	return i
 }
@@ -180,6 +187,9 @@ func (i *Initializer) ask() {
 	if i.member != nil {
 		i.others = i.member.addresses()
 	}
+	if i.lone != nil {
+		i.others = i.lone.callers
+	}
 	i.asked = len(i.requests)
 	i.busy, i.answers = true, make(map[string]introduced, len(i.others))
 	for _, address := range i.others {
@@ -202,9 +212,12 @@ func (i *Initializer) decide() {
 		return
 	}
 	var d initialization
-	if i.member != nil {
+	switch {
+	case i.member != nil:
 		d = i.member.decide(i.token, i.answers)
-	} else {
+	case i.lone != nil:
+		d = i.lone.decide(i.cfg.Advertise, i.token, i.others, i.answers)
+	default:
 		d = decideInitialization(i.cfg.Advertise, i.token, i.addresses, i.answers)
 	}
 	if d.initRefusal != "" {
@@ -219,6 +232,8 @@ func (i *Initializer) decide() {
 		i.end(storage.Identity{}, d.err)
 	case d.found && i.member != nil:
 		i.foundAsMember()
+	case d.found && i.lone != nil:
+		i.bootstrap(initRequest{*i.cfg.Alone, i.end})
 	case d.found:
 		version, _ := i.foundingVersion(0) // only a requested version is refused
 		i.bootstrap(initRequest{optionsOfList(len(i.addresses), version), i.end})

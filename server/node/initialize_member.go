@@ -29,6 +29,8 @@ const (
 	loneRounds = int(3 * time.Second / initializeInterval)
 	// callersMax bounds the callers that an Initializer asks. One is enough to keep it from founding.
 	callersMax = 8
+
+	waitsForCalls = "a few seconds, in which a cluster would call that has a member at this address"
 	// standbySuffix ends InitialCluster.Members under --standby. A release without that flag would ignore a new field,
 	// and found a cluster that serves. This way it sees another list, and waits.
 	standbySuffix = " --standby"
@@ -87,11 +89,20 @@ func newMemberStart(cfg *etcdmember.Config, standby bool) *memberStart {
 // knows its cluster, and follows no caller.
 func (i *Initializer) Called(call MemberCall) {
 	i.queue.Submit(func() {
-		m := i.member
-		if m != nil && len(m.peers) == 0 && len(m.callers) < callersMax && !slices.Contains(m.callers, call.Address) {
-			m.callers = append(m.callers, call.Address)
+		switch {
+		case i.lone != nil:
+			i.lone.callers = withCaller(i.lone.callers, call.Address)
+		case i.member != nil && len(i.member.peers) == 0:
+			i.member.callers = withCaller(i.member.callers, call.Address)
 		}
 	})
+}
+
+func withCaller(callers []string, address string) []string {
+	if len(callers) < callersMax && !slices.Contains(callers, address) {
+		return append(callers, address)
+	}
+	return callers
 }
 
 // addresses returns those to ask, sorted.
@@ -145,7 +156,7 @@ func (m *memberStart) decide(token uint64, answers map[string]introduced) initia
 		d.waitsFor = "member " + founder + " to found the cluster"
 	case m.listens > 0:
 		m.listens--
-		d.waitsFor = "a few seconds, in which a cluster would call that has a member at this address"
+		d.waitsFor = waitsForCalls
 	default:
 		d.found = true
 	}

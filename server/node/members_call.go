@@ -12,7 +12,7 @@ import (
 )
 
 // A member whose flags list only itself founds a new cluster when it has lost its disk. Only its old cluster knows
-// better, and so calls it (initialize_member.go).
+// better, and so calls it (initialize_member.go). The same goes for a node with --init-alone.
 
 // callTimeout is short, because the next call waits for the end of the last.
 const callTimeout = time.Second
@@ -25,7 +25,8 @@ type MemberCall struct {
 	Cluster  shard.ClusterID
 	Address  string // of the caller
 	Majority bool   // its meta shard answers
-	// Certified is set by the callee if the caller has a node's certificate. Otherwise anybody may have sent the call.
+	// Certified is set by the callee if the caller has a node's certificate, or needs none. Otherwise anybody may have
+	// sent the call.
 	Certified bool
 }
 
@@ -39,7 +40,7 @@ func (m *Members) callSilent() {
 	n := m.node
 	silent, _ := n.prober.unheardSince(n.cfg.Env.Now() - doubtAfter)
 	for _, id := range n.addresses.Nodes() {
-		if m.calling[id] || !slices.Contains(silent, id) {
+		if m.calling[id] || !slices.Contains(silent, id) || (m.cfg == nil && m.isSucceeded(id, silent)) {
 			continue
 		}
 		m.calling[id] = true
@@ -51,16 +52,31 @@ func (m *Members) callSilent() {
 	n.periodically(placement.ProbeInterval, m.callSilent)
 }
 
+// isSucceeded reports whether a node that answers has the address of a silent one, as after a lost disk. Without a roster
+// the silent one stays until it is decommissioned.
+func (m *Members) isSucceeded(id shard.NodeID, silent []shard.NodeID) bool {
+	n := m.node
+	return n.Address(id) == n.cfg.Advertise || slices.ContainsFunc(n.addresses.Nodes(), func(other shard.NodeID) bool {
+		return n.Address(other) == n.Address(id) && !slices.Contains(silent, other)
+	})
+}
+
+// mayBeSecondCluster reports whether the node may have founded its cluster by accident. One of several nodes is no
+// accident, and its address may have been reused.
+func (m *Members) mayBeSecondCluster() bool {
+	if m.cfg == nil {
+		return m.node.cfg.InitAlone && len(m.node.others()) == 0
+	}
+	return m.cfg.Remote && len(m.Known()) == 1
+}
+
 // Called ends the node for good if it is the only member of its cluster, and another cluster that works has a member
 // at its address. Clients would write to both. The store is kept, because it may have acknowledged writes. A call
 // without a certificate is only logged.
 func (m *Members) Called(call MemberCall) {
 	n := m.node
-	if m.cfg == nil || !m.cfg.Remote || call.Cluster == n.cfg.Identity.Cluster || !call.Majority {
+	if !m.mayBeSecondCluster() || call.Cluster == n.cfg.Identity.Cluster || !call.Majority {
 		return
-	}
-	if len(m.Known()) != 1 {
-		return // the address may have been reused, and a cluster of several members is no accident
 	}
 	if own := n.cfg.Identity.Cluster; clusterid.IsFork(own) || clusterid.Succeeds(call.Cluster, own) {
 		return // neither is --force-new-cluster

@@ -73,6 +73,8 @@ type Config struct {
 	// Member is optional. It makes the node a member in etcd's sense (Members), and needs MemberCaller.
 	Member       *etcdmember.Config
 	MemberCaller MemberCaller
+	// InitAlone says that the node founds a cluster whenever its store is empty; see Members.Called.
+	InitAlone bool
 	// Raft configures the host. Zero fields take its defaults.
 	Raft RaftConfig
 	// Cores is the number of cores that the pools are sized for; 0: two.

@@ -16,8 +16,8 @@ func TestInitialShardsFlag(t *testing.T) {
 		stderr          string
 	}{
 		{},
-		{flags: "--init-alone", shards: 1},
-		{flags: "--init-alone --join 127.0.0.1:7400", shards: 1},
+		{flags: "--init-alone"},
+		{flags: "--init-alone --join 127.0.0.1:7400"},
 		{flags: "--init-alone --join 127.0.0.1:7400 --advertise 127.0.0.2:7400", code: cli.ExitUsage, stderr: "from all nodes"},
 		{flags: "--init-alone --join 127.0.0.1:7400,127.0.0.2:7400", code: cli.ExitUsage, stderr: "from all nodes"},
 		{flags: "--initial-shards 8", shards: 8, stderr: "a supervisor that restarts this node after its disk was lost creates a second cluster"},

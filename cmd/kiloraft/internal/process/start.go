@@ -23,7 +23,6 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 	memory := cli.BytesFlag(storage.DefaultMemoryBytes)
 	locality := ""
 	var level string
-	var initAlone bool
 	cmd := &cobra.Command{
 		Use:   "start --store DIR (--certs-dir DIR | --insecure)",
 		Short: "Run a node",
@@ -47,7 +46,7 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 			if err := checkInitialShards(cc, cmd, &c); err != nil {
 				return err
 			}
-			if initAlone {
+			if c.InitAlone {
 				if err := foundAlone(&c); err != nil {
 					return err
 				}
@@ -76,8 +75,8 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 	f.Var(cli.WordFlag(&c.Advertise), "advertise", "`ADDRESS` at which others reach this node (default: that of --listen)")
 	f.Var(cli.WordFlag(&c.HTTP), "http", "serve /livez, /readyz, /metrics and /debug/pprof/ on `ADDRESS`; empty disables it")
 	f.StringSliceVar(&c.Join, "join", nil, "`ADDRESSES` of nodes of the cluster: host:port,host:port,...; this node's own may be among them")
-	f.BoolVar(&initAlone, "init-alone", false, "with an empty store, create a cluster; "+
-		"only for a cluster of one node, because it does so again after a disk was lost")
+	f.BoolVar(&c.InitAlone, "init-alone", false, "with an empty store, create a cluster of one node, "+
+		"unless one that has a node at this address calls within 3 s; remove it when you add nodes")
 	f.BoolVar(&c.Standby, "standby", false, "if this node creates a cluster, create a standby; give it to all nodes; "+
 		"it has no effect on a cluster that exists")
 	f.StringVar(&locality, "locality", "", "where the node is, as `K=V,K=V`, with tiers, broadest first: region=eu,zone=a; the replicas of a shard are spread over them")
@@ -132,15 +131,14 @@ func completeStartConfig(cc *cli.Context, c *server.Config) (err error) {
 }
 
 // foundAlone lets an empty store found a cluster. It refuses further nodes with the first one's flags, like those of
-// `kubectl scale`: after a lost disk, the first would found a second cluster beside them.
+// `kubectl scale`: after a lost disk, the first would found a second cluster if they could not reach it.
 func foundAlone(c *server.Config) error {
 	own := cmp.Or(c.Advertise, c.Listen)
 	if slices.ContainsFunc(c.Join, func(address string) bool { return address != own }) {
 		return cli.Usagef("--init-alone is for a cluster of one node, and --join names another; " +
 			"remove it from all nodes, the first one too (with Helm: helm upgrade --set replicas=3)")
 	}
-	//lint:ignore SA1019 The field's hazard is this flag's purpose.
-	c.Join, c.InitialShards = nil, max(c.InitialShards, 1)
+	c.Join = nil
 	return nil
 }
 
