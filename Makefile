@@ -178,7 +178,11 @@ fuzz: ## run every fuzz test: DURATION (10m) together, or FUZZTIME each
 badinput: ## feed a real node bad input over every way in
 	$(GO) test ./test/e2e -count=1 -v -run '^TestBadInput' $(ARGS)
 
-crash: ## simulate a power failure at every operation on a disk, with STORIES (5) seeds
+# Members need a real clock, and CI runs STORIES=1 in idle time. It checks a share of their points in test-all instead.
+crash: ## simulate a power failure at every operation on a disk, with STORIES (5) seeds; unless that is 1, in first starts too
+ifneq ($(STORIES),1)
+	KILORAFT_CRASH_EVERY=$(or $(EVERY),1) $(GO) test ./cmd/kiloraft/internal/process -count=1 -timeout 60m -v -run '^TestCrashPoints$$' $(ARGS)
+endif
 	KILORAFT_CRASH_SEEDS=$(or $(STORIES),5) $(GO) test ./raftgroup -count=1 -timeout 30m -v -run '^TestCrashPoints$$' $(ARGS)
 
 soak: ## rounds of simulation, crashes, chaos and fuzzing with fresh seeds, for HOURS (8)

@@ -31,8 +31,8 @@ func cutToView(cfg Config, view *disk.PrefixFS, manifest, lacks string) error {
 	if err := keepLogs(fs, dir, kept, append([]string{disk.SyncedFileName}, names...)); err != nil {
 		return err
 	}
-	cfg.Logger.Error("storage: this is a copy of a store that had not stopped, and its logs are cut. It lacks the writes "+
-		"from the time of copying. If the store did not run then, these are lost to damage: use another copy",
+	cfg.Logger.Error("storage: this is a copy of a store that had not stopped, and its logs are cut. It lacks "+
+		"what was written while it was copied. If the store did not run then, this is damage: use another copy",
 		slog.String("reason", lacks), slog.String("kept", kept))
 	if err := removeOldCutLogs(cfg); err != nil {
 		return err

@@ -221,8 +221,8 @@ func (f *Files) reporter() func(etcdimport.Progress) {
 func (f *Files) Load(ctx context.Context, c *client.Client, conn grpc.ClientConnInterface) error {
 	err := f.load(ctx, c, conn)
 	if errors.Is(err, etcdimport.ErrNotEmpty) || errors.Is(err, etcdimport.ErrTargetHasUsers) {
-		// The nodes finish a load by themselves if a crash has interrupted its end, and may have done so since its record
-		// was read. A finished record stays finished, so a second look decides.
+		// The nodes finish a load by themselves if a crash has interrupted its end, and may have done so since its
+		// record was read. A finished record stays finished, so a second look decides.
 		err = f.load(ctx, c, conn)
 	}
 	return err

@@ -35,7 +35,8 @@ func TestEndOfACopiedWAL(t *testing.T) {
 		expect := func(unwritten bool, what string, offset int, content []byte) {
 			scan, _ := scanWAL(bytes.NewReader(content), file)
 			scan.synced = uint64(len(wal))
-			if end, err := readWALEnd(bytes.NewReader(content), file, scan); err != nil || end.isUnwritten() != unwritten {
+			end, err := readWALEnd(bytes.NewReader(content), file, scan)
+			if err != nil || end.isUnwritten() != unwritten {
 				t.Errorf("%s, %s at %d: want unwritten=%v; %v", name, what, offset, unwritten, err)
 			}
 		}
