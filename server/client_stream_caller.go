@@ -63,7 +63,11 @@ func isNoUser(err error) bool {
 
 func noUserError(caller authn.Caller) *shard.DeniedError {
 	const remedy = "log in with --user NAME, or with Options.User of the Go client"
-	if owner, shown := caller.Certificate(); shown {
+	owner, shown := caller.Certificate()
+	if caller.IsClientOnPeerPort() {
+		return notMemberError(owner, "access")
+	}
+	if shown {
 		return &shard.DeniedError{Reason: fmt.Sprintf("authentication is on, and no user has the certificate's name %q; add that user, or %s", owner.Name, remedy)}
 	}
 	return &shard.DeniedError{Reason: "authentication is on, and the client has no user; " + remedy}

@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -162,7 +163,8 @@ func (m etcdMembers) MoveLeader(ctx context.Context, target shard.NodeID) error 
 // memberCallOf returns the call that a request of Cluster.Info carries. A client's certificate makes none.
 func memberCallOf(ctx context.Context, q *pb.InfoRequest) (call node.MemberCall, ok bool) {
 	caller, shown := certs.CallerFromContext(ctx)
-	if q.MemberCall == nil || (shown && caller.Identity.Role != certs.Node) {
+	if q.MemberCall == nil || (shown && caller.Identity.Role != certs.Node) ||
+		authn.FromContext(ctx).IsClientOnPeerPort() {
 		return call, false
 	}
 	cluster, err := api.ToClusterID(q.MemberCall.ClusterId)

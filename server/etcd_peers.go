@@ -2,9 +2,11 @@ package server
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"time"
 
@@ -13,6 +15,8 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
+	"github.com/kiloraft/kiloraft/raftgroup/transport"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -47,6 +51,25 @@ func (s *security) trustPeers(cfg certs.PeerConfig) (err error) {
 	s.secret = &clusterSecret{path: cfg.SecretFile, source: s.source}
 	s.secret.recipient, err = certs.NewSecretRecipient()
 	return err
+}
+
+// recognizing returns a connection for raft messages that tells authn.Members when the transport has accepted it.
+func (s *security) recognizing(conn net.Conn) net.Conn {
+	if s.members == nil {
+		return conn
+	}
+	return memberConn{conn.(*tls.Conn), s.members}
+}
+
+type memberConn struct {
+	*tls.Conn
+	members *authn.Members
+}
+
+// Accepted is called by the transport.
+func (c memberConn) Accepted(p transport.Peer) {
+	certificate, _ := certs.CallerFromTLS(new(c.ConnectionState())) // the gate has asked for one
+	c.members.Connected(p.Node, p.Address, certificate)
 }
 
 // newPeerClient returns the client for calls between nodes.

@@ -19,6 +19,9 @@ func (s *server) bindEtcdPort(plan *etcdPortPlan, all *listener.Connections) (er
 			return err
 		}
 	}
+	if s.cfg.Peers != nil {
+		s.security.source.SetClientPort(p.certs)
+	}
 	// A wildcard goes first, because it makes the sockets of other URLs with its port unnecessary.
 	bound := slices.Clone(plan.listen)
 	for _, wildcard := range []bool{true, false} {

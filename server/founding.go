@@ -45,8 +45,8 @@ func (h *foundingHold) waitIn(ctx context.Context, r rpc.Rule) error {
 	return h.wait(ctx)
 }
 
-// waitOnEtcdPort is wait for node.Members.Hold. The cluster port is not held: the takeover needs it, and only members
-// and admins reach it.
+// waitOnEtcdPort is wait for node.Members.Hold. Members and admins on the cluster port are not held, because the
+// takeover needs them.
 func (h *foundingHold) waitOnEtcdPort(ctx context.Context, r rpc.Rule) error {
 	m := h.members.Load()
 	if m == nil || m.Hold() == nil || r.Has(rpc.WithoutCluster) {

@@ -33,6 +33,7 @@ type gate struct {
 	source        *certs.Source // nil: plaintext
 	sharesSecret  bool
 	member        bool
+	members       *authn.Members // may be nil
 	authenticator *authn.Authenticator
 	refusals      *certs.Refusals
 	hold          *foundingHold
@@ -116,7 +117,14 @@ var errSurvivorKnowsNoUser = status.Error(codes.FailedPrecondition, "kiloraft: t
 // admitBy is admit under a rule. what is the RPC or the route.
 func (g *gate) admitBy(ctx context.Context, what string, r rpc.Rule) (authn.Caller, error) {
 	caller := g.authenticator.ByCertificate(ctx)
-	if caller.PortKind() == authn.EtcdPort {
+	if caller.IsClientOnPeerPort() {
+		g.members.Await(ctx)
+		caller = g.authenticator.ByCertificate(ctx)
+	}
+	if caller.IsClientOnPeerPort() && r.Has(rpc.Admins) { // as at a client URL, root takes the place of an admin
+		r = r&^rpc.Admins | rpc.Clients | rpc.RootUser
+	}
+	if caller.PortKind() == authn.EtcdPort || caller.IsClientOnPeerPort() {
 		if err := g.hold.waitOnEtcdPort(ctx, r); err != nil {
 			return authn.Caller{}, err
 		}
@@ -125,6 +133,8 @@ func (g *gate) admitBy(ctx context.Context, what string, r rpc.Rule) (authn.Call
 	switch {
 	case byRole && caller.PortKind() == authn.EtcdPort:
 		return authn.Caller{}, g.refuseRole(ctx, caller, what, r)
+	case what == api.OperationsStreamMethod && caller.IsClientOnPeerPort(): // its handler denies; see serveNobody
+		return caller, nil
 	case byRole:
 		return caller, g.checkRole(ctx, caller, what, r)
 	case r.Has(rpc.NoIdentity):
@@ -169,6 +179,9 @@ func (g *gate) checkRole(ctx context.Context, caller authn.Caller, what string, 
 func (g *gate) refuseRole(ctx context.Context, caller authn.Caller, what string, need rpc.Rule) error {
 	owner, shown := caller.Certificate()
 	err := roleError(owner, shown, what, need)
+	if caller.IsClientOnPeerPort() {
+		err = notMemberError(owner, what)
+	}
 	g.refusals.Record(caller.Address(), err.Reason)
 	caller.Record(ctx, audit.Event{Kind: audit.Refusal, Action: what, Err: err})
 	return err
@@ -186,6 +199,8 @@ func refuseUser(ctx context.Context, caller authn.Caller, what string, err error
 	switch {
 	case code == codes.Unauthenticated || !strings.HasPrefix(what, "/kiloraft."):
 		return err
+	case caller.IsClientOnPeerPort():
+		return notMemberError(owner, what)
 	case caller.User() != "":
 		return &shard.DeniedError{Reason: fmt.Sprintf("%s needs a user with the role root, or an admin's certificate; user %q does not have that role", what, caller.User())}
 	case code == codes.PermissionDenied:
@@ -204,6 +219,9 @@ func (g *gate) admitConn(conn net.Conn, protocol string, need rpc.Rule) error {
 	if secure, ok := conn.(*tls.Conn); ok {
 		state := secure.ConnectionState()
 		caller, shown = g.source.Caller(&state)
+	}
+	if g.members != nil && !g.members.MayBePeer(caller) {
+		caller.Identity.Role = certs.Client
 	}
 	if shown && need.Admits(caller.Identity.Role) {
 		return nil
@@ -228,6 +246,12 @@ func roleError(owner certs.Identity, shown bool, what string, need rpc.Rule) *sh
 		whose += "; a client needs one " + certs.RoleHint(certs.Client, certs.Admin)
 	}
 	return &shard.DeniedError{Reason: fmt.Sprintf("%s %s; %s", what, need.Needs(), whose)}
+}
+
+func notMemberError(owner certs.Identity, what string) *shard.DeniedError {
+	return &shard.DeniedError{Reason: fmt.Sprintf("%s is denied to the certificate of %.100q, which is not known as a "+
+		"member's; use that of a running member, or a client's valid one and a user with that right (--user)",
+		what, owner.Name)}
 }
 
 // checkTable panics unless the table lists exactly the RPCs of a server. A new RPC needs a

@@ -53,7 +53,7 @@ func giveUpStore(ctx context.Context, cfg Config, refusal error) error {
 	defer peers.close()
 	member := rejoin.Member{Dir: datadir.Dir(cfg.Member.DataDir), Address: cfg.Advertise, Log: cfg.Logger,
 		Dial: func(address string) (grpc.ClientConnInterface, error) { return peers.conn(address) }}
-	return member.GiveUpStore(ctx, refusal)
+	return member.GiveUpStore(withNodeRole(ctx), refusal)
 }
 
 // storeFailed ends the process. After a failed write or sync, memory and disk no longer agree.

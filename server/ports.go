@@ -9,6 +9,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/listener"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
 // bind opens the ports. It runs first, so a port in use does not spend an incarnation.
@@ -41,7 +42,9 @@ func (s *server) bind() error {
 	s.security.member, s.health.member = s.cfg.Member != nil, s.cfg.Member != nil
 	s.security.authenticator.NoTokens = s.cfg.Member != nil && s.cfg.Member.NoTokens
 	if s.cfg.Peers != nil {
-		s.listener.Callers.OfMembers = true
+		s.security.members = authn.NewMembers(s.security.authenticator, s.advertise, rpc.BetweenNodes)
+		s.listener.Callers.Members = s.security.members
+		s.listener.Callers.CommonNameIsUser = s.cfg.EtcdPort.ClientCertAuth
 		if err := s.security.trustPeers(*s.cfg.Peers); err != nil {
 			return err
 		}

@@ -19,5 +19,9 @@ func fromNode(ctx context.Context) bool { return authn.HasNodeRole(ctx) }
 
 // asNode is an interceptor that gives the streams of a plaintext connection the role of a node.
 func asNode(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	return open(metadata.AppendToOutgoingContext(ctx, authn.RoleHeader, string(certs.Node)), desc, conn, method, opts...)
+	return open(withNodeRole(ctx), desc, conn, method, opts...)
+}
+
+func withNodeRole(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, authn.RoleHeader, string(certs.Node))
 }

@@ -22,6 +22,7 @@ import (
 type security struct {
 	source        *certs.Source  // nil: plaintext
 	secret        *clusterSecret // nil unless the source is one
+	members       *authn.Members // nil without Config.Peers
 	refusals      *certs.Refusals
 	authenticator *authn.Authenticator
 	log           *slog.Logger
@@ -82,7 +83,7 @@ func (s *security) serverOptions() []grpc.ServerOption {
 
 func (s *security) gate() *gate {
 	return &gate{secure: s.secure(), source: s.source, sharesSecret: s.secret != nil, authenticator: s.authenticator,
-		refusals: s.refusals, hold: &s.hold, member: s.member}
+		refusals: s.refusals, hold: &s.hold, member: s.member, members: s.members}
 }
 
 // grpcPort and httpPort wrap a listener so that it returns connections after their handshake. On
@@ -94,7 +95,7 @@ func (s *security) grpcPort(l net.Listener, servePeer func(net.Conn)) net.Listen
 			return
 		}
 		listener.ConnectionAt(conn.LocalAddr()).Admit()
-		servePeer(conn)
+		servePeer(s.recognizing(conn))
 	}}
 	if s.source == nil {
 		return listener.NewStrangers().Bound(listener.Patient(certs.ListenPlaintext(l, others, s.log)), listener.Anybody)

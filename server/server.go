@@ -246,6 +246,9 @@ func (s *server) serve(ctx context.Context) error {
 	if s.cfg.Member != nil {
 		s.security.hold.members.Store(s.node.Members())
 	}
+	if s.security.members != nil {
+		s.security.members.Follow(s.identity.Node, s.node.Members().Known)
+	}
 	s.etcd = s.newEtcdAPI()
 	if s.etcdPort != nil {
 		s.etcdPort.rpc = newEtcdRPC(refuseOtherService)

@@ -13,6 +13,7 @@ import (
 type Info struct {
 	credentials.CommonAuthInfo
 	Identity Identity
+	Doubt    *Doubt // nil unless the caller of a peer port may be a client, whatever Identity.Role says
 	cert     *x509.Certificate
 }
 
@@ -21,8 +22,9 @@ func (Info) AuthType() string { return "kiloraft" }
 
 // infoOf returns the Info of a connection after its handshake. The other side must have sent a
 // certificate.
-func infoOf(s *tls.ConnectionState) Info {
-	leaf := s.PeerCertificates[0]
+func infoOf(s *tls.ConnectionState) Info { return infoOfCert(s.PeerCertificates[0]) }
+
+func infoOfCert(leaf *x509.Certificate) Info {
 	return Info{CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}, Identity: IdentityOf(leaf), cert: leaf}
 }
 

@@ -72,7 +72,8 @@
 // # etcd's members
 //
 // OpenPeer returns a Source for `kiloraft etcd`. It trusts etcd's peer certificates (peers.go) or a secret that the
-// members share (secret.go). Roles in certificates count for nothing there: every member is a node.
+// members share (secret.go). Roles in certificates count for nothing there: every member is a node. A caller
+// whose certificate may also be a client's has an Info.Doubt (peer_caller.go).
 //
 // # Refusals
 //

@@ -1,22 +1,19 @@
 package certs
 
-// etcd's members have no roles in their certificates. So the handshake decides who is a member, and whoever completes
-// it with a certificate is a node. There are two ways to trust: etcd's peer certificates, and a secret (secret.go).
+// etcd's members have no roles in their certificates. So the handshake decides who may be a member, and
+// peer_caller.go goes on from there. There are two ways to trust: etcd's peer certificates, and a secret (secret.go).
 
 import (
 	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -36,6 +33,8 @@ type PeerConfig struct {
 	ClientAuthoritiesFile string
 	// AnyAddress accepts a caller whose certificate names hosts, but not the one that it calls from.
 	AnyAddress bool
+
+	clients *ForeignPort // see SetClientPort
 }
 
 // OpenPeer loads the files of a member. log must not be nil.
@@ -128,13 +127,11 @@ func (b *bundle) admitsWithoutServerAuth(s tls.ConnectionState) bool {
 	hasHosts := len(leaf.IPAddresses)+len(leaf.DNSNames) > 0
 	switch {
 	case allowsServerAuth(own):
-		return false
+		return b.peers.clients.hasOtherAuthority(s)
 	case b.clientRoots == nil || hasOwnName || (hasHosts && !b.peers.AnyAddress):
 		return true
 	}
-	_, err := leaf.Verify(x509.VerifyOptions{Roots: b.clientRoots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
-		Intermediates: poolOf(slices.Concat(s.VerifiedChains...))})
-	return errors.As(err, new(x509.UnknownAuthorityError))
+	return isUnknownTo(b.clientRoots, s)
 }
 
 // restrictToMembers changes the configuration of a connection that was accepted from an address.
@@ -149,35 +146,8 @@ func (b *bundle) restrictToMembers(ctx context.Context, config *tls.Config, from
 		if err := b.checkMember(s); err != nil || b.peers.AnyAddress {
 			return err
 		}
-		return checkCallerAddress(ctx, s.PeerCertificates[0], from)
+		return checkCallerAddress(ctx, net.DefaultResolver, s.PeerCertificates[0], from)
 	}
-}
-
-// checkCallerAddress returns an error if a certificate names hosts, and none of them is the caller's. Some installers
-// give clients certificates with both usages.
-func checkCallerAddress(ctx context.Context, c *x509.Certificate, from net.Addr) error {
-	source, err := netip.ParseAddrPort(from.String())
-	if err != nil || len(c.IPAddresses)+len(c.DNSNames) == 0 {
-		return err
-	}
-	ip := source.Addr().Unmap().WithZone("")
-	if c.VerifyHostname(ip.String()) == nil {
-		return nil
-	}
-	for _, name := range c.DNSNames {
-		if strings.HasPrefix(name, "*.") {
-			if names, _ := net.DefaultResolver.LookupAddr(ctx, ip.String()); coversAny(c, names) {
-				return nil
-			}
-			continue
-		}
-		found, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", name)
-		if slices.ContainsFunc(found, func(a netip.Addr) bool { return a.Unmap() == ip }) {
-			return nil
-		}
-	}
-	return fmt.Errorf("the certificate of %v is for %s, and not for the caller's address; add that, or give "+
-		"--peer-skip-client-san-verification", Identity{Name: c.Subject.CommonName}, hostsOf(c))
 }
 
 // dialMembers changes the configuration of a connection to a member.
@@ -187,15 +157,6 @@ func (b *bundle) dialMembers(config *tls.Config) {
 	if b.peers.SecretFile != "" {
 		config.ServerName = secretHost
 	}
-}
-
-// Caller is CallerFromTLS for a connection of the Source.
-func (s *Source) Caller(state *tls.ConnectionState) (Info, bool) {
-	info, shown := CallerFromTLS(state)
-	if shown && s != nil && s.peers != nil {
-		info.Identity.Role = Node
-	}
-	return info, shown
 }
 
 // AdmitsClientsOf reports whether a client of the port may pass as a member of a Source of OpenPeer: both trust the

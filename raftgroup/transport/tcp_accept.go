@@ -27,6 +27,7 @@ type stream interface {
 type inbound struct {
 	stream   stream
 	conn     net.Conn      // for messages; nil for a snapshot
+	observer connObserver  // may be nil
 	ended    chan struct{} // closed by end
 	endOnce  sync.Once
 	received chan struct{} // closed when nothing more will be received
@@ -100,6 +101,7 @@ func RefuseConn(conn net.Conn) {
 func (t *TCP) receive(conn *peerConn) {
 	defer conn.Close()
 	in := newInbound(conn, conn)
+	in.observer, _ = conn.Conn.(connObserver)
 	defer close(in.received)
 	err := conn.SetDeadline(time.Now().Add(t.cfg.HandshakeTimeout))
 	if err == nil {
@@ -208,8 +210,14 @@ func (t *TCP) handshake(in *inbound) error {
 	if t.cfg.OnPeer != nil && in.conn != nil {
 		t.cfg.OnPeer(Peer{Node: h.Node, Address: h.Address, Incarnation: h.Incarnation})
 	}
+	if in.observer != nil {
+		in.observer.Accepted(Peer{Node: h.Node, Address: h.Address, Incarnation: h.Incarnation})
+	}
 	return nil
 }
+
+// connObserver may be implemented by a connection of ServeConn, to learn which node it is from.
+type connObserver interface{ Accepted(Peer) }
 
 // register checks the client and makes the stream the current one of its node. It returns
 // the streams that are replaced.

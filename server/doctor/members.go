@@ -19,6 +19,6 @@ func checkSharedAuthority(_ *clusterState, n *pb.NodeInfo) *Finding {
 	}
 	return &Finding{Severity: Warning,
 		What: "members and clients have the same authority: a client whose certificate allows serverAuth may pass " +
-			"as a member, and then needs no user",
+			"as a member if it speaks the members' protocol, and then needs no user",
 		Todo: "name the members by --peer-cert-allowed-cn or --peer-cert-allowed-hostname, or give them their own authority"}
 }

@@ -92,14 +92,14 @@ func (c Caller) Certificate() (owner certs.Identity, shown bool) {
 func (c Caller) IsNode() bool { return c.basis == trusted && c.certificate.Role == certs.Node }
 
 // IsOperator reports whether the caller runs the cluster, and is no tenant: a user with the role root, an admin, a
-// node, or a caller without a user on an InsecurePort. It is the one rule for exemptions from rates. While
-// authentication is off others have all rights, too.
+// node, or a caller without a user on an InsecurePort or a peer port. It is the one rule for exemptions from rates.
+// While authentication is off others have all rights, too.
 func (c Caller) IsOperator() bool {
 	rights := c.Rights()
 	if c.user != nil {
 		return rights.IsRoot() && rights != auth.Unrestricted
 	}
-	return rights.IsRoot() && (c.hasTrustedRole() || c.PortKind() == InsecurePort)
+	return rights.IsRoot() && (c.hasTrustedRole() || c.PortKind() == InsecurePort || c.IsClientOnPeerPort())
 }
 
 // Address returns the address of the caller, or nil.

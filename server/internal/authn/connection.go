@@ -24,13 +24,17 @@ const (
 // Port says how a port treats its callers. The zero value takes nothing but tokens and certificates.
 type Port struct {
 	Kind PortKind
-	// CommonNameIsUser lets a verified certificate on an EtcdPort name a user. On a ClusterPort it always does.
+	// CommonNameIsUser lets a verified certificate name a user. On a ClusterPort without Members it always does.
 	CommonNameIsUser bool
 	// AllowAnonymous lets callers without a certificate use an EtcdPort while authentication is off.
 	AllowAnonymous bool
-	// OfMembers marks the ClusterPort of `kiloraft etcd`, where one certificate is both a node's and an admin's. As on
-	// an InsecurePort, nodes say so in their streams.
-	OfMembers bool
+	// Members is nil except on the ClusterPort of `kiloraft etcd`, where a member's certificate is both a node's and an
+	// admin's. As on an InsecurePort, nodes say so in their streams.
+	Members *Members
+}
+
+func (p *Port) namesUsers() bool {
+	return p.CommonNameIsUser || (p.Kind == ClusterPort && p.Members == nil)
 }
 
 // Connection is the local address of a connection to a node. The node's listeners provide it. gRPC shows handlers nothing else of a

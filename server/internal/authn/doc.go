@@ -26,6 +26,7 @@
 //	a token                          the token is ignored           the token's user, whatever else it shows
 //
 // Rights are those to keys. The table of package rpc says which methods a role or a user may call.
+// On the peer port of `kiloraft etcd`, members.go says whether a certificate is a member's or a foreign one.
 //
 // # Invariants
 //

@@ -117,6 +117,12 @@ func shownBy(ctx context.Context) Caller {
 	switch info := p.AuthInfo.(type) {
 	case certs.Info:
 		c.certificate, c.hasCertificate = info.Identity, true
+		if info.Doubt != nil && (c.port.Members == nil || !c.port.Members.trusts(ctx, info)) {
+			c.certificate.Role = certs.Client
+			if info.Doubt.RefusedAsClient {
+				c.certificate.Role = certs.NoRole
+			}
+		}
 	case credentials.TLSInfo:
 		if chains := info.State.VerifiedChains; len(chains) > 0 {
 			c.certificate, c.hasCertificate = certs.IdentityOf(chains[0][0]), true
@@ -128,7 +134,7 @@ func shownBy(ctx context.Context) Caller {
 	switch {
 	case c.port.Kind == InsecurePort && claimsNodeRole(ctx):
 		c.certificate.Role = certs.Node
-	case c.port.OfMembers && c.certificate.Role == certs.Node && !claimsNodeRole(ctx):
+	case c.port.Members != nil && c.certificate.Role == certs.Node && !claimsNodeRole(ctx):
 		c.certificate.Role = certs.Admin
 	}
 	return c
@@ -140,7 +146,12 @@ func claimsNodeRole(ctx context.Context) bool {
 }
 
 // IsMember reports whether the caller has shown the certificate of one of etcd's members, which has every role.
-func (c Caller) IsMember() bool { return c.port.OfMembers && c.hasTrustedRole() }
+func (c Caller) IsMember() bool { return c.port.Members != nil && c.hasTrustedRole() }
+
+// IsClientOnPeerPort reports whether the caller has shown a certificate at a peer URL, and is not taken for a member.
+func (c Caller) IsClientOnPeerPort() bool {
+	return c.hasCertificate && c.port.Members != nil && !c.hasTrustedRole()
+}
 
 // identify returns the caller with its rights under a view, and admits its connection.
 func (c Caller) identify(ctx context.Context, view *auth.View) (Caller, error) {
@@ -149,6 +160,8 @@ func (c Caller) identify(ctx context.Context, view *auth.View) (Caller, error) {
 		token = tokenOf(ctx)
 	}
 	switch {
+	case c.IsClientOnPeerPort() && c.certificate.Role == certs.NoRole: // the client port refuses it
+		return c, rpctypes.ErrGRPCPermissionDenied
 	case token != "":
 		checked, err := c.authenticator.checkToken(view, token)
 		if err != nil {
@@ -162,7 +175,7 @@ func (c Caller) identify(ctx context.Context, view *auth.View) (Caller, error) {
 		return c, ErrAnonymous
 	case !enabled:
 		c.basis = anonymous
-	case c.certificate.Name == "" || c.port.Kind != ClusterPort && !c.port.CommonNameIsUser:
+	case c.certificate.Name == "" || !c.port.namesUsers():
 		return c, rpctypes.ErrGRPCUserEmpty
 	default:
 		rights := view.Rights(c.certificate.Name)

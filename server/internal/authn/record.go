@@ -57,6 +57,9 @@ func (a *Authenticator) Collectors() []prometheus.Collector {
 // Record puts an event of the caller's call into the audit log, with the caller's user. It also counts a refusal.
 func (c Caller) Record(ctx context.Context, e audit.Event) {
 	e.User = c.User()
+	if c.IsClientOnPeerPort() {
+		e.Certificate = c.certificate // its connection shows the role of a node
+	}
 	switch a := c.authenticator; {
 	case a == nil:
 	case e.Kind == audit.Refusal:

@@ -10,6 +10,13 @@ import (
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 )
 
+// BetweenNodes reports whether members of `kiloraft etcd` make such a call of each other. claimsNode says that it has
+// authn.RoleHeader. A member that cannot use its store asks for the status.
+func BetweenNodes(method string, claimsNode bool) bool {
+	r := Table[method]
+	return r.Has(Nodes|Introduces) || (claimsNode && (r.Has(Carries) || method == pb.Cluster_Status_FullMethodName))
+}
+
 // Table has one row for every RPC of a node. An RPC that is not listed is refused. Nobody changes the table.
 var Table = map[string]Rule{
 	// The handler identifies the user and tells clients from nodes. shard/replica/permit.go checks each command.
