@@ -10,6 +10,8 @@
 //   - limits_test.go: limits and usage during an upgrade, and old clients at a limit;
 //   - refusals_test.go, half_done_test.go: what is refused, and what the operator is told.
 //
+// members_test.go and members_users_test.go upgrade members of `kiloraft etcd`, the second with certificates and users.
+//
 // Commit f564b88 is older than cluster version 1, and cannot run beside today's nodes. format1_test.go checks that
 // its nodes and clients are told so.
 //

@@ -38,6 +38,7 @@ type loadConfig struct {
 	name    string // of its keys
 	program string
 	etcd    bool
+	certs   string // see the flag of the program
 	workers int
 	rate    float64 // operations a second; 0: a closed loop
 }
@@ -68,6 +69,9 @@ func (c *cluster) startLoad(cfg loadConfig) *load {
 	c.T.Helper()
 	cmd := subprocess.Command(c.T.Context(), cfg.program, "-endpoints", c.EndpointList(), "-name", cfg.name,
 		fmt.Sprint("-etcd=", cfg.etcd), "-workers", fmt.Sprint(cfg.workers), "-rate", fmt.Sprint(cfg.rate))
+	if cfg.certs != "" {
+		cmd.Args = append(cmd.Args, "-certs", cfg.certs)
+	}
 	requests, err := cmd.StdinPipe()
 	if err != nil {
 		c.T.Fatal(err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -13,8 +14,17 @@ import (
 // etcd is etcd's client as a store.
 type etcd struct{ client *clientv3.Client }
 
-func openEtcd(endpoints []string) (store, error) {
-	c, err := clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: patience, Logger: zap.NewNop()})
+func openEtcd(endpoints []string, certs string) (store, error) {
+	spec := &clientv3.ConfigSpec{Endpoints: endpoints, DialTimeout: patience}
+	if files := strings.Split(certs, ","); len(files) == 3 {
+		spec.Secure = &clientv3.SecureConfig{Cacert: files[0], Cert: files[1], Key: files[2]}
+	}
+	cfg, err := clientv3.NewClientConfig(spec, zap.NewNop())
+	if err != nil {
+		return nil, err
+	}
+	cfg.Logger = zap.NewNop()
+	c, err := clientv3.New(*cfg)
 	return etcd{c}, err
 }
 

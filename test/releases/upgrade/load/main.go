@@ -46,12 +46,13 @@ func main() {
 	endpoints := flag.String("endpoints", "", "`ADDRESSES` of nodes, host:port,host:port,...")
 	name := flag.String("name", "load", "`PREFIX` of all keys")
 	etcd := flag.Bool("etcd", false, "use etcd's client")
+	certs := flag.String("certs", "", "`FILES` of etcd's client: authority,certificate,key")
 	workers := flag.Int("workers", 4, "run `N` operations at once")
 	rate := flag.Float64("rate", 0, "run `N` operations a second; 0: as many as the cluster serves")
 	flag.Parse()
 	open := openNative
 	if *etcd {
-		open = openEtcd
+		open = func(endpoints []string) (store, error) { return openEtcd(endpoints, *certs) }
 	}
 	s, err := open(strings.Split(*endpoints, ","))
 	check("connecting", err)
