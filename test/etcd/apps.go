@@ -17,6 +17,7 @@ var (
 	kubectl    = conda{spec: "kubernetes-client=1.34.3", command: "kubectl"}
 	helm       = conda{spec: "kubernetes-helm=4.2.0", command: "helm"}
 	seaweedfs  = conda{spec: "seaweedfs=4.18", command: "weed"}
+	oldEtcdctl = debian{packages: []string{"etcd-client"}, command: "etcdctl"}
 	// basics are what all tests need.
 	basics = debian{packages: []string{"curl", "openssl", "iproute2"}, command: "curl"}
 )
@@ -24,13 +25,15 @@ var (
 // apps are the suites of `make etcd-apps`. Each runs one test of package apps.
 var apps = []suite{
 	app("curl", "TestCurl"),
-	app("etcdctl", "TestEtcdctl", debian{packages: []string{"etcd-client"}, command: "etcdctl"}),
+	app("etcdctl", "TestEtcdctl", oldEtcdctl),
 	app("etcd3gw", "TestEtcd3gw", debian{packages: []string{"python3-etcd3gw"}}),
 	app("python-etcd3", "TestPythonEtcd3", debian{packages: []string{"python3-etcd3"}}),
 	app("node-etcd3", "TestNodeEtcd3", npm{spec: "etcd3@1.1.2"}),
 	app("kubeadm", "TestKubeadm", kubernetes),
 	app("kubernetes-faults", "TestKubernetesThroughFaults", kubernetes),
 	withTools(app("kubernetes-standby", "TestKubernetesMovesToAStandby", kubernetes), etcdServer),
+	withTools(app("standby-move", "TestMoveFromEtcd", conda{spec: "kubernetes-server=1.33.4", command: "kubeadm"},
+		debian{packages: []string{"haproxy"}, command: "haproxy"}, oldEtcdctl), etcdServer),
 	withTools(app("kubeadm-stacked", "TestKubeadmStacked", kubernetes, kubectl), etcdTools),
 	withTools(app("kubeadm-upgrade", "TestKubeadmUpgrade", kubernetes, kubectl), etcdTools),
 	withTools(app("kwokctl", "TestKwokctl", kubernetes, kubectl,

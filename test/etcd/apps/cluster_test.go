@@ -189,7 +189,7 @@ func (s shell) connectAs(name, ca string) *clientv3.Client {
 	return s.connect(clientv3.Config{}, transport.TLSInfo{TrustedCAFile: ca + ".crt", CertFile: s.path(name + ".crt"), KeyFile: s.path(name + ".key")})
 }
 
-// connect returns a client of all nodes. It uses TLS if files names an authority in the shell's folder.
+// connect returns a client, by default of all nodes. It uses TLS if files names an authority in the shell's folder.
 func (s shell) connect(config clientv3.Config, files transport.TLSInfo) *clientv3.Client {
 	s.Helper()
 	var err error
@@ -198,7 +198,10 @@ func (s shell) connect(config clientv3.Config, files transport.TLSInfo) *clientv
 		config.TLS, err = files.ClientConfig()
 		check(s.T, err)
 	}
-	config.Endpoints, config.DialTimeout, config.Logger = endpoints, patience, zap.NewNop()
+	if config.Endpoints == nil {
+		config.Endpoints = endpoints
+	}
+	config.DialTimeout, config.Logger = patience, zap.NewNop()
 	client, err := clientv3.New(config)
 	check(s.T, err)
 	s.Cleanup(func() { _ = client.Close() })

@@ -82,6 +82,11 @@ const callAPIServer = "curl -fsS -m 60 --cacert pki/ca.crt --cert pki/apiserver-
 // startAPIServer starts a kube-apiserver that presents CERTIFICATE.crt to the nodes.
 func startAPIServer(s shell, certificate string, flags ...string) apiServer {
 	s.Helper()
+	return startAPIServerOn(s, endpoints, certificate, flags...)
+}
+
+func startAPIServerOn(s shell, endpoints []string, certificate string, flags ...string) apiServer {
+	s.Helper()
 	process := s.start("apiserver.log", fmt.Sprintf(`exec kube-apiserver \
 		--etcd-servers=https://%s --etcd-cafile=%s.crt --etcd-certfile=%[3]s.crt --etcd-keyfile=%[3]s.key \
 		--advertise-address=192.0.2.1 --service-cluster-ip-range=10.96.0.0/12 \

@@ -61,7 +61,7 @@ func TestKubernetesMovesToAStandby(t *testing.T) {
 	s.run(quiet + ` -d '{"metadata":{"name":"moved"}}'`)
 	s.must(quietWatch.AwaitLog(patience, "ADDED", "moved"))
 	load.endPhase("after the promotion", false)
-	load.finish()
+	load.finish(s.connectAs(kubeadmClient, kubeadmCA))
 	work.finish()
 }
 
@@ -226,11 +226,11 @@ func (l *secretLoad) endPhase(name string, mayFail bool) {
 
 // finish stops the writers. The nodes must have each acknowledged write at its revision. It asks them directly, because
 // the server's cache would still list a lost write.
-func (l *secretLoad) finish() {
+func (l *secretLoad) finish(nodes *clientv3.Client) {
 	l.Helper()
 	l.stop()
 	const prefix = "/registry/secrets/default/"
-	stored, err := l.connectAs(kubeadmClient, kubeadmCA).Get(l.ctx(), prefix, clientv3.WithPrefix())
+	stored, err := nodes.Get(l.ctx(), prefix, clientv3.WithPrefix())
 	check(l.T, err)
 	revisions := map[string]int64{}
 	for _, kv := range stored.Kvs {
