@@ -110,7 +110,8 @@ func (c *Cluster) continuity(ctx context.Context) (*pb.Continuity, error) {
 	found := &pb.Continuity{}
 	for _, n := range list.GetNodes() {
 		if n.Live {
-			found.Processes = append(found.Processes, &pb.Process{Member: n.Id, Start: n.Incarnation ^ n.IncarnationNonce})
+			found.Processes = append(found.Processes, &pb.Process{Member: n.Id, Start: n.IncarnationNonce,
+				Uptime: int64(n.UptimeSeconds * float64(time.Second))})
 		}
 	}
 	return found, err

@@ -3,6 +3,7 @@ package standby
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestAdvertisedURLs(t *testing.T) {
@@ -33,14 +34,18 @@ func FuzzParseEndpoint(f *testing.F) {
 
 func FuzzParseProcess(f *testing.F) {
 	const metrics = "etcd_server_id{server_id=\"8e\"} 1\n" +
+		"# TYPE etcd_server_has_leader gauge\netcd_server_has_leader 1\n" +
 		"# TYPE process_start_time_seconds gauge\nprocess_start_time_seconds 1.79870000012e+09\n"
+	leaderless := strings.Replace(metrics, "leader 1", "leader 0", 1)
 	f.Add(metrics)
+	f.Add(leaderless)
 	f.Add("404 page not found\n")
 	f.Add("etcd_server_id 1\nprocess_start_time_seconds 1\n")
 	f.Add("etcd_server_id{server_id=\"8e\"} 1\nprocess_start_time_seconds 1\n")
 	f.Fuzz(func(t *testing.T, text string) {
-		p := parseProcess(strings.NewReader(text))
-		if (p != nil && p.Start == 0) || (text == metrics && p.GetMember() != 0x8e) {
+		p := parseProcess(strings.NewReader(text), time.Unix(1798700010, 0))
+		right := p.GetMember() == 0x8e && time.Duration(p.GetUptime()).Truncate(time.Second) == 8*time.Second
+		if (p != nil && (p.Start == 0 || text == leaderless)) || (text == metrics && !right) {
 			t.Errorf("got %v", p)
 		}
 	})

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
@@ -84,14 +85,19 @@ func (e *etcd) readProcess(ctx context.Context, endpoint string) *pb.Process {
 		return nil
 	}
 	defer response.Body.Close()
-	return parseProcess(io.LimitReader(response.Body, metricsBytesMax))
+	now, _ := http.ParseTime(response.Header.Get("Date")) // without it the uptime is 0
+	return parseProcess(io.LimitReader(response.Body, metricsBytesMax), now)
 }
 
-func parseProcess(metrics io.Reader) *pb.Process {
+// parseProcess returns nil for a member without a leader: --force-new-cluster may have left it behind.
+func parseProcess(metrics io.Reader, now time.Time) *pb.Process {
 	parser := expfmt.NewTextParser(model.UTF8Validation)
 	families, err := parser.TextToMetricFamilies(metrics)
 	ids, starts := families["etcd_server_id"].GetMetric(), families["process_start_time_seconds"].GetMetric()
 	if err != nil || len(ids) != 1 || len(ids[0].Label) != 1 || len(starts) != 1 {
+		return nil
+	}
+	if leader := families["etcd_server_has_leader"].GetMetric(); len(leader) != 1 || leader[0].GetGauge().GetValue() != 1 {
 		return nil
 	}
 	member, err := strconv.ParseUint(ids[0].Label[0].GetValue(), 16, 64)
@@ -99,5 +105,6 @@ func parseProcess(metrics io.Reader) *pb.Process {
 	if err != nil || start == 0 {
 		return nil
 	}
-	return &pb.Process{Member: member, Start: math.Float64bits(start)}
+	uptime := now.Sub(time.UnixMilli(int64(start * 1000)).Add(time.Second)) // Linux rounds the time of its boot down
+	return &pb.Process{Member: member, Start: math.Float64bits(start), Uptime: int64(max(uptime, 0))}
 }

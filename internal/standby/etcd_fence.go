@@ -112,7 +112,11 @@ func (e *etcd) silence(ctx context.Context, h handover) error {
 	var confirmed atomic.Bool
 	if h.awaitConfirmation != nil {
 		tasks.Go(func() error {
-			confirmed.Store(h.awaitConfirmation(ctx))
+			for ctx.Err() == nil {
+				confirmed.Store(h.awaitConfirmation(ctx))
+				_ = retry.Sleep(ctx, confirmationAgeMax)
+				confirmed.Store(false)
+			}
 			return nil
 		})
 	}

@@ -24,6 +24,8 @@ import (
 const (
 	stopPollInterval = 50 * time.Millisecond
 	reminderInterval = 15 * time.Second // at which the operator hears of the members that still run
+	// confirmationAgeMax keeps an answer that came too early from counting for a later restart.
+	confirmationAgeMax = 30 * time.Second
 )
 
 // warnOfUnconfirmedStop says before the fence where this command's own judgement may fail.

@@ -53,7 +53,7 @@ func (h *history) establish(ctx context.Context, status *pb.Status) (*pb.Source,
 		return nil, err
 	}
 	if keeper.Mode(status.Record) != role.Copying { // a copy compares all keys anyway
-		if err := h.compareIfRestarted(ctx, status, now.continuity); err != nil {
+		if err := h.compareIfRestarted(ctx, status, now); err != nil {
 			return nil, err
 		}
 	}
@@ -61,10 +61,12 @@ func (h *history) establish(ctx context.Context, status *pb.Status) (*pb.Source,
 	return source, nil
 }
 
-func (h *history) compareIfRestarted(ctx context.Context, status *pb.Status, now *pb.Continuity) error {
-	before := h.continuity()
-	if !keptRunning(before, now) {
-		before = cmp.Or(status.Record.Continuity, before)
+func (h *history) compareIfRestarted(ctx context.Context, status *pb.Status, now *sighting) error {
+	own := h.checked.Load()
+	before, running := own.continuity, now.continues(own)
+	if !running {
+		recorded := cmp.Or(status.Record.Continuity, &pb.Continuity{Time: status.Record.Position.GetTime()})
+		before, running = cmp.Or(status.Record.Continuity, before), keptRunning(recorded, now.continuity)
 	}
 	rewound, err := h.source.isRewound(ctx, before)
 	switch {
@@ -74,7 +76,7 @@ func (h *history) compareIfRestarted(ctx context.Context, status *pb.Status, now
 		return h.compare(ctx, status, "its raft log is too short for its revision, as after a restore")
 	case status.Record.Stopped != "":
 		return h.compare(ctx, status, "the standby has refused it before")
-	case !keptRunning(before, now):
+	case !running:
 		return h.compare(ctx, status, "")
 	}
 	return nil
@@ -96,7 +98,7 @@ func (h *history) renew(ctx context.Context, status *pb.Status) error {
 		return err
 	}
 	rewound, err := h.source.isRewound(ctx, before.continuity)
-	if err != nil || rewound || !keptRunning(before.continuity, now.continuity) {
+	if err != nil || rewound || !now.continues(before) {
 		return cmp.Or(err, errRestarted)
 	}
 	if now.connections != before.connections {
@@ -113,31 +115,46 @@ func (h *history) renew(ctx context.Context, status *pb.Status) error {
 
 func (h *history) look(ctx context.Context, status *pb.Status) (source *pb.Source, now *sighting, err error) {
 	now = &sighting{connections: h.source.connections()}
-	if source, err = checkSource(ctx, h.cfg.Standby, h.source, status); err == nil {
-		now.continuity, err = h.source.continuity(ctx)
+	if source, err = checkSource(ctx, h.cfg.Standby, h.source, status); err != nil {
+		return nil, nil, err
 	}
+	if now.continuity, err = h.source.continuity(ctx); err != nil {
+		return nil, nil, err
+	}
+	clock, err := h.cfg.Standby.Status(ctx)
+	now.continuity.Time = clock.GetNow()
 	return source, now, err
 }
 
-// keptRunning reports whether at least half of the members that were seen both times have the same process. If there
-// are no such members, etcd's term decides: a restart of the cluster needs an election.
+// continues is keptRunning for two sightings of this process. An etcd that serves no metrics must answer on the same
+// connections, and in the same term because those may end at a proxy.
+func (s *sighting) continues(before *sighting) bool {
+	if len(s.continuity.Processes) > 0 {
+		return keptRunning(before.continuity, s.continuity)
+	}
+	return s.connections == before.connections && s.continuity.RaftTerm == before.continuity.GetRaftTerm()
+}
+
+// keptRunning reports whether at least half of the source's processes were running before. Their uptime decides only if
+// none can be recognized, as with a source or a standby below cluster version 10.
 func keptRunning(before, now *pb.Continuity) bool {
-	var same, restarted int
-	for _, p := range before.GetProcesses() {
-		i := slices.IndexFunc(now.Processes, func(q *pb.Process) bool { return q.Member == p.Member })
-		if i < 0 {
-			continue
+	var known, same, older int
+	for _, p := range now.Processes {
+		i := slices.IndexFunc(before.GetProcesses(), func(q *pb.Process) bool { return q.Member == p.Member })
+		if i >= 0 && p.Start != 0 && before.Processes[i].Start != 0 {
+			known++
+			if before.Processes[i].Start == p.Start {
+				same++
+			}
 		}
-		if now.Processes[i].Start == p.Start {
-			same++
-		} else {
-			restarted++
+		if now.Time-p.Uptime < before.GetTime() {
+			older++
 		}
 	}
-	if same+restarted == 0 {
-		return now.RaftTerm != 0 && now.RaftTerm == before.GetRaftTerm()
+	if known > 0 {
+		return 2*same >= known
 	}
-	return same >= restarted
+	return older > 0 && 2*older >= len(now.Processes)
 }
 
 // checkWitness compares the last key that was written, after and before the position. That notices most other

@@ -6,7 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/auth"
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/shard"
@@ -43,18 +45,13 @@ func (h *history) compare(ctx context.Context, status *pb.Status, suspicion stri
 	if err != nil {
 		return err
 	}
-	return h.compareUsers(ctx, position)
+	return h.compareAccess(ctx, position)
 }
 
 // compareWithNewest judges a source that has compacted the position. It may have deleted a key that it lacks, or never
 // have had it. It has had the key if it still has a write that the standby got with that key or later. Keys with a
 // lease need no such proof: they are meant to vanish when their owner loses the cluster.
 func (h *history) compareWithNewest(ctx context.Context, position shard.Revision, suspicion string) error {
-	if suspicion != "" {
-		if err := h.doubtf(position, "it has compacted the standby's position, and %s", suspicion); err != nil {
-			return err
-		}
-	}
 	newest, err := newestRevision(ctx, h.source, position)
 	if err != nil {
 		return err
@@ -74,27 +71,38 @@ func (h *history) compareWithNewest(ctx context.Context, position shard.Revision
 		}
 		return nil
 	})
-	if err != nil || lacked.CreateRevision <= shared {
+	if suspicion == "" && lacked.CreateRevision > shared {
+		suspicion = "nothing shows that it ever had the key " + shard.AbbreviateKey(lacked.Key)
+	}
+	if err != nil || suspicion == "" {
 		return err
 	}
-	return h.doubtf(position, "it has compacted the standby's position, and nothing shows that it ever had the key %s",
-		shard.AbbreviateKey(lacked.Key))
+	return h.doubtf(position, "it has compacted the standby's position, and %s", suspicion)
 }
 
-// compareUsers notices a source that has lost only changes of users. They have a revision of their own.
-func (h *history) compareUsers(ctx context.Context, position shard.Revision) error {
+// compareAccess notices a source that has lost only users or limits. Users have a revision of their own.
+func (h *history) compareAccess(ctx context.Context, position shard.Revision) error {
 	h.source.forgetAccess()
 	ours, err := h.cfg.Standby.access(ctx, 0) // first, because another process may be feeding it
 	theirs, sourceErr := h.source.access(ctx, 0)
-	if err = cmp.Or(sourceErr, err); err != nil || samePolicy(theirs.Policy, ours.Policy) {
+	if err = cmp.Or(sourceErr, err); err != nil {
 		return err
+	}
+	for _, limit := range ours.Limits {
+		same := func(l *kiloraftpb.Limit) bool { return bytes.Equal(l.Prefix, limit.Prefix) && l.User == limit.User }
+		if !theirs.KeepLimits && !slices.ContainsFunc(theirs.Limits, same) {
+			return h.doubtf(position, "it lacks a limit that the standby has")
+		}
+	}
+	if samePolicy(theirs.Policy, ours.Policy) {
+		return nil
 	}
 	source, sourceErr := auth.DecodeExport(theirs.Policy)
 	standby, err := auth.DecodeExport(ours.Policy)
-	if err = cmp.Or(sourceErr, err); err != nil || source.Revision >= standby.Revision {
+	if err = cmp.Or(sourceErr, err); err != nil || source.Revision > standby.Revision {
 		return err
 	}
-	return h.doubtf(position, "its users and roles are older than the standby's")
+	return h.doubtf(position, "its users and roles differ from the standby's, and are not newer")
 }
 
 func differedAt(theirs, ours shard.Row, at shard.Revision) error {

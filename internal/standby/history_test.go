@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
@@ -56,6 +57,9 @@ func TestSessionTakesNothingFromASourceThatWentBack(t *testing.T) {
 	b.refuses(Run(b.ctx, b.from(a)), "does not have the standby's history")
 	b.refuses(Promote(b.ctx, b.from(a)), "nothing was changed")
 	status := must(b.Status(b.ctx))
+	_, err := b.service.Advance(b.ctx, &pb.AdvanceRequest{Sequence: status.Record.Sequence, // as an older process sends it
+		Change: &pb.AdvanceRequest_Attach{Attach: status.Record.Source}})
+	b.refuses(err, "has stopped")
 	if positionOf(status) != position || status.Record.Stopped == "" || must(b.listLeases(b.ctx))[lease] == nil {
 		t.Fatalf("the standby was at %d with a lease, and is %v", position, status)
 	}
@@ -110,7 +114,7 @@ func TestComparesNothingWhileTheSourceKeepsRunning(t *testing.T) {
 	}
 }
 
-func TestEachProcessComparesOnceBeforeVersion10(t *testing.T) {
+func TestUptimeDecidesBeforeVersion10(t *testing.T) {
 	t.Parallel()
 	a := newSite(t, clustertest.Config{Version: clusterversion.V9})
 	b := newSite(t, clustertest.Config{Version: clusterversion.V9, Standby: true})
@@ -118,6 +122,8 @@ func TestEachProcessComparesOnceBeforeVersion10(t *testing.T) {
 	b.catchUp(a)
 	source := &countingScans{Source: a}
 	h := newHistory(b.from(source), source)
+	b.session(source)
+	a.restart(0, func() {})
 	for range 2 {
 		must(newSession(b.ctx, h, must(b.settled(b.ctx))))
 	}
@@ -134,12 +140,24 @@ func TestEachProcessComparesOnceBeforeVersion10(t *testing.T) {
 	}
 }
 
+func TestStopsBeforeItErasesALimit(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	goBack := a.copyStore()
+	must(a.admin.SetLimit(a.ctx, &kiloraftpb.SetLimitRequest{Prefix: []byte("q/"), Keys: new(uint64(5))}))
+	b.catchUp(a)
+	b.check(b.session(a).syncAccess(b.ctx, 0))
+	goBack()
+	b.refuses(CheckPromotion(b.ctx, b.from(a)), "lacks a limit")
+}
+
 func TestKeptRunning(t *testing.T) {
-	seen := func(term uint64, starts ...uint64) *pb.Continuity { // a start of 0: not seen
-		c := &pb.Continuity{RaftTerm: term}
+	const down = 99
+	seen := func(at, uptime int64, starts ...uint64) *pb.Continuity {
+		c := &pb.Continuity{Time: at}
 		for member, start := range starts {
-			if start != 0 {
-				c.Processes = append(c.Processes, &pb.Process{Member: uint64(member), Start: start})
+			if start != down {
+				c.Processes = append(c.Processes, &pb.Process{Member: uint64(member), Start: start, Uptime: uptime})
 			}
 		}
 		return c
@@ -148,17 +166,27 @@ func TestKeptRunning(t *testing.T) {
 		before, now *pb.Continuity
 		want        bool
 	}{
-		"nothing recorded":         {nil, seen(2, 1), false},
-		"an election":              {seen(2, 1, 1, 1), seen(3, 1, 1, 1), true},
-		"one restarted, one down":  {seen(2, 1, 1, 1), seen(3, 2, 0, 1), true},
-		"a majority restarted":     {seen(2, 1, 1, 1), seen(3, 2, 2, 1), false},
-		"a copy reaches the term":  {seen(3, 1), seen(3, 2), false},
-		"no metrics":               {seen(2), seen(2), true},
-		"no metrics, an election":  {seen(2), seen(3), false},
-		"all nodes were exchanged": {seen(0, 1, 0), seen(0, 0, 1), false},
+		"nothing recorded":            {nil, seen(20, 15, 1), false},
+		"all go on":                   {seen(10, 0, 1, 1, 1), seen(20, 0, 1, 1, 1), true},
+		"one restarted, one down":     {seen(10, 0, 1, 1, 1), seen(20, 0, 2, down, 1), true},
+		"a majority restarted":        {seen(10, 0, 1, 1, 1), seen(20, 0, 2, 2, 1), false},
+		"an old clone":                {seen(10, 0, 1), seen(20, 15, 2), false},
+		"no metrics":                  {seen(10, 0), seen(20, 0), false},
+		"an older release goes on":    {seen(10, 5, 0), seen(20, 15, 0), true},
+		"an older release restarted":  {seen(10, 5, 0), seen(20, 9, 0), false},
+		"a balancer leads to another": {seen(10, 0, 1, down), seen(20, 15, down, 2), true},
 	} {
 		if got := keptRunning(c.before, c.now); got != c.want {
 			t.Errorf("%s: %v", name, got)
 		}
+	}
+}
+
+func TestAnEtcdWithoutMetricsContinuesOnlyOnItsConnections(t *testing.T) {
+	at := func(term, connections uint64) *sighting {
+		return &sighting{&pb.Continuity{RaftTerm: term}, connections}
+	}
+	if before := at(2, 1); !at(2, 1).continues(before) || at(2, 2).continues(before) || at(3, 1).continues(before) {
+		t.Error("a new connection or term must end the continuity, and nothing else")
 	}
 }

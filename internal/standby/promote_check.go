@@ -7,6 +7,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/standby/keeper"
+	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -46,6 +47,11 @@ func (p *promotion) check(ctx context.Context) (err error) {
 	if err := cmp.Or(p.cfg.Standby.checkHandover(ctx, p.cfg), p.source.checkHandover(ctx, p.cfg)); err != nil {
 		return err
 	}
+	if p.status.Record.State != pb.State_DRAINED {
+		if _, err := p.history.establish(ctx, p.status); err != nil {
+			return err
+		}
+	}
 	if p.status.Record.Attempt == 0 { // else the source may be fenced, and these checks have passed before
 		if err := p.checkNewAttempt(ctx); err != nil {
 			return err
@@ -59,9 +65,6 @@ func (p *promotion) check(ctx context.Context) (err error) {
 }
 
 func (p *promotion) checkNewAttempt(ctx context.Context) error {
-	if _, err := p.history.establish(ctx, p.status); err != nil {
-		return err
-	}
 	if err := compareCounts(ctx, p.cfg.Standby, p.source, positionOf(p.status)); err != nil && !isCompacted(err) {
 		return err
 	}

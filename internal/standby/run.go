@@ -89,7 +89,7 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	defer source.Close()
-	if _, err := checkSource(ctx, cfg.Standby, source, status); err != nil {
+	if _, err := checkSource(ctx, cfg.Standby, source, status); err != nil && !isRefusal(err) { // recorded below
 		return err
 	}
 	if _, err := source.access(ctx, accessAgeMax); err != nil {

@@ -358,6 +358,7 @@ func (x *Record) GetLastRequest() uint64 {
 type Continuity struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Processes []*Process             `protobuf:"bytes,1,rep,name=processes,proto3" json:"processes,omitempty"`
+	Time      int64                  `protobuf:"varint,5,opt,name=time,proto3" json:"time,omitempty"` // by the standby's clock, after the processes were seen
 	// Only of an etcd:
 	RaftTerm      uint64 `protobuf:"varint,2,opt,name=raft_term,json=raftTerm,proto3" json:"raft_term,omitempty"`
 	RaftIndex     uint64 `protobuf:"varint,3,opt,name=raft_index,json=raftIndex,proto3" json:"raft_index,omitempty"`
@@ -403,6 +404,13 @@ func (x *Continuity) GetProcesses() []*Process {
 	return nil
 }
 
+func (x *Continuity) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
 func (x *Continuity) GetRaftTerm() uint64 {
 	if x != nil {
 		return x.RaftTerm
@@ -427,7 +435,8 @@ func (x *Continuity) GetRevision() uint64 {
 type Process struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Member        uint64                 `protobuf:"varint,1,opt,name=member,proto3" json:"member,omitempty"`
-	Start         uint64                 `protobuf:"fixed64,2,opt,name=start,proto3" json:"start,omitempty"` // differs after each restart
+	Start         uint64                 `protobuf:"fixed64,2,opt,name=start,proto3" json:"start,omitempty"`  // differs after each restart; 0: unknown
+	Uptime        int64                  `protobuf:"varint,3,opt,name=uptime,proto3" json:"uptime,omitempty"` // at least, in nanoseconds
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -472,6 +481,13 @@ func (x *Process) GetMember() uint64 {
 func (x *Process) GetStart() uint64 {
 	if x != nil {
 		return x.Start
+	}
+	return 0
+}
+
+func (x *Process) GetUptime() int64 {
+	if x != nil {
+		return x.Uptime
 	}
 	return 0
 }
@@ -1440,17 +1456,19 @@ const file_internal_standby_standbypb_standby_proto_rawDesc = "" +
 	"continuity\x18\x12 \x01(\v2\x1c.kiloraft.standby.ContinuityR\n" +
 	"continuity\x12\x18\n" +
 	"\astopped\x18\x13 \x01(\tR\astopped\x12!\n" +
-	"\flast_request\x18\x14 \x01(\x06R\vlastRequest\"\x9d\x01\n" +
+	"\flast_request\x18\x14 \x01(\x06R\vlastRequest\"\xb1\x01\n" +
 	"\n" +
 	"Continuity\x127\n" +
-	"\tprocesses\x18\x01 \x03(\v2\x19.kiloraft.standby.ProcessR\tprocesses\x12\x1b\n" +
+	"\tprocesses\x18\x01 \x03(\v2\x19.kiloraft.standby.ProcessR\tprocesses\x12\x12\n" +
+	"\x04time\x18\x05 \x01(\x03R\x04time\x12\x1b\n" +
 	"\traft_term\x18\x02 \x01(\x04R\braftTerm\x12\x1d\n" +
 	"\n" +
 	"raft_index\x18\x03 \x01(\x04R\traftIndex\x12\x1a\n" +
-	"\brevision\x18\x04 \x01(\x04R\brevision\"7\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\"O\n" +
 	"\aProcess\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\x04R\x06member\x12\x14\n" +
-	"\x05start\x18\x02 \x01(\x06R\x05start\"V\n" +
+	"\x05start\x18\x02 \x01(\x06R\x05start\x12\x16\n" +
+	"\x06uptime\x18\x03 \x01(\x03R\x06uptime\"V\n" +
 	"\n" +
 	"Checkpoint\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x12\n" +

@@ -145,7 +145,7 @@ func TestStandbyOfAnEtcdThatLostOnlyUsers(t *testing.T) {
 	must(r.source.RoleAdd(t.Context(), "today"))
 	waittest.Until(t, "the standby has the role", func() bool { return r.standby("verify").State().Success() })
 	r.goBack()
-	r.run.exits(1, "users and roles are older")
+	r.run.exits(1, "and are not newer")
 	r.standby("verify").exits(1, "users and roles differ")
 }
 
