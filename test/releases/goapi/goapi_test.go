@@ -58,6 +58,7 @@ func TestGoAPI(t *testing.T) {
 	root, last := must(history.Root()), must(history.Source(history.Releases[len(history.Releases)-1]))
 	var dirs []string
 	for _, release := range history.Releases {
+		must(history.Binary(release)) // or apidiff would compile its packages beside the other tests' builds
 		source := must(history.Source(release))
 		dirs = append(dirs, source, root, source, last)
 	}

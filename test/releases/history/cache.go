@@ -50,14 +50,11 @@ func (c cache) entry(name string, create func(path string) error) (string, error
 		return "", err
 	}
 	path := filepath.Join(c.dir, name)
-	lock, err := os.OpenFile(path+".lock", os.O_CREATE|os.O_RDWR, 0o644)
+	lock, err := lockFile(path + ".lock")
 	if err != nil {
 		return "", err
 	}
 	defer lock.Close()
-	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
-		return "", fmt.Errorf("lock %s: %w", lock.Name(), err)
-	}
 	if _, err := os.Stat(path); err == nil {
 		return path, nil
 	}
@@ -70,4 +67,17 @@ func (c cache) entry(name string, create func(path string) error) (string, error
 		return "", fmt.Errorf("make %s of commit %.7s: %w", name, c.commit, err)
 	}
 	return path, os.Rename(filepath.Join(scratch, name), path)
+}
+
+// lockFile returns a file that is locked until it is closed.
+func lockFile(path string) (*os.File, error) {
+	lock, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o644)
+	if err != nil {
+		return nil, err
+	}
+	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
+		_ = lock.Close()
+		return nil, fmt.Errorf("lock %s: %w", path, err)
+	}
+	return lock, nil
 }

@@ -49,7 +49,7 @@ func Binary(commit string) (string, error) {
 		return "", err
 	}
 	return c.entry("kiloraft", func(path string) error {
-		return build(source, path, "-ldflags=-X main.version=0.1.0 -X main.commit="+c.commit[:7], "./cmd/kiloraft")
+		return c.build(source, path, "-ldflags=-X main.version=0.1.0 -X main.commit="+c.commit[:7], "./cmd/kiloraft")
 	})
 }
 
@@ -133,14 +133,19 @@ func Program(commit, dir string) (string, error) {
 		if err := os.WriteFile(path+".json", text, 0o644); err != nil {
 			return err
 		}
-		return build(source, path, "-overlay="+path+".json", pkg)
+		return c.build(source, path, "-overlay="+path+".json", pkg)
 	})
 }
 
 // build runs go build in a commit's source. The source lies within today's checkout, whose state must
-// not be stamped into the program.
-func build(source, output string, args ...string) error {
-	_, err := run(source, "go", append([]string{"build", "-trimpath", "-buildvcs=false", "-o", output}, args...)...)
+// not be stamped into the program. Builds take turns, because concurrent ones would compile the same packages.
+func (c cache) build(source, output string, args ...string) error {
+	lock, err := lockFile(filepath.Join(filepath.Dir(c.dir), "build.lock"))
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	_, err = run(source, "go", append([]string{"build", "-trimpath", "-buildvcs=false", "-o", output}, args...)...)
 	return err
 }
 
