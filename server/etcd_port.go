@@ -94,7 +94,7 @@ func (s *server) refuseOnEtcdPort() (stop func()) {
 	if s.etcdPort == nil {
 		return func() {}
 	}
-	rpc, signals := newEtcdRPC(refuseWithoutCluster), newStopSignals()
+	rpc, signals := newEtcdRPC(s.refuseWithoutCluster), newStopSignals()
 	control := s.security.gate().control(rpc,
 		func(ctx context.Context, q any, _ *grpc.UnaryServerInfo, serve grpc.UnaryHandler) (any, error) {
 			return serve(ctx, q)
@@ -120,11 +120,12 @@ func (s *server) refuseOnEtcdPort() (stop func()) {
 	}
 }
 
-func refuseWithoutCluster(_ any, stream grpc.ServerStream) error {
+func (s *server) refuseWithoutCluster(_ any, stream grpc.ServerStream) error {
 	if method, _ := grpc.MethodFromServerStream(stream); isKiloraftMethod(method) {
 		return errNotClusterPort
 	}
-	return status.Error(codes.Unavailable, "kiloraft: the node belongs to no cluster yet; its log says what it waits for")
+	return s.security.hold.refuse(stream,
+		status.Error(codes.Unavailable, "kiloraft: the node belongs to no cluster yet; its log says what it waits for"))
 }
 
 // etcdListener returns the gRPC connections of a socket, which l accepts. Those that speak HTTP are served on the way.

@@ -50,7 +50,12 @@ func (s *server) initialize(ctx context.Context) (storage.Identity, error) {
 	rpc, control := newWaitingRPC(s.security, func() string { return waiting.Introduce().WaitsFor })
 	pb.RegisterClusterServer(control, waiting)
 	pb.RegisterAdminServer(control, waiting)
+	listened := make(chan struct{})
+	if s.cfg.loneCluster() != nil {
+		s.security.hold.listened = listened
+	}
 	defer serveWithoutNode(s, rpc, control)()
+	defer close(listened)
 	select {
 	case o := <-done:
 		return o.id, o.err
@@ -92,7 +97,8 @@ type uninitializedNode struct {
 // newWaitingRPC returns a server that refuses all methods which need a cluster.
 func newWaitingRPC(s *security, waitsFor func() string) (*grpc.Server, *rpc.Control) {
 	refusal := func() error { return api.Status(&shard.NoClusterError{WaitsFor: waitsFor()}) }
-	served := grpc.NewServer(append(s.serverOptions(), grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error { return refusal() }))...)
+	refuse := func(_ any, stream grpc.ServerStream) error { return s.hold.refuse(stream, refusal()) }
+	served := grpc.NewServer(append(s.serverOptions(), grpc.UnknownServiceHandler(refuse))...)
 	control := s.gate().control(served, func(ctx context.Context, q any, info *grpc.UnaryServerInfo, serve grpc.UnaryHandler) (any, error) {
 		if !rpc.Table[info.FullMethod].Has(rpc.WithoutCluster) {
 			return nil, refusal()

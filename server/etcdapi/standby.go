@@ -9,9 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/api"
@@ -104,15 +102,12 @@ func standbyRefusal(ctx context.Context, method string) error {
 	return retryableRefusal(ctx)
 }
 
-// errNotSent is gRPC's former error for a call that never left the client. etcd's client compares the whole text.
-var errNotSent = status.Error(codes.Unavailable, "there is no connection available")
-
 // retryableRefusal returns the error after which the caller repeats any call at its next endpoint. Before 3.6 the
 // learner's error had the code Unavailable. That would not do either: 3.4.23 and 3.5.0 repeat no write after it.
 func retryableRefusal(ctx context.Context) error {
 	versions := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey)
 	if slices.Contains(versions, "3.4") || slices.Contains(versions, "3.5") {
-		return errNotSent
+		return rpc.ErrNotSent
 	}
 	return rpctypes.ErrGRPCNotSupportedForLearner
 }
