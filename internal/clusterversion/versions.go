@@ -149,7 +149,6 @@ var All = []Entry{
 		Version: V10, Release: "0.10.0", PebbleFormat: 24,
 		Changes: []string{
 			// One line for each change.
-			"store format 13, which differs from 12 only by its number",
 			"the meta shard records which values of etcd.compaction and etcd.history_size an operator has chosen",
 			"a report says that a replica in quarantine cannot be set aside, which needs no finalization",
 			"a standby's record has its source's continuity, why it has stopped, and the ID of the last request",

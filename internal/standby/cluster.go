@@ -109,8 +109,12 @@ func (c *Cluster) continuity(ctx context.Context) (*pb.Continuity, error) {
 	list, err := c.nodes.ListNodes(ctx, &kiloraftpb.ListNodesRequest{})
 	found := &pb.Continuity{}
 	for _, n := range list.GetNodes() {
+		start := n.IncarnationNonce
+		if n.Incarnation == 1 { // it has no nonce, and no start from a copy repeats it
+			start = 1
+		}
 		if n.Live {
-			found.Processes = append(found.Processes, &pb.Process{Member: n.Id, Start: n.IncarnationNonce,
+			found.Processes = append(found.Processes, &pb.Process{Member: n.Id, Start: start,
 				Uptime: int64(n.UptimeSeconds * float64(time.Second))})
 		}
 	}

@@ -23,7 +23,7 @@ import (
 var errRestarted = errors.New("the source has restarted, so the standby must be compared with it")
 
 // history checks that a source has the standby's history. It outlasts sessions, because a standby below cluster
-// version 10 records no continuity. After establish it is safe for concurrent use.
+// version 10 records no continuity. confirm and renew are safe for concurrent use.
 type history struct {
 	cfg     Config
 	source  Source
@@ -80,6 +80,24 @@ func (h *history) compareIfRestarted(ctx context.Context, status *pb.Status, now
 		return h.compare(ctx, status, "")
 	}
 	return nil
+}
+
+// reconnect replaces the client of a Kiloraft after a session has failed to begin, and returns why that was. The old
+// client waits for ever if the source has lost a split or an election that it knows of, or has a new ID.
+func (h *history) reconnect(ctx context.Context, status *pb.Status, cause error) error {
+	_, isKiloraft := h.source.(*Cluster)
+	if !isKiloraft || isRefusal(cause) || h.source.connections() == h.checked.Load().connections {
+		return cause
+	}
+	switch source, err := connect(ctx, h.cfg, status); {
+	case isRefusal(err):
+		return err
+	case err == nil:
+		h.source.Close()
+		h.source = source
+		h.checked.Store(&sighting{continuity: h.continuity()})
+	}
+	return cause
 }
 
 // confirm fails unless all that was read from the source so far belongs to the history.

@@ -140,6 +140,7 @@ func TestUptimeDecidesBeforeVersion10(t *testing.T) {
 	}
 }
 
+// The limit also splits a shard, which the old client then looks for in vain.
 func TestStopsBeforeItErasesALimit(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -148,7 +149,11 @@ func TestStopsBeforeItErasesALimit(t *testing.T) {
 	b.catchUp(a)
 	b.check(b.session(a).syncAccess(b.ctx, 0))
 	goBack()
-	b.refuses(CheckPromotion(b.ctx, b.from(a)), "lacks a limit")
+	h := newHistory(b.from(dialSite(t, a.running).Cluster), a.Cluster)
+	ctx, cancel := context.WithTimeout(b.ctx, time.Minute)
+	defer cancel()
+	b.refuses(h.reconnect(ctx, must(b.Status(ctx)), errCrashed), "crashed")
+	b.refuses(runSession(ctx, h), "lacks a limit")
 }
 
 func TestKeptRunning(t *testing.T) {

@@ -88,14 +88,15 @@ func Run(ctx context.Context, cfg Config) error {
 	if err != nil {
 		return err
 	}
-	defer source.Close()
+	h := newHistory(cfg, source)
+	defer func() { h.source.Close() }()
 	if _, err := checkSource(ctx, cfg.Standby, source, status); err != nil && !isRefusal(err) { // recorded below
 		return err
 	}
 	if _, err := source.access(ctx, accessAgeMax); err != nil {
 		return err
 	}
-	for h := newHistory(cfg, source); ; _ = retry.Sleep(ctx, retryInterval) {
+	for ; ; _ = retry.Sleep(ctx, retryInterval) {
 		switch err := runSession(ctx, h); {
 		case ctx.Err() != nil:
 			return ctx.Err()
@@ -136,7 +137,7 @@ func runSession(ctx context.Context, h *history) error {
 	}
 	s, err := newSession(ctx, h, status)
 	if err != nil {
-		return err
+		return h.reconnect(ctx, status, err)
 	}
 	if s.isCopying() { // no key is readable before the users protect it
 		if err := s.syncAccess(ctx, accessAgeMax); err != nil {
