@@ -17,7 +17,7 @@
 # the cluster. Each pod needs a machine of its own. Before replicas are taken away, decommission their nodes
 # (kiloraft node decommission). Afterwards delete their volume claims: such a store never joins again.
 #
-# Generated from the chart by `make manifests`. Checksum: a26b3bb06308
+# Generated from the chart by `make manifests`. Checksum: 385acf095564
 apiVersion: v1
 kind: Service
 metadata:
@@ -44,7 +44,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: kiloraft
-  annotations: {kiloraft/rollout: "1440fb6429d007ce"}
+  annotations: {kiloraft/rollout: "dab90557b4ddeca2"}
 spec:
   serviceName: kiloraft
   replicas: 3

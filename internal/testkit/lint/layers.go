@@ -53,7 +53,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// Addresses need package net.
 	"internal/input/address": {imports: []string{"internal/input"}, importers: []string{"client", "server", "cmd"}},
 	// URLs need package net.
-	"internal/etcd/member": {imports: []string{"shard", "internal/autocompact"}, importers: []string{"server", "server/internal/rejoin", "server/node", "server/etcdapi", "server/internal/admin", "cmd", "test/sim", "internal/testkit/clustertest", "internal/etcd/takeover", "internal/etcd/force"}},
+	"internal/etcd/member": {imports: []string{"shard", "internal/autocompact"}, importers: []string{"server", "server/internal/authn", "server/internal/rejoin", "server/node", "server/etcdapi", "server/internal/admin", "cmd", "test/sim", "internal/testkit/clustertest", "internal/etcd/takeover", "internal/etcd/force"}},
 	// The data directory of etcd consists of real files.
 	"internal/etcd/datadir": {importers: []string{"server", "server/internal/rejoin", "cmd", "internal/etcd/takeover", "internal/etcd/force"}},
 	// Snapshots of etcd need real files.
