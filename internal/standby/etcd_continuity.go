@@ -13,7 +13,6 @@ import (
 
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
-	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kiloraft/kiloraft/internal/etcd/etcdimport"
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
@@ -24,12 +23,8 @@ const metricsBytesMax = 16 << 20
 func (e *etcd) connections() uint64 { return e.dialed.made.Load() }
 func (e *etcd) forgetAccess()       { e.ForgetUsers() }
 
-func (e *etcd) status(ctx context.Context) (*etcdpb.StatusResponse, error) {
-	return etcdimport.Call(ctx, e.Reader, etcdpb.NewMaintenanceClient(e.Conn()).Status, &etcdpb.StatusRequest{})
-}
-
 func (e *etcd) continuity(ctx context.Context) (*pb.Continuity, error) {
-	s, err := e.status(ctx)
+	s, err := e.Status(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -47,21 +42,8 @@ func (e *etcd) continuity(ctx context.Context) (*pb.Continuity, error) {
 		Processes: slices.DeleteFunc(processes, func(p *pb.Process) bool { return p == nil })}, nil
 }
 
-// isRewound relies on each revision taking an entry of the raft log. A restore begins a new log, and keeps or raises
-// the revision. Without an earlier continuity, it reports a restore of any age.
 func (e *etcd) isRewound(ctx context.Context, before *pb.Continuity) (bool, error) {
-	for range 2 * len(e.cfg.Endpoints) { // they answer in turn, and one may lag
-		s, err := e.status(ctx)
-		if err != nil {
-			return false, err
-		}
-		entries := int64(s.RaftIndex) - int64(before.GetRaftIndex())
-		revisions := s.Header.GetRevision() - int64(before.GetRevision())
-		if entries >= max(revisions, 0) {
-			return false, nil
-		}
-	}
-	return true, nil
+	return e.IsRewound(ctx, etcdimport.LogPosition{Index: before.GetRaftIndex(), Revision: int64(before.GetRevision())})
 }
 
 // readProcess returns nil if the endpoint serves no metrics. etcd's API does not tell when a member has started, and

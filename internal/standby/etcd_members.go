@@ -97,7 +97,7 @@ func (e *etcd) leadsTo(ctx context.Context, url endpoint, member uint64) bool {
 		return !url.isLocal() && !errors.Is(err, etcdimport.ErrSourceIsKiloraft)
 	}
 	defer other.Close()
-	s, err := other.status(ctx)
+	s, err := other.Status(ctx)
 	if err != nil {
 		return !url.isLocal()
 	}

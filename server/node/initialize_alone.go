@@ -6,7 +6,7 @@ import "slices"
 // before it founds, like a member whose list has only itself (initialize_member.go). A caller then counts like an
 // address of --join, and the node founds nothing.
 
-// loneStart is the part of an Initializer that InitializerConfig.Alone configures. It belongs to the Initializer's queue.
+// loneStart is the part of an Initializer that InitializerConfig.Alone configures. It belongs to its queue.
 type loneStart struct {
 	callers []string
 	rounds  int // without a caller

@@ -52,8 +52,8 @@ func (m *Members) callSilent() {
 	n.periodically(placement.ProbeInterval, m.callSilent)
 }
 
-// isSucceeded reports whether a node that answers has the address of a silent one, as after a lost disk. Without a roster
-// the silent one stays until it is decommissioned.
+// isSucceeded reports whether a node that answers has the address of a silent one, as after a lost disk. Without a
+// roster the silent one stays until it is decommissioned.
 func (m *Members) isSucceeded(id shard.NodeID, silent []shard.NodeID) bool {
 	n := m.node
 	return n.Address(id) == n.cfg.Advertise || slices.ContainsFunc(n.addresses.Nodes(), func(other shard.NodeID) bool {

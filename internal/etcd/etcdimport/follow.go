@@ -64,6 +64,10 @@ type follower struct {
 	etcd   *running
 	finish <-chan struct{}
 	copies int // since the import was last caught up
+
+	// For checkHistory:
+	log     LogPosition // at the beginning
+	lastPut *mvccpb.KeyValue
 }
 
 func (f *follower) finishing() bool {
@@ -77,9 +81,10 @@ func (f *follower) finishing() bool {
 
 func (f *follower) run(ctx context.Context) error {
 	for needsCopy := true; ; {
-		var err error
 		lastTry := f.finishing() || f.result.SourceRevision == 0
+		err := f.checkHistory(ctx)
 		switch {
+		case err != nil: // handled below
 		case !needsCopy:
 			err = f.follow(ctx)
 		case f.result.SourceRevision == 0:
@@ -109,9 +114,6 @@ func (f *follower) run(ctx context.Context) error {
 
 // follow applies the events of one watch. It returns nil when the import has finished.
 func (f *follower) follow(ctx context.Context) error {
-	if _, err := f.etcd.revision(ctx); err != nil { // waits for a connection, which a watch does not
-		return err
-	}
 	// The watch begins one revision early: older versions of etcd omit the deletes of the compacted revision.
 	events := startFeed(ctx, f.etcd, f.result.SourceRevision)
 	defer events.stop()
@@ -203,7 +205,11 @@ func (f *follower) apply(ctx context.Context, events *feed, r *pb.WatchResponse)
 	if err := f.writeEvents(ctx, all); err != nil {
 		return err
 	}
-	f.result.SourceRevision = all[len(all)-1].Kv.ModRevision
+	last := all[len(all)-1]
+	if last.Type == mvccpb.Event_PUT {
+		f.lastPut = last.Kv
+	}
+	f.result.SourceRevision = last.Kv.ModRevision
 	f.result.Changes += int64(len(all))
 	return nil
 }

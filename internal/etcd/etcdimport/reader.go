@@ -57,6 +57,14 @@ func Call[Q, R any](
 // CheckCluster fails unless an answer is of the cluster that has answered first.
 func (r *Reader) CheckCluster(h *pb.ResponseHeader) error { return r.etcd.checkCluster(h) }
 
+// Status returns that of one member.
+func (r *Reader) Status(ctx context.Context) (*pb.StatusResponse, error) { return r.etcd.status(ctx) }
+
+// IsRewound reports whether etcd's log cannot have grown from a position, as after a restore.
+func (r *Reader) IsRewound(ctx context.Context, before LogPosition) (bool, error) {
+	return r.etcd.isRewound(ctx, before)
+}
+
 // Keys passes all keys of a revision to visit, in order, with their number.
 func (r *Reader) Keys(ctx context.Context, at int64, visit func(kv *mvccpb.KeyValue, total int64) error) error {
 	_, err := r.etcd.keys(ctx, at, visit)

@@ -33,7 +33,7 @@ type change struct {
 	settleLater bool // a shard that is down must not keep the source fenced
 }
 
-// hasApplied reports whether a request is the last one again. A caller repeats it at another node if the answer is late.
+// hasApplied reports whether a request is the last one again. A caller repeats it if the answer is late.
 func (c *change) hasApplied(request uint64) bool { return request != 0 && request == c.LastRequest }
 
 func refusef(format string, args ...any) error {

@@ -15,7 +15,8 @@ var updateGolden = flag.Bool("update", false, "write the golden files")
 func TestFormatOfAStoppedStandby(t *testing.T) {
 	continuity := &pb.Continuity{Processes: []*pb.Process{{Member: 1, Start: 2, Uptime: 7}}, Time: 8,
 		RaftTerm: 3, RaftIndex: 4, Revision: 5}
-	value, err := proto.Marshal(&pb.Record{State: pb.State_FOLLOWING, Continuity: continuity, Stopped: "x", LastRequest: 6})
+	value, err := proto.Marshal(&pb.Record{State: pb.State_FOLLOWING, Continuity: continuity,
+		Stopped: "x", LastRequest: 6})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -280,3 +280,26 @@ func TestImportSnapshot(t *testing.T) {
 	target.importEtcd("--snapshot", file, "--replace").exits(1, "checksum does not match", "no key was changed")
 	checkSame(t, source.content(true), target.content(true))
 }
+
+func TestImportStopsAtARestoredEtcd(t *testing.T) {
+	t.Parallel()
+	for _, flags := range [][]string{{"--bump-revision=1000000000", "--mark-compacted"}, nil} {
+		m, target := newMachines(t, 1)[0], startKiloraft(t, 1)
+		source := runAll("etcd", m)
+		snapshot := source.saveSnapshot()
+		p := target.importEtcd("--endpoints", source.address)
+		p.says("To switch")
+		source.put("today", "")
+		waittest.Until(t, "the target has the key", func() bool { return target.has("today") })
+		m.Kill()
+		p.says("trying again")
+		p.signal(syscall.SIGSTOP)
+		m.restore(snapshot, flags...)
+		runAll("etcd", m).queueUp("later/")
+		p.signal(syscall.SIGCONT)
+		p.exits(1, "gone back in time")
+		if keys := target.keys(""); len(keys) != 1 || !target.has("today") {
+			t.Errorf("after a restore with %q the target has %v", flags, keys)
+		}
+	}
+}
