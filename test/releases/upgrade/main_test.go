@@ -4,7 +4,6 @@ package upgrade
 
 import (
 	"path/filepath"
-	"slices"
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
@@ -28,7 +27,7 @@ type earlier struct {
 }
 
 // forEarlierVersions runs a test for each earlier cluster version, in parallel with other tests. With -short it
-// leaves out the versions that no release has.
+// runs only the first and the last, so that CI does not grow with each release.
 func forEarlierVersions(t *testing.T, test func(t *testing.T, old earlier)) {
 	forVersionsBefore(t, clusterversion.Newest, test)
 }
@@ -36,8 +35,8 @@ func forEarlierVersions(t *testing.T, test func(t *testing.T, old earlier)) {
 // forVersionsBefore is forEarlierVersions for a test of binaries that lack what a version has brought.
 func forVersionsBefore(t *testing.T, version clusterversion.Version, test func(t *testing.T, old earlier)) {
 	t.Parallel()
-	for _, e := range history.EarlierVersions {
-		if e.Version >= version || (testing.Short() && !slices.Contains(history.Releases, e.Commit)) {
+	for i, e := range history.EarlierVersions {
+		if e.Version >= version || (testing.Short() && i != 0 && i != len(history.EarlierVersions)-1) {
 			continue
 		}
 		t.Run(e.Commit, func(t *testing.T) { test(t, earlier{e, releasetest.Binary(t, e.Commit)}) })
