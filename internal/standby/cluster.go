@@ -245,7 +245,7 @@ func (c *Cluster) access(ctx context.Context, _ time.Duration) (*pb.Access, erro
 	return a, err
 }
 
-func (c *Cluster) checkHandover(ctx context.Context, _ Config) error {
+func (c *Cluster) checkHandover(ctx context.Context) error {
 	s, err := c.nodes.Status(ctx, &kiloraftpb.StatusRequest{})
 	if s.GetLeaderless() > 0 {
 		return fmt.Errorf("%s has %s without a leader; see `kiloraft status`", c.name, words.Plural(s.Leaderless, "shard"))

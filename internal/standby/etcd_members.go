@@ -31,7 +31,7 @@ func (e *etcd) closeMembers() {
 }
 
 // checkHandover connects to each endpoint. Together they must be all voters.
-func (e *etcd) checkHandover(ctx context.Context, promotion Config) error {
+func (e *etcd) checkHandover(ctx context.Context) error {
 	e.closeMembers()
 	reached := map[uint64][]*member{}
 	for _, endpoint := range e.cfg.Endpoints {
@@ -59,9 +59,6 @@ func (e *etcd) checkHandover(ctx context.Context, promotion Config) error {
 			return fmt.Errorf("--from lacks etcd's member %q at %q; list each member, and no load balancer",
 				m.Name, strings.Join(m.ClientURLs, ","))
 		}
-	}
-	if err == nil && promotion.AwaitConfirmation == nil {
-		e.warnOfUnconfirmedStop(promotion.Say)
 	}
 	return err
 }

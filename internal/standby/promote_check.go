@@ -44,8 +44,11 @@ func preparePromotion(ctx context.Context, cfg Config) (*promotion, error) {
 
 // check finds before the fence what would fail after it. It also reads what is slow the first time.
 func (p *promotion) check(ctx context.Context) (err error) {
-	if err := cmp.Or(p.cfg.Standby.checkHandover(ctx, p.cfg), p.source.checkHandover(ctx, p.cfg)); err != nil {
+	if err := cmp.Or(p.cfg.Standby.checkHandover(ctx), p.source.checkHandover(ctx)); err != nil {
 		return err
+	}
+	if e, ok := p.source.(*etcd); ok && p.cfg.AwaitConfirmation == nil {
+		e.warnOfUnconfirmedStop(p.cfg.Say)
 	}
 	if p.status.Record.State != pb.State_DRAINED {
 		if _, err := p.history.establish(ctx, p.status); err != nil {

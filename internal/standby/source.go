@@ -81,7 +81,7 @@ type Source interface {
 	forgetAccess()
 
 	// checkHandover fails if silence would. It changes nothing.
-	checkHandover(context.Context, Config) error
+	checkHandover(context.Context) error
 	// checkClients fails if the standby's nodes are known to refuse the source's clients.
 	checkClients(ctx context.Context, standby []*kiloraftpb.NodeInfo, say func(string)) error
 	// fence stops the writes, and returns the last revision. From then on listLeases is not stale.
