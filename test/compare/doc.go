@@ -64,6 +64,7 @@
 //	slow-disk   updates with slow syncs, and Kiloraft's gets and puts with slow reads; strace delays the system calls
 //	sustained   the load of Kubernetes for twice kv.retention, on both stores at once, each on half of the cores
 //	large       filling 10 GiB, then counts and first pages, also right after restarts; etcd gets small values
+//	operations  the load of Kubernetes on 10 million objects, through restarts, a death, replacements and a backup
 //	survive     the load of Kubernetes on 10 million objects, while a node is killed, returns and catches up
 //
 // -charts draws the results of the workloads, of distance and of sustained with package chart.

@@ -49,6 +49,7 @@ type config struct {
 	groups          groupsConfig
 	faults          faultsConfig
 	deletes         deleteConfig
+	operations      operationsConfig
 	mergeShards     int
 	large           largeConfig
 	survive         surviveConfig

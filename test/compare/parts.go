@@ -197,6 +197,13 @@ var parts = []part{{
 	measure: (*config).measureMerges,
 	tables:  func(r *report) []table { return []table{r.mergeTable()} },
 }, {
+	name:    "operations",
+	flags:   (*config).addOperationsFlags,
+	needs:   func(c *config) error { return c.operations.checkMachine() },
+	takes:   func(c *config) time.Duration { return c.operations.expectedTime() },
+	measure: (*config).measureOperations,
+	tables:  func(r *report) []table { return []table{r.operationsTable()} },
+}, {
 	name: "restore",
 	needs: func(c *config) error {
 		return checkSpace("restore", c.large.bytes()*(clusterNodes+1)/clusterNodes) // and the repository

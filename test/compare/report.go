@@ -46,6 +46,7 @@ type report struct {
 	Sustained      []sustainedRun   `json:"sustained"`
 	Standby        namedFigures     `json:"standby"` // by the source
 	Groups         []groupsRun      `json:"groups"`
+	Operations     []operationsRow  `json:"operations"`
 	Faults         []faultFigures   `json:"faults"`
 	KubernetesRuns []kubernetesRun  `json:"kubernetes_runs"` // of the parts kubernetes and survive
 }

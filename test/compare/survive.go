@@ -30,9 +30,29 @@ type surviveConfig struct {
 func (c *config) measureSurvival(ctx context.Context, r *report, s system, cluster *cluster) error {
 	k := c.kubernetesConfig(cluster)
 	k.PodsPerNode, k.StandingBytes = (c.survive.objects+k.Nodes-1)/k.Nodes, c.survive.valueBytes
-	k.Duration = 2*c.kubernetesStep() + c.survive.downtime + catchUpTimeout + time.Minute // stop ends it
+	k.Duration = 2*c.kubernetesStep() + c.survive.downtime + catchUpTimeout + time.Minute // the script ends it
+	began := time.Now()
+	result, err := underKubernetes(ctx, s, k, func(ctx context.Context) error {
+		r.Survive.note(s.name, "loading, s", (time.Since(began) - k.Warmup).Seconds())
+		return c.killAndRestart(ctx, r, s, cluster)
+	})
+	if result != nil {
+		r.addKubernetesRun(s, result)
+		r.noteSurvival(s, result)
+	}
+	if err := errors.Join(cluster.exitError(), err, ctx.Err()); err != nil {
+		return err
+	}
+	peak, err := cluster.peakMemory()
+	c.notePeakMemory(&r.Survive, s, peak)
+	return err
+}
+
+// underKubernetes runs a script from the end of a load's warmup on, and then stops the load. The report may be nil.
+func underKubernetes(ctx context.Context, s system, k kubernetes.Config,
+	script func(context.Context) error) (*kubernetes.Report, error) {
 	stop, measuring := make(chan struct{}), make(chan struct{})
-	began, lastLine, startScript := time.Now(), time.Now(), sync.OnceFunc(func() { close(measuring) })
+	lastLine, startScript := time.Now(), sync.OnceFunc(func() { close(measuring) })
 	k.Stop, k.Progress = stop, func(p kubernetes.Progress) {
 		if p.Phase == kubernetes.Measuring {
 			startScript()
@@ -53,22 +73,12 @@ func (c *config) measureSurvival(ctx context.Context, r *report, s system, clust
 	}()
 	select {
 	case <-measuring:
-		r.Survive.note(s.name, "loading, s", (time.Since(began) - k.Warmup).Seconds())
-		scriptErr = c.killAndRestart(running, r, s, cluster)
+		scriptErr = script(running)
 	case <-done:
 	}
 	close(stop)
 	<-done
-	if result != nil {
-		r.addKubernetesRun(s, result)
-		r.noteSurvival(s, result)
-	}
-	if err := errors.Join(cluster.exitError(), runErr, scriptErr, ctx.Err()); err != nil {
-		return err
-	}
-	peak, err := cluster.peakMemory()
-	c.notePeakMemory(&r.Survive, s, peak)
-	return err
+	return result, errors.Join(runErr, scriptErr)
 }
 
 // killAndRestart kills the first node, starts it again, and waits until it has caught up. There is a step's time before and after.

@@ -70,6 +70,8 @@ type Config struct {
 	Stop <-chan struct{}
 	// Progress, if it is set, is called at the start of each phase, and then about ten times a second. The run waits for it.
 	Progress func(Progress)
+	// Observer may be nil.
+	Observer Observer
 }
 
 // DefaultConfig returns a Config that lacks only its endpoints.

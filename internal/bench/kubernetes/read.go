@@ -35,7 +35,7 @@ func (s *step) consistentList(ctx context.Context, w *watch) error {
 		}
 		err = s.listPages(ctx, w.apiserver, c)
 	}
-	s.record(&s.lists, began)
+	s.record(ConsistentList, &s.lists, began)
 	return err
 }
 
@@ -46,7 +46,7 @@ func (s *step) countAndList(ctx context.Context, a *apiserver, c *collection) er
 	if err != nil {
 		return fmt.Errorf("a count: %w", err)
 	}
-	s.record(&s.counts, began)
+	s.record(Count, &s.counts, began)
 	switch slots := int64(len(c.slots)); c.resource {
 	case leases:
 		s.checkCount(c, count, slots, slots)
@@ -76,7 +76,7 @@ func (s *step) listPages(ctx context.Context, a *apiserver, c *collection) error
 		case err != nil:
 			return fmt.Errorf("a page: %w", err)
 		}
-		s.record(&s.pages, began)
+		s.record(Page, &s.pages, began)
 		if i == 0 {
 			remaining, request.Revision = page.Count, page.Header.GetRevision()
 		}

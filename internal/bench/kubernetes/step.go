@@ -194,9 +194,10 @@ func (s *step) write(ctx context.Context, w *writer, due dueWrite) {
 	case conflict:
 		s.findings.add(wrongAnswer, 1, "%v", err)
 	case err != nil:
-		s.findings.add(failedRequest, 1, "a write: %v", err)
+		s.failed("a write: %v", err)
 	case due.at >= s.measureStart:
 		s.writes.Record(now - due.at)
+		s.answered(Write, now-due.at)
 		s.periods.open.Load().writes.Record(now - due.at)
 		s.lastAnswer.Store(int64(now))
 		if due.resource == leases {
@@ -215,7 +216,7 @@ func (s *step) startReaders(ctx, loading context.Context, working *sync.WaitGrou
 		working.Go(func() {
 			for at := first; bench.Sleep(loading, at-s.now()) && loading.Err() == nil; at = max(at+period, s.now()) {
 				if err := do(); err != nil && ctx.Err() == nil {
-					s.findings.add(failedRequest, 1, "%v", err)
+					s.failed("%v", err)
 				}
 			}
 		})
@@ -237,9 +238,11 @@ func (s *step) startReaders(ctx, loading context.Context, working *sync.WaitGrou
 }
 
 // record notes the latency of a read that has just ended, unless it began in the warmup.
-func (s *step) record(h *bench.Histogram, began time.Duration) {
+func (s *step) record(kind Request, h *bench.Histogram, began time.Duration) {
 	if began >= s.measureStart {
-		h.Record(s.now() - began)
+		latency := s.now() - began
+		h.Record(latency)
+		s.answered(kind, latency)
 	}
 }
 
@@ -266,7 +269,7 @@ func (s *step) check(ctx context.Context, closeWatches func()) {
 	s.report(Progress{Phase: Checking, Nodes: s.nodes})
 	failed := func(err error) {
 		if ctx.Err() == nil {
-			s.findings.add(failedRequest, 1, "the last check: %v", err)
+			s.failed("the last check: %v", err)
 		}
 	}
 	revision, err := s.admin.revision(ctx, s.collections[leases])

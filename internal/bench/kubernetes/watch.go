@@ -55,7 +55,7 @@ func (w *watch) follow(ctx context.Context) {
 		case errors.Is(err, errCompacted):
 			w.step.watchesCompacted.Add(1)
 			if !w.stalled {
-				w.step.findings.add(failedRequest, 1, "%s: it fell behind the compacted revision; raise --compact-interval", w.checker.name)
+				w.step.failed("%s: it fell behind the compacted revision; raise --compact-interval", w.checker.name)
 			}
 		default:
 			w.step.watchesResumed.Add(1)
@@ -177,7 +177,7 @@ func (w *watch) drain(ctx context.Context, revision int64) bool {
 			return false
 		}
 		if w.reached.Load() == before {
-			w.step.findings.add(failedRequest, 1, "%s: it stays at revision %d of %d, so its last events are not checked", w.checker.name, before, revision)
+			w.step.failed("%s: it stays at revision %d of %d, so its last events are not checked", w.checker.name, before, revision)
 			return false
 		}
 	}
