@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 
 	"github.com/kiloraft/kiloraft/shard"
@@ -32,6 +33,9 @@ type GarbageOptions struct {
 	GCThreshold shard.Revision // the lowest revision that can still be read
 	VisitsMax   int            // versions to read before no further key is begun; at least 1
 	DeletesMax  int            // versions to collect one by one; at least 1
+	// WrittenFrom, unless it is 0, leaves out the keys that have no version at or above it, also from all counts.
+	// Tables and blocks without such a version are not read.
+	WrittenFrom shard.Revision
 }
 
 // Garbage is the garbage of a part of a span.
@@ -54,6 +58,8 @@ type Garbage struct {
 	// Keys counts the keys that have a value, Bytes their size and that of the newest values, as View.Sizes does.
 	Keys, Bytes uint64
 	Deleted     DeletedKeys
+	// MoreLater is false if no higher threshold makes garbage of the versions that stay.
+	MoreLater bool
 }
 
 // DeletedKeys counts the keys whose newest version is a tombstone above the GC threshold.
@@ -97,6 +103,11 @@ func (v *View) Garbage(o GarbageOptions) (Garbage, error) {
 		return Garbage{}, err
 	}
 	s := gcScan{view: v, options: o}
+	if o.WrittenFrom != 0 {
+		recent := v.between(o.WrittenFrom, shard.MaxRevision-1, false)
+		err := errors.Join(s.collectWritten(recent), recent.Close(), v.it.Error())
+		return s.garbage, err
+	}
 	for s.valid = v.it.First(); s.valid; {
 		key, rev, err := parseDataKey(v.it.Key())
 		if err != nil {
@@ -125,6 +136,39 @@ type gcScan struct {
 	valid      bool   // the iterator is at a version
 	current    []byte // the current key
 	seekBuffer []byte
+}
+
+// collectWritten collects the keys that have a version from WrittenFrom on. recent only names them: it lacks their
+// older versions.
+func (s *gcScan) collectWritten(recent *View) error {
+	if err := recent.prepareSpan(s.options.Span); err != nil {
+		return err
+	}
+	for ok := recent.it.First(); ok && s.garbage.Resume == nil; ok = recent.it.NextPrefix() {
+		key, rev, err := parseDataKey(recent.it.Key())
+		if err != nil {
+			return err
+		}
+		if s.garbage.Visited >= s.options.VisitsMax {
+			s.garbage.Resume = bytes.Clone(key)
+			break
+		}
+		s.garbage.Visited++
+		if rev < s.options.WrittenFrom {
+			continue
+		}
+		s.current = append(s.current[:0], key...)
+		s.seekBuffer = appendDataKey(s.seekBuffer[:0], key)
+		s.valid = s.view.it.SeekGE(s.seekBuffer)
+		found, newest, err := s.atCurrentKey()
+		if found && err == nil {
+			err = s.collectKey(newest)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return recent.it.Error()
 }
 
 // collectKey reads the versions of the current key, newest first. The iterator is at the
@@ -192,6 +236,9 @@ func (s *gcScan) collectKey(rev shard.Revision) error {
 		}
 	}
 	s.garbage.Kept += kept
+	if kept > 1 || (kept == 1 && liveBytes == 0) {
+		s.garbage.MoreLater = true
+	}
 	s.garbage.Deleted.Add(deleted)
 	if liveBytes > 0 {
 		s.garbage.Keys++

@@ -60,6 +60,8 @@ const (
 
 	collectedRecord recordKind = 0x09 // summary of collected tombstones
 
+	gcRecord recordKind = 0x0e // where the replica may have garbage
+
 	logRecords      recordKind = 0x10
 	afterLogRecords recordKind = 0x11
 )

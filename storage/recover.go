@@ -34,6 +34,7 @@ func (e *Engine) StageRecovery(b *Batch, old shard.ReplicaID, replica shard.Repl
 	state.Descriptor = d
 	b.PutReplicaState(d.ID, &state)
 	b.putVote(d.ID, voteState{Replica: replica, Term: hs.Term})
+	b.PutGCRecord(d.ID, nil)
 	b.putCommit(d.ID, commitState{Replica: replica, Commit: hs.Commit})
 	b.PutTombstone(d.ID, Tombstone{NextReplica: replica})
 	return nil

@@ -38,6 +38,7 @@ func (i *Import) StageInstall(b *Batch, old shard.Span) error {
 	}
 	b.PutCollected(i.shard, i.collected)
 	b.PutReplicaState(i.shard, &i.state)
+	b.PutGCRecord(i.shard, nil)
 	b.putAnchor(i.shard, i.state.Applied, i.state.AppliedTerm)
 	if i.absorbed != nil {
 		b.PutTombstone(i.absorbed.ID, mergedTombstone(i.absorbed))

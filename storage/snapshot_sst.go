@@ -123,6 +123,7 @@ func (w *sstWriter) writeRecords(id shard.ID, state *ReplicaState, collected *Co
 	} else {
 		err = errors.Join(err, w.writer.Delete(key))
 	}
+	err = errors.Join(err, w.writer.Delete(recordKey(id, gcRecord)))
 	return errors.Join(err, w.writer.Set(logKey(id, state.Applied), appendAnchor(nil, state.AppliedTerm)), w.close())
 }
 

@@ -173,6 +173,7 @@ func (a *logApplier) endEntry() error {
 	if err := a.machine.EndApply(a.batch, a.position); err != nil {
 		return err
 	}
+	a.batch.PutGCRecord(a.machine.State().Descriptor.ID, nil) // it knows nothing of these writes
 	err := a.engine.Commit(a.batch)
 	a.machine.Published()
 	return err

@@ -113,6 +113,20 @@ func (s *Store) CheckConsistency(id shard.ID, done func(index uint64, err error)
 	})
 }
 
+// stageMaintenance shows the batch to the tracker. Only the turn writes the published state, and needs no lock.
+func (m stateMachine) stageMaintenance() {
+	if m.batch == nil {
+		return
+	}
+	a := maintenance.ApplyBatch{Batch: m.batch, Start: m.batchStart, State: m.machine.State(), Merged: m.merged != nil}
+	for _, child := range m.children {
+		if _, ok := child.Descriptor.ReplicaOn(m.store.cfg.Node); ok {
+			a.Children = append(a.Children, child)
+		}
+	}
+	m.tracker.StageApplied(&m.published, a)
+}
+
 // maintainedReplica is a replica as a maintenance.Replica.
 type maintainedReplica struct{ *Replica }
 

@@ -119,6 +119,7 @@ func (m stateMachine) EndApply(b *storage.Batch, position raftgroup.Position) {
 	if err := m.machine.EndApply(b, position); err != nil {
 		panic(fmt.Sprintf("shard %d, replica %d: %v", m.shardID, m.replicaID, err))
 	}
+	m.stageMaintenance()
 	m.resultBytes, m.batch = 0, nil
 }
 
@@ -138,6 +139,7 @@ func (m stateMachine) recordChanges() {
 // Published shows the state of the committed batch to other steps.
 func (m stateMachine) Published() {
 	m.machine.Published()
+	m.tracker.Published()
 	threshold := shard.Revision(m.gcThreshold.Load())
 	m.publish()
 	if checks := m.machine.TakeChecks(); len(checks) > 0 {

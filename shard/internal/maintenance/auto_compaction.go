@@ -105,6 +105,8 @@ func (t *Tracker) Created() {
 		t.EstimateFromTables()
 	}
 	t.Inherit(s.Bytes - cmp.Or(t.gc.estimate.Load(), new(sizeEstimate)).bytes)
+	t.loadGCRecord()
+	t.resumeReclaim(&s)
 }
 
 // report counts and logs a compaction for space.

@@ -11,6 +11,9 @@
 // node advances the cluster's compacted revision above it (compaction.go). Stale entries of the index of leased keys are
 // removed, too (lease_sweep.go).
 //
+// Each replica stores from which revision on it may have garbage (gc_record.go). So neither a start nor a split makes
+// it read its keys, and a few overwritten keys are collected without reading the others.
+//
 // The setting etcd.compaction can leave the compacted revision to clients or to a schedule, within a bound on the
 // history's size (auto_compaction.go). A version goes when it is both compacted and older than the retention.
 //

@@ -44,13 +44,18 @@ import (
 // is written again, so a shard without garbage is not read again and again. All final runs
 // together take a small share of the rate.
 //
+// The replica's gcRecord spares most of that. A replica that has had only creates gets no run. If few keys were
+// written, the run is sparse: it reads only those. Large replicas without a record are read after the busy ones.
+//
 // The maintenance queue owns the fields.
 type collector struct {
 	m           *Manager
-	after       shard.ID // the shard that was collected last
-	run         *gcRun   // nil while none is under way
-	partPending bool     // a part is under way, or the timer is armed
+	after       [gcNeeds]shard.ID // the shard that was collected last for each need
+	run         *gcRun            // nil while none is under way
+	partPending bool              // a part is under way, or the timer is armed
 	timer       env.Timer
+
+	worthwhileCost float64 // removals that worthwhile runs have taken since an unknown replica could go first
 
 	finalNotBefore time.Duration // earliest start of the next final run
 	finalTimer     env.Timer
@@ -68,6 +73,11 @@ const (
 	// finalRunSpacing is the pause after a final run, as a multiple of the time that the rate
 	// allows for the run.
 	finalRunSpacing = 20
+	// worthwhileCostMax keeps busy replicas from starving those with an unknown amount of garbage. It is in removals: a
+	// minute at the default rate.
+	worthwhileCostMax = 3_000_000
+	// A run is sparse if the replica has this many keys for each written version. A seek costs about as many steps.
+	sparseKeysPerVersion = 16
 )
 
 // gcRun is one pass over a replica. While a part is under way it belongs to that part.
@@ -78,7 +88,12 @@ type gcRun struct {
 	state     storage.ReplicaState // when it began
 	next      []byte               // where the next part starts
 
-	final     bool
+	record          *gcRecord      // when it began
+	writtenFrom     shard.Revision // a sparse run reads only the keys that were written from here on; else 0
+	leavesGarbage   bool           // for a higher threshold
+	missedOverwrite shard.Revision // the lowest one since it began; the group's turn owns it
+
+	need      gcNeed
 	removals  float64 // taken from the rate so far
 	collected uint64  // versions removed so far
 
@@ -116,13 +131,18 @@ type gcState struct {
 	// amount of garbage. It is set on the group's turn.
 	countsStale atomic.Bool
 	estimate    atomic.Pointer[sizeEstimate]
+
+	record          atomic.Pointer[gcRecord] // never nil
+	running         atomic.Pointer[gcRun]    // the run that may replace the record, or nil
+	stagedOverwrite shard.Revision           // the lowest one of the uncommitted batch; the group's turn owns it
 }
 
 // SnapshotInstalled drops the estimate of the replaced data, and makes the next GC run count the replica's garbage
 // anew. It runs on the group's turn, after the snapshot's state is published.
 func (t *Tracker) SnapshotInstalled() {
-	t.gc.countsStale.Store(true)
 	t.EstimateFromTables()
+	t.loadGCRecord() // only the child of a split has one
+	t.gc.countsStale.Store(true)
 }
 
 // schedule starts a run, or continues one that was paused.
@@ -131,43 +151,66 @@ func (w *collector) schedule() {
 		return
 	}
 	if w.run == nil {
-		worthwhile, final := w.pickReplica()
-		switch {
-		case worthwhile != nil:
-			w.begin(worthwhile, false)
-		case final != nil && w.m.cfg.Env.Now() >= w.finalNotBefore:
-			w.begin(final, true)
-		default:
+		t, need := w.pickReplica()
+		if need == gcNotNeeded || (need == gcFinal && w.m.cfg.Env.Now() < w.finalNotBefore) {
 			return
 		}
+		w.begin(t, need)
 	}
 	w.submit()
 }
 
-// pickReplica returns the next replica for a run that is worthwhile or, if there is none, the next one
-// for a final run. Replicas take turns in order of shard ID. When thousands need a run, each choice looks
-// at a few of them.
-func (w *collector) pickReplica() (worthwhile, final *Tracker) {
-	for t := range takeTurns(w.m.cfg.Store.Trackers(), w.after) {
-		switch t.gcNeed() {
-		case gcWorthwhile:
-			return t, nil
-		case gcFinal:
-			if final == nil {
-				final = t
+// pickReplica returns the next replica with the most urgent need. Replicas with the same need follow each other in
+// order of shard ID. When thousands are worth a run, most choices look at a few of them.
+func (w *collector) pickReplica() (*Tracker, gcNeed) {
+	order := [...]gcNeed{gcWorthwhile, gcUnknown, gcFinal}
+	if w.worthwhileCost >= worthwhileCostMax {
+		w.worthwhileCost, order[0], order[1] = 0, gcUnknown, gcWorthwhile
+	}
+	var seen [gcNeeds]bool
+	for i, wanted := range order {
+		if i > 0 && !seen[wanted] {
+			continue
+		}
+		for t := range takeTurns(w.m.cfg.Store.Trackers(), w.after[wanted]) {
+			need := t.gcNeed()
+			if need == wanted {
+				return t, need
 			}
+			seen[need] = true
 		}
 	}
-	return nil, final
+	return nil, gcNotNeeded
 }
 
 type gcNeed int
 
 const (
 	gcNotNeeded  gcNeed = iota // too little garbage, if any
-	gcWorthwhile               // enough garbage, or an unknown amount
-	gcFinal                    // perhaps some garbage, and there will not be more
+	gcWorthwhile               // enough garbage, or an unknown amount in a small replica
+	gcUnknown                  // an unknown amount in a large replica, which was hardly written since
+	gcFinal                    // perhaps some garbage, and no other run may come
+	gcNeeds                    // their number
 )
+
+// needByRecord is gcNeed for a replica whose last run, if any, says nothing about its data.
+func (t *Tracker) needByRecord(r *gcRecord) gcNeed {
+	state, _ := t.replica.State()
+	versions, bytes := r.writtenSince(&state)
+	switch {
+	case r.needsCount(&state):
+		return gcWorthwhile
+	case r.firstOverwrite > state.GCThreshold+1: // a large delete just above the threshold must be counted
+		return gcNotNeeded
+	case versions >= t.m.toleratedGarbage(r.keys)/2 || bytes >= t.m.toleratedGarbage(r.liveBytes)/2:
+		return gcWorthwhile
+	case r.firstOverwrite != overwritesUnknown:
+		return gcFinal
+	case r.liveBytes < IndexedBytesMin:
+		return gcWorthwhile
+	}
+	return gcUnknown
+}
 
 func (t *Tracker) gcNeed() gcNeed {
 	s, status := &t.gc, t.replica.Status()
@@ -175,8 +218,12 @@ func (t *Tracker) gcNeed() gcNeed {
 	if d := status.Descriptor; d == nil || threshold == 0 || d.Span.Start[0] == shard.SystemKeyspace || !status.Stable || d.IsFrozen() {
 		return gcNotNeeded
 	}
+	r := s.record.Load()
+	if r.firstOverwrite == noOverwrite && s.running.Load() == nil {
+		s.ran = false // the creates that follow the run must not count as garbage
+	}
 	if !s.ran || s.countsStale.Load() {
-		return gcWorthwhile
+		return t.needByRecord(r)
 	}
 	reached, m := &t.history.reached, t.m
 	written := reached.versions > s.reached.versions
@@ -201,12 +248,23 @@ func (t *Tracker) gcNeed() gcNeed {
 	return gcNotNeeded
 }
 
-func (w *collector) begin(t *Tracker, final bool) {
-	t.gc.countsStale.Store(false)
+func (w *collector) begin(t *Tracker, need gcNeed) {
+	stale := t.gc.countsStale.Swap(false)
+	t.gc.ran = t.gc.ran && !stale // the run may fail
 	threshold := t.replica.Status().GCThreshold
 	t.history.forget(threshold)
 	state, _ := t.replica.State()
-	w.run = &gcRun{t: t, state: state, threshold: threshold, reached: t.history.reached, final: final}
+	run := &gcRun{t: t, state: state, threshold: threshold, reached: t.history.reached, need: need,
+		missedOverwrite: noOverwrite}
+	if w.m.keepsRecords() {
+		t.gc.running.Store(run) // before the record is loaded: whatever outdates that record must find the run
+	}
+	w.run, run.record = run, t.gc.record.Load()
+	// A sparse run cannot count the keys, so it is for replicas that are large enough for an index of counts.
+	versions, _ := run.record.writtenSince(&state)
+	if state.Bytes >= IndexedBytesMin && versions < run.record.keys/sparseKeysPerVersion {
+		run.writtenFrom = min(run.record.firstOverwrite, threshold+1)
+	}
 }
 
 func (w *collector) submit() {
@@ -261,7 +319,8 @@ func (w *collector) partOptions(run *gcRun, span shard.Span) storage.GarbageOpti
 	removals := min(max(perPart, 1), partRemovalsMax)
 	// DeletesMax does not yield: it decides whether a key's many versions are deleted as a range.
 	return storage.GarbageOptions{Span: span, GCThreshold: run.threshold, DeletesMax: int(removals),
-		VisitsMax: w.m.pacer.StepKeys(int(min(removals*visitsPerRemoval, partVisitsMax)))}
+		VisitsMax:   w.m.pacer.StepKeys(int(min(removals*visitsPerRemoval, partVisitsMax))),
+		WrittenFrom: run.writtenFrom}
 }
 
 // removeGarbage is the second half of a part. It runs on the group's turn.
@@ -294,6 +353,7 @@ func (w *collector) continueRun() {
 	pause := time.Duration(0)
 	switch run.outcome {
 	case partFailed: // the next tick schedules a run, because it may fail again at once
+		run.t.gc.running.Store(nil)
 		w.end()
 		w.partPending = false
 		return
@@ -304,6 +364,7 @@ func (w *collector) continueRun() {
 		run.keys += run.garbage.Keys
 		run.bytes += run.garbage.Bytes
 		run.deleted.Add(run.garbage.Deleted)
+		run.leavesGarbage = run.leavesGarbage || run.garbage.MoreLater
 		run.removals += run.partCost()
 		run.collected += uint64(run.removed)
 		took := w.m.cfg.Env.Now() - run.began
@@ -338,18 +399,27 @@ func (w *collector) resume() {
 	w.schedule()
 }
 
-// finish ends a run that has seen the whole replica.
+// finish ends a run that has reached the end of the replica.
 func (w *collector) finish() {
 	run := w.run
-	s := &run.t.gc
+	s, sparse := &run.t.gc, run.writtenFrom != 0
+	if sparse {
+		run.keys, run.bytes = run.t.Estimate()
+		run.versions = max(run.versions, run.keys)
+	}
 	s.ran, s.reached, s.versionsLeft, s.deleted = true, run.reached, run.versions, run.deleted
 	s.bytesLeft = run.bytes / max(run.keys, 1) * run.versions
 	s.bytesKept = max(s.bytesLeft, run.state.Bytes-min(run.reached.bytes, run.state.Bytes))
-	if e := s.estimate.Load(); !s.countsStale.Load() { // else the run has counted parts of other data
+	if sparse {
+		s.bytesKept += keyOverheadBytes * run.versions
+	} else if e := s.estimate.Load(); !s.countsStale.Load() { // else the run has counted parts of other data
 		s.estimate.CompareAndSwap(e, newSizeEstimate(run.keys, run.bytes, fromCount, &run.state))
 	}
 	s.removed += run.collected
 	s.reclaim = true
+	if s.running.Load() == run {
+		run.t.saveRun(run)
+	}
 	w.m.stats.gcRuns.Add(1)
 	w.m.reclaimer.noteRun(run)
 	w.m.reclaimer.startAny()
@@ -358,8 +428,11 @@ func (w *collector) finish() {
 
 // end ends a run.
 func (w *collector) end() {
-	w.after = w.run.t.shardID
-	if w.run.final {
+	w.after[w.run.need] = w.run.t.shardID
+	switch w.run.need {
+	case gcWorthwhile:
+		w.worthwhileCost += w.run.removals
+	case gcFinal:
 		w.delayFinalRuns(w.run)
 	}
 	w.run = nil

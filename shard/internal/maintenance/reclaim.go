@@ -5,6 +5,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
 // reclaimer gives the space of removed versions back to the file system.
@@ -78,8 +79,26 @@ func (c *reclaimer) startAny() {
 
 func (c *reclaimer) start(next *Tracker) {
 	c.running, c.after, next.gc.reclaim = true, next.shardID, false
+	c.anyEmptied = c.anyEmptied || next.gc.emptied
 	removed, dense, bytesLeft := next.gc.removed, c.m.hasDenseGarbage(&next.gc), next.gc.bytesKept
 	c.pool.Submit(func() { c.compact(next, removed, dense, bytesLeft) })
+}
+
+// keyOverheadBytes is about what a table needs for a key besides its bytes. Without it a replica of tiny keys would
+// seem worth compacting after each start, and after each run that has read only a few of them.
+const keyOverheadBytes = 16
+
+// resumeReclaim has a loaded replica looked at if the node may have stopped between a run and its compaction. It is
+// called before the maintenance queue knows the tracker.
+func (t *Tracker) resumeReclaim(state *storage.ReplicaState) {
+	s, r := &t.gc, t.gc.record.Load()
+	if r.removed == 0 {
+		return
+	}
+	versions, bytes := r.writtenSince(state)
+	s.removed, s.versionsLeft = r.removed, r.keys+versions
+	s.bytesKept = r.liveBytes + bytes + keyOverheadBytes*s.versionsLeft
+	s.reclaim, s.emptied = true, s.removed > 2*s.versionsLeft
 }
 
 // hasDenseGarbage reports whether the disk is low on space, and GC has removed many versions whose

@@ -80,7 +80,10 @@ type Tracker struct {
 
 // NewTracker returns the tracker of a new replica. Work on it begins once Store.Trackers has it.
 func (m *Manager) NewTracker(r Replica, id shard.ID, replicaID shard.ReplicaID) *Tracker {
-	return &Tracker{m: m, replica: r, shardID: id, replicaID: replicaID}
+	t := &Tracker{m: m, replica: r, shardID: id, replicaID: replicaID}
+	t.gc.record.Store(new(gcRecord))
+	t.gc.stagedOverwrite = noOverwrite
+	return t
 }
 
 // changed reports whether the descriptor or the data may have been replaced since Status returned a sequence.
