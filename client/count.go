@@ -8,7 +8,7 @@ import (
 
 // Count returns how many keys of [start, end) have a value at a revision; 0: the latest. Empty bounds are unbounded.
 // Up to 64 shards count at the same time, each from an index, so the cost grows with the shards of the range and not with its
-// keys. Right after a node's start the count waits until its keys are indexed. Errors are those of Scan.
+// keys. Right after a split or a merge the count waits until that shard is indexed. Errors are those of Scan.
 func (c *Client) Count(ctx context.Context, start, end []byte, at Revision) (int64, error) {
 	s, err := c.newScan(&ScanOptions{Start: start, End: end, Revision: at, PageRows: shard.PageRowsMax})
 	if err == nil {

@@ -22,6 +22,8 @@ type DigestOptions struct {
 	// It must not be below the threshold by which garbage was collected before the snapshot
 	// was opened.
 	GCThreshold shard.Revision
+	// Live, if not nil, is called for each key whose newest version has a value, whatever UpTo is. It must not keep key.
+	Live func(key []byte)
 }
 
 // Digest is a checksum of the content of a span. It is the same on all replicas that have
@@ -112,6 +114,15 @@ func (d *Digest) counts(key []byte, rev shard.Revision, value []byte) (bool, err
 	if !bytes.Equal(key, d.key) || d.key == nil {
 		d.key = append(d.key[:0], key...)
 		d.decided = false
+		if live := d.options.Live; live != nil {
+			h, _, err := decodeVersion(value)
+			if err != nil {
+				return false, err
+			}
+			if !h.Tombstone {
+				live(key)
+			}
+		}
 	}
 	switch {
 	case rev > d.options.UpTo:

@@ -43,6 +43,8 @@
 //	0x01 's' 'l' 0x00                          the store's last starts (lineage.go), from version 3 on
 //	0x01 's' 'm' node(8) 0x00                  how far a node's store was seen to come, from version 3 on
 //
+//	0x01 'c' shard(8) name 0x00                a record of an index of counts (count_records.go), from version 10 on
+//
 //	0x01 'j' lane(8) number(8) 0x00            a record of a journal (internal/journal), from version 9 on
 //
 //	0x01 'l' lease(8) key 0x00 revision(8) 0x09    nothing: this version names the lease (lease_index.go)

@@ -39,6 +39,7 @@ const (
 
 	replicaRecords byte = 'r'
 	journalRecords byte = 'j'
+	countRecords   byte = 'c'
 
 	versionSuffixLen = 9
 )

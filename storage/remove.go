@@ -43,6 +43,9 @@ func (e *Engine) StageRemoval(b *Batch, id shard.ID, next shard.ReplicaID) error
 	b.delete(recordKey(id, childRecord))
 	b.delete(recordKey(id, collectedRecord))
 	b.deleteRange(transactionBounds(id))
+	if e.hasCountRecords(id) {
+		b.deleteRange(countBounds(id))
+	}
 	b.deleteRange(recordKey(id, logRecords), recordKey(id, afterLogRecords))
 	if initialized && !old.absorbs(&state.Descriptor) {
 		lower, upper := spanBounds(state.Descriptor.Span)

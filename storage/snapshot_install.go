@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -72,6 +73,12 @@ func (i *Import) Install(old shard.Span) error {
 	}
 	for _, bounds := range boundsOutside(i.replacedSpan(old), i.state.Descriptor.Span) {
 		if err := i.ssts.deleteRange(bounds.lower, bounds.upper); err != nil {
+			return i.failInstall(err)
+		}
+	}
+	// The replica has deleted these already. But a store whose WAL was cut may keep the ingest without that.
+	if len(old.End) > 0 && i.engine.Gate().IsActive(clusterversion.V10) {
+		if err := i.ssts.deleteRange(countBounds(i.shard)); err != nil {
 			return i.failInstall(err)
 		}
 	}

@@ -151,6 +151,7 @@ var All = []Entry{
 			// One line for each change.
 			"the meta shard records which values of etcd.compaction and etcd.history_size an operator has chosen",
 			"a replica records where it may have garbage",
+			"a store has records of its indexes of counts",
 			"a report says that a replica in quarantine cannot be set aside, which needs no finalization",
 			"a standby's record has its source's continuity, why it has stopped, and the ID of the last request",
 			"nodes report the nonce of their incarnation, which needs no finalization",

@@ -170,6 +170,10 @@ func (a *logApplier) endEntry() error {
 	if a.batch == nil {
 		return nil
 	}
+	// The index of counts does not see these entries.
+	if err := a.engine.DropCountRecords(a.machine.State().Descriptor.ID); err != nil {
+		return err
+	}
 	if err := a.machine.EndApply(a.batch, a.position); err != nil {
 		return err
 	}

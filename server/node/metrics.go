@@ -183,7 +183,7 @@ func (n *Node) gauges(engine *diskFigures, host raftgroup.HostStats, peers trans
 		{"blob_garbage_bytes", "The part of kiloraft_blob_bytes that no table refers to any more, estimated.", float64(engine.BlobGarbageBytes)},
 		{"memtable_bytes", "Bytes in memtables.", float64(engine.MemtableBytes)},
 		{"block_cache_bytes", "Bytes in the block cache.", float64(engine.CacheBytes)},
-		{"count_index_bytes", "Memory of the index of counts, at most a 32nd of --memory.", float64(replicas.CountIndexBytes)},
+		{"count_index_bytes", "Memory of the index of counts: at most a 32nd of --memory, and about 70 KiB for each million keys.", float64(replicas.CountIndexBytes)},
 		{"l0_sublevels", "Sublevels of level 0. Many of them mean that compactions lag behind.", float64(engine.L0Sublevels)},
 		{"proposal_bytes", "Bytes of proposals that are not applied yet.", float64(host.ProposalBytes)},
 		{"snapshots_queued", "Snapshots that wait to be sent.", float64(peers.QueuedSnapshots)},

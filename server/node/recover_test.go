@@ -463,6 +463,7 @@ func TestApplyLogs(t *testing.T) {
 	w.Membership(&shard.MembershipChange{Shard: 2, Epoch: shard.Epoch{Version: 1, ConfVersion: 1}, Changes: []shard.Change{{Kind: shard.AddLearner, Replica: 4, Node: 4}}})
 	w.appendCommands(put, put) // the second one is refused: its revision is stale
 	b := e.NewBatch()
+	b.PutCountRecord(2, []byte{1, 2}, []byte("without the key"))
 	if err := w.Stage(b, 10); err != nil {
 		t.Fatal(err)
 	}
@@ -477,6 +478,9 @@ func TestApplyLogs(t *testing.T) {
 			t.Errorf("%q at revision %d, %v", value, rev, err)
 		}
 		v.Close()
+		if err := e.CountRecords(2, func(_, _ []byte) error { return errors.New("an old count is left") }); err != nil {
+			t.Error(err)
+		}
 		if state, _, _ := e.ReplicaState(2); state.Applied != 12 || state.Descriptor.NextReplica != 5 {
 			t.Errorf("%+v", state)
 		}

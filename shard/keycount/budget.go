@@ -4,27 +4,26 @@ import "sync/atomic"
 
 // Budget bounds the memory of indexes. It is safe for concurrent use.
 //
-// Lists of changes grow only while a quarter of the budget is free. That is left to segments: without changes a segment still
-// counts recent revisions, and without a segment every count walks.
+// Lists of changes may take three quarters of it. The rest is left to segments, which exceed it if they must: without
+// changes a segment still counts recent revisions, and without a segment every count walks.
 //
 // Samples of sizes may take as much again, so that they never make a count slower.
 type Budget struct {
 	bytesMax int64
-	bytes    atomic.Int64
+	bytes    atomic.Int64 // of changes
 
-	sampleBytes atomic.Int64
+	segmentBytes, sampleBytes atomic.Int64
 }
 
 // NewBudget returns a budget of bytesMax.
 func NewBudget(bytesMax int64) *Budget { return &Budget{bytesMax: bytesMax} }
 
 // Bytes returns the memory that indexes hold, without their samples.
-func (b *Budget) Bytes() int64 { return b.bytes.Load() }
+func (b *Budget) Bytes() int64 { return b.bytes.Load() + b.segmentBytes.Load() }
 
 // Crowded reports whether indexes should drop changes that are still retained, to make room for new ones.
-func (b *Budget) Crowded() bool { return b.Bytes() > b.bytesMax/2 }
+func (b *Budget) Crowded() bool { return b.bytes.Load() > b.bytesMax/2 }
 
-func (b *Budget) takeForSegments(bytes int) bool { return take(&b.bytes, bytes, b.bytesMax) }
 func (b *Budget) takeForChanges(bytes int) bool {
 	return take(&b.bytes, bytes, b.bytesMax-b.bytesMax/4)
 }

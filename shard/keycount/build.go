@@ -46,19 +46,22 @@ type pendingSize struct {
 func (x *Index) NeedsBuild() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return x.firstToBuild() >= 0
+	sum := x.summarize()
+	return !x.stalled && (sum.incomplete || sum.oversized)
 }
 
 // Incomplete reports whether a count of the whole span would wait for a build.
 func (x *Index) Incomplete() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return !x.stalled && slices.ContainsFunc(x.segments, func(s segment) bool { return !s.built })
+	return !x.stalled && x.summarize().incomplete
 }
 
 func (x *Index) needsBuild(s *segment) bool {
-	return !x.stalled && (!s.built || s.keys > 2*x.segmentKeys)
+	return !x.stalled && (!s.built || x.isOversized(s))
 }
+
+func (x *Index) isOversized(s *segment) bool { return s.keys > 2*x.segmentKeys }
 
 func (x *Index) firstToBuild() int {
 	return slices.IndexFunc(x.segments, func(s segment) bool { return x.needsBuild(&s) })
@@ -129,7 +132,7 @@ func (x *Index) AbandonBuild(b *Build) {
 }
 
 // EndBuild puts the segments of a build into the index. resume is the first key that the build has not read, or nil; the index keeps
-// it. If the index was narrowed or closed since BeginBuild, the build has no effect. If the budget has no room, it is abandoned.
+// it. If the index was narrowed or closed since BeginBuild, the build has no effect.
 func (x *Index) EndBuild(b *Build, resume []byte) {
 	for i := range b.segments { // before the lock, for which Record may wait
 		slices.Sort(b.segments[i].changes)
@@ -147,10 +150,8 @@ func (x *Index) EndBuild(b *Build, resume []byte) {
 	if resume != nil {
 		segments = append(segments, segment{start: resume})
 	}
-	if !x.replace(i, segments) {
-		x.stalled = true
-		return
-	}
+	x.touchBuilt(segments)
+	x.replace(i, segments)
 	for _, p := range b.pending {
 		if s := &x.segments[x.find(p.key)]; s.built {
 			s.record(p.change, x.budget)
@@ -164,22 +165,21 @@ func (x *Index) EndBuild(b *Build, resume []byte) {
 	x.updateHashMax()
 }
 
-// replace replaces segment i by others, if the budget has room for them.
-func (x *Index) replace(i int, segments []segment) bool {
-	more := -x.segments[i].bytes()
+// replace replaces segment i by others, which the budget does not know yet.
+func (x *Index) replace(i int, segments []segment) {
+	x.release(&x.segments[i])
 	for k := range segments {
-		more += segments[k].fixedBytes()
-	}
-	if !x.budget.takeForSegments(more) {
-		return false
-	}
-	x.budget.releaseSample(x.segments[i].sizes)
-	for k := range segments {
-		segments[k].adoptChanges(x.budget)
-		if segments[k].built {
-			segments[k].sizes.adopt(x.budget)
+		s := &segments[k]
+		x.budget.segmentBytes.Add(int64(s.fixedBytes()))
+		if !s.built {
+			continue
+		}
+		before := s.sizes.rule
+		s.adoptChanges(x.budget)
+		s.sizes.adopt(x.budget)
+		if s.sizes.rule != before {
+			x.touch(s, shapeRecord)
 		}
 	}
 	x.segments = slices.Replace(x.segments, i, i+1, segments...)
-	return true
 }

@@ -1,10 +1,12 @@
-// Package keycount counts the keys of a replica at any retained revision without reading them. An [Index] is in memory, and is
-// built from the store after each start. Replicas need not agree on it.
+// Package keycount counts the keys of a replica at any retained revision without reading them. An [Index] is in memory, and has
+// records in the store, which a start loads. Replicas need not agree on it.
 //
 //	x := keycount.New(span, segmentKeys, budget)
+//	found, err := x.Load(records)
 //
 //	x.Record(key, revision, created)   // for each create and delete, before a read can see it
 //	x.RecordSize(key, bytes)           // for each put and delete
+//	x.Save(put)                        // into the batch of those writes
 //
 //	b := x.BeginBuild(nil, gcThreshold) // and open a view at the same moment
 //	resume, err := view.KeyHistories(storage.KeyHistoryOptions{Span: b.Span, Floor: b.Floor, …}, b.Add)
@@ -36,6 +38,16 @@
 // A segment also has a sample of the sizes of its keys, which follows every write (sample.go). [Index.Outline] returns the keys and
 // the estimated bytes of each segment, for package usage. [Index.Total] returns their sums, by which shards are placed.
 //
+// # Records
+//
+// Each built segment has records with its bounds, its sample and its number of keys (records.go). They are written with
+// the keys that they count, so a start has nothing to catch up on. A periodic checkpoint would instead have to find the
+// later changes, and hold back garbage collection until then.
+//
+// The lists of changes are not saved. So the floor of a loaded segment is its last create or delete, and a count at an
+// older revision walks it. Keys without records get a segment that is not built. [Index.Load] refuses damaged records,
+// and [Index.BeginCheck] finds those that are well-formed and wrong.
+//
 // # Duties of the caller
 //
 //  1. Record every create and delete in the span exactly once, before a count may depend on it. Record the size of every write.
@@ -43,6 +55,7 @@
 //  3. Count only at a revision up to which the range will get no further change.
 //  4. Close the index before data changes in another way, as by a snapshot. Garbage collection is no change: it leaves every
 //     state from the GC threshold on as it was.
+//  5. Once there are records, load them before the first write, save with each one, and delete them for duty 4.
 //
 // # Invariant
 //
@@ -51,8 +64,8 @@
 //
 // # Memory
 //
-// All indexes of a node share a [Budget]. A segment takes about 100 bytes and its first key, a change 8 bytes. What does not fit
-// makes counts slower, never wrong. Beyond the budget an index may have one segment that is not built, and a build holds 8 bytes
+// All indexes of a node share a [Budget]. A change takes 8 bytes; one that does not fit makes counts slower, never wrong.
+// A segment takes about 110 bytes and its first key, and is never refused. Beyond the budget a build holds 8 bytes
 // for each version that it reads and up to 4 MiB of changes.
 //
 // A sample takes 0.5 to 2 KiB, from a budget of the same size. When that is used up samples get thinner, down to about 100 bytes.

@@ -22,13 +22,17 @@ type Index struct {
 	build    *Build    // nil while none is under way; segments keep their places until it ends
 	stalled  bool      // a build has failed, and none begins until Trim
 	recorded int       // the place of the last change; only a hint
+
+	saved   *saveState // nil while the index has no records
+	summary summary
+	trimDue shard.Revision // the GC threshold from which on Trim has work
 }
 
 // New returns an index in which nothing is built. A build makes segments of segmentKeys keys, at least 1. The index keeps the span's
 // bounds. The caller closes it.
 func New(span shard.Span, segmentKeys int, budget *Budget) *Index {
 	x := &Index{segmentKeys: segmentKeys, budget: budget, segments: []segment{{start: span.Start}}, end: span.End}
-	budget.bytes.Add(int64(x.segments[0].bytes()))
+	budget.segmentBytes.Add(int64(x.segments[0].fixedBytes()))
 	return x
 }
 
@@ -37,16 +41,24 @@ func (x *Index) Close() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.truncate(0)
-	x.segments, x.build = nil, nil
+	x.segments, x.build, x.saved = nil, nil, nil
 }
 
 // truncate keeps the first n segments.
 func (x *Index) truncate(n int) {
 	for i := n; i < len(x.segments); i++ {
-		x.budget.release(x.segments[i].bytes())
-		x.budget.releaseSample(x.segments[i].sizes)
+		x.release(&x.segments[i])
 	}
 	x.segments = slices.Clone(x.segments[:n])
+}
+
+// release gives up the memory and the records of a segment.
+func (x *Index) release(s *segment) {
+	x.budget.segmentBytes.Add(-int64(s.fixedBytes()))
+	x.budget.release(s.listBytes())
+	x.budget.releaseSample(s.sizes)
+	x.deleteRecords(s)
+	x.changed()
 }
 
 // find returns the place of the segment that has a key, or -1.
@@ -88,6 +100,8 @@ func (x *Index) Record(key []byte, rev shard.Revision, created bool) (needsBuild
 	s := &x.segments[i]
 	before := x.needsBuild(s)
 	s.record(c, x.budget)
+	x.touch(s, countRecord)
+	x.changed()
 	return !before && x.needsBuild(s)
 }
 
@@ -107,14 +121,19 @@ func (x *Index) Count(span shard.Span, at shard.Revision) (keys uint64, gap *Gap
 	if i < 0 || bytes.Compare(span.End, x.end) > 0 {
 		return 0, &Gap{Span: span}
 	}
-	for ; bytes.Compare(span.Start, span.End) < 0; i++ {
-		s, end := &x.segments[i], x.endOf(i)
-		if !s.serves(at) || !bytes.Equal(s.start, span.Start) || bytes.Compare(end, span.End) > 0 {
-			return keys, x.gapAt(i, span, at)
-		}
-		keys, span.Start = keys+uint64(s.keysAt(at)), end
+	covered := len(x.segments) // those before it end within the span
+	if !bytes.Equal(span.End, x.end) {
+		covered = x.find(span.End)
 	}
-	return keys, nil
+	if bytes.Equal(x.segments[i].start, span.Start) {
+		for ; i < covered && x.segments[i].serves(at); i++ {
+			keys, span.Start = keys+uint64(x.segments[i].keysAt(at)), x.endOf(i)
+		}
+	}
+	if bytes.Compare(span.Start, span.End) < 0 {
+		gap = x.gapAt(i, span, at)
+	}
+	return keys, gap
 }
 
 // gapAt returns the gap at the start of a span, which lies in segment i. It extends over the next segments that the revision is too
@@ -141,10 +160,7 @@ func (x *Index) Narrow(end []byte) {
 		return
 	}
 	x.truncate(i + 1)
-	cut := &x.segments[i]
-	x.budget.release(cut.bytes() - cut.fixedBytes())
-	x.budget.releaseSample(cut.sizes)
-	*cut = segment{start: cut.start}
+	x.replace(i, []segment{{start: x.segments[i].start}})
 }
 
 // Trim drops the changes up to the GC threshold, and with shed the older half of each long list. It merges small segments, and lets
@@ -153,12 +169,19 @@ func (x *Index) Trim(gcThreshold shard.Revision, shed bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.stalled = false
+	if gcThreshold < x.trimDue && !shed {
+		return
+	}
+	x.trimDue = shard.MaxRevision
 	for i := range x.segments {
 		s := &x.segments[i]
 		if s.dropUpTo(gcThreshold); shed && len(s.changes) > changesMin {
 			s.dropOldest((len(s.changes) + 1) / 2)
 		}
 		s.shrink(x.budget)
+		if len(s.changes) > 0 {
+			x.trimDue = min(x.trimDue, s.changes[0].revision())
+		}
 	}
 	if x.build == nil && len(x.segments) > 1 {
 		x.mergeSmallSegments()
@@ -172,6 +195,9 @@ func (x *Index) mergeSmallSegments() {
 	for _, s := range x.segments[1:] {
 		if last := &merged[len(merged)-1]; last.built && s.built && last.weight()+s.weight() <= x.segmentKeys/2 {
 			last.absorb(&s, x.budget)
+			x.touch(last, bothRecords)
+			x.deleteRecords(&s)
+			x.changed()
 		} else {
 			merged = append(merged, s)
 		}

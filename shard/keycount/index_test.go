@@ -59,12 +59,14 @@ type model struct {
 	end             int // of the span
 	last, threshold shard.Revision
 
+	records records
+
 	build *Build
 	view  flips // of the build
 }
 
 func newModel(keys, segmentKeys int, bytesMax int64) *model {
-	m := &model{budget: NewBudget(bytesMax), data: make(flips, keys), end: keys}
+	m := &model{budget: NewBudget(bytesMax), data: make(flips, keys), end: keys, records: records{}}
 	m.index = New(span(0, keys), segmentKeys, m.budget)
 	return m
 }
@@ -72,6 +74,7 @@ func newModel(keys, segmentKeys int, bytesMax int64) *model {
 func (m *model) flip(i int, rev shard.Revision) (needsBuild bool) {
 	m.data[i] = append(slices.Clip(m.data[i]), rev)
 	m.last = max(m.last, rev)
+	defer m.index.Save(m.records.put)
 	return m.index.Record(key(i), rev, len(m.data[i])%2 == 1)
 }
 
@@ -109,11 +112,20 @@ func (m *model) check(t *rapid.T) {
 	if keys, _, ok := m.index.Total(); ok && keys != m.data.count(span(0, m.end), m.last) {
 		t.Fatalf("%d keys in total, want %d", keys, m.data.count(span(0, m.end), m.last))
 	}
-	held := 0
-	for i := range m.index.segments {
-		held += m.index.segments[i].bytes()
+	add, end := m.index.BeginCheck()
+	for i, revisions := range m.data[:m.end] {
+		if len(revisions)%2 == 1 {
+			add(key(i))
+		}
 	}
-	if int64(held) != m.budget.Bytes() || int64(held) > m.budget.bytesMax {
+	if err := end(); err != nil {
+		t.Fatal(err)
+	}
+	held := 0
+	for _, s := range m.index.segments {
+		held += s.fixedBytes() + s.listBytes()
+	}
+	if int64(held) != m.budget.Bytes() || m.budget.bytes.Load() > m.budget.bytesMax {
 		t.Fatalf("the index holds %d bytes, and its budget says %d of %d", held, m.budget.Bytes(), m.budget.bytesMax)
 	}
 }
@@ -148,6 +160,12 @@ func TestIndexAgreesWithModel(t *testing.T) {
 					m.index.EndBuild(b, m.view.walk(b, rapid.IntRange(1, 24).Draw(t, "keys read"), rapid.IntRange(0, 9).Draw(t, "flips read")))
 				}
 			},
+			"crash": func(t *rapid.T) {
+				if err := m.restart(); err != nil {
+					t.Fatal(err)
+				}
+			},
+			"save":      m.saveAll,
 			"build all": func(*rapid.T) { m.buildAll() },
 			"trim": func(t *rapid.T) {
 				m.threshold = shard.Revision(rapid.Uint64Range(uint64(m.threshold), uint64(m.last)).Draw(t, "threshold"))

@@ -85,12 +85,18 @@ func (s *sample) search(hash uint32) (i int, found bool) {
 	return slices.BinarySearchFunc(s.entries, hash, func(e entry, hash uint32) int { return cmp.Compare(e.hash, hash) })
 }
 
-// set records the size of a key. budget is nil during a build.
-func (s *sample) set(e entry, budget *Budget) {
-	if i, found := s.search(e.hash); found {
+// set records the size of a key, and reports whether the sample has to be saved. budget is nil during a build.
+func (s *sample) set(e entry, budget *Budget) (changed bool) {
+	i, found := s.search(e.hash)
+	if found && s.entries[i] == e {
+		return false
+	}
+	changed = found || s.holds(e) || (s.leftOut == 0 && e.size > 0)
+	if found {
 		s.entries = slices.Delete(s.entries, i, i+1)
 	}
 	s.add(e, budget)
+	return changed
 }
 
 // add adds a key that the sample does not have, if the rule holds for it.

@@ -13,7 +13,7 @@ type change uint64
 const (
 	changeBytes = 8
 	// segmentBytes is the memory of a segment besides its start and its changes, with the slack of the slice that holds it.
-	segmentBytes = 96
+	segmentBytes = 112
 	// changesMin is the smallest list that is allocated, and the longest that a crowded budget leaves alone.
 	changesMin = 16
 )
@@ -34,7 +34,9 @@ func (c change) delta() int { return int(c&1)*2 - 1 }
 type segment struct {
 	start   []byte
 	built   bool
-	keys    int // that have a value after all changes
+	unsaved recordKinds
+	id      uint64 // names its records; 0 while it has none
+	keys    int    // that have a value after all changes
 	floor   shard.Revision
 	changes []change // in order; all that are above floor
 	sizes   *sample  // of the latest state
@@ -42,7 +44,15 @@ type segment struct {
 }
 
 func (s *segment) fixedBytes() int { return segmentBytes + len(s.start) }
-func (s *segment) bytes() int      { return s.fixedBytes() + cap(s.changes)*changeBytes }
+func (s *segment) listBytes() int  { return cap(s.changes) * changeBytes }
+
+// floorWithoutChanges returns the revision from which on the number of keys alone is the count.
+func (s *segment) floorWithoutChanges() shard.Revision {
+	if n := len(s.changes); n > 0 {
+		return max(s.floor, s.changes[n-1].revision())
+	}
+	return s.floor
+}
 
 // serves reports whether the segment can count at a revision.
 func (s *segment) serves(at shard.Revision) bool { return s.built && at >= s.floor }
@@ -110,11 +120,12 @@ func (s *segment) adoptChanges(budget *Budget) {
 
 // absorb merges the next segment into s. Both are built.
 func (s *segment) absorb(next *segment, budget *Budget) {
-	before := s.bytes() + next.bytes()
+	before := s.listBytes() + next.listBytes()
 	s.keys, s.floor = s.keys+next.keys, max(s.floor, next.floor)
 	s.changes = append(append(make([]change, 0, len(s.changes)+len(next.changes)), s.changes...), next.changes...)
 	slices.Sort(s.changes)
-	budget.release(before - s.bytes())
+	budget.release(before - s.listBytes())
+	budget.segmentBytes.Add(-int64(next.fixedBytes()))
 	s.sizes.absorb(next.sizes, budget)
 	s.size = 0
 }

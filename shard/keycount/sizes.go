@@ -24,7 +24,11 @@ func (x *Index) RecordSize(key []byte, size int) {
 	}
 	if i := x.findChanged(key); i >= 0 && x.segments[i].built {
 		s := x.segments[i].sizes
-		s.set(e, x.budget)
+		unsaved := s.set(e, x.budget)
+		if unsaved {
+			x.touch(&x.segments[i], shapeRecord)
+		}
+		x.changed()
 		x.segments[i].size = 0
 		if s.hashMax() > x.hashMax.Load() {
 			x.hashMax.Store(s.hashMax())
@@ -49,17 +53,20 @@ func (x *Index) updateHashMax() {
 func (x *Index) Total() (keys, bytes uint64, ok bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	for i := range x.segments {
-		s := &x.segments[i]
-		if !s.built {
-			return 0, 0, false
-		}
-		if s.size == 0 && s.keys > 0 {
-			s.size, _ = s.sizes.estimate(s.keys)
-		}
-		keys, bytes = keys+uint64(max(s.keys, 0)), bytes+s.size
+	sum := x.summarize()
+	if sum.incomplete || len(x.segments) == 0 {
+		return 0, 0, false
 	}
-	return keys, bytes, len(x.segments) > 0
+	if sum.bytes == 0 {
+		for i := range x.segments {
+			s := &x.segments[i]
+			if s.size == 0 && s.keys > 0 {
+				s.size, _ = s.sizes.estimate(s.keys)
+			}
+			sum.bytes += s.size
+		}
+	}
+	return sum.keys, sum.bytes, true
 }
 
 // Outline is Count with a piece for each segment, which it appends. The bytes are estimated from the latest state. It stops once

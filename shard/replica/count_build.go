@@ -51,7 +51,7 @@ const (
 //	walk    on the builder's queue: reads the keys
 //	end     queues the counts that have waited, and the replica if it needs more
 //
-// A count that finds keys without a segment waits for a build instead of walking them. So any number of counts after a start cost one
+// A count that finds keys without a segment waits for a build instead of walking them. So any number of counts after a split cost one
 // walk, on one CPU.
 type countBuilder struct {
 	store  *Store
@@ -245,6 +245,7 @@ func (j *countBuild) walk() {
 		j.index.AbandonBuild(j.build)
 	} else {
 		j.index.EndBuild(j.build, resume)
+		j.r.saveCountIndex()
 	}
 	addTo(&s.stats.KeysIndexed, keys)
 	j.took = s.cfg.Env.Now() - began

@@ -16,6 +16,7 @@ type CountConfig struct {
 	Bytes       int64 // of all indexes of the node; default 16 MiB
 	SegmentKeys int   // default 2,048
 	// Mismatch is for tests. If it is not nil, every count is repeated by a walk, and Mismatch is called if the two differ.
+	// It is also called when an index is discarded as wrong.
 	Mismatch func(error)
 }
 
@@ -36,7 +37,7 @@ func (c *CountConfig) buildVisitsMax() int { return 32 * c.SegmentKeys }
 
 // countState is a replica's index of counts. Followers keep one, too, so that a new leader has it.
 //
-// The child of a split begins without segments, like a replica after a start, a snapshot or a merge. A build sees all retained versions,
+// The child of a split begins without segments, like a replica after a snapshot or a merge. A build sees all retained versions,
 // so nothing is lost but the time of one walk.
 type countState struct {
 	index atomic.Pointer[keycount.Index] // nil if there is none; stored on the group's turn
@@ -52,6 +53,13 @@ func (r *Replica) indexIfLarge() {
 	s := r.machine.State()
 	if s.Versions >= r.store.cfg.Counts.indexedKeysMin() || s.Bytes >= maintenance.IndexedBytesMin {
 		r.openCountIndex()
+	}
+}
+
+// completeCountIndex asks for the builds that the index needs, as after a split, or a start that has interrupted them.
+func (r *Replica) completeCountIndex() {
+	if x := r.counts.index.Load(); x != nil && x.NeedsBuild() {
+		r.store.countBuilder.request(r)
 	}
 }
 
@@ -75,8 +83,16 @@ func (r *Replica) openCountIndex() {
 	builder.request(r)
 }
 
-// closeCountIndex is called on the group's turn, before the replica's data is replaced or removed.
+// closeCountIndex is called on the group's turn, before the replica's data is replaced. It deletes the records.
 func (r *Replica) closeCountIndex() {
+	if r.counts.index.Load() != nil {
+		_ = r.store.cfg.Engine.DropCountRecords(r.shardID) // a failure stops the engine
+		r.releaseCountIndex()
+	}
+}
+
+// releaseCountIndex gives the memory back, and leaves the records.
+func (r *Replica) releaseCountIndex() {
 	if x := r.counts.index.Swap(nil); x != nil {
 		x.Close()
 	}
@@ -86,9 +102,7 @@ func (r *Replica) closeCountIndex() {
 func (r *Replica) narrowCountIndex() {
 	if x := r.counts.index.Load(); x != nil {
 		x.Narrow(r.machine.State().Descriptor.Span.End)
-		if x.NeedsBuild() { // the size is only a guess until then
-			r.store.countBuilder.request(r)
-		}
+		r.completeCountIndex() // the size is only a guess until then
 	}
 }
 
@@ -113,12 +127,13 @@ func (m stateMachine) recordCounts() {
 			x.RecordSize(key, len(key)-1+len(value))
 		}
 	})
+	m.stageCountIndex(m.batch)
 	if needsBuild {
 		m.store.countBuilder.request(m.Replica)
 	}
 }
 
-// UnindexedKeys returns about how many keys the replicas have whose counts would wait for a build, as after a start or a snapshot.
+// UnindexedKeys returns about how many keys the replicas have whose counts would wait for a build, as after a snapshot.
 func (s *Store) UnindexedKeys() (keys uint64) {
 	for _, r := range s.countBuilder.unfinished() {
 		if x := r.counts.index.Load(); x != nil && x.Incomplete() {
@@ -133,9 +148,9 @@ func (s *Store) trimCountIndexes() {
 	crowded := s.countBuilder.budget.Crowded()
 	for _, r := range s.replicas.all() {
 		if x := r.counts.index.Load(); x != nil {
-			if x.Trim(shard.Revision(r.gcThreshold.Load()), crowded); x.NeedsBuild() {
-				s.countBuilder.request(r)
-			}
+			x.Trim(shard.Revision(r.gcThreshold.Load()), crowded)
+			r.completeCountIndex()
+			r.saveCountIndex()
 		}
 	}
 }

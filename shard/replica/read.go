@@ -188,7 +188,7 @@ func (rd *read) serve(v view) {
 		return
 	}
 	if err == errIndexNotBuilt {
-		r.store.countBuilder.await(rd)
+		rd.awaitIndex()
 		return
 	}
 	if err == nil && rd.command.Kind != shard.KindFindLeased && rd.command.Kind != shard.KindUsage {

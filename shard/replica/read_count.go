@@ -25,6 +25,9 @@ func (rd *read) count(v view, span shard.Span, at shard.Revision) (keys uint64, 
 	r := rd.r
 	x := r.counts.index.Load()
 	if x == nil {
+		if rd.mayLeaveToLeader() && r.tracker.KeysMax() > pageWalkedKeysMax {
+			return 0, nil, errIndexNotBuilt
+		}
 		keys, resume, err = r.store.walkKeys(v, span, at)
 		// The child of a split has only an estimate of what was written to it.
 		if least := r.store.cfg.Counts.indexedKeysMin(); keys > least && r.shardID != shard.MetaID {
@@ -42,6 +45,21 @@ func (rd *read) count(v view, span shard.Span, at shard.Revision) (keys uint64, 
 		}
 	}
 	return keys, resume, err
+}
+
+// mayLeaveToLeader reports whether another replica leads. Placement prefers leaders whose indexes are complete.
+func (rd *read) mayLeaveToLeader() bool {
+	l := rd.r.leadership.Load()
+	return rd.command.AnyReplica && l.Node != 0 && l.Leader != rd.r.replicaID
+}
+
+// awaitIndex passes a count on to the leader, or lets it wait for a build.
+func (rd *read) awaitIndex() {
+	if rd.mayLeaveToLeader() {
+		rd.fail(rd.r.notLeader())
+		return
+	}
+	rd.r.store.countBuilder.await(rd)
 }
 
 // countWithIndex takes from the index what it has, and walks the gaps. A page waits for one build at most, and only if it could count

@@ -88,6 +88,7 @@ func (s *Store) newReplica(g group, id shard.ID, replicaID shard.ReplicaID, stat
 		d := state.Descriptor
 		r.descriptor.Store(&d)
 		r.publish()
+		r.loadCountIndex(d.Span)
 		r.tracker.Created()
 	}
 	return r

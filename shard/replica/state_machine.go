@@ -204,6 +204,7 @@ func (m stateMachine) LeaderChanged(l raftgroup.Leadership) {
 	m.blocked.leaderChanged(&l)
 	m.updateFeed()
 	m.indexIfLarge()
+	m.completeCountIndex()
 	if gained || newTerm {
 		m.resolver.statePublished(&storage.ReplicaState{}, m.machine.State())
 		m.store.sweeper.request(m.Replica)
@@ -228,7 +229,7 @@ func (m stateMachine) Stopped(err error) {
 	}
 	m.seq.beginWrite()
 	m.recent.Clear() // the group may have rolled back an entry
-	m.closeCountIndex()
+	m.releaseCountIndex()
 	l := *m.leadership.Load()
 	l.Leading = false
 	if l.Leader == m.replicaID {

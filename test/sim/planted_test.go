@@ -348,6 +348,13 @@ var pendingBugs = map[planted.Bug]string{
 	planted.DigestPassesParts:           replicaTests,
 	planted.RetryGuardedByLeader:        replicaTests,
 	planted.NobodyGivesWay:              replicaTests,
+	planted.CountsSavedLater:            replicaTests,
+	planted.CountsLoadedLate:            replicaTests,
+	planted.CountRecordsKept:            replicaTests,
+	planted.CountsBeyondSpan:            replicaTests,
+	planted.CountFloorKept:              replicaTests,
+	planted.CountsBeforeGate:            replicaTests,
+	planted.CountChecksumIgnored:        replicaTests,
 }
 
 func plant(bug string) { planted.Choose(planted.Bug(bug)) }

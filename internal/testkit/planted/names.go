@@ -153,6 +153,13 @@ const (
 	LatePartNotCounted          Bug = "count: a part below the last revision is not recorded"
 	SnapshotKeepsCounts         Bug = "count: a snapshot leaves the index as it is"
 	BuildForgetsChanges         Bug = "count: changes during a build are lost"
+	CountsSavedLater            Bug = "count: the records follow the writes in a later batch"
+	CountsLoadedLate            Bug = "count: the records are loaded after the first entries"
+	CountRecordsKept            Bug = "count: a closed index leaves its records"
+	CountsBeyondSpan            Bug = "count: a start loads the segment that a split has cut"
+	CountFloorKept              Bug = "count: a loaded segment counts older revisions"
+	CountsBeforeGate            Bug = "count: records are written before version 10"
+	CountChecksumIgnored        Bug = "count: a damaged record is believed"
 	SharedName                  Bug = "shared-name: files of a backup have no random ID"
 	RestoreInsideCopy           Bug = "restore-inside-copy: a range is above the revision"
 	ForeignCluster              Bug = "foreign-cluster: it writes to another's repository"
@@ -329,6 +336,8 @@ func Bugs() []Bug {
 		OpenEndAsKey, EtcdPrevKV, EtcdNestedTxn, LockUnchecked, ChargedBeforeCheck,
 		RoleByHeader, WatchSurvives, TokenOutlivesPassword, CacheBeforeBucket,
 		SplitKeepsCutSegment, LatePartNotCounted, SnapshotKeepsCounts, BuildForgetsChanges,
+		CountsSavedLater, CountsLoadedLate, CountRecordsKept, CountsBeyondSpan,
+		CountFloorKept, CountsBeforeGate, CountChecksumIgnored,
 		ChildNotRestoring, RestoreAfterEnd, ThresholdAtRestored,
 		FullByEstimate,
 		JournalBeforeGate, JournalUnbounded, JournalDeletedEarly, JournalNotVoided, JournalLosesAnchor,

@@ -68,6 +68,8 @@ type digestJob struct {
 	applied uint64 // index, in the view
 	view    *storage.Snapshot
 	digest  *storage.Digest
+
+	compareCounts func() // see Replica.CheckCounts
 }
 
 // CheckState is the state of a replica's part in a consistency check.
@@ -155,14 +157,16 @@ func (t *Tracker) setCheckReport(c CheckReport) {
 	t.check.mu.Unlock()
 }
 
-// startDigest opens the view for a digest and queues it. It takes constant time.
+// startDigest opens the view for a digest and queues it. It reads nothing.
 func (k *consistencyChecker) startDigest(t *Tracker, c machine.Check, applied uint64) {
 	k.mu.Lock()
 	room := !k.closed && len(k.jobs) < digestsMax
 	if room {
 		view, upTo := storage.NewReplicaSnapshot(k.m.cfg.Engine, c.State.Descriptor.ID), c.State.LastFinalRevision()
-		k.jobs = append(k.jobs, &digestJob{t: t, check: c, applied: applied, view: view,
-			digest: view.NewDigest(storage.DigestOptions{Span: c.State.Descriptor.Span, UpTo: upTo, GCThreshold: c.State.GCThreshold})})
+		live, compareCounts := t.replica.CheckCounts()
+		k.jobs = append(k.jobs, &digestJob{t: t, check: c, applied: applied, view: view, compareCounts: compareCounts,
+			digest: view.NewDigest(storage.DigestOptions{Span: c.State.Descriptor.Span, UpTo: upTo,
+				GCThreshold: c.State.GCThreshold, Live: live})})
 	}
 	start := room && len(k.jobs) == 1
 	k.mu.Unlock()
@@ -194,6 +198,9 @@ func (k *consistencyChecker) step() {
 	done := job.t.replica.Status().Stopped
 	if !done {
 		read, done, err = job.digest.Part(digestPartBytes)
+		if done && err == nil {
+			job.compareCounts()
+		}
 	}
 
 	k.mu.Lock()

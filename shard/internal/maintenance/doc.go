@@ -30,7 +30,7 @@
 //
 // # Sizes
 //
-// A replica's size comes from its index of counts (package keycount). While that is being built, after a start, a
+// A replica's size comes from its index of counts (package keycount). While that is being built, after a
 // snapshot, a split or a merge, it is derived from the size before or from the engine's tables (size_estimate.go).
 //
 // # Where a shard is split

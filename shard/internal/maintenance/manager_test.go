@@ -139,6 +139,8 @@ func (r *fakeReplica) IndexedSize() (keys, bytes uint64, ok bool) {
 	return 1, r.indexedBytes, r.indexedBytes > 0
 }
 
+func (r *fakeReplica) CheckCounts() (add func([]byte), end func()) { return nil, func() {} }
+
 func (r *fakeReplica) revisions() (threshold, last shard.Revision) {
 	return r.state.GCThreshold, r.state.LastRevision
 }

@@ -18,6 +18,9 @@ type Replica interface {
 	State() (s storage.ReplicaState, ok bool)
 	// IndexedSize returns the keys and about the bytes by the index of counts; ok is false unless that is complete.
 	IndexedSize() (keys, bytes uint64, ok bool)
+	// CheckCounts begins to compare the index of counts with a view that is opened on the same turn. add, which may be
+	// nil, takes the keys with a value, in order. end follows the last one, and has a wrong index built anew.
+	CheckCounts() (add func(key []byte), end func())
 	// Propose proposes a command of the leader itself, for one term and one version of the epoch. It reports whether
 	// the group has taken the proposal. done is called exactly once, on the group's turn or before the call returns.
 	Propose(term, version uint64, c *shard.Command, done func(raftgroup.Result, error)) bool

@@ -1,0 +1,22 @@
+//go:build planted
+
+package replica
+
+import (
+	"testing"
+
+	"github.com/kiloraft/kiloraft/internal/testkit/planted"
+	"github.com/kiloraft/kiloraft/internal/testkit/planted/plantedtest"
+)
+
+func TestPlantedBugsOfSavedCounts(t *testing.T) {
+	plantedtest.AllFail(t, []plantedtest.Case{
+		{Bug: planted.CountsSavedLater, Test: TestCountAfterAStartReadsNoKey},
+		{Bug: planted.CountsLoadedLate, Test: TestLoadedIndexSeesTheFirstEntry},
+		{Bug: planted.CountRecordsKept, Test: TestStartRightAfterASnapshot},
+		{Bug: planted.CountsBeyondSpan, Test: TestStartRightAfterASplit},
+		{Bug: planted.CountFloorKept, Test: TestCountBeforeTheLastCreateOfALoadedSegment},
+		{Bug: planted.CountsBeforeGate, Test: TestIndexIsSavedFromVersion10On},
+		{Bug: planted.CountChecksumIgnored, Test: TestDamagedIndexIsBuiltAnew},
+	})
+}
