@@ -20,7 +20,8 @@
 //   - collects writes in a Batch and hands it to Commit or CommitSync, which consume it;
 //   - lets nothing leave the node that depends on a commit before the done callback of
 //     that CommitSync or of a later one;
-//   - calls AdjustFootprint every second, so that memory and WALs follow the load (internal/sizing);
+//   - calls AdjustFootprint every second, so that memory and WALs follow the load (internal/sizing), and reads
+//     use only the bloom filters that fit into the cache (filters.go);
 //   - uses a Log, a Batch, a View, an Export and an Import from one step at a time.
 //
 // # Bytes at rest

@@ -21,6 +21,7 @@ type footprint struct {
 
 	memtables sizing.Memtables
 	cache     sizing.Cache
+	filters   filterChoice
 	sampledAt time.Duration
 	written   uint64 // to the WAL until then
 }
@@ -47,6 +48,7 @@ func AdjustFootprint(e *Engine, now time.Duration) {
 // adjustLocked may wait for a few syncs.
 func (f *footprint) adjustLocked(e *Engine, now time.Duration) {
 	m := e.db.Metrics()
+	f.filters.update(e.db, m, f.blocks.MaxSize())
 	sample := f.sample(m, now)
 	f.trimCache(m, f.cache.Keep(sample))
 	if f.memtableSize == nil {
@@ -108,6 +110,7 @@ func (f *footprint) trimCache(m *pebble.Metrics, keptBytes int64) {
 func (f *footprint) start(db *pebble.DB, o *pebble.Options) {
 	f.blocks, f.memtableSize = o.Cache, disk.NewMemtableSize(db)
 	f.memtables.Ceiling = int64(o.MemTableSize)
+	f.filters.update(db, db.Metrics(), f.blocks.MaxSize())
 }
 
 func (f *footprint) stop() {

@@ -180,5 +180,5 @@ func (v *View) between(lowest, highest shard.Revision, onlyFlushed bool) *View {
 	filters := append(make([]pebble.BlockPropertyFilter, 0, 2), cockroachkvs.NewMVCCTimeIntervalFilter(uint64(lowest), uint64(highest)))
 	it, err := v.it.Clone(pebble.CloneOptions{IterOptions: &pebble.IterOptions{LowerBound: dataLower, UpperBound: dataUpper,
 		PointKeyFilters: filters, OnlyReadGuaranteedDurable: onlyFlushed}})
-	return &View{it: it, openErr: err, excised: v.excised}
+	return &View{it: it, openErr: err, excised: v.excised, filters: v.filters}
 }

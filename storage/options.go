@@ -42,7 +42,7 @@ func baseOptions() *pebble.Options {
 		l := &o.Levels[i]
 		l.BlockSize = 32 << 10
 		l.IndexBlockSize = 256 << 10
-		l.FilterPolicy = bloom.FilterPolicy(10)
+		l.FilterPolicy = bloom.FilterPolicy(filterBitsPerKey)
 		l.Compression = func() *block.CompressionProfile { return sstable.SnappyCompression }
 	}
 	return o
@@ -54,6 +54,11 @@ func serverOptions(memoryBytes int64, diskBytes uint64) *pebble.Options {
 	o.CacheSize = budget.Pebble
 	// A flush gives its blob files the block size of level 0, and a get reads a whole block.
 	o.Levels[0].BlockSize = 8 << 10
+	// A get also reads a whole block of the index, and the indexes of a large store outgrow the cache. The tables of
+	// flushes are small and hot, and a second level in their index would only cost CPU.
+	for i := 1; i < len(o.Levels); i++ {
+		o.Levels[i].IndexBlockSize = 32 << 10
+	}
 	// Go's size classes around the two block sizes. Without cgo a cached block of a little more than 32 KiB takes 40.
 	o.AllocatorSizeClasses = []int{6912, 8192, 9472, 28672, 32768, 40960}
 	o.MemTableSize = uint64(budget.Memtable)

@@ -148,7 +148,9 @@ func (w *sstWriter) removeFiles() error {
 }
 
 func (e *Engine) writerOptions() sstable.WriterOptions {
-	return e.sstOptions.MakeWriterOptions(0, e.db.TableFormat())
+	o := e.sstOptions.MakeWriterOptions(0, e.db.TableFormat())
+	o.IndexBlockSize = e.sstOptions.Levels[1].IndexBlockSize // unlike those of a flush, these tables are large and stay
+	return o
 }
 
 // removeIncoming removes the files of imports that a crash has interrupted.

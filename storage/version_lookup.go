@@ -21,7 +21,7 @@ func (v *View) VersionAt(key []byte, at shard.Revision) (h VersionHeader, value 
 		return h, nil, 0, false, err
 	}
 	v.key = appendVersionKey(v.key[:0], key, at)
-	if !v.it.SeekPrefixGE(v.key) {
+	if !v.seekKey() {
 		return h, nil, 0, false, v.it.Error()
 	}
 	h, value, rev, err = v.version(key)
@@ -200,8 +200,7 @@ func (v *View) eachVersion(key []byte, each func(rev shard.Revision, h VersionHe
 		return err
 	}
 	v.key = appendDataKey(v.key[:0], key)
-	// After a prefix seek the iterator ends with the key's versions.
-	for ok := v.it.SeekPrefixGE(v.key); ok; ok = v.it.Next() {
+	for ok := v.seekKey(); ok; ok = v.it.Next() {
 		h, value, rev, err := v.version(key)
 		if err != nil {
 			return err

@@ -26,9 +26,11 @@ type View struct {
 	it      *pebble.Iterator
 	openErr error
 	excised []keyBounds // spans that it may see without content; reads of them return ErrReplaced
-	bounded bool        // the iterator has the bounds of a span
+	bounded bool        // the iterator has the bounds of a span or a key
 	timed   bool        // DiskWait may depend on the real clock
+	filters filterUse
 	key     []byte
+	keyEnd  []byte // memory for seekKey
 
 	dead     *deadSpans // nil if the iterator may lack versions
 	deadMark deadSpansMark
@@ -41,13 +43,14 @@ var dataLower, dataUpper = dataBounds()
 func (e *Engine) NewView() *View {
 	for {
 		ended, mark := e.excises.ended.Load(), e.dead.mark()
-		// Pebble skips the bloom filters of the last level by default. But every put of a new key looks for it.
-		it, err := e.db.NewIter(&pebble.IterOptions{LowerBound: dataLower, UpperBound: dataUpper, UseL6Filters: true})
+		filters := e.footprint.filters.current()
+		it, err := e.db.NewIter(&pebble.IterOptions{LowerBound: dataLower, UpperBound: dataUpper,
+			UseL6Filters: filters == allFilters})
 		if err != nil {
 			return &View{openErr: err}
 		}
 		if spans, known := e.excises.excisedSince(ended); known {
-			return &View{it: it, excised: spans, dead: &e.dead, deadMark: mark, timed: !e.cfg.Simulated}
+			return &View{it: it, excised: spans, dead: &e.dead, deadMark: mark, timed: !e.cfg.Simulated, filters: filters}
 		}
 		if err := it.Close(); err != nil {
 			return &View{openErr: err}
@@ -111,7 +114,7 @@ func (v *View) row(key []byte, at shard.Revision, keyOnly bool) (row shard.Row, 
 	} else {
 		v.key = appendDataKey(v.key[:0], key)
 	}
-	if !v.it.SeekPrefixGE(v.key) {
+	if !v.seekKey() {
 		return row, false, v.it.Error()
 	}
 	_, rev, err := parseDataKey(v.it.Key())
