@@ -41,6 +41,9 @@
 //
 // The part `standby`, not a default one, measures the lag of a distant standby, and the pause of a planned promotion.
 //
+// The part `growth`, not a default one, measures how the costs of one node grow from 3 to 300 million keys. It keeps
+// its stores and their results.
+//
 // The part `overload` asks each store for ten times what it can serve, and the part `idle` measures
 // clusters without any load, once each.
 //
@@ -67,7 +70,7 @@
 //	operations  the load of Kubernetes on 10 million objects, through restarts, a death, replacements and a backup
 //	survive     the load of Kubernetes on 10 million objects, while a node is killed, returns and catches up
 //
-// -charts draws the results of the workloads, of distance and of sustained with package chart.
+// -charts draws the results of the workloads, of distance, of sustained and of growth with package chart.
 //
 // `make compare` measures the build that `make release` ships. For another one: bin/compare -kiloraft BINARY.
 package main

@@ -51,6 +51,7 @@ type config struct {
 	deletes         deleteConfig
 	operations      operationsConfig
 	mergeShards     int
+	growth          growthConfig
 	large           largeConfig
 	survive         surviveConfig
 }

@@ -213,6 +213,13 @@ var parts = []part{{
 	},
 	measure: (*config).measureRestore,
 }, {
+	name:    "growth",
+	flags:   (*config).addGrowthFlags,
+	needs:   (*config).checkGrowthSpace,
+	takes:   (*config).growthTime,
+	measure: (*config).measureGrowth,
+	tables:  func(r *report) []table { return []table{r.growthTable()} },
+}, {
 	name: "large",
 	flags: func(c *config, f *flags) {
 		bounded(f, &c.large.keys, "large-keys", 2_600_000, 1000, 1_000_000_000, "the parts large and restore fill `N` keys")

@@ -47,6 +47,7 @@ type report struct {
 	Standby        namedFigures     `json:"standby"` // by the source
 	Groups         []groupsRun      `json:"groups"`
 	Operations     []operationsRow  `json:"operations"`
+	Growth         []growthResult   `json:"growth"`
 	Faults         []faultFigures   `json:"faults"`
 	KubernetesRuns []kubernetesRun  `json:"kubernetes_runs"` // of the parts kubernetes and survive
 }

@@ -50,11 +50,17 @@ func readProcess(id int) (Usage, error) {
 
 // TemporarySpace returns the folder of temporary files, and the bytes that are free on its disk.
 func TemporarySpace() (folder string, free uint64, err error) {
+	free, err = FreeSpace(os.TempDir())
+	return os.TempDir(), free, err
+}
+
+// FreeSpace returns the bytes that are free on the disk of a folder.
+func FreeSpace(folder string) (uint64, error) {
 	var status unix.Statfs_t
-	if err := unix.Statfs(os.TempDir(), &status); err != nil {
-		return "", 0, fmt.Errorf("%s: %w", os.TempDir(), err)
+	if err := unix.Statfs(folder, &status); err != nil {
+		return 0, fmt.Errorf("%s: %w", folder, err)
 	}
-	return os.TempDir(), status.Bavail * uint64(status.Bsize), nil
+	return status.Bavail * uint64(status.Bsize), nil
 }
 
 // diskBytes returns how many bytes the disk of a folder was given since the machine was started, by
