@@ -71,6 +71,9 @@ func (d *Driver) endRelocations(p *placement.Plan, now time.Duration) (ended boo
 			s.relocating.changedAt = now
 		}
 		state, why := p.CheckRelocation(&s.Shard)
+		if state == placement.RelocationDone {
+			d.extendQueuedBehind(s, now)
+		}
 		stuck := now >= s.relocating.changedAt+relocationTimeout+time.Duration(s.Bytes/relocationBytesPerSecond)*time.Second
 		switch {
 		case state == placement.RelocationDone && d.continueOperation(s, now):
@@ -95,6 +98,17 @@ func (d *Driver) endRelocations(p *placement.Plan, now time.Duration) (ended boo
 		}
 	}
 	return ended
+}
+
+// extendQueuedBehind restarts the timeouts of the relocations whose snapshots may have waited for one that is done. A node
+// sends and receives only a few at a time, and these are slow while they yield to clients.
+func (d *Driver) extendQueuedBehind(done *shardState, now time.Duration) {
+	for _, s := range d.shards.sorted {
+		if s.Relocation != nil && (s.Relocation.Target == done.Relocation.Target || s.Leader == done.Leader) &&
+			slices.ContainsFunc(s.Progress, func(m placement.Progress) bool { return m.Snapshot || m.Match == 0 }) {
+			s.relocating.changedAt = now
+		}
+	}
 }
 
 // relocation returns the operation's next relocation. An operation that names all nodes of a shard

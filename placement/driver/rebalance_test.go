@@ -235,3 +235,22 @@ func TestAShardDoesNotWaitForAFullPoll(t *testing.T) {
 		t.Fatalf("the learner waited for %v", took)
 	}
 }
+
+// A move does not count as stuck while the slow snapshots before its own arrive.
+func TestMovesWaitForSlowSnapshots(t *testing.T) {
+	const shards = 8
+	w := newCluster(t, 3, shards)
+	w.newDriver().Start(1)
+	w.until(time.Minute, "up-replicated", w.upReplicated)
+	w.snapshotTime = 50 * time.Second
+	w.join(4)
+	for id := shard.ID(2); id < 2+shards; id++ {
+		w.move(id, 3, 4)
+	}
+	w.env.Advance(6 * time.Minute)
+	for id := shard.ID(2); id < 2+shards; id++ {
+		if op := w.operation(id); op.State != catalog.OperationDone {
+			t.Errorf("operation %d has %v: %s", op.ID, op.State, op.Reason)
+		}
+	}
+}
