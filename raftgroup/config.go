@@ -46,6 +46,14 @@ type Config struct {
 	// majority. It must not block. Default: no member is spared.
 	Spares func(id shard.ID, node shard.NodeID) bool
 
+	// ShardBytes estimates the size of a shard, which bounds its log while a member is absent (long_log.go). It is called
+	// on the group's turn, and must not block. Default: LogBytesMax bounds all logs.
+	ShardBytes func(id shard.ID) int64
+
+	// SnapshotRest returns the pause after a chunk of a large snapshot to a learner, from the chunk's size and the time
+	// that it took to read. It is called outside the group's turn, also concurrently. Default: none.
+	SnapshotRest func(bytes int, took time.Duration) time.Duration
+
 	// Withholds reports whether no snapshot may be made of a span. It must not block. Default: none is withheld.
 	Withholds func(span shard.Span) bool
 
@@ -79,7 +87,7 @@ type Config struct {
 	// SupportDuration is how long a node supports another one after it has heard it (support.go). When a
 	// node dies, its shards have other leaders after about this time. Default 2 s.
 	SupportDuration time.Duration
-	LogBytesMax     int64 // of one group; above it the log is truncated; default 4 MiB
+	LogBytesMax     int64 // of one group; see truncate.go; default 4 MiB
 
 	ProposalBytesMax int64 // of the node; past it shard.ErrBusy; default 64 MiB
 	IncomingBytesMax int64 // of the node; past it messages are dropped; default 64 MiB

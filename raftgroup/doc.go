@@ -62,7 +62,9 @@
 //     left one when that applies the merge, or installs a snapshot from after it.
 //   - Snapshots (snapshot_send.go, snapshot_receive.go, snapshot_install.go): the content is
 //     read when the transport is ready to send it. Large ones are ingested on a queue of
-//     their own while the group is parked.
+//     their own while the group is parked. Those to learners may yield to clients (snapshot_yield.go).
+//   - Long logs (long_log.go, catch_up.go): all replicas keep what an absent member lacks, up to a quarter of the
+//     shard's size and within a budget of the host. The member gets it in a bounded window.
 //
 // # Invariants
 //

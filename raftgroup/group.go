@@ -56,6 +56,7 @@ type Group struct {
 	takeOver          *raftpb.Message // the leader's order to campaign, while it waits for committed entries to be applied
 	joint             jointConfiguration
 	removal           removal
+	longLog           longLog
 	outgoingSnapshots outgoingSnapshots
 	incomingSnapshot  incomingSnapshot
 }
@@ -90,6 +91,7 @@ func newGroup(h *Host, id shard.ID, replica shard.ReplicaID, initialized bool) (
 	}
 	g.applied = g.machine.Applied()
 	g.loadMembers()
+	g.loadLongLog()
 	if err := g.startRaft(); err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -57,6 +58,7 @@ type Host struct {
 	support                                     nodeSupport
 	sleepers                                    sleepers
 	noticesInTick                               atomic.Int64 // of removals
+	longLogs                                    longLogs
 	setAside                                    setAside
 	stats                                       hostCounters
 }
@@ -74,6 +76,7 @@ func NewHost(cfg Config) (*Host, error) {
 		groups: make(map[shard.ID]*Group), reservedChildren: make(map[shard.ID]bool)}
 	h.setAside.h, h.sleepers.h = h, h
 	h.support.init(h)
+	h.longLogs.budget.Store(math.MaxInt64)
 	h.sleepers.ticking = true // Load makes the first tick
 	for i := range cfg.Workers {
 		h.workers = append(h.workers, newWorker(h, i, h.env.NewQueue(fmt.Sprintf("raft/%d", i))))

@@ -125,6 +125,7 @@ func (g *Group) sendRound() {
 	}
 	st := g.raft.BasicStatus()
 	m := raftpb.Message{Type: raftpb.MsgHeartbeat, From: st.ID, Term: st.Term, Context: g.sleep.round}
+	g.tellHeld(&m)
 	g.raft.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
 		if id != st.ID && g.raft.broken == nil {
 			m.To, m.Commit = id, min(pr.Match, st.Commit)

@@ -147,7 +147,8 @@ func (d *snapshotDelivery) read(view *storage.Snapshot) (OutgoingSnapshot, error
 		// what the receiver lacks.
 		return OutgoingSnapshot{}, fmt.Errorf("term %d, in which the snapshot was asked for, has ended: %w", d.msg.Term, shard.ErrDropped)
 	}
-	if m, listed := state.Descriptor.Replica(d.replica); !listed || m.Node != d.node {
+	receiver, listed := state.Descriptor.Replica(d.replica)
+	if !listed || receiver.Node != d.node {
 		return OutgoingSnapshot{}, fmt.Errorf("the snapshot's configuration does not list replica %d: %w", d.replica, shard.ErrDropped)
 	}
 	if err := g.refuseIfAbsorbed(); err != nil { // the view may have what the left shard has written since
@@ -162,10 +163,14 @@ func (d *snapshotDelivery) read(view *storage.Snapshot) (OutgoingSnapshot, error
 		Index: state.Applied, Term: state.AppliedTerm, ConfState: confState(state.Descriptor.Replicas)}}
 	d.index.Store(state.Applied)
 	startKey := state.Descriptor.Span.Start
+	var chunks ChunkSource = &viewChunks{shard: g.shard, view: view, bytesSent: &d.bytesSent}
+	if !small && receiver.Role == shard.Learner && g.host.cfg.SnapshotRest != nil {
+		chunks = &yieldingChunks{ChunkSource: chunks, g: g, term: m.Term, openedAt: g.host.env.Now()}
+	}
 	return OutgoingSnapshot{
 		Header: appendMessage(nil, g.shard, startKey, &m, 0, messageBytes(g.shard, startKey, &m, 0)),
 		Large:  !small,
-		Chunks: &viewChunks{shard: g.shard, view: view, bytesSent: &d.bytesSent},
+		Chunks: chunks,
 	}, nil
 }
 

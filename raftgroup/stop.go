@@ -35,6 +35,7 @@ func (g *Group) stop(reason, refusal error) {
 	g.takeCommitted()
 	g.discardMail()
 	g.log.Release()
+	g.chargeLog(0)
 	g.publishStatus()
 }
 

@@ -35,7 +35,8 @@ type OutgoingSnapshot struct {
 }
 
 // ChunkSource returns the chunks of a snapshot. Next returns io.EOF after the last one. A chunk is
-// valid until the next call.
+// valid until the next call. The source of a large snapshot may also have a method Rest() time.Duration.
+// The transport then waits at least that long before it sends the chunk that Next has returned.
 type ChunkSource interface {
 	Next() ([]byte, error)
 	Close() error

@@ -18,32 +18,47 @@ import (
 // them delete these entries soon. So most entries are deleted before a memtable is flushed, and never get into a
 // table.
 //
-// If a replica is down, the logs grow. Above LogBytesMax leader and followers decide for themselves. They all
+// If a replica is down, the logs grow. Their limit is LogBytesMax, or more in a large shard (long_log.go).
+// Above it leader and followers decide for themselves. They all
 // keep the newest quarter of the entries up to applied. So a follower that is only a little behind needs no
 // snapshot, not even from a new leader. A leader also keeps
-//   - what active followers lack, up to truncationForcedTimes the size;
+//   - what active followers lack, up to truncationForcedTimes LogBytesMax, or as much above a higher limit;
 //   - what the receivers of snapshots need next, for a bounded time and up to snapshotHoldsTimes
-//     the size. Past either bound a receiver needs another snapshot.
+//     LogBytesMax. Past either bound a receiver needs another snapshot.
 func (g *Group) truncate(b *storage.Batch, applied uint64) error {
-	size, limit := g.log.Bytes(), g.host.cfg.LogBytesMax
-	first, err := g.log.FirstIndex()
-	if err != nil || applied < first || size <= limit && !g.log.WorthTruncating(applied) {
-		return err
+	err := g.log.Truncate(b, g.lastToTruncate(applied))
+	if g.longLog.limit > 0 {
+		g.reserveLog() // returns what was freed
 	}
-	last := min(applied, g.heldByAll()) // entry to delete
+	return err
+}
+
+// lastToTruncate returns the last entry to delete now, or 0.
+func (g *Group) lastToTruncate(applied uint64) uint64 {
+	size, usual := g.log.Bytes(), g.host.cfg.LogBytesMax
+	first, _ := g.log.FirstIndex() // it never fails
+	if applied < first || (size <= usual && !g.log.WorthTruncating(applied)) {
+		g.reserveLog()
+		return 0
+	}
+	last := min(applied, g.heldByAll())
+	limit := g.reserveLog()
 	if size > limit {
 		last = max(last, applied-(applied-first)/4)
-		if size <= truncationForcedTimes*limit {
+		if size <= limit+(truncationForcedTimes-1)*usual {
 			last = min(last, g.slowestActive())
 		}
 	}
-	if size <= snapshotHoldsTimes*limit {
+	if size <= max(limit, snapshotHoldsTimes*usual) {
 		last = min(last, g.outgoingSnapshots.keptAfter())
 	}
-	if last < first || size <= limit && !g.log.WorthTruncating(last) {
-		return nil
+	switch {
+	case last < first, size <= usual && !g.log.WorthTruncating(last):
+		return 0
+	case size <= limit && g.log.BytesAfter(last) > max(size-usual, usual):
+		return 0 // a long log shrinks in large steps, which are range deletions
 	}
-	return g.log.Truncate(b, last)
+	return last
 }
 
 // heldByAll returns the index up to which all replicas have acknowledged the log. A follower returns what
@@ -52,21 +67,26 @@ func (g *Group) heldByAll() uint64 {
 	if _, leads := g.raft.leads(); leads {
 		g.held = g.applied.Index
 		g.raft.WithProgress(func(_ uint64, _ raft.ProgressType, pr tracker.Progress) { g.held = min(g.held, pr.Match) })
+		g.longLog.heldMax = max(g.longLog.heldMax, g.held)
 	}
 	return g.held
 }
 
-// tellHeld adds to an append what heldByAll has found last. raft does not use the field there.
+// tellHeld adds to an append what heldByAll has found last, and to a heartbeat what it finds now. raft does not use
+// the field there.
 func (g *Group) tellHeld(m *raftpb.Message) {
 	if m.Type == raftpb.MsgApp {
 		m.RejectHint = g.held
+	} else if m.Type == raftpb.MsgHeartbeat && g.host.keepsLongLogs() {
+		m.RejectHint = g.heldByAll()
 	}
 }
 
-// learnHeld follows the processing of an append.
+// learnHeld follows the processing of a message.
 func (g *Group) learnHeld(m *raftpb.Message) {
-	if m.Type == raftpb.MsgApp {
+	if m.Type == raftpb.MsgApp || (m.Type == raftpb.MsgHeartbeat && m.RejectHint > 0) {
 		g.held = m.RejectHint
+		g.longLog.heldMax = max(g.longLog.heldMax, g.held)
 	}
 }
 

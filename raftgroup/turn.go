@@ -67,6 +67,7 @@ func (g *Group) turn(r *round) {
 	g.reads.requestIndex()
 	m.recycle()
 	g.takeReady(r)
+	g.truncateLongLog(r)
 }
 
 // turnStopped is the turn of a replica that has stopped. It sends no messages that a member

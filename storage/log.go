@@ -92,6 +92,9 @@ func (l *Log) checkApplied(applied uint64) error {
 // log's size is estimated when it is opened. So a restart does not read all logs.
 const sampledEntries = 64
 
+// sampledBytes ends the sample early, because an entry may have megabytes.
+const sampledBytes = 256 << 10
+
 // readBounds sets the anchor, the last entry and the size.
 func (l *Log) readBounds() error {
 	it, err := l.iterate(0)
@@ -133,12 +136,33 @@ func (l *Log) readBoundsFrom(it *pebble.Iterator) error {
 		}
 		n++
 		sampled += entrySize(len(record.data))
+		if sampled >= sampledBytes {
+			break
+		}
 	}
 	l.sizes.reset(l.anchor)
 	if n > 0 {
-		l.sizes.add(l.last, sampled*int64(l.last-l.anchor)/int64(n))
+		size, err := l.estimateBytes(n, sampled)
+		if err != nil {
+			return err
+		}
+		l.sizes.add(l.last, size)
 	}
 	return it.Error()
+}
+
+// estimateBytes returns the log's size from that of its last n entries. These say little about a long log, so its size
+// in the tables bounds the estimate from both sides.
+func (l *Log) estimateBytes(n uint64, sampled int64) (int64, error) {
+	size := sampled * int64(l.last-l.anchor) / int64(n)
+	if n == l.last-l.anchor {
+		return size, nil
+	}
+	stored, err := l.engine.db.EstimateDiskUsage(logKey(l.shard, l.anchor), logKey(l.shard, l.last))
+	if sampled >= sampledBytes || stored >= sampledBytes {
+		size = min(max(size, int64(stored)), sampled+2*int64(stored))
+	}
+	return size, err
 }
 
 // iterate returns an iterator over the log's records from index on.
@@ -283,6 +307,14 @@ func limitSize(entries []raftpb.Entry, maxSize uint64) []raftpb.Entry {
 // Bytes returns the size of the entries in the log. It is an estimate after a start and
 // after a truncation. Further appends and truncations correct it.
 func (l *Log) Bytes() int64 { return l.sizes.bytes() }
+
+// BytesAfter estimates the size of the entries above an index.
+func (l *Log) BytesAfter(index uint64) int64 {
+	if index >= l.last {
+		return 0
+	}
+	return l.sizes.at(l.last) - l.sizes.at(index)
+}
 
 // Release frees the log's share of the entry cache. The log must not be used afterwards.
 func (l *Log) Release() {

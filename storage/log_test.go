@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"reflect"
 	"sync"
 	"testing"
@@ -534,5 +535,25 @@ func TestOpenedLogEstimatesItsSize(t *testing.T) {
 	want := l.Bytes()
 	if got := openLog(t, e, 3, 1).Bytes(); got < want*9/10 || got > want*11/10 {
 		t.Errorf("the log has %d bytes, opened again %d", want, got)
+	}
+}
+
+// The last entries of a long log may be much smaller or larger than the others.
+func TestOpenedLongLogEstimatesItsSize(t *testing.T) {
+	for _, sizes := range [][2]int{{4 << 10, 1}, {1, 64 << 10}} {
+		e := open(t, Config{})
+		l := newLog(t, e, 3)
+		all := append(entries(2, 11, 1010, sizes[0]), entries(2, 1011, 1010+sampledEntries, sizes[1])...)
+		random := rand.NewChaCha8([32]byte{})
+		for i := range all {
+			_, _ = random.Read(all[i].Data) // it never fails
+		}
+		commit(t, e, func(b *Batch) { l.Append(b, all) })
+		if err := e.db.Flush(); err != nil {
+			t.Fatal(err)
+		}
+		if got, want := openLog(t, e, 3, 1).Bytes(), l.Bytes(); got < want*9/10 || got > want*9/4 {
+			t.Errorf("entries of %v bytes: the log has %d bytes, opened again %d", sizes, want, got)
+		}
 	}
 }

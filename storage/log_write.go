@@ -20,6 +20,10 @@ import (
 // tombstones.
 const RangeDeleteEntries = 256
 
+// rangeDeleteBytes is the size from which a truncation of a few entries writes a range tombstone, too. Only that makes
+// an idle Pebble flush, and free their space.
+const rangeDeleteBytes = 4 << 20
+
 // Append stages entries, and deletes all entries above the last of them. Entries of an
 // older leader must not survive there, or a restart could take them for the log's end.
 //
@@ -101,6 +105,9 @@ func (l *Log) Truncate(b *Batch, index uint64) error {
 	term, err := l.Term(index)
 	if err != nil {
 		return err
+	}
+	if l.Bytes()-l.BytesAfter(index) >= rangeDeleteBytes && index-l.anchor < RangeDeleteEntries {
+		b.deleteRange(logKey(l.shard, l.anchor), logKey(l.shard, index))
 	}
 	if l.shared.journal != nil {
 		l.moveAnchor(index, term)

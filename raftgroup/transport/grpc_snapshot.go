@@ -339,7 +339,7 @@ func (o *snapshotStream) pace(n int) error {
 		o.peer.transport.sendPacer.Charge(now, n)
 		return nil
 	}
-	return retry.Sleep(o.ctx, o.pacer.Reserve(now, n))
+	return retry.Sleep(o.ctx, max(o.pacer.Reserve(now, n), pace.Rest(o.snapshot.Chunks)))
 }
 
 // awaitReady reads the handshake reply and the frame that says that the receiver is ready.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/pace"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -285,7 +286,8 @@ func (tr *transfer) send(kind frameKind, part []byte) {
 	delay := f.Delay
 	if kind == transferChunk {
 		if tr.snapshot.Large {
-			delay += max(tr.from.sendPacer.Reserve(n.env.Now(), len(part)), tr.to.receivePacer.Reserve(n.env.Now(), len(part)))
+			delay += max(tr.from.sendPacer.Reserve(n.env.Now(), len(part)), tr.to.receivePacer.Reserve(n.env.Now(), len(part)),
+				pace.Rest(tr.snapshot.Chunks))
 		} else {
 			tr.from.sendPacer.Charge(n.env.Now(), len(part))
 		}

@@ -180,6 +180,7 @@ func (d *disks) checked(pressure int32, capacity, available uint64) {
 	said := d.state
 	d.state = d.stateOf(pressure, capacity, available, now)
 	d.node.store.SetDiskPressure(int(pressure))
+	n.host.SetLogBudget(logBudget(pressure, capacity))
 	if (pressure == diskFull) != (before == diskFull) {
 		d.logFull(capacity, available)
 	}

@@ -262,7 +262,10 @@ func New(cfg Config) (*Node, error) {
 	n.disks = newDisks(n)
 	n.quotas.init(n)
 	settings := &settingsReader{version: n.metaVersion, list: n.listSettings}
-	n.maintenance.settings = newSettings(tunables{n.store, &n.disks, cfg.Transport, n.driver, n.policy}, settings.changed, n.periodically, cfg.Logger)
+	moves := &movePacer{now: cfg.Env.Now, requests: n.store.RequestsSeen, processors: n.processors.current,
+		restAfter: n.store.RestAfter, needsRepair: n.needsRepair}
+	parts := tunables{n.store, &n.disks, pacedTransport{cfg.Transport, moves}, n.driver, n.policy}
+	n.maintenance.settings = newSettings(parts, settings.changed, n.periodically, cfg.Logger)
 	n.maintenance.settings.onChange = cfg.SettingChanged
 	host, err := raftgroup.NewHost(raftgroup.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Transport: cfg.Transport,
@@ -273,7 +276,7 @@ func New(cfg Config) (*Node, error) {
 		OnForgotten: n.forgotten, Workers: cfg.Raft.Workers, Tick: cfg.Raft.Tick, ElectionTicks: cfg.Raft.ElectionTicks,
 		HeartbeatTicks: cfg.Raft.HeartbeatTicks, LogBytesMax: cfg.Raft.LogBytesMax, SupportDuration: cfg.Raft.SupportDuration,
 		ProposalBytesMax: cfg.RaftQueueBytesMax, IncomingBytesMax: cfg.RaftQueueBytesMax, RoundTrip: &n.roundTrip,
-		CrowdedGroups: cfg.Raft.CrowdedGroups,
+		CrowdedGroups: cfg.Raft.CrowdedGroups, ShardBytes: n.shardBytes, SnapshotRest: moves.rest,
 	})
 	if err != nil {
 		return nil, err

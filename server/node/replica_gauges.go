@@ -37,10 +37,15 @@ func countAnsweringVoters(d *shard.Descriptor, leader *raftgroup.Status) (count 
 	return count
 }
 
+// votersWanted returns the number of voters below which a shard is under-replicated.
+func (n *Node) votersWanted() int {
+	factor := max(n.maintenance.settings.replication().ReplicationFactor, n.members.replicas())
+	return max(placement.ReplicationFactor, min(factor, len(n.addresses.Nodes())))
+}
+
 func (n *Node) replicaGauges() []Gauge {
 	var h replicaHealth
-	factor := max(n.maintenance.settings.replication().ReplicationFactor, n.members.replicas())
-	wanted := max(placement.ReplicationFactor, min(factor, len(n.addresses.Nodes())))
+	wanted := n.votersWanted()
 	for _, r := range n.store.Replicas() {
 		if state, initialized := r.State(); initialized {
 			status := r.Group().Status()

@@ -73,6 +73,9 @@ func (g *DiskGuard) Spares(id shard.ID, node shard.NodeID) bool {
 	return ok && levels.spares(r.descriptor.Load(), node)
 }
 
+// AnyFull reports whether the disk of any node is full.
+func (g *DiskGuard) AnyFull() bool { return g.levels.Load() != nil }
+
 // SparesThisNode reports whether one of its shards does.
 func (g *DiskGuard) SparesThisNode() bool {
 	levels, self := g.levels.Load(), g.store.cfg.Node

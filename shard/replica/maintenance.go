@@ -57,6 +57,19 @@ func (s *Store) BackupHold() time.Duration { return s.maintenance.BackupHold() }
 // SetGCRate bounds how many versions of keys GC removes per second on this node, in all replicas together. 0 or less pauses GC.
 func (s *Store) SetGCRate(versions int64) { s.maintenance.SetGCRate(versions) }
 
+// RequestsSeen returns a number that grows with the reads of this node and the writes of all nodes.
+func (s *Store) RequestsSeen() uint64 {
+	a := maintainedStore{s}.Activity()
+	return a.Reads + uint64(a.Newest)
+}
+
+// RestAfter returns the pause with which a step of background work yields to requests.
+func (s *Store) RestAfter(took time.Duration) time.Duration {
+	p := s.maintenance.Pacer()
+	p.StepKeys(1) // lets it look at the requests
+	return p.Rest(took, 0)
+}
+
 // SetDiskPressure says how far the disk is from low on space, 0, to full, 100.
 func (s *Store) SetDiskPressure(percent int) { s.maintenance.SetDiskPressure(percent) }
 
@@ -161,7 +174,7 @@ func (r maintainedReplica) RunOnTurn(run func(), abandoned func(error)) {
 type maintainedStore struct{ *Store }
 
 func (s maintainedStore) Trackers() []*maintenance.Tracker { return s.replicas.inOrder().trackers }
-func (s maintainedStore) AnyDiskFull() bool                { return s.disks.levels.Load() != nil }
+func (s maintainedStore) AnyDiskFull() bool                { return s.disks.AnyFull() }
 
 func (s maintainedStore) Activity() maintenance.Activity {
 	reads, _ := s.traffic.Reads.Total()

@@ -1,0 +1,158 @@
+package raftgroup
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+const usualLogBytes = 64 << 10
+
+// absence is a cluster whose shard 5 counts as 4 MiB, and sleeps. far is down, and has missed 512 KiB.
+type absence struct {
+	*cluster
+	near       []*testNode
+	far        *testNode
+	shardBytes int64
+}
+
+func newAbsence(t *testing.T, version clusterversion.Version, crowdedGroups int) *absence {
+	a := &absence{cluster: newCluster(t, 37, 3), shardBytes: 4 << 20}
+	a.config = func(cfg *Config) {
+		cfg.LogBytesMax, cfg.IncomingBytesMax, cfg.CrowdedGroups = usualLogBytes, 256<<10, crowdedGroups
+		cfg.ShardBytes = func(shard.ID) int64 { return a.shardBytes }
+	}
+	leader, follower, far := a.startShard()
+	for _, n := range a.nodes {
+		if err := errors.Join(n.engine.RaiseMinimum(version), n.engine.RaiseActive(version, func() {})); err != nil {
+			t.Fatal(err)
+		}
+	}
+	a.runFor(time.Second)
+	a.near, a.far = []*testNode{leader, follower}, far
+	far.crash()
+	a.runFor(5 * time.Second)
+	a.write(512 << 10)
+	a.runFor(5 * time.Second)
+	return a
+}
+
+func (a *absence) write(bytes int) {
+	for i := range bytes >> 11 {
+		a.put(5, fmt.Sprintf("k%d=%s", i%8, strings.Repeat("v", 2<<10)))
+	}
+}
+
+func (a *absence) mustHaveShortLogs(nodes ...*testNode) {
+	a.t.Helper()
+	a.runFor(5 * time.Second)
+	for _, n := range nodes {
+		if size, charged := n.group(5).log.Bytes(), n.host.longLogs.bytes.Load(); size > usualLogBytes || charged != 0 {
+			a.t.Errorf("the log on node %d has %d bytes, and %d are charged", n.id, size, charged)
+		}
+	}
+}
+
+func TestLongLogCoversAnAbsence(t *testing.T) {
+	for name, meanwhile := range map[string]func(*absence){
+		"nothing": func(*absence) {},
+		"another leader": func(a *absence) {
+			a.near[0].transfer(5, a.near[1].group(5).replica)
+			a.until("the transfer", func() bool { return a.leader(5) == a.near[1] })
+			a.write(128 << 10)
+		},
+		"restarts that forget the shard's size": func(a *absence) {
+			a.shardBytes = 0
+			for _, n := range a.near {
+				n.crash()
+				n.start()
+				a.write(8 << 10)
+			}
+		},
+		"lost messages": func(a *absence) { a.lossPercent = 10 },
+	} {
+		for _, crowdedGroups := range []int{0, -1} {
+			t.Run(fmt.Sprint(name, crowdedGroups), func(t *testing.T) {
+				a := newAbsence(t, clusterversion.V10, crowdedGroups)
+				meanwhile(a)
+				a.far.start()
+				a.mustAgree(5)
+				if a.snapshotsSent != 0 {
+					t.Errorf("%d snapshots were sent", a.snapshotsSent)
+				}
+				a.mustHaveShortLogs(a.nodes...)
+			})
+		}
+	}
+}
+
+func TestLongLogEnds(t *testing.T) {
+	for name, cause := range map[string]func(*absence){
+		"at a quarter of the shard": func(a *absence) { a.write(640 << 10) },
+		"at the budget": func(a *absence) {
+			for _, n := range a.near {
+				n.host.SetLogBudget(512 << 10)
+			}
+			a.write(128 << 10)
+		},
+		"without a budget, in sleep": func(a *absence) {
+			for _, n := range a.near {
+				if !n.group(5).Status().Asleep {
+					a.t.Errorf("node %d is awake", n.id)
+				}
+				n.host.SetLogBudget(0)
+			}
+		},
+		"when the voter is removed": func(a *absence) {
+			id := shard.ReplicaID(a.far.id)
+			a.mustChange(5, shard.Change{Kind: shard.Demote, Replica: id})
+			a.mustChange(5, shard.Change{Kind: shard.LeaveJoint})
+			a.mustChange(5, shard.Change{Kind: shard.RemoveLearner, Replica: id})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := newAbsence(t, clusterversion.V10, 0)
+			cause(a)
+			a.mustHaveShortLogs(a.near...)
+		})
+	}
+}
+
+func TestLongLogWaitsForVersion10(t *testing.T) {
+	a := newAbsence(t, clusterversion.V9, 0)
+	a.mustHaveShortLogs(a.near...)
+}
+
+func TestLongLogIsSentInAWindow(t *testing.T) {
+	a := newAbsence(t, clusterversion.V10, 0)
+	var acknowledged, most uint64
+	a.onSend = func(from *testNode, e *envelope) {
+		if m := &e.msg; from == a.far && isAcknowledgement(m) {
+			acknowledged = m.Index
+		} else if n := len(m.Entries); n > 0 {
+			most = max(most, m.Entries[n-1].Index-min(acknowledged, m.Index))
+		}
+	}
+	a.far.start()
+	a.mustAgree(5)
+	if most == 0 || most<<11 > 2*catchUpBytesMin+usualLogBytes {
+		t.Errorf("%d entries of 2 KiB were in flight", most)
+	}
+}
+
+func TestFormatOfHeartbeatWithHeldIndex(t *testing.T) {
+	s := goldentest.NewSamples(t, "v10_heartbeat", *update)
+	m := raftpb.Message{Type: raftpb.MsgHeartbeat, Commit: 999, RejectHint: 900}
+	if e, _, err := nextMessage(s.Bytes("heartbeat", goldenMessage("", &m, 0))); err != nil || e.msg.RejectHint != 900 {
+		t.Errorf("decoded %+v, %v", e, err)
+	}
+	s.Check()
+}
