@@ -7,8 +7,8 @@ import (
 )
 
 // A table has one bloom filter, which Pebble reads whole: a megabyte for a large table of small keys. It saves at most
-// the read of one block. So filters pay only while they stay in the block cache, and views use as many as fit into half
-// of it. The last level's go first: they are nine tenths of all, and help only with keys that it does not have.
+// the read of one block. So filters pay only while they stay in the block cache, and views use as many as fit.
+// The last level's go first: they are nine tenths of all, and help only with keys that it does not have.
 type filterUse int32
 
 const (
@@ -19,6 +19,8 @@ const (
 
 const (
 	filterBitsPerKey = 10
+	// Filters may take 1/filterCacheFraction of the cache. That is half of what two full memtables leave of it.
+	filterCacheFraction = 3
 	// guessedEntryBytes is the size of an entry in a table whose statistics Pebble has not loaded yet.
 	guessedEntryBytes = 64
 	// The filters are counted again when the tables have grown or shrunk by 1/recountFraction.
@@ -70,9 +72,9 @@ func (c *filterChoice) update(db *pebble.DB, m *pebble.Metrics, cacheBytes int64
 	c.tables, c.guessed = tables, guessed
 	use := noFilters
 	switch {
-	case filters.upper+filters.last <= cacheBytes/2:
+	case filters.upper+filters.last <= cacheBytes/filterCacheFraction:
 		use = allFilters
-	case filters.upper <= cacheBytes/2:
+	case filters.upper <= cacheBytes/filterCacheFraction:
 		use = upperFilters
 	}
 	c.use.Store(int32(use))

@@ -33,9 +33,12 @@ func TestGetsReadNoFiltersThatOutgrowTheCache(t *testing.T) {
 		lastLevel  bool
 		cacheBytes int64
 		want       filterUse
-	}{{true, 3 * filter, allFilters}, {true, filter, upperFilters}, {false, 3 * filter, allFilters}, {false, filter, noFilters}} {
+	}{
+		{true, 4 * filter, allFilters}, {true, 5 * filter / 2, upperFilters},
+		{false, 4 * filter, allFilters}, {false, 5 * filter / 2, noFilters},
+	} {
 		e := open(t, Config{})
-		// The least budget would need five million keys.
+		// The least budget would need three million keys.
 		e.footprint.blocks, e.footprint.memtableSize = pebble.NewCache(c.cacheBytes), nil
 		t.Cleanup(e.footprint.blocks.Unref)
 		commit(t, e, func(b *Batch) {
