@@ -58,6 +58,13 @@ func (s *growthStore) fillAndSettle(ctx context.Context) error {
 	keys := float64(s.Keys)
 	if filling {
 		s.FillCPU, s.FillWritten = s.FillCPU+cost.CPU, s.FillWritten+cost.Written
+		// The next start replays the fill's WAL, and compacts. No measured one must do that.
+		if err := s.startCold(ctx); err != nil {
+			return err
+		}
+		if err := s.settle(ctx); err != nil {
+			return err
+		}
 	}
 	s.note(growthFillRate, keys/s.FillTime.Seconds())
 	s.note(growthFillCPU, s.FillCPU.Seconds()*1e6/keys)
@@ -115,7 +122,8 @@ func (s *growthStore) fill(ctx context.Context) error {
 		logf("%s  %d/10: %s keys/s; %s µs of CPU and %s B written per key; %s MiB resident; "+
 			"%d shards, %d tables, %d blob files, %d descriptors", s.heading(), tenth,
 			numberText(keys/(s.FillTime-before).Seconds()), numberText(cost.CPU.Seconds()*1e6/keys),
-			numberText(float64(cost.Written)/keys), words.Count(cost.Memory>>20), shards, tables, blobs, cost.Descriptors)
+			numberText(float64(cost.Written)/keys), words.Count(cost.Memory>>20),
+			shards, tables, blobs, cost.Descriptors)
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ import (
 
 // Each load has a fixed number of calls, so that it warms the caches equally at every size and speed.
 const (
-	growthGets, growthPages, growthUpdates = 2000, 200, 20_000
+	growthGets, growthPages, growthUpdates = 2000, 100, 20_000
 	growthClients                          = 16
 )
 
@@ -46,7 +46,9 @@ func (s *growthStore) measureLoads(ctx context.Context) error {
 	s.note(growthDescriptors, float64(cost.Descriptors))
 
 	for _, measure := range []func(context.Context) error{
-		s.measurePages, func(ctx context.Context) error { return s.measureUpdates(ctx, keys, revisions) }, s.measureStart,
+		s.measurePages,
+		func(ctx context.Context) error { return s.measureUpdates(ctx, keys, revisions) },
+		s.measureStart,
 	} {
 		if err := s.startCold(ctx); err != nil {
 			return err
@@ -77,7 +79,8 @@ func (s *growthStore) measurePages(ctx context.Context) error {
 func (s *growthStore) measureUpdates(ctx context.Context, keys []int, revisions []int64) error {
 	cost, err := s.coldLoad(ctx, "updates", len(keys), growthClients, func(ctx context.Context, i int) error {
 		key := s.growth.appendKey(nil, keys[i])
-		guard := &pb.Compare{Key: key, Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: revisions[i]}}
+		guard := &pb.Compare{Key: key, Target: pb.Compare_MOD,
+			TargetUnion: &pb.Compare_ModRevision{ModRevision: revisions[i]}}
 		put := putRequest(key, s.growth.appendValue(nil))
 		answer, err := s.api.kv().Txn(ctx, &pb.TxnRequest{Compare: []*pb.Compare{guard}, Success: []*pb.RequestOp{put}})
 		if err == nil && !answer.Succeeded {
@@ -127,14 +130,16 @@ func (s *growthStore) measureIdling(ctx context.Context) error {
 type growthCall func(ctx context.Context, i int) error
 
 // coldLoad is repeat, after the work of the start is over and what it has read is evicted.
-func (s *growthStore) coldLoad(ctx context.Context, name string, calls, clients int, call growthCall) (load.Activity, error) {
+func (s *growthStore) coldLoad(ctx context.Context, name string, calls, clients int,
+	call growthCall) (load.Activity, error) {
 	if err := errors.Join(s.settle(ctx), load.EvictFiles(s.cluster.store(0))); err != nil {
 		return load.Activity{}, err
 	}
 	return s.repeat(ctx, name, calls, clients, call)
 }
 
-func (s *growthStore) repeat(ctx context.Context, name string, calls, clients int, call growthCall) (load.Activity, error) {
+func (s *growthStore) repeat(ctx context.Context, name string, calls, clients int,
+	call growthCall) (load.Activity, error) {
 	ctx, cancel := context.WithTimeout(ctx, growthTimeout)
 	defer cancel()
 	return s.costOf(name, func() error {

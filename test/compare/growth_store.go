@@ -127,7 +127,8 @@ func (s *growthStore) withClone(ctx context.Context, use func(context.Context) e
 	if err := os.RemoveAll(clone); err != nil {
 		return err
 	}
-	err := fs.WalkDir(os.DirFS(s.dir), filepath.Base(s.cluster.store(0)), func(name string, e fs.DirEntry, err error) error {
+	store := filepath.Base(s.cluster.store(0))
+	err := fs.WalkDir(os.DirFS(s.dir), store, func(name string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}

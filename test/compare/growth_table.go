@@ -112,7 +112,9 @@ func readGrowthResults(folder string) ([]growthResult, error) {
 	for i, name := range names {
 		err = cmp.Or(err, results[i].read(filepath.Join(folder, name)))
 	}
-	slices.SortFunc(results, func(a, b growthResult) int { return cmp.Or(cmp.Compare(b.System, a.System), a.Keys-b.Keys) })
+	slices.SortFunc(results, func(a, b growthResult) int {
+		return cmp.Or(cmp.Compare(b.System, a.System), a.Keys-b.Keys)
+	})
 	return slices.DeleteFunc(results, func(g growthResult) bool { return len(g.Figures) == 0 }), err
 }
 

@@ -69,7 +69,8 @@ func TestGrowthKeepsOtherResults(t *testing.T) {
 }
 
 func TestGrowthNeedsSpace(t *testing.T) {
-	c, err := readFlags(append(strings.Fields("-parts growth -growth-keys 2000000000 -growth-bytes 65536 -growth-dir"), t.TempDir()))
+	args := strings.Fields("-parts growth -growth-keys 2000000000 -growth-bytes 65536 -growth-dir")
+	c, err := readFlags(append(args, t.TempDir()))
 	if err != nil {
 		t.Fatal(err)
 	}
