@@ -86,6 +86,9 @@ func (cc *Context) WaitOnCluster(run func(ctx context.Context, c *connection.Con
 	}
 }
 
+// HasWaitLimit reports whether --timeout is on the command line, and so bounds work that is under way, too.
+func (cc *Context) HasWaitLimit() bool { return cc.Global.waitLimit > 0 }
+
 // WithCluster calls do with a connection to the cluster. do has --timeout to finish.
 func (cc *Context) WithCluster(ctx context.Context, do func(context.Context, *connection.Conn) error) error {
 	return cc.withConn(ctx, cc.Global.Timeout, do)

@@ -1,15 +1,19 @@
 package debug
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
@@ -54,12 +58,13 @@ func debugCheckCommand(cc *cli.Context) *cobra.Command {
 		Short: "Compare the content of a shard's replicas",
 		Long: "Compare the content of a shard's replicas: each one computes a digest as of the same log entry. Nodes also do this by " +
 			"themselves from time to time (setting shard.check_interval), and `kiloraft status` shows differences. A replica " +
-			"that differs from the majority serves nothing, and is rebuilt. --timeout is for each shard.",
+			"that differs from the majority serves nothing, and is rebuilt. --timeout is for each shard. " +
+			"Unless it is on the command line, the time in which replicas compute their digests does not count.",
 		Example: `  kiloraft debug check 5
   kiloraft debug check --all --timeout 1m`,
 		Args: cobra.ArbitraryArgs,
 	}
-	all := cmd.Flags().Bool("all", false, "check all shards, one after the other")
+	all := cmd.Flags().Bool("all", false, "check all shards, several at once")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *all != (len(args) == 0) {
 			return cli.Usagef("give IDs of shards, or --all")
@@ -72,41 +77,80 @@ func debugCheckCommand(cc *cli.Context) *cobra.Command {
 			}
 			ids = append(ids, id)
 		}
-		return checkShards(cmd.Context(), cc, ids)
+		records, err := runChecks(cmd.Context(), cc, ids)
+		if err != nil {
+			return err
+		}
+		return printChecks(cc, records)
 	}
 	return cmd
 }
 
-// checkShards checks shards one after the other, and prints the results. Without IDs it checks
-// all shards.
-func checkShards(ctx context.Context, cc *cli.Context, ids []uint64) error {
-	if len(ids) == 0 {
-		err := cc.WithCluster(ctx, func(ctx context.Context, c *connection.Conn) error {
-			list, err := c.ListShards(ctx, &kiloraftpb.ListShardsRequest{})
-			for _, s := range list.GetShards() {
-				ids = append(ids, s.GetDescriptor_().GetId())
-			}
-			return err
-		})
-		if err != nil {
-			return err
-		}
+// concurrentChecks is half of the digests that a node queues. The others are for periodic checks.
+const concurrentChecks = 4
+
+// checkLimits bounds the wait for one shard.
+type checkLimits struct {
+	timeout time.Duration
+	// computing is how long replicas may compute without that counting for the timeout.
+	computing time.Duration
+}
+
+// runChecks returns the records of shards, in their order. Without IDs it checks all shards, several at once.
+func runChecks(ctx context.Context, cc *cli.Context, ids []uint64) ([]checkRecord, error) {
+	c, err := cc.Dial()
+	if err != nil {
+		return nil, err
 	}
-	records := []checkRecord{}
-	verdicts := map[string]uint64{}
-	for _, id := range ids {
-		err := cc.WithCluster(ctx, func(ctx context.Context, c *connection.Conn) error {
-			r, err := checkShard(ctx, c, id)
-			if err != nil {
-				return err
-			}
-			verdicts[r.Verdict]++
-			records = append(records, r)
-			return ctx.Err()
-		})
-		if err != nil && !errors.Is(err, context.DeadlineExceeded) {
-			return err
+	defer c.Close()
+	workers := 1 // an ID may be given twice, and a replica takes part in one check at a time
+	if len(ids) == 0 {
+		if ids, err = allShardIDs(ctx, cc, c); err != nil {
+			return nil, err
 		}
+		workers = min(concurrentChecks, len(ids))
+	}
+	limits := checkLimits{timeout: cc.Global.Timeout, computing: math.MaxInt64}
+	if cc.HasWaitLimit() { // a node computes one digest at a time, so a shard may wait for those of the other workers
+		limits.computing = time.Duration(workers-1) * min(limits.timeout, math.MaxInt64/concurrentChecks)
+	}
+
+	var mu sync.Mutex
+	progress := output.ProgressUpdate{Text: "comparing replicas", Total: uint64(len(ids)), Unit: "shards"}
+	meter := cc.StartMeter(progress.Text)
+	defer meter.Stop()
+	meter.Show(progress)
+	records := make([]checkRecord, len(ids))
+	group, groupCtx := errgroup.WithContext(ctx)
+	group.SetLimit(workers)
+	for i := 0; i < len(ids) && groupCtx.Err() == nil; i++ {
+		group.Go(func() (err error) {
+			records[i], err = checkShard(groupCtx, c, ids[i], limits)
+			mu.Lock()
+			defer mu.Unlock()
+			progress.Done++
+			meter.Show(progress)
+			return err
+		})
+	}
+	return records, cmp.Or(group.Wait(), ctx.Err())
+}
+
+func allShardIDs(ctx context.Context, cc *cli.Context, c *connection.Conn) (ids []uint64, err error) {
+	ctx, cancel := cc.WithTimeout(ctx)
+	defer cancel()
+	list, err := c.ListShards(ctx, &kiloraftpb.ListShardsRequest{})
+	for _, s := range list.GetShards() {
+		ids = append(ids, s.GetDescriptor_().GetId())
+	}
+	return ids, err
+}
+
+// printChecks prints the records, and returns an error unless all replicas are the same.
+func printChecks(cc *cli.Context, records []checkRecord) error {
+	verdicts := map[string]uint64{}
+	for _, r := range records {
+		verdicts[r.Verdict]++
 	}
 	if err := cc.Print(records, func(w io.Writer) error { return writeChecks(w, records) }); err != nil {
 		return err
@@ -122,9 +166,12 @@ func checkShards(ctx context.Context, cc *cli.Context, ids []uint64) error {
 }
 
 // checkShard starts a check at the shard's leader, and waits for the results of all replicas.
-// If ctx ends first, the record says what is missing. An error means that no shard can be
+// If its time ends first, the record says what is missing. An error means that no shard can be
 // checked.
-func checkShard(ctx context.Context, c *connection.Conn, id uint64) (checkRecord, error) {
+func checkShard(parent context.Context, c *connection.Conn, id uint64, limits checkLimits) (checkRecord, error) {
+	began, polled := time.Now(), time.Now()
+	ctx, cancel := context.WithTimeout(parent, limits.timeout)
+	defer func() { cancel() }()
 	r := checkRecord{Shard: id, Verdict: verdictIncomplete, Replicas: []checkReplicaRecord{}}
 	last := errors.New("it has no leader")
 	var begun *kiloraftpb.ShardInfo // the shard just before the check; nil while none is under way
@@ -159,12 +206,21 @@ func checkShard(ctx context.Context, c *connection.Conn, id uint64) (checkRecord
 				break
 			}
 			last = errors.New("not all replicas have finished; give it a longer --timeout")
+			if r.computing() {
+				deadline, _ := ctx.Deadline()
+				extension := min(time.Since(polled), limits.computing)
+				limits.computing -= extension
+				cancel()
+				ctx, cancel = context.WithDeadline(parent, deadline.Add(extension))
+			}
 		}
+		polled = time.Now()
+		pause := min(time.Since(began)/10, limits.timeout/10, time.Second) // each poll costs all nodes a report
 		select {
 		case <-ctx.Done():
 			r.Error = last.Error()
 			return r, nil
-		case <-time.After(connection.StatusPollIntervalMin):
+		case <-time.After(max(pause, connection.StatusPollIntervalMin)):
 		}
 	}
 }
@@ -238,6 +294,13 @@ func (r *checkRecord) update(s *kiloraftpb.ShardInfo) bool {
 		r.Verdict = verdictIncomplete
 	}
 	return finished
+}
+
+// computing reports whether a replica computes its digest, or has queued it.
+func (r *checkRecord) computing() bool {
+	return slices.ContainsFunc(r.Replicas, func(p checkReplicaRecord) bool {
+		return p.State == string(replica.CheckComputing)
+	})
 }
 
 // interrupted reports whether missing results may never come. A leader's digest is lost with its term, or in a split

@@ -1,9 +1,12 @@
 package debug
 
 import (
+	"encoding/json"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
@@ -115,6 +118,56 @@ func TestDebugCheckIsInterrupted(t *testing.T) {
 				t.Errorf("after %d checks: %+v", checks.Load(), r)
 			}
 		})
+	}
+}
+
+// The first shard takes longer than the timeout and than the first line of progress. The others pass it.
+func TestDebugCheckOfLargeShards(t *testing.T) {
+	const shards = 9
+	var address string
+	var mu sync.Mutex
+	ends, most := map[uint64]time.Time{}, 0 // of the checks that are under way
+	address = clitest.Serve(t, &clitest.Cluster{
+		Node: 1,
+		OnListShards: func(q *kiloraftpb.ListShardsRequest) (*kiloraftpb.ListShardsResponse, error) {
+			mu.Lock()
+			defer mu.Unlock()
+			list, check := new(kiloraftpb.ListShardsResponse), &kiloraftpb.ReplicaCheck{Index: 1, State: "computing"}
+			if time.Now().After(ends[q.Id]) {
+				check.State = "same"
+				delete(ends, q.Id)
+			}
+			for id := uint64(1); id <= shards; id++ {
+				if q.Id == 0 || q.Id == id {
+					list.Shards = append(list.Shards, &kiloraftpb.ShardInfo{LeaderNode: 1,
+						Descriptor_: &kiloraftpb.Descriptor{Id: id, Replicas: []*kiloraftpb.Replica{{Id: 1, Node: 1}}},
+						Replicas:    []*kiloraftpb.ReplicaInfo{{Replica: 1, Node: 1, Check: check}}})
+				}
+			}
+			return list, nil
+		},
+		OnListNodes: func() (*kiloraftpb.ListNodesResponse, error) {
+			return &kiloraftpb.ListNodesResponse{Nodes: []*kiloraftpb.NodeInfo{{Id: 1, Address: address}}}, nil
+		},
+		OnCheckShard: func(q *kiloraftpb.CheckShardRequest) (*kiloraftpb.CheckShardResponse, error) {
+			mu.Lock()
+			defer mu.Unlock()
+			ends[q.Shard] = time.Now().Add(4 * time.Second / time.Duration(q.Shard))
+			most = max(most, len(ends))
+			return &kiloraftpb.CheckShardResponse{Index: 1}, nil
+		},
+	})
+	command := clitest.Command{Env: map[string]string{"KILORAFT_TIMEOUT": "2s"}}
+	r := command.Run(t, "debug", "check", "--all", "-o", "json", "--endpoints", address)
+	var records []checkRecord
+	if err := json.Unmarshal([]byte(r.Stdout), &records); err != nil || len(records) != shards {
+		t.Fatalf("%v: %+v", err, r)
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	if r.Code != cli.ExitDone || records[0].Shard != 1 || most != concurrentChecks ||
+		!strings.Contains(r.Stderr, " of 9 shards") {
+		t.Errorf("%d at once: %+v", most, r)
 	}
 }
 
