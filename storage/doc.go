@@ -65,6 +65,7 @@
 //	0x01 'r' shard(8) 0x07 attempt(24) 0x00    decision of a transaction
 //	0x01 'r' shard(8) 0x09 0x00                summary of collected tombstones, from version 3 on (collected.go)
 //	0x01 'r' shard(8) 0x0e 0x00                where garbage may be, from version 10 on (maintenance_records.go)
+//	0x01 'r' shard(8) 0x0f 0x00                time of the last consistency check, from version 10 on
 //	0x01 'r' shard(8) 0x10 index(8) 0x00       raft log: an anchor, then entries
 //
 //	0x02 key 0x00                              system keyspace: unversioned value

@@ -61,7 +61,8 @@ const (
 
 	collectedRecord recordKind = 0x09 // summary of collected tombstones
 
-	gcRecord recordKind = 0x0e // where the replica may have garbage
+	gcRecord    recordKind = 0x0e // where the replica may have garbage
+	checkRecord recordKind = 0x0f // when its shard was last checked
 
 	logRecords      recordKind = 0x10
 	afterLogRecords recordKind = 0x11

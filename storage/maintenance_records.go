@@ -22,6 +22,12 @@ func (b *Batch) PutGCRecord(id shard.ID, record []byte) {
 	}
 }
 
+// CheckRecord returns what a shard's replica has recorded of its consistency checks, or nil. A removal deletes it.
+func (e *Engine) CheckRecord(id shard.ID) ([]byte, error) { return e.opaqueRecord(id, checkRecord) }
+
+// PutCheckRecord stages that record.
+func (b *Batch) PutCheckRecord(id shard.ID, record []byte) { b.set(recordKey(id, checkRecord), record) }
+
 func (e *Engine) opaqueRecord(id shard.ID, kind recordKind) ([]byte, error) {
 	clone := func(b []byte) ([]byte, error) { return bytes.Clone(b), nil }
 	record, _, err := readRecord(e.db, recordKey(id, kind), clone)

@@ -40,6 +40,7 @@ func (e *Engine) StageRemoval(b *Batch, id shard.ID, next shard.ReplicaID) error
 	b.delete(recordKey(id, voteRecord))
 	b.delete(recordKey(id, commitRecord))
 	b.delete(recordKey(id, gcRecord))
+	b.delete(recordKey(id, checkRecord))
 	b.delete(recordKey(id, childRecord))
 	b.delete(recordKey(id, collectedRecord))
 	b.deleteRange(transactionBounds(id))

@@ -132,7 +132,7 @@ var settings = []Setting{
 	{Name: PlacementReplicas, Kind: SettingInteger, Default: 3, Min: 3, Max: 7, odd: true, Since: clusterversion.V8,
 		Doc: "voters of each shard: 3, 5 or 7, which survive the loss of 1, 2 or 3 nodes"},
 	{Name: ShardCheckInterval, Kind: SettingDuration, Default: int64(time.Hour), Min: 0, Max: int64(30 * day),
-		Doc: "how often the replicas of each shard compare their content; 0s turns it off"},
+		Doc: "how often the replicas of each shard compare their content, within a tenth of the time; 0s turns it off"},
 	// By default a node that missed 2 GiB is back within a minute, and clients notice little.
 	{Name: SnapshotRate, Kind: SettingBytes, Default: 40 << 20, Min: 1 << 20, Max: 1 << 40,
 		Doc: "bytes per second that a node sends, and receives, in large snapshots"},

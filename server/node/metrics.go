@@ -185,6 +185,8 @@ func (n *Node) gauges(engine *diskFigures, host raftgroup.HostStats, peers trans
 		{"block_cache_bytes", "Bytes in the block cache.", float64(engine.CacheBytes)},
 		{"count_index_bytes", "Memory of the index of counts: at most a 32nd of --memory, and about 70 KiB for each million keys.", float64(replicas.CountIndexBytes)},
 		{"l0_sublevels", "Sublevels of level 0. Many of them mean that compactions lag behind.", float64(engine.L0Sublevels)},
+		{"oldest_check_age_seconds", "Longest time for which a shard of this node has had no consistency check.",
+			float64(replicas.OldestCheckSeconds)},
 		{"proposal_bytes", "Bytes of proposals that are not applied yet.", float64(host.ProposalBytes)},
 		{"snapshots_queued", "Snapshots that wait to be sent.", float64(peers.QueuedSnapshots)},
 		{"snapshots_sending", "Snapshots being sent.", float64(peers.SendingSnapshots)},

@@ -112,6 +112,8 @@ type Config struct {
 	Retention     time.Duration // default 10 minutes
 	GCRate        int64         // versions per second; default 50,000; below 0: no GC
 	CheckInterval time.Duration // between consistency checks of a shard; 0: none
+	// UnixNow returns the wall clock in seconds, by which the age of a check outlasts a restart. Default: always 0.
+	UnixNow func() uint64
 	// Quarantine has the spans whose data is in doubt. Default: an empty set.
 	Quarantine *quarantine.Set
 	// MayBeStandby, if it is not nil, is set before a standby's replica serves anything.
@@ -123,6 +125,9 @@ func (c *Config) setDefaults() {
 		if *v == 0 {
 			*v = d
 		}
+	}
+	if c.UnixNow == nil {
+		c.UnixNow = func() uint64 { return 0 }
 	}
 	if c.Quarantine == nil {
 		c.Quarantine = new(quarantine.Set)

@@ -60,6 +60,7 @@ func (m stateMachine) mergeCommitted(right *shard.Descriptor) {
 	}
 	m.closeCountIndex() // it has left's former span
 	if r, ok := m.store.replicas.get(right.ID); ok {
+		m.tracker.Absorb(r.tracker)
 		keys, bytes := r.Estimate()
 		m.merged.keys, m.merged.bytes = m.merged.keys+keys, m.merged.bytes+bytes
 	}

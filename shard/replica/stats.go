@@ -37,6 +37,7 @@ type Stats struct {
 	Reads, ReadBytes, Writes, WriteBytes int64
 	CountIndexBytes                      int64 // memory of the indexes of counts
 	Sweeps                               int64 // of large deletes, in shards that this node leads
+	OldestCheckSeconds                   int64 // the longest time without a consistency check, of all replicas
 	// Transactions that this node coordinates now, parts that its leaders hold, operations that wait
 	// for them, and the age of the oldest part.
 	TransactionsRunning, PartsHeld, Blocked int64
@@ -137,6 +138,7 @@ func (s *Store) Stats() Stats {
 	stats.Reads, stats.ReadBytes = s.readBudget.count.Load(), s.readBudget.bytes.Load()
 	stats.Writes = s.writeBudget.count.Load() + s.restoreBudget.count.Load()
 	stats.WriteBytes = s.writeBudget.bytes.Load() + s.restoreBudget.bytes.Load()
+	stats.OldestCheckSeconds = int64(s.maintenance.OldestCheckAge().Seconds())
 	s.addPartStats(&stats)
 	return stats
 }

@@ -81,7 +81,8 @@ func NewStore(cfg Config) *Store {
 	s.timerQueue = cfg.Env.NewQueue("replica/maintenance")
 	s.maintenance = maintenance.NewManager(maintenance.Config{Store: maintainedStore{s}, Revisions: cfg.Revisions, Env: cfg.Env, Engine: cfg.Engine,
 		Queue: s.timerQueue, DiskPool: cfg.MaintenancePool, Logger: cfg.Logger, RestFactor: cfg.Sweeps.RestFactor,
-		Retention: cfg.Retention, CheckInterval: cfg.CheckInterval, GCRate: cfg.GCRate, Quarantine: cfg.Quarantine})
+		Retention: cfg.Retention, CheckInterval: cfg.CheckInterval, GCRate: cfg.GCRate, Quarantine: cfg.Quarantine,
+		UnixNow: cfg.UnixNow})
 	return s
 }
 

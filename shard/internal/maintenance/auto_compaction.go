@@ -105,6 +105,7 @@ func (t *Tracker) Created() {
 		t.EstimateFromTables()
 	}
 	t.Inherit(s.Bytes - cmp.Or(t.gc.estimate.Load(), new(sizeEstimate)).bytes)
+	t.loadCheckRecord()
 	t.loadGCRecord()
 	t.resumeReclaim(&s)
 }

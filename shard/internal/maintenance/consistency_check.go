@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/quarantine"
@@ -17,7 +16,7 @@ import (
 )
 
 // consistencyChecker compares the replicas of a shard by a digest of their content. Leaders begin
-// a check periodically (SetCheckInterval), or when `kiloraft debug check` asks for it.
+// a check periodically (checkSchedule), or when `kiloraft debug check` asks for it.
 //
 //  1. The leader proposes KindComputeDigest, which changes nothing. Each replica that applies it
 //     opens a view, and computes the digest in parts, at a bounded rate.
@@ -36,8 +35,7 @@ import (
 // A replica is not compared if it did not exist yet, received a snapshot that covers the command,
 // or has too many digests to compute. That is not a difference.
 type consistencyChecker struct {
-	m        *Manager
-	interval atomic.Int64 // nanoseconds between the checks of a shard; 0: none
+	m *Manager
 
 	mu          sync.Mutex
 	jobs        []*digestJob // the first one is being computed
@@ -102,14 +100,7 @@ type checkState struct {
 	mu      sync.Mutex
 	report  CheckReport
 	differs bool // as the last comparison found
-
-	// Owned by the maintenance queue:
-	scheduled bool          // lastStart is set
-	lastStart time.Duration // of a periodic check
 }
-
-// SetCheckInterval sets how often each shard that this node leads is checked; 0: never.
-func (m *Manager) SetCheckInterval(d time.Duration) { m.checker.interval.Store(int64(max(d, 0))) }
 
 // LastCheck returns the replica's part in the last check.
 func (t *Tracker) LastCheck() CheckReport {
@@ -132,10 +123,12 @@ func (t *Tracker) ChecksApplied(checks []machine.Check) {
 		switch c := checks[i]; {
 		case c.State == nil:
 			t.leaderDigestApplied(&c)
+			t.checkEnded()
 		case c.State.Descriptor.Epoch.Version != state.Descriptor.Epoch.Version:
 			// A part of the content belongs to another shard by now, or was removed.
 			t.setCheckReport(CheckReport{Index: c.Position.Index, State: CheckNotCompared, Applied: state.Applied, Reason: "the shard was split or merged in the batch that has the check"})
 		default:
+			t.checked.began(t.m.cfg.Env.Now())
 			t.m.checker.startDigest(t, c, state.Applied)
 		}
 	}
@@ -202,6 +195,8 @@ func (k *consistencyChecker) step() {
 			job.compareCounts()
 		}
 	}
+	took, allowed := k.m.cfg.Env.Now()-began, time.Duration(read)*time.Second/digestBytesPerSecond
+	k.m.checks.charge(job.t, max(took, allowed), done || err != nil)
 
 	k.mu.Lock()
 	k.stepRunning = false
@@ -220,11 +215,11 @@ func (k *consistencyChecker) step() {
 		job.finish(err)
 	}
 	if more {
-		pause := time.Duration(float64(read)/digestBytesPerSecond*float64(time.Second)) - (k.m.cfg.Env.Now() - began)
-		k.m.cfg.Env.AfterFunc(max(pause, 0), k.m.cfg.Queue, func() { k.m.cfg.DiskPool.Submit(k.step) })
+		pause := max(allowed-took, k.m.pacer.Rest(took, 0))
+		k.m.cfg.Env.AfterFunc(pause, k.m.cfg.Queue, func() { k.m.cfg.DiskPool.Submit(k.step) })
 		return
 	}
-	k.m.cfg.Queue.Submit(k.startDue)
+	k.m.cfg.Queue.Submit(k.m.checks.startDue)
 }
 
 // close ends all digests. A step that is running ends its own.
@@ -350,33 +345,9 @@ func (t *Tracker) compareDigests() {
 	}
 }
 
-// startDue begins a check of the most overdue shard that this node leads, unless the node computes
-// a digest already. It runs on the maintenance queue.
-func (k *consistencyChecker) startDue() {
-	interval := time.Duration(k.interval.Load())
+// busy reports whether the node computes a digest, or is closed.
+func (k *consistencyChecker) busy() bool {
 	k.mu.Lock()
-	busy := k.closed || len(k.jobs) > 0
-	k.mu.Unlock()
-	if interval == 0 || busy {
-		return
-	}
-	now := k.m.cfg.Env.Now()
-	var next *Tracker
-	for _, t := range k.m.cfg.Store.Trackers() {
-		c := &t.check
-		if !c.scheduled { // spread the first checks over half an interval
-			c.scheduled = true
-			c.lastStart = now - time.Duration(k.m.cfg.Env.Uint64()%uint64(interval/2+1))
-		}
-		if t.replica.Status().Leading && now-c.lastStart >= interval && (next == nil || c.lastStart < next.check.lastStart) {
-			next = t
-		}
-	}
-	if next == nil {
-		return
-	}
-	next.check.lastStart = now
-	if s := next.replica.Status(); s.Descriptor != nil { // if it fails, the next one will do
-		next.replica.Propose(s.Term, s.Descriptor.Epoch.Version, &shard.Command{Kind: shard.KindComputeDigest}, func(raftgroup.Result, error) {})
-	}
+	defer k.mu.Unlock()
+	return k.closed || len(k.jobs) > 0
 }

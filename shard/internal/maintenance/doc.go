@@ -55,4 +55,6 @@
 //
 // Two commands in a shard's log make all its replicas compute a digest of the same content, and
 // compare it with the leader's. A replica that differs goes into quarantine (consistency_check.go).
+// Periodic checks take a tenth of the time, and the oldest goes first (check_schedule.go). Each replica stores when its
+// shard was last checked (check_record.go).
 package maintenance

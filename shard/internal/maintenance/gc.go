@@ -141,6 +141,7 @@ type gcState struct {
 // anew. It runs on the group's turn, after the snapshot's state is published.
 func (t *Tracker) SnapshotInstalled() {
 	t.EstimateFromTables()
+	t.loadCheckRecord()
 	t.loadGCRecord() // only the child of a split has one
 	t.gc.countsStale.Store(true)
 }

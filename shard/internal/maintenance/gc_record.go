@@ -84,6 +84,7 @@ func (t *Tracker) StageApplied(before *storage.ReplicaState, a ApplyBatch) {
 	if t.shardID == shard.MetaID {
 		return
 	}
+	t.stageCheckRecords(&a)
 	old, first := t.gc.record.Load(), a.firstOverwrite(before)
 	r := *old
 	t.gc.stagedOverwrite = min(t.gc.stagedOverwrite, first)
@@ -133,6 +134,13 @@ func (t *Tracker) Published() {
 
 func (m *Manager) keepsRecords() bool { return m.cfg.Engine.Gate().IsActive(clusterversion.V10) }
 
+// commit writes a small batch, without a sync.
+func (m *Manager) commit(stage func(*storage.Batch)) {
+	b := m.cfg.Engine.NewBatch()
+	stage(b)
+	_ = m.cfg.Engine.Commit(b) // a failure stops the engine
+}
+
 func (t *Tracker) newGCRecord(firstOverwrite shard.Revision, s *storage.ReplicaState) gcRecord {
 	r := *t.gc.record.Load()
 	r.firstOverwrite, r.versions, r.bytes = firstOverwrite, s.Versions, s.Bytes
@@ -156,9 +164,7 @@ func (t *Tracker) saveRun(run *gcRun) {
 		r.firstOverwrite, r.guessed = min(r.firstOverwrite, run.missedOverwrite), t.gc.countsStale.Load()
 		t.gc.record.Store(&r)
 		t.gc.running.CompareAndSwap(run, nil)
-		b := t.m.cfg.Engine.NewBatch()
-		b.PutGCRecord(t.shardID, r.encode())
-		_ = t.m.cfg.Engine.Commit(b) // a failure stops the engine
+		t.m.commit(func(b *storage.Batch) { b.PutGCRecord(t.shardID, r.encode()) })
 	}, func(error) {})
 }
 
@@ -169,9 +175,7 @@ func (t *Tracker) loadGCRecord() {
 	if err != nil {
 		t.m.cfg.Logger.Warn("the record of garbage collection is dropped, so the replica will be read once",
 			"shard", uint64(t.shardID), "error", err)
-		b := t.m.cfg.Engine.NewBatch()
-		b.PutGCRecord(t.shardID, nil)
-		_ = t.m.cfg.Engine.Commit(b) // a failure stops the engine
+		t.m.commit(func(b *storage.Batch) { b.PutGCRecord(t.shardID, nil) })
 	}
 	switch {
 	case err != nil || r.firstOverwrite == overwritesUnknown:

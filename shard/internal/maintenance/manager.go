@@ -21,6 +21,7 @@ type Config struct {
 	Queue     env.Queue // the maintenance queue; it runs one step at a time
 	DiskPool  env.Queue // a pool whose steps may read the disk
 	Logger    *slog.Logger
+	UnixNow   func() uint64 // the wall clock, in seconds
 	// Quarantine gets the spans that differ from their leaders'.
 	Quarantine *quarantine.Set
 	// RestFactor is the shortest rest after a step while requests are served, as a multiple of the step's duration. With
@@ -37,6 +38,7 @@ type Manager struct {
 	cfg      Config
 	openView func() view
 	checker  consistencyChecker
+	checks   checkSchedule
 	quotas   quotaCounter
 	pacer    Pacer
 	stats    struct{ gcThresholdsProposed, gcRuns, versionsCollected, digests, checksSame, checksDiffer atomic.Uint64 }
@@ -87,7 +89,7 @@ func NewManager(cfg Config) *Manager {
 	m.SetCheckInterval(cfg.CheckInterval)
 	m.collector.m, m.measurer.m, m.loadMonitor.m = m, m, m
 	m.compaction.m, m.leaseSweeper.m, m.checker.m, m.quotas.m = m, m, m, m
-	m.pacer.m = m
+	m.pacer.m, m.checks.m = m, m
 	m.reclaimer.init(m)
 	m.cfg.Queue.Submit(m.arm)
 	return m
@@ -189,6 +191,6 @@ func (m *Manager) tick() {
 	m.estimateMetaShard()
 	m.leaseSweeper.start()
 	m.cfg.Store.Tick()
-	m.checker.startDue()
+	m.checks.startDue()
 	m.arm()
 }

@@ -29,6 +29,7 @@ type testStore struct {
 	anyDiskFull bool
 	activity    Activity
 	requested   shard.Revision
+	checked     []shard.ID
 }
 
 func newTestStore(t testing.TB, retention time.Duration) *testStore {
@@ -37,7 +38,8 @@ func newTestStore(t testing.TB, retention time.Duration) *testStore {
 	h.check(err)
 	t.Cleanup(func() { h.check(engine.Close()) })
 	h.Manager = NewManager(Config{Store: h, Revisions: &h.revisions, Env: h.env, Engine: engine, Queue: h.env, DiskPool: h.env,
-		Logger: slog.New(slog.DiscardHandler), Retention: retention, GCRate: 50_000})
+		UnixNow: func() uint64 { return 1.8e9 + uint64(h.env.Now()/time.Second) },
+		Logger:  slog.New(slog.DiscardHandler), Retention: retention, GCRate: 50_000})
 	h.env.Drain()
 	return h
 }
@@ -145,11 +147,15 @@ func (r *fakeReplica) revisions() (threshold, last shard.Revision) {
 	return r.state.GCThreshold, r.state.LastRevision
 }
 
-// Propose takes every command for a GC threshold.
+// Propose takes GC thresholds and the commands of checks.
 func (r *fakeReplica) Propose(_, _ uint64, c *shard.Command, done func(raftgroup.Result, error)) bool {
 	if r.busy {
 		done(raftgroup.Result{}, shard.ErrBusy)
 		return false
+	}
+	if c.Kind != shard.KindSetGCThreshold {
+		r.proposals = append(r.proposals, func() { r.applyCheck(c) })
+		return true
 	}
 	r.proposals = append(r.proposals, func() { r.state.GCThreshold = c.Revision; done(raftgroup.Result{}, nil) })
 	return true

@@ -8,6 +8,7 @@ import (
 )
 
 // Pacer makes background work yield to requests: garbage collection, the sweep of the lease index, and large deletes.
+// The digests of consistency checks take its rests, too.
 //
 // Such work consists of steps. While the cluster is in use a step has a quarter of its keys, because a request may
 // queue behind it. A rest follows, which is a multiple of the step's duration. That includes the step's wait in the

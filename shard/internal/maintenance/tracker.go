@@ -76,6 +76,7 @@ type Tracker struct {
 	history  revisionHistory
 	gc       gcState
 	check    checkState
+	checked  checkTimes
 	load     loadCounters
 	measured atomic.Pointer[measuredSize] // nil until the first measurement
 	pieces   []*piece                     // in order of key; guarded by quotaCounter.mu
