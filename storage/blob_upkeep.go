@@ -9,10 +9,11 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
-// blobUpkeep does two things for blob files that Pebble does not begin by itself.
+// blobUpkeep does three things for tables and blob files that Pebble does not begin by itself.
 //
 // # Tables that keep large values
 //
@@ -25,6 +26,12 @@ import (
 // of the last level only if a newer one overlaps it, so the step first deletes a key that never exists from each. A table of
 // one key has no room for that, and gets one on either side. If Pebble drops these on their way down, the table waits for the
 // next compaction of its neighbours.
+//
+// # Small tables
+//
+// A restore ingests a table for each log entry, so a million for a terabyte. Each takes memory, and a file descriptor
+// while it is read. They lie in the last level, where only a write to their keys would have them compacted. So the
+// pass also takes long runs of small tables there.
 //
 // # Garbage in a store without writes
 //
@@ -51,6 +58,14 @@ type passCursor struct {
 
 // passStepBytes is the size of the tables from which a step takes no further one.
 const passStepBytes = 256 << 20
+
+const (
+	// smallTableBytes is above the table of one restored entry, and far below the size at which a compaction ends one.
+	smallTableBytes = shard.RestoreBytes * 3 / 2
+	// smallRunMin is the number of small neighbours that are worth a compaction.
+	smallRunMin = 8
+	lastLevel   = len(pebble.Options{}.Levels) - 1
+)
 
 // listen subscribes to the events that upkeep follows.
 func (u *blobUpkeep) listen(l *pebble.EventListener) {
@@ -113,8 +128,9 @@ func (e *Engine) BlobsNeedUpkeep() bool {
 	return pass || rewrite
 }
 
-// KeepUpBlobs moves some large values from tables to blob files, and has garbage in these removed. It blocks until it has compacted
-// about 256 MiB or ctx ends. After an error the engine goes on, and a later call tries again. Calls must not overlap.
+// KeepUpBlobs moves some large values from tables to blob files, has garbage in these removed, and merges small tables.
+// It blocks until it has compacted about 256 MiB or ctx ends. After an error the engine goes on, and a later call tries
+// again. Calls must not overlap.
 func (e *Engine) KeepUpBlobs(ctx context.Context) error {
 	if err := e.failure(); err != nil || !e.diskHasRoomForFlush() {
 		return err
@@ -171,11 +187,13 @@ func (e *Engine) stepPass(ctx context.Context) error {
 // nextRun returns the first tables after a cursor that need a compaction and are neighbours in a level.
 func nextRun(tables []disk.TableFile, cursor passCursor) (run []tableFile) {
 	var size uint64
-	for _, table := range tables {
+	small := false // the table is in a run of small ones
+	for i, table := range tables {
 		t := tableFile(table)
+		small = t.isSmall() && (small || beginsSmallRun(tables[i:]))
 		behind := t.Level == 0 || t.Level < cursor.level ||
 			t.Level == cursor.level && (comparer.Compare(t.First, cursor.key) < 0 || bytes.Equal(t.Last, cursor.key))
-		wanted := !behind && t.needsSeparation()
+		wanted := !behind && (small || t.needsSeparation())
 		if len(run) > 0 && (!wanted || t.Level != run[0].Level || size >= passStepBytes) {
 			break
 		}
@@ -186,7 +204,16 @@ func nextRun(tables []disk.TableFile, cursor passCursor) (run []tableFile) {
 	return run
 }
 
+func beginsSmallRun(tables []disk.TableFile) bool {
+	isOther := func(t disk.TableFile) bool { return !(*tableFile)(&t).isSmall() }
+	return len(tables) >= smallRunMin && !slices.ContainsFunc(tables[:smallRunMin], isOther)
+}
+
 type tableFile disk.TableFile
+
+func (t *tableFile) isSmall() bool {
+	return t.Level == lastLevel && t.Bytes < smallTableBytes && bytes.Compare(t.First, versionsLower) >= 0
+}
 
 // needsSeparation reports whether a table of versions has mostly large values in itself, or hides garbage in blob files.
 func (t *tableFile) needsSeparation() bool {

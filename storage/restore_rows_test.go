@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -67,5 +68,27 @@ func TestIngestedRowsAreDurableOnlyWithEarlierCommits(t *testing.T) {
 	crashed := open(t, Config{FS: fs.CrashClone(vfs.CrashCloneCfg{})})
 	if _, found, err := crashed.ReplicaState(7); err != nil || !found || len(dump(t, crashed, shard.UserSpan())) == 0 {
 		t.Errorf("the state is found: %v, %v; with %d rows", found, err, len(dump(t, crashed, shard.UserSpan())))
+	}
+}
+
+func TestTablesOfRestoredRowsAreMerged(t *testing.T) {
+	const entries = 2 * smallRunMin
+	e, d := openSeparating(t, Config{blobAgeMin: time.Millisecond}), &testState(7, shard.UserSpan()).Descriptor
+	for entry := range entries {
+		var rows shard.RestoreRows
+		for i := 0; len(rows) < ingestedRowsMin; i++ {
+			key := fmt.Appendf(nil, "%02d/%05d", entry, i)
+			rows = rows.Append(key, make([]byte, separatedBytesMin/2), 2, createdAt(2))
+		}
+		commit(t, e, func(b *Batch) { b.IngestRows(d, rows) })
+	}
+	tables := func() int64 { return e.db.Metrics().Total().TablesCount }
+	before, want := tables(), dump(t, e, d.Span)
+	keepUpUntil(t, e, "the pass ends", func(Stats) bool { return e.upkeep.passAt.IsZero() })
+	if before < entries || tables() > 3 {
+		t.Errorf("%d tables have become %d", before, tables())
+	}
+	if !slices.Equal(dump(t, e, d.Span), want) {
+		t.Error("other versions")
 	}
 }
