@@ -5,6 +5,8 @@
 // needs only keys and lengths is cheap.
 //
 // A Spool holds one run in memory, or readBytes while it is read. Each run in the file adds about 200 bytes and its next key.
+// In a large file the buffers would become tiny, and a second round of merging would need twice the disk. So from 8 GiB
+// on the runs grow, and the memory with the square root of the file's size: to 256 MiB for a terabyte.
 //
 // Invariant: a file has no name from before its first byte is written. So its space is given back when it is closed, also by
 // a crash.

@@ -9,10 +9,16 @@ import (
 )
 
 const (
-	// readBytes is shared by the buffers of all runs, of which none is larger than bufferBytesMax.
+	// readBytes is shared by the buffers of all runs, within the bounds of a buffer.
 	readBytes      = 32 << 20
+	bufferBytesMin = 16 << 10
 	bufferBytesMax = 256 << 10
 )
+
+// bufferBytesFor returns the size of the two buffers that each run has.
+func bufferBytesFor(runs int) int {
+	return min(max(readBytes/2/max(runs, 1), bufferBytesMin), bufferBytesMax)
+}
 
 // Record is a record that is being visited. It is valid until the visit ends, and so are its key and data.
 type Record struct {
@@ -32,7 +38,7 @@ func (s *Spool) Visit(visit func(*Record) error) error {
 		return err
 	}
 	s.arena, s.entries = nil, nil
-	bufferBytes := min(readBytes/2/max(len(s.runs), 1), bufferBytesMax)
+	bufferBytes := bufferBytesFor(len(s.runs))
 	var next heads
 	var large []byte
 	for _, run := range s.runs {

@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	runBytes    = 16 << 20
+	runBytesMin = 16 << 20
+	runBytesMax = 1 << 30
 	headerBytes = 6  // of a record in the file: 2 for the length of its key, 4 for that of its data
 	entryBytes  = 12 // of a record in memory, besides its key and data
 )
@@ -64,7 +65,7 @@ func (s *Spool) Close() { _ = s.file.Close() }
 
 // Add copies a record. Its key has at most KeyBytesMax bytes, and its data less than 2 GiB.
 func (s *Spool) Add(key, data []byte) error {
-	if len(s.arena)+len(key)+len(data)+entryBytes*len(s.entries) > runBytes {
+	if len(s.arena)+len(key)+len(data)+entryBytes*len(s.entries) > runBytes(len(s.runs)) {
 		if err := s.writeRun(); err != nil {
 			return err
 		}
@@ -74,6 +75,9 @@ func (s *Spool) Add(key, data []byte) error {
 	s.entries = append(s.entries, entry{uint32(start), uint32(start + len(key)), uint32(len(s.arena))})
 	return nil
 }
+
+// runBytes returns the size of the run that follows some others. It takes the memory that reading these will take.
+func runBytes(runs int) int { return min(max(2*bufferBytesMin*runs, runBytesMin), runBytesMax) }
 
 func (s *Spool) writeRun() error {
 	if len(s.entries) == 0 {

@@ -55,3 +55,13 @@ func TestSortsStablyOverRuns(t *testing.T) {
 		t.Errorf("%d bytes were announced for %v, %v", announced, info, err)
 	}
 }
+
+func TestATerabyteIsMergedThroughUsefulBuffers(t *testing.T) {
+	runs := 0
+	for size := int64(0); size < 1<<40; runs++ {
+		size += int64(runBytes(runs))
+	}
+	if buffer := bufferBytesFor(runs); buffer < 16<<10 || max(2*buffer*runs, runBytes(runs)) > 256<<20 {
+		t.Fatalf("%d runs of up to %d bytes, with buffers of %d", runs, runBytes(runs), buffer)
+	}
+}
