@@ -155,6 +155,7 @@ var All = []Entry{
 			"a report says that a replica in quarantine cannot be set aside, which needs no finalization",
 			"a heartbeat says up to where all replicas have the log, and large shards keep longer logs for absent replicas",
 			"a standby's record has its source's continuity, why it has stopped, and the ID of the last request",
+			"a standby's record has the progress of its first copy",
 			"nodes report the nonce of their incarnation, which needs no finalization",
 		},
 	},

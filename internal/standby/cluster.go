@@ -132,50 +132,25 @@ func (c *Cluster) count(ctx context.Context, at shard.Revision) (int64, error) {
 	return c.keys.Count(ctx, nil, nil, at)
 }
 
-// cursor reads a cluster's rows in order.
-type cursor struct {
-	cluster *Cluster
-	at      shard.Revision // 0: there are none
-	limit   uint64         // of a page
-	start   []byte         // of the next page
-	ended   bool
-	rows    []shard.Row
-}
+const pageRowsMax = 10_000
 
-func (c *Cluster) cursorAt(at shard.Revision) *cursor {
-	return &cursor{cluster: c, at: at, limit: 10_000}
-}
-
-// next returns the zero Row at the end.
-func (c *cursor) next(ctx context.Context) (row shard.Row, err error) {
-	for len(c.rows) == 0 {
-		if c.ended || c.at == 0 {
-			return row, nil
-		}
-		page, err := c.cluster.service.Scan(ctx, &pb.ScanRequest{Revision: uint64(c.at), Start: c.start, Limit: c.limit})
-		if err != nil {
-			return row, err
-		}
-		c.rows, c.start, c.ended = slices.Collect(shard.RestoreRows(page.Rows).All()), page.Next, len(page.Next) == 0
-	}
-	row, c.rows = c.rows[0], c.rows[1:]
-	return row, nil
+func (c *Cluster) readPage(
+	ctx context.Context, start []byte, at shard.Revision, limit uint64,
+) (rows []shard.Row, next []byte, err error) {
+	page, err := c.service.Scan(ctx, &pb.ScanRequest{Revision: uint64(at), Start: start, Limit: limit})
+	return slices.Collect(shard.RestoreRows(page.GetRows()).All()), page.GetNext(), err
 }
 
 func (c *Cluster) first(ctx context.Context, start []byte, at shard.Revision) (shard.Row, error) {
-	return (&cursor{cluster: c, at: at, limit: 1, start: start}).next(ctx)
+	rows := c.cursorAt(start, at)
+	rows.limit = 1
+	return rows.peek(ctx)
 }
 
-func (c *Cluster) scan(ctx context.Context, at shard.Revision, visit func(shard.Row) error) error {
-	for rows := c.cursorAt(at); ; {
-		row, err := rows.next(ctx)
-		if err != nil || row.Key == nil {
-			return err
-		}
-		if err := visit(row); err != nil {
-			return err
-		}
-	}
+func (c *Cluster) scan(ctx context.Context) (pageReader, error) {
+	return func(start []byte, at shard.Revision) ([]shard.Row, []byte, error) {
+		return c.readPage(ctx, start, at, pageRowsMax)
+	}, nil
 }
 
 func (c *Cluster) watch(ctx context.Context, after shard.Revision, deliver func(events) error) error {
@@ -194,7 +169,7 @@ func (c *Cluster) watch(ctx context.Context, after shard.Revision, deliver func(
 			rows[i] = shard.Row(e.KeyValue)
 			rows[i].Key = shard.UserKey(e.Key)
 		}
-		if err := deliver(events{rows, r.Revision}); err != nil {
+		if err := deliver(events{rows: rows, complete: r.Revision}); err != nil {
 			return err
 		}
 	}

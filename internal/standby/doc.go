@@ -5,7 +5,8 @@
 //
 // A session lasts until the first error. It checks that the source still has the standby's history (history.go), and
 // then turns one watch of all keys into pieces. If there are no events to follow, it sends the difference of two scans.
-// The first copy is such a difference, so it resumes at any revision. Leases, users and limits are polled.
+// The first copy is such a difference. It reads at advancing revisions, so it outlasts the source's history
+// (difference.go), and the next session resumes it (difference_resume.go). Leases, users and limits are polled.
 //
 // # A planned promotion
 //
@@ -21,7 +22,8 @@
 //
 //   - A session's requests carry the record's sequence number. So a second process ends the session, and harms nothing.
 //   - Nothing that a source has sent reaches a whole standby before that source is known to have its history.
-//   - Each lease that a key of the standby names has a record there.
+//   - A difference has every key below its cursor as the source has it at the difference's revision.
+//   - Each lease that a key of a whole standby names has a record there.
 //   - A fence is lifted only after the standby has recorded that its attempt is over.
 //   - Lag is the age of a question whose answer the position has reached. A process that hangs cannot keep it low.
 package standby

@@ -135,19 +135,26 @@ func (e *etcd) first(ctx context.Context, start []byte, at shard.Revision) (shar
 	return rowOf(r.Kvs[0])
 }
 
-func (e *etcd) scan(ctx context.Context, at shard.Revision, visit func(shard.Row) error) error {
+func (e *etcd) scan(ctx context.Context) (pageReader, error) {
 	for range e.cfg.Endpoints { // they answer in turn, so the pages will come from all
 		if _, err := e.revision(ctx); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return e.Keys(ctx, int64(at), func(kv *mvccpb.KeyValue, _ int64) error {
-		row, err := rowOf(kv)
+	pages := e.Pages()
+	return func(start []byte, at shard.Revision) ([]shard.Row, []byte, error) {
+		page, next, err := pages.Read(ctx, shard.MaxKey(start, lowestKey), int64(at))
 		if err != nil {
-			return err
+			return nil, nil, err
 		}
-		return visit(row)
-	})
+		rows := make([]shard.Row, len(page.Kvs))
+		for i, kv := range page.Kvs {
+			if rows[i], err = rowOf(kv); err != nil {
+				return nil, nil, err
+			}
+		}
+		return rows, next, e.checkCluster(page.Header)
+	}, nil
 }
 
 // watch begins one revision early: older versions of etcd omit the deletes of the compacted revision. It needs no
@@ -155,6 +162,7 @@ func (e *etcd) scan(ctx context.Context, at shard.Revision, visit func(shard.Row
 func (e *etcd) watch(ctx context.Context, after shard.Revision, deliver func(events) error) error {
 	return e.Watch(ctx, int64(after), func(r *etcdpb.WatchResponse) error {
 		var rows []shard.Row
+		var unfit error
 		written := map[string]shard.Revision{}
 		for _, event := range r.Events {
 			if event.Kv.ModRevision <= int64(after) {
@@ -165,7 +173,7 @@ func (e *etcd) watch(ctx context.Context, after shard.Revision, deliver func(eve
 				return err
 			}
 			if written[string(row.Key)] == row.Revision { // a shard has one version for each key and revision
-				return fmt.Errorf("%w: revision %d writes %s twice", errNoEvents, row.Revision, shard.FormatKey(row.Key))
+				unfit = fmt.Errorf("%w: revision %d writes %s twice", errNoEvents, row.Revision, shard.FormatKey(row.Key))
 			}
 			rows, written[string(row.Key)] = append(rows, row), row.Revision
 		}
@@ -175,7 +183,7 @@ func (e *etcd) watch(ctx context.Context, after shard.Revision, deliver func(eve
 		if err := e.checkCluster(r.Header); err != nil {
 			return err
 		}
-		return deliver(events{rows, rows[len(rows)-1].Revision})
+		return deliver(events{rows: rows, complete: rows[len(rows)-1].Revision, unfit: unfit})
 	})
 }
 

@@ -25,14 +25,19 @@ var errReached = errors.New("the position is reached")
 
 // follow feeds the standby until done reports true. done is asked after each sealed piece.
 func (s *session) follow(ctx context.Context, done func() bool) error {
-	for scan := s.isCopying(); ; scan = true {
-		if scan {
-			if err := s.sendDifference(ctx); err != nil {
-				return err
-			}
+	resumed := s.history.unfinished != nil
+	for differs := resumed || s.isCopying(); ; differs, resumed = true, false {
+		var err error
+		if differs {
+			err = s.sendDifference(ctx)
 		}
-		s.cfg.Log.Info("following", "source", s.status().Record.Source.Name, "position", uint64(s.position()))
-		err := s.followEvents(ctx, done)
+		if err == nil && resumed { // the source may have another name by now
+			err = s.attach(ctx)
+		}
+		if err == nil {
+			s.cfg.Log.Info("following", "source", s.status().Record.Source.Name, "position", uint64(s.position()))
+			err = s.followEvents(ctx, done)
+		}
 		if !isCompacted(err) && !errors.Is(err, errNoEvents) {
 			return err
 		}
@@ -48,7 +53,12 @@ func (s *session) followEvents(ctx context.Context, done func() bool) error {
 	position := s.position()
 	c := newCollector(s.status().Record.Position)
 	tasks.Go(func() error {
-		return s.source.watch(ctx, position, func(e events) error { return send(ctx, c.events, e) })
+		return s.source.watch(ctx, position, func(e events) error {
+			if e.unfit != nil {
+				return e.unfit
+			}
+			return send(ctx, c.events, e)
+		})
 	})
 	tasks.Go(func() error { return s.keepAsking(ctx, c.answers) })
 	tasks.Go(func() error { return c.run(ctx) })

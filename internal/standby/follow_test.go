@@ -50,7 +50,7 @@ func TestCopyResumesAtALaterRevision(t *testing.T) {
 	a, b := newPair(t)
 	a.fill()
 	a.put("\x00gone", "")
-	cfg := b.crashing(a, 3, pb.Standby_Advance_FullMethodName) // the attachment, the hold, one piece
+	cfg := b.crashing(a, 4, pb.Standby_Advance_FullMethodName) // the attachment, two holds, one piece
 	b.refuses(runSession(b.ctx, newHistory(cfg, must(cfg.Connect(b.ctx)))), "crashed")
 	b.refuses(Promote(b.ctx, b.from(a)), "no whole copy")
 	b.refuses(AcceptLoss(b.ctx, b.from(nil), 0, nil), "no whole copy")
@@ -77,6 +77,16 @@ func (c compacted) count(ctx context.Context, at shard.Revision) (int64, error) 
 		return 0, shard.ErrCompacted
 	}
 	return c.Source.count(ctx, at)
+}
+
+func (c compacted) scan(ctx context.Context) (pageReader, error) {
+	read, err := c.Source.scan(ctx)
+	return func(start []byte, at shard.Revision) ([]shard.Row, []byte, error) {
+		if at < c.below {
+			return nil, nil, shard.ErrCompacted
+		}
+		return read(start, at)
+	}, err
 }
 
 func (c compacted) watch(ctx context.Context, after shard.Revision, deliver func(events) error) error {

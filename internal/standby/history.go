@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -28,6 +29,8 @@ type history struct {
 	cfg     Config
 	source  Source
 	checked atomic.Pointer[sighting] // the last one at which the source had the history
+
+	unfinished *difference // that was read from this history, and that the next session may resume
 }
 
 type sighting struct {
@@ -52,7 +55,7 @@ func (h *history) establish(ctx context.Context, status *pb.Status) (*pb.Source,
 	if err := h.checkWitness(ctx, status); err != nil {
 		return nil, err
 	}
-	if keeper.Mode(status.Record) != role.Copying { // a copy compares all keys anyway
+	if keeper.Mode(status.Record) != role.Copying { // a copy compares all keys after an attachment anyway
 		if err := h.compareIfRestarted(ctx, status, now); err != nil {
 			return nil, err
 		}
@@ -110,7 +113,10 @@ func (h *history) confirm(ctx context.Context, status *pb.Status) error {
 
 // renew is confirm, and always learns the source's processes. So a rolling restart needs no comparison.
 func (h *history) renew(ctx context.Context, status *pb.Status) error {
-	before := h.checked.Load()
+	return h.renewSince(ctx, status, h.checked.Load())
+}
+
+func (h *history) renewSince(ctx context.Context, status *pb.Status, before *sighting) error {
 	_, now, err := h.look(ctx, status)
 	if err != nil {
 		return err
@@ -179,17 +185,24 @@ func keptRunning(before, now *pb.Continuity) bool {
 // histories without a scan, also that of a virtual machine which went back with its processes.
 func (h *history) checkWitness(ctx context.Context, status *pb.Status) error {
 	position, key := positionOf(status), status.Record.Position.GetWitness()
-	if _, err := newestRevision(ctx, h.source, position); err != nil || keeper.Mode(status.Record) == role.Copying {
+	if _, err := newestRevision(ctx, h.source, position); err != nil {
 		return err
 	}
-	for _, at := range []shard.Revision{position, max(position-1, shard.InitialRevision)} {
+	revisions, end := []shard.Revision{position, max(position-1, shard.InitialRevision)}, shard.UserSpan().End
+	if copied := status.Record.Copied; copied != nil {
+		revisions, key, end = []shard.Revision{shard.Revision(copied.Revision)}, copied.Witness, copied.Cursor
+	} else if keeper.Mode(status.Record) == role.Copying {
+		return nil
+	}
+	isCopied := func(row shard.Row) bool { return row.Key != nil && bytes.Compare(row.Key, end) < 0 }
+	for _, at := range revisions {
 		theirs, sourceErr := h.source.first(ctx, key, at)
 		ours, err := h.cfg.Standby.first(ctx, key, at)
 		switch err = cmp.Or(sourceErr, err); {
 		case isCompacted(err): // there is nothing to compare
 		case err != nil:
 			return err
-		case !sameRow(theirs, ours):
+		case !sameRow(theirs, ours) && (isCopied(theirs) || isCopied(ours)):
 			return otherHistoryf("it has other keys at revision %d", at)
 		}
 	}

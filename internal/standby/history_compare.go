@@ -33,12 +33,9 @@ func (h *history) doubtf(position shard.Revision, format string, args ...any) er
 func (h *history) compare(ctx context.Context, status *pb.Status, suspicion string) error {
 	position := positionOf(status)
 	h.cfg.Log.Info("comparing all keys, because the source may have restarted", "position", uint64(position))
-	err := join(ctx, h.cfg, h.source, position, h.cfg.Standby.cursorAt(position), func(theirs, ours shard.Row) error {
-		if !sameRow(theirs, ours) {
-			return differedAt(theirs, ours, position)
-		}
-		return nil
-	})
+	standby := h.cfg.Standby.cursorAt(nil, position)
+	all := scan{cfg: h.cfg, source: h.source, choose: fixedRevision(position)}
+	err := all.run(ctx, func(p page) error { return standby.expect(ctx, p) })
 	if isCompacted(err) {
 		err = h.compareWithNewest(ctx, position, suspicion)
 	}
@@ -52,24 +49,24 @@ func (h *history) compare(ctx context.Context, status *pb.Status, suspicion stri
 // have had it. It has had the key if it still has a write that the standby got with that key or later. Keys with a
 // lease need no such proof: they are meant to vanish when their owner loses the cluster.
 func (h *history) compareWithNewest(ctx context.Context, position shard.Revision, suspicion string) error {
-	newest, err := newestRevision(ctx, h.source, position)
-	if err != nil {
-		return err
-	}
 	var shared shard.Revision // of the last write that both have
 	var lacked shard.Row      // the youngest key that only the standby has
-	err = join(ctx, h.cfg, h.source, newest, h.cfg.Standby.cursorAt(position), func(theirs, ours shard.Row) error {
-		switch {
-		case sameRow(theirs, ours):
-			shared = max(shared, ours.Revision)
-		case !canFollow(ours, theirs, position, newest):
-			return differedAt(theirs, ours, position)
-		case theirs.CreateRevision == ours.CreateRevision:
-			shared = max(shared, ours.CreateRevision)
-		case theirs.Key == nil && ours.Lease == 0 && ours.CreateRevision > lacked.CreateRevision:
-			lacked = shard.Row{Key: bytes.Clone(ours.Key), KeyMeta: ours.KeyMeta}
-		}
-		return nil
+	standby := h.cfg.Standby.cursorAt(nil, position)
+	all := scan{cfg: h.cfg, source: h.source, choose: revisionsFrom(h.source, position)}
+	err := all.run(ctx, func(p page) error {
+		return standby.join(ctx, p, func(theirs, ours shard.Row) error {
+			switch {
+			case sameRow(theirs, ours):
+				shared = max(shared, ours.Revision)
+			case !canFollow(ours, theirs, position, p.at):
+				return differedAt(theirs, ours, position)
+			case theirs.CreateRevision == ours.CreateRevision:
+				shared = max(shared, ours.CreateRevision)
+			case theirs.Key == nil && ours.Lease == 0 && ours.CreateRevision > lacked.CreateRevision:
+				lacked = shard.Row{Key: bytes.Clone(ours.Key), KeyMeta: ours.KeyMeta}
+			}
+			return nil
+		})
 	})
 	if suspicion == "" && lacked.CreateRevision > shared {
 		suspicion = "nothing shows that it ever had the key " + shard.AbbreviateKey(lacked.Key)

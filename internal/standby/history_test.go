@@ -12,7 +12,6 @@ import (
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
-	"github.com/kiloraft/kiloraft/shard"
 )
 
 // restart returns when the site's connections work again.
@@ -91,9 +90,9 @@ type countingScans struct {
 	scans atomic.Int32
 }
 
-func (c *countingScans) scan(ctx context.Context, at shard.Revision, visit func(shard.Row) error) error {
+func (c *countingScans) scan(ctx context.Context) (pageReader, error) {
 	c.scans.Add(1)
-	return c.Source.scan(ctx, at, visit)
+	return c.Source.scan(ctx)
 }
 
 func TestComparesNothingWhileTheSourceKeepsRunning(t *testing.T) {

@@ -29,6 +29,7 @@ type writer struct {
 	history *history
 	mu      sync.Mutex // is held during a request
 	last    atomic.Pointer[answer]
+	lastID  uint64 // of the last request, whose answer may be lost
 }
 
 type answer struct {
@@ -52,11 +53,19 @@ func (w *writer) advance(q *pb.AdvanceRequest) error {
 		return err
 	}
 	q.Id, q.Sequence, q.Continuity = rand.Uint64(), w.status().Record.Sequence, w.history.continuity()
+	w.lastID = q.Id
 	status, err := w.service.Advance(w.ctx, q)
 	if err == nil {
 		w.last.Store(&answer{status, time.Now()})
 	}
 	return err
+}
+
+// wroteLast reports whether nobody else has changed a record since the writer's last answer.
+func (w *writer) wroteLast(r *pb.Record) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return r.Sequence == w.status().Record.Sequence || (w.lastID != 0 && r.LastRequest == w.lastID)
 }
 
 // session feeds the standby until the first error.
@@ -75,7 +84,11 @@ func newSession(ctx context.Context, h *history, status *pb.Status) (s *session,
 	cfg, source := h.cfg, h.source
 	s = &session{writer: &writer{ctx: ctx, service: cfg.Standby.service, history: h}, cfg: cfg, source: source}
 	s.last.Store(&answer{status, time.Now()})
-	if err := s.attach(ctx); err != nil {
+	resumed, err := s.resume(ctx)
+	if err == nil && !resumed {
+		err = s.attach(ctx)
+	}
+	if err != nil {
 		return nil, err
 	}
 	s.leases = &leases{source: source, standby: s.writer, named: map[uint64]shard.Revision{}}
@@ -84,6 +97,7 @@ func newSession(ctx context.Context, h *history, status *pb.Status) (s *session,
 }
 
 func (s *session) attach(ctx context.Context) error {
+	s.history.unfinished = nil
 	source, err := s.history.establish(ctx, s.status())
 	if err != nil {
 		return err
@@ -128,6 +142,7 @@ type piece struct {
 	bytes          int
 	seal           *pb.Checkpoint
 	endsDifference bool
+	copied         *pb.Copied
 }
 
 func (p *piece) add(row shard.Row) {
@@ -149,6 +164,6 @@ func (s *session) write(ctx context.Context, p piece) error {
 	for _, row := range p.rows {
 		rows = rows.Append(row.Key[1:], row.Value, row.Revision, row.KeyMeta)
 	}
-	encoded := &pb.Piece{Rows: rows, Seal: p.seal, EndsDifference: p.endsDifference}
+	encoded := &pb.Piece{Rows: rows, Seal: p.seal, EndsDifference: p.endsDifference, Copied: p.copied}
 	return s.advance(&pb.AdvanceRequest{Change: &pb.AdvanceRequest_Piece{Piece: encoded}})
 }

@@ -61,7 +61,8 @@ type Source interface {
 	count(ctx context.Context, at shard.Revision) (int64, error)
 	// first returns the first row from a user key on, or the zero Row.
 	first(ctx context.Context, start []byte, at shard.Revision) (shard.Row, error)
-	scan(ctx context.Context, at shard.Revision, visit func(shard.Row) error) error
+	// scan begins a series of pages.
+	scan(context.Context) (pageReader, error)
 	watch(ctx context.Context, after shard.Revision, deliver func(events) error) error
 	// hold asks the source to keep its history from a revision on.
 	hold(ctx context.Context, standby string, from shard.Revision) error
@@ -92,10 +93,14 @@ type Source interface {
 	lift(context.Context, *pb.Fence) error
 }
 
+// pageReader returns the rows from one user key up to the next, which is empty at the end.
+type pageReader func(start []byte, at shard.Revision) (rows []shard.Row, next []byte, err error)
+
 // events are rows in order of revision. With them all rows up to complete were delivered.
 type events struct {
 	rows     []shard.Row
 	complete shard.Revision
+	unfit    error // an errNoEvents: a shard can take only the last row of each key
 }
 
 type leaseSet map[uint64]*pb.Lease

@@ -13,8 +13,8 @@ import (
 
 // Verdict is the result of Verify.
 type Verdict struct {
-	Position    shard.Revision `json:"position"`
-	Keys        uint64         `json:"keys"` // of either side
+	Position    shard.Revision `json:"position"` // at which the last keys were compared
+	Keys        uint64         `json:"keys"`     // of either side
 	Differing   uint64         `json:"differing"`
 	Differences []Difference   `json:"differences,omitempty"` // the first hundred
 	SameUsers   bool           `json:"same_users"`
@@ -26,7 +26,10 @@ type Difference struct {
 	Text string `json:"text"`
 }
 
-const differencesMax = 100
+const (
+	differencesMax = 100
+	stallsMax      = 3 // positions in a row that are compacted before a page is read
+)
 
 // Verify compares all keys at the standby's position, and then the users. It changes nothing.
 func Verify(ctx context.Context, cfg Config) (v Verdict, err error) {
@@ -40,10 +43,7 @@ func Verify(ctx context.Context, cfg Config) (v Verdict, err error) {
 	}
 	defer source.Close()
 	v.Position = positionOf(status)
-	err = join(ctx, cfg, source, v.Position, cfg.Standby.cursorAt(v.Position), func(theirs, ours shard.Row) error {
-		v.note(theirs, ours)
-		return nil
-	})
+	err = v.compareKeys(ctx, cfg, source)
 	if isCompacted(err) {
 		return v, fmt.Errorf("revision %d is compacted; let `kiloraft standby run` catch up, and verify again", v.Position)
 	}
@@ -51,6 +51,33 @@ func Verify(ctx context.Context, cfg Config) (v Verdict, err error) {
 		v.SameUsers, err = awaitSameUsers(ctx, cfg.Standby, source)
 	}
 	return v, err
+}
+
+// compareKeys goes on at the standby's newest position whenever a cluster has compacted the one before.
+func (v *Verdict) compareKeys(ctx context.Context, cfg Config, source Source) error {
+	for start, stalls := shard.UserSpan().Start, 0; ; stalls++ {
+		standby, before := cfg.Standby.cursorAt(start[1:], v.Position), *v
+		rest := scan{cfg: cfg, source: source, choose: fixedRevision(v.Position), start: start, keys: int64(v.Keys)}
+		err := rest.run(ctx, func(p page) error {
+			err := standby.join(ctx, p, func(theirs, ours shard.Row) error {
+				v.note(theirs, ours)
+				return nil
+			})
+			if err == nil {
+				start, before, stalls = p.End, *v, 0
+			}
+			return err
+		})
+		if !isCompacted(err) || stalls == stallsMax {
+			return err
+		}
+		status, statusErr := readWhole(ctx, cfg.Standby)
+		if statusErr != nil || positionOf(status) <= v.Position {
+			return cmp.Or(statusErr, err)
+		}
+		*v = before // the page that has failed is counted again
+		v.Position = positionOf(status)
+	}
 }
 
 func (v *Verdict) note(theirs, ours shard.Row) {

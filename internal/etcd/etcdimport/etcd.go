@@ -1,6 +1,7 @@
 package etcdimport
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -169,27 +170,44 @@ func (s *running) keys(ctx context.Context, at int64, visit func(*mvccpb.KeyValu
 		return 0, fmt.Errorf("%w: it has only reached %s", errNoSuchRevision, words.Count(newest))
 	}
 	revision := cmp.Or(at, newest)
-	q := &pb.RangeRequest{Key: allKeys, RangeEnd: allKeys, Revision: revision, Limit: pageKeysFirst}
-	for total := int64(0); ; {
-		page, err := call(ctx, s.timeout, s.readPage, q)
-		if refusedWith(err, codes.ResourceExhausted) && q.Limit > 1 {
-			q.Limit = max(q.Limit/16, 1)
-			continue
-		}
+	pages := s.pages()
+	for start, total := allKeys, int64(0); start != nil; {
+		page, next, err := pages.Read(ctx, start, revision)
 		if err != nil {
 			return 0, err
 		}
-		total = max(total, page.Count)
+		start, total = next, max(total, page.Count)
 		for _, kv := range page.Kvs {
 			if err := visit(kv, total); err != nil {
 				return 0, err
 			}
 		}
-		if !page.More || len(page.Kvs) == 0 {
-			return revision, nil
+	}
+	return revision, nil
+}
+
+// Pages reads keys in pages of about pageBytes. It is not safe for concurrent use.
+type Pages struct {
+	etcd  *running
+	limit int64
+}
+
+func (s *running) pages() *Pages { return &Pages{etcd: s, limit: pageKeysFirst} }
+
+// Read returns the page that begins at a key, and the start of the next one or nil.
+func (p *Pages) Read(ctx context.Context, start []byte, at int64) (page *pb.RangeResponse, next []byte, err error) {
+	for {
+		q := &pb.RangeRequest{Key: start, RangeEnd: allKeys, Revision: at, Limit: p.limit}
+		page, err = call(ctx, p.etcd.timeout, p.etcd.readPage, q)
+		if refusedWith(err, codes.ResourceExhausted) && p.limit > 1 {
+			p.limit = max(p.limit/16, 1)
+			continue
 		}
-		q.Key = append(page.Kvs[len(page.Kvs)-1].Key, 0)
-		q.Limit = min(1+q.Limit*pageBytes/int64(proto.Size(page)), 2*q.Limit, pageKeysMax)
+		if err != nil || !page.More || len(page.Kvs) == 0 {
+			return page, nil, err
+		}
+		p.limit = min(1+p.limit*pageBytes/int64(proto.Size(page)), 2*p.limit, pageKeysMax)
+		return page, append(bytes.Clone(page.Kvs[len(page.Kvs)-1].Key), 0), nil
 	}
 }
 

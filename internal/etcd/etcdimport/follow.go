@@ -97,7 +97,8 @@ func (f *follower) run(ctx context.Context) error {
 			needsCopy = false
 		case errors.Is(err, errCompacted):
 			if f.copies++; f.copies == copiesMax {
-				return fmt.Errorf("%w, %d times in a row; make it compact less often", err, copiesMax)
+				return fmt.Errorf("%w, %d times in a row; make it compact less often, import a snapshot, "+
+					"or use `kiloraft standby run`, whose copy outlasts compactions", err, copiesMax)
 			}
 			f.Warn(err.Error() + "; reading all keys again")
 			needsCopy = true

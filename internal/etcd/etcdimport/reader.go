@@ -6,7 +6,6 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -23,7 +22,7 @@ func IsDenied(err error) bool {
 		errors.Is(err, rpctypes.ErrAuthFailed)
 }
 
-// Reader reads a running etcd as an import does. It is safe for concurrent use, but Keys and Users not with themselves.
+// Reader reads a running etcd as an import does. It is safe for concurrent use, but Users not with itself.
 type Reader struct {
 	etcd *running
 
@@ -65,11 +64,8 @@ func (r *Reader) IsRewound(ctx context.Context, before LogPosition) (bool, error
 	return r.etcd.isRewound(ctx, before)
 }
 
-// Keys passes all keys of a revision to visit, in order, with their number.
-func (r *Reader) Keys(ctx context.Context, at int64, visit func(kv *mvccpb.KeyValue, total int64) error) error {
-	_, err := r.etcd.keys(ctx, at, visit)
-	return err
-}
+// Pages begins a series of pages.
+func (r *Reader) Pages() *Pages { return r.etcd.pages() }
 
 // Watch passes the events from a revision on to deliver, whole revisions at a time. It returns why it has ended.
 func (r *Reader) Watch(ctx context.Context, start int64, deliver func(*pb.WatchResponse) error) error {

@@ -87,6 +87,7 @@ func (c *change) attach(source *pb.Source) error {
 	if c.State == pb.State_EMPTY {
 		c.State = pb.State_COPYING
 	}
+	c.Copied = nil
 	c.discardUnsealed()
 	return nil
 }
@@ -109,10 +110,13 @@ func (c *change) stage(p *pb.Piece) error {
 		return nil
 	}
 	c.Sealed, c.Target = c.Staged, p.Seal
+	if c.State == pb.State_COPYING {
+		c.Copied = cmp.Or(p.Copied, c.Copied)
+	}
 	switch {
 	case p.EndsDifference:
 		if c.State == pb.State_COPYING {
-			c.State = pb.State_FOLLOWING
+			c.State, c.Copied = pb.State_FOLLOWING, nil
 		}
 		if p.Seal.Revision > uint64(shard.InitialRevision) {
 			c.Floor = p.Seal.Revision

@@ -14,7 +14,8 @@
 //	3  raise the last revision of the shards that a piece has touched, and drop it
 //
 // The first copy, and the difference after the source has compacted the position, are pieces too. They lack events, so
-// their end raises the role's floor. Only the first copy is replayed before it is whole.
+// their end raises the role's floor. Only the first copy is replayed before it is whole. The record has its
+// progress until the next attachment.
 //
 // # Invariants
 //

@@ -24,3 +24,14 @@ func TestFormatOfAStoppedStandby(t *testing.T) {
 	s.Bytes("a standby that has stopped", value)
 	s.Check()
 }
+
+func TestFormatOfACopyUnderWay(t *testing.T) {
+	value, err := proto.Marshal(&pb.Record{State: pb.State_COPYING, Copied: &pb.Copied{Cursor: []byte("\x02k"),
+		Revision: 9, Keys: 3, Witness: []byte("a"), WitnessRevision: 8, Repeated: true}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := goldentest.NewSamples(t, "v10_standby_copied", *updateGolden)
+	s.Bytes("a first copy", value)
+	s.Check()
+}

@@ -180,6 +180,7 @@ type Record struct {
 	Continuity    *Continuity `protobuf:"bytes,18,opt,name=continuity,proto3" json:"continuity,omitempty"`                        // of the source, when it was last known to have the standby's history
 	Stopped       string      `protobuf:"bytes,19,opt,name=stopped,proto3" json:"stopped,omitempty"`                              // why a process has refused the source since
 	LastRequest   uint64      `protobuf:"fixed64,20,opt,name=last_request,json=lastRequest,proto3" json:"last_request,omitempty"` // the ID of the request that has raised the sequence
+	Copied        *Copied     `protobuf:"bytes,21,opt,name=copied,proto3" json:"copied,omitempty"`                                // of the first copy, since the last attachment
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -354,6 +355,98 @@ func (x *Record) GetLastRequest() uint64 {
 	return 0
 }
 
+func (x *Record) GetCopied() *Copied {
+	if x != nil {
+		return x.Copied
+	}
+	return nil
+}
+
+// Copied is the progress of a copy: the standby has all keys below the cursor as the source has them at the revision.
+type Copied struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Cursor          []byte                 `protobuf:"bytes,1,opt,name=cursor,proto3" json:"cursor,omitempty"` // a full key
+	Revision        uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Keys            int64                  `protobuf:"varint,3,opt,name=keys,proto3" json:"keys,omitempty"`      // that were read
+	Witness         []byte                 `protobuf:"bytes,4,opt,name=witness,proto3" json:"witness,omitempty"` // as in Checkpoint, but below the cursor
+	WitnessRevision uint64                 `protobuf:"varint,5,opt,name=witness_revision,json=witnessRevision,proto3" json:"witness_revision,omitempty"`
+	Repeated        bool                   `protobuf:"varint,6,opt,name=repeated,proto3" json:"repeated,omitempty"` // the standby has rows of an earlier copy
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *Copied) Reset() {
+	*x = Copied{}
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Copied) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Copied) ProtoMessage() {}
+
+func (x *Copied) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Copied.ProtoReflect.Descriptor instead.
+func (*Copied) Descriptor() ([]byte, []int) {
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Copied) GetCursor() []byte {
+	if x != nil {
+		return x.Cursor
+	}
+	return nil
+}
+
+func (x *Copied) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Copied) GetKeys() int64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *Copied) GetWitness() []byte {
+	if x != nil {
+		return x.Witness
+	}
+	return nil
+}
+
+func (x *Copied) GetWitnessRevision() uint64 {
+	if x != nil {
+		return x.WitnessRevision
+	}
+	return 0
+}
+
+func (x *Copied) GetRepeated() bool {
+	if x != nil {
+		return x.Repeated
+	}
+	return false
+}
+
 // Continuity is a moment in the life of a source. A later one tells whether the source can have gone back in between.
 type Continuity struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -369,7 +462,7 @@ type Continuity struct {
 
 func (x *Continuity) Reset() {
 	*x = Continuity{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[1]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -381,7 +474,7 @@ func (x *Continuity) String() string {
 func (*Continuity) ProtoMessage() {}
 
 func (x *Continuity) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[1]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -394,7 +487,7 @@ func (x *Continuity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Continuity.ProtoReflect.Descriptor instead.
 func (*Continuity) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{1}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Continuity) GetProcesses() []*Process {
@@ -443,7 +536,7 @@ type Process struct {
 
 func (x *Process) Reset() {
 	*x = Process{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[2]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -455,7 +548,7 @@ func (x *Process) String() string {
 func (*Process) ProtoMessage() {}
 
 func (x *Process) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[2]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -468,7 +561,7 @@ func (x *Process) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Process.ProtoReflect.Descriptor instead.
 func (*Process) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{2}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Process) GetMember() uint64 {
@@ -503,7 +596,7 @@ type Checkpoint struct {
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[3]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -515,7 +608,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[3]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -528,7 +621,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{3}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Checkpoint) GetRevision() uint64 {
@@ -563,7 +656,7 @@ type Source struct {
 
 func (x *Source) Reset() {
 	*x = Source{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[4]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -575,7 +668,7 @@ func (x *Source) String() string {
 func (*Source) ProtoMessage() {}
 
 func (x *Source) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[4]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -588,7 +681,7 @@ func (x *Source) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Source.ProtoReflect.Descriptor instead.
 func (*Source) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{4}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Source) GetId() string {
@@ -622,7 +715,7 @@ type Fence struct {
 
 func (x *Fence) Reset() {
 	*x = Fence{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[5]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -634,7 +727,7 @@ func (x *Fence) String() string {
 func (*Fence) ProtoMessage() {}
 
 func (x *Fence) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[5]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -647,7 +740,7 @@ func (x *Fence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fence.ProtoReflect.Descriptor instead.
 func (*Fence) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{5}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Fence) GetStandby() string {
@@ -676,7 +769,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[6]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -688,7 +781,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[6]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -701,7 +794,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{6}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Hold) GetStandby() string {
@@ -734,7 +827,7 @@ type GetRequest struct {
 
 func (x *GetRequest) Reset() {
 	*x = GetRequest{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[7]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -746,7 +839,7 @@ func (x *GetRequest) String() string {
 func (*GetRequest) ProtoMessage() {}
 
 func (x *GetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[7]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -759,7 +852,7 @@ func (x *GetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequest.ProtoReflect.Descriptor instead.
 func (*GetRequest) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{7}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetRequest) GetSettle() bool {
@@ -781,7 +874,7 @@ type Status struct {
 
 func (x *Status) Reset() {
 	*x = Status{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[8]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -793,7 +886,7 @@ func (x *Status) String() string {
 func (*Status) ProtoMessage() {}
 
 func (x *Status) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[8]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -806,7 +899,7 @@ func (x *Status) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Status.ProtoReflect.Descriptor instead.
 func (*Status) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{8}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Status) GetRecord() *Record {
@@ -856,7 +949,7 @@ type AdvanceRequest struct {
 
 func (x *AdvanceRequest) Reset() {
 	*x = AdvanceRequest{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[9]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -868,7 +961,7 @@ func (x *AdvanceRequest) String() string {
 func (*AdvanceRequest) ProtoMessage() {}
 
 func (x *AdvanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[9]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -881,7 +974,7 @@ func (x *AdvanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceRequest) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{9}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AdvanceRequest) GetSequence() uint64 {
@@ -960,7 +1053,7 @@ type isAdvanceRequest_Change interface {
 }
 
 type AdvanceRequest_Attach struct {
-	Attach *Source `protobuf:"bytes,2,opt,name=attach,proto3,oneof"` // also discards the pieces that are not sealed
+	Attach *Source `protobuf:"bytes,2,opt,name=attach,proto3,oneof"` // also discards the pieces that are not sealed, and the progress of a copy
 }
 
 type AdvanceRequest_Piece struct {
@@ -988,13 +1081,14 @@ type Piece struct {
 	Rows           []byte                 `protobuf:"bytes,1,opt,name=rows,proto3" json:"rows,omitempty"`                                            // as in role.KindReplay; may be empty
 	Seal           *Checkpoint            `protobuf:"bytes,2,opt,name=seal,proto3" json:"seal,omitempty"`                                            // the rows so far are all up to it; absent: more follow
 	EndsDifference bool                   `protobuf:"varint,3,opt,name=ends_difference,json=endsDifference,proto3" json:"ends_difference,omitempty"` // they were no events, so the history begins anew
+	Copied         *Copied                `protobuf:"bytes,4,opt,name=copied,proto3" json:"copied,omitempty"`                                        // with this piece; it counts only in the first copy
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Piece) Reset() {
 	*x = Piece{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[10]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1006,7 +1100,7 @@ func (x *Piece) String() string {
 func (*Piece) ProtoMessage() {}
 
 func (x *Piece) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[10]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1019,7 +1113,7 @@ func (x *Piece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Piece.ProtoReflect.Descriptor instead.
 func (*Piece) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{10}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Piece) GetRows() []byte {
@@ -1043,6 +1137,13 @@ func (x *Piece) GetEndsDifference() bool {
 	return false
 }
 
+func (x *Piece) GetCopied() *Copied {
+	if x != nil {
+		return x.Copied
+	}
+	return nil
+}
+
 type Leases struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Leases        []*Lease               `protobuf:"bytes,1,rep,name=leases,proto3" json:"leases,omitempty"` // at most 10,000
@@ -1053,7 +1154,7 @@ type Leases struct {
 
 func (x *Leases) Reset() {
 	*x = Leases{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[11]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1065,7 +1166,7 @@ func (x *Leases) String() string {
 func (*Leases) ProtoMessage() {}
 
 func (x *Leases) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[11]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1078,7 +1179,7 @@ func (x *Leases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leases.ProtoReflect.Descriptor instead.
 func (*Leases) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{11}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Leases) GetLeases() []*Lease {
@@ -1107,7 +1208,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[12]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1119,7 +1220,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[12]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1132,7 +1233,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{12}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Lease) GetId() uint64 {
@@ -1177,7 +1278,7 @@ type SwitchRequest struct {
 
 func (x *SwitchRequest) Reset() {
 	*x = SwitchRequest{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[13]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1189,7 +1290,7 @@ func (x *SwitchRequest) String() string {
 func (*SwitchRequest) ProtoMessage() {}
 
 func (x *SwitchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[13]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1202,7 +1303,7 @@ func (x *SwitchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchRequest.ProtoReflect.Descriptor instead.
 func (*SwitchRequest) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{13}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SwitchRequest) GetStep() Step {
@@ -1259,7 +1360,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[14]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1271,7 +1372,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[14]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1284,7 +1385,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{14}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Access) GetAttempt() uint64 {
@@ -1326,7 +1427,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[15]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1338,7 +1439,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[15]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1351,7 +1452,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{15}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ScanRequest) GetRevision() uint64 {
@@ -1385,7 +1486,7 @@ type Page struct {
 
 func (x *Page) Reset() {
 	*x = Page{}
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[16]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1397,7 +1498,7 @@ func (x *Page) String() string {
 func (*Page) ProtoMessage() {}
 
 func (x *Page) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[16]
+	mi := &file_internal_standby_standbypb_standby_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1410,7 +1511,7 @@ func (x *Page) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Page.ProtoReflect.Descriptor instead.
 func (*Page) Descriptor() ([]byte, []int) {
-	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{16}
+	return file_internal_standby_standbypb_standby_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Page) GetRows() []byte {
@@ -1431,7 +1532,7 @@ var File_internal_standby_standbypb_standby_proto protoreflect.FileDescriptor
 
 const file_internal_standby_standbypb_standby_proto_rawDesc = "" +
 	"\n" +
-	"(internal/standby/standbypb/standby.proto\x12\x10kiloraft.standby\x1a\x12api/kiloraft.proto\"\xe8\x05\n" +
+	"(internal/standby/standbypb/standby.proto\x12\x10kiloraft.standby\x1a\x12api/kiloraft.proto\"\x9a\x06\n" +
 	"\x06Record\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12-\n" +
@@ -1456,7 +1557,15 @@ const file_internal_standby_standbypb_standby_proto_rawDesc = "" +
 	"continuity\x18\x12 \x01(\v2\x1c.kiloraft.standby.ContinuityR\n" +
 	"continuity\x12\x18\n" +
 	"\astopped\x18\x13 \x01(\tR\astopped\x12!\n" +
-	"\flast_request\x18\x14 \x01(\x06R\vlastRequest\"\xb1\x01\n" +
+	"\flast_request\x18\x14 \x01(\x06R\vlastRequest\x120\n" +
+	"\x06copied\x18\x15 \x01(\v2\x18.kiloraft.standby.CopiedR\x06copied\"\xb1\x01\n" +
+	"\x06Copied\x12\x16\n" +
+	"\x06cursor\x18\x01 \x01(\fR\x06cursor\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x12\n" +
+	"\x04keys\x18\x03 \x01(\x03R\x04keys\x12\x18\n" +
+	"\awitness\x18\x04 \x01(\fR\awitness\x12)\n" +
+	"\x10witness_revision\x18\x05 \x01(\x04R\x0fwitnessRevision\x12\x1a\n" +
+	"\brepeated\x18\x06 \x01(\bR\brepeated\"\xb1\x01\n" +
 	"\n" +
 	"Continuity\x127\n" +
 	"\tprocesses\x18\x01 \x03(\v2\x19.kiloraft.standby.ProcessR\tprocesses\x12\x12\n" +
@@ -1506,11 +1615,12 @@ const file_internal_standby_standbypb_standby_proto_rawDesc = "" +
 	"continuity\x18\a \x01(\v2\x1c.kiloraft.standby.ContinuityR\n" +
 	"continuity\x12\x18\n" +
 	"\astopped\x18\b \x01(\tR\astoppedB\b\n" +
-	"\x06change\"v\n" +
+	"\x06change\"\xa8\x01\n" +
 	"\x05Piece\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\fR\x04rows\x120\n" +
 	"\x04seal\x18\x02 \x01(\v2\x1c.kiloraft.standby.CheckpointR\x04seal\x12'\n" +
-	"\x0fends_difference\x18\x03 \x01(\bR\x0eendsDifference\"R\n" +
+	"\x0fends_difference\x18\x03 \x01(\bR\x0eendsDifference\x120\n" +
+	"\x06copied\x18\x04 \x01(\v2\x18.kiloraft.standby.CopiedR\x06copied\"R\n" +
 	"\x06Leases\x12/\n" +
 	"\x06leases\x18\x01 \x03(\v2\x17.kiloraft.standby.LeaseR\x06leases\x12\x17\n" +
 	"\anext_id\x18\x02 \x01(\x04R\x06nextId\"b\n" +
@@ -1586,68 +1696,71 @@ func file_internal_standby_standbypb_standby_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_standby_standbypb_standby_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_standby_standbypb_standby_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_internal_standby_standbypb_standby_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_internal_standby_standbypb_standby_proto_goTypes = []any{
 	(State)(0),                             // 0: kiloraft.standby.State
 	(Step)(0),                              // 1: kiloraft.standby.Step
 	(*Record)(nil),                         // 2: kiloraft.standby.Record
-	(*Continuity)(nil),                     // 3: kiloraft.standby.Continuity
-	(*Process)(nil),                        // 4: kiloraft.standby.Process
-	(*Checkpoint)(nil),                     // 5: kiloraft.standby.Checkpoint
-	(*Source)(nil),                         // 6: kiloraft.standby.Source
-	(*Fence)(nil),                          // 7: kiloraft.standby.Fence
-	(*Hold)(nil),                           // 8: kiloraft.standby.Hold
-	(*GetRequest)(nil),                     // 9: kiloraft.standby.GetRequest
-	(*Status)(nil),                         // 10: kiloraft.standby.Status
-	(*AdvanceRequest)(nil),                 // 11: kiloraft.standby.AdvanceRequest
-	(*Piece)(nil),                          // 12: kiloraft.standby.Piece
-	(*Leases)(nil),                         // 13: kiloraft.standby.Leases
-	(*Lease)(nil),                          // 14: kiloraft.standby.Lease
-	(*SwitchRequest)(nil),                  // 15: kiloraft.standby.SwitchRequest
-	(*Access)(nil),                         // 16: kiloraft.standby.Access
-	(*ScanRequest)(nil),                    // 17: kiloraft.standby.ScanRequest
-	(*Page)(nil),                           // 18: kiloraft.standby.Page
-	(*kiloraftpb.Limit)(nil),               // 19: kiloraft.v1.Limit
-	(*kiloraftpb.ExportLeasesRequest)(nil), // 20: kiloraft.v1.ExportLeasesRequest
+	(*Copied)(nil),                         // 3: kiloraft.standby.Copied
+	(*Continuity)(nil),                     // 4: kiloraft.standby.Continuity
+	(*Process)(nil),                        // 5: kiloraft.standby.Process
+	(*Checkpoint)(nil),                     // 6: kiloraft.standby.Checkpoint
+	(*Source)(nil),                         // 7: kiloraft.standby.Source
+	(*Fence)(nil),                          // 8: kiloraft.standby.Fence
+	(*Hold)(nil),                           // 9: kiloraft.standby.Hold
+	(*GetRequest)(nil),                     // 10: kiloraft.standby.GetRequest
+	(*Status)(nil),                         // 11: kiloraft.standby.Status
+	(*AdvanceRequest)(nil),                 // 12: kiloraft.standby.AdvanceRequest
+	(*Piece)(nil),                          // 13: kiloraft.standby.Piece
+	(*Leases)(nil),                         // 14: kiloraft.standby.Leases
+	(*Lease)(nil),                          // 15: kiloraft.standby.Lease
+	(*SwitchRequest)(nil),                  // 16: kiloraft.standby.SwitchRequest
+	(*Access)(nil),                         // 17: kiloraft.standby.Access
+	(*ScanRequest)(nil),                    // 18: kiloraft.standby.ScanRequest
+	(*Page)(nil),                           // 19: kiloraft.standby.Page
+	(*kiloraftpb.Limit)(nil),               // 20: kiloraft.v1.Limit
+	(*kiloraftpb.ExportLeasesRequest)(nil), // 21: kiloraft.v1.ExportLeasesRequest
 }
 var file_internal_standby_standbypb_standby_proto_depIdxs = []int32{
 	0,  // 0: kiloraft.standby.Record.state:type_name -> kiloraft.standby.State
-	5,  // 1: kiloraft.standby.Record.position:type_name -> kiloraft.standby.Checkpoint
-	5,  // 2: kiloraft.standby.Record.target:type_name -> kiloraft.standby.Checkpoint
-	6,  // 3: kiloraft.standby.Record.source:type_name -> kiloraft.standby.Source
-	7,  // 4: kiloraft.standby.Record.fence:type_name -> kiloraft.standby.Fence
-	8,  // 5: kiloraft.standby.Record.holds:type_name -> kiloraft.standby.Hold
-	3,  // 6: kiloraft.standby.Record.continuity:type_name -> kiloraft.standby.Continuity
-	4,  // 7: kiloraft.standby.Continuity.processes:type_name -> kiloraft.standby.Process
-	2,  // 8: kiloraft.standby.Status.record:type_name -> kiloraft.standby.Record
-	6,  // 9: kiloraft.standby.AdvanceRequest.attach:type_name -> kiloraft.standby.Source
-	12, // 10: kiloraft.standby.AdvanceRequest.piece:type_name -> kiloraft.standby.Piece
-	13, // 11: kiloraft.standby.AdvanceRequest.leases:type_name -> kiloraft.standby.Leases
-	8,  // 12: kiloraft.standby.AdvanceRequest.hold:type_name -> kiloraft.standby.Hold
-	3,  // 13: kiloraft.standby.AdvanceRequest.continuity:type_name -> kiloraft.standby.Continuity
-	5,  // 14: kiloraft.standby.Piece.seal:type_name -> kiloraft.standby.Checkpoint
-	14, // 15: kiloraft.standby.Leases.leases:type_name -> kiloraft.standby.Lease
-	1,  // 16: kiloraft.standby.SwitchRequest.step:type_name -> kiloraft.standby.Step
-	7,  // 17: kiloraft.standby.SwitchRequest.fence:type_name -> kiloraft.standby.Fence
-	3,  // 18: kiloraft.standby.SwitchRequest.continuity:type_name -> kiloraft.standby.Continuity
-	19, // 19: kiloraft.standby.Access.limits:type_name -> kiloraft.v1.Limit
-	9,  // 20: kiloraft.standby.Standby.Get:input_type -> kiloraft.standby.GetRequest
-	11, // 21: kiloraft.standby.Standby.Advance:input_type -> kiloraft.standby.AdvanceRequest
-	15, // 22: kiloraft.standby.Standby.Switch:input_type -> kiloraft.standby.SwitchRequest
-	16, // 23: kiloraft.standby.Standby.ReplaceAccess:input_type -> kiloraft.standby.Access
-	17, // 24: kiloraft.standby.Standby.Scan:input_type -> kiloraft.standby.ScanRequest
-	20, // 25: kiloraft.standby.Standby.ListLeases:input_type -> kiloraft.v1.ExportLeasesRequest
-	10, // 26: kiloraft.standby.Standby.Get:output_type -> kiloraft.standby.Status
-	10, // 27: kiloraft.standby.Standby.Advance:output_type -> kiloraft.standby.Status
-	10, // 28: kiloraft.standby.Standby.Switch:output_type -> kiloraft.standby.Status
-	10, // 29: kiloraft.standby.Standby.ReplaceAccess:output_type -> kiloraft.standby.Status
-	18, // 30: kiloraft.standby.Standby.Scan:output_type -> kiloraft.standby.Page
-	13, // 31: kiloraft.standby.Standby.ListLeases:output_type -> kiloraft.standby.Leases
-	26, // [26:32] is the sub-list for method output_type
-	20, // [20:26] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	6,  // 1: kiloraft.standby.Record.position:type_name -> kiloraft.standby.Checkpoint
+	6,  // 2: kiloraft.standby.Record.target:type_name -> kiloraft.standby.Checkpoint
+	7,  // 3: kiloraft.standby.Record.source:type_name -> kiloraft.standby.Source
+	8,  // 4: kiloraft.standby.Record.fence:type_name -> kiloraft.standby.Fence
+	9,  // 5: kiloraft.standby.Record.holds:type_name -> kiloraft.standby.Hold
+	4,  // 6: kiloraft.standby.Record.continuity:type_name -> kiloraft.standby.Continuity
+	3,  // 7: kiloraft.standby.Record.copied:type_name -> kiloraft.standby.Copied
+	5,  // 8: kiloraft.standby.Continuity.processes:type_name -> kiloraft.standby.Process
+	2,  // 9: kiloraft.standby.Status.record:type_name -> kiloraft.standby.Record
+	7,  // 10: kiloraft.standby.AdvanceRequest.attach:type_name -> kiloraft.standby.Source
+	13, // 11: kiloraft.standby.AdvanceRequest.piece:type_name -> kiloraft.standby.Piece
+	14, // 12: kiloraft.standby.AdvanceRequest.leases:type_name -> kiloraft.standby.Leases
+	9,  // 13: kiloraft.standby.AdvanceRequest.hold:type_name -> kiloraft.standby.Hold
+	4,  // 14: kiloraft.standby.AdvanceRequest.continuity:type_name -> kiloraft.standby.Continuity
+	6,  // 15: kiloraft.standby.Piece.seal:type_name -> kiloraft.standby.Checkpoint
+	3,  // 16: kiloraft.standby.Piece.copied:type_name -> kiloraft.standby.Copied
+	15, // 17: kiloraft.standby.Leases.leases:type_name -> kiloraft.standby.Lease
+	1,  // 18: kiloraft.standby.SwitchRequest.step:type_name -> kiloraft.standby.Step
+	8,  // 19: kiloraft.standby.SwitchRequest.fence:type_name -> kiloraft.standby.Fence
+	4,  // 20: kiloraft.standby.SwitchRequest.continuity:type_name -> kiloraft.standby.Continuity
+	20, // 21: kiloraft.standby.Access.limits:type_name -> kiloraft.v1.Limit
+	10, // 22: kiloraft.standby.Standby.Get:input_type -> kiloraft.standby.GetRequest
+	12, // 23: kiloraft.standby.Standby.Advance:input_type -> kiloraft.standby.AdvanceRequest
+	16, // 24: kiloraft.standby.Standby.Switch:input_type -> kiloraft.standby.SwitchRequest
+	17, // 25: kiloraft.standby.Standby.ReplaceAccess:input_type -> kiloraft.standby.Access
+	18, // 26: kiloraft.standby.Standby.Scan:input_type -> kiloraft.standby.ScanRequest
+	21, // 27: kiloraft.standby.Standby.ListLeases:input_type -> kiloraft.v1.ExportLeasesRequest
+	11, // 28: kiloraft.standby.Standby.Get:output_type -> kiloraft.standby.Status
+	11, // 29: kiloraft.standby.Standby.Advance:output_type -> kiloraft.standby.Status
+	11, // 30: kiloraft.standby.Standby.Switch:output_type -> kiloraft.standby.Status
+	11, // 31: kiloraft.standby.Standby.ReplaceAccess:output_type -> kiloraft.standby.Status
+	19, // 32: kiloraft.standby.Standby.Scan:output_type -> kiloraft.standby.Page
+	14, // 33: kiloraft.standby.Standby.ListLeases:output_type -> kiloraft.standby.Leases
+	28, // [28:34] is the sub-list for method output_type
+	22, // [22:28] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_internal_standby_standbypb_standby_proto_init() }
@@ -1655,7 +1768,7 @@ func file_internal_standby_standbypb_standby_proto_init() {
 	if File_internal_standby_standbypb_standby_proto != nil {
 		return
 	}
-	file_internal_standby_standbypb_standby_proto_msgTypes[9].OneofWrappers = []any{
+	file_internal_standby_standbypb_standby_proto_msgTypes[10].OneofWrappers = []any{
 		(*AdvanceRequest_Attach)(nil),
 		(*AdvanceRequest_Piece)(nil),
 		(*AdvanceRequest_Leases)(nil),
@@ -1667,7 +1780,7 @@ func file_internal_standby_standbypb_standby_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_standby_standbypb_standby_proto_rawDesc), len(file_internal_standby_standbypb_standby_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   17,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -67,6 +67,9 @@ func (s *Standby) Advance(ctx context.Context, q *pb.AdvanceRequest) (*pb.Status
 	}
 	if s.admin.cfg.Node.ClusterVersions().Active < clusterversion.V10 {
 		q.Id, q.Continuity, q.Stopped = 0, nil, ""
+		if p := q.GetPiece(); p != nil {
+			p.Copied = nil
+		}
 	}
 	return s.status(keeper.Advance(commander{ctx, s.admin}, q, time.Now().UnixNano()))
 }
