@@ -96,6 +96,14 @@ type checkLimits struct {
 	computing time.Duration
 }
 
+// extend returns a context that ends later than old by the time that replicas have computed, as far as that is allowed.
+func (l *checkLimits) extend(parent, old context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	deadline, _ := old.Deadline()
+	d = min(d, l.computing)
+	l.computing -= d
+	return context.WithDeadline(parent, deadline.Add(d))
+}
+
 // runChecks returns the records of shards, in their order. Without IDs it checks all shards, several at once.
 func runChecks(ctx context.Context, cc *cli.Context, ids []uint64) ([]checkRecord, error) {
 	c, err := cc.Dial()
@@ -207,11 +215,8 @@ func checkShard(parent context.Context, c *connection.Conn, id uint64, limits ch
 			}
 			last = errors.New("not all replicas have finished; give it a longer --timeout")
 			if r.computing() {
-				deadline, _ := ctx.Deadline()
-				extension := min(time.Since(polled), limits.computing)
-				limits.computing -= extension
 				cancel()
-				ctx, cancel = context.WithDeadline(parent, deadline.Add(extension))
+				ctx, cancel = limits.extend(parent, ctx, time.Since(polled))
 			}
 		}
 		polled = time.Now()
