@@ -152,7 +152,8 @@ func (l *Log) readBoundsFrom(it *pebble.Iterator) error {
 }
 
 // estimateBytes returns the log's size from that of its last n entries. These say little about a long log, so its size
-// in the tables bounds the estimate from both sides.
+// in the tables counts instead. Compression makes that too low, which is the lesser harm: an estimate that is too high
+// would truncate entries that an absent replica needs.
 func (l *Log) estimateBytes(n uint64, sampled int64) (int64, error) {
 	size := sampled * int64(l.last-l.anchor) / int64(n)
 	if n == l.last-l.anchor {
@@ -160,7 +161,7 @@ func (l *Log) estimateBytes(n uint64, sampled int64) (int64, error) {
 	}
 	stored, err := l.engine.db.EstimateDiskUsage(logKey(l.shard, l.anchor), logKey(l.shard, l.last))
 	if sampled >= sampledBytes || stored >= sampledBytes {
-		size = min(max(size, int64(stored)), sampled+2*int64(stored))
+		size = max(sampled, int64(stored))
 	}
 	return size, err
 }

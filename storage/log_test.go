@@ -552,7 +552,7 @@ func TestOpenedLongLogEstimatesItsSize(t *testing.T) {
 		if err := e.db.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		if got, want := openLog(t, e, 3, 1).Bytes(), l.Bytes(); got < want*9/10 || got > want*9/4 {
+		if got, want := openLog(t, e, 3, 1).Bytes(), l.Bytes(); got < want*9/10 || got > want*11/10 {
 			t.Errorf("entries of %v bytes: the log has %d bytes, opened again %d", sizes, want, got)
 		}
 	}
