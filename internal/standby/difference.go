@@ -271,12 +271,15 @@ func (d *difference) save(ctx context.Context) error {
 			return err
 		}
 	}
+	defer func() { d.savedAt = time.Now() }()
+	if d.copying && d.revision() < d.position() { // a later row may have taken the place of this revision's
+		return d.send(ctx, piece{})
+	}
 	progress := proto.CloneOf(d.progress)
 	if err := d.send(ctx, piece{copied: progress}); err != nil {
 		return err
 	}
 	d.saved.Store(progress)
-	d.savedAt = time.Now()
 	return nil
 }
 

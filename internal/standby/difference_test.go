@@ -238,3 +238,20 @@ func TestComparisonsOutlastHistory(t *testing.T) {
 		t.Fatalf("%+v, %v", v, err)
 	}
 }
+
+// The shard skips a row if it has a later one of the key, so the standby never has the state in between.
+func TestResumedCopyRecordsNoRevisionBelowItsRows(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	earlier, later := a.put("k", "1"), a.put("k", "2")
+	s := b.session(a)
+	copyAt := func(at shard.Revision) *difference {
+		d := newDifference(s, &pb.Copied{Cursor: shard.UserKey([]byte("z")), Revision: uint64(at)})
+		d.add(must(a.first(a.ctx, nil, at)))
+		return d
+	}
+	b.check(copyAt(later).flush(b.ctx))
+	b.check(copyAt(earlier).save(b.ctx))
+	b.catchUp(a)
+	b.expectSame(a)
+}

@@ -74,9 +74,7 @@ func (r *Replica) discardCountIndex(cause error) {
 
 func (r maintainedReplica) CheckCounts() (add func(key []byte), end func()) {
 	x := r.counts.index.Load()
-	// After a split the index is narrowed later in this turn. While a standby copies across a gap, its index holds only
-	// up to its position (roleChanged).
-	if x == nil || r.descriptorChanging || r.machine.State().Role.Mode.Replays() {
+	if x == nil || r.descriptorChanging { // after a split the index is narrowed later in this turn
 		return nil, func() {}
 	}
 	add, compare := x.BeginCheck()
@@ -86,10 +84,15 @@ func (r maintainedReplica) CheckCounts() (add func(key []byte), end func()) {
 			return
 		}
 		r.group.RunOnTurn(func() {
-			if r.counts.index.Load() == x {
+			switch {
+			case r.counts.index.Load() != x:
+				return
+			case r.machine.State().Role.Mode.Replays(): // no error: a copy across a gap lacks creates and deletes
+				r.closeCountIndex()
+			default:
 				r.discardCountIndex(err)
-				r.openCountIndex()
 			}
+			r.openCountIndex()
 		}, func(error) {})
 	}
 }

@@ -47,10 +47,11 @@ func (rd *read) count(v view, span shard.Span, at shard.Revision) (keys uint64, 
 	return keys, resume, err
 }
 
-// mayLeaveToLeader reports whether another replica leads. Placement prefers leaders whose indexes are complete.
+// mayLeaveToLeader reports whether another replica leads. Placement prefers leaders whose indexes are complete. A stale
+// read must not depend on another node.
 func (rd *read) mayLeaveToLeader() bool {
 	l := rd.r.leadership.Load()
-	return rd.command.AnyReplica && l.Node != 0 && l.Leader != rd.r.replicaID
+	return rd.command.AnyReplica && !rd.command.Stale && l.Node != 0 && l.Leader != rd.r.replicaID
 }
 
 // awaitIndex passes a count on to the leader, or lets it wait for a build.

@@ -223,7 +223,9 @@ func (t *Tracker) gcNeed() gcNeed {
 	if r.firstOverwrite == noOverwrite && s.running.Load() == nil {
 		s.ran = false // the creates that follow the run must not count as garbage
 	}
-	if !s.ran || s.countsStale.Load() {
+	// A run before cluster version 10 has left no record.
+	unrecorded := r.firstOverwrite == overwritesUnknown && s.running.Load() == nil && t.m.keepsRecords()
+	if !s.ran || s.countsStale.Load() || unrecorded {
 		return t.needByRecord(r)
 	}
 	reached, m := &t.history.reached, t.m

@@ -26,7 +26,7 @@ type gcRecord struct {
 	firstOverwrite  shard.Revision
 	versions, bytes uint64 // the replica's counters before that overwrite, or lower
 	keys, liveBytes uint64 // about its size then
-	removed         uint64 // gcState.removed after the last run
+	removed         uint64 // gcState.removed after the last run or compaction
 	guessed         bool   // a split has divided the size, and no run has counted it since
 }
 
@@ -164,6 +164,19 @@ func (t *Tracker) saveRun(run *gcRun) {
 		r.firstOverwrite, r.guessed = min(r.firstOverwrite, run.missedOverwrite), t.gc.countsStale.Load()
 		t.gc.record.Store(&r)
 		t.gc.running.CompareAndSwap(run, nil)
+		t.m.commit(func(b *storage.Batch) { b.PutGCRecord(t.shardID, r.encode()) })
+	}, func(error) {})
+}
+
+// saveRemoved records what a compaction has left to do, so that a start does not repeat it.
+func (t *Tracker) saveRemoved(removed uint64) {
+	t.replica.RunOnTurn(func() {
+		r := *t.gc.record.Load()
+		if r.firstOverwrite == overwritesUnknown || r.removed == removed || !t.replica.Status().Stable {
+			return
+		}
+		r.removed = removed
+		t.gc.record.Store(&r)
 		t.m.commit(func(b *storage.Batch) { b.PutGCRecord(t.shardID, r.encode()) })
 	}, func(error) {})
 }

@@ -1,6 +1,7 @@
 package maintenance
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -225,4 +226,35 @@ func FuzzDecodeGCRecord(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestStartOnALowDiskRepeatsNoCompaction(t *testing.T) {
+	h, compactions := newTestStore(t, time.Second).finalize(), 0
+	run := func() {
+		h.reclaimer.compactReplica = func(context.Context, shard.ID, shard.Span) error { compactions++; return nil }
+		h.SetDiskPressure(50)
+		h.runFor(30 * time.Second)
+	}
+	r := h.addShard(7, "\x02", "\x03")
+	r.writeKeys(0, 2000, 1)
+	r.writeKeys(0, 2000, 2)
+	h.revisions.next += 3
+	run()
+	h.crash()
+	run()
+	if compactions != 1 {
+		t.Errorf("%d compactions", compactions)
+	}
+}
+
+func TestStartAfterTheFinalizationReadsNoKey(t *testing.T) {
+	h := newTestStore(t, time.Second)
+	h.addShard(7, "\x02", "\x03").writeKeys(0, 2000, 1)
+	h.revisions.next += 3
+	h.runFor(time.Minute)
+	h.finalize().runFor(time.Minute)
+	h.crash()
+	if n := h.keysRead(); n != 0 {
+		t.Errorf("%d keys were read", n)
+	}
 }

@@ -141,6 +141,7 @@ func (c *reclaimer) compact(t *Tracker, removed uint64, dense bool, bytesLeft ui
 		}
 		if compacted {
 			t.gc.removed -= removed
+			t.saveRemoved(t.gc.removed)
 		}
 		c.startAny()
 	})
