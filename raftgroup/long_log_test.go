@@ -131,9 +131,9 @@ func TestLongLogWaitsForVersion10(t *testing.T) {
 	a.mustHaveShortLogs(a.near...)
 }
 
-func TestLongLogIsSentInAWindow(t *testing.T) {
-	a := newAbsence(t, clusterversion.V10, 0)
-	var acknowledged, most uint64
+// catchUp starts the absent node, and returns the most entries that were in flight to it.
+func (a *absence) catchUp() (most uint64) {
+	var acknowledged uint64
 	a.onSend = func(from *testNode, e *envelope) {
 		if m := &e.msg; from == a.far && isAcknowledgement(m) {
 			acknowledged = m.Index
@@ -143,8 +143,20 @@ func TestLongLogIsSentInAWindow(t *testing.T) {
 	}
 	a.far.start()
 	a.mustAgree(5)
-	if most == 0 || most<<11 > 2*catchUpBytesMin+usualLogBytes {
+	return most
+}
+
+func TestLongLogIsSentToVotersInAWindow(t *testing.T) {
+	const window = (2*catchUpBytesMin + usualLogBytes) >> 11
+	if most := newAbsence(t, clusterversion.V10, 0).catchUp(); most == 0 || most > window {
 		t.Errorf("%d entries of 2 KiB were in flight", most)
+	}
+	a := newAbsence(t, clusterversion.V10, 0)
+	a.mustChange(5, shard.Change{Kind: shard.Demote, Replica: shard.ReplicaID(a.far.id)})
+	a.mustChange(5, shard.Change{Kind: shard.LeaveJoint})
+	a.config = func(*Config) {} // its queue takes a whole message
+	if most := a.catchUp(); most <= window {
+		t.Errorf("%d entries were in flight to a learner", most)
 	}
 }
 
