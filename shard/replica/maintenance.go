@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/internal/maintenance"
+	"github.com/kiloraft/kiloraft/shard/usage"
 )
 
 // The results of background work. Package maintenance describes their fields.
@@ -160,6 +162,18 @@ func (r maintainedReplica) IndexedSize() (keys, bytes uint64, ok bool) {
 		keys, bytes, ok = x.Total()
 	}
 	return keys, bytes + keys, ok // the index leaves out the first byte of a key, which is its keyspace
+}
+
+func (r maintainedReplica) IndexedOutline() []usage.Piece {
+	x := r.counts.index.Load()
+	if x == nil || x.Incomplete() {
+		return nil
+	}
+	segments, gap := x.Outline(nil, r.descriptor.Load().Span, shard.MaxRevision, math.MaxInt)
+	if gap != nil {
+		return nil
+	}
+	return segments
 }
 
 func (r maintainedReplica) Propose(term, version uint64, c *shard.Command, done func(raftgroup.Result, error)) bool {

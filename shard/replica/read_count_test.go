@@ -284,3 +284,16 @@ func TestUnindexedKeysLastUntilTheIndexIsComplete(t *testing.T) {
 		t.Errorf("%d keys without an index after the last of %d steps", n, steps)
 	}
 }
+
+func TestIndexFindsTheKeyToSplitAt(t *testing.T) {
+	disk := envtest.New(1) // it runs no step, so no key is read
+	h := &countTest{testStore: newTestStore(t, func(c *Config) { c.Counts.SegmentKeys, c.DiskPool = 128, disk })}
+	h.r, h.g = h.addShard(countedShard, "\x02", "\x03")
+	h.fill(0, 4000)
+	h.settle()
+	h.store.SetSplitSize(10_000)
+	h.settle()
+	if key := string(h.r.SplitSuggestion(false).Key); key < countedKey(1800) || key > countedKey(2200) {
+		t.Errorf("a split at %q", key)
+	}
+}

@@ -43,7 +43,7 @@
 //     processors are the bottleneck, and placement follows it only if that helps.
 //   - By size: a shard that is too large by its estimate is read once, in parts and at a bounded
 //     rate. That finds the key in the middle of its bytes, and corrects the estimate (size.go).
-//     This suggestion goes first.
+//     For a shard with many keys the index of counts names that key (size_by_index.go). This suggestion goes first.
 //
 // A suggested key is for one span, and is forgotten with the next split.
 //

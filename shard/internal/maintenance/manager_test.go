@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/usage"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -140,6 +141,8 @@ func (r *fakeReplica) State() (storage.ReplicaState, bool) { return r.state, tru
 func (r *fakeReplica) IndexedSize() (keys, bytes uint64, ok bool) {
 	return 1, r.indexedBytes, r.indexedBytes > 0
 }
+
+func (r *fakeReplica) IndexedOutline() []usage.Piece { return nil }
 
 func (r *fakeReplica) CheckCounts() (add func([]byte), end func()) { return nil, func() {} }
 

@@ -114,20 +114,23 @@ func (m *Manager) SetSplitSize(bytes int64) {
 
 func (z *sizeMeasurer) startAny() { z.startNext(z.m.cfg.Store.Trackers()) }
 
-// startNext begins a measurement, unless one is under way or none of the replicas needs one.
+// startNext measures by their indexes the replicas that need it. It begins to read one of the rest, unless it reads one.
 // They are in order of shard ID, and take turns.
 func (z *sizeMeasurer) startNext(replicas []*Tracker) {
 	limit := uint64(z.limit.Load())
-	if z.run != nil || limit == 0 || z.m.closed.Load() {
+	if limit == 0 || z.m.closed.Load() {
 		return
 	}
 	for t := range takeTurns(replicas, z.after) {
-		if t.needsMeasurement(limit) {
+		if !t.needsMeasurement(limit) {
+			continue
+		}
+		t.measureByIndex()
+		if z.run == nil && t.needsMeasurement(limit) {
 			d := t.replica.Status().Descriptor
 			state, _ := t.replica.State()
 			z.run = &measurement{t: t, version: d.Epoch.Version, state: state, next: d.Span.Start}
 			z.submit()
-			return
 		}
 	}
 }

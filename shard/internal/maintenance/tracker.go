@@ -7,6 +7,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/usage"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -18,6 +19,8 @@ type Replica interface {
 	State() (s storage.ReplicaState, ok bool)
 	// IndexedSize returns the keys and about the bytes by the index of counts; ok is false unless that is complete.
 	IndexedSize() (keys, bytes uint64, ok bool)
+	// IndexedOutline returns the segments of that index, or nil unless it is complete.
+	IndexedOutline() []usage.Piece
 	// CheckCounts begins to compare the index of counts with a view that is opened on the same turn. add, which may be
 	// nil, takes the keys with a value, in order. end follows the last one, and has a wrong index built anew.
 	CheckCounts() (add func(key []byte), end func())
