@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -260,6 +261,12 @@ func (j *countBuild) end() {
 	waiting := b.takeOverdue(r.counts.takeWaiting(waitedForBuild))
 	if more {
 		b.enqueue(r, j.priority)
+	}
+	// Only a complete index tells a size and a split key. With one build for each replica in turn, that of a shard with
+	// many creates would never be complete. Counts that wait do take turns.
+	if priority := r.counts.priority; more && priority != forCount && j.index.Incomplete() {
+		others := slices.DeleteFunc(b.queued[priority], func(other *Replica) bool { return other == r })
+		b.queued[priority] = slices.Insert(others, 0, r)
 	}
 	switch {
 	case b.state == builderClosed:

@@ -297,3 +297,16 @@ func TestIndexFindsTheKeyToSplitAt(t *testing.T) {
 		t.Errorf("a split at %q", key)
 	}
 }
+
+func TestBuilderCompletesOneIndexBeforeTheNext(t *testing.T) {
+	h := &countTest{testStore: newTestStore(t, func(c *Config) { c.Counts.SegmentKeys = segmentKeys })}
+	h.r, h.g = h.addShard(countedShard, "\x02", "\x02z")
+	h.fill(0, 2000) // four builds
+	_, other := h.addShard(countedShard+1, "\x02z", "\x03")
+	h.write(other, "\x02z1", "v")
+	h.write(other, "\x02z2", "v")
+	h.settle() // the other group gets no turn
+	if n := h.store.Stats().KeysIndexed; n != 2000 {
+		t.Errorf("%d keys were indexed", n)
+	}
+}
