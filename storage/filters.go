@@ -40,7 +40,7 @@ type filterChoice struct {
 type levelBytes struct{ upper, last int64 }
 
 func (b *levelBytes) add(level int, bytes int64) {
-	if level == len(pebble.Metrics{}.Levels)-1 {
+	if level == lastLevel {
 		b.last += bytes
 	} else {
 		b.upper += bytes

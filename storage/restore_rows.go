@@ -80,7 +80,7 @@ func (e *Engine) writeRowsTable(path string, rows shard.RestoreRows) error {
 	buffer := tableBuffers.Get().(*tableBuffer)
 	defer tableBuffers.Put(buffer)
 	buffer.bytes = buffer.bytes[:0]
-	table := sstable.NewWriter(buffer, e.sstOptions.MakeWriterOptions(len(e.sstOptions.Levels)-1, e.db.TableFormat()))
+	table := sstable.NewWriter(buffer, e.sstOptions.MakeWriterOptions(lastLevel, e.db.TableFormat()))
 	if err := errors.Join(addRows(table, rows), table.Close()); err != nil {
 		return err
 	}
