@@ -19,6 +19,7 @@ type Nemesis struct {
 	nextInterruption   time.Duration
 	moving             map[shard.ID]bool
 	lostNodes          []shard.NodeID // IDs that ended with a lost disk
+	swaps              []swap         // that movers have asked for
 	corruptNode        *Node          // nil: no disk is corrupt
 	undoCorruption     func() error   // flips the bit back
 	outdated           *Node          // the process on an earlier image of a disk; nil: none runs

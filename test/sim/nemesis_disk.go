@@ -12,7 +12,7 @@ import (
 // faults are active.
 
 // canLoseDisk reports whether every shard keeps a majority if a node loses its disk besides those
-// that have lost theirs. In a joint configuration both majorities count.
+// that have lost theirs. In a joint configuration both majorities count, also if a mover has only asked for it.
 func (n *Nemesis) canLoseDisk(node *Node) bool {
 	if node.ID == 0 || n.corruptNode != nil {
 		return false
@@ -21,6 +21,11 @@ func (n *Nemesis) canLoseDisk(node *Node) bool {
 	for _, d := range n.cluster.checker.newestDescriptors() {
 		if !majorityWithout(&d, without, shard.Outgoing) || !majorityWithout(&d, without, shard.Incoming) || hasOnlyLearner(&d, node.ID) {
 			return false
+		}
+		for _, s := range n.swaps {
+			if !majorityWithout(new(s.appliedTo(d)), without, shard.Incoming) {
+				return false
+			}
 		}
 	}
 	return true

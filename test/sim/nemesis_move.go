@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"github.com/kiloraft/kiloraft/raftgroup"
@@ -16,6 +17,29 @@ type mover struct {
 	shard          shard.ID
 	source, target *Node
 	done           func()
+}
+
+// swap is a request to promote a learner in the place of a voter. It may lie in the logs for long before any replica
+// applies it.
+type swap struct {
+	shard          shard.ID
+	learner, voter shard.ReplicaID
+}
+
+// appliedTo returns the joint configuration that s may still make of d, or else d.
+func (s swap) appliedTo(d shard.Descriptor) shard.Descriptor {
+	if r, ok := d.Replica(s.learner); d.ID != s.shard || !ok || r.Role != shard.Learner {
+		return d
+	}
+	d = d.Clone()
+	for i, r := range d.Replicas {
+		if r.ID == s.learner {
+			d.Replicas[i].Role = shard.Incoming
+		} else if r.ID == s.voter && r.Role == shard.Voter {
+			d.Replicas[i].Role = shard.Outgoing
+		}
+	}
+	return d
 }
 
 // moveStepInterval is the time between two steps of a mover.
@@ -73,6 +97,9 @@ func (m *mover) next(d *shard.Descriptor) (changes []shard.Change, done bool) {
 	case !added:
 		return []shard.Change{{Kind: shard.AddLearner, Replica: d.NextReplica, Node: m.target.ID}}, false
 	case target.Role == shard.Learner && old && source.Role == shard.Voter:
+		if s := (swap{m.shard, target.ID, source.ID}); !slices.Contains(m.nemesis.swaps, s) {
+			m.nemesis.swaps = append(m.nemesis.swaps, s)
+		}
 		return []shard.Change{{Kind: shard.Promote, Replica: target.ID}, {Kind: shard.Demote, Replica: source.ID}}, false
 	case target.Role == shard.Learner && hasEnoughVoters(d):
 		return nil, true // placement has replaced the source, and removes the learner
