@@ -29,6 +29,7 @@ func TestApplyLogsFinishesSweeps(t *testing.T) {
 	state.Decisions = []*shard.Decision{{Attempt: attempt(7), Revision: 5000, Held: true, Parts: [][]byte{[]byte("\x02b/")}}}
 	b.PutDecision(2, state.Decisions[0])
 	b.PutReplicaState(2, &state)
+	b.PutGCRecord(2, []byte("no garbage"))
 	waitDurable(t, func(done func()) error { return e.CommitSync(b, 0, done) })
 	for range 2 { // the second time there is nothing to do
 		if err := ApplyLogs(e); err != nil {
@@ -39,6 +40,9 @@ func TestApplyLogsFinishesSweeps(t *testing.T) {
 		v.Close()
 		if after := stateOf(t, e, 2); err != nil || len(rows) != 2 || len(after.Parts) != 1 || after.Applied != state.Applied {
 			t.Errorf("%d keys and %d parts are left at index %d: %v", len(rows), len(after.Parts), after.Applied, err)
+		}
+		if record, err := e.GCRecord(2); record != nil || err != nil {
+			t.Errorf("GC would miss the tombstones, because its record is still %q: %v", record, err)
 		}
 	}
 }

@@ -130,6 +130,18 @@ func TestGCReadsOnlyWhatWasOverwritten(t *testing.T) {
 	}
 }
 
+// A restore ingests tables, so no batch shows its overwrites.
+func TestRestoreDropsTheGCRecord(t *testing.T) {
+	h := newTestStore(t, time.Second).finalize()
+	r := h.addShard(7, "\x02", "\x03")
+	r.writeKeys(0, 3000, 1)
+	r.turn(func(*ApplyBatch) { r.state.Restore.ID = 1 })
+	h.crash()
+	if got := h.keysRead(); got != 3000 {
+		t.Errorf("%d keys were read, want all", got)
+	}
+}
+
 func TestNoGCRecordBeforeTheFinalization(t *testing.T) {
 	h := newTestStore(t, time.Second)
 	h.addShard(7, "\x02", "\x03").writeKeys(0, 10, 1)
