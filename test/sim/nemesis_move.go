@@ -70,6 +70,11 @@ func (m *mover) step() {
 		m.done()
 		return
 	}
+	if len(changes) == 2 { // a promotion and a demotion
+		if s := (swap{m.shard, changes[0].Replica, changes[1].Replica}); !slices.Contains(m.nemesis.swaps, s) {
+			m.nemesis.swaps = append(m.nemesis.swaps, s)
+		}
+	}
 	if m.nemesis.cluster.loop.chance(20) {
 		// An illegal request: a voter cannot be removed without a demotion.
 		changes = []shard.Change{{Kind: shard.RemoveLearner, Replica: state.Descriptor.Replicas[0].ID}}
@@ -97,9 +102,6 @@ func (m *mover) next(d *shard.Descriptor) (changes []shard.Change, done bool) {
 	case !added:
 		return []shard.Change{{Kind: shard.AddLearner, Replica: d.NextReplica, Node: m.target.ID}}, false
 	case target.Role == shard.Learner && old && source.Role == shard.Voter:
-		if s := (swap{m.shard, target.ID, source.ID}); !slices.Contains(m.nemesis.swaps, s) {
-			m.nemesis.swaps = append(m.nemesis.swaps, s)
-		}
 		return []shard.Change{{Kind: shard.Promote, Replica: target.ID}, {Kind: shard.Demote, Replica: source.ID}}, false
 	case target.Role == shard.Learner && hasEnoughVoters(d):
 		return nil, true // placement has replaced the source, and removes the learner
