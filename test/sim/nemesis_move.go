@@ -22,22 +22,15 @@ type mover struct {
 // swap is a request to promote a learner in the place of a voter. It may lie in the logs for long before any replica
 // applies it.
 type swap struct {
-	shard          shard.ID
-	learner, voter shard.ReplicaID
+	shard   shard.ID
+	changes [2]shard.Change
 }
 
 // appliedTo returns the joint configuration that s may still make of d, or else d.
 func (s swap) appliedTo(d shard.Descriptor) shard.Descriptor {
-	if r, ok := d.Replica(s.learner); d.ID != s.shard || !ok || r.Role != shard.Learner {
-		return d
-	}
-	d = d.Clone()
-	for i, r := range d.Replicas {
-		if r.ID == s.learner {
-			d.Replicas[i].Role = shard.Incoming
-		} else if r.ID == s.voter && r.Role == shard.Voter {
-			d.Replicas[i].Role = shard.Outgoing
-		}
+	change := shard.MembershipChange{Shard: s.shard, Epoch: d.Epoch, Changes: s.changes[:]}
+	if joint, err := change.Apply(&d); err == nil {
+		return joint
 	}
 	return d
 }
@@ -71,7 +64,7 @@ func (m *mover) step() {
 		return
 	}
 	if len(changes) == 2 { // a promotion and a demotion
-		if s := (swap{m.shard, changes[0].Replica, changes[1].Replica}); !slices.Contains(m.nemesis.swaps, s) {
+		if s := (swap{m.shard, [2]shard.Change(changes)}); !slices.Contains(m.nemesis.swaps, s) {
 			m.nemesis.swaps = append(m.nemesis.swaps, s)
 		}
 	}
