@@ -48,6 +48,8 @@ type Config struct {
 	// SyncsEarlyPerMille is the share, in thousandths, of CommitSyncs that are durable
 	// before the next commit is made. Env chooses them. With Simulated only.
 	SyncsEarlyPerMille int
+	// SimulatedDiskWait is what each View reports as its DiskWait. With Simulated only.
+	SimulatedDiskWait time.Duration
 	// Logger is optional.
 	Logger *slog.Logger
 	// Fatal is called once, at the first failed write, sync or background work, at the first corrupt

@@ -78,7 +78,10 @@ func (v *View) ReadEvents(h History, flags shard.WatchFlags, countMax, sizeMax i
 	entries := h.entries[:min(h.Len(), countMax)]
 	lowest, highest := entries[0].revision, entries[len(entries)-1].revision
 	r := eventReader{view: v, flushed: v.between(lowest, highest, true), all: v.between(lowest, highest, false), unflushed: highest + 1, flags: flags}
-	defer func() { err = errors.Join(err, r.flushed.Close(), r.all.Close()) }()
+	defer func() {
+		v.otherWait += r.flushed.DiskWait() + r.all.DiskWait()
+		err = errors.Join(err, r.flushed.Close(), r.all.Close())
+	}()
 
 	// The first event shows about how many fit. The others are read in order of key, which is faster by a third.
 	p := h.First()
@@ -180,5 +183,5 @@ func (v *View) between(lowest, highest shard.Revision, onlyFlushed bool) *View {
 	filters := append(make([]pebble.BlockPropertyFilter, 0, 2), cockroachkvs.NewMVCCTimeIntervalFilter(uint64(lowest), uint64(highest)))
 	it, err := v.it.Clone(pebble.CloneOptions{IterOptions: &pebble.IterOptions{LowerBound: dataLower, UpperBound: dataUpper,
 		PointKeyFilters: filters, OnlyReadGuaranteedDurable: onlyFlushed}})
-	return &View{it: it, openErr: err, excised: v.excised, filters: v.filters}
+	return &View{it: it, openErr: err, excised: v.excised, filters: v.filters, timed: v.timed, admit: v.admit}
 }

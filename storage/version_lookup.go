@@ -24,6 +24,9 @@ func (v *View) VersionAt(key []byte, at shard.Revision) (h VersionHeader, value 
 	if !v.seekKey() {
 		return h, nil, 0, false, v.it.Error()
 	}
+	if record := v.it.LazyValue(); v.admit != nil && !v.admit(record.Len()) {
+		return h, nil, 0, false, ErrValueRefused
+	}
 	h, value, rev, err = v.version(key)
 	return h, value, rev, err == nil, err
 }

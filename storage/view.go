@@ -3,6 +3,7 @@ package storage
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"time"
 
@@ -32,6 +33,9 @@ type View struct {
 	key     []byte
 	keyEnd  []byte // memory for seekKey
 
+	otherWait time.Duration        // the DiskWait of its clones, or that of a simulated disk
+	admit     func(bytes int) bool // see AdmitValues; may be nil
+
 	dead     *deadSpans // nil if the iterator may lack versions
 	deadMark deadSpansMark
 	edge     []byte // memory for walks
@@ -50,7 +54,8 @@ func (e *Engine) NewView() *View {
 			return &View{openErr: err}
 		}
 		if spans, known := e.excises.excisedSince(ended); known {
-			return &View{it: it, excised: spans, dead: &e.dead, deadMark: mark, timed: !e.cfg.Simulated, filters: filters}
+			return &View{it: it, excised: spans, dead: &e.dead, deadMark: mark, timed: !e.cfg.Simulated, filters: filters,
+				otherWait: e.cfg.SimulatedDiskWait}
 		}
 		if err := it.Close(); err != nil {
 			return &View{openErr: err}
@@ -72,13 +77,21 @@ func (v *View) prepareSpan(span shard.Span) error {
 	return nil
 }
 
-// DiskWait returns how long the view has spent reading blocks that were not cached. It is 0 in a simulated engine.
+// DiskWait returns how long the view has spent reading blocks that were not cached. In a simulated engine it is
+// Config.SimulatedDiskWait.
 func (v *View) DiskWait() time.Duration {
 	if !v.timed || v.it == nil {
-		return 0
+		return v.otherWait
 	}
-	return v.it.Stats().InternalStats.BlockReadDuration
+	return v.otherWait + v.it.Stats().InternalStats.BlockReadDuration
 }
+
+// ErrValueRefused says that the function of View.AdmitValues has refused a value. The view stays usable.
+var ErrValueRefused = errors.New("the reader has no room for the value")
+
+// AdmitValues makes VersionAt, Previous and ReadEvents call admit with the stored length of each version, before they
+// fetch it from its blob file. If it returns false they fail with ErrValueRefused.
+func (v *View) AdmitValues(admit func(bytes int) bool) { v.admit = admit }
 
 // Close closes the view. It may be called twice.
 func (v *View) Close() error {

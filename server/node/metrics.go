@@ -93,6 +93,8 @@ func (n *Node) counters(engine *diskFigures, host raftgroup.HostStats, peers tra
 		counter("watch_events_total", watches.Events, "Events sent to watches."),
 		counter("watch_disk_reads_total", watches.DiskReads,
 			"Pages of events read from the disk, for watches that were behind the rings."),
+		counter("watch_previous_reads_total", watches.PreviousReads,
+			"Previous values that were not cached, and were read from the store for live watches."),
 
 		counter("leases_granted_total", leases.Granted,
 			"Leases on keys granted by this node as the leader of the meta shard."),

@@ -35,6 +35,11 @@
 // that far (history.go). A watch that begins in the past is the same case. Below the GC threshold it is
 // served only if its span has not changed there ([QuietSource]).
 //
+// # The disk
+//
+// One queue serves all watches of the node, so it must not wait for the disk. Pools read previous values (previous.go)
+// and history. The slower the disk is, the more reads run at once (disk.go).
+//
 // # A large delete
 //
 // A sweep writes the tombstones of one revision for seconds. The feed's closed revision passes it, and a [Barrier] stops the
@@ -52,5 +57,5 @@
 //     the feed's closed revision, or above a barrier that overlaps its span.
 //   - A ring has every published event above its floor. The disk has every closed event above the GC threshold that is not held.
 //   - All state belongs to the hub's queue, except what its lock guards. Leaders and streams only leave mail.
-//   - Rings, mail, lists of history and subscriptions are each bounded for the whole node.
+//   - Rings, mail, reads, lists of history and subscriptions are each bounded for the whole node.
 package feed

@@ -54,9 +54,8 @@ type Feed struct {
 	source Source
 
 	// Guarded by the hub's lock:
-	mail              feedMail
-	published         bool // there was an update
-	publishedBarriers []*Barrier
+	mail      feedMail
+	published bool // there was an update
 
 	// Owned by the hub's queue:
 	subscriptions spanIndex // empty once the feed has ended
@@ -68,6 +67,8 @@ type Feed struct {
 	barriers      []*Barrier
 	held          list.List // subscriptions that wait for the end of one
 	touched       []*subscription
+	withPrevious  int  // subscriptions with shard.WatchPrevious
+	prefetching   bool // it holds mail back, and takes no other (previous.go)
 
 	prompt     atomic.Int64 // subscriptions without shard.WatchBatched
 	needed     atomic.Uint64
@@ -81,6 +82,7 @@ type feedMail struct {
 	bytes         int
 	floor, closed shard.Revision // events up to floor may be missing
 	shared        shard.Revision
+	barriers      []*Barrier // of the last update, also if that was in earlier mail
 	err           error
 }
 
@@ -95,13 +97,15 @@ func (f *Feed) Publish(u Update) {
 	}
 	if !f.published || h.mailBytes+bytes > h.cfg.MemoryBytes {
 		f.published, m.floor = true, u.Last
+		h.mailBytes -= m.bytes // the ring would drop these events, and other feeds need the memory
+		m.events, m.bytes = nil, 0
 	} else {
 		m.events = append(m.events, u.Events...)
 		m.bytes += bytes
 		h.mailBytes += bytes
 	}
 	m.floor = max(m.floor, u.Floor)
-	m.closed, f.publishedBarriers = max(m.closed, u.Closed), u.Barriers
+	m.closed, m.barriers = max(m.closed, u.Closed), u.Barriers
 	if !mayWait {
 		f.unlockAndWake()
 		return
@@ -148,9 +152,24 @@ func (f *Feed) listLocked() {
 }
 
 func (f *Feed) takeMail() {
+	if f.prefetching {
+		return
+	}
 	f.hub.mu.Lock()
-	m, barriers := f.mail, f.publishedBarriers
-	f.mail = feedMail{}
+	m := f.mail
+	f.mail = feedMail{barriers: m.barriers}
+	f.hub.mu.Unlock()
+	lacking := f.addCachedPrevious(&m)
+	if len(lacking) == 0 {
+		f.applyMail(&m)
+		return
+	}
+	p := &prefetch{feed: f, mail: m, unread: lacking}
+	p.begin()
+}
+
+func (f *Feed) applyMail(m *feedMail) {
+	f.hub.mu.Lock()
 	f.hub.mailBytes -= m.bytes
 	f.hub.mu.Unlock()
 	if f.subscriptions.empty() {
@@ -159,6 +178,7 @@ func (f *Feed) takeMail() {
 	f.shared = max(f.shared, m.shared)
 	f.ring.dropUpTo(m.floor)
 	f.ring.add(m.events)
+	barriers := m.barriers
 	before, barriersChanged := f.closed, !slices.Equal(barriers, f.barriers)
 	if barriersChanged {
 		f.setBarriers(barriers)
@@ -266,22 +286,6 @@ func (f *Feed) await(s *subscription) {
 	s.waitIn(&f.waiting)
 }
 
-// loadPrevious adds the previous value to an event of the ring, once for all subscriptions.
-func (f *Feed) loadPrevious(e *shard.Event) (err error) {
-	previous := f.hub.cfg.Replace(e)
-	if previous == nil {
-		f.hub.previousReads.Add(1)
-		err = f.source.Read(e.Revision-1, func(v *storage.View) (err error) {
-			previous, err = v.Previous(e)
-			return err
-		})
-	}
-	if err == nil {
-		f.ring.setPrevious(e, previous)
-	}
-	return err
-}
-
 func (f *Feed) tick() {
 	needed := shard.MaxRevision
 	for _, s := range f.subscriptions.all() {
@@ -299,6 +303,9 @@ func (f *Feed) add(s *subscription) {
 	if s.flags&shard.WatchBatched == 0 {
 		f.prompt.Add(1)
 	}
+	if s.flags&shard.WatchPrevious != 0 {
+		f.withPrevious++
+	}
 	s.limit = f.limitOf(s.span)
 	f.subscriptions.add(s, f.hub.nextSerial())
 }
@@ -307,6 +314,9 @@ func (f *Feed) add(s *subscription) {
 func (f *Feed) remove(s *subscription) {
 	if s.flags&shard.WatchBatched == 0 {
 		f.prompt.Add(-1)
+	}
+	if s.flags&shard.WatchPrevious != 0 {
+		f.withPrevious--
 	}
 	if f.subscriptions.remove(s); f.subscriptions.empty() {
 		delete(f.hub.feeds, f.source.Target())

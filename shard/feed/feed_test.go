@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/shard"
@@ -21,6 +22,7 @@ func TestSubscriptionsGetExactlyTheirEvents(t *testing.T) {
 			h := newHarness(t, memory)
 			var clients []*client
 			for range 1000 {
+				h.hub.disk.mean = stepWaitMax * time.Duration(seed/4%2)
 				clients = slices.DeleteFunc(clients, func(c *client) bool { return c.err == shard.ErrDropped })
 				switch n := random.IntN(200); {
 				case n < 4 || len(clients) == 0:

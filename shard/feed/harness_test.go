@@ -1,6 +1,7 @@
 package feed
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -22,6 +23,10 @@ type harness struct {
 	engine *storage.Engine
 
 	queue, pool, leader, oracle *envtest.Queue
+
+	reads   int   // calls of Read
+	readErr error // their outcome
+	padding int   // bytes before each value
 
 	feed                            *Feed
 	newest, last, closed, threshold shard.Revision
@@ -47,6 +52,7 @@ func newHarness(t *testing.T, memoryBytes int) *harness {
 	e.NewQueue("leader")
 	e.NewQueue("oracle")
 	h.queue, h.pool, h.leader, h.oracle = e.Queue("feeds"), e.Queue("history"), e.Queue("leader"), e.Queue("oracle")
+	h.hub.previousPool = h.pool
 	h.stream = h.hub.NewStream()
 	t.Cleanup(h.end)
 	return h
@@ -59,6 +65,9 @@ func (h *harness) end() {
 	hub := h.hub
 	if s := hub.Stats(); s.Subscriptions|s.Behind|s.RingBytes != 0 || hub.mailBytes|hub.subscriptionBytes|hub.history.keptBytes|len(hub.feeds) != 0 || h.feed != nil {
 		h.t.Errorf("left over: %+v", hub)
+	}
+	if r := &hub.history; hub.prefetchedBytes.Load() != 0 || r.pages|r.reads|r.largeReads != 0 {
+		h.t.Errorf("reads are left over: %+v", hub)
 	}
 	if err := h.engine.Close(); err != nil {
 		h.t.Error(err)
@@ -87,7 +96,8 @@ func (h *harness) Read(at shard.Revision, read func(*storage.View) error) error 
 	}
 	v := h.engine.NewView()
 	defer v.Close()
-	return read(v)
+	h.reads++
+	return cmp.Or(read(v), h.readErr)
 }
 
 func (h *harness) publish(events []shard.Event) {
@@ -117,7 +127,7 @@ func (h *harness) write(rev shard.Revision, keys ...int) {
 	b := h.engine.NewBatch()
 	for _, n := range keys {
 		previous := h.values[string(key(n))]
-		header, value := storage.VersionHeader{KeyMeta: shard.KeyMeta{}.AfterPut(rev, 0)}, fmt.Append(nil, n, rev)
+		header, value := storage.VersionHeader{KeyMeta: shard.KeyMeta{}.AfterPut(rev, 0)}, fmt.Append(make([]byte, h.padding), n, rev)
 		switch {
 		case previous != nil && previous.Revision >= rev:
 			continue

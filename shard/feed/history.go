@@ -3,6 +3,8 @@ package feed
 import (
 	"container/list"
 	"errors"
+	"slices"
+	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/shard"
@@ -15,11 +17,16 @@ import (
 // A pass over a span lists the positions of many pages (storage/history.go). The list is kept between pages, and no
 // view is: what is closed never changes, and each page checks the GC threshold anew. So a client that stops reading
 // pins nothing on the disk. Its list is dropped when others need the memory.
+//
+// A read may meet values of any size, so only two run at once. A slow disk needs more. Then reads are small: they
+// refuse a large value before it is in memory, and leave it to one of those two.
 type historyReader struct {
 	hub     *Hub
 	pool    env.Queue
 	waiting list.List // of subscriptions
-	running int
+
+	// Of the pages that are not delivered yet:
+	pages, reads, largeReads int
 
 	kept      list.List // of subscriptions with a list, the least recently used first
 	keptBytes int
@@ -32,7 +39,11 @@ type keptHistory struct {
 }
 
 const (
-	historyReadsMax  = 2
+	largeReadsMax = 2
+	// A small read ends at smallReadBytes, and its last event has two values. All of them hold at most 16 MiB.
+	smallReadBytes     = 256 << 10
+	smallValueBytesMax = 128 << 10
+
 	pagePositionsMax = 4096 // bounds a page whose events are not selected
 	pageSizeMax      = shard.WatchCreditMax / 2
 	// listSharesMax: a list gets at least this part of the memory, however many subscriptions are behind.
@@ -47,6 +58,7 @@ type page struct {
 	listBytesMax int
 	history      storage.History
 	pieces       []piece // follow each other, and are read side by side
+	small        bool    // its reads are
 	quiet        bool    // it was read from below the GC threshold, where markers may vanish from its list
 	unread       int     // pieces; owned by the hub's queue
 }
@@ -55,48 +67,83 @@ type piece struct {
 	first, count int // positions
 	sizeMax      int
 
-	events []shard.Event
-	n      int // positions that were read; less than count if the size is reached
-	err    error
+	events  []shard.Event
+	n       int           // positions that were read; less than count if the size is reached
+	refused bool          // a value was too large, and nothing was read
+	wait    time.Duration // for the disk
+	err     error
 }
 
 // begin begins pages while there is room.
 func (r *historyReader) begin() {
-	for r.running < historyReadsMax && r.waiting.Len() > 0 {
+	for r.waiting.Len() > 0 {
 		s := first(&r.waiting)
-		p := &page{subscription: s, from: s.next, upTo: s.reach(), history: r.forget(s)}
+		small, room := r.hub.disk.isSlow() && !s.largeValues, r.hub.disk.historyReads()-r.reads
+		if !small {
+			room = min(room, largeReadsMax-r.largeReads)
+		}
+		if room <= 0 {
+			return
+		}
+		p := &page{subscription: s, from: s.next, upTo: s.reach(), history: r.forget(s), small: small}
 		if s.listReach >= s.next.Revision {
 			p.upTo = min(p.upTo, s.listReach)
 		}
-		p.listBytesMax = min(r.bytesMax/min(r.waiting.Len()+r.running+r.kept.Len(), listSharesMax), r.hub.cfg.MemoryBytes)
+		p.listBytesMax = min(r.bytesMax/min(r.waiting.Len()+r.pages+r.kept.Len(), listSharesMax), r.hub.cfg.MemoryBytes)
+		p.divide(min(s.credit, pageSizeMax), max(room/r.waiting.Len(), 1))
 		s.waitIn(nil)
-		p.divide(min(s.credit, pageSizeMax), r.running+r.waiting.Len() == 0)
 		r.hub.diskReads.Add(1)
+		r.count(p, 1)
 		for i := range p.pieces {
 			r.read(p, &p.pieces[i])
 		}
 	}
 }
 
-// divide makes one piece, or two if the page has the pool for itself. The events of the last page say where the second
-// one begins.
-func (p *page) divide(sizeMax int, alone bool) {
-	half := min(sizeMax/2/max(p.subscription.eventSize, 1)*9/10, pagePositionsMax, p.history.Len()/2)
-	if alone && half > 0 {
-		p.pieces = []piece{{count: half, sizeMax: sizeMax / 2}, {first: half, count: half, sizeMax: sizeMax / 2}}
-	} else {
-		p.pieces = []piece{{count: pagePositionsMax, sizeMax: sizeMax}}
+// count adds a page to those that are not delivered, or with a sign of -1 removes it.
+func (r *historyReader) count(p *page, sign int) {
+	r.pages += sign
+	r.reads += sign * len(p.pieces)
+	if !p.small {
+		r.largeReads += sign * len(p.pieces)
 	}
 }
 
+// divide makes up to piecesMax pieces. The events of the last page say where they begin. A piece that reaches its size
+// wastes those after it, so each is planned to stay below that.
+func (p *page) divide(sizeMax, piecesMax int) {
+	s := p.subscription
+	planned, pieceSizeMax := sizeMax*9/10, sizeMax
+	if p.small {
+		planned, pieceSizeMax = min(planned, piecesMax*smallReadBytes/2), min(sizeMax, smallReadBytes)
+	}
+	positions := min(planned/max(s.eventSize, 1), largeReadsMax*pagePositionsMax, p.history.Len())
+	switch n := min(piecesMax, positions); {
+	case n > 1:
+		for i := range n {
+			start, end := i*positions/n, (i+1)*positions/n
+			p.pieces = append(p.pieces, piece{first: start, count: end - start, sizeMax: pieceSizeMax})
+		}
+	case p.history.Len() == 0 && piecesMax > 1: // it makes the list, so that the next page can be divided
+		p.pieces = []piece{{count: s.feed.hub.disk.eventsPerStep(), sizeMax: pieceSizeMax}}
+	default:
+		p.pieces = []piece{{count: pagePositionsMax, sizeMax: pieceSizeMax}}
+	}
+}
+
+// fits reports whether some credit is left before each event of the piece.
+func (x *piece) fits(credit int) bool {
+	return len(x.events) == 0 || sizeOf(x.events[:len(x.events)-1]) < credit
+}
+
 func (r *historyReader) read(p *page, x *piece) {
-	r.running++
 	p.unread++
 	r.pool.Submit(func() {
 		x.err = p.readPiece(x)
 		r.hub.queue.Submit(func() {
-			r.running--
+			r.hub.disk.note(x.wait, x.n)
 			if p.unread--; p.unread == 0 {
+				r.count(p, -1)
 				r.deliver(p)
 			}
 			r.hub.finishStep()
@@ -108,7 +155,7 @@ func (p *page) readPiece(x *piece) error {
 	s, read := p.subscription, func(v *storage.View) error { return p.read(v, x) }
 	err := s.feed.source.Read(p.from.Revision-1, read)
 	if source, ok := s.feed.source.(QuietSource); ok && errors.Is(err, shard.ErrCompacted) && p.history.Len() == 0 { // the only piece
-		p.quiet = true
+		p.quiet, x.count = true, pagePositionsMax // its list is not kept
 		return source.ReadQuiet(s.span, p.from.Revision, s.flags, read)
 	}
 	return err
@@ -120,7 +167,14 @@ func (p *page) read(v *storage.View, x *piece) (err error) {
 			return err
 		}
 	}
+	if p.small {
+		v.AdmitValues(func(bytes int) bool { return bytes <= smallValueBytesMax })
+	}
 	x.events, x.n, err = v.ReadEvents(p.history.From(x.first), p.subscription.flags, x.count, x.sizeMax)
+	x.wait, x.refused = v.DiskWait(), errors.Is(err, storage.ErrValueRefused)
+	if x.refused {
+		return nil
+	}
 	return err
 }
 
@@ -137,7 +191,7 @@ func (r *historyReader) deliver(p *page) {
 			s.end(x.err)
 			return
 		}
-		if x.first != sent || x.sizeMax > s.credit { // the piece before had larger events than expected
+		if x.first != sent || !x.fits(s.credit) { // the piece before had larger events than expected
 			break
 		}
 		for i := range x.events {
@@ -146,6 +200,8 @@ func (r *historyReader) deliver(p *page) {
 		sent += x.n
 	}
 	s.eventSize, s.listReach = (credit-s.credit)/max(sent, 1), p.history.Reach
+	refused := slices.ContainsFunc(p.pieces, func(x piece) bool { return x.refused })
+	s.largeValues = refused || s.eventSize > smallValueBytesMax
 	rest := p.history.From(sent)
 	if s.next = rest.First(); rest.Len() > 0 && !p.quiet {
 		r.keep(s, rest)

@@ -22,8 +22,9 @@ type Config struct {
 	AskNewest func(done func(shard.Revision, error))
 	// Replace, unless it is nil, returns the put that an event replaces if that is in a cache, else nil. It may keep the event's value.
 	Replace func(*shard.Event) *shard.Event
-	// MemoryBytes bounds each of these: all rings of the node, the events on their way there, and one list of history. All
-	// lists together get half as much again. Default 8 MiB. Less makes subscriptions read more from the disk.
+	// MemoryBytes bounds each of these: all rings of the node, the events on their way there, the previous values that
+	// are read for those, and one list of history. All kept lists together get half as much again. Default 8 MiB.
+	// Less makes subscriptions read more from the disk.
 	MemoryBytes int
 }
 
@@ -33,11 +34,14 @@ type Hub struct {
 	queue    env.Queue
 	turnStep func() // turn
 
+	previousPool    env.Queue
+	prefetchedBytes atomic.Int64 // of the previous values that were read for mail
+
 	mu                sync.Mutex // also guards the mail of feeds and subscriptions, and streams
 	inbox             inbox
 	scheduled         bool // a turn was submitted and has not taken the inbox
 	timerSet          bool // a turn follows within batchDelay
-	mailBytes         int  // of events that feeds have not taken
+	mailBytes         int  // of events that feeds have not applied
 	subscriptionBytes int
 
 	// Owned by the queue:
@@ -48,6 +52,8 @@ type Hub struct {
 	answerable []*bundle  // may have come to the end of a question in this step
 	history    historyReader
 	response   []byte // scratch
+	disk       diskLatency
+	hasRead    bool // this turn has read a previous value itself
 
 	subscriptions, behind, ringBytes atomic.Int64
 	events, diskReads, previousReads atomic.Uint64
@@ -68,7 +74,8 @@ func NewHub(cfg Config) *Hub {
 	}
 	h := &Hub{cfg: cfg, queue: cfg.Env.NewQueue("feeds"), feeds: map[shard.Target]*Feed{}, unverified: list.New()}
 	h.turnStep = h.turn
-	h.history = historyReader{hub: h, pool: cfg.Env.NewPool("history", historyReadsMax), bytesMax: cfg.MemoryBytes * 3 / 2}
+	h.history = historyReader{hub: h, pool: cfg.Env.NewPool("history", readsMax), bytesMax: cfg.MemoryBytes * 3 / 2}
+	h.previousPool = cfg.Env.NewPool("watched values", readsMax)
 	return h
 }
 
@@ -132,6 +139,7 @@ func (h *Hub) turn() {
 	in := h.inbox
 	h.inbox, h.scheduled = inbox{}, false
 	h.mu.Unlock()
+	h.hasRead = false
 	for _, f := range in.feeds {
 		f.takeMail()
 	}

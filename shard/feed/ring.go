@@ -37,11 +37,6 @@ func (r *ring) between(from shard.EventPosition, upTo shard.Revision) []shard.Ev
 	return events[:search(events, after(upTo))]
 }
 
-func (r *ring) setPrevious(e, previous *shard.Event) {
-	e.Previous = previous
-	r.bytes.Add(int64(e.Size(shard.WatchPrevious) - e.Size(0)))
-}
-
 // halve drops at least the older half of the events.
 func (r *ring) halve() {
 	if n := len(r.events); n > 0 {

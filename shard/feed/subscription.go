@@ -26,18 +26,20 @@ type subscription struct {
 	state state
 	// next is the position of the first event that may not have been sent. A live subscription has no event between
 	// it and the feed's closed revision.
-	next       shard.EventPosition
-	limit      shard.Revision // a barrier keeps its span from closing above it; shard.MaxRevision: none does
-	shared     shard.Revision // like Feed.shared, for the events of its shard outside its span
-	credit     int
-	wanted     shard.Revision // the client waits to hear that this is closed
-	unsent     []*shard.Event // of the next response; empty between steps
-	unsentSize int
-	lastSent   shard.Revision // of the last event that was sent
-	touched    bool           // in Feed.touched
-	history    *keptHistory   // from next on; nil if there is none
-	listReach  shard.Revision // of its last list of history
-	eventSize  int            // the mean of its last page of history
+	next        shard.EventPosition
+	limit       shard.Revision // a barrier keeps its span from closing above it; shard.MaxRevision: none does
+	shared      shard.Revision // like Feed.shared, for the events of its shard outside its span
+	credit      int
+	wanted      shard.Revision // the client waits to hear that this is closed
+	unsent      []*shard.Event // of the next response; empty between steps
+	unsentSize  int
+	lastSent    shard.Revision // of the last event that was sent
+	touched     bool           // in Feed.touched
+	history     *keptHistory   // from next on; nil if there is none
+	listReach   shard.Revision // of its last list of history
+	eventSize   int            // the mean of its last page of history
+	largeValues bool           // its next page of history may have a value that no small read admits
+	floor       shard.Revision // like ring.floor: up to it the ring may lack previous values
 
 	member  membership
 	waitsIn *list.List // nil: none
@@ -116,7 +118,7 @@ func (s *subscription) takeMail() {
 // catchUp goes on from the subscription's position, as far as its credit and the ring allow.
 func (s *subscription) catchUp() {
 	f := s.feed
-	if s.next.Revision <= min(f.ring.floor, s.reach()) {
+	if s.next.Revision <= min(max(f.ring.floor, s.floor), s.reach()) {
 		if !s.maySend() {
 			s.stall()
 			return
@@ -192,7 +194,7 @@ func (s *subscription) offerRevision(events []shard.Event, start int) bool {
 }
 
 // offer adds the next wanted event to the response. It returns false if the subscription
-// has stalled or ended instead.
+// has fallen behind instead.
 func (s *subscription) offer(e *shard.Event) bool {
 	if !s.maySend() {
 		s.next = e.EventPosition
@@ -200,10 +202,12 @@ func (s *subscription) offer(e *shard.Event) bool {
 		return false
 	}
 	if s.flags&shard.WatchPrevious != 0 && e.Previous == nil && !e.Created() {
-		if err := s.feed.loadPrevious(e); err != nil {
-			s.end(err)
-			return false
-		}
+		s.next = shard.EventPosition{Revision: e.Revision, Key: bytes.Clone(e.Key)}
+		s.floor = s.reach()
+		s.setState(reading)
+		s.send()
+		s.waitIn(&s.feed.hub.history.waiting)
+		return false
 	}
 	s.add(e)
 	return true

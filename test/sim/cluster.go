@@ -26,9 +26,10 @@ type Cluster struct {
 	peers              *transporttest.Network
 	nodes              []*Node
 	raft               node.RaftConfig
-	advanceBoundBy     uint64 // revisions; 0: the default of package node
-	syncsEarlyPerMille int    // see storage.Config
-	feedBytes          int    // see node.Config
+	advanceBoundBy     uint64        // revisions; 0: the default of package node
+	syncsEarlyPerMille int           // see storage.Config
+	diskWait           time.Duration // storage.Config.SimulatedDiskWait
+	feedBytes          int           // see node.Config
 	gc                 GCConfig
 	cpu                CPU
 	gatherings         int // times that placement has begun or ended to gather leaders

@@ -221,7 +221,7 @@ func (n *Nemesis) crashAfterSend(node *Node) {
 
 // Queues with steps that wait for the disk, and the queue of raftgroup's rounds.
 var (
-	diskQueues  = []string{"storage sync", "reads", "raft/ingest"}
+	diskQueues  = []string{"storage sync", "reads", "raft/ingest", "history", "watched values"}
 	roundQueues = []string{"raft/0"}
 )
 

@@ -98,7 +98,8 @@ func (n *Node) Start() {
 	n.failure.Store(nil)
 	n.refusal = nil
 	e, err := storage.Open(storage.Config{Dir: "store", FS: n.disk.FS(), MemoryBytes: 64 << 20, Env: n.env, NewestVersion: n.binary, Simulated: true, SyncsEarlyPerMille: n.cluster.syncsEarlyPerMille,
-		Logger: n.storeLogger(), Fatal: func(err error) { n.failure.CompareAndSwap(nil, &err) }})
+		SimulatedDiskWait: n.cluster.diskWait,
+		Logger:            n.storeLogger(), Fatal: func(err error) { n.failure.CompareAndSwap(nil, &err) }})
 	if err != nil {
 		if n.refusal = err; !n.outdated {
 			n.fail("opening the store", err)

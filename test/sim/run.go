@@ -280,6 +280,7 @@ func newRunOn(loop *Loop, cfg Config) (*run, error) {
 		r.cluster.feedBytes = []int{0, 200, 4000}[r.loop.rand.IntN(3)]
 		r.cluster.net.eventsRefusedPerMille = []int{0, 0, 30}[r.loop.rand.IntN(3)]
 	}
+	r.cluster.diskWait = []time.Duration{0, 300 * time.Microsecond, 20 * time.Millisecond}[cfg.Seed%3]
 	r.workload = NewWorkload(r.cluster, workload)
 	r.cluster.hasPolicy, r.policy = cfg.Policy, &policyWorkload{workload: r.workload}
 	r.nemesis = NewNemesis(r.cluster, faults, r.workload)
