@@ -3,11 +3,9 @@ package main
 import (
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/test/compare/internal/chart"
@@ -76,45 +74,46 @@ func (r *report) distanceChart() []byte {
 	return chart.Bars("Round trips between distant nodes, under load (fewer is better)", labels, series)
 }
 
-// sustainedChart has a row for each number of nodes.
+// sustainedChart has a line for each store.
 func (r *report) sustainedChart() []byte {
 	if len(r.Sustained) == 0 {
 		return nil
 	}
-	first := r.Sustained[0]
-	grid := chart.Grid{
-		Title: "Kubernetes' requests for " + durationText(first.config().Duration), Series: sustainedStores, Format: numberText,
-		Notes: []string{first.method(), "Shorter is better, except for writes served. Each pair of bars has its own scale."},
-	}
-	if len(r.Sustained) > len(sustainedStores)*len(r.sustainedLoads()) {
-		grid.Notes = append(grid.Notes, "A figure is the mean of the runs before and after the cores were swapped.")
-	}
-	columns := slices.DeleteFunc(slices.Clone(sustainedColumns), func(c sustainedColumn) bool { return c.charted == "" })
-	for _, column := range columns {
-		grid.Columns = append(grid.Columns, column.charted)
+	plot := chart.Plot{
+		Title: "p99 of Kubernetes' writes, ms (lower is better)", Format: numberText,
+		XTitle: "writes offered per second, and the nodes of Kubernetes that send as many",
+		Notes: []string{r.Sustained[0].method(),
+			"A point is the median of the rounds, and its bar goes from the lowest to the highest."},
 	}
 	for _, l := range r.sustainedLoads() {
-		grid.Rows = append(grid.Rows, r.sustainedChartRow(l.sustainedLoad, columns))
+		rate := l.config().WritesPerSecond()
+		plot.Ticks = append(plot.Ticks, chart.Tick{X: rate, Label: numberText(rate), Detail: words.Count(l.Nodes)})
 	}
-	return grid.Draw()
+	for _, store := range sustainedStores {
+		plot.Lines = append(plot.Lines, r.sustainedLine(store))
+	}
+	return plot.Draw()
 }
 
-func (r *report) sustainedChartRow(l sustainedLoad, columns []sustainedColumn) chart.Row {
-	var warnings []string
-	cells := make([][]float64, len(columns))
-	for _, store := range sustainedStores {
-		runs := r.sustainedRuns(store, l.Nodes)
-		if outcomes := outcomesText(runs); outcomes != servedAll {
-			warnings = append(warnings, store+" "+outcomes)
+// sustainedLine ends where the store falls behind, because its latency then only shows how long the run was.
+func (r *report) sustainedLine(store string) chart.Line {
+	line := chart.Line{Name: store}
+	for _, l := range r.sustainedLoads() {
+		runs, rate := r.sustainedRuns(store, l.Nodes), l.config().WritesPerSecond()
+		if len(runs) > 0 && !keptUp(runs) {
+			line.Name += ", falls behind at " + numberText(rate)
+			break
 		}
-		for i, column := range columns {
-			var sides []float64
-			for _, run := range runs {
-				sides = append(sides, column.of(run))
+		var p99 []float64
+		for _, run := range runs {
+			if run.Result != nil && run.Result.Latency.P99 > 0 {
+				p99 = append(p99, run.Result.Latency.P99)
 			}
-			cells[i] = append(cells[i], median(slices.DeleteFunc(sides, math.IsNaN)))
+		}
+		if len(p99) > 0 {
+			point := chart.Point{X: rate, Y: median(p99), Lowest: slices.Min(p99), Highest: slices.Max(p99)}
+			line.Points = append(line.Points, point)
 		}
 	}
-	label := fmt.Sprintf("%s nodes\n%s writes/s", words.Count(l.Nodes), numberText(l.config().WritesPerSecond()))
-	return chart.Row{Label: label, Cells: cells, Note: strings.Join(warnings, "; ")}
+	return line
 }

@@ -78,11 +78,16 @@ func (t *deleteTurn) split(ctx context.Context) error {
 
 // splitRange divides the first keys of the range evenly among some shards.
 func (c *config) splitRange(ctx context.Context, cluster *cluster, keys, shards int) error {
+	return c.splitInto(ctx, cluster, shards, func(i int) string { return string(rangeKey(i * keys / shards)) })
+}
+
+// splitInto splits at the start of each shard but the first.
+func (c *config) splitInto(ctx context.Context, cluster *cluster, shards int, start func(i int) string) error {
 	const keysPerCommand = 100
 	for first := 1; first < shards; first += keysPerCommand {
 		args := []string{"shard", "split", "--timeout", formTimeout.String()}
 		for i := first; i < min(first+keysPerCommand, shards); i++ {
-			args = append(args, "--at", string(rangeKey(i*keys/shards)))
+			args = append(args, "--at", start(i))
 		}
 		if err := c.command(ctx, cluster, args...); err != nil {
 			return err

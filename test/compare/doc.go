@@ -21,6 +21,8 @@
 // The part `guarded` makes Kubernetes' update, a transaction on mod_revision, with a watch of all keys on each node. All stores get
 // it through etcd's API.
 //
+// The part `calls` times each kind of call of etcd's API with package calls. All stores run at once, and are quiet.
+//
 // The part `json` sends gets and puts to the JSON gateways of etcd and of the last Kiloraft, with one connection for each client.
 //
 // The part `backup` gives each Kiloraft half the puts that it can serve, without and with a continuous backup. It notes the CPU per
@@ -65,7 +67,7 @@
 //	list        a range of 50,000 small keys without pages
 //	distance    round trips of each call with a delay between the nodes, from a client next to each (site.go)
 //	slow-disk   updates with slow syncs, and Kiloraft's gets and puts with slow reads; strace delays the system calls
-//	sustained   the load of Kubernetes for twice kv.retention, on both stores at once, each on half of the cores
+//	sustained   the latency of Kubernetes' writes at rising rates, until each store falls behind
 //	large       filling 10 GiB, then counts and first pages, also right after restarts; etcd gets small values
 //	operations  the load of Kubernetes on 10 million objects, through restarts, a death, replacements and a backup
 //	survive     the load of Kubernetes on 10 million objects, while a node is killed, returns and catches up

@@ -37,6 +37,7 @@ type config struct {
 
 	// The flags of single parts; see their table.
 	guarded         guardedConfig
+	calls           callsConfig
 	kubernetesNodes int
 	roundTrip       time.Duration
 	diskDelay       time.Duration
@@ -86,18 +87,17 @@ func (c *config) addCommonFlags(f *flags) {
 		"; for the parts guarded and json "+guardedClients+")", c.chooseClients)
 	f.numbers(&c.shards, "shards", "1,48", 1, 10_000, "compare etcd with a Kiloraft for each of these `NUMBERS` of shards")
 	f.choices(&c.stores, "stores", []string{"etcd", "kiloraft"},
-		"measure these `STORES` in the workloads, the parts guarded and groups, and those that compare etcd with one Kiloraft; "+
-			"the part sustained always has both")
+		"measure these `STORES` in the workloads, the parts guarded and groups, and those that compare etcd with one Kiloraft")
 	f.BoolFunc("last-release", "also measure the last release, built from the git history, "+
 		"where -binary applies and in the part faults (default true only for groups)", func(text string) error {
 		wanted, err := strconv.ParseBool(text)
 		c.release = &wanted
 		return err
 	})
-	f.Func("binary", "also measure the Kiloraft `NAME=PATH` in the workloads and the parts guarded, everyday, groups and large; "+
+	f.Func("binary", "also measure the Kiloraft `NAME=PATH` in the workloads and the parts guarded, calls, everyday, groups and large; "+
 		"may be repeated", c.addBinary)
 	bounded(f, &c.memoryMiB, "memory-mib", 512, 64, 1<<20, "where etcd is compared with one Kiloraft, its --memory is `N` MiB; "+
-		"not in the parts everyday, sustained and standby")
+		"not in the parts calls, everyday, sustained and standby")
 	bounded(f, &c.rounds, "rounds", 3, 1, 100, "measure each figure `N` times")
 	bounded(f, &c.keys, "keys", 100_000, 1000, 100_000_000, "`N` different keys")
 	seconds := f.Float64("seconds", 4, "measure each figure for `SECONDS`")

@@ -21,13 +21,6 @@ func main() {
 		os.Exit(load.Main(openKiloraft))
 	}
 	debug.SetGCPercent(400) // for the load of Kubernetes, as `kiloraft bench` does
-	if len(os.Args) == 2 && os.Args[1] == generatorCommand {
-		if err := runGenerator(os.Stdin, os.Stdout); err != nil {
-			logf("%v", err)
-			os.Exit(1)
-		}
-		return
-	}
 	// The operating system kills a load when the thread that started it ends.
 	runtime.LockOSThread()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

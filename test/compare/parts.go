@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	defaultParts = "put,get,reads,scan,guarded,json,backup,kubernetes,list,distance,watch,overload,idle"
+	defaultParts = "put,get,reads,scan,guarded,calls,json,backup,kubernetes,list,distance,watch,overload,idle"
 	// startAndStop is about how long these take for a cluster.
 	startAndStop = 20 * time.Second
 )
@@ -36,6 +36,12 @@ var parts = []part{{
 	},
 	measure: everyRound((*config).allSystems, (*config).measureGuarded),
 	tables:  func(r *report) []table { return []table{r.guardedTable(), r.binariesTable()} },
+}, {
+	name:    "calls",
+	flags:   (*config).addCallsFlags,
+	takes:   (*config).callsTime,
+	measure: (*config).measureCalls,
+	tables:  func(r *report) []table { return []table{r.Calls.ratios("median of a call, ms")} },
 }, {
 	name: "json",
 	takes: func(c *config) time.Duration {
@@ -96,21 +102,19 @@ var parts = []part{{
 }, {
 	name: "sustained",
 	flags: func(c *config, f *flags) {
-		f.numbers(&c.sustained.nodes, "sustained-nodes", "1000,5000,15000", 1, 1_000_000,
+		f.numbers(&c.sustained.nodes, "sustained-nodes", "1000,5000,10000,15000,20000,30000", 1, 1_000_000,
 			"the part sustained runs these `NUMBERS` of nodes")
-		f.numbers(&c.sustained.sides, "sustained-sides", "1,2", 1, 2,
-			"on these `SIDES`: 1 gives etcd the first half of the cores, and 2 the second")
+		bounded(f, &c.sustained.duration, "sustained-time", 2*time.Minute, 20*time.Second, 24*time.Hour,
+			"each for `DURATION`, of which half is kv.retention")
 		f.Func("sustained-from", "measure nothing, and report the part sustained from these `FILES` of -o json", func(text string) error {
 			c.sustained.reports = append(c.sustained.reports, strings.Split(text, ",")...)
 			return nil
 		})
 		bounded(f, &c.sustained.podsPerNode, "sustained-pods", 5, 0, 1000, "with `N` standing pods for each node")
-		bounded(f, &c.sustained.retention, "retention", defaultRetention, 10*time.Second, 12*time.Hour,
-			"the part sustained runs for twice this `DURATION`, which is kv.retention, also of a standby")
 	},
 	needs: func(c *config) error { return c.sustained.checkMachine() },
 	takes: func(c *config) time.Duration {
-		return times(len(c.sustained.sides)*len(c.sustained.nodes), 2*startAndStop+2*c.sustained.retention)
+		return c.pairsTime(times(len(c.sustained.nodes), startAndStop+c.sustained.duration))
 	},
 	measure: (*config).measureSustained,
 	tables:  func(r *report) []table { return []table{r.sustainedTable()} },

@@ -33,6 +33,7 @@ type report struct {
 	Overload []overloadFigures `json:"overload"`
 	Idle     []idleFigures     `json:"idle"`
 
+	Calls          namedFigures     `json:"calls"`
 	Kubernetes     namedFigures     `json:"kubernetes"`
 	Large          namedFigures     `json:"large"`
 	Survive        namedFigures     `json:"survive"`

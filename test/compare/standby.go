@@ -30,6 +30,7 @@ const (
 
 // standbyConfig holds the flags of the part standby.
 type standbyConfig struct {
+	retention              time.Duration
 	steps                  []string
 	nodes, rateNodes       []int
 	duration, rateDuration time.Duration
@@ -37,6 +38,8 @@ type standbyConfig struct {
 }
 
 func (c *config) addStandbyFlags(f *flags) {
+	bounded(f, &c.standby.retention, "retention", defaultRetention, 10*time.Second, 12*time.Hour,
+		"the part standby has this `DURATION` as kv.retention")
 	s := &c.standby
 	f.choices(&s.steps, "standby", []string{followStep, rateStep, promoteStep},
 		"measure these `STEPS` of the part standby, with each of -stores as the source")

@@ -24,7 +24,7 @@ type standbySample struct {
 }
 
 func (r *standbyRun) measureFollowing(ctx context.Context, nodes int) error {
-	if retention := r.sustained.retention; retention != defaultRetention {
+	if retention := r.config.standby.retention; retention != defaultRetention {
 		if err := r.command(ctx, r.target, "settings", "set", "kv.retention", retention.String()); err != nil {
 			return err
 		}

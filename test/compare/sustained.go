@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
 	"github.com/prometheus/procfs"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
@@ -20,30 +21,38 @@ import (
 const (
 	// defaultRetention is that of Kiloraft's kv.retention, and twice the interval at which kube-apiserver compacts.
 	defaultRetention = 10 * time.Minute
-	// storeMemoryPercent of the machine's memory is the most that one store may take, so that it cannot starve the other.
-	storeMemoryPercent = 40
+	// storeMemoryPercent of the machine's memory is the most that a store may take, so that it cannot starve its load.
+	storeMemoryPercent = 60
+
+	sustainedPeriods = 20
+	standingPodBytes = 1000
+	// drainTimeout bounds the wait for the watches after the load.
+	drainTimeout = 2 * time.Minute
 )
 
 // sustainedConfig holds the flags of the part sustained.
 type sustainedConfig struct {
-	nodes, sides []int
-	podsPerNode  int
-	retention    time.Duration
-	reports      []string // files to read instead of measuring
+	nodes       []int
+	podsPerNode int
+	duration    time.Duration
+	reports     []string // files to read instead of measuring
 }
 
 func (s sustainedConfig) checkMachine() error {
-	// A node of each store has the standing pods, and the versions of one retention.
+	// A node of the store has the standing pods, and the versions of one retention.
 	const bytesPerNodeAndSecond = 200
-	bytesPerNode := s.podsPerNode*standingPodBytes + int(s.retention.Seconds())*bytesPerNodeAndSecond
-	return errors.Join(errorOf(coreHalves()), checkSpace("sustained", 2*uint64(slices.Max(s.nodes))*uint64(bytesPerNode)))
+	bytesPerNode := s.podsPerNode*standingPodBytes + int(s.duration.Seconds()/2)*bytesPerNodeAndSecond
+	return checkSpace("sustained", uint64(slices.Max(s.nodes))*uint64(bytesPerNode))
 }
 
 // sustainedRun is the load of some nodes of Kubernetes on a new cluster of one store.
 type sustainedRun struct {
-	sustainedLoad
-	Side    int                `json:"side"` // 1: etcd has the first half of the cores; 2: Kiloraft has
-	CPUs    string             `json:"cpus"`
+	System      string        `json:"system"`
+	Nodes       int           `json:"nodes"`
+	PodsPerNode int           `json:"pods_per_node"`
+	Retention   time.Duration `json:"retention"` // half of the run
+	Round       int           `json:"round"`     // from 1
+
 	Result  *kubernetes.Report `json:"result"`  // nil: the load could not begin
 	Failure string             `json:"failure"` // of the processes; Result has the failed requests
 
@@ -53,80 +62,71 @@ type sustainedRun struct {
 	MemoryBytes  uint64  `json:"memory_bytes"` // the most that one node had resident
 }
 
-// measureSustained runs each number of nodes on each side. What a store does never ends it: that is a result.
+func (run *sustainedRun) config() *kubernetes.Config {
+	k := kubernetes.DefaultConfig()
+	k.Nodes, k.PodsPerNode, k.StandingBytes, k.Keep = run.Nodes, run.PodsPerNode, standingPodBytes, true
+	k.Duration, k.CompactInterval = 2*run.Retention, run.Retention/2
+	k.Period = k.Duration / sustainedPeriods
+	k.Warmup = min(k.Interval, k.Period)
+	return &k
+}
+
+// measureSustained gives each store more nodes until it falls behind. A store that fails is a result, and no error.
 func (c *config) measureSustained(ctx context.Context, r *report) error {
-	halves, err := coreHalves()
-	if err != nil {
-		return err
-	}
-	for _, side := range c.sustained.sides {
-		for _, nodes := range c.sustained.nodes {
-			runs := c.sustainBoth(ctx, nodes, side, halves)
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
-			for _, run := range runs {
+	stores := c.pairWith(c.defaultKiloraft())
+	for _, nodes := range slices.Compact(slices.Sorted(slices.Values(c.sustained.nodes))) {
+		err := c.inTurns(stores, func(s system, round int) error {
+			run := c.runSustained(ctx, s, nodes, round)
+			if ctx.Err() == nil {
 				r.addSustained(run)
 				logf("%s", run.line())
 			}
+			return ctx.Err()
+		})
+		if err != nil {
+			return err
 		}
+		stores = slices.DeleteFunc(stores, func(s system) bool { return !keptUp(r.sustainedRuns(s.name, nodes)) })
 	}
 	return nil
 }
 
-// sustainBoth runs both stores. Their loads begin when each has its objects, or has failed.
-func (c *config) sustainBoth(ctx context.Context, nodes, side int, halves [2]string) (runs [2]sustainedRun) {
-	var loading, running sync.WaitGroup
-	loading.Add(len(runs))
-	for i, s := range []system{c.etcdSystem(), c.defaultKiloraft()} {
-		run := &runs[i]
-		run.System, run.Side, run.CPUs = s.name, side, halves[(i+side-1)%2]
-		run.Nodes, run.PodsPerNode, run.Retention = nodes, c.sustained.podsPerNode, c.sustained.retention
-		awaitOther := sync.OnceFunc(func() {
-			loading.Done()
-			loading.Wait()
-		})
-		running.Go(func() {
-			defer awaitOther()
-			err := withCluster(ctx, s.wrapped(run.pinned()), func(cluster *cluster) error {
-				defer cluster.Stop(syscall.SIGKILL) // an orderly stop would take the disk from the other store
-				return errors.Join(c.sustain(ctx, run, cluster, awaitOther), cluster.exitError())
-			})
-			if err != nil {
-				run.Failure = strings.ReplaceAll(err.Error(), "\n", "; ")
+func (c *config) runSustained(ctx context.Context, s system, nodes, round int) sustainedRun {
+	run := sustainedRun{System: s.name, Nodes: nodes, PodsPerNode: c.sustained.podsPerNode,
+		Retention: c.sustained.duration / 2, Round: round + 1}
+	err := withCluster(ctx, s, func(cluster *cluster) error {
+		defer cluster.Stop(syscall.SIGKILL) // a store that is behind takes long to stop
+		if run.System != etcdSystem && run.Retention != defaultRetention {
+			if err := c.command(ctx, cluster, "settings", "set", "kv.retention", run.Retention.String()); err != nil {
+				return err
 			}
-		})
-	}
-	running.Wait()
-	return runs
-}
-
-// pinned returns a command line that runs on the store's CPUs.
-func (run *sustainedRun) pinned(command ...string) []string {
-	return append([]string{"taskset", "-c", run.CPUs}, command...)
-}
-
-func (c *config) sustain(ctx context.Context, run *sustainedRun, cluster *cluster, awaitOther func()) error {
-	if run.System != etcdSystem && run.Retention != defaultRetention {
-		if err := c.command(ctx, cluster, "settings", "set", "kv.retention", run.Retention.String()); err != nil {
-			return err
 		}
-	}
-	run.Endpoints = cluster.endpoints()
-	g, err := startGenerator(ctx, run.pinned(c.self, generatorCommand), run.sustainedLoad)
+		return errors.Join(run.generateLoad(ctx, cluster), cluster.exitError())
+	})
 	if err != nil {
-		return err
+		run.Failure = strings.ReplaceAll(err.Error(), "\n", "; ")
 	}
-	defer g.close()
-	awaitOther()
-	g.begin()
-	usageErr := run.sampleUsage(ctx, cluster, g.process.ID())
-	run.Result, err = g.result()
-	return errors.Join(usageErr, err)
+	return run
+}
+
+func (run *sustainedRun) generateLoad(ctx context.Context, cluster *cluster) (err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	timeout := time.AfterFunc(loadTimeout+times(run.Nodes*(1+run.PodsPerNode), fillKeyTimeout), cancel)
+	defer timeout.Stop()
+	var sampling errgroup.Group
+	k := run.config()
+	k.Endpoints = cluster.endpoints()
+	k.Ready = func() {
+		timeout.Reset(k.Warmup + k.Duration + drainTimeout)
+		sampling.Go(func() error { return run.sampleUsage(ctx, cluster) })
+	}
+	run.Result, err = kubernetes.Run(ctx, *k)
+	return errors.Join(err, sampling.Wait())
 }
 
 // sampleUsage notes CPU and memory in each second of the measured time. It kills a store that takes too much memory.
-func (run *sustainedRun) sampleUsage(ctx context.Context, cluster *cluster, generator int) error {
+func (run *sustainedRun) sampleUsage(ctx context.Context, cluster *cluster) error {
 	machineBytes, err := machineMemory()
 	if err != nil {
 		return err
@@ -146,7 +146,7 @@ func (run *sustainedRun) sampleUsage(ctx context.Context, cluster *cluster, gene
 		return usage.Memory
 	}
 	for {
-		sample(generator, &run.GeneratorCPU)
+		sample(os.Getpid(), &run.GeneratorCPU)
 		var total uint64
 		for _, n := range cluster.Nodes {
 			memory := sample(n.ProcessID(), &run.ServersCPU)

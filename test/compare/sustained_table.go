@@ -40,20 +40,19 @@ func (run sustainedRun) outcome() (outcome, reason string) {
 // sustainedColumn is a figure of a run.
 type sustainedColumn struct {
 	heading string
-	charted string // its heading in the chart; "": none
 	value   func(sustainedRun) float64
 }
 
 var sustainedColumns = []sustainedColumn{
-	{"served/s", "writes served\nper second", func(r sustainedRun) float64 {
+	{"served/s", func(r sustainedRun) float64 {
 		return float64(r.Result.Ops) / r.config().Duration.Seconds()
 	}},
-	{"p50, ms", "p50 of writes\nms", func(r sustainedRun) float64 { return cmp.Or(r.Result.Latency.P50, notMeasured) }},
-	{"p99, ms", "p99 of writes\nms", func(r sustainedRun) float64 { return cmp.Or(r.Result.Latency.P99, notMeasured) }},
-	{"watch lag p99, ms", "", func(r sustainedRun) float64 { return cmp.Or(r.Result.WatchLag.P99, notMeasured) }},
-	{"servers' CPU, %", "servers' CPU\n% of a core", func(r sustainedRun) float64 { return r.ServersCPU }},
-	{"generator's, %", "", func(r sustainedRun) float64 { return r.GeneratorCPU }},
-	{"a node's peak, MiB", "peak memory\nMiB of a node", func(r sustainedRun) float64 {
+	{"p50, ms", func(r sustainedRun) float64 { return cmp.Or(r.Result.Latency.P50, notMeasured) }},
+	{"p99, ms", func(r sustainedRun) float64 { return cmp.Or(r.Result.Latency.P99, notMeasured) }},
+	{"watch lag p99, ms", func(r sustainedRun) float64 { return cmp.Or(r.Result.WatchLag.P99, notMeasured) }},
+	{"servers' CPU, %", func(r sustainedRun) float64 { return r.ServersCPU }},
+	{"generator's, %", func(r sustainedRun) float64 { return r.GeneratorCPU }},
+	{"a node's peak, MiB", func(r sustainedRun) float64 {
 		return float64(r.MemoryBytes) / mebibyte
 	}},
 }
@@ -66,7 +65,7 @@ func (c sustainedColumn) of(run sustainedRun) float64 {
 }
 
 func (run sustainedRun) name() string {
-	return fmt.Sprintf("%s, %s nodes, side %d (CPU %s)", run.System, words.Count(run.Nodes), run.Side, run.CPUs)
+	return fmt.Sprintf("%s, %s nodes, round %d", run.System, words.Count(run.Nodes), run.Round)
 }
 
 func (run sustainedRun) line() string {
@@ -78,10 +77,10 @@ func (run sustainedRun) line() string {
 	return strings.TrimSuffix(line+"; "+reason, "; ")
 }
 
-// addSustained keeps the runs sorted by nodes and side.
+// addSustained keeps the runs sorted by nodes and round.
 func (r *report) addSustained(run sustainedRun) {
 	r.Sustained = append(r.Sustained, run)
-	slices.SortStableFunc(r.Sustained, func(a, b sustainedRun) int { return cmp.Or(a.Nodes-b.Nodes, a.Side-b.Side) })
+	slices.SortStableFunc(r.Sustained, func(a, b sustainedRun) int { return cmp.Or(a.Nodes-b.Nodes, a.Round-b.Round) })
 }
 
 var sustainedStores = []string{etcdSystem, kiloraftName}
@@ -94,6 +93,17 @@ func (r *report) sustainedLoads() []sustainedRun {
 func (r *report) sustainedRuns(store string, nodes int) []sustainedRun {
 	isOther := func(run sustainedRun) bool { return run.System != store || run.Nodes != nodes }
 	return slices.DeleteFunc(slices.Clone(r.Sustained), isOther)
+}
+
+// keptUp reports whether most of some runs have served all.
+func keptUp(runs []sustainedRun) bool {
+	served := 0
+	for _, run := range runs {
+		if outcome, _ := run.outcome(); outcome == servedAll {
+			served++
+		}
+	}
+	return 2*served > len(runs)
 }
 
 func outcomesText(runs []sustainedRun) string {
@@ -113,6 +123,9 @@ func (r *report) sustainedTable() table {
 	for _, l := range r.sustainedLoads() {
 		for _, store := range sustainedStores {
 			runs := r.sustainedRuns(store, l.Nodes)
+			if len(runs) == 0 {
+				continue
+			}
 			row := []string{store, words.Count(l.Nodes), outcomesText(runs), numberText(l.config().WritesPerSecond())}
 			for _, column := range sustainedColumns {
 				var cells []string
@@ -128,11 +141,8 @@ func (r *report) sustainedTable() table {
 }
 
 func (run sustainedRun) method() string {
-	cpus := "one core"
-	if n := 1 + strings.Count(run.CPUs, ","); n > 1 {
-		cpus = fmt.Sprint(n, " CPUs")
-	}
-	return "Each store has " + cpus + " for its three servers and its load. Both run at the same time, and share the disk."
+	return "Each store runs alone, with three servers and the load on one machine, for " +
+		durationText(run.config().Duration) + " at a time."
 }
 
 // writeSustainedNotes writes the method, and why runs have not served all.
@@ -140,9 +150,8 @@ func (r *report) writeSustainedNotes(w io.Writer) {
 	if len(r.Sustained) == 0 {
 		return
 	}
-	first := r.Sustained[0]
-	fmt.Fprintf(w, "Sustained, for %s. %s\n", durationText(first.config().Duration), first.method())
-	fmt.Fprintln(w, "A cell has a figure for each side; side 2 swaps the cores. Latencies are those of the served writes.")
+	fmt.Fprintln(w, r.Sustained[0].method())
+	fmt.Fprintln(w, "A cell has a figure for each round. Latencies are those of the served writes.")
 	for _, run := range r.Sustained {
 		if outcome, reason := run.outcome(); outcome != servedAll {
 			fmt.Fprintf(w, "- %s %s: %s\n", run.name(), outcome, reason)
@@ -151,7 +160,7 @@ func (r *report) writeSustainedNotes(w io.Writer) {
 	fmt.Fprintln(w)
 }
 
-// readSustained returns a report with the runs of some files. They must differ only in nodes and side.
+// readSustained returns a report with the runs of some files. They must differ only in nodes and store.
 func readSustained(files []string) (*report, error) {
 	all, setup, seen := &report{}, "", map[string]bool{}
 	for _, file := range files {
@@ -160,13 +169,13 @@ func readSustained(files []string) (*report, error) {
 			return nil, err
 		}
 		var one report
-		if json.Unmarshal(text, &one) != nil || len(one.Sustained) == 0 || one.Sustained[0].Side == 0 {
+		if json.Unmarshal(text, &one) != nil || len(one.Sustained) == 0 || one.Sustained[0].Round == 0 {
 			return nil, fmt.Errorf("%s has no runs; name the output of -parts sustained -o json", file)
 		}
 		all.Machine, all.Etcd, all.Seconds = one.Machine, one.Etcd, 2*one.Sustained[0].Retention.Seconds()
 		for _, run := range one.Sustained {
-			own := fmt.Sprintf("%s, etcd %s, %d cores (%s), -retention %v, -sustained-pods %d", one.Machine.Kiloraft, one.Etcd,
-				one.Machine.Cores, one.Machine.Processor, run.Retention, run.PodsPerNode)
+			own := fmt.Sprintf("%s, etcd %s, %d cores (%s), -sustained-time %v, -sustained-pods %d", one.Machine.Kiloraft, one.Etcd,
+				one.Machine.Cores, one.Machine.Processor, 2*run.Retention, run.PodsPerNode)
 			setup = cmp.Or(setup, own)
 			if own != setup {
 				return nil, fmt.Errorf("%s is of %s, and %s of %s; measure one again", file, own, files[0], setup)

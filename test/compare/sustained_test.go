@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,15 +12,15 @@ import (
 	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
 )
 
-// saveSide writes the report of one side, on which Kiloraft serves all.
-func saveSide(t *testing.T, side int, retention time.Duration, etcd sustainedRun) string {
+// saveRounds writes a report with some rounds of etcd. Kiloraft serves all in each.
+func saveRounds(t *testing.T, nodes int, retention time.Duration, etcd ...sustainedRun) string {
 	t.Helper()
-	result := &kubernetes.Report{Ops: 168_000, Latency: bench.Latency{P50: float64(side)}}
 	r := &report{}
-	for i, run := range []sustainedRun{etcd, {Result: result}} {
-		run.System, run.Nodes, run.Retention = sustainedStores[i], 1000, retention
-		run.Side, run.CPUs = side, fmt.Sprint((i+side-1)%2)
-		r.addSustained(run)
+	for round := range etcd {
+		for i, run := range []sustainedRun{etcd[round], servedWithP99(float64(2 + round))} {
+			run.System, run.Nodes, run.Retention, run.Round = sustainedStores[i], nodes, retention, round+1
+			r.addSustained(run)
+		}
 	}
 	var b bytes.Buffer
 	if err := r.write(&b, true); err != nil {
@@ -34,9 +33,14 @@ func saveSide(t *testing.T, side int, retention time.Duration, etcd sustainedRun
 	return file
 }
 
+func servedWithP99(millis float64) sustainedRun {
+	return sustainedRun{Result: &kubernetes.Report{Ops: 168_000, Latency: bench.Latency{P99: millis}}}
+}
+
 func TestSustainedReportsAreJoined(t *testing.T) {
-	first := saveSide(t, 1, defaultRetention, sustainedRun{Result: &kubernetes.Report{Ops: 84_000, NeverBegun: 84_000}})
-	second := saveSide(t, 2, defaultRetention, sustainedRun{Failure: "no disk"})
+	behind := sustainedRun{Result: &kubernetes.Report{Ops: 84_000, NeverBegun: 9, Latency: bench.Latency{P99: 900}}}
+	first := saveRounds(t, 1000, defaultRetention, servedWithP99(5), behind, servedWithP99(7))
+	second := saveRounds(t, 2000, defaultRetention, behind, sustainedRun{Failure: "no disk"}, servedWithP99(9))
 	r, err := readSustained([]string{second, first})
 	if err != nil {
 		t.Fatal(err)
@@ -47,16 +51,19 @@ func TestSustainedReportsAreJoined(t *testing.T) {
 	}
 	text := strings.Join(strings.Fields(b.String()), " ") + string(r.sustainedChart())
 	for _, want := range []string{
-		"| etcd | 1,000 | fell behind / failed | 140 | 70 / – |",
-		"| Kiloraft | 1,000 | served all | 140 | 140 / 140 | 1.0 / 2.0 |",
-		"share the disk", "side 2 (CPU 1) failed: no disk", ">etcd fell behind / failed<", ">1.5<", ">70<",
+		"| etcd | 2,000 | fell behind / failed / served all | 280 | 70 / – / 140 |",
+		"| 2.0 / 3.0 / 4.0 |", "round 2 failed: no disk", ">etcd, falls behind at 280<", ">Kiloraft<", ">3.0<",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%s\nlacks %s", text, want)
 		}
 	}
-	shorter := saveSide(t, 2, time.Minute, sustainedRun{})
-	for other, want := range map[string]string{first: "repeats", shorter: "-retention 1m", "doc.go": "has no runs"} {
+	points := r.sustainedLine(etcdSystem).Points
+	if len(points) != 1 || points[0].Y != 7 || points[0].Lowest != 5 || points[0].Highest != 900 {
+		t.Errorf("etcd's line: %+v", points)
+	}
+	shorter := saveRounds(t, 3000, time.Minute, sustainedRun{})
+	for other, want := range map[string]string{first: "repeats", shorter: "-sustained-time 2m", "doc.go": "has no runs"} {
 		if _, err := readSustained([]string{first, other}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
 		}
@@ -68,16 +75,6 @@ func TestSustainedFailsOnABrokenPromise(t *testing.T) {
 	r := &report{Sustained: []sustainedRun{run}}
 	if outcome, _ := run.outcome(); outcome != failedRun || r.errors() != 1 {
 		t.Errorf("%s, %d errors", outcome, r.errors())
-	}
-}
-
-func TestStoresShareNoCore(t *testing.T) {
-	coreOf := func(cpu uint64) string { return fmt.Sprint(cpu % 3) }
-	if got, err := halveCores([]uint64{0, 1, 2, 3, 4, 5}, coreOf); err != nil || got != [2]string{"0,3", "1,4"} {
-		t.Errorf("three cores with two threads each: %q, %v", got, err)
-	}
-	if got, err := halveCores([]uint64{0, 3}, coreOf); err == nil {
-		t.Errorf("one core: %q", got)
 	}
 }
 

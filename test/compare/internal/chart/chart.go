@@ -137,12 +137,16 @@ func (g Grid) Draw() []byte {
 			d.text(gridLeft, d.y, `font-style="italic"`, row.Note)
 		}
 	}
-	d.rule()
-	for _, note := range g.Notes {
-		d.y += barHeight + 2
-		d.text(margin, d.y-4, smallPrint, note)
-	}
+	d.notes(g.Notes)
 	return d.finish()
+}
+
+func (d *drawing) notes(lines []string) {
+	d.rule()
+	for _, line := range lines {
+		d.y += barHeight + 2
+		d.text(margin, d.y-4, smallPrint, line)
+	}
 }
 
 const smallPrint = `font-size="11" fill="#555"`
