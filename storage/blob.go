@@ -10,6 +10,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
 // From cluster version 4 on Pebble separates large values. A flush writes them to blob files, and its tables hold references.
@@ -31,6 +32,8 @@ const (
 	// values anew, in order of key. Writes to random keys add one with each flush, so a store that is filled by n flushes writes
 	// its values n/(2*blobDepthMax) more times. The price of a high bound is that a scan reads from many files.
 	blobDepthMax = 1000
+	// deferredDepthMax replaces it while L0 is deep. It still bounds the memory of the references.
+	deferredDepthMax = 4 * blobDepthMax
 	// blobGarbageRatio is the fraction of all bytes in blob files that may be garbage on a disk with room.
 	blobGarbageRatio = 0.2
 	// blobAgeMin is the age from which a blob file may be rewritten.
@@ -50,6 +53,8 @@ type blobPolicy struct {
 
 	diskPressure atomic.Int32 // percent
 	separating   atomic.Int32 // compactions under way that have to separate the values in their tables
+
+	sortingDeferred atomic.Bool
 }
 
 // configure sets the options for value separation.
@@ -69,6 +74,8 @@ func (p *blobPolicy) current() pebble.ValueSeparationPolicy {
 		policy.MaxBlobReferenceDepth, policy.TargetGarbageRatio = math.MaxInt32, 1
 	case p.separating.Load() > 0:
 		policy.MaxBlobReferenceDepth = 0 // a compaction that keeps its references separates nothing
+	case p.sortingDeferred.Load():
+		policy.MaxBlobReferenceDepth = deferredDepthMax
 	}
 	return policy
 }
@@ -78,9 +85,13 @@ func (p *blobPolicy) garbageRatio() float64 {
 	return blobGarbageRatio * float64(max(100-p.diskPressure.Load(), 5)) / 100
 }
 
-// rewritesAreBehind reports whether the garbage exceeds what is tolerated by half.
-func (p *blobPolicy) rewritesAreBehind(m *pebble.Metrics) bool {
-	return blobGarbage(m) > 1.5*p.garbageRatio()
+// observe takes the metrics while compactions run, and reports whether more of them should: if the garbage exceeds what
+// is tolerated by half, or to pass those that sort values. These read each value from a random place, which takes up to
+// minutes. If they had all slots, L0 would grow until writes stall.
+func (p *blobPolicy) observe(m *pebble.Metrics) (behind bool) {
+	deferSorting := m.BlobFiles.LiveCount > blobDepthMax && m.Levels[0].Sublevels >= disk.UnpacedSublevels
+	p.sortingDeferred.Store(deferSorting)
+	return deferSorting || blobGarbage(m) > 1.5*p.garbageRatio()
 }
 
 // versionsLower is the lower bound of all versions. Only they follow it.

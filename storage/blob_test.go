@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
@@ -458,5 +459,22 @@ func TestBlobFilesLeaveDiskSpace(t *testing.T) {
 	fs.rewrittenBytes.Store(2 << 20)
 	if _, err := fs.Create("2.blob", disk.BlobRewriteCategory); !errors.Is(err, errDiskNearlyFull) {
 		t.Errorf("the rewrite: %v", err)
+	}
+}
+
+func TestSortingOfValuesGivesWayToADeepL0(t *testing.T) {
+	p := blobPolicy{found: true}
+	p.mayRead.Store(true)
+	for _, x := range []struct {
+		files     uint64
+		sublevels int32
+		givesWay  bool
+	}{{10_000, 24, true}, {10_000, 4, false}, {100, 24, false}} {
+		var m pebble.Metrics
+		m.BlobFiles.LiveCount, m.Levels[0].Sublevels = x.files, x.sublevels
+		moreSlots := p.observe(&m)
+		if depth := p.current().MaxBlobReferenceDepth; moreSlots != x.givesWay || (depth > blobDepthMax) != x.givesWay {
+			t.Errorf("%+v: more slots: %t, depth %d", x, moreSlots, depth)
+		}
 	}
 }

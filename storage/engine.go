@@ -99,7 +99,7 @@ func (e *Engine) pebbleOptions() *pebble.Options {
 		capacity, _ := e.DiskSpace()
 		o = serverOptions(e.cfg.MemoryBytes, capacity)
 		o.FS = guarded
-		e.compactions.DiskHasRoom, e.compactions.RewritesAreBehind = e.diskHasRoomForBacklog, e.blobs.rewritesAreBehind
+		e.compactions.DiskHasRoom, e.compactions.RewritesAreBehind = e.diskHasRoomForBacklog, e.blobs.observe
 		o.Experimental.CompactionScheduler = &e.compactions
 		o.MaxOpenFiles = e.cfg.TablesOpenMax
 	}

@@ -14,7 +14,7 @@ const compactionLookInterval = 100 * time.Millisecond
 // compactionLoadInterval is the time between two readings of Pebble's metrics while compactions run.
 const compactionLoadInterval = 250 * time.Millisecond
 
-// rewriteSlots is how many more compactions may run while blob files have too much garbage. Pebble picks the rewrite of
+// rewriteSlots is how many more compactions may run while work on blob files is behind. Pebble picks the rewrite of
 // a blob file only if no compaction of tables can start. Under steady writes that is so only while these all run.
 const rewriteSlots = 4
 
@@ -42,7 +42,7 @@ type compactionLoad struct {
 type CompactionScheduler struct {
 	db          compactedDB
 	DiskHasRoom func() bool // for the backlog of paced compactions; nil: always
-	// RewritesAreBehind reports whether blob files have far more garbage than is tolerated; nil: never.
+	// RewritesAreBehind reports whether the work on blob files needs rewriteSlots; nil: never.
 	RewritesAreBehind func(*pebble.Metrics) bool
 
 	granting sync.Mutex // held while waiting compactions are started, or the load is read
