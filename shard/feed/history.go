@@ -90,6 +90,9 @@ func (r *historyReader) begin() {
 			p.upTo = min(p.upTo, s.listReach)
 		}
 		p.listBytesMax = min(r.bytesMax/min(r.waiting.Len()+r.pages+r.kept.Len(), listSharesMax), r.hub.cfg.MemoryBytes)
+		if r.pages >= largeReadsMax {
+			p.listBytesMax = min(p.listBytesMax, r.bytesMax/readsMax) // so the further pages together stay within bytesMax
+		}
 		p.divide(min(s.credit, pageSizeMax), max(room/r.waiting.Len(), 1))
 		s.waitIn(nil)
 		r.hub.diskReads.Add(1)
