@@ -108,6 +108,9 @@ type scan struct {
 	segments    []*segment // what lies in between, in the order of the scan
 	boundaries  [][]byte   // of the next shards, at which unsent will be cut
 	emptyShards int        // in a row that had next to nothing
+
+	shardRows, shardBytes int // of the segment that the last page has ended; 0 if it has ended none
+	pastFirstShard        bool
 }
 
 func (c *Client) newScan(o *ScanOptions) (*scan, error) {

@@ -187,10 +187,17 @@ func (s *scan) take(res *shard.Result, span shard.Span) (more bool) {
 	return s.rowsLeft > 0 && s.bytesLeft > 0
 }
 
-// countEmpty counts shards in a row that had next to nothing.
+// countEmpty counts shards in a row that had next to nothing, and notes the size of the last one.
 func (s *scan) countEmpty(p *segment, res *shard.Result) {
 	p.found += len(res.Rows)
 	p.foundBytes += res.Bytes()
+	s.shardRows, s.shardBytes = 0, 0
+	if isEmpty(p.span) {
+		if s.pastFirstShard { // the scan may have begun near the end of the first
+			s.shardRows, s.shardBytes = p.found, p.foundBytes
+		}
+		s.pastFirstShard = true
+	}
 	if isEmpty(p.span) && p.found <= p.rows/8 && p.foundBytes <= p.bytes/8 {
 		s.emptyShards++
 	} else {
@@ -207,7 +214,13 @@ func (s *scan) segmentsWanted() int {
 	if s.rowsLeft < prefetchPages*s.pageRows {
 		pages = (s.rowsLeft + s.pageRows - 1) / s.pageRows
 	}
-	return min(pages+3*s.emptyShards, segmentsMax)
+	wanted := pages + 3*s.emptyShards
+	if s.shardRows > 0 && s.rowsLeft <= s.pageRows {
+		// The next shards are probably like the last one.
+		needed := min((s.rowsLeft-1)/s.shardRows, s.bytesLeft/s.shardBytes) + 1
+		wanted = min(max(wanted, prefetchPages), needed)
+	}
+	return min(wanted, segmentsMax)
 }
 
 // requestPages requests a page of each segment that has none, after it has cut as many segments as are

@@ -257,3 +257,28 @@ func TestAPageOfLargeValuesAsksOnlyItsShards(t *testing.T) {
 		t.Errorf("%d rows from %d shards, want 35 from 4: %v", len(rows), pages.Load(), err)
 	}
 }
+
+func TestAPageOverSmallShardsAsksOnlyThoseThatItNeeds(t *testing.T) {
+	cluster, c := openCluster(t, 256) // by the first byte
+	var pairs []client.KeyValue
+	for i := range byte(200) {
+		pairs = append(pairs, client.KeyValue{Key: []byte{10 + i/2, i}})
+	}
+	revisions, errs := c.MultiPut(t.Context(), pairs)
+	if errs != nil {
+		t.Fatal(errs)
+	}
+	var pages atomic.Int64
+	cluster.Change(func() {
+		cluster.Answer = func(_ shard.NodeID, _ *shard.Request, cmd *shard.Command) (shard.Response, bool) {
+			if cmd.Kind == shard.KindScan && !cmd.System() {
+				pages.Add(1)
+			}
+			return shard.Response{}, false
+		}
+	})
+	o := client.ScanOptions{Start: []byte{10, 0}, Limit: 60, Revision: slices.Max(revisions)}
+	if rows, _, err := c.ScanPage(t.Context(), o); err != nil || len(rows) != 60 || pages.Load() != 30 {
+		t.Errorf("%d rows from %d shards, want 60 from 30: %v", len(rows), pages.Load(), err)
+	}
+}
