@@ -36,7 +36,7 @@ import (
 // # What breaks
 //
 // Prepare may meet a part of another transaction. The older transaction waits, the younger one ends its
-// parts and begins another attempt (blocked.go). Each attempt has an ID of its own, because a late message
+// parts and begins another attempt (blocked.go, contention.go). Each attempt has an ID of its own, because a late message
 // of one must not touch the next.
 //
 // The coordinator may die at any line. Parts end only by an entry of their own shard's log, and only if
@@ -76,7 +76,8 @@ type transaction struct {
 	answers     []shareAnswer // of others
 	window      shareWindow
 	answerBytes atomic.Int64
-	contended   []byte // a key in the shard where the last attempt met an older transaction
+	contended   []byte          // a key in the shard where the last attempt met an older transaction
+	doubted     []shard.Compare // those of that shard
 }
 
 type shareAnswer struct {
@@ -184,7 +185,7 @@ func (t *transaction) begin() {
 			return
 		}
 	}
-	s.cfg.Shards.Locate(outside(t.batch.Keys(), d.Span), transactionTimeout, t.prepare)
+	t.recheck(func() { s.cfg.Shards.Locate(outside(t.batch.Keys(), d.Span), transactionTimeout, t.prepare) })
 }
 
 // ageOf returns the age of a transaction by its first attempt. A caller who tries for the second time brings the
@@ -293,7 +294,7 @@ func (t *transaction) refused() bool {
 		return true
 	}
 	var final, temporary error
-	t.contended = nil
+	t.contended, t.doubted = nil, nil
 	for i := range t.answers {
 		var carriedOut *shard.CarriedOutError
 		switch err := t.answers[i].err; {
@@ -306,7 +307,7 @@ func (t *transaction) refused() bool {
 		case t.large && isSilence(err):
 			final = silentShardError(t.keyOf(&t.others[i]))
 		case errors.Is(err, shard.ErrConflict):
-			t.contended = t.keyOf(&t.others[i])
+			t.contended, t.doubted = t.keyOf(&t.others[i]), t.others[i].Compares
 			fallthrough
 		default:
 			temporary = err
@@ -327,9 +328,11 @@ func (t *transaction) refused() bool {
 // do then. It was so a moment ago, and says nothing about other shards. A marked attempt has to find out whether
 // an earlier one was carried out.
 func (t *transaction) isLost() bool {
-	return len(t.batch.Else) == 0 && !t.batch.Retry && !t.large &&
+	return t.mayBeLost() &&
 		slices.ContainsFunc(t.answers, func(a shareAnswer) bool { return a.known && a.err == nil && !a.result.Held })
 }
+
+func (t *transaction) mayBeLost() bool { return len(t.batch.Else) == 0 && !t.batch.Retry && !t.large }
 
 // isFinal reports whether the refusal of a share is one of the whole batch, also if it is repeated at once.
 func isFinal(err error) bool {
@@ -435,6 +438,9 @@ func (t *transaction) again() {
 func (t *transaction) endParts() {
 	s := t.w.r.store
 	for i := range t.others {
+		if errors.Is(t.answers[i].err, shard.ErrConflict) {
+			continue // only a repeated prepare can have left a part, and then the shard asks for the decision
+		}
 		s.do(&shard.Command{Kind: shard.KindResolve, Key: t.keyOf(&t.others[i]), Transaction: &shard.Transaction{Attempt: t.attempt}},
 			transactionTimeout, func(shard.Result, error) {}) // if it is lost, the shard asks for the decision
 	}
