@@ -77,7 +77,7 @@ type Config struct {
 	// RoundTrip lets several entries of a group wait for a quorum if it is long. Default: all nodes are near.
 	RoundTrip *retry.RoundTrip
 
-	Workers        int           // default 1 for up to 4 cores, else a quarter of the cores
+	Workers        int           // default a quarter of the cores, and 2 from 4 cores on
 	Tick           time.Duration // default 100 ms
 	ElectionTicks  int           // default 15
 	HeartbeatTicks int           // default 3
@@ -142,10 +142,8 @@ const (
 
 func (c *Config) setDefaults() {
 	if c.Workers <= 0 {
-		c.Workers = 1
-		if n := runtime.GOMAXPROCS(0); n > 4 {
-			c.Workers = n / 4
-		}
+		cores := runtime.GOMAXPROCS(0)
+		c.Workers = max(min(cores/2, 2), cores/4, 1) // each further one makes batches thinner, and adds syncs
 	}
 	if c.Tick <= 0 {
 		c.Tick = 100 * time.Millisecond
