@@ -165,7 +165,7 @@ bench-elastic: build ## what splits, moves and a new node cost: PART (churn,spre
 	@bin/elastic $(if $(PART),-part $(PART)) $(if $(DURATION),-duration $(DURATION)) $(if $(SIZE),-size $(SIZE)) $(ARGS)
 
 # etcd's server is in a module of its own, whose go.mod follows this one's.
-compare: ## compare Kiloraft with etcd on this machine (70 minutes; ARGS='-parts put -rounds 1': a minute)
+compare: ## compare Kiloraft with etcd on this machine (80 minutes; ARGS='-parts put -rounds 1': a minute)
 	$(RELEASE_BUILD) -o bin/compare-kiloraft ./cmd/kiloraft
 	cd test/compare/etcd && $(GO) vet -mod=mod . && $(GO) build -mod=mod -o $(CURDIR)/bin/compare-etcd .
 	$(GO) build -o bin/compare ./test/compare

@@ -163,8 +163,7 @@ func (r *report) growthChart() []byte {
 		return nil
 	}
 	grid := chart.Grid{Title: "Cost over size: one node, with a cold page cache", Format: numberText, Notes: []string{
-		"Shorter is better. Each group of bars has its own scale. A dash is a size that was not measured.",
-		"etcd holds at most 8 GiB. It reads its whole file at the start, and keeps it in memory."}}
+		"Shorter is better. Each group of bars has its own scale. A dash is a size that was not measured."}}
 	var sizes []int
 	for _, g := range r.Growth {
 		sizes, grid.Columns = append(sizes, g.Keys), append(grid.Columns, g.System)
