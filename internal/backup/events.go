@@ -136,7 +136,7 @@ func (l *eventLog) next(ctx context.Context, w watch) (a watchAnswer) {
 		a.err = l.broken("the cluster has discarded events above revision %d before they were backed up", l.closedUpTo())
 	case a.err == nil && time.Since(l.answered) > stallIntervals*l.Tuning.Interval:
 		// A shard that had no majority may be back by a recovery. What follows must not enter this chain.
-		a.err = l.poll(ctx, &l.state.shards)
+		a.err = l.checkAfterSilence(ctx)
 	}
 	if a.err != nil {
 		w.Cancel(a.err)
@@ -144,6 +144,18 @@ func (l *eventLog) next(ctx context.Context, w watch) (a watchAnswer) {
 		l.answered = time.Now()
 	}
 	return a
+}
+
+// checkAfterSilence breaks the chain if the cluster has lost writes. The listing comes last: any later step could
+// wait through another outage, which would then not count as silence.
+func (l *eventLog) checkAfterSilence(ctx context.Context) error {
+	if _, err := l.takeTimestamp(ctx); err != nil {
+		return err
+	}
+	l.state.shards.polling.Lock()
+	defer l.state.shards.polling.Unlock()
+	_, _, err := l.readSection(ctx, &l.state.shards)
+	return err
 }
 
 // take adds an answer of the watch to the files.

@@ -8,8 +8,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
@@ -218,6 +221,60 @@ func TestRecoveryBreaksChain(t *testing.T) {
 			h.expectNewChain(old, before, "was recovered")
 		})
 	}
+}
+
+// afterListing calls a function before it returns a list of shards.
+type afterListing struct {
+	pb.ClusterClient
+	call func()
+}
+
+func (c afterListing) ListShards(
+	ctx context.Context, q *pb.ListShardsRequest, options ...grpc.CallOption,
+) (*pb.ListShardsResponse, error) {
+	res, err := c.ClusterClient.ListShards(ctx, q, options...)
+	if err == nil {
+		c.call()
+	}
+	return res, err
+}
+
+func TestRecoveryRightAfterAListingBreaksChain(t *testing.T) {
+	t.Parallel()
+	h := newHarness(t, clustertest.Config{})
+	const interval = 200 * time.Millisecond
+	const stall = (stallIntervals + 1) * interval
+	var armed atomic.Bool
+	listed, stopped := make(chan struct{}), make(chan struct{})
+	h.start(func(cfg *Config) {
+		cfg.Tuning.Interval = interval
+		cfg.Cluster = afterListing{cfg.Cluster, func() {
+			if armed.Swap(false) {
+				close(listed)
+				<-stopped
+			}
+		}}
+	})
+	h.awaitRestorable()
+	before := h.read(h.write(50))
+	old := h.awaitRestorable()
+
+	h.StopNode(0) // a harmless outage, after which the shards are listed
+	time.Sleep(stall)
+	armed.Store(true)
+	h.StartNode(0)
+	select {
+	case <-listed:
+	case <-h.ctx.Done():
+		t.Fatal("the shards were not listed")
+	}
+	h.StopNode(0)
+	close(stopped)
+	h.recoverShard()
+	time.Sleep(stall)
+	h.StartNode(0)
+	h.write(10)
+	h.expectNewChain(old, before, "was recovered")
 }
 
 // The cluster loses writes that the backup has. Then it allocates their revisions again, before a process sees it.
