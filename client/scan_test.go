@@ -232,13 +232,10 @@ func TestPrefixEnd(t *testing.T) {
 	})
 }
 
-// A shard with few but large values is not nearly empty, so the shards after the next one are not read in vain.
-func TestAPageOfLargeValuesAsksOnlyItsShards(t *testing.T) {
+// openCountingPages writes pairs to a new cluster. It returns their newest revision, and a counter of requested pages.
+func openCountingPages(t *testing.T, pairs []client.KeyValue) (*client.Client, shard.Revision, *atomic.Int64) {
+	t.Helper()
 	cluster, c := openCluster(t, 256) // by the first byte
-	var pairs []client.KeyValue
-	for i := range byte(60) {
-		pairs = append(pairs, client.KeyValue{Key: []byte{10 + i/10, i}, Value: make([]byte, 998)})
-	}
 	revisions, errs := c.MultiPut(t.Context(), pairs)
 	if errs != nil {
 		t.Fatal(errs)
@@ -252,32 +249,29 @@ func TestAPageOfLargeValuesAsksOnlyItsShards(t *testing.T) {
 			return shard.Response{}, false
 		}
 	})
-	o := client.ScanOptions{Start: []byte{10, 0}, PageBytes: 35_500, Revision: slices.Max(revisions)}
+	return c, slices.Max(revisions), &pages
+}
+
+// A shard with few but large values is not nearly empty, so the shards after the next one are not read in vain.
+func TestAPageOfLargeValuesAsksOnlyItsShards(t *testing.T) {
+	var pairs []client.KeyValue
+	for i := range byte(60) {
+		pairs = append(pairs, client.KeyValue{Key: []byte{10 + i/10, i}, Value: make([]byte, 998)})
+	}
+	c, newest, pages := openCountingPages(t, pairs)
+	o := client.ScanOptions{Start: []byte{10, 0}, PageBytes: 35_500, Revision: newest}
 	if rows, _, err := c.ScanPage(t.Context(), o); err != nil || len(rows) < 35 || pages.Load() != 4 {
 		t.Errorf("%d rows from %d shards, want 35 from 4: %v", len(rows), pages.Load(), err)
 	}
 }
 
 func TestAPageOverSmallShardsAsksOnlyThoseThatItNeeds(t *testing.T) {
-	cluster, c := openCluster(t, 256) // by the first byte
 	var pairs []client.KeyValue
 	for i := range byte(200) {
 		pairs = append(pairs, client.KeyValue{Key: []byte{10 + i/2, i}})
 	}
-	revisions, errs := c.MultiPut(t.Context(), pairs)
-	if errs != nil {
-		t.Fatal(errs)
-	}
-	var pages atomic.Int64
-	cluster.Change(func() {
-		cluster.Answer = func(_ shard.NodeID, _ *shard.Request, cmd *shard.Command) (shard.Response, bool) {
-			if cmd.Kind == shard.KindScan && !cmd.System() {
-				pages.Add(1)
-			}
-			return shard.Response{}, false
-		}
-	})
-	o := client.ScanOptions{Start: []byte{10, 0}, Limit: 60, Revision: slices.Max(revisions)}
+	c, newest, pages := openCountingPages(t, pairs)
+	o := client.ScanOptions{Start: []byte{10, 0}, Limit: 60, Revision: newest}
 	if rows, _, err := c.ScanPage(t.Context(), o); err != nil || len(rows) != 60 || pages.Load() != 30 {
 		t.Errorf("%d rows from %d shards, want 60 from 30: %v", len(rows), pages.Load(), err)
 	}
