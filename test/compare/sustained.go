@@ -94,6 +94,7 @@ func (c *config) measureSustained(ctx context.Context, r *report) error {
 func (c *config) runSustained(ctx context.Context, s system, nodes, round int) sustainedRun {
 	run := sustainedRun{System: s.name, Nodes: nodes, PodsPerNode: c.sustained.podsPerNode,
 		Retention: c.sustained.duration / 2, Round: round + 1}
+	syscall.Sync() // or this store's syncs wait while the disk frees the files of the last one
 	err := withCluster(ctx, s, func(cluster *cluster) error {
 		defer cluster.Stop(syscall.SIGKILL) // a store that is behind takes long to stop
 		if run.System != etcdSystem && run.Retention != defaultRetention {
