@@ -35,7 +35,8 @@ func (s *Service) ListShards(ctx context.Context, q *pb.ListShardsRequest) (*pb.
 	if len(q.Key) > 0 {
 		query.Key, query.LeadingOnly = shard.UserKey(q.Key), false
 	}
-	v, err := s.view(ctx, query)
+	look := func() (*clusterView, error) { return s.view(ctx, query) }
+	v, err := settledView(ctx, leaderlessWait, look, (*clusterView).lacksOnlyLeaders)
 	if err != nil {
 		return nil, err
 	}

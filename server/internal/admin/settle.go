@@ -13,7 +13,7 @@ import (
 
 const (
 	settleInterval = 50 * time.Millisecond
-	// leaderlessWait is how long the status waits for a shard's leader while all nodes answer.
+	// leaderlessWait is how long the status or a list waits for a shard's leader while all nodes answer.
 	leaderlessWait = time.Second
 	// unheardWait is how long a drain waits for leaders to hear nodes that answer. It is above the election timeout.
 	unheardWait = 3 * time.Second
