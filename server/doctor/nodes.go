@@ -115,7 +115,7 @@ func checkEtcdCertificate(s *clusterState, n *pb.NodeInfo) *Finding {
 func checkExpiry(s *clusterState, n *pb.NodeInfo, gauge, certificate, remedy string) *Finding {
 	const warningTime, criticalTime = 30 * 24 * time.Hour, 3 * 24 * time.Hour
 	expiry, ok := n.GetGauges()[gauge]
-	left := time.Duration(expiry-float64(s.nowUnix)) * time.Second
+	left := time.Unix(int64(expiry), 0).Sub(time.Unix(int64(s.nowUnix), 0)) // Sub saturates at 292 years
 	if !ok || left >= warningTime {
 		return nil
 	}
