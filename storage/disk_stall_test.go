@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -30,6 +31,29 @@ type slowSyncFile struct {
 func (f *slowSyncFile) SyncData() error {
 	time.Sleep(f.fs.delay)
 	return f.File.SyncData()
+}
+
+func TestSlowSyncIsLogged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		slow, log, cfg := &slowSyncFS{FS: vfs.NewMem()}, new(strings.Builder), quietConfig()
+		cfg.Dir, cfg.FS, cfg.Logger = "", slow, slog.New(slog.NewTextHandler(log, nil))
+		e := newEngine(cfg)
+		defer e.stalls.Close()
+		wal, err := e.pebbleOptions().FS.Create(disk.WALName(1), vfs.WriteCategoryUnspecified)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer wal.Close()
+		for _, slow.delay = range []time.Duration{900 * time.Millisecond, 1300 * time.Millisecond} {
+			if err := wal.SyncData(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		synctest.Wait()
+		if text := log.String(); strings.Count(text, "slow fdatasync") != 1 || !strings.Contains(text, "took=1.3s") {
+			t.Errorf("the log has %q", text)
+		}
+	})
 }
 
 func TestHangingDiskFailsTheEngine(t *testing.T) {

@@ -72,7 +72,7 @@ func newEngine(cfg Config) *Engine {
 		patient := disk.WaitForDescriptors(e.stalls.Watch(cfg.FS), cfg.Logger)
 		e.cfg.FS, e.ballast = disk.WithBallast(patient, cfg.Dir, cfg.Logger)
 	}
-	e.fs = &disk.WALFS{FS: e.cfg.FS, Dir: cfg.Dir}
+	e.fs = &disk.WALFS{FS: e.cfg.FS, Dir: cfg.Dir, Stalls: &e.stalls}
 	if cfg.LiveCopies {
 		linger := &disk.LingerFS{FS: e.cfg.FS, Dir: cfg.Dir}
 		e.fs.FS, e.live = linger, &liveCopies{points: disk.CopyPoints{FS: linger, Recorder: &e.fs.Recorder}, gate: e.gate}

@@ -77,6 +77,20 @@ func (d *StallDetector) report(info vfs.DiskSlowInfo) {
 	}
 }
 
+// timeSync runs a sync of the WAL, and logs a slow one in etcd's words. The reports of Pebble miss one that lies
+// between two of them. d and its Log may be nil.
+func (d *StallDetector) timeSync(sync func() error) error {
+	if d == nil || d.Log == nil {
+		return sync()
+	}
+	began := time.Now()
+	err := sync()
+	if took := time.Since(began); took > stallThreshold {
+		go d.Log.Warn("slow fdatasync", "took", took.Round(time.Microsecond), "expected-duration", stallThreshold)
+	}
+	return err
+}
+
 // note returns the stall of an operation before its report, and with it.
 func (d *StallDetector) note(info vfs.DiskSlowInfo) (before, stall time.Duration) {
 	d.mu.Lock()

@@ -45,7 +45,8 @@ type WALFS struct {
 	Syncs    atomic.Uint64 // of WALs
 	Recorder SyncRecorder
 	Reuse    WALReuse
-	Copying  atomic.Bool // the store is being copied
+	Stalls   *StallDetector // logs slow syncs; may be nil
+	Copying  atomic.Bool    // the store is being copied
 }
 
 // Unwrap implements vfs.FS.
@@ -204,10 +205,10 @@ func (f *walFile) writeAhead() {
 }
 
 // Sync implements vfs.File.
-func (f *walFile) Sync() error { return f.noteSync(f.File.Sync()) }
+func (f *walFile) Sync() error { return f.noteSync(f.fs.Stalls.timeSync(f.File.Sync)) }
 
 // SyncData implements vfs.File.
-func (f *walFile) SyncData() error { return f.noteSync(f.File.SyncData()) }
+func (f *walFile) SyncData() error { return f.noteSync(f.fs.Stalls.timeSync(f.File.SyncData)) }
 
 // noteSync takes note of a sync that has ended with err, and returns err.
 func (f *walFile) noteSync(err error) error {
