@@ -15,8 +15,9 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// openAudit opens the audit log, if the node has one.
+// openAudit opens the audit log. Without one, the node's own log has some of its events.
 func (s *server) openAudit() (err error) {
+	s.audit = audit.InNodeLog(s.log)
 	if s.cfg.AuditLog != "" {
 		if s.audit, err = audit.Open(s.cfg.AuditLog, s.log); err != nil {
 			return &shard.InvalidError{Field: "--audit-log", Reason: fmt.Sprintf("cannot be written: %v; name a file in a folder that exists and that the node may write to", err)}

@@ -4,7 +4,7 @@
 //	log.Record(ctx, audit.Event{Kind: audit.Change, Action: method, User: user, Request: request, Err: err})
 //	log.Record(ctx, audit.Event{Kind: audit.Refusal, Action: method, User: user, Err: err})
 //
-// A nil *Log records nothing, so callers need not ask whether the node has one.
+// A node without an audit log has the Log of InNodeLog, and a nil *Log records nothing.
 //
 // # Invariants
 //

@@ -30,6 +30,9 @@ type Log struct {
 	logger  *slog.Logger
 	metrics counters
 
+	inNodeLog     bool // it has no file and no writer
+	loggedChanges atomic.Uint64
+
 	wake    chan struct{} // has an element while the writer has work
 	closing chan struct{}
 	closed  chan struct{} // the writer has ended
@@ -98,6 +101,10 @@ func (l *Log) Record(ctx context.Context, e Event) {
 		return
 	}
 	e.takePeer(ctx)
+	if l.inNodeLog {
+		l.recordInNodeLog(ctx, &e)
+		return
+	}
 	if e.Kind != Change && !l.admit(&e) {
 		return
 	}
@@ -159,7 +166,7 @@ func (l *Log) logChange(encoded string, err error) {
 
 // Close writes what waits, and closes the file.
 func (l *Log) Close() {
-	if l == nil {
+	if l == nil || l.inNodeLog {
 		return
 	}
 	close(l.closing)
