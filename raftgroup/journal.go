@@ -2,6 +2,7 @@ package raftgroup
 
 import (
 	"cmp"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -22,6 +23,7 @@ const journalIdleInterval = 10 * time.Second
 type workerJournal struct {
 	*storage.Journal
 	stepSubmitted, timerRunning bool
+	publishedBytes              atomic.Int64 // may be read without the lock
 }
 
 func newWorkerJournal(cfg *Config, lane int) workerJournal {
@@ -49,6 +51,7 @@ func (g *Group) neededAfter() uint64 {
 // scheduleJournal ends each step of the worker that may have changed its journal.
 func (w *worker) scheduleJournal() {
 	j := &w.journal
+	j.publishedBytes.Store(j.Bytes())
 	if j.RetirementIsDue() && !j.stepSubmitted {
 		j.stepSubmitted = true
 		w.queue.Submit(w.retireJournal)
@@ -57,6 +60,13 @@ func (w *worker) scheduleJournal() {
 		j.timerRunning = true
 		w.host.env.AfterFunc(journalIdleInterval, w.queue, w.checkIdleJournal)
 	}
+}
+
+func (h *Host) journalBytes() (sum int64) {
+	for _, w := range h.workers {
+		sum += w.journal.publishedBytes.Load()
+	}
+	return sum
 }
 
 func (w *worker) retireJournal() {

@@ -35,12 +35,7 @@ func newJournalCluster(t *testing.T, workers int, budget int64) *cluster {
 	return c
 }
 
-func (h *Host) bytesInJournals() (bytes int64) {
-	for _, w := range h.workers {
-		bytes += w.journal.Bytes()
-	}
-	return bytes
-}
+func (h *Host) bytesInJournals() int64 { return h.Stats().JournalBytes }
 
 func TestJournalsShareABudgetAndDrain(t *testing.T) {
 	const workers, budget = 16, 32 << 10

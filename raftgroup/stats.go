@@ -32,7 +32,7 @@ type HostStats struct {
 	RemovalInquiries uint64 // sent by replicas of this node that knew no leader
 	ChildrenCreated  uint64 // replicas that splits have created
 
-	ProposalBytes, IncomingBytes int64 // in use now
+	ProposalBytes, IncomingBytes, JournalBytes int64 // in use now
 }
 
 type hostCounters struct {
@@ -60,7 +60,7 @@ func (h *Host) Stats() HostStats {
 		RemovalInquiries: c.removalInquiries.Load(), ChildrenCreated: c.childrenCreated.Load(),
 		Ticks:         c.ticks.Load(),
 		Resignations:  c.resignations.Load(),
-		ProposalBytes: h.proposalBytes.Load(), IncomingBytes: h.incomingBytes.Load(),
+		ProposalBytes: h.proposalBytes.Load(), IncomingBytes: h.incomingBytes.Load(), JournalBytes: h.journalBytes(),
 	}
 }
 

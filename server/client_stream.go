@@ -12,6 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -60,7 +61,8 @@ type nodeInfo struct {
 	clientVersion clusterversion.Version
 	// stuck is node.Node.Stuck. The streams of such a node end, so that requests and watches go to other replicas.
 	stuck    func() bool
-	refusals *refusals.Log // nil unless the stream is a client's
+	refusals *refusals.Log       // nil unless the stream is a client's
+	calls    *calls.NativeStream // likewise
 	// refused ends the stream: its caller has lost a right, or is a node whose binary has become too old.
 	refused chan error
 }
@@ -83,6 +85,7 @@ type clientStreams struct {
 	authenticator *authn.Authenticator
 	log           *slog.Logger
 	stop          *stopSignals
+	calls         *calls.Recorder
 }
 
 // nodeInfoOf returns the nodeInfo for one stream.
@@ -178,8 +181,7 @@ func serveOperations(s frameStream, info *nodeInfo, stop *stopSignals) error {
 		out.update(newest)
 	})
 	go func() { ended <- out.sendTo(s) }()
-	reply := out.add // bound once, and not for each request
-	go func() { ended <- receiveRequests(s, func(q shard.Request) { exec.Execute(q, reply) }) }()
+	go func() { ended <- receiveRequests(s, info.calls, exec, out.add) }()
 	for leave := stop.leave; ; leave = nil {
 		select {
 		case err := <-ended:
@@ -239,13 +241,13 @@ func acceptHandshake(s frameStream, info *nodeInfo) (executor, error) {
 	return exec, nil
 }
 
-func receiveRequests(s frameStream, each func(shard.Request)) error {
+func receiveRequests(s frameStream, recorded *calls.NativeStream, exec executor, reply calls.Reply) error {
 	for {
 		frame, err := s.Receive(shard.FrameBytesMax)
 		if err != nil {
 			return err
 		}
-		if err := shard.DecodeRequests(frame, each); err != nil {
+		if err := recorded.Execute(frame, exec.Execute, reply); err != nil {
 			return err
 		}
 	}

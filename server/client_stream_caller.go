@@ -15,6 +15,7 @@ import (
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
 )
@@ -31,6 +32,8 @@ func (o *clientStreams) serveClient(s *api.RawStream, caller authn.Caller) error
 	})
 	defer caller.OnLoss(info.refuse)()
 	info.clientVersion, info.refusals = api.ClientVersion(ctx), o.node.Refusals()
+	info.calls = o.calls.OpenNativeStream(rpc.DescribeCaller(ctx, &caller))
+	defer info.calls.Close()
 	return serveOperations(&checkedStream{ctx, s, caller.Check}, info, o.stop)
 }
 
@@ -53,6 +56,8 @@ func (o *clientStreams) serveNobody(s *api.RawStream, caller authn.Caller) error
 			return err
 		}
 	}
+	info.calls = o.calls.OpenNativeStream(rpc.DescribeCaller(ctx, &caller))
+	defer info.calls.Close()
 	return serveOperations(&checkedStream{ctx, s, stillNobody}, info, o.stop)
 }
 

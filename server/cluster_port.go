@@ -38,7 +38,8 @@ func (s *server) newClusterRPC() *grpc.Server {
 		&peerService{node: s.node, peers: s.peers, ofMembers: s.cfg.Peers != nil, history: s.history})
 	s.etcd.Register(registrars{s.etcdPort.sharing(rpc), s.gateway})
 	legacy.NewKV(client.FromRouter(s.node.Router()), s.etcd, s.node.Rates()).Register(rpc)
-	api.RegisterOperations(rpc, &clientStreams{node: s.node, authenticator: s.security.authenticator, log: s.log, stop: s.signals})
+	api.RegisterOperations(rpc, &clientStreams{node: s.node, authenticator: s.security.authenticator, log: s.log,
+		stop: s.signals, calls: s.callers})
 	api.RegisterRelay(rpc, s.newRelayService())
 	s.transport.RegisterWith(rpc)
 	s.health.registerWith(rpc, s.control, s.signals)

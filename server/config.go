@@ -12,6 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/env/memory"
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
+	"github.com/kiloraft/kiloraft/internal/tracing"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -45,6 +46,8 @@ type Config struct {
 	Peers *certs.PeerConfig
 	// AuditLog is the file that records changes and refusals; "": none.
 	AuditLog string
+	// Tracing sends spans of calls to a collector, if it is enabled.
+	Tracing tracing.Config
 	// HTTPOptional lets the node run without its HTTP port if it cannot listen there. It is for an address that nobody chose.
 	HTTPOptional bool
 	// Raft configures the raft groups. Zero fields take the defaults.
@@ -77,7 +80,7 @@ type Config struct {
 // Check returns the error with which Run would refuse the configuration, as far as that needs no file and no socket.
 func (c Config) Check() error {
 	_, err := c.planEtcdPort()
-	return cmp.Or(c.check(), err)
+	return cmp.Or(c.check(), err, c.Tracing.Check())
 }
 
 func (c *Config) check() error {

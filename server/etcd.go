@@ -52,6 +52,7 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 		OnMemory:    s.cfg.OnCallMemory,
 		Identify:    s.security.gate().admit,
 
+		Calls:         s.callers,
 		Refusals:      s.node.Refusals(),
 		Rates:         s.node.Rates(),
 		Authenticator: s.security.authenticator,

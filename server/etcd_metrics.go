@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/shard"
@@ -17,6 +18,9 @@ import (
 
 // etcdNames has the rows of package node's tables that also appear under a name of etcd.
 var etcdNames = map[string]string{
+	"keys_put_total":            "etcd_mvcc_put_total",
+	"keys_deleted_total":        "etcd_mvcc_delete_total",
+	"leases_granted_total":      "etcd_debugging_lease_granted_total",
 	"usable_bytes":              "etcd_server_quota_backend_bytes",
 	"peer_sent_bytes_total":     "etcd_network_peer_sent_bytes_total",
 	"peer_received_bytes_total": "etcd_network_peer_received_bytes_total",
@@ -57,6 +61,11 @@ func (s *server) collectEtcd(out scrape, storeBytes float64) {
 	out.seconds("etcd_disk_wal_fsync_duration_seconds", syncs, "Syncs of the write-ahead log.")
 	out.seconds("etcd_disk_backend_commit_duration_seconds", commits,
 		"Commits to the engine that wait for no sync, like those that apply log entries. They include write stalls.")
+	watches, unread := s.callers.Watches(etcdpb.Watch_Watch_FullMethodName[1:])
+	out.gauge("etcd_debugging_mvcc_watcher_total", nil, float64(watches), "Watches of etcd's clients on this node.")
+	out.gauge("etcd_debugging_mvcc_slow_watcher_total", nil, float64(unread),
+		"Those of them whose client has not read for a second.")
+	out.counter("etcd_server_slow_apply_total", nil, float64(s.callers.SlowCalls()), "Calls that took too long.")
 	s.probes.collect(out, s.node.Addresses())
 }
 

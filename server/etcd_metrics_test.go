@@ -113,6 +113,7 @@ func TestMetricsOfEtcdsMixin(t *testing.T) {
 	}
 	await("etcd_server_leader_changes_seen_total", 1)
 	await(`grpc_server_handling_seconds_count grpc_method="Range"`, 1)
+	await(`grpc_server_started_total grpc_method="Watch"`, 1)
 	stored := s.sum("etcd_mvcc_db_total_size_in_bytes")
 	for query, bounds := range map[string][2]float64{
 		`etcd_network_client_grpc_received_bytes_total`:               {10_000, 10_100},

@@ -26,7 +26,7 @@ func (s *server) newRecorder() *history.Recorder {
 	return history.NewRecorder(history.RecorderConfig{
 		Cluster: s.identity.Cluster, Node: s.identity.Node, Restarted: s.identity.Incarnation > 1,
 		Meter: s.node.Store().Traffic(), Now: s.env.Now, CPUSeconds: processCPUSeconds, Addresses: s.node.Addresses,
-		Syncs: s.engine.WALSyncs,
+		Syncs: s.engine.WALSyncs, Calls: s.callers,
 		Gauges: func() history.Gauges {
 			info := s.node.Report(node.ReportQuery{LeadingOnly: true}).Node // the cheapest report
 			return history.Gauges{DiskBytes: float64(info.Bytes), Leaders: float64(info.Leaders),

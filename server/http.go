@@ -39,7 +39,7 @@ func (s *server) startHTTP() {
 	advertised := []string{(&url.URL{Host: s.advertise}).Hostname()}
 	s.http.cluster = httpport.New(httpport.Config{Handler: s.clientRoutes(advertised), AuthInfo: s.clusterAuthInfo, Log: s.log})
 	if s.etcdPort != nil {
-		s.http.etcd = httpport.New(httpport.Config{Handler: s.clientRoutes(hostsOf(s.etcdPort.urls)), AuthInfo: certs.ForeignInfo, Log: s.log})
+		s.http.etcd = httpport.New(httpport.Config{Handler: s.etcdRoutes(), AuthInfo: certs.ForeignInfo, Log: s.log})
 		s.serveMetricsURLs()
 	}
 	if s.httpListener != nil {
@@ -77,11 +77,27 @@ func (s *server) clientRoutes(hosts []string) http.Handler {
 	return httpport.SameOrigin(hosts, mux)
 }
 
+// etcdRoutes returns the routes of the etcd port.
+func (s *server) etcdRoutes() http.Handler {
+	hosts := hostsOf(s.etcdPort.urls)
+	if s.cfg.Member == nil || !s.cfg.Member.Profiles {
+		return s.clientRoutes(hosts)
+	}
+	mux := http.NewServeMux()
+	mux.Handle("/", s.clientRoutes(hosts))
+	mux.Handle("/debug/pprof/", s.security.gate().http(rpc.Clients|rpc.RootUser, profileRoutes(hosts)))
+	return mux
+}
+
+func profileRoutes(hosts []string) http.Handler {
+	return httpport.SameOrigin(hosts, httpport.OwnHost(hosts, profiles.Handler()))
+}
+
 // monitoringRoutes returns the routes of the HTTP port.
 func (s *server) monitoringRoutes(hosts []string) http.Handler {
 	g := s.security.gate()
 	mux := s.commonRoutes()
-	mux.Handle("/debug/pprof/", g.http(rpc.Admins, loopbackOnly(httpport.SameOrigin(hosts, httpport.OwnHost(hosts, profiles.Handler())))))
+	mux.Handle("/debug/pprof/", g.http(rpc.Admins, loopbackOnly(profileRoutes(hosts))))
 	s.addConsoleRedirects(mux, g.http(rpc.Clients, http.NotFoundHandler()))
 	return mux
 }
@@ -107,7 +123,7 @@ func (s *server) serveJSON(w http.ResponseWriter, r *http.Request) {
 // http passes requests of callers with the needed role to h.
 func (g *gate) http(need rpc.Rule, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if _, err := g.admitBy(r.Context(), r.URL.Path, need); err != nil {
+		if _, err := g.admitBy(gateway.IncomingContext(r), r.URL.Path, need); err != nil {
 			http.Error(w, err.Error(), http.StatusForbidden)
 			return
 		}

@@ -42,6 +42,8 @@ func (s *server) collectNode(out scrape) {
 	out.gauge("kiloraft_leaders", nil, float64(report.Leaders), "Shards that this node leads.")
 	out.gauge("kiloraft_log_bytes", nil, float64(report.LogBytes), "Bytes of all raft logs.")
 	out.gauge("kiloraft_disk_bytes", nil, float64(report.Bytes), "Bytes of the store on disk.")
+	out.counter("kiloraft_spans_dropped_total", nil, float64(s.spans.Dropped()),
+		"Spans that the collector of traces has not taken in time.")
 	for _, c := range s.node.Counters() {
 		out.counter("kiloraft_"+c.Name, nil, c.Value, c.Help)
 		if name, ok := etcdNames[c.Name]; ok {

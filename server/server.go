@@ -16,6 +16,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
+	"github.com/kiloraft/kiloraft/internal/tracing"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
@@ -24,6 +25,7 @@ import (
 	"github.com/kiloraft/kiloraft/server/internal/admin"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/await"
+	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
 	"github.com/kiloraft/kiloraft/server/internal/history"
 	"github.com/kiloraft/kiloraft/server/internal/listener"
@@ -52,12 +54,15 @@ func Run(ctx context.Context, cfg Config) error {
 	return runNode(ctx, cfg) // only once, so that a disk that damages every store ends the process
 }
 
-func runNode(ctx context.Context, cfg Config) error {
+func runNode(ctx context.Context, cfg Config) (err error) {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	s := &server{cfg: cfg, log: cfg.Logger, stop: stop, metrics: newMetrics(), limitMetrics: prometheus.NewRegistry(), signals: newStopSignals()}
 	defer s.close()
 	if err := s.openAudit(); err != nil {
+		return err
+	}
+	if s.spans, err = tracing.Start(cfg.Tracing, s.log); err != nil {
 		return err
 	}
 	if err := s.bind(); err != nil {
@@ -104,7 +109,8 @@ type server struct {
 	log  *slog.Logger
 	stop context.CancelCauseFunc
 
-	audit *audit.Log // nil: none
+	audit *audit.Log
+	spans *tracing.Exporter // nil: none
 
 	tablesOpenMax int
 	connections   *listener.Connections
@@ -138,6 +144,7 @@ type server struct {
 	node      *node.Node
 	etcd      *etcdapi.Server
 	control   *rpc.Control
+	callers   *calls.Recorder
 	recorder  *history.Recorder
 	journal   *history.Journal
 	history   *history.Service
@@ -249,6 +256,7 @@ func (s *server) serve(ctx context.Context) error {
 	if s.security.members != nil {
 		s.security.members.Follow(s.identity.Node, s.node.Members().Known)
 	}
+	s.callers = s.newCallRecorder()
 	s.etcd = s.newEtcdAPI()
 	if s.etcdPort != nil {
 		s.etcdPort.rpc = newEtcdRPC(refuseOtherService)
@@ -266,6 +274,7 @@ func (s *server) serve(ctx context.Context) error {
 	cluster := s.newClusterRPC()
 	s.metrics.MustRegister(trafficCollector{s.node.Store().Traffic()})
 	s.metrics.MustRegister(collector(s.collectNode), s.etcd)
+	s.metrics.MustRegister(collector((&storeMetrics{store: s.node.Store(), engine: s.engine}).collect))
 	s.limitMetrics.MustRegister(collector(s.collectLimits))
 	s.metrics.MustRegister(s.security.authenticator.Collectors()...)
 	close(s.dialer.serving)
@@ -295,6 +304,7 @@ func (s *server) serve(ctx context.Context) error {
 
 func (s *server) close() {
 	defer s.audit.Close()
+	defer s.spans.Close()
 	s.http.close()
 	if s.peers != nil {
 		s.peers.close()

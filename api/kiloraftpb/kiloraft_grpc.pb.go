@@ -29,6 +29,7 @@ const (
 	Cluster_ListShards_FullMethodName       = "/kiloraft.v1.Cluster/ListShards"
 	Cluster_History_FullMethodName          = "/kiloraft.v1.Cluster/History"
 	Cluster_HeatMap_FullMethodName          = "/kiloraft.v1.Cluster/HeatMap"
+	Cluster_Callers_FullMethodName          = "/kiloraft.v1.Cluster/Callers"
 	Cluster_ListSettings_FullMethodName     = "/kiloraft.v1.Cluster/ListSettings"
 	Cluster_ListLimits_FullMethodName       = "/kiloraft.v1.Cluster/ListLimits"
 	Cluster_InspectKey_FullMethodName       = "/kiloraft.v1.Cluster/InspectKey"
@@ -53,6 +54,8 @@ type ClusterClient interface {
 	History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryResponse, error)
 	// HeatMap returns reads and writes by key and time, with the splits, merges and moves of that time.
 	HeatMap(ctx context.Context, in *HeatMapRequest, opts ...grpc.CallOption) (*HeatMapResponse, error)
+	// Callers returns the calls of clients, summed by node, caller, method and prefix.
+	Callers(ctx context.Context, in *CallersRequest, opts ...grpc.CallOption) (*CallersResponse, error)
 	ListSettings(ctx context.Context, in *ListSettingsRequest, opts ...grpc.CallOption) (*ListSettingsResponse, error)
 	// ListLimits returns the limits of prefixes and users, and what these use.
 	ListLimits(ctx context.Context, in *ListLimitsRequest, opts ...grpc.CallOption) (*ListLimitsResponse, error)
@@ -137,6 +140,16 @@ func (c *clusterClient) HeatMap(ctx context.Context, in *HeatMapRequest, opts ..
 	return out, nil
 }
 
+func (c *clusterClient) Callers(ctx context.Context, in *CallersRequest, opts ...grpc.CallOption) (*CallersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CallersResponse)
+	err := c.cc.Invoke(ctx, Cluster_Callers_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterClient) ListSettings(ctx context.Context, in *ListSettingsRequest, opts ...grpc.CallOption) (*ListSettingsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListSettingsResponse)
@@ -213,6 +226,8 @@ type ClusterServer interface {
 	History(context.Context, *HistoryRequest) (*HistoryResponse, error)
 	// HeatMap returns reads and writes by key and time, with the splits, merges and moves of that time.
 	HeatMap(context.Context, *HeatMapRequest) (*HeatMapResponse, error)
+	// Callers returns the calls of clients, summed by node, caller, method and prefix.
+	Callers(context.Context, *CallersRequest) (*CallersResponse, error)
 	ListSettings(context.Context, *ListSettingsRequest) (*ListSettingsResponse, error)
 	// ListLimits returns the limits of prefixes and users, and what these use.
 	ListLimits(context.Context, *ListLimitsRequest) (*ListLimitsResponse, error)
@@ -254,6 +269,9 @@ func (UnimplementedClusterServer) History(context.Context, *HistoryRequest) (*Hi
 }
 func (UnimplementedClusterServer) HeatMap(context.Context, *HeatMapRequest) (*HeatMapResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method HeatMap not implemented")
+}
+func (UnimplementedClusterServer) Callers(context.Context, *CallersRequest) (*CallersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Callers not implemented")
 }
 func (UnimplementedClusterServer) ListSettings(context.Context, *ListSettingsRequest) (*ListSettingsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListSettings not implemented")
@@ -402,6 +420,24 @@ func _Cluster_HeatMap_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_Callers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CallersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).Callers(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_Callers_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).Callers(ctx, req.(*CallersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Cluster_ListSettings_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListSettingsRequest)
 	if err := dec(in); err != nil {
@@ -540,6 +576,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "HeatMap",
 			Handler:    _Cluster_HeatMap_Handler,
+		},
+		{
+			MethodName: "Callers",
+			Handler:    _Cluster_Callers_Handler,
 		},
 		{
 			MethodName: "ListSettings",

@@ -1,12 +1,12 @@
 # Prometheus' alert rules for Kiloraft. docs/operating/alerts.md has a section for each: what it means, and what to do.
 #
-# A cluster is a job whose name begins with "kiloraft"; see prometheus.yaml.
+# A cluster is a job whose name begins with "kiloraft" (see prometheus.yaml), or kube-prometheus-stack's job "kube-etcd".
 # critical: data is not served or is in danger, so wake somebody. warning: look today. info: a tenant has reached its limit.
 groups:
   - name: kiloraft-availability
     rules:
       - alert: KiloraftClusterIsUnavailable
-        expr: max by (job) (etcd_server_has_leader{job=~"kiloraft.*"} or 0 * up{job=~"kiloraft.*"}) == 0
+        expr: max by (job) (etcd_server_has_leader{job=~"kiloraft.*|kube-etcd"} or 0 * up{job=~"kiloraft.*|kube-etcd"}) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -23,7 +23,7 @@ groups:
           runbook: docs/operating/alerts.md#kiloraftshardshavenoleader
 
       - alert: KiloraftNodeIsDown
-        expr: up{job=~"kiloraft.*"} == 0
+        expr: up{job=~"kiloraft.*|kube-etcd"} == 0
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -31,7 +31,7 @@ groups:
           runbook: docs/operating/alerts.md#kiloraftnodeisdown
 
       - alert: KiloraftNodeIsCutOff
-        expr: etcd_server_has_leader{job=~"kiloraft.*"} == 0 and on (job) etcd_server_has_leader == 1
+        expr: etcd_server_has_leader{job=~"kiloraft.*|kube-etcd"} == 0 and on (job) etcd_server_has_leader == 1
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -39,7 +39,7 @@ groups:
           runbook: docs/operating/alerts.md#kiloraftnodeiscutoff
 
       - alert: KiloraftNodeRestartsOften
-        expr: changes(process_start_time_seconds{job=~"kiloraft.*"}[30m]) >= 3
+        expr: changes(process_start_time_seconds{job=~"kiloraft.*|kube-etcd"}[30m]) >= 3
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has started {{ $value }} times in 30 minutes."
@@ -63,7 +63,7 @@ groups:
           runbook: docs/operating/alerts.md#kiloraftelectionsarefrequent
 
       - alert: KiloraftIsNotScraped
-        expr: absent(up{job=~"kiloraft.*"})
+        expr: absent(up{job=~"kiloraft.*|kube-etcd"})
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -83,11 +83,14 @@ groups:
           runbook: docs/operating/alerts.md#kiloraftrequestsfail
 
       - alert: KiloraftRequestsAreSlow
-        expr: histogram_quantile(0.99, rate(kiloraft_request_duration_seconds_bucket[5m])) > 0.5
+        expr: >-
+          histogram_quantile(0.99, rate(kiloraft_request_duration_seconds_bucket[5m])) > 0.5
+          or histogram_quantile(0.99, rate(grpc_server_handling_seconds_bucket{job=~"kiloraft.*|kube-etcd",
+          grpc_method=~"Range|Put|Txn"}[5m])) > 0.5
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The slowest 1 % of {{ $labels.kind }}s on {{ $labels.instance }} take more than {{ $value | humanizeDuration }}."
+          summary: "The slowest 1 % of {{ $labels.kind }}{{ $labels.grpc_method }}s on {{ $labels.instance }} take more than {{ $value | humanizeDuration }}."
           runbook: docs/operating/alerts.md#kiloraftrequestsareslow
 
       - alert: KiloraftTransactionBlocksKeys
@@ -253,7 +256,7 @@ groups:
           runbook: docs/operating/alerts.md#kiloraftupgradeisunfinished
 
       - alert: KiloraftFileDescriptorsRunOut
-        expr: process_open_fds{job=~"kiloraft.*"} / process_max_fds > 0.8
+        expr: process_open_fds{job=~"kiloraft.*|kube-etcd"} / process_max_fds > 0.8
         for: 10m
         labels: {severity: warning}
         annotations:

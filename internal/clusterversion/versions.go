@@ -152,6 +152,7 @@ var All = []Entry{
 			"the meta shard records which values of etcd.compaction and etcd.history_size an operator has chosen",
 			"a replica records where it may have garbage, and when its shard was last checked",
 			"a store has records of its indexes of counts",
+			"a node's history has its callers and their latencies, which needs no finalization",
 			"a report says that a replica in quarantine cannot be set aside, which needs no finalization",
 			"a heartbeat says up to where all replicas have the log, and large shards keep longer logs for absent replicas",
 			"a standby's record has its source's continuity, why it has stopped, and the ID of the last request",

@@ -36,6 +36,7 @@ type clusterState struct {
 	nowUnix         uint64             // time of the second sample, in seconds
 	operations      []*pb.Operation
 	settings        []*pb.Setting
+	callers         []*pb.CallerRow
 	placementRuns   bool
 	explanations    map[uint64]string // by placement, of the shards that need something
 	metaShardErrors []string          // different errors of requests to the meta shard
@@ -58,7 +59,10 @@ func Examine(ctx context.Context, cfg Config) (status *pb.StatusResponse, found 
 		return nil, nil, err
 	}
 	s.nowUnix = uint64(max(0, time.Now().Unix()))
+	var reads sync.WaitGroup
+	reads.Go(func() { s.callers = readCallers(ctx, cfg.Cluster) })
 	s.readMetaShard(ctx, cfg)
+	reads.Wait()
 	return s.now, runChecks(s), nil
 }
 

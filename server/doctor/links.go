@@ -49,3 +49,15 @@ func describeLink(source, target *pb.NodeInfo, link *pb.BrokenLink) Finding {
 	}
 	return f
 }
+
+// checkRoundTrips has the bound of etcd's alert on slow communication.
+func checkRoundTrips(_ *clusterState, n *pb.NodeInfo) *Finding {
+	const longMillis = 150
+	millis := 1000 * n.GetGauges()["nearest_round_trip_seconds"]
+	if millis <= longMillis {
+		return nil
+	}
+	return &Finding{Severity: Note,
+		What: fmt.Sprintf("a round trip to any other node takes %.0f ms or more, and its clients wait for that", millis),
+		Todo: "unless it is that far away, check its network"}
+}

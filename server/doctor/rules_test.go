@@ -264,6 +264,20 @@ func TestChecks(t *testing.T) {
 		{"a shared authority and users", func(f *clusterState) {
 			node(f, 1).Gauges["member_shares_authority"], node(f, 1).Gauges["auth_enabled"] = 1, 1
 		}, []string{"warning node 1|same authority|--peer-cert-allowed-cn"}},
+		{"a certificate without an end", func(f *clusterState) {
+			node(f, 1).Gauges["certificate_expiry_seconds"] = 253402300799
+		}, nil},
+		{"calls during an election", func(f *clusterState) {
+			f.callers = []*pb.CallerRow{{Node: 1, MaxSeconds: 4, Calls: 9, SlowSeconds: 5, UnreadSeconds: 5}}
+		}, []string{"note node 1|4.0 s"}},
+		{"slow calls and an unread watch", func(f *clusterState) {
+			f.callers = []*pb.CallerRow{
+				{Node: 1, Host: "10.0.0.7", User: "job", Method: "KV/Range", Prefix: "/a/", MaxSeconds: 9, SlowSeconds: 18},
+				{Node: 2, Host: "10.0.0.8", Prefix: "/b/", UnreadSeconds: 40},
+			}
+		}, []string{`warning node 1|10.0.0.7 (user "job")|9.0 s|KV/Range for "/a/"`, `warning node 2|10.0.0.8|"/b/"|40s`}},
+		{"a distant node", func(f *clusterState) { node(f, 3).Gauges["nearest_round_trip_seconds"] = 0.2 },
+			[]string{"note node 3|200 ms"}},
 		{"a good certificate", func(f *clusterState) { node(f, 1).Gauges["certificate_expiry_seconds"] = float64(f.nowUnix) + 90*86400 }, nil},
 		{"a slow disk", func(f *clusterState) { node(f, 3).Counters["wal_sync_seconds_total"] = 9 }, []string{"warning node 3|takes 80 ms"}},
 		{"a slow disk of which too little was seen", func(f *clusterState) {

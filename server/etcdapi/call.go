@@ -32,8 +32,8 @@ func (s *Server) callConfig() rpc.Config {
 		Identify: s.identify, Status: s.statusOfCall, Serve: s.serve, Admit: s.admit, OnResponse: chargeResponse,
 		Budget:          func(context.Context) *admission.Budget { return s.budget },
 		RequestBytesMax: func(string) int { return requestBytesMax },
-		Durations:       s.durationsOf,
-		Refusals:        s.cfg.Refusals, Log: s.cfg.Log, Stopping: s.cfg.Stopping,
+		Durations:       s.durationsOf, Calls: s.cfg.Calls, KeysOf: keysOf,
+		Refusals: s.cfg.Refusals, Log: s.cfg.Log, Stopping: s.cfg.Stopping,
 	}
 }
 

@@ -20,10 +20,10 @@ type kvService struct {
 	*Server
 	pb.UnimplementedKVServer
 	counts countCache
-	// Counts have a pacer of their own, so that a first page does not wait behind large lists.
-	largePages, largeCounts pacer
-	largeSpans              largeSpans
-	turns                   txnTurns
+	// Counts and ranges with a modest limit have pacers of their own, so that a page does not wait behind large lists.
+	largePages, limitedPages, largeCounts pacer
+	largeSpans                            largeSpans
+	turns                                 txnTurns
 }
 
 // pacer is an admission.Pacer.
@@ -33,7 +33,8 @@ type pacer interface {
 
 func newKVService(s *Server) *kvService {
 	return &kvService{Server: s, counts: newCountCache(), largeSpans: newLargeSpans(), turns: newTxnTurns(),
-		largePages: admission.NewPacer(s.cfg.KnownRevision), largeCounts: admission.NewPacer(s.cfg.KnownRevision)}
+		limitedPages: admission.NewPacer(s.cfg.KnownRevision),
+		largePages:   admission.NewPacer(s.cfg.KnownRevision), largeCounts: admission.NewPacer(s.cfg.KnownRevision)}
 }
 
 // Range implements pb.KVServer.

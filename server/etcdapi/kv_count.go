@@ -90,7 +90,7 @@ func (v *kvView) count(ctx context.Context, keys keySpan, large bool) (int64, er
 	defer done()
 	start, end := keys.bounds()
 	if large || v.s.spansShards(keys, largeCountShards) {
-		paced, err := v.s.largeCounts.Reserve(ctx)
+		paced, err := pace(ctx, v.s.largeCounts)
 		if err != nil {
 			return 0, err
 		}

@@ -18,7 +18,7 @@ func (p *notingPacer) Reserve(context.Context) (func(), error) {
 	return func() { p.used = true }, nil
 }
 
-func TestOnlyRepeatedLargeCountsArePaced(t *testing.T) {
+func newServiceWithManyKeys(t *testing.T) *kvService {
 	cluster := routertest.NewCluster(1, 1, 1)
 	for i := range largeCountKeys + 1 {
 		cluster.Apply(&shard.Command{Kind: shard.KindPut, Key: shard.UserKey(fmt.Appendf(nil, "k%04d", i))})
@@ -27,8 +27,25 @@ func TestOnlyRepeatedLargeCountsArePaced(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer c.Close()
-	s := newKVService(&Server{client: c})
+	t.Cleanup(func() { _ = c.Close() })
+	return newKVService(&Server{client: c})
+}
+
+func TestPageDoesNotWaitBehindListsOfEverything(t *testing.T) {
+	s := newServiceWithManyKeys(t)
+	for limit, behindLists := range map[int64]bool{0: true, modestLimit: false} {
+		lists, pages := &notingPacer{}, &notingPacer{}
+		s.largePages, s.limitedPages = lists, pages
+		o := kvScan{keys: spanOf([]byte("k"), []byte("l")), limit: limit}
+		_, err := (&kvView{s: s}).scan(t.Context(), o, func([]client.KeyValue, bool) error { return nil })
+		if err != nil || lists.used != behindLists || pages.used == behindLists {
+			t.Errorf("limit %d: paced with lists %v, with pages %v: %v", limit, lists.used, pages.used, err)
+		}
+	}
+}
+
+func TestOnlyRepeatedLargeCountsArePaced(t *testing.T) {
+	s := newServiceWithManyKeys(t)
 	expect := func(start, end string, countOnly, paced bool) {
 		t.Helper()
 		p, r := &notingPacer{}, &pb.RangeRequest{Key: []byte(start), RangeEnd: []byte(end), CountOnly: countOnly, Limit: 1}

@@ -44,7 +44,7 @@ func (s *kvService) linearizableView(ctx context.Context, r *pb.RangeRequest, ke
 		err := v.fetch(ctx, keys.start, client.ReportRevision(&v.at))
 		return v, v.at, err
 	}
-	revisions, err := s.client.Revisions(ctx)
+	revisions, err := s.askRevisions(ctx)
 	if r.Serializable && errors.Is(err, shard.ErrStandby) {
 		revisions, err = s.standby.revisions(ctx)
 	}

@@ -18,6 +18,8 @@ const (
 	rowOverheadBytes = 136
 	// getsAtOnce bounds the values that a request reads before it reserves memory for them.
 	getsAtOnce = 8
+	// modestLimit is twice the rows of a page of Kubernetes.
+	modestLimit = 1000
 )
 
 // kvView is the state of all keys at a revision. It belongs to one request.
@@ -179,7 +181,7 @@ func (v *kvView) readPage(ctx context.Context, o kvScan, pageBytes int) (rows []
 	}
 	defer done()
 	if pageBytes > firstPageBytes {
-		paced, err := v.s.largePages.Reserve(ctx)
+		paced, err := pace(ctx, v.s.pacerOf(o))
 		if err != nil {
 			return nil, false, err
 		}
@@ -192,6 +194,13 @@ func (v *kvView) readPage(ctx context.Context, o kvScan, pageBytes int) (rows []
 	rows, resume, err := v.s.client.ScanPage(ctx, client.ScanOptions{Start: o.keys.start, End: o.keys.end, Revision: v.at, Reverse: o.reverse, KeysOnly: o.keysOnly,
 		Limit: int(min(max(o.limit, 0), shard.PageRowsMax)), PageRows: pageBytes / rowOverheadBytes, PageBytes: pageBytes})
 	return rows, resume != nil, err
+}
+
+func (s *kvService) pacerOf(o kvScan) pacer {
+	if o.limit > 0 && o.limit <= modestLimit {
+		return s.limitedPages
+	}
+	return s.largePages
 }
 
 // firstKeys returns up to limit keys of a span that have a value, and holds their memory.

@@ -28,6 +28,19 @@ var (
 		"Calls that may write, and have ended without an outcome: unavailable, timed out or canceled.", nil, nil)
 	leadersMetric = prometheus.NewDesc("etcd_server_leader_changes_seen_total",
 		"New leaders of the meta shard that this node has seen. It looks twice a second.", nil, nil)
+	pendingMetric = prometheus.NewDesc("etcd_server_proposals_pending", "Open calls that may write.", nil, nil)
+	rangesMetric  = prometheus.NewDesc("etcd_mvcc_range_total", "Calls of Range and RangeStream served.", nil, nil)
+	txnsMetric    = prometheus.NewDesc("etcd_mvcc_txn_total", "Calls of Txn served.", nil, nil)
+)
+
+// The counters of these services begin at 0 for the codes that etcd's alerts read. rate() misses the first failures of
+// a series that begins at 1.
+var (
+	alertedServices = []string{
+		pb.KV_ServiceDesc.ServiceName, pb.Watch_ServiceDesc.ServiceName, pb.Lease_ServiceDesc.ServiceName,
+	}
+	alertedCodes = []codes.Code{codes.Unknown, codes.FailedPrecondition, codes.ResourceExhausted, codes.Internal,
+		codes.Unavailable, codes.DataLoss, codes.DeadlineExceeded}
 )
 
 // proposing has the methods for which etcd proposes a log entry, without those of administrators.
@@ -50,7 +63,7 @@ func (s *Server) durationsOf(m *rpc.Method) prometheus.Observer {
 // Describe implements prometheus.Collector.
 func (s *Server) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{requestsMetric, handledMetric, memoryMetric, budgetMetric, startedMetric,
-		inMetric, outMetric, failedMetric, leadersMetric} {
+		inMetric, outMetric, failedMetric, leadersMetric, pendingMetric, rangesMetric, txnsMetric} {
 		out <- d
 	}
 	s.durations.Describe(out)
@@ -58,31 +71,22 @@ func (s *Server) Describe(out chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector. It may be called once Register has returned.
 func (s *Server) Collect(out chan<- prometheus.Metric) {
-	counter := func(d *prometheus.Desc, n uint64, labels ...string) {
-		out <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), labels...)
-	}
-	var received, sent, failed uint64
+	counter := func(d *prometheus.Desc, n uint64) { out <- newCounter(d, n) }
+	var received, sent, failed, pending uint64
+	served := map[string]uint64{}
 	for _, m := range slices.Concat(s.calls.Methods(), s.guests.Methods()) {
-		if m.Started.Load() == 0 {
-			continue
-		}
-		labels := labelsOf(m)
-		for code := range codes.Code(len(m.Ended)) {
-			n := m.Ended[code].Load()
-			if n > 0 {
-				counter(requestsMetric, n, m.Name[1:], code.String())
-			}
-			if n > 0 || code == codes.OK { // the dashboard subtracts it from the calls that have begun
-				counter(handledMetric, n, append(labels, code.String())...)
-			}
-		}
-		counter(startedMetric, m.Started.Load(), labels...) // read last, so that it is not below those that have ended
+		open := collectMethod(out, m)
+		served[m.Name] = m.Ended[codes.OK].Load()
 		received, sent = received+m.ReceivedBytes.Load(), sent+m.SentBytes.Load()
 		if slices.Contains(proposing, m.Name) {
+			pending += open
 			failed += m.Ended[codes.Unavailable].Load() + m.Ended[codes.DeadlineExceeded].Load() +
 				m.Ended[codes.Canceled].Load()
 		}
 	}
+	out <- prometheus.MustNewConstMetric(pendingMetric, prometheus.GaugeValue, float64(pending))
+	counter(rangesMetric, served[pb.KV_Range_FullMethodName]+served[pb.KV_RangeStream_FullMethodName])
+	counter(txnsMetric, served[pb.KV_Txn_FullMethodName])
 	counter(inMetric, received)
 	counter(outMetric, sent)
 	counter(failedMetric, failed)
@@ -91,6 +95,33 @@ func (s *Server) Collect(out chan<- prometheus.Metric) {
 	bytes, _ := s.budget.Usage()
 	out <- prometheus.MustNewConstMetric(memoryMetric, prometheus.GaugeValue, float64(bytes))
 	out <- prometheus.MustNewConstMetric(budgetMetric, prometheus.GaugeValue, float64(s.budget.BytesMax()))
+}
+
+// collectMethod sends the series of a method, and returns how many of its calls are open.
+func collectMethod(out chan<- prometheus.Metric, m *rpc.Method) (open uint64) {
+	alerted := slices.Contains(alertedServices, m.Service)
+	if m.Started.Load() == 0 && !alerted {
+		return 0
+	}
+	labels, ended := labelsOf(m), uint64(0)
+	for code := range codes.Code(len(m.Ended)) {
+		n := m.Ended[code].Load()
+		ended += n
+		if n > 0 {
+			out <- newCounter(requestsMetric, n, m.Name[1:], code.String())
+		}
+		// The dashboard subtracts OK from the calls that have begun.
+		if n > 0 || code == codes.OK || (alerted && slices.Contains(alertedCodes, code)) {
+			out <- newCounter(handledMetric, n, append(labels, code.String())...)
+		}
+	}
+	started := m.Started.Load() // read last, so that it is not below those that have ended
+	out <- newCounter(startedMetric, started, labels...)
+	return started - ended
+}
+
+func newCounter(d *prometheus.Desc, n uint64, labels ...string) prometheus.Metric {
+	return prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), labels...)
 }
 
 // labelsOf returns the values of methodLabels.

@@ -20,6 +20,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 	"github.com/kiloraft/kiloraft/shard"
@@ -60,6 +61,8 @@ type Config struct {
 	Policy        Policy
 	// Rates has the buckets that calls draw from. If it is nil, nothing is limited.
 	Rates *ratelimit.Limiter
+	// Calls records the calls. It may be nil.
+	Calls *calls.Recorder
 	// Refusals is told of the calls that a limit refuses. It may be nil.
 	Refusals *refusals.Log
 	// RequestedCompaction returns the newest revision up to which a client or an import has asked to compact. If it is nil, they have

@@ -39,6 +39,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -130,15 +131,23 @@ func (s *kvService) attemptTxn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnRe
 		}
 		if attempt == attemptsBeforeTurn && len(t.guards) > 0 && !rpc.HoldsSlot(ctx) {
 			turn := s.turns.of(t.guards[0].Key)
-			select {
-			case turn <- struct{}{}:
-				defer func() { <-turn }()
-			case <-ctx.Done():
-				return nil, ctx.Err()
+			if err := awaitTurn(ctx, turn); err != nil {
+				return nil, err
 			}
+			defer func() { <-turn }()
 		}
 	}
 	return nil, client.ErrBusy
+}
+
+func awaitTurn(ctx context.Context, turn chan<- struct{}) error {
+	defer rpc.RecordOf(ctx).Waited(calls.Throttle, calls.Now())
+	select {
+	case turn <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // firstPlanMode returns onLatest for a transaction that is likely to write, and whose plan reads only single keys.
@@ -164,7 +173,7 @@ func firstPlanMode(r *pb.TxnRequest) planMode {
 
 func (t *txn) run(ctx context.Context, r *pb.TxnRequest) (response *pb.TxnResponse, err error) {
 	if t.mode != onLatest {
-		if t.revisions, err = t.view.s.client.Revisions(ctx); err != nil {
+		if t.revisions, err = t.view.s.askRevisions(ctx); err != nil {
 			return nil, err
 		}
 		t.view.at = t.revisions.Newest

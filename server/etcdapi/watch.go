@@ -297,6 +297,7 @@ func (s *watchStream) add(q *pb.WatchCreateRequest, opened watcher) {
 		s.fail(err)
 	}
 	s.watches[w.id] = w
+	rpc.RecordOf(s.ctx).OpenWatch(w.id, q.Key)
 	s.send(s.known.Newest, &pb.WatchResponse{WatchId: w.id, Created: true})
 	switch {
 	case w.start == 0:
@@ -316,6 +317,7 @@ func (s *watchStream) cancel(w *watch, compacted client.Revision) { s.cancelBeca
 func (s *watchStream) cancelBecause(w *watch, compacted client.Revision, reason string) {
 	w.Close()
 	delete(s.watches, w.id)
+	rpc.RecordOf(s.ctx).CloseWatch(w.id)
 	s.connection.Watches.Add(-1)
 	delete(s.progress.behind, w)
 	s.memory.Release(watchBytes)

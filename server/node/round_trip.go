@@ -42,6 +42,15 @@ func (p *prober) roundTrips() (known []*pb.PeerRoundTrip) {
 	return known
 }
 
+// nearest returns the round-trip time to the nearest node, or 0 if none is known.
+func (p *prober) nearest() (shortest time.Duration) {
+	for _, known := range p.roundTrips() {
+		d := time.Duration(known.Nanoseconds)
+		shortest = min(cmp.Or(shortest, d), d)
+	}
+	return shortest
+}
+
 // farthest returns the round-trip time to the farthest node.
 func (p *prober) farthest() (longest time.Duration) {
 	p.mu.Lock()

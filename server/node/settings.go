@@ -68,8 +68,9 @@ type settings struct {
 	applied     map[string]settingValue
 	invalid     map[string]string // errors that were logged, by name of the setting
 
-	placement placementSettings
-	replicas  atomic.Int64 // the value of placement.replicas; 0: it has none, or was not read yet
+	placement    placementSettings
+	replicas     atomic.Int64 // the value of placement.replicas; 0: it has none, or was not read yet
+	slowRequests atomic.Pointer[catalog.SettingValue]
 }
 
 // settingValue is the value of a setting of any kind.
@@ -143,11 +144,19 @@ func newSettings(parts tunables, list func(func([]catalog.SettingValue, error)),
 		applied: make(map[string]settingValue),
 		invalid: make(map[string]string),
 	}
+	slow, _ := catalog.FindSetting(catalog.LogSlowRequests)
+	s.slowRequests.Store(&catalog.SettingValue{Value: slow.Default})
 	return s
 }
 
 func (s *settings) setLeaders(policy string) {
 	s.placement.Tune(func(t *driver.Tuning) { t.Leaders = placement.LeaderPolicy(policy) })
+}
+
+// SlowRequests returns the value of log.slow_requests, and whether an operator has set it. It does not block.
+func (n *Node) SlowRequests() (threshold time.Duration, set bool) {
+	v := n.maintenance.settings.slowRequests.Load()
+	return time.Duration(v.Value), v.Set
 }
 
 // listSettings also renews the node's copies of the cutoffs and of the backup's record, which change with the meta shard as settings do.
@@ -222,6 +231,9 @@ func (s *settings) applySetting(v *catalog.SettingValue) {
 		return
 	}
 	delete(s.invalid, v.Name)
+	if v.Name == catalog.LogSlowRequests {
+		s.slowRequests.Store(new(*v))
+	}
 	value := settingValue{v.Value, v.Text}
 	if v.Name == catalog.PlacementReplicas && !v.Set {
 		value.number = 0 // unlike a 3 that was set, the default lets shards keep further voters

@@ -106,27 +106,40 @@ func (r *Replica) narrowCountIndex() {
 	}
 }
 
-// recordCounts passes the creates, deletes and sizes of a turn to the index. It reads them from the batch, so it sees every version whichever
-// command has written it, and none of an entry that was rolled back.
+// recordCounts passes the creates, deletes and sizes of a turn to the index and the metrics. It reads them from the
+// batch, so it sees every version whichever command has written it, and none of an entry that was rolled back.
 func (m stateMachine) recordCounts() {
 	x := m.counts.index.Load()
-	if x == nil || m.batch == nil {
+	if m.batch == nil {
 		return
 	}
+	var puts, deletes uint64
 	needsBuild := false
 	m.batch.VersionsSince(m.batchStart, func(key []byte, rev shard.Revision, h storage.VersionHeader, value []byte) {
-		// Version 1 is a key's first value, or a tombstone that deletes a value. Markers have 0.
+		size := 0
+		switch {
+		case !h.Changes():
+			return
+		case h.Tombstone:
+			deletes++
+		default:
+			puts++
+			size = len(key) - 1 + len(value)
+		}
+		if x == nil {
+			return
+		}
+		// Version 1 is a key's first value, or a tombstone that deletes a value.
 		if h.Version == 1 && x.Record(key, rev, !h.Tombstone) {
 			needsBuild = true
 		}
-		switch {
-		case !h.Changes():
-		case h.Tombstone:
-			x.RecordSize(key, 0)
-		default:
-			x.RecordSize(key, len(key)-1+len(value))
-		}
+		x.RecordSize(key, size)
 	})
+	addTo(&m.store.stats.KeysPut, puts)
+	addTo(&m.store.stats.KeysDeleted, deletes)
+	if x == nil {
+		return
+	}
 	m.stageCountIndex(m.batch)
 	if needsBuild {
 		m.store.countBuilder.request(m.Replica)

@@ -93,6 +93,12 @@ func (r *Replica) Estimate() (keys, bytes uint64) { return r.tracker.Estimate() 
 // Count replaces the estimate by a count if the shard is small and was written since the last one. It reports whether it has read the disk.
 func (r *Replica) Count() bool { return r.tracker.Count() }
 
+// KnownKeys returns how many keys of users the replica holds, if it knows that without reading them.
+func (r *Replica) KnownKeys() (keys uint64, ok bool) { return r.tracker.KnownKeys() }
+
+// CountKeys is KnownKeys, but reads a small replica.
+func (r *Replica) CountKeys() (keys uint64, ok bool) { return r.tracker.CountKeys() }
+
 // SplitSuggestion returns the replica's suggestion, or the zero value if it does not lead. byLoad allows one by load:
 // processors are the bottleneck of what the replica serves. Key is shared: do not modify it.
 func (r *Replica) SplitSuggestion(byLoad bool) SplitSuggestion {

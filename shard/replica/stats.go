@@ -20,6 +20,7 @@ type Stats struct {
 	Reallocations               uint64 // of revisions that were stale when they were applied
 	ReadRetries                 uint64 // because a descriptor changed or a snapshot was installed
 	KeysWalked, KeysIndexed     uint64 // read by counts, and by builds of the indexes that spare counts that
+	KeysPut, KeysDeleted        uint64 // by the entries that replicas have applied
 	KeysSwept                   uint64 // deleted by the steps of large deletes that this node has proposed
 	QuotaRefusals, QuotaKeys    uint64 // writes that met a full prefix; keys read by the counts for quotas
 	HistoryDrops                uint64 // compactions for space

@@ -14,7 +14,8 @@ const (
 	unitsPerSecond = 1_024_000
 )
 
-func bucketOf(took time.Duration) int {
+// BucketOf returns the bucket of a latency.
+func BucketOf(took time.Duration) int {
 	units := uint64(min(max(took, 0), time.Minute)) * unitsPerSecond / uint64(time.Second)
 	shift := max(bits.Len64(units)-4, 0)
 	return shift*BucketsPerOctave + int(units>>shift)

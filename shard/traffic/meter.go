@@ -85,7 +85,7 @@ func (r *Requests) Total() (served uint64, took time.Duration) {
 
 // Served counts a request that has succeeded. If it returns true, the caller must pass the request to Sample or SampleKey.
 func (r *Requests) Served(took time.Duration) (sample bool) {
-	r.buckets[bucketOf(took)].Add(1)
+	r.buckets[BucketOf(took)].Add(1)
 	r.nanoseconds.Add(uint64(max(took, 0)))
 	s := r.sampler.Load()
 	return s != nil && s.ShouldSample()

@@ -10,12 +10,12 @@ import (
 
 func TestBucketsHoldTheirLatencies(t *testing.T) {
 	for took := 10 * time.Microsecond; took < time.Minute; took += took / 37 {
-		b := bucketOf(took)
+		b := BucketOf(took)
 		if start, end := BucketStart(b), BucketStart(b+1); took.Seconds() < start || took.Seconds() >= end || end > start*1.1251 {
 			t.Fatalf("%v is in bucket %d, from %v to %v", took, b, start, end)
 		}
 	}
-	if bucketOf(-time.Second) != 0 || bucketOf(1000*time.Hour) >= Buckets {
+	if BucketOf(-time.Second) != 0 || bucketOf(1000*time.Hour) >= Buckets {
 		t.Error("a latency has no bucket")
 	}
 }

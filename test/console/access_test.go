@@ -133,7 +133,7 @@ func (s *suite) users(t *testing.T) {
 	s.as(t, "root", "secret").browseOnePrefix(t, b, reader)
 	b.visit(keysRoute("key", "users/00007"))
 	b.awaitText(`"id": "users/00007"`)
-	for _, route := range []string{"overview", "heatmap", "shards/2", "limits", "operations", "events", "node/1"} {
+	for _, route := range []string{"overview", "heatmap", "callers", "shards/2", "limits", "operations", "events", "node/1"} {
 		b.visit(route)
 		b.awaitText("Only users with the role root")
 	}

@@ -20,7 +20,7 @@ func (s *suite) faults(t *testing.T) {
 	b := s.openTab(t, desktop)
 	b.open(s.console())
 	b.tolerate(unanswered)
-	routes := []string{"heatmap", "shards", "shards/2", "keys", keysRoute("key", "users/00007"), "limits", "operations", "events",
+	routes := []string{"heatmap", "callers", "shards", "shards/2", "keys", keysRoute("key", "users/00007"), "limits", "operations", "events",
 		"node/3", "overview"}
 	visitAll := func(fault string) {
 		if testing.Short() {

@@ -63,6 +63,7 @@ func TestConsole(t *testing.T) {
 	s.startLoad(t, 1)
 	t.Run("FirstView", s.firstView)
 	t.Run("Pages", s.pages)
+	t.Run("Callers", s.callers)
 	t.Run("Keyboard", s.keyboard)
 	t.Run("HeatMap", s.heatMap)
 	t.Run("Keys", s.keys)

@@ -35,6 +35,7 @@ func TestKubernetesManifest(t *testing.T) {
 	}
 	if err == nil {
 		decodeJSON(t, string(out), &status)
+		expectCleanDoctor(t, readFile(t, filepath.Join(dir, "doctor")))
 	}
 	if err != nil || !status.Healthy || status.Nodes != 3 {
 		t.Errorf("%v: %s", err, out)

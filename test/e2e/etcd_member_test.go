@@ -16,7 +16,7 @@ import (
 
 func TestCommandsFindAMember(t *testing.T) {
 	ca := certstest.NewAuthority(t, "etcd")
-	peer := ca.Issue("a", certstest.Options{Server: true})
+	peer := ca.Issue("a", certstest.Options{Server: true, NotAfter: time.Now().AddDate(1, 0, 0)})
 	for _, scheme := range []string{"http", "https"} {
 		dir := t.TempDir()
 		command := func(args ...string) *exec.Cmd {
@@ -36,6 +36,8 @@ func TestCommandsFindAMember(t *testing.T) {
 		if out, err := command(strings.Fields(advice)...).CombinedOutput(); !found || err != nil {
 			t.Errorf("%s\nThat gives %v: %s", failure, err, out)
 		}
+		findings, _ := command(strings.Fields(strings.Replace(advice, "status", "doctor -o json", 1))...).Output()
+		expectCleanDoctor(t, string(findings))
 		web := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 		r, err := web.Get(regexp.MustCompile(`[^"]*/console/`).FindString(member.Log()))
 		if err != nil || r.Body.Close() != nil || r.StatusCode != http.StatusOK {

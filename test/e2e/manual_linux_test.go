@@ -19,6 +19,9 @@ import (
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
+// setUpPages leave a cluster running as users would keep it.
+var setUpPages = []string{"README.md", "docs/operating/security.md"}
+
 // TestManual types the commands of each page, from the first line to the last, as a newcomer does: in one shell in an empty
 // folder, with `start` and the demo in terminals of their own. Every command must succeed, and print what its comment says.
 // A block whose first line begins with "# Needs" is left out, unless it names just a program that is installed. A block of the language
@@ -45,6 +48,9 @@ func TestManual(t *testing.T) {
 			for _, line := range lines {
 				text, printed, _ := strings.Cut(line, "\n")
 				r.checkOutput(text, printed, r.typeLine(text))
+			}
+			if slices.Contains(setUpPages, p.path) {
+				expectCleanDoctor(t, r.run("kiloraft status --wait >&2 && kiloraft doctor -o json").Stdout)
 			}
 		})
 	}

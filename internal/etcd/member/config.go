@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kiloraft/kiloraft/internal/autocompact"
 	"github.com/kiloraft/kiloraft/shard"
@@ -32,6 +33,10 @@ type Config struct {
 	LearnersMax int
 	// Limits is nil unless a flag has given one.
 	Limits *Limits
+	// SlowCall, unless it is 0, is the time from which the member logs a call.
+	SlowCall time.Duration
+	// Profiles is --enable-pprof.
+	Profiles bool
 	// NoTokens is an empty --auth-token: the member neither issues nor accepts a token.
 	NoTokens bool
 	// Alone is --force-new-cluster: see package force.

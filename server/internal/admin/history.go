@@ -15,3 +15,8 @@ func (s *Service) History(ctx context.Context, q *pb.HistoryRequest) (*pb.Histor
 func (s *Service) HeatMap(ctx context.Context, q *pb.HeatMapRequest) (*pb.HeatMapResponse, error) {
 	return s.cfg.History.HeatMap(ctx, q)
 }
+
+// Callers returns who has called the nodes.
+func (s *Service) Callers(ctx context.Context, q *pb.CallersRequest) (*pb.CallersResponse, error) {
+	return s.cfg.History.Callers(ctx, q)
+}

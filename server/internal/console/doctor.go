@@ -147,6 +147,11 @@ func (c localCluster) ExplainPlacement(ctx context.Context, shard, node uint64) 
 	return ask(ctx, c.service.ExplainPlacement, &pb.ExplainPlacementRequest{Shard: shard, Node: node})
 }
 
+// Callers lets the doctor name callers.
+func (c localCluster) Callers(ctx context.Context, q *pb.CallersRequest) (*pb.CallersResponse, error) {
+	return ask(ctx, c.service.Callers, q)
+}
+
 // ask calls a method for at most questionTimeout.
 func ask[Q, R any](ctx context.Context, method func(context.Context, Q) (R, error), request Q) (R, error) {
 	ctx, cancel := context.WithTimeout(ctx, questionTimeout)

@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/kiloraft/kiloraft/internal/tracing"
 )
 
 // Reservation is memory of the node's budget. The error of Reserve is a status.
@@ -87,6 +89,8 @@ var metadataKeys = [...]struct{ header, key string }{
 	{"Grpc-Metadata-Authorization", rpctypes.TokenFieldNameSwagger},
 	{"Grpc-Metadata-Token", rpctypes.TokenFieldNameGRPC},
 	{"Grpc-Metadata-Hasleader", rpctypes.MetadataRequireLeaderKey},
+	{"Traceparent", tracing.Header},
+	{"Grpc-Metadata-Traceparent", tracing.Header},
 }
 
 // IncomingContext returns the context of a request, with the metadata that etcd's API reads.

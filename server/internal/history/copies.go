@@ -288,11 +288,13 @@ func mean(steps []*pb.NodeStep) *pb.NodeStep {
 	if !slices.ContainsFunc(steps, func(step *pb.NodeStep) bool { return step != steps[0] }) {
 		return steps[0]
 	}
-	var reads, writes histogram
+	var reads, writes, clientReads, clientWrites histogram
 	m, weight := &pb.NodeStep{Recorded: true}, 1/float32(len(steps))
 	for _, step := range steps {
 		reads.add(step.Reads)
 		writes.add(step.Writes)
+		clientReads.add(step.ClientReads)
+		clientWrites.add(step.ClientWrites)
 		m.Errors += step.Errors * weight
 		m.CpuCores += step.CpuCores * weight
 		m.DiskBytes += step.DiskBytes * weight
@@ -302,7 +304,7 @@ func mean(steps []*pb.NodeStep) *pb.NodeStep {
 		m.Syncs += step.Syncs * weight
 		m.SyncSeconds += step.SyncSeconds * weight
 	}
-	m.Reads = trimmed(&pb.Latencies{Counts: addScaled(nil, reads[:], float64(weight))})
-	m.Writes = trimmed(&pb.Latencies{Counts: addScaled(nil, writes[:], float64(weight))})
+	m.Reads, m.Writes = reads.scaled(weight), writes.scaled(weight)
+	m.ClientReads, m.ClientWrites = clientReads.scaled(weight), clientWrites.scaled(weight)
 	return m
 }

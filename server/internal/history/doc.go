@@ -10,6 +10,7 @@
 //	copied_keys.go  adds a small sample of keys to each copy
 //	series.go       adds the copies up to rates and percentiles
 //	heat_map.go     asks for a sample of keys, lets rows.go divide the keys into rows, and asks for the load of these rows
+//	callers.go      answers Cluster.Callers from the tables of package calls, which end with their node
 //	journal.go      notes the changes of leaders, nodes and settings that a node sees; events.go merges all journals
 //
 // # Invariants
@@ -22,9 +23,9 @@
 //
 // Nodes never compare clocks. They exchange ages, which are off by the time that a request is under way.
 //
-// Memory depends neither on the number of shards nor on the rate of requests. A node has at most 360 slots of at most 38 KiB, which
-// are 14 MiB, besides 3 MiB for the samplers and the events. A slot of an idle node has 2 KiB. The recorder's CPU time is bounded
-// likewise, except that the gauges visit every replica each 10 s. The copies take at most 2.25 MiB for each node that
+// Memory depends neither on the number of shards nor on the rate of requests. A node has at most 360 slots of at most 40 KiB, which
+// are 14 MiB, besides 3 MiB for the samplers and the events. A slot of an idle node has 4 KiB. The recorder's CPU time is bounded
+// likewise, except that the gauges visit every replica each 10 s. The copies take at most 2.8 MiB for each node that
 // the cluster has had within the hour. The journal takes 0.5 MiB, and reads each replica's leader every 2 s.
 //
 // # Precision

@@ -65,6 +65,7 @@ func (r *Recorder) NodeHistory(q *pb.NodeHistoryRequest) (*pb.NodeHistoryRespons
 	slots, _ := r.recorded()
 	now := r.cfg.Now()
 	answer := &pb.NodeHistoryResponse{ClusterId: r.cfg.Cluster[:], NodeId: uint64(r.cfg.Node), Restarted: r.cfg.Restarted}
+	answer.Callers = r.callers(q.Callers)
 	if len(slots) > 0 {
 		answer.AgeSeconds = (now - slots[0].start).Seconds()
 	}
@@ -82,6 +83,7 @@ func (r *Recorder) NodeHistory(q *pb.NodeHistoryRequest) (*pb.NodeHistoryRespons
 		answer.Steps = spread(g, slots, figuresOf)
 		for _, step := range answer.Steps {
 			step.Reads, step.Writes = trimmed(step.Reads), trimmed(step.Writes)
+			step.ClientReads, step.ClientWrites = trimmed(step.ClientReads), trimmed(step.ClientWrites)
 		}
 		if q.Keys {
 			addKeys(answer.Steps, g, slots)
@@ -134,10 +136,13 @@ func figuresOf(s *slot) addTo {
 	return func(step *pb.NodeStep, weight float64) {
 		if step.Reads == nil {
 			step.Reads, step.Writes = new(pb.Latencies), new(pb.Latencies)
+			step.ClientReads, step.ClientWrites = new(pb.Latencies), new(pb.Latencies)
 		}
 		perSecond := weight / s.seconds()
 		step.Reads.Counts = addScaled(step.Reads.Counts, s.reads.latencies[:], perSecond)
 		step.Writes.Counts = addScaled(step.Writes.Counts, s.writes.latencies[:], perSecond)
+		step.ClientReads.Counts = addScaled(step.ClientReads.Counts, s.clients.Reads[:], perSecond)
+		step.ClientWrites.Counts = addScaled(step.ClientWrites.Counts, s.clients.Writes[:], perSecond)
 		step.Errors += float32(float64(s.errors) * perSecond)
 		step.CpuCores += float32(s.cpuSeconds * perSecond)
 		step.DiskBytes += float32(s.gauges.DiskBytes * weight)

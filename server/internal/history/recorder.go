@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/splitkey"
 	"github.com/kiloraft/kiloraft/shard/traffic"
@@ -32,6 +33,7 @@ type RecorderConfig struct {
 	Node      shard.NodeID
 	Restarted bool // the node has run before
 	Meter     *traffic.Meter
+	Calls     *calls.Recorder      // may be nil
 	Now       func() time.Duration // monotonic; the clock of the meter's events
 	// CPUSeconds returns the CPU time of the process so far.
 	CPUSeconds func() float64
@@ -70,6 +72,7 @@ type Recorder struct {
 type slot struct {
 	start, end    time.Duration
 	reads, writes served
+	clients       calls.Latencies
 	errors        uint64
 	cpuSeconds    float64
 	syncs         syncs
@@ -125,6 +128,9 @@ func (r *Recorder) Record() {
 	s := &slot{start: r.recordedAt, end: now, cpuSeconds: cpuSeconds - r.cpuSeconds, offset: r.random.Float64()}
 	s.errors = r.reads.take(&s.reads, r.random.Float64()) + r.writes.take(&s.writes, r.random.Float64())
 	r.recordedAt, r.cpuSeconds = now, cpuSeconds
+	if r.cfg.Calls != nil {
+		s.clients = r.cfg.Calls.Rotate()
+	}
 	count, took := r.cfg.Syncs()
 	s.syncs, r.syncs = syncs{count - r.syncs.count, took - r.syncs.took}, syncs{count, took}
 	lastSeen := r.lastSeen
@@ -187,6 +193,7 @@ func mergeSlots(slots []*slot, offset float64) *slot {
 	var reads, writes []keySample
 	for _, s := range slots {
 		sum.errors += s.errors
+		sum.clients.Add(&s.clients)
 		sum.cpuSeconds += s.cpuSeconds
 		sum.syncs = syncs{sum.syncs.count + s.syncs.count, sum.syncs.took + s.syncs.took}
 		for i := range traffic.Buckets {

@@ -33,7 +33,7 @@ func (s *Service) History(ctx context.Context, q *pb.HistoryRequest) (*pb.Histor
 func seriesOf(nodes []*surveyed, steps int) *pb.Series {
 	s := new(pb.Series)
 	for i := range steps {
-		var reads, writes histogram
+		var reads, writes, clientReads, clientWrites histogram
 		var errors, cpuCores, diskBytes, leaders, memoryBytes, watches, syncs, syncSeconds float64
 		recorded := false
 		for _, n := range nodes {
@@ -41,6 +41,8 @@ func seriesOf(nodes []*surveyed, steps int) *pb.Series {
 				recorded = true
 				reads.add(step.Reads)
 				writes.add(step.Writes)
+				clientReads.add(step.ClientReads)
+				clientWrites.add(step.ClientWrites)
 				errors += float64(step.Errors)
 				cpuCores += float64(step.CpuCores)
 				diskBytes += float64(step.DiskBytes)
@@ -67,6 +69,10 @@ func seriesOf(nodes []*surveyed, steps int) *pb.Series {
 		put(&s.ReadP99Seconds, reads.quantile(0.99))
 		put(&s.WriteP50Seconds, writes.quantile(0.5))
 		put(&s.WriteP99Seconds, writes.quantile(0.99))
+		put(&s.ClientReadP50Seconds, clientReads.quantile(0.5))
+		put(&s.ClientReadP99Seconds, clientReads.quantile(0.99))
+		put(&s.ClientWriteP50Seconds, clientWrites.quantile(0.5))
+		put(&s.ClientWriteP99Seconds, clientWrites.quantile(0.99))
 		put(&s.CpuCores, cpuCores)
 		put(&s.DiskBytes, diskBytes)
 		put(&s.Leaders, leaders)
@@ -96,6 +102,10 @@ func (h *histogram) add(l *pb.Latencies) {
 	for i, n := range l.GetCounts() {
 		h[min(int(l.FirstBucket)+i, len(h)-1)] += float64(n)
 	}
+}
+
+func (h *histogram) scaled(factor float32) *pb.Latencies {
+	return trimmed(&pb.Latencies{Counts: addScaled(nil, h[:], float64(factor))})
 }
 
 func (h *histogram) total() (sum float64) {

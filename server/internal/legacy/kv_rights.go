@@ -13,12 +13,14 @@ import (
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard/replica"
 )
 
 // admit authorizes a request, and then charges it to the rates of its user and its keys. paid is nil if none applies.
 // Every handler calls it first: the node's own client, which executes the request, may do everything.
 func (s *KV) admit(ctx context.Context, request any) (paid *ratelimit.Charge, err error) {
+	walkKV(request, rpc.RecordOf(ctx).AddOperation)
 	caller := authn.FromContext(ctx)
 	if err := requireKV(caller.Rights(), request); err != nil {
 		method, _ := grpc.Method(ctx)

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
+	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 
@@ -34,7 +35,10 @@ func CollectAnswer[T any](ctx context.Context, collect func() (T, error)) (T, er
 		return answer, err
 	}
 	c.release(c.answerBytes - before)
-	if err := c.Memory.AwaitSlot(ctx); err != nil {
+	began := calls.Now()
+	err = c.Memory.AwaitSlot(ctx)
+	c.record.Waited(calls.Throttle, began)
+	if err != nil {
 		return answer, err
 	}
 	return collect()
@@ -107,6 +111,7 @@ func ReserveScanSlot(ctx context.Context) (release func(), err error) {
 	if c == nil {
 		return func() {}, nil
 	}
+	defer c.record.Waited(calls.Throttle, calls.Now())
 	if release, err = c.Memory.Connection().ReserveScanSlot(ctx); err != nil {
 		return nil, err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 
@@ -36,6 +37,7 @@ type Call struct {
 	// without a copy. Its last buffer is not empty.
 	Tail []mem.SliceBuffer
 
+	record          calls.Record
 	cancel          context.CancelCauseFunc // nil until AllowCancel
 	requestBytesMax int
 	answerBytes     int // what it has reserved since it collects
@@ -96,10 +98,10 @@ func (c *Call) checkCaller() error {
 }
 
 // serveCall serves a call, and returns its status.
-func (s *Server) serveCall(m *Method, stream grpc.ServerStream) error {
-	ctx := stream.Context()
-	c := &Call{Context: ctx, Method: m, server: s, stream: stream, requestBytesMax: m.requestBytesMax}
+func (s *Server) serveCall(c *Call) error {
+	ctx, m := c.Context, c.Method
 	caller, err := s.cfg.Identify(ctx, m.Name)
+	c.record.Identified(DescribeCaller(ctx, &caller))
 	if err != nil {
 		return s.cfg.Status(c, err)
 	}

@@ -23,6 +23,7 @@
 //	answer.go        counts what the handler collects
 //	message.go       encodes the response, which counts until it has left
 //	delay.go         slows down the refusals of a flooded rate
+//	record.go        tells package calls who has called, for which keys, and how long it took
 //	status.go        has the errors of the path, and their statuses for Kiloraft's clients
 //
 // JSON calls take the same path: package server/internal/gateway is a second Transport. grpc_private.go has what the

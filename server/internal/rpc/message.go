@@ -97,6 +97,7 @@ func (c *Call) decode(encoded []byte, request proto.Message) (held int, err erro
 	if (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(encoded, request) != nil {
 		return held, ErrMalformed
 	}
+	c.recordRequest(request, len(encoded))
 	if err := c.checkCaller(); err != nil || c.server.cfg.Admit == nil {
 		return held, err
 	}
@@ -172,6 +173,10 @@ func (c *Call) send(response proto.Message) error {
 	if missing > 0 && out.memory.Reserve(missing) != nil {
 		out.memory.Close()
 		return ErrResponseDropped
+	}
+	c.record.Sending(describeResponse(response, size))
+	if !c.Method.Unary {
+		defer c.record.Sent()
 	}
 	var err error
 	if out.SliceBuffer, err = (proto.MarshalOptions{UseCachedSize: true}).MarshalAppend(make([]byte, 0, headBytes), response); err == nil {

@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 
@@ -43,6 +43,9 @@ type Config struct {
 	// Durations returns the histogram for the seconds of a method's calls. It is called once, after the first call. Methods
 	// that wait have none.
 	Durations func(*Method) prometheus.Observer
+	// Calls records the calls. It needs KeysOf, which returns the keys and the access of a request.
+	Calls  *calls.Recorder
+	KeysOf func(request proto.Message) calls.Request
 	// Refusals is told of the calls that a limit refuses.
 	Refusals *refusals.Log
 	// Log is told of the connections that are closed. A budget with a slot for large answers needs it.
@@ -101,19 +104,19 @@ func (s *Server) NewReservation(ctx context.Context) *admission.Reservation {
 // Wait returns when the handlers of all streams have returned. Call it after the gRPC server has stopped.
 func (s *Server) Wait() { s.handlers.Wait() }
 
-// epoch makes a reading of the clock half as expensive: time.Since reads only the monotonic one.
-var epoch = time.Now()
-
-// counting returns the handler of a method, which keeps its metrics.
+// counting returns the handler of a method, which keeps its metrics and its records.
 func (s *Server) counting(m *Method) grpc.StreamHandler {
 	durations := sync.OnceValue(func() prometheus.Observer { return s.cfg.Durations(m) })
 	return func(_ any, stream grpc.ServerStream) error {
 		m.Started.Add(1)
-		began := time.Since(epoch)
-		err := s.serveCall(m, stream)
-		m.Ended[status.Code(err)].Add(1)
+		c := &Call{Context: stream.Context(), Method: m, server: s, stream: stream, requestBytesMax: m.requestBytesMax}
+		c.record.Begin(s.cfg.Calls, m.Name[1:], m.kind())
+		err := s.serveCall(c)
+		code := status.Code(err)
+		m.Ended[code].Add(1)
+		took := c.record.End(stream.Context(), code)
 		if s.cfg.Durations != nil && !m.Waits {
-			durations().Observe((time.Since(epoch) - began).Seconds())
+			durations().Observe(took.Seconds())
 		}
 		return err
 	}

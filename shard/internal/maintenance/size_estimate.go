@@ -57,6 +57,29 @@ func (t *Tracker) Estimate() (keys, bytes uint64) {
 	return e.keys + s.Versions - min(s.Versions, e.versions), e.bytes + s.Bytes - min(s.Bytes, e.bytesWritten)
 }
 
+// KnownKeys returns the keys of users, unless Estimate would guess them.
+func (t *Tracker) KnownKeys() (keys uint64, ok bool) {
+	s, initialized := t.replica.State()
+	if !initialized || t.shardID == shard.MetaID || s.Versions == 0 {
+		return 0, true
+	}
+	if e := t.gc.estimate.Load(); e.isExact(&s) {
+		return e.keys, true
+	}
+	keys, _, ok = t.replica.IndexedSize()
+	return keys, ok
+}
+
+// CountKeys is Count and then KnownKeys. A write between the two does not void the count.
+func (t *Tracker) CountKeys() (keys uint64, ok bool) {
+	before := t.gc.estimate.Load()
+	t.Count()
+	if e := t.gc.estimate.Load(); e != nil && e != before && e.source == fromCount {
+		return e.keys, true
+	}
+	return t.KnownKeys()
+}
+
 // KeysMax is the keys of Estimate, but without the bound of the tables, which compression makes too low.
 func (t *Tracker) KeysMax() uint64 {
 	if e := t.gc.estimate.Load(); e != nil && e.source == fromTables {

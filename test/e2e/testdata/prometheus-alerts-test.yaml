@@ -165,6 +165,21 @@ tests:
               summary: 'The slowest 1 % of writes on n1 take more than 750ms.'
               runbook: docs/operating/alerts.md#kiloraftrequestsareslow
 
+  - name: lists are slow although their pages are not
+    interval: 1m
+    input_series:
+      - {series: 'grpc_server_handling_seconds_bucket{job="kube-etcd",instance="n1",grpc_service="etcdserverpb.KV",grpc_method="Range",le="0.5"}', values: '0+392x20'}
+      - {series: 'grpc_server_handling_seconds_bucket{job="kube-etcd",instance="n1",grpc_service="etcdserverpb.KV",grpc_method="Range",le="1"}', values: '0+400x20'}
+      - {series: 'grpc_server_handling_seconds_bucket{job="kube-etcd",instance="n1",grpc_service="etcdserverpb.KV",grpc_method="Range",le="+Inf"}', values: '0+400x20'}
+    alert_rule_test:
+      - alertname: KiloraftRequestsAreSlow
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kube-etcd, instance: n1, grpc_service: etcdserverpb.KV, grpc_method: Range}
+            exp_annotations:
+              summary: 'The slowest 1 % of Ranges on n1 take more than 750ms.'
+              runbook: docs/operating/alerts.md#kiloraftrequestsareslow
+
   - name: keys and watches wait
     interval: 1m
     input_series:

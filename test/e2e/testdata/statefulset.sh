@@ -55,3 +55,4 @@ for i in 0 1 2; do
   done
 done
 pod 0 "$binary" status --wait --certs-dir "$dir/client" --endpoints kiloraft-1.kiloraft:7400 -o json
+pod 0 "$binary" doctor --certs-dir "$dir/client" --endpoints kiloraft-1.kiloraft:7400 -o json >"$dir/doctor" || true

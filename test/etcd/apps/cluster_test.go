@@ -229,3 +229,11 @@ func (s shell) expectKeys(client *clientv3.Client, prefix string) {
 		s.Fatalf("no key begins with %q", prefix)
 	}
 }
+
+// expectCleanDoctor takes the flags that name the cluster.
+func (s shell) expectCleanDoctor(flags string) {
+	s.Helper()
+	if !isControl() {
+		s.awaitOutput("a clean doctor", "kiloraft doctor "+flags, "no problems")
+	}
+}

@@ -50,7 +50,9 @@ func TestKubeadm(t *testing.T) {
 		s.must(client.AuthEnable(s.ctx()))
 		preflight(s)
 		server.storeAndWatch("after")
+		s.expectCleanDoctor("--certs-dir admin --endpoints 127.0.0.1:7401")
 	})
+	t.Run("tracing", spansJoinThoseOfTheAPIServer)
 }
 
 var preflightError = regexp.MustCompile(`\[ERROR ([^\]]+)\]`)

@@ -24,6 +24,7 @@ const (
 	settingsFile     = "settings.json"
 	operationsFile   = "operations.json"
 	placementFile    = "placement.json"
+	callersFile      = "callers.json"
 )
 
 // answer is the outcome of a call.
@@ -78,6 +79,10 @@ func askCluster(ctx context.Context, c *connection.Conn) map[string]answer {
 	calls.Go(func() {
 		keep("history.json", answerOf(cluster.History(ctx, &pb.HistoryRequest{ByNode: true, Events: true})))
 	})
+	calls.Go(func() { keep(callersFile, answerOf(c.Callers(ctx, &pb.CallersRequest{}))) })
+	calls.Go(func() {
+		keep("callers-hour.json", answerOf(c.Callers(ctx, &pb.CallersRequest{Seconds: uint32(time.Hour.Seconds())})))
+	})
 	keep(statusBeforeFile, answerOf(c.StatusWithShards(ctx)))
 	select {
 	case <-time.After(statusInterval):
@@ -114,4 +119,8 @@ func (r *replay) ListSettings(context.Context) (*pb.ListSettingsResponse, error)
 
 func (r *replay) ExplainPlacement(context.Context, uint64, uint64) (*pb.ExplainPlacementResponse, error) {
 	return replayed[*pb.ExplainPlacementResponse](r.answers[placementFile])
+}
+
+func (r *replay) Callers(context.Context, *pb.CallersRequest) (*pb.CallersResponse, error) {
+	return replayed[*pb.CallersResponse](r.answers[callersFile])
 }

@@ -9,7 +9,8 @@
 // A bundle has no value, password, token or private key, because no call that it makes returns one. Profiles have
 // names of functions and counts, and no contents of memory. Logs and command lines are left out: they may have secrets.
 //
-// Unless Config.ShowKeys is set it has no key and no name of a tenant either. Every field of bytes or text is hidden,
+// Unless Config.ShowKeys is set it has no key and no name or address of a client either.
+// Every field of bytes or text is hidden,
 // except those that redact.go lists. So a new field is hidden until somebody lists it. The doctor sees the answers only
 // after that, so its findings cannot quote a key.
 package bundle

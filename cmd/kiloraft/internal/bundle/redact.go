@@ -19,7 +19,9 @@ var (
 		RecurringRefusal.method RefusedStore.address RefusedStore.reason
 		ReplicaInfo.split_reason ReplicaCheck.state HeldPart.attempt Operation.kind Operation.state Restore.phase
 		Setting.name Setting.kind Setting.value Setting.default Setting.min Setting.max Setting.doc
-		HistoryNode.gap ClusterEvent.kind ClusterEvent.name ClusterEvent.value`)
+		HistoryNode.gap ClusterEvent.kind ClusterEvent.name ClusterEvent.value CallerRow.method`)
+	// labelledFields are the texts that get labels.
+	labelledFields = strings.Fields(`Limit.user CallerRow.host CallerRow.user CallerRow.certificate CallerRow.prefix`)
 	// fullKeyFields begin with a keyspace, which stays.
 	fullKeyFields = strings.Fields(`
 		Descriptor.start Descriptor.end ReplicaInfo.split_key HotKey.key LargeKey.key
@@ -72,8 +74,8 @@ func hiddenValue(field protoreflect.FieldDescriptor, v protoreflect.Value,
 	name := strings.TrimPrefix(string(field.FullName()), "kiloraft.v1.")
 	switch content := v.Interface().(type) {
 	case string:
-		if name == "Limit.user" {
-			return protoreflect.ValueOfString(labelOf(content)), true
+		if slices.Contains(labelledFields, name) {
+			return protoreflect.ValueOfString(labelOf(content)), content != "*" // which stands for all other callers
 		}
 		return protoreflect.ValueOfString(leftOut), !slices.Contains(shownFields, name)
 	case []byte:

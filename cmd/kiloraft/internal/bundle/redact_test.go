@@ -39,7 +39,7 @@ func fill(t *testing.T, m protoreflect.Message) {
 
 func TestEveryFieldIsHiddenUnlessItIsListed(t *testing.T) {
 	for _, m := range []proto.Message{&pb.StatusResponse{}, &pb.ListSettingsResponse{}, &pb.ListOperationsResponse{},
-		&pb.ExplainPlacementResponse{}, &pb.ListLimitsResponse{}, &pb.HistoryResponse{}} {
+		&pb.ExplainPlacementResponse{}, &pb.ListLimitsResponse{}, &pb.HistoryResponse{}, &pb.CallersResponse{}} {
 		fill(t, m.ProtoReflect())
 		redact([]proto.Message{m})
 		if encoded, err := proto.Marshal(m); err != nil || len(encoded) == 0 || bytes.Contains(encoded, []byte("secret")) {

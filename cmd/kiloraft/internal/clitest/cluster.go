@@ -25,6 +25,7 @@ type Cluster struct {
 	Nodes    []*kiloraftpb.NodeInfo
 	Shards   []*kiloraftpb.ShardInfo // a request selects them by ID only
 	Settings []*kiloraftpb.Setting
+	Callers  []*kiloraftpb.CallerRow
 	Limits   []*kiloraftpb.LimitInfo
 
 	OnInit         func(*kiloraftpb.InitRequest) (*kiloraftpb.InitResponse, error)
@@ -75,6 +76,8 @@ func (f *Cluster) answer(ctx context.Context, request any, unimplemented grpc.Un
 			return f.OnListNodes()
 		}
 		return &kiloraftpb.ListNodesResponse{Nodes: f.Nodes}, nil
+	case *kiloraftpb.CallersRequest:
+		return &kiloraftpb.CallersResponse{WindowSeconds: max(q.Seconds, 20), Callers: f.Callers}, nil
 	case *kiloraftpb.InitRequest:
 		return f.OnInit(q)
 	case *kiloraftpb.ListShardsRequest:

@@ -3,224 +3,82 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"github.com/kiloraft/kiloraft/api"
-	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
-	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
-	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/describe"
+	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/words"
-	"github.com/kiloraft/kiloraft/shard"
 )
 
-// loadRecord is the load of a shard, or of all shards that a node leads.
-type loadRecord struct {
-	Reads        float64 `json:"reads_per_second"`
-	Writes       float64 `json:"writes_per_second"`
-	BytesWritten float64 `json:"bytes_written_per_second"`
-}
-
-func (l *loadRecord) add(more loadRecord) {
-	l.Reads, l.Writes, l.BytesWritten = l.Reads+more.Reads, l.Writes+more.Writes, l.BytesWritten+more.BytesWritten
-}
-
-type topNode struct {
-	ID      uint64 `json:"id"`
-	Address string `json:"address"`
-	Live    bool   `json:"live"`
-	State   string `json:"state"`
-	Shards  uint64 `json:"shards"`
-	Leaders uint64 `json:"leaders"`
-	Bytes   uint64 `json:"bytes"`
-	loadRecord
-}
-
-type topShard struct {
-	ID       uint64 `json:"id"`
-	Start    string `json:"start"`
-	End      string `json:"end"`
-	Keyspace string `json:"keyspace"`
-	Leader   uint64 `json:"leader"` // a node; 0: none
-	Keys     uint64 `json:"keys"`
-	Bytes    uint64 `json:"bytes"`
-	loadRecord
-	SplitAt     string `json:"split_at"`     // split key that its leader suggests; empty: none
-	SplitReason string `json:"split_reason"` // size or load
-}
-
-type topKey struct {
-	Key       string  `json:"key"`
-	Shard     uint64  `json:"shard"`
-	PerSecond float64 `json:"per_second"`
-}
-
-// topRecord is the load of the cluster at one time, as JSON. The busiest come first.
-type topRecord struct {
-	Nodes   []topNode  `json:"nodes"`
-	Shards  []topShard `json:"shards"`
-	HotKeys []topKey   `json:"hot_keys"`
-	Watches topWatches `json:"watches"`
-}
-
-// newTopRecord returns the load that the shards' leaders report, sorted by one of topSortKeys.
-func newTopRecord(nodes []*kiloraftpb.NodeInfo, shards []*kiloraftpb.ShardInfo, sortKey string) topRecord {
-	r := topRecord{Shards: []topShard{}, HotKeys: []topKey{}, Watches: newTopWatches(nodes)}
-	loadByNode := map[uint64]loadRecord{}
-	for _, s := range shards {
-		info := NewShardRecord(s)
-		one := topShard{ID: info.ID, Start: info.Start, End: info.End, Keyspace: info.Keyspace, Leader: info.Leader, Keys: info.Keys, Bytes: info.Bytes}
-		if leader := api.LeaderReplica(s); leader != nil {
-			one.loadRecord = loadRecord{leader.GetReadsPerSecond(), leader.GetWritesPerSecond(), leader.GetBytesWrittenPerSecond()}
-			one.SplitAt, one.SplitReason = shard.FormatKey(leader.GetSplitKey()), leader.GetSplitReason()
-			for _, k := range leader.GetHotKeys() {
-				r.HotKeys = append(r.HotKeys, topKey{shard.FormatKey(k.GetKey()), info.ID, k.GetPerSecond()})
-			}
-		}
-		load := loadByNode[one.Leader]
-		load.add(one.loadRecord)
-		loadByNode[one.Leader] = load
-		r.Shards = append(r.Shards, one)
-	}
-	r.Nodes = output.ConvertAll(nodes, func(n *kiloraftpb.NodeInfo) topNode {
-		return topNode{n.GetId(), n.GetAddress(), n.GetLive(), n.GetState(), n.GetShards(), n.GetLeaders(), n.GetBytes(), loadByNode[n.GetId()]}
-	})
-	r.sort(sortKey)
-	return r
-}
-
-// topSortKeys are the values of --sort.
-var topSortKeys = []string{"load", "reads", "writes", "bytes", "id"}
-
-// sort sorts nodes and shards by one of topSortKeys, the largest first; by id, the lowest first.
-func (r *topRecord) sort(sortKey string) {
-	weight := func(l *loadRecord, bytes, id uint64) float64 {
-		switch sortKey {
-		case "reads":
-			return l.Reads
-		case "writes":
-			return l.Writes
-		case "bytes":
-			return float64(bytes)
-		case "id":
-			return -float64(id)
-		}
-		return l.Reads + l.Writes
-	}
-	slices.SortStableFunc(r.Nodes, func(a, b topNode) int {
-		return cmp.Or(cmp.Compare(weight(&b.loadRecord, b.Bytes, b.ID), weight(&a.loadRecord, a.Bytes, a.ID)), cmp.Compare(a.ID, b.ID))
-	})
-	slices.SortStableFunc(r.Shards, func(a, b topShard) int {
-		return cmp.Or(cmp.Compare(weight(&b.loadRecord, b.Bytes, b.ID), weight(&a.loadRecord, a.Bytes, a.ID)), cmp.Compare(a.ID, b.ID))
-	})
-	slices.SortStableFunc(r.HotKeys, func(a, b topKey) int {
-		return cmp.Or(cmp.Compare(b.PerSecond, a.PerSecond), cmp.Compare(a.Key, b.Key))
-	})
-}
-
-// rateText formats a number per second.
-func rateText(v float64) string {
-	if v > 0 && v < 9.95 {
-		return strconv.FormatFloat(v, 'f', 1, 64)
-	}
-	return words.Count(uint64(v + 0.5))
-}
-
-// write writes the record in at most maxLines lines. 0 is no limit.
-func (r *topRecord) write(w io.Writer, maxLines int) error {
-	var total loadRecord
-	for i := range r.Shards {
-		total.add(r.Shards[i].loadRecord)
-	}
-	fmt.Fprintf(w, "%d nodes, %s shards   %s reads/s, %s writes/s, %s/s written\n", len(r.Nodes), words.Count(len(r.Shards)),
-		rateText(total.Reads), rateText(total.Writes), words.Size(uint64(total.BytesWritten)))
-	if r.Watches.Count > 0 {
-		fmt.Fprintln(w, r.Watches)
-		maxLines--
-	}
-	fmt.Fprintln(w)
-	rowsOf := divideLines(maxLines-2, len(r.Nodes), len(r.Shards), len(r.HotKeys))
-	var nodes, shards, keys [][]string
-	for _, n := range r.Nodes[:rowsOf[0]] {
-		state := n.State
-		if !n.Live {
-			state = "not answering"
-		}
-		nodes = append(nodes, []string{output.Decimal(n.ID), describe.Truncate(n.Address, 24), state, words.Count(n.Shards), words.Count(n.Leaders), words.Size(n.Bytes),
-			rateText(n.Reads), rateText(n.Writes), words.Size(uint64(n.BytesWritten)) + "/s"})
-	}
-	for _, s := range r.Shards[:rowsOf[1]] {
-		start, end := spanText(s.Keyspace, s.Start, s.End)
-		shards = append(shards, []string{output.Decimal(s.ID), start, end, leaderText(s.Leader), words.Size(s.Bytes), rateText(s.Reads), rateText(s.Writes), s.SplitReason})
-	}
-	for _, k := range r.HotKeys[:rowsOf[2]] {
-		keys = append(keys, []string{describe.Truncate(k.Key, 60), output.Decimal(k.Shard), rateText(k.PerSecond)})
-	}
-	err := output.WriteTable(w, []string{"NODE", "ADDRESS", "STATE", "SHARDS", "LEADERS", "DATA", "READS/S", "WRITES/S", "WRITTEN"}, nodes)
-	fmt.Fprintln(w)
-	err = errors.Join(err, output.WriteTable(w, []string{"SHARD", "START", "END", "LEADER", "DATA", "READS/S", "WRITES/S", "SPLIT DUE TO"}, shards))
-	if len(keys) > 0 {
-		fmt.Fprintln(w)
-		err = errors.Join(err, output.WriteTable(w, []string{"HOT KEY", "SHARD", "PER SECOND"}, keys))
-	}
-	return err
-}
-
-// divideLines divides the lines of a screen among the tables of nodes, shards and hot keys, and
-// returns the rows of each. Nodes and hot keys have up to a third each, shards the rest. With
-// lines of 0 or less there is no limit.
-func divideLines(lines int, rows ...int) (rowsOf [3]int) {
-	copy(rowsOf[:], rows)
-	if lines <= 0 {
-		return rowsOf
-	}
-	lines -= 5 // three headings, and two empty lines between the tables
-	rowsOf[0] = max(0, min(rowsOf[0], lines/3))
-	rowsOf[2] = max(0, min(rowsOf[2], lines/3))
-	rowsOf[1] = max(0, min(rowsOf[1], lines-rowsOf[0]-rowsOf[2]))
-	return rowsOf
-}
-
 type topFlags struct {
-	once     bool
-	sortKey  string
-	interval time.Duration
+	once, callers bool
+	sortKey       string
+	interval      time.Duration
+	since         cli.DaysFlag
 }
 
 func topCommand(cc *cli.Context) *cobra.Command {
-	f := topFlags{sortKey: "load"}
+	var f topFlags
 	cmd := &cobra.Command{
 		Use:   "top",
-		Short: "Show the busiest nodes, shards and keys, live",
-		Long: "Show the busiest nodes, shards and keys, and refresh them every second until Ctrl-C. Without a terminal, with --once " +
+		Short: "Show the busiest nodes, shards, keys and callers, live",
+		Long: "Show the busiest nodes, shards, keys and callers, and refresh them every second until Ctrl-C. Without a terminal, with --once " +
 			"or with -o json, print them once.\n\n" +
 			"A watch counts once for each of its shards. It is behind while it waits for its client or for the disk. It is held back " +
-			"while it waits for a shard to finish earlier writes and transactions.",
-		Example: `  kiloraft top
-  kiloraft top --once --sort writes`,
+			"while it waits for a shard to finish earlier writes and transactions.\n\n" +
+			"--callers sums the calls of the last 20 seconds by node, caller, method and prefix, and lists the open " +
+			"watches. SENT and RECEIVED are the caller's bytes. A * stands for rows that were too small to keep.",
+		Example: `  kiloraft top --once --sort writes
+  kiloraft top --callers --since 30m --sort calls`,
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if f.interval < 100*time.Millisecond || f.interval > time.Hour {
-				return cli.Usagef("--interval: it is %v and must be between 100ms and 1h", f.interval)
+			if err := f.check(); err != nil {
+				return err
 			}
 			return top(cmd.Context(), cc, &f)
 		},
 	}
 	cmd.Flags().BoolVar(&f.once, "once", false, "print once and exit")
-	cmd.Flags().Var(&cli.ChoiceFlag{Value: &f.sortKey, Choices: topSortKeys}, "sort", "sort by `KEY`: load, reads, writes or bytes (most first), or id")
+	cmd.Flags().BoolVar(&f.callers, "callers", false, "show who calls, with which method, and for which keys")
+	cmd.Flags().Var(&f.since, "since", "with --callers, sum the last `DURATION`, up to 1h")
+	cmd.Flags().StringVar(&f.sortKey, "sort", "load", "sort by `KEY`: load, reads, writes or bytes (most first), "+
+		"or id; with --callers: "+words.Join(callerSortKeys, "or"))
 	cmd.Flags().DurationVar(&f.interval, "interval", time.Second, "refresh every `DURATION`")
 	return cmd
+}
+
+// check also spells the sort key as the tables have it.
+func (f *topFlags) check() error {
+	f.sortKey = strings.ReplaceAll(strings.ToLower(input.Clean(f.sortKey)), "-", "_")
+	sortKeys := topSortKeys
+	if f.callers {
+		sortKeys, f.sortKey = callerSortKeys, cmp.Or(callerSortAliases[f.sortKey], f.sortKey)
+	}
+	switch since := time.Duration(f.since); {
+	case f.interval < 100*time.Millisecond || f.interval > time.Hour:
+		return cli.Usagef("--interval: it is %v and must be between 100ms and 1h", f.interval)
+	case since != 0 && !f.callers:
+		return cli.Usagef("--since needs --callers")
+	case since < 0 || since > time.Hour:
+		return cli.Usagef("--since: it is %v, and nodes remember their callers for up to 1h", &f.since)
+	case !slices.Contains(sortKeys, f.sortKey):
+		return cli.Usagef("--sort: it is %q and must be %s", f.sortKey, words.Join(sortKeys, "or"))
+	}
+	return nil
+}
+
+// topView is what top shows, and its JSON.
+type topView interface {
+	write(w io.Writer, maxLines int) error
 }
 
 func top(ctx context.Context, cc *cli.Context, f *topFlags) error {
@@ -229,34 +87,40 @@ func top(ctx context.Context, cc *cli.Context, f *topFlags) error {
 		return err
 	}
 	defer c.Close()
+	busiest := busiestCallers{conn: c}
+	read := func() (topView, error) {
+		ctx, cancel := cc.WithTimeout(ctx)
+		defer cancel()
+		if f.callers {
+			return readCallers(ctx, c, time.Duration(f.since), f.sortKey)
+		}
+		callers := make(chan []callerRecord, 1)
+		go func() { callers <- busiest.read(ctx) }()
+		status, err := c.StatusWithShards(ctx)
+		r := newTopRecord(status.GetNodeInfos(), status.GetShardInfos(), f.sortKey)
+		r.Callers = <-callers
+		return &r, err
+	}
 	if cc.CanRedraw(cc.Stdout) && !cc.AsJSON() && !f.once {
 		c.Follow(nil)
-		return refreshTop(ctx, cc, c, f, cc.Stdout.(*os.File))
+		return refreshTop(ctx, cc, read, f, cc.Stdout.(*os.File))
 	}
-	r, err := readTop(ctx, cc, c, f.sortKey)
+	r, err := read()
 	if err != nil {
 		return err
 	}
 	return cc.Print(r, func(w io.Writer) error { return r.write(w, 0) })
 }
 
-// readTop asks the cluster for its load. It has --timeout to finish.
-func readTop(ctx context.Context, cc *cli.Context, c *connection.Conn, sortKey string) (topRecord, error) {
-	ctx, cancel := cc.WithTimeout(ctx)
-	defer cancel()
-	status, err := c.StatusWithShards(ctx)
-	return newTopRecord(status.GetNodeInfos(), status.GetShardInfos(), sortKey), err
-}
-
 // refreshTop shows the load on the terminal's alternate screen until ctx ends. While the
 // cluster does not answer, the last load stays.
-func refreshTop(ctx context.Context, cc *cli.Context, c *connection.Conn, f *topFlags, terminal *os.File) error {
+func refreshTop(ctx context.Context, cc *cli.Context, read func() (topView, error), f *topFlags, terminal *os.File) error {
 	const enterScreen, leaveScreen = "\x1b[?1049h\x1b[?25l", "\x1b[?25h\x1b[?1049l"
 	fmt.Fprint(terminal, enterScreen)
 	defer fmt.Fprint(terminal, leaveScreen)
-	var last topRecord
+	var last topView = new(topRecord)
 	for {
-		r, err := readTop(ctx, cc, c, f.sortKey)
+		r, err := read()
 		if ctx.Err() != nil {
 			return nil // Ctrl-C is the usual end
 		}

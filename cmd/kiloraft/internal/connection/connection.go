@@ -139,6 +139,11 @@ func (c *Conn) StatusWithShards(ctx context.Context) (*kiloraftpb.StatusResponse
 	return CallCluster(ctx, c, kiloraftpb.ClusterClient.Status, &kiloraftpb.StatusRequest{Shards: true})
 }
 
+// Callers returns who has called the nodes.
+func (c *Conn) Callers(ctx context.Context, request *kiloraftpb.CallersRequest) (*kiloraftpb.CallersResponse, error) {
+	return CallCluster(ctx, c, kiloraftpb.ClusterClient.Callers, request)
+}
+
 // ListNodes returns all nodes.
 func (c *Conn) ListNodes(ctx context.Context) (*kiloraftpb.ListNodesResponse, error) {
 	return CallCluster(ctx, c, kiloraftpb.ClusterClient.ListNodes, &kiloraftpb.ListNodesRequest{})

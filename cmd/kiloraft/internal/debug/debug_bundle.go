@@ -28,7 +28,7 @@ func debugBundleCommand(cc *cli.Context) *cobra.Command {
 		Short: "Pack what a bug report needs into a ZIP file",
 		Long: "Pack the status, the doctor's findings, settings, limits, operations, the last hour, and each node's " +
 			"metrics and profiles into a ZIP file. It has the nodes' addresses, and no values, passwords, tokens or logs. " +
-			"Keys and the names of tenants are replaced by labels. What the cluster does not answer is listed as missing.",
+			"Keys and the names of tenants and callers are replaced by labels. What the cluster does not answer is listed as missing.",
 		Example: `  kiloraft debug bundle
   kiloraft debug bundle report.zip --show-keys --cpu-profile 30s`,
 		Args: cli.ArgumentNames(0, "FILE"),
@@ -36,7 +36,7 @@ func debugBundleCommand(cc *cli.Context) *cobra.Command {
 	cfg := bundle.Config{Build: cc.Build.Line(), ErrorText: cc.ErrorText}
 	cmd.Flags().DurationVar(&cfg.CPUProfile, "cpu-profile", 5*time.Second, "how long each node profiles its CPU; 0s: not")
 	cmd.Flags().BoolVar(&cfg.ShowKeys, "show-keys", false,
-		"keep borders of shards, hot keys, the names of tenants, and messages that may quote them")
+		"keep borders of shards, hot keys, the names of tenants and callers, and messages that may quote them")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if cfg.CPUProfile < 0 || cfg.CPUProfile > api.CPUProfileMax {
 			return cli.Usagef("--cpu-profile: give 0s to %s", words.Duration(api.CPUProfileMax))

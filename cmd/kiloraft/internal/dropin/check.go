@@ -78,6 +78,9 @@ func (f *Flags) Check(ctx context.Context, w io.Writer) error {
 	case n.Config.Standby:
 		r.checkStandby(n)
 	case n.state == datadir.Etcd:
+		if f.Text("metrics") != "extensive" {
+			r.add("alerts", "etcdGRPCRequestsSlow can fire after the switch: etcd has not served its histogram so far")
+		}
 		r.refuse(r.checkTakeover(ctx, n))
 	case n.state == datadir.Kiloraft:
 		r.add("data", "%s is Kiloraft's already", n.dir)

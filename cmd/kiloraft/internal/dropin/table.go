@@ -57,6 +57,12 @@ var table = []row{
 	{honoured, "watch-progress-notify-interval~", "the default is 5s"},
 	{honoured, "log-level=info debug? log-format=json log-outputs=default log-output", ""},
 	{honoured, "max-request-bytes# max-txn-ops#", "if they are given; Kiloraft's own limits apply, too"},
+	{honoured, "warning-apply-duration~ warning-unary-request-duration~",
+		"calls are [logged](../operating/slow.md#the-log) from the lower one on; the default is 300ms"},
+	{honoured, "enable-pprof?", "while authentication is on, only for root"},
+	{honoured, "enable-distributed-tracing? distributed-tracing-address distributed-tracing-service-name=etcd " +
+		"distributed-tracing-instance-id distributed-tracing-sampling-rate#=0",
+		"[one span](../operating/slow.md#traces) for each sampled call"},
 
 	{own, "check?", "[says what a start would do](#check), and changes nothing; only on the command line"},
 	{own, "memory locality audit-log", "as in `kiloraft start`; their variables begin with KILORAFT_"},
@@ -77,10 +83,7 @@ var table = []row{
 	{ignored, "cors", "pages of other origins are always refused"},
 	{ignored, "bcrypt-cost self-signed-cert-validity client-cert-file client-key-file",
 		"the cost of hashes is fixed, and the gateway needs no certificate"},
-	{ignored, "metrics enable-pprof? warning-apply-duration warning-unary-request-duration " +
-		"enable-distributed-tracing? distributed-tracing-address distributed-tracing-service-name " +
-		"distributed-tracing-instance-id distributed-tracing-sampling-rate",
-		"all metrics are served, and no profiles or traces; log.slow_requests is a setting"},
+	{ignored, "metrics", "all metrics are served, as with extensive; so the alert etcdGRPCRequestsSlow can fire"},
 	{ignored, "logger log-package-levels enable-log-rotation? log-rotation-config-json",
 		"there is one logger, and it appends; rotate with copytruncate"},
 	{ignored, "v2-deprecation discovery-fallback discovery-proxy discovery-dial-timeout discovery-request-timeout " +

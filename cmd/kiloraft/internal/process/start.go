@@ -90,6 +90,7 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 	cli.GroupFlags(cmd, "Cluster", "join", "init-alone", "standby", "locality")
 	cli.GroupFlags(cmd, "Security and logs", "insecure", "log-level", "log-format", "audit-log")
 	addEtcdPortFlags(cc, cmd, &c.EtcdPort)
+	addTracingFlags(cmd, &c.Tracing)
 	addInitialShardsFlag(cmd, &c)
 	return cmd
 }
@@ -109,6 +110,9 @@ func completeStartConfig(cc *cli.Context, c *server.Config) (err error) {
 		return cli.Usagef("give --certs-dir or --insecure, not both")
 	case c.MemoryBytes < minMemory:
 		return cli.Usagef("--memory: it is %s and must be at least %s", words.Size(uint64(max(c.MemoryBytes, 0))), words.Size(minMemory))
+	}
+	if err := c.Tracing.Check(); err != nil {
+		return cli.Usagef("%v", err)
 	}
 	for _, own := range []struct {
 		flag, anyHost string

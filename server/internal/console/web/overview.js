@@ -3,6 +3,7 @@
 import { activities } from './activities.js';
 import { call } from './api.js';
 import { fromBase64, toHex } from './bytes.js';
+import { showBusiest } from './callers.js';
 import { h, update } from './dom.js';
 import { number } from './format.js';
 import { findings, summary } from './health.js';
@@ -20,6 +21,7 @@ export function show(page) {
   const regions = { summary: h('div', parts.summary), findings: h('.examination', parts.findings) };
   const traffic = h('section.stack.traffic');
   page.root.append(heading('Overview', null, parts.cluster), h('section.card.health', regions.summary, regions.findings), parts.activities, traffic, parts.nodes);
+  showBusiest(page, page.root.appendChild(h('div')));
 
   let status, examination;
   function showHealth() {

@@ -15,6 +15,7 @@ import { heading, notice } from './widgets.js';
 export const pages = [
   { name: 'overview', title: 'Overview', module: './overview.js' },
   { name: 'heatmap', title: 'Heat map', module: './heatmap.js' },
+  { name: 'callers', title: 'Callers', module: './callers.js' },
   { name: 'shards', title: 'Shards', module: './shards.js' },
   { name: 'keys', title: 'Keys', module: './keys.js', anyUser: true },
   { name: 'limits', title: 'Limits', module: './limits.js' },

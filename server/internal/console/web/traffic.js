@@ -6,18 +6,20 @@ import { fill, h, update } from './dom.js';
 import { clock, compact, latency, size } from './format.js';
 import { choice } from './widgets.js';
 
+const latencyChart = (title, hint, prefix) => ({ title, hint, format: latency, least: 0.001, lines: [
+  { field: `${prefix}read_p99_seconds`, label: 'Read p99', color: '--series-1' },
+  { field: `${prefix}read_p50_seconds`, label: 'p50', color: '--series-1', dashed: true },
+  { field: `${prefix}write_p99_seconds`, label: 'Write p99', color: '--series-2' },
+  { field: `${prefix}write_p50_seconds`, label: 'p50', color: '--series-2', dashed: true },
+] });
+
 const charts = [
   { title: 'Requests', hint: 'per second', format: compact, least: 1, summed: true, lines: [
     { field: 'reads_per_second', label: 'Reads', color: '--series-1' },
     { field: 'writes_per_second', label: 'Writes', color: '--series-2' },
     { field: 'errors_per_second', label: 'Failed attempts', color: '--critical', dashed: true },
   ] },
-  { title: 'Latency', hint: 'at the shards', format: latency, least: 0.001, lines: [
-    { field: 'read_p99_seconds', label: 'Read p99', color: '--series-1' },
-    { field: 'read_p50_seconds', label: 'p50', color: '--series-1', dashed: true },
-    { field: 'write_p99_seconds', label: 'Write p99', color: '--series-2' },
-    { field: 'write_p50_seconds', label: 'p50', color: '--series-2', dashed: true },
-  ] },
+  latencyChart('Latency', 'as clients see it', 'client_'),
   { title: 'CPU', hint: 'in cores', format: compact, least: 0.1, summed: true, lines: [{ field: 'cpu_cores', label: 'In use', color: '--series-3', filled: true }] },
   { title: 'Stores', hint: 'with all replicas', format: size, least: 1 << 20, binary: true, summed: true, lines: [
     { field: 'disk_bytes', label: 'On disk', color: '--series-4', filled: true },
@@ -25,6 +27,7 @@ const charts = [
 ];
 
 const nodeCharts = [
+  latencyChart('Shards', 'latency of their requests', ''),
   { title: 'Syncs', hint: 'of the write-ahead log', format: latency, least: 0.001, lines: [{ field: 'sync_seconds', label: 'Mean time', color: '--series-2' }] },
   { title: 'Memory', hint: 'of the process', format: size, least: 1 << 20, binary: true, lines: [
     { field: 'memory_bytes', label: 'Resident', color: '--series-3', filled: true },

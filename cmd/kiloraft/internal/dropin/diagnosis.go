@@ -1,0 +1,34 @@
+package dropin
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/tracing"
+)
+
+// diagnosis configures profiles, the log of slow calls, and tracing. A wrong value is only a warning, because members
+// of earlier releases start with it.
+func (f *Flags) diagnosis(n *Node) {
+	n.Config.Member.Profiles = f.On("enable-pprof")
+	slow := &n.Config.Member.SlowCall
+	for _, name := range []string{"warning-apply-duration", "warning-unary-request-duration"} {
+		switch d, err := time.ParseDuration(cmp.Or(f.Text(name), "0")); {
+		case err != nil || d < 0:
+			n.warnf("--%s is ignored: it is %q, and must be a duration, like 300ms", name, f.Text(name))
+		case d > 0:
+			*slow = min(cmp.Or(*slow, d), d)
+		}
+	}
+	if !f.On("enable-distributed-tracing") {
+		return
+	}
+	rate, err := f.number("distributed-tracing-sampling-rate")
+	cfg := tracing.Config{Enabled: true, Address: f.Text("distributed-tracing-address"), SamplingRate: rate,
+		Service: f.Text("distributed-tracing-service-name"), Instance: f.Text("distributed-tracing-instance-id")}
+	if err := cmp.Or(err, cfg.Check()); err != nil {
+		n.warnf("no spans are sent: %v", err)
+		return
+	}
+	n.Config.Tracing = cfg
+}

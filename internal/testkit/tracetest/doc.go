@@ -1,0 +1,2 @@
+// Package tracetest is a collector of OpenTelemetry for tests.
+package tracetest

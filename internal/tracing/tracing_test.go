@@ -1,0 +1,76 @@
+package tracing
+
+import (
+	"fmt"
+	"log/slog"
+	"net"
+	"strings"
+	"testing"
+
+	"go.uber.org/goleak"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+func TestClientDecidesIfItsHeaderIsValid(t *testing.T) {
+	trace, span := strings.Repeat("a", 32), strings.Repeat("b", 16)
+	ids := "-" + trace + "-" + span + "-"
+	never, always, byRate := [2]bool{}, [2]bool{true, true}, [2]bool{false, true}
+	for header, want := range map[string][2]bool{
+		"00" + ids + "01": always, "00" + ids + "03": always, "01" + ids + "01-more": always,
+		"00" + ids + "00": never, "00" + ids + "02": never,
+		"": byRate, "00" + ids: byRate, "ff" + ids + "01": byRate, "00" + ids + "01-more": byRate, "00" + ids + "x1": byRate,
+		"00" + strings.ReplaceAll(ids, "a", "0") + "01": byRate,
+	} {
+		ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(Header, header))
+		for i, rate := range []int{0, million} {
+			if _, sampled := (&Exporter{samplingRate: rate}).Sample(ctx); sampled != want[i] {
+				t.Errorf("%q at the rate %d: sampled %v", header, rate, sampled)
+			}
+		}
+	}
+}
+
+func FuzzParent(f *testing.F) {
+	f.Add("00-" + strings.Repeat("a", 32) + "-" + strings.Repeat("b", 16) + "-01")
+	f.Fuzz(func(t *testing.T, header string) {
+		p, _, ok := parseParent(header)
+		if ok && !strings.EqualFold(header[3:52], fmt.Sprintf("%x-%x", p.Trace, p.span)) {
+			t.Errorf("%q gives %v", header, p)
+		}
+	})
+}
+
+func TestAddressAsPeopleTypeIt(t *testing.T) {
+	for address, want := range map[string]string{
+		"": "dns:///localhost:4317", " c ": "dns:///c:4317", "http://c:1/": "dns:///c:1", "[::1]:2": "dns:///[::1]:2",
+		"unix:///s": "unix:///s", "https://c:1": "", "c:1/v1/traces": "", "c:99999": "", "a,b": "",
+	} {
+		if got, err := (Config{Address: address}).target(); got != want || (err != nil) != (want == "") {
+			t.Errorf("%q gives %q, %v", address, got, err)
+		}
+	}
+}
+
+func TestSilentCollectorBlocksNobody(t *testing.T) {
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	e, err := Start(Config{Enabled: true, Address: silent.Addr().String()}, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	const spans = 5 * queuedSpansMax
+	for range spans {
+		e.Export(Parent{}, "KV/Put", 0, codes.OK, nil)
+	}
+	held := spans - e.Dropped()
+	e.Close()
+	if held > queuedSpansMax+batchSpansMax || e.Dropped() != spans {
+		t.Errorf("%d spans were held, and %d dropped in the end", held, e.Dropped())
+	}
+}

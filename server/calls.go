@@ -1,0 +1,26 @@
+package server
+
+import (
+	"time"
+
+	"github.com/kiloraft/kiloraft/server/internal/calls"
+)
+
+// memberSlowCall is etcd's default of --warning-unary-request-duration.
+const memberSlowCall = 300 * time.Millisecond
+
+// newCallRecorder lets only a member log keys, as etcd does. The log of `kiloraft start` is promised to have none.
+func (s *server) newCallRecorder() *calls.Recorder {
+	member := s.cfg.Member
+	slow := func() time.Duration {
+		switch setting, set := s.node.SlowRequests(); {
+		case member != nil && member.SlowCall > 0:
+			return member.SlowCall
+		case member != nil && !set:
+			return memberSlowCall
+		default:
+			return setting
+		}
+	}
+	return calls.NewRecorder(calls.Config{Log: s.log, Slow: slow, ShowKeys: member != nil, Spans: s.spans})
+}

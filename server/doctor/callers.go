@@ -1,0 +1,77 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/words"
+)
+
+// namedCallersMax bounds the findings of a rule. When a cluster is slow, it is so for all its callers.
+const namedCallersMax = 3
+
+// callerLister is a Cluster that also knows who calls it.
+type callerLister interface {
+	Callers(context.Context, *pb.CallersRequest) (*pb.CallersResponse, error)
+}
+
+// readCallers returns no rows after an error: an earlier release has none, and not every viewer may see them.
+func readCallers(ctx context.Context, c Cluster) []*pb.CallerRow {
+	lister, ok := c.(callerLister)
+	if !ok {
+		return nil
+	}
+	r, _ := lister.Callers(ctx, new(pb.CallersRequest))
+	return r.GetCallers()
+}
+
+// eachCaller makes a rule of a check. The rows that have taken the most time come first.
+func eachCaller(check func(*pb.CallerRow) *Finding) rule {
+	return func(s *clusterState) (found []Finding) {
+		for _, row := range s.callers {
+			found = appendAbout(found, nodeName(row.GetNode()), check(row))
+		}
+		return found[:min(len(found), namedCallersMax)]
+	}
+}
+
+// checkSlowCalls warns only of what neither an election nor one large request explains.
+func checkSlowCalls(row *pb.CallerRow) *Finding {
+	const lastingSeconds = 10
+	severity := Warning
+	switch {
+	case row.GetSlowSeconds() == 0:
+		return nil
+	case row.GetSlowSeconds() < lastingSeconds || row.GetCalls() == 1:
+		severity = Note
+	}
+	return &Finding{Severity: severity,
+		What: fmt.Sprintf("calls of %s take up to %.1f s: %s of %s for \"%s\" sent %s and got %s", callerName(row),
+			row.GetMaxSeconds(), words.Plural(row.GetCalls(), "call"), row.GetMethod(), row.GetPrefix(),
+			words.Size(row.GetRequestBytes()), words.Size(row.GetResponseBytes())),
+		Todo: "`kiloraft top --callers` shows who causes the load, and the node's log what these calls wait for"}
+}
+
+// checkUnreadWatches has a bound below the 30 s after which a node disconnects a client of JSON.
+func checkUnreadWatches(row *pb.CallerRow) *Finding {
+	const unread = 20 * time.Second
+	if row.GetUnreadSeconds() < unread.Seconds() {
+		return nil
+	}
+	return &Finding{Severity: Warning, SinceSeconds: uint64(row.GetUnreadSeconds()),
+		What:  fmt.Sprintf("the client %s does not read its watch of \"%s\"", callerName(row), row.GetPrefix()),
+		Doing: "its events wait on the disk until they are compacted",
+		Todo:  "find out why that program hangs, or restart it"}
+}
+
+func callerName(row *pb.CallerRow) string {
+	switch {
+	case row.GetUser() != "":
+		return fmt.Sprintf("%s (user \"%s\")", row.GetHost(), row.GetUser())
+	case row.GetCertificate() != "":
+		return fmt.Sprintf("%s (certificate \"%s\")", row.GetHost(), row.GetCertificate())
+	}
+	return row.GetHost()
+}

@@ -1,0 +1,36 @@
+package etcdapi
+
+// This file has what etcd's services add to the record of a call (package calls).
+
+import (
+	"context"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/server/internal/calls"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
+)
+
+// keysOf is rpc.Config.KeysOf.
+func keysOf(request proto.Message) (q calls.Request) {
+	walk(request, auth.Then, q.Add)
+	if watch, ok := request.(*pb.WatchRequest); ok {
+		q.Key, q.End = watch.GetCreateRequest().GetKey(), watch.GetCreateRequest().GetRangeEnd()
+	}
+	return q
+}
+
+// askRevisions asks the meta shard for the cluster's revisions.
+func (s *Server) askRevisions(ctx context.Context) (client.Revisions, error) {
+	defer rpc.RecordOf(ctx).Waited(calls.Revision, calls.Now())
+	return s.client.Revisions(ctx)
+}
+
+// pace waits for a slot of a pacer.
+func pace(ctx context.Context, p pacer) (release func(), err error) {
+	defer rpc.RecordOf(ctx).Waited(calls.Throttle, calls.Now())
+	return p.Reserve(ctx)
+}

@@ -1,0 +1,95 @@
+// The page of callers: who takes the nodes' time, with which method, and for which keys.
+
+import { call } from './api.js';
+import { h, update } from './dom.js';
+import { count, elapsed, latency, number, size } from './format.js';
+import { href } from './router.js';
+import { card, choice, heading, nodeLink, notice, table } from './widgets.js';
+
+const rowsMax = 100;
+const overviewRows = 5;
+
+const periods = [['', 'Now'], ['300', '5 min'], ['900', '15 min'], ['3600', 'Last hour']];
+
+const time = (seconds) => (seconds > 0 ? latency(seconds) : '–');
+const figure = (title, field, format, wide) => ({ title, field, numeric: true, wide, cell: (row) => format(number(row[field])) });
+
+// The node has escaped names and prefixes.
+const name = (text) => h('bdi.key', { dir: 'ltr' }, text);
+
+const who = [
+  { title: 'Caller', cell: (row) => name([row.user || row.certificate, row.host].filter(Boolean).join('@')) },
+  { title: 'Node', wide: true, cell: (row) => nodeLink(row.node) },
+  { title: 'Method', cell: (row) => row.method },
+  { title: 'Prefix', cell: ({ prefix }) => (prefix?.endsWith('/') ? h('a', { href: href('keys', { prefix }) }, name(prefix)) : prefix || '–') },
+];
+
+const callFigures = [
+  figure('Time', 'seconds', time),
+  figure('Calls', 'calls', count, true),
+  figure('Longest', 'max_seconds', time, true),
+  figure('Sent', 'request_bytes', size, true),
+  figure('Received', 'response_bytes', size, true),
+  figure('Errors', 'errors', count, true),
+  figure('Failed compares', 'failed_compares', count, true),
+];
+
+const watchFigures = [
+  figure('Watches', 'watches', count),
+  figure('Requests', 'calls', count, true),
+  figure('Received', 'response_bytes', size, true),
+  figure('Unread for', 'unread_seconds', time, true),
+];
+
+const isOfWatches = (row) => number(row.watches) > 0 && !row.seconds;
+
+export function show(page) {
+  const view = {
+    period: periods.find(([period]) => period === page.query.get('period'))?.[0] ?? '',
+    sort: callFigures.find(({ field }) => field === page.query.get('sort'))?.field ?? 'seconds',
+  };
+  const change = (changes) => {
+    page.setQuery(Object.assign(view, changes));
+    poll.refresh();
+  };
+  const order = h('select', { 'aria-label': 'Order', onchange: () => change({ sort: order.value }) },
+    callFigures.map(({ title, field }) => h('option', { value: field, selected: field === view.sort }, `By ${title.toLowerCase()}`)));
+  const content = h('.stack');
+  const region = h('.stack', content);
+  page.root.append(
+    heading('Callers', 'Each call counts on the node where it enters, from its arrival to its answer.',
+      order, choice({ label: 'Period', options: periods, value: view.period, onchange: (period) => change({ period }) })),
+    region);
+
+  const poll = page.poll({
+    region,
+    load: (signal) => call('Callers', { seconds: Number(view.period) }, { signal }),
+    render({ callers = [], missing_nodes: missing = [], window_seconds: seconds = 0 }) {
+      const by = (field, a, b) => number(b[field]) - number(a[field]);
+      callers.sort((a, b) => by(view.sort, a, b) || by('unread_seconds', a, b));
+      update(content,
+        missing.length > 0 && notice('warning', `These nodes do not answer, or run an earlier release: ${missing.join(', ')}.`),
+        card(`Calls of the last ${elapsed(seconds)}`, listing('Calls', callFigures, callers.filter((row) => !isOfWatches(row)))),
+        card('Open watches', listing('Open watches', watchFigures, callers.filter(isOfWatches))));
+    },
+  });
+}
+
+/** showBusiest fills a section of the overview. */
+export function showBusiest(page, region) {
+  const content = region.appendChild(h('div'));
+  page.poll({
+    region,
+    load: (signal) => call('Callers', { limit: overviewRows }, { signal }),
+    render: ({ callers = [] }) => update(content, card('Busiest callers',
+      listing('Busiest callers', callFigures, callers.filter((row) => !isOfWatches(row))),
+      h('p', h('a', { href: href('callers') }, 'See all callers')))),
+  });
+}
+
+function listing(label, figures, rows) {
+  return [
+    table({ label, columns: [...who, ...figures], items: rows.slice(0, rowsMax) }),
+    rows.length > rowsMax && h('p.empty', `${count(rows.length - rowsMax)} smaller rows are not shown.`),
+  ];
+}
