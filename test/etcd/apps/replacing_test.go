@@ -155,7 +155,7 @@ func TestKubeadmStacked(t *testing.T) {
 	all[1].join()
 	last.join()
 	last.expectMembers("cp1 cp2 cp3")
-	s.expectCleanDoctor("--certs-dir cp1/var/lib/etcd/member/kiloraft.certs --endpoints 192.0.2.1:2380")
+	s.expectCleanDoctor("--certs-dir cp1/etc/kubernetes/pki/etcd --endpoints 192.0.2.1:2380")
 	for i, c := range all[:2] {
 		s.run(c.expand("KUBEADM reset phase remove-etcd-member"))
 		s.kill(c.etcd.ID())
