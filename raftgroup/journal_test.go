@@ -35,7 +35,12 @@ func newJournalCluster(t *testing.T, workers int, budget int64) *cluster {
 	return c
 }
 
-func (h *Host) bytesInJournals() int64 { return h.Stats().JournalBytes }
+func (h *Host) bytesInJournals() (bytes int64) {
+	for _, w := range h.workers {
+		bytes += w.journal.Bytes()
+	}
+	return bytes
+}
 
 func TestJournalsShareABudgetAndDrain(t *testing.T) {
 	const workers, budget = 16, 32 << 10
@@ -47,12 +52,12 @@ func TestJournalsShareABudgetAndDrain(t *testing.T) {
 	h, most := c.node(1).host, int64(0)
 	for i := range shard.ID(30 * workers) {
 		c.put(5+i%workers, fmt.Sprintf("k=%d", i))
-		most = max(most, h.bytesInJournals())
+		most = max(most, h.Stats().JournalBytes)
 	}
 	if most < budget/3 || most > budget {
 		t.Errorf("the journals had up to %d bytes of %d", most, budget)
 	}
-	c.untilAll("the journals are empty", func(n *testNode) bool { return n.host.bytesInJournals() == 0 })
+	c.untilAll("the journals are empty", func(n *testNode) bool { return n.host.Stats().JournalBytes == 0 })
 }
 
 func TestJournalIsEmptyWhenIdleOrClosed(t *testing.T) {

@@ -15,7 +15,7 @@ func TestBucketsHoldTheirLatencies(t *testing.T) {
 			t.Fatalf("%v is in bucket %d, from %v to %v", took, b, start, end)
 		}
 	}
-	if BucketOf(-time.Second) != 0 || bucketOf(1000*time.Hour) >= Buckets {
+	if BucketOf(-time.Second) != 0 || BucketOf(1000*time.Hour) >= Buckets {
 		t.Error("a latency has no bucket")
 	}
 }

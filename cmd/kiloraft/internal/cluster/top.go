@@ -58,7 +58,7 @@ func topCommand(cc *cli.Context) *cobra.Command {
 
 // check also spells the sort key as the tables have it.
 func (f *topFlags) check() error {
-	f.sortKey = strings.ReplaceAll(strings.ToLower(input.Clean(f.sortKey)), "-", "_")
+	f.sortKey = strings.NewReplacer("-", "_", " ", "_").Replace(strings.ToLower(input.Clean(f.sortKey)))
 	sortKeys := topSortKeys
 	if f.callers {
 		sortKeys, f.sortKey = callerSortKeys, cmp.Or(callerSortAliases[f.sortKey], f.sortKey)

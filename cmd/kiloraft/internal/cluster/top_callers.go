@@ -67,7 +67,7 @@ var callerSortKeys = slices.Sorted(maps.Keys(callerWeights))
 
 // callerSortAliases has the default of --sort, and the headings that differ from their fields.
 var callerSortAliases = map[string]string{"load": "seconds", "time": "seconds", "longest": "max_seconds",
-	"sent": "request_bytes", "received": "response_bytes", "unread": "unread_seconds"}
+	"sent": "request_bytes", "received": "response_bytes", "unread": "unread_seconds", "requests": "calls"}
 
 // busiestCallers reads the few rows that top shows without --callers.
 type busiestCallers struct {

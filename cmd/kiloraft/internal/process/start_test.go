@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
 	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
+	"github.com/kiloraft/kiloraft/internal/tracing"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -108,12 +109,13 @@ func TestStoreUnderANameWithCR(t *testing.T) {
 func TestStartIsConfiguredByTheEnvironment(t *testing.T) {
 	env := map[string]string{"KILORAFT_STORE": "here", "KILORAFT_INSECURE": "true", "KILORAFT_MEMORY": "256MiB",
 		"KILORAFT_LISTEN": "127.0.0.1:9000", "KILORAFT_ADVERTISE": "localhost:9000", "KILORAFT_HTTP": "127.0.0.1:9001",
-		"KILORAFT_JOIN": "127.0.0.1:7400,[::1]:7402", "KILORAFT_LOG_LEVEL": "error", "KILORAFT_LOCALITY": "zone=a"}
+		"KILORAFT_JOIN": "127.0.0.1:7400,[::1]:7402", "KILORAFT_LOG_LEVEL": "error", "KILORAFT_LOCALITY": "zone=a",
+		"KILORAFT_DISTRIBUTED_TRACING_ADDRESS": "127.0.0.1:9002"}
 	got, r := startConfig(t, env, "--listen", "127.0.0.1:9100")
 	r.Succeeds(t)
 	want := server.Config{Store: "here", Listen: "127.0.0.1:9100", Advertise: "localhost:9000", HTTP: "127.0.0.1:9001", Insecure: true,
 		MemoryBytes: 256 << 20, Join: []string{"127.0.0.1:7400", "[::1]:7402"}, Version: clitest.Build.String(),
-		Locality: "zone=a"}
+		Locality: "zone=a", Tracing: tracing.Config{Address: "127.0.0.1:9002", Service: "kiloraft"}}
 	if fmt.Sprintf("%+v", got) != fmt.Sprintf("%+v", want) {
 		t.Errorf("the server was configured as\n%+v, want\n%+v", got, want)
 	}
