@@ -34,7 +34,7 @@ func TestCallsOfAllThreeAPIsAreRecorded(t *testing.T) {
 		cfg.Tracing = tracing.Config{Enabled: true, Address: collector.Address, Service: "store"}
 	}})
 	ctx, conn := t.Context(), c.Conn()
-	kv, cluster := etcdpb.NewKVClient(conn), pb.NewClusterClient(conn)
+	kv, cluster, diagnosis := etcdpb.NewKVClient(conn), pb.NewClusterClient(conn), pb.NewDiagnosisClient(conn)
 	traced := metadata.AppendToOutgoingContext(ctx, tracing.Header, fmt.Sprintf("00-%x-%x-01", "the-traced-calls", "a-parent"))
 	mustServe(kv.Put(traced, &etcdpb.PutRequest{Key: []byte("grpc/classified"), Value: []byte("classified")}))
 	mustServe(kv.Txn(ctx, &etcdpb.TxnRequest{Compare: []*etcdpb.Compare{{Key: []byte("grpc/classified")}}}))
@@ -56,7 +56,7 @@ func TestCallsOfAllThreeAPIsAreRecorded(t *testing.T) {
 
 	clustertest.Eventually(t, "the rows are there", func() error {
 		var rows []string
-		for _, r := range mustServe(cluster.Callers(ctx, &pb.CallersRequest{Seconds: 3600})).Callers {
+		for _, r := range mustServe(diagnosis.Callers(ctx, &pb.CallersRequest{Seconds: 3600})).Callers {
 			rows = append(rows, fmt.Sprintln(r.Host, r.Method, r.Prefix, r.FailedCompares, r.Seconds > 0, r.Watches > 0))
 		}
 		for _, want := range []string{"KV/Put grpc/ 0 true false", "KV/Txn grpc/ 1 true false",
@@ -95,7 +95,7 @@ func TestCallsOfAllThreeAPIsAreRecorded(t *testing.T) {
 
 	c.StopNode(2)
 	c.StopNode(1)
-	if r := mustServe(cluster.Callers(ctx, &pb.CallersRequest{})); len(r.MissingNodes) != 2 {
+	if r := mustServe(diagnosis.Callers(ctx, &pb.CallersRequest{})); len(r.MissingNodes) != 2 {
 		t.Errorf("without a majority: %v", r)
 	}
 }

@@ -30,6 +30,8 @@ func (s *server) newClusterRPC() *grpc.Server {
 	s.control = s.security.gate().control(rpc, refusingOtherClusters(s.identity.Cluster, s.calls.countUnary))
 	pb.RegisterClusterServer(s.control, memberInfo{service, s.node.Members(), s.cfg.Insecure && s.cfg.InitAlone})
 	pb.RegisterClusterServer(s.console.control, service)
+	pb.RegisterDiagnosisServer(s.control, service)
+	pb.RegisterDiagnosisServer(s.console.control, service)
 	pb.RegisterAdminServer(s.control, service)
 	s.standby.service.Store(admin.NewStandby(service))
 	standbypb.RegisterStandbyServer(s.control, s.standby.service.Load())

@@ -13061,7 +13061,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x0enow_unix_nanos\x18\x05 \x01(\x03R\fnowUnixNanos\x12!\n" +
 	"\frestore_lost\x18\x06 \x01(\bR\vrestoreLost\"#\n" +
 	"\vErrorDetail\x12\x14\n" +
-	"\x05error\x18\x01 \x01(\fR\x05error2\xe5\a\n" +
+	"\x05error\x18\x01 \x01(\fR\x05error2\x9f\a\n" +
 	"\aCluster\x12;\n" +
 	"\x04Info\x12\x18.kiloraft.v1.InfoRequest\x1a\x19.kiloraft.v1.InfoResponse\x12A\n" +
 	"\x06Status\x12\x1a.kiloraft.v1.StatusRequest\x1a\x1b.kiloraft.v1.StatusResponse\x12J\n" +
@@ -13069,8 +13069,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\n" +
 	"ListShards\x12\x1e.kiloraft.v1.ListShardsRequest\x1a\x1f.kiloraft.v1.ListShardsResponse\x12D\n" +
 	"\aHistory\x12\x1b.kiloraft.v1.HistoryRequest\x1a\x1c.kiloraft.v1.HistoryResponse\x12D\n" +
-	"\aHeatMap\x12\x1b.kiloraft.v1.HeatMapRequest\x1a\x1c.kiloraft.v1.HeatMapResponse\x12D\n" +
-	"\aCallers\x12\x1b.kiloraft.v1.CallersRequest\x1a\x1c.kiloraft.v1.CallersResponse\x12S\n" +
+	"\aHeatMap\x12\x1b.kiloraft.v1.HeatMapRequest\x1a\x1c.kiloraft.v1.HeatMapResponse\x12S\n" +
 	"\fListSettings\x12 .kiloraft.v1.ListSettingsRequest\x1a!.kiloraft.v1.ListSettingsResponse\x12M\n" +
 	"\n" +
 	"ListLimits\x12\x1e.kiloraft.v1.ListLimitsRequest\x1a\x1f.kiloraft.v1.ListLimitsResponse\x12M\n" +
@@ -13078,7 +13077,9 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"InspectKey\x12\x1e.kiloraft.v1.InspectKeyRequest\x1a\x1f.kiloraft.v1.InspectKeyResponse\x12>\n" +
 	"\x05Usage\x12\x19.kiloraft.v1.UsageRequest\x1a\x1a.kiloraft.v1.UsageResponse\x12Y\n" +
 	"\x0eListOperations\x12\".kiloraft.v1.ListOperationsRequest\x1a#.kiloraft.v1.ListOperationsResponse\x12_\n" +
-	"\x10ExplainPlacement\x12$.kiloraft.v1.ExplainPlacementRequest\x1a%.kiloraft.v1.ExplainPlacementResponse2\xcf\x14\n" +
+	"\x10ExplainPlacement\x12$.kiloraft.v1.ExplainPlacementRequest\x1a%.kiloraft.v1.ExplainPlacementResponse2Q\n" +
+	"\tDiagnosis\x12D\n" +
+	"\aCallers\x12\x1b.kiloraft.v1.CallersRequest\x1a\x1c.kiloraft.v1.CallersResponse2\xcf\x14\n" +
 	"\x05Admin\x12;\n" +
 	"\x04Init\x12\x18.kiloraft.v1.InitRequest\x1a\x19.kiloraft.v1.InitResponse\x12Y\n" +
 	"\x0eTransferLeader\x12\".kiloraft.v1.TransferLeaderRequest\x1a#.kiloraft.v1.TransferLeaderResponse\x12M\n" +
@@ -13456,13 +13457,13 @@ var file_api_kiloraft_proto_depIdxs = []int32{
 	34,  // 134: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
 	45,  // 135: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
 	54,  // 136: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
-	51,  // 137: kiloraft.v1.Cluster.Callers:input_type -> kiloraft.v1.CallersRequest
-	76,  // 138: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
-	67,  // 139: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
-	86,  // 140: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
-	83,  // 141: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
-	112, // 142: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
-	117, // 143: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
+	76,  // 137: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
+	67,  // 138: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
+	86,  // 139: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
+	83,  // 140: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
+	112, // 141: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
+	117, // 142: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
+	51,  // 143: kiloraft.v1.Diagnosis.Callers:input_type -> kiloraft.v1.CallersRequest
 	12,  // 144: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
 	90,  // 145: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
 	79,  // 146: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
@@ -13509,13 +13510,13 @@ var file_api_kiloraft_proto_depIdxs = []int32{
 	35,  // 187: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
 	46,  // 188: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
 	55,  // 189: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
-	52,  // 190: kiloraft.v1.Cluster.Callers:output_type -> kiloraft.v1.CallersResponse
-	77,  // 191: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
-	68,  // 192: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
-	87,  // 193: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
-	84,  // 194: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
-	113, // 195: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
-	118, // 196: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
+	77,  // 190: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
+	68,  // 191: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
+	87,  // 192: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
+	84,  // 193: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
+	113, // 194: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
+	118, // 195: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
+	52,  // 196: kiloraft.v1.Diagnosis.Callers:output_type -> kiloraft.v1.CallersResponse
 	13,  // 197: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
 	91,  // 198: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
 	80,  // 199: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
@@ -13580,7 +13581,7 @@ func file_api_kiloraft_proto_init() {
 			NumEnums:      0,
 			NumMessages:   172,
 			NumExtensions: 0,
-			NumServices:   4,
+			NumServices:   5,
 		},
 		GoTypes:           file_api_kiloraft_proto_goTypes,
 		DependencyIndexes: file_api_kiloraft_proto_depIdxs,

@@ -29,7 +29,6 @@ const (
 	Cluster_ListShards_FullMethodName       = "/kiloraft.v1.Cluster/ListShards"
 	Cluster_History_FullMethodName          = "/kiloraft.v1.Cluster/History"
 	Cluster_HeatMap_FullMethodName          = "/kiloraft.v1.Cluster/HeatMap"
-	Cluster_Callers_FullMethodName          = "/kiloraft.v1.Cluster/Callers"
 	Cluster_ListSettings_FullMethodName     = "/kiloraft.v1.Cluster/ListSettings"
 	Cluster_ListLimits_FullMethodName       = "/kiloraft.v1.Cluster/ListLimits"
 	Cluster_InspectKey_FullMethodName       = "/kiloraft.v1.Cluster/InspectKey"
@@ -54,8 +53,6 @@ type ClusterClient interface {
 	History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryResponse, error)
 	// HeatMap returns reads and writes by key and time, with the splits, merges and moves of that time.
 	HeatMap(ctx context.Context, in *HeatMapRequest, opts ...grpc.CallOption) (*HeatMapResponse, error)
-	// Callers returns the calls of clients, summed by node, caller, method and prefix.
-	Callers(ctx context.Context, in *CallersRequest, opts ...grpc.CallOption) (*CallersResponse, error)
 	ListSettings(ctx context.Context, in *ListSettingsRequest, opts ...grpc.CallOption) (*ListSettingsResponse, error)
 	// ListLimits returns the limits of prefixes and users, and what these use.
 	ListLimits(ctx context.Context, in *ListLimitsRequest, opts ...grpc.CallOption) (*ListLimitsResponse, error)
@@ -140,16 +137,6 @@ func (c *clusterClient) HeatMap(ctx context.Context, in *HeatMapRequest, opts ..
 	return out, nil
 }
 
-func (c *clusterClient) Callers(ctx context.Context, in *CallersRequest, opts ...grpc.CallOption) (*CallersResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(CallersResponse)
-	err := c.cc.Invoke(ctx, Cluster_Callers_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 func (c *clusterClient) ListSettings(ctx context.Context, in *ListSettingsRequest, opts ...grpc.CallOption) (*ListSettingsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListSettingsResponse)
@@ -226,8 +213,6 @@ type ClusterServer interface {
 	History(context.Context, *HistoryRequest) (*HistoryResponse, error)
 	// HeatMap returns reads and writes by key and time, with the splits, merges and moves of that time.
 	HeatMap(context.Context, *HeatMapRequest) (*HeatMapResponse, error)
-	// Callers returns the calls of clients, summed by node, caller, method and prefix.
-	Callers(context.Context, *CallersRequest) (*CallersResponse, error)
 	ListSettings(context.Context, *ListSettingsRequest) (*ListSettingsResponse, error)
 	// ListLimits returns the limits of prefixes and users, and what these use.
 	ListLimits(context.Context, *ListLimitsRequest) (*ListLimitsResponse, error)
@@ -269,9 +254,6 @@ func (UnimplementedClusterServer) History(context.Context, *HistoryRequest) (*Hi
 }
 func (UnimplementedClusterServer) HeatMap(context.Context, *HeatMapRequest) (*HeatMapResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method HeatMap not implemented")
-}
-func (UnimplementedClusterServer) Callers(context.Context, *CallersRequest) (*CallersResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method Callers not implemented")
 }
 func (UnimplementedClusterServer) ListSettings(context.Context, *ListSettingsRequest) (*ListSettingsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListSettings not implemented")
@@ -420,24 +402,6 @@ func _Cluster_HeatMap_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
-func _Cluster_Callers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(CallersRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(ClusterServer).Callers(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Cluster_Callers_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(ClusterServer).Callers(ctx, req.(*CallersRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
 func _Cluster_ListSettings_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListSettingsRequest)
 	if err := dec(in); err != nil {
@@ -578,10 +542,6 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Cluster_HeatMap_Handler,
 		},
 		{
-			MethodName: "Callers",
-			Handler:    _Cluster_Callers_Handler,
-		},
-		{
 			MethodName: "ListSettings",
 			Handler:    _Cluster_ListSettings_Handler,
 		},
@@ -604,6 +564,114 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ExplainPlacement",
 			Handler:    _Cluster_ExplainPlacement_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "api/kiloraft.proto",
+}
+
+const (
+	Diagnosis_Callers_FullMethodName = "/kiloraft.v1.Diagnosis/Callers"
+)
+
+// DiagnosisClient is the client API for Diagnosis service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Diagnosis only reads, like Cluster. A further method there would break programs that implement its Go interface.
+type DiagnosisClient interface {
+	// Callers returns the calls of clients, summed by node, caller, method and prefix.
+	Callers(ctx context.Context, in *CallersRequest, opts ...grpc.CallOption) (*CallersResponse, error)
+}
+
+type diagnosisClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewDiagnosisClient(cc grpc.ClientConnInterface) DiagnosisClient {
+	return &diagnosisClient{cc}
+}
+
+func (c *diagnosisClient) Callers(ctx context.Context, in *CallersRequest, opts ...grpc.CallOption) (*CallersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CallersResponse)
+	err := c.cc.Invoke(ctx, Diagnosis_Callers_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// DiagnosisServer is the server API for Diagnosis service.
+// All implementations must embed UnimplementedDiagnosisServer
+// for forward compatibility.
+//
+// Diagnosis only reads, like Cluster. A further method there would break programs that implement its Go interface.
+type DiagnosisServer interface {
+	// Callers returns the calls of clients, summed by node, caller, method and prefix.
+	Callers(context.Context, *CallersRequest) (*CallersResponse, error)
+	mustEmbedUnimplementedDiagnosisServer()
+}
+
+// UnimplementedDiagnosisServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedDiagnosisServer struct{}
+
+func (UnimplementedDiagnosisServer) Callers(context.Context, *CallersRequest) (*CallersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Callers not implemented")
+}
+func (UnimplementedDiagnosisServer) mustEmbedUnimplementedDiagnosisServer() {}
+func (UnimplementedDiagnosisServer) testEmbeddedByValue()                   {}
+
+// UnsafeDiagnosisServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to DiagnosisServer will
+// result in compilation errors.
+type UnsafeDiagnosisServer interface {
+	mustEmbedUnimplementedDiagnosisServer()
+}
+
+func RegisterDiagnosisServer(s grpc.ServiceRegistrar, srv DiagnosisServer) {
+	// If the following call panics, it indicates UnimplementedDiagnosisServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Diagnosis_ServiceDesc, srv)
+}
+
+func _Diagnosis_Callers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CallersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DiagnosisServer).Callers(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Diagnosis_Callers_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DiagnosisServer).Callers(ctx, req.(*CallersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Diagnosis_ServiceDesc is the grpc.ServiceDesc for Diagnosis service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Diagnosis_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "kiloraft.v1.Diagnosis",
+	HandlerType: (*DiagnosisServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Callers",
+			Handler:    _Diagnosis_Callers_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

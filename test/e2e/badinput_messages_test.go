@@ -46,7 +46,7 @@ func (s *server) invoke(method string, message []byte) (answer []byte, err error
 func badMessages() (cases []badInput) {
 	rnd := rand.New(rand.NewPCG(5, 6))
 	for _, service := range []grpc.ServiceDesc{etcdpb.KV_ServiceDesc, etcdpb.Lease_ServiceDesc, etcdpb.Maintenance_ServiceDesc, pb.Cluster_ServiceDesc, pb.Admin_ServiceDesc, pb.Peer_ServiceDesc,
-		pb.Debug_ServiceDesc} {
+		pb.Debug_ServiceDesc, pb.Diagnosis_ServiceDesc} {
 		for _, m := range service.Methods {
 			method := "/" + service.ServiceName + "/" + m.MethodName
 			random := append([]byte{0x07}, make([]byte, 100)...) // wire type 7 does not exist

@@ -89,6 +89,7 @@ type Peers interface {
 // Service implements pb.ClusterServer and pb.AdminServer. It is safe for concurrent use.
 type Service struct {
 	pb.UnimplementedClusterServer
+	pb.UnimplementedDiagnosisServer
 	pb.UnimplementedAdminServer
 	cfg      Config
 	settling atomic.Int32 // goroutines that do the work of a restore's phase

@@ -45,9 +45,11 @@ type Config struct {
 	Doctor *Doctor
 }
 
-// Routes returns a route for each method of the service Cluster.
+// Routes returns a route for each method of the services Cluster and Diagnosis.
 func Routes() []gateway.Route {
-	return gateway.RoutesOf(apiPath, pb.File_api_kiloraft_proto.Services().ByName("Cluster"))
+	services := pb.File_api_kiloraft_proto.Services()
+	routes := gateway.RoutesOf(apiPath, services.ByName("Cluster"))
+	return append(routes, gateway.RoutesOf(apiPath, services.ByName("Diagnosis"))...)
 }
 
 // PathOf returns the path of a method like "/kiloraft.v1.Cluster/Status".

@@ -133,7 +133,8 @@ func TestScriptsNameFilesAndMethodsThatExist(t *testing.T) {
 }
 
 func TestEveryMethodOfClusterHasARoute(t *testing.T) {
-	if got, want := len(Routes()), len(pb.Cluster_ServiceDesc.Methods)+len(pb.Cluster_ServiceDesc.Streams); got != want {
+	want := len(pb.Cluster_ServiceDesc.Methods) + len(pb.Cluster_ServiceDesc.Streams) + len(pb.Diagnosis_ServiceDesc.Methods)
+	if got := len(Routes()); got != want {
 		t.Errorf("%d routes for %d methods", got, want)
 	}
 }

@@ -7,7 +7,7 @@
 // # Routes
 //
 //	GET  /console/…           the files of the folder web, which are inside the binary (files.go); they need no identity
-//	POST /console/api/METHOD  a method of the service Cluster as JSON, through package gateway
+//	POST /console/api/METHOD  a method of the service Cluster or Diagnosis as JSON, through package gateway
 //	POST /console/api/WhoAmI  the caller's name and rights, or why it is refused (whoami.go)
 //	POST /console/api/Doctor  the findings of package doctor (doctor.go)
 //
@@ -15,7 +15,7 @@
 //
 // # Invariants
 //
-// The console changes nothing: the service Cluster only reads, and no other service has a route here.
+// The console changes nothing: these two services only read, and no other service has a route here.
 //
 // The console has no identity of its own. Each request passes the gate as its caller, with a certificate or with a token in a header.
 // There are no cookies. Package httpport refuses the requests of other sites' pages.

@@ -149,7 +149,10 @@ func (c localCluster) ExplainPlacement(ctx context.Context, shard, node uint64) 
 
 // Callers lets the doctor name callers.
 func (c localCluster) Callers(ctx context.Context, q *pb.CallersRequest) (*pb.CallersResponse, error) {
-	return ask(ctx, c.service.Callers, q)
+	if diagnosis, ok := c.service.(pb.DiagnosisServer); ok {
+		return ask(ctx, diagnosis.Callers, q)
+	}
+	return new(pb.CallersResponse), nil
 }
 
 // ask calls a method for at most questionTimeout.

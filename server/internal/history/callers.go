@@ -12,7 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// Callers answers Cluster.Callers.
+// Callers answers Diagnosis.Callers.
 func (s *Service) Callers(ctx context.Context, q *pb.CallersRequest) (*pb.CallersResponse, error) {
 	if most := calls.Kept.Seconds(); float64(q.Seconds) > most {
 		reason := fmt.Sprintf("is %d; ask for at most %.0f, or 0 for the present", q.Seconds, most)

@@ -10,7 +10,7 @@
 //	copied_keys.go  adds a small sample of keys to each copy
 //	series.go       adds the copies up to rates and percentiles
 //	heat_map.go     asks for a sample of keys, lets rows.go divide the keys into rows, and asks for the load of these rows
-//	callers.go      answers Cluster.Callers from the tables of package calls, which end with their node
+//	callers.go      answers Diagnosis.Callers from the tables of package calls, which end with their node
 //	journal.go      notes the changes of leaders, nodes and settings that a node sees; events.go merges all journals
 //
 // # Invariants

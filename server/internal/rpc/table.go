@@ -36,8 +36,9 @@ var Table = map[string]Rule{
 	// These show keys, or parts of them.
 	pb.Cluster_InspectKey_FullMethodName: Clients | RootUser | WhileFounding,
 	pb.Cluster_Usage_FullMethodName:      Clients | AnyUser | WhileFounding,
-	pb.Cluster_Callers_FullMethodName:    Clients | RootUser | WhileFounding,
 	pb.Cluster_HeatMap_FullMethodName:    Clients | RootUser | WhileFounding,
+
+	pb.Diagnosis_Callers_FullMethodName: Clients | RootUser | WhileFounding,
 
 	healthpb.Health_Check_FullMethodName: Clients | NoIdentity | WithoutCluster,
 	healthpb.Health_List_FullMethodName:  Clients | NoIdentity | WithoutCluster,

@@ -146,6 +146,7 @@ func (f *Cluster) Listen(address, certsDir string) (*grpc.Server, net.Listener, 
 	}
 	s := grpc.NewServer(options...)
 	kiloraftpb.RegisterClusterServer(s, kiloraftpb.UnimplementedClusterServer{})
+	kiloraftpb.RegisterDiagnosisServer(s, kiloraftpb.UnimplementedDiagnosisServer{})
 	kiloraftpb.RegisterAdminServer(s, kiloraftpb.UnimplementedAdminServer{})
 	return s, l, nil
 }

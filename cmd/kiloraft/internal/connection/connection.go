@@ -141,7 +141,9 @@ func (c *Conn) StatusWithShards(ctx context.Context) (*kiloraftpb.StatusResponse
 
 // Callers returns who has called the nodes.
 func (c *Conn) Callers(ctx context.Context, request *kiloraftpb.CallersRequest) (*kiloraftpb.CallersResponse, error) {
-	return CallCluster(ctx, c, kiloraftpb.ClusterClient.Callers, request)
+	return CallAnyEndpoint(ctx, c, func(ctx context.Context, conn *grpc.ClientConn) (*kiloraftpb.CallersResponse, error) {
+		return kiloraftpb.NewDiagnosisClient(conn).Callers(ctx, request)
+	})
 }
 
 // ListNodes returns all nodes.
