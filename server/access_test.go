@@ -144,6 +144,7 @@ func TestEveryRPCChecksTheRole(t *testing.T) {
 		"Admin":                 {certs.Admin}, "Peer": {certs.Node}, "PeerStream": {certs.Node},
 	}
 	may["Debug"], may["kiloraft.standby.Standby"] = may["Admin"], may["Admin"]
+	may["Diagnosis"] = may["Cluster"]
 	may["etcdserverpb.Cluster"], may["etcdserverpb.Maintenance"], may["etcdserverpb.Auth"] = may["Admin"], may["Admin"], may["Admin"]
 	for _, service := range []string{"KV", "Relay", "etcdserverpb.KV", "etcdserverpb.Watch", "etcdserverpb.Lease", "v3lockpb.Lock", "v3electionpb.Election"} {
 		may[service] = may["Cluster"]
