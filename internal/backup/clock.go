@@ -12,8 +12,10 @@ import (
 const (
 	// clockSkewMax is how far two clocks may differ, and still agree.
 	clockSkewMax = 2 * time.Second
-	// clockAnswerMax is how long an answer may take if the time in it is to count.
-	clockAnswerMax = time.Second
+	// clockAnswerMax is how long an answer may take if the time in it is to count. A slower one counts only if the
+	// timestamps are off by slowAnswerFactor times as much as it took.
+	clockAnswerMax   = time.Second
+	slowAnswerFactor = 10
 )
 
 // clock is the time of the timestamps. It is the machine's, unless the cluster's differs and continues the earlier
@@ -53,10 +55,9 @@ func (c *clock) continueFrom(b *pb.Backup) {
 	}
 }
 
-// isDoubtful reports whether the clock should be compared before it is read: the machine's has leapt, the machine was
+// isDoubtful reports whether a time that was just read may be wrong: the machine's clock has leapt, the machine was
 // suspended, or a takeover has had no quick answer.
-func (c *clock) isDoubtful() bool {
-	now := c.now()
+func (c *clock) isDoubtful(now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.lead != nil || (!c.decided.IsZero() && (now.Sub(c.shown)-time.Since(c.decided)).Abs() > clockSkewMax)
@@ -68,7 +69,8 @@ func (c *clock) compare(unixNanos int64, asked time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	machine, cluster := c.machine().Round(0), time.Unix(0, unixNanos)
-	if unixNanos == 0 || time.Since(asked) > clockAnswerMax {
+	delay, off := time.Since(asked), machine.Add(c.offset).Sub(cluster).Abs()
+	if unixNanos == 0 || (delay > clockAnswerMax && off < slowAnswerFactor*delay) {
 		return false
 	}
 	expected := machine
@@ -76,6 +78,8 @@ func (c *clock) compare(unixNanos int64, asked time.Time) bool {
 		expected = cluster.Add(*c.lead)
 	} else if !c.decided.IsZero() {
 		expected = c.shown.Add(time.Since(c.decided))
+		// The node's clock has advanced by up to delay. To ignore that would set the timestamps back.
+		cluster = cluster.Add(min(max(expected.Sub(cluster), 0), delay))
 	}
 	agreed, skew := c.skew.Abs() <= clockSkewMax, machine.Sub(cluster)
 	switch {

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"runtime/debug"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -32,8 +33,26 @@ func TestClockOutvotesALeap(t *testing.T) {
 			for _, e = range test.steps {
 				time.Sleep(time.Minute)
 				c.compare(time.Now().Add(e.cluster).UnixNano(), time.Now())
-				if got := time.Until(c.now()); got != e.want || c.isDoubtful() || (c.trouble() == "") != (e.machine == e.cluster) {
+				if got := time.Until(c.now()); got != e.want || c.isDoubtful(c.now()) || (c.trouble() == "") != (e.machine == e.cluster) {
 					t.Errorf("%s: with %v it is off by %v, and says %q", name, e, got, c.trouble())
+				}
+			}
+		})
+	}
+}
+
+func TestLateAnswerDoesNotSetTheClockBack(t *testing.T) {
+	for _, delay := range []time.Duration{clockAnswerMax / 2, 5 * clockAnswerMax} {
+		synctest.Test(t, func(t *testing.T) {
+			var wrong time.Duration
+			c := &clock{machine: func() time.Time { return time.Now().Add(wrong) }}
+			c.compare(time.Now().UnixNano(), time.Now())
+			for _, wrong = range []time.Duration{time.Hour, 0} {
+				asked := time.Now()
+				time.Sleep(delay)
+				c.compare(asked.UnixNano(), asked)
+				if off := time.Until(c.now()); off != 0 {
+					t.Errorf("with a machine that is %v ahead and an answer after %v it is off by %v", wrong, delay, off)
 				}
 			}
 		})
@@ -43,8 +62,15 @@ func TestClockOutvotesALeap(t *testing.T) {
 func TestWrongClockDoesNotEnterTheBackup(t *testing.T) {
 	t.Parallel()
 	h := newHarness(t, clustertest.Config{})
-	var wrong atomic.Int64
-	skewed := func(cfg *Config) { cfg.now = func() time.Time { return time.Now().Add(time.Duration(wrong.Load())) } }
+	var wrong, leap atomic.Int64
+	skewed := func(cfg *Config) {
+		cfg.now = func() time.Time {
+			if leap.Load() != 0 && strings.Contains(string(debug.Stack()), "readTimestamp") { // the worst moment
+				wrong.Add(leap.Swap(0))
+			}
+			return time.Now().Add(time.Duration(wrong.Load()))
+		}
+	}
 	check := func(side string) {
 		t.Helper()
 		h.awaitRecord("the clock is reported", func(b *pb.Backup) bool { return strings.Contains(b.Trouble, side) })
@@ -59,7 +85,7 @@ func TestWrongClockDoesNotEnterTheBackup(t *testing.T) {
 	}
 	p := h.start(skewed)
 	h.awaitRestorable()
-	wrong.Store(int64(2 * time.Hour))
+	leap.Store(int64(2 * time.Hour))
 	check("ahead")
 	p.stop()
 	wrong.Store(int64(-2 * time.Hour))

@@ -128,13 +128,20 @@ func (q *timestampQueue) firstAbove(r client.Revision) (stamp, bool) {
 	return stamp{}, false
 }
 
-// takeTimestamp reads a timestamp. It breaks the chain if the newest revision has gone back.
-func (c *chain) takeTimestamp(ctx context.Context) (t repository.Timestamp, err error) {
-	if c.clock.isDoubtful() {
-		if _, err := c.fence(ctx); err != nil { // compares the clocks
-			return t, err
-		}
+// takeTimestamp reads a timestamp. It checks the time afterwards, because the clock may leap during the request.
+func (c *chain) takeTimestamp(ctx context.Context) (repository.Timestamp, error) {
+	t, err := c.askForTimestamp(ctx)
+	if err != nil || !c.clock.isDoubtful(t.Time) {
+		return t, err
 	}
+	if _, err := c.fence(ctx); err != nil { // compares the clocks
+		return t, err
+	}
+	return c.askForTimestamp(ctx)
+}
+
+// askForTimestamp breaks the chain if the newest revision has gone back.
+func (c *chain) askForTimestamp(ctx context.Context) (t repository.Timestamp, err error) {
 	before := c.timestamps.reached(0)
 	err = c.retry.do(ctx, "ask for the newest revision", func(ctx context.Context) (err error) {
 		t, err = c.readTimestamp(ctx)
