@@ -30,10 +30,40 @@ func IfAbsent() Condition { return Condition{kind: shard.CompareAbsent} }
 // IfPresent holds if the key has a value.
 func IfPresent() Condition { return Condition{kind: shard.ComparePresent} }
 
-// Predicate compares the value, a revision, the version or the lease of a key with an operand.
+// Predicate compares the value, a revision, the version or the lease of a key with an operand. Its fields are:
+//
+//	Field    Field   what is compared
+//	Accepts  Order   the outcomes with which the predicate holds
+//	Value    []byte  the operand of FieldValue
+//	Number   int64   the operand of the other fields
 type Predicate = shard.Predicate
 
-// If holds if p does.
+// Field is what a Predicate compares.
+type Field = shard.Field
+
+// The fields of a key; see KeyValue and KeyMeta.
+const (
+	FieldValue          Field = shard.FieldValue
+	FieldRevision       Field = shard.FieldRevision
+	FieldCreateRevision Field = shard.FieldCreateRevision
+	FieldVersion        Field = shard.FieldVersion
+	FieldLease          Field = shard.FieldLease
+)
+
+// Order is a set of outcomes of a comparison, such as Less | Equal.
+type Order = shard.Order
+
+// The outcomes of comparing a field with an operand.
+const (
+	Less    Order = shard.Less // the field is less than the operand
+	Equal   Order = shard.Equal
+	Greater Order = shard.Greater
+	Missing Order = shard.Missing // the key has no value
+)
+
+// If holds if p does. This holds for a key that was put fewer than three times, or never:
+//
+//	client.If(client.Predicate{Field: client.FieldVersion, Accepts: client.Less | client.Missing, Number: 3})
 func If(p Predicate) Condition { return Condition{kind: shard.ComparePredicate, predicate: &p} }
 
 // Compare is a condition on one key, or what Unchanged returns.
@@ -55,14 +85,14 @@ func Unchanged(start, end []byte, since Revision) Compare {
 
 // BatchOp is one operation of a batch. PutOp, DeleteOp, GetOp, ScanOp, DeleteRangeOp and DeleteAllOp return one.
 type BatchOp struct {
-	Kind  shard.Kind // KindPut, KindDelete, KindGet, KindScan, KindDeleteRange or KindDeleteAll
+	Kind  shard.Kind // set by the function that has returned the operation
 	Key   []byte     // of a range its start
 	End   []byte     // of a range; empty bounds: unbounded
 	Value []byte     // of a put
 	Lease LeaseID    // of a put; see WithLease
 
 	// For a scan:
-	Limit    int  // of rows; 0: none, and the range has at most shard.PageRowsMax keys
+	Limit    int  // of rows; 0: none, and the range has at most 10,000 keys
 	Reverse  bool // from End down to Key
 	KeysOnly bool // rows without values
 }
@@ -80,14 +110,14 @@ func GetOp(key []byte) BatchOp { return BatchOp{Kind: shard.KindGet, Key: key} }
 func ScanOp(start, end []byte) BatchOp { return BatchOp{Kind: shard.KindScan, Key: start, End: end} }
 
 // DeleteRangeOp removes all keys of [start, end) that have a value, however many they are. If such operations of a batch remove more
-// than shard.DeleteRangeMax keys, or reach more than shard.TransactionShardsMax shards, the batch is sent again as if they were
-// DeleteAllOp. It is refused instead with WithOperation, and before cluster version 6.
+// than 1,000 keys, or reach more than 64 shards, the batch is sent again as if they were
+// DeleteAllOp. It is refused instead with WithOperation.
 func DeleteRangeOp(start, end []byte) BatchOp {
 	return BatchOp{Kind: shard.KindDeleteRange, Key: start, End: end}
 }
 
-// DeleteAllOp is DeleteRangeOp for a range that is expected to be large, or for a batch with WithOperation. It needs cluster version
-// 6, and a user needs the permission to read and to write the range.
+// DeleteAllOp is DeleteRangeOp for a range that is expected to be large, or for a batch with WithOperation. A user
+// needs the permission to read and to write the range.
 //
 // The keys are gone when the call returns. The shards write their tombstones afterwards, and other reads and writes of the range wait
 // until these have passed. The results of the batch are read after its commit. If that fails the error is ErrUndetermined.
@@ -99,10 +129,9 @@ func DeleteAllOp(start, end []byte) BatchOp {
 // Compares see the state before the batch. Each operation sees what those before it have done. All
 // writes have one revision. Compares and one of the lists may be empty.
 //
-// There are at most shard.BatchOpsMax compares and operations. No list writes a key twice. A batch reads
-// at most shard.PageRowsMax rows of ranges and shard.PageBytesMax bytes; over several shards both lists count. Its
-// keys may lie in any number of shards. Unless it deletes a range, a batch with a scan has at most
-// shard.TransactionShardsMax, and so has every batch before cluster version 8.
+// There are at most 1,000 compares and operations. No list writes a key twice. A batch reads at most 10,000 rows of
+// ranges and 4 MiB; over several shards both lists count. Its keys may lie in any number of shards, but in at most 64
+// if it has a scan and deletes no range.
 type BatchRequest struct {
 	Compares   []Compare
 	Then, Else []BatchOp
@@ -148,7 +177,7 @@ func (c *Client) Batch(ctx context.Context, b BatchRequest, opts ...CallOption) 
 	case len(b.Else) > 0:
 		key = b.Else[0].Key
 	}
-	res, err := c.batch(ctx, &b, opts)
+	res, err := c.batchWithTTL(ctx, &b, opts)
 	if err != nil {
 		return BatchResult{}, &OpError{Op: "batch", Key: key, Err: err}
 	}
@@ -167,7 +196,7 @@ type SwapResult struct {
 // CompareAndSwap writes value if the condition on the key's current value holds, atomically. A
 // condition that does not hold is not an error. It keeps no slices.
 func (c *Client) CompareAndSwap(ctx context.Context, key []byte, condition Condition, value []byte, opts ...CallOption) (SwapResult, error) {
-	res, err := c.batch(ctx, &BatchRequest{Compares: []Compare{{Key: key, If: condition}}, Then: []BatchOp{PutOp(key, value)}, Else: []BatchOp{GetOp(key)}}, opts)
+	res, err := c.batchWithTTL(ctx, &BatchRequest{Compares: []Compare{{Key: key, If: condition}}, Then: []BatchOp{PutOp(key, value)}, Else: []BatchOp{GetOp(key)}}, opts)
 	if err != nil {
 		return SwapResult{}, &OpError{Op: "compare-and-swap", Key: key, Err: err}
 	}
@@ -176,6 +205,14 @@ func (c *Client) CompareAndSwap(ctx context.Context, key []byte, condition Condi
 		s.Current = res.Results[0].KeyValue
 	}
 	return s, nil
+}
+
+func (c *Client) batchWithTTL(ctx context.Context, b *BatchRequest, opts []CallOption) (res BatchResult, err error) {
+	err = c.writeWithTTL(ctx, opts, func(opts []CallOption) (err error) {
+		res, err = c.batch(ctx, b, opts)
+		return err
+	})
+	return res, err
 }
 
 // batch chooses the form of a batch (batch_large.go).

@@ -1,9 +1,12 @@
 package client_test
 
 import (
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"log/slog"
 	"net"
+	"os"
 	"testing"
 	"time"
 
@@ -77,6 +80,29 @@ func TestClientWithCertificates(t *testing.T) {
 	}
 	if err := c.Close(); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestClientWithATLSConfig(t *testing.T) {
+	dir, other := createCertificates(t), createCertificates(t)
+	address := serveWithCertificates(t, routertest.NewCluster(1, 1, 1), dir)
+	options := func(trusted, own, serverName string) client.Options {
+		config := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: serverName,
+			Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(own+"/client.app.crt", own+"/client.app.key"))}}
+		config.RootCAs.AppendCertsFromPEM(must(os.ReadFile(trusted + "/ca.crt")))
+		return client.Options{Endpoints: []string{"https://" + address}, TLS: config, DialTimeout: time.Minute, Logger: quiet()}
+	}
+	c := must(client.Open(t.Context(), options(dir, dir, "")))
+	must(c.Put(t.Context(), []byte("k"), nil))
+	check(c.Close())
+	for i, o := range []client.Options{options(other, dir, ""), options(dir, other, ""), options(dir, dir, "other")} {
+		if _, err := client.Open(t.Context(), o); !errors.Is(err, client.ErrDenied) {
+			t.Errorf("%d: %v", i, err)
+		}
+		o.CertsDir = dir
+		if _, err := client.Open(t.Context(), o); !errors.As(err, new(*client.InvalidError)) {
+			t.Errorf("beside CertsDir: %v", err)
+		}
 	}
 }
 

@@ -2,8 +2,10 @@ package client
 
 import (
 	"context"
+	"crypto/tls"
 	"io"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env/prod"
@@ -25,14 +27,14 @@ type Options struct {
 
 	// CertsDir is a folder of certificates as `kiloraft cert` makes it: ca.crt and those of
 	// clients. Connections are then mutual TLS, and the certificates may be replaced while the
-	// client is open. "": plaintext, to loopback addresses only.
+	// client is open. Without it and without TLS they are in plaintext, to loopback addresses only.
 	CertsDir string
 	// CertName selects client.NAME.crt among several.
 	CertName string
 	// User and Password are what the client logs in with while the cluster's authentication is on. They override the common name
 	// of the certificate. While authentication is off they are ignored.
 	User, Password string
-	// Dialer replaces the gRPC connections; nil: gRPC, with CertsDir and User if these are set. Close
+	// Dialer replaces the gRPC connections; nil: gRPC, with CertsDir, TLS and User if these are set. Close
 	// closes it if it is an io.Closer.
 	Dialer router.Dialer
 
@@ -42,6 +44,11 @@ type Options struct {
 	// the attempt had no effect, the client sends the write again until the context ends.
 	// WithRetries changes it for one call.
 	MaxRetries int
+
+	// TLS replaces CertsDir for certificates that are not files, such as those of a secret manager. It needs RootCAs,
+	// and Certificates or GetClientCertificate. The latter is called for each connection, so it may return a renewed
+	// one. Without ServerName each node's certificate must name the host that was dialled. Open keeps a copy.
+	TLS *tls.Config
 }
 
 const defaultDialTimeout = 5 * time.Second
@@ -55,10 +62,11 @@ type Client struct {
 	env    *prod.Env
 	dialer router.Dialer
 
-	questions revisionQuestions
-	turns     turns // of transactions that are repeated
-	sessions  sessions
-	searches  chan struct{} // has an element for each lastDetached that reads events
+	questions  revisionQuestions
+	turns      turns // of transactions that are repeated
+	sessions   sessions
+	ttlClasses sync.Map      // has a *ttlClass for the TTL of its leases
+	searches   chan struct{} // has an element for each lastDetached that reads events
 }
 
 // FromRouter returns a client that uses a router that the caller owns: Close does nothing. The
@@ -165,12 +173,17 @@ func (c *Client) GetAt(ctx context.Context, key []byte, r Revision, opts ...Call
 
 // Put writes a value and returns the revision of the write. It keeps neither slice.
 func (c *Client) Put(ctx context.Context, key, value []byte, opts ...CallOption) (Revision, error) {
-	x := newCall(key)
-	res, err := c.write(ctx, x, &shard.Command{Kind: shard.KindPut, Key: x.key, Value: value}, opts)
+	var revision Revision
+	err := c.writeWithTTL(ctx, opts, func(opts []CallOption) error {
+		x := newCall(key)
+		res, err := c.write(ctx, x, &shard.Command{Kind: shard.KindPut, Key: x.key, Value: value}, opts)
+		revision = res.Revision
+		return err
+	})
 	if err != nil {
 		return 0, &OpError{Op: "put", Key: key, Err: err}
 	}
-	return res.Revision, nil
+	return revision, nil
 }
 
 // Delete removes a key, whether it has a value or not, and returns the revision of the write.

@@ -10,22 +10,18 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// DeleteRangeResult says what a DeleteRange has done. Before cluster version 6 it says how far the pieces have got.
+// DeleteRangeResult says what a DeleteRange has done.
 type DeleteRangeResult struct {
 	Deleted  uint64   // keys; without those whose outcome is undetermined
-	Revision Revision // of the delete, or of the last piece that removed something; 0: nothing was removed
+	Revision Revision // of the delete; 0: nothing was removed
 	Next     []byte   // the first user key that was not looked at; nil: the range is done
 }
 
 // DeleteRange removes all keys of [start, end) that have a value; empty bounds: unbounded. It removes all of them at one revision,
 // or none, however many they are. A user needs the permission to read and to write the range. After more than
-// shard.DeleteRangeMax keys other reads and writes of the range wait for a while: see DeleteAllOp.
+// 1,000 keys other reads and writes of the range wait for a while: see DeleteAllOp.
 //
 // If the keys are removed but could not be counted, the error is ErrUndetermined and the result has the revision.
-//
-// Before cluster version 6 more than shard.DeleteRangeMax keys are removed from start to end in pieces of that size. Each piece is
-// atomic, takes effect once, and has a revision of its own. A key that is written meanwhile may be removed or not. After an error
-// the result says how far it got; repeating the call is harmless.
 func (c *Client) DeleteRange(ctx context.Context, start, end []byte, opts ...CallOption) (DeleteRangeResult, error) {
 	res, err := c.deleteRange(ctx, start, end, opts)
 	if err != nil {

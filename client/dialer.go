@@ -19,6 +19,8 @@ func (o *Options) setDialer() error {
 	switch {
 	case o.Dialer != nil && o.CertsDir != "":
 		return &shard.InvalidError{Field: "options", Reason: "must set either Dialer or CertsDir, not both"}
+	case o.TLS != nil && (o.Dialer != nil || o.CertsDir != "" || o.CertName != ""):
+		return &shard.InvalidError{Field: "options", Reason: "must not set Dialer, CertsDir or CertName beside TLS"}
 	case o.Dialer != nil && o.User != "":
 		return &shard.InvalidError{Field: "options", Reason: "must set either Dialer or User, not both"}
 	case (o.User == "") != (o.Password == ""):
@@ -34,6 +36,10 @@ func (o *Options) setDialer() error {
 	}
 	if err := o.cleanEndpoints(); err != nil {
 		return err
+	}
+	if o.TLS != nil {
+		o.Dialer = router.NewGRPCDialer(certs.ConfigCredentials(o.TLS), user.DialOptions()...)
+		return nil
 	}
 	if o.CertsDir != "" {
 		source, err := certs.OpenClient(o.CertsDir, o.CertName, o.log())
@@ -82,8 +88,8 @@ func (o *Options) cleanEndpoints() error {
 	}
 	o.Endpoints = nil
 	for _, a := range parsed {
-		if a.NeedsTLS() && o.CertsDir == "" {
-			return &shard.InvalidError{Field: "endpoint", Reason: "https://" + a.String() + " needs TLS: set CertsDir, or leave https:// out for plaintext"}
+		if a.NeedsTLS() && o.CertsDir == "" && o.TLS == nil {
+			return &shard.InvalidError{Field: "endpoint", Reason: "https://" + a.String() + " needs TLS: set CertsDir or TLS, or leave https:// out for plaintext"}
 		}
 		o.Endpoints = append(o.Endpoints, a.String())
 	}

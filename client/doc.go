@@ -18,10 +18,11 @@
 // reads one revision from end to end. AtRevision and ScanOptions.Revision read older states, as
 // far back as the cluster's retention; any replica may serve these (AnyReplica). Stale and
 // ScanOptions.Stale read what the nearest replica has, also without a majority, and report its revision.
+// List returns one level of keys below a prefix, like the entries of a folder.
 //
 // # Writes
 //
-// Each write takes effect once, however often the client has to send it. Package router says how.
+// Each write takes effect once, however often the client has to send it.
 // If an answer is lost and no later attempt can find out more, the call ends with
 // ErrUndetermined.
 //
@@ -46,6 +47,7 @@
 //
 // A key that is put WithLease is deleted when the lease ends. NewSession returns a lease that the
 // client keeps alive, and that reports its loss. Grant, KeepAlive and Revoke are the single steps.
+// A key that is put WithTTL expires after that time, and needs no lease of its own.
 //
 // # Watches, locks and elections
 //
@@ -63,7 +65,11 @@
 //
 // With Options.CertsDir connections are mutual TLS. The folder holds a client certificate, as
 // `kiloraft cert create-client` makes it; nodes must show a node certificate for the host that was
-// dialled. Without it connections are in plaintext, and only to loopback addresses.
+// dialled. Options.TLS takes certificates that are not files. Without either, connections are in plaintext, and only
+// to loopback addresses.
+//
+// Members of `kiloraft etcd` serve this client on their peer addresses, and to a holder of a member's credentials. Each
+// member logs the values for Endpoints and CertsDir when it starts.
 //
 // # Users
 //
@@ -82,5 +88,5 @@
 //
 // # Deprecated names
 //
-// Core, Dialer and the other names in deprecated.go are for programs of earlier releases. Package router has what they stand for.
+// Core, Dialer and the other names that are marked so are for programs of earlier releases. Package router has what they stand for.
 package client

@@ -32,11 +32,14 @@ var (
 	// ErrCompacted: a read at a revision that is older than the retention or was compacted, or a Compact that
 	// changes nothing.
 	ErrCompacted = shard.ErrCompacted
+	// ErrRangeTooWide: the ranges that a batch or a transaction compares have more than about 50,000 keys. Nothing was
+	// done. Use smaller ranges.
+	ErrRangeTooWide = shard.ErrRangeTooWide
 	// ErrLeaseNotFound: the lease has expired, was revoked or was never granted. Nothing was done.
 	ErrLeaseNotFound = shard.ErrLeaseNotFound
 	// ErrLeaseExists: a grant names an ID that is in use. Nothing was done.
 	ErrLeaseExists = shard.ErrLeaseExists
-	// ErrTooManyLeases: the cluster has shard.LeasesMax leases. Grant again when some have ended.
+	// ErrTooManyLeases: the cluster has a million leases. Grant again when some have ended.
 	ErrTooManyLeases = shard.ErrTooManyLeases
 	// ErrSessionLost: the lease of a session has ended, or may do so at any moment. Stop the work that relies on
 	// it, and make a new session.

@@ -10,3 +10,6 @@ func OccupySearches(c *Client) (release func()) {
 	}
 	return func() { <-c.searches }
 }
+
+// RoundTTL returns the class of a TTL.
+var RoundTTL = roundTTL

@@ -15,14 +15,19 @@ import (
 type (
 	// LeaseID identifies a lease on keys while it exists. IDs are from 1 to 1<<63-1; 0 is no lease.
 	LeaseID = shard.LeaseID
-	// Lease is the state of a lease at one moment.
+	// Lease is the state of a lease at one moment. Its fields are:
+	//
+	//	ID         LeaseID
+	//	TTL        time.Duration  what a grant and each keep-alive give it
+	//	Remaining  time.Duration  until it expires
+	//	Ending     bool           it has expired or is revoked, and some of its keys may not be deleted yet
 	Lease = shard.Lease
 )
 
 // Limits of a lease's time to live.
 const (
-	LeaseTTLMin = shard.LeaseTTLMin
-	LeaseTTLMax = shard.LeaseTTLMax
+	LeaseTTLMin = shard.LeaseTTLMin // 2 s
+	LeaseTTLMax = shard.LeaseTTLMax // about 285 years
 )
 
 // Grant creates a lease. Keys that are put WithLease are deleted when it ends: by Revoke, or when ttl has passed
@@ -54,7 +59,7 @@ func (c *Client) KeepAlive(ctx context.Context, id LeaseID) (Lease, error) {
 	return l, leaseError("keep alive", id, err)
 }
 
-// KeepAliveAll is KeepAlive for up to shard.LeaseIDsMax leases in one command. It returns them in the order of ids. One
+// KeepAliveAll is KeepAlive for up to 10,000 leases in one command. It returns them in the order of ids. One
 // that has ended has TTL 0.
 func (c *Client) KeepAliveAll(ctx context.Context, ids []LeaseID) ([]Lease, error) {
 	res, err := c.askLessor(ctx, shard.KindKeepAlive, &shard.LeaseRequest{IDs: ids})
@@ -64,8 +69,8 @@ func (c *Client) KeepAliveAll(ctx context.Context, ids []LeaseID) ([]Lease, erro
 	return res.Leases, leaseError("keep alive", 0, err)
 }
 
-// Revoke ends a lease, and returns when all its keys are deleted. Up to 1,000 keys in up to 64 shards are deleted at one
-// revision. It fails with ErrLeaseNotFound if there is no such lease.
+// Revoke ends a lease, and returns when all its keys are deleted. They are deleted at one revision, however many they
+// are. It fails with ErrLeaseNotFound if there is no such lease.
 //
 // Every shard has to answer. If one does not, or if ctx ends, the error is ErrUndetermined. The cluster completes an end
 // that has begun, and Revoke may be called again to wait for it.
@@ -76,8 +81,8 @@ func (c *Client) Revoke(ctx context.Context, id LeaseID) error {
 
 // RevokeWithRevision is Revoke, and returns the revision at which the lease ended: that of the last deletes of its keys.
 // If the call found no keys to delete, it is a revision that was the newest during the call. A read at the revision finds
-// none of the keys. It costs one or two more questions to the meta shard. Before cluster version 3 it is always the
-// newest revision. So it is after a change of leader during the call, unless the user may read all keys.
+// none of the keys. It costs one or two more questions to the meta shard. After a change of leader during the call it is
+// the newest revision, unless the user may read all keys.
 func (c *Client) RevokeWithRevision(ctx context.Context, id LeaseID) (Revision, error) {
 	before, err := c.newestRevision(ctx)
 	if err != nil {
@@ -198,7 +203,10 @@ func (c *Client) leasePages(ctx context.Context, kind shard.Kind, first LeaseID)
 
 func (c *Client) askLessor(ctx context.Context, kind shard.Kind, q *shard.LeaseRequest) (shard.LeaseResult, error) {
 	q.User = auth.UserOf(ctx)
-	res, err := c.do(ctx, newCall(nil), &shard.Command{Kind: kind, Leases: q}, &router.Options{})
+	return decodeLeases(c.do(ctx, newCall(nil), &shard.Command{Kind: kind, Leases: q}, &router.Options{}))
+}
+
+func decodeLeases(res shard.Result, err error) (shard.LeaseResult, error) {
 	if err != nil {
 		return shard.LeaseResult{}, err
 	}
@@ -206,7 +214,10 @@ func (c *Client) askLessor(ctx context.Context, kind shard.Kind, q *shard.LeaseR
 }
 
 func (c *Client) oneLease(ctx context.Context, kind shard.Kind, q *shard.LeaseRequest) (Lease, error) {
-	res, err := c.askLessor(ctx, kind, q)
+	return onlyLease(c.askLessor(ctx, kind, q))
+}
+
+func onlyLease(res shard.LeaseResult, err error) (Lease, error) {
 	switch {
 	case err != nil:
 		return Lease{}, err

@@ -45,11 +45,14 @@ func (c *Client) MultiGet(ctx context.Context, keys [][]byte, opts ...CallOption
 }
 
 // MultiPut writes many pairs at the same time. It is not atomic: revisions[i] and errs[i] belong
-// to pairs[i], and errs is nil if every pair was written. WithRetries and WithLease apply to each pair. If an
-// option is refused, no pair is written.
+// to pairs[i], and errs is nil if every pair was written. WithRetries, WithLease and WithTTL apply to each pair.
+// If an option is refused, no pair is written.
 func (c *Client) MultiPut(ctx context.Context, pairs []KeyValue, opts ...CallOption) (revisions []Revision, errs []error) {
+	o, err := collectOptions(takesRetries|takesLease|takesTTL, opts)
+	if err == nil && o.ttl != nil {
+		return c.multiPutWithTTL(ctx, pairs, opts)
+	}
 	revisions = make([]Revision, len(pairs))
-	o, err := collectOptions(takesRetries|takesLease, opts)
 	if err != nil {
 		for i := range pairs {
 			errs = append(errs, &OpError{Op: "put", Key: pairs[i].Key, Err: err})

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
@@ -22,6 +23,7 @@ type callOptions struct {
 	progress    func(DeleteRangeResult)
 	hasProgress bool
 	lease       LeaseID
+	ttl         *time.Duration
 }
 
 // WithRetries replaces Options.MaxRetries for one write: how often it is sent again after an
@@ -88,8 +90,8 @@ func ReportRevision(at *Revision) CallOption {
 	return func(o *callOptions) { o.at = at }
 }
 
-// WithProgress makes DeleteRange call f with what it has done so far, on the goroutine that called DeleteRange: once at
-// the end, or after each piece where it deletes in pieces.
+// WithProgress makes DeleteRange call f with what it has done so far, on the goroutine that called DeleteRange. That is
+// once, at the end, unless the cluster's version is so old that it deletes in pieces.
 func WithProgress(f func(DeleteRangeResult)) CallOption {
 	return func(o *callOptions) { o.progress, o.hasProgress = f, true }
 }
@@ -113,6 +115,7 @@ const (
 	takesAnyReplica
 	takesProgress
 	takesLease
+	takesTTL
 	takesStale // and ReportRevision
 
 	takesWrite = takesRetries | takesOperation | takesLease
@@ -136,7 +139,8 @@ func applyOptions(taken int, opts []CallOption) (o callOptions, err error) {
 		name   string
 	}{{o.retries != nil, takesRetries, "retries"}, {o.operation != nil, takesOperation, "operation"}, {o.revision != nil, takesRevision, "revision"},
 		{o.anyReplica, takesAnyReplica, "any replica"}, {o.hasProgress, takesProgress, "progress"}, {o.lease != 0, takesLease, "lease"},
-		{o.stale, takesStale, "stale"}, {o.at != nil, takesStale, "reported revision"}} {
+		{o.stale, takesStale, "stale"}, {o.at != nil, takesStale, "reported revision"},
+		{o.ttl != nil, takesTTL, "time to live"}} {
 		if x.given && taken&x.option == 0 {
 			return o, &shard.InvalidError{Field: x.name, Reason: "is not an option of this call"}
 		}
@@ -153,7 +157,7 @@ func applyOptions(taken int, opts []CallOption) (o callOptions, err error) {
 	if o.anyReplica && taken&takesRevision != 0 && o.revision == nil {
 		return o, &shard.InvalidError{Field: "any replica", Reason: "is for reads at a revision"}
 	}
-	return o, nil
+	return o, o.checkTTL()
 }
 
 // readRevision returns the revision to read at; 0: the latest state.

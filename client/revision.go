@@ -16,7 +16,7 @@ func (c *Client) Revision(ctx context.Context) (Revision, error) {
 	return r.Newest, err
 }
 
-// Revisions are the newest and the compacted revision of a cluster.
+// Revisions are the newest and the compacted revision of a cluster, in the fields Newest and Compacted.
 type Revisions = shard.Revisions
 
 // Revisions returns the newest revision, as Revision does, and the compacted one. Both are of one moment

@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/kiloraft/kiloraft/internal/listing"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -17,8 +18,8 @@ type ScanOptions struct {
 	Limit      int    // rows; 0: all
 	Reverse    bool   // from End down to Start
 	KeysOnly   bool   // rows without values
-	PageRows   int    // rows of one request; 0: 1,000; at most shard.PageRowsMax
-	PageBytes  int    // of keys and values at which ScanPage ends its page; 0: shard.PageBytesMax, which is also the most
+	PageRows   int    // rows of one request; 0: 1,000; at most 10,000
+	PageBytes  int    // of keys and values at which ScanPage ends its page; 0: 4 MiB, which is also the most
 
 	// Revision to read at, see AtRevision; 0: the latest when the scan begins.
 	Revision Revision
@@ -184,16 +185,7 @@ func checkPage(res *shard.Result, span shard.Span, reverse bool) error {
 
 // PrefixEnd returns the first key after all keys that begin with prefix: the end of a range that
 // starts with prefix. It is nil, which is no bound, if no byte of prefix is below 0xff.
-func PrefixEnd(prefix []byte) []byte {
-	for i := len(prefix) - 1; i >= 0; i-- {
-		if prefix[i] < 0xff {
-			end := bytes.Clone(prefix[:i+1])
-			end[i]++
-			return end
-		}
-	}
-	return nil
-}
+func PrefixEnd(prefix []byte) []byte { return listing.PrefixEnd(prefix) }
 
 // userSpan returns the span of full keys for a range of user keys.
 func userSpan(start, end []byte) (shard.Span, error) {

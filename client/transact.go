@@ -29,7 +29,7 @@ import (
 // An error that f returns is returned as it is. After an error, or a panic of f, nothing is written. The
 // exception is ErrUndetermined from the commit itself: it may have taken effect, and f is not called again.
 //
-// What f has read and written becomes one Batch, whose limits apply: at most shard.BatchOpsMax keys and
+// What f has read and written becomes one Batch, whose limits apply: at most 1,000 keys and
 // scanned ranges together, and about 50,000 keys in these ranges. Tx.DeleteRange removes any number of keys.
 // A transaction that only reads has no such limits.
 func (c *Client) Transact(ctx context.Context, f func(tx *Tx) error) (Revision, error) {
@@ -40,10 +40,12 @@ func (c *Client) Transact(ctx context.Context, f func(tx *Tx) error) (Revision, 
 			c.turns.leave(turn)
 		}
 	}()
-	age := Revision(0)
+	age, refusals := Revision(0), 0
 	for attempt := 1; ; attempt++ {
 		tx := &Tx{c: c, ctx: ctx, attempt: attempt, age: age, gets: map[string]Revision{}, writes: map[string]BatchOp{}}
+		tx.refusals = refusals
 		revision, err := tx.run(f)
+		refusals = tx.refusals
 		if tx.conflict == nil {
 			return revision, err
 		}
@@ -131,10 +133,11 @@ func pauseAfterConflict(ctx context.Context, attempt int) error {
 // function ignores it. A Tx is not safe for concurrent use. After the function has returned, its methods
 // fail with ErrTxEnded.
 type Tx struct {
-	c       *Client
-	ctx     context.Context
-	attempt int
-	ended   atomic.Bool // the function has returned: nothing below is used by methods any more
+	c        *Client
+	ctx      context.Context
+	attempt  int
+	refusals int         // attempts that have ended with ErrLeaseNotFound
+	ended    atomic.Bool // the function has returned: nothing below is used by methods any more
 
 	err      error // that ended the attempt
 	conflict error // why the function is called again; nil: it is not
@@ -149,6 +152,7 @@ type Tx struct {
 
 	writes     map[string]BatchOp // puts and deletes by their keys
 	valueBytes int                // of writes
+	shared     []*sharedLease     // of the puts with a TTL
 
 	deleted     []shard.Span // that are deleted whole, in order and without overlaps; writes within them came later
 	deletedKeys int          // in those of them that count as read
@@ -185,14 +189,28 @@ func (tx *Tx) Scan(o ScanOptions) iter.Seq2[KeyValue, error] { return tx.scan(o,
 // ScanSnapshot is Scan for rows that may change before the commit: that is no conflict.
 func (tx *Tx) ScanSnapshot(o ScanOptions) iter.Seq2[KeyValue, error] { return tx.scan(o, false) }
 
-// Put writes a value when the transaction commits. It keeps neither slice. It takes WithLease; the commit checks
-// that the lease is alive.
+// Put writes a value when the transaction commits. It keeps neither slice. It takes WithTTL, or WithLease; the commit
+// checks that the lease is alive.
 func (tx *Tx) Put(key, value []byte, opts ...CallOption) error {
-	o, err := collectOptions(takesLease, opts)
+	o, err := collectOptions(takesLease|takesTTL, opts)
+	if err == nil && o.ttl != nil && tx.check("put", key) == nil {
+		o.lease, err = tx.leaseFor(*o.ttl)
+	}
 	if err != nil && tx.check("put", key) == nil {
 		return tx.fail(&OpError{Op: "put", Key: key, Err: err})
 	}
 	return tx.write("put", BatchOp{Kind: shard.KindPut, Key: key, Value: value, Lease: o.lease})
+}
+
+func (tx *Tx) leaseFor(ttl time.Duration) (LeaseID, error) {
+	l, err := tx.c.leaseFor(tx.ctx, ttl)
+	if err != nil {
+		return 0, err
+	}
+	if !slices.Contains(tx.shared, l) {
+		tx.shared = append(tx.shared, l)
+	}
+	return l.id, nil
 }
 
 // Delete removes a key when the transaction commits, whether it has a value or not. It does not keep the
@@ -224,6 +242,11 @@ func (tx *Tx) commit() (Revision, error) {
 		tx.conflict = errConflict
 	case (errors.Is(err, ErrCompacted) || errors.Is(err, shard.ErrConflict)) && !errors.Is(err, ErrUndetermined):
 		tx.conflict = err
+	case isLeaseRefused(err) && len(tx.shared) > 0 && tx.refusals+1 < sharedLeaseAttempts:
+		for _, l := range tx.shared {
+			l.discard()
+		}
+		tx.conflict, tx.refusals = err, tx.refusals+1
 	case err != nil:
 		return 0, &OpError{Op: "transact", Key: b.Then[0].Key, Err: err}
 	}

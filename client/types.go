@@ -14,8 +14,8 @@ type Operation = router.Operation
 
 // Limits of keys and values, in bytes. A key has at least 1 byte.
 const (
-	KeyBytesMax   = shard.KeyBytesMax
-	ValueBytesMax = shard.ValueBytesMax
+	KeyBytesMax   = shard.KeyBytesMax   // 8 KiB
+	ValueBytesMax = shard.ValueBytesMax // 4 MiB
 )
 
 // FormatKey returns a key as text, as the command line prints and takes it: visible UTF-8 as it

@@ -46,7 +46,11 @@ type Event struct {
 	Previous *Event
 }
 
-// KeyMeta is what a put records besides the value: when the key was created, how often it was put since, and its lease.
+// KeyMeta is what a put records besides the value. Its fields are:
+//
+//	CreateRevision  Revision  of the put that created the key
+//	Version         uint64    1 for that put, and one more with each later one
+//	Lease           LeaseID   the key is deleted when this lease ends; 0: none
 type KeyMeta = shard.KeyMeta
 
 // CompactedError ends a watch whose next events are older than the retention. It wraps ErrCompacted. Scan the range

@@ -206,7 +206,7 @@ func (r *Router) publishMeta() {
 type Options struct {
 	Timeout    time.Duration // 0: the router's
 	MaxRetries int           // see Config; 0: the router's
-	// Operation, if its ID is not zero, makes a write in the user keyspace that operation.
+	// Operation, if its ID is not zero, makes a write in the user keyspace, or a grant, that operation.
 	// A delete-range must then lie within one shard, and ends with shard.ErrSpansShards
 	// otherwise.
 	Operation Operation

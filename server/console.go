@@ -64,7 +64,7 @@ func (g *gate) identifyViewer(ctx context.Context, route string) (authn.Caller, 
 func (s *server) addConsoleRoutes(mux *http.ServeMux, hosts []string) {
 	mux.Handle(console.Path, console.New(console.Config{
 		Hosts: hosts, Started: s.health.started, Calls: s.console.calls, Admit: s.security.gate().admitViewer, Doctor: s.console.doctor,
-		Identify: s.security.gate().identifyViewer, Node: s.describeNode,
+		Identify: s.security.gate().identifyViewer, Node: s.describeNode, Keys: mux,
 	}))
 	mux.Handle("/{$}", redirectingGets(func(*http.Request) string { return console.Path }, http.NotFoundHandler()))
 }

@@ -27,6 +27,7 @@ func (s *Source) ClientCredentials() credentials.TransportCredentials {
 
 type clientCredentials struct {
 	source   *Source
+	given    *tls.Config // in place of source; see ConfigCredentials
 	protocol string
 	stranger bool // see StrangerCredentials
 }
@@ -41,21 +42,30 @@ func ForProtocol(c credentials.TransportCredentials, protocol string) credential
 }
 
 func (d *clientCredentials) forProtocol(protocol string) credentials.TransportCredentials {
-	return &clientCredentials{source: d.source, protocol: protocol}
+	return &clientCredentials{source: d.source, given: d.given, protocol: protocol}
 }
 
-func (d *clientCredentials) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	b, address := d.source.bundle(), authority
-	host := authority
-	if h, _, err := net.SplitHostPort(authority); err == nil {
+// configFor returns the configuration of one connection, and the bundle that explains its errors.
+func (d *clientCredentials) configFor(address string) (*tls.Config, *bundle) {
+	host := address
+	if h, _, err := net.SplitHostPort(address); err == nil {
 		host = h
 	}
+	if d.given != nil {
+		return completeConfig(d.given, host, d.protocol), &bundle{file: "the certificate of the tls.Config"}
+	}
+	b := d.source.bundle()
 	config := b.clientConfig(host, d.protocol)
 	if d.stranger {
 		dialAsStranger(config)
 	} else if b.peers != nil {
 		b.dialMembers(config)
 	}
+	return config, b
+}
+
+func (d *clientCredentials) ClientHandshake(ctx context.Context, address string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	config, b := d.configFor(address)
 	conn := tls.Client(raw, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = raw.Close()
@@ -137,6 +147,8 @@ func (b *bundle) explain(ctx context.Context, address, protocol string, err erro
 		return denied("the certificate of the node at %s cannot be used: %v%s", address, role, otherPortHint(role.identity))
 	case errors.As(err, &record) && record.RecordHeader == JoiningHeader:
 		return fmt.Errorf("the node at %s is still joining the cluster itself", address)
+	case errors.As(err, &record) && b.roots == nil: // of ConfigCredentials
+		return denied("%s does not speak TLS; leave the tls.Config out if it was started with --insecure", address)
 	case errors.As(err, &record):
 		return denied("%s does not speak TLS; leave --certs-dir out if it was started with --insecure", address)
 	case ctx.Err() != nil:

@@ -11,7 +11,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/kiloraft/kiloraft/internal/input"
 )
@@ -133,14 +132,6 @@ func (f *pemFile) checkPrivate(user int) error {
 		return nil
 	}
 	return invalidFile(f.path, "can be read or written by others (mode %04o), and has a private key; make it private: chmod 600 %s%s", f.info.Mode().Perm(), f.path, secretModeHint(user))
-}
-
-// isPrivate reports whether only the user and root can use a key. Its group may read a file of root:
-// Kubernetes gives secrets to a container's user that way.
-func isPrivate(info fs.FileInfo, user int) bool {
-	others := info.Mode().Perm() & 0o077
-	stat, ok := info.Sys().(*syscall.Stat_t)
-	return others == 0 || others == 0o040 && ok && stat.Uid == 0 && user != 0
 }
 
 // secretModeHint ends an error about the mode of a file. chmod does not work on a mounted secret.

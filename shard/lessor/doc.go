@@ -75,6 +75,9 @@
 // grant finds its lease. A revoke with the retry mark succeeds if the lease is gone. If the ID was granted anew between two
 // attempts of a revoke, the second attempt is a revoke of that lease.
 //
+// Clients repeat each other's grants on purpose, to share a lease (client.WithTTL). So a grant never finds another
+// user's lease, and it reports no more remaining time than a new leader would give.
+//
 // A revoke is answered with the revision of its deletes, which is in no record. If a change of leader or a lost answer
 // has lost it, the answer says so, and the client can find it in the history of the keys.
 //

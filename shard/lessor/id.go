@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/sharedlease"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -12,8 +13,11 @@ import (
 //
 // From cluster version 5 on it is a hash, because everybody who reads a key sees its lease. An older leader would not find such a
 // lease, and grant a second one. An earlier attempt may have met a leader with either version, so both IDs are looked up.
-func (t *term) chooseID(q *request) shard.LeaseID {
-	plain, hashed := t.probeID(q, plainID(q.op)), t.probeID(q, hashedID(q.op))
+func (t *term) chooseID(q *request, owner string) shard.LeaseID {
+	if sharedlease.IsOperation(q.op) {
+		return t.probeID(q, owner, uint64(sharedlease.ID(q.op, owner)))
+	}
+	plain, hashed := t.probeID(q, owner, plainID(q.op)), t.probeID(q, owner, hashedID(q.op))
 	switch {
 	case t.leases[plain] != nil:
 		return plain
@@ -31,13 +35,13 @@ func hashedID(op shard.OpID) uint64 {
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-// probeID returns the first candidate that is free, or that the request's operation has granted. Sessions are random, so that is the
-// first one unless somebody has asked for just that ID.
-func (t *term) probeID(q *request, candidate uint64) shard.LeaseID {
+// probeID returns the first candidate that is free, or that the request's operation has granted. That is the first one, unless
+// somebody has asked for just that ID, or another user has sent the same operation.
+func (t *term) probeID(q *request, owner string, candidate uint64) shard.LeaseID {
 	const stride = 0x9e3779b97f4a7c15 // odd, and far from the next operations of the session
 	for ; ; candidate += stride {
 		id := shard.LeaseID(candidate) & shard.MaxLeaseID
-		if l := t.leases[id]; id != 0 && (l == nil || l.grantedBy(q)) {
+		if l := t.leases[id]; id != 0 && (l == nil || l.grantedBy(q, owner)) {
 			return id
 		}
 	}

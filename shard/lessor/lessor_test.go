@@ -29,10 +29,11 @@ type world struct {
 	paused       time.Duration // by which the clock is ahead of the timers
 	confirmDelay time.Duration
 
-	records  map[string][]byte
-	markedAt map[shard.LeaseID]time.Duration
-	writes   int
-	writeErr error
+	records    map[string][]byte
+	markedAt   map[shard.LeaseID]time.Duration
+	writes     int
+	writeErr   error
+	writeDelay time.Duration
 
 	keys           []shard.LeasedKey // in order
 	answering      shard.Span
@@ -82,6 +83,7 @@ func (w *world) Execute(_ uint64, c *shard.Command, done func(shard.Result, erro
 	case c.Kind == shard.KindPut:
 		w.records[string(c.Key)] = c.Value
 		w.writes++
+		w.paused += w.writeDelay
 		if r, _ := decodeRecord(c.Key, c.Value); r.ending {
 			w.markedAt[r.id] = w.Now()
 		}

@@ -77,8 +77,9 @@ func (t *term) ownerOfGrant(q *request) (string, error) {
 
 // grantedBy reports whether a lease was granted by an attempt of a request's operation. Clients choose the IDs of their operations. So
 // without the owner's name, a user could prepare a lease that another one takes for its own. l may be nil.
-func (l *lease) grantedBy(q *request) bool {
-	return l != nil && l.op == q.op && (l.owner == q.User || l.owner == "" || q.User == "")
+// owner is that of ownerOfGrant.
+func (l *lease) grantedBy(q *request, owner string) bool {
+	return l != nil && l.op == q.op && (l.owner == owner || l.owner == "" || owner == "")
 }
 
 // mayRevoke reports whether a revoke may go on. Otherwise the request has failed, or is served again when the keys are checked.

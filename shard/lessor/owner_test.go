@@ -187,8 +187,23 @@ func TestRepeatedGrantFindsNoForeignLease(t *testing.T) {
 	if prepared, own := w.grantAny("bob", 1), w.grantAny("alice", 1); own == prepared || w.grantAny("alice", 1) != own {
 		t.Errorf("bob has %v, alice %v", prepared, own)
 	}
+	if admins := w.grantAny("", 1); admins == w.grantAny("bob", 1) || admins != w.grantAny("", 1) {
+		t.Errorf("an admin has bob's lease, or does not find its own: %v", admins)
+	}
 	if a := w.withLease("bob").as("alice", shard.KindGrant); a.err != shard.ErrLeaseExists {
 		t.Errorf("with bob's operation and ID: %+v", a)
+	}
+}
+
+func TestRepeatedGrantCountsFromTheProposal(t *testing.T) {
+	w := newUserWorld(t)
+	w.writeDelay = 50 * time.Millisecond
+	grant := shard.Command{Kind: shard.KindGrant, Op: shard.OpID{Session: 1}, Leases: &shard.LeaseRequest{TTL: time.Hour}}
+	id := w.await(grant).Leases[0].ID
+	w.writeDelay = 0
+	left := w.term.leases[id].describe(w.Now()).Remaining
+	if repeated := w.await(grant).Leases[0]; repeated.Remaining != left-50*time.Millisecond {
+		t.Errorf("it reports %v, although %v include the time of the commit", repeated.Remaining, left)
 	}
 }
 

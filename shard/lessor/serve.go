@@ -45,7 +45,7 @@ func (t *term) grant(q *request) {
 	}
 	id := q.ID
 	if id == 0 {
-		id = t.chooseID(q)
+		id = t.chooseID(q, owner)
 	}
 	l := t.leases[id]
 	if l == nil {
@@ -61,10 +61,15 @@ func (t *term) grant(q *request) {
 	switch {
 	case l.state == stateGranting:
 		l.waiting = append(l.waiting, q)
-	case !l.grantedBy(q):
+	case !l.grantedBy(q, owner):
 		t.fail(q, shard.ErrLeaseExists)
 	default:
-		t.answer(q, shard.LeaseResult{Leases: []shard.Lease{l.describe(t.cfg.Env.Now())}})
+		now := t.cfg.Env.Now()
+		granted := l.describe(now)
+		if !q.changed && !l.renewed { // the deadline counts from the commit, but a new leader's from the proposal
+			granted.Remaining = min(granted.Remaining, max(l.ttl-(t.clock.at(now)-l.clock), 0))
+		}
+		t.answer(q, shard.LeaseResult{Leases: []shard.Lease{granted}})
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 
+	"github.com/kiloraft/kiloraft/internal/listing"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -62,15 +63,5 @@ func spanOf(prefix []byte) shard.Span {
 	return shard.Span{Start: prefix, End: end}
 }
 
-// childOf returns the child of parent that has a key, or nil for a direct key. The result aliases key, which begins with parent.
-//
-// A name has at least one byte before its separator. Otherwise the only child of all of Kubernetes' keys would be "/", and that of
-// "/registry" would be "/registry/".
-func (q *Query) childOf(parent, key []byte) []byte {
-	name := min(len(parent)+1, len(key))
-	i := bytes.Index(key[name:], q.Separator)
-	if i < 0 {
-		return nil
-	}
-	return key[:name+i+len(q.Separator)]
-}
+// childOf returns the child of parent that has a key, or nil for a direct key.
+func (q *Query) childOf(parent, key []byte) []byte { return listing.ChildOf(parent, key, q.Separator) }

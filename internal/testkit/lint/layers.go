@@ -9,11 +9,11 @@ import (
 // layers. A folder that is not listed belongs to the listed folder with the longest
 // matching prefix.
 var layers = [][]string{
-	{"internal/words"},
+	{"internal/words", "internal/listing"},
 	{"internal/codec", "internal/clusterversion", "internal/input", "internal/env/memory"},
 	{"internal/standby/role"},
 	{"shard", "internal/env", "internal/auth", "internal/autocompact"},
-	{"internal/retry", "internal/ownwrites", "internal/successor", "internal/quarantine", "internal/clusterid"},
+	{"internal/retry", "internal/ownwrites", "internal/successor", "internal/quarantine", "internal/clusterid", "internal/sharedlease"},
 	{"internal/limits", "internal/dialer/links", "internal/limits/refusals"},
 	{"storage/internal/disk", "storage/internal/journal", "storage/internal/sizing", "internal/ratelimit"},
 	{"storage", "placement", "api", "shard/quota", "shard/usage"},
@@ -67,6 +67,8 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/testkit/goldentest": {imports: []string{"internal/clusterversion"}},
 	// Planted bugs are edits that an overlay applies. The product's source has none.
 	"internal/testkit/planted": {importers: []string{"test/sim"}},
+	// The examples use only what other modules can import.
+	"docs/examples": {imports: []string{"client", "server/embedded"}},
 	// Programs that start nodes as their children.
 	"internal/env/child":         {importers: []string{"cmd", "internal/testkit/porttest", "test/internal/subprocess", "test/standin", "test/compare", "test/internal/localcluster"}},
 	"test/internal/subprocess":   {imports: []string{"internal/env/child"}, importers: []string{"test/internal/localcluster", "test/chaos", "test/elastic", "test/compare", "test/releases", "test/standin"}},

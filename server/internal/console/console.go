@@ -36,6 +36,8 @@ type Config struct {
 	Started func() error
 	// Calls serves Routes.
 	Calls http.Handler
+	// Keys serves the port's paths below /v3/.
+	Keys http.Handler
 	// Admit returns the caller if it has the rights for a method of the service Cluster. A refusal names route.
 	Admit func(ctx context.Context, route, method string) (authn.Caller, error)
 	// Identify returns the caller if it is any user. Unlike Admit, it records no refusal of a caller without a token.
@@ -66,6 +68,7 @@ func New(cfg Config) http.Handler {
 	mux.Handle(apiPath, c.onceStarted(cfg.Calls))
 	mux.Handle("POST "+apiPath+"WhoAmI", answering(c.whoAmI))
 	mux.Handle("POST "+apiPath+"Doctor", c.onceStarted(answering(c.doctor)))
+	mux.Handle("POST "+apiPath+"List", c.onceStarted(answeringRequest(c.list)))
 	compressing, err := gzhttp.NewWrapper(gzhttp.EnableZstd(false)) // zstd's encoders take megabytes
 	if err != nil {
 		panic(err)
@@ -96,10 +99,15 @@ func (c *console) onceStarted(h http.Handler) http.Handler {
 	})
 }
 
-// answering returns the handler of a route that takes no request. Its errors have the shape of the gateway's.
+// answering returns the handler of a route that takes no request.
 func answering[T any](answer func(ctx context.Context, route string) (T, error)) http.Handler {
+	return answeringRequest(func(r *http.Request) (T, error) { return answer(gateway.IncomingContext(r), r.URL.Path) })
+}
+
+// answeringRequest returns the handler of a route. Its errors have the shape of the gateway's.
+func answeringRequest[T any](answer func(*http.Request) (T, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		response, err := answer(gateway.IncomingContext(r), r.URL.Path)
+		response, err := answer(r)
 		if err != nil {
 			gateway.Refuse(w, api.Status(err))
 			return

@@ -10,8 +10,9 @@
 //	POST /console/api/METHOD  a method of the service Cluster or Diagnosis as JSON, through package gateway
 //	POST /console/api/WhoAmI  the caller's name and rights, or why it is refused (whoami.go)
 //	POST /console/api/Doctor  the findings of package doctor (doctor.go)
+//	POST /console/api/List    a page of the tree of keys, by package listing (list.go)
 //
-// The pages read keys and log in through etcd's API under /v3/, like any client.
+// The pages read keys and log in through etcd's API under /v3/, like any client. So does List.
 //
 // # Invariants
 //

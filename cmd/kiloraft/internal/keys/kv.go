@@ -20,7 +20,7 @@ import (
 )
 
 func kvPutCommand(cc *cli.Context) *cobra.Command {
-	var valueFile string
+	var valueFile, ttl string
 	var lease leaseFlag
 	cmd := &cobra.Command{
 		Use:   "put KEY VALUE",
@@ -35,12 +35,16 @@ func kvPutCommand(cc *cli.Context) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			expiry, err := expiryOption(cmd, ttl, lease.id)
+			if err != nil {
+				return err
+			}
 			value, err := readValue(cmd.Context(), cc, args[1:], valueFile)
 			if err != nil {
 				return err
 			}
 			return withClient(cmd.Context(), cc, operationOn("put", key), func(ctx context.Context, c *client.Client) error {
-				r, err := c.Put(ctx, key, value, client.WithLease(lease.id))
+				r, err := c.Put(ctx, key, value, expiry)
 				if err != nil {
 					return err
 				}
@@ -50,7 +54,24 @@ func kvPutCommand(cc *cli.Context) *cobra.Command {
 	}
 	cmd.Flags().Var(cc.PathFlag(&valueFile), "value-file", "read the value from `FILE`; - is standard input")
 	cmd.Flags().Var(&lease, "lease", "delete the key when the lease with this `ID` ends")
+	cmd.Flags().StringVar(&ttl, "ttl", "", "delete the key after this `DURATION`, or up to 2s or 2% later")
 	return cmd
+}
+
+// expiryOption returns the option of a put for --ttl or --lease.
+func expiryOption(cmd *cobra.Command, text string, lease client.LeaseID) (client.CallOption, error) {
+	if !cmd.Flags().Changed("ttl") {
+		return client.WithLease(lease), nil
+	}
+	if lease != 0 {
+		return nil, cli.Usagef("give --ttl or --lease, not both")
+	}
+	ttl, err := parseTTL(text)
+	if err != nil || ttl < client.LeaseTTLMin {
+		return nil, cli.Usagef("--ttl: %.40q must be a duration from %v to 250 years, like 30s, 10m or 7d; "+
+			"leave it out for a key that does not expire", text, client.LeaseTTLMin)
+	}
+	return client.WithTTL(ttl), nil
 }
 
 // readValue returns the value of a put, which is an argument or the content of a file.

@@ -246,3 +246,11 @@ func TestTimeoutIsForEachAnswer(t *testing.T) {
 	}
 	commands.Wait()
 }
+
+func TestKVPutWithABadTTL(t *testing.T) {
+	var c clitest.Command
+	for _, ttl := range []string{"", "0", "-1m", "1s", "soon"} {
+		c.Run(t, "kv", "put", "k", "v", "--ttl="+ttl).Fails(t, cli.ExitUsage, "from 2s")
+	}
+	c.Run(t, "kv", "put", "k", "v", "--ttl=1m", "--lease=7").Fails(t, cli.ExitUsage, "not both")
+}

@@ -1,29 +1,29 @@
-// The tree of prefixes and keys. Names come from Range, in order and a page at a time. Sizes come from Usage, which may estimate, so
+// The tree of prefixes and keys. Names come from List, in order and a page at a time. Sizes come from Usage, which may estimate, so
 // it never decides what is listed. The work for a level depends on the size of a page, not on the number of keys.
 
-import { APIError, errorText, etcd } from './api.js';
+import { APIError, call, errorText } from './api.js';
 import { compareBytes, equalBytes, formatKey, fromBase64, toBase64 } from './bytes.js';
 import { fill, h, svg } from './dom.js';
 import { clock, compact, count, number, plural, sentence, size } from './format.js';
-import { childOf, clip, covers, keySpan, nextKey, prefixSpan, rangeOf } from './keys-spans.js';
+import { childOf, clip, covers, keySpan, prefixSpan } from './keys-spans.js';
 import { about, readUsage, refine } from './keys-usage.js';
 import { keyText, meter } from './widgets.js';
 
-const pageRows = 50;
+const pageRows = 50; // List answers with one more
+const listMilliseconds = 60_000; // each child may take a read of its own
 const largestChildren = 200; // whose sizes come with those of their parent; each other one takes a call
 
-/** entries yields {prefix} or {key} for what lies one level below a prefix, from a key on. It skips the keys of each child. */
+/** entries yields {prefix} or {key} for what lies one level below a prefix, from a key on: a page, and the start of the next. */
 async function* entries(place, parent, from, signal) {
+  const level = { prefix: toBase64(parent), delimiter: toBase64(Uint8Array.of(place.separator)) };
   for (const span of clip(place.readable, prefixSpan(parent))) {
-    for (let rest; from && ([rest] = clip([span], { start: from, end: null })).length > 0; ) {
-      const { kvs = [], more } = await etcd('kv/range', { ...rangeOf(rest), limit: pageRows + 1, keys_only: true }, { signal });
-      for (const key of kvs.map((kv) => fromBase64(kv.key))) {
-        if (!from || compareBytes(key, from) < 0) continue;
-        const prefix = childOf(parent, key, place.separator);
-        yield prefix ? { prefix } : { key };
-        from = prefix ? prefixSpan(prefix).end : nextKey(key);
-      }
-      if (!more) break;
+    const [rest] = from ? clip([span], { start: from, end: null }) : [];
+    if (!rest) continue;
+    const request = { ...level, start: toBase64(rest.start), end: rest.end && toBase64(rest.end) };
+    for (const child of await call('List', request, { signal, timeout: listMilliseconds })) {
+      const key = fromBase64(child.key);
+      yield child.is_prefix ? { prefix: key } : { key };
+      if (child.is_prefix) from = prefixSpan(key).end; // it may have keys in the next span, too
     }
   }
 }
