@@ -270,9 +270,12 @@ func TestAStopEndsJSONStreamsAndWaitsForCalls(t *testing.T) {
 	responses := bufio.NewReader(conn)
 	succeed(http.ReadResponse(responses, nil))
 	watch := newWebClient(t, config.Listen, nil).watch()
+	expectMessage := newWebClient(t, config.Listen, nil).webSocket("/v3/watch", watchOfA)
+	expectMessage("created")
 
 	stop()
 	watch.expect("server stopped")
+	expectMessage("server stopped")
 	fmt.Fprint(conn, body)
 	if response := succeed(http.ReadResponse(responses, nil)); response.StatusCode != 200 || !response.Close {
 		t.Errorf("%+v", response)

@@ -19,6 +19,7 @@
 //	request.go   reads a request when the handler asks for it, and decodes it; scan.go finds its end, and bounds depth and fields
 //	response.go  encodes a response, and writes it
 //	exchange.go  ends the call with its status; errors.go has the shapes of errors
+//	websocket.go gives a WebSocket the form of a request and its response
 //
 // Invariant: no byte of a body is kept before the caller has passed the gate, and before the budget has granted it. A response counts
 // until the kernel has taken it.

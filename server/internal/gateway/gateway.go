@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/internal/tracing"
+	"github.com/kiloraft/kiloraft/server/internal/httpport"
 )
 
 // Reservation is memory of the node's budget. The error of Reserve is a status.
@@ -28,6 +29,7 @@ type Gateway struct {
 	routes         []Route
 	newReservation func(context.Context) Reservation
 	endpoints      map[string]*endpoint // by path
+	webSockets     bool
 }
 
 // endpoint is a route with its handler.
@@ -39,10 +41,12 @@ type endpoint struct {
 
 // New returns a gateway without services. newReservation returns an empty reservation for the connection of a call.
 func New(newReservation func(context.Context) Reservation) *Gateway {
-	return NewFor(Routes(), newReservation)
+	g := NewFor(Routes(), newReservation)
+	g.webSockets = true
+	return g
 }
 
-// NewFor is New for other routes than etcd's.
+// NewFor is New for other routes than etcd's. It serves no WebSockets.
 func NewFor(routes []Route, newReservation func(context.Context) Reservation) *Gateway {
 	return &Gateway{routes: routes, newReservation: newReservation, endpoints: map[string]*endpoint{}}
 }
@@ -63,9 +67,12 @@ func (g *Gateway) RegisterService(desc *grpc.ServiceDesc, service any) {
 func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	e := g.endpoints[r.URL.Path]
 	timeout, err := timeoutOf(r.Header.Get("Grpc-Timeout"))
+	isWebSocket := g.webSockets && httpport.IsWebSocket(r)
 	switch {
 	case e == nil:
 		err = errNotFound
+	case isWebSocket:
+		r = withWebSocketToken(r)
 	case r.Method != http.MethodPost:
 		err = errNotPost
 	}
@@ -78,6 +85,10 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
+	}
+	if isWebSocket {
+		g.serveWebSocket(ctx, e, w, r)
+		return
 	}
 	x := newExchange(ctx, g, e, w, r)
 	x.end(e.Handler(e.service, x))

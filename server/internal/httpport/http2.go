@@ -21,7 +21,7 @@ var http2Config = http.HTTP2Config{
 // A stranger that speaks HTTP/2 is not dismissed after one answer, because that would refuse its other streams, and a proxy cannot
 // send them again. The port asks it to leave like one of gRPC.
 func (s *Server) byProtocol() http.Handler {
-	http1 := dismissStrangers(s.cfg.Handler)
+	http1 := s.trackWebSockets(dismissStrangers(s.cfg.Handler))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		b, ok := r.Context().Value(bridgeKey{}).(*bridge)
 		if !ok {
@@ -43,7 +43,7 @@ func (s *Server) byProtocol() http.Handler {
 	})
 }
 
-// streams counts the handlers of HTTP/2, which may outlast their connections.
+// streams counts the handlers for which net/http does not wait: those of HTTP/2, and of WebSockets.
 type streams struct {
 	mu      sync.Mutex
 	closed  bool

@@ -42,12 +42,16 @@ type Server struct {
 
 	bridged chan net.Conn // for gRPC's server; see bridge
 	streams streams
+
+	closed     context.Context // ends with the context of Shutdown
+	markClosed context.CancelFunc
 }
 
 // New returns a server. The caller ends it with Shutdown.
 func New(cfg Config) *Server {
 	s := &Server{cfg: cfg, diverted: &queue{conns: make(chan net.Conn), closed: make(chan struct{})}}
 	s.bridged = make(chan net.Conn)
+	s.closed, s.markClosed = context.WithCancel(context.Background())
 	s.http = &http.Server{
 		Handler: s.byProtocol(), ConnContext: s.connContext, ErrorLog: slog.NewLogLogger(cfg.Log.Handler(), slog.LevelWarn),
 		ReadTimeout: RequestTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: headerBytesMax, HTTP2: &http2Config,
@@ -73,8 +77,10 @@ func (s *Server) Divert(l net.Listener) net.Listener {
 }
 
 // Shutdown closes the idle connections, and the others after their response. It returns when no handler runs. When ctx ends it
-// closes all connections and returns at once. It may be called again.
+// closes all connections and returns at once, or after a second with WebSockets. It may be called again.
 func (s *Server) Shutdown(ctx context.Context) {
+	defer s.markClosed()
+	defer context.AfterFunc(ctx, s.markClosed)()
 	if s.http.Shutdown(ctx) != nil {
 		_ = s.http.Close() // the error is that of a port which is closed already
 	} else {

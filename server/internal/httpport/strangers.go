@@ -39,7 +39,8 @@ type strangerWriter struct {
 
 // WriteHeader implements http.ResponseWriter.
 func (w *strangerWriter) WriteHeader(code int) {
-	if w.began = true; IsStranger(w.ctx) {
+	w.began = true
+	if IsStranger(w.ctx) && code != http.StatusSwitchingProtocols {
 		w.Header().Set("Connection", "close")
 	}
 	w.ResponseWriter.WriteHeader(code)
