@@ -146,6 +146,20 @@ func (r *Record) Waited(s Stage, began time.Duration) {
 	r.stages[s] += Now() - began
 }
 
+// untimedBytesMax is the largest response whose send is not timed. It fits into the transport's buffer, so it takes
+// hardly longer than a reading of the clock.
+const untimedBytesMax = 1 << 10
+
+// SendingOnly is Sending for a call's only response, from the goroutine that calls End. Mostly it takes no lock, which
+// would wait for memory that has left the CPU's cache during the call.
+func (r *Record) SendingOnly(p Response) {
+	if r.kind == Unary && p.Bytes <= untimedBytesMax {
+		r.response = p
+	} else {
+		r.Sending(p)
+	}
+}
+
 // Sending notes a response whose send may wait for the client, until Sent or End.
 func (r *Record) Sending(p Response) {
 	r.mu.Lock()

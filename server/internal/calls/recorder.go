@@ -52,10 +52,14 @@ type Recorder struct {
 
 // stripe has some of the calls since the last Rotate.
 type stripe struct {
-	mu        sync.Mutex
-	rows      table
-	prefixes  map[source]int // the number of its rows
-	latencies Latencies
+	mu       sync.Mutex
+	rows     table
+	prefixes map[source]int // the number of its rows
+	// A connection's calls end in bursts. To compare a key with the last one is cheaper than to hash it.
+	lastCaller source
+	lastPrefix []byte
+	last       *sums
+	latencies  Latencies
 }
 
 // Latencies counts calls for keys by the buckets of package traffic. Failed calls count, too.
@@ -101,7 +105,11 @@ func (r *Recorder) add(caller source, prefix []byte, more *sums, access auth.Acc
 
 // row returns the row to which some calls are to be added.
 func (s *stripe) row(caller source, prefix []byte, calls *sums) *sums {
+	if s.last != nil && s.lastCaller == caller && string(s.lastPrefix) == string(prefix) {
+		return s.last
+	}
 	if row := s.rows[rowKey{caller, string(prefix)}]; row != nil {
+		s.last, s.lastCaller, s.lastPrefix = row, caller, append(s.lastPrefix[:0], prefix...)
 		return row
 	}
 	if s.rows == nil {
@@ -128,7 +136,8 @@ func (s *stripe) take(sum *Latencies) table {
 	defer s.mu.Unlock()
 	rows := s.rows
 	sum.Add(&s.latencies)
-	s.rows, s.prefixes, s.latencies = nil, nil, Latencies{}
+	s.rows, s.prefixes, s.last = nil, nil, nil
+	s.latencies = Latencies{}
 	return rows
 }
 

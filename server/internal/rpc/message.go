@@ -174,8 +174,10 @@ func (c *Call) send(response proto.Message) error {
 		out.memory.Close()
 		return ErrResponseDropped
 	}
-	c.record.Sending(describeResponse(response, size))
-	if !c.Method.Unary {
+	if c.Method.Unary {
+		c.record.SendingOnly(describeResponse(response, size))
+	} else {
+		c.record.Sending(describeResponse(response, size))
 		defer c.record.Sent()
 	}
 	var err error
