@@ -149,6 +149,7 @@ func (r release) install() {
 	}
 	r.awaitReady(3)
 	r.run("kiloraft kv put hello world" + asOps)
+	r.expectCleanDoctor(asOps)
 }
 
 func (r release) addBackupAndMonitoring() {

@@ -58,6 +58,7 @@ func testPackage(s shell, install, upgrade, remove string) {
 	s.run(inRoot(install + "; cp variables /etc/default/kiloraft"))
 	startUnit(s)
 	s.awaitOutput("the node that was installed again", inRoot(get), "world")
+	s.awaitOutput("a clean doctor", inRoot("kiloraft doctor --certs-dir ops"), "no problems")
 }
 
 func TestDeb(t *testing.T) {

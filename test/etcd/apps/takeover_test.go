@@ -54,6 +54,7 @@ func testTakeover(t *testing.T, release string) {
 	if leased, err = root.Get(s.ctx(), "app/leased"); err != nil || leased.Count != 0 {
 		t.Errorf("the key of a revoked lease: %v, %v", leased, err)
 	}
+	s.expectCleanDoctor("--certs-dir host1/data/member --endpoints 127.0.0.1:2380")
 }
 
 // startEtcdWithAPast returns a founder, a promoted learner and a learner. The other founder was removed. The promotion
