@@ -70,6 +70,7 @@ var suites = []suite{
 	{name: "etcd3", build: goTests("kubernetes", storageTests+"etcd3"), args: []string{"-test.parallel=8"}},
 	{name: "cacher", build: goTests("kubernetes", storageTests+"cacher"), args: []string{"-test.parallel=8"}},
 	{name: "factory", build: goTests("kubernetes", storageTests+"storagebackend/factory"), args: []string{"-test.parallel=8"}},
+	{name: "embedded", build: goTests("kubernetes", "./embedded")},
 	{name: "common", build: etcdsTests("common", "-tags=e2e"),
 		args: []string{"-test.skip=" + strings.Join(commonLeftOut, "|")}},
 	{name: "e2e", build: etcdsTests("e2e"), args: []string{"-test.skip=" + strings.Join(e2eLeftOut, "|")}},
