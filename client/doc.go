@@ -88,5 +88,6 @@
 //
 // # Deprecated names
 //
-// Core, Dialer and the other names that are marked so are for programs of earlier releases. Package router has what they stand for.
+// Core, Dialer and the other names that are marked so are for programs of earlier releases. Package router has what
+// they stand for.
 package client

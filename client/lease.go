@@ -81,8 +81,8 @@ func (c *Client) Revoke(ctx context.Context, id LeaseID) error {
 
 // RevokeWithRevision is Revoke, and returns the revision at which the lease ended: that of the last deletes of its keys.
 // If the call found no keys to delete, it is a revision that was the newest during the call. A read at the revision finds
-// none of the keys. It costs one or two more questions to the meta shard. After a change of leader during the call it is
-// the newest revision, unless the user may read all keys.
+// none of the keys. It costs one or two more questions to the meta shard. After a change of leader during the call it
+// is the newest revision, unless the user may read all keys.
 func (c *Client) RevokeWithRevision(ctx context.Context, id LeaseID) (Revision, error) {
 	before, err := c.newestRevision(ctx)
 	if err != nil {
@@ -203,10 +203,10 @@ func (c *Client) leasePages(ctx context.Context, kind shard.Kind, first LeaseID)
 
 func (c *Client) askLessor(ctx context.Context, kind shard.Kind, q *shard.LeaseRequest) (shard.LeaseResult, error) {
 	q.User = auth.UserOf(ctx)
-	return decodeLeases(c.do(ctx, newCall(nil), &shard.Command{Kind: kind, Leases: q}, &router.Options{}))
+	return leaseResultOf(c.do(ctx, newCall(nil), &shard.Command{Kind: kind, Leases: q}, &router.Options{}))
 }
 
-func decodeLeases(res shard.Result, err error) (shard.LeaseResult, error) {
+func leaseResultOf(res shard.Result, err error) (shard.LeaseResult, error) {
 	if err != nil {
 		return shard.LeaseResult{}, err
 	}

@@ -28,8 +28,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// WithTTL makes the keys of Put, MultiPut, CompareAndSwap and Tx.Put expire. In a Batch it applies to the puts that name
-// no lease. The cluster deletes the keys, also if the program has ended. A later put replaces the time to live, or
+// WithTTL makes the keys of Put, MultiPut, CompareAndSwap and Tx.Put expire. In a Batch it applies to the puts that
+// name no lease. The cluster deletes the keys, also if the program has ended. A later put replaces the time to live, or
 // removes it if it has none.
 //
 // A key lives for at least ttl from the start of the call. It is due at most 2 s or 2 % of ttl later than ttl after the
@@ -142,7 +142,7 @@ func (c *Client) grantShared(ctx context.Context, class *ttlClass) (*sharedLease
 	sent, ttl := c.sessions.now(), class.rounded+class.step
 	shared := Operation{ID: sharedlease.Operation(ttl, time.Now().UnixNano()/int64(class.step/2))}
 	grant := shard.Command{Kind: shard.KindGrant, Leases: &shard.LeaseRequest{TTL: ttl}}
-	l, err := onlyLease(decodeLeases(c.do(ctx, newCall(nil), &grant, &router.Options{Operation: shared})))
+	l, err := onlyLease(leaseResultOf(c.do(ctx, newCall(nil), &grant, &router.Options{Operation: shared})))
 	if err != nil {
 		return nil, err
 	}

@@ -24,8 +24,8 @@ type Child struct {
 	IsPrefix bool
 }
 
-// Reader returns up to limit keys of [start, end) in order, and whether there may be more. Then it returns at least one.
-// Empty bounds are unbounded. All calls of one list read the same revision.
+// Reader returns up to limit keys of [start, end) in order, and whether there may be more. Then it returns at least
+// one. Empty bounds are unbounded. All calls of one list read the same revision.
 type Reader func(start, end []byte, limit int) (keys [][]byte, more bool, err error)
 
 // Children returns the children in order. It calls read at least once. An error ends the sequence.
@@ -91,8 +91,8 @@ func (c Child) end() []byte {
 	return append(slices.Clip(c.Key), 0)
 }
 
-// ChildOf returns the child of parent that has a key, or nil for a direct key. The result aliases key, which begins with
-// parent.
+// ChildOf returns the child of parent that has a key, or nil for a direct key. The result aliases key, which begins
+// with parent.
 //
 // A name has at least one byte before its delimiter. Otherwise the only child of all of Kubernetes' keys would be "/",
 // and that of "/registry" would be "/registry/".

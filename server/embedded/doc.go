@@ -18,8 +18,9 @@
 //
 // # Beside Kubernetes' libraries
 //
-// The store needs raft 3.6, which takes a quarter of 3.7's CPU for a commit. k8s.io/apiserver 0.37 selects 3.7, although
-// only its test helpers link it, and then this package does not compile. Add this line to the program's go.mod:
+// The store needs raft 3.6, which takes a quarter of 3.7's CPU for a commit. k8s.io/apiserver 0.37 selects 3.7,
+// although only its test helpers link it, and then this package does not compile. Add this line to the program's
+// go.mod:
 //
 //	replace go.etcd.io/raft/v3 => go.etcd.io/raft/v3 v3.6.0
 //

@@ -35,8 +35,8 @@ func hashedID(op shard.OpID) uint64 {
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-// probeID returns the first candidate that is free, or that the request's operation has granted. That is the first one, unless
-// somebody has asked for just that ID, or another user has sent the same operation.
+// probeID returns the first candidate that is free, or that the request's operation has granted. That is the first one,
+// unless somebody has asked for just that ID, or another user has sent the same operation.
 func (t *term) probeID(q *request, owner string, candidate uint64) shard.LeaseID {
 	const stride = 0x9e3779b97f4a7c15 // odd, and far from the next operations of the session
 	for ; ; candidate += stride {

@@ -35,7 +35,7 @@ func (c *console) list(r *http.Request) ([]child, error) {
 	var q listing.Query
 	if json.NewDecoder(io.LimitReader(r.Body, listRequestBytesMax)).Decode(&q) != nil || len(q.Delimiter) == 0 {
 		return nil, status.Error(codes.InvalidArgument,
-			"the request must be JSON of at most 64 KiB, with a delimiter and optionally prefix, start and end, in base64")
+			"the request must be JSON up to 64 KiB, with a delimiter and optionally prefix, start and end, in base64")
 	}
 	children := []child{}
 	for found, err := range listing.Children(q, c.readerFor(r)) {

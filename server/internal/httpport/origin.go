@@ -2,10 +2,10 @@ package httpport
 
 // Invariant: no page of another site changes or reads keys through its visitor's browser.
 //
-// A browser names the page's site in the header Origin of every POST and WebSocket. So a request with the Origin of another site is refused.
-// That is not enough in plaintext: the other site can let its own name resolve to the node's address, and then Origin and Host
-// agree. So there the Host of a browser's request must be one that no other site controls. With TLS the browser would refuse the
-// node's certificate for such a name.
+// A browser names the page's site in the header Origin of every POST and WebSocket. So a request with the Origin of
+// another site is refused. That is not enough in plaintext: the other site can let its own name resolve to the node's
+// address, and then Origin and Host agree. So there the Host of a browser's request must be one that no other site
+// controls. With TLS the browser would refuse the node's certificate for such a name.
 //
 // Programs send no Origin. They may send any Host, such as the name of a load balancer or of a Kubernetes Service.
 

@@ -40,7 +40,8 @@ func kvLsCommand(cc *cli.Context) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&f.delimiter, "delimiter", "/", "prefixes end with `TEXT`")
-	cmd.Flags().IntVar(&f.limit, "limit", 0, "list at most `N` children, and say where the next page starts; 0 is no limit")
+	cmd.Flags().IntVar(&f.limit, "limit", 0,
+		"list at most `N` children, and say where the next page starts; 0 is no limit")
 	cmd.Flags().StringVar(&f.start, "start", "", "leave out the keys before `KEY`")
 	f.at.addTo(cmd)
 	return cmd
@@ -64,7 +65,7 @@ func (f *lsFlags) options(args []string) (o client.ListOptions, err error) {
 	}
 	switch {
 	case len(o.Delimiter) == 0:
-		return o, cli.Usagef("--delimiter must not be empty; `kiloraft kv scan --keys-only` lists the keys of all levels")
+		return o, cli.Usagef("--delimiter must not be empty; `kiloraft kv scan --keys-only` lists all levels")
 	case f.limit < 0:
 		return o, cli.Usagef("--limit: it is %d and must not be below 0", f.limit)
 	}
