@@ -25,6 +25,9 @@ const (
 	passwordBytesMax = 72
 	// verifiedMax is more than the users with a password that a policy can have.
 	verifiedMax = 1 << 14
+	// durationMax bounds passwords.duration. Runs are rare, so after one that has met a stall all refusals would come
+	// later than the 2 s that clients give a login.
+	durationMax = 500 * time.Millisecond
 )
 
 var errPasswordTooLong = status.Errorf(codes.InvalidArgument, "kiloraft: a password has at most %d bytes, because bcrypt reads no more", passwordBytesMax)
@@ -127,7 +130,7 @@ func (p *passwords) compare(ctx context.Context, hash []byte, password string) (
 func (p *passwords) noteRun(hash []byte, took time.Duration) {
 	p.runs.Inc()
 	if cost, _ := bcrypt.Cost(hash); cost >= bcrypt.DefaultCost {
-		p.duration.Store(int64(took / workOf(hash)))
+		p.duration.Store(int64(min(took/workOf(hash), durationMax)))
 	}
 }
 
