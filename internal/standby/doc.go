@@ -8,6 +8,19 @@
 // The first copy is such a difference. It reads at advancing revisions, so it outlasts the source's history
 // (difference.go), and the next session resumes it (difference_resume.go). Leases, users and limits are polled.
 //
+// The copy reads each page of keys at a recent revision, while a watch updates the keys that it has passed.
+//
+// # A source that goes back in time
+//
+// A cluster has to stop in order to go back. So the standby notes the processes of the source's members, and compares
+// all keys at its position if most of them have restarted (history_compare.go). If the source has compacted that
+// position too, nothing can prove its history. The standby then catches up unless it finds a sign of a loss:
+//
+//   - A key of the source cannot have come from the standby's by later writes.
+//   - etcd's raft log has grown less than its revision, as after a restore.
+//   - The source lacks a key without a lease, and has no write left that shows it ever had that key.
+//   - The standby has refused this source before.
+//
 // # A planned promotion
 //
 //	standby    source
