@@ -54,8 +54,9 @@ func openOffline(cfg storage.Config) (*Offline, error) {
 	return o, nil
 }
 
-// Close closes the store.
+// Close closes the store. If root has opened it, its files belong to the owner of its folder afterwards.
 func (o *Offline) Close() error {
+	defer returnToOwner(o.dir)
 	o.env.Close()
 	return o.engine.Close()
 }
