@@ -10,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/server/internal/incarnation"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -148,13 +149,14 @@ func checkRestarts(s *clusterState, n *pb.NodeInfo) *Finding {
 	fewest := uint64(1<<64 - 1)
 	for _, other := range s.now.GetNodeInfos() {
 		if other.GetLive() {
-			fewest = min(fewest, other.GetIncarnation())
+			fewest = min(fewest, incarnation.Starts(other.GetIncarnation()))
 		}
 	}
-	if n.GetIncarnation() < fewest+manyMore || n.GetUptimeSeconds() >= recent.Seconds() {
+	starts := incarnation.Starts(n.GetIncarnation())
+	if starts < fewest+manyMore || n.GetUptimeSeconds() >= recent.Seconds() {
 		return nil
 	}
-	return &Finding{Severity: Warning, What: fmt.Sprintf("may be crashing: another node started %d times, and this one started %d times", fewest, n.GetIncarnation()),
+	return &Finding{Severity: Warning, What: fmt.Sprintf("may be crashing: another node started %d times, and this one started %d times", fewest, starts),
 		SinceSeconds: uint64(n.GetUptimeSeconds()), event: true, Todo: "read the messages that it logged before its last start"}
 }
 

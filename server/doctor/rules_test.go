@@ -291,6 +291,7 @@ func TestChecks(t *testing.T) {
 			f.before.NodeInfos[0].Gauges["snapshots_queued"], node(f, 1).Gauges["snapshots_queued"] = 42, 41
 		}, nil},
 		{"restarts", func(f *clusterState) { node(f, 2).Incarnation, node(f, 2).UptimeSeconds = 9, 30 }, []string{"warning node 2|another node started 2 times, and this one started 9 times|(30s ago)"}},
+		{"a recovery", func(f *clusterState) { node(f, 2).Incarnation, node(f, 2).UptimeSeconds = 100_003, 30 }, nil},
 		{"restarts of long ago", func(f *clusterState) { node(f, 2).Incarnation = 9 }, nil},
 		{"versions", func(f *clusterState) { node(f, 2).Version = "0.2.0" }, []string{"warning cluster|0.1.0 on 1, 3; 0.2.0 on 2"}},
 		{"an upgrade that is half done", func(f *clusterState) {

@@ -9,6 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/standby/keeper"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/server/internal/incarnation"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/revision"
 	"github.com/kiloraft/kiloraft/storage"
@@ -104,9 +105,6 @@ func Resume(e *storage.Engine, done func(storage.Identity)) error {
 	return e.CommitSync(b, 0, func() { done(id) })
 }
 
-// forgottenStarts is the jump of the incarnation when a loss is accepted: more starts than a store can have forgotten.
-const forgottenStarts = 100_000
-
 // AcceptLoss makes other nodes take a store for a later state of all that they have seen of it. If the store has the only
 // replica of the meta shard, no revision is used again. done is called once that is durable.
 func AcceptLoss(e *storage.Engine, done func(storage.Identity)) error {
@@ -128,7 +126,7 @@ func stageAcceptLoss(e *storage.Engine, b *storage.Batch) (storage.Identity, err
 	if err != nil || !ok {
 		return id, cmp.Or(err, ErrNoIdentity)
 	}
-	id.Incarnation += forgottenStarts
+	id.Incarnation += incarnation.Jump
 	b.PutIdentity(id)
 	b.DeleteLineage()
 	return id, stagePolicyLoss(e, b)

@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/internal/quarantine"
 	"github.com/kiloraft/kiloraft/raftgroup/raftgrouptest"
+	"github.com/kiloraft/kiloraft/server/internal/incarnation"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
 	"github.com/kiloraft/kiloraft/shard/revision"
@@ -144,7 +145,7 @@ func TestRecover(t *testing.T) {
 		t.Fatal("the plan has changed the store")
 	}
 	waitDurable(t, func(done func()) error { return Recover(e, again, done) })
-	if id, _, err := e.Identity(); err != nil || id.Incarnation < forgottenStarts {
+	if id, _, err := e.Identity(); err != nil || id.Incarnation < incarnation.Jump {
 		t.Errorf("nodes that have seen later starts would refuse %+v, %v", id, err)
 	}
 	for i, p := range again {

@@ -46,6 +46,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// A login blocks, and reads the wall clock.
 	"internal/dialer/login": {imports: []string{"shard", "router"}, importers: []string{"client", "cmd", "internal/testkit/clustertest"}},
 	// A question to all nodes has a form for steps, and one that starts goroutines.
+	"server/internal/incarnation": {importers: []string{"server/node", "server/doctor"}},
 	"server/internal/ask": {imports: []string{"api", "shard"},
 		importers: []string{"server/node", "server/internal/admin", "server/internal/history"}},
 	// The limits of a container are in real files.
