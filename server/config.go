@@ -63,6 +63,10 @@ type Config struct {
 	Standby bool
 	// Ready, if it is not nil, is called once, when the node serves. With Member, see node.Members.Ready.
 	Ready func(storage.Identity)
+	// StartProgress, if it is not nil, serves a supervisor that starts nodes one after the other. It is called with nil
+	// when /readyz/non_learner first passes, or the node waits for init. Until then it is told every ten seconds what the
+	// start waits for. It is not called after Run has returned.
+	StartProgress func(pending error)
 	// Bound, if it is not nil, is told the advertised address before Ready is called. It shows what port 0 has become.
 	Bound func(address string)
 	// StoreFailed, if it is not nil, is called in place of ending the process when the disk fails. The node serves no
@@ -73,8 +77,8 @@ type Config struct {
 	// OnCallMemory is etcdapi.Config.OnMemory.
 	OnCallMemory func(bytes int64)
 
-	disk    vfs.FS             // for tests: the file system of the store
-	observe func(*grpc.Server) // for tests: called with the server before it serves
+	disk    vfs.FS                         // for tests: the file system of the store
+	observe func(*grpc.Server, *node.Node) // for tests: called before the server serves
 }
 
 // Check returns the error with which Run would refuse the configuration, as far as that needs no file and no socket.

@@ -16,6 +16,9 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/server"
+	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // kvOfNodes returns a client of etcd's API for each node.
@@ -71,7 +74,12 @@ func TestReadsHaveEarlierWrites(t *testing.T) {
 
 func TestReadsWithoutAMajority(t *testing.T) {
 	cputest.Long(t)
-	c := clustertest.Start(t, clustertest.Config{Nodes: 3, Shards: 4})
+	var nodes []chan *node.Node
+	c := clustertest.Start(t, clustertest.Config{Nodes: 3, Shards: 4, Change: func(c *server.Config) {
+		started := make(chan *node.Node, 1)
+		nodes = append(nodes, started)
+		server.ObserveNode(c, func(n *node.Node) { started <- n })
+	}})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	kv, native := kvOfNodes(t, c)[0], c.Client()
@@ -84,9 +92,14 @@ func TestReadsWithoutAMajority(t *testing.T) {
 		revisions = append(revisions, int64(revision))
 	}
 	last := revisions[2]
-	clustertest.Eventually(t, "the first node has all puts", func() error {
+	// A range alone does not show it: leaders serve the shards whose replicas are late.
+	closer := (<-nodes[0]).Store().Closer()
+	clustertest.Eventually(t, "the first node has caught up with each shard", func() error {
 		if got, err := kv.Range(ctx, allKeys(true)); err != nil || got.Count != 3 {
 			return fmt.Errorf("%v, %v", got, err)
+		}
+		if local := closer.Local(shard.UserSpan()); !local.Complete || int64(local.Closed) < last {
+			return fmt.Errorf("%+v", local)
 		}
 		return nil
 	})

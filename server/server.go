@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"runtime"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -72,6 +73,13 @@ func runNode(ctx context.Context, cfg Config) (err error) {
 		cfg.Bound(s.advertise)
 	}
 	s.startHTTP()
+	if cfg.StartProgress != nil {
+		var reporter sync.WaitGroup
+		reporting, cancel := context.WithCancel(ctx)
+		reporter.Go(func() { s.reportStart(reporting) })
+		defer reporter.Wait()
+		defer cancel()
+	}
 	if err := s.checkEtcdFiles(ctx); err != nil {
 		return err
 	}
@@ -280,7 +288,7 @@ func (s *server) serve(ctx context.Context) error {
 	close(s.dialer.serving)
 	s.health.node.Store(s.node)
 	if s.cfg.observe != nil {
-		s.cfg.observe(cluster)
+		s.cfg.observe(cluster, s.node)
 	}
 	all.Go(func() error {
 		s.etcd.Monitor()

@@ -11,7 +11,7 @@
 //	standby.go         --standby
 //	check.go           --check
 //	commands.go        how Kiloraft's commands reach the member
-//	log.go             etcd's format of the log, and the notification of systemd
+//	log.go             etcd's format of the log
 //
 // Invariant: what starts etcd starts Kiloraft, but for a flag that restricts access in etcd and cannot be honoured.
 // Such a flag is refused, unless Kiloraft is always stricter. Proxies and discovery services are refused, too.

@@ -1,11 +1,9 @@
 package dropin
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"os"
 	"slices"
 	"strings"
@@ -84,17 +82,4 @@ func asEtcd(_ []string, a slog.Attr) slog.Attr {
 		a.Key = "ts"
 	}
 	return a
-}
-
-// NotifyReady tells systemd that the service has started. socket is $NOTIFY_SOCKET, or "".
-func NotifyReady(socket string) error {
-	if socket == "" {
-		return nil
-	}
-	conn, err := net.Dial("unixgram", socket)
-	if err != nil {
-		return err
-	}
-	_, err = io.WriteString(conn, "READY=1")
-	return cmp.Or(err, conn.Close())
 }

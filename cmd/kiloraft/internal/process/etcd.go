@@ -100,9 +100,7 @@ func runAsEtcd(ctx context.Context, cc *cli.Context, flags *dropin.Flags,
 			log.Warn("the next start checks the flags --initial-* again", "err", err)
 		}
 		log.Info("ready to serve client requests")
-		if err := dropin.NotifyReady(cc.Variable("NOTIFY_SOCKET")); err != nil {
-			log.Warn("systemd was not told that the node is ready", "err", err)
-		}
+		findSystemd(cc, log).ready()
 	}
 	planMemory(ctx, cc, c, flags.Given("memory"), afterCollections)
 	switch err = runServer(ctx, *c); {

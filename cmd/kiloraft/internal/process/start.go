@@ -57,6 +57,9 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 			}
 			c.HTTPOptional = !cmd.Flags().Changed("http") // another node on this machine may have the default
 			c.Logger = cc.Logger(level)
+			if supervisor := findSystemd(cc, c.Logger); supervisor.socket != "" {
+				c.StartProgress = supervisor.startProgress
+			}
 			planMemory(cmd.Context(), cc, &c, cmd.Flags().Changed("memory"), afterCollections)
 			err = runServer(cmd.Context(), c)
 			if cmd.Context().Err() != nil && (err == nil || err == context.Canceled) {

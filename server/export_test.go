@@ -1,0 +1,12 @@
+package server
+
+import (
+	"google.golang.org/grpc"
+
+	"github.com/kiloraft/kiloraft/server/node"
+)
+
+// ObserveNode lets a test look at the node that runs with a configuration.
+func ObserveNode(c *Config, started func(*node.Node)) {
+	c.observe = func(_ *grpc.Server, n *node.Node) { started(n) }
+}
