@@ -1,7 +1,6 @@
 package usage
 
 import (
-	"bytes"
 	"fmt"
 
 	"github.com/kiloraft/kiloraft/internal/listing"
@@ -54,13 +53,7 @@ func (q *Query) Check() error {
 func (q *Query) Span() shard.Span { return spanOf(q.Prefix) }
 
 func spanOf(prefix []byte) shard.Span {
-	last := len(prefix) - 1
-	for prefix[last] == 0xff { // the keyspace's byte ends the loop
-		last--
-	}
-	end := bytes.Clone(prefix[:last+1])
-	end[last]++
-	return shard.Span{Start: prefix, End: end}
+	return shard.Span{Start: prefix, End: listing.PrefixEnd(prefix)}
 }
 
 // childOf returns the child of parent that has a key, or nil for a direct key.
