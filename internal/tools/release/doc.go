@@ -4,7 +4,7 @@
 //	programs.go   etcdctl and etcdutl, and the licences of all that a program links
 //	manual.go     man pages and completions, from the binary's own help
 //	packages.go   .deb and .rpm, by nFPM, with the scripts of the folder scripts
-//	images.go     both images, by go-containerregistry
+//	images.go     both images, by go-containerregistry; image_archives.go writes them, and an index of all platforms
 //	chart.go      the packaged chart
 //	tree.go       files in memory, and their archives
 //

@@ -2,31 +2,30 @@ package main
 
 import (
 	"bytes"
-	"encoding/json"
 	"encoding/pem"
 	"io"
-	"os"
 	"strings"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/empty"
-	"github.com/google/go-containerregistry/pkg/v1/layout"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 	"github.com/google/go-containerregistry/pkg/v1/types"
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
-// image is one of the two images.
+// image is one of the two images, for one platform.
 type image struct {
 	product         string // begins the name of its archive
 	repository, tag string
+	platform        platform
 	config          v1.Config
 	files           tree
 }
 
-func (r release) writeImages(p platform, kiloraft program) error {
-	own := image{product: "kiloraft", repository: "kiloraft", tag: r.version,
+// images returns both images for a platform.
+func (r release) images(p platform, kiloraft program) ([]image, error) {
+	own := image{product: "kiloraft", repository: "kiloraft", tag: r.version, platform: p,
 		config: v1.Config{User: "1000:1000", Entrypoint: []string{"/kiloraft"}, Cmd: []string{"--help"},
 			ExposedPorts: map[string]struct{}{"7400/tcp": {}, "7401/tcp": {}}},
 		files: join(kiloraft.documents().below("usr"), tree{
@@ -34,17 +33,12 @@ func (r release) writeImages(p platform, kiloraft program) error {
 			"usr/local/bin/kiloraft":            symlink("/kiloraft"),
 			"usr/local/bin/etcd":                symlink("/kiloraft"),
 			"etc/ssl/certs/ca-certificates.crt": regular(authorities()),
+			"etc/hosts":                         regular([]byte("127.0.0.1 localhost\n")), // `ctr run` mounts none
 			"tmp":                               folder(0o1777, 0),
 			"data":                              folder(0o700, 1000), // Docker gives a new volume this owner
 		})}
-	if err := r.writeImage(p, own); err != nil {
-		return err
-	}
 	etcd, err := r.etcdImage(p, own.files)
-	if err != nil {
-		return err
-	}
-	return r.writeImage(p, etcd)
+	return []image{own, etcd}, err
 }
 
 // etcdImage returns the image that replaces etcd's. Like that, it runs as root and has no entry point. kubeadm reads
@@ -60,7 +54,7 @@ func (r release) etcdImage(p platform, base tree) (image, error) {
 	}
 	version, err := p.runGo(".", "list", "-m", "-f={{.Version}}", "go.etcd.io/etcd/api/v3")
 	tag := strings.Trim(version, "v\n") + "-kiloraft-" + r.version
-	return image{product: "kiloraft-etcd", repository: "etcd", tag: tag, files: files,
+	return image{product: "kiloraft-etcd", repository: "etcd", tag: tag, platform: p, files: files,
 		config: v1.Config{Cmd: []string{"/usr/local/bin/etcd"}, WorkingDir: "/var/lib/etcd",
 			ExposedPorts: map[string]struct{}{"2379/tcp": {}, "2380/tcp": {}}}}, err
 }
@@ -76,7 +70,7 @@ func authorities() []byte {
 	return text
 }
 
-func (r release) assemble(p platform, i image) (v1.Image, error) {
+func (r release) assemble(i image) (v1.Image, error) {
 	i.config.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
 	i.config.Labels = map[string]string{
 		"org.opencontainers.image.description": summary,
@@ -86,7 +80,7 @@ func (r release) assemble(p platform, i image) (v1.Image, error) {
 	}
 	base := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
 	created := v1.Time{Time: r.time}
-	base, err := mutate.ConfigFile(base, &v1.ConfigFile{OS: p.os, Architecture: p.arch, Created: created,
+	base, err := mutate.ConfigFile(base, &v1.ConfigFile{OS: i.platform.os, Architecture: i.platform.arch, Created: created,
 		Config: i.config, RootFS: v1.RootFS{Type: "layers"}})
 	if err != nil {
 		return nil, err
@@ -98,46 +92,4 @@ func (r release) assemble(p platform, i image) (v1.Image, error) {
 		return nil, err
 	}
 	return mutate.Append(base, mutate.Addendum{Layer: layer, History: v1.History{Created: created}})
-}
-
-// writeImage writes an archive of the OCI image layout.
-func (r release) writeImage(p platform, i image) error {
-	assembled, err := r.assemble(p, i)
-	if err != nil {
-		return err
-	}
-	dir, err := os.MkdirTemp("", "release")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
-	name := i.repository + ":" + i.tag
-	entry := v1.Descriptor{Platform: &v1.Platform{OS: p.os, Architecture: p.arch}, Annotations: map[string]string{
-		"org.opencontainers.image.ref.name": i.tag,
-		"io.containerd.image.name":          "docker.io/library/" + name, // what a kubelet makes of the short name
-	}}
-	index := mutate.AppendManifests(empty.Index, mutate.IndexAddendum{Add: assembled, Descriptor: entry})
-	if _, err := layout.Write(dir, index); err != nil {
-		return err
-	}
-	files, err := readTree(dir)
-	if err != nil {
-		return err
-	}
-	if files["manifest.json"], err = dockerManifest(assembled, name); err != nil {
-		return err
-	}
-	return r.write(r.name(i.product, p)+".oci.tar", files.tar(r.time))
-}
-
-// dockerManifest returns the file that makes the archive one of `docker save`, too.
-func dockerManifest(i v1.Image, name string) (file, error) {
-	manifest, err := i.Manifest()
-	if err != nil {
-		return file{}, err
-	}
-	const blobs = "blobs/sha256/"
-	text, err := json.Marshal(tarball.Manifest{{RepoTags: []string{name},
-		Config: blobs + manifest.Config.Digest.Hex, Layers: []string{blobs + manifest.Layers[0].Digest.Hex}}})
-	return regular(text), err
 }

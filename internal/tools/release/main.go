@@ -56,11 +56,21 @@ func (r release) build(native string, platforms []string) error {
 	if err != nil {
 		return err
 	}
+	variants := map[string][]image{} // by product
 	for _, name := range platforms {
 		var p platform
 		p.os, p.arch, _ = strings.Cut(name, "/")
-		if err := r.buildFor(p, manual); err != nil {
+		images, err := r.buildFor(p, manual)
+		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
+		}
+		for _, i := range images {
+			variants[i.product] = append(variants[i.product], i)
+		}
+	}
+	for _, images := range variants {
+		if err := r.writeImages(images); err != nil {
+			return err
 		}
 	}
 	if err := r.writeChart(); err != nil {
@@ -69,24 +79,24 @@ func (r release) build(native string, platforms []string) error {
 	return r.writeChecksums()
 }
 
-// buildFor writes the files of one platform.
-func (r release) buildFor(p platform, manual tree) error {
+// buildFor writes the archive and the packages of one platform, and returns its images.
+func (r release) buildFor(p platform, manual tree) ([]image, error) {
 	name := r.name("kiloraft", p)
 	kiloraft, err := readKiloraft(filepath.Join(r.dir, name), p)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	// The files as they lie below /usr or /usr/local.
 	installed := join(manual, kiloraft.documents(), tree{"bin/kiloraft": executable(kiloraft.binary)})
 	err = errors.Join(r.write(name+".licences.txt", kiloraft.licences),
 		r.write(name+".tar.gz", gzipped(installed.below(name).tar(r.time))))
 	if err != nil || p.os != "linux" {
-		return err
+		return nil, err
 	}
 	if err := r.writePackages(p, installed); err != nil {
-		return err
+		return nil, err
 	}
-	return r.writeImages(p, kiloraft)
+	return r.images(p, kiloraft)
 }
 
 func (r release) name(product string, p platform) string {
