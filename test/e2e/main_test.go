@@ -8,12 +8,15 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // binaryPath is the path of the kiloraft under test. TestMain builds it.
 var binaryPath string
 
 func TestMain(m *testing.M) {
+	subprocess.DisableTestCache()
 	dir, err := os.MkdirTemp("", "kiloraft-e2e")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

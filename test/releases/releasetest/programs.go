@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 	"github.com/kiloraft/kiloraft/test/releases/history"
 )
 
@@ -16,6 +17,7 @@ const Patience = 2 * time.Minute
 
 // Main builds today's kiloraft and other packages into one folder, calls built with it, and runs the tests.
 func Main(m *testing.M, built func(dir string), packages ...string) {
+	subprocess.DisableTestCache()
 	var out []byte
 	dir, err := os.MkdirTemp("", "kiloraft-releases")
 	if err == nil {
