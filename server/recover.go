@@ -43,6 +43,9 @@ func openOffline(cfg storage.Config) (*Offline, error) {
 	o.engine, err = storage.Open(cfg)
 	if err != nil {
 		o.env.Close()
+		if errors.Is(err, storage.ErrDamaged) { // Pebble may have written before that was found
+			returnToOwner(dir)
+		}
 		if errors.Is(err, storage.ErrLocked) {
 			err = fmt.Errorf("%w; stop the node first", err)
 		}

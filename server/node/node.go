@@ -288,6 +288,7 @@ func New(cfg Config) (*Node, error) {
 	if err := n.host.Load(); err != nil {
 		return nil, err
 	}
+	n.standing.expectContact(cfg.Env.Now())
 	cfg.Transport.Start(host)
 	n.startMaintenance()
 	return n, nil

@@ -49,6 +49,14 @@ func (s *standing) init(n *Node) {
 	s.contactAt, s.contactSince = n.started, n.started
 }
 
+// expectContact begins the wait for the first contact. No other node can answer while the replicas are loaded, so a
+// slow load must not count as being cut off, in which state a node passes for caught up.
+func (s *standing) expectContact(now time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.contactAt, s.contactSince = now, now
+}
+
 // learnStanding records an answer of the meta shard to a read that began at askedAt. record is
 // this node's, or nil if it has none.
 func (n *Node) learnStanding(askedAt time.Duration, record *router.NodeRecord) {

@@ -44,9 +44,9 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/dialer":     {imports: []string{"api"}, importers: []string{"router", "server", "server/internal/listener", "cmd"}},
 	"internal/env/socket": {importers: []string{"server", "server/internal/listener"}},
 	// A login blocks, and reads the wall clock.
-	"internal/dialer/login": {imports: []string{"shard", "router"}, importers: []string{"client", "cmd", "internal/testkit/clustertest"}},
-	// A question to all nodes has a form for steps, and one that starts goroutines.
+	"internal/dialer/login":       {imports: []string{"shard", "router"}, importers: []string{"client", "cmd", "internal/testkit/clustertest"}},
 	"server/internal/incarnation": {importers: []string{"server/node", "server/doctor"}},
+	// A question to all nodes has a form for steps, and one that starts goroutines.
 	"server/internal/ask": {imports: []string{"api", "shard"},
 		importers: []string{"server/node", "server/internal/admin", "server/internal/history"}},
 	// The limits of a container are in real files.

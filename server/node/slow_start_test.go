@@ -1,0 +1,58 @@
+package node
+
+import (
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/router/routertest"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+// slowStart lets much time pass within New, and runs no step.
+type slowStart struct {
+	env.Env
+	now time.Duration
+}
+
+func (s *slowStart) Now() time.Duration { return s.now }
+
+func (s *slowStart) NewPool(name string, _ int) env.Queue {
+	s.now += cutOffAfter
+	return s.NewQueue(name)
+}
+
+type silentTransport struct{ Transport }
+
+func (silentTransport) Start(raftgroup.Receiver) {}
+
+func (silentTransport) SendUrgent(shard.NodeID, int, func([]byte) []byte) bool { return false }
+
+func TestSlowStartDoesNotPassForCaughtUp(t *testing.T) {
+	engine, _ := openEmptyStore(t)
+	addresses, err := OpenAddressBook(engine)
+	if err == nil {
+		_, err = addresses.Learn(map[shard.NodeID]storage.NodeAddress{2: {Address: "n2:1", Incarnation: 1}})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	steps := routertest.NewEnv(1)
+	clock := &slowStart{Env: steps}
+	n, err := New(Config{Identity: storage.Identity{Node: 1, Incarnation: 1}, Advertise: "n1:1", Env: clock,
+		Engine: engine, Addresses: addresses, Transport: silentTransport{}, Logger: slog.New(slog.DiscardHandler),
+		Dialer: routertest.NewNetwork(steps, routertest.NewCluster(1, 3, 1))})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if n.CatchUp().Check() == nil {
+		t.Error("the node has caught up before any other could answer")
+	}
+	clock.now += cutOffAfter
+	if err := n.CatchUp().Check(); err != nil {
+		t.Errorf("a node without a majority keeps its supervisor waiting: %v", err)
+	}
+}
