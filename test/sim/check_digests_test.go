@@ -7,7 +7,6 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
@@ -17,7 +16,7 @@ import (
 // Digest checks report no difference while clients write, GC removes versions, and every fault is
 // injected.
 func TestChecksFindNoDifference(t *testing.T) {
-	cputest.Long(t)
+	longWithoutRace(t)
 	compared := uint64(0)
 	for seed := range uint64(4) {
 		report, err := Run(Config{Seed: 900 + seed, PinRandom: func(s uint64) { cryptotest.SetGlobalRandom(t, s) }, GC: &GCConfig{Retention: time.Second, VersionsPerSecond: 50_000}})
@@ -34,7 +33,7 @@ func TestChecksFindNoDifference(t *testing.T) {
 // A digest check finds a replica with a lost write, another value or an additional key. It does
 // not blame the other replicas.
 func TestCheckFindsADifference(t *testing.T) {
-	cputest.Long(t)
+	longWithoutRace(t)
 	plant := map[string]func(b *storage.Batch, key []byte, v storage.Version){
 		"another value": func(b *storage.Batch, key []byte, v storage.Version) {
 			b.PutVersion(key, v.Revision, v.Header, []byte("tampered"))

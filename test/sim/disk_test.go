@@ -10,7 +10,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -81,25 +80,25 @@ func runWithFaults(t *testing.T, enough func(all *Report) bool, kinds ...Fault) 
 
 // A failed write or sync ends the node. It restarts with what was durable.
 func TestFailedDisksEndNodes(t *testing.T) {
-	cputest.Long(t)
+	longWithoutRace(t)
 	runWithFaults(t, func(all *Report) bool { return all.DiskFailures >= 10 }, FailDisk)
 }
 
 // A flipped bit is detected when it is read, and never served.
 func TestFlippedBitsAreDetected(t *testing.T) {
-	cputest.Long(t)
+	longWithoutRace(t)
 	runWithFaults(t, func(all *Report) bool { return all.CorruptionsFound >= 3 }, CorruptDisk, PauseNode)
 }
 
 // A node that has lost its disk joins under a new ID, and its replicas are rebuilt.
 func TestWipedNodesAreReplaced(t *testing.T) {
-	cputest.Long(t)
+	longWithoutRace(t)
 	runWithFaults(t, func(all *Report) bool { return all.Injected[LoseDisk] >= 4 && all.Injected[LeaveNodeDown] >= 1 }, LoseDisk, LeaveNodeDown)
 }
 
 // A process on an earlier image of a disk reaches nobody, and stays refused.
 func TestRolledBackDisksAreRefused(t *testing.T) {
-	cputest.Long(t)
+	longWithoutRace(t)
 	runWithFaults(t, func(all *Report) bool { return all.Injected[RollBackDisk] >= 3 }, RollBackDisk, CrashNode)
 }
 

@@ -3,8 +3,6 @@ package sim
 import (
 	"testing"
 	"time"
-
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // In this scenario followers are closed much more often than in others, while shards are written, split and merge.
@@ -34,6 +32,6 @@ var followerScripts = addScripts(map[string]scripted{"FollowersRead": {
 }})
 
 func TestFollowersRead(t *testing.T) {
-	cputest.Long(t)
+	longWithoutRace(t)
 	runScripts(t, followerScripts)
 }

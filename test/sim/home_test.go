@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -35,7 +34,7 @@ func (d *distant) untilLeadersAtHome() *Node {
 func (d *distant) otherThan(n *Node) *Node { return d.nodes[(slices.Index(d.nodes, n)+1)%len(d.nodes)] }
 
 func TestRoundTripsWithLeadersAtHome(t *testing.T) {
-	cputest.Long(t)
+	longWithoutRace(t)
 	runDistant(t, usualRoundTrip, func(d *distant) {
 		home := d.untilLeadersAtHome()
 		d.Fill(shard.UserSpan())

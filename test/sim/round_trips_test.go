@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -168,7 +167,7 @@ func transactionOf(keys ...[]byte) operation {
 }
 
 func TestRoundTripsOfWritesUnderLoad(t *testing.T) {
-	cputest.Long(t)
+	longWithoutRace(t)
 	runDistant(t, usualRoundTrip, func(d *distant) {
 		home, away := d.nodes[0], d.nodes[1]
 		d.gather(home)
@@ -207,7 +206,7 @@ func getWith(cmd shard.Command) operation {
 func twelveShards(cfg *Config) { cfg.UserShards = 12 }
 
 func TestRoundTripsOfReadsUnderLoad(t *testing.T) {
-	cputest.Long(t)
+	longWithoutRace(t)
 	runDistant(t, usualRoundTrip, func(d *distant) {
 		home, away := d.nodes[0], d.nodes[1]
 		d.gather(home)
@@ -223,7 +222,7 @@ func TestRoundTripsOfReadsUnderLoad(t *testing.T) {
 }
 
 func TestRoundTripsOfReadsAtRest(t *testing.T) {
-	cputest.Long(t)
+	longWithoutRace(t)
 	runDistant(t, usualRoundTrip, func(d *distant) {
 		home, away := d.nodes[0], d.nodes[1]
 		d.gather(home)
@@ -296,6 +295,6 @@ var overlapScripts = addScripts(map[string]scripted{"BatchesOverlap": {
 }})
 
 func TestOverlappingBatches(t *testing.T) {
-	cputest.Long(t)
+	longWithoutRace(t)
 	runScripts(t, overlapScripts)
 }

@@ -86,3 +86,13 @@ func firstDifference(one, other []byte) string {
 	}
 	return "the traces are equal, but not the reports"
 }
+
+// longWithoutRace begins a long test that has no smaller share for the race detector. That takes ten times as long, and
+// a simulation has one thread, so it would see nothing here that the other tests do not show it.
+func longWithoutRace(t *testing.T) {
+	t.Helper()
+	cputest.Long(t)
+	if raceDetector {
+		t.Skip("too long under the race detector")
+	}
+}

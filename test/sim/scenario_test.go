@@ -656,7 +656,7 @@ func (s *Scenario) roles(leader *Node, d *shard.Descriptor) (one, other, spare *
 // TestLeadersLeaveAStutteringNode lets the leader of the meta shard stutter, on which placement runs.
 // It loses that leadership and all others, and gets none back while it stutters.
 func TestLeadersLeaveAStutteringNode(t *testing.T) {
-	cputest.Long(t)
+	longWithoutRace(t)
 	cfg := scenarioConfig(t, firstSeed, "")
 	cfg.Nodes, cfg.Bootstrap, cfg.Duration, cfg.UserShards = 3, new(bool), 50*time.Second, 6
 	leads := func(n *Node) (count int) {
@@ -691,7 +691,7 @@ func TestLeadersLeaveAStutteringNode(t *testing.T) {
 // TestInitialSplitsSurviveCrashes crashes the node that leads the meta shard again and again, while placement
 // splits the shards of a new cluster into as many as it was asked for.
 func TestInitialSplitsSurviveCrashes(t *testing.T) {
-	cputest.Long(t)
+	longWithoutRace(t)
 	for seed := range uint64(3) {
 		cfg := scenarioConfig(t, firstSeed+seed, "")
 		cfg.Nodes, cfg.Bootstrap, cfg.Duration, cfg.InitialShards = 3, new(bool), 10*time.Second, 24

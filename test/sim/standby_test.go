@@ -10,7 +10,6 @@ import (
 	"github.com/kiloraft/kiloraft/internal/standby/keeper"
 	"github.com/kiloraft/kiloraft/internal/standby/role"
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -38,7 +37,7 @@ var standbyCrashScenarios = addScripts(map[string]scripted{
 })
 
 func TestStandbyScenariosWithCrashes(t *testing.T) {
-	cputest.Long(t)
+	longWithoutRace(t)
 	runScripts(t, standbyCrashScenarios)
 }
 

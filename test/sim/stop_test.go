@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -14,7 +13,7 @@ import (
 // TestNodesStopInOrder stops one node after the other as SIGTERM does, under load. Leaders are
 // handed over: no survivor calls an election, and no operation waits for one or loses its answer.
 func TestNodesStopInOrder(t *testing.T) {
-	cputest.Long(t)
+	longWithoutRace(t)
 	for seed := uint64(firstSeed); seed < firstSeed+2; seed++ {
 		stops := 0
 		cfg := scenarioConfig(t, seed, "")
