@@ -42,6 +42,7 @@ func TestHelmWhileAPodIsDown(t *testing.T) {
 	})
 	r.run(fmt.Sprintf(patch, "RollingUpdate", `{"partition":0}`))
 	r.awaitNodes(3)
+	r.switchGuardOffAndOn("")
 
 	r.whileFirstPodIsDown(func() {
 		r.expectFailure(upgradeRelease+"--set memory=2GiB", "kiloraft-0 is not ready")
@@ -54,7 +55,21 @@ func TestHelmWhileAPodIsDown(t *testing.T) {
 	r.run("kubectl scale statefulset kiloraft --replicas 1")
 	r.awaitPods("kubectl get events --field-selector reason=FailedDelete", "still has votes")
 	r.run("kiloraft kv put still served" + asOps)
+
+	r.run("kubectl scale statefulset kiloraft --replicas 3")
+	r.awaitNodes(3)
+	r.switchGuardOffAndOn("kubectl delete validatingadmissionpolicybinding kiloraft.default.keep-watching")
+	r.whileFirstPodIsDown(func() {
+		r.run("kubectl rollout restart statefulset kiloraft")
+		r.awaitPods("kubectl get events --field-selector reason=FailedDelete", "an outdated copy")
+	})
 	r.uninstall()
+}
+
+// switchGuardOffAndOn runs a script while the guard is off. kube-apiserver looks for changed policies once a second.
+func (r release) switchGuardOffAndOn(script string) {
+	r.run(upgradeRelease + "--set rolloutGuard=false\n" + script + "\nsleep 3")
+	r.run("helm rollback kiloraft; sleep 3")
 }
 
 // whileFirstPodIsDown runs changes, which must leave all pods as they are.
