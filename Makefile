@@ -1,7 +1,7 @@
 # Kiloraft's targets. A fresh machine needs Go and make, nothing else:
 # `make demo` and `make test` fetch and build all there is to fetch and build.
 .DEFAULT_GOAL := help
-.PHONY: help build release release-test release-twice profile demo test test-all e2e race sim sim-availability sim-standby sim-planted chaos chaos-upgrade upgrade-load etcd-suites etcd-apps backup-drill console-test screenshot releases lint generate manifests bench bench-elastic compare fuzz badinput crash soak clean
+.PHONY: help build release release-test machine-test release-twice profile demo test test-all e2e race sim sim-availability sim-standby sim-planted chaos chaos-upgrade upgrade-load etcd-suites etcd-apps backup-drill console-test screenshot releases lint generate manifests bench bench-elastic compare fuzz badinput crash soak clean
 
 GO        ?= go
 VERSION   ?= $(shell sed -n 's/^const sourceVersion = "\(.*\)"$$/\1/p' cmd/kiloraft/version.go)
@@ -47,9 +47,16 @@ release: build ## build archives, packages, images and the chart for PLATFORMS i
 
 release-test: PLATFORMS = linux/$(shell $(GO) env GOARCH)
 release-test: release ## install this machine's packages into a fresh root, and run its images (needs root and apt; CHECKS=deb: one)
+	$(GO) test -C internal/tools/release .
 	$(GO) build -C test/etcd -o $(CURDIR)/bin/etcd-suites .
 	@cd test/etcd && KILORAFT=$(CURDIR)/bin/kiloraft SUITES_BIN=$(abspath $(or $(SUITES_BIN),bin/suites)) $(CURDIR)/bin/etcd-suites \
 	  -apps '$(abspath $(APPS_CACHE))' -release -suites '$(CHECKS)' $(ARGS)
+
+machine-test: PLATFORMS = linux/amd64
+machine-test: release ## run the package and the images under systemd, Docker and Kubernetes in QEMU (needs root, apt and micromamba; STAGES=systemd: one)
+	$(GO) build -C test/etcd -o $(CURDIR)/bin/etcd-suites .
+	@cd test/etcd && KILORAFT=$(CURDIR)/bin/kiloraft SUITES_BIN=$(abspath $(or $(SUITES_BIN),bin/suites)) $(CURDIR)/bin/etcd-suites \
+	  -apps '$(abspath $(APPS_CACHE))' -machine -suites '$(STAGES)' $(ARGS)
 
 release-twice: release ## make release again in a clone of HEAD, with another umask and time zone, and compare the checksums
 	clone="$$(mktemp -d)" && trap 'rm -rf "$$clone"' EXIT && umask 077 && git clone -q . "$$clone" && \
@@ -64,7 +71,7 @@ demo: build ## build, then run a three-node cluster in a temporary folder until 
 # Tests with processes mostly wait, so more run at once than there are cores. The longest packages begin first.
 TEST_FLAGS := -p 4 -parallel 4 -timeout 20m
 
-test: ## test the packages, a few simulated clusters and real processes, without the long tests (4 minutes)
+test: ## test the packages, a few simulated clusters and real processes, without the long tests
 	@$(GO) build -C internal/tools -o $(CURDIR)/bin/gotest ./gotest
 	bin/gotest -long bin/long-tests -- -short $(TEST_FLAGS) $(ARGS) ./test/e2e ./test/sim ./server ./...
 
@@ -152,6 +159,10 @@ lint: ## gofmt, go vet and staticcheck on all modules, builds for Windows and ma
 	$(GO) test -count=1 ./internal/testkit/lint/... ./internal/testkit/planted/...
 	$(GO) test -C internal/tools ./gotest
 
+.PHONY: govulncheck
+govulncheck: ## look for known vulnerabilities in the code that Kiloraft calls (asks Go's vulnerability database)
+	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.11.0 $(ARGS) ./...
+
 generate: ## reproduce the generated code with pinned tools, and the reference pages
 	$(GO) generate ./...
 
@@ -180,7 +191,7 @@ fuzz: ## run every fuzz test: DURATION (10m) together, or FUZZTIME each
 badinput: ## feed a real node bad input over every way in
 	$(GO) test ./test/e2e -count=1 -v -run '^TestBadInput' $(ARGS)
 
-# Members need a real clock, and CI runs STORIES=1 in idle time. It checks a share of their points in test-all instead.
+# test-all checks a share of these points.
 crash: ## simulate a power failure at every operation on a disk, with STORIES (5) seeds; unless that is 1, in first starts too
 ifneq ($(STORIES),1)
 	KILORAFT_CRASH_EVERY=$(or $(EVERY),1) $(GO) test ./cmd/kiloraft/internal/process -count=1 -timeout 60m -v -run '^TestCrashPoints$$' $(ARGS)

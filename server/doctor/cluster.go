@@ -184,7 +184,7 @@ func checkHome(s *clusterState) *Finding {
 func checkNodeCount(s *clusterState) *Finding {
 	switch s.now.GetNodes() + uint64(len(s.now.GetJoining())) {
 	case 0, 1:
-		return &Finding{Severity: Note, What: "there is only one node: if it is lost, all data is lost", Todo: "start two more nodes with --join"}
+		return &Finding{Severity: Note, What: "there is only one node: if it is lost, all data is lost", Todo: "start two more nodes with --join; under `kiloraft etcd`, use `etcdctl member add`"}
 	case 2:
 		return &Finding{Severity: Note, What: "there are only two nodes: if one stops, shards that need both stop serving", Todo: "start one more node with --join"}
 	}

@@ -129,7 +129,7 @@ func isolatedTest(unshare []string, test string, sources []source) builder {
 		}
 		tests, err := goTests(".", "./apps")(ctx, c)
 		cmd := subprocess.Command(ctx, "unshare", slices.Concat(unshare, []string{"sh", "-ec", isolate, "sh"}, tests.Args)...)
-		cmd.Args = append(cmd.Args, "-test.timeout=15m", "-test.run=^"+test+"$/"+c.only)
+		cmd.Args = append(cmd.Args, "-test.timeout=40m", "-test.run=^"+test+"$/"+c.only)
 		cmd.Dir, cmd.Env = "apps", append(cmd.Env, variables...)
 		return cmd, err
 	}

@@ -28,6 +28,7 @@ var searchPaths = map[string][]string{
 	"LD_LIBRARY_PATH": {"lib/*-linux-gnu", "usr/lib/*-linux-gnu"},
 	"PYTHONPATH":      {"usr/lib/python3/dist-packages"},
 	"NODE_PATH":       {"node_modules"},
+	"RELEASED_DEB":    {"released.deb"},
 	"DEBIAN_ROOT":     {"rootfs"},
 }
 

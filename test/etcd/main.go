@@ -43,6 +43,7 @@ var (
 	etcdApps    = target{name: "etcd-apps", noun: "program", suites: apps, remark: "version"}
 	backupDrill = target{name: "backup-drill", noun: "drill", suites: drills, remark: "version"}
 	releaseTest = target{name: "release-test", noun: "check", suites: releaseChecks, remark: "version"}
+	machineTest = target{name: "machine-test", noun: "stage", suites: machineStages}
 )
 
 func main() {
@@ -67,6 +68,7 @@ func readConfig() (*config, error) {
 	flag.BoolVar(&c.control, "etcd", false, "with -apps: run the programs against etcd, as a control")
 	drill := flag.Bool("drill", false, "with -apps: run the drills of backup and restore")
 	release := flag.Bool("release", false, "with -apps: install and run the files of bin/release")
+	machine := flag.Bool("machine", false, "with -apps: run the files of bin/release in a virtual machine")
 	flag.BoolVar(&c.short, "short", false, "skip long tests")
 	flag.StringVar(&c.only, "run", "", "run only the Go tests that match `PATTERN`")
 	flag.Parse()
@@ -76,9 +78,11 @@ func readConfig() (*config, error) {
 			c.target = backupDrill
 		} else if *release {
 			c.target = releaseTest
+		} else if *machine {
+			c.target = machineTest
 		}
-	} else if *drill || *release {
-		return c, errors.New("-drill and -release are flags of `make backup-drill` and `make release-test`")
+	} else if *drill || *release || *machine {
+		return c, errors.New("-drill, -release and -machine are flags of `make backup-drill`, `release-test` and `machine-test`")
 	}
 	if c.control && c.target.name != etcdApps.name {
 		return c, errors.New("-etcd is a flag of `make etcd-apps`")

@@ -10,6 +10,8 @@
 //
 // `make release-test` runs those of release*_test.go, which install and run the files of `make release`.
 //
+// `make machine-test` runs those of machine*_test.go, which type the manual's steps into Debian in QEMU.
+//
 // helm*_test.go test the chart of docs/deploy with the commands of docs/operating/helm.md.
 //
 // standby_move_test.go types the move from etcd with which docs/operating/standby.md begins.

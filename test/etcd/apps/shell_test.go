@@ -21,14 +21,16 @@ const patience = 2 * time.Minute
 // A test that fails shows the end of the folder's files *.log.
 type shell struct {
 	*testing.T
-	dir string
+	dir      string
+	patience time.Duration
+	remote   func(script string) (string, error) // runs the scripts of try on another machine; nil: they run here
 }
 
 func newShell(t *testing.T) shell {
 	// The path of t.TempDir is too long for the Unix sockets of some programs.
 	dir, err := os.MkdirTemp("", "")
 	check(t, err)
-	s := shell{t, dir}
+	s := shell{T: t, dir: dir, patience: patience}
 	check(t, os.Mkdir(s.path("bin"), 0o700))
 	check(t, os.Symlink(os.Getenv("KILORAFT"), s.path("bin/kiloraft")))
 	t.Cleanup(func() {
@@ -84,11 +86,14 @@ func (s shell) kill(group int) {
 // try runs a script to its end, and returns all that it has printed.
 func (s shell) try(script string) (string, error) {
 	s.Helper()
+	if s.remote != nil {
+		return s.remote(script)
+	}
 	const log = "output"
 	_ = os.Remove(s.path(log)) // what an earlier script has left running keeps the old file
 	p := s.start(log, script)
-	if !p.EndsWithin(patience) {
-		s.Fatalf("no end within %v:\n%s\n%s", patience, script, p.Log())
+	if !p.EndsWithin(s.patience) {
+		s.Fatalf("no end within %v:\n%s\n%s", s.patience, script, p.Log())
 	}
 	if err := p.Wait(); err != nil {
 		return p.Log(), fmt.Errorf("%s\n%w: %s", script, err, subprocess.LastLines(p.Log(), 12))
@@ -135,10 +140,10 @@ func (s shell) await(what string, attempt func() error) {
 	s.Helper()
 	began := time.Now()
 	for err := attempt(); err != nil; err = attempt() {
-		if time.Since(began) > patience {
-			s.Fatalf("waited %v for %s: %v", patience, what, err)
+		if time.Since(began) > s.patience {
+			s.Fatalf("waited %v for %s: %v", s.patience, what, err)
 		}
-		time.Sleep(min(max(time.Since(began)/4, 10*time.Millisecond), time.Second))
+		time.Sleep(min(max(time.Since(began)/4, 10*time.Millisecond), s.patience/120))
 	}
 }
 
