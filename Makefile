@@ -81,7 +81,7 @@ test-all: test ## make test, and then the long tests that it has skipped
 e2e: ## run the tests with real processes alone
 	$(GO) test -count=1 $(TEST_FLAGS) $(ARGS) ./test/e2e/...
 
-race: ## run all tests under the race detector, or those of PACKAGES (needs a C compiler; ARGS=-short: not the long ones; PROCS=32: several workers)
+race: ## run the tests under the race detector, or those of PACKAGES (needs a C compiler; ARGS=-short: not the long ones; PROCS=32: several workers)
 	CGO_ENABLED=1 $(GO) test -race -timeout 60m $(if $(PROCS),-exec '$(WITH_PROCS)' -parallel 4) $(ARGS) $(or $(PACKAGES),./...)
 
 sim: ## simulate SEEDS (500) whole clusters from seed START (1) on, or replay SEED=n and print the timeline (TRACE=file: everything; ORDER=file: a hash per seed)

@@ -12,13 +12,13 @@ import (
 
 func TestRepairByRootKeepsTheOwner(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root")
+		t.Skip("it needs root") //lacking: root
 	}
 	c := clustertest.Start(t, clustertest.Config{})
 	c.StopNode(0)
 	store, other := c.Configs[0].Store, t.TempDir()
 	if out, err := exec.Command("chown", "-R", "1234", store, other).CombinedOutput(); err != nil {
-		t.Skipf("needs a second user: %s", out)
+		t.Skipf("it needs a second user: %s", out) //lacking: other users, as in a user namespace
 	}
 	filesOfRoot := func(dir string) string {
 		found, err := exec.Command("find", dir, "-user", "root").Output()

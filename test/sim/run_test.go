@@ -93,6 +93,6 @@ func longWithoutRace(t *testing.T) {
 	t.Helper()
 	cputest.Long(t)
 	if raceDetector {
-		t.Skip("too long under the race detector")
+		t.Skip("too long under the race detector") //lacking: a build without it
 	}
 }
