@@ -11,7 +11,7 @@
 #
 # To end the backup, delete the Deployment first, and then run `kiloraft backup stop`. A pod that is restarted begins again.
 #
-# Generated from the chart by `make manifests`. Checksum: 1eb7a09b15fe
+# Generated from the chart by `make manifests`. Checksum: 38cc8ca5dc3c
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -15,7 +15,7 @@
 #
 # If your Prometheus selects monitors and rules by a label, like kube-prometheus-stack by "release", add that label to both.
 #
-# Generated from the chart by `make manifests`. Checksum: 38bd807e6cf3
+# Generated from the chart by `make manifests`. Checksum: fca522865763
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:

@@ -8,7 +8,7 @@
 #
 # Then start the clients, and apply kubernetes-backup.yaml again.
 #
-# Generated from the chart by `make manifests`. Checksum: b86639b94840
+# Generated from the chart by `make manifests`. Checksum: a5e7a4a5e1fd
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -17,7 +17,7 @@
 # the cluster. Each pod needs a machine of its own. Before replicas are taken away, decommission their nodes
 # (kiloraft node decommission). Afterwards delete their volume claims: such a store never joins again.
 #
-# Generated from the chart by `make manifests`. Checksum: 385acf095564
+# Generated from the chart by `make manifests`. Checksum: 56c3497c9dac
 apiVersion: v1
 kind: Service
 metadata:
