@@ -21,4 +21,5 @@ var EarlierVersions = []EarlierVersion{
 	{clusterversion.V7, Release51d00b4b},
 	{clusterversion.V8, Release34310602},
 	{clusterversion.V9, ReleaseB03afe5c},
+	{clusterversion.V10, Release21d891a9},
 }
