@@ -120,7 +120,8 @@ func (n *testNode) open() {
 		fs = n.wrap(fs)
 	}
 	n.engine, err = storage.Open(storage.Config{Dir: "store", FS: fs, MemoryBytes: 32 << 20, Env: n.env, Simulated: !n.c.asynchronous,
-		Logger: slog.New(slog.DiscardHandler), Fatal: func(err error) { n.c.t.Errorf("node %d: %v", n.id, err) }})
+		ManifestBytesMax: 1, // as often as Pebble allows, because these stores seldom flush
+		Logger:           slog.New(slog.DiscardHandler), Fatal: func(err error) { n.c.t.Errorf("node %d: %v", n.id, err) }})
 	if err != nil {
 		n.c.t.Fatal(err)
 	}

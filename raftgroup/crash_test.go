@@ -338,6 +338,24 @@ func (r *crashRun) run() {
 		c.mustAgree(id)
 	}
 	r.check("restarts")
+
+	r.replaceManifest(c.node(1))
+	r.check("a new manifest")
+}
+
+// replaceManifest writes and compacts until a running node has begun a new manifest.
+func (r *crashRun) replaceManifest(n *testNode) {
+	current := func() string {
+		names, _ := n.fs.List("store")
+		return slices.Max(slices.DeleteFunc(names, func(name string) bool { return fileKind(name) != "manifest" }))
+	}
+	for i, first := 0, current(); current() == first; i++ {
+		r.c.put(crashLone, fmt.Sprintf("flushed=%d", i))
+		if err := n.engine.CompactReplica(r.c.t.Context(), crashLone, testSpan(crashLone)); err != nil || i == 20 {
+			r.c.t.Fatalf("no new manifest after %d compactions: %v", i, err)
+		}
+	}
+	r.c.put(crashLone, "manifest=new")
 }
 
 // After a crash at any moment each store opens again, twice. It has everything that its replicas

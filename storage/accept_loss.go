@@ -35,6 +35,9 @@ func (e *Engine) cutDamagedLogs() error {
 	if c.Manifest.Records == 0 {
 		return fmt.Errorf("%s; without the first record of the manifest no table can be found", damage)
 	}
+	if c.Manifest.Records < disk.InitialRecords { // the first has no sequence number, so Pebble would hide all keys
+		return fmt.Errorf("%s; without the second record of the manifest no table can be read", damage)
+	}
 	if err := e.Condemn(damage + "; `kiloraft debug accept-loss` has begun to cut its logs, and has not finished"); err != nil {
 		return err
 	}

@@ -17,6 +17,13 @@ const DefaultMemoryBytes = 512 << 20
 // memoryBytesMin is the smallest budget that works. Smaller ones are raised to it.
 const memoryBytesMin = 16 << 20
 
+// Defaults of Config.ManifestBytesMax. Open holds every table that the manifest has ever named in memory. With Pebble's
+// 128 MiB, the memory of a start would follow the uptime before it.
+const (
+	manifestBytesMax          = 2 << 20
+	simulatedManifestBytesMax = 1 << 10
+)
+
 // Config configures an Engine.
 type Config struct {
 	// Dir is the store's directory. Open creates it with mode 0700 if it is missing. An
@@ -41,6 +48,9 @@ type Config struct {
 	// TablesOpenMax is the number of tables that stay open; default: 2,000. Each takes a file
 	// descriptor. Compactions and the WAL need some more.
 	TablesOpenMax int
+	// ManifestBytesMax is the size at which Pebble begins a new manifest, if the old one also has more changes than the
+	// store has tables; default: 2 MiB, or 1 KiB with Simulated. Open takes about six times its size in memory.
+	ManifestBytesMax int64
 	// Env is required with Simulated. Otherwise it only draws the nonce of a start, and is optional.
 	Env env.Env
 	// Simulated makes the engine deterministic. See the package comment.
@@ -75,6 +85,12 @@ func (c *Config) setDefaults() {
 	}
 	if c.TablesOpenMax == 0 {
 		c.TablesOpenMax = 2000
+	}
+	if c.ManifestBytesMax <= 0 {
+		c.ManifestBytesMax = manifestBytesMax
+		if c.Simulated {
+			c.ManifestBytesMax = simulatedManifestBytesMax
+		}
 	}
 	if c.blobAgeMin == 0 {
 		c.blobAgeMin = blobAgeMin

@@ -45,7 +45,12 @@ func cutToView(cfg Config, view *disk.PrefixFS, manifest, lacks string) error {
 	if err := fs.Remove(fs.PathJoin(dir, disk.SyncedFileName)); err != nil && !errors.Is(err, iofs.ErrNotExist) {
 		return err
 	}
-	return syncDirectory(fs, dir)
+	if err := syncDirectory(fs, dir); err != nil {
+		return err
+	}
+	// The original may have begun a manifest with a higher number than this start will. disk.FindLiveCopy could then
+	// not tell that the copy was opened.
+	return errors.Join(disk.RemoveCopyPoints(fs, dir), syncDirectory(fs, dir))
 }
 
 // keepLogs links files of dir into the folder kept, atomically and durably, unless that exists.

@@ -108,6 +108,7 @@ func (e *Engine) pebbleOptions() *pebble.Options {
 		// wait for compactions either.
 		o.DisableAutomaticCompactions, o.DisableTableStats, o.L0StopWritesThreshold = true, true, 1<<20
 	}
+	o.MaxManifestFileSize = e.cfg.ManifestBytesMax
 	e.blobs.configure(o)
 	e.memtableBytes = o.MemTableSize
 	o.Logger = pebbleLogger{e}

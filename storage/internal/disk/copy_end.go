@@ -51,7 +51,7 @@ func (c *LiveCopy) checkManifestEnd(used ManifestScan) (CopyEnd, error) {
 		return CopyEnd{}, errors.Join(err, statErr)
 	case whole.damage != nil:
 		return CopyEnd{Lacks: whole.damage.Error(), Damaged: true}, nil
-	case !whole.Reaches(c.synced.manifest):
+	case !whole.Reaches(c.synced.manifest) || !whole.Reaches(LogLength{File: c.second.manifest.File}):
 		return CopyEnd{Lacks: fmt.Sprintf("%s can be read up to byte %d, and more was synced", whole.Name, whole.Intact),
 			Damaged: uint64(info.Size()) > whole.Intact && info.Size()%pageBytes != 0}, nil
 	case used.Intact < whole.Intact:

@@ -138,6 +138,12 @@ func FindLiveCopy(fs vfs.FS, dir string) (*LiveCopy, error) {
 func (c *LiveCopy) View(atPoint bool) (*PrefixFS, LogCheck, error) {
 	view := &PrefixFS{FS: c.fs, Bytes: map[string]uint64{}}
 	if atPoint {
+		current, err := scanManifest(c.fs, c.dir)
+		if err != nil {
+			return nil, LogCheck{}, err
+		}
+		// A manifest may have begun since the point. Its initial records are older than its marker, and so than the list.
+		view.Bytes[current.Name] = current.initial
 		view.Bytes[fmt.Sprintf("MANIFEST-%06d", c.point.manifest.File)] = c.point.manifest.Bytes
 	}
 	logs, err := checkLogsAgainst(view, c.dir, c.point, true)

@@ -59,8 +59,8 @@ func checkLogsAgainst(fs vfs.FS, dir string, synced SyncedLengths, isCopy bool) 
 		c.Damage = append(c.Damage, fmt.Sprintf("%s is current, and had been replaced by manifest %d", m.Name, synced.manifest.File))
 	}
 	// A lost record may be that of a flush whose WAL is deleted. SYNCED knows of that WAL if the same process has
-	// written it. Each process begins a manifest with two records: the state that it found, and its first flush.
-	c.WALsFollowManifest = len(c.Damage) == 0 || file == synced.manifest.File && m.Records >= 2 &&
+	// written it. That holds after the initial records: a manifest has one writer, whose start flushes all older WALs.
+	c.WALsFollowManifest = len(c.Damage) == 0 || file == synced.manifest.File && m.Records >= InitialRecords &&
 		(len(synced.WALs) < syncedWALsMax || synced.WALs[0].File <= m.firstWAL)
 	damage, err := c.checkWALs(fs, dir, synced, isCopy)
 	if damage != "" {

@@ -34,11 +34,16 @@ const (
 	tagFirstWAL = 2 // a number
 )
 
+// InitialRecords is the number of records that Pebble syncs before it switches to a new manifest: the state so far, and
+// the next change. It switches at each start, and when the manifest has grown too large.
+const InitialRecords = 2
+
 // ManifestScan is what the content of a manifest says about it.
 type ManifestScan struct {
 	Name     string // "": the store has no manifest
 	Intact   uint64 // bytes up to the end of the last record before the first one that cannot be read
 	Records  int    // in these bytes
+	initial  uint64 // bytes of the initial records
 	firstWAL uint64 // by these records, the WALs with lower numbers are flushed
 	damage   error  // the manifest is corrupt before its last record
 }
@@ -78,6 +83,9 @@ func scanManifest(fs vfs.FS, dir string) (ManifestScan, error) {
 		if kind == fullRecord || kind == lastOfRecord {
 			scan.Intact, scan.firstWAL = uint64(at), max(scan.firstWAL, firstWALOf(record))
 			scan.Records, record = scan.Records+1, record[:0]
+			if scan.Records <= InitialRecords {
+				scan.initial = scan.Intact
+			}
 		}
 	}
 	for p := at + 1; p < len(b) && scan.damage == nil; p++ {
