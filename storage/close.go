@@ -16,6 +16,11 @@ func (e *Engine) Close() error {
 	if err := e.failure(); err != nil {
 		return err
 	}
+	if !e.cfg.Simulated {
+		if err := e.checkOpenLogs(e.db.Metrics()); err != nil {
+			return err
+		}
+	}
 	if !e.cfg.Simulated && e.position.written.Load() > e.position.opened && e.diskHasRoomForFlush() {
 		// Tables have a checksum for each block and their size in the manifest. So any damage to
 		// a stopped store is found, and the next start has no WAL to replay.

@@ -24,11 +24,15 @@ type footprint struct {
 	filters   filterChoice
 	sampledAt time.Duration
 	written   uint64 // to the WAL until then
+
+	filesCheckedAt time.Duration
 }
 
 // AdjustFootprint fits the memtables, the block cache and the WALs of e to its data and its load. Call it at least once
 // a second, with the time of a monotonic clock. Without it they grow to their budgets and stay there. It does not wait,
 // and is safe for concurrent use. A failure goes to Config.Fatal.
+//
+// It also looks for files that another program has deleted (missing_files.go).
 func AdjustFootprint(e *Engine, now time.Duration) {
 	f := &e.footprint
 	idle := f.mu.TryLock()
@@ -48,6 +52,13 @@ func AdjustFootprint(e *Engine, now time.Duration) {
 // adjustLocked may wait for a few syncs.
 func (f *footprint) adjustLocked(e *Engine, now time.Duration) {
 	m := e.db.Metrics()
+	if err := e.checkOpenLogs(m); err != nil {
+		return
+	}
+	if now-f.filesCheckedAt >= fileCheckInterval {
+		f.filesCheckedAt = now
+		e.reportMissingFile()
+	}
 	f.filters.update(e.db, m, f.blocks.MaxSize())
 	sample := f.sample(m, now)
 	f.trimCache(m, f.cache.Keep(sample))

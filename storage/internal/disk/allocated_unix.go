@@ -20,3 +20,11 @@ func hasOneName(info iofs.FileInfo) bool {
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	return ok && stat.Nlink == 1
 }
+
+// inode returns the number of a file, or 0 if the file system does not tell.
+func inode(info iofs.FileInfo) uint64 {
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
+		return uint64(stat.Ino)
+	}
+	return 0
+}

@@ -11,6 +11,7 @@
 //	StallDetector       finds operations that hang                          disk_stall.go
 //
 // CheckLogs tells damage from a crash before Pebble opens a store (damage.go). CompactionScheduler paces compactions.
+// WALFS also finds the files that another program has deleted from an open store (missing_files.go).
 //
 // A crash and damage both leave a log with an end that cannot be read. It is damage if that end had been synced. The
 // file SYNCED says how far that was. It is written after each sync but not synced itself, so it is exact after a crash

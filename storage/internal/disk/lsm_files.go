@@ -23,6 +23,8 @@ type TableFile struct {
 	SeparatedBytes uint64 // of the values that it refers to, uncompressed
 	// Pebble reads these some time after it has got the table. Until then Entries is 0.
 	Entries, ValueBytes uint64 // ValueBytes includes SeparatedBytes
+
+	file uint64 // in its name on disk; Number unless it is virtual
 }
 
 type blobFile struct{ number, bytes uint64 }
@@ -46,7 +48,7 @@ func WithFiles(db *pebble.DB, use func(LSMFiles) error) error {
 	var files LSMFiles
 	for level := range version.Levels {
 		for t := range version.Levels[level].All() {
-			table := TableFile{Number: uint64(t.TableNum), Level: level,
+			table := TableFile{Number: uint64(t.TableNum), Level: level, file: uint64(t.TableBacking.DiskFileNum),
 				First: t.Smallest().UserKey, Last: t.Largest().UserKey,
 				Bytes: t.Size + t.EstimatedReferenceSize(), Virtual: t.Virtual}
 			for _, reference := range t.BlobReferences {

@@ -1,7 +1,9 @@
 package disk
 
 import (
+	"errors"
 	"io"
+	iofs "io/fs"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -47,6 +49,8 @@ type WALFS struct {
 	Reuse    WALReuse
 	Stalls   *StallDetector // logs slow syncs; may be nil
 	Copying  atomic.Bool    // the store is being copied
+
+	manifest atomic.Pointer[fileIdentity] // the newest one; nil until this process has begun one
 }
 
 // Unwrap implements vfs.FS.
@@ -71,6 +75,11 @@ func (fs *WALFS) Create(path string, category vfs.DiskWriteCategory) (vfs.File, 
 		return fs.newWAL(f, number), nil
 	}
 	if number, ok := manifestNumber(name); ok {
+		info, err := f.Stat()
+		if err != nil {
+			return nil, errors.Join(err, f.Close())
+		}
+		fs.manifest.Store(&fileIdentity{name, inode(info)})
 		return &manifestFile{File: f, recorder: &fs.Recorder, written: LogLength{File: number}}, nil
 	}
 	return f, nil
@@ -79,6 +88,9 @@ func (fs *WALFS) Create(path string, category vfs.DiskWriteCategory) (vfs.File, 
 // ReuseForWrite implements vfs.FS.
 func (fs *WALFS) ReuseForWrite(oldPath, newPath string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := fs.Reuse.open(fs.FS, oldPath, newPath, category)
+	if errors.Is(err, iofs.ErrNotExist) { // another program has deleted the old WAL, which nothing needs
+		return fs.Create(newPath, category)
+	}
 	number, ok := WALNumber(fs.ownName(newPath))
 	if err != nil || !ok {
 		return f, err
@@ -215,7 +227,7 @@ func (f *walFile) noteSync(err error) error {
 	f.fs.Syncs.Add(1)
 	f.syncBytes += (f.end - f.synced - f.syncBytes) / 8
 	f.synced = f.end
-	if err == nil {
+	if err == nil && f.end > walShortHeaderBytes { // a start does not need a WAL that has only its trailer
 		f.fs.Recorder.noteWAL(LogLength{f.number, uint64(f.end)})
 	}
 	return err
