@@ -64,13 +64,15 @@ type Garbage struct {
 
 // DeletedKeys counts the keys whose newest version is a tombstone above the GC threshold.
 type DeletedKeys struct {
-	Keys uint64
-	UpTo shard.Revision // all their versions are garbage once the threshold reaches it
+	Keys  uint64
+	UpTo  shard.Revision // all their versions are garbage once the threshold reaches it
+	Bytes uint64         // of the keys and the values that they have at the threshold
 }
 
 // Add adds other keys.
 func (d *DeletedKeys) Add(other DeletedKeys) {
 	d.Keys, d.UpTo = d.Keys+other.Keys, max(d.UpTo, other.UpTo)
+	d.Bytes += other.Bytes
 }
 
 // Deletes returns the number of versions to delete.
@@ -205,6 +207,7 @@ func (s *gcScan) collectKey(rev shard.Revision) error {
 				shadowed, garbage = true, o.tombstone
 				if !garbage {
 					live = rev
+					deleted.Bytes = deleted.Keys * uint64(len(s.current)+o.valueBytes)
 				} else {
 					key := bytes.Clone(shortKey(s.current))
 					s.garbage.tombstones = append(s.garbage.tombstones, collectedRange{key, key, rev})

@@ -5,6 +5,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/autocompact"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
 // compaction ties the GC thresholds of a node's leaders to the cluster's compacted revision, C.
@@ -48,8 +49,12 @@ type compaction struct {
 // Idle sessions learn a new start revision with each tick, so it is at least twice tickIntervalMax.
 const CompactionGrace = time.Minute
 
-// heldBackKeysMax is the number of deleted keys of a node whose versions may stay for as long as the cluster is idle.
-const heldBackKeysMax = 1000
+// A node keeps at most this many deleted keys, and bytes of them, for as long as the cluster is idle. Less is not worth
+// a revision that no client has written, after which reads at the last write are refused.
+const (
+	heldBackKeysMax  = 1000
+	heldBackBytesMax = 1 << 20
+)
 
 // advanceThresholds samples all replicas, proposes the thresholds that C allows, and advances C for the others.
 func (c *compaction) advanceThresholds(now, retention time.Duration) {
@@ -63,7 +68,7 @@ func (c *compaction) advanceThresholds(now, retention time.Duration) {
 	}
 	var written uint64
 	var due, dueOfLeaders shard.Revision
-	var heldBack uint64 // deleted keys that wait for C
+	var heldBack storage.DeletedKeys // that wait for C
 	for _, t := range c.m.cfg.Store.Trackers() {
 		s, _ := t.replica.State()
 		t.history.record(&s, now, retention)
@@ -73,7 +78,7 @@ func (c *compaction) advanceThresholds(now, retention time.Duration) {
 		written += t.history.newVersions(&s)
 		t.proposeThreshold(rules, now-retention, released, c.aged)
 		if deleted := t.gc.deleted; deleted.UpTo == c.learned {
-			heldBack += deleted.Keys
+			heldBack.Add(deleted)
 		}
 		own := t.history.revisionAt(now-retention, shard.MaxRevision)
 		if s.LastRevision == released && s.GCThreshold < released {
@@ -84,10 +89,11 @@ func (c *compaction) advanceThresholds(now, retention time.Duration) {
 		}
 	}
 	c.m.pacer.tick(now, written)
+	isLargeDelete := heldBack.Keys > heldBackKeysMax || heldBack.Bytes > heldBackBytesMax
 	switch {
 	case c.asking || c.aged != c.learned:
 	case due != 0 && due == c.learned &&
-		(heldBack > heldBackKeysMax || c.m.diskPressure.Load() > 0 || c.m.cfg.Store.AnyDiskFull()):
+		(isLargeDelete || c.m.diskPressure.Load() > 0 || c.m.cfg.Store.AnyDiskFull()):
 		c.advancePast(due)
 	case !rules.FollowsRetention():
 		c.followPolicy(rules, now, due)

@@ -81,3 +81,38 @@ func TestFrozenReplicaCollectsNothing(t *testing.T) {
 		t.Errorf("%d versions are collected after the thaw", h.Stats().VersionsCollected)
 	}
 }
+
+func TestIdleClusterFreesItsLastDeleteOfFewLargeValues(t *testing.T) {
+	for valueBytes, want := range map[int]int{100: 2, 2 * heldBackBytesMax: 0} {
+		for _, pause := range []time.Duration{0, time.Minute} {
+			h := newTestStore(t, 10*time.Second)
+			h.revisions.alone = true
+			r := h.addShard(7, "\x02b", "\x02m")
+			r.overwrite(10, 10)
+			r.put("\x02c", string(make([]byte, valueBytes)))
+			h.runFor(pause)
+			r.delete("\x02c")
+			h.runFor(2 * time.Minute)
+			if got := h.versions("\x02c"); got != want {
+				t.Errorf("%d bytes, deleted after %v: %d versions are left, want %d", valueBytes, pause, got, want)
+			}
+		}
+	}
+}
+
+// A run has counted the deleted value. Later writes are few beside the keys that stay.
+func TestDeletedLargeValueIsCollectedUnderFewWrites(t *testing.T) {
+	h := newTestStore(t, 10*time.Second)
+	r := h.addShard(7, "\x02b", "\x02m")
+	r.overwrite(500, 500)
+	r.put("\x02c", string(make([]byte, 2*tableBytesMin)))
+	h.runFor(5 * time.Second)
+	r.delete("\x02c")
+	for i := range 30 {
+		r.put(fmt.Sprint("\x02d", i), "")
+		h.runFor(time.Second)
+	}
+	if got := h.versions("\x02c"); got != 0 {
+		t.Errorf("%d versions are left", got)
+	}
+}

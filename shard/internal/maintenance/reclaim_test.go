@@ -107,3 +107,22 @@ func TestVersionsWithinTheRetentionAreNoGarbage(t *testing.T) {
 		t.Errorf("%d runs, %d compactions", runs, compactions)
 	}
 }
+
+// After the start no sample says how much was written below the threshold, and creates cause no further run.
+func TestSpaceComesBackAfterARestartDuringTheCollection(t *testing.T) {
+	h, compactions := newTestStore(t, 10*time.Second).finalize(), 0
+	h.SetGCRate(0)
+	r := h.addShard(7, "\x02", "\x03")
+	r.writeKeys(0, 5000, 1)
+	r.writeKeys(0, 5000, 0)
+	h.runFor(15 * time.Second)
+	h.revisions.next += 3
+	r.writeKeys(5000, 1, 1)
+	h.crash()
+	h.reclaimer.spanBytes = func(shard.Span) (uint64, error) { return r.state.Bytes, nil }
+	h.reclaimer.compactReplica = func(context.Context, shard.ID, shard.Span) error { compactions++; return nil }
+	h.runFor(time.Minute)
+	if collected := h.Stats().VersionsCollected; collected != 10_000 || compactions != 1 {
+		t.Errorf("%d versions are collected, with %d compactions", collected, compactions)
+	}
+}
