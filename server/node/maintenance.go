@@ -46,6 +46,7 @@ func (n *Node) startMaintenance() {
 		Incarnation: n.cfg.Identity.Incarnation, StartNonce: n.cfg.Env.Uint64(), Version: n.cfg.Version,
 		Locality: n.cfg.Locality,
 	}
+	n.nonce.Store(n.maintenance.record.StartNonce)
 	n.queue.Submit(n.startFollowingVersion)
 	n.policy.start()
 	n.founding.start()

@@ -146,10 +146,10 @@ type Node struct {
 	cfg              Config
 	log              *slog.Logger
 	started          time.Duration
-	nonce            uint64    // of this incarnation, in the store's lineage
-	queue            env.Queue // of the node's maintenance
-	diskQueue        env.Queue // of the looks at the disk, which may hang
-	handOverQueue    env.Queue // of hand-overs; no step on it waits for the disk
+	nonce            atomic.Uint64 // the StartNonce of its record, or 0 during New
+	queue            env.Queue     // of the node's maintenance
+	diskQueue        env.Queue     // of the looks at the disk, which may hang
+	handOverQueue    env.Queue     // of hand-overs; no step on it waits for the disk
 	addresses        *AddressBook
 	store            *replica.Store
 	host             *raftgroup.Host
@@ -194,11 +194,6 @@ func New(cfg Config) (*Node, error) {
 	if _, err := n.addresses.Learn(map[shard.NodeID]storage.NodeAddress{cfg.Identity.Node: self}); err != nil {
 		return nil, err
 	}
-	lineage, err := cfg.Engine.Lineage()
-	if err != nil {
-		return nil, err
-	}
-	n.nonce = lineage.Nonce(cfg.Identity.Incarnation)
 	n.standing.init(n)
 	n.catchUp.node, n.partition.node = n, n
 	n.etcdURLs.init(n)
@@ -214,6 +209,7 @@ func New(cfg Config) (*Node, error) {
 	})
 	n.addresses.OnChange(n.router.AddNodeAddresses)
 	n.maintenance.catalog = catalog.New(n.router, cfg.Env, n.queue)
+	var err error
 	if n.founding, err = newFounding(n); err != nil {
 		return nil, err
 	}
