@@ -8,7 +8,7 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-func TestKeysWithLeasesAreNotRestored(t *testing.T) {
+func TestUserKeysOmitsKeysWithLeases(t *testing.T) {
 	e, err := storage.Open(storage.Config{Dir: t.TempDir(), MemoryBytes: 64 << 20, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)

@@ -143,3 +143,25 @@ func TestRestore(t *testing.T) {
 		}
 	}
 }
+
+// lostLease is oneKey with a lease that neither side knows.
+type lostLease struct{ oneKey }
+
+func (*lostLease) AllUserKeys([]byte) ([]shard.Row, []byte, error) {
+	return []shard.Row{{Key: shard.UserKey([]byte("k")), Revision: 20, KeyMeta: shard.KeyMeta{Lease: 0x7a}}}, nil, nil
+}
+
+func (*lostLease) LeaseTTL(shard.LeaseID) (time.Duration, error) { return 0, nil }
+
+func (*lostLease) TimeToLive(context.Context, client.LeaseID) (client.Lease, error) {
+	return client.Lease{}, client.ErrLeaseNotFound
+}
+
+func TestRestoreListsAKeyWhoseLeaseIsUnknown(t *testing.T) {
+	k := &lostLease{}
+	r := &Restore{source: k}
+	err := r.Run(t.Context(), k, time.Minute, false)
+	if err != nil || len(k.writes) != 0 || len(r.Newer) != 1 || !strings.Contains(r.Newer[0].LeftOut, "7a") {
+		t.Errorf("%+v, %v", r, err)
+	}
+}

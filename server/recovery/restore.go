@@ -56,7 +56,8 @@ type NewerKey struct {
 	Key      string         // as shard.FormatUserKey writes it
 	Revision shard.Revision // in the copy
 	Current  shard.Revision // in the cluster, before; 0: the key had no value
-	Restored bool           // false: a dry run, or somebody has just written the key
+	Restored bool           // false: a dry run, it is left out, or somebody has just written the key
+	LeftOut  string         // why its lease keeps it from being restored, or ""
 }
 
 // NewRestore returns the restore of a copy into the cluster that info describes. A copy of another cluster gets a
@@ -77,8 +78,12 @@ func NewRestore(source Copy, info *pb.InfoResponse) (*Restore, error) {
 // that has failed is safe to repeat.
 func (r *Restore) Run(ctx context.Context, c Client, keyTimeout time.Duration, dryRun bool) error {
 	r.Compared, r.Newer, r.Differing = 0, nil, nil
+	readPage := r.source.UserKeys
+	if source, ok := r.source.(leaseCopy); ok {
+		readPage = source.AllUserKeys
+	}
 	for start := []byte(nil); ; {
-		rows, resume, err := r.source.UserKeys(start)
+		rows, resume, err := readPage(start)
 		if err == nil {
 			err = r.restoreRows(ctx, c, rows, keyTimeout, dryRun)
 		}
@@ -103,7 +108,7 @@ func (r *Restore) restoreRows(ctx context.Context, c Client, rows []shard.Row, k
 		group.Go(func() (err error) {
 			ctx, cancel := context.WithTimeout(ctx, keyTimeout)
 			defer cancel()
-			found[i], err = restoreKey(ctx, c, &rows[i], named, dryRun)
+			found[i], err = r.restoreKey(ctx, c, &rows[i], named, dryRun)
 			return err
 		})
 	}
@@ -125,7 +130,9 @@ func (r *Restore) restoreRows(ctx context.Context, c Client, rows []shard.Row, k
 
 // restoreKey writes a key if its value in the copy is newer than the cluster's, or if it was named and differs at the
 // same revision. Revisions have one order over the recovery. The condition protects a write of this moment.
-func restoreKey(ctx context.Context, c Client, row *shard.Row, named, dryRun bool) (k DifferingKey, err error) {
+func (r *Restore) restoreKey(
+	ctx context.Context, c Client, row *shard.Row, named, dryRun bool,
+) (k DifferingKey, err error) {
 	key := row.Key[1:]
 	current, err := c.Get(ctx, key)
 	if errors.Is(err, client.ErrNotFound) {
@@ -138,14 +145,18 @@ func restoreKey(ctx context.Context, c Client, row *shard.Row, named, dryRun boo
 	}
 	k.NewerKey = NewerKey{Key: shard.FormatUserKey(key), Revision: row.Revision, Current: current.Revision}
 	k.Value, k.CurrentValue = row.Value, current.Value
-	if dryRun || !(newer || (same && named)) {
+	if !(newer || (same && named)) {
 		return k, nil
+	}
+	var options []client.CallOption
+	if options, k.LeftOut, err = r.expiry(ctx, c, row); err != nil || k.LeftOut != "" || dryRun {
+		return k, err
 	}
 	condition := client.IfAbsent()
 	if current.Revision != 0 {
 		condition = client.IfRevision(current.Revision)
 	}
-	swap, err := c.CompareAndSwap(ctx, key, condition, row.Value)
+	swap, err := c.CompareAndSwap(ctx, key, condition, row.Value, options...)
 	k.Restored = swap.Swapped
 	return k, err
 }

@@ -53,7 +53,10 @@ func TestTheCommandsAroundAForcedCluster(t *testing.T) {
 	expect(etcd("a")+check, "changes nothing")
 	members := start(etcd("a"), etcd("b"))
 	expect("shard split --at=m"+atA, "")
-	expect("kv put k v"+atA, "")
+	for _, line := range []string{"lease grant 720h --id=7a", "kv put order v --lease=7a", "lease grant 720h --id=7b",
+		"kv put token v --lease=7b", "lease grant 1h --id=7c", "kv put lock/7c v --lease=7c", "kv put k v"} {
+		expect(line+atA, "")
+	}
 	for _, m := range members {
 		_ = m.Stop(syscall.SIGKILL, time.Minute)
 	}
@@ -67,9 +70,17 @@ func TestTheCommandsAroundAForcedCluster(t *testing.T) {
 		t.Error(err)
 	}
 
-	expect("debug restore --store=b.etcd"+atA, "1 key compared, 0 newer")
+	expect("debug restore --store=b.etcd"+atA, "4 keys compared, 0 newer")
 	expect("kv del k"+atA, "")
 	expect("debug restore --store=b.etcd"+atA, "1 restored")
+	for _, line := range []string{"kv del order", "lease revoke 7b", "kv del lock/7c"} {
+		expect(line+atA, "")
+	}
+	expect("debug restore --store=b.etcd --dry-run"+atA, "no: a lock")
+	expect("debug restore --store=b.etcd"+atA, "3 newer in the copy, 2 restored")
+	expect("lease show 7a"+atA, "order")
+	expect("kv get token -o json"+atA, `"lease"`)
+	expect("debug restore --store=b.etcd --key=lock/7c"+atA, "1 restored")
 	expect("debug restore --store=a.etcd"+atA, "stop the node")
 	touch("b.etcd/member/kiloraft.forced")
 	expect(etcd("b")+check, "is ignored")

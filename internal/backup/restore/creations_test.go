@@ -72,7 +72,8 @@ func TestManyCreationsShareRevisionsButForWaiters(t *testing.T) {
 	const keys = bulkload.StrictOrderKeysMax + 1
 	leased := map[int]entry{
 		5: {key: []byte("a"), lease: 1}, 6: {key: []byte("b"), lease: 2},
-		8: {key: []byte("l/" + randomNameAlphabet[:26]), lease: 2}, 9: {key: []byte("l/" + randomNameAlphabet[6:]), lease: 2},
+		8: {key: []byte("l/ABCDEFGHIJKLMNOPQRSTUVWXYZ"), lease: 2},
+		9: {key: []byte("l/GHIJKLMNOPQRSTUVWXYZ234567"), lease: 2},
 	}
 	for i := keys; i > 0; i-- {
 		e := leased[i]

@@ -7,31 +7,13 @@ package restore
 import (
 	"bytes"
 	"context"
-	"strconv"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/leasedkey"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// client.Session.Lock names its keys by crypto/rand.Text.
-const (
-	randomNameBytes    = 26
-	randomNameAlphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567"
-)
-
-// lockOf returns the prefix of the lock or election to which a key belongs, or nil. etcd names such a key by its lease.
-func lockOf(e entry) []byte {
-	n := bytes.LastIndexByte(e.key, '/') + 1
-	if e.lease == 0 || n == 0 {
-		return nil
-	}
-	name := e.key[n:]
-	random := len(name) >= randomNameBytes && len(bytes.Trim(name, randomNameAlphabet)) == 0
-	if random || string(name) == strconv.FormatInt(int64(e.lease), 16) {
-		return e.key[:n]
-	}
-	return nil
-}
+func lockOf(e entry) []byte { return leasedkey.LockOf(e.key, e.lease) }
 
 // requeueWaiters deletes each key of a lock that is not behind its predecessors of the backup, and counts it as absent.
 func (p *keyPass) requeueWaiters(ctx context.Context) error {

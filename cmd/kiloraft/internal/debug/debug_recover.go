@@ -279,7 +279,8 @@ func writeRecovery(w io.Writer, self uint64, records []recoveryRecord) {
 	_ = output.WriteTable(w, []string{"SHARD", "KEYSPACE", "EPOCH", "ROLE HERE", "APPLIED", "LAST INDEX", "LAST TERM", "MAYBE UNCOMMITTED", "LAST REVISION", "LOST", "ALSO REMOVED"}, rows)
 	for _, r := range records {
 		if r.Keyspace == "system" {
-			fmt.Fprint(w, "\nshard 1 is the meta shard: the IDs of new nodes and shards, and revisions, will jump ahead.\n")
+			fmt.Fprint(w, "\nshard 1 is the meta shard: the IDs of new nodes and shards, and revisions, will jump ahead.\n"+
+				"If this replica lacks the grant of a lease, the keys of that lease are deleted in all shards.\n")
 		}
 		if r.plan.Refusal != nil {
 			fmt.Fprintf(w, "\nNOT FROM THIS STORE: %v\n", r.plan.Refusal)

@@ -37,6 +37,14 @@ type restoredKey struct {
 	Revision shard.Revision `json:"revision"`
 	Current  shard.Revision `json:"current_revision"`
 	Restored bool           `json:"restored"`
+	LeftOut  string         `json:"left_out,omitempty"`
+}
+
+func (k restoredKey) outcome() string {
+	if k.LeftOut != "" {
+		return "no: " + k.LeftOut
+	}
+	return output.YesNo(k.Restored)
 }
 
 func debugRestoreCommand(cc *cli.Context) *cobra.Command {
@@ -51,8 +59,10 @@ func debugRestoreCommand(cc *cli.Context) *cobra.Command {
 			"set-aside/N is a copy from that moment.\n\n" +
 			"This command compares each key of the copy with the cluster, and writes the value if it is newer than the cluster's. " +
 			"It overwrites nothing that was written after the recovery. A key that was deleted after the recovery comes back, and a " +
-			"deletion that only the copy knows is not repeated: look at the list of --dry-run first. Keys with a lease are " +
-			"left out: they belong to a program that may be gone.\n\n" +
+			"deletion that only the copy knows is not repeated: look at the list of --dry-run first.\n\n" +
+			"A key keeps its lease. If the cluster has that no more, the key's whole time to live begins again. The " +
+			"keys of locks and sessions are written only if --key names them. A key whose lease neither side knows " +
+			"is written after `kiloraft lease grant TTL --id ID`.\n\n" +
 			"A node also sets its store aside before a replica is rebuilt that differs from the majority, which may be wrong. " +
 			"Keys with two values at one revision are listed, and written only if --key names them. Give such a copy " +
 			"--dry-run or --key, or else the keys come back that were deleted since.\n\n" +
@@ -120,7 +130,7 @@ func restore(ctx context.Context, cc *cli.Context, dir string, keys []string, dr
 	r := restoreRecord{Compared: job.Compared, DryRun: dryRun, Newer: output.ConvertAll(job.Newer, func(k recovery.NewerKey) restoredKey { return restoredKey(k) })}
 	r.Differing = output.ConvertAll(job.Differing, newDifferingKey)
 	if job.Compared < uint64(len(only)) {
-		cc.PrintMessage("warning: of the %d keys of --key, the copy has %d without a lease", len(only), job.Compared)
+		cc.PrintMessage("warning: of the %d keys of --key, the copy has %d", len(only), job.Compared)
 	}
 	return cc.Print(r, func(w io.Writer) error { return writeRestored(w, &r) })
 }
@@ -188,7 +198,7 @@ func writeRestored(w io.Writer, r *restoreRecord) error {
 		if k.Restored {
 			restored++
 		}
-		rows = append(rows, []string{k.Key, output.Decimal(uint64(k.Revision)), current, output.YesNo(k.Restored)})
+		rows = append(rows, []string{k.Key, output.Decimal(uint64(k.Revision)), current, k.outcome()})
 	}
 	if len(rows) > 0 {
 		if err := output.WriteTable(w, []string{"KEY", "REVISION IN THE COPY", "IN THE CLUSTER", "RESTORED"}, rows); err != nil {

@@ -23,7 +23,7 @@ func newDifferingKey(k recovery.DifferingKey) differingKey {
 func writeDiffering(w io.Writer, keys []differingKey) error {
 	var rows [][]string
 	for _, k := range keys {
-		restored := output.YesNo(k.Restored)
+		restored := k.outcome()
 		if k.Current > k.Revision {
 			restored = "no: written since"
 		}
