@@ -109,12 +109,8 @@ func (c *Cluster) continuity(ctx context.Context) (*pb.Continuity, error) {
 	list, err := c.nodes.ListNodes(ctx, &kiloraftpb.ListNodesRequest{})
 	found := &pb.Continuity{}
 	for _, n := range list.GetNodes() {
-		start := n.IncarnationNonce
-		if n.Incarnation == 1 { // it has no nonce, and no start from a copy repeats it
-			start = 1
-		}
 		if n.Live {
-			found.Processes = append(found.Processes, &pb.Process{Member: n.Id, Start: start,
+			found.Processes = append(found.Processes, &pb.Process{Member: n.Id, Start: n.IncarnationNonce,
 				Uptime: int64(n.UptimeSeconds * float64(time.Second))})
 		}
 	}
@@ -125,6 +121,8 @@ func (c *Cluster) continuity(ctx context.Context) (*pb.Continuity, error) {
 func (*Cluster) isRewound(context.Context, *pb.Continuity) (bool, error) { return false, nil }
 
 func (*Cluster) forgetAccess() {}
+
+func (*Cluster) isProxied() bool { return false }
 
 func (c *Cluster) revision(ctx context.Context) (shard.Revision, error) { return c.keys.Revision(ctx) }
 

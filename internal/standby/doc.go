@@ -6,7 +6,8 @@
 // A session lasts until the first error. It checks that the source still has the standby's history (history.go), and
 // then turns one watch of all keys into pieces. If there are no events to follow, it sends the difference of two scans.
 // The first copy is such a difference. It reads at advancing revisions, so it outlasts the source's history
-// (difference.go), and the next session resumes it (difference_resume.go). Leases, users and limits are polled.
+// (difference.go), and the next session resumes it (difference_resume.go). Leases, users, limits and
+// compactions are polled.
 //
 // The copy reads each page of keys at a recent revision, while a watch updates the keys that it has passed.
 //
@@ -18,7 +19,8 @@
 //
 //   - A key of the source cannot have come from the standby's by later writes.
 //   - etcd's raft log has grown less than its revision, as after a restore.
-//   - The source lacks a key without a lease, and has no write left that shows it ever had that key.
+//   - The source lacks a key, and has no write left that shows it ever had that key. Locks, sessions and keys whose
+//     time to live has passed do not count.
 //   - The standby has refused this source before.
 //
 // # A planned promotion

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -26,6 +27,7 @@ type etcd struct {
 	*etcdimport.Reader
 	cfg     etcdimport.Etcd
 	dialed  *Connections
+	proxied atomic.Bool
 	members []*member // after checkHandover
 }
 
@@ -96,6 +98,7 @@ func (e *etcd) describe(ctx context.Context, standby *pb.Status) (*pb.Source, er
 	if err != nil {
 		return nil, err
 	}
+	e.detectProxy(ctx)
 	alarms, err := e.ownAlarms(ctx, &pb.Fence{Standby: standby.Id})
 	if len(alarms) > 0 && standby.Record.Attempt == 0 {
 		return nil, errFenceLeft

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kiloraft/kiloraft/internal/etcd/etcdimport"
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
@@ -22,6 +23,23 @@ const metricsBytesMax = 16 << 20
 
 func (e *etcd) connections() uint64 { return e.dialed.made.Load() }
 func (e *etcd) forgetAccess()       { e.ForgetUsers() }
+func (e *etcd) isProxied() bool     { return e.proxied.Load() }
+
+// detectProxy recognizes grpc-proxy, which lists itself as a member without an ID. Following needs no list of members,
+// so an error is left to the next call.
+func (e *etcd) detectProxy(ctx context.Context) {
+	hasID := func(m *etcdpb.Member) bool { return m.ID != 0 }
+	cluster := etcdpb.NewClusterClient(e.Conn())
+	for range e.cfg.Endpoints { // they answer in turn
+		list, err := etcdimport.Call(ctx, e.Reader, cluster.MemberList, &etcdpb.MemberListRequest{})
+		if err != nil {
+			return
+		}
+		if !slices.ContainsFunc(list.Members, hasID) {
+			e.proxied.Store(true)
+		}
+	}
+}
 
 func (e *etcd) continuity(ctx context.Context) (*pb.Continuity, error) {
 	s, err := e.Status(ctx)

@@ -16,7 +16,7 @@ const (
 	pieceInterval    = 100 * time.Millisecond // at which a piece is sent that is not full
 	questionInterval = 250 * time.Millisecond // between questions for the source's revision
 	pollInterval     = 2 * time.Second        // of leases, users and the hold
-	checkInterval    = 30 * time.Second       // of history.renew
+	checkInterval    = 30 * time.Second       // of history.renew, and of compactions
 	watchSilenceMax  = 30 * time.Second       // while the source has newer revisions
 	questionsMax     = 4096                   // that wait for the position
 )
@@ -80,6 +80,7 @@ func (s *session) followEvents(ctx context.Context, done func() bool) error {
 		poll("copy the leases", pollInterval, func() error { return s.leases.sync(ctx, rereadNone) })
 		poll("copy users and limits", pollInterval, func() error { return s.syncAccess(ctx, accessAgeMax) })
 		poll("hold the history", pollInterval, func() error { return s.source.hold(ctx, s.status().Id, s.position()) })
+		poll("follow the compaction", checkInterval, func() error { return s.followCompaction(ctx) })
 		poll("check the source", checkInterval, func() error { return s.history.renew(ctx, s.status()) })
 	}
 	if err := tasks.Wait(); err != errReached {

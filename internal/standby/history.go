@@ -19,7 +19,8 @@ import (
 //
 // To go back, a cluster has to stop. So the standby records which processes of the source were running, and goes on
 // while they still are. Otherwise it compares the two clusters first (history_compare.go). A new process needs a new
-// connection, so within a session the question is asked again only after one was made.
+// connection, so within a session the question is asked again only after one was made. etcd's grpc-proxy keeps its
+// connections and resumes watches, so behind it the question precedes every change of the standby.
 
 var errRestarted = errors.New("the source has restarted, so the standby must be compared with it")
 
@@ -68,7 +69,8 @@ func (h *history) compareIfRestarted(ctx context.Context, status *pb.Status, now
 	own := h.checked.Load()
 	before, running := own.continuity, now.continues(own)
 	if !running {
-		recorded := cmp.Or(status.Record.Continuity, &pb.Continuity{Time: status.Record.Position.GetTime()})
+		recorded := &pb.Continuity{Processes: status.Record.Continuity.GetProcesses(),
+			Time: cmp.Or(status.Record.Continuity.GetTime(), status.Record.Position.GetTime())}
 		before, running = cmp.Or(status.Record.Continuity, before), keptRunning(recorded, now.continuity)
 	}
 	rewound, err := h.source.isRewound(ctx, before)
@@ -105,10 +107,21 @@ func (h *history) reconnect(ctx context.Context, status *pb.Status, cause error)
 
 // confirm fails unless all that was read from the source so far belongs to the history.
 func (h *history) confirm(ctx context.Context, status *pb.Status) error {
-	if h.source.connections() == h.checked.Load().connections {
+	before := h.checked.Load()
+	if h.source.connections() != before.connections {
+		return h.renew(ctx, status)
+	}
+	if !h.source.isProxied() {
 		return nil
 	}
-	return h.renew(ctx, status)
+	now, err := h.sight(ctx, before.connections) // renew would add an entry to etcd's log each time
+	if err != nil || !now.continues(before) {
+		return cmp.Or(err, errRestarted)
+	}
+	if len(now.continuity.Processes) == 0 { // two starts from one copy reach the same term
+		return h.checkWitness(ctx, status)
+	}
+	return nil
 }
 
 // renew is confirm, and always learns the source's processes. So a rolling restart needs no comparison.
@@ -138,16 +151,22 @@ func (h *history) renewSince(ctx context.Context, status *pb.Status, before *sig
 }
 
 func (h *history) look(ctx context.Context, status *pb.Status) (source *pb.Source, now *sighting, err error) {
-	now = &sighting{connections: h.source.connections()}
+	connections := h.source.connections()
 	if source, err = checkSource(ctx, h.cfg.Standby, h.source, status); err != nil {
 		return nil, nil, err
 	}
-	if now.continuity, err = h.source.continuity(ctx); err != nil {
-		return nil, nil, err
+	now, err = h.sight(ctx, connections)
+	return source, now, err
+}
+
+func (h *history) sight(ctx context.Context, connections uint64) (*sighting, error) {
+	continuity, err := h.source.continuity(ctx)
+	if err != nil {
+		return nil, err
 	}
 	clock, err := h.cfg.Standby.Status(ctx)
-	now.continuity.Time = clock.GetNow()
-	return source, now, err
+	continuity.Time = clock.GetNow()
+	return &sighting{continuity, connections}, err
 }
 
 // continues is keptRunning for two sightings of this process. An etcd that serves no metrics must answer on the same
@@ -159,20 +178,25 @@ func (s *sighting) continues(before *sighting) bool {
 	return s.connections == before.connections && s.continuity.RaftTerm == before.continuity.GetRaftTerm()
 }
 
-// keptRunning reports whether at least half of the source's processes were running before. Their uptime decides only if
-// none can be recognized, as with a source or a standby below cluster version 10.
+// keptRunning reports whether at least half of the source's processes were running before. Members that were not seen
+// before count only if none was. The uptime decides for a process whose start is unknown, as in earlier releases.
 func keptRunning(before, now *pb.Continuity) bool {
 	var known, same, older int
 	for _, p := range now.Processes {
-		i := slices.IndexFunc(before.GetProcesses(), func(q *pb.Process) bool { return q.Member == p.Member })
-		if i >= 0 && p.Start != 0 && before.Processes[i].Start != 0 {
-			known++
-			if before.Processes[i].Start == p.Start {
-				same++
-			}
-		}
-		if now.Time-p.Uptime < before.GetTime() {
+		ran := now.Time-p.Uptime < before.GetTime()
+		if ran {
 			older++
+		}
+		i := slices.IndexFunc(before.GetProcesses(), func(q *pb.Process) bool { return q.Member == p.Member })
+		if i < 0 {
+			continue
+		}
+		if start := before.Processes[i].Start; start != 0 && p.Start != 0 {
+			ran = start == p.Start
+		}
+		known++
+		if ran {
+			same++
 		}
 	}
 	if known > 0 {

@@ -7,9 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/leasedkey"
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -24,8 +25,8 @@ func (h *history) doubtf(position shard.Revision, format string, args ...any) er
 	if position == h.cfg.TrustedPosition {
 		return nil
 	}
-	return fmt.Errorf("%w: %s; the standby keeps its keys for `promote --accept-loss`; to overwrite them with the "+
-		"source's, give `standby run` the flag --trust-source-at %d", errDoubt, fmt.Sprintf(format, args...), position)
+	overwrite := fmt.Sprintf("`kiloraft standby run --trust-source-at %d` overwrites the standby", position)
+	return refusalf(errDoubt, overwrite, format, args...)
 }
 
 // compare reads both clusters whole. Equal keys at the position prove the history. suspicion is what else speaks
@@ -37,23 +38,28 @@ func (h *history) compare(ctx context.Context, status *pb.Status, suspicion stri
 	all := scan{cfg: h.cfg, source: h.source, choose: fixedRevision(position)}
 	err := all.run(ctx, func(p page) error { return standby.expect(ctx, p) })
 	if isCompacted(err) {
-		err = h.compareWithNewest(ctx, position, suspicion)
+		err = h.compareWithNewest(ctx, status, suspicion)
 	}
 	if err != nil {
 		return err
 	}
-	return h.compareAccess(ctx, position)
+	return h.compareAccess(ctx, status)
 }
 
 // compareWithNewest judges a source that has compacted the position. It may have deleted a key that it lacks, or never
-// have had it. It has had the key if it still has a write that the standby got with that key or later. Keys with a
-// lease need no such proof: they are meant to vanish when their owner loses the cluster.
-func (h *history) compareWithNewest(ctx context.Context, position shard.Revision, suspicion string) error {
+// have had it. It has had the key if it still has a write that the standby got with that key or later.
+func (h *history) compareWithNewest(ctx context.Context, status *pb.Status, suspicion string) error {
+	leases, err := h.cfg.Standby.listLeases(ctx)
+	if err != nil {
+		return err
+	}
+	position := positionOf(status)
+	away := time.Duration(status.Now - max(status.Record.Position.GetTime(), status.Record.Continuity.GetTime()))
 	var shared shard.Revision // of the last write that both have
 	var lacked shard.Row      // the youngest key that only the standby has
 	standby := h.cfg.Standby.cursorAt(nil, position)
 	all := scan{cfg: h.cfg, source: h.source, choose: revisionsFrom(h.source, position)}
-	err := all.run(ctx, func(p page) error {
+	err = all.run(ctx, func(p page) error {
 		return standby.join(ctx, p, func(theirs, ours shard.Row) error {
 			switch {
 			case sameRow(theirs, ours):
@@ -62,7 +68,7 @@ func (h *history) compareWithNewest(ctx context.Context, position shard.Revision
 				return differedAt(theirs, ours, position)
 			case theirs.CreateRevision == ours.CreateRevision:
 				shared = max(shared, ours.CreateRevision)
-			case theirs.Key == nil && ours.Lease == 0 && ours.CreateRevision > lacked.CreateRevision:
+			case theirs.Key == nil && ours.CreateRevision > lacked.CreateRevision && !leases.isExpendable(ours, away):
 				lacked = shard.Row{Key: bytes.Clone(ours.Key), KeyMeta: ours.KeyMeta}
 			}
 			return nil
@@ -77,8 +83,23 @@ func (h *history) compareWithNewest(ctx context.Context, position shard.Revision
 	return h.doubtf(position, "it has compacted the standby's position, and %s", suspicion)
 }
 
+// expirySlack allows for the age of the record's times, and for the duration of a comparison.
+const expirySlack = time.Minute
+
+// isExpendable reports whether a source may lack a key without proof that it had it: the key is meant to vanish with
+// its holder, or its whole time to live has passed while the standby was away.
+func (s leaseSet) isExpendable(row shard.Row, away time.Duration) bool {
+	lease := s[uint64(row.Lease)]
+	if lease == nil {
+		return false
+	}
+	ttl := time.Duration(lease.TtlNanos)
+	return lease.Ending || ttl <= away+expirySlack || leasedkey.HasHolder(row.Key[1:], row.Lease, ttl)
+}
+
 // compareAccess notices a source that has lost only users or limits. Users have a revision of their own.
-func (h *history) compareAccess(ctx context.Context, position shard.Revision) error {
+func (h *history) compareAccess(ctx context.Context, status *pb.Status) error {
+	position := positionOf(status)
 	h.source.forgetAccess()
 	ours, err := h.cfg.Standby.access(ctx, 0) // first, because another process may be feeding it
 	theirs, sourceErr := h.source.access(ctx, 0)
@@ -91,13 +112,14 @@ func (h *history) compareAccess(ctx context.Context, position shard.Revision) er
 			return h.doubtf(position, "it lacks a limit that the standby has")
 		}
 	}
-	if samePolicy(theirs.Policy, ours.Policy) {
-		return nil
-	}
-	source, sourceErr := auth.DecodeExport(theirs.Policy)
-	standby, err := auth.DecodeExport(ours.Policy)
-	if err = cmp.Or(sourceErr, err); err != nil || source.Revision > standby.Revision {
+	users, err := newPolicies(h.source, status.Record, theirs, ours)
+	if err != nil || users.canFollow() {
 		return err
+	}
+	if e, ok := h.source.(*etcd); ok && users.source.Revision == 0 { // its last user may have been deleted
+		if users.source.Revision, err = e.UsersRevision(ctx); err != nil || users.canFollow() {
+			return err
+		}
 	}
 	return h.doubtf(position, "its users and roles differ from the standby's, and are not newer")
 }

@@ -2,12 +2,15 @@ package standby
 
 import (
 	"context"
+	"fmt"
 	"os"
+	"regexp"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
@@ -83,6 +86,46 @@ func TestStopsBeforeItDeletesAKeyThatTheSourceMayNeverHaveHad(t *testing.T) {
 	must(newSession(b.ctx, newHistory(cfg, source), status))
 	b.catchUp(source)
 	b.expectSame(a)
+}
+
+func TestStopsBeforeItDeletesAKeyWithTimeToLive(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	goBack := a.copyStore()
+	a.put("order", "", client.WithTTL(720*time.Hour))
+	a.put("leader", "", client.WithLease(must(a.keys.Grant(a.ctx, 2*time.Minute)).ID))
+	lock := must(a.keys.Grant(a.ctx, time.Hour)).ID
+	a.put(fmt.Sprintf("lock/%x", uint64(lock)), "", client.WithLease(lock))
+	b.catchUp(a)
+	goBack()
+	must(a.keys.Delete(a.ctx, []byte("busy")))
+	source := compacted{a, a.put("later", "")}
+	status := must(b.Status(b.ctx))
+	_, refusal := newHistory(b.from(source), source).establish(b.ctx, status)
+	b.refuses(refusal, "ever had the key order")
+	advice := regexp.MustCompile("standby verify.*--trust-source-at.*stop the source.*--accept-loss")
+	b.check(recordRefusal(b.ctx, b.Cluster, refusal))
+	if stopped := must(b.Status(b.ctx)).Record.Stopped; !advice.MatchString(stopped) {
+		t.Errorf("the advice is %q", stopped)
+	}
+	v, err := Verify(b.ctx, b.from(source))
+	if err != nil || v.Differing != 4 || len(v.Differences) != 3 || v.Differences[2].Key != "order" {
+		t.Errorf("verify: %+v, %v", v, err)
+	}
+
+	status.Now += int64(750 * time.Hour) // all three have expired
+	_, err = newHistory(b.from(source), source).establish(b.ctx, status)
+	b.check(err)
+}
+
+// A cluster that is rebuilt from a copy gives its new nodes the IDs and incarnations of the lost ones.
+func TestFirstStartsDiffer(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	p, q := must(a.continuity(a.ctx)).Processes[0], must(b.continuity(b.ctx)).Processes[0]
+	if p.Start == q.Start {
+		t.Errorf("%v and %v pass for one process", p, q)
+	}
 }
 
 type countingScans struct {
@@ -178,6 +221,8 @@ func TestKeptRunning(t *testing.T) {
 		"no metrics":                  {seen(10, 0), seen(20, 0), false},
 		"an older release goes on":    {seen(10, 5, 0), seen(20, 15, 0), true},
 		"an older release restarted":  {seen(10, 5, 0), seen(20, 9, 0), false},
+		"first starts go on":          {seen(10, 5, 1, 0, 0), seen(20, 15, 2, 0, 0), true},
+		"first starts are repeated":   {seen(10, 5, 1, 0, 0), seen(20, 9, 1, 0, 0), false},
 		"a balancer leads to another": {seen(10, 0, 1, down), seen(20, 15, down, 2), true},
 	} {
 		if got := keptRunning(c.before, c.now); got != c.want {

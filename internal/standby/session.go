@@ -75,6 +75,9 @@ type session struct {
 	source Source
 	leases *leases
 	access *pb.Access // that was written last
+	// accessVersion is the standby's cluster version at that time. A later one records more of it.
+	accessVersion uint32
+	compacted     shard.Revision // the standby has compacted at least up to it
 
 	failingPolls atomic.Int32
 }
@@ -120,7 +123,7 @@ func (s *session) syncAccess(ctx context.Context, ageMax time.Duration) error {
 		return err
 	}
 	access.Attempt = s.status().Record.Attempt
-	if proto.Equal(access, s.access) {
+	if proto.Equal(access, s.access) && s.accessVersion >= s.status().ClusterVersion {
 		return nil
 	}
 	if _, err := s.ask(ctx); err != nil { // a wiped source must not switch authentication off
@@ -130,8 +133,9 @@ func (s *session) syncAccess(ctx context.Context, ageMax time.Duration) error {
 		return err
 	}
 	s.access = nil
-	if _, err = s.service.ReplaceAccess(s.ctx, access); err == nil {
-		s.access = access
+	status, err := s.service.ReplaceAccess(s.ctx, access)
+	if err == nil {
+		s.access, s.accessVersion = access, status.ClusterVersion
 	}
 	return err
 }

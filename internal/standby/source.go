@@ -41,9 +41,18 @@ var (
 	errFenceLifted = errors.New("the source has changed since it was fenced")
 )
 
+// refusalf returns an error with the operator's next steps. The promotion comes last: beside a source that still
+// serves, it makes two clusters.
+func refusalf(kind error, keepSource, format string, args ...any) error {
+	return fmt.Errorf("%w: %s; the standby keeps its keys. First find out which side is right: check that --from "+
+		"names the right cluster, and whether that was restored, wiped or recovered; `kiloraft standby verify` or "+
+		"`etcdctl get --consistency s` shows what only the standby has. If the source is right, %s. If the standby "+
+		"is right, stop the source for good, and only then run `kiloraft standby promote --accept-loss`",
+		kind, fmt.Sprintf(format, args...), keepSource)
+}
+
 func otherHistoryf(format string, args ...any) error {
-	return fmt.Errorf("%w: %s; correct --from, or create a new standby; "+
-		"this one keeps its keys for `promote --accept-loss`", ErrOtherHistory, fmt.Sprintf(format, args...))
+	return refusalf(ErrOtherHistory, "create a new standby", format, args...)
 }
 
 func isCompacted(err error) bool {
@@ -58,6 +67,8 @@ type Source interface {
 	// describe fails unless the standby may follow the source now.
 	describe(ctx context.Context, standby *pb.Status) (*pb.Source, error)
 	revision(context.Context) (shard.Revision, error)
+	// compactedRevision returns the revision below which the source has dropped its history, clamped to [low, high].
+	compactedRevision(ctx context.Context, low, high shard.Revision) (shard.Revision, error)
 	count(ctx context.Context, at shard.Revision) (int64, error)
 	// first returns the first row from a user key on, or the zero Row.
 	first(ctx context.Context, start []byte, at shard.Revision) (shard.Row, error)
@@ -75,6 +86,8 @@ type Source interface {
 
 	// connections returns how many were made to the source.
 	connections() uint64
+	// isProxied reports whether connections and watches may outlast the source's processes. describe finds that out.
+	isProxied() bool
 	continuity(context.Context) (*pb.Continuity, error)
 	// isRewound reports whether the source's log cannot have grown from that of a continuity, which may be nil.
 	isRewound(context.Context, *pb.Continuity) (bool, error)

@@ -3,6 +3,7 @@ package standby
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"time"
@@ -43,7 +44,13 @@ func Verify(ctx context.Context, cfg Config) (v Verdict, err error) {
 	}
 	defer source.Close()
 	v.Position = positionOf(status)
-	err = v.compareKeys(ctx, cfg, source)
+	if _, err = newestRevision(ctx, source, v.Position); !errors.Is(err, ErrOtherHistory) {
+		err = v.compareKeys(ctx, cfg, source)
+	}
+	if errors.Is(err, ErrOtherHistory) || (isCompacted(err) && status.Record.Stopped != "") {
+		v = Verdict{Position: v.Position}
+		err = v.compareWithNewest(ctx, cfg, source)
+	}
 	if isCompacted(err) {
 		return v, fmt.Errorf("revision %d is compacted; let `kiloraft standby run` catch up, and verify again", v.Position)
 	}
@@ -80,6 +87,26 @@ func (v *Verdict) compareKeys(ctx context.Context, cfg Config, source Source) er
 	}
 }
 
+// compareWithNewest shows what a standby would lose that cannot catch up. The source's later writes are not listed,
+// because they would crowd that out.
+func (v *Verdict) compareWithNewest(ctx context.Context, cfg Config, source Source) error {
+	cfg.Say(fmt.Sprintf("The source does not have revision %d, so its newest keys are compared. "+
+		"Those that it has written since are counted, but not listed.", v.Position))
+	standby := cfg.Standby.cursorAt(nil, v.Position)
+	all := scan{cfg: cfg, source: source, choose: revisionsFrom(source, 0)}
+	return all.run(ctx, func(p page) error {
+		return standby.join(ctx, p, func(theirs, ours shard.Row) error {
+			if theirs.Key != nil && canFollow(ours, theirs, v.Position, p.at) {
+				v.Keys++
+				v.Differing++
+			} else {
+				v.note(theirs, ours)
+			}
+			return nil
+		})
+	})
+}
+
 func (v *Verdict) note(theirs, ours shard.Row) {
 	v.Keys++
 	if sameRow(theirs, ours) {
@@ -105,11 +132,16 @@ func describeRow(r shard.Row) string {
 func awaitSameUsers(ctx context.Context, standby *Cluster, source Source) (bool, error) {
 	for end := time.Now().Add(2 * pollInterval); ; _ = retry.Sleep(ctx, questionInterval) {
 		theirs, sourceErr := source.access(ctx, accessAgeMax)
+		status, statusErr := standby.Status(ctx) // first, because its revision of the users is written after them
 		ours, err := standby.access(ctx, 0)
-		if err = cmp.Or(sourceErr, err); err != nil {
+		if err = cmp.Or(sourceErr, statusErr, err); err != nil {
 			return false, err
 		}
-		if same := samePolicy(theirs.Policy, ours.Policy); same || time.Now().After(end) {
+		users, err := newPolicies(source, status.Record, theirs, ours)
+		if err != nil {
+			return false, err
+		}
+		if same := users.areSame(); same || time.Now().After(end) {
 			return same, nil
 		}
 	}

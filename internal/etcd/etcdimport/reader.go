@@ -97,6 +97,12 @@ func (r *Reader) Users(ctx context.Context, ageMax time.Duration) ([]byte, error
 	return p.Export()
 }
 
+// UsersRevision returns the revision of the users, which Users omits if there are none. It reads a snapshot.
+func (r *Reader) UsersRevision(ctx context.Context) (uint64, error) {
+	users, err := r.etcd.downloadAuth(ctx, func(Progress) {})
+	return users.Revision, err
+}
+
 // ForgetUsers makes Users read them anew, even if their revision has not risen. It must not run beside Users.
 func (r *Reader) ForgetUsers() { r.users, r.etcd.downloaded = etcdsnapshot.Auth{}, etcdsnapshot.Auth{} }
 

@@ -75,6 +75,17 @@ func Advance(cluster Cluster, q *pb.AdvanceRequest, now int64) (*pb.Record, erro
 	})
 }
 
+// NoteUsers records the source's revision of the users that a standby has just got. Like a hold, it ends no session.
+func NoteUsers(cluster Cluster, revision uint64) (*pb.Record, error) {
+	return update(cluster, func(c *change) error {
+		if c.Source == nil || !Mode(c.Record).Replays() {
+			return shard.ErrConflict
+		}
+		c.Source.UsersRevision, c.settleLater = revision, true
+		return nil
+	})
+}
+
 func (c *change) attach(source *pb.Source) error {
 	switch {
 	case c.Source != nil && c.Source.Id != source.Id:

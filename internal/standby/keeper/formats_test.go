@@ -35,3 +35,13 @@ func TestFormatOfACopyUnderWay(t *testing.T) {
 	s.Bytes("a first copy", value)
 	s.Check()
 }
+
+func TestFormatOfTheRevisionOfUsers(t *testing.T) {
+	value, err := proto.Marshal(&pb.Record{State: pb.State_FOLLOWING, Source: &pb.Source{Id: "a", UsersRevision: 7}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := goldentest.NewSamples(t, "v11_standby_users", *updateGolden)
+	s.Bytes("a standby with users", value)
+	s.Check()
+}

@@ -159,7 +159,7 @@ func (Step) EnumDescriptor() ([]byte, []int) {
 type Record struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Version      uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`   // counts all writes
-	Sequence     uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"` // counts the requests, except holds
+	Sequence     uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"` // counts the requests, except holds and Access
 	State        State                  `protobuf:"varint,3,opt,name=state,proto3,enum=kiloraft.standby.State" json:"state,omitempty"`
 	RoleNumber   uint64                 `protobuf:"varint,4,opt,name=role_number,json=roleNumber,proto3" json:"role_number,omitempty"`
 	Floor        uint64                 `protobuf:"varint,5,opt,name=floor,proto3" json:"floor,omitempty"`
@@ -648,8 +648,9 @@ func (x *Checkpoint) GetWitness() []byte {
 type Source struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                     // for people; empty until a process has attached
-	Recoveries    []uint64               `protobuf:"varint,3,rep,packed,name=recoveries,proto3" json:"recoveries,omitempty"` // that the source and the standby had by then
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                         // for people; empty until a process has attached
+	Recoveries    []uint64               `protobuf:"varint,3,rep,packed,name=recoveries,proto3" json:"recoveries,omitempty"`                     // that the source and the standby had by then
+	UsersRevision uint64                 `protobuf:"varint,4,opt,name=users_revision,json=usersRevision,proto3" json:"users_revision,omitempty"` // at which the standby has copied its users; 0: unknown. From cluster version 11 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -703,6 +704,13 @@ func (x *Source) GetRecoveries() []uint64 {
 		return x.Recoveries
 	}
 	return nil
+}
+
+func (x *Source) GetUsersRevision() uint64 {
+	if x != nil {
+		return x.UsersRevision
+	}
+	return 0
 }
 
 type Fence struct {
@@ -1582,13 +1590,14 @@ const file_internal_standby_standbypb_standby_proto_rawDesc = "" +
 	"Checkpoint\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x12\n" +
 	"\x04time\x18\x02 \x01(\x03R\x04time\x12\x18\n" +
-	"\awitness\x18\x03 \x01(\fR\awitness\"L\n" +
+	"\awitness\x18\x03 \x01(\fR\awitness\"s\n" +
 	"\x06Source\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
 	"recoveries\x18\x03 \x03(\x04R\n" +
-	"recoveries\";\n" +
+	"recoveries\x12%\n" +
+	"\x0eusers_revision\x18\x04 \x01(\x04R\rusersRevision\";\n" +
 	"\x05Fence\x12\x18\n" +
 	"\astandby\x18\x01 \x01(\tR\astandby\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\x04R\aattempt\"P\n" +

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/limits"
 	"github.com/kiloraft/kiloraft/internal/standby/keeper"
@@ -120,8 +121,23 @@ func (s *Standby) ReplaceAccess(ctx context.Context, q *pb.Access) (status *pb.S
 	if !q.KeepLimits {
 		limitsErr = s.replaceLimits(ctx, q.Limits, check)
 	}
-	err = errors.Join(limitsErr, s.admin.replacePolicy(ctx, q.Policy, check))
-	return status, err
+	if err = s.admin.replacePolicy(ctx, q.Policy, check); err == nil {
+		err = s.noteUsers(ctx, status, q.Policy)
+	}
+	return status, errors.Join(limitsErr, err)
+}
+
+// noteUsers keeps the last revision for an etcd without users, which exports none.
+func (s *Standby) noteUsers(ctx context.Context, status *pb.Status, exported []byte) error {
+	source := status.Record.Source
+	if source == nil || len(exported) == 0 || status.ClusterVersion < uint32(clusterversion.V11) {
+		return nil
+	}
+	policy, err := auth.DecodeExport(exported)
+	if err == nil && policy.Revision != source.UsersRevision {
+		_, err = keeper.NoteUsers(commander{ctx, s.admin}, policy.Revision)
+	}
+	return err
 }
 
 func (s *Standby) replaceLimits(ctx context.Context, wanted []*kiloraftpb.Limit, check func() error) error {

@@ -3,6 +3,7 @@ package migration
 import (
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
@@ -110,7 +112,7 @@ func TestStandbyOfASourceThatWentBack(t *testing.T) {
 func TestStandbyOfARestoredEtcd(t *testing.T) {
 	r := newRewindable(t, "etcd")
 	snapshot := r.source.saveSnapshot()
-	r.source.put("today", "1", clientv3.WithLease(r.source.grant(3600)))
+	r.source.put("today", "1", clientv3.WithLease(r.source.grant(120)))
 	r.catchesUp()
 	trust := fmt.Sprint("--trust-source-at ", r.source.revision())
 	r.restart(func() { r.machine.restore(snapshot, "--bump-revision=1000000000", "--mark-compacted") })
@@ -169,4 +171,66 @@ func TestStandbyCatchesUpWithAnEtcdThatKeptItsHistory(t *testing.T) {
 	r.standby("run")
 	r.catchesUp()
 	r.standby("verify").exits(0, "0 of 2 keys")
+}
+
+func TestStandbyOfAnEtcdWhoseUsersChangeBeforeRestarts(t *testing.T) {
+	r, ctx := newRewindable(t, "etcd"), t.Context()
+	login := []string{"--user=root:secret", "--from-user=root:secret"}
+	for _, change := range []func(){
+		func() { must(r.source.RoleAdd(ctx, "only")) },
+		func() { must(r.source.RoleDelete(ctx, "only")) },
+		func() {
+			must(r.source.UserAdd(ctx, "root", "secret"))
+			must(r.source.UserGrantRole(ctx, "root", "root"))
+		},
+		func() { must(r.source.AuthEnable(ctx)) },
+		func() {
+			start(t, "etcdctl", "--endpoints", r.source.address, login[0], "user", "add", "app:secret").exits(0)
+		},
+	} {
+		r.run.Kill()
+		change()
+		r.restart(func() {})
+		r.run = r.standby("run", login...)
+		r.run.says("following")
+		waittest.Until(t, "the users are copied", func() bool { return r.standby("verify", login...).State().Success() })
+	}
+}
+
+// The proxy keeps its connection, and resumes the watch. The other history is written at an address that it lacks.
+func TestStandbyBehindAProxy(t *testing.T) {
+	r := newRewindable(t, "etcd")
+	r.run.Kill()
+	proxy, direct := porttest.Reserve(t), r.machine.address
+	p := start(t, "etcd", "grpc-proxy", "start", "--endpoints", direct, "--listen-addr", proxy, "--data-dir", t.TempDir())
+	r.run = r.target.standby("run", connect(p, proxy, nil), "--timeout=1m")
+	r.source.put("config", "today")
+	r.work(2)
+	r.catchesUp()
+	r.machine.address = porttest.Reserve(t)
+	r.goBack()
+	r.source.put("config", "other")
+	r.work(5)
+	r.source.put("config", "later")
+	r.restart(func() { r.machine.address = direct })
+	r.run.exits(1, "does not have the standby's history")
+	r.keeps("config", "today")
+}
+
+func TestStandbyFollowsTheCompactionsOfEtcd(t *testing.T) {
+	r := newRewindable(t, "etcd")
+	r.work(20)
+	r.catchesUp()
+	r.run.Kill()
+	start(t, "kiloraft", "settings", "set", "etcd.compaction", "off", "--endpoints", r.target.address).exits(0)
+	compacted := r.source.revision() - 7
+	must(r.source.Compact(t.Context(), compacted))
+	r.standby("run")
+	want := regexp.MustCompile(fmt.Sprintf(`"compacted_revision": ?%d\b`, compacted))
+	waittest.Until(t, "the standby compacts", func() bool {
+		status := start(t, "kiloraft", "status", "-o", "json", "--endpoints", r.target.address)
+		status.State()
+		return want.MatchString(status.Log())
+	})
+	must(r.target.Get(t.Context(), "busy", clientv3.WithSerializable(), clientv3.WithRev(compacted-1))) // is retained
 }
