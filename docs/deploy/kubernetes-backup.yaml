@@ -11,7 +11,7 @@
 #
 # To end the backup, delete the Deployment first, and then run `kiloraft backup stop`. A pod that is restarted begins again.
 #
-# Generated from the chart by `make manifests`. Checksum: 38cc8ca5dc3c
+# Generated from the chart by `make manifests`. Checksum: f97178f13f89
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -52,7 +52,7 @@ spec:
           emptyDir: {}
       containers:
         - name: backup
-          image: "kiloraft:0.10.0"
+          image: "kiloraft:0.11.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

@@ -9,13 +9,13 @@
 # The alerts are the spec of a PrometheusRule, and Grafana's sidecar finds the dashboard in a ConfigMap:
 #
 #   { printf 'apiVersion: monitoring.coreos.com/v1\nkind: PrometheusRule\nmetadata: {name: kiloraft}\nspec:\n'
-#     sed 's/^/  /' prometheus-alerts.yaml; } | kubectl apply -f -
+#     sed 's/|kube-etcd//g; s/^/  /' prometheus-alerts.yaml; } | kubectl apply -f -
 #   kubectl create configmap kiloraft-dashboard --from-file=grafana-dashboard.json
 #   kubectl label configmap kiloraft-dashboard grafana_dashboard=1
 #
 # If your Prometheus selects monitors and rules by a label, like kube-prometheus-stack by "release", add that label to both.
 #
-# Generated from the chart by `make manifests`. Checksum: fca522865763
+# Generated from the chart by `make manifests`. Checksum: 3b745c0cad7e
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:

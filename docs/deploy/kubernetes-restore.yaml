@@ -8,7 +8,7 @@
 #
 # Then start the clients, and apply kubernetes-backup.yaml again.
 #
-# Generated from the chart by `make manifests`. Checksum: a5e7a4a5e1fd
+# Generated from the chart by `make manifests`. Checksum: 5a9e5f418590
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -48,7 +48,7 @@ spec:
           emptyDir: {}
       containers:
         - name: restore
-          image: "kiloraft:0.10.0"
+          image: "kiloraft:0.11.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

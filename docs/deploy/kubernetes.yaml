@@ -17,7 +17,7 @@
 # the cluster. Each pod needs a machine of its own. Before replicas are taken away, decommission their nodes
 # (kiloraft node decommission). Afterwards delete their volume claims: such a store never joins again.
 #
-# Generated from the chart by `make manifests`. Checksum: 56c3497c9dac
+# Generated from the chart by `make manifests`. Checksum: 8f3f15efff7a
 apiVersion: v1
 kind: Service
 metadata:
@@ -44,7 +44,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: kiloraft
-  annotations: {kiloraft/rollout: "dab90557b4ddeca2"}
+  annotations: {kiloraft/rollout: "8353f0c286cd39bf"}
 spec:
   serviceName: kiloraft
   replicas: 3
@@ -80,7 +80,7 @@ spec:
             matchLabels: {app: kiloraft}
       containers:
         - name: kiloraft
-          image: "kiloraft:0.10.0"
+          image: "kiloraft:0.11.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

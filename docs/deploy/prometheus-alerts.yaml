@@ -1,6 +1,7 @@
 # Prometheus' alert rules for Kiloraft. docs/operating/alerts.md has a section for each: what it means, and what to do.
 #
 # A cluster is a job whose name begins with "kiloraft" (see prometheus.yaml), or kube-prometheus-stack's job "kube-etcd".
+# Remove the latter from the rules unless Kiloraft has replaced Kubernetes' own etcd. The chart does that.
 # critical: data is not served or is in danger, so wake somebody. warning: look today. info: a tenant has reached its limit.
 groups:
   - name: kiloraft-availability

@@ -258,3 +258,14 @@ func TestMonitoringFitsTheManifest(t *testing.T) {
 		t.Errorf("the secret lacks what the monitor names: %v", err)
 	}
 }
+
+func TestMonitoringOfTheChartIgnoresTheEtcdOfKubernetes(t *testing.T) {
+	if _, err := exec.LookPath("helm"); err != nil {
+		t.Skip("helm is not installed") //lacking: helm
+	}
+	objects := renderChart(t, "--set monitoring.enabled=true -s templates/alerts.yaml -s templates/dashboard.yaml")
+	found := regexp.MustCompile(`(?m)^[^#\n]*kube-etcd.*`).FindAllString(objects, -1)
+	if found != nil || !strings.Contains(objects, `absent(up{job=~"kiloraft.*"})`) {
+		t.Errorf("the chart does not select Kiloraft's jobs alone: %q", found)
+	}
+}

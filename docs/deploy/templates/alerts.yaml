@@ -6,5 +6,6 @@ metadata:
   {{- with .Values.monitoring.labels }}
   labels: {{- toYaml . | nindent 4 }}
   {{- end }}
-spec: {{- .Files.Get "prometheus-alerts.yaml" | nindent 2 }}
+{{- /* Beside the chart, the job kube-etcd is Kubernetes' own etcd. */}}
+spec: {{- .Files.Get "prometheus-alerts.yaml" | replace "|kube-etcd" "" | nindent 2 }}
 {{- end }}

@@ -5,5 +5,5 @@ metadata:
   name: {{ include "kiloraft.name" . }}-dashboard
   labels: {grafana_dashboard: "1"}
 data:
-  kiloraft.json: | {{- .Files.Get "grafana-dashboard.json" | nindent 4 }}
+  kiloraft.json: | {{- .Files.Get "grafana-dashboard.json" | replace "|kube-etcd" "" | nindent 4 }}
 {{- end }}
