@@ -29,6 +29,7 @@ func (r release) writePackages(p platform, installed tree) error {
 		all["etc/default/"+unit] = variables
 		all["usr/lib/systemd/system/"+unit+".service"] = packagedUnit(deploy[unit+".service"])
 	}
+	all["etc/needrestart/conf.d/kiloraft.conf"] = regular(deploy["kiloraft-needrestart.conf"].content)
 	if err := r.writePackage(p, rpm.DefaultRPM, all, "/usr/sbin/useradd"); err != nil {
 		return err
 	}

@@ -43,6 +43,7 @@ func testPackage(s shell, install, upgrade, remove string) {
 	}
 	s.expect(inRoot("stat -c %a /etc/default/kiloraft-backup; man kiloraft-kv-put"), "600", "--endpoints ADDRESSES")
 	s.expect(inRoot(". /usr/share/bash-completion/completions/kiloraft; complete -p"), "kiloraft")
+	s.expect(inRoot("cat /etc/needrestart/conf.d/kiloraft.conf"), "override_rc")
 
 	before, after, _ := strings.Cut(blockOf(s.T, installingPage, "Packages", 1), "systemctl enable --now kiloraft\n")
 	s.run(inRoot(before + "systemctl enable kiloraft"))
