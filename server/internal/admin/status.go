@@ -60,7 +60,7 @@ func (v *clusterView) status() *pb.StatusResponse {
 // shardProblems describes shards without a leader or with too few voters. lacking is the number of
 // shards below the replication factor.
 func (v *clusterView) shardProblems(s *pb.StatusResponse, lacking int) (problems []string) {
-	if s.NodesLive < s.Nodes && lacking > 0 && s.Leaderless == 0 {
+	if s.NodesLive < s.Nodes && uint64(lacking) > s.UnderReplicated && s.Leaderless == 0 {
 		problems = append(problems, fmt.Sprintf("%s fewer than %d caught-up voters, but every shard has a leader", shardsHave(uint64(lacking)), s.Replicas))
 	}
 	if s.Leaderless > 0 {
@@ -70,13 +70,29 @@ func (v *clusterView) shardProblems(s *pb.StatusResponse, lacking int) (problems
 		problems = append(problems, v.withoutRevisionsText(s))
 	}
 	if n := s.UnderReplicated - s.Leaderless; n > 0 {
-		doing := "replicas are being added or are catching up"
+		doing := "`kiloraft doctor` says why"
 		if v.placement().GetPaused() {
 			doing = "placement is paused and adds none; run `kiloraft placement resume`"
+		} else if slices.ContainsFunc(v.shards(), v.isGainingVoter) {
+			doing = "replicas are being added or are catching up"
 		}
 		problems = append(problems, fmt.Sprintf("%s fewer than %d caught-up voters; %s", shardsHave(n), v.wantedVoters(), doing))
 	}
 	return problems
+}
+
+// isGainingVoter reports whether a shard with too few voters has a replica that is on its way to being one.
+func (v *clusterView) isGainingVoter(sh *pb.ShardInfo) bool {
+	leader := leaderReport(sh)
+	onItsWay := func(m *pb.Replica) bool {
+		counts := shard.Role(m.Role) == shard.Voter && isCaughtUp(leader, m)
+		follows := slices.ContainsFunc(leader.GetProgress(), func(p *pb.MemberProgress) bool {
+			return p.Replica == m.Id && (p.Active || p.Snapshot)
+		})
+		node := v.reports[m.Node].GetNode()
+		return !counts && follows && node != nil && node.Gauges["disk_pressure"] < 100 && v.mayVote(m.Node)
+	}
+	return caughtUpVoters(sh) < v.wantedVotersOf(sh) && slices.ContainsFunc(sh.Descriptor_.Replicas, onItsWay)
 }
 
 // withoutRevisionsText describes the shards whose leaders get no revisions.

@@ -95,3 +95,26 @@ func TestDiskProblems(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusClaimsOnlyRepairsThatRun(t *testing.T) {
+	learning := withLearner(newView(4, nil, []uint64{3}, 1, 2, 3), 4)
+	leader := learning.reports[1].Replicas[0]
+	leader.Progress = append(leader.Progress, &pb.MemberProgress{Replica: 10, Snapshot: true})
+	full := newView(3, nil, nil, 1, 2, 3)
+	full.reports[3].Node.Gauges = map[string]float64{"disk_pressure": 100}
+	for name, c := range map[string]struct {
+		v       *clusterView
+		repairs bool
+	}{
+		"node 3 is down":           {newView(4, nil, []uint64{3}, 1, 2, 3), false},
+		"node 3 is full":           {full, false},
+		"node 3 is behind":         {newView(3, nil, nil, 1, 2, 3), true},
+		"node 3 is being replaced": {learning, true},
+	} {
+		c.v.reports[1].Replicas[0].Progress[2].Snapshot = true
+		text := strings.Join(asMeta(c.v).status().Problems, "\n")
+		if strings.Contains(text, "are being added") != c.repairs || strings.Count(text, "caught-up voters") != 1 {
+			t.Errorf("%s: %s", name, text)
+		}
+	}
+}
