@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/emptypb"
 )
 
@@ -33,6 +34,7 @@ const (
 type Exporter struct {
 	samplingRate    int
 	resource        *resourcepb.Resource
+	headers         metadata.MD
 	conn            *grpc.ClientConn
 	log             *slog.Logger
 	queue           chan *tracepb.Span
@@ -40,7 +42,7 @@ type Exporter struct {
 	dropped         atomic.Uint64
 }
 
-// Start returns nil unless tracing is enabled. It connects when there is a span.
+// Start returns nil unless tracing is enabled. It reads OpenTelemetry's variables, and connects when there is a span.
 func Start(cfg Config, log *slog.Logger) (*Exporter, error) {
 	if err := cfg.Check(); err != nil || !cfg.Enabled {
 		return nil, err
@@ -51,10 +53,11 @@ func Start(cfg Config, log *slog.Logger) (*Exporter, error) {
 	if err != nil {
 		return nil, err
 	}
-	self := []slog.Attr{slog.String("service.name", cfg.Service), slog.String("service.instance.id", cfg.Instance)}
+	logIgnoredVariables(log)
+	self := readResource(cfg, log)
 	e := &Exporter{
 		samplingRate: cfg.SamplingRate, resource: &resourcepb.Resource{Attributes: attributesOf(self)},
-		conn: conn, log: log, queue: make(chan *tracepb.Span, queuedSpansMax),
+		headers: readHeaders(log), conn: conn, log: log, queue: make(chan *tracepb.Span, queuedSpansMax),
 		closing: make(chan struct{}), closed: make(chan struct{}),
 	}
 	go e.run()
@@ -134,7 +137,7 @@ func (e *Exporter) nextBatch() (batch []*tracepb.Span) {
 }
 
 func (e *Exporter) send(batch []*tracepb.Span) error {
-	ctx, cancel := context.WithTimeout(context.Background(), exportTimeout)
+	ctx, cancel := context.WithTimeout(metadata.NewOutgoingContext(context.Background(), e.headers), exportTimeout)
 	defer cancel()
 	spans := &tracepb.ResourceSpans{Resource: e.resource, ScopeSpans: []*tracepb.ScopeSpans{{Spans: batch}}}
 	request := &tracepb.TracesData{ResourceSpans: []*tracepb.ResourceSpans{spans}}

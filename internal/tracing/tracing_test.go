@@ -7,7 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"go.uber.org/goleak"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 )
@@ -72,5 +74,46 @@ func TestSilentCollectorBlocksNobody(t *testing.T) {
 	e.Close()
 	if held > queuedSpansMax+batchSpansMax || e.Dropped() != spans {
 		t.Errorf("%d spans were held, and %d dropped in the end", held, e.Dropped())
+	}
+}
+
+func TestVariablesReachTheCollectorOrAreLogged(t *testing.T) {
+	t.Setenv("OTEL_RESOURCE_ATTRIBUTES", " cluster = north%2C1,service.name=other,service.instance.id=n1,")
+	t.Setenv("OTEL_EXPORTER_OTLP_HEADERS", "X-Tenant=a+b=,secret")
+	t.Setenv("OTEL_EXPORTER_OTLP_TRACES_HEADERS", "")
+	t.Setenv("OTEL_TRACES_SAMPLER", "secret")
+	socket, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	arrived := make(chan []string, 1)
+	collector := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error {
+		got, request := metadata.ValueFromIncomingContext(s.Context(), "x-tenant"), new(tracepb.TracesData)
+		defer func() { arrived <- got }()
+		if err := s.RecvMsg(request); err != nil {
+			return err
+		}
+		for _, a := range request.ResourceSpans[0].Resource.Attributes {
+			got = append(got, a.Key+":"+a.Value.GetStringValue())
+		}
+		return s.SendMsg(new(tracepb.TracesData))
+	}))
+	go collector.Serve(socket)
+	defer collector.Stop()
+	var log strings.Builder
+	cfg := Config{Enabled: true, Address: socket.Addr().String(), Service: "etcd"}
+	e, err := Start(cfg, slog.New(slog.NewTextHandler(&log, nil)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer e.Close()
+	text := log.String()
+	if !strings.Contains(text, "OTEL_TRACES_SAMPLER") || !strings.Contains(text, "HEADERS entry=2") ||
+		strings.Contains(text, "secret") || strings.Contains(text, "ATTRIBUTES") {
+		t.Errorf("logged: %s", text)
+	}
+	e.Export(Parent{}, "KV/Put", 0, codes.OK, nil)
+	if got := strings.Join(<-arrived, " "); got != "a+b= cluster:north,1 service.instance.id:n1 service.name:etcd" {
+		t.Errorf("the collector gets %q", got)
 	}
 }
