@@ -14,6 +14,7 @@
 //	line.go       a line in the log, if the call was slow or the level is debug
 //	              a span with the same fields, if its trace is sampled
 //	table.go      sums by caller, method and prefix, which window.go keeps for an hour
+//	              fold.go merges the prefixes that contain an ID
 //	recorder.go   the latencies that clients see
 //
 // Package rpc records the calls of gRPC and JSON, and native.go those of Kiloraft's own client.

@@ -161,6 +161,7 @@ func (r *Recorder) openWatches() table {
 			s.row(caller, []byte(prefix), open).add(open)
 		}
 	})
+	s.rows.foldIDs(func(*sums) bool { return true })
 	return s.rows
 }
 

@@ -27,9 +27,13 @@ const (
 
 // prefixOf returns the start of a key up to a slash: "/registry/pods/" of "/registry/pods/default/web".
 func prefixOf(key []byte) []byte {
-	key = key[:min(len(key), prefixBytesMax)]
+	return firstSegments(key[:min(len(key), prefixBytesMax)], prefixSegments)
+}
+
+// firstSegments returns at most n segments of a key, each with its slash.
+func firstSegments(key []byte, n int) []byte {
 	end := len(key) - len(bytes.TrimPrefix(key, []byte("/")))
-	for range prefixSegments {
+	for range n {
 		end += bytes.IndexByte(key[end:], '/') + 1
 	}
 	return key[:end]

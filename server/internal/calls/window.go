@@ -102,6 +102,7 @@ func (r *Recorder) callers(now, length time.Duration) *pb.CallersResponse {
 		sum.merge(one.rows)
 	}
 	sum.merge(r.openWatches())
+	sum.foldIDs(func(s *sums) bool { return s.watches == 0 }) // the watches of different times must not add up
 	answer := &pb.CallersResponse{WindowSeconds: uint32((now - covered[0].began).Round(time.Second).Seconds())}
 	for key, s := range sum.trimmed(rowsMax) {
 		answer.Callers = append(answer.Callers, describeRow(key, s))

@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -93,6 +94,8 @@ type callersRecord struct {
 	WindowSeconds uint32         `json:"window_seconds"`
 	MissingNodes  []uint64       `json:"missing_nodes"`
 	Callers       []callerRecord `json:"callers"`
+
+	sortKey string
 }
 
 func readCallers(ctx context.Context, c *connection.Conn, since time.Duration, sortKey string) (topView, error) {
@@ -101,7 +104,7 @@ func readCallers(ctx context.Context, c *connection.Conn, since time.Duration, s
 		return nil, errors.New("the node runs a release that records no callers; they need 0.10.0 or later")
 	}
 	r := &callersRecord{answer.GetWindowSeconds(), append([]uint64{}, answer.GetMissingNodes()...),
-		output.ConvertAll(answer.GetCallers(), newCallerRecord)}
+		output.ConvertAll(answer.GetCallers(), newCallerRecord), sortKey}
 	weight := callerWeights[sortKey]
 	slices.SortStableFunc(r.Callers, func(a, b callerRecord) int {
 		return cmp.Or(cmp.Compare(weight(&b), weight(&a)), cmp.Compare(b.UnreadSeconds, a.UnreadSeconds))
@@ -110,7 +113,7 @@ func readCallers(ctx context.Context, c *connection.Conn, since time.Duration, s
 }
 
 // write gives watches a table of their own. They take no time, so they would be the last rows of a common one.
-func (r *callersRecord) write(w io.Writer, maxLines int) error {
+func (r *callersRecord) write(w io.Writer, maxLines, width int) error {
 	fmt.Fprintf(w, "calls of the last %s", words.Elapsed(float64(r.WindowSeconds)))
 	if len(r.MissingNodes) > 0 {
 		fmt.Fprintf(w, ", without %s (not answering, or of an earlier release)", words.IDs("node", r.MissingNodes))
@@ -122,41 +125,81 @@ func (r *callersRecord) write(w io.Writer, maxLines int) error {
 	calls := slices.DeleteFunc(slices.Clone(r.Callers), callerRecord.isOfWatches)
 	watches := slices.DeleteFunc(slices.Clone(r.Callers), func(c callerRecord) bool { return !c.isOfWatches() })
 	rowsOf := divideLines(maxLines, 0, len(calls), len(watches))
-	return errors.Join(writeCalls(w, calls[:rowsOf[1]]), writeWatches(w, watches[:rowsOf[2]]))
+	layout := callerLayout{width, r.sortKey}
+	return errors.Join(layout.writeCalls(w, calls[:rowsOf[1]]), layout.writeWatches(w, watches[:rowsOf[2]]))
 }
 
 func (r callerRecord) isOfWatches() bool { return r.Watches > 0 && r.Seconds == 0 }
 
-func writeCalls(w io.Writer, rows []callerRecord) error {
+// callerLayout fits tables of callers into a terminal, and keeps the figure by which they are sorted.
+type callerLayout struct {
+	width   int // 0: no limit
+	sortKey string
+}
+
+func (l callerLayout) writeCalls(w io.Writer, rows []callerRecord) error {
 	headings := []string{"CALLS", "TIME", "LONGEST", "SENT", "RECEIVED", "ERRORS", "FAILED COMPARES"}
-	return writeCallers(w, rows, headings, func(r callerRecord) []string {
+	return l.write(w, rows, headings, func(r callerRecord) []string {
 		return []string{words.Count(r.Calls), secondsText(r.Seconds), secondsText(r.MaxSeconds),
 			words.Size(r.RequestBytes), words.Size(r.ResponseBytes), words.Count(r.Errors), words.Count(r.FailedCompares)}
 	})
 }
 
-func writeWatches(w io.Writer, rows []callerRecord) error {
-	return writeCallers(w, rows, []string{"WATCHES", "REQUESTS", "RECEIVED", "UNREAD"}, func(r callerRecord) []string {
+func (l callerLayout) writeWatches(w io.Writer, rows []callerRecord) error {
+	return l.write(w, rows, []string{"WATCHES", "REQUESTS", "RECEIVED", "UNREAD"}, func(r callerRecord) []string {
 		return []string{words.Count(r.Watches), words.Count(r.Calls), words.Size(r.ResponseBytes),
 			secondsText(r.UnreadSeconds)}
 	})
 }
 
-// writeCallers writes an empty line and a table, unless there are no rows.
-func writeCallers(w io.Writer, rows []callerRecord, headings []string, figures func(callerRecord) []string) error {
+// write writes an empty line and a table, unless there are no rows. To fit the width it shortens long names, then
+// drops figures from the right, and then shortens the names further.
+func (l callerLayout) write(w io.Writer, rows []callerRecord, headings []string,
+	figures func(callerRecord) []string) error {
+	const nameWidthMax, nameWidthReadable, nameWidthMin = 68, 22, 8
 	if len(rows) == 0 {
 		return nil
 	}
-	cells := output.ConvertAll(rows, func(r callerRecord) []string {
-		caller := r.Host
-		if name := cmp.Or(r.User, r.Certificate); name != "" {
-			caller = describe.Truncate(name, 28) + "@" + r.Host
+	names := []string{"NODE", "CALLER", "METHOD", "PREFIX"}
+	table := [][]string{slices.Concat(names, headings)}
+	for _, r := range rows {
+		table = append(table, append(r.names(nameWidthMax), figures(r)...))
+	}
+	tooWide := func() bool { return l.width > 0 && output.TableWidth(table) > l.width }
+	shorten := func(widest, narrowest int) {
+		for width := widest; width >= narrowest && tooWide(); width-- {
+			for i, r := range rows {
+				copy(table[i+1], r.names(width))
+			}
 		}
-		prefix := describe.Truncate(cmp.Or(r.Prefix, "–"), 40)
-		return append([]string{output.Decimal(r.Node), caller, r.Method, prefix}, figures(r)...)
-	})
+	}
+	shorten(nameWidthMax, nameWidthReadable)
+	for column := len(table[0]) - 1; column >= len(names) && len(table[0]) > len(names)+1 && tooWide(); column-- {
+		if !l.sortsBy(table[0][column]) {
+			for i := range table {
+				table[i] = slices.Delete(table[i], column, column+1)
+			}
+		}
+	}
+	shorten(nameWidthReadable, nameWidthMin)
 	fmt.Fprintln(w)
-	return output.WriteTable(w, append([]string{"NODE", "CALLER", "METHOD", "PREFIX"}, headings...), cells)
+	return output.WriteTable(w, table[0], table[1:])
+}
+
+func (l callerLayout) sortsBy(heading string) bool {
+	key := strings.ReplaceAll(strings.ToLower(heading), " ", "_")
+	key = cmp.Or(callerSortAliases[key], key)
+	return key == l.sortKey || (l.sortKey == "bytes" && strings.HasSuffix(key, "_bytes"))
+}
+
+// names returns the cells before the figures, each within a width. A caller's name is shortened before its address.
+func (r callerRecord) names(width int) []string {
+	caller := r.Host
+	if name := cmp.Or(r.User, r.Certificate); name != "" {
+		caller = describe.Truncate(name, min(max(width-len(r.Host)-1, 2), 28)) + "@" + r.Host
+	}
+	return []string{output.Decimal(r.Node), describe.Truncate(caller, width), describe.Truncate(r.Method, width),
+		describe.Truncate(cmp.Or(r.Prefix, "–"), min(width, 40))}
 }
 
 func secondsText(seconds float64) string {

@@ -38,3 +38,22 @@ NODE  CALLER    METHOD       PREFIX  WATCHES  REQUESTS  RECEIVED  UNREAD
 		}
 	}
 }
+
+func TestTopCallersShowsTheSortedFigureOnANarrowScreen(t *testing.T) {
+	calls := callerRecord{Node: 1, Host: "192.168.100.200", User: "kube-apiserver-etcd-client",
+		Method: "Lease/LeaseKeepAlive", Prefix: "/registry/validatingwebhookconfigurations/", Calls: 1e6, Seconds: 60}
+	watches := calls
+	watches.Seconds, watches.Watches = 0, 7
+	for key, heading := range map[string]string{"seconds": "TIME", "max_seconds": "LONGEST", "calls": "CALLS",
+		"errors": "ERRORS", "failed_compares": "FAILED COMPARES", "bytes": "SENT  RECEIVED", "request_bytes": "SENT",
+		"response_bytes": "RECEIVED", "watches": "WATCHES", "unread_seconds": "UNREAD"} {
+		for _, width := range []int{60, 80, 120} {
+			var b strings.Builder
+			err := (&callersRecord{Callers: []callerRecord{calls, watches}, sortKey: key}).write(&b, 22, width)
+			screen := screenText("", b.String(), width, 24, false)
+			if err != nil || !strings.Contains(screen, heading) || (width >= 80 && !strings.Contains(screen, calls.Host)) {
+				t.Errorf("by %s in %d columns: %v\n%s", key, width, err, &b)
+			}
+		}
+	}
+}

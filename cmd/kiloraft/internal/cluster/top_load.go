@@ -130,7 +130,7 @@ func rateText(v float64) string {
 }
 
 // write writes the record in at most maxLines lines. 0 is no limit.
-func (r *topRecord) write(w io.Writer, maxLines int) error {
+func (r *topRecord) write(w io.Writer, maxLines, width int) error {
 	var total loadRecord
 	for i := range r.Shards {
 		total.add(r.Shards[i].loadRecord)
@@ -171,7 +171,7 @@ func (r *topRecord) write(w io.Writer, maxLines int) error {
 		fmt.Fprintln(w)
 		err = errors.Join(err, output.WriteTable(w, []string{"HOT KEY", "SHARD", "PER SECOND"}, keys))
 	}
-	return errors.Join(err, writeCalls(w, callers))
+	return errors.Join(err, callerLayout{width, "seconds"}.writeCalls(w, callers))
 }
 
 // divideLines divides the lines of a screen among the tables of nodes, shards and hot keys, and

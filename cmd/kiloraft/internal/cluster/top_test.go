@@ -82,7 +82,7 @@ func TestTopFitsTheScreen(t *testing.T) {
 	r := newTopRecord(nodes, shards, "load")
 	for _, size := range []struct{ width, height int }{{100, 40}, {80, 24}, {40, 10}, {20, 5}, {1, 1}} {
 		var b strings.Builder
-		if err := r.write(&b, size.height-2); err != nil {
+		if err := r.write(&b, size.height-2, size.width); err != nil {
 			t.Fatal(err)
 		}
 		screen := screenText("head", b.String(), size.width, size.height, false)
@@ -129,7 +129,7 @@ func TestTopNamesTheShardThatHoldsWatchesBack(t *testing.T) {
 	}
 	var b strings.Builder
 	r := newTopRecord(nodes, nil, "load")
-	if err := r.write(&b, 0); err != nil || !strings.Contains(b.String(), "\nwatches: 1,200 with 3.0 MiB in rings, 3 behind, 6 held back, longest by shard 7 (30s)\n\n") {
+	if err := r.write(&b, 0, 0); err != nil || !strings.Contains(b.String(), "\nwatches: 1,200 with 3.0 MiB in rings, 3 behind, 6 held back, longest by shard 7 (30s)\n\n") {
 		t.Errorf("%s%v", &b, err)
 	}
 }

@@ -57,3 +57,16 @@ func YesNo(b bool) string {
 	}
 	return "no"
 }
+
+// TableWidth returns the terminal columns that WriteTable needs for rows of equal length.
+func TableWidth(rows [][]string) int {
+	total := -columnGap
+	for i := range rows[0] {
+		widest := 0
+		for _, row := range rows {
+			widest = max(widest, columns(row[i]))
+		}
+		total += widest + columnGap
+	}
+	return total
+}
