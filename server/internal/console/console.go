@@ -38,7 +38,7 @@ type Config struct {
 	Calls http.Handler
 	// Keys serves the port's paths below /v3/.
 	Keys http.Handler
-	// Admit returns the caller if it has the rights for a method of the service Cluster. A refusal names route.
+	// Admit returns the caller if it has the rights for a method of Routes. A refusal names route.
 	Admit func(ctx context.Context, route, method string) (authn.Caller, error)
 	// Identify returns the caller if it is any user. Unlike Admit, it records no refusal of a caller without a token.
 	Identify func(ctx context.Context, route string) (authn.Caller, error)

@@ -50,9 +50,9 @@ func newReport(found []doctor.Finding) report {
 	return r
 }
 
-// doctor answers those who may ask for the status.
+// doctor answers those who may ask for the callers, because findings name them.
 func (c *console) doctor(ctx context.Context, route string) (report, error) {
-	caller, err := c.Admit(ctx, route, pb.Cluster_Status_FullMethodName)
+	caller, err := c.Admit(ctx, route, pb.Diagnosis_Callers_FullMethodName)
 	if err != nil {
 		return report{}, err
 	}
