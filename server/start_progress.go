@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"time"
 )
@@ -15,7 +16,11 @@ const (
 func (s *server) reportStart(ctx context.Context) {
 	checks, reports := time.Tick(startCheckInterval), time.Tick(startReportInterval)
 	for ctx.Err() == nil {
-		pending := s.health.caughtUp(ctx)
+		var pending error
+		if s.cfg.Member != nil { // like etcd, a member waits for its cluster
+			pending = s.health.started()
+		}
+		pending = cmp.Or(pending, s.health.caughtUp(ctx))
 		if pending == nil || s.waitsForInit() {
 			s.cfg.StartProgress(nil)
 			return

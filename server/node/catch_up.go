@@ -13,6 +13,10 @@ package node
 // count, because no majority needs them. The voters of a lost store at this node's address do: the shards are one
 // voter short until they are replaced.
 //
+// A node that is behind is stalled if its disk is full, or after stallWait without progress. It stays unready, but a
+// supervisor stops waiting for it. Progress is measured because the causes are many: paused placement, no node with
+// room, a stopped replica, a broken link.
+//
 // Invariant: a shard without a leader keeps no node behind for longer than leaderWait.
 
 import (
@@ -22,6 +26,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/driver"
@@ -35,6 +40,8 @@ const (
 	lagMax = 5 * time.Second
 	// leaderWait is longer than the elections after a start of all nodes.
 	leaderWait = 10 * time.Second
+	// stallWait is longer than an election followed by the first decisions of placement.
+	stallWait = 30 * time.Second
 	// A round reports on all shards. So the pauses grow with the node's replicas: by pausePerReplica if it has caught up,
 	// and by a tenth of that while it is behind.
 	pausePerReplica = time.Millisecond
@@ -47,6 +54,7 @@ type voterLag struct {
 	behind       bool
 	term, target uint64        // of a report of its leader
 	reportedAt   time.Duration // of that report
+	match        uint64        // the highest that any leader has reported
 }
 
 // lags judges rounds of reports.
@@ -56,6 +64,9 @@ type lags struct {
 	voters   map[shard.ID]voterLag
 	caughtUp bool // in the last round
 	complete bool // in the last round no voter lacked a committed entry
+
+	short      uint64        // shards with a voter of a lost store, in the last round
+	progressAt time.Duration // when the node last got closer to having caught up, or fell behind
 }
 
 // judge returns nil if the node has caught up. local has the shards that have a replica here, and lost the nodes whose
@@ -68,6 +79,9 @@ func (l *lags) judge(now time.Duration, reports []driver.Report, local []shard.I
 	for id, leader := range leaders { //order-free: each is judged alone
 		if slices.ContainsFunc(leader.Descriptor.Replicas, isLost) {
 			short++
+		}
+		if sendsSnapshotElsewhere(leader, l.self) {
+			l.progressAt = now
 		}
 		if own, member := leader.Descriptor.ReplicaOn(l.self); member && own.Role != shard.Learner {
 			voters[id] = l.follow(now, leader, own.ID)
@@ -88,7 +102,11 @@ func (l *lags) judge(now time.Duration, reports []driver.Report, local []shard.I
 			unreported++
 		}
 	}
-	l.voters, l.caughtUp = voters, behind+unreported+short == 0
+	caughtUp := behind+unreported+short == 0
+	if short < l.short || (l.caughtUp && !caughtUp) {
+		l.progressAt = now
+	}
+	l.voters, l.short, l.caughtUp = voters, short, caughtUp
 	switch {
 	case behind > 0:
 		return fmt.Errorf("this node is catching up in %s", words.Plural(behind, "shard"))
@@ -109,7 +127,11 @@ func (l *lags) follow(now time.Duration, leader *driver.ReplicaReport, voter sha
 	}
 	l.complete = l.complete && match >= leader.Commit
 	last, known := l.voters[leader.Descriptor.ID]
-	next := voterLag{term: leader.Term, target: leader.Commit, reportedAt: now}
+	if (!known || last.behind) && match > last.match {
+		l.progressAt = now
+	}
+	last.match = max(last.match, match)
+	next := voterLag{term: leader.Term, target: leader.Commit, reportedAt: now, match: last.match}
 	switch age := now - last.reportedAt; {
 	case !known:
 		next.behind = !l.caughtUp && match < leader.Commit
@@ -121,6 +143,15 @@ func (l *lags) follow(now time.Duration, leader *driver.ReplicaReport, voter sha
 		return last
 	}
 	return next
+}
+
+// sendsSnapshotElsewhere reports whether a leader sends a snapshot to another node. That snapshot may rebuild a voter
+// of a lost store, or be queued before those for this node.
+func sendsSnapshotElsewhere(leader *driver.ReplicaReport, self shard.NodeID) bool {
+	own, _ := leader.Descriptor.ReplicaOn(self)
+	return slices.ContainsFunc(leader.Progress, func(p placement.Progress) bool {
+		return p.Snapshot && p.Active && p.Replica != own.ID
+	})
 }
 
 func newestLeaders(reports []driver.Report) map[shard.ID]*driver.ReplicaReport {
@@ -146,8 +177,8 @@ type CatchUp struct {
 }
 
 type catchUpVerdict struct {
-	since time.Duration // lags.since
-	err   error
+	since, progressAt time.Duration // of lags
+	err               error
 }
 
 // CatchUp returns what knows whether the node's replicas have caught up.
@@ -162,7 +193,21 @@ func (c *CatchUp) Check() error {
 	case c.verdict.Load() == nil || c.verdict.Load().since != since:
 		return errNotCompared
 	}
-	return c.verdict.Load().err
+	return c.withStall(c.verdict.Load().err)
+}
+
+// withStall adds describe.ErrStalled to the reason why the node is not ready, if it is stalled. pending may be nil.
+func (c *CatchUp) withStall(pending error) error {
+	n, now, verdict := c.node, c.node.cfg.Env.Now(), c.verdict.Load()
+	switch since, cutOff := n.standing.contact(now); {
+	case pending == nil || cutOff || verdict == nil || verdict.since != since: // there is nothing to judge
+	case n.members.Hold() != nil: // a takeover waits for all members
+	case n.store.Disks().SparesThisNode():
+		return fmt.Errorf("%w (%w: its disk is full)", pending, describe.ErrStalled)
+	case now-verdict.progressAt >= stallWait:
+		return fmt.Errorf("%w (%w: no progress for %v; run `kiloraft doctor`)", pending, describe.ErrStalled, stallWait)
+	}
+	return pending
 }
 
 // step begins a round if one is due, and is repeated.
@@ -170,7 +215,7 @@ func (c *CatchUp) step() {
 	n, now := c.node, c.node.cfg.Env.Now()
 	since, cutOff := n.standing.contact(now)
 	if c.lags.self == 0 || c.lags.since != since {
-		c.lags = lags{self: n.cfg.Identity.Node, since: since}
+		c.lags = lags{self: n.cfg.Identity.Node, since: since, progressAt: now}
 	}
 	if cutOff || (c.lags.caughtUp && !c.isDue(now)) {
 		n.periodically(placement.ProbeInterval, c.step)
@@ -206,7 +251,11 @@ func (c *CatchUp) endRound(reports []driver.Report) {
 	lost := slices.DeleteFunc(n.addresses.Nodes(), func(id shard.NodeID) bool {
 		return id >= c.lags.self || n.addresses.Lookup(id) != n.cfg.Advertise
 	})
-	c.verdict.Store(&catchUpVerdict{since: c.lags.since, err: c.lags.judge(now, reports, local, lost)})
+	err := c.lags.judge(now, reports, local, lost)
+	if n.host.Stats().SnapshotsIn > 0 { // a leader's report would also count the snapshots that this node refuses
+		c.lags.progressAt = now
+	}
+	c.verdict.Store(&catchUpVerdict{since: c.lags.since, progressAt: c.lags.progressAt, err: err})
 	pause := min(max((now-c.lags.since)/8, catchUpPauseMin), catchUpPauseMax)
 	n.after(max(pause, c.pauseForReplicas()/10), c.step)
 }

@@ -59,3 +59,36 @@ func TestLags(t *testing.T) {
 		}
 	}
 }
+
+func TestProgressOfANodeThatIsBehind(t *testing.T) {
+	type progress = placement.Progress
+	for name, c := range map[string]struct {
+		own, other progress       // in the last round; before it node 3 had the index 5, and then a new leader knew of none
+		lost       []shard.NodeID // before the last round
+		want       bool
+	}{
+		"the leader finds its index again": {own: progress{Match: 5}, other: progress{Match: 9}},
+		"it gets an entry":                 {own: progress{Match: 6}, want: true},
+		"it is only offered a snapshot":    {own: progress{Snapshot: true, Active: true}},
+		"another node gets a snapshot":     {other: progress{Snapshot: true, Active: true}, want: true},
+		"a dead node needs a snapshot":     {other: progress{Snapshot: true}},
+		"a lost voter is replaced":         {lost: []shard.NodeID{2}, want: true},
+	} {
+		l := lags{self: 3}
+		d := shard.Descriptor{ID: 2, Replicas: []shard.Replica{{ID: 2, Node: 2, Role: shard.Voter},
+			{ID: 3, Node: 3, Role: shard.Voter}}}
+		round := func(now time.Duration, own, other progress, lost []shard.NodeID) {
+			own.Replica, other.Replica = 3, 2
+			leader := driver.ReplicaReport{Descriptor: d, Leading: true, Commit: 9, Progress: []progress{own, other}}
+			if l.judge(now, []driver.Report{{Replicas: []driver.ReplicaReport{leader}}}, nil, lost) == nil {
+				t.Errorf("%s: it has caught up", name)
+			}
+		}
+		round(0, progress{Match: 5}, progress{}, c.lost)
+		round(time.Second, progress{}, progress{}, c.lost)
+		round(time.Minute, c.own, c.other, nil)
+		if (l.progressAt == time.Minute) != c.want {
+			t.Errorf("%s: the last progress was at %v", name, l.progressAt)
+		}
+	}
+}

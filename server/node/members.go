@@ -125,6 +125,8 @@ func (m *Members) Check() error {
 	case self != nil && self.IsLearner():
 		return errors.New("this member is a learner; `etcdctl member promote` gives it votes")
 	case self == nil && m.Known() == nil && m.isReady(): // the cluster has no roster
+	case self != nil && self.Role == catalog.Joining && m.node.founding.Err() == nil:
+		return m.node.catchUp.withStall(errAwaitsVotes)
 	case self == nil || self.Role == catalog.Joining:
 		return errAwaitsVotes
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -15,6 +16,7 @@ import (
 var readinessScenarios = addScripts(map[string]scripted{
 	"ReadyOnceCaughtUp":      {script: readyOnceCaughtUp, adjust: withProductionTimeouts},
 	"ReadyAfterAllRestart":   {script: readyAfterAllRestart, adjust: quietly(3)},
+	"StalledOnAFullDisk":     {script: stalledOnAFullDisk, adjust: noLoad},
 	"UnreadyOnceCutOff":      {script: unreadyOnceCutOff, adjust: quietly(3)},
 	"UnreadyWithoutAPath":    {script: unreadyWithoutAPath, adjust: quietly(5)},
 	"ReadyThroughMinorFault": {script: readyThroughMinorFaults, adjust: quietly(3)},
@@ -97,6 +99,23 @@ func readyAfterAllRestart(s *Script) {
 		s.Until("the node has caught up", func() bool { return n.node.CatchUp().Check() == nil })
 		s.Require(i > 0 || whyUnready(n) != nil, "a node is ready without a majority")
 	}
+	untilAllReady(s)
+}
+
+// stalledOnAFullDisk restarts a node that its shards go on without.
+func stalledOnAFullDisk(s *Script) {
+	x := newDiskUser(s)
+	full := x.nodes[0]
+	x.setFree(reserveBytes)
+	x.expect("one disk is full", true, true)
+	full.Crash(false, 0)
+	s.Sleep(time.Second)
+	full.Start()
+	s.Sleep(8 * time.Second)
+	x.expect("its node has restarted", true, true)
+	s.Sleep(15 * time.Second)
+	s.Require(errors.Is(whyUnready(full), describe.ErrStalled), "a node with a full disk says: %v", whyUnready(full))
+	x.setFree(roomyBytes)
 	untilAllReady(s)
 }
 

@@ -116,7 +116,9 @@ func (b *backupRun) save(ctx context.Context, c *client.Client, conn *connection
 	config.Client, config.Admin, config.Cluster, config.Auth = c, kiloraftpb.NewAdminClient(calls), kiloraftpb.NewClusterClient(calls), etcdpb.NewAuthClient(calls)
 	host, _ := os.Hostname() // without it the ID of the process has to do
 	config.Owner = fmt.Sprintf("%s, process %d", host, os.Getpid())
-	config.Log = b.Logger(b.logLevel)
+	log, flush := b.ServiceLogger(b.logLevel)
+	defer flush()
+	config.Log = log
 	if config.Once && b.LogFormat != "json" {
 		m := b.StartMeter("beginning the backup")
 		defer m.Stop()

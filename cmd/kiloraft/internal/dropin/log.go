@@ -17,13 +17,16 @@ var levels = map[string]slog.Level{
 	"error": slog.LevelError, "dpanic": slog.LevelError, "panic": slog.LevelError, "fatal": slog.LevelError,
 }
 
-// Logger returns a logger with etcd's keys and levels. Its files stay open until the process ends.
-func (f *Flags) Logger(stdout, stderr io.Writer) (*slog.Logger, error) {
-	w, err := f.openOutputs(stdout, stderr)
+// Logger returns a logger with etcd's keys and levels. Its files stay open until the process ends. The caller calls
+// flush before that.
+func (f *Flags) Logger(stdout, stderr io.Writer) (log *slog.Logger, flush func(), err error) {
+	outputs, err := f.openOutputs(stdout, stderr)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return f.loggerTo(w)
+	w := output.NewLogWriter(outputs)
+	log, err = f.loggerTo(w)
+	return log, w.Flush, err
 }
 
 func (f *Flags) loggerTo(w io.Writer) (*slog.Logger, error) {

@@ -3,9 +3,11 @@ package output
 import (
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unicode"
 )
@@ -14,15 +16,23 @@ import (
 const repeatInterval = time.Minute
 
 // Logger returns a logger to standard error. level is one of the words of --log-level.
-func (s *Streams) Logger(level string) *slog.Logger {
+func (s *Streams) Logger(level string) *slog.Logger { return s.loggerTo(s.Stderr, level) }
+
+// ServiceLogger is Logger through a LogWriter, for a process that must work while nobody reads its log.
+func (s *Streams) ServiceLogger(level string) (log *slog.Logger, flush func()) {
+	w := NewLogWriter(s.Stderr)
+	return s.loggerTo(w, level), w.Flush
+}
+
+func (s *Streams) loggerTo(w io.Writer, level string) *slog.Logger {
 	var l slog.Level
 	if err := l.UnmarshalText([]byte(level)); err != nil {
 		panic(err) // the flag accepts known levels only
 	}
 	if s.LogFormat == "json" {
-		return WithoutRepeats(slog.NewJSONHandler(s.Stderr, &slog.HandlerOptions{Level: l, ReplaceAttr: asInText}))
+		return WithoutRepeats(slog.NewJSONHandler(w, &slog.HandlerOptions{Level: l, ReplaceAttr: asInText}))
 	}
-	return WithoutRepeats(slog.NewTextHandler(s.Stderr, &slog.HandlerOptions{Level: l}))
+	return WithoutRepeats(slog.NewTextHandler(w, &slog.HandlerOptions{Level: l}))
 }
 
 // asInText keeps IDs and durations as the text log and all commands write them.
@@ -48,6 +58,8 @@ type repeatFilter struct {
 }
 
 type seenLines struct {
+	dropped atomic.Uint64 // lines that the handler has failed to write since its last success
+
 	mu   sync.Mutex
 	last map[string]*seenLine // by what they say
 }
@@ -62,7 +74,7 @@ const maxSeenLines = 1000
 
 func (f *repeatFilter) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level <= slog.LevelDebug {
-		return f.Handler.Handle(ctx, r)
+		return f.write(ctx, r)
 	}
 	var key strings.Builder
 	key.WriteString(r.Level.String() + " " + r.Message + f.attrs)
@@ -77,7 +89,20 @@ func (f *repeatFilter) Handle(ctx context.Context, r slog.Record) error {
 	if left > 0 {
 		r.AddAttrs(slog.Int("repeated", left))
 	}
-	return f.Handler.Handle(ctx, r)
+	return f.write(ctx, r)
+}
+
+// write passes a line on, with the number of lines that were dropped before it.
+func (f *repeatFilter) write(ctx context.Context, r slog.Record) error {
+	dropped := f.seen.dropped.Swap(0)
+	if dropped > 0 {
+		r.AddAttrs(slog.Uint64("dropped_lines", dropped))
+	}
+	err := f.Handler.Handle(ctx, r)
+	if err != nil {
+		f.seen.dropped.Add(dropped + 1)
+	}
+	return err
 }
 
 // attrKey returns the part of an attribute by which lines differ. Errors of connections name a new

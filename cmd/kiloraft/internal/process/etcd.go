@@ -65,10 +65,11 @@ func etcdCommand(cc *cli.Context, runServer func(context.Context, server.Config)
 
 func runAsEtcd(ctx context.Context, cc *cli.Context, flags *dropin.Flags,
 	runServer func(context.Context, server.Config) error) error {
-	log, err := flags.Logger(cc.Stdout, cc.Stderr)
+	log, flush, err := flags.Logger(cc.Stdout, cc.Stderr)
 	if err != nil {
 		return err
 	}
+	defer flush()
 	findTempDir(string(flags.Dir()))
 	node, err := flags.Translate(ctx, log)
 	if err != nil {
@@ -95,12 +96,16 @@ func runAsEtcd(ctx context.Context, cc *cli.Context, flags *dropin.Flags,
 			log.Info("Kiloraft's commands reach this member", "like", "kiloraft status "+reach)
 		}
 	}
+	supervisor := findSystemd(cc, log)
+	if supervisor.socket != "" {
+		c.StartProgress = supervisor.memberProgress()
+	}
 	c.Ready = func(storage.Identity) {
 		if err := node.Fulfil(); err != nil {
 			log.Warn("the next start checks the flags --initial-* again", "err", err)
 		}
 		log.Info("ready to serve client requests")
-		findSystemd(cc, log).ready()
+		supervisor.ready()
 	}
 	planMemory(ctx, cc, c, flags.Given("memory"), afterCollections)
 	switch err = runServer(ctx, *c); {

@@ -56,7 +56,9 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 				return cli.Usagef("--locality: %v", err)
 			}
 			c.HTTPOptional = !cmd.Flags().Changed("http") // another node on this machine may have the default
-			c.Logger = cc.Logger(level)
+			log, flush := cc.ServiceLogger(level)
+			defer flush()
+			c.Logger = log
 			if supervisor := findSystemd(cc, c.Logger); supervisor.socket != "" {
 				c.StartProgress = supervisor.startProgress
 			}

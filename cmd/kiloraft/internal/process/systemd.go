@@ -2,12 +2,14 @@ package process
 
 import (
 	"cmp"
+	"errors"
 	"io"
 	"log/slog"
 	"net"
 	"strings"
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/internal/describe"
 )
 
 // systemd speaks the protocol of sd_notify(3).
@@ -23,13 +25,30 @@ func findSystemd(cc *cli.Context, log *slog.Logger) systemd {
 // ready lets `systemctl start` return, and dependent units start.
 func (s systemd) ready() { s.notify("READY=1") }
 
-// startProgress is a server.Config.StartProgress. `systemctl status` shows what the start waits for.
+// startProgress is a server.Config.StartProgress. `systemctl status` shows what the start waits for. A stalled node
+// completes its start, because the unit has no timeout and the machine's boot waits for it.
 func (s systemd) startProgress(pending error) {
 	if pending == nil {
 		s.notify("READY=1\nSTATUS=")
 		return
 	}
-	s.notify("STATUS=" + strings.ReplaceAll(pending.Error(), "\n", " "))
+	message := "STATUS=" + strings.ReplaceAll(pending.Error(), "\n", " ")
+	if errors.Is(pending, describe.ErrStalled) {
+		s.log.Warn("systemd no longer waits for this node, which is not ready; stop no other node", "err", pending)
+		message = "READY=1\n" + message
+	}
+	s.notify(message)
+}
+
+// memberProgress returns startProgress for a member, whose start usually ends with ready. It is silent until a stall.
+func (s systemd) memberProgress() func(pending error) {
+	stalled := false
+	return func(pending error) {
+		stalled = stalled || errors.Is(pending, describe.ErrStalled)
+		if stalled {
+			s.startProgress(pending)
+		}
+	}
 }
 
 func (s systemd) notify(message string) {

@@ -43,7 +43,9 @@ func runCommand(cc *cli.Context) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		ctx := cmd.Context()
 		return withStandby(ctx, cc, from, func(cfg standby.Config) error {
-			cfg.Log, cfg.TrustedPosition = cc.Logger(level), shard.Revision(*trusted)
+			log, flush := cc.ServiceLogger(level)
+			defer flush()
+			cfg.Log, cfg.TrustedPosition = log, shard.Revision(*trusted)
 			err := standby.Run(ctx, cfg)
 			if err == nil {
 				cfg.Log.Info(standby.ErrPromoted.Error())
