@@ -177,7 +177,7 @@ func TestChecks(t *testing.T) {
 			}
 			f.now.UnderReplicated = 9
 		}, []string{"warning shards 3, 4, 5, 6, 7 and 4 more|fewer than 3 voters|needs 1 more of 3 voters"}},
-		{"voters that lag", func(f *clusterState) { f.now.UnderReplicated = 1 }, []string{"warning cluster|1 of 2 shards have voters that are not caught up"}},
+		{"voters that lag", func(f *clusterState) { f.now.UnderReplicated = 1 }, []string{"warning cluster|1 of 2 shards have voters that are not caught up|if its node answers"}},
 		{"a stopped replica", func(f *clusterState) { f.now.ShardInfos[0].Replicas[1].Stopped = "checksum" }, []string{"critical shard 1|node 2 has stopped: checksum"}},
 		{"an outvoted replica", func(f *clusterState) { f.now.ShardInfos[0].Replicas[1].Quarantine = 3 }, []string{"critical shard 1|node 2 differs from the majority|rebuilt by itself"}},
 		{"an outvoted replica that cannot be set aside", func(f *clusterState) {

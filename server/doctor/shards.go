@@ -225,7 +225,7 @@ func checkVoters(s *clusterState) (found []Finding) {
 	if lagging := s.now.GetUnderReplicated(); len(found) == 0 && lagging > s.now.GetLeaderless() {
 		found = append(found, Finding{Severity: Warning, About: "cluster",
 			What:  fmt.Sprintf("%s of %s shards have voters that are not caught up", words.Count(lagging-s.now.GetLeaderless()), words.Count(s.now.GetShards())),
-			Doing: "their leaders send them what is missing", Todo: s.todoIfPaused()})
+			Doing: "a voter catches up if its node answers and has disk space", Todo: s.todoIfPaused()})
 	}
 	return found
 }
