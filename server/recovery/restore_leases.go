@@ -25,6 +25,8 @@ type (
 	}
 )
 
+var _ leaseClient = (*client.Client)(nil)
+
 // expiry returns the options with which a key is written back, or why it is left out. The key gets its lease if the
 // cluster has that, and otherwise the lease's whole time to live. The ID is not granted again, because its holder may
 // have seen it end.
