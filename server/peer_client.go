@@ -40,7 +40,11 @@ type peerClient struct {
 type peerConn struct {
 	*grpc.ClientConn
 	watched certs.MonitoredCredentials
+	usedAt  time.Time // when its last call began; guarded by peerClient.mu
 }
+
+// peerConnUnusedMax is how long a connection without calls is kept at least. It is far above the timeout of any call.
+const peerConnUnusedMax = time.Hour
 
 func newPeerClient(creds credentials.TransportCredentials, options ...grpc.DialOption) *peerClient {
 	p := &peerClient{creds: creds, options: slices.Clip(append(dialer.Options(), options...)), conns: make(map[string]*peerConn)}
@@ -70,15 +74,27 @@ func (p *peerClient) conn(address string) (*peerConn, error) {
 		return nil, err
 	}
 	if c := p.conns[address]; c != nil {
+		c.usedAt = time.Now()
 		return c, nil
 	}
+	p.closeUnused()
 	watched := certs.Monitor(p.creds)
 	c, err := grpc.NewClient("passthrough:///"+address, append(p.options, grpc.WithTransportCredentials(watched))...)
 	if err != nil {
 		return nil, err
 	}
-	p.conns[address] = &peerConn{c, watched}
+	p.conns[address] = &peerConn{c, watched, time.Now()}
 	return p.conns[address], nil
+}
+
+// closeUnused closes the connections to addresses that nodes have left. Even an idle one has goroutines. mu is held.
+func (p *peerClient) closeUnused() {
+	for address, c := range p.conns {
+		if time.Since(c.usedAt) > peerConnUnusedMax {
+			go c.Close() // it may wait for the network
+			delete(p.conns, address)
+		}
+	}
 }
 
 // ask runs call with a connection to the node at address.
