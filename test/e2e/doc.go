@@ -18,6 +18,8 @@
 // TestBadInput sends what a node must refuse, over every interface. Its inputs are in the files
 // badinput_*_test.go.
 //
+// TestTimeLapse fails if nodes accumulate memory or files. Its load is in time_lapse_laps_linux_test.go.
+//
 // The files manual_*_test.go type the commands of all pages, check their links, and generate the reference pages.
 //
 // Each cluster has free ports and a temporary folder. Its processes are killed when the test ends,
