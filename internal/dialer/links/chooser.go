@@ -1,6 +1,7 @@
 package links
 
 import (
+	"cmp"
 	"log/slog"
 	"maps"
 	"slices"
@@ -86,6 +87,7 @@ type Chooser struct {
 	broken    atomic.Pointer[[]Broken]
 	detours   atomic.Uint64
 	allSilent bool // at the last Update
+	budget    budget
 }
 
 // link is what a Chooser knows of the way to one peer.
@@ -97,6 +99,8 @@ type link struct {
 	answerAt  time.Duration // when the peer was last seen to answer probes
 	directAt  time.Duration // the same, on the direct path
 
+	silentUpdates int // since answerAt, without those at which the link was not due
+
 	asking  bool // a trial runs, or a question on the direct path
 	askAt   time.Duration
 	suspect bool // the present path has failed a question, and no trial has begun since
@@ -105,6 +109,9 @@ type link struct {
 	streak  int
 	// returnAt is when the direct path is taken again, if it goes on answering; 0: it does not answer.
 	returnAt time.Duration
+	// shared is a path that shareRelay has proposed, and that awaits its trial. It proposes none before shareAt.
+	shared  Path
+	shareAt time.Duration
 }
 
 // NewChooser returns a Chooser that takes all paths for direct.
@@ -126,23 +133,74 @@ func (c *Chooser) Update(peers []Peer) {
 	c.follow(peers, now)
 	c.allSilent = !slices.ContainsFunc(peers, func(p Peer) bool { return !p.Silent })
 	var broken []Broken
+	var due []*link
 	for _, l := range c.sortedLinks() {
 		relayed := l.path.Relay != 0
 		if relayed || now-l.answerAt >= silenceMax {
 			broken = append(broken, Broken{Node: l.peer.Node, Relay: l.path.Relay, Since: l.directAt})
 		}
-		if !l.peer.Silent {
-			c.askIfDialed(l)
+		c.tryShared(l, now)
+		if l.asking || now < l.askAt {
+			continue
 		}
-		switch {
-		case l.asking || now < l.askAt:
-		case l.peer.Silent || l.suspect:
-			c.beginTrial(l, c.alternatives(l)...)
-		case relayed:
-			c.askDirect(l)
+		if l.peer.Silent {
+			l.silentUpdates++
+		}
+		if l.fails() || relayed {
+			due = append(due, l)
 		}
 	}
 	c.broken.Store(&broken)
+	c.askWithinBudget(due, now)
+}
+
+// askWithinBudget begins trials and questions, the most urgent first. The others wait for a later Update.
+func (c *Chooser) askWithinBudget(due []*link, now time.Duration) {
+	slices.SortStableFunc(due, func(a, b *link) int {
+		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.askAt, b.askAt))
+	})
+	// Only the first link may take the last connections. If a zone fails, some are left for the next Update.
+	for floor := 0; len(due) > 0 && due[0].rank() == justFailed && c.budget.left(now) > floor; due = due[1:] {
+		c.beginTrial(due[0], charged, c.alternatives(due[0])...)
+		floor = 2 * relaysAsked
+	}
+	for _, l := range c.sortedLinks() {
+		if !l.peer.Silent && c.budget.left(now) > reservedConnections/2 {
+			c.askIfDialed(l)
+		}
+	}
+	for _, l := range due {
+		switch {
+		case c.budget.left(now) <= reservedConnections:
+			return
+		case l.fails():
+			c.beginTrial(l, charged, c.alternatives(l)...)
+		default:
+			c.askDirect(l)
+		}
+	}
+}
+
+func (l *link) fails() bool { return l.peer.Silent || l.suspect }
+
+// The ranks of links that are due, the most urgent first.
+const (
+	justFailed = iota // it is due for the first time
+	undecided         // it has had fewer than decisiveTrials
+	settled           // its peer is down, or answers through a relay
+)
+
+// decisiveTrials is the number of trials with one outcome after which another outcome is unlikely.
+const decisiveTrials = 3
+
+func (l *link) rank() int {
+	switch {
+	case l.suspect || l.silentUpdates == 1:
+		return justFailed
+	case l.peer.Silent && l.streak < decisiveTrials:
+		return undecided
+	}
+	return settled
 }
 
 // follow notes who has answered, and forgets the links to nodes that have left the cluster or have moved.
@@ -158,7 +216,7 @@ func (c *Chooser) follow(peers []Peer, now time.Duration) {
 			l.askAt, l.streak = 0, 0
 		}
 		if !p.Silent {
-			l.answerAt = now
+			l.answerAt, l.silentUpdates, l.shared = now, 0, Path{}
 		}
 		if !p.Silent && l.path.Relay == 0 {
 			l.directAt = now
@@ -204,6 +262,7 @@ func (c *Chooser) askIfDialed(l *link) {
 	if path.Relay == 0 && (l.hold == 0 || c.cfg.Env.Now()-l.changedAt > flapWindow) {
 		timeout = dialedTimeout
 	}
+	c.budget.spend(c.cfg.Env.Now(), path)
 	c.ask(l, path, timeout, func(answered bool) {
 		if l.path == path {
 			l.suspect = !answered
@@ -215,6 +274,7 @@ func (c *Chooser) askIfDialed(l *link) {
 func (c *Chooser) askDirect(l *link) {
 	// Updates are not punctual. With the whole interval, some questions would wait for one more.
 	l.asking, l.askAt = true, c.cfg.Env.Now()+returnInterval*3/4
+	c.budget.spend(c.cfg.Env.Now(), l.path.direct())
 	c.ask(l, l.path.direct(), directTimeout, func(answered bool) {
 		l.asking = false
 		switch now := c.cfg.Env.Now(); {
@@ -235,7 +295,7 @@ const directAgain = "a node answers directly again, and its connections are not 
 func (c *Chooser) use(l *link, p Path) {
 	now := c.cfg.Env.Now()
 	l.path, l.changedAt, l.askAt, l.streak, l.returnAt = p, now, now+retryMin, 0, 0
-	l.suspect = false
+	l.suspect, l.shared = false, Path{}
 	c.cfg.Dialer.Use(p)
 }
 

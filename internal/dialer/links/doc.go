@@ -36,6 +36,16 @@
 // connections to the peer, and the snapshots on them. So that time doubles while changes follow each other closely.
 // While no peer answers on any path, that time and the pause between trials go back to their minimum.
 //
+// # The budget
+//
+// A question costs a handshake. On overloaded machines questions make peers late, and late peers cause trials. So all
+// questions of a node share ten connections a second (budget.go). Links that have just failed go first, and a part of
+// the budget is reserved for them. Peers that are down and links that are relayed take turns with the rest. A small
+// cluster does not exhaust the budget.
+//
+// The one exception needs evidence that the cause is a link: if a relay answers promptly and wins, it is tried at once
+// for the other silent peers of that locality.
+//
 // # Safety
 //
 // TLS and handshakes are between the two nodes, on every path. A change of path is a lost connection, and a relay is a longer

@@ -17,6 +17,8 @@ const (
 	dialedTimeout = 400 * time.Millisecond
 	// grace is how much later than another path the present one may answer.
 	grace = 250 * time.Millisecond
+	// promptMax is the time within which an answer shows that no node on its path is overloaded.
+	promptMax = time.Second
 	// relaysAsked is the number of relays in one trial: all of a cluster of five.
 	relaysAsked = 3
 	// The pause between trials with the same outcome doubles from retryMin to retryMax.
@@ -32,19 +34,30 @@ const (
 	unanswered // on every path
 )
 
+// cost says whether a trial counts against the budget.
+type cost bool
+
+const charged, free cost = true, false
+
 // trial is a race between the present path to a peer and others.
 type trial struct {
 	chooser *Chooser
 	link    *link
+	cost    cost
+	began   time.Duration
 	waiting int  // questions without a result
 	failed  bool // the question on the present path
 	rival   Path // the first other path that has answered; zero: none has
+	prompt  bool // the rival has answered within promptMax
 	over    bool
 }
 
-func (c *Chooser) beginTrial(l *link, others ...Path) {
+func (c *Chooser) beginTrial(l *link, cost cost, others ...Path) {
 	paths := append([]Path{l.path}, others...)
-	t := &trial{chooser: c, link: l, waiting: len(paths)}
+	t := &trial{chooser: c, link: l, cost: cost, began: c.cfg.Env.Now(), waiting: len(paths)}
+	if cost == charged {
+		c.budget.spend(t.began, paths...)
+	}
 	l.asking, l.suspect = true, false
 	for _, p := range paths {
 		c.ask(l, p, p.timeout(), func(answered bool) { t.record(p, answered) })
@@ -101,7 +114,7 @@ func (t *trial) record(p Path, answered bool) {
 	case present:
 		t.failed = true
 	case answered && t.rival == Path{}:
-		t.rival = p
+		t.rival, t.prompt = p, t.chooser.cfg.Env.Now()-t.began < promptMax
 		t.chooser.cfg.Env.AfterFunc(grace, t.chooser.cfg.Queue, func() { t.end(lost) })
 	}
 	switch {
@@ -130,7 +143,10 @@ func (t *trial) end(o outcome) {
 	}
 	switch {
 	case o == lost && l.streak == 1:
-		c.beginTrial(l, t.rival)
+		c.beginTrial(l, t.cost, t.rival)
+		if t.prompt {
+			c.shareRelay(l, t.rival)
+		}
 	case o == lost:
 		c.leavePath(l, t.rival)
 	case o == won && l.streak > 1 && l.peer.Silent && now-l.answerAt >= silenceMax && now-l.changedAt >= l.hold:
@@ -140,6 +156,28 @@ func (t *trial) end(o outcome) {
 			"peer", l.peer.Node)
 	case o == unanswered && l.path.Relay != 0 && l.peer.Silent:
 		c.use(l, l.path.direct()) // nothing says any more that it is the link which fails
+	}
+}
+
+// shareRelay tries a path that has won for one link for the other silent peers of that locality. Within the budget, all
+// links to a zone would take many seconds. So these trials are free, and each link gets one in a flapWindow at most.
+func (c *Chooser) shareRelay(winner *link, p Path) {
+	now := c.cfg.Env.Now()
+	for _, l := range c.sortedLinks() {
+		alike := l.peer.Locality == winner.peer.Locality && l.path.Relay == winner.path.Relay && l.peer.Node != p.Relay
+		if alike && l != winner && l.peer.Silent && now >= l.shareAt {
+			p.Node, p.Address = l.peer.Node, l.peer.Address
+			l.shared, l.shareAt = p, now+flapWindow
+			c.tryShared(l, now)
+		}
+	}
+}
+
+// tryShared begins the trial of a proposed path, if there is one and the link is due.
+func (c *Chooser) tryShared(l *link, now time.Duration) {
+	if l.shared != (Path{}) && !l.asking && now >= l.askAt {
+		c.beginTrial(l, free, l.shared)
+		l.shared = Path{}
 	}
 }
 
