@@ -175,7 +175,8 @@ func (p *peerClient) Join(member, advertise string, token uint64, timeout time.D
 func (p *peerClient) Report(address string, q node.ReportQuery, timeout time.Duration, done func(*pb.NodeReportResponse, error)) {
 	ask(p, address, timeout, func(ctx context.Context, c grpc.ClientConnInterface) (*pb.NodeReportResponse, error) {
 		request := &pb.NodeReportRequest{Replicas: q.Replicas, Placement: q.Placement, ExplainShard: uint64(q.ExplainShard), ExplainNode: uint64(q.ExplainNode), Leading: q.LeadingOnly, Count: q.Count, StoppingNode: uint64(q.Stopping), Key: q.Key,
-			OperatorActed: q.OperatorActed, Revisions: q.Revisions, Quotas: q.Quotas, Differences: q.Differences}
+			OperatorActed: q.OperatorActed, Revisions: q.Revisions, Quotas: q.Quotas, Differences: q.Differences,
+			Filter: q.Filter}
 		for _, id := range q.Shards {
 			request.Shards = append(request.Shards, uint64(id))
 		}

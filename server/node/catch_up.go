@@ -26,6 +26,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement"
@@ -42,7 +43,9 @@ const (
 	leaderWait = 10 * time.Second
 	// stallWait is longer than an election followed by the first decisions of placement.
 	stallWait = 30 * time.Second
-	// A round reports on all shards. So the pauses grow with the node's replicas: by pausePerReplica if it has caught up,
+	// A round asks all nodes, so a node that is behind asks at most a hundred a second.
+	pausePerNode = 10 * time.Millisecond
+	// A round reports on the node's shards. So the pauses grow with their number: by pausePerReplica if it has caught up,
 	// and by a tenth of that while it is behind.
 	pausePerReplica = time.Millisecond
 )
@@ -65,8 +68,20 @@ type lags struct {
 	caughtUp bool // in the last round
 	complete bool // in the last round no voter lacked a committed entry
 
+	unconfirmed []uint64 // local shards of which no leader has called the node a voter, in the last round
+
 	short      uint64        // shards with a voter of a lost store, in the last round
 	progressAt time.Duration // when the node last got closer to having caught up, or fell behind
+}
+
+// filter selects the shards that judge needs. A replica may have been removed while the node was down. Its shard is
+// asked for by ID, or it would seem to have no leader.
+func (l *lags) filter(lost []shard.NodeID) *pb.ShardFilter {
+	f := &pb.ShardFilter{Nodes: []uint64{uint64(l.self)}, Shards: append(l.unconfirmed, uint64(shard.MetaID))}
+	for _, id := range lost {
+		f.Nodes = append(f.Nodes, uint64(id))
+	}
+	return f
 }
 
 // judge returns nil if the node has caught up. local has the shards that have a replica here, and lost the nodes whose
@@ -90,7 +105,11 @@ func (l *lags) judge(now time.Duration, reports []driver.Report, local []shard.I
 			}
 		}
 	}
+	l.unconfirmed = nil
 	for _, id := range local {
+		if _, ok := voters[id]; !ok {
+			l.unconfirmed = append(l.unconfirmed, uint64(id))
+		}
 		switch v, known := l.voters[id]; {
 		case leaders[id] != nil:
 		case known && now < v.reportedAt+leaderWait:
@@ -222,7 +241,11 @@ func (c *CatchUp) step() {
 		return
 	}
 	c.askedAt, c.idleSince = now, n.host.IdleSince()
-	(*driverCluster)(n).Reports(nil, func(reports []driver.Report) { n.queue.Submit(func() { c.endRound(reports) }) })
+	lost := slices.DeleteFunc(n.addresses.Nodes(), func(id shard.NodeID) bool {
+		return id >= c.lags.self || n.addresses.Lookup(id) != n.cfg.Advertise
+	})
+	query := ReportQuery{Replicas: true, LeadingOnly: true, Filter: c.lags.filter(lost)}
+	n.pollNodes(query, func(reports []driver.Report) { n.queue.Submit(func() { c.endRound(reports, lost) }) })
 }
 
 // isDue reports whether a node that has caught up looks again. It need not while all its replicas sleep. The pause
@@ -239,7 +262,7 @@ func (c *CatchUp) pauseForReplicas() time.Duration {
 	return time.Duration(len(c.lags.voters)) * pausePerReplica
 }
 
-func (c *CatchUp) endRound(reports []driver.Report) {
+func (c *CatchUp) endRound(reports []driver.Report, lost []shard.NodeID) {
 	n, now := c.node, c.node.cfg.Env.Now()
 	var local []shard.ID
 	if _, here := n.store.Replica(shard.MetaID); !here {
@@ -248,16 +271,13 @@ func (c *CatchUp) endRound(reports []driver.Report) {
 	for _, r := range n.store.Replicas() {
 		local = append(local, r.Group().Status().Shard)
 	}
-	lost := slices.DeleteFunc(n.addresses.Nodes(), func(id shard.NodeID) bool {
-		return id >= c.lags.self || n.addresses.Lookup(id) != n.cfg.Advertise
-	})
 	err := c.lags.judge(now, reports, local, lost)
 	if n.host.Stats().SnapshotsIn > 0 { // a leader's report would also count the snapshots that this node refuses
 		c.lags.progressAt = now
 	}
 	c.verdict.Store(&catchUpVerdict{since: c.lags.since, progressAt: c.lags.progressAt, err: err})
 	pause := min(max((now-c.lags.since)/8, catchUpPauseMin), catchUpPauseMax)
-	n.after(max(pause, c.pauseForReplicas()/10), c.step)
+	n.after(max(pause, c.pauseForReplicas()/10, time.Duration(len(n.addresses.Nodes()))*pausePerNode), c.step)
 }
 
 func (c *CatchUp) gauge() Gauge {

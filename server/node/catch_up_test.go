@@ -1,6 +1,7 @@
 package node
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -89,6 +90,23 @@ func TestProgressOfANodeThatIsBehind(t *testing.T) {
 		round(time.Minute, c.own, c.other, nil)
 		if (l.progressAt == time.Minute) != c.want {
 			t.Errorf("%s: the last progress was at %v", name, l.progressAt)
+		}
+	}
+}
+
+func TestLagsAskForTheShardsOfRemovedReplicas(t *testing.T) {
+	l := lags{self: 3}
+	leads := func(id shard.ID, voter shard.NodeID) driver.ReplicaReport {
+		d := shard.Descriptor{ID: id, Replicas: []shard.Replica{{ID: 1, Node: voter, Role: shard.Voter}}}
+		return driver.ReplicaReport{Descriptor: d, Term: 1, Leading: true}
+	}
+	own, removed := leads(2, 3), leads(5, 1)
+	for round, reported := range [][]driver.ReplicaReport{{own}, {own, removed}} {
+		err := l.judge(0, []driver.Report{{Replicas: reported}}, []shard.ID{2, 5}, nil)
+		f := l.filter([]shard.NodeID{2})
+		asked := slices.Equal(f.Nodes, []uint64{3, 2}) && slices.Equal(f.Shards, []uint64{5, uint64(shard.MetaID)})
+		if !asked || (err == nil) != (round == 1) {
+			t.Errorf("round %d: %v; then it asks for %v", round, err, f)
 		}
 	}
 }

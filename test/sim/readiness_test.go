@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/node"
@@ -16,6 +17,7 @@ import (
 var readinessScenarios = addScripts(map[string]scripted{
 	"ReadyOnceCaughtUp":      {script: readyOnceCaughtUp, adjust: withProductionTimeouts},
 	"ReadyAfterAllRestart":   {script: readyAfterAllRestart, adjust: quietly(3)},
+	"ReportsOnOwnShards":     {script: reportsOnOwnShards, adjust: quietly(5)},
 	"StalledOnAFullDisk":     {script: stalledOnAFullDisk, adjust: noLoad},
 	"UnreadyOnceCutOff":      {script: unreadyOnceCutOff, adjust: quietly(3)},
 	"UnreadyWithoutAPath":    {script: unreadyWithoutAPath, adjust: quietly(5)},
@@ -176,4 +178,28 @@ func readyThroughMinorFaults(s *Script) {
 	requireReadyFor(s, 12*time.Second, a, b)
 	leader.Start()
 	untilAllReady(s)
+}
+
+// reportsOnOwnShards compares what a starting node is told with all that the others could tell.
+func reportsOnOwnShards(s *Script) {
+	untilAllReady(s)
+	leftOut := 0
+	for _, asker := range s.run.cluster.nodes {
+		filter := &pb.ShardFilter{Nodes: []uint64{uint64(asker.ID)}, Shards: []uint64{uint64(shard.MetaID)}}
+		isOwn := func(r *pb.Replica) bool { return r.Node == uint64(asker.ID) }
+		for _, n := range s.run.cluster.nodes {
+			told := map[uint64]bool{}
+			for _, r := range n.node.Report(node.ReportQuery{Replicas: true, Filter: filter}).Replicas {
+				told[r.Shard] = true
+			}
+			for _, r := range n.node.Report(node.ReportQuery{Replicas: true}).Replicas {
+				want := r.Shard == uint64(shard.MetaID) || slices.ContainsFunc(r.Descriptor_.GetReplicas(), isOwn)
+				s.Require(told[r.Shard] == want, "%s tells %s of shard %d: %v", n.Name, asker.Name, r.Shard, !want)
+				if !want {
+					leftOut++
+				}
+			}
+		}
+	}
+	s.Require(leftOut > 0, "all nodes have all shards")
 }
