@@ -25,6 +25,9 @@ type Stats struct {
 	RetriesFaults      uint64 // reads that a server failed to do
 	RetriesLost        uint64 // reads whose stream broke
 	RetriesUnanswered  uint64 // writes whose attempt may have taken effect
+
+	WatchLoans   uint64 // times that a busy shard began to borrow from a watch's buffer
+	WatchRecalls uint64 // times that a quiet borrower was subscribed again, to take its credit back
 }
 
 type counters struct {
@@ -36,6 +39,7 @@ type counters struct {
 	retriesBusy, retriesDropped                    atomic.Uint64
 	retriesUnavailable, retriesFaults, retriesLost atomic.Uint64
 	retriesNoRevision, retriesUnanswered           atomic.Uint64
+	watchLoans, watchRecalls                       atomic.Uint64
 }
 
 // Stats returns the counters, which are read one after the other.
@@ -61,5 +65,7 @@ func (r *Router) Stats() Stats {
 		RetriesUnanswered:  s.retriesUnanswered.Load(),
 		RetriesFaults:      s.retriesFaults.Load(),
 		RetriesLost:        s.retriesLost.Load(),
+		WatchLoans:         s.watchLoans.Load(),
+		WatchRecalls:       s.watchRecalls.Load(),
 	}
 }

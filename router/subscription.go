@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"container/heap"
 	"slices"
+	"time"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -38,6 +39,10 @@ type subscription struct {
 	bundle     *bundle // nil: it is loose
 	looseIndex int     // in Watch.loose
 	renewing   bool    // in Watch.renewals
+
+	loanBytes int           // what it has beyond an equal share (watch_loan.go)
+	starved   bool          // it has fallen behind for lack of credit since the watch was last served
+	renewedAt time.Duration // when it last got credit
 
 	// Of the current attempt:
 	answered bool // the request is sent, and stays so until the turn changes that
@@ -93,7 +98,15 @@ func (s *subscription) resume(end []byte) {
 
 // share returns the subscription's part of the watch's buffer.
 func (s *subscription) share() int {
-	return min(s.watch.options.BufferBytes/len(s.watch.subscriptions)+1, shard.WatchCreditMax)
+	return min(s.watch.equalShare()+s.loanBytes, shard.WatchCreditMax)
+}
+
+// usedBytes returns what counts against the share.
+func (s *subscription) usedBytes() int {
+	if s.watch.crowded {
+		return s.closedSize + s.credit + s.openSize
+	}
+	return s.closedSize + s.credit
 }
 
 // idleBytes estimates the subscription's memory without events, here and on its node. It is four times what the node counts.
@@ -133,6 +146,10 @@ func (s *subscription) received(conn *connection, res *shard.Result) {
 	}
 	s.completeUpTo(res.Revision)
 	s.setMembership(conn, res.Found)
+	// A page of history is planned to leave a little of the credit.
+	if s.bundle == nil && (s.credit <= 0 || len(res.Value) > 0 && s.credit < s.share()/4) {
+		s.starved = true
+	}
 	s.renewLater()
 	w.serveLater()
 }
@@ -172,18 +189,19 @@ func (s *subscription) renewLater() {
 	}
 }
 
-// renew renews the credit when half of the share is free.
+// renew renews the credit when half of the share is free, or the loan has grown.
 func (s *subscription) renew() {
 	s.renewing = false
-	w, share, used := s.watch, s.share(), s.closedSize+s.credit
-	if w.crowded {
-		used += s.openSize
-	}
+	before := s.loanBytes
+	s.fitLoan()
+	grown := s.loanBytes > before
+	w, share, used := s.watch, s.share(), s.usedBytes()
 	if w.current == s { // all others wait for its round trips
 		share = max(share, min(w.options.BufferBytes, firstCreditMax))
 	}
-	if free := share - used; free > share/2 && s.isHeard() {
+	if free := share - used; (free > share/2 || grown && free > 0) && s.isHeard() {
 		s.credit += free
+		s.renewedAt = w.router.now
 		s.request.conn.sendControl(watchControl{id: s.request.id, credit: free})
 	}
 }
@@ -197,12 +215,18 @@ func (s *subscription) ask(wanted shard.Revision) {
 }
 
 func (s *subscription) cancel() {
+	s.endAttempt()
+	s.setLoan(0)
+	s.request.state = stateDone
+}
+
+// endAttempt withdraws the request, and tells its node.
+func (s *subscription) endAttempt() {
 	s.leave()
 	q, n := &s.request, s.request.node
 	if q.router.withdraw(q) {
 		n.conn.sendControl(watchControl{id: q.id, cancel: true})
 	}
-	q.state = stateDone
 }
 
 // watchControl is a command of shard.KindWatchControl. The zero value asks for a sign of life.

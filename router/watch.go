@@ -60,6 +60,7 @@ type Watch struct {
 	renewals      []*subscription // may be owed credit
 	merger
 	divider
+	lender
 	gapEnds  time.Duration    // of the wait for the revision after the frontier; 0: it has not begun
 	askTimer timer            // ends the wait for gapEnds or nextAsk
 	nextAsk  time.Duration    // with WatchOptions.AskInterval
@@ -218,6 +219,7 @@ func (w *Watch) advance() {
 		w.coalesce(s)
 	}
 	w.renewals = w.renewals[:0]
+	w.recallLoans()
 	if w.frontier > before || w.frontier >= w.wanted {
 		w.gapEnds = 0
 	}

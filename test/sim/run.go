@@ -105,6 +105,7 @@ type Report struct {
 	Operations                          int // that returned, including those of the raw client
 	Histories                           int // keys whose operations were found linearizable
 	LeasesEnded, LeasedKeysDeleted      int
+	WatchLoans, WatchRecalls            uint64 // see router.Stats
 	Watches, Events                     int
 	Injected                            FaultCounts
 	DiskFailures                        int // nodes that ended because of one
@@ -502,6 +503,7 @@ func (r *run) check() error {
 
 func (r *run) report() Report {
 	sweeps := &r.checker.writes.sweeps
+	loans, recalls := r.workload.watchLoans()
 	return Report{Seed: r.cfg.Seed, TraceHash: r.trace.Hash(), OrderHash: r.trace.Order(), Steps: r.loop.Steps(), Lines: r.trace.Lines(), SimulatedTime: r.loop.Now(), Bootstrap: r.cluster.bootstrap, Nodes: len(r.cluster.nodes), GC: r.cluster.gc, AdvanceBoundBy: r.cluster.advanceBoundBy, Faults: r.nemesis.faults,
 		Acked: r.workload.Acked, Undetermined: r.workload.Undetermined, Refused: r.workload.Refused, Reads: r.workload.Reads,
 		MultiOps: r.workload.MultiOps, RevisionReads: r.workload.RevisionReads, Compacted: r.workload.Compacted,
@@ -510,6 +512,7 @@ func (r *run) report() Report {
 		Snapshots: r.checker.installs, Removals: r.checker.removals, Splits: len(r.checker.splits), Moves: r.nemesis.moves, ReplicasCompared: r.cluster.replicasCompared(),
 		Merges: len(r.checker.merges.absorbed), MergesAborted: r.checker.merges.aborted, MergesUnderFaults: r.mergesUnderFaults, Fragments: r.workload.Fragments,
 		LargeDeletes: sweeps.deletes, LargeLeaseEnds: sweeps.leaseEnds, SweepSteps: sweeps.steps, SweptKeys: sweeps.keys,
+		WatchLoans: loans, WatchRecalls: recalls,
 		ClusterVersion: r.checker.versions.active, Gatherings: r.cluster.gatherings}
 }
 

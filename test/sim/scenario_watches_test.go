@@ -13,7 +13,11 @@ var watchScripts = addScripts(map[string]scripted{
 	"QuietWatchAcrossMerge": {script: quietWatchAcrossMerge, adjust: func(cfg *Config) {
 		cfg.GC, cfg.Workload.BasicOpsOnly = &GCConfig{Retention: time.Second}, true
 	}},
-	"WatchesAcrossMerges":  {script: watchesAcrossMerges, adjust: func(cfg *Config) { cfg.Workload.Transactions = 30 }},
+	"WatchesAcrossMerges": {script: watchesAcrossMerges, adjust: func(cfg *Config) { cfg.Workload.Transactions = 30 }},
+	"WatchLoans": {script: watchLoans, adjust: func(cfg *Config) {
+		noLoad(cfg)
+		cfg.UserShards, cfg.Workload.Keys = 8, 240
+	}},
 	"UnrelatedWatchGoesOn": {script: unrelatedWatchGoesOn, adjust: func(cfg *Config) { cfg.Workload.Keys = 240 }},
 })
 
@@ -72,6 +76,31 @@ func watchesAcrossMerges(s *Script) {
 	o := s.DeleteAll(shard.UserSpan())
 	s.Until("the delete returns", func() bool { return o.Outcome != pending })
 	s.UntilSwept()
+}
+
+// One part of the keys after the other is busy. Then its shard splits, merges, gets another leader or falls quiet.
+func watchLoans(s *Script) {
+	c, w := s.run.cluster, s.run.workload
+	for _, fragments := range []bool{false, true} {
+		for _, pause := range []time.Duration{0, 300 * time.Millisecond} {
+			o := router.WatchOptions{Span: shard.UserSpan(), BufferBytes: 4000, Fragments: fragments}
+			s.watchFromNow(o).pauseMax = pause
+		}
+	}
+	for i, keys := range slices.Collect(slices.Chunk(w.keys, 30)) {
+		s.Fill(shard.Span{Start: keys[0], End: keys[29]})
+		switch d := c.descriptorOf(keys[15]); i % 4 {
+		case 0:
+			s.Split(append(slices.Clone(keys[15]), 's'))
+		case 1:
+			s.Merge(d.Span.End)
+		case 2:
+			s.TransferLeader(d.ID, c.nodes[(slices.Index(c.nodes, s.Leader(d.ID))+1)%len(c.nodes)])
+		}
+		s.Sleep(1200 * time.Millisecond)
+	}
+	loans, recalls := w.watchLoans()
+	s.Require(recalls > 0, "none of %d loans was recalled", loans)
 }
 
 // Both watches are in the shard of the sweep.

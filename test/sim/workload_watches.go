@@ -140,6 +140,19 @@ func (w *Workload) whyWatchesLag() string {
 	return ""
 }
 
+// watchLoans counts the loans of all watches, and their recalls.
+func (w *Workload) watchLoans() (loans, recalls uint64) {
+	counted := map[*router.Router]bool{}
+	for _, x := range w.watchers {
+		if core := x.client.core; !counted[core] {
+			counted[core] = true
+			loans += core.Stats().WatchLoans
+			recalls += core.Stats().WatchRecalls
+		}
+	}
+	return loans, recalls
+}
+
 // cancelWatches ends all watches.
 func (w *Workload) cancelWatches() {
 	for _, x := range w.watchers {
