@@ -31,3 +31,6 @@ func (w *Watch) CheckLoans() error {
 	}
 	return nil
 }
+
+// AskPause is askPause.
+var AskPause = askPause

@@ -21,7 +21,8 @@ type WatchOptions struct {
 	// and one event for each shard if that is more.
 	Fragments bool
 	// AskInterval is the least time between two rounds of questions to the nodes. Events wait for that much longer, and the nodes
-	// work less. A request for progress does not wait.
+	// work less. A request for progress does not wait. A watch of more than nine nodes or 256 shards may pause for up
+	// to 100 ms by itself.
 	AskInterval time.Duration
 	// Meter, if not nil, is told by how many bytes the memory of the watch has grown or shrunk. It is called from
 	// steps. An error ends the watch. The sum is 0 after the end.
@@ -38,7 +39,8 @@ type WatchOptions struct {
 // Within one shard every event arrives closed. Otherwise an event at X waits for the other shards, which may have nothing
 // to say. So the watch asks their nodes to close up to X (bundle.go). Each node has one such question at a time, which is for
 // the newest event of the watch. A slow node does not delay the questions to the others. A watch without events sends nothing,
-// and neither does one whose revisions have no gaps (watch_merge.go).
+// and neither does one whose revisions have no gaps (watch_merge.go). A wide watch pauses between its rounds of
+// questions (watch_ask.go).
 //
 // The work of a turn grows with the nodes, the loose subscriptions and the events, and not with the idle shards.
 type Watch struct {
@@ -61,9 +63,9 @@ type Watch struct {
 	merger
 	divider
 	lender
+	rounds
 	gapEnds  time.Duration    // of the wait for the revision after the frontier; 0: it has not begun
-	askTimer timer            // ends the wait for gapEnds or nextAsk
-	nextAsk  time.Duration    // with WatchOptions.AskInterval
+	askTimer timer            // ends the wait for gapEnds or the next round
 	wanted   shard.Revision   // the newest event or request for progress
 	progress []shard.Revision // requests without an answer: the oldest and the newest
 	next     nextFunc
@@ -223,7 +225,7 @@ func (w *Watch) advance() {
 	if w.frontier > before || w.frontier >= w.wanted {
 		w.gapEnds = 0
 	}
-	if w.frontier < w.wanted && (w.owesProgress() || !w.waitsForGap() && !w.waitsUntil(w.nextAsk)) {
+	if w.frontier < w.wanted && (w.owesProgress() || !w.waitsForGap()) {
 		w.ask()
 	}
 }
@@ -256,16 +258,6 @@ func (w *Watch) waitsUntil(end time.Duration) bool {
 		r.timers.set(&w.askTimer, end)
 	}
 	return true
-}
-
-func (w *Watch) ask() {
-	w.nextAsk = w.router.now + w.options.AskInterval
-	for _, b := range w.bundles {
-		b.ask(w.wanted)
-	}
-	for _, s := range w.loose {
-		s.ask(w.wanted)
-	}
 }
 
 func (w *Watch) deliver() {
