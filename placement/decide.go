@@ -18,7 +18,7 @@ func (p *Plan) Decide(shards []*Shard) (steps []Step, deferred []*Shard) {
 	busy, mayRebalance := false, true
 	for _, s := range shards {
 		st, ok := p.Next(s)
-		need := p.voterNeed(&s.Descriptor)
+		need := p.voterNeed(s)
 		needs := s.Relocation != nil || s.Pair != nil || s.Descriptor.Merge.Phase != shard.NoMerge || !need.none()
 		busy = busy || needs
 		mayRebalance = mayRebalance && !p.blocksRebalancing(s, &need)
@@ -113,7 +113,7 @@ func (p *Plan) Next(s *Shard) (Step, bool) {
 	if s.Relocation != nil {
 		return p.relocate(s)
 	}
-	need := p.voterNeed(d)
+	need := p.voterNeed(s)
 	if member, ok := p.toRebuild(s, &need); ok {
 		return p.rebuild(s, member)
 	}
@@ -158,19 +158,20 @@ func (p *Plan) hasLeavingNode(d *shard.Descriptor) bool {
 
 // BlocksRebalancing reports whether the shard needs something that goes before rebalancing.
 func (p *Plan) BlocksRebalancing(s *Shard) bool {
-	need := p.voterNeed(&s.Descriptor)
+	need := p.voterNeed(s)
 	return p.blocksRebalancing(s, &need)
 }
 
-// blocksRebalancing makes two exceptions. Waiting does not help a shard without a leader,
+// blocksRebalancing makes exceptions. Waiting does not help a shard without a leader, or one that awaits a node,
 // however long that lasts. And a shard that no disk has space for is helped by rebalancing.
 func (p *Plan) blocksRebalancing(s *Shard, need *voterNeed) bool {
-	return p.isLive(s.Leader) && (!need.none() && !p.lacksDiskSpace(s, need) || s.Relocation != nil && !s.Relocation.Automatic)
+	requested := s.Relocation != nil && !s.Relocation.Automatic
+	return p.isLive(s.Leader) && (requested || (!need.none() && need.awaited == nil && !p.lacksDiskSpace(s, need)))
 }
 
 // lacksDiskSpace reports whether the shard needs more voters than there are nodes with space.
 func (p *Plan) lacksDiskSpace(s *Shard, need *voterNeed) bool {
-	return need.missing > p.usableLearners(&s.Descriptor) && p.allocateTarget(s, false) == nil
+	return need.missing > len(p.usableLearners(s, need)) && p.allocateTarget(s, need, false) == nil
 }
 
 func (p *Plan) eligible(s *Shard) bool {

@@ -68,6 +68,19 @@ func (p *Plan) isLowOnSpace(n *nodeStats) bool {
 	return n.capacity > 0 && n.usedPercent() >= float64(p.limits.LowSpace)
 }
 
+// stopgapSpace returns the percentage of a disk up to which it takes stopgaps. At Limits.LowSpace a node begins to
+// shorten the retention, so a margin is left for writes and for the compaction of the copies.
+func (p *Plan) stopgapSpace() int {
+	const margin = 5
+	return max(p.limits.LowSpace-margin, 0)
+}
+
+// fitsStopgap reports whether the node's disk has space for a stopgap, besides the replicas that are on their way.
+func (p *Plan) fitsStopgap(n *nodeStats, replicaCost int64) bool {
+	coming := float64(max(n.learnerCost, 0) + n.promotedCost + replicaCost)
+	return n.capacity == 0 || n.usedPercent()+100*coming/float64(n.capacity) <= float64(p.stopgapSpace())
+}
+
 // DiskFull reports whether a disk has no space for size more bytes beside its reserve. fullSpace is
 // the percentage that may be used. A disk whose capacity is not known, 0, is never full.
 func DiskFull(capacity, available, size uint64, fullSpace int) bool {

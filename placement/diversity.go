@@ -2,18 +2,27 @@ package placement
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // localityIndex numbers the localities of nodes and has the distances between them. The
 // diversity of a shard is the sum of the distances between every two of its replicas.
+//
+// A difference in one tier outweighs all differences in narrower ones. So the most diverse layout is as even as
+// possible over the regions, and then over their zones. Any other can be improved by moving a single replica.
 type localityIndex struct {
-	names     []shard.Locality
+	names []shard.Locality
+	// areas has a row for each tier. Two localities have the same number there if they agree up to that tier.
+	areas     [][]int
 	distances []int // a row for each locality
 	// improvable caches, by the localities of a shard's replicas, whether others are better.
 	improvable map[localityKey]bool
 }
+
+// tierWeight is how many times more a tier counts than the next narrower one. It exceeds the voters of a shard.
+const tierWeight = 10
 
 // localityKey is the sorted localities of up to five replicas, each plus one.
 type localityKey [5]int16
@@ -31,12 +40,41 @@ func (p *Plan) indexLocalities(nodes []Node) {
 	for _, v := range nodes {
 		p.node(v.ID).locality, _ = slices.BinarySearch(l.names, v.Locality)
 	}
-	for _, a := range l.names {
-		for _, b := range l.names {
-			l.distances = append(l.distances, a.Distance(b))
+	l.indexAreas()
+	for a := range l.names {
+		for b := range l.names {
+			distance := 0
+			for _, areas := range l.areas {
+				distance *= tierWeight
+				if areas[a] != areas[b] {
+					distance++
+				}
+			}
+			l.distances = append(l.distances, distance)
 		}
 	}
 	l.improvable = map[localityKey]bool{}
+}
+
+func (l *localityIndex) indexAreas() {
+	tiers := 0
+	for _, name := range l.names {
+		tiers = max(tiers, len(name.Tiers()))
+	}
+	l.areas = make([][]int, tiers)
+	for tier := range l.areas {
+		var seen []string
+		for i := range l.names {
+			seen = append(seen, l.areaName(i, tier))
+			l.areas[tier] = append(l.areas[tier], slices.Index(seen, seen[i]))
+		}
+	}
+}
+
+// areaName returns a locality up to a tier.
+func (l *localityIndex) areaName(locality, tier int) string {
+	tiers := l.names[locality].Tiers()
+	return strings.Join(tiers[:min(tier+1, len(tiers))], ",")
 }
 
 // hasLocalities reports whether nodes have different localities.
@@ -59,10 +97,63 @@ func (p *Plan) distanceFrom(n *nodeStats, replicas []shard.Replica, except shard
 	return sum
 }
 
+// withoutNearest returns a copy of replicas without the one that is nearest to a node.
+func (p *Plan) withoutNearest(replicas []shard.Replica, n *nodeStats) []shard.Replica {
+	distance := func(r shard.Replica) int { return p.distanceFrom(n, []shard.Replica{r}, 0) }
+	nearest := slices.MinFunc(replicas, func(a, b shard.Replica) int { return distance(a) - distance(b) })
+	return slices.DeleteFunc(slices.Clone(replicas), func(r shard.Replica) bool { return r == nearest })
+}
+
 // diversityGain returns by how much the shard's diversity grows if a replica moves from
 // source to target. It is negative if diversity shrinks.
 func (p *Plan) diversityGain(d *shard.Descriptor, source, target *nodeStats) int {
 	return p.distanceFrom(target, d.Replicas, source.id) - p.distanceFrom(source, d.Replicas, source.id)
+}
+
+// losesDiversity reports whether a move makes a shard less diverse in the tiers up to last.
+func (p *Plan) losesDiversity(d *shard.Descriptor, source, target *nodeStats, last int) bool {
+	for _, areas := range p.localities.areas[:last+1] {
+		neighbours := 0 // that the replica gains
+		for _, r := range d.Replicas {
+			n := p.node(r.Node)
+			if n == nil || n == source {
+				continue
+			}
+			if areas[n.locality] == areas[target.locality] {
+				neighbours++
+			}
+			if areas[n.locality] == areas[source.locality] {
+				neighbours--
+			}
+		}
+		if neighbours != 0 {
+			return neighbours > 0
+		}
+	}
+	return false
+}
+
+// PairByLocality exchanges sources and targets among the moves of one shard, so that the nearest nodes replace each
+// other. Then no locality has more voters on the way than at the start or at the end. It returns relocations, changed
+// in place.
+func PairByLocality(relocations []Relocation, locality func(shard.NodeID) shard.Locality) []Relocation {
+	moves := slices.IndexFunc(relocations, func(r Relocation) bool { return r.Source == 0 || r.Target == 0 })
+	if moves < 0 {
+		moves = len(relocations)
+	}
+	for rest := relocations[:moves]; len(rest) > 1; rest = rest[1:] {
+		source, target, least := 0, 0, shard.DistanceMax
+		for i := range rest {
+			for k := range rest {
+				if distance := locality(rest[i].Source).Distance(locality(rest[k].Target)); distance < least {
+					source, target, least = i, k, distance
+				}
+			}
+		}
+		rest[0].Source, rest[source].Source = rest[source].Source, rest[0].Source
+		rest[0].Target, rest[target].Target = rest[target].Target, rest[0].Target
+	}
+	return relocations
 }
 
 // improveDiversity decides and begins moves that put shards' replicas farther apart.

@@ -28,8 +28,8 @@
 //     decommissioned; once all have caught up, promote them and demote the voters that they
 //     replace, in one joint change. With Node.Shrink a voter goes without a replacement (downreplicate.go).
 //     A replica whose digest was outvoted is replaced, too (rebuild.go);
-//  5. remove a learner that is not needed, or else demote one voter beyond the replication factor (Limits.Exact). Or give a
-//     replica to a node that may not vote yet (learner_nodes.go);
+//  5. remove a learner that is not needed, or else demote voters beyond the replication factor (Limits.Exact). Or give
+//     a replica to a node that may not vote yet (learner_nodes.go);
 //  6. absorb its right neighbour, if the two are a Pair and on the same nodes (merge.go);
 //  7. split the shard where its leader suggests it, by load only if that helps (split_by_load.go);
 //  8. after an up-replication, transfer leadership to the voter's node with the least load.
@@ -59,6 +59,13 @@
 // with everything that is under way counted as done. So moves end. Transfers that have begun go on to
 // half of the tolerance. Nothing is rebalanced during a wave of initial splits. Replicas move only while no
 // shard needs anything else that it can be given, and each node takes part in few moves at once.
+//
+// # Zones and regions
+//
+// The most diverse layout survives the loss of a region or a zone if any does (diversity.go). No move lowers diversity,
+// and a new voter goes as far from the others as it can. Only a repair takes a nearer node because the better ones are
+// busy (allocate.go). Other changes wait, also for a node that drains or restarts if the shard needs it to survive as
+// much as before (survival.go).
 //
 // # Where leaders are
 //
@@ -93,7 +100,9 @@
 //   - A voter that is not replaced is not demoted, unless the shard has more than its replication
 //     factor, or an operator asked for it. The voters that stay have a live majority.
 //   - Voters beyond the replication factor stay, unless Limits.Exact is set. Then they go one at a time,
-//     and only while all voters are live and caught up.
+//     or two with localities, and only while all voters are live and caught up. A silent one may go
+//     together with a voter that has to be replaced.
 //   - The meta shard has as many voters as other shards, and at least five where five nodes serve. With a
 //     replication factor of three it never has four for long, which tolerate no more failures than three.
+//     It has three if these survive the loss of any zone or region, and five would not.
 package placement

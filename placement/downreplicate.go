@@ -40,18 +40,36 @@ func (p *Plan) demoteSilent(s *Shard, need *voterNeed) (Step, bool) {
 	return p.changeVoters(s, nil, silent)
 }
 
-func (p *Plan) hasSurplus(need *voterNeed) bool { return p.limits.Exact && need.kept > need.wanted }
+// hasSurplus reports whether a shard has voters to remove. Without Limits.Exact these are only the meta shard's fourth
+// and fifth, which placement has added itself.
+func (p *Plan) hasSurplus(need *voterNeed) bool {
+	return need.kept > need.wanted && (p.limits.Exact || (need.reduced && need.kept == MetaReplicationFactor))
+}
 
-// removeSurplusVoter demotes one voter of a shard that has more than its replication factor.
+// surplusAtOnce returns how many surplus voters one change demotes. Five voters in three zones survive the loss of any,
+// and so do three, but four do not.
+func (p *Plan) surplusAtOnce(need *voterNeed) int {
+	if p.hasLocalities() && need.kept%2 == 1 {
+		return min(2, need.kept-need.wanted)
+	}
+	return 1
+}
+
+// removeSurplusVoter demotes one or two voters of a shard that has more than its replication factor.
 func (p *Plan) removeSurplusVoter(s *Shard, need *voterNeed) (Step, bool) {
 	if !p.hasSurplus(need) || p.whySurplusStays(s) != "" {
 		return Step{}, false
 	}
-	all := voters(&s.Descriptor)
-	surplus := slices.MinFunc(all, func(a, b shard.Replica) int {
-		return p.compareUse(s, all, p.node(a.Node), p.node(b.Node))
-	})
-	return p.changeVoters(s, nil, []shard.Replica{surplus})
+	stay := voters(&s.Descriptor)
+	var surplus []shard.Replica
+	for range p.surplusAtOnce(need) {
+		least := slices.MinFunc(stay, func(a, b shard.Replica) int {
+			return p.compareUse(s, stay, p.node(a.Node), p.node(b.Node))
+		})
+		surplus = append(surplus, least)
+		stay = slices.DeleteFunc(stay, func(r shard.Replica) bool { return r == least })
+	}
+	return p.changeVoters(s, nil, surplus)
 }
 
 // whySurplusStays returns why no surplus voter is removed now, or "". While a voter is silent or lags, the shard
@@ -86,6 +104,16 @@ func (p *Plan) compareUse(s *Shard, all []shard.Replica, a, b *nodeStats) int {
 }
 
 func (p *Plan) explainSurplus(s *Shard, need *voterNeed) string {
-	return fmt.Sprintf("has %d voters and needs %d (setting placement.replicas): %s", need.kept, need.wanted,
-		cmp.Or(p.whySurplusStays(s), "removing one at a time"))
+	reason, doing := "setting placement.replicas", "removing one at a time"
+	if need.reduced {
+		reason = reducedReason
+	}
+	if p.surplusAtOnce(need) > 1 {
+		doing = "removing two at a time"
+	}
+	doing = cmp.Or(p.whySurplusStays(s), doing)
+	return fmt.Sprintf("has %d voters and needs %d (%s): %s", need.kept, need.wanted, reason, doing)
 }
+
+// reducedReason explains voterNeed.reduced.
+const reducedReason = "five voters would have a majority in one locality, because the others have too few nodes"

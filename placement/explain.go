@@ -2,6 +2,7 @@ package placement
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,7 +14,7 @@ import (
 // needs nothing. The texts continue a line that names the shard.
 func (p *Plan) Explain(s *Shard) string {
 	d := &s.Descriptor
-	need := p.voterNeed(d)
+	need := p.voterNeed(s)
 	switch {
 	case s.Pair != nil && s.Pair.isMerging():
 		return p.ExplainPair(s.Pair)
@@ -114,11 +115,16 @@ func (p *Plan) explainNeed(s *Shard, need *voterNeed) string {
 	switch {
 	case p.paused && !p.hasLeavingNode(d):
 		return text + ": placement is paused"
+	case need.awaited != nil:
+		return text + ": " + p.awaitedText(need.awaited)
 	case len(lags) > 0:
 		return text + ": " + strings.Join(lags, "; ")
+	case p.lacksDiskSpace(s, need) && slices.ContainsFunc(p.nodes, func(n nodeStats) bool { return p.mayTake(&n, s) }):
+		return text + fmt.Sprintf(": only nodes nearer to its other voters are left, and their disks would be over "+
+			"%d %% full; start a node in the lost locality, or raise the setting placement.low_space", p.stopgapSpace())
 	case p.lacksDiskSpace(s, need):
 		return text + ": no other serving node has enough disk space (setting placement.full_space); free some, or start another node"
-	case need.missing > p.usableLearners(d) && p.allocateTarget(s, true) == nil:
+	case need.missing > len(p.usableLearners(s, need)) && p.allocateTarget(s, need, true) == nil:
 		return text + ": waiting for learners of other shards to catch up"
 	case blocked:
 		return text + ": " + p.blockedText(silent)

@@ -40,7 +40,7 @@ func (p *Plan) initialSplits(shards []*Shard, begun []Step) (steps []Step) {
 	var ready []*Shard
 	for _, s := range shards {
 		leadersMove = leadersMove || s.InFlight != nil && s.InFlight.Kind == TransferLeader
-		need := p.voterNeed(&s.Descriptor)
+		need := p.voterNeed(s)
 		switch {
 		case !need.none() || s.Relocation != nil:
 			return nil

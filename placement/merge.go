@@ -259,6 +259,10 @@ func (p *Plan) whyNodesPostponeMerge(pair *Pair) string {
 			return fmt.Sprintf("not while node %d is %v", n.id, n.state)
 		}
 	}
+	mover, host := &pair.Mover.Descriptor, &pair.other(pair.Mover).Descriptor
+	if p.survivedNow(host) > p.survivedNow(mover) {
+		return fmt.Sprintf("not while shard %d is spread over fewer localities than shard %d", host.ID, mover.ID)
+	}
 	for _, r := range pair.Relocations() {
 		if !p.rebalance {
 			return fmt.Sprintf("shard %d has to move first, and does not while the setting placement.rebalance is false", pair.Mover.Descriptor.ID)

@@ -23,6 +23,8 @@ type rebalancer struct {
 	// sorted from the largest shard to the smallest when it is first needed.
 	shards [][]*Shard
 	sorted []bool
+	// toArea caches shardsFor, by index of source, tier and area.
+	toArea map[[3]int][]*Shard
 	// exhausted has pairs of nodes between which nothing can move.
 	exhausted map[[2]int]bool
 	// acrossMean allows only moves from nodes above the mean score to nodes below it. Others
@@ -40,6 +42,9 @@ func (p *Plan) rebalanceReplicas(healthy []*Shard, decided map[shard.ID]bool) (s
 		s, source, target := b.nextMove(healthy)
 		if s == nil && b.acrossMean && !p.anyMoves() {
 			b.acrossMean = false // localities may forbid the moves across the mean
+			if p.hasLocalities() {
+				clear(b.exhausted) // other shards fit now
+			}
 			continue
 		}
 		if s == nil {
@@ -73,8 +78,12 @@ func (b *rebalancer) nextMove(healthy []*Shard) (s *Shard, source, target *nodeS
 		}
 		for _, k := range order[:i] {
 			target := &p.nodes[k]
-			if !p.isMoveWorthwhile(source, target, replicaBaseCost) || b.acrossMean && target.score() >= mean {
+			worthwhile := p.isMoveWorthwhile(source, target, replicaBaseCost)
+			if (!worthwhile && !p.hasLocalities()) || (b.acrossMean && target.score() >= mean) {
 				break // the nodes that follow have higher scores
+			}
+			if !worthwhile || !p.spaceAllowsMove(source, target, replicaBaseCost) {
+				continue // a small or full disk in one zone must not hide the nodes of others
 			}
 			pair := [2]int{order[i], k}
 			if target.moves >= p.limits.MovesMax || target.learners >= p.limits.LearnersMax || b.exhausted[pair] {
@@ -110,11 +119,14 @@ func (p *Plan) candidatesByScore() []int {
 func (b *rebalancer) pickShard(healthy []*Shard, sourceIndex, targetIndex int) *Shard {
 	p := b.plan
 	source, target := &p.nodes[sourceIndex], &p.nodes[targetIndex]
-	shards := b.shardsOn(healthy, sourceIndex)
+	shards := b.shardsFor(healthy, sourceIndex, target)
 	surplus := source.replicaCost - int64(float64(p.meanReplicaCost)*source.weight)
 	deficit := int64(float64(p.meanReplicaCost)*target.weight) - target.replicaCost
 	fits := min(surplus, deficit)
 	fits += min(fits, int64(p.scoreTolerance))
+	if !b.acrossMean && p.hasLocalities() { // a zone has a mean of its own: what fits makes the two nodes equal
+		fits = int64((source.score() - target.score()) / (1/source.weight + 1/target.weight))
+	}
 	var led, tooLarge *Shard
 	// Start with the smallest shard that is too large: it is the fallback.
 	first, _ := slices.BinarySearchFunc(shards, fits, func(s *Shard, fits int64) int { return cmp.Compare(fits, s.replicaCost()) })
@@ -143,11 +155,37 @@ func (b *rebalancer) pickShard(healthy []*Shard, sourceIndex, targetIndex int) *
 	return led
 }
 
+// shardsFor returns those of shardsOn that keep their diversity in the locality of target. The others must not use up
+// the bounds on what is examined, or they would hide the same moves from every decision. The list is narrowed tier by
+// tier, so one pass rules out all nodes of a zone.
+func (b *rebalancer) shardsFor(healthy []*Shard, sourceIndex int, target *nodeStats) []*Shard {
+	p := b.plan
+	source, shards := &p.nodes[sourceIndex], b.shardsOn(healthy, sourceIndex)
+	for tier, areas := range p.localities.areas {
+		if areas[source.locality] == areas[target.locality] {
+			continue
+		}
+		key := [3]int{sourceIndex, tier, areas[target.locality]}
+		allowed, cached := b.toArea[key]
+		if !cached {
+			for _, s := range shards {
+				if !p.losesDiversity(&s.Descriptor, source, target, tier) {
+					allowed = append(allowed, s)
+				}
+			}
+			b.toArea[key] = allowed
+		}
+		shards = allowed
+	}
+	return shards
+}
+
 // shardsOn returns the shards with a voter on a node that may move, the largest first.
 func (b *rebalancer) shardsOn(healthy []*Shard, node int) []*Shard {
 	p := b.plan
 	if b.shards == nil {
 		b.shards, b.sorted = make([][]*Shard, len(p.nodes)), make([]bool, len(p.nodes))
+		b.toArea = map[[3]int][]*Shard{}
 		for _, s := range healthy {
 			if b.decided[s.Descriptor.ID] || !p.isMovable(s) {
 				continue

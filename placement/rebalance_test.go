@@ -270,3 +270,39 @@ func BenchmarkDecideHundredThousand(b *testing.B) {
 	}
 	b.ReportMetric(float64(steps), "steps")
 }
+
+// Shards that cannot go to a zone must not use up the bounds of the search, in every decision again.
+func TestNodesThatJoinOneZoneOfManyGetReplicas(t *testing.T) {
+	w := newLargeCluster(132, 99, 33_000, nil)
+	for i := range w.nodes {
+		w.nodes[i].Locality = "zone=0"
+		if i < 99 {
+			w.nodes[i].Locality = shard.Locality(fmt.Sprintf("zone=%d", i%3))
+		}
+	}
+	for _, s := range w.shards[:3300] { // a tenth has moved, so the other zones have the fullest nodes
+		for i := range s.Descriptor.Replicas {
+			if r := &s.Descriptor.Replicas[i]; r.Node%3 == 1 {
+				r.Node = 100 + r.Node/3
+				s.Leader = r.Node
+			}
+		}
+	}
+	if w.round(t); w.moves < 64 {
+		t.Errorf("%d moves after %d shards were examined", w.moves, w.examined)
+	}
+}
+
+func TestNoScatterOrAutomaticMergeGivesUpAZone(t *testing.T) {
+	v := parseView(t, `rebalance
+		nodes 1:at=zone=a 2:at=zone=b 3:at=zone=c 4:at=zone=a
+		shard 2 leader=1 1@1 2@2 3@3
+		shard 3 leader=1 bytes=1 1@1 2@2 3@4`)
+	if NewPlan(v, Limits{}).whyNodesPostponeMerge(NewPair(v.Shards[0], v.Shards[1])) == "" {
+		t.Error("shard 2 would leave zone c for a merge")
+	}
+	v.Nodes[2].State = shard.Draining
+	if NewPlan(v, Limits{}).ScatterRefusal(v.Shards[0]) == "" {
+		t.Error("shard 2 would be scattered out of zone c")
+	}
+}

@@ -42,8 +42,8 @@ func (p *Plan) rebuild(s *Shard, member shard.Replica) (Step, bool) {
 	if member.Role == shard.Learner {
 		return p.removeLearner(s, member), true
 	}
-	replacement := voterNeed{missing: 1, demoted: []shard.Replica{member}}
-	if p.usableLearners(&s.Descriptor) > 0 || p.allocateTarget(s, false) != nil {
+	replacement := voterNeed{missing: 1, demoted: []shard.Replica{member}, repairs: true}
+	if len(p.usableLearners(s, &replacement)) > 0 || p.allocateTarget(s, &replacement, false) != nil {
 		return p.upReplicate(s, &replacement)
 	}
 	if !p.isCandidate(member.Node) || p.isFull(p.node(member.Node), 0) {

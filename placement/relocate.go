@@ -41,7 +41,7 @@ func (p *Plan) CheckRelocation(s *Shard) (RelocationState, string) {
 		return RelocationRunning, ""
 	case arrived && voterCount(d) == 1:
 		return RelocationImpossible, fmt.Sprintf("the replica on node %d is the only voter", r.Source)
-	case arrived && voterCount(d)-1 < min(p.replicationFactor(d.ID, p.candidates), p.candidates) && (r.Target != 0 || !p.paused):
+	case arrived && voterCount(d)-1 < p.VotersWanted(s, p.candidates) && (r.Target != 0 || !p.paused):
 		return RelocationImpossible, fmt.Sprintf("without the replica on node %d only %s would be left", r.Source, words.PlainPlural(voterCount(d)-1, "voter"))
 	case arrived:
 		return RelocationRunning, ""

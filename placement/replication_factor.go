@@ -7,7 +7,7 @@ const (
 	ReplicationFactor = 3
 	// MetaReplicationFactor is the least number of voters of the meta shard if at least five nodes
 	// serve. Without the meta shard nothing can be found or changed, so it tolerates more
-	// failures.
+	// failures. It has three if only these survive the loss of any zone or region.
 	MetaReplicationFactor = 5
 )
 
@@ -15,7 +15,7 @@ const (
 func VotersWanted(id shard.ID, nodes int) int { return Limits{}.VotersWanted(id, nodes) }
 
 // VotersWanted returns the number of voters that a shard should have on a number of nodes that
-// serve.
+// serve and have no localities.
 func (l Limits) VotersWanted(id shard.ID, nodes int) int {
 	return min(replicationFactor(id, l.withDefaults().ReplicationFactor, nodes), nodes)
 }
@@ -39,6 +39,17 @@ func replicationFactor(id shard.ID, factor, nodes int) int {
 	return factor
 }
 
-func (p *Plan) replicationFactor(id shard.ID, nodes int) int {
-	return replicationFactor(id, p.limits.ReplicationFactor, nodes)
+// replicationFactor also considers localities. reduced says that they have lowered the factor.
+func (p *Plan) replicationFactor(s *Shard, nodes int) (factor int, reduced bool) {
+	factor = replicationFactor(s.Descriptor.ID, p.limits.ReplicationFactor, nodes)
+	if factor > p.limits.ReplicationFactor && p.fewerSurviveMore(s) {
+		return p.limits.ReplicationFactor, true
+	}
+	return factor, false
+}
+
+// VotersWanted is Limits.VotersWanted for the localities of the plan's nodes.
+func (p *Plan) VotersWanted(s *Shard, nodes int) int {
+	factor, _ := p.replicationFactor(s, nodes)
+	return min(factor, nodes)
 }

@@ -46,7 +46,7 @@ func (p *Plan) Scatter(shards []*Shard, random func(n int) int) (targets []Scatt
 // ScatterRefusal returns why a shard cannot be scattered now, or "" if it can.
 func (p *Plan) ScatterRefusal(s *Shard) string {
 	d := &s.Descriptor
-	need := p.voterNeed(d)
+	need := p.voterNeed(s)
 	switch {
 	case s.Leader == 0 || !p.isLive(s.Leader):
 		return "it has no leader that answers"
@@ -61,6 +61,11 @@ func (p *Plan) ScatterRefusal(s *Shard) string {
 		if !p.isLive(r.Node) {
 			return fmt.Sprintf("node %d, which has a voter of it, does not answer", r.Node)
 		}
+	}
+	hosts := slices.DeleteFunc(p.nodesOf(d.Replicas), func(n *nodeStats) bool { return !n.isCandidate() })
+	hosts = append(hosts, p.spareNodes(s, (*nodeStats).isCandidate)...)
+	if p.survivedTier(hosts, len(d.Replicas)) > p.survivedNow(d) {
+		return "on the nodes that serve, a majority of its voters would be in one locality"
 	}
 	return ""
 }

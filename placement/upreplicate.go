@@ -17,13 +17,25 @@ type voterNeed struct {
 	demoted []shard.Replica
 	// kept is the number of voters that stay, wanted the replication factor.
 	kept, wanted int
+	// reduced is set if wanted is below MetaReplicationFactor only because of localities.
+	reduced bool
+	// repairs is set if a voter that must be replaced is dead or outvoted.
+	repairs bool
+	// awaited is an absent node without which the shard would survive less after the change; nil: none.
+	awaited *nodeStats
 }
 
 func (n *voterNeed) none() bool { return n.missing == 0 && len(n.demoted) == 0 }
 
+// staying returns the voters that are not demoted.
+func (n *voterNeed) staying(d *shard.Descriptor) []shard.Replica {
+	return slices.DeleteFunc(voters(d), func(r shard.Replica) bool { return slices.Contains(n.demoted, r) })
+}
+
 // voterNeed compares the shard's voters with its replication factor. A voter on a silent
 // node counts until the node is dead.
-func (p *Plan) voterNeed(d *shard.Descriptor) voterNeed {
+func (p *Plan) voterNeed(s *Shard) voterNeed {
+	d := &s.Descriptor
 	var n voterNeed
 	var replaced []shard.Replica
 	free := p.candidates // without a voter of the shard
@@ -36,32 +48,42 @@ func (p *Plan) voterNeed(d *shard.Descriptor) voterNeed {
 		}
 		if p.mustReplace(r.Node) {
 			replaced = append(replaced, r)
+			n.repairs = n.repairs || p.node(r.Node).dead
 		} else {
 			n.kept++
 		}
 	}
-	n.wanted = p.replicationFactor(d.ID, n.kept+free)
+	n.wanted, n.reduced = p.replicationFactor(s, n.kept+free)
 	n.missing = max(0, min(n.wanted-n.kept, free))
 	if surplus := n.kept + n.missing + len(replaced) - n.wanted; surplus > 0 {
 		n.demoted = p.deadFirst(replaced)[:min(surplus, len(replaced))]
 	}
 	p.addShrinking(replaced, &n)
-	p.keepMetaOdd(d, &n)
+	p.keepOdd(s, &n)
+	p.keepSurvival(s, &n)
 	return n
 }
 
-// keepMetaOdd keeps the meta shard's number of voters odd. If one of its five voters is lost
-// and no other node can replace it, another voter is removed with it.
-func (p *Plan) keepMetaOdd(d *shard.Descriptor, n *voterNeed) {
-	if d.ID != shard.MetaID || len(n.demoted) == 0 || n.kept <= n.wanted || (n.kept-n.wanted)%2 == 0 {
+// keepOdd keeps the meta shard's number of voters odd. If one of its five voters is lost
+// and no other node can replace it, another voter is removed with it. With localities, so is a surplus voter of any
+// shard (surplusAtOnce).
+func (p *Plan) keepOdd(s *Shard, n *voterNeed) {
+	d := &s.Descriptor
+	if len(n.demoted) == 0 || n.kept <= n.wanted || (n.kept-n.wanted)%2 == 0 {
+		return
+	}
+	if d.ID != shard.MetaID && (!p.hasLocalities() || !p.hasSurplus(n) || p.paused) {
 		return
 	}
 	var least *shard.Replica
-	kept := p.keptReplicas(d)
+	kept := slices.DeleteFunc(p.keptReplicas(d), func(r shard.Replica) bool { return !isVoter(r) })
 	for i := range kept {
-		if r := &kept[i]; isVoter(*r) && (least == nil || p.lessUseful(kept, r, least)) {
+		if r := &kept[i]; least == nil || p.lessUseful(kept, r, least) {
 			least = r
 		}
+	}
+	if d.ID != shard.MetaID && p.isLive(least.Node) && p.whySurplusStays(s) != "" {
+		return // another voter lags, so the shard may need this one
 	}
 	n.demoted = append(n.demoted, *least)
 	n.kept--
@@ -98,7 +120,7 @@ func (p *Plan) deadFirst(replaced []shard.Replica) []shard.Replica {
 
 // NeedsVoters reports whether voters are missing or have to be replaced.
 func (p *Plan) NeedsVoters(s *Shard) bool {
-	n := p.voterNeed(&s.Descriptor)
+	n := p.voterNeed(s)
 	return !n.none()
 }
 
@@ -106,25 +128,15 @@ func (p *Plan) NeedsVoters(s *Shard) bool {
 // them to catch up.
 func (p *Plan) WaitsForLearners(s *Shard) bool {
 	d := &s.Descriptor
-	if s.InFlight != nil || d.IsJoint() {
+	if s.InFlight != nil || voterCount(d) == len(d.Replicas) || d.IsJoint() {
 		return false
 	}
 	if s.Relocation != nil {
 		r, ok := d.ReplicaOn(s.Relocation.Target)
 		return ok && r.Role == shard.Learner && p.isLive(r.Node)
 	}
-	missing := p.voterNeed(d).missing
-	return missing > 0 && p.usableLearners(d) >= missing
-}
-
-// usableLearners returns the number of learners that may become voters.
-func (p *Plan) usableLearners(d *shard.Descriptor) (n int) {
-	for _, r := range d.Replicas {
-		if r.Role == shard.Learner && p.isCandidate(r.Node) {
-			n++
-		}
-	}
-	return n
+	need := p.voterNeed(s)
+	return need.missing > 0 && need.awaited == nil && len(p.usableLearners(s, &need)) == need.missing
 }
 
 // isVoter reports whether r is a voter, or will be one when a joint configuration has been left.
@@ -147,27 +159,21 @@ func (p *Plan) upReplicate(s *Shard, need *voterNeed) (Step, bool) {
 	if st, ok := p.demoteSilent(s, need); ok {
 		return st, true
 	}
-	d := &s.Descriptor
-	var ready []shard.Replica
-	for _, r := range d.Replicas {
-		// No majority could count on a voter that lags or is silent.
-		if r.Role == shard.Learner && p.isCandidate(r.Node) && s.caughtUp(r.ID) && len(ready) < need.missing {
-			ready = append(ready, r)
-		}
+	if need.awaited != nil {
+		return Step{}, false
 	}
-	if len(ready) == need.missing {
+	if learners := p.usableLearners(s, need); len(learners) == need.missing {
+		if slices.ContainsFunc(learners, func(r shard.Replica) bool { return !s.caughtUp(r.ID) }) {
+			return Step{}, false // no majority could count on a voter that lags or is silent
+		}
 		if p.awaitingNodes && need.missing < need.wanted-need.kept {
 			return Step{}, false // another node may join and make it complete
 		}
-		return p.changeVoters(s, ready, need.demoted)
-	}
-	learners := p.usableLearners(d)
-	if learners >= need.missing {
-		return Step{}, false // they have yet to catch up
+		return p.changeVoters(s, learners, need.demoted)
 	}
 	// Limits.LearnersMax applies to the first learner only. If it applied to the second as well,
 	// shards that wait for their second learner could fill each other's nodes forever.
-	target := p.allocateTarget(s, learners == 0)
+	target := p.allocateTarget(s, need, len(p.candidateLearners(&s.Descriptor)) == 0)
 	if target == nil {
 		return Step{}, false
 	}
@@ -193,6 +199,9 @@ func (p *Plan) changeVoters(s *Shard, promoted, demoted []shard.Replica) (Step, 
 		demoted = slices.Delete(slices.Clone(demoted), i, i+1)
 		if len(promoted) == 0 {
 			return Step{}, false
+		}
+		if p.hasLocalities() && len(promoted) > 1 { // the leader's replacement waits, or their zone would have both
+			promoted = p.withoutNearest(promoted, p.node(s.Leader))
 		}
 	}
 	if _, blocked := p.blockedBySilentVoter(s, len(promoted), demoted); blocked {
@@ -264,49 +273,6 @@ func (p *Plan) removeLearner(s *Shard, r shard.Replica) Step {
 	st := s.step(RemoveLearner)
 	st.Node, st.Replica = r.Node, r.ID
 	return st
-}
-
-// allocateTarget returns the candidate that gets the shard's next replica, or nil if there is
-// none. limitLearners excludes nodes that have Limits.LearnersMax learners.
-func (p *Plan) allocateTarget(s *Shard, limitLearners bool) *nodeStats {
-	d := &s.Descriptor
-	var kept []shard.Replica
-	if p.hasLocalities() || p.hasHome {
-		kept = p.keptReplicas(d)
-	}
-	needsHome := p.hasHome && p.atHome(kept) == 0
-	var best *nodeStats
-	var bestDistance int
-	for i := range p.nodes {
-		n := &p.nodes[i]
-		if !n.isCandidate() || limitLearners && n.learners >= p.limits.LearnersMax || p.isFull(n, s.replicaCost()) {
-			continue
-		}
-		if _, member := d.ReplicaOn(n.id); member {
-			continue
-		}
-		distance := 2 * p.distanceFrom(n, kept, 0)
-		if needsHome && !n.away {
-			distance++ // decides among nodes that are equally far
-		}
-		if best == nil || p.isBetterTarget(n, best, distance-bestDistance) {
-			best, bestDistance = n, distance
-		}
-	}
-	return best
-}
-
-// isBetterTarget reports whether node a should get a replica rather than b. What decides is
-// diversity, then whether disks are low on space, then the score. moreDistance is by how much
-// a is farther from the other replicas than b.
-func (p *Plan) isBetterTarget(a, b *nodeStats, moreDistance int) bool {
-	if moreDistance != 0 {
-		return moreDistance > 0
-	}
-	if low := p.isLowOnSpace(a); low != p.isLowOnSpace(b) {
-		return !low
-	}
-	return a.score() < b.score()
 }
 
 // keptReplicas returns the members whose nodes keep them.

@@ -176,6 +176,7 @@ func (d *Driver) moveTogether(m *runningMerge, now time.Duration) bool {
 	if mover.Relocation != nil || mover.InFlight != nil || mover.Descriptor.IsJoint() || len(relocations) == 0 {
 		return false
 	}
+	relocations = placement.PairByLocality(relocations, d.nodes.locality)
 	mover.Relocation, mover.relocating = &relocations[0], relocationProgress{epoch: mover.Descriptor.Epoch, changedAt: now}
 	return true
 }

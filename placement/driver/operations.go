@@ -47,7 +47,7 @@ func (d *Driver) assignRelocations(now time.Duration) {
 		switch {
 		case op != nil && !op.ended && op.record.Merge == nil:
 			if s.Relocation == nil || s.relocating.operation != op.record.ID {
-				s.Relocation = op.relocation(&s.Shard)
+				s.Relocation = op.relocation(&s.Shard, &d.nodes)
 				s.relocating = relocationProgress{operation: op.record.ID, changedAt: now}
 			}
 		case s.Relocation != nil && s.relocating.operation != 0:
@@ -113,26 +113,25 @@ func (d *Driver) extendQueuedBehind(done *shardState, now time.Duration) {
 
 // relocation returns the operation's next relocation. An operation that names all nodes of a shard
 // takes one relocation for each voter that has to move, and a last one for the leader.
-func (op *runningOperation) relocation(s *placement.Shard) *placement.Relocation {
+func (op *runningOperation) relocation(s *placement.Shard, nodes *nodeTable) *placement.Relocation {
 	record := &op.record
 	if len(record.Nodes) == 0 {
 		return &placement.Relocation{Source: record.Source, Target: record.Target}
 	}
-	var source, target shard.NodeID
+	targets := slices.DeleteFunc(slices.Clone(record.Nodes), func(n shard.NodeID) bool {
+		r, member := s.Descriptor.ReplicaOn(n)
+		return member && r.Role == shard.Voter
+	})
+	var moves []placement.Relocation
 	for _, r := range s.Descriptor.Replicas {
-		if source == 0 && r.Role == shard.Voter && !slices.Contains(record.Nodes, r.Node) {
-			source = r.Node
+		if len(moves) < len(targets) && r.Role == shard.Voter && !slices.Contains(record.Nodes, r.Node) {
+			moves = append(moves, placement.Relocation{Source: r.Node, Target: targets[len(moves)]})
 		}
 	}
-	for _, n := range record.Nodes {
-		if r, member := s.Descriptor.ReplicaOn(n); target == 0 && (!member || r.Role != shard.Voter) {
-			target = n
-		}
-	}
-	if source == 0 || target == 0 {
+	if len(moves) == 0 {
 		return &placement.Relocation{Leader: record.Nodes[0]}
 	}
-	return &placement.Relocation{Source: source, Target: target}
+	return &placement.PairByLocality(moves, nodes.locality)[0]
 }
 
 // continueOperation replaces a relocation that is done by the next one of its operation. It
@@ -142,7 +141,7 @@ func (d *Driver) continueOperation(s *shardState, now time.Duration) bool {
 	if op == nil || op.record.ID != s.relocating.operation {
 		return false
 	}
-	next := op.relocation(&s.Shard)
+	next := op.relocation(&s.Shard, &d.nodes)
 	if len(op.record.Nodes) == 0 || next.Leader != 0 && (s.Relocation.Leader != 0 || next.Leader == s.Leader) {
 		return false
 	}

@@ -111,7 +111,7 @@ func (d *Driver) hasListedVoters(added shard.NodeID) bool {
 				listedVoters++
 			}
 		}
-		factor := max(limits.ReplicationFactor, limits.VotersWanted(s.Descriptor.ID, len(listed)))
+		factor := max(limits.ReplicationFactor, d.plan.VotersWanted(&s.Shard, len(listed)))
 		if s.Descriptor.IsJoint() || (listedVoters < len(listed) && voters < factor) {
 			return false
 		}

@@ -28,6 +28,8 @@ type clusterView struct {
 	nodes map[uint64]*pb.NodeAddress
 	// states has the states of the nodes whose records were read
 	states map[uint64]shard.NodeState
+	// recordedLocalities has the localities in those records
+	recordedLocalities map[uint64]shard.Locality
 	// removed has the nodes whose records say that they were decommissioned
 	removed []shard.NodeID
 	// shrinking has the nodes that are being decommissioned, and for which shards may shrink
@@ -234,7 +236,10 @@ func (v *clusterView) addNodeRecord(n *router.NodeRecord) {
 	if n.Shrink {
 		v.shrinking = append(v.shrinking, id)
 	}
-	v.states[id] = n.State
+	if v.recordedLocalities == nil {
+		v.recordedLocalities = map[uint64]shard.Locality{}
+	}
+	v.states[id], v.recordedLocalities[id] = n.State, n.Locality
 	v.nodes[id] = &pb.NodeAddress{NodeId: id, Address: n.Address, HttpAddress: n.HTTPAddress}
 }
 

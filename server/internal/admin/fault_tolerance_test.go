@@ -132,3 +132,22 @@ func TestReportSaysWhetherRevisionsArrive(t *testing.T) {
 		}
 	}
 }
+
+// Status must not wait for voters that placement does not add.
+func TestTheMetaShardsWantedVotersFollowTheZones(t *testing.T) {
+	for _, c := range []struct {
+		zones  string
+		silent []uint64
+		want   int
+	}{{"abcaa", nil, 3}, {"abcaaa", []uint64{3}, 3}, {"abcab", nil, 5}, {"aaaaa", nil, 5}} {
+		v := newView(len(c.zones), nil, c.silent, 1, 2, 3)
+		for i, zone := range c.zones {
+			v.recordedLocalities[uint64(i+1)] = shard.Locality("zone=" + string(zone))
+		}
+		d := v.directory[0]
+		d.Id, d.Start, d.End = uint64(shard.MetaID), shard.SystemSpan().Start, shard.SystemSpan().End
+		if got := v.wantedVotersOf(&pb.ShardInfo{Descriptor_: d}); got != c.want {
+			t.Errorf("%+v: %d voters", c, got)
+		}
+	}
+}

@@ -106,7 +106,7 @@ func (v *clusterView) planMerge(key []byte, policy placement.MergePolicy) (*pb.M
 	}
 	r := &pb.MergeShardsResponse{Left: api.FromDescriptor(left), Right: right.Descriptor_, Bytes: pair.Left.Bytes + pair.Right.Bytes,
 		Forecast: &pb.Forecast{}}
-	for _, relocation := range pair.Relocations() {
+	for _, relocation := range placement.PairByLocality(pair.Relocations(), v.locality) {
 		r.Forecast.Changes = append(r.Forecast.Changes, replicaChange(pair.Mover.Descriptor.ID, relocation.Source, relocation.Target, pair.Mover.Bytes))
 	}
 	if waits := p.PairWaits(pair); waits != "" {

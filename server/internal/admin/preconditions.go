@@ -62,7 +62,7 @@ func (v *clusterView) checkChange(q *pb.ChangeReplicasRequest) error {
 func (v *clusterView) checkSurplus(sh *pb.ShardInfo, source uint64) error {
 	id, limits := sh.Descriptor_.Id, v.limits()
 	voters, _, _ := v.remainingVoters(sh, 0)
-	wanted := limits.VotersWanted(shard.ID(id), len(v.nodes))
+	wanted := v.votersWantedOn(sh, len(v.nodes))
 	if source != 0 || !limits.Exact || v.placement().GetPaused() || voters < wanted {
 		return nil
 	}
@@ -111,7 +111,7 @@ func (v *clusterView) checkRemoval(sh *pb.ShardInfo, source uint64) error {
 		return invalidf(removing, "would leave shard %d without a voter; `kiloraft shard move` moves it to another node", id)
 	case 2*live <= stay:
 		return invalidf(removing, "would leave shard %d without a majority: it would have %d voters, of which %d answer", id, stay, live)
-	case stay < v.limits().VotersWanted(shard.ID(id), v.hostsBut(0)) && !v.placement().GetPaused():
+	case stay < v.votersWantedOn(sh, v.hostsBut(0)) && !v.placement().GetPaused():
 		return invalidf(removing, "would leave shard %d with %d voters, and placement would add one at once; use `kiloraft shard move`, or run `kiloraft placement pause` first", id, stay)
 	}
 	return nil

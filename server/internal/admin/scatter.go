@@ -76,18 +76,7 @@ func (v *clusterView) scatter(id uint64, intN func(int) int) (*pb.ScatterShardsR
 // placementView converts the view to the input of placement. It leaves out shards whose
 // descriptor does not decode.
 func (v *clusterView) placementView() placement.View {
-	out := placement.View{Paused: v.placement().GetPaused()}
-	driven := make(map[uint64]*pb.PlacementNode)
-	for _, n := range v.placement().GetNodes() {
-		driven[n.Id] = n
-	}
-	for id := range v.nodes {
-		n := v.reports[id].GetNode()
-		out.Nodes = append(out.Nodes, placement.Node{ID: shard.NodeID(id), Live: n != nil, Dead: n == nil && driven[id].GetDead(), State: v.states[id],
-			Shrink:   slices.Contains(v.shrinking, id),
-			Slow:     time.Duration(driven[id].GetSlowSeconds() * float64(time.Second)),
-			Locality: shard.Locality(n.GetLocality()), Capacity: n.GetCapacityBytes(), Available: n.GetAvailableBytes(), StoreBytes: n.GetBytes()})
-	}
+	out := placement.View{Nodes: v.placementNodes(), Paused: v.placement().GetPaused()}
 	for _, sh := range v.shards() {
 		d, err := api.ToDescriptor(sh.Descriptor_)
 		if err != nil {
@@ -104,6 +93,40 @@ func (v *clusterView) placementView() placement.View {
 		out.Shards = append(out.Shards, s)
 	}
 	return out
+}
+
+// placementNodes returns the nodes of placementView.
+func (v *clusterView) placementNodes() (nodes []placement.Node) {
+	driven := make(map[uint64]*pb.PlacementNode)
+	for _, n := range v.placement().GetNodes() {
+		driven[n.Id] = n
+	}
+	for id := range v.nodes {
+		n := v.reports[id].GetNode()
+		nodes = append(nodes, placement.Node{ID: shard.NodeID(id), Live: n != nil,
+			Dead: n == nil && driven[id].GetDead(), State: v.states[id],
+			Shrink:   slices.Contains(v.shrinking, id),
+			Slow:     time.Duration(driven[id].GetSlowSeconds() * float64(time.Second)),
+			Locality: v.locality(shard.NodeID(id)),
+			Capacity: n.GetCapacityBytes(), Available: n.GetAvailableBytes(), StoreBytes: n.GetBytes()})
+	}
+	return nodes
+}
+
+// locality returns where a node is, also if it is silent.
+func (v *clusterView) locality(id shard.NodeID) shard.Locality {
+	return cmp.Or(shard.Locality(v.reports[uint64(id)].GetNode().GetLocality()), v.recordedLocalities[uint64(id)])
+}
+
+// votersWantedOn returns the number of voters that placement gives a shard if a number of nodes serve.
+func (v *clusterView) votersWantedOn(sh *pb.ShardInfo, nodes int) int {
+	d, err := api.ToDescriptor(sh.Descriptor_)
+	if err != nil {
+		return v.limits().VotersWanted(shard.ID(sh.Descriptor_.Id), nodes)
+	}
+	voting := slices.DeleteFunc(v.placementNodes(), func(n placement.Node) bool { return !v.mayVote(uint64(n.ID)) })
+	p := placement.NewPlan(placement.View{Nodes: voting, Paused: v.placement().GetPaused()}, v.limits())
+	return p.VotersWanted(&placement.Shard{Descriptor: d, Bytes: sh.Bytes}, nodes)
 }
 
 // limits returns the limits of placement.

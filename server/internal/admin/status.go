@@ -136,21 +136,21 @@ func (v *clusterView) wantedVoters() int {
 	return min(v.limits().ReplicationFactor, live)
 }
 
-// wantedMetaVoters is wantedVoters for the meta shard, which has at least five voters on five or more nodes.
-func (v *clusterView) wantedMetaVoters() int {
+// wantedMetaVoters is wantedVoters for the meta shard, which usually has five voters on five or more nodes.
+func (v *clusterView) wantedMetaVoters(meta *pb.ShardInfo) int {
 	serve := 0
 	for id := range v.reports {
 		if v.mayVote(id) && v.states[id] == shard.Serving {
 			serve++
 		}
 	}
-	return max(v.wantedVoters(), v.limits().VotersWanted(shard.MetaID, serve))
+	return max(v.wantedVoters(), v.votersWantedOn(meta, serve))
 }
 
 // wantedVotersOf returns wantedVoters or wantedMetaVoters.
 func (v *clusterView) wantedVotersOf(sh *pb.ShardInfo) int {
 	if sh.Descriptor_.Id == uint64(shard.MetaID) {
-		return v.wantedMetaVoters()
+		return v.wantedMetaVoters(sh)
 	}
 	return v.wantedVoters()
 }
