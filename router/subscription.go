@@ -147,7 +147,7 @@ func (s *subscription) received(conn *connection, res *shard.Result) {
 	s.completeUpTo(res.Revision)
 	s.setMembership(conn, res.Found)
 	// A page of history is planned to leave a little of the credit.
-	if s.bundle == nil && (s.credit <= 0 || len(res.Value) > 0 && s.credit < s.share()/4) {
+	if s.bundle == nil && (s.credit <= 0 || (len(res.Value) > 0 && s.credit < s.share()/4)) {
 		s.starved = true
 	}
 	s.renewLater()
@@ -199,7 +199,7 @@ func (s *subscription) renew() {
 	if w.current == s { // all others wait for its round trips
 		share = max(share, min(w.options.BufferBytes, firstCreditMax))
 	}
-	if free := share - used; (free > share/2 || grown && free > 0) && s.isHeard() {
+	if free := share - used; (free > share/2 || (grown && free > 0)) && s.isHeard() {
 		s.credit += free
 		s.renewedAt = w.router.now
 		s.request.conn.sendControl(watchControl{id: s.request.id, credit: free})

@@ -54,7 +54,8 @@ func (s *subscription) fitLoan() {
 		overdraft := max(-s.credit, 0)
 		wanted = min(wanted+s.share()+overdraft, shard.WatchCreditMax)
 	}
-	if s.starved = false; wanted == 0 {
+	s.starved = false
+	if wanted == 0 {
 		return
 	}
 	lendable, lentToOthers, borrowers := w.lendableBytes(), w.lentBytes-s.loanBytes, w.borrowers
