@@ -55,6 +55,14 @@ groups:
           summary: "{{ $value }} shards of {{ $labels.job }} have too few voters that answer."
           runbook: docs/operating/alerts.md#kiloraftshardsareunderreplicated
 
+      - alert: KiloraftShardsAreBadlySpread
+        expr: sum by (job) (kiloraft_shards_badly_spread) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} shards of {{ $labels.job }} needlessly depend on one zone or region."
+          runbook: docs/operating/alerts.md#kiloraftshardsarebadlyspread
+
       - alert: KiloraftElectionsAreFrequent
         expr: increase(kiloraft_elections_total[15m]) / (kiloraft_shards > 0) > 3 and etcd_server_has_leader == 1
         for: 15m

@@ -60,6 +60,8 @@ var rules = []rule{
 	eachLiveNode(checkOldVersions),
 	checkBalance,
 	wholeCluster(checkHome),
+	checkSpread,
+	wholeCluster(checkReplicasOfAWideCluster),
 	wholeCluster(checkNodeCount),
 	wholeCluster(checkEncryption),
 }

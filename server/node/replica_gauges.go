@@ -20,21 +20,21 @@ func (h *replicaHealth) add(d *shard.Descriptor, s *raftgroup.Status, wanted int
 		h.stopped++
 	case s.LeaderNode == 0:
 		h.leaderless++
-	case s.Leading && countAnsweringVoters(d, s) < wanted:
+	case s.Leading && len(answeringVoters(d, s)) < wanted:
 		h.underReplicated++
 	}
 }
 
-// countAnsweringVoters returns the number of voters that a leader hears and can send its log to, itself included.
-func countAnsweringVoters(d *shard.Descriptor, leader *raftgroup.Status) (count int) {
+// answeringVoters returns the nodes of the voters that a leader hears and can send its log to, itself included.
+func answeringVoters(d *shard.Descriptor, leader *raftgroup.Status) (nodes []shard.NodeID) {
 	for _, p := range leader.Progress {
 		member, ok := d.Replica(p.Replica)
 		votes := ok && (member.Role == shard.Voter || member.Role == shard.Incoming)
 		if votes && (p.Replica == leader.Replica || p.Active && !p.Snapshot) {
-			count++
+			nodes = append(nodes, member.Node)
 		}
 	}
-	return count
+	return nodes
 }
 
 // votersWanted returns the number of voters below which a shard is under-replicated.
@@ -46,17 +46,21 @@ func (n *Node) votersWanted() int {
 func (n *Node) replicaGauges() []Gauge {
 	var h replicaHealth
 	wanted := n.votersWanted()
+	tolerance := n.newTolerance(wanted)
 	for _, r := range n.store.Replicas() {
 		if state, initialized := r.State(); initialized {
 			status := r.Group().Status()
 			h.add(&state.Descriptor, &status, wanted)
+			if status.Leading {
+				tolerance.add(&state.Descriptor, answeringVoters(&state.Descriptor, &status))
+			}
 		}
 	}
-	return []Gauge{
+	return append([]Gauge{
 		{"replicas_stopped", "Replicas on this node that have stopped because of an error.", float64(h.stopped)},
 		{"replicas_leaderless", "Replicas on this node that know no leader of their shard.", float64(h.leaderless)},
 		{"shards_under_replicated", "Shards that this node leads, and of which too few voters answer and " +
 			"need no snapshot. Enough are placement.replicas, or one on each node, and at least 3.",
 			float64(h.underReplicated)},
-	}
+	}, tolerance.gauges()...)
 }

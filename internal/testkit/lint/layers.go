@@ -19,7 +19,7 @@ var layers = [][]string{
 	{"storage", "placement", "api", "shard/quota", "shard/usage"},
 	{"raftgroup", "router", "internal/describe", "internal/describe/upgrade", "internal/describe/backupstatus", "internal/describe/limitstatus"},
 	{"raftgroup/transport", "shard/machine", "shard/splitkey", "shard/keycount", "shard/feed"},
-	{"shard/internal/maintenance", "shard/traffic", "internal/standby/standbypb", "internal/leasedkey"},
+	{"shard/internal/maintenance", "shard/traffic", "internal/standby/standbypb", "internal/leasedkey", "internal/exposure"},
 	{"shard/replica", "placement/catalog"},
 	{"shard/revision", "shard/lessor"},
 	{"placement/driver", "internal/standby/keeper"},

@@ -37,6 +37,21 @@ tests:
               summary: '9 shards of kiloraft have too few voters that answer.'
               runbook: docs/operating/alerts.md#kiloraftshardsareunderreplicated
 
+  - name: one zone holds majorities
+    interval: 1m
+    input_series:
+      - {series: 'kiloraft_shards_badly_spread{job="kiloraft",instance="n1"}', values: '2x40'}
+      - {series: 'kiloraft_shards_badly_spread{job="kiloraft-mended",instance="n2"}', values: '9x10 0x30'}
+    alert_rule_test:
+      - {alertname: KiloraftShardsAreBadlySpread, eval_time: 29m}
+      - alertname: KiloraftShardsAreBadlySpread
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft}
+            exp_annotations:
+              summary: '2 shards of kiloraft needlessly depend on one zone or region.'
+              runbook: docs/operating/alerts.md#kiloraftshardsarebadlyspread
+
   - name: the majority is lost, then the last node
     interval: 1m
     input_series:

@@ -1,0 +1,51 @@
+package doctor
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/exposure"
+	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// wideClusterNodes is the size from which two failures at once are to be expected.
+const wideClusterNodes = 15
+
+// checkSpread finds the zones and regions that hold a shard's majority although they need not.
+func checkSpread(s *clusterState) (found []Finding) {
+	var nodes []exposure.Node
+	for _, n := range s.now.GetNodeInfos() {
+		leaves := n.State == shard.Decommissioning.String() || n.State == shard.Removed.String()
+		nodes = append(nodes, exposure.Node{ID: shard.NodeID(n.Id), Locality: shard.Locality(n.Locality),
+			Usable: n.Live && !leaves})
+	}
+	tiers, factor := exposure.NewTiers(nodes), max(int(s.now.GetReplicas()), placement.ReplicationFactor)
+	exposed := map[string][]shard.ID{}
+	for _, info := range s.now.GetShardInfos() {
+		d, err := api.ToDescriptor(info.Descriptor_)
+		if area := tiers.Avoidable(exposure.Voters(&d), factor); err == nil && area != "" {
+			exposed[area] = append(exposed[area], d.ID)
+		}
+	}
+	for _, area := range slices.Sorted(maps.Keys(exposed)) {
+		found = append(found, Finding{Severity: Warning, About: "cluster",
+			What: fmt.Sprintf("the loss of %s would stop %s, although the nodes allow a layout that survives it",
+				area, words.Plural(uint64(len(exposed[area])), "shard")),
+			Todo: fmt.Sprintf("if this lasts, `kiloraft placement explain --shard %d` says why", exposed[area][0])})
+	}
+	return found
+}
+
+func checkReplicasOfAWideCluster(s *clusterState) *Finding {
+	if s.now.GetNodes() < wideClusterNodes || s.now.GetReplicas() > placement.ReplicationFactor {
+		return nil
+	}
+	return &Finding{Severity: Note,
+		What: fmt.Sprintf("with three replicas, shards may stop if two of the %d nodes fail at once", s.now.GetNodes()),
+		Todo: "to survive any two, run `kiloraft settings set placement.replicas 5`; " +
+			"that takes two thirds more disk space"}
+}
