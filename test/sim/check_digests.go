@@ -34,8 +34,9 @@ func (c *Cluster) checkDigests() {
 }
 
 // replicasCompared returns how many comparisons with a leader found a replica equal, over all
-// running nodes.
-func (c *Cluster) replicasCompared() (n uint64) {
+// incarnations of all nodes.
+func (c *Cluster) replicasCompared() uint64 {
+	n := c.comparedBeforeCrashes
 	for node := range c.servingNodes {
 		n += node.store().Stats().ChecksSame
 	}

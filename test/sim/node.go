@@ -369,6 +369,9 @@ func (h *storeHandler) Handle(ctx context.Context, r slog.Record) error {
 func (n *Node) Crash(keepUnsynced bool, resetDelayMax time.Duration) {
 	n.event("crashes")
 	n.cluster.checker.nodeCrashed(n.Name)
+	if n.node != nil {
+		n.cluster.comparedBeforeCrashes += n.store().Stats().ChecksSame
+	}
 	if !keepUnsynced {
 		n.disk.DropUnsynced()
 	}
