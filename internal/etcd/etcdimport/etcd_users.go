@@ -15,6 +15,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/etcd/etcdsnapshot"
 	"github.com/kiloraft/kiloraft/internal/etcd/spool"
+	"github.com/kiloraft/kiloraft/internal/retry"
 )
 
 // downloadsMax bounds the snapshots in a row that are outdated: users change meanwhile, or the member that sends them lags.
@@ -76,7 +77,22 @@ func (s *running) downloadAuth(ctx context.Context, progress func(Progress)) (et
 }
 
 // download writes a snapshot to a temporary file. The timeout is for each chunk.
+//
+// clientv3 logs in before each stream. The stream may reach a member that has not applied that login yet, and which
+// refuses the token before the first chunk. So that refusal is retried until the timeout.
 func (s *running) download(ctx context.Context, file io.Writer, progress func(Progress)) error {
+	for end := time.Now().Add(s.timeout); ; {
+		err := s.downloadOnce(ctx, file, progress)
+		if !refusedWith(err, codes.Unauthenticated) || time.Now().After(end) {
+			return err
+		}
+		if err := retry.Sleep(ctx, retryBackoff); err != nil {
+			return err
+		}
+	}
+}
+
+func (s *running) downloadOnce(ctx context.Context, file io.Writer, progress func(Progress)) error {
 	limited, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stalled := time.AfterFunc(s.timeout, cancel)
