@@ -95,7 +95,7 @@ func (n *Node) needsRepair() bool {
 	for _, r := range n.store.Replicas() {
 		state, _ := r.State()
 		d, status := &state.Descriptor, r.Group().Status()
-		if slices.ContainsFunc(d.Replicas, isSilent) || (status.Leading && len(answeringVoters(d, &status)) < wanted) {
+		if slices.ContainsFunc(d.Replicas, isSilent) || (status.Leading && countAnsweringVoters(d, &status) < wanted) {
 			return true
 		}
 	}

@@ -20,13 +20,19 @@ func (h *replicaHealth) add(d *shard.Descriptor, s *raftgroup.Status, wanted int
 		h.stopped++
 	case s.LeaderNode == 0:
 		h.leaderless++
-	case s.Leading && len(answeringVoters(d, s)) < wanted:
+	case s.Leading && countAnsweringVoters(d, s) < wanted:
 		h.underReplicated++
 	}
 }
 
-// answeringVoters returns the nodes of the voters that a leader hears and can send its log to, itself included.
-func answeringVoters(d *shard.Descriptor, leader *raftgroup.Status) (nodes []shard.NodeID) {
+// countAnsweringVoters returns the number of voters that a leader hears and can send its log to, itself included.
+func countAnsweringVoters(d *shard.Descriptor, leader *raftgroup.Status) int {
+	var onStack [8]shard.NodeID
+	return len(appendAnsweringVoters(onStack[:0], d, leader))
+}
+
+// appendAnsweringVoters appends the nodes of those voters.
+func appendAnsweringVoters(nodes []shard.NodeID, d *shard.Descriptor, leader *raftgroup.Status) []shard.NodeID {
 	for _, p := range leader.Progress {
 		member, ok := d.Replica(p.Replica)
 		votes := ok && (member.Role == shard.Voter || member.Role == shard.Incoming)
@@ -52,7 +58,7 @@ func (n *Node) replicaGauges() []Gauge {
 			status := r.Group().Status()
 			h.add(&state.Descriptor, &status, wanted)
 			if status.Leading {
-				tolerance.add(&state.Descriptor, answeringVoters(&state.Descriptor, &status))
+				tolerance.add(&state.Descriptor, appendAnsweringVoters(nil, &state.Descriptor, &status))
 			}
 		}
 	}
