@@ -9,23 +9,27 @@ const (
 	burstConnections = 50
 	// reservedConnections are left to links that have just failed, however many peers are down.
 	reservedConnections = 25
-
-	connectionTime = time.Second / connectionsPerSecond
 )
 
 // budget is a token bucket of connections, on the clock of Config.Env. The zero value is full. It can be overdrawn, so
 // that a trial that has begun never waits.
-type budget struct{ fullAt time.Duration }
-
-func (b *budget) left(now time.Duration) int {
-	return burstConnections - int(max(0, b.fullAt-now)/connectionTime)
+type budget struct {
+	spent      float64
+	refilledAt time.Duration
 }
 
-func (b *budget) spend(now time.Duration, paths ...Path) {
+func (b *budget) left() int { return burstConnections - int(b.spent) }
+
+func (b *budget) refill(now time.Duration, latePeers int) {
+	rate := max(connectionsPerSecond/float64(max(latePeers, 1)), 1)
+	b.spent, b.refilledAt = max(0, b.spent-rate*(now-b.refilledAt).Seconds()), now
+}
+
+func (b *budget) spend(paths ...Path) {
 	for _, p := range paths {
-		b.fullAt = max(b.fullAt, now) + connectionTime
+		b.spent++
 		if p.Relay != 0 {
-			b.fullAt += connectionTime
+			b.spent++
 		}
 	}
 }

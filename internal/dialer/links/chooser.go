@@ -99,7 +99,8 @@ type link struct {
 	answerAt  time.Duration // when the peer was last seen to answer probes
 	directAt  time.Duration // the same, on the direct path
 
-	silentUpdates int // since answerAt, without those at which the link was not due
+	silentUpdates int           // since answerAt, without those at which the link was not due
+	lateUntil     time.Duration // see late.go
 
 	asking  bool // a trial runs, or a question on the direct path
 	askAt   time.Duration
@@ -132,6 +133,7 @@ func (c *Chooser) Update(peers []Peer) {
 	now := c.cfg.Env.Now()
 	c.follow(peers, now)
 	c.allSilent = !slices.ContainsFunc(peers, func(p Peer) bool { return !p.Silent })
+	c.budget.refill(now, c.latePeers(now))
 	var broken []Broken
 	var due []*link
 	for _, l := range c.sortedLinks() {
@@ -140,7 +142,7 @@ func (c *Chooser) Update(peers []Peer) {
 			broken = append(broken, Broken{Node: l.peer.Node, Relay: l.path.Relay, Since: l.directAt})
 		}
 		c.tryShared(l, now)
-		if l.asking || now < l.askAt {
+		if l.asking || now < l.askAt || l.isSpared(now) {
 			continue
 		}
 		if l.peer.Silent {
@@ -160,18 +162,18 @@ func (c *Chooser) askWithinBudget(due []*link, now time.Duration) {
 		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.askAt, b.askAt))
 	})
 	// Only the first link may take the last connections. If a zone fails, some are left for the next Update.
-	for floor := 0; len(due) > 0 && due[0].rank() == justFailed && c.budget.left(now) > floor; due = due[1:] {
+	for floor := 0; len(due) > 0 && due[0].rank() == justFailed && c.budget.left() > floor; due = due[1:] {
 		c.beginTrial(due[0], charged, c.alternatives(due[0])...)
 		floor = 2 * relaysAsked
 	}
 	for _, l := range c.sortedLinks() {
-		if !l.peer.Silent && c.budget.left(now) > reservedConnections/2 {
+		if !l.peer.Silent && !l.isSpared(now) && c.budget.left() > reservedConnections/2 {
 			c.askIfDialed(l)
 		}
 	}
 	for _, l := range due {
 		switch {
-		case c.budget.left(now) <= reservedConnections:
+		case c.budget.left() <= reservedConnections:
 			return
 		case l.fails():
 			c.beginTrial(l, charged, c.alternatives(l)...)
@@ -214,6 +216,9 @@ func (c *Chooser) follow(peers []Peer, now time.Duration) {
 		}
 		if l.peer.Silent && !p.Silent && !l.asking {
 			l.askAt, l.streak = 0, 0
+		}
+		if l.peer.Silent && !p.Silent && l.isLate(now) {
+			l.lateUntil = now + lateWindow
 		}
 		if !p.Silent {
 			l.answerAt, l.silentUpdates, l.shared = now, 0, Path{}
@@ -262,7 +267,7 @@ func (c *Chooser) askIfDialed(l *link) {
 	if path.Relay == 0 && (l.hold == 0 || c.cfg.Env.Now()-l.changedAt > flapWindow) {
 		timeout = dialedTimeout
 	}
-	c.budget.spend(c.cfg.Env.Now(), path)
+	c.budget.spend(path)
 	c.ask(l, path, timeout, func(answered bool) {
 		if l.path == path {
 			l.suspect = !answered
@@ -274,7 +279,7 @@ func (c *Chooser) askIfDialed(l *link) {
 func (c *Chooser) askDirect(l *link) {
 	// Updates are not punctual. With the whole interval, some questions would wait for one more.
 	l.asking, l.askAt = true, c.cfg.Env.Now()+returnInterval*3/4
-	c.budget.spend(c.cfg.Env.Now(), l.path.direct())
+	c.budget.spend(l.path.direct())
 	c.ask(l, l.path.direct(), directTimeout, func(answered bool) {
 		l.asking = false
 		switch now := c.cfg.Env.Now(); {

@@ -56,7 +56,7 @@ func (c *Chooser) beginTrial(l *link, cost cost, others ...Path) {
 	paths := append([]Path{l.path}, others...)
 	t := &trial{chooser: c, link: l, cost: cost, began: c.cfg.Env.Now(), waiting: len(paths)}
 	if cost == charged {
-		c.budget.spend(t.began, paths...)
+		c.budget.spend(paths...)
 	}
 	l.asking, l.suspect = true, false
 	for _, p := range paths {
@@ -107,14 +107,17 @@ func (t *trial) record(p Path, answered bool) {
 		return
 	}
 	t.waiting--
+	now := t.chooser.cfg.Env.Now()
+	prompt := now-t.began < promptMax
 	switch present := p == t.link.path; {
 	case present && answered:
 		t.end(won)
 		return
 	case present:
 		t.failed = true
+	case !prompt && t.link.isLate(now): // such an answer says nothing about the path
 	case answered && t.rival == Path{}:
-		t.rival, t.prompt = p, t.chooser.cfg.Env.Now()-t.began < promptMax
+		t.rival, t.prompt = p, prompt
 		t.chooser.cfg.Env.AfterFunc(grace, t.chooser.cfg.Queue, func() { t.end(lost) })
 	}
 	switch {
@@ -138,6 +141,7 @@ func (t *trial) end(o outcome) {
 	now := c.cfg.Env.Now()
 	l.asking, l.askAt = false, now+retry.Backoff{Min: retryMin, Max: retryMax}.Pause(l.streak)
 	l.streak++
+	t.judgeLateness(o, now)
 	if o == unanswered && c.allSilent {
 		l.hold, l.askAt = 0, now+retryMin // a fault of all links says nothing against this one
 	}

@@ -1,0 +1,44 @@
+package links
+
+import "time"
+
+// A peer that is overloaded answers late on every path, and the trials of all other nodes add to its load. So a peer
+// whose trial has shown that is taken to be late, for as long as its short silences recur:
+//
+//   - It gets no question, unless it stays silent for silenceMax.
+//   - A relay has to answer promptly to win. Otherwise chance decides which path is less late.
+//   - Several such peers divide the rate of the budget, because then this node may be the overloaded one.
+//
+// A link that loses packets looks different: some path answers its trial at once.
+const (
+	// lateAnswer is the time within which some path answers a trial, unless the peer is late.
+	lateAnswer = 400 * time.Millisecond
+	lateWindow = 10 * time.Second
+	// smallClusterPeers is the number of peers whose trials any node can bear. With so few, no peer is taken to be late.
+	smallClusterPeers = 6
+)
+
+func (l *link) isLate(now time.Duration) bool { return now < l.lateUntil }
+
+// isSpared reports whether the link gets no question now.
+func (l *link) isSpared(now time.Duration) bool { return l.isLate(now) && now-l.answerAt < silenceMax }
+
+// judgeLateness notes what a trial that ends has shown of its peer.
+func (t *trial) judgeLateness(o outcome, now time.Duration) {
+	l := t.link
+	switch answersProbes := now-l.answerAt < silenceMax; {
+	case len(t.chooser.links) <= smallClusterPeers || now-t.began < lateAnswer:
+		l.lateUntil = 0
+	case o == won || (answersProbes && !t.prompt):
+		l.lateUntil = now + lateWindow
+	}
+}
+
+func (c *Chooser) latePeers(now time.Duration) (count int) {
+	for _, l := range c.links { //order-free: it only counts
+		if l.isLate(now) {
+			count++
+		}
+	}
+	return count
+}
