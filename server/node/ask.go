@@ -45,3 +45,10 @@ func (n *Node) others() map[shard.NodeID]string {
 	delete(nodes, n.cfg.Identity.Node)
 	return nodes
 }
+
+// pauseForNodes returns the least pause between two requests for reports that all nodes may make at once, as they do
+// in an overload. Each node of a wide cluster then gets about twenty a second.
+func (n *Node) pauseForNodes() time.Duration {
+	const promptNodes, pausePerNode = 5, 50 * time.Millisecond
+	return time.Duration(max(len(n.addresses.Nodes())-promptNodes, 0)) * pausePerNode
+}

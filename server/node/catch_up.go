@@ -43,8 +43,6 @@ const (
 	leaderWait = 10 * time.Second
 	// stallWait is longer than an election followed by the first decisions of placement.
 	stallWait = 30 * time.Second
-	// A round asks all nodes, so a node that is behind asks at most a hundred a second.
-	pausePerNode = 10 * time.Millisecond
 	// A round reports on the node's shards. So the pauses grow with their number: by pausePerReplica if it has caught up,
 	// and by a tenth of that while it is behind.
 	pausePerReplica = time.Millisecond
@@ -277,7 +275,7 @@ func (c *CatchUp) endRound(reports []driver.Report, lost []shard.NodeID) {
 	}
 	c.verdict.Store(&catchUpVerdict{since: c.lags.since, progressAt: c.lags.progressAt, err: err})
 	pause := min(max((now-c.lags.since)/8, catchUpPauseMin), catchUpPauseMax)
-	n.after(max(pause, c.pauseForReplicas()/10, time.Duration(len(n.addresses.Nodes()))*pausePerNode), c.step)
+	n.after(max(pause, c.pauseForReplicas()/10, n.pauseForNodes()), c.step)
 }
 
 func (c *CatchUp) gauge() Gauge {

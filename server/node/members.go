@@ -36,10 +36,11 @@ type Members struct {
 	fenced   atomic.Bool // this process has put the decoy in place of etcd's database
 
 	// These belong to the node's queue.
-	version uint64 // Node.metaVersion before the last read after which nothing was to do
-	reads   int    // since the start
-	calling map[shard.NodeID]bool
-	logged  bool // by logMembership
+	version    uint64 // Node.metaVersion before the last read after which nothing was to do
+	reads      int    // since the start
+	calling    map[shard.NodeID]bool
+	lastCalled shard.NodeID
+	logged     bool // by logMembership
 }
 
 // newMembers begins with the roster of the node's own replica, so that members are listed without a majority, too.

@@ -14,8 +14,13 @@ import (
 // A member whose flags list only itself founds a new cluster when it has lost its disk. Only its old cluster knows
 // better, and so calls it (initialize_member.go). The same goes for a node with --init-alone.
 
-// callTimeout is short, because the next call waits for the end of the last.
-const callTimeout = time.Second
+const (
+	// callTimeout is short, because the next call waits for the end of the last.
+	callTimeout = time.Second
+	// callsMax bounds the calls that a node has under way, and the nodes that call one member. Each call takes a
+	// handshake, and a member may be silent because it is overloaded.
+	callsMax = 4
+)
 
 // ErrSecondCluster means that the node is a cluster of its own, at the address of another cluster's member.
 var ErrSecondCluster = errors.New("this member has founded a second cluster")
@@ -39,17 +44,43 @@ type MemberCaller interface {
 func (m *Members) callSilent() {
 	n := m.node
 	silent, _ := n.prober.unheardSince(n.cfg.Env.Now() - doubtAfter)
-	for _, id := range n.addresses.Nodes() {
-		if m.calling[id] || !slices.Contains(silent, id) || (m.cfg == nil && m.isSucceeded(id, silent)) {
+	all := n.addresses.Nodes()
+	due := slices.DeleteFunc(callees(n.cfg.Identity.Node, all, silent), func(id shard.NodeID) bool {
+		return m.cfg == nil && m.isSucceeded(id, silent)
+	})
+	if len(due) > callsMax { // most nodes are silent, or this one is late
+		due = slices.DeleteFunc(due, n.prober.isConnected)
+		next, _ := slices.BinarySearch(due, m.lastCalled+1)
+		due = slices.Concat(due[next:], due[:next])
+	}
+	for _, id := range due {
+		if m.calling[id] || len(m.calling) == callsMax {
 			continue
 		}
-		m.calling[id] = true
+		m.calling[id], m.lastCalled = true, id
 		call := MemberCall{Cluster: n.cfg.Identity.Cluster, Address: n.cfg.Advertise, Majority: !n.CutOff()}
 		n.cfg.MemberCaller.CallMember(n.Address(id), call, callTimeout, func() {
 			n.queue.Submit(func() { delete(m.calling, id) })
 		})
 	}
 	n.periodically(placement.ProbeInterval, m.callSilent)
+}
+
+// callees returns the silent nodes that self calls, in the order of all. They are dealt out to the nodes that answer,
+// each to callsMax of them. So while a majority answers, no node has more than callsMax.
+func callees(self shard.NodeID, all, silent []shard.NodeID) (own []shard.NodeID) {
+	callers := slices.DeleteFunc(slices.Clone(all), func(id shard.NodeID) bool { return slices.Contains(silent, id) })
+	position := slices.Index(callers, self)
+	for _, id := range all {
+		if !slices.Contains(silent, id) {
+			continue
+		}
+		if len(callers) <= callsMax || position%len(callers) < callsMax {
+			own = append(own, id)
+		}
+		position += callsMax
+	}
+	return own
 }
 
 // isSucceeded reports whether a node that answers has the address of a silent one, as after a lost disk. Without a

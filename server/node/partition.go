@@ -40,7 +40,7 @@ func (p *partition) check(now time.Duration, leader shard.NodeID) {
 		p.note(now, 0)
 		return
 	}
-	pause := partitionPauseMin
+	pause := max(partitionPauseMin, n.pauseForNodes())
 	if p.since == 0 {
 		pause = min(max(pause, (now-lastHeardAt-unheardAfter)/2), partitionPauseMax)
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -73,11 +74,19 @@ func (p *prober) datagram(kind byte, number uint64) []byte {
 }
 
 type probedPeer struct {
-	answers  []placement.Answer // since the last probe
-	delays   placement.Delays
-	distance distance
-	heard    bool          // an answer has arrived since the last probe, however late
-	heardAt  time.Duration // of the last answer
+	answers   []placement.Answer // since the last probe
+	delays    placement.Delays
+	distance  distance
+	heard     bool          // an answer has arrived since the last probe, however late
+	heardAt   time.Duration // of the last answer
+	connected atomic.Bool   // the transport has taken the last probe
+}
+
+func (p *prober) isConnected(id shard.NodeID) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	peer := p.peers[id]
+	return peer != nil && peer.connected.Load()
 }
 
 // silent reports whether a node has not answered since the last probe.
@@ -129,6 +138,7 @@ func (p *prober) probe(nodes []shard.NodeID) {
 	p.mu.Unlock()
 	for _, id := range nodes {
 		ok := p.send(id, datagram)
+		peers[id].connected.Store(ok)
 		if p.observer != nil {
 			p.observer.ProbeSent(id, ok)
 		}
