@@ -33,6 +33,7 @@ type Node struct {
 	ID        shard.NodeID // 0 until the store has an identity
 	cluster   *Cluster
 	disk      *Disk
+	locality  shard.Locality
 	clockRate int64 // in millionths; see exactClockRate
 	lostDisk  bool  // it joins again, under a new ID
 	staysDown bool  // until the end of the run
@@ -240,7 +241,7 @@ func (n *Node) serve(id storage.Identity) {
 	started, err := node.New(node.Config{
 		Identity: id, Env: n.env, Engine: n.engine, Addresses: n.book, Transport: &checkedTransport{n.peers, n}, Witness: n.witness,
 		Dialer: &Dialer{net: c.net, name: n.Name, env: n.env, trusted: true, binary: n.binary}, Peers: (*peerCalls)(n), Advertise: n.Address, Join: c.addresses(), Version: "sim",
-		Member: n.member(), MemberCaller: (*peerCalls)(n), ProcessorTime: c.cpu.attach(n.env),
+		Locality: n.locality, Member: n.member(), MemberCaller: (*peerCalls)(n), ProcessorTime: c.cpu.attach(n.env),
 		Links: n.linksDialer(), Logger: c.logger(n.Name), Stop: n.stop, CommandVersion: commandVersion, IgnorePolicy: !c.hasPolicy,
 		Raft: c.raft, AdvanceBoundBy: c.advanceBoundBy, FeedBytes: c.feedBytes, Counts: c.countConfig(n), Sweeps: c.sweeps, NamedLeaseKeysMax: c.namedLeaseKeysMax,
 		WrapMachine: func(g *raftgroup.Group, m raftgroup.Machine) raftgroup.Machine {

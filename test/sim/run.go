@@ -25,6 +25,7 @@ type Config struct {
 	PinRandom func(seed uint64)
 
 	Nodes      int // 0: random, 3 to 7
+	Zones      int // 0: the nodes have no localities
 	UserShards int // 0: 3
 	// InitialShards is the number of user shards that the cluster is asked for, and gets by splits. 0: none
 	// but UserShards. It is not for bootstrapped clusters.
@@ -269,6 +270,7 @@ func newRunOn(loop *Loop, cfg Config) (*run, error) {
 	}
 	r.cluster.hasRelays = cfg.Relays
 	r.placeNodes()
+	r.cluster.assignZones(cfg.Zones)
 	r.cluster.gc = randomGCConfig(r.loop)
 	if cfg.GC != nil {
 		r.cluster.gc = *cfg.GC
@@ -367,6 +369,9 @@ func (r *run) work() error {
 			return err
 		}
 		r.nemesis.Start()
+		if r.cfg.Zones > 0 {
+			r.nemesis.every(3*time.Second, "fail a zone", r.nemesis.failZone)
+		}
 		if r.cfg.Policy {
 			r.policy.start()
 		}
@@ -427,7 +432,7 @@ func (r *run) converge() error {
 		return err
 	}
 	r.cluster.digestsPaused = true // each is an entry, and steady followers apply later than the next one comes
-	err = r.await(r.cluster.WhyNotConverged, r.cluster.whyMergesRemain, r.cluster.whySweepsRemain, r.nemesis.whyNotFinalized, r.checker.writes.leases.whyNotEnded, r.workload.whyWatchesLag, r.cluster.whyPolicyLags)
+	err = r.await(r.cluster.WhyNotConverged, r.cluster.whyExposed, r.cluster.whyMergesRemain, r.cluster.whySweepsRemain, r.nemesis.whyNotFinalized, r.checker.writes.leases.whyNotEnded, r.workload.whyWatchesLag, r.cluster.whyPolicyLags)
 	if err != nil || len(r.workload.watchers) == 0 {
 		return err
 	}

@@ -72,6 +72,9 @@ func randomConfig(t *testing.T, seed uint64) Config {
 		if seed%7 == 0 {
 			cfg.Nodes, cfg.FiveReplicas = 5, true
 		}
+		if seed%wideSeedInterval == 0 {
+			cfg.Nodes, cfg.Zones = 12+int(seed%4), 3+int(seed%3/2)
+		}
 		if seed%8 == 1 {
 			cfg.CPU = []CPU{ampleCPU, scarceCPU}[seed/8%2]
 		}
@@ -124,4 +127,18 @@ func (r *result) verdict() string {
 		return "ok"
 	}
 	return fmt.Sprintf("failed while %s: %s", r.Phase, r.Error)
+}
+
+// wideSeedInterval says which seeds have twelve or more nodes in zones.
+const wideSeedInterval = 19
+
+func TestWideSeed(t *testing.T) {
+	cputest.Long(t)
+	if raceDetector {
+		t.Skip("the race detector finds little on one goroutine")
+	}
+	seed := uint64(plainSeeds/wideSeedInterval+1) * wideSeedInterval
+	if r := runSeed(t, randomConfig(t, seed)); r.Nodes < 12 || r.Acked == 0 {
+		t.Errorf("%d nodes have acknowledged %d writes", r.Nodes, r.Acked)
+	}
 }
