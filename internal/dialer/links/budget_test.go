@@ -139,3 +139,17 @@ func TestPeerOfADeadZoneThatReturnsBehindABrokenLinkIsFound(t *testing.T) {
 		t.Error("it has no relay")
 	}
 }
+
+func TestBrokenLinkGoesBeforeSuspectedOnes(t *testing.T) {
+	n := newWideNetwork()
+	n.redials = true
+	n.fail(450*time.Millisecond, func(Path) bool { return true })
+	n.pass(tick)
+	n.redials = false
+	n.fail(never, func(Path) bool { return false })
+	n.pass(2 * tick)
+	n.fail(never, func(p Path) bool { return p.Node == 98 && p.Relay == 0 })
+	if n.pass(1500 * time.Millisecond); n.relays[98] == 0 {
+		t.Error("it has no relay")
+	}
+}

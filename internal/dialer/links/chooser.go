@@ -166,6 +166,9 @@ func (c *Chooser) askWithinBudget(due []*link, now time.Duration) {
 		c.beginTrial(due[0], charged, c.alternatives(due[0])...)
 		floor = 2 * relaysAsked
 	}
+	for ; len(due) > 0 && due[0].rank() == suspected && c.budget.left() > 2*relaysAsked; due = due[1:] {
+		c.beginTrial(due[0], charged, c.alternatives(due[0])...)
+	}
 	for _, l := range c.sortedLinks() {
 		if !l.peer.Silent && !l.isSpared(now) && c.budget.left() > reservedConnections/2 {
 			c.askIfDialed(l)
@@ -188,6 +191,7 @@ func (l *link) fails() bool { return l.peer.Silent || l.suspect }
 // The ranks of links that are due, the most urgent first.
 const (
 	justFailed = iota // it is due for the first time
+	suspected         // it has failed a question, as many do when nodes start together
 	undecided         // it has had fewer than decisiveTrials
 	settled           // its peer is down, or answers through a relay
 )
@@ -197,8 +201,10 @@ const decisiveTrials = 3
 
 func (l *link) rank() int {
 	switch {
-	case l.suspect || l.silentUpdates == 1:
+	case l.silentUpdates == 1:
 		return justFailed
+	case l.suspect:
+		return suspected
 	case l.peer.Silent && l.streak < decisiveTrials:
 		return undecided
 	}

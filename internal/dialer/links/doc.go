@@ -41,7 +41,7 @@
 // A question costs a handshake. On overloaded machines questions make peers late, and late peers cause trials. So all
 // questions of a node share ten connections a second (budget.go). Links that have just failed go first, and a part of
 // the budget is reserved for them. Peers that are down and links that are relayed take turns with the rest. A small
-// cluster does not exhaust the budget.
+// cluster does not exhaust the budget. A wide one spares the peers that a trial has found to be merely late (late.go).
 //
 // The one exception needs evidence that the cause is a link: if a relay answers promptly and wins, it is tried at once
 // for the other silent peers of that locality.
