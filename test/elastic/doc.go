@@ -16,12 +16,14 @@
 //   - quota: 64 clients put new keys to a prefix until it is full, for three sizes of its quota. Then a delete frees it.
 //   - scale: the most writes that 3, 6 and 9 nodes take, each limited to the same CPU by a control group.
 //     Nine must take 2.2 times the writes of three. docs/operating/scaling.md explains the figures.
+//   - wide: 24 nodes in three zones grow, fail, are upgraded, backed up and shrunk (wide_steps.go), under the load of
+//     package kubernetes, which checks every write and event. This part starts its nodes itself (zoned_cluster.go).
 //
-// Each part has clusters of its own, which `kiloraft demo --exec` runs. The command that the demo
+// Each other part has clusters of its own, which `kiloraft demo --exec` runs. The command that the demo
 // executes is this program again: it finds its task in the environment, measures, and prints a
 // report, which the first process reads.
 //
-// Except for scale, package bench generates the load, as an open loop: latency counts from the time an
+// Except for scale and wide, package bench generates the load, as an open loop: latency counts from the time an
 // operation was due. gapClient measures the longest time without an answer, for all keys and for those of the
 // shard that is split or moved.
 //

@@ -158,6 +158,7 @@ func TestOptions(t *testing.T) {
 		t.Errorf("%+v, %v", c, err)
 	}
 	for _, wrong := range []string{"-part nothing", "-o yaml", "-duration 5s", "-duration -1m", "-size -1", "-size 0.0001", "-set novalue", "more",
+		"-width 3", "-width 10", "-steps nothing", "-steps restore",
 		"-nodes 2,3", "-nodes 6,3", "-nodes 3,10", "-nodes x", "-loads get", "-clients 0", "-window 1ms", "-window 1h"} {
 		if c, err := readFlags(append([]string{"-kiloraft", binary}, strings.Fields(wrong)...)); err == nil {
 			t.Errorf("%s: %+v", wrong, c)

@@ -23,6 +23,7 @@ type config struct {
 	parts  []string
 	json   bool
 	scale  scale
+	wide   wideConfig
 }
 
 // scale is the size and the length of the measurements.
@@ -36,7 +37,7 @@ type scale struct {
 	Join     time.Duration `json:"join"`   // at most
 	Keys     uint64        `json:"keys"`   // churn, spread and leases
 	Bytes    uint64        `json:"bytes"`  // join: of values
-	Shards   int           `json:"shards"` // death; 0: those of the part
+	Shards   int           `json:"shards"` // death and wide; 0: those of the part
 	Settings settings      `json:"settings"`
 	// ScaleOut is for the part "scale".
 	ScaleOut scaleOutConfig `json:"scale_out"`
@@ -94,7 +95,9 @@ func readFlags(args []string) (config, error) {
 	tiny := f.Bool("quick", false, "only test that everything works: little data, short times, and no limits on latency")
 	duration := f.Duration("duration", 0, "churn: time with splits and moves; leases: time with keep-alives; "+
 		"death: idle time; 0 is 1m")
-	shards := f.Int("shards", 0, "death: `N` idle shards; 0 is 10,000")
+	shards := f.Int("shards", 0, "death, wide: `N` shards; 0 is 10,000 for death and 1,000 for wide")
+	width := f.Int("width", 24, "wide: `N` nodes")
+	steps := f.String("steps", strings.Join(wideStepNames(), ","), "wide: after grow, measure these `STEPS`: name,name,...")
 	size := f.Float64("size", 0, "join: size of all values in `GIB`; 0 is 2")
 	nodes := f.String("nodes", "3,6,9", "scale: `SIZES` of the clusters, ascending: n,n,...")
 	loads := f.String("loads", strings.Join(loadNames(), ","), "scale: measure these `LOADS`: name,name,...")
@@ -129,6 +132,9 @@ func readFlags(args []string) (config, error) {
 		}
 	}
 	if err := c.scale.ScaleOut.setFlags(*nodes, *loads, *clients, *window); err != nil {
+		return c, err
+	}
+	if err := c.wide.setFlags(*width, *steps); err != nil {
 		return c, err
 	}
 	switch {

@@ -28,6 +28,7 @@ var parts = []part{
 	{name: "leases", nodes: 3, shards: 48, measure: leases},
 	{name: "quota", nodes: 3, shards: 1, measure: quota},
 	{name: "scale", measure: scaleOut, run: runScaleOut},
+	{name: "wide", run: runWide},
 }
 
 // task is what the process within the demo has to measure.

@@ -81,10 +81,10 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"test/standin": {imports: []string{"internal/env/child"}},
 	"test/e2e":     {},
 	"test/chaos":   {imports: []string{"api", "shard", "client", "test/sim", "test/releases", "internal/bench", "internal/certs", "internal/env/child", "internal/clusterversion", "internal/words"}},
-	"test/elastic": {imports: []string{"api", "internal/bench", "internal/env/child", "client", "shard", "internal/words"}},
+	"test/elastic": {imports: []string{"api", "test/releases", "internal/certs", "internal/bench", "internal/env/child", "client", "shard", "internal/words"}},
 	"test/compare": {imports: []string{"shard", "test/releases", "internal/bench", "internal/env/child", "client", "internal/words"}},
 	// Tests against earlier releases, which they build from the git history.
-	"test/releases": {imports: []string{"internal/testkit/clustertest", "api", "shard", "shard/machine", "raftgroup", "storage", "client", "internal/env/child", "internal/clusterversion"}, importers: []string{"test/chaos", "test/compare"}},
+	"test/releases": {imports: []string{"internal/testkit/clustertest", "api", "shard", "shard/machine", "raftgroup", "storage", "client", "internal/env/child", "internal/clusterversion"}, importers: []string{"test/chaos", "test/elastic", "test/compare"}},
 }
 
 // mayUseRealWorld reports whether a file may import an exception: all may above the packages
