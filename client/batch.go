@@ -208,32 +208,36 @@ func (c *Client) CompareAndSwap(ctx context.Context, key []byte, condition Condi
 }
 
 func (c *Client) batchWithTTL(ctx context.Context, b *BatchRequest, opts []CallOption) (res BatchResult, err error) {
-	err = c.writeWithTTL(ctx, opts, func(opts []CallOption) (err error) {
-		res, err = c.batch(ctx, b, opts)
+	o, err := collectOptions(takesWrite|takesTTL, opts)
+	if err != nil {
+		return BatchResult{}, err
+	}
+	err = c.writeWithTTL(ctx, o, func(o callOptions) (err error) {
+		res, err = c.batch(ctx, b, o)
 		return err
 	})
 	return res, err
 }
 
 // batch chooses the form of a batch (batch_large.go).
-func (c *Client) batch(ctx context.Context, b *BatchRequest, opts []CallOption) (BatchResult, error) {
+func (c *Client) batch(ctx context.Context, b *BatchRequest, o callOptions) (BatchResult, error) {
 	if b.has(shard.KindDeleteAll) {
-		return c.largeBatch(ctx, b, opts)
+		return c.largeBatch(ctx, b, o)
 	}
-	res, err := c.smallBatch(ctx, b, opts)
+	res, err := c.smallBatch(ctx, b, o)
 	if err != nil && shard.RefusedInput(err) == shard.InputBatch {
-		return c.enlarge(ctx, b, opts, err)
+		return c.enlarge(ctx, b, o, err)
 	}
 	return res, err
 }
 
 // smallBatch sends a batch as it is.
-func (c *Client) smallBatch(ctx context.Context, b *BatchRequest, opts []CallOption) (BatchResult, error) {
+func (c *Client) smallBatch(ctx context.Context, b *BatchRequest, o callOptions) (BatchResult, error) {
 	cmd, err := b.command()
 	if err != nil {
 		return BatchResult{}, err
 	}
-	res, err := c.write(ctx, newCall(nil), cmd, opts)
+	res, err := c.write(ctx, newCall(nil), cmd, o)
 	if err != nil {
 		return BatchResult{}, err
 	}

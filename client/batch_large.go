@@ -30,12 +30,12 @@ func (b *BatchRequest) has(kind shard.Kind) bool {
 }
 
 // enlarge sends a batch in its large form after it was refused as too large. It returns that refusal where there is no such form.
-func (c *Client) enlarge(ctx context.Context, b *BatchRequest, opts []CallOption, refusal error) (BatchResult, error) {
+func (c *Client) enlarge(ctx context.Context, b *BatchRequest, o callOptions, refusal error) (BatchResult, error) {
 	// The two forms record an operation in different keys. So a repeated call could miss what the first one has done.
-	if o, _ := collectOptions(takesWrite, opts); o.operation != nil || !b.has(shard.KindDeleteRange) {
+	if o.operation != nil || !b.has(shard.KindDeleteRange) {
 		return BatchResult{}, refusal
 	}
-	res, err := c.largeBatch(ctx, b, opts)
+	res, err := c.largeBatch(ctx, b, o)
 	if shard.RefusedAsTooNew(err) {
 		return BatchResult{}, refusal
 	}
@@ -43,11 +43,7 @@ func (c *Client) enlarge(ctx context.Context, b *BatchRequest, opts []CallOption
 }
 
 // largeBatch carries out a batch in its large form. If only the answer fails, the result has the revision.
-func (c *Client) largeBatch(ctx context.Context, b *BatchRequest, opts []CallOption) (BatchResult, error) {
-	o, err := collectOptions(takesWrite, opts)
-	if err != nil {
-		return BatchResult{}, err
-	}
+func (c *Client) largeBatch(ctx context.Context, b *BatchRequest, o callOptions) (BatchResult, error) {
 	cmd, err := b.largeCommand()
 	if err == nil && !b.noResults {
 		err = c.rehearse(ctx, b)
@@ -55,7 +51,7 @@ func (c *Client) largeBatch(ctx context.Context, b *BatchRequest, opts []CallOpt
 	if err != nil {
 		return BatchResult{}, err
 	}
-	res, err := c.write(ctx, newCall(nil), cmd, opts)
+	res, err := c.write(ctx, newCall(nil), cmd, o)
 	if err != nil {
 		return BatchResult{}, err
 	}

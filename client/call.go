@@ -63,12 +63,7 @@ func (x *call) free() {
 }
 
 // write carries out a write that takes WithRetries, WithOperation and WithLease, and frees x.
-func (c *Client) write(ctx context.Context, x *call, cmd *shard.Command, opts []CallOption) (shard.Result, error) {
-	o, err := collectOptions(takesWrite, opts)
-	if err != nil {
-		x.free()
-		return shard.Result{}, err
-	}
+func (c *Client) write(ctx context.Context, x *call, cmd *shard.Command, o callOptions) (shard.Result, error) {
 	if o.lease != 0 {
 		attach(cmd, o.lease)
 	}

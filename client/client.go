@@ -173,10 +173,14 @@ func (c *Client) GetAt(ctx context.Context, key []byte, r Revision, opts ...Call
 
 // Put writes a value and returns the revision of the write. It keeps neither slice.
 func (c *Client) Put(ctx context.Context, key, value []byte, opts ...CallOption) (Revision, error) {
+	o, err := collectOptions(takesWrite|takesTTL, opts)
+	if err != nil {
+		return 0, &OpError{Op: "put", Key: key, Err: err}
+	}
 	var revision Revision
-	err := c.writeWithTTL(ctx, opts, func(opts []CallOption) error {
+	err = c.writeWithTTL(ctx, o, func(o callOptions) error {
 		x := newCall(key)
-		res, err := c.write(ctx, x, &shard.Command{Kind: shard.KindPut, Key: x.key, Value: value}, opts)
+		res, err := c.write(ctx, x, &shard.Command{Kind: shard.KindPut, Key: x.key, Value: value}, o)
 		revision = res.Revision
 		return err
 	})
@@ -188,8 +192,12 @@ func (c *Client) Put(ctx context.Context, key, value []byte, opts ...CallOption)
 
 // Delete removes a key, whether it has a value or not, and returns the revision of the write.
 func (c *Client) Delete(ctx context.Context, key []byte, opts ...CallOption) (Revision, error) {
+	o, err := collectOptions(takesWrite, opts)
+	if err != nil {
+		return 0, &OpError{Op: "delete", Key: key, Err: err}
+	}
 	x := newCall(key)
-	res, err := c.write(ctx, x, &shard.Command{Kind: shard.KindDelete, Key: x.key}, opts)
+	res, err := c.write(ctx, x, &shard.Command{Kind: shard.KindDelete, Key: x.key}, o)
 	if err != nil {
 		return 0, &OpError{Op: "delete", Key: key, Err: err}
 	}

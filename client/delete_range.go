@@ -40,13 +40,9 @@ func (c *Client) deleteRange(ctx context.Context, start, end []byte, opts []Call
 	if err != nil {
 		return done, err
 	}
-	var retries []CallOption
-	if o.retries != nil {
-		retries = append(retries, WithRetries(*o.retries))
-	}
-	small, err := c.deleteSmallRange(ctx, start, end, retries, &done)
+	small, err := c.deleteSmallRange(ctx, start, end, o, &done)
 	if err == nil && !small {
-		if err = c.deleteLargeRange(ctx, start, end, retries, &done); shard.RefusedAsTooNew(err) {
+		if err = c.deleteLargeRange(ctx, start, end, o, &done); shard.RefusedAsTooNew(err) {
 			return c.deleteInPieces(ctx, span, &o, done)
 		}
 	}
@@ -56,8 +52,8 @@ func (c *Client) deleteRange(ctx context.Context, start, end []byte, opts []Call
 	return done, err
 }
 
-func (c *Client) deleteLargeRange(ctx context.Context, start, end []byte, opts []CallOption, done *DeleteRangeResult) error {
-	res, err := c.largeBatch(ctx, &BatchRequest{Then: []BatchOp{DeleteAllOp(start, end)}}, opts)
+func (c *Client) deleteLargeRange(ctx context.Context, start, end []byte, o callOptions, done *DeleteRangeResult) error {
+	res, err := c.largeBatch(ctx, &BatchRequest{Then: []BatchOp{DeleteAllOp(start, end)}}, o)
 	if done.Revision = res.Revision; err == nil {
 		done.Deleted, done.Next = uint64(res.Results[0].Deleted), nil
 	}
@@ -106,13 +102,13 @@ func (c *Client) deleteInPieces(ctx context.Context, rest shard.Span, o *callOpt
 }
 
 // deleteSmallRange removes all keys of a range by a small batch, unless there are too many of them.
-func (c *Client) deleteSmallRange(ctx context.Context, start, end []byte, opts []CallOption, done *DeleteRangeResult) (small bool, err error) {
+func (c *Client) deleteSmallRange(ctx context.Context, start, end []byte, o callOptions, done *DeleteRangeResult) (small bool, err error) {
 	rows, resume, err := c.ScanPage(ctx, ScanOptions{Start: start, End: end, KeysOnly: true, PageRows: shard.DeleteRangeMax})
 	if err != nil || resume != nil {
 		return false, err
 	}
 	if len(rows) > 0 {
-		res, err := c.smallBatch(ctx, &BatchRequest{Then: []BatchOp{DeleteRangeOp(start, end)}}, opts)
+		res, err := c.smallBatch(ctx, &BatchRequest{Then: []BatchOp{DeleteRangeOp(start, end)}}, o)
 		var invalid *shard.InvalidError
 		switch {
 		case errors.Is(err, shard.ErrUndetermined):

@@ -13,3 +13,6 @@ func OccupySearches(c *Client) (release func()) {
 
 // RoundTTL returns the class of a TTL.
 var RoundTTL = roundTTL
+
+// CountingOption returns an option that counts how often it is applied.
+func CountingOption(count *int) CallOption { return func(*callOptions) { *count++ } }

@@ -49,16 +49,20 @@ func (c *Client) MultiGet(ctx context.Context, keys [][]byte, opts ...CallOption
 // If an option is refused, no pair is written.
 func (c *Client) MultiPut(ctx context.Context, pairs []KeyValue, opts ...CallOption) (revisions []Revision, errs []error) {
 	o, err := collectOptions(takesRetries|takesLease|takesTTL, opts)
-	if err == nil && o.ttl != nil {
-		return c.multiPutWithTTL(ctx, pairs, opts)
-	}
-	revisions = make([]Revision, len(pairs))
 	if err != nil {
 		for i := range pairs {
 			errs = append(errs, &OpError{Op: "put", Key: pairs[i].Key, Err: err})
 		}
-		return revisions, errs
+		return make([]Revision, len(pairs)), errs
 	}
+	if o.ttl != nil {
+		return c.multiPutWithTTL(ctx, pairs, o)
+	}
+	return c.multiPut(ctx, pairs, o)
+}
+
+func (c *Client) multiPut(ctx context.Context, pairs []KeyValue, o callOptions) (revisions []Revision, errs []error) {
+	revisions = make([]Revision, len(pairs))
 	routing := o.routerOptions()
 	m := multi{client: c, options: &routing,
 		size: func(i int) int { return len(pairs[i].Key) + len(pairs[i].Value) },

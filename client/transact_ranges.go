@@ -60,12 +60,13 @@ func (tx *Tx) nameDelete(key []byte) {
 func (tx *Tx) send(b *BatchRequest) (BatchResult, error) {
 	if len(tx.namedDeletes) <= shard.BatchOpsMax {
 		b.Then = tx.withNamedDeletes(tx.writesIn(nil, nil))
-		if res, err := tx.c.batch(tx.ctx, b, nil); len(tx.deleted) == 0 || shard.RefusedInput(err) != shard.InputBatch {
+		res, err := tx.c.batch(tx.ctx, b, callOptions{})
+		if len(tx.deleted) == 0 || shard.RefusedInput(err) != shard.InputBatch {
 			return res, err
 		}
 	}
 	b.Then = tx.withDeletedSpans(tx.writesIn(nil, nil))
-	return tx.c.batch(tx.ctx, b, nil)
+	return tx.c.batch(tx.ctx, b, callOptions{})
 }
 
 // withNamedDeletes returns writes, and the deletes of the keys of the spans that were not written again.

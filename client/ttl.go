@@ -172,20 +172,17 @@ func isLeaseRefused(err error) bool {
 }
 
 // writeWithTTL calls write with options in which a lease stands for their TTL, if they have one.
-func (c *Client) writeWithTTL(ctx context.Context, opts []CallOption, write func([]CallOption) error) error {
-	o, err := collectOptions(takesWrite|takesTTL, opts)
-	if err != nil {
-		return err
-	}
+func (c *Client) writeWithTTL(ctx context.Context, o callOptions, write func(callOptions) error) error {
 	if o.ttl == nil {
-		return write(opts)
+		return write(o)
 	}
 	for attempt := 1; ; attempt++ {
 		l, err := c.leaseFor(ctx, *o.ttl)
 		if err != nil {
 			return err
 		}
-		err = write(append(slices.Clip(opts), func(o *callOptions) { o.ttl, o.lease = nil, l.id }))
+		o.lease = l.id
+		err = write(o)
 		if !isLeaseRefused(err) || attempt == sharedLeaseAttempts {
 			return err
 		}
@@ -194,19 +191,19 @@ func (c *Client) writeWithTTL(ctx context.Context, opts []CallOption, write func
 }
 
 // multiPutWithTTL asks for a lease for each portion, because all pairs together may take longer than the TTL.
-func (c *Client) multiPutWithTTL(ctx context.Context, pairs []KeyValue, opts []CallOption) ([]Revision, []error) {
+func (c *Client) multiPutWithTTL(ctx context.Context, pairs []KeyValue, o callOptions) ([]Revision, []error) {
 	revisions, errs := make([]Revision, len(pairs)), make([]error, len(pairs))
 	for start := 0; start < len(pairs); start += multiOpsMax {
 		var pending []int
 		for i := start; i < min(start+multiOpsMax, len(pairs)); i++ {
 			pending = append(pending, i)
 		}
-		err := c.writeWithTTL(ctx, opts, func(opts []CallOption) error {
+		err := c.writeWithTTL(ctx, o, func(o callOptions) error {
 			portion := make([]KeyValue, len(pending))
 			for j, i := range pending {
 				portion[j] = pairs[i]
 			}
-			written, failed := c.MultiPut(ctx, portion, opts...)
+			written, failed := c.multiPut(ctx, portion, o)
 			for j, i := range pending {
 				revisions[i], errs[i] = written[j], nil
 				if failed != nil {

@@ -68,6 +68,19 @@ func putsOf(t *testing.T, c *client.Client) map[string]func([]byte, ...client.Ca
 	}
 }
 
+func TestAPutAppliesItsOptionsOnce(t *testing.T) {
+	c, stop := exampleClient()
+	defer stop()
+	for name, put := range putsOf(t, c) {
+		for i, other := range []client.CallOption{client.WithLease(0), client.WithTTL(year)} {
+			applied := 0
+			if err := put(append([]byte(name), byte(i)), other, client.CountingOption(&applied)); err != nil || applied != 1 {
+				t.Errorf("%s with the option %d: applied %d times, %v", name, i, applied, err)
+			}
+		}
+	}
+}
+
 func TestRevokedSharedLeaseIsReplaced(t *testing.T) {
 	c, stop := exampleClient()
 	defer stop()
