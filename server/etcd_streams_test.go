@@ -6,7 +6,6 @@ import (
 	"io"
 	"iter"
 	"net"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -15,7 +14,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -114,7 +112,7 @@ func TestOnlyConnectionsWithManyWatchesUseTheBulkClient(t *testing.T) {
 }
 
 func unreadEvents(t *streamsTest) {
-	const watches = 300
+	const watches = 150 // their events exceed the budget
 	unread, other := t.watch(watches, "large"), t.watch(1, "large")
 	for range watches {
 		succeed(unread.Recv())
@@ -127,13 +125,8 @@ func unreadEvents(t *streamsTest) {
 			t.Fatalf("the other stream gets revision %d, want %d", res.Header.Revision, put)
 		}
 	}
-	t.awaitSubscriptions(1)
-	var err error
-	for err == nil {
-		_, err = unread.Recv()
-	}
-	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "unread events") {
-		t.Errorf("the stream ends with %v", err)
+	for events := 0; events < 2*watches; { // it was in nobody's way, so its events have waited
+		events += len(succeed(unread.Recv()).Events)
 	}
 }
 

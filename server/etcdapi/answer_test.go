@@ -142,6 +142,7 @@ func (c closableConn) LocalAddr() net.Addr        { return c.address }
 func (c closableConn) Close() error               { return c.address.close() }
 func (a closableAddress) String() string          { return "closable" }
 func (a closableAddress) Closed() context.Context { return a.closed }
+func (a closableAddress) Admitted() bool          { return true }
 func (a closableAddress) Close() error            { return a.close() }
 
 func TestAClientThatDoesNotReadLosesTheSlot(t *testing.T) {

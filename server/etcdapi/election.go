@@ -162,6 +162,9 @@ func (o *observer) follow(ctx context.Context) error {
 
 // lookAtEvents looks at each revision that may have changed the leader or its value.
 func (o *observer) lookAtEvents(ctx context.Context, events []client.Event) error {
+	for i := range events {
+		events[i].Value = nil // look reads the one that it sends
+	}
 	size := sizeOfEvents(events)
 	defer o.memory.Release(size)
 	err := o.memory.Reserve(size)
@@ -182,6 +185,10 @@ func (o *observer) look(ctx context.Context, at client.Revision) error {
 	same := leader.Revision == o.written && bytes.Equal(leader.Key, o.key)
 	if o.at, o.key, o.written = at, leader.Key, leader.Revision; same || leader.Key == nil {
 		return nil
+	}
+	defer o.memory.Release(len(leader.Value))
+	if err := o.memory.Reserve(len(leader.Value)); err != nil { // Send may wait
+		return err
 	}
 	return o.rpc.Send(&concurrencypb.LeaderResponse{Header: o.header(at), Kv: toKeyValue(leader)})
 }

@@ -69,6 +69,7 @@ type watchStream struct {
 	rpc        pb.Watch_WatchServer
 	requests   *admission.Queue[*pb.WatchRequest] // nil follows the last one
 	deliveries *admission.Queue[delivery]
+	postponed  postponedWatches
 
 	watches    map[int64]*watch
 	nextID     int64
@@ -119,7 +120,7 @@ func (s watchService) Watch(stream pb.Watch_WatchServer) error {
 	if authn.FromContext(ctx).Rights() == nil {
 		return s.refuseWatches(stream)
 	}
-	memory := s.newWatchReservation(ctx)
+	memory := s.newWatchReservation(ctx).WithReceiver(rpc.CallOf(ctx).Receiver())
 	defer memory.Close()
 	return s.newWatchStream(ctx, memory, stream).run()
 }
@@ -264,7 +265,8 @@ func (s *watchStream) open(q *pb.WatchCreateRequest, n int64) (watcher, error) {
 		return openResumed(s.ctx, s.clientForWatch(n), o)
 	}
 	return s.watchGroups.join(watchGroupKey{string(start), string(end), o.Previous, o.NoPuts, o.NoDeletes}, o.From-1, s.known.Newest,
-		memberConfig{ctx: s.ctx, memory: s.memory, open: openerOf(s.clientForWatch(n)), bufferBytes: o.BufferBytes})
+		memberConfig{ctx: s.ctx, memory: s.memory, open: openerOf(s.clientForWatch(n)), bufferBytes: o.BufferBytes,
+			backlog: &s.postponed})
 }
 
 // watchKey returns the first key of a watch.

@@ -81,15 +81,11 @@ func (s *watchStream) join(d delivery) {
 	joined := joinedEvents{memory: memory, close: func() { stop(); memory.Close() }}
 	w, revision, hasSlot := d.watch, d.events[0].Revision, false
 	for d.err == nil && d.closed < revision {
+		if !hasSlot && joined.bytes+d.bytes > modestJoinedBytes {
+			hasSlot = s.awaitJoinSlot(d.bytes)
+		}
 		err := s.addFragment(&joined, d, hasSlot)
 		s.memory.Release(d.bytes)
-		if err == nil && !hasSlot && joined.bytes > modestJoinedBytes {
-			select {
-			case s.joinSlot <- struct{}{}:
-				hasSlot = true
-			case <-s.ctx.Done():
-			}
-		}
 		if d = (delivery{watch: w, err: err}); err == nil {
 			d = s.await(w)
 		}
@@ -103,6 +99,20 @@ func (s *watchStream) join(d delivery) {
 	d.joined = joined
 	s.memory.Release(d.bytes) // the queue reserves them again
 	s.deliveries.Put(d, d.bytes)
+}
+
+// awaitJoinSlot takes joinSlot, unless the stream ends. It then waits like a response of some bytes, so that joined
+// responses do not fill the budget faster than they are read.
+func (s *watchStream) awaitJoinSlot(bytes int) (hasSlot bool) {
+	select {
+	case s.joinSlot <- struct{}{}:
+	case <-s.ctx.Done():
+		return false
+	}
+	room := s.connection.NewReservation()
+	defer room.Close()
+	_ = room.AwaitSend(s.ctx, nil, func() (int, error) { return bytes, nil }) // fails only if the stream ends
+	return true
 }
 
 func (s *watchStream) addFragment(joined *joinedEvents, d delivery, hasSlot bool) error {

@@ -88,6 +88,7 @@ type memberConfig struct {
 	memory      *admission.EvictableReservation
 	open        watchOpener
 	bufferBytes int
+	backlog     *postponedWatches // of its stream
 }
 
 // groupMember implements watcher.
@@ -100,6 +101,11 @@ type groupMember struct {
 	own      clientWatcher   // nil: there is none
 	divided  bool            // the last response of own was a fragment
 	waiting  deliverFunc     // for the queue
+
+	// See watch_postpone.go.
+	state     readState
+	postponed bool          // its next own watcher needs a slot
+	sent      chan struct{} // of its refetch; nil: it holds no slot
 
 	attached    bool
 	attachedAt  client.Revision
@@ -186,6 +192,9 @@ func (g *watchGroup) distribute(list eventList, closed client.Revision) {
 			if m.waiting != nil { // the position of quiet keys may be compacted
 				m.position = max(m.position, list.events[0].Revision-1)
 			}
+			if m.own == nil && m.queuedBytes+bytes > admission.ModestEventBytes {
+				m.postponeLocked()
+			}
 			detached.addLocked(m)
 		}
 		m.flushLocked()
@@ -223,11 +232,25 @@ func (d detachedMembers) resume() {
 	}
 }
 
-func (m *groupMember) next(done deliverFunc) {
+func (m *groupMember) next(done deliverFunc) { m.read(readAwaited, done) }
+
+func (m *groupMember) read(state readState, done deliverFunc) {
 	g := m.group
 	g.mu.Lock()
+	if state != readWithSlot && !m.divided {
+		m.releaseSlotLocked()
+	}
+	if state != readWithSlot && m.postponed {
+		g.mu.Unlock()
+		m.backlog.add(m, done)
+		return
+	}
+	m.state, m.postponed = state, false
 	err := m.chooseLocked()
 	own := m.own
+	if own == nil {
+		m.releaseSlotLocked()
+	}
 	if err == nil && own == nil {
 		m.waiting = done
 		m.flushLocked()
@@ -238,13 +261,30 @@ func (m *groupMember) next(done deliverFunc) {
 		done(eventList{}, 0, err)
 	case own != nil:
 		own.NextFunc(func(res client.WatchResponse, err error) {
-			g.mu.Lock()
-			m.advanceLocked(res.Revision)
-			m.divided = res.Fragment
-			g.mu.Unlock()
-			done(eventList{events: res.Events}, res.Revision, err)
+			if ok := m.accept(res, err); ok {
+				done(eventList{events: res.Events}, res.Revision, err)
+			} else {
+				m.next(done)
+			}
 		})
 	}
+}
+
+// accept moves the member past a result of its own watcher. If it reports false, it has postponed the member instead.
+func (m *groupMember) accept(res client.WatchResponse, err error) (ok bool) {
+	m.group.mu.Lock()
+	defer m.group.mu.Unlock()
+	switch {
+	case errors.Is(err, errPostponed):
+		m.postponeLocked()
+	case m.mayPostponeLocked() && !m.budgetHasRoom(0, m.roomNeeded(res)):
+		m.position = max(m.position, res.Events[0].Revision-1) // the position of quiet keys may be compacted
+		m.postponeLocked()
+	default:
+		m.advanceLocked(res.Revision)
+		m.divided, m.state = res.Fragment, readAhead
+	}
+	return !m.postponed
 }
 
 // chooseLocked closes the member's own watcher if the queue has its next events, and else makes sure that there is one.
@@ -259,7 +299,7 @@ func (m *groupMember) chooseLocked() error {
 	if m.own != nil {
 		return nil
 	}
-	own, err := m.open(m.ctx, m.group.key.options(m.position, m.bufferBytes, m.memory.WatchMeter()))
+	own, err := m.open(m.ctx, m.group.key.options(m.position, m.bufferBytes, m.ownMeter()))
 	if err != nil {
 		return err
 	}
@@ -305,7 +345,7 @@ func (m *groupMember) clearQueueLocked() {
 // enqueueLocked adds events to the queue, and reports whether there was room. A member that waits takes them at once, and its
 // stream counts them.
 func (m *groupMember) enqueueLocked(list eventList, bytes int) bool {
-	if !m.hasRoomLocked(list.events, bytes) {
+	if !m.hasRoomLocked(list.events, bytes) || !m.budgetHasRoom(m.queuedBytes, bytes) {
 		return false
 	}
 	if m.waiting == nil {
@@ -381,6 +421,7 @@ func (m *groupMember) Close() {
 	defer g.mu.Unlock()
 	m.closeOwnLocked()
 	m.detachLocked()
+	m.releaseSlotLocked()
 	m.waiting = nil
 	if delete(g.members, m); len(g.members) > 0 || g.all.groups[g.key] != g {
 		return

@@ -22,5 +22,5 @@
 //	websocket.go gives a WebSocket the form of a request and its response
 //
 // Invariant: no byte of a body is kept before the caller has passed the gate, and before the budget has granted it. A response counts
-// until the kernel has taken it.
+// until the kernel has taken it. That of a stream waits for the budget (rpc.Translator).
 package gateway

@@ -12,6 +12,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/kiloraft/kiloraft/server/internal/httpport"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
 // A line of a stream has its response between these.
@@ -26,8 +29,7 @@ func (x *exchange) SendMsg(response any) error {
 	encoded := response.(mem.Buffer)
 	encoded.Ref()
 	defer encoded.Free()
-	var c cost
-	c.add(encoded.ReadOnlyData(), x.endpoint.response.Descriptor())
+	c := x.costOf(encoded.ReadOnlyData())
 	if c.decoded+c.text > uncountedBytesMax {
 		memory := x.gateway.newReservation(x.ctx)
 		defer memory.Close()
@@ -35,15 +37,50 @@ func (x *exchange) SendMsg(response any) error {
 			return errNoMemory
 		}
 	}
+	text, err := x.translate(encoded.ReadOnlyData(), c)
+	if err != nil {
+		return err
+	}
+	if collected, ok := response.(rpc.StreamResponse); ok && x.endpoint.ServerStreams {
+		return collected.WriteAs(transport{x}, text)
+	}
+	return x.write(text)
+}
+
+var _ rpc.Translator = transport{}
+
+// TranslationBytes implements rpc.Translator.
+func (t transport) TranslationBytes(encoded []byte) int {
+	c := t.costOf(encoded)
+	return c.decoded + c.text
+}
+
+// Translate implements rpc.Translator.
+func (t transport) Translate(encoded []byte) ([]byte, error) {
+	return t.translate(encoded, t.costOf(encoded))
+}
+
+// WriteTranslation implements rpc.Translator.
+func (t transport) WriteTranslation(text []byte, progress func()) error {
+	defer httpport.OnProgress(t.ctx, progress)()
+	return t.write(text)
+}
+
+func (x *exchange) costOf(encoded []byte) (c cost) {
+	c.add(encoded, x.endpoint.response.Descriptor())
+	return c
+}
+
+func (x *exchange) translate(encoded []byte, c cost) ([]byte, error) {
 	text := make([]byte, 0, len(lineHead)+c.text+len(lineTail))
 	if x.endpoint.ServerStreams {
 		text = append(text, lineHead...)
 	}
-	text, err := appendJSON(text, encoded.ReadOnlyData(), x.endpoint.response)
+	text, err := appendJSON(text, encoded, x.endpoint.response)
 	if err != nil {
-		return status.Errorf(codes.Unavailable, "the request was executed, but its response has no JSON: %v", err)
+		return nil, status.Errorf(codes.Unavailable, "the request was executed, but its response has no JSON: %v", err)
 	}
-	return x.write(text)
+	return text, nil
 }
 
 // awaitCopy waits until a response has room for further bytes beside the budget. It reports false if it never will.

@@ -38,7 +38,7 @@ func (s *Server) byProtocol() http.Handler {
 			return
 		}
 		stream := &stallWriter{ResponseWriter: w, control: http.NewResponseController(w)}
-		s.cfg.Handler.ServeHTTP(stream, r)
+		s.cfg.Handler.ServeHTTP(stream, r.WithContext(stream.addTo(r.Context())))
 		stream.limit(time.Now().Add(StallTimeout)) // for what net/http has buffered
 	})
 }
@@ -71,6 +71,7 @@ func (s *streams) wait() {
 // written, so it is set only during a write.
 type stallWriter struct {
 	http.ResponseWriter
+	progressHook
 	control *http.ResponseController // of ResponseWriter
 
 	mu       sync.Mutex
@@ -101,6 +102,7 @@ func (w *stallWriter) Write(p []byte) (written int, err error) {
 		var n int
 		n, err = w.ResponseWriter.Write(p[written:min(written+pieceBytes, len(p))])
 		written += n
+		w.noteProgress()
 	}
 	return written, err
 }

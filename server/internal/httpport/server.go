@@ -101,8 +101,13 @@ func (s *Server) connContext(ctx context.Context, conn net.Conn) context.Context
 		context.AfterFunc(local.Closed(), cancel)
 		ctx = bound
 	}
-	if shared, ok := conn.(*tls.Conn); ok {
-		ctx = s.withBridge(ctx, shared)
+	switch conn := conn.(type) {
+	case *tls.Conn:
+		ctx = s.withBridge(ctx, conn)
+	case *stallConn:
+		ctx = conn.addTo(ctx)
+	case tlsStallConn:
+		ctx = conn.addTo(ctx)
 	}
 	return ctx
 }

@@ -39,6 +39,7 @@ func (l stallListener) Accept() (net.Conn, error) {
 // stallConn is a connection whose writes fail when the other side stops reading.
 type stallConn struct {
 	net.Conn
+	progressHook
 
 	mu       sync.Mutex
 	deadline time.Time // of SetWriteDeadline; while there is one, it applies instead of StallTimeout
@@ -63,6 +64,7 @@ func (c *stallConn) Write(p []byte) (written int, err error) {
 		var n int
 		n, err = c.Conn.Write(p[written:min(written+pieceBytes, len(p))])
 		written += n
+		c.noteProgress()
 	}
 	return written, err
 }

@@ -44,6 +44,7 @@ type Call struct {
 	server          *Server
 	stream          grpc.ServerStream
 	transport       Transport
+	receiver        *admission.Receiver
 	collects        bool    // its handler has called CollectAnswer, and has one goroutine
 	prefix          [5]byte // of the request that is being read: compression and size
 }

@@ -7,6 +7,8 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 
 // callStream is the stream that a handler gets. Its messages count against the budget.
@@ -26,6 +28,7 @@ type callStream struct {
 // serveStream runs a handler until it returns or the call is cancelled. The handler has a goroutine of its own, because only the
 // return to gRPC ends a Send that waits.
 func (s *Server) serveStream(c *Call, service any, handle grpc.StreamHandler) error {
+	c.receiver = &admission.Receiver{GiveUp: c.dropUnread}
 	stream := &callStream{ServerStream: c.stream, call: c, arrived: make(chan struct{}, 1)}
 	if c.Method.ClientStreams {
 		s.handlers.Go(stream.queueRequests)

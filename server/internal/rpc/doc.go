@@ -22,6 +22,7 @@
 //	call_stream.go   does that for each request of a stream
 //	answer.go        counts what the handler collects
 //	message.go       encodes the response, which counts until it has left
+//	stream_send.go   lets the responses of a stream wait for the budget
 //	delay.go         slows down the refusals of a flooded rate
 //	record.go        tells package calls who has called, for which keys, and how long it took
 //	status.go        has the errors of the path, and their statuses for Kiloraft's clients

@@ -71,6 +71,7 @@ type encodedResponse struct {
 	inSlot     bool // it was collected in the slot for a large answer
 	copied     bool // gRPC never refers to it
 	call       *Call
+	receiver   *admission.Receiver // nil unless gRPC has it as the response of a stream
 }
 
 // ReadOnlyData implements mem.Buffer. It joins the buffers, for a transport that translates the response.
@@ -91,6 +92,9 @@ func (r *encodedResponse) Ref() { r.references.Add(1) }
 func (r *encodedResponse) Free() {
 	if r.references.Add(-1) == 0 {
 		r.memory.Close()
+		if r.receiver != nil {
+			r.receiver.EndResponse()
+		}
 	}
 }
 
@@ -131,6 +135,10 @@ func (c serverCodec) Marshal(message any) (mem.BufferSlice, error) {
 	if !ok {
 		return c.of(message).Marshal(message)
 	}
+	if r.call.receiver != nil {
+		r.receiver = r.call.receiver
+		r.receiver.BeginResponse()
+	}
 	buffers := r.buffers()
 	r.expectProgress()
 	buffers.Ref()
@@ -147,20 +155,24 @@ func (r *encodedResponse) AwaitCopy(ctx context.Context, bytes int) error {
 }
 
 // buffers returns the response for gRPC, which frees each buffer when it has written it. The last one keeps the
-// reservation. So does one after every progressBytes, whose end shows progress.
+// reservation. So does one after every chunk, whose end shows progress.
 func (r *encodedResponse) buffers() mem.BufferSlice {
-	if !r.inSlot && len(r.tail) == 0 {
+	chunkBytes := progressBytes
+	if r.receiver != nil {
+		chunkBytes = streamProgressBytes
+	}
+	if !r.inSlot && len(r.tail) == 0 && (r.receiver == nil || len(r.SliceBuffer) <= chunkBytes) {
 		return mem.BufferSlice{r}
 	}
 	size := len(r.SliceBuffer)
 	for _, b := range r.tail {
 		size += len(b)
 	}
-	buffers, room := make(mem.BufferSlice, 0, 1+len(r.tail)+size/progressBytes), progressBytes
+	buffers, room := make(mem.BufferSlice, 0, 1+len(r.tail)+size/chunkBytes), chunkBytes
 	add := func(b *mem.SliceBuffer) {
 		for len(*b) > room {
 			buffers = append(buffers, responseChunk{(*b)[:room], r})
-			b, room = new((*b)[room:]), progressBytes
+			b, room = new((*b)[room:]), chunkBytes
 		}
 		buffers, room = append(buffers, b), room-len(*b) // a pointer needs no allocation
 	}
@@ -192,4 +204,7 @@ func (c responseChunk) Ref() { c.response.Ref() }
 func (c responseChunk) Free() {
 	c.response.Free()
 	c.response.expectProgress()
+	if receiver := c.response.receiver; receiver != nil {
+		receiver.NoteProgress()
+	}
 }

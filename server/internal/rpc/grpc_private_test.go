@@ -113,7 +113,8 @@ func testFreeingOfAResponse(t *testing.T, bufferBytes int) {
 		encoded, _ := proto.Marshal(sent)
 		budget := admission.NewBudget(8 << 20)
 		buffers := slices.Collect(slices.Chunk(mem.SliceBuffer(encoded), bufferBytes))
-		response := &encodedResponse{SliceBuffer: buffers[0], tail: buffers[1:]}
+		response := &encodedResponse{call: new(Call),
+			SliceBuffer: buffers[0], tail: buffers[1:]}
 		response.memory = budget.Connection(t.Context()).NewReservation()
 		if err := response.memory.Reserve(len(encoded)); err != nil {
 			t.Fatal(err)

@@ -164,15 +164,21 @@ func (c *Call) send(response proto.Message) error {
 	}
 	out := &encodedResponse{call: c, memory: c.Memory.Connection().NewReservation()}
 	out.tail, c.Tail = c.Tail, nil
-	missing := size + QueuedBytes + len(out.tail)*bufferBytes
+	bytes := size + QueuedBytes + len(out.tail)*bufferBytes
+	var err error
 	if c.Method.Unary || c.collects {
-		missing, out.inSlot = c.Memory.Transfer(&out.memory, missing)
+		err = out.takeOver(&c.Memory, bytes)
 	} else if hasTail && tailed.TailMemory() != nil {
-		missing, out.inSlot = tailed.TailMemory().Transfer(&out.memory, missing)
+		err = out.takeOver(tailed.TailMemory(), bytes)
+		out.memory.MarkSending(c.receiver)
+	} else if translator, ok := c.transport.(Translator); ok {
+		return c.sendTranslated(translator, out, response, size)
+	} else {
+		err = c.awaitMemory(out, size, func() (int, error) { return bytes, nil })
 	}
-	if missing > 0 && out.memory.Reserve(missing) != nil {
+	if err != nil {
 		out.memory.Close()
-		return ErrResponseDropped
+		return err
 	}
 	if c.Method.Unary {
 		c.record.SendingOnly(describeResponse(response, size))
@@ -180,16 +186,30 @@ func (c *Call) send(response proto.Message) error {
 		c.record.Sending(describeResponse(response, size))
 		defer c.record.Sent()
 	}
-	var err error
-	if out.SliceBuffer, err = (proto.MarshalOptions{UseCachedSize: true}).MarshalAppend(make([]byte, 0, headBytes), response); err == nil {
-		if hasTail {
-			out.SliceBuffer = tailed.AppendTail(out.SliceBuffer)
-		}
+	if err = out.encode(response, headBytes); err == nil {
 		c.Method.SentBytes.Add(uint64(size))
 		err = c.stream.SendMsg(out)
 	}
 	if err != nil || out.copied || c.stream.Context().Err() != nil {
 		out.memory.Close() // gRPC does not free what was queued after the stream was reset
+	}
+	return err
+}
+
+// takeOver reserves bytes for a response, first of the memory in which it was collected.
+func (r *encodedResponse) takeOver(collected *admission.Reservation, bytes int) error {
+	bytes, r.inSlot = collected.Transfer(&r.memory, bytes)
+	if bytes > 0 && r.memory.Reserve(bytes) != nil {
+		return ErrResponseDropped
+	}
+	return nil
+}
+
+// encode encodes a response whose size was just computed.
+func (r *encodedResponse) encode(response proto.Message, size int) (err error) {
+	r.SliceBuffer, err = proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(make([]byte, 0, size), response)
+	if tailed, ok := response.(TailedMessage); ok && err == nil {
+		r.SliceBuffer = tailed.AppendTail(r.SliceBuffer)
 	}
 	return err
 }

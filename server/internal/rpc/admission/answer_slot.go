@@ -80,6 +80,9 @@ func (r *Reservation) AwaitSlot(ctx context.Context) error {
 	if r.HasSlot() {
 		return nil
 	}
+	b.mu.Lock()
+	b.sends.removeLocked(r) // the holder of the slot may be behind a response that waits
+	b.mu.Unlock()
 	b.slot.waiting.Add(1)
 	defer b.slot.waiting.Add(-1)
 	select {

@@ -20,6 +20,7 @@ const (
 type Budget struct {
 	bytesMax int
 	slot     answerSlot
+	sends    sendQueue
 
 	mu          sync.Mutex // also of all connections and reservations
 	bytes       int
@@ -37,6 +38,7 @@ type Connection struct {
 	closed     bool
 	scans      chan struct{} // has an element for each slot that is reserved
 	awaitsSlot chan struct{} // has an element while one of its calls is in the queue for the budget's slot
+	awaitsSend chan struct{} // likewise for the queue of responses
 }
 
 // Reservation is what one call or one message holds of a Budget. It must not be copied after its first use.
@@ -44,11 +46,13 @@ type Reservation struct {
 	connection *Connection
 	bytes      int
 	closed     bool
+	sending    bool // it is a holder of the budget's sendQueue
 }
 
 // NewBudget returns a budget of which nothing is reserved.
 func NewBudget(bytesMax int) *Budget {
-	return &Budget{bytesMax: bytesMax, connections: map[context.Context]*Connection{}}
+	return &Budget{bytesMax: bytesMax, connections: map[context.Context]*Connection{}, sends: sendQueue{
+		first: make(chan struct{}, 1), freed: make(chan struct{}, 1), holders: map[*Reservation]*Receiver{}}}
 }
 
 // BytesMax returns the size of the budget.
@@ -71,13 +75,17 @@ func (b *Budget) Connection(closed context.Context) *Connection {
 	if c := b.connections[closed]; c != nil {
 		return c
 	}
-	c := &Connection{budget: b, scans: make(chan struct{}, scanSlots), awaitsSlot: make(chan struct{}, 1)}
+	c := &Connection{budget: b, scans: make(chan struct{}, scanSlots), awaitsSlot: make(chan struct{}, 1),
+		awaitsSend: make(chan struct{}, 1)}
 	b.connections[closed] = c
 	context.AfterFunc(closed, func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		b.bytes -= c.bytes
 		c.closed = true
+		if c.bytes > 0 {
+			b.sends.dropLocked(c)
+		}
 		if b.slot.holder != nil && b.slot.holder.connection == c {
 			b.slot.freeLocked()
 		}
@@ -145,6 +153,7 @@ func (r *Reservation) Close() {
 	defer r.connection.budget.mu.Unlock()
 	r.addLocked(-r.bytes)
 	r.closed = true
+	r.connection.budget.sends.removeLocked(r)
 	if slot := &r.connection.budget.slot; slot.holder == r {
 		slot.freeLocked()
 	}
@@ -158,6 +167,9 @@ func (r *Reservation) addLocked(bytes int) {
 	}
 	c.bytes += bytes
 	c.budget.bytes += bytes
+	if r.sending {
+		c.budget.sends.addLocked(bytes)
+	}
 	if before := r.bytes - bytes; before > smallBytes {
 		c.largeBytes -= before
 	}

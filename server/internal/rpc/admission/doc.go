@@ -26,11 +26,21 @@
 // with a larger bound, for one answer at a time. A call may wait for that, because its holder needs nothing of the budget.
 // A holder whose client stops reading is given up if others wait.
 //
-// # Evicting (evicting_budget.go)
+// # Responses of streams (send_queue.go, receiver.go)
+//
+// A refusal would end a stream whose client has done nothing wrong. So its response waits. That is safe, because it
+// asks for all its memory at once. These responses leave half of the budget to other calls. While one waits, the
+// streams whose clients have stopped reading are given up.
+//
+// # Evicting (evicting_budget.go, refetch.go)
 //
 // Refusing fails for watches. An event has arrived before it can be counted, and a watch holds its memory as long as its client
 // wants. A refusal would hit whoever asks next, not the client that does not read. So an EvictingBudget grants first, and then
 // makes room: it ends the largest call of the connection that holds the most. A Queue keeps its items in such a reservation.
+//
+// That is the last resort, because the largest call may be read, too. A watch can read its events again, so it drops
+// those for which it has no room, and a few watches at a time refetch theirs. Meanwhile the calls whose clients have
+// stopped reading are evicted.
 //
 // # Waiting (scan_slots.go, pacer.go)
 //

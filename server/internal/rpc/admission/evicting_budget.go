@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
@@ -17,13 +18,15 @@ var ErrUnread = status.Error(codes.Unavailable, "the node has no memory for the 
 var ErrRevisionTooLarge = status.Error(codes.ResourceExhausted, "the events of one revision are too large for the node's memory; read the keys again and watch from there, or raise --memory")
 
 // EvictingBudget bounds the memory of watches, their events, and requests that a stream collects. Its open reservations hold at
-// most its size. Nothing of it blocks.
+// most its size. Only Refetch blocks.
 type EvictingBudget struct {
-	bytesMax int
+	bytesMax  int
+	refetches chan struct{} // has an element for each slot that is taken
 
 	mu           sync.Mutex
 	bytes        int
 	reservations map[*EvictableReservation]struct{} // the open ones
+	checkedAt    time.Time                          // for clients that do not read
 }
 
 // EvictableReservation is what one call holds of an EvictingBudget.
@@ -34,13 +37,15 @@ type EvictableReservation struct {
 	resumable  atomic.Bool
 
 	// Guarded by the budget's lock:
-	bytes int
-	err   error // nil while the reservation is open
+	bytes    int
+	err      error     // nil while the reservation is open
+	receiver *Receiver // may be nil
 }
 
 // NewEvictingBudget returns a budget of which nothing is reserved.
 func NewEvictingBudget(bytesMax int) *EvictingBudget {
-	return &EvictingBudget{bytesMax: bytesMax, reservations: map[*EvictableReservation]struct{}{}}
+	return &EvictingBudget{bytesMax: bytesMax, reservations: map[*EvictableReservation]struct{}{},
+		refetches: make(chan struct{}, min(max(bytesMax/refetchSlotBytes, 1), refetchSlotsMax))}
 }
 
 // BytesMax returns the size of the budget.

@@ -1,0 +1,90 @@
+package admission
+
+import (
+	"context"
+	"time"
+)
+
+const (
+	// ModestEventBytes is what a watch may always hold in events, so that small ones never wait for large ones.
+	ModestEventBytes = 16 << 10
+
+	// An EvictingBudget has a slot for a refetch for every refetchSlotBytes. What their holders fetch then fits into
+	// the third that HasRoom leaves.
+	refetchSlotBytes = 32 << 20
+	refetchSlotsMax  = 4
+	// refetchTime ends a slot whose events do not arrive, because their shard may have no majority.
+	refetchTime = time.Second
+)
+
+// WithReceiver lets r be evicted early if its client does not read, and returns r.
+func (r *EvictableReservation) WithReceiver(receiver *Receiver) *EvictableReservation {
+	r.budget.mu.Lock()
+	defer r.budget.mu.Unlock()
+	r.receiver = receiver
+	return r
+}
+
+// HasRoom reports whether r may add events that could wait on the disks instead. These fill two thirds of the budget,
+// and each call leaves as much of that free as it holds.
+func (r *EvictableReservation) HasRoom(bytes int) bool {
+	b := r.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return r.bytes+bytes <= b.bytesMax/3*2-b.bytes-bytes
+}
+
+// IsNearlyFull reports whether bytes more would bring the budget close to an eviction.
+func (b *EvictingBudget) IsNearlyFull(bytes int) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.bytes+bytes > b.bytesMax/8*7
+}
+
+// Refetch waits for a slot and calls fetch, which begins to read events for which r had no room. fetch does not block.
+// Its channels are closed when r counts the events, and when they were sent. Refetch keeps the slot until they were
+// sent, or until there is room beside them. It returns early if ctx ends.
+func (r *EvictableReservation) Refetch(ctx context.Context, fetch func() (arrived, sent <-chan struct{})) {
+	b := r.budget
+	select {
+	case b.refetches <- struct{}{}:
+		defer func() { <-b.refetches }()
+	case <-ctx.Done():
+		return
+	}
+	arrived, sent := fetch()
+	select {
+	case <-arrived:
+	case <-sent:
+		return
+	case <-time.After(refetchTime):
+		return
+	}
+	for !r.HasRoom(0) {
+		b.evictStalled()
+		select {
+		case <-time.After(recheckInterval):
+		case <-sent:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// evictStalled ends the calls whose clients do not read, if they are in the way of others.
+func (b *EvictingBudget) evictStalled() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	crowded := b.bytes > b.bytesMax/2 || len(b.refetches) == cap(b.refetches)
+	if !crowded || time.Since(b.checkedAt) < recheckInterval {
+		return
+	}
+	b.checkedAt = time.Now()
+	for r := range b.reservations { //order-free: calls are independent
+		if r.bytes > ModestEventBytes && r.receiver.isStalled() {
+			r.SetResumable()
+			r.evictLocked()
+		}
+	}
+}
