@@ -57,7 +57,8 @@ const defaultDialTimeout = 5 * time.Second
 // return an *OpError or a *LeaseError, which wrap the errors of this package:
 // errors.Is and errors.As find them.
 type Client struct {
-	router *router.Router
+	timeout time.Duration // of Options
+	router  *router.Router
 	// env and dialer are closed by Close; nil in a client of FromRouter.
 	env    *prod.Env
 	dialer router.Dialer
@@ -90,7 +91,7 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	if err := o.setDialer(); err != nil {
 		return nil, err
 	}
-	c := &Client{env: prod.New(), dialer: o.Dialer, searches: make(chan struct{}, searchesMax)}
+	c := &Client{env: prod.New(), dialer: o.Dialer, timeout: o.Timeout, searches: make(chan struct{}, searchesMax)}
 	c.router = router.New(router.Config{Env: c.env, Dialer: o.Dialer, Endpoints: o.Endpoints, Logger: o.Logger, CacheShards: o.CacheShards, MaxRetries: o.MaxRetries, Timeout: o.Timeout, DeniedIsFinal: true})
 	if err := c.waitOpened(ctx, o.DialTimeout); err != nil {
 		_ = c.Close()

@@ -69,3 +69,25 @@ func TestWebSocketsAndListsAreTheCallers(t *testing.T) {
 	admin.expect("/console/api/List", `{}`, 400, "with a delimiter")
 	client.expect("/console/api/List", `{"delimiter":"Lw=="}`, 403, "permission denied")
 }
+
+func TestVersionsOfAKeyAreTheCallers(t *testing.T) {
+	t.Parallel()
+	n := startSecureServer(t)
+	client := newWebClient(t, n.address, n.tlsConfig("client.client"))
+	admin := newWebClient(t, n.address, n.tlsConfig("client.admin"))
+	enableAuthOverJSON(admin, n.connect(certs.Admin))
+	write := func(path, request string) string {
+		var answer struct{ Header struct{ Revision string } }
+		succeed(0, json.Unmarshal(admin.webSocket(path, request)("revision"), &answer))
+		return answer.Header.Revision
+	}
+	const path, key = "/console/api/Versions", `{"key":"YQ=="}`
+	put, deleted := write("/v3/kv/put", key), write("/v3/kv/deleterange", key)
+	request, row := `{"key":"YQ==","revision":`+deleted+`}`, `[{"revision":"`+deleted+`","version":"0"}`
+	admin.expect(path, request, 200, row+`,{"revision":"`+put+`","version":"1"}],"next":"0","compacted":"0"`)
+	write("/v3/kv/compaction", request)
+	admin.expect(path, request, 200, row+`],"next":"0","compacted":"`+deleted+`"`)
+	admin.expect(path, key, 400, "a revision")
+	admin.expect(path, `{"key":"YQ==","revision":1000000000}`, 400, "future")
+	client.expect(path, request, 403, "permission denied")
+}

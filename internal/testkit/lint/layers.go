@@ -9,7 +9,7 @@ import (
 // layers. A folder that is not listed belongs to the listed folder with the longest
 // matching prefix.
 var layers = [][]string{
-	{"internal/words", "internal/listing"},
+	{"internal/words", "internal/listing", "internal/keyhistory"},
 	{"internal/codec", "internal/clusterversion", "internal/input", "internal/env/memory"},
 	{"internal/standby/role"},
 	{"shard", "internal/env", "internal/auth", "internal/autocompact"},

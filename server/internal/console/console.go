@@ -69,6 +69,7 @@ func New(cfg Config) http.Handler {
 	mux.Handle("POST "+apiPath+"WhoAmI", answering(c.whoAmI))
 	mux.Handle("POST "+apiPath+"Doctor", c.onceStarted(answering(c.doctor)))
 	mux.Handle("POST "+apiPath+"List", c.onceStarted(answeringRequest(c.list)))
+	mux.Handle("POST "+apiPath+"Versions", c.onceStarted(answeringRequest(c.versions)))
 	compressing, err := gzhttp.NewWrapper(gzhttp.EnableZstd(false)) // zstd's encoders take megabytes
 	if err != nil {
 		panic(err)

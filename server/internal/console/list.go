@@ -50,38 +50,58 @@ func (c *console) list(r *http.Request) ([]child, error) {
 	return children, nil
 }
 
-// rangeAnswer is what a list needs of the JSON of a Range, or of its error.
+// rangeAnswer is what the console needs of the JSON of a Range, or of its error.
 type rangeAnswer struct {
 	Header  struct{ Revision json.Number }
-	Kvs     []struct{ Key []byte }
+	Kvs     []keyValue
 	More    bool
 	Code    codes.Code
 	Message string
 }
 
-// readerFor reads by calls of etcd's Range that have the connection and the headers of r. So they have the viewer's
-// rights, rates and budget, and the console needs no way of its own to the keys.
+type keyValue struct {
+	Key         []byte
+	ModRevision uint64 `json:"mod_revision,string"`
+	Version     uint64 `json:"version,string"`
+}
+
+// message is a request of etcd's API as JSON.
+type message map[string]any
+
+// callEtcd makes a call that has the connection and the headers of r. So it has the viewer's rights, rates and budget,
+// and the console needs no way of its own to the keys.
+func (c *console) callEtcd(w http.ResponseWriter, r *http.Request, path string, requests ...message) {
+	call, body := r.Clone(r.Context()), new(bytes.Buffer)
+	for _, q := range requests {
+		_ = json.NewEncoder(body).Encode(q) // always encodes
+	}
+	call.URL, call.Body, call.ContentLength = &url.URL{Path: path}, io.NopCloser(body), int64(body.Len())
+	c.Keys.ServeHTTP(w, call)
+}
+
+func (c *console) callRange(r *http.Request, request message) (answer rangeAnswer, err error) {
+	response := new(responseBuffer)
+	c.callEtcd(response, r, "/v3/kv/range", request)
+	if json.Unmarshal(response.Bytes(), &answer) != nil {
+		return answer, status.Error(codes.Unimplemented, "this port does not serve etcd's API as JSON")
+	}
+	return answer, status.Error(answer.Code, answer.Message)
+}
+
+// readerFor reads as the viewer of r, at the revision of its first page.
 func (c *console) readerFor(r *http.Request) listing.Reader {
 	var revision json.Number
 	return func(start, end []byte, limit int) (keys [][]byte, more bool, err error) {
 		if len(end) > 0 && bytes.Compare(etcdBound(start), end) >= 0 { // etcd would take an end of \x00 for none
 			return nil, false, nil
 		}
-		body, _ := json.Marshal(map[string]any{"key": etcdBound(start), "range_end": etcdBound(end), // always encodes
+		answer, err := c.callRange(r, message{"key": etcdBound(start), "range_end": etcdBound(end),
 			"limit": min(limit, listRows), "revision": revision, "keys_only": true})
-		call, response := r.Clone(r.Context()), new(responseBuffer)
-		call.URL = &url.URL{Path: "/v3/kv/range"}
-		call.Body, call.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
-		c.Keys.ServeHTTP(response, call)
-		var answer rangeAnswer
-		if json.Unmarshal(response.Bytes(), &answer) != nil {
-			return nil, false, status.Error(codes.Unimplemented, "this port does not serve etcd's API as JSON")
-		}
 		revision = cmp.Or(revision, answer.Header.Revision)
 		for _, kv := range answer.Kvs {
 			keys = append(keys, kv.Key)
 		}
-		return keys, answer.More, status.Error(answer.Code, answer.Message)
+		return keys, answer.More, err
 	}
 }
 

@@ -11,7 +11,7 @@ func Commands(cc *cli.Context) []*cobra.Command {
 	return []*cobra.Command{
 		cli.Group("kv", "Read and write keys",
 			kvPutCommand(cc), kvGetCommand(cc), kvDelCommand(cc), kvCasCommand(cc), kvScanCommand(cc), kvLsCommand(cc),
-			kvDelRangeCommand(cc), kvExportCommand(cc), kvImportCommand(cc)),
+			kvHistoryCommand(cc), kvDelRangeCommand(cc), kvExportCommand(cc), kvImportCommand(cc)),
 		txnCommand(cc),
 		watchCommand(cc),
 		cli.Group("lease", "Grant, keep alive and revoke leases on keys",

@@ -1,9 +1,6 @@
-// The versions of a key, newest first. They are read with etcd's API, so that every user who may read the key sees them.
-//
-// A read at the revision before a put finds the put before it, unless a delete lies between. Deletes come from a watch of the past
-// that leaves the puts out, so that no value is sent before somebody opens its version.
+// The versions of a key, newest first. No value is sent before somebody opens its version.
 
-import { APIError, Code, errorText, etcd, etcdStream } from './api.js';
+import { APIError, Code, call, errorText, etcd } from './api.js';
 import { fromBase64, toBase64 } from './bytes.js';
 import { command, commandLine } from './command.js';
 import { fill, h } from './dom.js';
@@ -12,61 +9,16 @@ import { diffView } from './keys-diff.js';
 import { formatsOf, valueView } from './keys-value.js';
 import { badge } from './widgets.js';
 
-const pageRows = 10;
 const rowsMax = 200;
-const deletesTimeoutMilliseconds = 10_000;
-
-/** readDeletes returns the revisions of a key's last deletes, oldest first, and the revision below which nothing can be read. */
-async function readDeletes(key, pageSignal) {
-  const deadline = AbortSignal.timeout(deletesTimeoutMilliseconds);
-  const signal = AbortSignal.any([pageSignal, deadline]);
-  try {
-    for (let compacted = 1n; ; ) {
-      const watch = { create_request: { key: toBase64(key), start_revision: String(compacted), filters: ['NOPUT'] } };
-      let [deletes, refusal] = [[], null];
-      for await (const response of etcdStream('watch', [watch, { progress_request: {} }], { signal })) {
-        if (response.canceled) {
-          refusal = response;
-          break;
-        }
-        if (response.events) deletes = deletes.concat(response.events.map((event) => BigInt(event.kv.mod_revision))).slice(-rowsMax);
-        else if (!response.created) return { deletes, compacted }; // progress: all events have come
-      }
-      if (!(BigInt(refusal?.compact_revision ?? 0) > compacted)) throw new APIError(Code.unavailable, refusal?.cancel_reason ?? 'the node has ended the watch');
-      compacted = BigInt(refusal.compact_revision);
-    }
-  } catch (error) {
-    throw deadline.aborted ? new APIError(Code.deadlineExceeded, 'the versions could not be read in time') : error;
-  }
-}
 
 /** readAt returns a key at a revision, undefined if it did not exist, and null if the revision is compacted. */
-async function readAt(key, revision, keysOnly, signal) {
+async function readAt(key, revision, signal) {
   try {
-    return (await etcd('kv/range', { key: toBase64(key), revision: String(revision), keys_only: keysOnly }, { signal })).kvs?.[0];
+    return (await etcd('kv/range', { key: toBase64(key), revision: String(revision) }, { signal })).kvs?.[0];
   } catch (error) {
     if (error.code === Code.outOfRange) return null;
     throw error;
   }
-}
-
-/**
- * versions yields {revision, version, readable, hasBefore} for each put up to a revision, and {revision} for each delete. readable is a
- * revision at which the put can be read, and hasBefore says whether it has replaced a value that can. It returns the compacted revision,
- * or 0n if there is none.
- */
-async function* versions(key, newest, signal) {
-  const { deletes, compacted } = await readDeletes(key, signal);
-  for (let at = newest; at >= compacted; ) {
-    const kv = await readAt(key, at, true, signal);
-    if (kv === null) return at + 1n;
-    const revision = kv ? BigInt(kv.mod_revision) : deletes.findLast((deleted) => deleted <= at);
-    if (revision === undefined) break;
-    const [version, hasBefore] = [BigInt(kv?.version ?? 0), revision > compacted];
-    yield kv ? { revision, version, readable: hasBefore ? revision : at, hasBefore: hasBefore && version > 1n } : { revision };
-    at = revision - 1n;
-  }
-  return compacted > 1n ? compacted : 0n;
 }
 
 /** versionList returns the list of a key's versions up to a revision. */
@@ -74,7 +26,6 @@ export function versionList(key, newest, signal) {
   const list = h('ol.keys-versions');
   const foot = h('.keys-foot');
   const element = h('div', list, foot);
-  const source = versions(key, newest, signal);
   let oldest;
 
   async function showPage() {
@@ -95,12 +46,18 @@ export function versionList(key, newest, signal) {
 
   // listPage adds rows, and returns what follows them.
   async function listPage() {
-    for (let i = 0; i < pageRows; i++) {
-      const { done, value } = await source.next();
-      if (done) return h('p.muted.small', endText(oldest, value));
-      oldest = value;
-      list.append(h('li', value.version ? putRow(key, value, list.childElementCount === 0 && value.hasBefore, signal) : deleteRow(value)));
+    const nextRevision = () => (oldest ? oldest.revision - 1n : newest);
+    const page = await call('Versions', { key: toBase64(key), revision: String(nextRevision()) }, { signal });
+    const compacted = BigInt(page.compacted);
+    for (const row of page.versions) {
+      const [revision, version] = [BigInt(row.revision), BigInt(row.version)];
+      // readable is a revision at which a put can be read. hasBefore says whether it has replaced a value that can.
+      const [readable, hasBefore] = revision > compacted ? [revision, version > 1n] : [nextRevision(), false];
+      oldest = { revision, version, readable, hasBefore };
+      const open = list.childElementCount === 0 && hasBefore;
+      list.append(h('li', version ? putRow(key, oldest, open, signal) : deleteRow(oldest)));
     }
+    if (page.next === '0') return h('p.muted.small', endText(oldest, compacted));
     if (list.childElementCount < rowsMax) return h('button', { type: 'button', onclick: showPage }, 'Older versions');
     return command(commandLine('kv', 'get', key, '--revision', oldest.revision - 1n), `The list ends after ${rowsMax} versions. Read the one before`);
   }
@@ -149,7 +106,7 @@ function putRow(key, put, open, signal) {
 }
 
 async function versionView(key, { revision, version, readable, hasBefore }, signal) {
-  const [kv, before] = await Promise.all([readAt(key, readable, false, signal), hasBefore && readAt(key, revision - 1n, false, signal)]);
+  const [kv, before] = await Promise.all([readAt(key, readable, signal), hasBefore && readAt(key, revision - 1n, signal)]);
   if (!kv) return h('p.muted', 'This version has been compacted meanwhile.');
   const value = fromBase64(kv.value);
   const old = before && fromBase64(before.value);

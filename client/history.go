@@ -1,0 +1,103 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/kiloraft/kiloraft/internal/keyhistory"
+)
+
+// HistoryOptions select a page of a key's versions.
+type HistoryOptions struct {
+	Revision Revision // later versions are left out; 0: the newest. To continue, the Next of a page
+	Limit    int      // versions; 0: 1,000
+}
+
+// HistoryPage has consecutive versions of a key. If Next and Compacted are both 0, the key had no older one.
+type HistoryPage struct {
+	Versions []Event  // puts and deletes, newest first, without Previous
+	Revision Revision // at which the page was read
+	Next     Revision // the HistoryOptions.Revision of the next page; 0 on the last
+	// Compacted says on the last page where the history is cut off: versions below this revision, if there were any,
+	// are no longer retained.
+	Compacted Revision
+}
+
+// History returns a page of the retained versions of a key, also of a deleted one. A key without any is not an error.
+// A page ends at the limit, or after 16 MiB of values. Its keys are the caller's slice; its values belong to the caller.
+//
+// It takes about one request for each version, and needs the permission to read the key. It fails with
+// ErrFutureRevision if the revision was not allocated yet. One that is older than the retention gives an empty page
+// with Compacted.
+func (c *Client) History(ctx context.Context, key []byte, o HistoryOptions) (HistoryPage, error) {
+	page, err := c.history(ctx, key, o)
+	if err != nil {
+		return HistoryPage{}, &OpError{Op: "history", Key: key, Err: err}
+	}
+	return page, nil
+}
+
+func (c *Client) history(ctx context.Context, key []byte, o HistoryOptions) (page HistoryPage, err error) {
+	if o.Limit < 0 {
+		return page, &InvalidError{Field: "limit", Reason: "is negative"}
+	}
+	if o.Revision == 0 {
+		if o.Revision, err = c.newestRevision(ctx); err != nil {
+			return page, err
+		}
+	}
+	found, err := keyhistory.ReadPage(historySource{ctx, c, key}, uint64(o.Revision), cmp.Or(o.Limit, defaultPageRows))
+	page = HistoryPage{Revision: o.Revision, Next: Revision(found.Next), Compacted: Revision(found.Compacted)}
+	for _, v := range found.Versions {
+		v.Put.Key, v.Put.Revision = key, Revision(v.Revision)
+		page.Versions = append(page.Versions, Event{KeyValue: v.Put, Deleted: v.Deleted})
+	}
+	return page, err
+}
+
+// historySource implements keyhistory.Source. Its errors are without their OpError.
+type historySource struct {
+	ctx    context.Context
+	client *Client
+	key    []byte
+}
+
+func (s historySource) ReadAt(revision uint64) (v keyhistory.Version[KeyValue], err error) {
+	v.Put, err = s.client.GetAt(s.ctx, s.key, Revision(revision))
+	switch {
+	case errors.Is(err, ErrCompacted):
+		return v, keyhistory.ErrCompacted
+	case errors.Is(err, ErrNotFound):
+		return v, nil
+	}
+	v.Revision, v.Bytes = uint64(v.Put.Revision), len(v.Put.Value)
+	return v, errors.Unwrap(err)
+}
+
+func (s historySource) WatchDeletes(first, last uint64, found func(uint64)) (retained uint64, err error) {
+	ctx := s.ctx
+	if timeout := s.client.timeout; timeout > 0 { // a watch would wait for a majority without end
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, timeout, &GaveUpError{Cause: context.DeadlineExceeded})
+		defer cancel()
+	}
+	w, err := s.client.Watch(ctx, WatchOptions{Key: s.key, From: Revision(first), NoPuts: true})
+	if err != nil {
+		return 0, errors.Unwrap(err)
+	}
+	defer w.Close()
+	w.RequestProgressTo(Revision(last))
+	for {
+		res, err := w.Next()
+		if compacted, ok := errors.AsType[*CompactedError](err); ok {
+			return uint64(compacted.Threshold) + 1, nil
+		}
+		for i := range res.Events {
+			found(uint64(res.Events[i].Revision))
+		}
+		if err != nil || res.Revision >= Revision(last) {
+			return 0, errors.Unwrap(err)
+		}
+	}
+}

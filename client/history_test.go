@@ -1,0 +1,51 @@
+package client_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/kiloraft/kiloraft/client"
+)
+
+func TestHistory(t *testing.T) {
+	c, stop := exampleClient()
+	defer stop()
+	ctx, key := t.Context(), []byte("k")
+	if page := must(c.History(ctx, key, client.HistoryOptions{})); page.Versions != nil || page.Compacted != 0 {
+		t.Errorf("a new key has %+v", page)
+	}
+	var want []string
+	for range 3 {
+		for _, value := range []string{"one", ""} {
+			want = append(want, fmt.Sprint(must(c.Put(ctx, key, []byte(value))), false, value))
+		}
+		must(c.Put(ctx, []byte("k\x00"), nil))
+		want = append(want, fmt.Sprint(must(c.Delete(ctx, key)), true, ""))
+		must(c.Delete(ctx, key)) // changes nothing
+	}
+	slices.Reverse(want)
+	for limit := range 4 {
+		var got []string
+		for o, more := (client.HistoryOptions{Limit: limit}), true; more; more = o.Revision != 0 {
+			page := must(c.History(ctx, key, o))
+			for _, v := range page.Versions {
+				got = append(got, fmt.Sprint(v.Revision, v.Deleted, string(v.Value)))
+			}
+			o.Revision = page.Next
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("in pages of %d: %q, want %q", limit, got, want)
+		}
+	}
+	_, err := c.History(ctx, key, client.HistoryOptions{Revision: 1 << 40})
+	if !errors.Is(err, client.ErrFutureRevision) {
+		t.Errorf("in the future: %v", err)
+	}
+	for key, o := range map[string]client.HistoryOptions{"": {}, "a": {Limit: -1}, "b": {Revision: 1<<64 - 1}} {
+		if _, err := c.History(ctx, []byte(key), o); !errors.As(err, new(*client.InvalidError)) {
+			t.Errorf("%q, %+v: %v", key, o, err)
+		}
+	}
+}
