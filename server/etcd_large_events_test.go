@@ -12,6 +12,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
@@ -56,7 +57,8 @@ func TestWatchersThatReadGetLargeEvents(t *testing.T) {
 				if c.distinct {
 					create.RangeEnd = fmt.Append(nil, "c", i)
 				}
-				s := succeed(etcdserverpb.NewWatchClient(etcdClient(t, writer.Endpoints()...).ActiveConnection()).Watch(ctx))
+				conn := etcdClient(t, writer.Endpoints()...).ActiveConnection()
+				s := succeed(etcdserverpb.NewWatchClient(conn).Watch(ctx, grpc.MaxCallRecvMsgSize(8<<20)))
 				succeed(0, s.Send(&etcdserverpb.WatchRequest{
 					RequestUnion: &etcdserverpb.WatchRequest_CreateRequest{CreateRequest: create}}))
 				readers.Go(func() { expectNumberedKeys(t, s, puts) })

@@ -128,7 +128,8 @@ func (s watchService) Watch(stream pb.Watch_WatchServer) error {
 func (s *Server) newWatchStream(ctx context.Context, memory *admission.EvictableReservation, stream pb.Watch_WatchServer) *watchStream {
 	ctx, fail := context.WithCancelCause(ctx)
 	return &watchStream{Server: s, ctx: ctx, fail: fail, memory: memory, connection: memory.Connection(), rpc: stream, watches: map[int64]*watch{},
-		requests: admission.NewQueue[*pb.WatchRequest](memory), deliveries: admission.NewQueue[delivery](memory), newest: newestQuestion{answer: make(chan client.Revision, 1)}}
+		postponed: postponedWatches{open: s.openBulkWatcher},
+		requests:  admission.NewQueue[*pb.WatchRequest](memory), deliveries: admission.NewQueue[delivery](memory), newest: newestQuestion{answer: make(chan client.Revision, 1)}}
 }
 
 func (s *watchStream) run() error {
@@ -284,6 +285,10 @@ func (s *Server) clientForWatch(n int64) *client.Client {
 		return s.cfg.BulkClient()
 	}
 	return s.client
+}
+
+func (s *Server) openBulkWatcher(ctx context.Context, o client.WatchOptions) (clientWatcher, error) {
+	return s.cfg.BulkClient().Watch(ctx, o)
 }
 
 // add makes an open watcher a watch of the stream. The connection counts it already.

@@ -32,6 +32,7 @@ const (
 
 // postponedWatches are those of one stream. They wait for one slot at a time, so a stream with many delays no other.
 type postponedWatches struct {
+	open      watchOpener // for refetches, whose copies must not delay the calls of others; see clientForWatch
 	start     sync.Once
 	refetches *admission.Queue[func()]
 }

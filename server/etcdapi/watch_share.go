@@ -299,7 +299,11 @@ func (m *groupMember) chooseLocked() error {
 	if m.own != nil {
 		return nil
 	}
-	own, err := m.open(m.ctx, m.group.key.options(m.position, m.bufferBytes, m.ownMeter()))
+	open := m.open
+	if m.state == readWithSlot {
+		open = m.backlog.open
+	}
+	own, err := open(m.ctx, m.group.key.options(m.position, m.bufferBytes, m.ownMeter()))
 	if err != nil {
 		return err
 	}
