@@ -3,7 +3,9 @@ package client
 import (
 	"context"
 	"fmt"
+	"slices"
 
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -129,7 +131,8 @@ func DeleteAllOp(start, end []byte) BatchOp {
 // Compares see the state before the batch. Each operation sees what those before it have done. All
 // writes have one revision. Compares and one of the lists may be empty.
 //
-// There are at most 1,000 compares and operations. No list writes a key twice. A batch reads at most 10,000 rows of
+// Each list has at most 10,000 operations, and there are at most 30,000 compares. Before cluster version 11 the limit
+// is 1,000 for all of them together. No list writes a key twice. A batch reads at most 10,000 rows of
 // ranges and 4 MiB; over several shards both lists count. Its keys may lie in any number of shards, but in at most 64
 // if it has a scan and deletes no range.
 type BatchRequest struct {
@@ -237,7 +240,7 @@ func (c *Client) smallBatch(ctx context.Context, b *BatchRequest, o callOptions)
 	if err != nil {
 		return BatchResult{}, err
 	}
-	res, err := c.write(ctx, newCall(nil), cmd, o)
+	res, err := c.writeBatch(ctx, cmd, o)
 	if err != nil {
 		return BatchResult{}, err
 	}
@@ -260,6 +263,22 @@ func (c *Client) smallBatch(ctx context.Context, b *BatchRequest, o callOptions)
 	return out, nil
 }
 
+// isLong reports whether the batch needs cluster version 11 for its length.
+func (b *BatchRequest) isLong() bool {
+	return len(b.Compares)+len(b.Then)+len(b.Else) > shard.BatchOpsMax
+}
+
+// writeBatch sends the command of a batch. If that is too long for the cluster's version, it is refused like any batch
+// that is too large. An older node would call it malformed.
+func (c *Client) writeBatch(ctx context.Context, cmd *shard.Command, o callOptions) (shard.Result, error) {
+	res, err := c.write(ctx, newCall(nil), cmd, o)
+	if n := len(cmd.Compares) + len(cmd.Then) + len(cmd.Else); n > shard.BatchOpsMax && shard.RefusedAsTooNew(err) {
+		err = shard.InputBatch.Invalidf("has %s compares and operations, the limit is %s before cluster version 11; "+
+			"upgrade all nodes, then run `kiloraft upgrade finalize`", words.Count(n), words.Count(shard.BatchOpsMax))
+	}
+	return res, err
+}
+
 // command returns the command of a batch, with full keys.
 func (b *BatchRequest) command() (*shard.Command, error) {
 	arena := make([]byte, 0, b.keyBytes())
@@ -269,6 +288,7 @@ func (b *BatchRequest) command() (*shard.Command, error) {
 		return arena[start:len(arena):len(arena)]
 	}
 	cmd := &shard.Command{Kind: shard.KindBatch, NoWait: b.noWait, Age: b.age}
+	cmd.Compares = slices.Grow(cmd.Compares, len(b.Compares))
 	for i := range b.Compares {
 		x := &b.Compares[i]
 		compare := shard.Compare{Kind: x.If.kind, Value: x.If.value, Revision: x.If.revision, Predicate: x.If.predicate}

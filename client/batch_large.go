@@ -19,6 +19,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -51,7 +52,7 @@ func (c *Client) largeBatch(ctx context.Context, b *BatchRequest, o callOptions)
 	if err != nil {
 		return BatchResult{}, err
 	}
-	res, err := c.write(ctx, newCall(nil), cmd, o)
+	res, err := c.writeBatch(ctx, cmd, o)
 	if err != nil {
 		return BatchResult{}, err
 	}
@@ -121,10 +122,21 @@ type listReader struct {
 	lease LeaseID // of the puts that name none
 	size  shard.BatchSize
 	wrote bool // the list changes a key
+
+	uncounted []deletedSpan
 }
 
+// deletedSpan is a span whose keys count for the result of one delete.
+type deletedSpan struct {
+	shard.Span
+	result *OpResult
+}
+
+// countsAtOnce bounds the deleted spans that are counted side by side.
+const countsAtOnce = 32
+
 func (c *Client) newListReader(ctx context.Context, before Revision, lease LeaseID) *listReader {
-	return &listReader{tx: &Tx{c: c, ctx: ctx, snapshot: before, writes: map[string]BatchOp{}}, lease: lease}
+	return &listReader{tx: &Tx{c: c, ctx: ctx, snapshot: before}, lease: lease}
 }
 
 // revision returns that of the list's writes.
@@ -141,14 +153,19 @@ func (l *listReader) run(ops []BatchOp) (results []OpResult, err error) {
 		case shard.KindScan:
 			err = l.scan(o, res)
 		case shard.KindDeleteRange, shard.KindDeleteAll:
-			err = l.deleteRange(o, res)
+			err = l.deleteRange(o.Key, o.End, res)
+		case shard.KindDeleteIfPresent:
+			err = l.deleteRange(o.Key, append(slices.Clip(o.Key), 0), res)
 		default:
-			l.tx.writes[string(o.Key)] = *o
+			l.tx.writes.Set(o.Key, *o)
 			res.Revision, l.wrote = l.revision(), true
 		}
 		if err != nil {
 			return nil, err
 		}
+	}
+	if err := l.countDeleted(); err != nil {
+		return nil, err
 	}
 	return results, nil
 }
@@ -197,26 +214,43 @@ func (l *listReader) complete(kv KeyValue) (KeyValue, error) {
 		return kv, err
 	}
 	kv.Revision = l.revision()
-	kv.KeyMeta = old.AfterPut(kv.Revision, cmp.Or(l.tx.writes[string(kv.Key)].Lease, l.lease))
+	put, _ := l.tx.writes.Get(kv.Key)
+	kv.KeyMeta = old.AfterPut(kv.Revision, cmp.Or(put.Lease, l.lease))
 	return kv, nil
 }
 
-// deleteRange counts the keys that no earlier range of the list has deleted. The list writes no single key within the range.
-func (l *listReader) deleteRange(o *BatchOp, res *OpResult) error {
-	span, err := userSpan(o.Key, o.End)
+// deleteRange notes the keys that no earlier range of the list has deleted. The list writes no single key within the
+// range.
+func (l *listReader) deleteRange(start, end []byte, res *OpResult) error {
+	span, err := userSpan(start, end)
 	if err != nil {
 		return err
 	}
-	for _, s := range without(span, l.tx.deleted) {
-		keys, err := l.tx.c.Count(l.tx.ctx, s.Start[1:], s.End[1:], l.tx.snapshot)
-		if err != nil {
-			return err
-		}
-		res.Deleted += int(keys)
-	}
-	if res.Deleted > 0 {
-		res.Revision, l.wrote = l.revision(), true
+	for _, gap := range l.tx.deleted.Gaps(span) {
+		l.uncounted = append(l.uncounted, deletedSpan{gap, res})
 	}
 	l.tx.deleteSpan(span)
+	return nil
+}
+
+// countDeleted completes the results of deleteRange.
+func (l *listReader) countDeleted() error {
+	for spans := range slices.Chunk(l.uncounted, countsAtOnce) {
+		keys, errs := make([]int64, len(spans)), make([]error, len(spans))
+		var counts sync.WaitGroup
+		for i, s := range spans {
+			counts.Go(func() { keys[i], errs[i] = l.tx.c.Count(l.tx.ctx, s.Start[1:], s.End[1:], l.tx.snapshot) })
+		}
+		counts.Wait()
+		for i, s := range spans {
+			if errs[i] != nil {
+				return errs[i]
+			}
+			if keys[i] > 0 {
+				s.result.Deleted += int(keys[i])
+				s.result.Revision, l.wrote = l.revision(), true
+			}
+		}
+	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/ordered"
 	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -29,8 +30,8 @@ import (
 // An error that f returns is returned as it is. After an error, or a panic of f, nothing is written. The
 // exception is ErrUndetermined from the commit itself: it may have taken effect, and f is not called again.
 //
-// What f has read and written becomes one Batch, whose limits apply: at most 1,000 keys and
-// scanned ranges together, and about 50,000 keys in these ranges. Tx.DeleteRange removes any number of keys.
+// What f has read and written becomes one Batch, whose limits apply: at most 10,000 written keys, 30,000 read keys
+// and scanned ranges, and about 50,000 keys in these ranges. Tx.DeleteRange removes any number of keys.
 // A transaction that only reads has no such limits.
 func (c *Client) Transact(ctx context.Context, f func(tx *Tx) error) (Revision, error) {
 	var turn chan struct{}
@@ -42,7 +43,7 @@ func (c *Client) Transact(ctx context.Context, f func(tx *Tx) error) (Revision, 
 	}()
 	age, refusals := Revision(0), 0
 	for attempt := 1; ; attempt++ {
-		tx := &Tx{c: c, ctx: ctx, attempt: attempt, age: age, gets: map[string]Revision{}, writes: map[string]BatchOp{}}
+		tx := &Tx{c: c, ctx: ctx, attempt: attempt, age: age, gets: map[string]Revision{}}
 		tx.refusals = refusals
 		revision, err := tx.run(f)
 		refusals = tx.refusals
@@ -150,13 +151,13 @@ type Tx struct {
 	gets  map[string]Revision
 	scans []*shard.Span
 
-	writes     map[string]BatchOp // puts and deletes by their keys
-	valueBytes int                // of writes
-	shared     []*sharedLease     // of the puts with a TTL
+	writes     ordered.Map[BatchOp] // puts and deletes by their keys
+	valueBytes int                  // of writes
+	shared     []*sharedLease       // of the puts with a TTL
 
-	deleted     []shard.Span // that are deleted whole, in order and without overlaps; writes within them came later
-	deletedKeys int          // in those of them that count as read
-	// namedDeletes are the keys of those spans. If there are more than shard.BatchOpsMax, some may be missing.
+	deleted     ordered.Spans // that are deleted whole; writes within them came later
+	deletedKeys int           // in those of them that count as read
+	// namedDeletes are the keys of those spans. If there are more than shard.BatchListMax, some may be missing.
 	namedDeletes map[string]bool
 }
 
@@ -169,7 +170,7 @@ func (tx *Tx) ReadOnly() {
 	if tx.check("read only", nil) != nil {
 		return
 	}
-	if tx.readOnly = true; len(tx.writes)+len(tx.deleted) > 0 {
+	if tx.readOnly = true; tx.hasWritten() {
 		_ = tx.fail(&OpError{Op: "transact", Err: errReadOnly})
 	}
 }
@@ -223,7 +224,7 @@ func (tx *Tx) run(f func(*Tx) error) (Revision, error) {
 	if err == nil {
 		err = tx.err
 	}
-	if err != nil || len(tx.writes)+len(tx.deleted) == 0 {
+	if err != nil || !tx.hasWritten() {
 		return 0, err
 	}
 	return tx.commit()
@@ -293,15 +294,11 @@ func mergeSpans(spans []*shard.Span) (merged []shard.Span) {
 }
 
 // writesIn returns the writes to [start, end), in order; empty bounds: unbounded.
-func (tx *Tx) writesIn(start, end []byte) (writes []BatchOp) {
-	for _, w := range tx.writes {
-		if bytes.Compare(start, w.Key) <= 0 && (len(end) == 0 || bytes.Compare(w.Key, end) < 0) {
-			writes = append(writes, w)
-		}
-	}
-	slices.SortFunc(writes, func(a, b BatchOp) int { return bytes.Compare(a.Key, b.Key) })
-	return writes
+func (tx *Tx) writesIn(start, end []byte) []BatchOp {
+	return slices.Collect(tx.writes.Range(start, end))
 }
+
+func (tx *Tx) hasWritten() bool { return tx.writes.Len() > 0 || !tx.deleted.IsEmpty() }
 
 // check returns the error of an operation that must not begin.
 func (tx *Tx) check(op string, key []byte) error {
@@ -347,11 +344,12 @@ func (tx *Tx) buffer(w BatchOp) error {
 		return err
 	}
 	w.Key, w.Value = bytes.Clone(w.Key), bytes.Clone(w.Value)
-	tx.valueBytes += len(w.Value) - len(tx.writes[string(w.Key)].Value)
-	tx.writes[string(w.Key)] = w
+	replaced, _ := tx.writes.Get(w.Key)
+	tx.valueBytes += len(w.Value) - len(replaced.Value)
+	tx.writes.Set(w.Key, w)
 	switch {
-	case len(tx.writes) > shard.BatchOpsMax:
-		return &InvalidError{Field: "transaction", Reason: fmt.Sprintf("writes more than %d keys", shard.BatchOpsMax)}
+	case tx.writes.Len() > shard.BatchListMax:
+		return &InvalidError{Field: "transaction", Reason: fmt.Sprintf("writes more than %d keys", shard.BatchListMax)}
 	case tx.valueBytes > shard.RequestBytesMax:
 		return &InvalidError{Field: "transaction", Reason: fmt.Sprintf("writes more than %d bytes", shard.RequestBytesMax)}
 	}
@@ -362,7 +360,7 @@ func (tx *Tx) get(key []byte, conflicts bool) (KeyValue, error) {
 	if err := tx.check("get", key); err != nil {
 		return KeyValue{}, err
 	}
-	if own, ok := tx.writes[string(key)]; ok || tx.isDeleted(key) {
+	if own, ok := tx.writes.Get(key); ok || tx.isDeleted(key) {
 		if own.Kind != shard.KindPut {
 			return KeyValue{}, &OpError{Op: "get", Key: key, Err: ErrNotFound}
 		}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/kiloraft/kiloraft/internal/ordered"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -50,29 +51,34 @@ func (tx *Tx) nameDelete(key []byte) {
 	if tx.namedDeletes == nil {
 		tx.namedDeletes = map[string]bool{}
 	}
-	if len(tx.namedDeletes) <= shard.BatchOpsMax {
+	if len(tx.namedDeletes) <= shard.BatchListMax {
 		tx.namedDeletes[string(key)] = true
 	}
 }
 
-// send sends the writes with the compares of a batch. The keys of the deleted spans are named as long as a batch takes that: later
-// writes may cut a span into more pieces than it has keys.
+// send sends the writes with the compares of a batch. The keys of the deleted spans are named as long as a batch takes
+// that: later writes may cut a span into more pieces than it has keys. But a form that every cluster version takes is
+// preferred.
 func (tx *Tx) send(b *BatchRequest) (BatchResult, error) {
-	if len(tx.namedDeletes) <= shard.BatchOpsMax {
-		b.Then = tx.withNamedDeletes(tx.writesIn(nil, nil))
-		res, err := tx.c.batch(tx.ctx, b, callOptions{})
-		if len(tx.deleted) == 0 || shard.RefusedInput(err) != shard.InputBatch {
+	b.Then = tx.writesIn(nil, nil)
+	if tx.deleted.IsEmpty() {
+		return tx.c.batch(tx.ctx, b, callOptions{})
+	}
+	named := *b
+	named.Then = tx.withNamedDeletes(slices.Clone(b.Then))
+	b.Then = tx.withDeletedSpans(b.Then)
+	if len(tx.namedDeletes) <= shard.BatchListMax && (!named.isLong() || b.isLong()) {
+		if res, err := tx.c.batch(tx.ctx, &named, callOptions{}); shard.RefusedInput(err) != shard.InputBatch {
 			return res, err
 		}
 	}
-	b.Then = tx.withDeletedSpans(tx.writesIn(nil, nil))
 	return tx.c.batch(tx.ctx, b, callOptions{})
 }
 
 // withNamedDeletes returns writes, and the deletes of the keys of the spans that were not written again.
 func (tx *Tx) withNamedDeletes(writes []BatchOp) []BatchOp {
 	for _, key := range slices.Sorted(maps.Keys(tx.namedDeletes)) {
-		if _, written := tx.writes[key]; !written {
+		if _, written := tx.writes.Get([]byte(key)); !written {
 			writes = append(writes, DeleteOp([]byte(key)))
 		}
 	}
@@ -81,38 +87,27 @@ func (tx *Tx) withNamedDeletes(writes []BatchOp) []BatchOp {
 
 // deleteSpan records the delete of a span, which replaces the earlier writes within it.
 func (tx *Tx) deleteSpan(span shard.Span) {
-	maps.DeleteFunc(tx.writes, func(_ string, w BatchOp) bool {
-		replaced := span.Contains(shard.UserKey(w.Key))
-		if replaced {
-			tx.valueBytes -= len(w.Value)
-		}
-		return replaced
-	})
-	spans := []*shard.Span{&span}
-	for i := range tx.deleted {
-		spans = append(spans, &tx.deleted[i])
+	for _, w := range tx.writesIn(span.Start[1:], span.End[1:]) {
+		tx.valueBytes -= len(w.Value)
+		tx.writes.Delete(w.Key)
 	}
-	tx.deleted = mergeSpans(spans)
+	tx.deleted.Add(span)
 }
 
 // isDeleted reports whether a key lies in a deleted span.
 func (tx *Tx) isDeleted(key []byte) bool {
-	if len(tx.deleted) == 0 {
-		return false
-	}
-	fullKey := shard.UserKey(key)
-	return slices.ContainsFunc(tx.deleted, func(s shard.Span) bool { return s.Contains(fullKey) })
+	return !tx.deleted.IsEmpty() && tx.deleted.Overlaps(shard.KeyRange{Start: shard.UserKey(key)})
 }
 
 // withDeletedSpans returns writes, which are in order, and the deletes of the spans around them: a list writes no key twice.
 func (tx *Tx) withDeletedSpans(writes []BatchOp) []BatchOp {
-	written := make([]shard.Span, len(writes))
+	var written ordered.Spans
 	for i := range writes {
 		key := shard.UserKey(writes[i].Key)
-		written[i] = shard.Span{Start: key, End: append(bytes.Clone(key), 0)}
+		written.Add(shard.Span{Start: key, End: append(bytes.Clone(key), 0)})
 	}
-	for _, span := range tx.deleted {
-		for _, s := range without(span, written) {
+	for span := range tx.deleted.All() {
+		for _, s := range written.Gaps(span) {
 			writes = append(writes, DeleteRangeOp(s.Start[1:], s.End[1:]))
 		}
 	}
@@ -121,11 +116,11 @@ func (tx *Tx) withDeletedSpans(writes []BatchOp) []BatchOp {
 
 // storedRows scans what the deleted spans leave of a range. There may be more rows than the limit.
 func (tx *Tx) storedRows(o ScanOptions) iter.Seq2[KeyValue, error] {
-	if len(tx.deleted) == 0 {
+	if tx.deleted.IsEmpty() {
 		return tx.c.Scan(tx.ctx, o)
 	}
 	span, _ := userSpan(o.Start, o.End) // beginScan has checked it
-	rest := without(span, tx.deleted)
+	rest := tx.deleted.Gaps(span)
 	if o.Reverse {
 		slices.Reverse(rest)
 	}
@@ -139,18 +134,4 @@ func (tx *Tx) storedRows(o ScanOptions) iter.Seq2[KeyValue, error] {
 			}
 		}
 	}
-}
-
-// without returns what is left of a span without the holes, which are in order and do not overlap.
-func without(span shard.Span, holes []shard.Span) (rest []shard.Span) {
-	for _, hole := range holes {
-		if before := (shard.Span{Start: span.Start, End: shard.MinKey(span.End, hole.Start)}); !isEmpty(before) {
-			rest = append(rest, before)
-		}
-		span.Start = shard.MaxKey(span.Start, hole.End)
-	}
-	if !isEmpty(span) {
-		rest = append(rest, span)
-	}
-	return rest
 }

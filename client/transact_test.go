@@ -326,7 +326,7 @@ func TestTransactionsThatFail(t *testing.T) {
 				}
 			}
 		}, nil},
-		"too many reads and writes":   {func(tx *client.Tx, _ func()) error { return get(tx, shard.BatchOpsMax) }, nil},
+		"too many reads":              {func(tx *client.Tx, _ func()) error { return get(tx, 3*shard.BatchListMax+1) }, nil},
 		"a bad key, which is ignored": {func(tx *client.Tx, _ func()) error { _ = tx.Put(nil, nil); return nil }, nil},
 		"a bad get, which is ignored": {func(tx *client.Tx, _ func()) error { _, _ = tx.Get(nil); return nil }, nil},
 		"a large value":               {func(tx *client.Tx, _ func()) error { return tx.Put([]byte("a"), make([]byte, shard.ValueBytesMax+1)) }, nil},

@@ -208,7 +208,7 @@ func TestDeprecatedKVBatch(t *testing.T) {
 func TestDeprecatedKVBadBatches(t *testing.T) {
 	c := startKV(t)
 	var many []*pb.BatchOperation
-	for i := range 10_000 {
+	for i := range 10_001 {
 		many = append(many, putOperation(fmt.Sprintf("a%d", i), "x"))
 	}
 	for _, bad := range []struct {
@@ -224,7 +224,7 @@ func TestDeprecatedKVBadBatches(t *testing.T) {
 		{"a key twice", &pb.BatchRequest{Then: []*pb.BatchOperation{many[0], many[0]}}, codes.InvalidArgument, nil},
 		{"a get of a key that is put", &pb.BatchRequest{Then: []*pb.BatchOperation{many[0], getOperation("a0")}}, codes.InvalidArgument, nil},
 		{"no key", &pb.BatchRequest{Then: []*pb.BatchOperation{many[0], putOperation("", "x")}}, codes.InvalidArgument, nil},
-		{"10,000 operations", &pb.BatchRequest{Then: many}, codes.InvalidArgument, nil},
+		{"10,001 operations", &pb.BatchRequest{Then: many}, codes.InvalidArgument, nil},
 	} {
 		_, err := c.Batch(c.ctx, bad.q)
 		expectError(t, bad.what, err, bad.code, bad.cause)

@@ -280,8 +280,11 @@ type kvModelCluster struct {
 	lease int64
 }
 
-func startKVModelCluster(t *testing.T) kvModelCluster {
+func startKVModelCluster(t *testing.T, finalized bool) kvModelCluster {
 	h := openWithShards(t, 4)
+	if finalized {
+		finalizeSingleNode(t.Context(), h.conn)
+	}
 	return kvModelCluster{etcdpb.NewKVClient(h.conn), int64(succeed(h.Grant(t.Context(), time.Hour)).ID)}
 }
 
@@ -305,7 +308,11 @@ func (c kvModelCluster) reset(t *rapid.T) (*kvModel, *etcdpb.ResponseHeader) {
 
 // One request at a time gets the model's response, with the same revisions.
 func TestEtcdKVAgainstAModel(t *testing.T) {
-	c := startKVModelCluster(t)
+	t.Run("version 1", func(t *testing.T) { startKVModelCluster(t, false).checkRequests(t) })
+	t.Run("newest version", func(t *testing.T) { startKVModelCluster(t, true).checkRequests(t) })
+}
+
+func (c kvModelCluster) checkRequests(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m, header := c.reset(t)
 		for range 12 {
@@ -354,7 +361,7 @@ func wrote(r *etcdpb.TxnResponse) bool {
 
 // Concurrent transactions get the responses that the model gives when it runs them in order of revision.
 func TestConcurrentEtcdTxnsAgainstAModel(t *testing.T) {
-	c := startKVModelCluster(t)
+	c := startKVModelCluster(t, true)
 	rapid.Check(t, func(t *rapid.T) {
 		m, header := c.reset(t)
 		type call struct {

@@ -183,9 +183,9 @@ func TestEtcdKVRefusals(t *testing.T) {
 		{"unknown lease, then the future", txn(unknownLease, future), rpctypes.ErrLeaseNotFound},
 		{"the future, then an unknown lease", txn(future, unknownLease), rpctypes.ErrFutureRev},
 		{"large value", errorOf(c.Put(ctx, "k", strings.Repeat("v", client.ValueBytesMax+1))), rpctypes.ErrRequestTooLarge},
-		{"longest nested list", txn(gets(999)), nil},
-		{"longer nested list", txn(gets(1000)), rpctypes.ErrTooManyOps},
-		{"many nested lists", txn(slices.Repeat([]clientv3.Op{gets(64)}, 64)...), rpctypes.ErrTooManyOps},
+		{"longest nested list", txn(gets(9999)), nil},
+		{"longer nested list", txn(gets(10_000)), rpctypes.ErrTooManyOps},
+		{"many nested lists", txn(slices.Repeat([]clientv3.Op{gets(200)}, 200)...), rpctypes.ErrTooManyOps},
 	} {
 		if !errors.Is(test.got, test.want) {
 			t.Errorf("%s: %v, want %v", test.name, test.got, test.want)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -18,7 +19,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-func TestEtcdTxnListsHaveAThousandOperations(t *testing.T) {
+func TestEtcdTxnListsHaveAThousandOperationsBeforeVersion11(t *testing.T) {
 	c, ctx := startEtcd(t, 4), t.Context()
 	list := func(n int, op func(key string) clientv3.Op) (ops []clientv3.Op) {
 		for i := range n {
@@ -43,8 +44,9 @@ func TestEtcdTxnListsHaveAThousandOperations(t *testing.T) {
 			t.Fatalf("transaction %d: %v", i, err)
 		}
 	}
-	if _, err := c.Txn(ctx).Then(list(1001, get)...).Commit(); !errors.Is(err, rpctypes.ErrTooManyOps) {
-		t.Errorf("1,001 operations: %v", err)
+	_, err := c.Txn(ctx).If(compares[0]).Else(list(1000, put)...).Commit()
+	if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "upgrade finalize") {
+		t.Errorf("a compare and 1,000 puts: %v", err)
 	}
 }
 

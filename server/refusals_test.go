@@ -21,7 +21,7 @@ func TestStatusHasTheRefusalsThatRecur(t *testing.T) {
 	for range 5 {
 		_, _ = c.Txn(ctx).Then(slices.Repeat(get, 30)...).Commit()
 		_, _ = c.Put(ctx, strings.Repeat("k", client.KeyBytesMax+1), "")
-		_, _ = c.Txn(ctx).Then(slices.Repeat(get, shard.BatchOpsMax+1)...).Commit()
+		_, _ = c.Txn(ctx).Then(slices.Repeat(get, shard.BatchListMax+1)...).Commit()
 		_, _ = c.Get(ctx, "k", clientv3.WithRev(1<<40)) // no limit
 	}
 	var got []refusals.Kind

@@ -3,7 +3,11 @@ package shard
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"slices"
+	"sort"
+
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // Share is the part of a batch that lies in one span.
@@ -16,27 +20,63 @@ type Share struct {
 
 // Share returns the part of a batch that lies in a span. Ranges are cut at its ends.
 func (c *Command) Share(span Span) Share {
-	s := Share{Span: span}
-	for _, x := range c.Compares {
-		if r, ok := x.keys().cut(span); ok {
-			x.Key, x.End = r.Start, r.End
-			s.Compares = append(s.Compares, x)
-		}
+	share := [1]Share{{Span: span}}
+	c.divide(share[:], math.MaxInt)
+	return share[0]
+}
+
+// sharedElementsMax bounds the compares and operations in all shares of a long batch. A range counts in each of its
+// shards.
+const sharedElementsMax = 200_000
+
+// Shares returns the Share of each span, in one pass over the batch. The spans are in order, and do not overlap. It
+// returns an InvalidError if the shares would take too much memory.
+func (c *Command) Shares(spans []Span) ([]Share, error) {
+	shares, room := make([]Share, len(spans)), math.MaxInt
+	for i := range spans {
+		shares[i].Span = spans[i]
 	}
-	for i, ops := range [...][]BatchOp{c.Then, c.Else} {
-		list := &s.Then
-		if i == 1 {
-			list = &s.Else
-		}
-		for place, o := range ops {
-			if r, ok := o.keys().cut(span); ok {
-				o.Key, o.End = r.Start, r.End
-				*list = append(*list, o)
-				s.places[i] = append(s.places[i], place)
+	if c.isLong() {
+		room = sharedElementsMax
+	}
+	if ok := c.divide(shares, room); !ok {
+		return nil, InputBatch.Invalidf("has ranges that reach more than %s shards together; use fewer or narrower ones",
+			words.Count(sharedElementsMax))
+	}
+	return shares, nil
+}
+
+// divide fills shares that have only their spans. It gives up if they get more elements than room.
+func (c *Command) divide(shares []Share, room int) (ok bool) {
+	each := func(keys KeyRange, add func(*Share, KeyRange)) {
+		i := sort.Search(len(shares), func(i int) bool { return bytes.Compare(keys.Start, shares[i].Span.End) < 0 })
+		for ; i < len(shares) && room >= 0 && KeyRange(shares[i].Span).startsBefore(keys); i++ {
+			if r, ok := keys.cut(shares[i].Span); ok {
+				add(&shares[i], r)
+				room--
 			}
 		}
 	}
-	return s
+	for _, x := range c.Compares {
+		each(x.keys(), func(s *Share, r KeyRange) {
+			x.Key, x.End = r.Start, r.End
+			s.Compares = append(s.Compares, x)
+		})
+	}
+	for i, ops := range [...][]BatchOp{c.Then, c.Else} {
+		for place, o := range ops {
+			each(o.keys(), func(s *Share, r KeyRange) {
+				list := &s.Then
+				if i == 1 {
+					list = &s.Else
+				}
+				o.Key, o.End = r.Start, r.End
+				*list = append(*list, o)
+				s.places[i] = append(s.places[i], place)
+			})
+		}
+	}
+	return room >= 0
 }
 
 // cut returns the part of r that lies in a span, and whether there is any.
@@ -51,7 +91,7 @@ func (r KeyRange) cut(s Span) (KeyRange, bool) {
 
 // Keys returns all keys that a batch names, in order, and without overlaps.
 func (c *Command) Keys() []KeyRange {
-	var all []KeyRange
+	all := make([]KeyRange, 0, c.elements())
 	for i := range c.Compares {
 		all = append(all, c.Compares[i].keys())
 	}

@@ -58,7 +58,7 @@ func TestCommandCheck(t *testing.T) {
 		{"empty batch", batch(), "batch"},
 		{"batch with a doubled key", batch(put(1), put(2), BatchOp{Kind: KindDelete, Key: user(1)}), "batch"},
 		{"batch with one key in both lists", Command{Kind: KindBatch, Then: []BatchOp{put(1)}, Else: []BatchOp{put(1)}}, ""},
-		{"batch of too many", batch(make([]BatchOp, BatchOpsMax+1)...), "batch"},
+		{"batch of too many", batch(make([]BatchOp, BatchListMax+1)...), "batch"},
 		{"batch of too many bytes", batch(BatchOp{Kind: KindPut, Key: user(1), Value: make([]byte, ValueBytesMax)}, BatchOp{Kind: KindPut, Key: user(2), Value: make([]byte, ValueBytesMax)}), "batch"},
 		{"batch with a key too long", batch(put(KeyBytesMax + 1)), "key"},
 		{"batch with a system key", batch(BatchOp{Kind: KindPut, Key: system}), "key"},

@@ -32,6 +32,9 @@ const (
 	// names Lease and was not written above Revision. Then Count is 1 in its result. Otherwise it does
 	// nothing, and the list goes on.
 	KindDeleteLeased Kind = 24
+	// KindDeleteIfPresent is an operation of a batch. It deletes Key if that has a value; otherwise its result has no
+	// revision. Unlike a delete-range of one key it counts neither against DeleteRangeMax nor TransactionShardsMax.
+	KindDeleteIfPresent Kind = 64
 	// KindGetChanged is a get of the system keyspace by which a node follows a large record. If the value of Key begins with Expect,
 	// the result has only that much of it. It is never refused as busy.
 	KindGetChanged Kind = 42
@@ -70,6 +73,9 @@ const (
 func (c *Command) ClusterVersion() clusterversion.Version {
 	if c.Leases != nil && (c.Leases.User != "" || c.Leases.Ownerless) {
 		return clusterversion.V5
+	}
+	if c.isLong() || c.anyOp(func(o *BatchOp) bool { return o.Kind == KindDeleteIfPresent }) {
+		return clusterversion.V11
 	}
 	if c.DeletesAll() || c.Transaction != nil && len(c.Transaction.Parts) > TransactionShardsMax {
 		return clusterversion.V6

@@ -36,7 +36,7 @@ type Compare struct {
 
 // BatchOp is one operation of a batch. It sees what the operations before it have done.
 type BatchOp struct {
-	Kind  Kind   // KindPut, KindDelete, KindDeleteLeased, KindGet, or for a range KindScan, KindDeleteRange or KindDeleteAll
+	Kind  Kind   // KindPut, KindGet or a kind of delete; for a range KindScan, KindDeleteRange or KindDeleteAll
 	Key   []byte // full key; the start of a range
 	End   []byte // of a range
 	Value []byte // KindPut
@@ -143,7 +143,8 @@ func appendBatchOp(b []byte, o *BatchOp) []byte {
 func (r *reader) batch(c *Command) {
 	compares, then, otherwise := r.Uvarint(), r.Uvarint(), r.Uvarint()
 	// Each element has at least two bytes here, and many times as much in memory.
-	if most := min(uint64(r.Len())/2, BatchOpsMax); compares > most || then > most || otherwise > most {
+	most := uint64(r.Len()) / 2
+	if compares > min(most, batchComparesMax) || max(then, otherwise) > min(most, BatchListMax) {
 		r.Fail("%d compares and %d and %d operations in %d bytes", compares, then, otherwise, r.Len())
 		return
 	}
@@ -183,7 +184,7 @@ func (r *reader) batchOps(n uint64) []BatchOp {
 			o.Value, o.Lease = r.Bytes(), r.lease()
 		case KindDeleteLeased:
 			o.Lease, o.Revision = r.lease(), r.revision()
-		case KindDelete, KindGet:
+		case KindDelete, KindDeleteIfPresent, KindGet:
 		case KindDeleteRange:
 			o.End = r.Bytes()
 		case KindDeleteAll:
@@ -212,15 +213,24 @@ func (c *Command) NewestCompared() (newest Revision) {
 	return newest
 }
 
+// elements returns the number of compares and operations.
+func (c *Command) elements() int { return len(c.Compares) + len(c.Then) + len(c.Else) }
+
+// isLong reports whether a batch has more elements than cluster version 10 takes.
+func (c *Command) isLong() bool { return c.elements() > BatchOpsMax }
+
 // checkBatch refuses a batch without operations, one that is too large, and one whose outcome
 // would depend on the order of its writes.
 func (c *Command) checkBatch() error {
-	n := len(c.Compares) + len(c.Then) + len(c.Else)
-	switch {
-	case len(c.Then)+len(c.Else) == 0:
+	switch longest := max(len(c.Then), len(c.Else)); {
+	case longest == 0:
 		return InputBatch.Invalidf("has no operation in either list")
-	case n > BatchOpsMax:
-		return InputBatch.Invalidf("has %s compares and operations, the limit is %s", words.Count(n), words.Count(BatchOpsMax))
+	case longest > BatchListMax:
+		return InputBatch.Invalidf("has %s operations in one list, the limit is %s",
+			words.Count(longest), words.Count(BatchListMax))
+	case len(c.Compares) > batchComparesMax:
+		return InputBatch.Invalidf("has %s compares, the limit is %s",
+			words.Count(len(c.Compares)), words.Count(batchComparesMax))
 	}
 	bytes := 0
 	for i := range c.Compares {
@@ -241,7 +251,7 @@ func (c *Command) checkBatch() error {
 				return err
 			}
 		}
-		if err := checkWrites(ops); err != nil {
+		if err := cmp.Or(checkWrites(ops), checkOwnGets(ops)); err != nil {
 			return err
 		}
 	}
@@ -277,7 +287,7 @@ func (o *BatchOp) check() error {
 		return err
 	}
 	switch o.Kind {
-	case KindPut, KindDelete, KindDeleteLeased, KindGet:
+	case KindPut, KindDelete, KindDeleteLeased, KindDeleteIfPresent, KindGet:
 		if o.End != nil {
 			return InputBatch.Invalidf("has an operation on one key with the end of a range")
 		}
@@ -334,6 +344,35 @@ func checkWrites(ops []BatchOp) error {
 			return InputBatch.Invalidf("writes key \"%s\" twice in one list", FormatKey(w.Start))
 		}
 		written = w.Start
+	}
+	return nil
+}
+
+// checkOwnGets refuses a list that gets more of its own puts than a response can hold. BatchSize does not count these
+// values, and every replica would copy them.
+func checkOwnGets(ops []BatchOp) error {
+	var gets, largest uint64
+	for i := range ops {
+		largest = max(largest, uint64(len(ops[i].Value)))
+		if ops[i].Kind == KindGet {
+			gets++
+		}
+	}
+	if gets*largest <= FrameBytesMax {
+		return nil
+	}
+	var size BatchSize
+	valueBytes := make(map[string]int)
+	for i := range ops {
+		switch o := &ops[i]; o.Kind {
+		case KindPut:
+			valueBytes[string(o.Key)] = len(o.Value)
+		case KindGet:
+			size.Bytes += uint64(valueBytes[string(o.Key)])
+		}
+	}
+	if size.Bytes > FrameBytesMax {
+		return size.Refusal()
 	}
 	return nil
 }

@@ -278,6 +278,8 @@ func TestLimitsOfFormats(t *testing.T) {
 	l.Add("%d bytes of a page", PageBytesMax)
 	l.Add("%d rows of a page", PageRowsMax)
 	l.Add("%d compares and operations of a batch", BatchOpsMax)
+	l.Add("%d operations in each list of a batch", BatchListMax)
+	l.Add("%d compares of a batch", batchComparesMax)
 	l.Add("%d shards of a transaction", TransactionShardsMax)
 	l.Add("%d bytes of the keys of a decision", DecisionBytesMax)
 	l.Add("%d keys of a deleted range", DeleteRangeMax)

@@ -48,6 +48,8 @@ var kinds = [256]struct {
 	KindDeleteRange:   {"delete-range", SenderClient, clusterversion.V1, logged | ranged},
 	KindDeleteLeased:  {"delete-leased", SenderNode, clusterversion.V1, 0}, // only within a batch
 
+	KindDeleteIfPresent: {"delete-if-present", SenderClient, clusterversion.V11, 0}, // only within a batch
+
 	KindSetGCThreshold: {"set-gc-threshold", SenderLeader, clusterversion.V1, logged},
 	KindComputeDigest:  {"compute-digest", SenderLeader, clusterversion.V1, logged},
 	KindCompareDigest:  {"compare-digest", SenderLeader, clusterversion.V1, logged},

@@ -14,11 +14,16 @@ const (
 	RequestBytesMax        = 8 << 20 // one encoded command
 	PageBytesMax           = 4 << 20 // keys and values in one page of a scan
 	PageRowsMax            = 10_000  // rows in one page of a scan
-	BatchOpsMax            = 1000    // compares and operations in one batch
+	BatchOpsMax            = 1000    // compares and operations of a batch that every cluster version takes
+	BatchListMax           = 10_000  // operations in each list of a batch, from cluster version 11 on
 	TransactionShardsMax   = 64      // shards of a batch that scans; of any batch before cluster version 8
 	DeleteRangeMax         = 1000    // keys that one KindDeleteRange deletes
 	DeleteRangeVersionsMax = 50_000  // keys with values in the ranges of one write; a retry adds newer versions
 	AllocateMax            = 1 << 20 // revisions in one allocation
+
+	// batchComparesMax leaves room for what etcd's API adds to the BatchListMax compares of a transaction: up to two
+	// for each write.
+	batchComparesMax = 3 * BatchListMax
 
 	// StartKeyBytesMax bounds the full key at which a shard may start. It is less than
 	// KeyBytesMax, because the directory's record of the shard has a longer key, which contains

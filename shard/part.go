@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
+	"sort"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
 )
@@ -16,7 +17,14 @@ type Part struct {
 	Held    bool     // all compares in the shard hold
 	Cursor  []byte   // of a sweep: the full key below which it has deleted all; otherwise nil
 	bytes   int
+	index   *partIndex // nil if the part has few keys
 }
+
+// partIndex has the keys of a part in order, and without overlaps.
+type partIndex struct{ named, written []KeyRange }
+
+// unindexedElementsMax is the number of compares and operations up to which an index does not pay.
+const unindexedElementsMax = 16
 
 // NewPart returns a part that shares no memory with the command.
 func NewPart(prepare *Command, last Revision, held bool) *Part {
@@ -51,6 +59,9 @@ func (p *Part) Blocks(c *Command) bool {
 // a single key in its ranges only if isDeleted holds for the key; see DeletesValue.
 func (p *Part) BlocksByValue(c *Command, isDeleted func(key []byte) bool) bool {
 	return c.anyKeys(func(r KeyRange, written bool) bool {
+		if !p.mayBlock(r, written) {
+			return false
+		}
 		if written && slices.ContainsFunc(p.Prepare.Compares, func(x Compare) bool { return r.Overlaps(x.keys()) }) {
 			return true
 		}
@@ -61,6 +72,24 @@ func (p *Part) BlocksByValue(c *Command, isDeleted func(key []byte) bool) bool {
 			return o.Kind != KindDeleteAll || o.Lease == 0 || r.End != nil || isDeleted(r.Start)
 		})
 	})
+}
+
+// mayBlock returns false if the index shows that the part does not block some keys. Without it, two batches that share
+// no key would compare each key of one with each key of the other.
+func (p *Part) mayBlock(r KeyRange, written bool) bool {
+	if p.index == nil {
+		return true
+	}
+	if p.IsSweep() && !(KeyRange{Start: p.Cursor}).startsBefore(r) {
+		return false
+	}
+	r.Start = MaxKey(r.Start, p.Cursor)
+	held := p.index.written
+	if written {
+		held = p.index.named
+	}
+	i := sort.Search(len(held), func(i int) bool { return r.startsBefore(held[i]) })
+	return i < len(held) && held[i].startsBefore(r)
 }
 
 // anyKeys reports whether is holds for a key or range of a user's command, which the command may write or
@@ -131,6 +160,9 @@ func DecodePart(b []byte) (*Part, error) {
 		if err := p.checkSweep(); err != nil {
 			return nil, err
 		}
+	}
+	if p.Prepare.elements() > unindexedElementsMax {
+		p.index = &partIndex{named: p.Prepare.Keys(), written: p.Prepare.WrittenKeys()}
 	}
 	return p, nil
 }

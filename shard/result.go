@@ -246,8 +246,8 @@ func (r *reader) result(allowed byte) Result {
 	}
 	if flags&resultList != 0 {
 		n := r.Uvarint()
-		// A result has at least two bytes here.
-		if n > BatchOpsMax || n > uint64(r.Len())/2 {
+		// A result has at least two bytes here. A share returns those of both lists.
+		if n > 2*BatchListMax || n > uint64(r.Len())/2 {
 			r.Fail("%d results in %d bytes", n, r.Len())
 			return res
 		}

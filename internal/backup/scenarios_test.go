@@ -329,3 +329,20 @@ func TestHugeRevision(t *testing.T) {
 	h.expect(chain, h.read(revision))
 	h.expectWhole()
 }
+
+func TestCarriesALongBatchWhole(t *testing.T) {
+	t.Parallel()
+	h := newHarness(t, clustertest.Config{Shards: 4})
+	h.write(10)
+	h.start()
+	h.awaitRestorable()
+	var puts []client.BatchOp
+	for i := range shard.BatchListMax {
+		puts = append(puts, client.PutOp(key(i), make([]byte, 500)))
+	}
+	revision := must(h.client.Batch(h.ctx, client.BatchRequest{Then: puts})).Revision
+	h.write(1)
+	chain := h.awaitRestorable().Chain
+	h.expect(chain, h.read(revision-1))
+	h.expect(chain, h.read(revision))
+}

@@ -236,3 +236,19 @@ func TestOutlastsRestartsAndASecondProcess(t *testing.T) {
 	stopFirst()
 	b.expectSame(a)
 }
+
+func TestFollowsALongBatchWhole(t *testing.T) {
+	a, b := newPair(t)
+	b.run(a)
+	b.await(a.put("first", ""))
+	var puts []client.BatchOp
+	for i := range shard.BatchListMax {
+		puts = append(puts, client.PutOp(fmt.Append([]byte{byte(i)}, i), make([]byte, 500)))
+	}
+	revision := must(a.keys.Batch(a.ctx, client.BatchRequest{Then: puts})).Revision
+	b.await(revision)
+	b.expectSame(a)
+	if before, after := len(b.rows(revision-1)), len(b.rows(revision)); after-before != len(puts) {
+		t.Errorf("the standby has %d keys before the batch's revision, and %d at it", before, after)
+	}
+}

@@ -1,6 +1,10 @@
 package etcdapi
 
 import (
+	"bytes"
+	"slices"
+	"sort"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
@@ -12,9 +16,9 @@ import (
 
 const (
 	// txnListMax bounds each list of a transaction. A nested one has what the longest list around it leaves.
-	txnListMax = shard.BatchOpsMax
-	// txnElementsMax bounds all compares and operations of a request. The cost of checkWrites is quadratic in it.
-	txnElementsMax = 4096
+	txnListMax = shard.BatchListMax
+	// txnElementsMax bounds all compares and operations of a request.
+	txnElementsMax = 4 * txnListMax
 )
 
 func checkRange(r *pb.RangeRequest) error {
@@ -106,13 +110,14 @@ func checkLists(r *pb.TxnRequest, listMax int, elements *int) error {
 type possibleWrite struct {
 	keys keySpan
 	put  bool
+	op   int // the operation that has it, in the list that is being checked
 }
 
 // checkWrites appends the writes of both branches of r. It refuses a put of a key that another operation of the same list may write.
 func checkWrites(writes []possibleWrite, r *pb.TxnRequest) (_ []possibleWrite, err error) {
 	for _, list := range [...][]*pb.RequestOp{r.Success, r.Failure} {
 		listStart := len(writes)
-		for _, op := range list {
+		for i, op := range list {
 			opStart := len(writes)
 			switch op := op.Request.(type) {
 			case *pb.RequestOp_RequestPut:
@@ -124,21 +129,41 @@ func checkWrites(writes []possibleWrite, r *pb.TxnRequest) (_ []possibleWrite, e
 					return nil, err
 				}
 			}
-			if collide(writes[listStart:opStart], writes[opStart:]) {
-				return nil, rpctypes.ErrGRPCDuplicateKey
+			for k := opStart; k < len(writes); k++ {
+				writes[k].op = i
 			}
+		}
+		if collide(writes[listStart:]) {
+			return nil, rpctypes.ErrGRPCDuplicateKey
 		}
 	}
 	return writes, nil
 }
 
-func collide(earlier, later []possibleWrite) bool {
-	for _, a := range earlier {
-		for _, b := range later {
-			if (a.put || b.put) && a.keys.overlaps(b.keys) {
-				return true
-			}
+// collide reports whether one operation puts a key that another one writes. The writes are in order of operation.
+func collide(writes []possibleWrite) bool {
+	if len(writes) == 0 || writes[0].op == writes[len(writes)-1].op {
+		return false
+	}
+	puts := make([]*possibleWrite, 0, len(writes))
+	for i := range writes {
+		if w := &writes[i]; w.put && w.keys.kind == oneKey {
+			puts = append(puts, w)
 		}
 	}
-	return false
+	slices.SortFunc(puts, func(a, b *possibleWrite) int { return bytes.Compare(a.keys.start, b.keys.start) })
+	nextOther := make([]int, len(puts)) // for each put, the next one of another operation
+	for i := len(puts) - 1; i >= 0; i-- {
+		nextOther[i] = i + 1
+		if i+1 < len(puts) && puts[i+1].op == puts[i].op {
+			nextOther[i] = nextOther[i+1]
+		}
+	}
+	return slices.ContainsFunc(writes, func(w possibleWrite) bool {
+		i := sort.Search(len(puts), func(i int) bool { return bytes.Compare(w.keys.start, puts[i].keys.start) <= 0 })
+		if i < len(puts) && puts[i].op == w.op {
+			i = nextOther[i]
+		}
+		return i < len(puts) && w.keys.contains(puts[i].keys.start)
+	})
 }

@@ -65,12 +65,9 @@ func (v *kvView) readSorted(ctx context.Context, r *pb.RangeRequest) (*pb.RangeR
 	o := kvScan{keys: spanOf(r.Key, r.RangeEnd), keysOnly: r.CountOnly || r.KeysOnly && r.SortTarget != pb.RangeRequest_VALUE}
 	selected := selection{s: v.s, request: r, limit: r.Limit}
 	replaced := make(map[string]client.KeyMeta) // only of the puts: a deleted range may have any size
-	for _, kv := range v.overlay.puts {
-		replaced[string(kv.Key)] = client.KeyMeta{}
-	}
 	_, err := v.scan(ctx, o, func(rows []client.KeyValue, _ bool) error {
 		for _, kv := range rows {
-			if _, put := replaced[string(kv.Key)]; put {
+			if _, put := v.overlay.puts.Get(kv.Key); put {
 				replaced[string(kv.Key)] = kv.KeyMeta
 			}
 			if v.overlay.touches(spanOf(kv.Key, nil)) {
@@ -82,11 +79,12 @@ func (v *kvView) readSorted(ctx context.Context, r *pb.RangeRequest) (*pb.RangeR
 		}
 		return nil
 	})
-	for _, kv := range v.overlay.puts {
-		if err == nil && o.keys.contains(kv.Key) {
-			kv.KeyMeta = replaced[string(kv.Key)].AfterPut(kv.Revision, kv.Lease)
-			err = selected.add(ctx, kv)
+	for kv := range v.overlay.puts.Range(o.keys.start, nil) {
+		if err != nil || !o.keys.contains(kv.Key) {
+			break
 		}
+		kv.KeyMeta = replaced[string(kv.Key)].AfterPut(kv.Revision, kv.Lease)
+		err = selected.add(ctx, kv)
 	}
 	if err != nil {
 		return nil, err

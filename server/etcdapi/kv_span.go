@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/ordered"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -79,9 +80,19 @@ func (s keySpan) contains(key []byte) bool {
 	return s.kind == manyKeys && bytes.Compare(s.start, key) <= 0 && (s.end == nil || bytes.Compare(key, s.end) < 0)
 }
 
-// overlaps reports whether two spans share a key. The start of an empty span is nil, which no span contains.
-func (s keySpan) overlaps(other keySpan) bool {
-	return s.contains(other.start) || other.contains(s.start)
+// keySet is a union of spans. The zero value is empty.
+type keySet struct{ spans ordered.Spans }
+
+func (s *keySet) add(spans ...keySpan) {
+	for _, keys := range spans {
+		if keys.kind != noKeys {
+			s.spans.Add(keys.full())
+		}
+	}
+}
+
+func (s *keySet) overlaps(keys keySpan) bool {
+	return !s.spans.IsEmpty() && keys.kind != noKeys && s.spans.Overlaps(shard.KeyRange(keys.full()))
 }
 
 // keyAfter returns the smallest key above key, in a new slice.

@@ -1,11 +1,13 @@
 package etcdapi
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/ordered"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -18,6 +20,8 @@ const (
 	rowOverheadBytes = 136
 	// getsAtOnce bounds the values that a request reads before it reserves memory for them.
 	getsAtOnce = 8
+	// batchedGetsMin is the number of keys from which on a batch reads them faster than single gets do.
+	batchedGetsMin = 64
 	// modestLimit is twice the rows of a page of Kubernetes.
 	modestLimit = 1000
 )
@@ -38,11 +42,20 @@ type kvView struct {
 
 // kvOverlay is what the operations of a transaction have written so far. Only readRange shows it.
 type kvOverlay struct {
-	written []keySpan         // by puts and deletes
-	puts    []client.KeyValue // of KeyMeta they have only the lease
+	written keySet                       // by puts and deletes
+	puts    ordered.Map[client.KeyValue] // of KeyMeta they have only the lease
 }
 
-func (o *kvOverlay) touches(keys keySpan) bool { return slices.ContainsFunc(o.written, keys.overlaps) }
+func (o *kvOverlay) touches(keys keySpan) bool { return o.written.overlaps(keys) }
+
+// add adds the writes of a step.
+func (o *kvOverlay) add(step *txnStep, revision client.Revision) {
+	o.written.add(step.writes...)
+	if put := &step.put; step.isPut() {
+		meta := client.KeyMeta{Lease: put.Lease}
+		o.puts.Set(put.Key, client.KeyValue{Key: put.Key, Value: put.Value, Revision: revision, KeyMeta: meta})
+	}
+}
 
 func rowBytes(rows ...client.KeyValue) (bytes int) {
 	for i := range rows {
@@ -82,17 +95,51 @@ func (v *kvView) load(ctx context.Context, spans []keySpan) error {
 			keys = append(keys, span.start)
 		}
 	}
+	slices.SortFunc(keys, bytes.Compare) // neighbours share a shard
+	keys = slices.CompactFunc(keys, bytes.Equal)
+	for v.at == 0 && len(keys) >= batchedGetsMin {
+		rows, err := v.s.getLatest(ctx, keys[:min(len(keys), shard.BatchOpsMax)])
+		if err != nil {
+			break // mostly the values are too large for a batch; the gets meet any error that lasts
+		}
+		if err := v.keep(ctx, rows); err != nil {
+			return err
+		}
+		keys = keys[len(rows):]
+	}
 	for portion := range slices.Chunk(keys, getsAtOnce) {
 		rows, err := v.s.client.MultiGet(ctx, portion, v.getOptions()...)
 		if err != nil {
 			return err
 		}
-		if err := v.hold(ctx, rows...); err != nil {
+		if err := v.keep(ctx, rows); err != nil {
 			return err
 		}
-		for _, kv := range rows {
-			v.remember(kv)
-		}
+	}
+	return nil
+}
+
+// getLatest reads keys with one batch, whose limit on bytes bounds the memory. A batch cannot read at a revision.
+func (s *kvService) getLatest(ctx context.Context, keys [][]byte) ([]client.KeyValue, error) {
+	gets := make([]client.BatchOp, len(keys))
+	for i, key := range keys {
+		gets[i] = client.GetOp(key)
+	}
+	res, err := s.client.Batch(ctx, client.BatchRequest{Then: gets})
+	rows := make([]client.KeyValue, len(res.Results))
+	for i := range rows {
+		rows[i] = res.Results[i].KeyValue
+	}
+	return rows, err
+}
+
+// keep holds the memory of rows, and remembers them for get.
+func (v *kvView) keep(ctx context.Context, rows []client.KeyValue) error {
+	if err := v.hold(ctx, rows...); err != nil {
+		return err
+	}
+	for _, kv := range rows {
+		v.remember(kv)
 	}
 	return nil
 }

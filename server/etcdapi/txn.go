@@ -38,6 +38,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
@@ -206,7 +208,7 @@ func (t *txn) commit(ctx context.Context) (client.Revision, error) {
 		return 0, err
 	}
 	batch := t.batch()
-	res, err := t.view.s.client.Batch(ctx, batch)
+	res, err := t.view.s.sendBatch(ctx, batch)
 	switch {
 	case errors.Is(err, client.ErrCompacted) && !errors.Is(err, client.ErrUndetermined): // the guard of a range
 		return 0, errPlanAgain
@@ -222,13 +224,12 @@ func (t *txn) commit(ctx context.Context) (client.Revision, error) {
 		t.view.remember(results[0].KeyValue)
 		results = results[1:]
 	}
-	if batch.Then[len(batch.Then)-1].Kind == shard.KindDelete {
-		results[0].Deleted = 1
-	}
 	for i := range t.steps {
 		step := &t.steps[i]
 		for range step.writes {
-			step.deleted += int64(results[0].Deleted)
+			if !step.isPut() && results[0].Revision != 0 {
+				step.deleted += int64(max(results[0].Deleted, 1)) // the delete of a single key has no count
+			}
 			results = results[1:]
 		}
 	}
@@ -237,9 +238,13 @@ func (t *txn) commit(ctx context.Context) (client.Revision, error) {
 
 // batch returns a batch with one operation for each write of each step. A get may precede them.
 func (t *txn) batch() client.BatchRequest {
-	b := client.BatchRequest{Compares: t.guards}
+	b := client.BatchRequest{Compares: t.guards, Then: make([]client.BatchOp, 0, len(t.steps))}
 	// The usual transaction writes one key. Its old value always fits into the batch's result.
 	single := len(t.steps) == 1 && t.steps[0].keys.kind == oneKey
+	var soleDeletes map[string]bool
+	if !single && t.view.s.hasLongBatches() {
+		soleDeletes = t.soleDeletes()
+	}
 	for i := range t.steps {
 		step := &t.steps[i]
 		for _, keys := range step.writes {
@@ -252,12 +257,46 @@ func (t *txn) batch() client.BatchRequest {
 			case single:
 				b.Compares = append(b.Compares, client.Compare{Key: keys.start, If: client.IfPresent()})
 				b.Then = append(b.Then, client.DeleteOp(keys.start))
+			case keys.kind == oneKey && soleDeletes[string(keys.start)]:
+				b.Then = append(b.Then, client.BatchOp{Kind: shard.KindDeleteIfPresent, Key: keys.start})
 			default: // slower than DeleteOp, but it counts, and may overlap others
 				b.Then = append(b.Then, client.DeleteRangeOp(keys.bounds()))
 			}
 		}
 	}
 	return b
+}
+
+// soleDeletes tells for each key that a step deletes by name whether no other step deletes it.
+func (t *txn) soleDeletes() map[string]bool {
+	var ranges keySet
+	for i := range t.steps {
+		if step := &t.steps[i]; step.keys.kind == manyKeys {
+			ranges.add(step.writes...)
+		}
+	}
+	sole := make(map[string]bool)
+	for i := range t.steps {
+		if step := &t.steps[i]; step.keys.kind == oneKey && step.request.GetRequestDeleteRange() != nil {
+			_, repeated := sole[string(step.keys.start)]
+			sole[string(step.keys.start)] = !repeated && !ranges.overlaps(step.keys)
+		}
+	}
+	return sole
+}
+
+// hasLongBatches reports whether a batch may exceed shard.BatchOpsMax, and have shard.KindDeleteIfPresent.
+func (s *kvService) hasLongBatches() bool {
+	return s.cfg.Gate != nil && s.cfg.Gate.IsActive(clusterversion.V11)
+}
+
+// sendBatch refuses a batch that an older node may not be able to decode, and sends any other.
+func (s *kvService) sendBatch(ctx context.Context, b client.BatchRequest) (client.BatchResult, error) {
+	if n := len(b.Compares) + len(b.Then) + len(b.Else); n > shard.BatchOpsMax && !s.hasLongBatches() {
+		return client.BatchResult{}, shard.InputBatch.Invalidf("has %s compares and writes, the limit is %s until "+
+			"`kiloraft upgrade finalize` activates cluster version 11", words.Count(n), words.Count(shard.BatchOpsMax))
+	}
+	return s.client.Batch(ctx, b)
 }
 
 // afterWrite returns the error of a request that has changed keys and then failed. It must not look like a refusal.

@@ -15,8 +15,12 @@ func (t *txn) answer(ctx context.Context, revision client.Revision) error {
 	t.header.Revision = int64(revision)
 	header := t.view.s.header(t.view.at)
 	err := t.view.load(ctx, t.keysToAnswer())
+	overlaid := 0 // steps; most transactions read nothing after a write, and need no overlay
 	for i := 0; i < len(t.steps) && err == nil; i++ {
-		step, overlay := &t.steps[i], &t.view.overlay
+		step := &t.steps[i]
+		for ; overlaid < i && step.readsOverlay(); overlaid++ {
+			t.view.overlay.add(&t.steps[overlaid], revision)
+		}
 		if step.isPut() || step.deleted > 0 {
 			header = t.header
 		}
@@ -25,11 +29,9 @@ func (t *txn) answer(ctx context.Context, revision client.Revision) error {
 			err = t.answerRange(ctx, step, header, op.RequestRange)
 		case *pb.RequestOp_RequestPut:
 			err = t.answerPut(ctx, step)
-			overlay.puts = append(overlay.puts, client.KeyValue{Key: step.put.Key, Value: step.put.Value, Revision: revision, KeyMeta: client.KeyMeta{Lease: step.put.Lease}})
 		case *pb.RequestOp_RequestDeleteRange:
 			err = t.answerDelete(ctx, step, header)
 		}
-		overlay.written = append(overlay.written, step.writes...)
 	}
 	if err != nil {
 		t.view.close(ctx)

@@ -51,7 +51,7 @@ func (s *kvService) runGuarded(ctx context.Context, r *pb.TxnRequest, write clie
 	if write.Kind == shard.KindDelete { // in etcd the delete of a missing key takes no revision
 		batch.Compares = append(batch.Compares, client.Compare{Key: write.Key, If: client.IfPresent()})
 	}
-	res, err := s.client.Batch(ctx, batch)
+	res, err := s.sendBatch(ctx, batch)
 	switch {
 	case shard.RefusedInput(err) != shard.NoInput: // only a plan knows whether the branch with that input is taken
 		return nil, errPlanAgain

@@ -28,6 +28,10 @@ func (s txnStep) wantsPrevious() bool {
 	return s.request.GetRequestPut().GetPrevKv() || s.request.GetRequestDeleteRange().GetPrevKv()
 }
 
+func (s txnStep) readsOverlay() bool {
+	return s.request.GetRequestRange() != nil || s.request.GetRequestDeleteRange().GetPrevKv()
+}
+
 // plan chooses a branch of r, and adds its steps and guards. The response has an empty element for each step.
 func (t *txn) plan(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
 	held, err := t.compareAll(ctx, r.Compare)
@@ -38,6 +42,10 @@ func (t *txn) plan(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, erro
 	if held {
 		list = r.Success
 	}
+	if err := t.view.load(ctx, nestedCompares(list)); err != nil {
+		return nil, err
+	}
+	t.steps = slices.Grow(t.steps, len(list))
 	response := &pb.TxnResponse{Header: t.header, Succeeded: held, Responses: make([]*pb.ResponseOp, len(list))}
 	for i, op := range list {
 		if response.Responses[i], err = t.planOp(ctx, op); err != nil {
@@ -45,6 +53,16 @@ func (t *txn) plan(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, erro
 		}
 	}
 	return response, nil
+}
+
+// nestedCompares returns what the transactions of a list compare, so that it is read side by side.
+func nestedCompares(list []*pb.RequestOp) (spans []keySpan) {
+	for _, op := range list {
+		for _, c := range op.GetRequestTxn().GetCompare() {
+			spans = append(spans, spanOf(c.Key, c.RangeEnd))
+		}
+	}
+	return spans
 }
 
 func (t *txn) planOp(ctx context.Context, op *pb.RequestOp) (_ *pb.ResponseOp, err error) {

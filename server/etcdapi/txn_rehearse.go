@@ -24,12 +24,13 @@ const refusalMarginMax = 500 * time.Millisecond
 // changesKeys reports whether the plan puts a key, or deletes one that has a value. It rehearses the deletes of ranges.
 func (t *txn) changesKeys(ctx context.Context) (bool, error) {
 	changes := slices.ContainsFunc(t.steps, txnStep.isPut)
+	var deleted keySet // by the steps before
 	for i := range t.steps {
 		step := &t.steps[i]
 		for _, keys := range step.writes {
 			switch {
 			case keys.kind == manyKeys && (!changes || step.wantsPrevious() || t.view.s.spansShards(keys, 1)):
-				found, err := t.rehearseDelete(ctx, step, t.steps[:i])
+				found, err := t.rehearseDelete(ctx, step, &deleted)
 				if err != nil {
 					return false, err
 				}
@@ -42,12 +43,15 @@ func (t *txn) changesKeys(ctx context.Context) (bool, error) {
 				changes = len(found) > 0
 			}
 		}
+		if !step.isPut() && i+1 < len(t.steps) {
+			deleted.add(step.writes...)
+		}
 	}
 	return changes, nil
 }
 
 // rehearseDelete reports whether the range of a step has a key.
-func (t *txn) rehearseDelete(ctx context.Context, step *txnStep, earlier []txnStep) (found bool, err error) {
+func (t *txn) rehearseDelete(ctx context.Context, step *txnStep, earlier *keySet) (found bool, err error) {
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-min(time.Until(deadline)/5, refusalMarginMax)))
@@ -71,13 +75,9 @@ func (t *txn) rehearseDelete(ctx context.Context, step *txnStep, earlier []txnSt
 }
 
 // holdPrevious holds the memory of the rows of a span that no earlier step deletes, and returns their number. It keeps no row.
-func (v *kvView) holdPrevious(ctx context.Context, span keySpan, earlier []txnStep) (keys int64, err error) {
-	var overlay kvOverlay
-	for i := range earlier {
-		overlay.written = append(overlay.written, earlier[i].writes...)
-	}
+func (v *kvView) holdPrevious(ctx context.Context, span keySpan, earlier *keySet) (keys int64, err error) {
 	_, err = v.scan(ctx, kvScan{keys: span}, func(rows []client.KeyValue, _ bool) error {
-		rows = slices.DeleteFunc(rows, func(kv client.KeyValue) bool { return overlay.touches(spanOf(kv.Key, nil)) })
+		rows = slices.DeleteFunc(rows, func(kv client.KeyValue) bool { return earlier.overlaps(spanOf(kv.Key, nil)) })
 		keys += int64(len(rows))
 		return v.hold(ctx, rows...)
 	})

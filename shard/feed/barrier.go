@@ -2,7 +2,7 @@ package feed
 
 import (
 	"bytes"
-	"slices"
+	"sort"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -12,14 +12,13 @@ import (
 // An ordinary transaction keeps the whole shard from closing, for about one round trip. A large delete takes seconds, so only the
 // subscriptions that overlap it wait. They go on up to UpTo, and read the rest from the disk when the barrier has ended.
 type Barrier struct {
-	Spans []shard.Span
+	Spans []shard.Span // in order, and without overlaps
 	UpTo  shard.Revision
 }
 
 func (b *Barrier) overlaps(span shard.Span) bool {
-	return slices.ContainsFunc(b.Spans, func(held shard.Span) bool {
-		return bytes.Compare(held.Start, span.End) < 0 && bytes.Compare(span.Start, held.End) < 0
-	})
+	i := sort.Search(len(b.Spans), func(i int) bool { return bytes.Compare(span.Start, b.Spans[i].End) < 0 })
+	return i < len(b.Spans) && bytes.Compare(b.Spans[i].Start, span.End) < 0
 }
 
 // limitOf returns the revision above which a span is held, or shard.MaxRevision.

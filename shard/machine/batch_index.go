@@ -86,6 +86,12 @@ func (x *batchIndex) seek(key []byte) int {
 	return place
 }
 
+// within returns the elements of sorted whose keys lie in a span.
+func (x *batchIndex) within(span shard.Span) []int32 {
+	first, end := x.seek(span.Start), x.seek(span.End)
+	return x.sorted[first:max(first, end)]
+}
+
 // versionOf returns the version at a place in sorted, or nil if it is not one of key.
 func (x *batchIndex) versionOf(key []byte, place int) *version {
 	if place >= len(x.sorted) {
@@ -122,10 +128,9 @@ func (x *batchIndex) findOp(key []byte, op shard.OpID, above shard.Revision) sha
 // findOpInSpan returns the newest revision above another at which op wrote keys of span,
 // and the number of those keys.
 func (x *batchIndex) findOpInSpan(span shard.Span, op shard.OpID, above shard.Revision) (rev shard.Revision, keys int) {
-	x.update()
-	for i := range x.versions {
+	for _, i := range x.within(span) {
 		v := &x.versions[i]
-		if v.header.Op != op || v.rev <= above || !span.Contains(v.key) {
+		if v.header.Op != op || v.rev <= above || v.rev < rev {
 			continue
 		}
 		if v.rev > rev {
@@ -206,8 +211,8 @@ func (it *batchIterator) previous() *version {
 // writtenBetween reports whether the turn has written a key of span above one revision and not above
 // another.
 func (x *batchIndex) writtenBetween(span shard.Span, above, upTo shard.Revision) bool {
-	x.update()
-	return slices.ContainsFunc(x.versions, func(v version) bool {
-		return above < v.rev && v.rev <= upTo && !v.header.Marker && span.Contains(v.key)
+	return slices.ContainsFunc(x.within(span), func(i int32) bool {
+		v := &x.versions[i]
+		return above < v.rev && v.rev <= upTo && !v.header.Marker
 	})
 }

@@ -3,6 +3,7 @@ package machine
 import (
 	"bytes"
 	"slices"
+	"sort"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -19,6 +20,7 @@ type batchList struct {
 	refusal error // ends the list; its results and writes do not count
 
 	places map[string]int // of the first writes, by key; filled by the first look-up after them
+	puts   []int          // the places of all puts in the list, in order of key; filled by the first scan
 	size   shard.BatchSize
 }
 
@@ -28,16 +30,18 @@ func (l *batchList) run(ops []shard.BatchOp) (err error) {
 		o, res := &ops[i], &l.results[i]
 		switch o.Kind {
 		case shard.KindPut, shard.KindDelete:
-			l.writes = append(l.writes, *o)
+			l.writes = append(slices.Grow(l.writes, len(ops)-i), *o)
 			res.Revision = shard.OwnRevision
 		case shard.KindDeleteAll: // a sweep deletes the keys
 			res.Revision = shard.OwnRevision
 		case shard.KindDeleteLeased:
 			err = l.deleteLeased(o, res)
+		case shard.KindDeleteIfPresent:
+			err = l.deleteIfPresent(o, res)
 		case shard.KindGet:
 			err = l.get(o, res)
 		case shard.KindScan:
-			err = l.scan(o, res)
+			err = l.scan(o, l.putsBefore(ops, i), res)
 		case shard.KindDeleteRange:
 			err = l.deleteRange(o, res)
 		}
@@ -97,13 +101,12 @@ func (l *batchList) count(rows, bytes int) bool {
 }
 
 // scan merges the rows of the state with those that the list has put.
-func (l *batchList) scan(o *shard.BatchOp, res *shard.Result) error {
+func (l *batchList) scan(o *shard.BatchOp, puts []shard.Row, res *shard.Result) error {
 	limit := int(o.Limit)
 	if limit == 0 {
 		limit = shard.PageRowsMax
 	}
 	state := l.m.rows(rowOptions{span: shard.Span{Start: o.Key, End: o.End}, at: l.at, reverse: o.Reverse, keysOnly: o.KeysOnly, expected: uint64(limit) + 1})
-	puts := l.putsIn(o)
 	row, err := l.nextUnwritten(state)
 	for err == nil && (row != nil || len(puts) > 0) {
 		next := row
@@ -122,6 +125,7 @@ func (l *batchList) scan(o *shard.BatchOp, res *shard.Result) error {
 		if next == row {
 			row, err = l.nextUnwritten(state)
 		} else {
+			next.Value = bytes.Clone(next.Value)
 			next.KeyMeta, err = l.metaAfter(l.written(next.Key))
 		}
 		res.Rows = append(res.Rows, *next)
@@ -129,23 +133,36 @@ func (l *batchList) scan(o *shard.BatchOp, res *shard.Result) error {
 	return err
 }
 
-// putsIn returns what the list has put into the range of a scan, in the scan's order and without KeyMeta.
-func (l *batchList) putsIn(o *shard.BatchOp) (rows []shard.Row) {
-	span := shard.Span{Start: o.Key, End: o.End}
-	for i := range l.writes {
-		w := &l.writes[i]
-		if w.Kind != shard.KindPut || !span.Contains(w.Key) {
+// putsBefore returns what the list has put into the range of the scan at a place: in the scan's order, and up to one
+// row beyond its limit. The rows have no KeyMeta, and their values are those of the list.
+func (l *batchList) putsBefore(ops []shard.BatchOp, place int) (rows []shard.Row) {
+	if l.puts == nil {
+		l.puts = []int{}
+		for i := range ops {
+			if ops[i].Kind == shard.KindPut {
+				l.puts = append(l.puts, i)
+			}
+		}
+		slices.SortFunc(l.puts, func(a, b int) int { return bytes.Compare(ops[a].Key, ops[b].Key) })
+	}
+	seek := func(key []byte) int {
+		return sort.Search(len(l.puts), func(i int) bool { return bytes.Compare(key, ops[l.puts[i]].Key) <= 0 })
+	}
+	o := &ops[place]
+	first, end := seek(o.Key), seek(o.End)
+	for i := 0; i < end-first && (o.Limit == 0 || uint64(len(rows)) <= o.Limit); i++ {
+		put := l.puts[first+i]
+		if o.Reverse {
+			put = l.puts[end-1-i]
+		}
+		if put > place {
 			continue
 		}
-		row := shard.Row{Key: bytes.Clone(w.Key), Revision: shard.OwnRevision}
+		row := shard.Row{Key: bytes.Clone(ops[put].Key), Revision: shard.OwnRevision}
 		if !o.KeysOnly {
-			row.Value = bytes.Clone(w.Value)
+			row.Value = ops[put].Value
 		}
 		rows = append(rows, row)
-	}
-	slices.SortFunc(rows, func(a, b shard.Row) int { return bytes.Compare(a.Key, b.Key) })
-	if o.Reverse {
-		slices.Reverse(rows)
 	}
 	return rows
 }
@@ -181,6 +198,15 @@ func (l *batchList) deleteRange(o *shard.BatchOp, res *shard.Result) error {
 		res.Revision = shard.OwnRevision
 	}
 	return nil
+}
+
+func (l *batchList) deleteIfPresent(o *shard.BatchOp, res *shard.Result) error {
+	v, err := l.m.valueVersionAt(o.Key, l.at)
+	if err == nil && v.rev != 0 {
+		l.writes = append(l.writes, deleteValue(o.Key, v.rev))
+		res.Revision = shard.OwnRevision
+	}
+	return err
 }
 
 // deleteLeased deletes a key of a lease that has ended. Since the key was found it may have been put again:

@@ -39,6 +39,10 @@ func (e *evaluation) ask(spans []shard.Span, err error) {
 	if len(spans) > e.shardsMax {
 		err = errTooManyShards
 	}
+	var shares []shard.Share
+	if err == nil {
+		shares, err = e.batch.Shares(spans)
+	}
 	if err != nil || len(spans) == 0 {
 		e.done(nil, err)
 		return
@@ -46,19 +50,19 @@ func (e *evaluation) ask(spans []shard.Span, err error) {
 	e.answers = make([]shareAnswer, len(spans))
 	e.answerBytes.Store(0)
 	for i := range e.window.open(len(spans)) {
-		e.askShard(i, spans)
+		e.askShard(i, shares)
 	}
 }
 
 // askShard sends one share, and after its answer one that waits.
-func (e *evaluation) askShard(i int, spans []shard.Span) {
-	share := e.batch.Share(spans[i])
+func (e *evaluation) askShard(i int, shares []shard.Share) {
+	share := shares[i]
 	e.store.do(&shard.Command{Kind: shard.KindEvaluate, Compares: share.Compares, Then: share.Then, Else: share.Else, Revision: e.at},
 		transactionTimeout, func(res shard.Result, err error) {
 			e.answers[i].take(share, res, err, &e.answerBytes)
 			switch waiting, last := e.window.answered(e.answers[i].err); {
 			case waiting >= 0:
-				e.askShard(waiting, spans)
+				e.askShard(waiting, shares)
 			case last:
 				e.answered()
 			}

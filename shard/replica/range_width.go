@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/ordered"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -105,7 +106,13 @@ func (k *widthCheck) command(c *shard.Command) {
 		}
 	}
 	for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
+		var deleted ordered.Spans
+		// A short list passes few keys that it has deleted, and earlier cluster versions do not count them.
+		countsDeleted := len(ops) > shard.BatchOpsMax
 		for i := range ops {
+			if o := &ops[i]; countsDeleted && o.IsWrite() && o.Kind != shard.KindPut {
+				deleted.Add(shard.Span{Start: o.Key, End: shard.MaxKey(o.End, append(slices.Clip(o.Key), 0))})
+			}
 			switch o := &ops[i]; {
 			case o.End == nil || o.Kind == shard.KindDeleteAll:
 			case o.IsWrite():
@@ -113,7 +120,7 @@ func (k *widthCheck) command(c *shard.Command) {
 			case o.Limit == 0:
 				k.walk(shard.Span{Start: o.Key, End: o.End}, shard.MaxRevision)
 			default:
-				k.scan(o)
+				k.scan(o, &deleted)
 			}
 		}
 	}
@@ -132,12 +139,17 @@ func (k *widthCheck) walk(span shard.Span, above shard.Revision) {
 	k.left -= steps
 }
 
-// scan counts only as far as a scan with a limit gets.
-func (k *widthCheck) scan(o *shard.BatchOp) {
+// scan counts only as far as a scan with a limit gets. It passes the keys that its list has deleted.
+func (k *widthCheck) scan(o *shard.BatchOp, deleted *ordered.Spans) {
 	page := storage.ScanOptions{Span: shard.Span{Start: o.Key, End: o.End}, At: shard.MaxRevision, Reverse: o.Reverse, KeysOnly: true, RowsMax: int(o.Limit)}
 	for k.err == nil && k.left >= 0 && page.RowsMax > 0 {
 		rows, resume, err := k.view.Scan(page)
 		k.err, page.RowsMax = err, page.RowsMax-len(rows)
+		for i := range rows {
+			if deleted.Overlaps(shard.KeyRange{Start: rows[i].Key}) {
+				page.RowsMax++
+			}
+		}
 		if k.tombstones {
 			k.walk(passedBy(&page, rows, resume), shard.MaxRevision)
 		} else {

@@ -235,12 +235,9 @@ func (t *transaction) prepare(spans []shard.Span, err error) {
 		t.w.finish(shard.Response{Err: shard.ErrUnavailable})
 		return
 	}
-	if err := t.checkShards(spans); err != nil {
+	if t.others, err = t.sharesIn(spans); err != nil {
 		t.w.finish(shard.Response{Err: err})
 		return
-	}
-	for _, span := range spans {
-		t.others = append(t.others, t.batch.Share(span))
 	}
 	t.answers = make([]shareAnswer, len(t.others))
 	t.answerBytes.Store(0)

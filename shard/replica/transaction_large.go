@@ -29,22 +29,20 @@ func shardsMax(gate *clusterversion.Gate, batch *shard.Command) int {
 	return math.MaxInt
 }
 
-// checkShards refuses an attempt with too many other shards.
-func (t *transaction) checkShards(spans []shard.Span) error {
-	if len(spans) < shard.TransactionShardsMax {
-		return nil
-	}
+// sharesIn returns the shares of the other shards. It refuses an attempt with too many.
+func (t *transaction) sharesIn(spans []shard.Span) ([]shard.Share, error) {
 	if !t.large && len(spans) >= shardsMax(t.w.r.store.gate, &t.batch) {
-		return errTooManyShards
+		return nil, errTooManyShards
 	}
+	shares, err := t.batch.Shares(spans)
 	size := 0
-	for _, span := range spans {
-		share := t.batch.Share(span)
-		if size += len(t.keyOf(&share)); size > shard.DecisionBytesMax {
-			return errDecisionTooLarge
-		}
+	for i := range shares {
+		size += len(t.keyOf(&shares[i]))
 	}
-	return nil
+	if size > shard.DecisionBytesMax {
+		return nil, errDecisionTooLarge
+	}
+	return shares, err
 }
 
 // earlierSweep returns the sweep that an earlier attempt of the operation has begun, or nil. It spares the attempt the wait for that sweep.

@@ -17,7 +17,7 @@ import (
 )
 
 // txnOperationsMax is the limit of a list of operations.
-const txnOperationsMax = 1000
+const txnOperationsMax = 10_000
 
 func putOperation(key, value []byte) *etcdpb.RequestOp {
 	return &etcdpb.RequestOp{Request: &etcdpb.RequestOp_RequestPut{RequestPut: &etcdpb.PutRequest{Key: key, Value: value}}}

@@ -9,8 +9,8 @@ import (
 const (
 	// depthMax is more than the 128 nested transactions that etcd takes by default, with three brackets each.
 	depthMax = 450
-	// fieldsMax is far more than the largest transaction has.
-	fieldsMax = 100_000
+	// fieldsMax is enough for a transaction whose three lists are full, with all options set.
+	fieldsMax = 400_000
 )
 
 // scanner finds the end of a JSON object that arrives in pieces, and counts its depth and fields. It leaves the syntax to

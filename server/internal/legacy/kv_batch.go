@@ -83,8 +83,8 @@ func (s *KV) Batch(ctx context.Context, q *pb.BatchRequest) (*pb.BatchResponse, 
 
 // toBatchRequest converts a batch. The client checks the rest.
 func toBatchRequest(q *pb.BatchRequest) (b client.BatchRequest, err error) {
-	if n := len(q.Compares) + len(q.Then) + len(q.Otherwise); n > shard.BatchOpsMax {
-		return b, shard.InputBatch.Invalidf("has %d compares and operations, the limit is %d", n, shard.BatchOpsMax)
+	if n := max(len(q.Compares), len(q.Then), len(q.Otherwise)); n > shard.BatchListMax {
+		return b, shard.InputBatch.Invalidf("has %d entries in one list, the limit is %d", n, shard.BatchListMax)
 	}
 	for i, c := range q.Compares {
 		compare := client.Compare{Key: c.GetKey()}

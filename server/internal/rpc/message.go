@@ -26,8 +26,8 @@ const (
 	bufferBytes = 40
 	// decodedFieldBytes is what a field may cost once it is decoded. On the wire it may have 2 bytes.
 	decodedFieldBytes = 128
-	// requestFieldsMax is far more than the largest transaction has.
-	requestFieldsMax = 100_000
+	// requestFieldsMax is enough for a transaction whose three lists are full, with all options set.
+	requestFieldsMax = 400_000
 	// requestDepthMax is more than the 128 nested transactions that etcd takes by default, with two messages each.
 	requestDepthMax = 300
 	// uncountedBytesMax is the size up to which a request is decoded without counting its fields first.

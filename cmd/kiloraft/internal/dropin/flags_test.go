@@ -251,6 +251,8 @@ func TestWhatStartsEtcdIsAtMostWarnedOf(t *testing.T) {
 	for args, want := range map[string]string{
 		"--enable-v2 --wal-dir w --max-learners 0":                  "[]",
 		"--max-request-bytes 10485760":                              "above Kiloraft's limit",
+		"--max-txn-ops 10000":                                       "[]",
+		"--max-txn-ops 10001":                                       "above Kiloraft's limit of 10000",
 		"--peer-client-cert-auth":                                   "restricts nobody",
 		"--client-cert-auth":                                        "restricts nobody",
 		"--initial-advertise-peer-urls http://a:1,http://b:1":       "only the first",

@@ -119,7 +119,7 @@ func (f *Flags) limits(n *Node) (err error) {
 	if f.Given("max-request-bytes") || f.Given("max-txn-ops") {
 		n.Config.Member.Limits = &member.Limits{
 			RequestBytes: limit("max-request-bytes", shard.ValueBytesMax),
-			TxnOps:       limit("max-txn-ops", shard.BatchOpsMax),
+			TxnOps:       limit("max-txn-ops", shard.BatchListMax),
 		}
 	}
 	return err

@@ -24,7 +24,7 @@ type txnDocument struct {
 }
 
 // txnList has room for one element too many. Package json skips further ones, which would fill the memory.
-type txnList [shard.BatchOpsMax + 1]json.RawMessage
+type txnList [shard.BatchListMax + 1]json.RawMessage
 
 // txnValueInput is the value in an element.
 type txnValueInput struct {

@@ -82,8 +82,8 @@ func (p *txnParser) addLine(line string) error {
 // add adds an element to the section: what compare returns to the conditions, or what operation returns.
 func (p *txnParser) add(compare func() (client.Compare, error), operation func() (client.BatchOp, error)) error {
 	b := &p.batch
-	if len(b.Compares)+len(b.Then)+len(b.Else) == shard.BatchOpsMax {
-		return fmt.Errorf("a batch has at most %s conditions and operations", words.Count(shard.BatchOpsMax))
+	if lengths := [...]int{len(b.Compares), len(b.Then), len(b.Else)}; lengths[p.section] == shard.BatchListMax {
+		return fmt.Errorf("a batch has at most %s entries in %q", words.Count(shard.BatchListMax), txnSections[p.section])
 	}
 	if txnSections[p.section] == "if" {
 		c, err := compare()

@@ -131,7 +131,7 @@ func TestParseTxnRefusals(t *testing.T) {
 		{"then\ndel-range \"\" .. b", "line 2: the start of the range is empty; leave it out"},
 		{"then\ndel-range a \"\"", "line 2: the end of the range is empty; leave it out"},
 		{"then\nput a " + strings.Repeat("x ", 1000), "line 2: it has more words"},
-		{"then" + strings.Repeat("\nget a", shard.BatchOpsMax+1), "line 1002: a batch has at most 1,000 conditions and operations"},
+		{"then" + strings.Repeat("\nget a", shard.BatchListMax+1), `line 10002: a batch has at most 10,000 entries in "then"`},
 		{strings.Repeat("#", txnBytesMax+1), "the input has more than 33,554,432 bytes"},
 
 		{`{}`, "the batch has no operations"},
@@ -252,11 +252,20 @@ func TestTxnFromWindows(t *testing.T) {
 }
 
 func TestLongListOfJSONIsNotKept(t *testing.T) {
-	const elements = 100 * shard.BatchOpsMax
+	const elements = 50 * shard.BatchListMax
 	text := []byte(`{"then":[` + strings.Repeat(`{"kind":"get","key":"a"},`, elements) + `1]}`)
 	var err error
 	allocations := testing.AllocsPerRun(1, func() { _, err = parseTxn(text) })
-	if err == nil || !strings.Contains(err.Error(), "at most 1,000") || allocations >= elements {
+	if err == nil || !strings.Contains(err.Error(), "at most 10,000") || allocations >= elements {
 		t.Errorf("%v after %v allocations", err, allocations)
+	}
+}
+
+func TestAllListsMayBeFull(t *testing.T) {
+	const n = shard.BatchListMax
+	list := func(kind string) string { return "[" + strings.Repeat(`,{"kind":"`+kind+`","key":"a"}`, n)[1:] + "]" }
+	b, err := parseTxn([]byte(`{"if":` + list("absent") + `,"then":` + list("get") + `,"else":` + list("get") + "}"))
+	if err != nil || len(b.Compares) != n || len(b.Then) != n || len(b.Else) != n {
+		t.Errorf("%d, %d and %d entries: %v", len(b.Compares), len(b.Then), len(b.Else), err)
 	}
 }

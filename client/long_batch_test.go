@@ -1,0 +1,67 @@
+package client_test
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// longBatch puts the first keys if all of them are absent, and gets them otherwise.
+func (r largeRange) longBatch(keys int) (b client.BatchRequest) {
+	for i := range keys {
+		b.Compares = append(b.Compares, client.Compare{Key: r.key(i), If: client.IfAbsent()})
+		b.Then, b.Else = append(b.Then, client.PutOp(r.key(i), nil)), append(b.Else, client.GetOp(r.key(i)))
+	}
+	return b
+}
+
+func TestLongBatches(t *testing.T) {
+	t.Parallel()
+	const n = shard.BatchListMax
+	r, ctx := allKeys(t, 2), t.Context()
+	if _, err := r.Batch(ctx, r.longBatch(n+1)); shard.RefusedInput(err) != shard.InputBatch {
+		t.Errorf("one operation too many: %v", err)
+	}
+	b := r.longBatch(n)
+	b.Then[0].Key = []byte("\xff") // so the first shard prepares both lists
+	written := must(r.Batch(ctx, b)).Revision
+	r.expect(written, 0, n)
+	if res := must(r.Batch(ctx, b)); res.Held || res.Results[n-1].Revision != written {
+		t.Errorf("the second time the compares hold: %v; the last get finds %+v", res.Held, res.Results[n-1])
+	}
+
+	// Each scan would pass all the deleted keys.
+	first := client.ScanOp(r.key(0), r.key(n))
+	first.Limit = 1
+	ops := slices.Repeat([]client.BatchOp{first}, n)
+	for i := range n / 2 {
+		ops[i] = client.DeleteOp(r.key(i))
+	}
+	if _, err := r.Batch(ctx, client.BatchRequest{Then: ops}); !errors.Is(err, client.ErrRangeTooWide) {
+		t.Errorf("scans after deletes: %v", err)
+	}
+
+	r.expect(must(r.Transact(ctx, func(tx *client.Tx) error {
+		_, err := tx.DeleteRange(r.key(0), r.key(n))
+		for i := 0; i < n && err == nil; i++ {
+			err = tx.Put(r.key(i), nil)
+		}
+		return err
+	})), n, n+1)
+}
+
+func TestLongBatchesWaitForClusterVersion11(t *testing.T) {
+	t.Parallel()
+	r := largeRange{Client: clustertest.Start(t, clustertest.Config{Version: clusterversion.V10}).Client(), t: t}
+	_, err := r.Batch(t.Context(), r.longBatch(334))
+	if shard.RefusedInput(err) != shard.InputBatch || !strings.Contains(err.Error(), "upgrade finalize") {
+		t.Errorf("1,002 compares and operations: %v", err)
+	}
+	r.expect(must(r.Batch(t.Context(), r.longBatch(333))).Revision, 0, 333)
+}

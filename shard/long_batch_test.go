@@ -1,0 +1,92 @@
+package shard
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
+)
+
+func numberedKey(n int) []byte { return fmt.Appendf(nil, "\x02%05d", n) }
+
+func TestLengthsOfBatches(t *testing.T) {
+	compare, get := []Compare{{Kind: CompareAbsent, Key: numberedKey(0)}}, []BatchOp{{Kind: KindGet, Key: numberedKey(0)}}
+	const refused = 0
+	for lengths, want := range map[[3]int]clusterversion.Version{
+		{400, 300, 300}: clusterversion.V1, {400, 300, 301}: clusterversion.V11,
+		{30_000, 10_000, 10_000}: clusterversion.V11,
+		{30_001, 1, 1}:           refused, {0, 10_001, 0}: refused, {0, 0, 10_001}: refused,
+	} {
+		c := Command{Kind: KindBatch, Compares: slices.Repeat(compare, lengths[0]),
+			Then: slices.Repeat(get, lengths[1]), Else: slices.Repeat(get, lengths[2])}
+		checked, decoded := c.Check(), DecodeCommand(AppendCommand(nil, &c), new(Command))
+		if (RefusedInput(checked) == InputBatch) != (want == refused) || (decoded != nil) != (want == refused) {
+			t.Errorf("%v: Check returns %v, and the decoder %v", lengths, checked, decoded)
+		}
+		for _, c.Kind = range []Kind{KindBatch, KindEvaluate, KindPrepare, KindDecide} {
+			if got := c.ClusterVersion(); want != refused && got != want {
+				t.Errorf("%v as %s needs version %d, want %d", lengths, c.Kind.Name(), got, want)
+			}
+		}
+	}
+}
+
+func TestFormatOfDeleteIfPresent(t *testing.T) {
+	s := goldentest.NewSamples(t, "v11_delete_if_present", *update)
+	c := Command{Kind: KindBatch, Then: []BatchOp{{Kind: KindDeleteIfPresent, Key: []byte("\x02key")}}}
+	s.Bytes("a batch", AppendCommand(nil, &c))
+	s.Check()
+}
+
+func TestBatchesThatWouldMultiplyAreRefused(t *testing.T) {
+	c := Command{Kind: KindBatch, Then: slices.Repeat([]BatchOp{{Kind: KindGet, Key: numberedKey(0)}}, BatchListMax)}
+	c.Then[0] = BatchOp{Kind: KindPut, Key: numberedKey(0), Value: make([]byte, ValueBytesMax)}
+	if err := c.Check(); RefusedInput(err) != InputBatch {
+		t.Errorf("gets after a large put: %v", err)
+	}
+	slices.Reverse(c.Then)
+	if err := c.Check(); err != nil {
+		t.Errorf("gets before a large put: %v", err)
+	}
+	var spans []Span
+	for i := range 100 {
+		spans = append(spans, Span{Start: numberedKey(i), End: numberedKey(i + 1)})
+	}
+	c.Compares = slices.Repeat([]Compare{{Kind: CompareUnchanged, Key: numberedKey(0), End: numberedKey(100)}}, 3000)
+	if _, err := c.Shares(spans); RefusedInput(err) != InputBatch {
+		t.Errorf("many ranges over all shards: %v", err)
+	}
+}
+
+// Replicas with and without the index apply the same log. The index must also be exact, or it would save no time.
+func TestIndexOfAPartAgreesWithItsLists(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	randomOp := func() BatchOp {
+		n, kind := random.IntN(1000), []Kind{KindGet, KindPut, KindScan, KindDeleteAll}[random.IntN(4)]
+		if kind == KindGet || kind == KindPut {
+			return BatchOp{Kind: kind, Key: numberedKey(n)}
+		}
+		return BatchOp{Kind: kind, Key: numberedKey(n), End: numberedKey(n + 1 + random.IntN(4))}
+	}
+	for range 20 {
+		c := Command{Kind: KindPrepare, Transaction: &Transaction{}}
+		for range 200 {
+			c.Compares = append(c.Compares, Compare{Kind: CompareAbsent, Key: randomOp().Key})
+			c.Then, c.Else = append(c.Then, randomOp()), append(c.Else, randomOp())
+		}
+		for _, p := range []*Part{NewPart(&c, 1, true), NewSweep(c.Transaction, c.Then, 2).WithCursor(randomOp().Key)} {
+			plain := *p
+			plain.index = nil
+			for range 1000 {
+				o := randomOp()
+				want := plain.Blocks(&Command{Kind: KindBatch, Then: []BatchOp{o}})
+				if got := p.mayBlock(o.keys(), o.IsWrite()); got != want {
+					t.Fatalf("%+v with cursor %q is blocked: %v, want %v", o, p.Cursor, got, want)
+				}
+			}
+		}
+	}
+}
