@@ -38,8 +38,12 @@ func commandVersion(c shard.Command) clusterversion.Version {
 }
 
 // isTooNew reports whether an error refuses a command of version 6 at a node that may not have that version.
-func (ck *Checker) isTooNew(err error) bool {
-	return ck.versions.founded < clusterversion.V6 && errors.As(err, new(*shard.InvalidError)) && strings.Contains(err.Error(), "upgrade finalize")
+func (ck *Checker) isTooNew(err error) bool { return ck.mayLack(clusterversion.V6, err) }
+
+// mayLack is isTooNew for any version.
+func (ck *Checker) mayLack(version clusterversion.Version, err error) bool {
+	return ck.versions.founded < version && errors.As(err, new(*shard.InvalidError)) &&
+		strings.Contains(err.Error(), "upgrade finalize")
 }
 
 // storeMinimum returns the cluster version in the format file on the node's disk.

@@ -186,6 +186,10 @@ func (h *History) batchOps(c *MultiOp, keys []string) (ops []*Op) {
 			continue // an undetermined delete that is in no log did not happen
 		case o.Kind == shard.KindDelete:
 			o.Revision = res.Revision
+		case o.Kind == shard.KindDeleteIfPresent && res.Results[i].Revision != 0:
+			o.Kind, o.Revision = shard.KindDelete, res.Revision
+		case o.Kind == shard.KindDeleteIfPresent:
+			o.Kind = shard.KindGet // that has found nothing
 		default:
 			found := &res.Results[i]
 			o.Found, o.Value, o.Revision = found.Found, string(found.Value), found.Revision

@@ -146,6 +146,12 @@ func (m *model) batch(c *shard.Command, rev shard.Revision) modelResult {
 			out.changes[string(o.Key)] = version{revision: rev}
 		case shard.KindDeleteAll:
 			m.deleteAll(o, rev, &out)
+		case shard.KindDeleteIfPresent:
+			if m.get(string(o.Key), rev-1).found {
+				out.changes[string(o.Key)] = version{revision: rev}
+			} else {
+				res = shard.Result{}
+			}
 		case shard.KindDeleteLeased:
 			res = shard.Result{}
 			if v := m.get(string(o.Key), rev-1); v.meta.Lease == o.Lease && v.revision <= o.Revision {

@@ -276,6 +276,9 @@ func newRunOn(loop *Loop, cfg Config) (*run, error) {
 		r.cluster.gc = *cfg.GC
 	}
 	workload := randomWorkloadConfig(r.loop)
+	if cfg.Seed%longBatchSeeds == longBatchSeeds-1 {
+		workload.LongBatches = 4
+	}
 	if cfg.Workload != nil {
 		workload = *cfg.Workload
 	}

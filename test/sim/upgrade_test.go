@@ -74,6 +74,9 @@ var upgradeScenarios = map[string]upgradeScenario{
 	"MixedFounders": {mixedFounders, func(cfg *Config) {
 		cfg.Bootstrap, cfg.FoundedByList, cfg.Binaries = new(true), true, []clusterversion.Version{newBinary, oldBinary, newBinary}
 	}},
+	"LongBatchesAfterFinalize": {longBatchesAfterFinalize, func(cfg *Config) {
+		cfg.Binaries = []clusterversion.Version{clusterversion.V10}
+	}},
 	"TooOldBinaryEnds": {tooOldBinaryEnds, func(cfg *Config) { cfg.Binaries = []clusterversion.Version{clusterversion.Newest} }},
 }
 
@@ -142,6 +145,24 @@ func oldLeaderNewFollowers(u upgrade) {
 	}
 	u.requireRefusedFinalization("node 1 (n1:7400) runs Kiloraft sim, which supports cluster versions up to 1")
 	u.setPaused("false")
+}
+
+// longBatchesAfterFinalize sends a long batch to a new leader with an old follower, and one after the finalization.
+func longBatchesAfterFinalize(u upgrade) {
+	send := func(want Outcome) {
+		wc := u.run.workload.clients[0]
+		op := wc.runMultiOp(wc.longBatch(), patientTimeout, 0, func() {})
+		u.Until("the batch has ended", func() bool { return op.Outcome != pending })
+		u.Require(op.Outcome == want, "the batch has outcome %d, want %d", op.Outcome, want)
+	}
+	u.roll(newBinary, u.nodes[1:]...)
+	u.setPaused("true")
+	u.leadAll(u.nodes[1])
+	send(refused)
+	u.setPaused("false")
+	u.roll(newBinary, u.nodes[0])
+	u.finalize()
+	send(done)
 }
 
 // snapshotBothWays lets a new node get a snapshot from an old one, and an old node from a new one.

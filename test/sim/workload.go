@@ -71,6 +71,8 @@ type WorkloadConfig struct {
 	Watchers          int           // of one client at a time
 	// LargeDeleteInterval is the longest pause between two large deletes of any clients; 0: none.
 	LargeDeleteInterval time.Duration
+	// LongBatches is the number of batches with more than shard.BatchOpsMax elements.
+	LongBatches int
 }
 
 // NewWorkload creates the clients. Start starts them.
@@ -111,6 +113,7 @@ func (w *Workload) Start() {
 	if w.cfg.LargeDeleteInterval > 0 {
 		w.scheduleLargeDelete()
 	}
+	w.scheduleLongBatches()
 }
 
 // Replace ends a client as a crash does, and starts a new one. Operations in flight never return,
