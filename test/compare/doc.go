@@ -34,6 +34,9 @@
 // The parts `delete` and `merge` are not among the default ones either. The first deletes a million keys with one call while other keys are
 // written, and revokes a lease with 100,000 keys, in etcd and in Kiloraft. The second shows how 1,000 shards merge after a delete of all keys.
 //
+// The part `long-txn`, not a default one, times transactions that compare and put 1,000 and 10,000 keys, in one shard
+// and in 100. It notes how long another client's put waits meanwhile.
+//
 // The part `groups`, not a default one, counts what a put costs with 1 to 10,000 busy shards, beside the last release, etcd and
 // any -binary. It also measures the lag of a watch, the pause after a node's death and the time to restart.
 //

@@ -193,6 +193,11 @@ var parts = []part{{
 	measure: inPairs((*config).measureDeletes),
 	tables:  func(r *report) []table { return []table{r.Delete.sideBySide("delete")} },
 }, {
+	name:    "long-txn",
+	takes:   func(c *config) time.Duration { return c.pairsTime(startAndStop + 15*time.Second) },
+	measure: inPairs((*config).measureLongTxns),
+	tables:  func(r *report) []table { return []table{r.LongTxn.sideBySide("guarded puts in one transaction")} },
+}, {
 	name: "merge",
 	flags: func(c *config, f *flags) {
 		bounded(f, &c.mergeShards, "merge-shards", 1000, shrunkShards, 10_000, "the part merge begins with `N` shards")

@@ -38,6 +38,7 @@ type report struct {
 	Large          namedFigures     `json:"large"`
 	Survive        namedFigures     `json:"survive"`
 	Delete         namedFigures     `json:"delete"`
+	LongTxn        namedFigures     `json:"long_txn"`
 	Merge          namedFigures     `json:"merge"`
 	List           namedFigures     `json:"list"`
 	Distance       []distanceFigure `json:"distance"`

@@ -14,7 +14,8 @@ import (
 
 // runNode runs the node with a number, from 0, until a signal. It serves clients at the address
 // clients and other nodes at listen, and advertises the one of peers with its number. certs is a folder of
-// Kiloraft's certificates, or "". Everything else is etcd's default, but for the size at which it refuses writes.
+// Kiloraft's certificates, or "". Everything else is etcd's default, but for the size at which it refuses writes,
+// and the limits of a transaction.
 func runNode(dir, number, clients, listen, peers, certs string) error {
 	addresses := strings.Split(peers, ",")
 	own, err := strconv.Atoi(number)
@@ -24,6 +25,7 @@ func runNode(dir, number, clients, listen, peers, certs string) error {
 	c := embed.NewConfig()
 	c.Name, c.Dir, c.LogLevel = nodeName(own), dir, "warn"
 	c.QuotaBackendBytes = 8 << 30
+	c.MaxTxnOps, c.MaxRequestBytes = 10_000, 7<<20
 	scheme := "http"
 	if certs != "" {
 		scheme = "https"
