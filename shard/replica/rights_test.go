@@ -118,6 +118,8 @@ func keyPaths() []keyPath {
 	}
 	return append(paths, keyPath{"delete-all", auth.ReadWrite, true, func(start, end []byte) shard.Command {
 		return shard.Command{Kind: shard.KindBatch, Else: []shard.BatchOp{{Kind: shard.KindDeleteAll, Key: start, End: end}}}
+	}}, keyPath{"delete-if-present", auth.Write, false, func(key, _ []byte) shard.Command {
+		return shard.Command{Kind: shard.KindBatch, Else: []shard.BatchOp{{Kind: shard.KindDeleteIfPresent, Key: key}}}
 	}})
 }
 
@@ -138,7 +140,8 @@ func (p *keyPath) check(h *testStore, start, end string, allowed bool, permissio
 // Every number that is a kind is decided here: by its keys, for every user, for root, or for nodes.
 func TestEveryKindNeedsItsRight(t *testing.T) {
 	h := newTestStore(t)
-	byKeys := map[shard.Kind]bool{shard.KindDeleteAll: true} // an operation of a batch, with a path of its own
+	// These are operations of a batch, with paths of their own.
+	byKeys := map[shard.Kind]bool{shard.KindDeleteAll: true, shard.KindDeleteIfPresent: true}
 	for _, p := range keyPaths() {
 		byKeys[p.command(ownKey, nil).Kind] = true
 		rangeEnd := ""
