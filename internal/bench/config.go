@@ -91,6 +91,9 @@ type Config struct {
 	Timeout      time.Duration
 	Seed         uint64 // of the choice of keys
 
+	// TTL, for Put, lets the keys expire. Each put then writes a new key, whatever Keys is. 0: they stay.
+	TTL time.Duration
+
 	// For Watch:
 	Watchers  int  // 1 to 100,000
 	WatchKeys bool // watcher i watches only key i modulo Keys; otherwise each watches all keys
@@ -145,6 +148,10 @@ func (c *Config) Check() error {
 		return invalid("--clients", "is %d; it is between 1 and 1,000,000", c.Clients)
 	case c.Workload == Watch && (c.Watchers < 1 || c.Watchers > 100_000):
 		return invalid("--watchers", "is %d; it is between 1 and 100,000", c.Watchers)
+	case c.TTL != 0 && (c.TTL < shard.LeaseTTLMin || c.TTL > ttlMax):
+		return invalid("--ttl", "is %v; it is between %v and %v", c.TTL, shard.LeaseTTLMin, ttlMax)
+	case c.TTL != 0 && (c.Workload != Put || c.Load || c.Distribution != Uniform):
+		return invalid("--ttl", "is only for the workload put, with the uniform distribution and without --load")
 	case c.Duration <= 0:
 		return invalid("--duration", "is %v; it must be above 0", c.Duration)
 	case c.Warmup < 0:

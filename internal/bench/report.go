@@ -41,7 +41,8 @@ type Report struct {
 	// AttemptsPerTxn is 1 without conflicts; null: there were no transactions.
 	AttemptsPerTxn *float64 `json:"attempts_per_txn"`
 
-	Watch *WatchFigures `json:"watch,omitempty"` // only of that workload
+	Watch  *WatchFigures  `json:"watch,omitempty"`  // only of that workload
+	Expiry *ExpiryFigures `json:"expiry,omitempty"` // only with a TTL
 
 	Cluster     *Cluster    `json:"cluster"` // null: it did not answer
 	Environment Environment `json:"environment"`
@@ -120,6 +121,7 @@ func newLatency(h *hdrhistogram.Histogram) Latency {
 
 func (r *run) newReport(ctx context.Context, before *clusterCounters, finished time.Time) *Report {
 	watch := r.finishWatchers(ctx, finished)
+	expiry := r.finishExpiry()
 	t := r.records.total
 	rep := &Report{
 		Workload: r.config.Workload, Clients: r.config.Clients, Keys: r.config.Keys, ValueBytes: r.config.ValueBytes,
@@ -127,7 +129,7 @@ func (r *run) newReport(ctx context.Context, before *clusterCounters, finished t
 		Seconds: finished.Sub(r.schedule.measureStart).Seconds(), Interrupted: ctx.Err() != nil,
 		Ops: t.ops(), Errors: t.errors, NeverBegun: r.schedule.neverBegun(finished), Latency: newLatency(t.latency),
 		Puts: t.puts, Gets: t.gets, Scans: t.scans, Transfers: t.transfers, Txns: t.txns, Rows: t.rows, NotFound: t.missing,
-		FirstErrors: r.records.errors.list(), Watch: watch, Environment: CurrentEnvironment(""),
+		FirstErrors: r.records.errors.list(), Watch: watch, Expiry: expiry, Environment: CurrentEnvironment(""),
 	}
 	if t.txns > 0 {
 		perTxn := float64(t.attempts) / float64(t.txns)

@@ -31,7 +31,7 @@ func Run(ctx context.Context, store Client, c Config) (*Report, error) {
 	if err := c.Check(); err != nil {
 		return nil, err
 	}
-	if !supports(store, c.Workload) {
+	if !supports(store, c.Workload) || (c.TTL != 0 && ttlClient(store) == nil) {
 		return nil, &shard.InvalidError{Field: "workload", Reason: fmt.Sprintf("%q is not possible with this client", string(c.Workload))}
 	}
 	if c.Load {
@@ -49,6 +49,10 @@ func Run(ctx context.Context, store Client, c Config) (*Report, error) {
 	}
 	r := newRun(&c, store)
 	r.watchers = watching
+	if c.TTL != 0 {
+		r.expiry = startExpiry(ctx, store, &c, r.schedule)
+		defer r.expiry.stop()
+	}
 	finished := r.start(ctx)
 	before := r.reportProgress(ctx, finished)
 	after := time.Now()
@@ -66,6 +70,7 @@ type run struct {
 	batches  BatchClient // client, for Transfer
 	txns     TxnClient   // client, for Txn
 	watchers *watchers   // for Watch
+	expiry   *expiry     // with Config.TTL
 	values   values
 	chooser  chooser
 	halves   [2]chooser // for Transfer
@@ -213,6 +218,9 @@ func newExecutor(r *run, number int) *executor {
 }
 
 func (o *executor) execute(ctx context.Context) outcome {
+	if o.expiry != nil {
+		return o.putWithTTL(ctx)
+	}
 	kind := o.config.Workload
 	if puts := kind.putPercent(); puts > 0 {
 		kind = Get

@@ -18,11 +18,15 @@ func (c *Config) Intro() string {
 	if c.Workload == Watch {
 		loop += ", watchers: " + words.Count(uint64(c.Watchers))
 	}
+	keys := words.Count(c.Keys) + " keys"
+	if c.TTL != 0 {
+		keys = fmt.Sprintf("new keys with a TTL of %v", c.TTL)
+	}
 	first := "loading nothing"
 	if c.Load {
 		first = "loading all keys first"
 	}
-	return fmt.Sprintf("%s; %s keys, %s B values, %s, %s clients, %s", first, words.Count(c.Keys), words.Count(uint64(c.ValueBytes)),
+	return fmt.Sprintf("%s; %s, %s B values, %s, %s clients, %s", first, keys, words.Count(uint64(c.ValueBytes)),
 		c.Distribution, words.Count(uint64(c.Clients)), loop)
 }
 
@@ -66,6 +70,14 @@ func (r *Report) WriteText(w io.Writer) error {
 		fmt.Fprintf(&b, "%-9s %s   %s/s   %s arrived before their put's answer\n", "events", words.Count(f.Events), words.Count(uint64(f.EventsPerSec)), words.Count(f.BeforeAnswer))
 		fmt.Fprintf(&b, "%-9s %s after the put was sent\n", "", f.FromSend.Text())
 		fmt.Fprintf(&b, "%-9s %s after its answer\n", "", f.FromAnswer.Text())
+	}
+	if f := r.Expiry; f != nil {
+		fmt.Fprintf(&b, "%-9s %s after the TTL, of %s sampled keys\n", "lateness", f.Lateness.Text(), words.Count(f.Samples))
+		fmt.Fprintf(&b, "%-9s", "backlog")
+		for _, keys := range f.Backlog {
+			fmt.Fprintf(&b, " %s", words.Count(keys))
+		}
+		b.WriteString(" keys past their TTL, in each tenth of the run\n")
 	}
 	if r.Rate > 0 {
 		fmt.Fprintf(&b, "%-9s asked for %s/s; %s operations were due but never started\n", "rate", words.Count(uint64(r.Rate+0.5)), words.Count(r.NeverBegun))

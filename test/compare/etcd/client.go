@@ -6,6 +6,8 @@ import (
 	"encoding/binary"
 	"iter"
 	"math"
+	"sync"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
@@ -22,7 +24,15 @@ type etcdClient struct {
 	*clientv3.Client
 	// scanWidth is the distance of the ends of a scan's range, as a difference of the first eight bytes.
 	scanWidth uint64
+
+	shared struct { // the lease of PutWithTTL
+		sync.Mutex
+		id          clientv3.LeaseID
+		usableUntil time.Time
+	}
 }
+
+var _ bench.TTLClient = (*etcdClient)(nil)
 
 func openClient(_ context.Context, t *load.Task) (load.Client, error) {
 	c, err := clientv3.New(clientv3.Config{Endpoints: t.Endpoints, Logger: zap.NewNop()}) // the result has the errors
@@ -49,6 +59,31 @@ func (c *etcdClient) Put(ctx context.Context, key, value []byte, _ ...client.Cal
 		return 0, err
 	}
 	return shard.Revision(answer.Header.Revision), nil
+}
+
+// PutWithTTL implements bench.TTLClient, for one ttl. Puts share leases as those of client.WithTTL do below 200 s: a
+// lease lives a second longer than ttl, and is used for half a second.
+func (c *etcdClient) PutWithTTL(ctx context.Context, key, value []byte, ttl time.Duration) error {
+	id, err := c.sharedLease(ctx, ttl)
+	if err == nil {
+		_, err = c.Client.Put(ctx, string(key), string(value), clientv3.WithLease(id))
+	}
+	return err
+}
+
+func (c *etcdClient) sharedLease(ctx context.Context, ttl time.Duration) (clientv3.LeaseID, error) {
+	began := time.Now()
+	c.shared.Lock()
+	defer c.shared.Unlock()
+	if began.After(c.shared.usableUntil) {
+		sent := time.Now()
+		granted, err := c.Grant(ctx, int64(math.Ceil(ttl.Seconds()))+1)
+		if err != nil {
+			return 0, err
+		}
+		c.shared.id, c.shared.usableUntil = granted.ID, sent.Add(time.Second/2)
+	}
+	return c.shared.id, nil
 }
 
 // MultiPut writes all pairs in one transaction.

@@ -54,6 +54,8 @@ type Task struct {
 	CountSyscalls bool `json:"count_syscalls"`
 	// JSON sends the load to etcd's JSON gateway, whatever the store is.
 	JSON bool `json:"json"`
+	// TTL is bench.Config.TTL.
+	TTL time.Duration `json:"ttl"`
 	// For the workload watch; see bench.Config.
 	Watchers  int  `json:"watchers"`
 	WatchKeys bool `json:"watch_keys"`
@@ -81,8 +83,9 @@ type Result struct {
 	// Counters has how much each counter without labels has grown, on all servers together.
 	Counters map[string]float64 `json:"counters,omitempty"`
 
-	Watch     *bench.WatchFigures `json:"watch,omitempty"`
-	FillRates []float64           `json:"fill_rates,omitempty"` // keys per second, of each tenth of Task.Fill
+	Watch     *bench.WatchFigures  `json:"watch,omitempty"`
+	Expiry    *bench.ExpiryFigures `json:"expiry,omitempty"`
+	FillRates []float64            `json:"fill_rates,omitempty"` // keys per second, of each tenth of Task.Fill
 }
 
 // Main carries out the task of this process. It returns the exit code.
@@ -129,6 +132,7 @@ func (t *Task) run(ctx context.Context, open Open) (*Result, error) {
 func (t *Task) measure(ctx context.Context, store Client) (*Result, error) {
 	c := bench.Config{Workload: t.Workload, Clients: t.Clients, Keys: t.Keys, ValueBytes: t.ValueBytes,
 		Distribution: bench.Uniform, Timeout: operationTimeout, Seed: t.Seed, Duration: t.Warmup, Watchers: t.Watchers, WatchKeys: t.WatchKeys}
+	c.TTL = t.TTL
 	var fillRates []float64
 	if t.Fill {
 		var err error
@@ -205,7 +209,7 @@ func (t *Task) readCosts() (Costs, error) { return ReadCosts(t.Servers, t.Folder
 
 func newResult(r *bench.Report, before, after Costs) *Result {
 	result := &Result{Ops: r.Ops - r.NotFound, Errors: r.Errors + r.NotFound, FirstErrors: r.FirstErrors,
-		P50Millis: r.Latency.P50, P99Millis: r.Latency.P99, Watch: r.Watch}
+		P50Millis: r.Latency.P50, P99Millis: r.Latency.P99, Watch: r.Watch, Expiry: r.Expiry}
 	if r.NotFound > 0 {
 		result.FirstErrors = append(result.FirstErrors, "a key was not found")
 	}

@@ -80,13 +80,14 @@ func Command(cc *cli.Context) *cobra.Command {
 	f.Var(&cli.ChoiceFlag{Value: &distribution, Choices: []string{string(bench.Uniform), string(bench.Zipfian), string(bench.Sequential)}}, "distribution",
 		"`NAME` of the distribution of keys: uniform, zipfian or sequential")
 	f.BoolVar(&c.Load, "load", false, "write all keys first, and keep them; a key that is not found is an error then")
+	f.DurationVar(&c.TTL, "ttl", 0, "for put: write new keys that expire after `DURATION`, and report how late they do")
 	f.BoolVar(&c.keep, "keep", false, "leave the keys in the cluster, for a later run")
 	f.IntVar(&c.shards, "shards", 0, "divide the keys into `N` shards first, which remain; 0: leave the shards as they are")
 	f.Uint64Var(&c.Seed, "seed", 1, "runs with the same seed `N` choose the same keys")
 	f.IntVar(&c.Watchers, "watchers", 1, "open `N` watches, each of all keys")
 	f.BoolVar(&c.WatchKeys, "watch-keys", false, "give each watch one key instead")
 	cli.GroupFlags(cmd, "Load", "clients", "duration", "warmup", "rate")
-	cli.GroupFlags(cmd, "Data", "keys", "value-size", "distribution", "load", "keep", "shards", "seed")
+	cli.GroupFlags(cmd, "Data", "keys", "value-size", "distribution", "ttl", "load", "keep", "shards", "seed")
 	cli.GroupFlags(cmd, "Watch", "watchers", "watch-keys")
 	cmd.AddCommand(benchKubernetesCommand(cc))
 	return cmd
