@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 )
@@ -50,6 +51,22 @@ func TestFormatOfCommands(t *testing.T) {
 	predicate("create revision is less", Predicate{Field: FieldCreateRevision, Accepts: Less, Number: 300})
 	predicate("lease is missing", Predicate{Field: FieldLease, Accepts: Missing})
 	s.Check()
+}
+
+func TestFormatOfSearchOptions(t *testing.T) {
+	s := goldentest.NewSamples(t, "v11_lease_search", *update)
+	q := &LeaseRequest{IDs: []LeaseID{300}, Closed: 400, KeysPerLease: 17, WithRevisions: true}
+	c := Command{Kind: KindFindLeased, Leases: q}
+	var got Command
+	err := DecodeCommand(s.Bytes("search", AppendCommand(nil, &c)), &got)
+	if err != nil || !sameCommand(&got, &c) || got.Check() != nil || got.ClusterVersion() != clusterversion.V11 {
+		t.Errorf("decoded %+v, %v", got.Leases, err)
+	}
+	res := LeaseResult{Keys: []LeasedKey{{Lease: 300, Key: []byte("\x02a"), Revision: 399}}}
+	res, err = DecodeLeaseResult(s.Bytes("keys with revisions", AppendLeaseResult(nil, &res)))
+	if err != nil || res.Keys[0].Revision != 399 {
+		t.Errorf("decoded %+v, %v", res, err)
+	}
 }
 
 func TestFormatOfLeaseRequestsWithAUser(t *testing.T) {
@@ -95,7 +112,7 @@ func TestFormatOfAnswers(t *testing.T) {
 	s.Text("credit that these events take", "%d %d %d", put.Size(WatchPrevious), remove.Size(WatchPrevious), remove.Size(0))
 
 	leases := LeaseResult{Leases: []Lease{{ID: 300, TTL: time.Minute, Remaining: time.Second}, {ID: MaxLeaseID, TTL: time.Hour, Ending: true}},
-		Keys: []LeasedKey{{300, a}}, Spans: []Span{{Start: a, End: b}}, Next: LeasedKey{301, b}}
+		Keys: []LeasedKey{{Lease: 300, Key: a}}, Spans: []Span{{Start: a, End: b}}, Next: LeasedKey{Lease: 301, Key: b}}
 	gotLeases, err := DecodeLeaseResult(s.Bytes("result about leases", AppendLeaseResult(nil, &leases)))
 	check(gotLeases, leases, err)
 

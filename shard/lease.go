@@ -65,6 +65,8 @@ type Lease struct {
 type LeasedKey struct {
 	Lease LeaseID
 	Key   []byte
+	// Revision is that of the value. It is 0 in a position, and unless LeaseRequest.WithRevisions has asked for it.
+	Revision Revision
 }
 
 // Compare orders leased keys by lease, then by key.
@@ -85,7 +87,14 @@ type LeaseRequest struct {
 	User string
 	// Ownerless makes a grant give its lease no owner, from cluster version 5 on. It needs root, and is encoded as an empty User.
 	Ownerless bool
+
+	// The following are for KindFindLeased, from cluster version 11 on. They follow an empty User.
+
+	KeysPerLease  uint64 // the page skips the further keys of a lease after so many; 0: it skips none
+	WithRevisions bool   // asks for LeasedKey.Revision
 }
+
+func (q *LeaseRequest) hasSearchOptions() bool { return q.KeysPerLease != 0 || q.WithRevisions }
 
 // LeaseResult is the result of a command about leases.
 type LeaseResult struct {
@@ -115,6 +124,8 @@ func (c *Command) checkLeases() error {
 		return &InvalidError{Field: "user", Reason: "is longer than any name"}
 	case q.Ownerless && (c.Kind != KindGrant || q.User != ""):
 		return &InvalidError{Field: "command", Reason: "asks for a lease without an owner, and is no grant or names a user"}
+	case q.hasSearchOptions() && c.Kind != KindFindLeased:
+		return &InvalidError{Field: "command", Reason: "has the options of a search for leased keys, and is none"}
 	case c.Kind == KindFindLeased && q.Closed == 0:
 		return &InvalidError{Field: "revision", Reason: "is missing"}
 	}
@@ -135,8 +146,11 @@ func appendLeaseRequest(b []byte, q *LeaseRequest) []byte {
 	for _, id := range q.IDs {
 		b = binary.BigEndian.AppendUint64(b, uint64(id))
 	}
-	if q.User != "" || q.Ownerless {
+	if q.User != "" || q.Ownerless || q.hasSearchOptions() {
 		b = codec.AppendBytes(b, q.User)
+	}
+	if q.hasSearchOptions() {
+		b = appendBool(codec.AppendUvarints(b, q.KeysPerLease), q.WithRevisions)
 	}
 	return b
 }
@@ -146,7 +160,13 @@ func (r *reader) leaseRequest() *LeaseRequest {
 		IDs: readList(r, 8, func() LeaseID { return LeaseID(r.Uint64()) })}
 	if r.Len() > 0 {
 		q.User = string(r.Bytes())
-		q.Ownerless = q.User == ""
+		q.Ownerless = q.User == "" && r.Len() == 0
+	}
+	if r.Len() > 0 {
+		q.KeysPerLease, q.WithRevisions = r.Uvarint(), r.bool()
+		if !q.hasSearchOptions() {
+			r.Fail("empty options of a search")
+		}
 	}
 	return q
 }
@@ -166,7 +186,13 @@ func AppendLeaseResult(b []byte, res *LeaseResult) []byte {
 	for _, s := range res.Spans {
 		b = codec.AppendBytes(codec.AppendBytes(b, s.Start), s.End)
 	}
-	return appendLeasedKey(b, res.Next)
+	b = appendLeasedKey(b, res.Next)
+	if len(res.Keys) > 0 && res.Keys[0].Revision != 0 { // then all have one
+		for _, k := range res.Keys {
+			b = codec.AppendUvarints(b, uint64(k.Revision))
+		}
+	}
+	return b
 }
 
 // DecodeLeaseResult decodes what AppendLeaseResult appended. The result's keys alias b.
@@ -185,6 +211,14 @@ func DecodeLeaseResult(b []byte) (LeaseResult, error) {
 		}),
 		Spans: readList(&r, 2, func() Span { return Span{Start: r.Bytes(), End: r.Bytes()} }),
 		Next:  r.leasedKey(),
+	}
+	if r.Len() > 0 {
+		for i := range res.Keys {
+			res.Keys[i].Revision = r.revision()
+			if res.Keys[i].Revision == 0 {
+				r.Fail("a leased key with revision 0")
+			}
+		}
 	}
 	return res, r.Done()
 }

@@ -9,13 +9,13 @@ import (
 
 var sampleLeaseResult = LeaseResult{
 	Leases: []Lease{{ID: 7}, {ID: MaxLeaseID, TTL: LeaseTTLMax, Remaining: time.Second, Ending: true}},
-	Keys:   []LeasedKey{{7, []byte("\x02a")}},
+	Keys:   []LeasedKey{{Lease: 7, Key: []byte("\x02a")}},
 	Spans:  []Span{UserSpan()},
-	Next:   LeasedKey{7, []byte("\x02b")},
+	Next:   LeasedKey{Lease: 7, Key: []byte("\x02b")},
 }
 
 func sampleLeaseCommand(kind Kind) *Command {
-	return &Command{Kind: kind, Leases: &LeaseRequest{ID: 1, IDs: []LeaseID{2, MaxLeaseID}, TTL: time.Hour, From: LeasedKey{3, []byte("\x02a")}, Start: []byte("\x02b"), Closed: 300}}
+	return &Command{Kind: kind, Leases: &LeaseRequest{ID: 1, IDs: []LeaseID{2, MaxLeaseID}, TTL: time.Hour, From: LeasedKey{Lease: 3, Key: []byte("\x02a")}, Start: []byte("\x02b"), Closed: 300}}
 }
 
 func TestLeaseEncodings(t *testing.T) {

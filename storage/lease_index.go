@@ -2,8 +2,11 @@ package storage
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
+	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -112,23 +115,25 @@ type leasePage struct {
 	next    leaseEntry // the first that did not fit; zero: all did
 }
 
-// readLeaseEntries adds the entries from lower on, up to those of a lease. step moves the iterator on.
-func (v *View) readLeaseEntries(p *leasePage, lower []byte, last shard.LeaseID, step func() bool) error {
+// readLeaseEntries adds at most limit entries from lower on, up to those of a lease. step moves the iterator on.
+func (v *View) readLeaseEntries(p *leasePage, lower []byte, last shard.LeaseID, limit uint64, step func() bool) error {
 	if v.openErr != nil {
 		return v.openErr
 	}
 	v.it.SetBounds(leaseEntryBound(shard.LeasedKey{}), leaseEntryBound(shard.LeasedKey{Lease: last + 1}))
 	v.bounded = true
+	p.next = leaseEntry{}
 	for ok := v.it.SeekGE(lower); ok; ok = step() {
 		x, err := parseLeaseEntry(v.it.Key())
 		if err != nil {
 			return err
 		}
-		if len(p.entries) == leasePageEntriesMax || p.bytes >= leasePageBytesMax {
+		if limit == 0 || len(p.entries) == leasePageEntriesMax || p.bytes >= leasePageBytesMax {
 			p.next = x
 			break
 		}
 		p.entries, p.bytes = append(p.entries, x), p.bytes+len(x.Key)
+		limit--
 	}
 	return v.it.Error()
 }
@@ -147,32 +152,60 @@ func (v *View) LeaseOf(key []byte) (shard.LeaseID, shard.Revision, error) {
 // page begins at from. next is where the next one begins; its Lease is 0 after the last. Any page may be empty. The caller
 // owns the results.
 func (v *View) LeasedKeys(leases []shard.LeaseID, from shard.LeasedKey, wanted func(key []byte) bool) (keys []shard.LeasedKey, next shard.LeasedKey, err error) {
+	return v.FindLeased(&shard.LeaseRequest{IDs: leases, From: from}, func(key []byte) ([]*shard.Part, bool) {
+		return nil, wanted(key)
+	})
+}
+
+// FindLeased is LeasedKeys with the options of a shard.KindFindLeased. locate reports whether a key is wanted, and
+// returns the sweeps of its shard. Keys that these have yet to delete are left out.
+func (v *View) FindLeased(q *shard.LeaseRequest, locate func(key []byte) (sweeps []*shard.Part, wanted bool)) (
+	keys []shard.LeasedKey, next shard.LeasedKey, err error) {
 	var p leasePage
-	for _, id := range leases {
-		if id < from.Lease || p.next.Lease != 0 {
+	for _, id := range q.IDs {
+		if id < q.From.Lease {
 			continue
 		}
-		start := shard.LeasedKey{Lease: id}
-		if id == from.Lease {
-			start = from
+		next = shard.LeasedKey{Lease: id}
+		if id == q.From.Lease {
+			next = q.From
 		}
-		if err := v.readLeaseEntries(&p, leaseEntryBound(start), id, v.it.NextPrefix); err != nil {
-			return nil, next, err
+		for missing := cmp.Or(q.KeysPerLease, math.MaxUint64); missing > 0 && next.Lease != 0; next = p.next.LeasedKey {
+			first := len(p.entries)
+			if err := v.readLeaseEntries(&p, leaseEntryBound(next), id, missing, v.it.NextPrefix); err != nil {
+				return nil, next, err
+			}
+			if len(p.entries) == first && p.next.Lease != 0 { // the page is full
+				return keys, p.next.LeasedKey, nil
+			}
+			for _, x := range p.entries[first:] {
+				k := x.LeasedKey
+				sweeps, wanted := locate(k.Key)
+				if !wanted {
+					continue
+				}
+				if k.Lease, k.Revision, err = v.LeaseOf(k.Key); err != nil {
+					return nil, next, err
+				}
+				if k.Lease != id || isSwept(k, sweeps) {
+					continue
+				}
+				if !q.WithRevisions {
+					k.Revision = 0
+				}
+				keys = append(keys, k)
+				missing--
+			}
 		}
 	}
-	for _, x := range p.entries {
-		if !wanted(x.Key) {
-			continue
-		}
-		lease, _, err := v.LeaseOf(x.Key)
-		if err != nil {
-			return nil, next, err
-		}
-		if lease == x.Lease {
-			keys = append(keys, x.LeasedKey)
-		}
-	}
-	return keys, p.next.LeasedKey, nil
+	return keys, shard.LeasedKey{}, nil
+}
+
+// isSwept reports whether one of some sweeps has yet to delete the value of a key.
+func isSwept(k shard.LeasedKey, sweeps []*shard.Part) bool {
+	return slices.ContainsFunc(sweeps, func(p *shard.Part) bool {
+		return p.DeletesValue(k.Lease, k.Revision) && p.Blocks(&shard.Command{Kind: shard.KindGet, Key: k.Key})
+	})
 }
 
 // LeaseEntriesAdded returns the number of entries that were committed to the lease index since the store was opened.
@@ -211,7 +244,7 @@ func (v *View) stageLeaseSweep(b *Batch, resume []byte) (sweep LeaseSweep, err e
 		resume = leaseEntryBound(shard.LeasedKey{})
 	}
 	var p leasePage
-	if err := v.readLeaseEntries(&p, resume, shard.MaxLeaseID, v.it.Next); err != nil {
+	if err := v.readLeaseEntries(&p, resume, shard.MaxLeaseID, leasePageEntriesMax, v.it.Next); err != nil {
 		return sweep, err
 	}
 	for _, x := range p.entries {

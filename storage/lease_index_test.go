@@ -134,3 +134,25 @@ func FuzzParseLeaseEntry(f *testing.F) {
 		}
 	})
 }
+
+func TestStaleEntriesDoNotCountAsKeysOfALease(t *testing.T) {
+	e := open(t, Config{})
+	commit(t, e, func(b *Batch) {
+		for i, key := range []string{"a", "b", "c", "d", "e"} {
+			stageLeased(b, key, shard.Revision(2+i), 7)
+		}
+		stageLeased(b, "a", 8, 0)
+		stageLeased(b, "c", 9, 8)
+	})
+	v := e.NewView()
+	defer v.Close()
+	q := &shard.LeaseRequest{IDs: []shard.LeaseID{7, 8}, KeysPerLease: 2, WithRevisions: true}
+	keys, next, err := v.FindLeased(q, func([]byte) ([]*shard.Part, bool) { return nil, true })
+	got := ""
+	for _, k := range keys {
+		got += fmt.Sprintf("%d:%s@%d ", k.Lease, k.Key[1:], k.Revision)
+	}
+	if got != "7:b@3 7:d@5 8:c@9 " || next.Lease != 0 || err != nil {
+		t.Error(got, next, err)
+	}
+}

@@ -187,14 +187,14 @@ func (h *handOver) transferAll(targets nodeRanks, late bool) {
 	case len(transfers) == 0 && late:
 		h.cfg.Env.AfterFunc(handOverPause, h.handOverQueue, h.round)
 		return
-	case len(transfers) == 0:
-		h.awaitSuccessors() // no other node can lead any of the rest
+	case len(transfers) == 0: // no other node can lead any of the rest, which may include the meta shard
+		h.lessor.SaveClock(func() { h.handOverQueue.Submit(h.awaitSuccessors) })
 		return
 	}
 	waiting := len(transfers)
 	h.stuck = true
 	for _, t := range transfers {
-		t.replica.Group().TransferLeader(t.target, func(err error) {
+		transferred := func(err error) {
 			h.handOverQueue.Submit(func() {
 				waiting--
 				if err == nil {
@@ -211,7 +211,9 @@ func (h *handOver) transferAll(targets nodeRanks, late bool) {
 				}
 				h.round()
 			})
-		})
+		}
+		group := t.replica.Group()
+		h.beforeHandOver(group.Status().Shard, func() { group.TransferLeader(t.target, transferred) })
 	}
 }
 

@@ -18,13 +18,15 @@ func (n *Node) ChangeMembership(m shard.MembershipChange, done func(shard.Descri
 		done(shard.Descriptor{}, err)
 		return
 	}
-	r.ChangeMembership(m, func(err error) {
-		if err != nil {
-			done(shard.Descriptor{}, err)
-			return
-		}
-		state, _ := r.State()
-		done(state.Descriptor, nil)
+	n.beforeHandOver(m.Shard, func() { // a leader hands over if the change removes it
+		r.ChangeMembership(m, func(err error) {
+			if err != nil {
+				done(shard.Descriptor{}, err)
+				return
+			}
+			state, _ := r.State()
+			done(state.Descriptor, nil)
+		})
 	})
 }
 
@@ -51,7 +53,16 @@ func (n *Node) TransferLeadership(id shard.ID, target shard.ReplicaID, done func
 		done(&shard.NotReadyError{Shard: id, Reason: "the replica that is to lead differs from others"})
 		return
 	}
-	r.Group().TransferLeader(target, done)
+	n.beforeHandOver(id, func() { r.Group().TransferLeader(target, done) })
+}
+
+// beforeHandOver saves what only the leader of a shard knows, and calls next.
+func (n *Node) beforeHandOver(id shard.ID, next func()) {
+	if id == shard.MetaID {
+		n.lessor.SaveClock(next)
+		return
+	}
+	next()
 }
 
 // leadingReplica returns the shard's replica on this node if it leads.

@@ -5,6 +5,7 @@ package lessor
 
 import (
 	"math/bits"
+	"slices"
 	"time"
 
 	"github.com/kiloraft/kiloraft/shard"
@@ -12,12 +13,14 @@ import (
 
 // leaseClock counts the time during which the meta shard had leaders. A new leader goes on from the largest value in any
 // record. So a change of leader loses the time since the clock was last logged, and the time without a leader.
+// A leader logs it before a planned change (Lessor.SaveClock).
 //
 // Invariant: since any value in a record was read, the clock has advanced by no more than the leaders' own clocks have.
 type leaseClock struct {
 	offset   time.Duration // from the node's clock
 	termAt   time.Duration // when the term began, on the node's clock
 	loggedAt time.Duration // never while a write is in flight
+	saving   []func()      // are called when that write is applied
 
 	// users counts the leases in stateAlive whose records do not say "renewed", by ttlClass. Only they depend on the clock.
 	users [35]int
@@ -53,6 +56,35 @@ func (t *term) logClock(now time.Duration) {
 	t.write((&record{id: clockID, clock: t.clock.at(now)}).put(), func() {
 		t.clock.loggedAt = now
 		t.setTimer()
+		for _, done := range t.clock.saving {
+			done()
+		}
+		t.clock.saving = nil
+	})
+}
+
+// saveClockTimeout bounds the delay of a handover. The leader may be handing over because it cannot commit.
+const saveClockTimeout = 500 * time.Millisecond
+
+// SaveClock logs the lease clock, so that the next leader does not count the time since the last record again. Call it
+// before this node gives up the leadership of the meta shard. It writes nothing unless a lease depends on the clock.
+// done is called once, on the lessor's queue, and within half a second even if the write fails.
+func (l *Lessor) SaveClock(done func()) {
+	l.queue.Submit(func() {
+		t := l.currentTerm()
+		if t == nil || slices.Max(t.clock.users[:]) == 0 {
+			done()
+			return
+		}
+		timeout := l.cfg.Env.AfterFunc(saveClockTimeout, l.queue, done)
+		t.clock.saving = append(t.clock.saving, func() {
+			if timeout.Stop() {
+				done()
+			}
+		})
+		if t.clock.loggedAt != never {
+			t.logClock(l.cfg.Env.Now())
+		}
 	})
 }
 
@@ -95,6 +127,9 @@ func (t *term) takeOver(records []record) {
 		case r.renewed:
 			l.renew(now)
 			l.keptAlive, l.inherited = true, true
+			t.schedule(l)
+		case r.isShared() && !r.checkpointed: // it has no holder who needs a grace
+			l.deadline.at = deadlineAfter(now, max(r.ttl-(clock-r.clock), 0))
 			t.schedule(l)
 		default:
 			l.keptAlive = r.checkpointed

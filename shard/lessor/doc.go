@@ -27,14 +27,18 @@
 //
 // # Large leases
 //
-// Step 4 is one batch. It names up to 1,000 keys in up to 64 shards. Beyond that step 3 keeps only the first and the last key of each
-// shard (extent.go), and the batch has a shard.KindDeleteAll for each of these ranges, with the same condition. The record is removed
-// when that batch is decided, while the shards still sweep: a read of one of the keys waits for the sweep, and a search omits them.
+// Step 4 is one batch. It names up to 1,000 keys, in any number of shards. Beyond that step 3 keeps only the first and the
+// last key of each shard (extent.go), and the batch has a shard.KindDeleteAll for each of these ranges, with the same
+// condition. The record is removed when that batch is decided, while the shards still sweep: a read of
+// one of the keys waits for the sweep, and a search omits them.
 //
 // # Shared leases
 //
 // Puts that share a lease, like Kubernetes' events, do not all ask for it. The answer with a put's revision says when a lease
 // last ended. If that was before the node found the put's lease alive, it still is (Client.KnownAlive).
+//
+// The keys of client.WithTTL have nothing in common but their lease. So step 4 deletes them shard by shard, and keeps
+// together only those that one batch has written (end_shared.go).
 //
 // # A new leader
 //
@@ -51,7 +55,8 @@
 //
 // The lease clock is logged, and stands still while there is no leader. So an outage takes no time from a holder that
 // could not renew. A lease with less than 2 s left gets these from a new leader, and so do all leases from a leader that
-// has stood still.
+// has stood still. A new leader makes an exception for the leases of client.WithTTL, which have no holder. Before a
+// planned handover the old leader logs the clock (Lessor.SaveClock).
 //
 // A meta shard that was recovered from a minority may have lost any write of "renewed". So its leader gives every lease the
 // whole TTL, in each term that it begins as the only voter.
@@ -59,6 +64,8 @@
 // # Many leases at once
 //
 // About 1,000 leases are ending at a time. The others that are due wait, and not in order of deadline (overdue.go).
+// A first search asks for only a few keys of each lease. Those that have no more, as a lock's, end at once. The others
+// continue in lanes of their own (end.go), and each lane bounds its deletes in flight (delete_window.go).
 //
 // # Owners
 //

@@ -10,24 +10,30 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // ends deletes the keys of the leases that are ending, in rounds. A round is one search for many leases, and the deletes
-// of what it has found. The rounds run in three lanes, so that neither a lease with a million keys nor an unavailable
-// shard delays the leases that end next.
+// of what it has found. It is over when these are sent. The rounds run in lanes by the size of their leases, so that
+// neither a mass expiry nor an unavailable shard delays the lease of a lock:
+//
+//	fresh, stalled ─ more than a few keys ─► medium ─ more than a page ─► large
 //
 // Invariants:
 //
 //   - A lease is removed only after a pass over all its pages in which every shard has answered and every delete has
 //     succeeded.
-//   - The keys of a lease are deleted by one transaction, unless shards have been silent for gapWaitMax. Before cluster
-//     version 6 that holds only if one batch can name them all (end_pieces.go).
+//   - The keys of a lease are deleted by one transaction, unless shards have been silent for gapWaitMax. Of a shared
+//     lease that holds for the keys of each write (end_shared.go). Before cluster version 6 it holds only if one batch
+//     can name them all (end_pieces.go).
 type ends struct {
 	fresh   lane // passes that begin
-	large   lane // passes that go on with another page
 	stalled lane // passes that are repeated
+	medium  lane // passes that those two have passed on
+	large   lane // passes that go on with another page
+
+	// sweeps sends one large delete at a time. The ranges of leases often overlap, so they would abort each other.
+	sweeps deleteWindow
 
 	gapUntil time.Duration // when the wait for silent shards ends; 0 if the last search was complete
 }
@@ -37,6 +43,7 @@ type lane struct {
 	waiting []*pass
 	rounds  int       // that run
 	timer   env.Timer // of the next round; nil: none is planned
+	window  deleteWindow
 }
 
 // pass is one attempt to delete all keys of a lease.
@@ -45,6 +52,7 @@ type pass struct {
 	from         []byte            // key at which the next page begins; nil: the first page
 	found        extent            // by earlier pages
 	leftOver     []shard.LeasedKey // in its place before cluster version 6: fewer than one transaction takes
+	shared       *sharedKeys       // of a shared lease, from cluster version 11 on; else nil
 	revision     shard.Revision    // of the last deletes
 	failed       bool
 	undetermined bool // the outcome of some deletes
@@ -55,9 +63,10 @@ const (
 	// freshRoundsMax rounds of the fresh lane may overlap, a tick apart, while shards are slow to answer.
 	freshRoundsMax = 8
 	stalledPause   = 500 * time.Millisecond
-	deleteTimeout  = 5 * time.Second
-	// largeDeleteTimeout is longer than a coordinator tries.
-	largeDeleteTimeout = 15 * time.Second
+	// A small lease has at most smallKeysMax keys. In a round of more than crowdedRound leases it has one, unless it was
+	// kept alive: a thousand transactions would delay a lock, too.
+	smallKeysMax = 16
+	crowdedRound = 16
 	// gapWaitMax is longer than an election takes. After it the keys in the other shards are deleted: an outage of one
 	// shard must not keep every lock of the cluster.
 	gapWaitMax = 8 * time.Second
@@ -70,7 +79,15 @@ func (t *term) beginEnd(l *lease) {
 	}
 	l.state = stateEnding
 	t.stats.ending.Add(1)
-	t.enqueue(&t.fresh, &pass{lease: l})
+	t.enqueue(&t.fresh, t.newPass(l))
+}
+
+func (t *term) newPass(l *lease) *pass {
+	p := &pass{lease: l}
+	if l.isShared() && t.cfg.Gate.IsActive(clusterversion.V11) {
+		p.shared = &sharedKeys{}
+	}
+	return p
 }
 
 func (t *term) enqueue(n *lane, p *pass) {
@@ -107,10 +124,6 @@ func (t *term) runRound(n *lane) {
 	passes := slices.Clone(n.waiting[:count])
 	n.waiting = slices.Delete(n.waiting, 0, count)
 	slices.SortFunc(passes, func(a, b *pass) int { return cmp.Compare(a.lease.id, b.lease.id) })
-	ids := make([]shard.LeaseID, count)
-	for i, p := range passes {
-		ids[i] = p.lease.id
-	}
 	n.rounds++
 	passDone := func() {
 		if count--; count == 0 {
@@ -120,31 +133,55 @@ func (t *term) runRound(n *lane) {
 			t.planRound(n)
 		}
 	}
-	t.search(ids, shard.LeasedKey{Lease: ids[0], Key: passes[0].from}, func(found *page) {
+	t.search(t.searchRequest(n, passes), func(found *page) {
 		keys, complete := found.keys, found.complete()
 		wait := t.waitsForGap(complete)
-		for _, p := range passes {
+		for i, p := range passes {
 			if wait {
 				p.from, p.failed = nil, true
 				t.continuePass(p)
 				passDone()
 				continue
 			}
-			if found.next.Lease != 0 && found.next.Lease < p.lease.id { // the page was full before
-				n.waiting = append(n.waiting, p)
-				passDone()
-				continue
-			}
 			own := sort.Search(len(keys), func(i int) bool { return keys[i].Lease > p.lease.id })
-			p.failed = p.failed || !complete
-			if p.leftOver == nil && t.cfg.Gate.IsActive(clusterversion.V6) {
+			cut := found.next.Lease == p.lease.id
+			switch {
+			case found.next.Lease != 0 && found.next.Lease < p.lease.id, cut && i > 0 && t.takesSmall(n):
+				n.waiting = append(n.waiting, p) // others have filled the page
+				passDone()
+			case t.takesSmall(n) && (cut || !p.lease.isSmall(own, len(passes))):
+				t.enqueue(&t.medium, p)
+				passDone()
+			case p.leftOver == nil && t.cfg.Gate.IsActive(clusterversion.V6):
+				p.failed = p.failed || !complete
 				t.addPage(n, p, found, keys[:own], passDone)
-			} else {
+			default:
+				p.failed = p.failed || !complete
 				t.deletePage(n, p, found, keys[:own], passDone)
 			}
 			keys = keys[own:]
 		}
 	})
+}
+
+// takesSmall reports whether a lane ends only small leases.
+func (t *term) takesSmall(n *lane) bool { return n == &t.fresh || n == &t.stalled }
+
+func (l *lease) isSmall(keys, leasesInRound int) bool {
+	return keys <= 1 || (keys <= smallKeysMax && (l.keptAlive || leasesInRound <= crowdedRound))
+}
+
+// searchRequest returns the request for the passes of a round, which are in order of ID.
+func (t *term) searchRequest(n *lane, passes []*pass) shard.LeaseRequest {
+	q := shard.LeaseRequest{From: shard.LeasedKey{Lease: passes[0].lease.id, Key: passes[0].from}}
+	for _, p := range passes {
+		q.IDs = append(q.IDs, p.lease.id)
+		q.WithRevisions = q.WithRevisions || p.shared != nil
+	}
+	if t.takesSmall(n) && t.cfg.Gate.IsActive(clusterversion.V11) {
+		q.KeysPerLease = smallKeysMax + 1
+	}
+	return q
 }
 
 // waitsForGap notes whether a search was complete, and reports whether its keys are to stay until another one is.
@@ -163,39 +200,71 @@ func (t *term) waitsForGap(complete bool) bool {
 func (t *term) addPage(n *lane, p *pass, found *page, keys []shard.LeasedKey, done func()) {
 	switch p.from = nil; {
 	case found.next.Lease != p.lease.id:
-		p.found.add(found, keys)
-		t.deleteFound(p, done)
+		p.add(found, keys)
+		t.deleteFound(n, p, found.spans, done)
 		return
 	case n != &t.large && len(keys) > 0: // only a pass that has the large lane keeps keys, so these are found again
 		p.from = bytes.Clone(keys[0].Key)
 	default:
-		p.found.add(found, keys)
+		p.add(found, keys)
 		p.from = bytes.Clone(found.next.Key)
 	}
 	t.continuePass(p)
 	done()
 }
 
-// deleteFound deletes all keys of a pass by one batch, and ends the pass.
-func (t *term) deleteFound(p *pass, done func()) {
-	if p.found.count == 0 {
+func (p *pass) add(found *page, keys []shard.LeasedKey) {
+	p.found.add(found, keys)
+	if p.shared != nil {
+		p.shared.add(keys)
+	}
+}
+
+// deleteFound deletes the keys of a pass, and ends the pass. It calls sent when no keys wait in memory any more.
+func (t *term) deleteFound(n *lane, p *pass, spans []shard.Span, sent func()) {
+	var batches []deletion
+	switch {
+	case p.found.count == 0:
 		t.endPass(p)
-		done()
+		sent()
+		return
+	case p.shared != nil:
+		batches = p.shared.deletions(&p.found, spans)
+		p.shared.keys = nil
+	case !p.found.isLarge(t.cfg.NamedKeysMax, t.cfg.Gate):
+		batches = []deletion{namedDeletion(p.found.keys, len(p.found.ranges), p.found.closed)}
+	}
+	if batches == nil {
+		t.sweepFound(p)
+		sent()
 		return
 	}
-	command, timeout := deleteCommand(p.found.keys, p.found.closed), deleteTimeout
-	if p.found.isLarge(t.cfg.NamedKeysMax) {
-		command, timeout = p.found.largeCommand(p.lease.id), largeDeleteTimeout
-		// It takes a revision also if an earlier one, whose answer is lost, has left nothing to delete.
-		p.undetermined = p.undetermined || p.lease.deletedAt == revisionLost
-	}
-	t.cfg.KV.DoWith(command, router.Options{Timeout: timeout}, func(res shard.Result, err error) {
-		t.submit(func() {
-			p.noteDeletes(res.Revision, err)
+	waiting := len(batches)
+	deleted := func(revision shard.Revision, err error) {
+		p.noteDeletes(revision, err)
+		waiting--
+		if waiting == 0 {
 			t.endPass(p)
-			done()
-		})
-	})
+		}
+	}
+	for i := range batches {
+		batches[i].done = deleted
+	}
+	batches[len(batches)-1].sent = sent
+	t.sendDeletes(&n.window, batches...)
+}
+
+// sweepFound deletes all keys of a pass by a large delete, and ends the pass.
+func (t *term) sweepFound(p *pass) {
+	p.shared, p.found.keys = nil, nil
+	// It takes a revision also if an earlier one, whose answer is lost, has left nothing to delete.
+	p.undetermined = p.undetermined || p.lease.deletedAt == revisionLost
+	t.sendDeletes(&t.sweeps, deletion{cost: windowCost, timeout: largeDeleteTimeout,
+		command: func() shard.Command { return p.found.largeCommand(p.lease.id) },
+		done: func(revision shard.Revision, err error) {
+			p.noteDeletes(revision, err)
+			t.endPass(p)
+		}})
 }
 
 // noteDeletes notes the outcome of a batch.
@@ -224,6 +293,10 @@ func (t *term) endPass(p *pass) {
 	case p.revision != 0:
 		l.deletedAt = p.revision
 	}
+	if !p.failed && p.shared != nil && p.shared.omitted != 0 {
+		t.enqueue(&t.large, t.newPass(l))
+		return
+	}
 	if !p.failed {
 		t.remove(l)
 		return
@@ -233,7 +306,7 @@ func (t *term) endPass(p *pass) {
 		t.fail(q, shard.ErrUndetermined)
 	}
 	l.revokes = nil
-	t.enqueue(&t.stalled, &pass{lease: l})
+	t.enqueue(&t.stalled, t.newPass(l))
 }
 
 // revisionLost stands for the revision of deletes whose answer this term has not got.
@@ -245,12 +318,4 @@ func revoked(deletedAt shard.Revision) shard.LeaseResult {
 		return shard.LeaseResult{RevisionLost: true}
 	}
 	return shard.LeaseResult{Revision: deletedAt}
-}
-
-func deleteCommand(keys []shard.LeasedKey, closed shard.Revision) shard.Command {
-	c := shard.Command{Kind: shard.KindBatch, Then: make([]shard.BatchOp, len(keys))}
-	for i, k := range keys {
-		c.Then[i] = shard.BatchOp{Kind: shard.KindDeleteLeased, Key: k.Key, Lease: k.Lease, Revision: closed}
-	}
-	return c
 }

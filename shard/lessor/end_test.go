@@ -137,7 +137,7 @@ func TestExtentCoversEveryKey(t *testing.T) {
 			e.add(found, keys)
 		}
 		c := e.largeCommand(1)
-		if err := c.Check(); err != nil || e.isLarge(shard.BatchOpsMax) != (shards > shard.TransactionShardsMax) ||
+		if err := c.Check(); err != nil || e.isLarge(shard.BatchOpsMax, worldAt(clusterversion.V6).gate) != (shards > shard.TransactionShardsMax) ||
 			len(c.Then) > extentRangesMax || shards <= extentRangesMax && len(c.Then) != shards {
 			t.Errorf("%d shards: %d ranges, %v", shards, len(c.Then), err)
 		}
@@ -145,6 +145,27 @@ func TestExtentCoversEveryKey(t *testing.T) {
 			if !slices.ContainsFunc(e.ranges, func(s shard.Span) bool { return s.Contains(k.Key) }) {
 				t.Fatalf("%d shards: no range has %q", shards, k.Key)
 			}
+		}
+	}
+}
+
+func TestLockDoesNotWaitForTheDeletesOfOtherLeases(t *testing.T) {
+	const leases, lock = 60, 1 << 40
+	for _, keys := range []int{10, 100} {
+		w := worldAt(clusterversion.V11)
+		w.pageKeys, w.keyDelay = 50, 50*time.Millisecond
+		for id := range shard.LeaseID(leases) {
+			w.attach(id+1, keys, "a")
+		}
+		w.attach(lock, 1, "l")
+		if w.Advance(time.Hour + 2*tickInterval); w.records[string(recordKey(lock))] != nil {
+			t.Errorf("the lock waits behind leases with %d keys", keys)
+		}
+		if deleted := leases*keys - len(w.keys); deleted > windowCost {
+			t.Errorf("%d deletes are in flight", deleted)
+		}
+		if w.Advance(time.Minute); len(w.keys) > 0 || len(w.deletes) != leases+1 {
+			t.Errorf("%d keys are left after %d batches", len(w.keys), len(w.deletes))
 		}
 	}
 }

@@ -43,7 +43,8 @@ const (
 	tickInterval     = 100 * time.Millisecond
 	alarmsPerTickMax = 50_000 // keeps a step short
 	// A tick begins the end of as many leases as bring those that are ending to endingMax, and of at least
-	// expiriesPerTickMin. So the others wait in the overdueQueue, and not in the lanes, which keep their order.
+	// expiriesPerTickMin while the fresh lane keeps up. So the others wait in the overdueQueue, and not in that lane,
+	// which keeps their order.
 	endingMax          = 1000
 	expiriesPerTickMin = 100
 	// stallMin is the delay of a tick or of a confirmation from which the leader counts as having stood still.
@@ -160,7 +161,8 @@ func (t *term) expireOverdue(confirmed bool) {
 	t.confirmation = confirmationNone
 	if t.noteStall(t.confirmingAt, now); confirmed && now >= t.graceUntil {
 		t.graceUntil = 0
-		for n := max(endingMax-t.marking-int(t.stats.ending.Load()), expiriesPerTickMin); n > 0 && !t.overdue.empty(); n-- {
+		room := max(endingMax-int(t.stats.ending.Load()), expiriesPerTickMin-len(t.fresh.waiting))
+		for n := room - t.marking; n > 0 && !t.overdue.empty(); n-- {
 			t.save(t.overdue.pick(), stateMarking)
 			t.stats.expired.Add(1)
 		}

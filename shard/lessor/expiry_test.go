@@ -224,3 +224,33 @@ func TestLockDoesNotWaitBehindAMassExpiryOfTheNextTerm(t *testing.T) {
 		t.Errorf("the lock waits: %+v", w.Stats())
 	}
 }
+
+func TestHandoversCostASharedLeaseNoTime(t *testing.T) {
+	const ttl = 80 * time.Second
+	w := newWorld(0)
+	id, due := w.grantShared(ttl), w.Now()+ttl
+	for _, term := range []time.Duration{time.Minute, 19500 * time.Millisecond} {
+		w.Advance(term)
+		w.SaveClock(func() { w.number++; w.MetaLeaderChanged() })
+	}
+	if w.Advance(time.Minute); w.markedAt[id] < due || w.markedAt[id] > due+tickInterval {
+		t.Errorf("the lease was due at %v, and has ended at %v", due, w.markedAt[id])
+	}
+}
+
+func TestSaveClockAlwaysReturns(t *testing.T) {
+	w, calls := newWorld(0), 0
+	w.SaveClock(func() { calls++ })
+	if w.Advance(0); calls != 1 || w.writes > 0 {
+		t.Errorf("without leases: %d calls, %d writes", calls, w.writes)
+	}
+	w.grant(1, time.Hour)
+	w.writeErr = shard.ErrBusy
+	w.SaveClock(func() { calls++ })
+	for range 2 {
+		if w.Advance(saveClockTimeout); calls != 2 {
+			t.Errorf("%d calls while writes return %v", calls, w.writeErr)
+		}
+		w.writeErr = nil
+	}
+}

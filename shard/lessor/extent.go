@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -53,8 +54,11 @@ func (e *extent) beginRange(key []byte, spans []shard.Span) {
 }
 
 // isLarge reports whether there are more than keysMax keys, or more shards than a batch that names its keys may have.
-func (e *extent) isLarge(keysMax int) bool {
-	return e.count > keysMax || len(e.ranges) > shard.TransactionShardsMax
+func (e *extent) isLarge(keysMax int, gate *clusterversion.Gate) bool {
+	if e.count > keysMax {
+		return true
+	}
+	return len(e.ranges) > shard.TransactionShardsMax && !(gate.IsActive(clusterversion.V8) && fitsBatch(e.keys, e.closed))
 }
 
 // largeCommand returns the batch that deletes the keys without naming them.

@@ -46,6 +46,7 @@ type world struct {
 	deleteErr    error
 	deleteAnyway bool
 	onDelete     func()
+	keyDelay     time.Duration // of the answer to a batch, for each of its operations
 }
 
 func (w *world) Now() time.Duration { return w.Env.Now() + w.paused }
@@ -110,11 +111,14 @@ func (w *world) DoWith(c shard.Command, _ router.Options, done func(shard.Result
 	}
 	switch c.Kind {
 	case shard.KindFindLeased:
+		if !w.gate.IsActive(c.ClusterVersion()) {
+			panic("a search that older nodes cannot decode")
+		}
 		w.searches++
 		w.findLeased(c.Leases, reply)
 	case shard.KindBatch:
 		res, err := w.deleteLeased(c.Then), w.deleteErr
-		w.After(time.Millisecond, func() { done(res, err) })
+		w.After(time.Millisecond+time.Duration(len(c.Then))*w.keyDelay, func() { done(res, err) })
 	default:
 		if err := w.Serve(w.number, c, reply); err != nil {
 			reply(shard.LeaseResult{}, err)
@@ -132,6 +136,12 @@ func (w *world) findLeased(q *shard.LeaseRequest, reply func(shard.LeaseResult, 
 	for _, k := range w.keys {
 		if !slices.Contains(q.IDs, k.Lease) || k.Compare(q.From) < 0 || !w.answering.Contains(k.Key) {
 			continue
+		}
+		if n := int(q.KeysPerLease); n > 0 && len(res.Keys) >= n && res.Keys[len(res.Keys)-n].Lease == k.Lease {
+			continue
+		}
+		if !q.WithRevisions {
+			k.Revision = 0
 		}
 		if len(res.Keys) == w.pageKeys {
 			res.Next = k

@@ -13,7 +13,8 @@ import (
 // page is what a search has found of the keys of some leases.
 //
 // Invariant: keys has each key before next that lies in one of spans and got one of the leases at a revision up to
-// closed, unless it was written again since.
+// closed, unless it was written again since. That does not hold for a lease of which it has
+// shard.LeaseRequest.KeysPerLease keys or more.
 type page struct {
 	closed shard.Revision
 	spans  []shard.Span      // of the shards that have answered, in order; they may overlap
@@ -105,14 +106,15 @@ const (
 
 // search finds a page of the keys of leases, whose IDs are in order. The page is closed up to the newest revision of a
 // moment in this term, after the call. In a later term an ID may have been granted anew.
-func (t *term) search(ids []shard.LeaseID, from shard.LeasedKey, done func(*page)) {
+func (t *term) search(request shard.LeaseRequest, done func(*page)) {
 	t.meta.Execute(t.number, &shard.Command{Kind: shard.KindAllocate}, func(res shard.Result, err error) {
 		t.submit(func() {
 			if err != nil {
 				done(&page{})
 				return
 			}
-			s := &search{page: page{closed: res.Revision}, t: t, request: shard.LeaseRequest{IDs: ids, From: from, Closed: res.Revision}, done: done}
+			request.Closed = res.Revision
+			s := &search{page: page{closed: res.Revision}, t: t, request: request, done: done}
 			s.ask()
 		})
 	})

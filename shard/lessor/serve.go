@@ -222,7 +222,7 @@ func (t *term) readKeys(q *request, from shard.LeasedKey, done func(*page)) {
 	if !t.beginPage(q) {
 		return
 	}
-	t.search([]shard.LeaseID{from.Lease}, from, func(p *page) {
+	t.search(shard.LeaseRequest{IDs: []shard.LeaseID{from.Lease}, From: from}, func(p *page) {
 		if t.pages--; !p.complete() {
 			t.fail(q, shard.ErrUnavailable)
 			return

@@ -10,7 +10,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/storage"
 )
 
 // leasedKeysSearch serves a KindFindLeased for all shards that this node leads.
@@ -22,7 +21,8 @@ import (
 // of its whole span, and reads nothing. Under a leader's lease that takes no message, and the group sleeps on. Then one
 // view serves all shards. A shard that takes too long is left out, so that it does not hold back the others.
 //
-// No shard waits for a sweep, or all leases would end late. The keys that the sweep has yet to reach count as deleted.
+// No shard waits for a sweep or for the end of another lease, or all leases would end late. The keys that a sweep has
+// yet to reach count as deleted.
 type leasedKeysSearch struct {
 	store   *Store
 	request *shard.LeaseRequest
@@ -38,6 +38,7 @@ type searchedShard struct {
 	r          *Replica
 	sequence   uint64 // of its seqlock, before the descriptor was loaded
 	descriptor *shard.Descriptor
+	sweeps     []*shard.Part // noted before the view is opened
 }
 
 const (
@@ -64,7 +65,7 @@ func (f *leasedKeysSearch) shards() (led []searchedShard) {
 	for _, r := range f.store.replicas.all() {
 		sequence, ok := r.seq.begin()
 		if d := r.descriptor.Load(); ok && d != nil && d.ID != shard.MetaID && r.leadership.Load().Leading && bytes.Compare(f.request.Start, d.Span.End) < 0 {
-			led = append(led, searchedShard{r, sequence, d})
+			led = append(led, searchedShard{r: r, sequence: sequence, descriptor: d})
 		}
 	}
 	slices.SortFunc(led, searchedShard.compare)
@@ -92,7 +93,8 @@ func (f *leasedKeysSearch) closeShards() {
 	f.timer = s.cfg.Env.AfterFunc(searchWaitMax+s.cfg.RoundTrip.Times(2), s.cfg.DiskPool, f.stopWaiting)
 	for _, x := range shards {
 		d := x.descriptor
-		c := shard.Command{Kind: shard.KindFindLeased, Start: d.Span.Start, End: d.Span.End, Revision: f.request.Closed}
+		c := shard.Command{Kind: shard.KindFindLeased, Start: d.Span.Start, End: d.Span.End, Revision: f.request.Closed,
+			Leases: f.request}
 		s.read(x.r, &shard.Request{Target: shard.Target{EpochVersion: d.Epoch.Version}}, &c, func(p shard.Response) { f.shardAnswered(x, p.Err) })
 	}
 }
@@ -124,43 +126,31 @@ func (f *leasedKeysSearch) stopWaiting() {
 
 func (f *leasedKeysSearch) readKeys() {
 	slices.SortFunc(f.closed, searchedShard.compare)
-	var sweeps []*shard.Part // noted before the view is opened
-	for _, x := range f.closed {
-		sweeps = append(sweeps, x.r.sweeps()...)
+	for i := range f.closed {
+		f.closed[i].sweeps = f.closed[i].r.sweeps()
 	}
 	v := f.store.cfg.Engine.NewView()
+	// The view has the data of the descriptors that have not changed.
+	f.closed = slices.DeleteFunc(f.closed, func(x searchedShard) bool { return x.r.seq.changed(x.sequence) })
 	var res shard.LeaseResult
 	for _, x := range f.closed {
-		if !x.r.seq.changed(x.sequence) { // so the view has the data of this descriptor
-			res.Spans = append(res.Spans, x.descriptor.Span)
-		}
+		res.Spans = append(res.Spans, x.descriptor.Span)
 	}
 	var err error
-	res.Keys, res.Next, err = v.LeasedKeys(f.request.IDs, f.request.From, func(key []byte) bool {
+	res.Keys, res.Next, err = v.FindLeased(f.request, func(key []byte) ([]*shard.Part, bool) {
 		i := sort.Search(len(res.Spans), func(i int) bool { return bytes.Compare(key, res.Spans[i].End) < 0 })
-		return i < len(res.Spans) && res.Spans[i].Contains(key)
+		if i == len(res.Spans) {
+			return nil, false
+		}
+		return f.closed[i].sweeps, res.Spans[i].Contains(key)
 	})
-	if err == nil && len(sweeps) > 0 {
-		res.Keys, err = withoutSwept(v, res.Keys, sweeps)
-	}
 	f.done(&res, errors.Join(err, v.Close()))
 }
 
-// withoutSwept removes the keys whose values in a view some sweeps delete.
-func withoutSwept(v *storage.View, keys []shard.LeasedKey, sweeps []*shard.Part) (left []shard.LeasedKey, err error) {
-	for _, k := range keys {
-		get := shard.Command{Kind: shard.KindGet, Key: k.Key}
-		swept := slices.ContainsFunc(sweeps, func(p *shard.Part) bool {
-			if err != nil || !p.Blocks(&get) {
-				return false
-			}
-			var written shard.Revision
-			_, written, err = v.LeaseOf(k.Key)
-			return p.DeletesValue(k.Lease, written)
-		})
-		if !swept {
-			left = append(left, k)
-		}
-	}
-	return left, err
+// searchPasses reports whether a search need not wait for a part: it is a sweep, or only deletes keys of other leases.
+func searchPasses(p *shard.Part, q *shard.LeaseRequest) bool {
+	return p.IsSweep() || (len(p.Prepare.Else) == 0 && !slices.ContainsFunc(p.Prepare.Then, func(o shard.BatchOp) bool {
+		_, searched := slices.BinarySearch(q.IDs, o.Lease)
+		return o.Kind == shard.KindPut || o.Lease == 0 || searched
+	}))
 }

@@ -208,8 +208,8 @@ func (rd *read) serve(v view) {
 func (rd *read) blockedBy(parts *[]*shard.Part, isDeleted func(p *shard.Part, key []byte) bool) bool {
 	c := &rd.command
 	return parts != nil && slices.ContainsFunc(*parts, func(p *shard.Part) bool {
-		if p.IsSweep() && c.Kind == shard.KindFindLeased {
-			return false // the search leaves out what the sweep deletes
+		if c.Kind == shard.KindFindLeased && searchPasses(p, c.Leases) {
+			return false
 		}
 		return (c.Revision == 0 || p.Last < c.Revision) &&
 			p.BlocksByValue(c, func(key []byte) bool { return isDeleted(p, key) })

@@ -64,6 +64,9 @@ const (
 	sweepRetryDelay = 100 * time.Millisecond
 	// sweepStepOverdue is how long a proposed step counts as in flight. A shard that cannot commit must not stop the others.
 	sweepStepOverdue = 250 * time.Millisecond
+	// fullStep is the weight of a step in flight. The last step of a lease's sweep weighs less if it has few keys.
+	// Otherwise a lease with a key in each of 1,000 shards would take as long as one with a million keys.
+	fullStep = 256
 )
 
 // sweeper makes the steps of sweeps for all leaders of the node. A replica makes one step at a time, so an unrelated write waits for one
@@ -76,7 +79,7 @@ type sweeper struct {
 
 	mu             sync.Mutex
 	partial, whole []*Replica // wait for their turn; by whether a sweep covers all of the span
-	inFlight       int
+	inFlight       int        // the weights of the steps
 }
 
 // sweepState is a replica as the sweeper sees it.
@@ -126,13 +129,13 @@ func (x *sweeper) unlockAndSubmit() {
 	if len(x.partial) == 0 {
 		waiting = &x.whole
 	}
-	if len(*waiting) == 0 || x.inFlight == x.store.cfg.Sweeps.StepsMax {
+	if len(*waiting) == 0 || x.inFlight >= x.store.cfg.Sweeps.StepsMax*fullStep {
 		x.mu.Unlock()
 		return
 	}
 	r := (*waiting)[0]
 	*waiting = slices.Delete(*waiting, 0, 1)
-	x.inFlight++
+	x.inFlight += fullStep
 	x.mu.Unlock()
 	x.store.cfg.ScanPool.Submit(func() { x.step(r) })
 }
@@ -144,7 +147,7 @@ func (x *sweeper) step(r *Replica) {
 	l, sweeps := r.leadership.Load(), r.sweeps()
 	if !l.Leading || len(sweeps) == 0 {
 		x.stepEnded(r, nil)
-		x.makeRoom()
+		x.makeRoom(fullStep)
 		return
 	}
 	p := sweeps[r.sweeping.steps%len(sweeps)]
@@ -155,21 +158,32 @@ func (x *sweeper) step(r *Replica) {
 	if err = errors.Join(err, v.Close()); err != nil {
 		x.store.cfg.Logger.Warn("listing the keys of a large delete", "shard", uint64(r.shardID), "error", err)
 		x.stepEnded(r, err)
-		x.makeRoom()
+		x.makeRoom(fullStep)
 		return
 	}
-	x.propose(r, l.Term, &c, func() {
-		if rest := pacer.Rest(x.store.cfg.Env.Now()-began, 0); rest > 0 {
-			x.store.cfg.Env.AfterFunc(rest, x.store.timerQueue, x.makeRoom)
+	weight, expired := fullStep, 0
+	if p.Lease() != 0 { // expiry has to keep up with the writes
+		_ = shard.SweptKeys(c.Value).Each(func([]byte) error { expired++; return nil }) // they were just encoded
+		if c.End == nil {
+			weight = max(fullStep*expired/x.store.cfg.Sweeps.StepKeys, 1)
+		}
+	}
+	makeRoom := func() { x.makeRoom(weight) }
+	x.propose(r, l.Term, &c, makeRoom, func() {
+		if rest := pacer.Rest(x.store.cfg.Env.Now()-began, float64(expired)); rest > 0 {
+			x.store.cfg.Env.AfterFunc(rest, x.store.timerQueue, makeRoom)
 		} else {
-			x.makeRoom()
+			makeRoom()
 		}
 	})
+	if weight < fullStep {
+		x.makeRoom(fullStep - weight)
+	}
 }
 
-// propose proposes a step. It calls inTime when the step has ended, unless it is overdue by then.
-func (x *sweeper) propose(r *Replica, term uint64, step *shard.Command, inTime func()) {
-	overdue := x.store.cfg.Env.AfterFunc(sweepStepOverdue, x.store.timerQueue, x.makeRoom)
+// propose proposes a step. It calls either inTime when the step has ended, or late when it is overdue.
+func (x *sweeper) propose(r *Replica, term uint64, step *shard.Command, late, inTime func()) {
+	overdue := x.store.cfg.Env.AfterFunc(sweepStepOverdue, x.store.timerQueue, late)
 	r.proposeInternal(term, r.descriptor.Load().Epoch.Version, step, func(res raftgroup.Result, err error) {
 		if detail, ok := res.Detail.(*shard.Result); ok {
 			addTo(&x.store.stats.KeysSwept, detail.Count)
@@ -196,9 +210,9 @@ func (x *sweeper) stepEnded(r *Replica, err error) {
 	x.request(r)
 }
 
-// makeRoom is called once for each step, when it ceases to count as in flight.
-func (x *sweeper) makeRoom() {
+// makeRoom is called when some of a step's weight ceases to count as in flight.
+func (x *sweeper) makeRoom(weight int) {
 	x.mu.Lock()
-	x.inFlight--
+	x.inFlight -= weight
 	x.unlockAndSubmit()
 }

@@ -371,3 +371,32 @@ func TestLargeDeletesNeedTheirClusterVersion(t *testing.T) {
 		}
 	}
 }
+
+func TestSmallSweepsOfALeaseOverlap(t *testing.T) {
+	h := newSweepTest(t, "f", func(c *Config) { c.Sweeps.StepsMax = 1 })
+	end, next := h.endOfLease(), deleteAllOf("m", "n")
+	next.Lease, next.Revision = end.Lease, end.Revision
+	h.beginSweep(h.g, 50, end)
+	h.beginSweep(h.groups[2], 50, next)
+	if n := len(h.g.proposals) + len(h.groups[2].proposals); n != 2 {
+		t.Errorf("%d steps are in flight", n)
+	}
+	if h.settleAll(time.Second); h.store.sweeper.inFlight != 0 {
+		t.Errorf("a weight of %d is left", h.store.sweeper.inFlight)
+	}
+}
+
+func TestSearchDoesNotWaitForTheEndOfAnotherLease(t *testing.T) {
+	for id, shards := range map[shard.LeaseID]int{sweptLease: 2, sweptLease + 1: 3} {
+		h := newSweepTest(t, "f")
+		h.store.transactions.coordinate(deadAttempt(50))
+		h.do(h.g, prepareOf(50, h.endOfLease()))
+		h.revisions.next++
+		q := &shard.LeaseRequest{IDs: []shard.LeaseID{id}, Closed: h.revisions.next}
+		a := h.send(shard.Target{}, shard.Command{Kind: shard.KindFindLeased, Leases: q})
+		h.settleAll(2 * searchWaitMax)
+		if res, err := shard.DecodeLeaseResult(a.response(t).Result.Value); err != nil || len(res.Spans) != shards {
+			t.Errorf("lease %v: %+v, %v", id, res, err)
+		}
+	}
+}
