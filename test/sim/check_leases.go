@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"maps"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/sharedlease"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -19,6 +21,7 @@ import (
 //   - The end of a lease deletes keys only while the record says that it is ending. The model checks which.
 //   - A lease that nobody revokes does not end before its TTL has passed since each answered grant or keep-alive
 //     was sent, and since the leader that proposed the grant has applied it.
+//   - The keys of a lease go at one revision, and of a shared lease those of each write, unless a shard was silent.
 //   - What clients are told about a lease was true at some moment of their call.
 type leaseLog struct {
 	lives map[shard.LeaseID][]*leaseLife // oldest first: an ID may be granted again
@@ -26,6 +29,8 @@ type leaseLog struct {
 	revokes map[shard.LeaseID]int
 	// onDelete is called for each key that the end of a lease deletes; may be nil.
 	onDelete func(key string, rev shard.Revision)
+
+	mayEndInPieces bool // as before cluster version 6
 
 	ended, keysDeleted int
 }
@@ -36,6 +41,9 @@ type leaseLife struct {
 	grantedAt, endingAt, removedAt time.Duration // notYet until then
 	promisedUntil                  time.Duration
 	revoked                        bool // perhaps
+
+	deletedAt map[shard.Revision]shard.Revision // by the revision of the put if the lease is shared, else by 0
+	torn      bool                              // keys that belong together were deleted at several revisions
 }
 
 const notYet time.Duration = math.MaxInt64
@@ -74,6 +82,9 @@ func (l *leaseLog) applyRecord(c *shard.Command, m *model, now time.Duration, in
 		if life != nil {
 			life.endingAt, life.removedAt = min(life.endingAt, now), now
 			l.ended++
+			if life.torn && !l.mayEndInPieces && !l.anEndWasSlow(now) {
+				return fmt.Errorf("keys of lease %v that belong together were deleted at several revisions", id)
+			}
 		}
 		for _, key := range m.keys {
 			if v := m.get(key, shard.MaxRevision); v.meta.Lease == id {
@@ -117,10 +128,34 @@ func (l *leaseLog) checkWrite(key string, before, v version, byEnd bool) error {
 	if life := l.current(before.meta.Lease); life == nil || life.endingAt == notYet {
 		return fmt.Errorf("key %q is deleted at revision %d, and its lease %v is not ending", key, v.revision, before.meta.Lease)
 	}
+	l.current(before.meta.Lease).noteDelete(before, v.revision)
 	if l.keysDeleted++; l.onDelete != nil {
 		l.onDelete(key, v.revision)
 	}
 	return nil
+}
+
+func (life *leaseLife) noteDelete(value version, at shard.Revision) {
+	var write shard.Revision
+	if sharedlease.IsID(value.meta.Lease) {
+		write = value.revision
+	}
+	if life.deletedAt == nil {
+		life.deletedAt = map[shard.Revision]shard.Revision{}
+	}
+	life.torn = life.torn || cmp.Or(life.deletedAt[write], at) != at
+	life.deletedAt[write] = at
+}
+
+// anEndWasSlow reports whether a lessor may have stopped waiting for a shard. It waits 8 s, by a clock that may be fast.
+func (l *leaseLog) anEndWasSlow(now time.Duration) bool {
+	slow := func(life *leaseLife) bool { return min(life.removedAt, now)-life.endingAt > 7*time.Second }
+	for _, id := range slices.Sorted(maps.Keys(l.lives)) {
+		if slices.ContainsFunc(l.lives[id], slow) {
+			return true
+		}
+	}
+	return false
 }
 
 // keptAlive checks a keep-alive that was sent at some time and has just succeeded. If the ID had several lives

@@ -502,3 +502,38 @@ func TestKeysOfALostLeaseAreDeleted(t *testing.T) {
 	s.wait(time.Second)
 	s.expectKeys("-x")
 }
+
+func TestLeaseWithFewKeysInManyShardsNeedsNoSweep(t *testing.T) {
+	const keys = 256
+	s := newLessorTest(t, 3, shard.TransactionShardsMax+6)
+	s.grant(1, time.Hour)
+	s.put(1, 0, keys).expect(nil)
+	s.ask(shard.KindRevoke, 1).expect(nil)
+	if got, steps := s.deletions(keys), s.run.checker.writes.sweeps.steps; !slices.Equal(got, []int{keys}) || steps > 0 {
+		t.Errorf("the keys were deleted so: %v, in %d steps of sweeps", got, steps)
+	}
+}
+
+func TestPlannedHandoverCostsALeaseNoTime(t *testing.T) {
+	const ttl = time.Hour
+	for name, handOver := range map[string]func(n *Node, target shard.ReplicaID){
+		"transfer": func(n *Node, to shard.ReplicaID) { n.node.TransferLeadership(shard.MetaID, to, func(error) {}) },
+		"stop":     func(n *Node, _ shard.ReplicaID) { n.node.HandOver(time.Minute, func(int) {}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newLessorTest(t, 3, 1)
+			s.wait(time.Minute) // a young term logs its clock often
+			s.grant(1, ttl)
+			granted := s.run.loop.Now()
+			s.wait(5 * time.Second)
+			old := s.metaLeader()
+			r, _ := s.replica(old, shard.MetaID)
+			handOver(old, r.Self()%3+1)
+			s.until(func() bool { return !r.Leadership().Leading })
+			left := s.ask(shard.KindTimeToLive, 1).leases().Leases[0].Remaining
+			if lost := left - (ttl - (s.run.loop.Now() - granted)); lost > 200*time.Millisecond {
+				t.Errorf("the lease is %v late", lost)
+			}
+		})
+	}
+}

@@ -43,7 +43,7 @@ func (n *Nemesis) splitShard() bool {
 // splitAt begins a split, unless there are enough shards.
 func (n *Nemesis) splitAt(key []byte) bool {
 	made := len(n.cluster.shards()) + len(n.cluster.checker.merges.absorbed) + n.activeSplits
-	if made >= shardsMax && !n.lacksBorder() {
+	if made >= shardsMax+n.workload.wide.extraShards && !n.lacksBorder() {
 		return false
 	}
 	n.event("split at %q", key)

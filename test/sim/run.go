@@ -41,6 +41,9 @@ type Config struct {
 	// clusterversion.Newest, or older ones with the fault UpgradeNodes.
 	Binaries []clusterversion.Version
 
+	// WideLeases gives leases keys in more than 64 shards. It overrides UserShards, Bootstrap and the number of keys.
+	WideLeases bool
+
 	// Policy lets the nodes follow the cluster's users and roles. Without a Scenario these are changed at random.
 	Policy bool
 
@@ -106,6 +109,7 @@ type Report struct {
 	Operations                          int // that returned, including those of the raw client
 	Histories                           int // keys whose operations were found linearizable
 	LeasesEnded, LeasedKeysDeleted      int
+	WideLeaseEnds                       int    // at one revision in more than 64 shards
 	WatchLoans, WatchRecalls            uint64 // see router.Stats
 	Watches, Events                     int
 	Injected                            FaultCounts
@@ -147,6 +151,9 @@ func (f *Failure) Unwrap() error { return f.Err }
 // violated.
 func Run(cfg Config) (Report, error) {
 	cfg.UserShards = cmp.Or(cfg.UserShards, 3)
+	if cfg.WideLeases {
+		cfg.UserShards, cfg.Bootstrap = wideShards, new(false)
+	}
 	if cfg.PinRandom != nil {
 		cfg.PinRandom(cfg.Seed)
 	}
@@ -282,12 +289,18 @@ func newRunOn(loop *Loop, cfg Config) (*run, error) {
 	if cfg.Workload != nil {
 		workload = *cfg.Workload
 	}
+	if cfg.WideLeases {
+		workload.Keys, workload.ValueBytes = wideShards, min(workload.ValueBytes, 300)
+	}
 	if workload.Watchers > 0 {
 		r.cluster.feedBytes = []int{0, 200, 4000}[r.loop.rand.IntN(3)]
 		r.cluster.net.eventsRefusedPerMille = []int{0, 0, 30}[r.loop.rand.IntN(3)]
 	}
 	r.cluster.diskWait = []time.Duration{0, 300 * time.Microsecond, 20 * time.Millisecond}[cfg.Seed%3]
 	r.workload = NewWorkload(r.cluster, workload)
+	if cfg.WideLeases {
+		r.workload.enableWideLeases(faults)
+	}
 	r.cluster.hasPolicy, r.policy = cfg.Policy, &policyWorkload{workload: r.workload}
 	r.nemesis = NewNemesis(r.cluster, faults, r.workload)
 	r.nemesis.splitInterval = r.cfg.Duration / shardsMax
@@ -418,6 +431,8 @@ func (r *run) missingChanges() string {
 		return "merges"
 	case r.workload.cfg.LargeDeleteInterval > 0 && ck.writes.sweeps.deletes == 0:
 		return "large deletes"
+	case r.cfg.WideLeases && r.workload.wide.ends == 0:
+		return "ends of wide leases"
 	}
 	return ""
 }
@@ -520,7 +535,7 @@ func (r *run) report() Report {
 		Snapshots: r.checker.installs, Removals: r.checker.removals, Splits: len(r.checker.splits), Moves: r.nemesis.moves, ReplicasCompared: r.cluster.replicasCompared(),
 		Merges: len(r.checker.merges.absorbed), MergesAborted: r.checker.merges.aborted, MergesUnderFaults: r.mergesUnderFaults, Fragments: r.workload.Fragments,
 		LargeDeletes: sweeps.deletes, LargeLeaseEnds: sweeps.leaseEnds, SweepSteps: sweeps.steps, SweptKeys: sweeps.keys,
-		WatchLoans: loans, WatchRecalls: recalls,
+		WatchLoans: loans, WatchRecalls: recalls, WideLeaseEnds: r.workload.wide.ends,
 		ClusterVersion: r.checker.versions.active, Gatherings: r.cluster.gatherings}
 }
 

@@ -203,6 +203,7 @@ func (c *changeCounts) add(r *Report) {
 	c.sum.MergesAborted += r.MergesAborted
 	c.sum.LargeDeletes += r.LargeDeletes
 	c.sum.LargeLeaseEnds += r.LargeLeaseEnds
+	c.sum.WideLeaseEnds += r.WideLeaseEnds
 	c.sum.SweepSteps += r.SweepSteps
 	c.sum.SweptKeys += r.SweptKeys
 	c.sum.Fragments += r.Fragments
@@ -214,6 +215,7 @@ func (c *changeCounts) print() {
 	s := &c.sum
 	fmt.Printf("sim: placement began or ended to gather leaders %d times\n", s.Gatherings)
 	fmt.Printf("sim: watches made %d loans, and recalled %d from their nodes\n", s.WatchLoans, s.WatchRecalls)
+	fmt.Printf("sim: %d leases ended at one revision in more than 64 shards\n", s.WideLeaseEnds)
 	fmt.Printf("sim: each seed had at least %d merges and %d large deletes\n", c.mergesMin, c.deletesMin)
 	fmt.Printf("sim: %d merges, %d of them before the faults ended, and %d aborted; %d large deletes and %d large ends of leases; %d steps swept %d keys; %d fragments of revisions\n",
 		s.Merges, s.MergesUnderFaults, s.MergesAborted, s.LargeDeletes, s.LargeLeaseEnds, s.SweepSteps, s.SweptKeys, s.Fragments)

@@ -75,6 +75,7 @@ func randomConfig(t *testing.T, seed uint64) Config {
 		if seed%wideSeedInterval == 0 {
 			cfg.Nodes, cfg.Zones = 12+int(seed%4), 3+int(seed%3/2)
 		}
+		cfg.WideLeases = seed%25 == 13 && cfg.Nodes == 0 // with more replicas or nodes it would take too long
 		if seed%8 == 1 {
 			cfg.CPU = []CPU{ampleCPU, scarceCPU}[seed/8%2]
 		}

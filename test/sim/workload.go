@@ -24,6 +24,7 @@ type Workload struct {
 	valuesMade  int        // number of unique values and keys so far
 	observed    observations
 	leases      [leaseSlots]shard.LeaseID
+	wide        wideLeases
 	watchers    []*watcher // also those that have ended
 	started     bool
 	stopped     bool

@@ -23,6 +23,7 @@ func (w *Workload) randomLease() shard.LeaseID {
 
 // recordLeaseDelete adds a delete by the end of a lease to the history. It has no client, and never returns.
 func (w *Workload) recordLeaseDelete(key string, rev shard.Revision) {
+	w.wide.noteDelete(w.cluster.shardOf([]byte(key)), rev)
 	w.history.Begin(&Op{Kind: shard.KindDelete, Key: key, Revision: rev, Shard: w.cluster.shardOf([]byte(key)), Time: w.cluster.loop.now})
 }
 
@@ -33,6 +34,8 @@ func (wc *workloadClient) scheduleLeaseOp() {
 		slot := l.rand.IntN(leaseSlots)
 		switch id, kind := w.leases[slot], l.rand.IntN(8); {
 		case w.stopped:
+		case wc.runsWideLease():
+			wc.runWideLease(slot)
 		case id == 0 || kind == 0 && slot > 0:
 			wc.grant(slot, 0)
 		case kind < 5 && slot > 0: // the first slot's lease lives as long as it is kept alive
@@ -45,9 +48,14 @@ func (wc *workloadClient) scheduleLeaseOp() {
 
 // doLease runs a command about one lease. finish gets the lease of the answer, if that has one.
 func (wc *workloadClient) doLease(kind shard.Kind, q shard.LeaseRequest, finish func(shard.Lease, error)) {
+	wc.doLeaseWith(kind, q, router.Options{Timeout: wc.timeoutMax}, finish)
+}
+
+func (wc *workloadClient) doLeaseWith(kind shard.Kind, q shard.LeaseRequest, o router.Options,
+	finish func(shard.Lease, error)) {
 	c := wc.workload.cluster
 	sent := c.loop.now
-	wc.do(shard.Command{Kind: kind, Leases: &q}, router.Options{Timeout: wc.timeoutMax}, 0, func(encoded shard.Result, err error) {
+	wc.do(shard.Command{Kind: kind, Leases: &q}, o, 0, func(encoded shard.Result, err error) {
 		var lease shard.Lease
 		if err == nil && kind != shard.KindRevoke {
 			res, err := shard.DecodeLeaseResult(encoded.Value)
