@@ -291,6 +291,7 @@ func newRunOn(loop *Loop, cfg Config) (*run, error) {
 	}
 	if cfg.WideLeases {
 		workload.Keys, workload.ValueBytes = wideShards, min(workload.ValueBytes, 300)
+		workload.Think = max(workload.Think, 200*time.Millisecond) // or few keys would keep their lease
 	}
 	if workload.Watchers > 0 {
 		r.cluster.feedBytes = []int{0, 200, 4000}[r.loop.rand.IntN(3)]
@@ -431,7 +432,7 @@ func (r *run) missingChanges() string {
 		return "merges"
 	case r.workload.cfg.LargeDeleteInterval > 0 && ck.writes.sweeps.deletes == 0:
 		return "large deletes"
-	case r.cfg.WideLeases && r.workload.wide.ends == 0:
+	case r.workload.lacksWideEnd():
 		return "ends of wide leases"
 	}
 	return ""

@@ -323,6 +323,8 @@ func (f *summary) print() int {
 		verdict, code = fmt.Sprintf("FAILED (seeds %v)", f.failed), 1
 	case f.seeds >= 100 && (f.ops < opsPerSeedMin*f.seeds || f.keys < keysPerSeedMin*f.seeds):
 		verdict, code = fmt.Sprintf("FAILED (fewer than %d operations or %d histories per seed)", opsPerSeedMin, keysPerSeedMin), 1
+	case f.seeds >= 300 && f.changes.sum.WideLeaseEnds == 0:
+		verdict, code = "FAILED (no lease has ended in more than 64 shards)", 1
 	case f.seeds >= 100 && (f.events < eventsPerSeedMin*f.seeds || f.leasedKeys < f.seeds):
 		verdict, code = fmt.Sprintf("FAILED (fewer than %d events or one key of an ended lease per seed)", eventsPerSeedMin), 1
 	}

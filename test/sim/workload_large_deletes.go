@@ -59,6 +59,9 @@ func (wc *workloadClient) runLargeDelete() {
 func (w *Workload) randomWideSpan() shard.Span {
 	l := w.cluster.loop
 	count := min([]int{4, 6, len(w.keys)/3 + 4, len(w.keys)}[l.rand.IntN(4)], len(w.keys))
+	if w.wide.extraShards > 0 {
+		count = min(count, wideBatchKeys)
+	}
 	first := l.rand.IntN(len(w.keys) - count + 1)
 	return shard.Span{Start: w.keys[first], End: append(bytes.Clone(w.keys[first+count-1]), 0)}
 }

@@ -40,6 +40,12 @@ func (x *wideLeases) noteDelete(id shard.ID, rev shard.Revision) {
 	}
 }
 
+// lacksWideEnd reports whether the run has yet to end a wide lease, and merges have left enough shards for that.
+func (w *Workload) lacksWideEnd() bool {
+	return w.wide.extraShards > 0 && w.wide.ends == 0 &&
+		wideShards-len(w.cluster.checker.merges.absorbed) > shard.TransactionShardsMax+8
+}
+
 // runsWideLease reports whether the client's next lease is a wide one. Two clients would take each other's keys.
 func (wc *workloadClient) runsWideLease() bool {
 	w := wc.workload
