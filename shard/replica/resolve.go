@@ -84,6 +84,9 @@ const (
 	// partAgeMin is how long a leader has a part before it asks for the outcome, besides the four round trips
 	// for the answer to the prepare, the revision, the decision and the resolve.
 	partAgeMin = 200 * time.Millisecond
+	// leasePartAgeMin replaces it for the end of a lease. That may have hundreds of parts, whose questions would double
+	// its entries just when the cluster is slow.
+	leasePartAgeMin = time.Second
 	// resolveTimeout bounds a command to another shard. The next look repeats it.
 	resolveTimeout = 5 * time.Second
 )
@@ -166,7 +169,11 @@ func (x *resolver) look() {
 		if p.IsSweep() {
 			continue // it has its outcome, and the decision may be forgotten
 		}
-		if now-x.seen[p.Attempt()] >= partAgeMin+r.store.cfg.RoundTrip.Times(4) && !x.busy[p.Attempt()] {
+		age := partAgeMin
+		if p.Prepare.DeletesLeased() {
+			age = leasePartAgeMin
+		}
+		if now-x.seen[p.Attempt()] >= age+r.store.cfg.RoundTrip.Times(4) && !x.busy[p.Attempt()] {
 			x.busy[p.Attempt()] = true
 			x.askForOutcome(p, l.Term)
 		}
