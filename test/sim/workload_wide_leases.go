@@ -18,10 +18,11 @@ const (
 
 // wideLeases is the state of their workload.
 type wideLeases struct {
-	extraShards int // beyond those of other runs; 0: the run has no wide leases
-	grants      int64
-	shardsAt    map[shard.Revision][]shard.ID // in which the end of a lease has deleted keys
-	ends        int                           // revisions with more than shard.TransactionShardsMax of those
+	extraShards  int  // beyond those of other runs; 0: the run has no wide leases
+	tooFewShards bool // had keys at the last grant
+	grants       int64
+	shardsAt     map[shard.Revision][]shard.ID // in which the end of a lease has deleted keys
+	ends         int                           // revisions with more than shard.TransactionShardsMax of those
 }
 
 // enableWideLeases is called before the clients start.
@@ -42,8 +43,7 @@ func (x *wideLeases) noteDelete(id shard.ID, rev shard.Revision) {
 
 // lacksWideEnd reports whether the run has yet to end a wide lease, and merges have left enough shards for that.
 func (w *Workload) lacksWideEnd() bool {
-	return w.wide.extraShards > 0 && w.wide.ends == 0 &&
-		wideShards-len(w.cluster.checker.merges.absorbed) > shard.TransactionShardsMax+8
+	return w.wide.extraShards > 0 && w.wide.ends == 0 && !w.wide.tooFewShards
 }
 
 // runsWideLease reports whether the client's next lease is a wide one. Two clients would take each other's keys.
@@ -57,6 +57,11 @@ func (wc *workloadClient) runWideLease(slot int) {
 	const ttl = 4 * time.Second
 	w, o := wc.workload, router.Options{Timeout: ttl}
 	w.wide.grants++
+	shards := map[shard.ID]bool{}
+	for _, key := range w.keys {
+		shards[w.cluster.shardOf(key)] = true
+	}
+	w.wide.tooFewShards = len(shards) <= shard.TransactionShardsMax+8
 	if w.wide.grants%3 == 0 {
 		o.Operation.ID = sharedlease.Operation(ttl, w.wide.grants)
 	}
