@@ -24,7 +24,7 @@ type deletion struct {
 }
 
 const (
-	// A key costs 1, and an entry in the log of a shard entryCost. Batches are sent while less than windowCost is in flight.
+	// A key costs 1, and a log entry entryCost. Batches are sent while less than windowCost is in flight.
 	entryCost  = 4
 	windowCost = 3000
 

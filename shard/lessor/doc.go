@@ -27,7 +27,7 @@
 //
 // # Large leases
 //
-// Step 4 is one batch. It names up to 1,000 keys, in any number of shards. Beyond that step 3 keeps only the first and the
+// Step 4 is one batch of up to 1,000 keys, in any number of shards. Beyond that step 3 keeps only the first and the
 // last key of each shard (extent.go), and the batch has a shard.KindDeleteAll for each of these ranges, with the same
 // condition. The record is removed when that batch is decided, while the shards still sweep: a read of
 // one of the keys waits for the sweep, and a search omits them.

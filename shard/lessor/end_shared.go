@@ -29,7 +29,7 @@ const (
 	leasedKeyBytes = 40 // of a shard.LeasedKey, without the key
 	// sharedPassesMax bounds the passes, each of which reads all keys that are left. A larger lease is swept.
 	sharedPassesMax = 32
-	// sharedBatchKeys is the most keys in a batch, unless more were written together. So many of the longest fit a request.
+	// sharedBatchKeys is the most keys in a batch, unless more were written together.
 	sharedBatchKeys = 1000
 )
 

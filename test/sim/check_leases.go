@@ -147,7 +147,7 @@ func (life *leaseLife) noteDelete(value version, at shard.Revision) {
 	life.deletedAt[write] = at
 }
 
-// anEndWasSlow reports whether a lessor may have stopped waiting for a shard. It waits 8 s, by a clock that may be fast.
+// anEndWasSlow reports whether a lessor may have stopped waiting for a shard. It waits 8 s, on its own clock.
 func (l *leaseLog) anEndWasSlow(now time.Duration) bool {
 	slow := func(life *leaseLife) bool { return min(life.removedAt, now)-life.endingAt > 7*time.Second }
 	for _, id := range slices.Sorted(maps.Keys(l.lives)) {

@@ -290,7 +290,7 @@ func newRunOn(loop *Loop, cfg Config) (*run, error) {
 		workload = *cfg.Workload
 	}
 	if cfg.WideLeases {
-		workload.Keys, workload.ValueBytes = wideShards, min(workload.ValueBytes, 300)
+		workload.Keys, workload.ValueBytes = wideKeys, min(workload.ValueBytes, 300)
 		workload.Think = max(workload.Think, 200*time.Millisecond) // or few keys would keep their lease
 	}
 	if workload.Watchers > 0 {

@@ -13,7 +13,8 @@ import (
 // wideShards shards, which leaves room for merges and for keys that other clients overwrite.
 const (
 	wideShards    = 96
-	wideBatchKeys = 24 // so few shards are allowed at any cluster version
+	wideKeys      = 128 // so each shard has one
+	wideBatchKeys = 24  // so few shards are allowed at any cluster version
 )
 
 // wideLeases is the state of their workload.
