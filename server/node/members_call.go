@@ -20,6 +20,9 @@ const (
 	// callsMax bounds the calls that a node has under way, and the nodes that call one member. Each call takes a
 	// handshake, and a member may be silent because it is overloaded.
 	callsMax = 4
+	// In a cluster of more than promptCallNodesMax, a member whose connection is still open is called only after
+	// unheardAfter. It is mostly just late. An empty store listens for longer than that (loneRounds).
+	promptCallNodesMax = 7
 )
 
 // ErrSecondCluster means that the node is a cluster of its own, at the address of another cluster's member.
@@ -48,6 +51,12 @@ func (m *Members) callSilent() {
 	due := slices.DeleteFunc(callees(n.cfg.Identity.Node, all, silent), func(id shard.NodeID) bool {
 		return m.cfg == nil && m.isSucceeded(id, silent)
 	})
+	if len(all) > promptCallNodesMax {
+		unheard, _ := n.prober.unheardSince(n.cfg.Env.Now() - unheardAfter)
+		due = slices.DeleteFunc(due, func(id shard.NodeID) bool {
+			return n.prober.isConnected(id) && !slices.Contains(unheard, id)
+		})
+	}
 	if len(due) > callsMax { // most nodes are silent, or this one is late
 		due = slices.DeleteFunc(due, n.prober.isConnected)
 		next, _ := slices.BinarySearch(due, m.lastCalled+1)

@@ -161,6 +161,7 @@ func (c *Chooser) askWithinBudget(due []*link, now time.Duration) {
 	slices.SortStableFunc(due, func(a, b *link) int {
 		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.askAt, b.askAt))
 	})
+	due = c.thinOut(due, now)
 	// Only the first link may take the last connections. If a zone fails, some are left for the next Update.
 	for floor := 0; len(due) > 0 && due[0].rank() == justFailed && c.budget.left() > floor; due = due[1:] {
 		c.beginTrial(due[0], charged, c.alternatives(due[0])...)

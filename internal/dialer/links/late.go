@@ -1,6 +1,9 @@
 package links
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // A peer that is overloaded answers late on every path, and the trials of all other nodes add to its load. So a peer
 // whose trial has shown that is taken to be late, for as long as its short silences recur:
@@ -16,6 +19,7 @@ const (
 	lateWindow = 10 * time.Second
 	// smallClusterPeers is the number of peers whose trials any node can bear. With so few, no peer is taken to be late.
 	smallClusterPeers = 6
+	sampledLinks      = 2 // see thinOut
 )
 
 func (l *link) isLate(now time.Duration) bool { return now < l.lateUntil }
@@ -41,4 +45,29 @@ func (c *Chooser) latePeers(now time.Duration) (count int) {
 		}
 	}
 	return count
+}
+
+// thinOut removes most of the due links if many have begun to fail together. They have a common cause, which a sample
+// shows as well, and the bursts of all nodes would prolong an overload. A link gets its own trial after silenceMax.
+func (c *Chooser) thinOut(due []*link, now time.Duration) []*link {
+	if len(c.links) <= smallClusterPeers {
+		return due
+	}
+	isFresh := func(l *link) bool { return l.fails() && now-l.answerAt < silenceMax }
+	var sampled, failedNow int
+	for _, l := range c.links { //order-free: it only counts
+		switch {
+		case isFresh(l) && l.asking:
+			sampled++
+		case l.rank() == justFailed:
+			failedNow++
+		}
+	}
+	return slices.DeleteFunc(due, func(l *link) bool {
+		if !isFresh(l) {
+			return false
+		}
+		sampled++
+		return sampled > sampledLinks && (l.rank() != justFailed || failedNow > sampledLinks)
+	})
 }

@@ -36,3 +36,11 @@ func TestBrokenLinkToALatePeerIsRelayed(t *testing.T) {
 		t.Error("it has no relay")
 	}
 }
+
+func TestStallOfAllPeersCausesNoBurst(t *testing.T) {
+	n := newWideNetwork()
+	n.fail(1500*time.Millisecond, func(p Path) bool { return p.Node > 10 })
+	if n.pass(1500 * time.Millisecond); n.connections != sampledLinks*(1+2*relaysAsked) {
+		t.Errorf("%d connections", n.connections)
+	}
+}
