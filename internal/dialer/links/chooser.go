@@ -99,8 +99,9 @@ type link struct {
 	answerAt  time.Duration // when the peer was last seen to answer probes
 	directAt  time.Duration // the same, on the direct path
 
-	silentUpdates int           // since answerAt, without those at which the link was not due
-	lateUntil     time.Duration // see late.go
+	silentUpdates int // since answerAt, without those at which the link was not due
+
+	lateUntil, recoveredUntil time.Duration // see late.go
 
 	asking  bool // a trial runs, or a question on the direct path
 	askAt   time.Duration
@@ -224,8 +225,8 @@ func (c *Chooser) follow(peers []Peer, now time.Duration) {
 		if l.peer.Silent && !p.Silent && !l.asking {
 			l.askAt, l.streak = 0, 0
 		}
-		if l.peer.Silent && !p.Silent && l.isLate(now) {
-			l.lateUntil = now + lateWindow
+		if l.peer.Silent && !p.Silent {
+			l.noteAnswer(now)
 		}
 		if !p.Silent {
 			l.answerAt, l.silentUpdates, l.shared = now, 0, Path{}

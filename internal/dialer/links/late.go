@@ -10,7 +10,6 @@ import (
 //
 //   - It gets no question, unless it stays silent for silenceMax.
 //   - A relay has to answer promptly to win. Otherwise chance decides which path is less late.
-//   - Several such peers divide the rate of the budget, because then this node may be the overloaded one.
 //
 // A link that loses packets looks different: some path answers its trial at once.
 const (
@@ -38,9 +37,24 @@ func (t *trial) judgeLateness(o outcome, now time.Duration) {
 	}
 }
 
+// noteAnswer is called when a silent peer answers probes again.
+func (l *link) noteAnswer(now time.Duration) {
+	if l.isLate(now) {
+		l.lateUntil = now + lateWindow
+	}
+	if l.changedAt <= l.answerAt {
+		l.recoveredUntil = now + lateWindow
+	}
+}
+
+// latePeers counts the peers that are late, or have just ended a silence without a change of path. Their number divides
+// the rate of the budget: if there are many, this node is overloaded, or the others that are silent will answer too.
 func (c *Chooser) latePeers(now time.Duration) (count int) {
+	if len(c.links) <= smallClusterPeers {
+		return 0
+	}
 	for _, l := range c.links { //order-free: it only counts
-		if l.isLate(now) {
+		if l.isLate(now) || now < l.recoveredUntil {
 			count++
 		}
 	}
