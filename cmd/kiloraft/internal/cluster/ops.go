@@ -177,7 +177,7 @@ func finishOperation(ctx context.Context, cc *cli.Context, c *connection.Conn, r
 	return printOperation(cc, op, doneText)
 }
 
-// operationPollInterval is the time between two requests for an operation.
+// operationPollInterval is the least time between two requests for an operation.
 const operationPollInterval = 200 * time.Millisecond
 
 // awaitOperation waits until an operation is done, and shows its progress on standard error. The
@@ -186,7 +186,7 @@ const operationPollInterval = 200 * time.Millisecond
 func awaitOperation(ctx context.Context, cc *cli.Context, c *connection.Conn, op *kiloraftpb.Operation) (*kiloraftpb.Operation, error) {
 	id, progress, answered := op.GetId(), cc.NewProgress(), time.Now()
 	defer progress.Clear()
-	for {
+	for pause := operationPollInterval; ; {
 		switch op.GetState() {
 		case operationDone:
 			return op, nil
@@ -199,9 +199,11 @@ func awaitOperation(ctx context.Context, cc *cli.Context, c *connection.Conn, op
 		select {
 		case <-ctx.Done():
 			return nil, stoppedWaiting(ctx.Err(), op)
-		case <-time.After(operationPollInterval):
+		case <-time.After(pause):
 		}
+		asked := time.Now()
 		next, err := operation(ctx, c, id)
+		pause = max(c.PollPause(time.Since(asked)), operationPollInterval)
 		switch {
 		case err == nil:
 			op, answered = next, time.Now()

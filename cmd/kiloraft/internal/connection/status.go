@@ -43,13 +43,17 @@ func ShardsReplicated(s *kiloraftpb.StatusResponse) bool {
 	return s.GetShards() > 0 && len(s.GetJoining()) == 0 && s.GetInitialShards() == 0 && s.GetLeaderless() == 0 && s.GetUnderReplicated() == 0
 }
 
-// StatusPollIntervalMin and statusPollIntervalMax bound the time between two requests to a cluster that is
-// not ready. Within them it is as long as the last answer took: with thousands of shards the nodes have
-// better things to do than to answer.
+// StatusPollIntervalMin and statusPollIntervalMax bound a PollPause.
 const (
 	StatusPollIntervalMin = 100 * time.Millisecond
-	statusPollIntervalMax = time.Second
+	statusPollIntervalMax = 3 * time.Second
 )
+
+// PollPause returns the pause of a waiting command after a request that took some time. Such a request asks all nodes
+// for a report, often while they are busiest. So the command keeps them at work for only a fifth of the time.
+func (c *Conn) PollPause(took time.Duration) time.Duration {
+	return max(min(4*took, statusPollIntervalMax, c.Timeout/3), StatusPollIntervalMin)
+}
 
 // WaitForStatus asks for the status until ready reports true, also while no endpoint answers.
 // notReady, if not nil, gets every other status, or why there is none. When ctx ends,
@@ -77,7 +81,7 @@ func (c *Conn) WaitForStatus(ctx context.Context, ready func(*kiloraftpb.StatusR
 			notReady(s, err)
 		}
 		select {
-		case <-time.After(min(max(StatusPollIntervalMin, time.Since(asked)), statusPollIntervalMax)):
+		case <-time.After(c.PollPause(time.Since(asked))):
 			continue
 		case <-ctx.Done():
 		}
