@@ -150,10 +150,10 @@ func TestExtentCoversEveryKey(t *testing.T) {
 }
 
 func TestLockDoesNotWaitForTheDeletesOfOtherLeases(t *testing.T) {
-	const leases, lock = 60, 1 << 40
+	const leases, lock = 80, 1 << 40
 	for _, keys := range []int{10, 100} {
 		w := worldAt(clusterversion.V11)
-		w.pageKeys, w.keyDelay = 50, 50*time.Millisecond
+		w.pageKeys, w.keyDelay = 500, 50*time.Millisecond
 		for id := range shard.LeaseID(leases) {
 			w.attach(id+1, keys, "a")
 		}
@@ -161,7 +161,7 @@ func TestLockDoesNotWaitForTheDeletesOfOtherLeases(t *testing.T) {
 		if w.Advance(time.Hour + 2*tickInterval); w.records[string(recordKey(lock))] != nil {
 			t.Errorf("the lock waits behind leases with %d keys", keys)
 		}
-		if deleted := leases*keys - len(w.keys); deleted > windowCost {
+		if deleted := leases*keys - len(w.keys); deleted > 2*windowCost { // of the medium and the large lane
 			t.Errorf("%d deletes are in flight", deleted)
 		}
 		if w.Advance(time.Minute); len(w.keys) > 0 || len(w.deletes) != leases+1 {
