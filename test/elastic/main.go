@@ -97,6 +97,7 @@ func readFlags(args []string) (config, error) {
 		"death: idle time; 0 is 1m")
 	shards := f.Int("shards", 0, "death, wide: `N` shards; 0 is 10,000 for death and 1,000 for wide")
 	width := f.Int("width", 24, "wide: `N` nodes")
+	f.BoolVar(&c.wide.lastRelease, "last-release", false, "wide: roll each zone back before its upgrade; needs git")
 	steps := f.String("steps", strings.Join(wideStepNames(), ","), "wide: after grow, measure these `STEPS`: name,name,...")
 	size := f.Float64("size", 0, "join: size of all values in `GIB`; 0 is 2")
 	nodes := f.String("nodes", "3,6,9", "scale: `SIZES` of the clusters, ascending: n,n,...")

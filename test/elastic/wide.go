@@ -26,8 +26,9 @@ const (
 
 // wideConfig has the flags of the part "wide".
 type wideConfig struct {
-	nodes int
-	steps []string
+	nodes       int
+	steps       []string
+	lastRelease bool
 }
 
 func (c *wideConfig) setFlags(nodes int, steps string) error {

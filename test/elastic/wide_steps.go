@@ -57,20 +57,24 @@ type wideRun struct {
 	wideConfig
 	zonedCluster
 	shards      int
-	lastRelease string    // its binary
+	oldBinaries []string  // that each zone runs before its upgrade
 	timedFrom   time.Time // the start of the step, or the end of its fault
 	backedUp    string    // the output of a scan at the backup's revision
 }
 
 // setUp creates the cluster and its shards. For an upgrade it begins at the cluster version of the last release.
-func (w *wideRun) setUp(ctx context.Context, set settings) (err error) {
+func (w *wideRun) setUp(ctx context.Context, set settings) error {
 	var flags []string
+	last := history.EarlierVersions[len(history.EarlierVersions)-1]
 	if slices.Contains(w.steps, "upgrade") {
-		last := history.EarlierVersions[len(history.EarlierVersions)-1]
-		if w.lastRelease, err = history.Binary(last.Commit); err != nil {
+		flags = []string{"--cluster-version", fmt.Sprintf("%d", last.Version)}
+	}
+	if w.lastRelease {
+		binary, err := history.Binary(last.Commit)
+		if err != nil {
 			return err
 		}
-		flags = []string{"--cluster-version", fmt.Sprintf("%d", last.Version)}
+		w.oldBinaries = []string{binary}
 	}
 	ctx, cancel := context.WithTimeout(ctx, wideStepTimeout)
 	defer cancel()
@@ -178,11 +182,11 @@ func (w *wideRun) starve(ctx context.Context) error {
 	return w.awaitSafe(ctx)
 }
 
-// upgrade rolls each zone back to the last release and upgrades it again. Then it finalizes. Only one zone at a time
-// runs that release, because its health checks overload a small machine if all nodes make them.
+// upgrade restarts the cluster zone by zone, and finalizes the newest cluster version. With -last-release each zone is
+// rolled back to that release first. That is an option, because its health checks overload a small machine.
 func (w *wideRun) upgrade(ctx context.Context) error {
 	for zone := range zoneCount {
-		for _, binary := range []string{w.lastRelease, w.Binary} {
+		for _, binary := range append(w.oldBinaries, w.Binary) {
 			if err := w.restart(syscall.SIGTERM, binary, w.zone(zone)); err != nil {
 				return err
 			}
@@ -211,28 +215,33 @@ func (w *wideRun) scan(ctx context.Context, flags ...string) (string, error) {
 	return output.Stdout, output.Decode(nil)
 }
 
-// shrink decommissions all nodes at once, except for the first one of each zone.
+// shrink decommissions a node of each zone at once, until one is left in each.
 func (w *wideRun) shrink(ctx context.Context) error {
 	var members []localcluster.Member
 	if err := w.Command(ctx, &members, "node", "list"); err != nil {
 		return err
 	}
-	var leaving errgroup.Group
-	for _, m := range members {
-		if slices.Index(w.Endpoints(), m.Address) >= zoneCount {
-			leaving.Go(func() error { return w.Command(ctx, nil, "node", "decommission", fmt.Sprint(m.ID)) })
+	for staying := len(w.Nodes) - zoneCount; staying > 0; staying -= zoneCount {
+		var leaving errgroup.Group
+		for _, m := range members {
+			if i := slices.Index(w.Endpoints(), m.Address); i >= staying {
+				leaving.Go(func() error { return w.decommission(ctx, m.ID, w.Nodes[i]) })
+			}
 		}
-	}
-	if err := leaving.Wait(); err != nil {
-		return err
-	}
-	for _, n := range w.Nodes[zoneCount:] {
-		if !n.Process().EndsWithin(faultTime) {
-			return fmt.Errorf("the node at %s still runs after its decommission", n.Address)
+		if err := leaving.Wait(); err != nil {
+			return err
 		}
+		w.Nodes = w.Nodes[:staying]
 	}
-	w.Nodes = w.Nodes[:zoneCount]
 	return w.awaitSafe(ctx)
+}
+
+func (w *wideRun) decommission(ctx context.Context, id uint64, n *localcluster.Node) error {
+	err := w.Command(ctx, nil, "node", "decommission", fmt.Sprint(id))
+	if err == nil && !n.Process().EndsWithin(faultTime) {
+		err = fmt.Errorf("node %d still runs after its decommission", id)
+	}
+	return err
 }
 
 // restore replaces the cluster by a new wide one, and restores the backup there.
