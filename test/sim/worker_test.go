@@ -135,9 +135,6 @@ const wideSeedInterval = 19
 
 func TestWideSeed(t *testing.T) {
 	cputest.Long(t)
-	if raceDetector {
-		t.Skip("the race detector finds little on one goroutine")
-	}
 	seed := uint64(plainSeeds/wideSeedInterval+1) * wideSeedInterval
 	if r := runSeed(t, randomConfig(t, seed)); r.Nodes < 12 || r.Acked == 0 {
 		t.Errorf("%d nodes have acknowledged %d writes", r.Nodes, r.Acked)

@@ -39,7 +39,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// The real clock and real goroutines. The simulation replaces them.
 	"internal/env/prod": {imports: []string{"internal/env"}, importers: []string{"server", "client", "internal/etcd/force"}},
 	// Certificates need files, sockets and the wall clock.
-	"internal/certs": {imports: []string{"shard", "internal/input"}, importers: []string{"router", "server", "server/internal/audit", "server/internal/authn", "server/internal/rpc", "server/internal/listener", "server/internal/httpport", "client", "internal/backup/location", "cmd", "test/chaos", "test/compare"}},
+	"internal/certs": {imports: []string{"shard", "internal/input"}, importers: []string{"router", "server", "server/internal/audit", "server/internal/authn", "server/internal/rpc", "server/internal/listener", "server/internal/httpport", "client", "internal/backup/location", "cmd", "test/chaos", "test/elastic", "test/compare"}},
 	// Connections need sockets and DNS.
 	"internal/dialer":     {imports: []string{"api"}, importers: []string{"router", "server", "server/internal/listener", "cmd"}},
 	"internal/env/socket": {importers: []string{"server", "server/internal/listener"}},
