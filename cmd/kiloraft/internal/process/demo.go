@@ -38,12 +38,15 @@ func demoCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "Run a cluster on this machine to try Kiloraft",
-		Long: "Run a cluster of real processes on this machine, with its data in a temporary folder, until Ctrl-C. The folder is " +
-			"removed at the end.\n\n" +
-			"With --exec, run a command on the cluster once all nodes are live and all shards are replicated. The command runs by " +
-			"`sh -c`, with KILORAFT_ENDPOINTS set and this program in PATH as `kiloraft`. The cluster stops when the command ends, and the exit " +
-			"code is the command's. With --secure, also KILORAFT_CERTS_DIR is set.",
-		Example: `  kiloraft demo --shards 1
+		Long: "Run a cluster of real processes on this machine until you press Ctrl-C. The data is stored in a " +
+			"temporary directory, which is removed when the demo exits.\n\n" +
+			"In a terminal, the demo starts with one shard, like the examples in the manual. In a script (with " +
+			"--exec, or with redirected output), it starts with eight. Pass --shards to choose the number.\n\n" +
+			"With --exec, the demo waits until all nodes are live and all shards are replicated, and then runs the " +
+			"command with `sh -c`. It sets KILORAFT_ENDPOINTS and adds this binary to PATH as `kiloraft`. With " +
+			"--secure, it also sets KILORAFT_CERTS_DIR. When the command exits, the demo stops the cluster and " +
+			"returns the command's exit code.",
+		Example: `  kiloraft demo
   kiloraft demo --shards 1 --exec 'kiloraft bench put --shards 8 --keep; kiloraft shard list'`,
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -56,11 +59,16 @@ func demoCommand(cc *cli.Context) *cobra.Command {
 				return cli.Usagef("--exec: it is empty")
 			}
 			d.Context = cc
+			// Scripts may rely on the default number of shards.
+			if !cmd.Flags().Changed("shards") && d.command == "" && cc.IsTerminal(cc.Stdout) {
+				d.shards = 1
+			}
 			return d.run(cmd.Context())
 		},
 	}
 	cmd.Flags().IntVar(&d.nodeCount, "nodes", 3, "run `N` nodes")
 	cmd.Flags().IntVar(&d.shards, "shards", 8, initialShardsHelp)
+	cmd.Flags().Lookup("shards").DefValue = "1 in a terminal, 8 in a script"
 	cmd.Flags().BoolVar(&d.secure, "secure", false, "create certificates, and use mutual TLS on every port")
 	cmd.Flags().StringVar(&d.command, "exec", "", "run the shell command `CMD` on the cluster, then stop")
 	return cmd

@@ -103,6 +103,15 @@ func TestSecureDemoPrintsInstructions(t *testing.T) {
 	r.Succeeds(t, "https://127.0.0.1:", "\n  export KILORAFT_CERTS_DIR="+os.TempDir(), "/certs\n", "The console: https://127.0.0.1:", "openssl pkcs12")
 }
 
+func TestDemoInATerminalStartsWithOneShard(t *testing.T) {
+	useFakeNodes(t, "fine")
+	interrupted, cancel := context.WithCancel(t.Context())
+	cancel()
+	c := clitest.Command{Terminal: true}
+	c.RunContext(t, interrupted, "demo").Succeeds(t, "3 nodes, 1 shard,")
+	c.RunContext(t, interrupted, "demo", "--shards", "8").Succeeds(t, "3 nodes, 8 shards,")
+}
+
 func TestDemoUntilInterrupted(t *testing.T) {
 	r := interruptDemo(t, "Ctrl-C stops the cluster.", cli.ExitDone)
 	r.Succeeds(t, "kiloraft demo: 3 nodes, 8 shards, everything in a temporary folder (removed at the end)\n\n  node 1  127.0.0.1:",
