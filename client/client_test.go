@@ -15,6 +15,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/client/clienttest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -125,6 +126,7 @@ func TestAContextEndsAWaitingCall(t *testing.T) {
 
 // Options.Timeout is for each request: one page of a scan, and not all of them.
 func TestARequestIsTimedOut(t *testing.T) {
+	cputest.Long(t)
 	cluster := routertest.NewCluster(1, 3, 1)
 	c, err := client.Open(context.Background(), client.Options{
 		Endpoints: []string{cluster.AddressOf(1)}, Logger: quiet(), Dialer: &routertest.Direct{Cluster: cluster}, Timeout: time.Second,

@@ -12,6 +12,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // enableUsers adds root, and two users who may use the keys below app/. Their password is secret.
@@ -28,6 +29,7 @@ func enableUsers(t *testing.T, cluster *clustertest.Cluster) {
 }
 
 func TestTTLAndListWithUsersASplitAndARestart(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	ctx, cluster := t.Context(), clustertest.Start(t, clustertest.Config{})
 	enableUsers(t, cluster)

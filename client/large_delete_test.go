@@ -12,6 +12,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -57,6 +58,7 @@ func etcdDelete(start, end []byte) *etcdpb.RequestOp {
 }
 
 func TestLargeDeletes(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	all := allKeys(t, 2)
 	for name, test := range map[string]func(*testing.T, largeRange){

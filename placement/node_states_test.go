@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -265,6 +266,7 @@ func (w *changingCluster) abandonRelocations() (any bool) {
 }
 
 func TestDeadAndLeavingNodesAreReplaced(t *testing.T) {
+	cputest.Long(t)
 	for seed := range uint64(600) {
 		replaceAll(t, seed, newChangingCluster(t, seed))
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -142,6 +143,7 @@ func (w *largeCluster) leastMoves() (least int) {
 }
 
 func TestRebalancingTakesFewMoves(t *testing.T) {
+	cputest.Long(t)
 	for _, c := range []struct {
 		name                 string
 		nodes, first, shards int

@@ -21,6 +21,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
@@ -43,6 +44,7 @@ func auditLines(t *testing.T, content string) (lines []string) {
 }
 
 func TestAuditLogHasEveryKindOfEventAndNoSecret(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "audit.log")
 	n, ctx := startSecureServer(t, func(c *Config) { c.AuditLog = path }), t.Context()

@@ -12,6 +12,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 )
 
@@ -19,6 +20,7 @@ func (x *restoreTarget) gauge(name string) float64 { return x.status().NodeInfos
 
 // A backup that is away finds all its events, although the retention has passed and a client has compacted, as Kubernetes does.
 func TestBackupHoldsHistoryAndRaisesTheAlarm(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	x := newRestoreTarget(t, 1)
 	x.splitAt("m")

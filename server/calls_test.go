@@ -15,6 +15,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/tracetest"
 	"github.com/kiloraft/kiloraft/internal/tracing"
 	"github.com/kiloraft/kiloraft/server"
@@ -28,6 +29,7 @@ func mustServe[T any](result T, err error) T {
 }
 
 func TestCallsOfAllThreeAPIsAreRecorded(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	collector := tracetest.Start(t)
 	c := clustertest.Start(t, clustertest.Config{Nodes: 3, Change: func(cfg *server.Config) {

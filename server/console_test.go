@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/server/internal/console"
 )
@@ -37,6 +38,7 @@ func (c webClient) expectRedirect(path, location string) {
 }
 
 func TestConsoleInPlaintext(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	etcdAddress, monitoringAddress := porttest.Reserve(t), porttest.Reserve(t)
 	conn := startServerWith(t, 1, func(c *Config) {
@@ -98,6 +100,7 @@ func TestConsoleRefusesOtherSites(t *testing.T) {
 
 // TestConsoleHasTheRightsOfItsCaller asks for another's key by every route, on both ports.
 func TestConsoleHasTheRightsOfItsCaller(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	n := startAuthNode(t)
 	n.addUser("app")

@@ -15,6 +15,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // awaitStatus asks for the cluster's status until it is as wanted.
@@ -87,6 +88,7 @@ func startLeaderOn(t *testing.T, disk vfs.FS) *grpc.ClientConn {
 }
 
 func TestLeadersLeaveADiskThatHangs(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	disk := &hangingFS{FS: vfs.Default}
 	conn := startLeaderOn(t, disk)
@@ -116,6 +118,7 @@ func TestLeadersLeaveADiskThatHangs(t *testing.T) {
 
 // A large write needs a new WAL, and all groups of the node wait for that. So it cannot hand its leaders over.
 func TestWatchesLeaveANodeThatIsStuck(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	disk := &hangingFS{FS: vfs.Default}
 	conn := startLeaderOn(t, disk)

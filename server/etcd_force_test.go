@@ -97,6 +97,7 @@ func TestASecondDisaster(t *testing.T) {
 }
 
 func TestForceBesideARunningCluster(t *testing.T) {
+	cputest.Long(t)
 	nodes := newEtcdNodes(t, 3, 2)
 	a, b, copied := nodes[0], nodes[1], nodes[2]
 	startEtcdNodes(a, b)
@@ -145,6 +146,7 @@ func TestForceBesideARunningCluster(t *testing.T) {
 }
 
 func TestMembersThatHaveAllMovedFindEachOther(t *testing.T) {
+	cputest.Long(t)
 	nodes := newEtcdNodes(t, 2, 2)
 	startEtcdNodes(nodes...)
 	var list []member.Peer

@@ -244,6 +244,7 @@ func TestMemberCallsRefuseAsEtcdDoes(t *testing.T) {
 }
 
 func TestMembersFoundOnlyIfAllAgree(t *testing.T) {
+	cputest.Long(t)
 	nodes := newEtcdNodes(t, 3, 3)
 	a, b, c := nodes[0], nodes[1], nodes[2]
 	a.start()

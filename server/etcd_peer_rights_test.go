@@ -28,6 +28,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/certs/certstest"
 	"github.com/kiloraft/kiloraft/internal/dialer"
 	"github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
@@ -135,6 +136,7 @@ func (m certifiedMember) rangeThrough(relay certifiedMember, c *certstest.Certif
 }
 
 func TestThePeerPortEnforcesUsersRights(t *testing.T) {
+	cputest.Long(t)
 	ca := certstest.NewAuthority(t, "etcd")
 	a := certify(newEtcdNodes(t, 1, 1)[0], ca)
 	app, root, revoked := ca.Issue("app", bothUsages), ca.Issue("root", bothUsages), ca.Issue("root", bothUsages)
@@ -165,6 +167,7 @@ func TestThePeerPortEnforcesUsersRights(t *testing.T) {
 }
 
 func TestFlagsDecideWhoNeedsAUserOnThePeerPort(t *testing.T) {
+	cputest.Long(t)
 	ca := certstest.NewAuthority(t, "etcd")
 	a := certify(newEtcdNodes(t, 1, 1)[0], ca)
 	startEtcdNodes(a.etcdNode)
@@ -191,6 +194,7 @@ func TestFlagsDecideWhoNeedsAUserOnThePeerPort(t *testing.T) {
 }
 
 func TestMembersKnowEachOthersCertificates(t *testing.T) {
+	cputest.Long(t)
 	nodes, ca := newEtcdNodes(t, 3, 3), certstest.NewAuthority(t, "etcd")
 	a, b, c := certify(nodes[0], ca), certify(nodes[1], ca), certify(nodes[2], ca)
 	calling := ca.Issue("b calls", bothUsages)

@@ -17,6 +17,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 )
 
@@ -32,6 +33,7 @@ func runWithEtcdPort(t *testing.T, c Config, address string) (ready <-chan struc
 // TestEtcdPortMembers follows the list of members through the life of a cluster. Node 1 has the only voter of the meta shard, and
 // node 2 is asked.
 func TestEtcdPortMembers(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()

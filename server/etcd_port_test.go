@@ -32,6 +32,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/certs/certstest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
@@ -88,6 +89,7 @@ func getKey(ctx context.Context, conn *grpc.ClientConn) error {
 }
 
 func TestEtcdPort(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	x := startEtcdPortTest(t)
 	t.Run("KiloraftsClientIsTold", x.kiloraftsClientIsTold)

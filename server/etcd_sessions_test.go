@@ -18,6 +18,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
@@ -26,6 +27,7 @@ var createWatchOfK = &etcdserverpb.WatchRequest{RequestUnion: &etcdserverpb.Watc
 	CreateRequest: &etcdserverpb.WatchCreateRequest{Key: []byte("k")}}}
 
 func TestTokensInUseOnEveryProtocol(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	const ttl = 3 * time.Second
 	n := startAuthNode(t)

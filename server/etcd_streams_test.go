@@ -18,6 +18,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/shard"
@@ -40,6 +41,7 @@ func succeed[T any](v T, err error) T {
 }
 
 func TestEtcdWatchesLeasesAndLocks(t *testing.T) {
+	cputest.Long(t)
 	endpoints := startEtcd(t, 4).Endpoints()
 	native := succeed(client.Open(t.Context(), client.Options{Endpoints: endpoints}))
 	defer native.Close()

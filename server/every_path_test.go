@@ -24,6 +24,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
 )
 
@@ -101,6 +102,7 @@ func firstAnswer(ctx context.Context, conn *grpc.ClientConn, method string, leas
 
 // TestEveryPathIsDenied asks for another's key, lease and user by every RPC of a node and every route of its gateway.
 func TestEveryPathIsDenied(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	n := startSecureServer(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

@@ -11,6 +11,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -49,6 +50,7 @@ func serveInfo(t *testing.T, info *pb.InfoResponse) string {
 
 // TestFindNodes searches for nodes 2 and 3, which were declared lost, from the store of node 1.
 func TestFindNodes(t *testing.T) {
+	cputest.Long(t)
 	own, other := shard.ClusterID{7}, shard.ClusterID{8}
 	gone, hangs := porttest.Reserve(t), listenAnywhere(t).Addr().String()
 	moved := serveNode(t, own, 2)

@@ -21,6 +21,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -115,6 +116,7 @@ func (c *listed) writes(i int) map[string]func() error {
 }
 
 func TestANewClusterServesOnlyOnceItIsReplicated(t *testing.T) {
+	cputest.Long(t)
 	c := foundWithoutTheLast(t, 3)
 	c.StopNode(1) // it must remember that it waits
 	c.StartNode(1)
@@ -151,6 +153,7 @@ func TestANewClusterServesOnlyOnceItIsReplicated(t *testing.T) {
 }
 
 func TestNodesSayThatTheirFounderIsLost(t *testing.T) {
+	cputest.Long(t)
 	c := foundWithoutTheLast(t, 3)
 	c.loseStore(0)
 	clustertest.Eventually(t, "a client learns what to do", func() error {
@@ -163,6 +166,7 @@ func TestNodesSayThatTheirFounderIsLost(t *testing.T) {
 }
 
 func TestAListOfFiveWaitsForFiveVoters(t *testing.T) {
+	cputest.Long(t)
 	c := foundWithoutTheLast(t, 5)
 	if err := c.put(0); !errors.As(err, new(*shard.NoClusterError)) {
 		t.Errorf("with four nodes a put returns %v", err)

@@ -14,12 +14,14 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 )
 
 // TestANodeThatWaitsIsLiveAndNotReady starts a node that finds no cluster to join. A supervisor
 // must not restart it, and clients must not be sent to it.
 func TestANodeThatWaitsIsLiveAndNotReady(t *testing.T) {
+	cputest.Long(t)
 	silent := listenAnywhere(t).Addr().String() // it accepts connections and never answers
 	config := testConfig(t, silent)
 	config.HTTP = porttest.Reserve(t)

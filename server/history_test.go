@@ -10,10 +10,12 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // Puts of both APIs must count once each, and a split that three replicas apply must show once.
 func TestHistoryOfACluster(t *testing.T) {
+	cputest.Long(t)
 	c := clustertest.Start(t, clustertest.Config{Nodes: 3})
 	ctx, conn, native := t.Context(), c.Conn(), c.Client()
 	cluster := pb.NewClusterClient(conn)

@@ -24,6 +24,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 )
 
@@ -187,6 +188,7 @@ func TestHTTPAndGRPCShareAPort(t *testing.T) {
 }
 
 func TestJSONInPlaintext(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	etcdAddress, monitoringAddress := porttest.Reserve(t), porttest.Reserve(t)
 	conn := startServerWith(t, 1, func(c *Config) {
@@ -250,6 +252,7 @@ func TestJSONInPlaintext(t *testing.T) {
 }
 
 func TestAStopEndsJSONStreamsAndWaitsForCalls(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	config := testConfig(t)
 	createCluster(t, &config, 1)

@@ -7,10 +7,12 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/server"
 )
 
 func TestFirstPutWaitsWhileALoneNodeListens(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c := clustertest.New(t, clustertest.Config{Change: func(cfg *server.Config) { cfg.InitAlone = true }})
 	c.StartNode(0)

@@ -8,10 +8,12 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // TestOperatorsAndPlacementMerge takes borders through all their changes on a real node.
 func TestOperatorsAndPlacementMerge(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	x := newRestoreTarget(t, 1)
 	cluster := pb.NewClusterClient(x.conn)

@@ -22,6 +22,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/dialer/login"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
@@ -89,6 +90,7 @@ const appStart, appEnd = "0", "\x90"
 
 // The steps share a node and follow each other. The advertised address leads nowhere, so every stream is relayed.
 func TestNativeUsers(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	auditLog := filepath.Join(t.TempDir(), "audit.log")
 	address := addressOf(startServerWith(t, 4, func(c *Config) { c.AuditLog, c.Advertise = auditLog, porttest.Reserve(t) }))
@@ -224,6 +226,7 @@ func useOwnRange(t *testing.T, c *client.Client) {
 
 // A client of an earlier release sends no token. Its certificate is all that it has.
 func TestOldClientsUnchanged(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	n := startSecureServer(t)
 	open := func(o client.Options) (*client.Client, error) {

@@ -14,6 +14,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // quietTest has a cluster of the newest version, with both kinds of clients.
@@ -81,6 +82,7 @@ func (x *quietTest) nativeCompacted(prefix string, start int64) bool {
 }
 
 func TestQuietWatchesResumeBelowTheCompactedRevision(t *testing.T) {
+	cputest.Long(t)
 	x := newQuietTest(t)
 	for _, key := range []string{"quiet/1", "deleted/1", "overwritten/1", "start/1"} {
 		x.put(key)

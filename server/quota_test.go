@@ -24,6 +24,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
@@ -41,6 +42,7 @@ type limitsTest struct {
 const quotaKeys = 5
 
 func TestLimitsOnThreeNodes(t *testing.T) {
+	cputest.Long(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	x := &limitsTest{ctx: ctx}

@@ -33,6 +33,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/dialer/login"
 	"github.com/kiloraft/kiloraft/internal/limits"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/shard"
@@ -196,6 +197,7 @@ func ownRatedCalls() (calls []ratedCall) {
 
 // The user app may use the prefix "a/", which lies in two shards. The user guest may not.
 func TestRatesOnEveryPath(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	n, ctx := startRatedNode(t), t.Context()
 	for _, user := range []string{"app", "guest"} {
@@ -299,6 +301,7 @@ func TestMetricsNameLimitsOnlyToRoot(t *testing.T) {
 
 // The tenant of "a/" has a debt for a minute. Authentication is off, so everybody may read all keys.
 func TestWideReadsPassATenantsDebt(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	n := startRatedNode(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Second) // the native client would wait until the debt is paid
@@ -412,6 +415,7 @@ func (n *ratedNode) expectExemptions(app, guest tenant, lease client.LeaseID) {
 
 // Events and the leases of nodes share one connection of etcd's client, as they do in Kubernetes, and a limit around both.
 func TestEventFloodSparesLeases(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	const events, rate, flooders, renewals = "/registry/events/", 50, 32, 200
 	n, ctx := startRatedNode(t), t.Context()

@@ -14,6 +14,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/server"
 )
 
@@ -35,6 +36,7 @@ func awaitProbe(t *testing.T, url string, code int, text string) {
 
 // The cluster is a voter short until a lost store's replicas are rebuilt. That needs no operator.
 func TestANodeWithAReplacedDiskIsReadyWhenItHasTheVoters(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	var store string
 	c := clustertest.Start(t, clustertest.Config{Nodes: 3, Change: func(cfg *server.Config) { store = cfg.Store }})

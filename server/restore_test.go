@@ -23,6 +23,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/await"
@@ -125,6 +126,7 @@ func (x *restoreTarget) expectServing() {
 var leftOfM = shard.Span{Start: shard.UserSpan().Start, End: shard.UserKey([]byte("m"))}
 
 func TestRestoreTwice(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	x := newRestoreTarget(t, 24)
 	if _, err := x.client.Get(x.ctx, []byte("a")); !errors.Is(err, client.ErrNotFound) {
@@ -179,6 +181,7 @@ func TestRestoreTwice(t *testing.T) {
 }
 
 func TestRestoreRefusesAUsedCluster(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	for evidence, use := range map[string]func(*restoreTarget){
 		"written to": func(x *restoreTarget) {
@@ -217,6 +220,7 @@ func TestRestoreRefusesAUsedCluster(t *testing.T) {
 }
 
 func TestKilledBetweenEnds(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	// A record that says "loading" after a shard has ended is what a recovery of the meta shard may leave.
 	for _, phase := range []catalog.RestorePhase{catalog.RestoreEnding, catalog.RestoreLoading} {
@@ -242,6 +246,7 @@ func TestKilledBetweenEnds(t *testing.T) {
 }
 
 func TestLeasesAndUsersDuringARestore(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	x := newRestoreTarget(t, 1)
 	id := succeed(x.admin.BeginRestore(x.ctx, beginRequest("a"))).Restore.Id

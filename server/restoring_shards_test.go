@@ -23,6 +23,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/shard"
@@ -77,6 +78,7 @@ func (c *restoringCluster) oldClient() *client.Client {
 }
 
 func TestEarlyClientsOfEveryKind(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c, ctx, key := startRestoring(t, clustertest.Config{Shards: 2}), t.Context(), []byte("a")
 	largest, meta := bytes.Repeat([]byte("v"), shard.ValueBytesMax), shard.KeyMeta{CreateRevision: 3, Version: 7}

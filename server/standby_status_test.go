@@ -12,6 +12,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -72,6 +73,7 @@ func (x *operatedStandby) expectRefusing(state string, healthy bool) *pb.Standby
 }
 
 func TestStatusOfAStandbyFromEmptyToFenced(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	x := newOperatedStandby(t)
 	x.expectRefusing("empty", true)

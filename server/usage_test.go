@@ -16,9 +16,11 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 func TestUsageOverGRPC(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	var address string
 	conn := startServerWith(t, 3, func(c *Config) { address = c.Listen })
@@ -84,6 +86,7 @@ func TestUsageOverGRPC(t *testing.T) {
 
 // An answer has the keys of its revision, while transactions move them between shards and these split and merge.
 func TestUsageWhileShardsSplitAndMerge(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	const keys, rounds = 3000, 4
 	x := newRestoreTarget(t, 1)

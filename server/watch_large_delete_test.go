@@ -11,10 +11,12 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // With their previous values the events exceed the buffer of etcd's watches. Those of one node share a watcher before and after.
 func TestEveryWatcherGetsALargeDelete(t *testing.T) {
+	cputest.Long(t)
 	const keys, valueBytes, bufferBytes = 3000, 3000, 100 << 10
 	x := newQuietTest(t)
 	keyOf := func(n int) []byte { return fmt.Appendf(nil, "k/%07d", n) }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 func (h *programRun) watch(o client.WatchOptions) *client.Watcher {
@@ -115,6 +116,7 @@ func TestWatchOptions(t *testing.T) {
 
 // TestWatchOfLargestValues has an event with two values of the largest size, and a revision that fits no frame.
 func TestWatchOfLargestValues(t *testing.T) {
+	cputest.Long(t)
 	h := openWithShards(t, 1)
 	w, value := h.watch(client.WatchOptions{Previous: true}), make([]byte, client.ValueBytesMax)
 	var deletes []client.BatchOp

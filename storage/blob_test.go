@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
@@ -236,6 +237,7 @@ func TestKeyMetaOfSeparatedValues(t *testing.T) {
 
 // Half of the keys are updated, so no blob file loses all of its values. Nothing is written afterwards.
 func TestSpaceOfBlobFilesComesBack(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	const keys, live = 400, 400 * largeValueBytes
 	e := openSeparating(t, Config{blobAgeMin: 1100 * time.Millisecond}) // Pebble counts whole seconds

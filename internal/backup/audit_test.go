@@ -7,9 +7,11 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 func TestLostFilesBreakTheChain(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	h := newHarness(t, clustertest.Config{})
 	h.write(20)

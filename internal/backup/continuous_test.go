@@ -18,6 +18,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -69,6 +70,7 @@ func TestIdleClusterGetsFewFiles(t *testing.T) {
 
 // The events of a lone write get a file before a timestamp has their revision, and state has no revision at all.
 func TestLoneChangeIsRestorableByTimeAtOnce(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	h := newHarness(t, clustertest.Config{})
 	h.start(func(cfg *Config) { cfg.Tuning.Interval, cfg.Tuning.IdleInterval = 300*time.Millisecond, time.Hour })

@@ -16,6 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
 	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // watchful is a process that evicts after 600 ms.
@@ -61,6 +62,7 @@ func (h *harness) await(what string, holds func() bool) {
 }
 
 func TestWhoeverHasTheLocationSaves(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	h := newHarness(t, clustertest.Config{})
 	loser, other := h.startPair()
@@ -79,6 +81,7 @@ func TestWhoeverHasTheLocationSaves(t *testing.T) {
 }
 
 func TestOwnerStaysWhileNobodyHasTheLocation(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	h := newHarness(t, clustertest.Config{})
 	first, second := h.startPair()
@@ -106,6 +109,7 @@ func TestOwnerStaysWhileNobodyHasTheLocation(t *testing.T) {
 
 // A file takes longer than a standby waits at first.
 func TestEvictionsLetASlowFileThrough(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	h := newHarness(t, clustertest.Config{})
 	first, second := h.startPair()

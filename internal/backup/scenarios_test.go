@@ -20,6 +20,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -27,6 +28,7 @@ import (
 
 // The copy stands still in the middle of a file until that file's revision is compacted. Shards split meanwhile.
 func TestCopyOutlastsRetention(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	h := newHarness(t, clustertest.Config{})
 	h.set("kv.retention", "1s")
@@ -100,6 +102,7 @@ func TestTwoWriters(t *testing.T) {
 
 // Each process gets one more file written than the one before, from the first file of the repository to the end of a full backup.
 func TestKilledAtEveryFile(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	h := newHarness(t, clustertest.Config{Shards: 2})
 	h.write(100)
@@ -157,6 +160,7 @@ func (h *harness) expectNewChain(old *pb.Backup, before snapshot, cause string) 
 }
 
 func TestHoldRunsOut(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	h := newHarness(t, clustertest.Config{})
 	h.set("kv.retention", "1s")
@@ -199,6 +203,7 @@ func (h *harness) recoverShard() {
 }
 
 func TestRecoveryBreaksChain(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	for _, during := range []string{"while it runs", "while none runs"} {
 		t.Run(during, func(t *testing.T) {
@@ -240,6 +245,7 @@ func (c afterListing) ListShards(
 }
 
 func TestRecoveryRightAfterAListingBreaksChain(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	h := newHarness(t, clustertest.Config{})
 	const interval = 200 * time.Millisecond

@@ -17,6 +17,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -25,6 +26,7 @@ var errKilled = errors.New("killed")
 // TestKilledAtEveryStep kills a process before and after each admin call of each phase, and among the keys. The next one resumes.
 // None has a user, although the load switches authentication on.
 func TestKilledAtEveryStep(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	cluster := clustertest.Start(t, clustertest.Config{})
 	observer := targetOf(cluster, nil)
@@ -205,6 +207,7 @@ func TestAnotherProcessSplitsFirst(t *testing.T) {
 
 // TestLateProcessChangesNothing holds a process up while another finishes the load, and clients change the cluster.
 func TestLateProcessChangesNothing(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	for _, heldAt := range []string{"keys", "ImportLeases"} {
 		cluster := clustertest.Start(t, clustertest.Config{})
@@ -238,6 +241,7 @@ func TestLateProcessChangesNothing(t *testing.T) {
 
 // TestNodeLostWhileLoading stops the node that has the admin calls and has founded the cluster.
 func TestNodeLostWhileLoading(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	cluster := clustertest.Start(t, clustertest.Config{Nodes: 4})
 	var scattered atomic.Bool
@@ -260,6 +264,7 @@ func TestNodeLostWhileLoading(t *testing.T) {
 }
 
 func TestStalledClusterEndsTheLoad(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	cluster := clustertest.Start(t, clustertest.Config{})
 	target, stop := targetOf(cluster, nil), sync.OnceFunc(cluster.Stop)
@@ -310,6 +315,7 @@ func TestSettingsThatAreLeftOut(t *testing.T) {
 }
 
 func TestRefusals(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	ctx, other := t.Context(), sample(nil)
 	other.Identity = "other"

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -66,6 +67,7 @@ func expectWholeOrRefused(t *testing.T, fs vfs.FS) {
 }
 
 func TestEveryCrashPoint(t *testing.T) {
+	cputest.Long(t)
 	fs, random := oldStore(t, oldRecords(t)), rand.New(rand.NewPCG(1, 1))
 	old := files(t, fs, dir)
 	disks, stages := crashesOf(t, fs, random), map[string]int{}
@@ -87,6 +89,7 @@ func TestEveryCrashPoint(t *testing.T) {
 
 // The disk is full from some operation on. Files can still be removed.
 func TestDiskFillsAtEveryPoint(t *testing.T) {
+	cputest.Long(t)
 	original := oldStore(t, oldRecords(t))
 	old, outcomes := files(t, original, dir), map[bool]int{}
 	for works := 0; ; works++ {

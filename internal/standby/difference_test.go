@@ -15,6 +15,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -140,6 +141,7 @@ func (s *site) finish(source *churning, process func() *history) {
 }
 
 func TestDifferencesOutlastHistoryAndFailures(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	for seed := range uint64(2) {
 		a, b := newPair(t)
@@ -223,6 +225,7 @@ func TestCopyDoesNotResumeFromASourceThatWentBack(t *testing.T) {
 }
 
 func TestComparisonsOutlastHistory(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	a, b := newPair(t)
 	source := newChurning(a, 7)

@@ -15,10 +15,12 @@ import (
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 func TestFollowsLargeValuesDeletesAndLimits(t *testing.T) {
+	cputest.Long(t)
 	a, b := newPair(t)
 	b.run(a)
 	b.await(1)
@@ -219,6 +221,7 @@ func TestPiecesAreSealedOnlyBetweenRevisions(t *testing.T) {
 }
 
 func TestOutlastsRestartsAndASecondProcess(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	a, b := newPair(t)
 	stopFirst := b.run(a)

@@ -15,6 +15,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // restart returns when the site's connections work again.
@@ -44,6 +45,7 @@ func (s *site) copyStore() (goBack func()) {
 
 // The client's watch would resume silently, so the session's next change must notice the new process.
 func TestSessionTakesNothingFromASourceThatWentBack(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	a, b := newPair(t)
 	a.put("config", "good")
@@ -68,6 +70,7 @@ func TestSessionTakesNothingFromASourceThatWentBack(t *testing.T) {
 }
 
 func TestStopsBeforeItDeletesAKeyThatTheSourceMayNeverHaveHad(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	a, b := newPair(t)
 	a.put("old", "")
@@ -139,6 +142,7 @@ func (c *countingScans) scan(ctx context.Context) (pageReader, error) {
 }
 
 func TestComparesNothingWhileTheSourceKeepsRunning(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	a, b := newSite(t, clustertest.Config{Nodes: 3}), newSite(t, clustertest.Config{Standby: true})
 	a.put("k", "")
@@ -157,6 +161,7 @@ func TestComparesNothingWhileTheSourceKeepsRunning(t *testing.T) {
 }
 
 func TestUptimeDecidesBeforeVersion10(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	a := newSite(t, clustertest.Config{Version: clusterversion.V9})
 	b := newSite(t, clustertest.Config{Version: clusterversion.V9, Standby: true})

@@ -16,12 +16,14 @@ import (
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 const promotionSteps = 5 // DRAIN, FENCE, END_DRAIN, DEMOTE, DECIDE
 
 // The two clusters change places in each round, without a copy.
 func TestPromotionResumesAfterEachStep(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	a, b := newPair(t)
 	b.catchUp(a)
@@ -74,6 +76,7 @@ func TestPromotionIsCancelledAfterEachStep(t *testing.T) {
 }
 
 func TestOnlyOneStandbyFencesASource(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	a, b := newPair(t)
 	c := newSite(t, clustertest.Config{Standby: true})
@@ -164,6 +167,7 @@ func TestSourceServesAgainWithoutItsStandby(t *testing.T) {
 }
 
 func TestSuspendedPromotionLiftsNoLaterFence(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	a, b := newPair(t)
 	c := newSite(t, clustertest.Config{Standby: true})

@@ -200,6 +200,7 @@ func TestDisksAndLocalitiesReachPlacement(t *testing.T) {
 
 // With very many shards full polls become rarer. Nodes are still polled every second.
 func TestFullPollsBecomeRarerWithManyShards(t *testing.T) {
+	cputest.Long(t)
 	w := newCluster(t, 1, 16_000)
 	d := w.newDriver()
 	d.Start(1)

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/hosttest"
@@ -56,6 +57,7 @@ func RunSuite(t *testing.T, newFixture func(*testing.T) Fixture) {
 }
 
 func TestSuiteOverTCP(t *testing.T) {
+	cputest.Long(t)
 	RunSuite(t, func(t *testing.T) Fixture {
 		f := newTCPFixture(t)
 		return Fixture{Start: f.start, Stop: f.stop, Stats: f.stats}

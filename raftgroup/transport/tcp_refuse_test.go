@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -34,6 +35,7 @@ func (l *lockedLog) String() string {
 
 // A handshake from before what the node has seen is always refused. It is reported only if its sender still waits for the answer.
 func TestLateHandshakeIsNoError(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	for _, c := range []struct {
 		incarnation, position uint64

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
@@ -36,6 +37,7 @@ func (c *cluster) startBackup(name string, node *process, flags ...string) *proc
 // TestBackupProcess shows what needs real processes: a backup outlives the node at its endpoint, ends in order by SIGTERM and by
 // `backup stop`, and the hint of a refusal can be pasted into a shell.
 func TestBackupProcess(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c := startCluster(t, 3, 2)
 	folder := filepath.Join(c.Dir, "it's a $backup")

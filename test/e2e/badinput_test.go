@@ -180,6 +180,7 @@ func errorOf[T any](_ T, err error) error { return err }
 // locked, and one on a copy of it, whose incarnation is in use. Both exit, and the cluster stays
 // healthy.
 func TestSecondProcessOfANodeIsRefused(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c := startCluster(t, 3, 2)
 	original := c.Nodes[2]

@@ -3,10 +3,13 @@ package e2e
 import (
 	"strings"
 	"testing"
+
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // The benchmark runs with TLS, in both ways to name the certificates, beside another key that it leaves alone.
 func TestBenchKubernetes(t *testing.T) {
+	cputest.Long(t)
 	const bench = `kiloraft bench kubernetes --nodes 50 --lease-interval 500ms --warmup 0s --compact-interval 200ms --timeout 1m`
 	o := run(t, "", "demo", "--secure", "--nodes", "1", "--shards", "2", "--exec", `set -e
 		kiloraft kv put other value >&2

@@ -8,12 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // TestKubernetesManifest runs the command line of docs/deploy/kubernetes.yaml in three pods, whose
 // names resolve late. They create one cluster.
 func TestKubernetesManifest(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	createCerts(t, "create-ca", "--certs-dir", filepath.Join(dir, "ca"))

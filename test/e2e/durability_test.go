@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // writers put distinct keys until finish is called, and record which writes were
@@ -55,6 +56,7 @@ func (w *writers) finish() []string {
 // TestAcknowledgedWritesSurviveKills runs writers while it kills one node, restarts it, does
 // the same to another one, and kills all nodes. Every acknowledged write must be there.
 func TestAcknowledgedWritesSurviveKills(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c := startCluster(t, 3, 8)
 	w := startWriters(c.client(), 16)
@@ -75,6 +77,31 @@ func TestAcknowledgedWritesSurviveKills(t *testing.T) {
 	}
 	mustHaveWrites(t, c.client(), acked)
 	t.Logf("%d acknowledged writes are there; %d writes failed", len(acked), w.failed.Load())
+}
+
+// TestWritesSurviveASplitAMoveAndAKill is the real cluster that `make test` runs, so it is not marked as long.
+func TestWritesSurviveASplitAMoveAndAKill(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3, 1)
+	c.mustRun(nil, "placement", "pause")
+	c.addNode("--insecure").start()
+	c.waitHealthy()
+	c.mustRun(nil, "kv", "put", "z", "before")
+
+	w := startWriters(c.client(), 2)
+	c.mustRun(nil, "shard", "split", "--at", "m")
+	c.mustRun(nil, c.moveToFourthNode("z")...)
+	// The moved shard now needs its new replica for a quorum.
+	c.Nodes[1].Kill()
+	c.mustGet("z", "before")
+	acked := w.finish()
+	if len(acked) == 0 {
+		t.Fatalf("no write was acknowledged, and %d failed", w.failed.Load())
+	}
+
+	c.Nodes[1].start()
+	c.waitHealthy()
+	mustHaveWrites(t, c.client(), acked)
 }
 
 // mustHaveWrites checks that keys have the values that writers give them.

@@ -116,6 +116,7 @@ func TestEtcdClientWithCertificates(t *testing.T) {
 
 // TestEtcdCallsEndWithoutAMajority makes calls that have no deadline.
 func TestEtcdCallsEndWithoutAMajority(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel() // it mostly waits
 	c := startCluster(t, 3, 2)
 	conn, key := c.Nodes[0].plainConnection(), []byte("k")

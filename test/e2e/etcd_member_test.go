@@ -10,11 +10,13 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/certs/certstest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 func TestCommandsFindAMember(t *testing.T) {
+	cputest.Long(t)
 	ca := certstest.NewAuthority(t, "etcd")
 	peer := ca.Issue("a", certstest.Options{Server: true, NotAfter: time.Now().AddDate(1, 0, 0)})
 	for _, scheme := range []string{"http", "https"} {

@@ -11,12 +11,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 // TestJoinsThatCannotSucceed starts nodes that find no cluster, or the wrong one. Those with an empty
 // store wait, and say for what. No cluster changes.
 func TestJoinsThatCannotSucceed(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c, other := startCluster(t, 1, 1), startCluster(t, 1, 1)
 	for name, start := range map[string]struct {
@@ -53,6 +55,7 @@ func TestJoinsThatCannotSucceed(t *testing.T) {
 
 // TestInitCreatesOneCluster runs `kiloraft init` against nodes in several states.
 func TestInitCreatesOneCluster(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c := startCluster(t, 1, 1)
 	expectFailure(t, run(t, "", "init", "--endpoints", c.Nodes[0].Address), 1, "already")
@@ -88,6 +91,7 @@ func TestInitWithAUserAndReplicas(t *testing.T) {
 // included, as a StatefulSet does. They create one cluster. Then the first node loses its disk, and
 // the same command line joins it to that cluster.
 func TestOneCommandLineForAllNodes(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c := newCluster(t)
 	ports := freePorts(t, 6)
@@ -117,6 +121,7 @@ func TestOneCommandLineForAllNodes(t *testing.T) {
 
 // TestAllNodesAtNewAddresses restarts all nodes with their stores at addresses that only --join has.
 func TestAllNodesAtNewAddresses(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c := startCluster(t, 3, 2)
 	c.putKeys(3)

@@ -5,9 +5,12 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 func TestLeaseCommands(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c := startCluster(t, 1, 4)
 	type leaseJSON struct {

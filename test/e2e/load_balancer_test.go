@@ -15,11 +15,13 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/router"
 )
 
 // The client's network drops what it sends to the nodes, and has a balancer that takes them in turn.
 func TestClientBehindALoadBalancer(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	const balancer = "balancer:7400"
 	c := startCluster(t, 3, 4)
@@ -91,6 +93,7 @@ func TestClientBehindALoadBalancer(t *testing.T) {
 // The node advertises an address at which the commands find another cluster, as they do if a forwarded port leads to
 // a node that advertises 127.0.0.1:7400.
 func TestCommandsThroughAForwardedPort(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	other := startCluster(t, 1, 1)
 	p := newProcess(t, "node", filepath.Join(t.TempDir(), "store"), freePorts(t, 2), "--insecure", "--memory", "64MiB", "--advertise", other.EndpointList())

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 )
 
@@ -41,6 +42,7 @@ func lockKinds(etcd *clientv3.Client) []lockFunc {
 }
 
 func TestLocksOfAllKindsExcludeEachOtherWhileANodeDies(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1)
 	native := c.client()

@@ -172,6 +172,7 @@ func TestRecoverLostMajority(t *testing.T) {
 // store. Then both lost nodes return, where the split's child has a majority. The child must go, because
 // the recovered shard serves its keys.
 func TestRecoveryUndoesSplit(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1)
 	c.mustRun(nil, "kv", "put", "z", "before the split")

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // keyVersions is what `debug key` prints for one replica.
@@ -19,6 +21,7 @@ type keyVersions struct {
 // TestSettingsReachEveryNode sets a short kv.retention. Without a restart every replica advances
 // its GC threshold and removes the versions below it.
 func TestSettingsReachEveryNode(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c := startCluster(t, 3, 4)
 	var written struct {
@@ -63,6 +66,7 @@ func TestSettingsReachEveryNode(t *testing.T) {
 // TestConditionalWritesAndRanges runs kv commands with conditions, ranges and revisions on
 // several shards.
 func TestConditionalWritesAndRanges(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c := startCluster(t, 1, 4)
 	var written, again struct {

@@ -8,11 +8,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // TestRollingRestart stops one node after the other by SIGTERM, and starts it again, while clients
 // read and write. Each node hands its leaders over first, and no operation fails.
 func TestRollingRestart(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c := startCluster(t, 3, 6)
 	client, etcd := c.client(), etcdClientOf(t, nil, c.Nodes...)

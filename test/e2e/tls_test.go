@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -164,6 +165,7 @@ func TestMutualTLS(t *testing.T) {
 // TestCertificatesReload replaces the authority and all certificates of a running cluster. No
 // node restarts, and the cluster stays healthy.
 func TestCertificatesReload(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c := startSecureCluster(t, 3, 2)
 	if o := c.as("app", "kv", "put", "k", "v"); o.Code != 0 {

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // TestUsersAndRoles goes from the first user to a lost password, on a cluster with certificates.
@@ -81,6 +83,7 @@ func TestUsersAndRoles(t *testing.T) {
 }
 
 func TestDemoWithAuthenticationOn(t *testing.T) {
+	cputest.Long(t)
 	o := run(t, "", "demo", "--nodes", "2", "--shards", "2", "--exec", `set -e
 		echo secret | kiloraft user add root; kiloraft user grant-role root root; kiloraft auth enable
 		kiloraft status; kiloraft kv put k v || true

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -241,6 +242,7 @@ func TestLeaseEndsOnce(t *testing.T) {
 
 // A put or a transaction is refused, or its keys are gone when the revoke returns.
 func TestPutRacesLeaseEnd(t *testing.T) {
+	cputest.Long(t)
 	s := newLessorTest(t, 3, 3)
 	outcomes := map[error]int{}
 	for round := range 100 {
@@ -413,6 +415,7 @@ func TestLessorRefusesLateAndForbiddenCommands(t *testing.T) {
 }
 
 func TestLargeLeaseEndsAtOneRevision(t *testing.T) {
+	cputest.Long(t)
 	s := newLessorTest(t, 3, 3)
 	const keys = 5500 // more than a node finds at once
 	s.grant(1, time.Hour)

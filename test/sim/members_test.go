@@ -6,6 +6,7 @@ import (
 	"time"
 
 	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -22,7 +23,10 @@ var memberScripts = addScripts(map[string]scripted{
 	"FiveMembersSurviveTheLossOfTwo": {fiveMembersSurviveTheLossOfTwo, withMembers(5, 3)},
 })
 
-func TestMemberScenarios(t *testing.T) { runScripts(t, memberScripts) }
+func TestMemberScenarios(t *testing.T) {
+	cputest.Long(t)
+	runScripts(t, memberScripts)
+}
 
 func withMembers(nodes, founders int) func(*Config) {
 	return func(cfg *Config) {

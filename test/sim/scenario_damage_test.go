@@ -8,6 +8,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/quarantine"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -30,7 +31,10 @@ var damageScenarios = addScripts(map[string]scripted{
 	}},
 })
 
-func TestDamageScenarios(t *testing.T) { runScripts(t, damageScenarios) }
+func TestDamageScenarios(t *testing.T) {
+	cputest.Long(t)
+	runScripts(t, damageScenarios)
+}
 
 // withDamage lets replicas differ for a while. At the end all contents are compared, as in every run.
 func withDamage(nodes int) func(*Config) {

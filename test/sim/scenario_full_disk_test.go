@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -22,7 +23,10 @@ var fullDiskScenarios = addScripts(map[string]scripted{
 	}},
 })
 
-func TestFullDiskScenarios(t *testing.T) { runScripts(t, fullDiskScenarios) }
+func TestFullDiskScenarios(t *testing.T) {
+	cputest.Long(t)
+	runScripts(t, fullDiskScenarios)
+}
 
 // The free bytes of a disk at each level. Its reserve is 4 GiB.
 const (

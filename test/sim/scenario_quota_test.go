@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/limits"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -24,7 +25,10 @@ var quotaScenarios = addScripts(map[string]scripted{
 	"IdleQuota":            {script: idleQuota, adjust: noLoad},
 })
 
-func TestQuotaScenarios(t *testing.T) { runScripts(t, quotaScenarios) }
+func TestQuotaScenarios(t *testing.T) {
+	cputest.Long(t)
+	runScripts(t, quotaScenarios)
+}
 
 func noLoad(cfg *Config) { cfg.Workload.Concurrent, cfg.Workload.RawClientInterval = 0, 1000*time.Hour }
 

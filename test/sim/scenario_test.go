@@ -728,6 +728,7 @@ func TestReplicasMoveUnderLoad(t *testing.T) {
 // The node that leads the meta shard falls silent, while another node leads a shard. Writes to that
 // shard may stand for the election of the next meta leader, and hardly longer.
 func TestSilentMetaLeaderDelaysWritesByAnElection(t *testing.T) {
+	cputest.Long(t)
 	for seed := range uint64(3) {
 		if delays := delaysAfterMetaElections(t, firstSeed+seed); len(delays) < 3 || slices.Max(delays) > 50*time.Millisecond {
 			t.Errorf("seed %d: writes waited for %v after the election", firstSeed+seed, delays)

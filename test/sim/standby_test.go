@@ -10,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/standby/keeper"
 	"github.com/kiloraft/kiloraft/internal/standby/role"
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -29,7 +30,10 @@ var standbyScenarios = addScripts(map[string]scripted{
 	"StandbyMergeInPromotion": {withStandby(standbyMergeInPromotion), standbyIdle},
 })
 
-func TestStandbyScenarios(t *testing.T) { runScripts(t, standbyScenarios) }
+func TestStandbyScenarios(t *testing.T) {
+	cputest.Long(t)
+	runScripts(t, standbyScenarios)
+}
 
 var standbyCrashScenarios = addScripts(map[string]scripted{
 	"StandbyUnderFaults": {withStandby(standbyUnderFaults), standbyFaults},

@@ -19,6 +19,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/backup/location"
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 )
 
@@ -45,6 +46,7 @@ func openBucket(t *testing.T, handler http.Handler) location.Location {
 }
 
 func TestS3OutlastsFaults(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	for _, fault := range []locationtest.Fault{
 		locationtest.SlowDown, locationtest.BadGateway, locationtest.Reset, locationtest.LostAnswer, locationtest.CutAnswer,

@@ -10,10 +10,12 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/backup/location"
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // The bucket locks files for three days, and the backup keeps them for one. The chain changes on the fourth day.
 func TestExpireDeletesWhatTheLocksAllow(t *testing.T) {
+	cputest.Long(t)
 	const locked, perDay = 3 * day, 3 * (denialsMax + deletesMax)
 	w := newWorld(t, nil)
 	written := map[string]time.Time{}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 const day = 24 * time.Hour
@@ -228,6 +229,7 @@ func TestNothingExpiresForDamagedBackup(t *testing.T) {
 }
 
 func TestExpireKilledAtEveryFile(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	w := newWorld(t, nil)
 	w.daily(1)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -51,6 +52,7 @@ type month struct {
 // TestMonth plays a month of a repository. Whatever is restored must be the model's state, and a time may be refused only if
 // the clock or a pause has made it uncertain.
 func TestMonth(t *testing.T) {
+	cputest.Long(t)
 	for seed := range *months {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -60,6 +61,7 @@ func randomWorld(t *testing.T, random *rand.Rand) *world {
 }
 
 func TestRestoreEveryRevision(t *testing.T) {
+	cputest.Long(t)
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
@@ -109,6 +111,7 @@ func TestTwoWritersOfOneFullBackup(t *testing.T) {
 
 // One revision is larger than a span, and than the memory of the temporary store.
 func TestHugeRevision(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	w := newWorld(t, nil)
 	w.fullBackup()

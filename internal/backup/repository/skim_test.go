@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/backup/location"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -103,6 +104,7 @@ func agedWorld(t *testing.T, seconds, revisionsPerSecond int, inEarlierChain boo
 }
 
 func TestAMonthTakesAtMostTwiceAsLongAsAnHour(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	warm := newWorld(t, nil) // Zstandard makes its channels at the first use, which must not be in a synctest
 	warm.fullBackup("a=" + strings.Repeat("1", 1000))

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // variedWorld has files of every kind.
@@ -28,6 +29,7 @@ func variedWorld(t *testing.T, key *Key) *world {
 
 // Each file is damaged in each way. A restore then fails or is right, and if it fails Verify has a problem.
 func TestVerifyFindsEveryDamage(t *testing.T) {
+	cputest.Long(t)
 	type files = *locationtest.Memory
 	ctx := t.Context()
 	for how, damage := range map[string]func(f files, name, next string){

@@ -26,6 +26,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/bulkload"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // addUsers switches authentication on, with root and with alice, who may use the keys that begin with "alice/".
@@ -136,6 +137,7 @@ func isOtherLoad(err error) bool {
 
 // TestResumeKeepsTheTime changes a setting after the goal's time, and at its revision.
 func TestResumeKeepsTheTime(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	ctx, source, target := t.Context(), newSite(t, clustertest.Config{}), newSite(t, clustertest.Config{})
 	source.put("k", "1")
@@ -181,6 +183,7 @@ func TestResumeKeepsTheTime(t *testing.T) {
 }
 
 func TestRestoreTwice(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	ctx, source := t.Context(), newSite(t, clustertest.Config{})
 	source.put("k", "1")
@@ -245,6 +248,7 @@ func TestOldWatcherIsTold(t *testing.T) {
 
 // TestRefusalsLeaveTheTargetNew ends with a restore into the cluster that all refusals were about.
 func TestRefusalsLeaveTheTargetNew(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	ctx, source, target := t.Context(), newSite(t, clustertest.Config{}), newSite(t, clustertest.Config{})
 	source.fill("a/", 500)
@@ -304,6 +308,7 @@ func TestRefusalsLeaveTheTargetNew(t *testing.T) {
 
 // TestBackUpAgainAfterARestore loses two clusters in a row, whose backups have one location.
 func TestBackUpAgainAfterARestore(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	ctx, s := t.Context(), newSite(t, clustertest.Config{})
 	files, first := s.files, repository.Goal{Revision: s.put("k", "old")}

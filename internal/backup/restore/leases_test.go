@@ -10,9 +10,11 @@ import (
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 func TestKeysOfAnUnseenLeaseStay(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	ctx, source, target := t.Context(), newSite(t, clustertest.Config{}), newSite(t, clustertest.Config{})
 	source.startBackup()

@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // limits returns the cluster's limits and its kept borders.
@@ -74,6 +75,7 @@ func TestLimitsAreRestored(t *testing.T) {
 
 // The rows of a restore get no revision from the oracle, and this backup changes no limit. Nothing else is written.
 func TestRestoredKeysCountForAQuota(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	ctx, source, target := t.Context(), newSite(t, clustertest.Config{}), newSite(t, clustertest.Config{})
 	source.fill("a/", 50)

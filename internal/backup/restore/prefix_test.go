@@ -16,6 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // nextEvents returns the first events of a key from a revision on.
@@ -64,6 +65,7 @@ func expectCounts(t *testing.T, c Config, o PrefixOptions, want Counts) PrefixRe
 }
 
 func TestUndoDelete(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	ctx, s := t.Context(), newSite(t, clustertest.Config{})
 	s.fill("a/", 1000)
@@ -165,6 +167,7 @@ func TestPrefixKeepsWhatIsWrittenMeanwhile(t *testing.T) {
 
 // TestInterruptedPrefix repeats a restore of the newest revision when that has the delete.
 func TestInterruptedPrefix(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	ctx, s := t.Context(), newSite(t, clustertest.Config{})
 	s.fill("p/", 6000)
@@ -205,6 +208,7 @@ func TestInterruptedPrefix(t *testing.T) {
 }
 
 func TestPrefixOfAnotherCluster(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	ctx, source := t.Context(), newSite(t, clustertest.Config{})
 	source.fill("many/", 200)

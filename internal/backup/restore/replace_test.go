@@ -21,6 +21,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/bulkload"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // asRoot returns the configuration of a restore by the user root.
@@ -74,6 +75,7 @@ func whenPhaseBegins(c Config, phase string, f func()) Config {
 }
 
 func TestReplaceInTheOwnCluster(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	ctx, s := t.Context(), newSite(t, clustertest.Config{})
 	s.addUsers()
@@ -191,6 +193,7 @@ func TestWayBackFromReplaceHasTheLastUser(t *testing.T) {
 
 // TestReplaceFromAnotherCluster has a backup with authentication, higher revisions, and more keys than its own quota allows.
 func TestReplaceFromAnotherCluster(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	ctx, source, target := t.Context(), newSite(t, clustertest.Config{}), newSite(t, clustertest.Config{})
 	source.fill("t/", 20)
@@ -342,6 +345,7 @@ func TestReplaceGivesUpALoad(t *testing.T) {
 
 // TestWayBack restores the backup of each cluster version without a bulk load into a new cluster of that version.
 func TestWayBack(t *testing.T) {
+	cputest.Long(t)
 	for version := clusterversion.V1; version < clusterversion.V6; version++ {
 		t.Run(fmt.Sprint(version), func(t *testing.T) {
 			t.Parallel()

@@ -13,6 +13,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.uber.org/goleak"
+
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -96,6 +98,7 @@ func TestLoadOfKubernetes(t *testing.T) {
 }
 
 func TestCheckFindsEachFault(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	type events = []*mvccpb.Event
 	type counts struct{ lost, repeated, reordered, wrong uint64 }
@@ -282,6 +285,7 @@ func TestLatencyCountsFromTheDueTime(t *testing.T) {
 }
 
 func TestListsFallBackIfWatchesAreSilent(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	f := newFakeStore()
 	f.ignoresProgress = true

@@ -14,6 +14,8 @@ import (
 
 	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 func openBolt(t *testing.T, content []byte, pageSize int) *bbolt.DB {
@@ -39,6 +41,7 @@ func checkBolt(t *testing.T, db *bbolt.DB, keys int) {
 
 // etcd's next compaction deletes from the tree, so bbolt has to rebalance it, too.
 func TestBoltTakesOurPages(t *testing.T) {
+	cputest.Long(t)
 	const fillsLeaf = 3900
 	for _, c := range []struct{ keys, valueBytes int }{
 		{0, 0}, {1, 0}, {2, 4 << 20}, {30_000, 0}, {500, 2100}, {500, 4096},

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/hosttest"
@@ -304,6 +305,7 @@ func TestMemoryReceiveRateOfLargeSnapshots(t *testing.T) {
 
 // The same seed gives the same sequence of steps and deliveries, with crashes and losses.
 func TestMemoryDeterministic(t *testing.T) {
+	cputest.Long(t)
 	run := func(seed uint64) (trace string) {
 		l := envtest.New(seed)
 		l.Trace = func(queue string) { trace += fmt.Sprintln(queue, l.Now()) }

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/google/pprof/profile"
+
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 func get(h http.Handler, path string) *httptest.ResponseRecorder {
@@ -20,6 +22,7 @@ func get(h http.Handler, path string) *httptest.ResponseRecorder {
 }
 
 func TestAnswersAreThoseOfTheStandardLibrary(t *testing.T) {
+	cputest.Long(t)
 	const gzip = "\x1f\x8b"
 	for path, phrase := range map[string]string{
 		"": "heap?debug=1", "cmdline": "profiles.test", "heap?gc=1": gzip, "heap?debug=1": "# HeapAlloc",

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -91,7 +92,7 @@ func TestUsage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for began := time.Now(); time.Since(began) < 100*time.Millisecond; {
+	for began := cputest.Used(); cputest.Used()-began < 100*time.Millisecond; {
 	}
 	twice, err := ReadUsage(append(self, self...))
 	if err != nil {

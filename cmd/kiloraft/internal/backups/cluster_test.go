@@ -14,6 +14,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // runOn runs a command line against a cluster of real nodes.
@@ -81,6 +82,7 @@ func TestResults(t *testing.T) {
 
 // The tenant of "a/" has a debt of a minute, and its quota is reached.
 func TestBackupAndRestoreUnderLimits(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	live, fresh, dir := clustertest.Start(t, clustertest.Config{}), clustertest.Start(t, clustertest.Config{}), t.TempDir()
 	setLimit := func(q *pb.SetLimitRequest) {

@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/server"
 )
 
@@ -96,6 +97,7 @@ func TestRestoreIntoAnOldClusterVersion(t *testing.T) {
 }
 
 func TestBackupGoesOnWithTheRestoredCluster(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	cluster, dir := clustertest.Start(t, clustertest.Config{}), t.TempDir()
 	awaitSaved := func() {

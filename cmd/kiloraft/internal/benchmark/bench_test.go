@@ -12,11 +12,13 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 func TestBench(t *testing.T) {
+	cputest.Long(t)
 	address := clitest.Serve(t, &clitest.Cluster{Status: clitest.HealthyStatus()})
 	line := []string{"bench", "get", "--load", "--clients", "2", "--keys", "100", "--duration", "1s", "--warmup", "0s", "--endpoints", address}
 	c := clitest.Command{Store: clitest.NewStore()}
@@ -45,6 +47,7 @@ func TestBench(t *testing.T) {
 }
 
 func TestBenchFailsOnAnyError(t *testing.T) {
+	cputest.Long(t)
 	c := clitest.Command{Store: clitest.NewStore()}
 	c.Fail(&shard.InvalidError{Field: "shard", Reason: "is broken"})
 	r := c.Run(t, "bench", "put", "--clients", "2", "--duration", "1s", "--warmup", "0s", "-o", "json", "--endpoints", porttest.Reserve(t))

@@ -8,10 +8,12 @@ import (
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 )
 
 func TestDoctor(t *testing.T) {
+	cputest.Long(t)
 	second := &kiloraftpb.NodeInfo{Id: 2, Live: true}
 	status := &kiloraftpb.StatusResponse{Nodes: 3, NodesLive: 3, Shards: 2, NodeInfos: []*kiloraftpb.NodeInfo{second}}
 	meta := &kiloraftpb.ShardInfo{LeaderNode: 2, Descriptor_: &kiloraftpb.Descriptor{Id: 1}}

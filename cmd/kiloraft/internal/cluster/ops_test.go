@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -110,6 +111,7 @@ func (s *fakeOperations) enableScatter() {
 }
 
 func TestScatterWaitsForItsOperations(t *testing.T) {
+	cputest.Long(t)
 	s, address := serveOperations(t, "done")
 	s.enableScatter()
 	for line, message := range map[string]string{
@@ -134,6 +136,7 @@ func TestScatterWaitsForItsOperations(t *testing.T) {
 }
 
 func TestCommandsWaitForTheirOperations(t *testing.T) {
+	cputest.Long(t)
 	_, address := serveOperations(t, "done")
 	for line, message := range map[string]string{
 		"shard move 2 --from 3 --to 4":       "the replica of shard 2 has moved from node 3 to node 4\n",
@@ -154,6 +157,7 @@ func TestCommandsWaitForTheirOperations(t *testing.T) {
 }
 
 func TestOperationsThatFail(t *testing.T) {
+	cputest.Long(t)
 	s, address := serveOperations(t, "failed")
 	s.reason = "node 4 is dead"
 	r := clitest.Command{}.Run(t, "shard", "move", "2", "--from", "3", "--to", "4", "--endpoints", address)

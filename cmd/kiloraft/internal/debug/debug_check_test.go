@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
 )
@@ -123,6 +124,7 @@ func TestDebugCheckIsInterrupted(t *testing.T) {
 
 // The first shard takes longer than the timeout and than the first line of progress. The others pass it.
 func TestDebugCheckOfLargeShards(t *testing.T) {
+	cputest.Long(t)
 	const shards = 9
 	var address string
 	var mu sync.Mutex

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -226,6 +227,7 @@ func TestKeysAndValuesAreExactBytes(t *testing.T) {
 
 // --timeout is for each answer of the cluster, and not for all of them together.
 func TestTimeoutIsForEachAnswer(t *testing.T) {
+	cputest.Long(t)
 	keys := strings.Split("abcdefghijklmnopqrstuvwxyz", "")
 	var commands sync.WaitGroup
 	for line, want := range map[string]string{
