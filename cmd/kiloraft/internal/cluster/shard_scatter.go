@@ -60,14 +60,17 @@ func waitForScatter(ctx context.Context, cc *cli.Context, c *connection.Conn, op
 	stopped := func(cause error) error {
 		return fmt.Errorf("%w, but %d operations continue: `kiloraft ops list` shows their progress", cause, len(running))
 	}
+	pause := operationPollInterval
 	for len(running) > 0 {
 		progress.ShowRemaining("scattering shards", uint64(len(running)), "shards")
 		select {
 		case <-ctx.Done():
 			return stopped(ctx.Err())
-		case <-time.After(operationPollInterval):
+		case <-time.After(pause):
 		}
+		asked := time.Now()
 		response, err := c.ListOperations(ctx)
+		pause = max(c.PollPause(time.Since(asked)), operationPollInterval)
 		switch {
 		case err == nil:
 			answered = time.Now()

@@ -146,6 +146,7 @@ func waitUntilActive(ctx context.Context, cc *cli.Context, c *connection.Conn, t
 	defer progress.Clear()
 	waiting := "the nodes have not reported it yet"
 	for {
+		asked := time.Now()
 		if list, err := c.ListNodes(ctx); err == nil {
 			u := upgrade.Of(list.GetNodes())
 			if u.Cluster.Active >= target && !slices.ContainsFunc(list.GetNodes(), func(n *kiloraftpb.NodeInfo) bool {
@@ -162,7 +163,7 @@ func waitUntilActive(ctx context.Context, cc *cli.Context, c *connection.Conn, t
 		}
 		progress.Show(output.ProgressUpdate{Text: waiting})
 		select {
-		case <-time.After(connection.StatusPollIntervalMin):
+		case <-time.After(c.PollPause(time.Since(asked))):
 		case <-ctx.Done():
 			return fmt.Errorf("%w: the finalization continues, and `kiloraft upgrade status` shows it: %s", ctx.Err(), waiting)
 		}
