@@ -16,7 +16,7 @@ const moduleRoot = "../.."
 type page struct{ path, text string }
 
 var (
-	codeBlock = regexp.MustCompile("(?ms)^ *```(\\w*)\n(.*?)^ *```$")
+	codeBlock = regexp.MustCompile("(?ms)(?:^ *<!-- Needs ([^\n]*)\\. -->\n)?^ *```(\\w*)\n(.*?)^ *```$")
 	link      = regexp.MustCompile(`\]\(([^):#]*)(?:#([^)]*))?\)`) // a URL has a colon
 	heading   = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	notInSlug = regexp.MustCompile(`[^\w -]`)

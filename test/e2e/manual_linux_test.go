@@ -24,7 +24,7 @@ var setUpPages = []string{"README.md", "docs/operating/security.md"}
 
 // TestManual types the commands of each page, from the first line to the last, as a newcomer does: in one shell in an empty
 // folder, with `start` and the demo in terminals of their own. Every command must succeed, and print what its comment says.
-// A block whose first line begins with "# Needs" is left out, unless it names just a program that is installed. A block of the language
+// A block below "<!-- Needs X. -->" is left out, unless X is a program that is installed. A block of the language
 // console has commands after "$ ", and what they print; see checkOutput.
 //
 // Three things differ. Each page's nodes listen on loopback addresses of their own, so that nothing else is in the way.
@@ -63,12 +63,9 @@ func TestManual(t *testing.T) {
 // followed by their lines of output.
 func (p page) commands() (lines []string) {
 	for _, block := range codeBlock.FindAllStringSubmatch(p.text, -1) {
-		language, code := block[1], strings.TrimSpace(block[2])
-		if needs, ok := strings.CutPrefix(code, "# Needs "); ok {
-			needs, code, _ = strings.Cut(needs, ".\n")
-			if _, err := exec.LookPath(needs); err != nil {
-				continue
-			}
+		needs, language, code := block[1], block[2], strings.TrimSpace(block[3])
+		if _, err := exec.LookPath(needs); needs != "" && err != nil {
+			continue
 		}
 		if language == "sh" || language == "" {
 			lines = append(lines, strings.Split(strings.ReplaceAll(code, "\\\n", ""), "\n")...)
