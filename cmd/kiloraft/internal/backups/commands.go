@@ -13,7 +13,7 @@ import (
 // Commands returns `backup` and `restore`.
 func Commands(cc *cli.Context) []*cobra.Command {
 	return []*cobra.Command{
-		cli.Group("backup", "Back the cluster up to a folder or to S3, and check backups",
+		cli.Group("backup", "Back up the cluster to a directory or S3, and verify backups",
 			runCommand(cc), listCommand(cc), verifyCommand(cc), stopCommand(cc)),
 		restoreCommand(cc),
 	}

@@ -53,10 +53,11 @@ type fullBackupRecord struct {
 func listCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list --from URL",
-		Short: "Show the revisions and times that a backup can restore",
-		Long: `Show the revisions and times that a backup can restore, and its full backups. It needs no cluster.
-
-It reads few files, so it notices those that are missing but not those that are damaged. ` + "`kiloraft backup verify`" + ` reads all. The exit code is 3 if the location has no backup.`,
+		Short: "List the revisions and times that a backup can restore",
+		Long: "List the revisions and times that a backup can restore, and the full backups that it contains. This " +
+			"command does not require a running cluster.\n\n" +
+			"The command reads only a few files, so it detects missing files but not corrupt ones. To read every " +
+			"file, use `kiloraft backup verify`. The exit code is 3 if the location contains no backup.",
 		Example: `  kiloraft backup list --from ./backups
   kiloraft backup list --from s3://backups/production-1 --key-file backup.key -o json`,
 		Args: noArguments,

@@ -30,21 +30,28 @@ type locationFlags struct {
 func addLocationFlags(cc *cli.Context, cmd *cobra.Command, flag string) *locationFlags {
 	cmd.Flags().SortFlags = false
 	l := &locationFlags{cc: cc, cmd: cmd, flag: flag, s3: location.Options{Getenv: cc.Variable}}
-	cmd.Flags().StringVar(&l.url, flag, "", "`URL` of the backup: a folder, or s3://BUCKET/PREFIX")
+	cmd.Flags().StringVar(&l.url, flag, "", "`URL` of the backup location: a directory or s3://BUCKET/PREFIX")
 	// It has no variable: KILORAFT_KEY_FILE is the TLS key of `start`.
-	cmd.Flags().Var(cc.PathFlag(&l.keyFile), "key-file", "`FILE` with the key that encrypts the backup, as from: openssl rand -hex 32")
+	cmd.Flags().Var(cc.PathFlag(&l.keyFile), "key-file",
+		"`FILE` containing the backup encryption key (generate one with: openssl rand -hex 32)")
 	return l
 }
 
 func (l *locationFlags) addS3Flags() {
 	f := l.cmd.Flags()
-	f.Var(cli.WordFlag(&l.s3.Endpoint), "s3-endpoint", "`URL` of a server other than Amazon's (default AWS_ENDPOINT_URL)")
-	f.Var(cli.WordFlag(&l.s3.Region), "s3-region", "`NAME` of the bucket's region (default AWS_REGION, or the server is asked)")
-	f.Var(l.cc.PathFlag(&l.s3.CredentialsFile), "s3-credentials-file", "`FILE` like ~/.aws/credentials, in place of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
-	f.BoolVar(&l.s3.InstanceRole, "s3-instance-role", false, "take credentials from the metadata address of the machine or container")
-	f.Var(l.cc.PathFlag(&l.s3.CAFile), "s3-ca-file", "`FILE` with the authority of the server's certificate (default AWS_CA_BUNDLE)")
-	f.Var(cli.WordFlag(&l.s3.Encryption), "s3-sse", "ask for server-side encryption by `METHOD`: AES256 or aws:kms")
-	f.Var(cli.WordFlag(&l.s3.KMSKeyID), "s3-sse-kms-key-id", "`ID` or ARN of the key for aws:kms")
+	f.Var(cli.WordFlag(&l.s3.Endpoint), "s3-endpoint",
+		"`URL` of an S3-compatible server to use instead of Amazon S3 (default: AWS_ENDPOINT_URL)")
+	f.Var(cli.WordFlag(&l.s3.Region), "s3-region",
+		"`NAME` of the bucket's region (default: AWS_REGION, or the region that the server reports)")
+	f.Var(l.cc.PathFlag(&l.s3.CredentialsFile), "s3-credentials-file",
+		"credentials `FILE` in the format of ~/.aws/credentials, used instead of AWS_ACCESS_KEY_ID and "+
+			"AWS_SECRET_ACCESS_KEY")
+	f.BoolVar(&l.s3.InstanceRole, "s3-instance-role", false,
+		"fetch credentials from the instance or container metadata service")
+	f.Var(l.cc.PathFlag(&l.s3.CAFile), "s3-ca-file",
+		"verify the S3 server's certificate using this CA `FILE` (default: AWS_CA_BUNDLE)")
+	f.Var(cli.WordFlag(&l.s3.Encryption), "s3-sse", "server-side encryption `METHOD` to request: AES256 or aws:kms")
+	f.Var(cli.WordFlag(&l.s3.KMSKeyID), "s3-sse-kms-key-id", "`ID` or ARN of the KMS key to use with --s3-sse aws:kms")
 	names := []string{"s3-endpoint", "s3-region", "s3-credentials-file", "s3-instance-role", "s3-ca-file",
 		"s3-sse", "s3-sse-kms-key-id"}
 	cli.GroupFlags(l.cmd, "S3", names...)

@@ -54,16 +54,22 @@ func restoreCommand(cc *cli.Context) *cobra.Command {
 	r := &restoreRun{Context: cc}
 	r.cmd = &cobra.Command{
 		Use:   "restore --from URL [--revision R | --time T] [--replace | --prefix P [--as Q]]",
-		Short: "Restore a backup into a new cluster, or all or one prefix into a live one",
-		Long: "Restore a backup of `kiloraft backup run`, as of its newest revision, another one, or a time. `kiloraft backup list` shows which are there." + `
-
-Without --prefix it restores everything into a new cluster of any size: keys with their revisions, leases, settings, limits, shard borders, users and roles. The cluster serves nothing until all is there. Its new revisions are above all that clients have seen. After an interruption the same command continues.
-
-With --replace it restores everything into a cluster that is or was in use, after a confirmation. It writes the keys that differ, deletes those that the backup lacks, and does the same for leases, users, roles, settings and limits. Stop the clients that write.
-
-With --prefix it writes keys of the past into a live cluster, as ordinary puts. That undoes a delete. It deletes nothing, and without --overwrite it changes no key that exists.
-
-The command needs a certificate of the role admin, or the user root. ` + "`kiloraft debug restore` is something else: it reads a node's store after a recovery." + cli.KeyHelp,
+		Short: "Restore a backup, or one prefix from it, into a new or live cluster",
+		Long: "Restore a backup created by `kiloraft backup run`. You can restore the latest revision, an earlier " +
+			"revision, or a point in time. To see what is available, run `kiloraft backup list`.\n\n" +
+			"By default, the command restores the entire backup into a new cluster of any size. This includes keys " +
+			"with their revisions, leases, settings, limits, shard boundaries, users and roles. The cluster serves " +
+			"no requests until the restore completes, and its new revisions are higher than any that clients have " +
+			"seen. If the restore is interrupted, run the same command again to resume it.\n\n" +
+			"With --replace, the command asks for confirmation and then restores the entire backup into a cluster " +
+			"that has already been used. It writes the keys that differ and deletes the keys that are not in the " +
+			"backup. Leases, users, roles, settings and limits are replaced in the same way. Stop all clients that " +
+			"write before you begin.\n\n" +
+			"With --prefix, the command writes the backed-up keys under a prefix into a live cluster as ordinary " +
+			"puts, which lets you undo a deletion. No keys are deleted, and existing keys are changed only if you " +
+			"pass --overwrite.\n\n" +
+			"This command requires an admin certificate or the root user. It is unrelated to `kiloraft debug " +
+			"restore`, which reads a node's store after a recovery." + cli.KeyHelp,
 		Example: `  kiloraft restore --from ./backups --time "10m ago" --prefix user/
   kiloraft restore --from s3://backups/production-1 --time 2026-03-01T14:05:00Z`,
 		Args: noArguments,
@@ -78,22 +84,32 @@ The command needs a certificate of the role admin, or the user root. ` + "`kilor
 	f := r.cmd.Flags()
 	addTempDirFlag(cc, r.cmd, &r.tempDir)
 	f.BoolVar(&r.strictOrder, "strict-order", false,
-		"never give one create revision to keys that had different ones; much slower, unless the cluster is new")
+		"preserve the exact creation order of keys instead of letting successive keys share a create revision; "+
+			"much slower unless the cluster is new")
 	r.dryRun = cli.AddDryRunFlag(r.cmd)
-	f.Var(&r.revision, "revision", "restore revision `R` (default: the newest)")
-	f.Var(&r.time, "time", "restore the last revision before `T`: a time with a zone, like 2026-03-01T14:05:00Z, or \"10m ago\"")
-	f.Var(cli.WordFlag(&r.chain), "chain", "restore from chain `C` (default: the newest that has the revision or the time)")
-	cli.GroupFlags(r.cmd, "Which state", "revision", "time", "chain")
-	f.Var(&r.minRevision, "min-revision", "begin at this `REVISION` at least, such as the highest that clients have seen")
-	f.BoolVar(&r.replaces, "replace", false, "replace all that a used cluster has; this deletes the keys that the backup lacks")
-	f.BoolVar(&r.yes, "yes", false, "do not ask for confirmation")
-	cli.GroupFlags(r.cmd, "Everything", "min-revision", "replace", "yes")
-	f.StringVar(&r.prefixText, "prefix", "", "restore only the keys that begin with `P`")
-	f.StringVar(&r.asText, "as", "", "write them with `Q` in place of that prefix")
-	f.BoolVar(&r.prefix.Overwrite, "overwrite", false, "also replace keys that have another value today")
-	f.BoolVar(&r.prefix.DropEndedLeases, "drop-ended-leases", false, "also write keys whose lease has ended, without a lease")
-	f.BoolVar(&r.cancel, "cancel", false, "forget the interrupted restore of --prefix or --replace, or all of them; the keys that it wrote stay")
-	cli.GroupFlags(r.cmd, "A prefix, into a live cluster", "prefix", "as", "overwrite", "drop-ended-leases", "cancel")
+	f.Var(&r.revision, "revision", "restore revision `R` (default: the latest)")
+	f.Var(&r.time, "time",
+		"restore the last revision before time `T`, either a timestamp with a time zone (2026-03-01T14:05:00Z) or "+
+			"a relative time (\"10m ago\")")
+	f.Var(cli.WordFlag(&r.chain), "chain",
+		"restore from backup chain `C` (default: the newest chain that covers the requested revision or time)")
+	cli.GroupFlags(r.cmd, "Restore point", "revision", "time", "chain")
+	f.Var(&r.minRevision, "min-revision",
+		"start new revisions at or above `REVISION`, such as the highest revision that clients have seen")
+	f.BoolVar(&r.replaces, "replace", false,
+		"replace the contents of a cluster that has already been used, deleting keys that are not in the backup")
+	f.BoolVar(&r.yes, "yes", false, "skip the confirmation prompt")
+	cli.GroupFlags(r.cmd, "Full restore", "min-revision", "replace", "yes")
+	f.StringVar(&r.prefixText, "prefix", "", "restore only the keys with prefix `P`")
+	f.StringVar(&r.asText, "as", "", "write the restored keys under prefix `Q` instead of under --prefix")
+	f.BoolVar(&r.prefix.Overwrite, "overwrite", false,
+		"with --prefix, also overwrite existing keys whose value differs from the backup")
+	f.BoolVar(&r.prefix.DropEndedLeases, "drop-ended-leases", false,
+		"with --prefix, also restore keys whose lease has expired or been revoked, without attaching a lease")
+	f.BoolVar(&r.cancel, "cancel", false,
+		"cancel the interrupted restore selected by --prefix or --replace, or all interrupted restores if neither "+
+			"is set; keys already written are kept")
+	cli.GroupFlags(r.cmd, "Prefix restore into a live cluster", "prefix", "as", "overwrite", "drop-ended-leases", "cancel")
 	r.from.addS3Flags()
 	return r.cmd
 }

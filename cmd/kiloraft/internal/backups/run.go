@@ -50,13 +50,18 @@ func runCommand(cc *cli.Context) *cobra.Command {
 	b := &backupRun{Context: cc, config: backup.Config{Keep: backup.DefaultKeep, Rate: defaultRate}}
 	cmd := &cobra.Command{
 		Use:   "run --to URL",
-		Short: "Back up continuously, or once",
-		Long: `Back up continuously until SIGINT or SIGTERM, or once. It saves every write within seconds, and copies all keys each day. Any revision or second of the last --keep is then restorable: keys, leases, settings, limits, shard borders, users and roles.
-
-Run it under a supervisor. After any kind of end it continues where it was. A second process with the same flags stands by, and takes over when the first falls silent. ` +
-			"`kiloraft status` says up to when the backup is restorable, and raises the alarm if that is more than a minute ago, until `kiloraft backup stop`." + `
-
-Each cluster needs a location of its own; one that was restored may go on in the location that it came from. The last element of a folder is created, a bucket is not. The command needs a certificate of the role admin, or the user root.`,
+		Short: "Run a continuous or one-time backup",
+		Long: "Back up the cluster continuously until SIGINT or SIGTERM, or take a single backup with --once. A " +
+			"continuous backup saves every write within seconds and takes a full backup every day, so you can " +
+			"restore any revision or second within the --keep period. Backups include keys, leases, settings, " +
+			"limits, shard boundaries, users and roles.\n\n" +
+			"Run this command under a process supervisor. Whatever causes it to exit, it resumes where it left off " +
+			"when restarted. A second process with the same flags waits and takes over if the first becomes " +
+			"unresponsive. `kiloraft status` shows the latest restorable time and raises an alarm if that time is " +
+			"more than a minute ago. To turn off the backup and its alarm, run `kiloraft backup stop`.\n\n" +
+			"Each cluster needs its own backup location, although a restored cluster can continue to use the " +
+			"location it was restored from. The command creates the backup directory if necessary, but does not " +
+			"create parent directories or buckets. It requires an admin certificate or the root user.",
 		Example: `  kiloraft backup run --to ./backups --once
   kiloraft backup run --to s3://backups/production-1 --key-file backup.key --keep 30d`,
 		Args: noArguments,
@@ -72,10 +77,14 @@ Each cluster needs a location of its own; one that was restored may go on in the
 	}
 	b.to = addLocationFlags(cc, cmd, "to")
 	f := cmd.Flags()
-	f.BoolVar(&b.config.Once, "once", false, "make one full backup, and exit; this sets no alarm")
-	f.Var((*cli.DaysFlag)(&b.config.Keep), "keep", "delete what no restore of the last `DURATION` needs; the two newest full backups always stay")
-	f.Var((*rateFlag)(&b.config.Rate), "rate", "copy at most `BYTES` a second in a full backup; 0 is no limit; writes are saved at any rate")
-	f.BoolVar(&b.config.SkipUsers, "skip-users", false, "with --once, save no users and roles")
+	f.BoolVar(&b.config.Once, "once", false, "take one full backup and exit, without enabling the backup alarm")
+	f.Var((*cli.DaysFlag)(&b.config.Keep), "keep",
+		"keep the last `DURATION` restorable and delete files that are no longer needed; the two newest full "+
+			"backups are always kept")
+	f.Var((*rateFlag)(&b.config.Rate), "rate",
+		"limit full backups to `BYTES` per second (0 for no limit); the continuous backup of writes is never "+
+			"throttled")
+	f.BoolVar(&b.config.SkipUsers, "skip-users", false, "with --once, exclude users and roles from the backup")
 	cli.AddLogLevelFlag(cmd, &b.logLevel)
 	b.AddLogFormatFlag(cmd)
 	cli.GiveVariables(cmd, "to", "keep", "rate", "log-level", "log-format")

@@ -25,10 +25,12 @@ type stopRecord struct {
 func stopCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "stop",
-		Short: "End the continuous backup and its alarm; delete no file",
-		Long: `End the continuous backup for good. The cluster forgets it: it raises no alarm, and keeps no events for it. The processes of ` + "`backup run`" + ` exit with 0. One that a supervisor starts again begins a backup again.
-
-No file is deleted, and all that was restorable stays so. To pause a backup, stop its process instead.`,
+		Short: "Stop the continuous backup and its alarm without deleting files",
+		Long: "Stop the continuous backup permanently. The cluster no longer raises the backup alarm or retains " +
+			"events for the backup, and all `backup run` processes exit with code 0. If a supervisor restarts one " +
+			"of these processes, the backup starts again.\n\n" +
+			"No files are deleted, and everything that was restorable remains restorable. To pause a backup, stop " +
+			"its process instead.",
 		Example: `  kiloraft backup stop
   kiloraft backup stop --certs-dir ./ops --endpoints n1.example.org:7400`,
 		Args: cli.NoArguments,

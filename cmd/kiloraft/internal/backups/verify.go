@@ -37,16 +37,18 @@ func verifyCommand(cc *cli.Context) *cobra.Command {
 	var options repository.VerifyOptions
 	cmd := &cobra.Command{
 		Use:   "verify --from URL",
-		Short: "Read a whole backup, and name each file that is damaged or missing",
-		Long: `Read a whole backup, and name each file that is damaged or missing. It needs no cluster and changes nothing. A backup may run meanwhile.
-
-The exit code is 1 if there is damage or nothing is restorable, and 3 if the location has no backup.`,
+		Short: "Check a backup for corrupt or missing files",
+		Long: "Read an entire backup and report every corrupt or missing file. This command is read-only, does not " +
+			"require a running cluster, and can be used while a backup is in progress.\n\n" +
+			"The exit code is 1 if the backup is damaged or nothing can be restored, and 3 if the location " +
+			"contains no backup.",
 		Example: `  kiloraft backup verify --from ./backups
   kiloraft backup verify --from s3://backups/production-1 --key-file backup.key --deep`,
 		Args: noArguments,
 	}
 	from := addLocationFlags(cc, cmd, "from")
-	cmd.Flags().BoolVar(&options.Deep, "deep", false, "also apply the events to each full backup, and compare the result with the next one")
+	cmd.Flags().BoolVar(&options.Deep, "deep", false,
+		"also replay the saved events on each full backup and compare the result with the next full backup")
 	addTempDirFlag(cc, cmd, &options.TempDir)
 	from.addS3Flags()
 	ignoreClusterFlags(cmd)
@@ -69,7 +71,9 @@ The exit code is 1 if there is damage or nothing is restorable, and 3 if the loc
 }
 
 func addTempDirFlag(cc *cli.Context, cmd *cobra.Command, dir *string) {
-	cmd.Flags().Var(cc.PathFlag(dir), "temp-dir", "`DIR` with space for the keys that changed since a full backup began, or that a restore puts (default TMPDIR, or /tmp)")
+	cmd.Flags().Var(cc.PathFlag(dir), "temp-dir",
+		"`DIR` for temporary files; needs space for the keys changed since a full backup began and the keys that a "+
+			"restore writes with puts (default: TMPDIR or /tmp)")
 }
 
 func verify(ctx context.Context, cc *cli.Context, from *locationFlags, options repository.VerifyOptions) (repository.Report, error) {

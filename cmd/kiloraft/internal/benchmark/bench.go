@@ -43,13 +43,21 @@ func Command(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench WORKLOAD",
 		Short: "Measure throughput and latency",
-		Long: "Measure the throughput and latency of a workload: put, get, mixed (half puts, half gets), reads (95 % gets), scan (100 rows each), " +
-			"transfer (an atomic batch puts two keys, which lie in different shards if --shards is above 1), " +
-			"txn (a transaction reads 4 keys and writes 2 of them) or watch (puts, and how soon their events reach the watchers). " +
-			"Without --rate each client starts its next operation when the last one is answered. With --rate operations are due " +
-			"at fixed times, and latency counts from the time an operation was due. The exit code is 1 after any error.\n\n" +
-			"All keys begin with " + benchPrefix + ". A run that has written removes all of them in the end, also those of other runs, " +
-			"unless --keep or --load is given.",
+		Long: "Measure the throughput and latency of one of the following workloads.\n\n" +
+			"  put       puts only\n" +
+			"  get       gets only\n" +
+			"  mixed     50% puts and 50% gets\n" +
+			"  reads     5% puts and 95% gets\n" +
+			"  scan      scans of 100 keys each\n" +
+			"  transfer  atomic batches of two puts, in different shards if --shards is greater than 1\n" +
+			"  txn       transactions that read 4 keys and write 2 of them\n" +
+			"  watch     puts, measuring how quickly their events reach the watchers\n\n" +
+			"By default, each client starts its next operation as soon as the previous one completes. With --rate, " +
+			"operations are scheduled at fixed times, and latency is measured from the scheduled time. The exit " +
+			"code is 1 if any error occurs.\n\n" +
+			"All benchmark keys use the prefix " +
+			benchPrefix + ". Unless you pass --keep or --load, a run that writes keys " +
+			"deletes everything under this prefix when it finishes, including keys from other runs.",
 		Example: `  kiloraft bench put --duration 10s
   kiloraft bench get --load --keys 100000 --rate 5000 -o json`,
 		Args:      cli.ArgumentNames(1, "WORKLOAD"),
@@ -71,21 +79,24 @@ func Command(cc *cli.Context) *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.IntVar(&c.Clients, "clients", 256, "run `N` clients at once")
+	f.IntVar(&c.Clients, "clients", 256, "run `N` concurrent clients")
 	f.DurationVar(&c.Duration, "duration", 30*time.Second, "measure for `DURATION`")
-	f.DurationVar(&c.Warmup, "warmup", 2*time.Second, "run for `DURATION` before measuring")
-	f.Float64Var(&c.Rate, "rate", 0, "start `N` operations per second over all clients; 0: as many as are answered")
-	f.Uint64Var(&c.Keys, "keys", 1_000_000, "use `N` different keys")
-	f.Var(&valueSize, "value-size", "write values of `BYTES`")
+	f.DurationVar(&c.Warmup, "warmup", 2*time.Second, "warm up for `DURATION` before measuring")
+	f.Float64Var(&c.Rate, "rate", 0, "start `N` operations per second across all clients (0 for no limit)")
+	f.Uint64Var(&c.Keys, "keys", 1_000_000, "use `N` distinct keys")
+	f.Var(&valueSize, "value-size", "size of each value in `BYTES`")
 	f.Var(&cli.ChoiceFlag{Value: &distribution, Choices: []string{string(bench.Uniform), string(bench.Zipfian), string(bench.Sequential)}}, "distribution",
-		"`NAME` of the distribution of keys: uniform, zipfian or sequential")
-	f.BoolVar(&c.Load, "load", false, "write all keys first, and keep them; a key that is not found is an error then")
-	f.DurationVar(&c.TTL, "ttl", 0, "for put: write new keys that expire after `DURATION`, and report how late they do")
-	f.BoolVar(&c.keep, "keep", false, "leave the keys in the cluster, for a later run")
-	f.IntVar(&c.shards, "shards", 0, "divide the keys into `N` shards first, which remain; 0: leave the shards as they are")
-	f.Uint64Var(&c.Seed, "seed", 1, "runs with the same seed `N` choose the same keys")
-	f.IntVar(&c.Watchers, "watchers", 1, "open `N` watches, each of all keys")
-	f.BoolVar(&c.WatchKeys, "watch-keys", false, "give each watch one key instead")
+		"`NAME` of the key distribution: uniform, zipfian or sequential")
+	f.BoolVar(&c.Load, "load", false,
+		"preload all keys and keep them after the run; a missing key then counts as an error")
+	f.DurationVar(&c.TTL, "ttl", 0,
+		"in the put workload, write new keys that expire after `DURATION` and report the expiry delay")
+	f.BoolVar(&c.keep, "keep", false, "keep the keys in the cluster for a later run")
+	f.IntVar(&c.shards, "shards", 0,
+		"split the keys into `N` shards before the run; the shards remain afterward (0 to leave shards unchanged)")
+	f.Uint64Var(&c.Seed, "seed", 1, "use random seed `N`; runs with the same seed choose the same keys")
+	f.IntVar(&c.Watchers, "watchers", 1, "open `N` watches, each covering all benchmark keys")
+	f.BoolVar(&c.WatchKeys, "watch-keys", false, "make each watch cover a single key instead of all benchmark keys")
 	cli.GroupFlags(cmd, "Load", "clients", "duration", "warmup", "rate")
 	cli.GroupFlags(cmd, "Data", "keys", "value-size", "distribution", "ttl", "load", "keep", "shards", "seed")
 	cli.GroupFlags(cmd, "Watch", "watchers", "watch-keys")

@@ -27,16 +27,21 @@ func benchKubernetesCommand(cc *cli.Context) *cobra.Command {
 	podSize, standingSize, compaction := cli.BytesFlag(c.PodBytes), cli.BytesFlag(0), string(c.Compaction)
 	cmd := &cobra.Command{
 		Use:   "kubernetes",
-		Short: "Measure Kiloraft or etcd under the requests of Kubernetes",
-		Long: `Measure Kiloraft or etcd under the requests of Kubernetes, through etcd's API.
-
-Each node updates a lease of 570 B every 10 s, and starts a pod every 200 s: four writes of the pod, and four events that share leases. Every write is a transaction on mod_revision, and its latency counts from the time it was due. Each apiserver watches every type with prev_kv, makes consistent lists, counts, reads pages and compacts. Requests and watches go on at another endpoint if theirs fails.
-
-The exit code is 1 if an event is lost, repeated, reordered or wrong, or if a request fails in all its attempts.
-
-All keys begin with --prefix, which must have no other keys. They are removed in the end, unless --keep is given. Compacting removes the history of all keys, so a store with other keys is compacted only with --compact always.
-
-An etcd on another machine needs --etcd-cacert, or for plaintext --endpoints that begin with http://.`,
+		Short: "Benchmark Kiloraft or etcd with a simulated Kubernetes workload",
+		Long: "Benchmark Kiloraft or etcd with a simulated Kubernetes workload, using the etcd API.\n\n" +
+			"Each simulated node updates a 570-byte lease every 10 seconds and starts a pod every 200 seconds. " +
+			"Starting a pod writes the pod four times and creates four events, which share leases. Every write is " +
+			"a transaction that compares mod_revision, and its latency is measured from its scheduled time. Each " +
+			"simulated API server watches every resource type with prev_kv, and issues consistent lists, counts, " +
+			"paginated reads and compactions. If an endpoint fails, its requests and watches fail over to another " +
+			"endpoint.\n\n" +
+			"The exit code is 1 if an event is lost, duplicated, reordered or incorrect, or if a request still " +
+			"fails after all retries.\n\n" +
+			"All keys are written under --prefix, which must not contain other keys. They are deleted after the " +
+			"run unless you pass --keep. Because compaction discards the history of all keys, a store that " +
+			"contains other keys is compacted only if you pass --compact always.\n\n" +
+			"To connect to etcd on another machine, pass --etcd-cacert for TLS, or use http:// URLs in --endpoints " +
+			"for plaintext.",
 		Example: `  kiloraft bench kubernetes --nodes 5000
   kiloraft bench kubernetes --find-limit -o json`,
 		Args: cli.NoArguments,
@@ -62,31 +67,42 @@ An etcd on another machine needs --etcd-cacert, or for plaintext --endpoints tha
 		},
 	}
 	f := cmd.Flags()
-	f.IntVar(&c.Nodes, "nodes", c.Nodes, "make the load of `N` nodes of Kubernetes")
-	f.IntVar(&c.APIServers, "apiservers", c.APIServers, "run `N` apiservers")
-	f.DurationVar(&c.Duration, "duration", c.Duration, "measure for `DURATION`; with --find-limit each step, by default for "+kubernetes.StepDuration.String())
-	f.DurationVar(&c.Warmup, "warmup", c.Warmup, "run for `DURATION` before measuring")
-	f.DurationVar(&c.Interval, "lease-interval", c.Interval, "update each lease once in `DURATION`; the other rates follow")
-	f.BoolVar(&c.FindLimit, "find-limit", false, "search, from --nodes on, for the most nodes at which nothing fails and the p99 of writes and of watch lag stay below --threshold")
-	f.DurationVar(&c.Threshold, "threshold", c.Threshold, "the `DURATION` for --find-limit")
+	f.IntVar(&c.Nodes, "nodes", c.Nodes, "simulate `N` Kubernetes nodes")
+	f.IntVar(&c.APIServers, "apiservers", c.APIServers, "simulate `N` API servers")
+	f.DurationVar(&c.Duration, "duration", c.Duration,
+		"measure for `DURATION`; with --find-limit, this applies to each step and defaults to "+kubernetes.StepDuration.String())
+	f.DurationVar(&c.Warmup, "warmup", c.Warmup, "warm up for `DURATION` before measuring")
+	f.DurationVar(&c.Interval, "lease-interval", c.Interval,
+		"update each node lease every `DURATION`; the other rates scale accordingly")
+	f.BoolVar(&c.FindLimit, "find-limit", false,
+		"starting at --nodes, find the largest node count at which nothing fails and both p99 write latency and "+
+			"p99 watch lag stay below --threshold")
+	f.DurationVar(&c.Threshold, "threshold", c.Threshold,
+		"with --find-limit, require p99 write latency and watch lag below `DURATION`")
 	cli.GroupFlags(cmd, "Load", "nodes", "apiservers", "duration", "warmup", "lease-interval", "find-limit", "threshold")
-	f.StringVar(&c.Prefix, "prefix", c.Prefix, "`PREFIX` of all keys; it ends with a slash")
-	f.Var(&podSize, "pod-size", "write pods of `BYTES`")
-	f.IntVar(&c.PodsPerNode, "pods-per-node", 0, "load `N` standing pods for each node first, unless an earlier run has kept them")
-	f.Var(&standingSize, "standing-size", "`BYTES` of a standing pod; 0: --pod-size")
-	f.BoolVar(&c.Keep, "keep", false, "leave the keys in the store, for a later run")
+	f.StringVar(&c.Prefix, "prefix", c.Prefix, "`PREFIX` for all benchmark keys; must end with a slash")
+	f.Var(&podSize, "pod-size", "size of each pod in `BYTES`")
+	f.IntVar(&c.PodsPerNode, "pods-per-node", 0,
+		"preload `N` long-running pods per node, unless they were kept from an earlier run")
+	f.Var(&standingSize, "standing-size",
+		"size in `BYTES` of each pod preloaded by --pods-per-node (0 to use --pod-size)")
+	f.BoolVar(&c.Keep, "keep", false, "keep the keys in the store for a later run")
 	f.Var(&cli.ChoiceFlag{Value: &compaction, Choices: []string{string(kubernetes.CompactAuto), string(kubernetes.CompactAlways), string(kubernetes.CompactNever)}},
-		"compact", "`WHEN` to compact: always, never, or auto: while the store has no other keys")
-	f.DurationVar(&c.CompactInterval, "compact-interval", c.CompactInterval, "compact once in `DURATION`, up to the revision of the last time")
+		"compact", "`WHEN` to compact: always, never or auto (only while the store contains no keys outside --prefix)")
+	f.DurationVar(&c.CompactInterval, "compact-interval", c.CompactInterval,
+		"compact every `DURATION`, up to the revision that was current one interval earlier")
 	cli.GroupFlags(cmd, "Data", "prefix", "pod-size", "pods-per-node", "standing-size", "keep", "compact", "compact-interval")
-	f.IntVar(&c.StalledAPIServers, "stalled-apiservers", 0, "add `N` apiservers that read their watches only after the load")
-	f.IntVar(&c.CountsAtOnce, "counts-at-once", 0, "add `N` clients that count all keys of the prefix without a pause")
-	f.IntVar(&c.ListsAtOnce, "lists-at-once", 0, "add `N` clients that list all keys of the prefix without pages or a pause")
-	cli.GroupFlags(cmd, "Bad clients", "stalled-apiservers", "counts-at-once", "lists-at-once")
-	f.Var(cc.PathFlag(&files.ca), "etcd-cacert", "`FILE` with the CA of the store's certificates, instead of --certs-dir")
-	f.Var(cc.PathFlag(&files.cert), "etcd-cert", "`FILE` with a client certificate")
-	f.Var(cc.PathFlag(&files.key), "etcd-key", "`FILE` with the key of --etcd-cert")
-	cli.GroupFlags(cmd, "TLS of etcd", "etcd-cacert", "etcd-cert", "etcd-key")
+	f.IntVar(&c.StalledAPIServers, "stalled-apiservers", 0,
+		"add `N` API servers that do not read from their watches until the load stops")
+	f.IntVar(&c.CountsAtOnce, "counts-at-once", 0, "add `N` clients that continuously count all keys under --prefix")
+	f.IntVar(&c.ListsAtOnce, "lists-at-once", 0,
+		"add `N` clients that continuously list all keys under --prefix without pagination")
+	cli.GroupFlags(cmd, "Misbehaving clients", "stalled-apiservers", "counts-at-once", "lists-at-once")
+	f.Var(cc.PathFlag(&files.ca), "etcd-cacert",
+		"verify server certificates using this CA `FILE` instead of --certs-dir")
+	f.Var(cc.PathFlag(&files.cert), "etcd-cert", "TLS client certificate `FILE`")
+	f.Var(cc.PathFlag(&files.key), "etcd-key", "private key `FILE` for --etcd-cert")
+	cli.GroupFlags(cmd, "TLS for etcd", "etcd-cacert", "etcd-cert", "etcd-key")
 	return cmd
 }
 

@@ -24,7 +24,8 @@ const (
 // AddConfigFlag adds --config, a file that sets the command's own flags and --certs-dir.
 func (cc *Context) AddConfigFlag(cmd *cobra.Command) {
 	cmd.Flags().Var(cc.PathFlag(&cc.configFile), configFlag,
-		"read flags from a YAML `FILE` with lines like \"store: /data\"; flags and variables go before it")
+		"read flags from a YAML `FILE` with entries such as \"store: /data\"; command-line flags and environment "+
+			"variables take precedence")
 }
 
 // setFlagsFromFile sets the flags that neither the command line nor a variable has set.

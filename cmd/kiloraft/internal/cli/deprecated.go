@@ -10,7 +10,7 @@ import (
 
 const (
 	dryRunFlag         = "dry-run"
-	dryRunVariableHelp = "The deprecated KILORAFT_DRY_RUN sets --dry-run."
+	dryRunVariableHelp = "The deprecated environment variable KILORAFT_DRY_RUN sets --dry-run."
 )
 
 // reportDeprecatedVariables says when a variable has made a dry run, and warns of the variables that are set and ignored.

@@ -114,20 +114,22 @@ func ParseID(text, what, list string) (uint64, error) {
 
 // AddDryRunFlag adds --dry-run to a command.
 func AddDryRunFlag(cmd *cobra.Command) *bool {
-	return cmd.Flags().Bool("dry-run", false, "print what would be done, or why it is refused, and change nothing")
+	return cmd.Flags().Bool("dry-run", false,
+		"show what the command would do, or why it would be rejected, without making changes")
 }
 
 // AddLogLevelFlag adds --log-level to a command that runs until it is stopped.
 func AddLogLevelFlag(cmd *cobra.Command, level *string) {
 	*level = "info"
-	cmd.Flags().Var(&ChoiceFlag{Value: level, Choices: []string{"debug", "info", "warn", "error"}}, "log-level", "lowest `LEVEL` to log: debug, info, warn or error")
+	cmd.Flags().Var(&ChoiceFlag{Value: level, Choices: []string{"debug", "info", "warn", "error"}}, "log-level",
+		"minimum log `LEVEL`: debug, info, warn or error")
 }
 
 // AddLogFormatFlag adds --log-format to such a command.
 func (cc *Context) AddLogFormatFlag(cmd *cobra.Command) {
 	cc.LogFormat = "text"
 	formats := &ChoiceFlag{Value: &cc.LogFormat, Choices: []string{"text", "json"}}
-	cmd.Flags().Var(formats, "log-format", "`FORMAT` of the log: text, or json with one object on each line")
+	cmd.Flags().Var(formats, "log-format", "log `FORMAT`: text or json (one object per line)")
 }
 
 // ParseRevision returns the revision in the text of a flag, which is never 0.

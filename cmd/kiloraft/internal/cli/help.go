@@ -74,7 +74,7 @@ func (cc *Context) help(cmd *cobra.Command, _ []string) {
 	for _, g := range flagsByHeading(cmd) {
 		fmt.Fprintf(&b, "\n%s:\n%s", g.heading, g.flags.FlagUsagesWrapped(width))
 	}
-	fmt.Fprintf(&b, "\n%s\n", output.Wrap(flagsWithVariables(cmd)+": --some-flag is KILORAFT_SOME_FLAG.", width))
+	fmt.Fprintf(&b, "\n%s\n", output.Wrap(flagsWithVariables(cmd)+": --some-flag maps to KILORAFT_SOME_FLAG.", width))
 	if cmd.Flags().Lookup(dryRunFlag) != nil {
 		fmt.Fprintf(&b, "%s\n", output.Wrap(dryRunVariableHelp, width))
 	}
@@ -161,4 +161,4 @@ func flagsByHeading(cmd *cobra.Command) []flagGroup {
 // KeyHelp ends the help of commands that take keys.
 const KeyHelp = `
 
-Keys are text. Write any other byte as \xNN, and a backslash as \\.`
+Specify keys as text. Use \xNN for an arbitrary byte and \\ for a backslash.`

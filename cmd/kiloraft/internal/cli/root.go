@@ -50,14 +50,19 @@ func (cc *Context) rootCommand(commands []*cobra.Command) *cobra.Command {
 	root.CompletionOptions.HiddenDefaultCmd = true
 
 	flags := root.PersistentFlags()
-	flags.StringSliceVar(&cc.Global.Endpoints, "endpoints", []string{DefaultEndpoint}, "`ADDRESSES` of one or more nodes: host:port,host:port,...")
+	flags.StringSliceVar(&cc.Global.Endpoints, "endpoints", []string{DefaultEndpoint},
+		"comma-separated node `ADDRESSES`, each as host:port")
 	flags.Lookup("endpoints").DefValue = DefaultEndpoint // without brackets
-	flags.Var(cc.PathFlag(&cc.Global.CertsDir), "certs-dir", "`DIR` with the certificates for TLS; without it, connect in plaintext, to loopback addresses only")
-	flags.Var(WordFlag(&cc.Global.client), "client", "`NAME` of the client certificate to use, if --certs-dir has several")
+	flags.Var(cc.PathFlag(&cc.Global.CertsDir), "certs-dir",
+		"`DIR` containing the TLS certificates; if unset, connections use plaintext and are limited to loopback "+
+			"addresses")
+	flags.Var(WordFlag(&cc.Global.client), "client",
+		"`NAME` of the client certificate to use if --certs-dir contains more than one")
 	cc.addUserFlags(flags)
 	cc.Format = "table"
 	flags.VarP(&ChoiceFlag{Value: &cc.Format, Choices: []string{"table", "json"}}, "output", "o", "output `FORMAT`: table or json")
-	flags.DurationVar(&cc.Global.Timeout, "timeout", 10*time.Second, "give up if the cluster does not answer for `DURATION`")
+	flags.DurationVar(&cc.Global.Timeout, "timeout", 10*time.Second,
+		"fail if the cluster does not respond within `DURATION`")
 
 	root.AddCommand(commands...)
 	readFlagsAsTyped(root)

@@ -28,9 +28,12 @@ type user struct {
 }
 
 func (cc *Context) addUserFlags(flags *pflag.FlagSet) {
-	flags.Var(SecretFlag(&cc.user.text), "user", "call as the user `NAME`, or NAME:PASSWORD; a terminal asks for a missing password")
-	flags.Var(SecretFlag(&cc.user.password), "password", "`PASSWORD` of --user; other users of this machine can read flags, but not KILORAFT_PASSWORD")
-	flags.Var(cc.PathFlag(&cc.user.passwordFile), "password-file", "`FILE` with the password of --user; - is standard input")
+	flags.Var(SecretFlag(&cc.user.text), "user",
+		"authenticate as `NAME` or NAME:PASSWORD; on a terminal, prompts for the password if it is omitted")
+	flags.Var(SecretFlag(&cc.user.password), "password",
+		"`PASSWORD` for --user; unlike KILORAFT_PASSWORD, this flag is visible to other users of the machine")
+	flags.Var(cc.PathFlag(&cc.user.passwordFile), "password-file",
+		"read the password for --user from `FILE` (- for standard input)")
 }
 
 // secretFlag is a flag whose value neither help nor errors show.

@@ -17,17 +17,17 @@ func Commands(cc *cli.Context) []*cobra.Command {
 		topCommand(cc),
 		cli.Group("node", "List, drain and decommission nodes",
 			nodeListCommand(cc), nodeShowCommand(cc), nodeDrainCommand(cc), nodeDecommissionCommand(cc)),
-		cli.Group("shard", "List, split and merge shards, move their replicas and leaders",
+		cli.Group("shard", "List, split and merge shards, and move their replicas and leaders",
 			shardListCommand(cc), shardShowCommand(cc), shardSplitCommand(cc), shardMergeCommand(cc), shardUnsplitCommand(cc),
 			shardMoveCommand(cc), shardAddReplicaCommand(cc), shardRemoveReplicaCommand(cc), shardTransferLeaderCommand(cc), shardScatterCommand(cc)),
-		cli.Group("ops", "List and cancel operations on shards and nodes",
+		cli.Group("ops", "List and cancel shard and node operations",
 			opsListCommand(cc), opsShowCommand(cc), opsCancelCommand(cc)),
 		cli.Group("placement", "Pause, resume and explain automatic placement",
 			placementPauseCommand(cc), placementResumeCommand(cc), placementExplainCommand(cc)),
-		cli.Group("settings", "List and change the cluster's settings",
+		cli.Group("settings", "List and change cluster settings",
 			settingsListCommand(cc), settingsGetCommand(cc), settingsSetCommand(cc)),
-		cli.Group("limit", "Limit the keys, bytes and requests of prefixes and users", limitSetCommand(cc), limitListCommand(cc), limitRemoveCommand(cc)),
-		cli.Group("upgrade", "Show and finalize an upgrade of the cluster", upgradeStatusCommand(cc), upgradeFinalizeCommand(cc)),
+		cli.Group("limit", "Manage storage quotas and rate limits for prefixes and users", limitSetCommand(cc), limitListCommand(cc), limitRemoveCommand(cc)),
+		cli.Group("upgrade", "Monitor and finalize a cluster upgrade", upgradeStatusCommand(cc), upgradeFinalizeCommand(cc)),
 	}
 }
 

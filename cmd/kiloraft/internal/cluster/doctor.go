@@ -39,9 +39,10 @@ func newFindingRecord(f doctor.Finding) findingRecord {
 func doctorCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "doctor",
-		Short: "Find problems, and say what to do about them",
-		Long: "Find problems of the cluster: what is wrong, since when, what happens automatically, and what you can do. This takes " +
-			"two seconds. The exit code is 1 if there is a problem. Notes are hints, not problems.",
+		Short: "Diagnose cluster problems and suggest fixes",
+		Long: "Diagnose cluster problems. For each problem, the report shows what is wrong, when it started, what " +
+			"the cluster does automatically, and what you can do. The check takes two seconds.\n\n" +
+			"The exit code is 1 if a problem is found. Notes are informational and do not count as problems.",
 		Example: `  kiloraft doctor
   kiloraft doctor -o json`,
 		Args: cli.NoArguments,

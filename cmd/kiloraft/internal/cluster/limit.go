@@ -27,18 +27,20 @@ import (
 func limitSetCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set (PREFIX | --for-user NAME) [--keys N] [--bytes SIZE] [--rate N]",
-		Short: "Limit the keys, bytes or requests of a prefix, or the requests of a user",
-		Long: "Limit the keys, bytes or requests of a prefix, or the requests of a user. A full prefix refuses new keys; reads and deletes go on. " +
-			"Each node admits the rate by itself. Limits of nested prefixes all apply. A bound that is left out stays as it is, and 0 lifts it. " +
-			"Shards are split at both ends of the prefix, so that it shares none with other keys.",
+		Short: "Set a quota or rate limit for a prefix, or a rate limit for a user",
+		Long: "Limit the key count, size or request rate of a prefix, or the request rate of a user. When a prefix " +
+			"reaches its quota, new keys are rejected, but reads and deletes still succeed. Each node enforces " +
+			"rate limits independently. If prefixes are nested, all of their limits apply.\n\n" +
+			"Omit a flag to leave its limit unchanged, or set it to 0 to remove that limit. Shards are split at " +
+			"both ends of the prefix so that the prefix does not share a shard with other keys.",
 		Example: `  kiloraft limit set /registry/events/ --bytes 2GiB --rate 500
   kiloraft limit set --for-user batch --rate 100`,
 		Args: cli.ArgumentNames(0, "PREFIX"),
 	}
 	keys, size, rate := boundFlag{parse: input.ParseCount}, boundFlag{parse: input.ParseSize}, boundFlag{parse: input.ParseRequestRate}
-	cmd.Flags().Var(&keys, "keys", "at most `N` keys, like 5000 or 2M")
-	cmd.Flags().Var(&size, "bytes", "at most `SIZE` of keys and their newest values, like 512MiB")
-	cmd.Flags().Var(&rate, "rate", "at most `N` requests per second on each node")
+	cmd.Flags().Var(&keys, "keys", "allow at most `N` keys, such as 5000 or 2M")
+	cmd.Flags().Var(&size, "bytes", "maximum total `SIZE` of the keys and their latest values, such as 512MiB")
+	cmd.Flags().Var(&rate, "rate", "allow at most `N` requests per second on each node")
 	parseTarget := addTargetFlag(cmd)
 	dryRun := cli.AddDryRunFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -96,15 +98,17 @@ func limitRemoveCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:        "remove (PREFIX | --for-user NAME)",
 		SuggestFor: []string{"del", "delete", "rm", "unset"},
-		Short:      "Remove the limit of a prefix or a user",
-		Long: "Remove the limit of a prefix or a user. No key is deleted. Placement may then merge across the ends of the prefix, " +
-			"unless another limit needs a border there. The exit code is 3 if there is no such limit.",
+		Short:      "Remove the limit on a prefix or user",
+		Long: "Remove the limit on a prefix or user. No keys are deleted. Placement can then merge shards across " +
+			"both ends of the prefix, unless another limit requires a boundary there. The exit code is 3 if the " +
+			"limit does not exist.",
 		Example: `  kiloraft limit remove /registry/events/
   kiloraft limit remove --for-user batch`,
 		Args: cli.ArgumentNames(0, "PREFIX"),
 	}
 	parseTarget := addTargetFlag(cmd)
-	keepBorders := cmd.Flags().Bool("keep-borders", false, "leave the borders at the ends of the prefix kept")
+	keepBorders := cmd.Flags().Bool("keep-borders", false,
+		"keep the shard boundaries at both ends of the prefix, so that placement does not merge across them")
 	dryRun := cli.AddDryRunFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		target, err := parseTarget(args)
@@ -135,7 +139,7 @@ func limitRemoveCommand(cc *cli.Context) *cobra.Command {
 
 // addTargetFlag adds --for-user; --user is who calls. It returns the function that reads the target from that flag or the argument.
 func addTargetFlag(cmd *cobra.Command) func(args []string) (limits.Target, error) {
-	user := cmd.Flags().String("for-user", "", "the `NAME` of the user whose limit it is, in place of PREFIX")
+	user := cmd.Flags().String("for-user", "", "select the limit for user `NAME` instead of for PREFIX")
 	return func(args []string) (target limits.Target, err error) {
 		var text []byte
 		switch forUser := cmd.Flags().Changed("for-user"); {

@@ -21,9 +21,10 @@ import (
 func limitListCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
-		Short: "List the limits, and how much of each is used",
-		Long: "List the limits of prefixes and users, and how much of each is used. A figure with ~ is an estimate, and ? is not known at the moment. " +
-			"The rate is that of the busiest node, because each node admits it by itself.",
+		Short: "List limits and their current usage",
+		Long: "List the limits on prefixes and users, with their current usage. Estimates are marked with ~, and " +
+			"values that are currently unknown are shown as ?. Because each node enforces rate limits " +
+			"independently, the list shows the request rate on the busiest node.",
 		Example: `  kiloraft limit list
   kiloraft limit list -o json`,
 		Args: cli.NoArguments,

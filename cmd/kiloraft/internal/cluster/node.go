@@ -95,7 +95,7 @@ func writeEtcdURLs(w io.Writer, nodes []nodeRecord) error {
 func nodeListCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
-		Short: "List the nodes of the cluster",
+		Short: "List the nodes in the cluster",
 		Example: `  kiloraft node list
   kiloraft node list -o json`,
 		Args: cli.NoArguments,
@@ -113,7 +113,7 @@ func nodeListCommand(cc *cli.Context) *cobra.Command {
 func nodeShowCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "show ID",
-		Short: "Show a node",
+		Short: "Show the details of a node",
 		Example: `  kiloraft node show 2
   kiloraft node show 2 -o json`,
 		Args: cli.ArgumentNames(1, "ID"),
@@ -151,15 +151,16 @@ func writeNode(w io.Writer, r *nodeRecord, n *kiloraftpb.NodeInfo) error {
 func nodeDrainCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drain ID",
-		Short: "Move all leaders off a node before it is stopped",
-		Long: "Move all leaders off a node. It can then be stopped without failed requests. The node keeps its replicas. It gets " +
-			"no leaders and no further replicas until it is started again, or until --undo. The command fails if a shard would " +
-			"lose its majority without the node, for example because another node is down." + waitHelp,
+		Short: "Move all leaders off a node before stopping it",
+		Long: "Move all leaders off a node so that you can stop it without causing requests to fail. The node " +
+			"keeps its existing replicas, but receives no leaders or new replicas until you restart it or run this " +
+			"command with --undo. Draining fails if a shard would lose quorum without the node, for example " +
+			"because another node is down." + waitHelp,
 		Example: `  kiloraft node drain 3
   kiloraft node drain 3 --undo`,
 		Args: cli.ArgumentNames(1, "ID"),
 	}
-	undo := cmd.Flags().Bool("undo", false, "end the draining: let the node have leaders and replicas again")
+	undo := cmd.Flags().Bool("undo", false, "cancel the drain so that the node can receive leaders and replicas again")
 	dryRun := cli.AddDryRunFlag(cmd)
 	cmd.RunE = cc.WaitOnCluster(withID("a node", "node list", func(ctx context.Context, c *connection.Conn, id uint64) error {
 		response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.DrainNode, &kiloraftpb.DrainNodeRequest{Node: id, Undo: *undo, DryRun: *dryRun})
@@ -188,15 +189,18 @@ func nodeDrainCommand(cc *cli.Context) *cobra.Command {
 func nodeDecommissionCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "decommission ID",
-		Short: "Remove a node from the cluster for good",
-		Long: "Remove a node from the cluster for good: its leaders and replicas move to other nodes, then its process ends. Its " +
-			"store cannot be used again. Use this also for a node that is lost. With --shrink, shards go on " +
-			"with fewer voters if no other node can take the replicas, down to one." + waitHelp,
+		Short: "Permanently remove a node from the cluster",
+		Long: "Permanently remove a node from the cluster. The node's leaders and replicas move to other nodes, " +
+			"and then its process exits. Its store cannot be reused. Also use this command to remove a node that " +
+			"has failed permanently.\n\n" +
+			"If no other node can accept the replicas, pass --shrink to let shards continue with fewer voters, " +
+			"down to a minimum of one." + waitHelp,
 		Example: `  kiloraft node decommission 4 --timeout 1h
   kiloraft node decommission 3 --shrink --dry-run`,
 		Args: cli.ArgumentNames(1, "ID"),
 	}
-	shrink := cmd.Flags().Bool("shrink", false, "let shards lose the voters that no other node can take")
+	shrink := cmd.Flags().Bool("shrink", false,
+		"let shards continue with fewer voters if no other node can accept the replicas")
 	dryRun := cli.AddDryRunFlag(cmd)
 	cmd.RunE = cc.WaitOnCluster(withID("a node", "node list", func(ctx context.Context, c *connection.Conn, id uint64) error {
 		q := &kiloraftpb.DecommissionNodeRequest{Node: id, DryRun: *dryRun, Shrink: *shrink}

@@ -20,8 +20,9 @@ import (
 )
 
 // waitHelp ends the help of commands that start an operation.
-const waitHelp = "\nThe command waits until this is done, or for --timeout if that is given. If it stops waiting (also by Ctrl-C), the operation " +
-	"continues, and `kiloraft ops list` shows it."
+const waitHelp = "\n\n" +
+	"The command waits until the operation completes or, if you pass --timeout, until the timeout expires. After a " +
+	"timeout or Ctrl-C, the operation continues in the background, and you can track it with `kiloraft ops list`."
 
 // States of an operation.
 const (
@@ -84,7 +85,8 @@ func opsListCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
 		Short: "List running and recent operations",
-		Long:  "List the running operations and the last 200 that ended, at most one for each shard and node.",
+		Long: "List running operations and the 200 most recently finished operations. At most one operation is " +
+			"listed for each shard and each node.",
 		Example: `  kiloraft ops list
   kiloraft ops list -o json`,
 		Args: cli.NoArguments,
@@ -120,10 +122,11 @@ func opsCancelCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "cancel ID",
 		Short: "Cancel a running operation",
-		Long: "Cancel a running operation. Placement undoes what is half done, and the shard serves all the time. A shard that has " +
-			"already switched to its new voters stays as it is: the operation cannot be cancelled, and ends by itself in a " +
-			"moment. After the decommissioning of a node is cancelled the node serves again, but the replicas that have left it " +
-			"do not return. A merge can be cancelled only while its replicas move.",
+		Long: "Cancel a running operation. Placement rolls back any partial changes, and the shard remains " +
+			"available throughout.\n\n" +
+			"Once a shard has switched to its new voters, the operation can no longer be canceled and completes " +
+			"shortly afterward. A merge can be canceled only while its replicas are moving. If you cancel a " +
+			"decommission, the node returns to service, but replicas that have already left it are not moved back.",
 		Example: `  kiloraft ops cancel 1
   kiloraft ops cancel 1 -o json`,
 		Args: cli.ArgumentNames(1, "ID"),

@@ -16,8 +16,9 @@ func placementPauseCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "pause",
 		Short: "Pause automatic placement",
-		Long: "Pause automatic placement: " + describe.Paused + ". Changes that have begun are " +
-			"finished, and operations that you start are carried out.",
+		Long: "Pause automatic placement. While it is paused, there are " +
+			describe.Paused + ". Changes that are already in progress run to " +
+			"completion, and you can still start operations manually.",
 		Example: `  kiloraft placement pause
   kiloraft placement pause -o json`,
 		Args: cli.NoArguments,
@@ -29,7 +30,8 @@ func placementResumeCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "resume",
 		Short: "Resume automatic placement",
-		Long:  "Resume automatic placement: shards are split and merged, dead nodes are replaced, and replicas and leaders are rebalanced.",
+		Long: "Resume automatic placement, which splits and merges shards, replaces dead nodes, and rebalances " +
+			"replicas and leaders.",
 		Example: `  kiloraft placement resume
   kiloraft placement resume -o json`,
 		Args: cli.NoArguments,
@@ -60,9 +62,10 @@ func placementExplainCommand(cc *cli.Context) *cobra.Command {
 	var key string
 	cmd := &cobra.Command{
 		Use:   "explain [--shard ID | --key KEY | --node ID]",
-		Short: "Explain why replicas are where they are",
-		Long: "Explain why the replicas of a shard, or those on a node, are where they are, what is missing, and what is done about " +
-			"it. For a shard that includes why it is not split, or merged with its neighbours. Without a flag, explain all shards that need something.",
+		Short: "Explain replica placement decisions",
+		Long: "Explain the placement of a shard's or a node's replicas, including what is missing and what the " +
+			"cluster is doing about it. For a shard, the output also explains why the shard is not being split or " +
+			"merged with its neighbors. Without flags, the command reports on every shard that needs a change.",
 		Example: `  kiloraft placement explain --shard 2
   kiloraft placement explain --node 3`,
 		Args: cli.NoArguments,

@@ -53,7 +53,7 @@ func settingsListCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
 		Short: "List all settings and their values",
-		Long:  "List all settings of the cluster with their values, their defaults, and the values that are allowed.",
+		Long:  "List all cluster settings with their current, default and allowed values.",
 		Example: `  kiloraft settings list
   kiloraft settings list -o json`,
 		Args: cli.NoArguments,
@@ -125,9 +125,10 @@ var memberFlags = map[string]string{
 func settingsSetCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "set NAME VALUE",
-		Short: "Change a setting",
-		Long: "Change a setting of the cluster. All nodes apply it within seconds, without a restart. `kiloraft settings list` shows " +
-			"the names and the values that are allowed. Write durations like 90s, 10m, 12h or 7d, and sizes like 64MiB or 1.5GiB.",
+		Short: "Change a cluster setting",
+		Long: "Change a cluster setting. All nodes apply the change within seconds, without a restart. For setting " +
+			"names and allowed values, run `kiloraft settings list`. Specify durations in the form 90s, 10m, 12h " +
+			"or 7d, and sizes in the form 64MiB or 1.5GiB.",
 		Example: `  kiloraft settings set kv.retention 30m
   kiloraft settings set kv.drop_rate 100000`,
 		Args: cli.ArgumentNames(2, "NAME", "VALUE"),

@@ -123,7 +123,7 @@ type shardSelector struct {
 // addShardSelector gives a command the argument ID and the flag --key.
 func addShardSelector(cmd *cobra.Command) *shardSelector {
 	s := &shardSelector{cmd: cmd}
-	cmd.Flags().StringVar(&s.key, "key", "", "select the shard by a `KEY` that it contains, instead of by ID")
+	cmd.Flags().StringVar(&s.key, "key", "", "select the shard that contains `KEY` instead of specifying a shard ID")
 	cmd.Args = cli.ArgumentNames(0, "ID")
 	return s
 }
@@ -183,7 +183,8 @@ func shardListCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
 		Short: "List all shards with their key ranges, leaders and replicas",
-		Long:  "List all shards with their key ranges, leaders and replicas. KEPT says that placement never merges across the shard's start.",
+		Long: "List all shards with their key ranges, leaders and replicas. The KEPT column marks shards that " +
+			"start at a kept boundary. Placement never merges shards across such a boundary.",
 		Example: `  kiloraft shard list
   kiloraft shard list -o json`,
 		Args: cli.NoArguments,

@@ -19,15 +19,19 @@ import (
 func shardMergeCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "merge --at KEY",
-		Short: "Merge the two shards that meet at a key",
-		Long: "Merge the two shards that meet at a key, also if an operator chose that border. The shard before the key absorbs the one that starts " +
-			"there. If they are on different nodes, the smaller one moves first. Reads and writes continue; those of the absorbed shard " +
-			"wait for a moment. A merge that fails leaves both shards as they were." + waitHelp,
+		Short: "Merge two adjacent shards",
+		Long: "Merge the two shards that meet at a key, even if the boundary was created manually. The shard that " +
+			"ends at the key absorbs the shard that starts there. If the shards are on different nodes, the " +
+			"smaller shard is moved first.\n\n" +
+			"Reads and writes continue during the merge, although requests to the absorbed shard pause briefly. If " +
+			"the merge fails, both shards are left unchanged." + waitHelp,
 		Example: `  kiloraft shard merge --at @ --dry-run
   kiloraft shard merge --at '\x80'`,
 		Args: cli.NoArguments,
 	}
-	at := cmd.Flags().StringArray("at", nil, "the first `KEY` of the shard that is absorbed; shard list shows it, and with -o json also a long one")
+	at := cmd.Flags().StringArray("at", nil,
+		"start `KEY` of the shard to absorb, as shown by \"shard list\" (use -o json there to see long keys in "+
+			"full)")
 	dryRun := cli.AddDryRunFlag(cmd)
 	cmd.RunE = cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
 		switch {
@@ -98,16 +102,19 @@ func (r *mergeRecord) text() string {
 func shardUnsplitCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "unsplit (--at KEY... | --all)",
-		Short: "Let placement merge across kept borders",
-		Long: "Let placement merge across kept borders. A border is kept if `kiloraft shard split` or `kiloraft init --shards` chose it, or if it is " +
-			"older than cluster version 6. The command merges nothing itself: placement does, once the shards on both sides have been small " +
-			"and cold for the setting merge.after. `kiloraft shard split` keeps a border again.",
+		Short: "Allow placement to merge shards across kept boundaries",
+		Long: "Allow placement to merge shards across kept boundaries. A boundary is kept, or protected from " +
+			"automatic merges, if it was created by `kiloraft shard split` or `kiloraft init --shards`, or if it " +
+			"predates cluster version 6.\n\n" +
+			"This command does not merge shards itself. Placement merges them once both have been small and " +
+			"lightly loaded for the duration of the merge.after setting. To protect a boundary again, run " +
+			"`kiloraft shard split`.",
 		Example: `  kiloraft shard unsplit --at @
   kiloraft shard unsplit --all --dry-run`,
 		Args: cli.NoArguments,
 	}
-	at := cmd.Flags().StringArray("at", nil, "the first `KEY` of a shard; may be repeated")
-	all := cmd.Flags().Bool("all", false, "all kept borders")
+	at := cmd.Flags().StringArray("at", nil, "release the boundary at `KEY`, the start key of a shard; can be repeated")
+	all := cmd.Flags().Bool("all", false, "release all kept boundaries")
 	dryRun := cli.AddDryRunFlag(cmd)
 	cmd.RunE = cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
 		switch {

@@ -15,9 +15,11 @@ import (
 func shardMoveCommand(cc *cli.Context) *cobra.Command {
 	return changeReplicasCommand(cc, &cobra.Command{
 		Use:   "move [ID | --key KEY] --from NODE --to NODE",
-		Short: "Move a replica of a shard to another node",
-		Long: "Move a replica of a shard to another node. The new replica is added and caught up before the old one is removed. If " +
-			"the old one leads, leadership is transferred first. The shard serves all the time. The replica is not pinned: " + replicasMoveText + "." + waitHelp,
+		Short: "Move a shard replica to another node",
+		Long: "Move a shard replica to another node. The new replica is added and catches up before the old " +
+			"replica is removed. If the old replica is the leader, leadership is transferred first. The shard " +
+			"remains available throughout.\n\n" +
+			"The replica is not pinned to its new node: " + replicasMoveText + "." + waitHelp,
 		Example: `  kiloraft shard move 2 --from 3 --to 4
   kiloraft shard move --key hello --from 1 --to 4 --dry-run`,
 	}, true, true)
@@ -26,9 +28,10 @@ func shardMoveCommand(cc *cli.Context) *cobra.Command {
 func shardAddReplicaCommand(cc *cli.Context) *cobra.Command {
 	return changeReplicasCommand(cc, &cobra.Command{
 		Use:   "add-replica [ID | --key KEY] --to NODE",
-		Short: "Add a replica of a shard on a node",
-		Long: "Add a voting replica of a shard on a node that has none, also beyond the usual number of replicas. Placement keeps it; " +
-			"`kiloraft shard remove-replica` removes it." + waitHelp,
+		Short: "Add a shard replica to a node",
+		Long: "Add a voting replica of a shard to a node that does not already hold one, even if this exceeds the " +
+			"configured number of replicas. Placement keeps the extra replica. To remove it, run `kiloraft shard " +
+			"remove-replica`." + waitHelp,
 		Example: `  kiloraft shard add-replica 2 --to 4
   kiloraft shard add-replica --key hello --to 4`,
 	}, false, true)
@@ -37,9 +40,9 @@ func shardAddReplicaCommand(cc *cli.Context) *cobra.Command {
 func shardRemoveReplicaCommand(cc *cli.Context) *cobra.Command {
 	return changeReplicasCommand(cc, &cobra.Command{
 		Use:   "remove-replica [ID | --key KEY] --from NODE",
-		Short: "Remove the replica of a shard on a node",
-		Long: "Remove the replica of a shard on a node, with its data. This is refused if the other replicas would have no majority, " +
-			"or so few that placement would add one again." + waitHelp,
+		Short: "Remove a shard replica from a node",
+		Long: "Remove a shard replica and its data from a node. The request is rejected if the remaining replicas " +
+			"could not form a quorum, or if so few would remain that placement would add a replica again." + waitHelp,
 		Example: `  kiloraft shard remove-replica 2 --from 4
   kiloraft shard remove-replica --key hello --from 4`,
 	}, true, false)
@@ -51,10 +54,10 @@ func changeReplicasCommand(cc *cli.Context, cmd *cobra.Command, removes, adds bo
 	var source, target uint64
 	dryRun := cli.AddDryRunFlag(cmd)
 	if removes {
-		cmd.Flags().Uint64Var(&source, "from", 0, "ID of the `NODE` that loses its replica")
+		cmd.Flags().Uint64Var(&source, "from", 0, "ID of the `NODE` to remove the replica from")
 	}
 	if adds {
-		cmd.Flags().Uint64Var(&target, "to", 0, "ID of the `NODE` that gets a replica")
+		cmd.Flags().Uint64Var(&target, "to", 0, "ID of the `NODE` to add the replica to")
 	}
 	selector := addShardSelector(cmd)
 	cmd.RunE = cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
@@ -110,11 +113,13 @@ func shardTransferLeaderCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "transfer-leader [ID | --key KEY] --to NODE",
 		Short: "Transfer a shard's leadership to another node",
-		Long:  "Transfer a shard's leadership to its replica on another node, and wait until that leads. It is not pinned there: " + leadersMoveText + ".",
+		Long: "Transfer a shard's leadership to its replica on another node, and wait until that replica becomes " +
+			"the leader.\n\n" +
+			"The leader is not pinned to its new node: " + leadersMoveText + ".",
 		Example: `  kiloraft shard transfer-leader 2 --to 3
   kiloraft shard transfer-leader --key hello --to 1`,
 	}
-	target := cmd.Flags().Uint64("to", 0, "ID of the `NODE` that becomes the leader")
+	target := cmd.Flags().Uint64("to", 0, "ID of the `NODE` to transfer leadership to")
 	dryRun := cli.AddDryRunFlag(cmd)
 	selector := addShardSelector(cmd)
 	cmd.RunE = cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {

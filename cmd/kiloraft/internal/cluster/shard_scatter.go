@@ -17,10 +17,10 @@ import (
 func shardScatterCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "scatter [ID | --key KEY]",
-		Short: "Spread the replicas and leaders of one shard, or of all, over the nodes",
-		Long: "Choose new nodes for the replicas and the leader of a shard, or of all user shards: as far apart as the nodes' " +
-			"localities allow, with equal data and load on every node, and otherwise at random. The data of replicas that move " +
-			"is copied." + waitHelp,
+		Short: "Redistribute the replicas and leaders of one or all shards",
+		Long: "Choose new nodes for the replicas and leader of one shard, or of all user shards. Replicas are " +
+			"spread as widely as node localities allow, with data and load balanced across nodes. Within these " +
+			"constraints, nodes are chosen at random. Moving a replica copies its data to the new node." + waitHelp,
 		Example: `  kiloraft shard scatter 2
   kiloraft shard scatter --dry-run
   kiloraft shard scatter --timeout 10m -o json`,

@@ -19,13 +19,16 @@ func shardSplitCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "split [ID | --key KEY] --at KEY...",
 		Short: "Split a shard at one or more keys",
-		Long: "Split a shard at one or more keys. Each of them becomes the first key of a new shard. Without ID and --key, each one " +
-			"splits the shard that contains it. No data is copied, and reads and writes continue. The borders are kept: placement never merges " +
-			"across them, and that includes one which it had chosen itself.",
+		Long: "Split a shard at one or more keys. Each split key becomes the first key of a new shard. If you " +
+			"specify neither ID nor --key, each key splits the shard that contains it. No data is copied, and " +
+			"reads and writes continue during the split.\n\n" +
+			"The boundaries are marked as kept, which means that placement never merges across them. This also " +
+			"applies if placement had already split a shard at the same key.",
 		Example: `  kiloraft shard split --at m
   kiloraft shard split 2 --at g --at n --at t --dry-run`,
 	}
-	splitKeys := cmd.Flags().StringArray("at", nil, "the first `KEY` of a new shard; may be repeated")
+	splitKeys := cmd.Flags().StringArray("at", nil,
+		"split at `KEY`, which becomes the first key of a new shard; can be repeated")
 	dryRun := cli.AddDryRunFlag(cmd)
 	selector := addShardSelector(cmd)
 	cmd.RunE = cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {

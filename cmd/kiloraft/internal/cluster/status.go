@@ -100,17 +100,21 @@ func newStatusRecord(s *kiloraftpb.StatusResponse) statusRecord {
 func statusCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show the cluster's health on one screen",
-		Long: "Show the cluster's health on one screen: what is wrong, since when, what to do, and up to when the backup can restore it. " +
-			"With --wait, wait until the nodes of the --join list have joined, all nodes are live and have caught up, " +
-			"and every shard serves and has placement.replicas voters, or as many as there are nodes. " +
-			"The exit code is 1 if a shard cannot serve. `kiloraft doctor` finds more problems.",
+		Short: "Show a summary of cluster health",
+		Long: "Show a summary of cluster health, including what is wrong, when it started, what to do about it, " +
+			"and the backup's latest restorable time.\n\n" +
+			"With --wait, the command blocks until all nodes in the --join list have joined, all nodes are live " +
+			"and caught up, and every shard is available and fully replicated. A fully replicated shard has as " +
+			"many voters as the placement.replicas setting specifies, or one per node in a smaller cluster.\n\n" +
+			"The exit code is 1 if any shard is unavailable. For a more thorough check, run `kiloraft doctor`.",
 		Example: `  kiloraft status
   kiloraft status --wait --timeout 1m`,
 		Args: cli.NoArguments,
 	}
-	wait := cmd.Flags().Bool("wait", false, "wait until all nodes are live and all shards are served and replicated, or for --timeout if that is given")
-	nodes := cmd.Flags().Uint64("nodes", 0, "like --wait, and also until at least `N` nodes have joined")
+	wait := cmd.Flags().Bool("wait", false,
+		"wait until all nodes are live and all shards are available and replicated; pass --timeout to limit the "+
+			"wait")
+	nodes := cmd.Flags().Uint64("nodes", 0, "wait until at least `N` nodes have joined; implies --wait")
 	cmd.RunE = cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
 		if *wait || *nodes > 0 {
 			return waitAndPrintStatus(ctx, cc, c, *nodes)

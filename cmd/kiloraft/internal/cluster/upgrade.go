@@ -63,9 +63,11 @@ func (r nodeVersionsRecord) row() []string {
 func upgradeStatusCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
-		Short: "Show the cluster version and each node's binary",
-		Long: "Show how far an upgrade has come, and the next step. For each node, NEWEST is the newest cluster version that its binary supports, " +
-			"MINIMUM the one that a binary must support to open its store, and ACTIVE the one whose formats it writes.",
+		Short: "Show the cluster version and the binary that each node runs",
+		Long: "Show the progress of an upgrade and the next step to take. The output lists three cluster versions " +
+			"for each node. NEWEST is the newest version that the node's binary supports. MINIMUM is the version " +
+			"that a binary must support to open the node's store. ACTIVE is the version whose formats the node " +
+			"writes.",
 		Example: `  kiloraft upgrade status
   kiloraft upgrade status -o json`,
 		Args: cli.NoArguments,
@@ -102,15 +104,18 @@ func upgradeFinalizeCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "finalize",
 		Short: "Activate the newest cluster version that all nodes support",
-		Long: "Activate the newest cluster version that all nodes support. This cannot be undone: older binaries refuse the stores from then on, " +
-			"and the cluster refuses their nodes. Clients of older releases keep working.\n\n" +
-			"Every node must answer, and must run the new binary. Otherwise nothing changes, and the exit code is 1. " +
-			"The command waits until all nodes use the version. The finalization continues after Ctrl-C, and the command may be repeated.",
+		Long: "Activate the newest cluster version that all nodes support. Finalization cannot be undone: older " +
+			"binaries can no longer open the stores, and the cluster rejects nodes that run them. Clients from " +
+			"older releases continue to work.\n\n" +
+			"Every node must be reachable and running the new binary. Otherwise, the command makes no changes and " +
+			"exits with code 1. The command waits until all nodes use the new version. If you press Ctrl-C, " +
+			"finalization continues in the background, and you can safely run the command again.",
 		Example: `  kiloraft upgrade finalize --dry-run
   kiloraft upgrade finalize`,
 		Args: cli.NoArguments,
 	}
-	dryRun := cmd.Flags().Bool("dry-run", false, "check the nodes, show what would change, and change nothing")
+	dryRun := cmd.Flags().Bool("dry-run", false,
+		"check the nodes and show what would change, without finalizing the upgrade")
 	cmd.RunE = cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
 		response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.FinalizeUpgrade, &kiloraftpb.FinalizeUpgradeRequest{DryRun: *dryRun})
 		if status.Code(err) == codes.Unimplemented {

@@ -8,7 +8,7 @@ import (
 
 // Command returns `debug`.
 func Command(cc *cli.Context) *cobra.Command {
-	return cli.Group("debug", "Inspect keys, compare replicas, recover lost shards, pack a bug report",
+	return cli.Group("debug", "Inspect keys, compare replicas, recover shards and collect diagnostics",
 		debugKeyCommand(cc), debugRecoverCommand(cc), debugAcceptLossCommand(cc), debugRestoreCommand(cc), debugCheckCommand(cc),
 		debugBundleCommand(cc))
 }

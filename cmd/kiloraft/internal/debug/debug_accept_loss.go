@@ -20,24 +20,27 @@ func debugAcceptLossCommand(cc *cli.Context) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "accept-loss --store DIR",
-		Short: "Let a node start again on a store that is refused because it has lost writes",
-		Long: "Let a node start again on a store that is refused because it has lost writes: an old snapshot of a disk, a copy, or a " +
-			"damaged store. " + acceptLossWarning + "\n\n" +
-			"A damaged WAL or manifest is cut off at the damage, with all later writes. The files as they were stay in the store's " +
-			"folder damaged-1. A corrupt table is not repaired: the node ends again when a request or a compaction reads it, " +
-			"which may be right after its start.\n\n" +
-			"It is the last resort, for a cluster that has nothing better: a single node, or all nodes restored from snapshots of their " +
-			"disks. Stop all nodes first, and start them together afterwards. A node that has run all the time finds the loss again.\n\n" +
-			"While the other nodes have a majority, replace the node instead, and nothing is lost: start it with an empty store and " +
-			"--join, and decommission its old ID.",
+		Short: "Allow a node to start from a store that has lost writes",
+		Long: "Allow a node to start from a store that was rejected because it has lost writes, such as an old " +
+			"disk snapshot, a copy, or a damaged store. " + acceptLossWarning + "\n\n" +
+			"A damaged WAL or manifest is truncated at the point of damage, which discards all later writes. " +
+			"The original files are preserved in the store's damaged-1 directory. Corrupt tables are not " +
+			"repaired: the node exits again as soon as a request or compaction reads one, possibly right after " +
+			"startup.\n\n" +
+			"Use this command only as a last resort, when the cluster has no better copy of the data: either " +
+			"it consists of a single node, or all nodes were restored from disk snapshots. Stop all nodes " +
+			"first, and start them together afterward. Any node that is left running will detect the loss " +
+			"again.\n\n" +
+			"If the other nodes still have quorum, replace the node instead, which loses no data. Start it " +
+			"with an empty store and --join, and then decommission its old node ID.",
 		Example: `  kiloraft debug accept-loss --store ./n1
   kiloraft debug accept-loss --store ./n2 --yes`,
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return acceptLoss(cmd.Context(), cc, store, yes) },
 	}
 	cli.IgnoreGlobalFlags(cmd, "timeout", "endpoints", "certs-dir", "user")
-	cmd.Flags().StringVar(&store, "store", "", "`DIR` of the data of the stopped node, or its --data-dir")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	cmd.Flags().StringVar(&store, "store", "", "store `DIR` of the stopped node, or its --data-dir")
+	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return cmd
 }
 

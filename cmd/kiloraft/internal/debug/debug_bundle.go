@@ -25,18 +25,21 @@ type bundleRecord struct {
 func debugBundleCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bundle [FILE]",
-		Short: "Pack what a bug report needs into a ZIP file",
-		Long: "Pack the status, the doctor's findings, settings, limits, operations, the last hour, and each node's " +
-			"metrics and profiles into a ZIP file. It has the nodes' addresses, and no values, passwords, tokens or logs. " +
-			"Keys and the names of tenants and callers are replaced by labels. What the cluster does not answer is listed as missing.",
+		Short: "Collect diagnostics for a bug report in a ZIP file",
+		Long: "Collect diagnostics for a bug report in a ZIP file. The bundle contains the cluster status, doctor " +
+			"findings, settings, limits, operations, the last hour of cluster history, and each node's metrics and " +
+			"profiles. Anything that cannot be collected is listed as missing.\n\n" +
+			"The bundle includes node addresses, but no values, passwords, tokens or logs. By default, keys and " +
+			"the names of tenants and callers are replaced with placeholders.",
 		Example: `  kiloraft debug bundle
   kiloraft debug bundle report.zip --show-keys --cpu-profile 30s`,
 		Args: cli.ArgumentNames(0, "FILE"),
 	}
 	cfg := bundle.Config{Build: cc.Build.Line(), ErrorText: cc.ErrorText}
-	cmd.Flags().DurationVar(&cfg.CPUProfile, "cpu-profile", 5*time.Second, "how long each node profiles its CPU; 0s: not")
+	cmd.Flags().DurationVar(&cfg.CPUProfile, "cpu-profile", 5*time.Second,
+		"duration of the CPU profile on each node (0s to skip it)")
 	cmd.Flags().BoolVar(&cfg.ShowKeys, "show-keys", false,
-		"keep borders of shards, hot keys, the names of tenants and callers, and messages that may quote them")
+		"do not redact shard boundaries, hot keys, tenant and caller names, or messages that may quote them")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if cfg.CPUProfile < 0 || cfg.CPUProfile > api.CPUProfileMax {
 			return cli.Usagef("--cpu-profile: give 0s to %s", words.Duration(api.CPUProfileMax))

@@ -55,16 +55,18 @@ const (
 func debugCheckCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check [ID]…",
-		Short: "Compare the content of a shard's replicas",
-		Long: "Compare the content of a shard's replicas: each one computes a digest as of the same log entry. Nodes also do this by " +
-			"themselves from time to time (setting shard.check_interval), and `kiloraft status` shows differences. A replica " +
-			"that differs from the majority serves nothing, and is rebuilt. --timeout is for each shard. " +
-			"Unless it is on the command line, the time in which replicas compute their digests does not count.",
+		Short: "Check that a shard's replicas are consistent",
+		Long: "Check that a shard's replicas are consistent by comparing digests that they compute at the same log " +
+			"entry. Nodes also run this check periodically, as configured by the shard.check_interval setting, and " +
+			"`kiloraft status` reports any mismatch. A replica that differs from the majority stops serving " +
+			"requests and is rebuilt.\n\n" +
+			"The timeout applies to each shard separately. Time spent computing digests counts toward it only if " +
+			"you pass --timeout on the command line.",
 		Example: `  kiloraft debug check 5
   kiloraft debug check --all --timeout 1m`,
 		Args: cobra.ArbitraryArgs,
 	}
-	all := cmd.Flags().Bool("all", false, "check all shards, several at once")
+	all := cmd.Flags().Bool("all", false, "check all shards, several at a time")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *all != (len(args) == 0) {
 			return cli.Usagef("give IDs of shards, or --all")

@@ -96,11 +96,11 @@ func newVersionRecord(v *kiloraftpb.KeyVersion) versionRecord {
 func debugKeyCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "key KEY",
-		Short: "Show what each replica has of a key",
-		Long: "Show what each replica of a shard has of a key: every version that is not yet garbage collected, with the operation " +
-			"that wrote it. Also show the replica's last revision, and its GC threshold, below which reads are refused, and " +
-			"transactions over several shards that block the key. Each node " +
-			"reads its own disk, whether it is up to date or not." + cli.KeyHelp,
+		Short: "Show the versions of a key on each replica",
+		Long: "Show the versions of a key on each replica of its shard. The output lists every version that has " +
+			"not been garbage collected, with the operation that wrote it. It also shows each replica's latest " +
+			"revision, its GC threshold (below which reads are rejected), and any cross-shard transactions that " +
+			"block the key. Each node reads from its own disk, even if its replica is out of date." + cli.KeyHelp,
 		Example: `  kiloraft debug key hello
   kiloraft debug key hello -o json`,
 		Args: cli.ArgumentNames(1, "KEY"),

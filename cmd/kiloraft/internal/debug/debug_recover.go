@@ -99,23 +99,28 @@ func debugRecoverCommand(cc *cli.Context) *cobra.Command {
 	var f recoverFlags
 	cmd := &cobra.Command{
 		Use:   "recover --store DIR --lost NODE",
-		Short: "Recover shards that have lost the majority of their replicas for good",
-		Long: "Recover shards that have lost the majority of their voters for good, from the store of a stopped node that has a " +
-			"replica. That replica becomes the shard's only voter and serves what it has. Placement adds others later.\n\n" +
-			"Data may be lost: acknowledged writes that had not reached this replica are gone, and writes that were never " +
-			"acknowledged may appear.\n\n" +
-			"As long as the disks of the lost nodes exist, do not recover: start the nodes again, and nothing is lost. If their " +
-			"addresses have changed, start each node with --join and the addresses of the others.\n\n" +
-			"Nothing is done while a lost node runs. It is searched for at the addresses that this store knows, at those of " +
-			"--join and --endpoints, and at those that other nodes name. To ask there over TLS, give --certs-dir. If no other " +
-			"node of the cluster answers, silence proves little, and you have to confirm that the disks are destroyed.\n\n" +
-			"Recover each shard from one store only, and make sure that the lost nodes never run again: a majority of lost " +
-			"replicas would serve the shard a second time.\n\n" +
-			"A shard is refused if nodes that run say that it was split or merged later: clients would not find what is recovered here. If " +
-			"no other node runs, compare the shard's EPOCH in all stores that are left, with --dry-run. It is SPLITS.MEMBERSHIP, " +
-			"e.g. 5.12, and merges count as splits. Use the store with the highest first number. A replica with a split or a merge in " +
-			"its log that it has not applied is refused, too, and so is one in which a restore or an import has not ended. Two shards " +
-			"that are being merged are recovered together, and stay two shards.",
+		Short: "Recover shards that have permanently lost quorum",
+		Long: "Recover shards that have permanently lost a majority of their voters. Run this command on the store " +
+			"of a stopped node that holds a surviving replica. That replica becomes the shard's only voter and " +
+			"serves the data that it holds. Placement adds more replicas later.\n\n" +
+			"Recovery can lose data. Acknowledged writes that never reached this replica are lost, and writes that " +
+			"were never acknowledged may appear.\n\n" +
+			"Do not use this command if the disks of the lost nodes still exist. Restart those nodes instead, " +
+			"which loses no data. If their addresses have changed, start each node with --join set to the " +
+			"addresses of the others.\n\n" +
+			"The command makes no changes if a lost node is still running. It looks for the lost nodes at the " +
+			"addresses recorded in this store, passed in --join and --endpoints, or reported by other nodes. To " +
+			"connect over TLS, pass --certs-dir. If no other node in the cluster responds, this check is " +
+			"inconclusive, and you must confirm that the disks have been destroyed.\n\n" +
+			"Recover each shard from only one store, and make sure that the lost nodes never start again. " +
+			"Otherwise, the lost replicas could form a quorum and serve a second copy of the shard.\n\n" +
+			"A shard is rejected if running nodes report that it has since been split or merged, because clients " +
+			"would not find the recovered data. If no other node is running, use --dry-run on every remaining " +
+			"store and compare the shard's EPOCH. The epoch has the form SPLITS.MEMBERSHIP, such as 5.12, where " +
+			"merges count as splits. Recover from the store with the highest first number.\n\n" +
+			"A replica is also rejected if its log contains an unapplied split or merge, or if it holds an " +
+			"unfinished restore or import. Two shards that were being merged are recovered together and remain " +
+			"separate shards.",
 		Example: `  kiloraft debug recover --store ./n3 --lost 1 --lost 2 --dry-run
   kiloraft debug recover --store ./n3 --lost 1 --lost 2 --join 10.0.0.7:7400,10.0.0.8:7400`,
 		Args: cli.NoArguments,
@@ -128,15 +133,21 @@ func debugRecoverCommand(cc *cli.Context) *cobra.Command {
 	}
 	cli.IgnoreGlobalFlags(cmd, "timeout")
 	flags := cmd.Flags()
-	flags.StringVar(&f.store, "store", "", "`DIR` of the data of the stopped node, or its --data-dir")
-	flags.UintSliceVar(&f.lost, "lost", nil, "`NODE` that is lost for good, with its disk; may be repeated")
-	flags.UintSliceVar(&f.shards, "shard", nil, "recover only the shard with this `ID`; may be repeated (default: all that have lost their majority)")
+	flags.StringVar(&f.store, "store", "", "store `DIR` of the stopped node, or its --data-dir")
+	flags.UintSliceVar(&f.lost, "lost", nil,
+		"ID of a `NODE` that is permanently lost, along with its disk; can be repeated")
+	flags.UintSliceVar(&f.shards, "shard", nil,
+		"recover only the shard with this `ID`; can be repeated (default: all shards that have lost quorum)")
 	flags.Lookup("lost").DefValue, flags.Lookup("shard").DefValue = "", "" // help would show []
-	flags.StringSliceVar(&f.join, "join", nil, "search for the lost nodes at `ADDRESSES`, too: host:port,host:port,...")
-	flags.BoolVar(&f.dryRun, "dry-run", false, "print what would be done, and change nothing")
-	flags.BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
-	flags.BoolVar(&f.destroyed, "destroyed", false, "with --yes: confirm that the disks of the lost nodes no longer exist, if no other node of the cluster answers")
-	flags.BoolVar(&f.force, "force", false, "recover even if a majority may be left, or a lost node runs")
+	flags.StringSliceVar(&f.join, "join", nil,
+		"additional comma-separated `ADDRESSES` (host:port) at which to look for the lost nodes")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "show what the command would do without making changes")
+	flags.BoolVar(&f.yes, "yes", false, "skip the confirmation prompt")
+	flags.BoolVar(&f.destroyed, "destroyed", false,
+		"with --yes, confirm that the disks of the lost nodes no longer exist; required if no other node in the "+
+			"cluster responds")
+	flags.BoolVar(&f.force, "force", false,
+		"recover even if a quorum may have survived or a lost node is still running")
 	return cmd
 }
 

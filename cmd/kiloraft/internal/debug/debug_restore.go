@@ -53,24 +53,28 @@ func debugRestoreCommand(cc *cli.Context) *cobra.Command {
 	var dryRun *bool
 	cmd := &cobra.Command{
 		Use:   "restore --store DIR",
-		Short: "Write back what a recovery or a rebuild has removed; this is not for backups",
-		Long: "Write back what a recovery has removed. If `kiloraft debug recover` made one replica of a shard the only one, and the " +
-			"others turn up after all, their nodes delete them. Before that a node sets its whole store aside: its folder " +
-			"set-aside/N is a copy from that moment.\n\n" +
-			"This command compares each key of the copy with the cluster, and writes the value if it is newer than the cluster's. " +
-			"It overwrites nothing that was written after the recovery. A key that was deleted after the recovery comes back, and a " +
-			"deletion that only the copy knows is not repeated: look at the list of --dry-run first.\n\n" +
-			"A key keeps its lease. If the cluster has that no more, the key's whole time to live begins again. The " +
-			"keys of locks and sessions are written only if --key names them. A key whose lease neither side knows " +
-			"is written after `kiloraft lease grant TTL --id ID`.\n\n" +
-			"A node also sets its store aside before a replica is rebuilt that differs from the majority, which may be wrong. " +
-			"Keys with two values at one revision are listed, and written only if --key names them. Give such a copy " +
-			"--dry-run or --key, or else the keys come back that were deleted since.\n\n" +
-			"Run it for the copies of all nodes. Then delete these folders, also while their nodes run: they take as much space as " +
-			"the stores had.\n\n" +
-			"--store also takes the data directory of a member of `kiloraft etcd`. One that has missed the recovery, or was left " +
-			"behind by --force-new-cluster, has no copy. Stop it; its store is then read, and stays as it is.\n\n" +
-			"This command reads no backup. `kiloraft restore` does.",
+		Short: "Write back keys lost in a recovery or replica rebuild (not for backups)",
+		Long: "Write back keys that were lost in a recovery. After `kiloraft debug recover` makes one replica a " +
+			"shard's only voter, any other replicas that later reappear are deleted. Before a node deletes such a " +
+			"replica, it saves a copy of its entire store in the set-aside/N directory.\n\n" +
+			"This command compares each key in the copy with the cluster, and writes the key if the copy's value " +
+			"is newer. It never overwrites a value written after the recovery. However, keys deleted after the " +
+			"recovery reappear, and deletions recorded only in the copy are not applied, so review the output of " +
+			"--dry-run first.\n\n" +
+			"Restored keys keep their leases. If a lease no longer exists in the cluster, the key's full TTL " +
+			"starts again. Lock and session keys are written only if you select them with --key. If neither the " +
+			"copy nor the cluster contains a key's lease, the key can be written only after you run `kiloraft " +
+			"lease grant TTL --id ID`.\n\n" +
+			"A node also saves a copy before it rebuilds a replica that differs from the majority, because the " +
+			"majority may be wrong. Keys with two different values at the same revision are listed, but are " +
+			"written only if you select them with --key. Always pass --dry-run or --key for this kind of copy. " +
+			"Otherwise, keys deleted since the copy was made reappear.\n\n" +
+			"Run the command on the copies from every node. Then delete the copies, because each takes as much " +
+			"space as the original store did. You can delete them while the nodes are running.\n\n" +
+			"The --store flag also accepts the data directory of a `kiloraft etcd` member. A member that missed " +
+			"the recovery or was left behind by --force-new-cluster has no set-aside copy. Stop the member first; " +
+			"the command then reads its store without modifying it.\n\n" +
+			"To restore from a backup, use `kiloraft restore` instead.",
 		Example: `  kiloraft debug restore --store ./n2/set-aside/1 --dry-run
   kiloraft debug restore --store ./n2/set-aside/1`,
 		Args: cli.NoArguments,
@@ -81,9 +85,10 @@ func debugRestoreCommand(cc *cli.Context) *cobra.Command {
 			return restore(cmd.Context(), cc, store, keys, *dryRun)
 		},
 	}
-	cmd.Flags().Var(cc.PathFlag(&store), "store", "`DIR` of the copy: the folder set-aside/N of a node's store, or a member's --data-dir")
+	cmd.Flags().Var(cc.PathFlag(&store), "store",
+		"`DIR` to read keys from: the set-aside/N directory in a node's store, or a member's --data-dir")
 	cmd.Flags().StringArrayVar(&keys, "key", nil,
-		"write back only this `KEY`, also if the cluster has another value at the same revision; may be repeated")
+		"write back only this `KEY`, even if the cluster holds a different value at the same revision; can be repeated")
 	dryRun = cli.AddDryRunFlag(cmd)
 	return cmd
 }

@@ -14,7 +14,7 @@ func Commands(cc *cli.Context) []*cobra.Command {
 			kvHistoryCommand(cc), kvDelRangeCommand(cc), kvExportCommand(cc), kvImportCommand(cc)),
 		txnCommand(cc),
 		watchCommand(cc),
-		cli.Group("lease", "Grant, keep alive and revoke leases on keys",
+		cli.Group("lease", "Grant, renew and revoke leases",
 			leaseGrantCommand(cc), leaseRevokeCommand(cc), leaseKeepAliveCommand(cc), leaseListCommand(cc), leaseShowCommand(cc)),
 		usageCommand(cc),
 	}
@@ -22,5 +22,5 @@ func Commands(cc *cli.Context) []*cobra.Command {
 
 // ImportCommand returns `import`.
 func ImportCommand(cc *cli.Context) *cobra.Command {
-	return cli.Group("import", "Copy the data of another store", importEtcdCommand(cc))
+	return cli.Group("import", "Import data from another key-value store", importEtcdCommand(cc))
 }

@@ -43,18 +43,27 @@ func importEtcdCommand(cc *cli.Context) *cobra.Command {
 	m := &etcdImport{Context: cc}
 	cmd := &cobra.Command{
 		Use:   "etcd",
-		Short: "Copy the keys, leases and users of a running etcd, or of its snapshot",
-		Long: `Copy the keys, leases, users and roles of a running etcd, or of its snapshot, into an empty cluster.
-
-Here --endpoints names etcd, which is only read, and --into names Kiloraft. --certs-dir and --user are for Kiloraft, and need the roles admin and root.
-
-A running etcd is followed after the copy. When the import says that it is caught up, stop etcd's clients and press Ctrl-C, or send SIGTERM. It applies the last writes and exits with 0. Then start the clients on Kiloraft.
-
-A new cluster is loaded in bulk: keys keep their revisions and versions, nothing is served before all are there, and the same command resumes an interrupted load. With --replace, and in a cluster that was written before, keys get new revisions in the order of their creation.
-
-New revisions begin far above etcd's, and 20,000 higher with each second of the clock. So a later import of the same snapshot reuses none. Leases keep their ID and time to live. TMPDIR needs space for all keys and values, and for a snapshot that is compressed or comes from a pipe.
-
-Users keep their passwords. If authentication is on in etcd, the import switches it on in Kiloraft at the very end. A running etcd reveals its users to root only, in a snapshot, for which TMPDIR needs space, too.`,
+		Short: "Import keys, leases and users from an etcd cluster or snapshot",
+		Long: "Import keys, leases, users and roles from a running etcd cluster or an etcd snapshot into an empty " +
+			"Kiloraft cluster.\n\n" +
+			"For this command, --endpoints specifies the etcd cluster, which is never modified, and --into " +
+			"specifies the Kiloraft cluster. The --certs-dir and --user flags apply to Kiloraft. The certificate " +
+			"must have the admin role, and the user must have the root role.\n\n" +
+			"When importing from a running cluster, the command continues to replicate new writes after the " +
+			"initial copy. Once it reports that it has caught up, stop the etcd clients, and then press Ctrl-C or " +
+			"send SIGTERM. The command applies the remaining writes and exits with code 0. You can then start the " +
+			"clients against Kiloraft.\n\n" +
+			"A new cluster is bulk loaded. Keys keep their revisions and versions, and the cluster serves no " +
+			"requests until all keys are loaded. To resume an interrupted load, run the same command again. If you " +
+			"pass --replace or the cluster has been written to before, keys receive new revisions in the order in " +
+			"which they were created.\n\n" +
+			"New revisions start far above etcd's revisions. The starting point is derived from the clock and " +
+			"increases by 20,000 per second, so a later import of the same snapshot does not reuse revisions. " +
+			"Leases keep their IDs and TTLs. TMPDIR must have space for all keys and values, and also for the " +
+			"snapshot if it is compressed or read from a pipe.\n\n" +
+			"Users keep their passwords. If authentication is enabled in etcd, the import enables it in Kiloraft " +
+			"as its last step. To read the users of a running etcd cluster, the command takes a snapshot, which " +
+			"requires root permissions in etcd and additional space in TMPDIR.",
 		Example: `  kiloraft import etcd --endpoints 127.0.0.1:2379 --into 127.0.0.1:7400
   kiloraft import etcd --snapshot etcd.db`,
 		Args: cli.NoArguments,
@@ -69,24 +78,35 @@ Users keep their passwords. If authentication is on in etcd, the import switches
 		},
 	}
 	f := cmd.Flags()
-	f.StringSliceVar(&m.etcd.Endpoints, "endpoints", nil, "`ADDRESSES` or URLs of the etcd to read")
+	f.StringSliceVar(&m.etcd.Endpoints, "endpoints", nil, "`ADDRESSES` or URLs of the etcd cluster to import from")
 	f.Var(cc.PathFlag(&m.snapshot), "snapshot",
-		"read a snapshot or member/snap/db instead, from a `FILE`, archive or folder; - is standard input")
-	f.BoolVar(&m.skipHashCheck, "skip-hash-check", false, "take a --snapshot that ends where its checksum would begin")
-	f.Var(cc.PathFlag(&m.tls.CA), "etcd-cacert", "`FILE` with the CA of etcd's certificates")
-	f.Var(cc.PathFlag(&m.tls.Cert), "etcd-cert", "`FILE` with a client certificate for etcd")
-	f.Var(cc.PathFlag(&m.tls.Key), "etcd-key", "`FILE` with the key of --etcd-cert")
-	f.StringVar(&m.etcd.User, "etcd-user", "", "`NAME` or NAME:PASSWORD of root, or of a user who may read all keys; the password may be in ETCDCTL_PASSWORD")
+		"import from a snapshot or member/snap/db instead of a running cluster; accepts a `FILE`, archive or "+
+			"directory (- for standard input)")
+	f.BoolVar(&m.skipHashCheck, "skip-hash-check", false, "accept a --snapshot file whose trailing checksum is missing")
+	f.Var(cc.PathFlag(&m.tls.CA), "etcd-cacert", "verify etcd's certificates using this CA `FILE`")
+	f.Var(cc.PathFlag(&m.tls.Cert), "etcd-cert", "client certificate `FILE` for connecting to etcd")
+	f.Var(cc.PathFlag(&m.tls.Key), "etcd-key", "private key `FILE` for --etcd-cert")
+	f.StringVar(&m.etcd.User, "etcd-user", "",
+		"etcd user as `NAME` or NAME:PASSWORD; must be root or able to read all keys; the password can also be set "+
+			"in ETCDCTL_PASSWORD")
 	cli.GroupFlags(cmd, "Source", "endpoints", "snapshot", "skip-hash-check",
 		"etcd-cacert", "etcd-cert", "etcd-key", "etcd-user")
-	f.StringSliceVar(&m.into, "into", nil, "`ADDRESSES` of the Kiloraft cluster to write (default KILORAFT_ENDPOINTS, or "+cli.DefaultEndpoint+")")
-	f.BoolVar(&m.config.Replace, "replace", false, "delete all keys and leases of the cluster that --into names; also its users and roles, if etcd has any")
-	f.Uint64Var((*uint64)(&m.config.MinRevision), "min-revision", 0, "begin at this `REVISION` at least, such as the highest that clients have seen")
+	f.StringSliceVar(&m.into, "into", nil,
+		"`ADDRESSES` of the Kiloraft cluster to import into (default: KILORAFT_ENDPOINTS or "+cli.DefaultEndpoint+")")
+	f.BoolVar(&m.config.Replace, "replace", false,
+		"delete all existing keys and leases in the --into cluster; also delete its users and roles if etcd "+
+			"defines any")
+	f.Uint64Var((*uint64)(&m.config.MinRevision), "min-revision", 0,
+		"start new revisions at or above `REVISION`, such as the highest revision that clients have seen")
 	cli.GroupFlags(cmd, "Target", "into", "replace", "min-revision")
-	f.BoolVar(&m.once, "once", false, "finish after the copy, without waiting for Ctrl-C")
-	f.BoolVar(&m.config.SkipUnsupported, "skip-unsupported", false, "name and leave out keys that are outside Kiloraft's limits, instead of failing")
-	f.BoolVar(&m.config.SkipUsers, "skip-users", false, "copy no users and roles; leave those of Kiloraft, and its authentication, as they are")
-	f.BoolVar(&m.config.StrictOrder, "strict-order", false, "never give one create revision to keys that had different ones; much slower, unless the cluster is new")
+	f.BoolVar(&m.once, "once", false, "exit after the initial copy instead of replicating until Ctrl-C")
+	f.BoolVar(&m.config.SkipUnsupported, "skip-unsupported", false,
+		"report and skip keys that exceed Kiloraft's limits instead of failing")
+	f.BoolVar(&m.config.SkipUsers, "skip-users", false,
+		"do not import users and roles; Kiloraft's users, roles and authentication status remain unchanged")
+	f.BoolVar(&m.config.StrictOrder, "strict-order", false,
+		"preserve the exact creation order of keys instead of letting successive keys share a create revision; "+
+			"much slower unless the cluster is new")
 	return cmd
 }
 

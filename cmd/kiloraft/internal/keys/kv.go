@@ -24,8 +24,8 @@ func kvPutCommand(cc *cli.Context) *cobra.Command {
 	var lease leaseFlag
 	cmd := &cobra.Command{
 		Use:   "put KEY VALUE",
-		Short: "Write a value",
-		Long:  "Write a value under a key, and print the revision of the write." + cli.KeyHelp,
+		Short: "Set the value of a key",
+		Long:  "Set the value of a key and print the revision of the write." + cli.KeyHelp,
 		Example: `  kiloraft kv put hello world
   echo 'a long text' | kiloraft kv put notes/1 --value-file -`,
 		Args:        cli.ArgumentNames(1, "KEY", "VALUE"),
@@ -52,9 +52,10 @@ func kvPutCommand(cc *cli.Context) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().Var(cc.PathFlag(&valueFile), "value-file", "read the value from `FILE`; - is standard input")
-	cmd.Flags().Var(&lease, "lease", "delete the key when the lease with this `ID` ends")
-	cmd.Flags().StringVar(&ttl, "ttl", "", "delete the key after this `DURATION`, or up to 2s or 2% later")
+	cmd.Flags().Var(cc.PathFlag(&valueFile), "value-file", "read the value from `FILE` (- for standard input)")
+	cmd.Flags().Var(&lease, "lease",
+		"attach the key to the lease with this `ID`; the key is deleted when the lease expires or is revoked")
+	cmd.Flags().StringVar(&ttl, "ttl", "", "delete the key after `DURATION`; the key may expire up to 2s or 2% late")
 	return cmd
 }
 
@@ -130,10 +131,10 @@ func kvGetCommand(cc *cli.Context) *cobra.Command {
 	var at revisionFlag
 	cmd := &cobra.Command{
 		Use:   "get KEY",
-		Short: "Read a value",
-		Long: "Read and print the latest value of a key, or the value that it had at a revision. A file or a pipe gets the bytes " +
-			"of the value and nothing else; a terminal gets a line break at the end, and \\xNN for bytes that cannot be seen. " +
-			"The exit code is 3 if the key has no value." + cli.KeyHelp,
+		Short: "Get the value of a key",
+		Long: "Print the latest value of a key, or its value at a given revision. When the output is a file or " +
+			"pipe, the command writes only the raw value. On a terminal, it adds a trailing newline and escapes " +
+			"nonprintable bytes as \\xNN. The exit code is 3 if the key does not exist." + cli.KeyHelp,
 		Example: `  kiloraft kv get hello
   kiloraft kv get hello >file`,
 		Args: cli.ArgumentNames(1, "KEY"),
@@ -171,7 +172,8 @@ func kvDelCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "del KEY",
 		Short: "Delete a key",
-		Long:  "Delete a key, and print the revision of the deletion. Deleting a missing key is not an error." + cli.KeyHelp,
+		Long: "Delete a key and print the revision of the deletion. Deleting a key that does not exist is not an " +
+			"error." + cli.KeyHelp,
 		Example: `  kiloraft kv del hello
   kiloraft kv del 'bytes\x00\xff' -o json`,
 		Args: cli.ArgumentNames(1, "KEY"),
@@ -299,10 +301,11 @@ func (f *revisionFlag) Set(s string) (err error) {
 
 // addTo adds --revision, --any-replica and --stale to a command that reads.
 func (f *revisionFlag) addTo(cmd *cobra.Command) {
-	cmd.Flags().Var(f, "revision", "read the state as of revision `R`")
-	cmd.Flags().BoolVar(&f.anyReplica, "any-replica", false, "let any replica answer, not only the leader; needs --revision")
+	cmd.Flags().Var(f, "revision", "read as of revision `R`")
+	cmd.Flags().BoolVar(&f.anyReplica, "any-replica", false,
+		"allow any replica to serve the read, not only the leader; requires --revision")
 	cmd.Flags().BoolVar(&f.stale, "stale", false,
-		"read from the nearest replica, which may miss writes, and print the revision that it has to standard error")
+		"read from the nearest replica, which may be out of date, and print its revision to standard error")
 }
 
 // check refuses --any-replica without --revision: the latest state is the leader's.

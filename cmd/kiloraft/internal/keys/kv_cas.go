@@ -24,10 +24,10 @@ func kvCasCommand(cc *cli.Context) *cobra.Command {
 	var f casFlags
 	cmd := &cobra.Command{
 		Use:   "cas KEY NEW (--if-value V | --if-revision R | --if-absent)",
-		Short: "Write a value if a condition on the current one holds",
-		Long: "Compare and set: write the value NEW if a condition on the key's current value holds, in one atomic step, and " +
-			"print the revision of the write. If the condition does not hold, nothing is written and the exit code is 1; " +
-			"-o json then prints the current value." + cli.KeyHelp,
+		Short: "Set the value of a key if a condition is met (compare-and-set)",
+		Long: "Atomically set a key to the value NEW if the key meets a condition, and print the revision of the " +
+			"write. If the condition is not met, nothing is written and the exit code is 1. In that case, the " +
+			"output of -o json includes the current value." + cli.KeyHelp,
 		Example: `  kiloraft kv cas hello world --if-absent
   kiloraft kv cas hello again --if-value world -o json`,
 		Args:        cli.ArgumentNames(2, "KEY", "NEW"),
@@ -54,10 +54,10 @@ func kvCasCommand(cc *cli.Context) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&f.value, "if-value", "", "the key has the value `V`, which may be empty")
-	cmd.Flags().Var(&f.revision, "if-revision", "the key has a value, and it was written at revision `R`")
-	cmd.Flags().BoolVar(&f.absent, "if-absent", false, "the key has no value")
-	cli.GroupFlags(cmd, "Conditions, exactly one", "if-value", "if-revision", "if-absent")
+	cmd.Flags().StringVar(&f.value, "if-value", "", "write only if the key's current value is `V`, which can be empty")
+	cmd.Flags().Var(&f.revision, "if-revision", "write only if the key exists and was last modified at revision `R`")
+	cmd.Flags().BoolVar(&f.absent, "if-absent", false, "write only if the key does not exist")
+	cli.GroupFlags(cmd, "Conditions (specify exactly one)", "if-value", "if-revision", "if-absent")
 	return cmd
 }
 

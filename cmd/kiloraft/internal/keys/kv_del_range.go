@@ -43,12 +43,15 @@ func kvDelRangeCommand(cc *cli.Context) *cobra.Command {
 	var f delRangeFlags
 	cmd := &cobra.Command{
 		Use:   "del-range (START END | START --to-end | --prefix P | --all)",
-		Short: "Delete all keys of a range",
-		Long: "Delete the keys from START up to, but not including, END, or all that begin with a prefix, and print how many they " +
-			"were. An empty START, END or prefix is refused, because it usually comes from a variable that is not set.\n\n" +
-			"All keys are deleted at one revision, or none, however many they are. Before cluster version 6 they are deleted 1,000 " +
-			"at a time, and a command that is interrupted prints where it stopped. On a terminal it asks before it deletes more " +
-			"than 1,000 keys, or a range without an end." + cli.KeyHelp,
+		Short: "Delete a range of keys",
+		Long: "Delete the keys from START (inclusive) to END (exclusive), or all keys with a prefix, and print the " +
+			"number of keys deleted. An empty START, END or prefix is rejected because it usually results from an " +
+			"unset shell variable.\n\n" +
+			"The deletion is atomic and happens at a single revision, regardless of the number of keys. Before " +
+			"cluster version 6, keys are deleted in batches of 1,000, and an interrupted command prints where it " +
+			"stopped.\n\n" +
+			"On a terminal, the command asks for confirmation before deleting more than 1,000 keys or an " +
+			"open-ended range." + cli.KeyHelp,
 		Example: `  kiloraft kv del-range --prefix user/ --dry-run
   kiloraft kv del-range logs/2024 logs/2025 -o json`,
 		Args: cli.ArgumentNames(0, "START", "END"),
@@ -76,11 +79,11 @@ func kvDelRangeCommand(cc *cli.Context) *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.prefix, "prefix", "", "delete the keys that begin with `P`")
-	flags.BoolVar(&f.toEnd, "to-end", false, "delete all keys from START on")
+	flags.StringVar(&f.prefix, "prefix", "", "delete the keys with prefix `P`")
+	flags.BoolVar(&f.toEnd, "to-end", false, "delete all keys greater than or equal to START")
 	flags.BoolVar(&f.all, "all", false, "delete all keys")
-	flags.BoolVar(&f.dryRun, "dry-run", false, "print how many keys would be deleted, and delete nothing")
-	flags.BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "print the number of keys that would be deleted, without deleting them")
+	flags.BoolVar(&f.yes, "yes", false, "skip the confirmation prompt")
 	return cmd
 }
 

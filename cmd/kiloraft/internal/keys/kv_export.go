@@ -47,10 +47,12 @@ func kvExportCommand(cc *cli.Context) *cobra.Command {
 	var prefix string
 	cmd := &cobra.Command{
 		Use:   "export [FILE]",
-		Short: "Write keys and values to a file",
-		Long: "Write all keys, or those with a prefix, as they were at one revision, to FILE or to standard output. " +
-			"`kv import` gives back every byte. FILE appears only when it is complete. An export has no leases, " +
-			"users or history; `kiloraft backup` keeps those." + cli.KeyHelp,
+		Short: "Export keys and values to a file",
+		Long: "Export all keys, or the keys with a prefix, to FILE or standard output. The export is a snapshot at " +
+			"a single revision, and `kiloraft kv import` restores its keys and values byte for byte. FILE appears " +
+			"only after the export completes.\n\n" +
+			"Exports do not include leases, users or history. To preserve those as well, use `kiloraft backup`." +
+			cli.KeyHelp,
 		Example: `  kiloraft kv export --prefix user/ users.csv
   kiloraft kv export | gzip >all.jsonl.gz`,
 		Args: cli.ArgumentNames(0, "FILE"),
@@ -67,10 +69,10 @@ func kvExportCommand(cc *cli.Context) *cobra.Command {
 			return withClient(cmd.Context(), cc, "export", e.run)
 		},
 	}
-	cmd.Flags().StringVar(&prefix, "prefix", "", "export the keys that begin with `P`")
-	cmd.Flags().Var(&e.at, "revision", "export the state as of revision `R`")
+	cmd.Flags().StringVar(&prefix, "prefix", "", "export the keys with prefix `P`")
+	cmd.Flags().Var(&e.at, "revision", "export the keys as of revision `R`")
 	cmd.Flags().Var(&cli.ChoiceFlag{Value: &e.format, Choices: []string{jsonLinesFormat, csvFormat}}, "format",
-		"`FORMAT` of the file: jsonl or csv (default: csv if FILE ends in .csv)")
+		"file `FORMAT`: jsonl or csv (default: csv if FILE ends in .csv, otherwise jsonl)")
 	e.dryRun = cli.AddDryRunFlag(cmd)
 	return cmd
 }

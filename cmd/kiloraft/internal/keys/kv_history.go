@@ -17,9 +17,9 @@ func kvHistoryCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "history KEY",
 		Short: "List the versions of a key",
-		Long: "List the retained puts and deletes of a key, newest first. A line has the revision, put or del, " +
-			"the key and the value, with tabs between them. Standard error says where the history is cut off. " +
-			"The exit code is 3 if no version is retained." + cli.KeyHelp,
+		Long: "List the retained puts and deletes of a key, newest first. Each line contains the revision, the " +
+			"event type (put or del), the key and the value, separated by tabs. A message on standard error " +
+			"reports where the history is truncated. The exit code is 3 if no versions are retained." + cli.KeyHelp,
 		Example: `  kiloraft kv history hello
   kiloraft kv history hello --limit 10 -o json`,
 		Args: cli.ArgumentNames(1, "KEY"),
@@ -37,8 +37,9 @@ func kvHistoryCommand(cc *cli.Context) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().IntVar(&limit, "limit", 0, "list at most `N` versions, and say where the next page starts; 0 is no limit")
-	cmd.Flags().Var(&at, "revision", "leave out the versions after revision `R`")
+	cmd.Flags().IntVar(&limit, "limit", 0,
+		"list at most `N` versions and report where the next page starts (0 for no limit)")
+	cmd.Flags().Var(&at, "revision", "list only versions at or before revision `R`")
 	return cmd
 }
 

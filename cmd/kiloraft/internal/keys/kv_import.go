@@ -53,11 +53,12 @@ func kvImportCommand(cc *cli.Context) *cobra.Command {
 	var dryRun *bool
 	cmd := &cobra.Command{
 		Use:   "import FILE",
-		Short: "Put the keys and values of a file",
-		Long: "Put the keys of FILE, or of standard input if it is -. It may be JSON Lines, CSV with the columns key " +
-			"and value, or the output of `kv scan -o json` or `etcdctl get -w json`. Keys that exist are overwritten, " +
-			"and of a key that comes twice the last value stays.\n\nThe import is not atomic: it ends at a bad line, " +
-			"and may be repeated. --dry-run checks the whole file, and needs no cluster." + cli.KeyHelp,
+		Short: "Import keys and values from a file",
+		Long: "Import keys and values from FILE, or from standard input if FILE is -. The input can be JSON Lines, " +
+			"CSV with key and value columns, or the output of `kv scan -o json` or `etcdctl get -w json`. Existing " +
+			"keys are overwritten. If a key appears more than once, the last value wins.\n\n" +
+			"The import is not atomic. It stops at the first invalid line, and you can safely run it again. To " +
+			"validate the entire file without connecting to a cluster, pass --dry-run." + cli.KeyHelp,
 		Example: `  kiloraft kv import users.csv --dry-run
   etcdctl get --prefix /config/ -w json | kiloraft kv import -`,
 		Args: cli.ArgumentNames(1, "FILE"),
@@ -85,13 +86,15 @@ func kvImportCommand(cc *cli.Context) *cobra.Command {
 		},
 	}
 	cmd.Flags().Var(cli.WordFlag(&encoding), "encoding",
-		"`NAME` of the file's encoding, like windows-1252; UTF-8 and UTF-16 are recognized")
+		"`NAME` of the file's character encoding, such as windows-1252; UTF-8 and UTF-16 are detected automatically")
 	cmd.Flags().Var(cli.WordFlag(&options.Base64), "base64",
-		"`WHICH` of key and value are base64: none, values (Consul) or all; a file that leaves it open is refused")
+		"`WHICH` fields are base64-encoded: none, values (as in Consul exports) or all (keys and values); required "+
+			"if the file is ambiguous")
 	cmd.Flags().Var(cli.WordFlag(&options.Escapes), "escapes",
-		"`KIND` of escapes: none, or kiloraft for those of an export; a file that leaves it open is refused")
+		"`KIND` of escaping in the file: none or kiloraft (as written by \"kv export\"); required if the file is "+
+			"ambiguous")
 	cmd.Flags().BoolVar(&options.EmptyValues, "empty-values", false,
-		"store an empty value for a JSON object that has none")
+		"store an empty value for each JSON object that contains no value")
 	dryRun = cli.AddDryRunFlag(cmd)
 	return cmd
 }

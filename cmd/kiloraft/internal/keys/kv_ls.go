@@ -22,9 +22,10 @@ func kvLsCommand(cc *cli.Context) *cobra.Command {
 	var f lsFlags
 	cmd := &cobra.Command{
 		Use:   "ls [PREFIX]",
-		Short: "List one level of keys, like a folder",
-		Long: "List what lies one level below PREFIX: keys, and prefixes up to the next delimiter. The result is one " +
-			"consistent snapshot. Its time grows with these children, not with the keys below them." + cli.KeyHelp,
+		Short: "List one level of keys, like a directory listing",
+		Long: "List the entries one level below PREFIX. Each entry is either a key or a prefix that ends at the " +
+			"next delimiter. The result is a consistent snapshot. The running time depends on the number of " +
+			"entries listed, not on the number of keys below them." + cli.KeyHelp,
 		Example: `  kiloraft kv ls /registry/
   kiloraft kv ls user: --delimiter : --limit 100`,
 		Args: cli.ArgumentNames(0, "PREFIX"),
@@ -39,10 +40,10 @@ func kvLsCommand(cc *cli.Context) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&f.delimiter, "delimiter", "/", "prefixes end with `TEXT`")
+	cmd.Flags().StringVar(&f.delimiter, "delimiter", "/", "`TEXT` that separates the levels of a key")
 	cmd.Flags().IntVar(&f.limit, "limit", 0,
-		"list at most `N` children, and say where the next page starts; 0 is no limit")
-	cmd.Flags().StringVar(&f.start, "start", "", "leave out the keys before `KEY`")
+		"list at most `N` entries and report where the next page starts (0 for no limit)")
+	cmd.Flags().StringVar(&f.start, "start", "", "start the listing at `KEY`")
 	f.at.addTo(cmd)
 	return cmd
 }

@@ -20,9 +20,10 @@ func kvScanCommand(cc *cli.Context) *cobra.Command {
 	var prefix string
 	cmd := &cobra.Command{
 		Use:   "scan [START [END] | --prefix P]",
-		Short: "List keys and values in order",
-		Long: "List the keys from START up to, but not including, END, or all that begin with a prefix, with their values. Without " +
-			"START, END and --prefix, list all keys. The result is one consistent snapshot, over all shards." + cli.KeyHelp,
+		Short: "List keys and values in key order",
+		Long: "List the keys from START (inclusive) to END (exclusive), or all keys with a prefix, along with " +
+			"their values. If you specify neither a range nor --prefix, all keys are listed. The result is a " +
+			"consistent snapshot across all shards." + cli.KeyHelp,
 		Example: `  kiloraft kv scan
   kiloraft kv scan --prefix user/ --limit 10 --reverse`,
 		Args: cli.ArgumentNames(0, "START", "END"),
@@ -48,10 +49,10 @@ func kvScanCommand(cc *cli.Context) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&prefix, "prefix", "", "list the keys that begin with `P`")
-	cmd.Flags().IntVar(&o.Limit, "limit", 0, "list at most `N` keys; 0 is no limit")
-	cmd.Flags().BoolVar(&o.Reverse, "reverse", false, "list from END down to START")
-	cmd.Flags().BoolVar(&o.KeysOnly, "keys-only", false, "leave the values out")
+	cmd.Flags().StringVar(&prefix, "prefix", "", "list the keys with prefix `P`")
+	cmd.Flags().IntVar(&o.Limit, "limit", 0, "list at most `N` keys (0 for no limit)")
+	cmd.Flags().BoolVar(&o.Reverse, "reverse", false, "list keys in descending order")
+	cmd.Flags().BoolVar(&o.KeysOnly, "keys-only", false, "print only the keys, without their values")
 	at.addTo(cmd)
 	return cmd
 }

@@ -72,8 +72,10 @@ func leaseGrantCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "grant TTL",
 		Short: "Create a lease",
-		Long: "Create a lease, and print its ID. Keys that are written with `kiloraft kv put --lease ID` are deleted when it ends: when it is " +
-			"revoked, or when nobody has kept it alive for TTL. A TTL below 2s becomes 2s. A file or a pipe gets the ID and nothing else.",
+		Long: "Create a lease and print its ID. To attach a key to the lease, use `kiloraft kv put --lease ID`. " +
+			"Attached keys are deleted when the lease is revoked or expires. A lease expires if it is not renewed " +
+			"within its TTL, and a TTL below 2s is raised to 2s. When the output is a file or pipe, only the ID is " +
+			"printed.",
 		Example: `  kiloraft lease grant 10m --id 7a
   kiloraft lease grant 30s`,
 		Args: cli.ArgumentNames(1, "TTL"),
@@ -94,7 +96,7 @@ func leaseGrantCommand(cc *cli.Context) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().Var(&lease, "id", "give the lease this hexadecimal `ID`; without it the cluster chooses one")
+	cmd.Flags().Var(&lease, "id", "hexadecimal `ID` for the new lease (default: assigned by the cluster)")
 	return cmd
 }
 
@@ -112,9 +114,9 @@ func runOnLease(cc *cli.Context, run func(context.Context, *client.Client, clien
 func leaseRevokeCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "revoke ID",
-		Short: "End a lease and delete its keys",
-		Long: "End a lease, and wait until its keys are deleted. If the command is interrupted or times out, the cluster goes on " +
-			"deleting them. The exit code is 3 if there is no such lease.",
+		Short: "Revoke a lease and delete its keys",
+		Long: "Revoke a lease and wait until its keys are deleted. If the command is interrupted or times out, the " +
+			"cluster continues to delete the keys. The exit code is 3 if the lease does not exist.",
 		Example: `  kiloraft lease revoke 7a
   kiloraft lease revoke 7a -o json`,
 		Args: cli.ArgumentNames(1, "ID"),
@@ -131,9 +133,10 @@ func leaseKeepAliveCommand(cc *cli.Context) *cobra.Command {
 	var once bool
 	cmd := &cobra.Command{
 		Use:   "keep-alive ID",
-		Short: "Keep a lease from expiring",
-		Long: "Keep a lease from expiring, until Ctrl-C. It is renewed three times per TTL, and each time a line is printed, also with " +
-			"-o json. The exit code is 3 if the lease has ended, and 1 if the cluster does not answer for --timeout.",
+		Short: "Renew a lease periodically to keep it alive",
+		Long: "Keep a lease alive until you press Ctrl-C. The command renews the lease three times per TTL and " +
+			"prints one line for each renewal, even with -o json. The exit code is 3 if the lease has expired or " +
+			"been revoked, and 1 if the cluster does not respond within --timeout.",
 		Example: `  kiloraft lease keep-alive 7a
   kiloraft lease keep-alive 7a --once`,
 		Args: cli.ArgumentNames(1, "ID"),
@@ -155,16 +158,16 @@ func leaseKeepAliveCommand(cc *cli.Context) *cobra.Command {
 			}
 		}),
 	}
-	cmd.Flags().BoolVar(&once, "once", false, "renew the lease once, and exit")
+	cmd.Flags().BoolVar(&once, "once", false, "renew the lease once and exit")
 	return cmd
 }
 
 func leaseListCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
-		Short: "List the leases",
-		Long: "List the leases in order of ID. One that is ending has expired or was revoked, and its keys are being deleted. It stays " +
-			"in the list while any shard is unavailable.",
+		Short: "List all leases",
+		Long: "List all leases, ordered by ID. A lease shown as \"ending\" has expired or been revoked, and its " +
+			"keys are being deleted. Such a lease remains in the list for as long as any shard is unavailable.",
 		Example: `  kiloraft lease list
   kiloraft lease list -o json`,
 		Args: cli.NoArguments,
@@ -191,8 +194,9 @@ func leaseShowCommand(cc *cli.Context) *cobra.Command {
 	var limit uint
 	cmd := &cobra.Command{
 		Use:   "show ID",
-		Short: "Show the remaining time and the keys of a lease",
-		Long:  "Show the remaining time and the keys of a lease. The exit code is 3 if the lease has ended.",
+		Short: "Show a lease's remaining TTL and attached keys",
+		Long: "Show a lease's remaining TTL and attached keys. The exit code is 3 if the lease has expired or " +
+			"been revoked.",
 		Example: `  kiloraft lease show 7a
   kiloraft lease show 7a --limit 0 -o json`,
 		Args: cli.ArgumentNames(1, "ID"),
@@ -215,7 +219,7 @@ func leaseShowCommand(cc *cli.Context) *cobra.Command {
 			return cc.Print(r, r.writeDetails)
 		}),
 	}
-	cmd.Flags().UintVar(&limit, "limit", 1000, "list at most `N` keys; 0 is no limit")
+	cmd.Flags().UintVar(&limit, "limit", 1000, "list at most `N` keys (0 for no limit)")
 	return cmd
 }
 

@@ -20,15 +20,15 @@ import (
 // txnForm shows all conditions and operations of a batch as text.
 const txnForm = `  if
     account/1 = 10                  # the key has this value
-    order/17 revision 4711          # it has a value, written at this revision
-    config present                  # it has a value
-    lock absent                     # it has none
+    order/17 revision 4711          # the key was last modified at this revision
+    config present                  # the key exists
+    lock absent                     # the key does not exist
     queue/ .. queue0 unchanged since 4711
   then
     put account/1 7
     get account/3
     delete old
-    scan queue/ .. queue0 limit 10  # also: reverse, keys-only
+    scan queue/ .. queue0 limit 10  # other options: reverse, keys-only
     del-range tmp/ .. tmp0
   else
     get account/1`
@@ -53,17 +53,23 @@ const txnJSONForm = `  {"if": [
 func txnCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "txn [FILE]",
-		Short: "Read and write several keys in one atomic step",
-		Long: "Carry out a batch in one atomic step. It is read from FILE, or from standard input without FILE or if that is -. " +
-			"If all conditions hold, the operations after \"then\" are carried out, otherwise those after \"else\":\n\n" +
+		Short: "Read and write multiple keys in an atomic transaction",
+		Long: "Execute a batch of operations atomically. The batch is read from FILE, or from standard input if " +
+			"FILE is - or omitted. If all conditions are met, the \"then\" operations run. Otherwise, the \"else\" " +
+			"operations run. For example:\n\n" +
 			txnForm + "\n\n" +
-			"\"if\" and \"else\" may be left out. An operation sees what those before it have done. All writes have one revision.\n\n" +
-			"A range does not contain its END. START .. has no end, .. END has no start, and .. alone is all keys.\n\n" +
-			"Put a key or value in double quotes if it has spaces, begins with #, or is a word of the batch, like limit. " +
-			"In quotes, \\\" is a quote. In all keys and values, \\xNN is a byte, and \\\\ a backslash.\n\n" +
-			"The batch may also be JSON. A value that is not text is given as value_base64, and a scan may have reverse and keys_only:\n\n" +
+			"The \"if\" and \"else\" sections are optional. Each operation sees the effects of the operations " +
+			"before it, and all writes share one revision.\n\n" +
+			"A range includes START and excludes END. Use \"START ..\" for a range with no upper bound, \".. " +
+			"END\" for a range with no lower bound, and \"..\" for all keys, each without the quotes.\n\n" +
+			"Enclose a key or value in double quotes if it contains spaces, starts with #, or is a keyword " +
+			"such as limit. Inside quotes, use \\\" for a double quote. In any key or value, use \\xNN for an " +
+			"arbitrary byte and \\\\ for a backslash.\n\n" +
+			"You can also write the batch in JSON. Use value_base64 for binary values. Scans also accept the " +
+			"reverse and keys_only fields. For example:\n\n" +
 			txnJSONForm + "\n\n" +
-			"The exit code is 1 if a condition does not hold and there are no operations after \"else\"; nothing is written then.",
+			"If a condition is not met and there are no \"else\" operations, nothing is written and the exit " +
+			"code is 1.",
 		Example: `  printf '%s\n' then 'put a/1 7' 'put a/2 3' 'scan a/ .. a0' | kiloraft txn
   printf '%s\n' if 'a/1 = 7' then 'put a/1 8' else 'get a/1' | kiloraft txn`,
 		Args: cli.ArgumentNames(0, "FILE"),

@@ -55,11 +55,12 @@ func usageCommand(cc *cli.Context) *cobra.Command {
 	var f usageFlags
 	cmd := &cobra.Command{
 		Use:   "usage [PREFIX]",
-		Short: "Show how many keys and bytes a prefix has, and where",
-		Long: "Show the keys and bytes of a prefix, or of all keys, and the largest prefixes below it, like du. Bytes are those of " +
-			"keys and their newest values, without history and replicas.\n\n" +
-			"The total of keys is always exact. Above " + words.Count(usage.SmallKeysMax) + " keys or 64 MiB the other figures are " +
-			"estimates, unless --exact is given." + cli.KeyHelp,
+		Short: "Show key counts and sizes by prefix",
+		Long: "Show the key count and size of a prefix, or of the entire keyspace, along with the largest prefixes " +
+			"below it, similar to du. Sizes include keys and their latest values, but not history or " +
+			"replication.\n\n" +
+			"The total key count is always exact. Above " + words.Count(usage.SmallKeysMax) +
+			" keys or 64 MiB, the other figures are estimates unless you pass --exact." + cli.KeyHelp,
 		Example: `  kiloraft usage
   kiloraft usage /registry/ --depth 2 --exact`,
 		Args: cli.ArgumentNames(0, "PREFIX"),
@@ -79,9 +80,10 @@ func usageCommand(cc *cli.Context) *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
-	flags.IntVar(&f.depth, "depth", usage.DefaultDepth, "show `N` levels of prefixes; 0: only the total")
-	flags.IntVar(&f.top, "top", usage.DefaultTop, "show the `N` largest prefixes below each one")
-	flags.StringVar(&f.separator, "separator", usage.DefaultSeparator, "prefixes end with `TEXT`")
+	flags.IntVar(&f.depth, "depth", usage.DefaultDepth, "show `N` levels of prefixes (0 for the total only)")
+	flags.IntVar(&f.top, "top", usage.DefaultTop, "show the `N` largest prefixes under each parent prefix")
+	flags.StringVar(&f.separator, "separator", usage.DefaultSeparator,
+		"`TEXT` that separates the levels of a key when grouping by prefix")
 	flags.BoolVar(&f.exact, "exact", false, "read every key instead of estimating")
 	return cmd
 }

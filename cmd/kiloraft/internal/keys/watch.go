@@ -25,11 +25,13 @@ func watchCommand(cc *cli.Context) *cobra.Command {
 	var f watchFlags
 	cmd := &cobra.Command{
 		Use:   "watch [START [END] | --prefix P | --key KEY]",
-		Short: "Print every change of keys, in order",
-		Long: "Print the puts and deletes of the keys from START up to, but not including, END, until Ctrl-C. Without START, --prefix " +
-			"and --key, watch all keys. Each event is printed once, in order of revision. Its line has the revision, put or del, the key " +
-			"and the value, with tabs between them. With -o json each line is an object. --timeout applies only to the start: while " +
-			"a shard of the range is unavailable, the watch waits." + cli.KeyHelp,
+		Short: "Watch keys and print their changes in order",
+		Long: "Watch the keys from START (inclusive) to END (exclusive) and print every put and delete until you " +
+			"press Ctrl-C. If you do not specify START, --prefix or --key, all keys are watched.\n\n" +
+			"Each event is printed once, in revision order. Each line contains the revision, the event type (put " +
+			"or del), the key and the value, separated by tabs. With -o json, each line is a JSON object.\n\n" +
+			"The --timeout flag applies only to starting the watch. If a shard in the range becomes unavailable " +
+			"later, the watch waits for it to recover." + cli.KeyHelp,
 		Example: `  kiloraft watch --prefix user/
   kiloraft watch --key hello --from 1 --prev -o json`,
 		Args: cli.ArgumentNames(0, "START", "END"),
@@ -50,11 +52,11 @@ func watchCommand(cc *cli.Context) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&f.prefix, "prefix", "", "watch the keys that begin with `P`")
-	cmd.Flags().StringVar(&f.key, "key", "", "watch only `KEY`")
-	cmd.Flags().Var(&f.from, "from", "begin with the events of `REVISION`; without it, begin now")
-	cmd.Flags().BoolVar(&f.previous, "prev", false, "add the value that an event replaces, if there is one")
-	cmd.Flags().BoolVar(&f.once, "once", false, "print the events up to now, and exit; needs --from")
+	cmd.Flags().StringVar(&f.prefix, "prefix", "", "watch the keys with prefix `P`")
+	cmd.Flags().StringVar(&f.key, "key", "", "watch a single `KEY`")
+	cmd.Flags().Var(&f.from, "from", "start watching at `REVISION` (default: only new events)")
+	cmd.Flags().BoolVar(&f.previous, "prev", false, "include the key's previous value, if any, in each event")
+	cmd.Flags().BoolVar(&f.once, "once", false, "print the events up to the current revision and exit; requires --from")
 	return cmd
 }
 

@@ -26,15 +26,18 @@ type certRecord struct {
 }
 
 // certFilesHelp ends the help of commands that write certificates.
-const certFilesHelp = "\nThis fails if a file exists, unless --overwrite is given. Only their owner can read key files."
+const certFilesHelp = "\n\n" +
+	"The command fails if a file already exists, unless you pass --overwrite. Key files are readable only by their " +
+	"owner."
 
 func certCreateCACommand(cc *cli.Context) *cobra.Command {
 	var r certs.Request
 	cmd := &cobra.Command{
 		Use:   "create-ca --certs-dir DIR",
-		Short: "Create a certificate authority",
-		Long: "Create a certificate authority (CA), which signs the certificates of nodes and clients: ca.crt and ca.key. " +
-			"Whoever has ca.key can create certificates of any role. Keep it off the nodes; they only need ca.crt." + certFilesHelp,
+		Short: "Create a certificate authority (CA)",
+		Long: "Create a certificate authority (CA) for signing node and client certificates. The command writes " +
+			"ca.crt and ca.key. Anyone with access to ca.key can issue certificates for any role, so do not store " +
+			"it on the nodes, which need only ca.crt." + certFilesHelp,
 		Example: `  kiloraft cert create-ca --certs-dir ./certs
   kiloraft cert create-ca --certs-dir ./ca --valid-for 1825d`,
 		Args: cli.NoArguments,
@@ -50,10 +53,11 @@ func certCreateNodeCommand(cc *cli.Context) *cobra.Command {
 	var r certs.Request
 	cmd := &cobra.Command{
 		Use:   "create-node HOST... --certs-dir DIR",
-		Short: "Create the certificate of a node",
-		Long: "Create the certificate of a node: node.crt and node.key, and a copy of ca.crt if the CA is in another folder. " +
-			"Name every host name and IP address at which nodes and clients reach the node: those in --advertise, --join, " +
-			"--endpoints and --http. The certificate expires with the CA at the latest." + certFilesHelp,
+		Short: "Create a node certificate",
+		Long: "Create a node certificate. The command writes node.crt and node.key, and copies ca.crt if the CA is " +
+			"in a different directory. List every hostname and IP address that clients and other nodes use to " +
+			"reach the node, as they appear in --advertise, --join, --endpoints and --http. The certificate " +
+			"expires no later than the CA." + certFilesHelp,
 		Example: `  kiloraft cert create-node localhost 127.0.0.1 --certs-dir ./certs
   kiloraft cert create-node n1.example.org 10.0.0.1 --certs-dir ./n1 --ca-dir ./ca`,
 		Args: func(_ *cobra.Command, args []string) error {
@@ -76,10 +80,11 @@ func certCreateClientCommand(cc *cli.Context) *cobra.Command {
 	var admin bool
 	cmd := &cobra.Command{
 		Use:   "create-client NAME --certs-dir DIR",
-		Short: "Create the certificate of a client",
-		Long: "Create the certificate of a client: client.NAME.crt and client.NAME.key, and a copy of ca.crt if the CA is in another " +
-			"folder. A client can read and write keys, and read the cluster's state. With --admin it can also change the cluster. " +
-			"The certificate expires with the CA at the latest." + certFilesHelp,
+		Short: "Create a client certificate",
+		Long: "Create a client certificate. The command writes client.NAME.crt and client.NAME.key, and copies " +
+			"ca.crt if the CA is in a different directory. The client can read and write keys and view the cluster " +
+			"state. With --admin, it can also administer the cluster. The certificate expires no later than the CA." +
+			certFilesHelp,
 		Example: `  kiloraft cert create-client alice --admin --certs-dir ./certs
   kiloraft cert create-client billing --valid-for 90d --certs-dir ./billing --ca-dir ./ca`,
 		Args: cli.ArgumentNames(1, "NAME"),
@@ -87,7 +92,8 @@ func certCreateClientCommand(cc *cli.Context) *cobra.Command {
 			return createCert(cc, "client", &r, func() (certs.Created, error) { return certs.CreateClient(r, input.Clean(args[0]), admin) })
 		},
 	}
-	cmd.Flags().BoolVar(&admin, "admin", false, "give the client the role admin: it can change the cluster")
+	cmd.Flags().BoolVar(&admin, "admin", false,
+		"grant the admin role, which allows the client to administer the cluster")
 	addCertFlags(cc, cmd, &r, certs.ClientValidity)
 	addCADirFlag(cc, cmd, &r)
 	return cmd
@@ -96,13 +102,15 @@ func certCreateClientCommand(cc *cli.Context) *cobra.Command {
 func addCertFlags(cc *cli.Context, cmd *cobra.Command, r *certs.Request, validity time.Duration) {
 	r.ValidFor = validity
 	cli.IgnoreGlobalFlags(cmd, "endpoints", "client", "user", "timeout")
-	cmd.Flags().Var(cc.PathFlag(&r.Dir), "certs-dir", "write the files to `DIR`; created if it does not exist")
-	cmd.Flags().Var((*cli.DaysFlag)(&r.ValidFor), "valid-for", "the certificate expires after `DURATION`, e.g. 90d or 12h")
-	cmd.Flags().BoolVar(&r.Overwrite, "overwrite", false, "replace existing files")
+	cmd.Flags().Var(cc.PathFlag(&r.Dir), "certs-dir", "write the files to `DIR`, which is created if it does not exist")
+	cmd.Flags().Var((*cli.DaysFlag)(&r.ValidFor), "valid-for",
+		"make the certificate valid for `DURATION`, such as 90d or 12h")
+	cmd.Flags().BoolVar(&r.Overwrite, "overwrite", false, "overwrite existing files")
 }
 
 func addCADirFlag(cc *cli.Context, cmd *cobra.Command, r *certs.Request) {
-	cmd.Flags().Var(cc.PathFlag(&r.CADir), "ca-dir", "`DIR` with ca.crt and ca.key (default: that of --certs-dir)")
+	cmd.Flags().Var(cc.PathFlag(&r.CADir), "ca-dir",
+		"`DIR` containing ca.crt and ca.key (default: same as --certs-dir)")
 }
 
 // createCert creates a certificate in --certs-dir and prints what it has created.

@@ -17,6 +17,6 @@ func Commands(cc *cli.Context, runServer func(context.Context, server.Config) er
 
 // CertCommand returns `cert`.
 func CertCommand(cc *cli.Context) *cobra.Command {
-	return cli.Group("cert", "Create certificates for mutual TLS",
+	return cli.Group("cert", "Create certificates for mutual TLS (mTLS)",
 		certCreateCACommand(cc), certCreateNodeCommand(cc), certCreateClientCommand(cc))
 }

@@ -13,7 +13,8 @@ import (
 
 func addInitialShardsFlag(start *cobra.Command, c *server.Config) {
 	start.Flags().IntVar(&c.InitialShards, "initial-shards", 0,
-		"with an empty store and without --join, create a cluster of `N` shards, also after a disk was lost; run kiloraft init instead")
+		"bootstrap a cluster with `N` shards whenever the store is empty and --join is unset, even after a disk "+
+			"loss; use \"kiloraft init\" instead")
 	cli.GroupFlags(start, "Deprecated", "initial-shards")
 }
 

@@ -24,16 +24,18 @@ import (
 func etcdCommand(cc *cli.Context, runServer func(context.Context, server.Config) error) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "etcd [FLAGS OF ETCD]",
-		Short: "Run a node in place of etcd",
-		Long: "Run a node with the flags, the variables ETCD_* and the --config-file of etcd 3.4 to 3.7. " +
-			"This program does the same if its file, or a link to it, has the name etcd.\n\n" +
-			"Without any flag it serves a single node on localhost:2379, with its data in ./default.etcd. " +
-			"Flags that tune etcd are ignored and logged, and those that cannot work are refused. " +
-			"--memory, --locality and --audit-log are those of `kiloraft start`.\n\n" +
-			"With --standby on all members, empty data directories become a standby; see `kiloraft standby`. " +
-			"The flag has no effect on a cluster that exists.\n\n" +
-			"With --check it changes nothing, and etcd may be running. It lists what would be refused or ignored, " +
-			"and estimates the space and the pause of the takeover.",
+		Short: "Run a node as a drop-in replacement for etcd",
+		Long: "Run a node that accepts the flags, ETCD_* environment variables and --config-file of etcd 3.4 " +
+			"through 3.7. The binary also runs in this mode if it is named etcd or is invoked through a link named " +
+			"etcd.\n\n" +
+			"Without flags, the command starts a single node on localhost:2379 and stores its data in " +
+			"./default.etcd. Tuning flags for etcd are logged and ignored, and flags that Kiloraft cannot support " +
+			"are rejected. The --memory, --locality and --audit-log flags work as they do for `kiloraft start`.\n\n" +
+			"To create a standby cluster, start all members with --standby and empty data directories (see " +
+			"`kiloraft standby`). The flag has no effect on an existing cluster.\n\n" +
+			"With --check, the command lists everything that would be rejected or ignored, and estimates the disk " +
+			"space and downtime needed to take over from etcd. The check makes no changes, so you can run it while " +
+			"etcd is running.",
 		Example: `  kiloraft etcd
   kiloraft etcd --name a --data-dir /var/lib/etcd --listen-client-urls http://127.0.0.1:2379`,
 		DisableFlagParsing: true,

@@ -18,8 +18,8 @@ import (
 
 const maxInitialShards = catalog.NewClusterShardsMax
 
-const initialShardsHelp = "begin with `N` shards, cut evenly over all bytes; keys that are text fill few of them, " +
-	"so for those begin with 1 and split it"
+const initialShardsHelp = "start with `N` shards that divide the full byte range evenly; text keys fall into only " +
+	"a few of these shards, so for text keys start with 1 shard and split it"
 
 func initCommand(cc *cli.Context) *cobra.Command {
 	shards := 1
@@ -27,11 +27,14 @@ func initCommand(cc *cli.Context) *cobra.Command {
 	var standby bool
 	cmd := &cobra.Command{
 		Use:   "init",
-		Short: "Create a cluster",
-		Long: "Create a cluster. Run this once, against one node that was started with an empty store and without --join. Other nodes " +
-			"join it with `kiloraft start --join`. If the node already has a cluster, nothing changes and the exit code is 1.\n\n" +
-			fmt.Sprintf("A cluster of more than %d shards begins with %d. They are split into the rest when they are replicated, or after ", catalog.DirectShardsMax, catalog.FoundingShards) +
-			"a few seconds if fewer than three nodes are there. The command waits for that. It continues after Ctrl-C.",
+		Short: "Bootstrap a new cluster",
+		Long: "Bootstrap a new cluster. Run this command once, against a single node that was started with an " +
+			"empty store and without --join. Add the other nodes with `kiloraft start --join`. If the node already " +
+			"belongs to a cluster, the command makes no changes and exits with code 1.\n\n" +
+			fmt.Sprintf("If you request more than %d shards, the cluster starts with %d. ", catalog.DirectShardsMax, catalog.FoundingShards) +
+			"These shards are split into the requested number once they are replicated, or after a few seconds if " +
+			"the cluster has fewer than three nodes. The command waits for the splits to complete. If you " +
+			"press Ctrl-C, they continue in the background.",
 		Example: `  kiloraft init
   kiloraft init --endpoints 127.0.0.1:7400 --replicas 5`,
 		Args: cli.NoArguments,
@@ -80,8 +83,11 @@ func initCommand(cc *cli.Context) *cobra.Command {
 	}
 	cmd.Flags().IntVar(&shards, "shards", 1, initialShardsHelp)
 	cmd.Flags().Uint32Var(&replicas, "replicas", 0, "keep `N` replicas of each shard: 3, 5 or 7 (default 3)")
-	cmd.Flags().Uint32Var(&version, "cluster-version", 0, "begin at cluster version `N`, so that older binaries can join (default: the newest that the node supports)")
-	cmd.Flags().BoolVar(&standby, "standby", false, "create a standby, which follows another cluster until it is promoted")
+	cmd.Flags().Uint32Var(&version, "cluster-version", 0,
+		"start at cluster version `N` so that nodes with older binaries can join (default: the newest version that "+
+			"the node supports)")
+	cmd.Flags().BoolVar(&standby, "standby", false,
+		"create a standby cluster, which replicates another cluster until it is promoted")
 	return cmd
 }
 

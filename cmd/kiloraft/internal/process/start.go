@@ -25,16 +25,23 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 	var level string
 	cmd := &cobra.Command{
 		Use:   "start --store DIR (--certs-dir DIR | --insecure)",
-		Short: "Run a node",
-		Long: "Run a node until SIGINT or SIGTERM. It hands its leaders over before it ends; a second signal ends it at once.\n\n" +
-			"With an existing store it continues as the same node of the same cluster. With an empty store it joins the cluster that --join leads to, and waits as long as there is none. Without --init-alone or --initial-shards a start never creates a " +
-			"second cluster, so a supervisor may repeat it after a disk was lost.\n\n" +
-			"A cluster is created by `kiloraft init`, once, against a node that was started without --join. Or give all nodes the same " +
-			"--join list of at least three addresses, their own included: they create a cluster when all of them are up and empty.\n\n" +
-			"With --certs-dir the ports of --listen and --http speak mutual TLS. The folder contains node.crt and node.key, which `kiloraft cert` creates; " +
-			"changed files are read again without a restart. With --insecure they speak plaintext, and every port is on a loopback address.\n\n" +
-			"etcd's clients can use the port of --listen. --listen-client-urls opens a port for them alone, with etcd's flags: for passwords, " +
-			"certificates of another authority, TLS 1.2 or plaintext.",
+		Short: "Start a node",
+		Long: "Start a node and run it until SIGINT or SIGTERM. Before exiting, the node transfers leadership of " +
+			"its shards to other nodes. A second signal stops it immediately.\n\n" +
+			"A node with an existing store rejoins its cluster under the same identity. A node with an empty store " +
+			"joins the cluster at the --join addresses, and waits if that cluster does not exist yet. Unless you " +
+			"pass --init-alone or --initial-shards, starting a node never creates a second cluster, so a " +
+			"supervisor can safely restart the node after a disk loss.\n\n" +
+			"To bootstrap a cluster, run `kiloraft init` once against a node that was started without --join. " +
+			"Alternatively, start all nodes with the same --join list of at least three addresses, including their " +
+			"own. The nodes then bootstrap a cluster as soon as all of them are running with empty stores.\n\n" +
+			"With --certs-dir, the --listen and --http ports use mutual TLS (mTLS). The directory must contain " +
+			"node.crt and node.key, which you can create with `kiloraft cert`. Changed files are reloaded without " +
+			"a restart. With --insecure, both ports use plaintext, and the node can listen only on loopback " +
+			"addresses.\n\n" +
+			"etcd clients can connect to the --listen port. If they need passwords, certificates from another CA, " +
+			"TLS 1.2 or plaintext, open a separate client port with --listen-client-urls and configure it with the " +
+			"same flags as in etcd. The client port also serves the console, metrics and health checks.",
 		Example: `  kiloraft start --insecure --store ./n1
   kiloraft start --certs-dir ./certs --store ./n2 --listen 0.0.0.0:7400 --advertise n2.example.org:7400 --join n1.example.org:7400`,
 		Args: cli.NoArguments,
@@ -72,24 +79,35 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 	}
 	cli.IgnoreGlobalFlags(cmd, "endpoints", "client", "user", "output", "timeout")
 	f := cmd.Flags()
-	f.StringVar(&c.Store, "store", "", "`DIR` of the node's data; created if it does not exist")
-	f.Var(&memory, "memory", "use up to `BYTES` for memtables and caches, e.g. 256MiB; "+
-		"under full load the process takes about twice as much, and more with large answers or many shards; "+
-		"in a container the default is less than a quarter of its limit")
-	f.Var(cli.WordFlag(&c.Listen), "listen", "serve clients and other nodes on `ADDRESS`")
-	f.Var(cli.WordFlag(&c.Advertise), "advertise", "`ADDRESS` at which others reach this node (default: that of --listen)")
-	f.Var(cli.WordFlag(&c.HTTP), "http", "serve /livez, /readyz, /metrics and /debug/pprof/ on `ADDRESS`; empty disables it")
-	f.StringSliceVar(&c.Join, "join", nil, "`ADDRESSES` of nodes of the cluster: host:port,host:port,...; this node's own may be among them")
-	f.BoolVar(&c.InitAlone, "init-alone", false, "with an empty store, create a cluster of one node, "+
-		"unless one that has a node at this address calls within 3 s; remove it when you add nodes")
-	f.BoolVar(&c.Standby, "standby", false, "if this node creates a cluster, create a standby; give it to all nodes; "+
-		"it has no effect on a cluster that exists")
-	f.StringVar(&locality, "locality", "", "where the node is, as `K=V,K=V`, with tiers, broadest first: region=eu,zone=a; the replicas of a shard are spread over them")
-	f.BoolVar(&c.Insecure, "insecure", false, "serve plaintext, on loopback addresses only")
+	f.StringVar(&c.Store, "store", "", "store the node's data in `DIR`, which is created if it does not exist")
+	f.Var(&memory, "memory",
+		"use up to `BYTES` for memtables and caches, such as 256MiB; under full load, the process uses about twice "+
+			"this amount, or more with large responses or many shards; in a container, the default is less than a "+
+			"quarter of the memory limit")
+	f.Var(cli.WordFlag(&c.Listen), "listen", "`ADDRESS` to listen on for clients and other nodes")
+	f.Var(cli.WordFlag(&c.Advertise), "advertise",
+		"`ADDRESS` that clients and other nodes use to reach this node (default: same as --listen)")
+	f.Var(cli.WordFlag(&c.HTTP), "http",
+		"serve /livez, /readyz, /metrics and /debug/pprof/ on `ADDRESS` (empty to disable)")
+	f.StringSliceVar(&c.Join, "join", nil,
+		"comma-separated `ADDRESSES` (host:port) of nodes in the cluster to join; can include this node's own "+
+			"address")
+	f.BoolVar(&c.InitAlone, "init-alone", false,
+		"if the store is empty, bootstrap a single-node cluster, unless an existing cluster with a node at this "+
+			"address makes contact within 3 seconds; remove this flag when you add nodes")
+	f.BoolVar(&c.Standby, "standby", false,
+		"when bootstrapping, create a standby cluster; set this flag on all nodes; has no effect on an existing "+
+			"cluster")
+	f.StringVar(&locality, "locality", "",
+		"node location as `K=V,K=V` tiers from broadest to narrowest, such as region=eu,zone=a; each shard's "+
+			"replicas are spread across localities")
+	f.BoolVar(&c.Insecure, "insecure", false, "serve without TLS; allowed only on loopback addresses")
 	cli.AddLogLevelFlag(cmd, &level)
 	cc.AddLogFormatFlag(cmd)
 	cc.AddConfigFlag(cmd)
-	f.Var(cc.PathFlag(&c.AuditLog), "audit-log", "append to `FILE` who changed users, roles, settings or the cluster, and who was refused")
+	f.Var(cc.PathFlag(&c.AuditLog), "audit-log",
+		"append an audit log to `FILE`, recording who changed users, roles, settings or the cluster, and who was "+
+			"denied access")
 	cli.GroupFlags(cmd, "Store", "config", "store", "memory")
 	cli.GroupFlags(cmd, "Addresses", "listen", "advertise", "http")
 	cli.GroupFlags(cmd, "Cluster", "join", "init-alone", "standby", "locality")

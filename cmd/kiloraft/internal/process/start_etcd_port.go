@@ -16,20 +16,28 @@ import (
 // server splits their lists and checks them.
 func addEtcdPortFlags(cc *cli.Context, start *cobra.Command, c *server.EtcdPortConfig) {
 	f := start.Flags()
-	f.StringArrayVar(&c.ListenURLs, "listen-client-urls", nil, "serve etcd's API, and nothing else, on `URLS`: https://0.0.0.0:2379,...")
-	f.StringArrayVar(&c.AdvertiseURLs, "advertise-client-urls", nil, "`URLS` that etcd's clients get in the list of members (default: those of --listen-client-urls, "+
-		"with the host of --advertise for 0.0.0.0)")
-	f.Var(cc.PathFlag(&c.CertFile), "cert-file", "`FILE` with the certificate of the https:// URLs, of any authority")
-	f.Var(cc.PathFlag(&c.KeyFile), "key-file", "`FILE` with its private key")
-	f.Var(cc.PathFlag(&c.TrustedCAFile), "trusted-ca-file", "require a client certificate of an authority in `FILE`")
-	f.BoolVar(&c.ClientCertAuth, "client-cert-auth", false, "take the common name of that certificate as the user")
-	f.Var(cc.PathFlag(&c.ClientCRLFile), "client-crl-file", "refuse the client certificates that the revocation list in `FILE` has")
-	f.Var(cli.WordFlag(&c.TLSMinVersion), "tls-min-version", "lowest `VERSION` of TLS: TLS1.2, the default, or TLS1.3")
-	f.Var(cli.WordFlag(&c.TLSMaxVersion), "tls-max-version", "highest `VERSION` of TLS: TLS1.2, or TLS1.3, the default")
-	f.StringArrayVar(&c.CipherSuites, "cipher-suites", nil, "offer only these `NAMES` for TLS 1.2 (default: all with ECDHE and GCM or CHACHA20)")
-	f.BoolVar(&c.AllowPlaintext, "allow-plaintext", false, "permit http:// URLs")
-	f.BoolVar(&c.AllowAnonymous, "allow-anonymous", false, "while authentication is off, let callers without a certificate do everything")
-	cli.GroupFlags(start, "Port for etcd's clients", "listen-client-urls", "advertise-client-urls", "cert-file", "key-file", "trusted-ca-file", "client-cert-auth",
+	f.StringArrayVar(&c.ListenURLs, "listen-client-urls", nil,
+		"comma-separated `URLS` on which to serve the etcd API, the console, metrics and health checks, such as "+
+			"https://0.0.0.0:2379")
+	f.StringArrayVar(&c.AdvertiseURLs, "advertise-client-urls", nil,
+		"`URLS` to advertise to etcd clients in the member list (default: --listen-client-urls, with 0.0.0.0 "+
+			"replaced by the --advertise host)")
+	f.Var(cc.PathFlag(&c.CertFile), "cert-file",
+		"server certificate `FILE` for https:// client URLs; can be signed by any CA")
+	f.Var(cc.PathFlag(&c.KeyFile), "key-file", "private key `FILE` for --cert-file")
+	f.Var(cc.PathFlag(&c.TrustedCAFile), "trusted-ca-file", "require client certificates signed by a CA in `FILE`")
+	f.BoolVar(&c.ClientCertAuth, "client-cert-auth", false,
+		"use the client certificate's common name (CN) as the user name")
+	f.Var(cc.PathFlag(&c.ClientCRLFile), "client-crl-file",
+		"reject client certificates listed in this certificate revocation list `FILE`")
+	f.Var(cli.WordFlag(&c.TLSMinVersion), "tls-min-version", "minimum TLS `VERSION`: TLS1.2 (default) or TLS1.3")
+	f.Var(cli.WordFlag(&c.TLSMaxVersion), "tls-max-version", "maximum TLS `VERSION`: TLS1.2 or TLS1.3 (default)")
+	f.StringArrayVar(&c.CipherSuites, "cipher-suites", nil,
+		"`NAMES` of the allowed TLS 1.2 cipher suites (default: all ECDHE suites that use GCM or CHACHA20)")
+	f.BoolVar(&c.AllowPlaintext, "allow-plaintext", false, "allow http:// client URLs")
+	f.BoolVar(&c.AllowAnonymous, "allow-anonymous", false,
+		"grant full access to clients without a certificate while authentication is disabled")
+	cli.GroupFlags(start, "Client port for the etcd API", "listen-client-urls", "advertise-client-urls", "cert-file", "key-file", "trusted-ca-file", "client-cert-auth",
 		"client-crl-file", "tls-min-version", "tls-max-version", "cipher-suites", "allow-plaintext", "allow-anonymous")
 	start.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return cmd.Parent().FlagErrorFunc()(cmd, explainEtcdFlag(err))

@@ -12,11 +12,14 @@ func addTracingFlags(start *cobra.Command, c *tracing.Config) {
 	const prefix = "distributed-tracing-"
 	c.Address, c.Service = tracing.DefaultAddress, "kiloraft"
 	f := start.Flags()
-	f.BoolVar(&c.Enabled, "enable-distributed-tracing", false, "send a span for each call that its client has sampled")
-	f.Var(cli.WordFlag(&c.Address), prefix+"address", "`ADDRESS` of the collector, for OTLP over gRPC without TLS")
-	f.Var(cli.WordFlag(&c.Service), prefix+"service-name", "`NAME` of the service in spans")
-	f.Var(cli.WordFlag(&c.Instance), prefix+"instance-id", "`NAME` of this node in spans")
-	f.IntVar(&c.SamplingRate, prefix+"sampling-rate", 0, "also sample `N` of a million calls that belong to no trace")
+	f.BoolVar(&c.Enabled, "enable-distributed-tracing", false,
+		"export a trace span for each request that the client has sampled")
+	f.Var(cli.WordFlag(&c.Address), prefix+"address",
+		"`ADDRESS` of the OpenTelemetry collector (OTLP over gRPC, without TLS)")
+	f.Var(cli.WordFlag(&c.Service), prefix+"service-name", "service `NAME` to report in trace spans")
+	f.Var(cli.WordFlag(&c.Instance), prefix+"instance-id", "`NAME` that identifies this node in trace spans")
+	f.IntVar(&c.SamplingRate, prefix+"sampling-rate", 0,
+		"sample `N` out of every million requests that are not already part of a trace")
 	cli.GroupFlags(start, "Tracing", "enable-distributed-tracing", prefix+"address", prefix+"service-name",
 		prefix+"instance-id", prefix+"sampling-rate")
 }

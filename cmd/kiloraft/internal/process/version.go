@@ -12,7 +12,7 @@ import (
 func VersionCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "version",
-		Short: "Print the version of this program",
+		Short: "Print the Kiloraft version",
 		Example: `  kiloraft version
   kiloraft version -o json`,
 		Args: cli.NoArguments,

@@ -18,25 +18,27 @@ import (
 
 // Command returns `kiloraft standby`.
 func Command(cc *cli.Context) *cobra.Command {
-	return cli.Group("standby", "Let a cluster follow an etcd or a Kiloraft, and take over",
+	return cli.Group("standby", "Replicate an etcd or Kiloraft cluster to a standby, and fail over to it",
 		runCommand(cc), statusCommand(cc), verifyCommand(cc), promoteCommand(cc))
 }
 
 func runCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run",
-		Short: "Copy the source, and follow it until the standby is promoted",
-		Long: "Copies the keys, leases and users of the source with their revisions, and follows it. --endpoints names " +
-			"a cluster that was created by `kiloraft init --standby`.\n\n" +
-			"Run it near the standby. It keeps no state, and goes on at the standby's position. A second process " +
-			"takes over if the first one fails. If the source has gone back in time, it exits with 1, and the " +
-			"standby keeps its keys.",
+		Short: "Replicate the source cluster until the standby is promoted",
+		Long: "Copy the source cluster's keys, leases and users to the standby, preserving revisions, and then " +
+			"replicate changes continuously. Set --endpoints to a cluster created with `kiloraft init " +
+			"--standby`.\n\n" +
+			"Run this command close to the standby. The process is stateless and resumes from the standby's " +
+			"replication position. If you run a second process, it takes over when the first fails. If the source " +
+			"has reverted to an earlier state, the command exits with code 1, and the standby keeps its keys.",
 		Example: "  kiloraft standby run --from 127.0.0.1:2379",
 		Args:    cli.NoArguments,
 	}
 	from, level := addSourceFlags(cc, cmd), "info"
 	trusted := cmd.Flags().Uint64("trust-source-at", 0,
-		"follow a source that may have lost writes, and lose them too, if the standby is at this `POSITION`")
+		"follow a source that may have lost writes, discarding those writes from the standby too; applies only if "+
+			"the standby is at this `POSITION`")
 	cli.AddLogLevelFlag(cmd, &level)
 	cc.AddLogFormatFlag(cmd)
 	cli.GiveVariables(cmd, "log-level", "log-format")
@@ -62,7 +64,7 @@ func runCommand(cc *cli.Context) *cobra.Command {
 func statusCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:     "status",
-		Short:   "Show the state, the position and the lag",
+		Short:   "Show the standby's state, replication position and lag",
 		Example: "  kiloraft standby status -o json",
 		Args:    cli.NoArguments,
 		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
@@ -88,8 +90,10 @@ func verifyCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify",
 		Short: "Compare the standby with its source",
-		Long: "Compares all keys at the standby's position, with their revisions, versions and leases, and then users " +
-			"and roles. It changes nothing. If they differ, it names the first 100 keys and exits with 1.",
+		Long: "Compare the standby with its source, without changing either cluster. The command compares all keys " +
+			"as of the standby's replication position, including their revisions, versions and leases, and then " +
+			"compares users and roles. If the clusters differ, it lists the first 100 mismatched keys and exits " +
+			"with code 1.",
 		Example: "  kiloraft standby verify --from 127.0.0.1:2379",
 		Args:    cli.NoArguments,
 	}

@@ -32,27 +32,34 @@ type promote struct {
 func promoteCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "promote",
-		Short: "Let the standby serve",
-		Long: "With --from it stops the source's writes, copies the last ones, and lets the standby serve. Nothing is " +
-			"lost. A Kiloraft becomes a standby in turn. For an etcd list all members, and stop them when the command " +
-			"says so. At a terminal it then asks you to confirm that, because a restart looks like a stop. The same " +
-			"command resumes an interrupted promotion, and Ctrl-C cancels it.\n\n" +
-			"With --accept-loss it never calls the source. Writes after the standby's position are lost, revisions " +
-			"jump, and all watchers must list again. Make sure that no client reaches the source any more.",
+		Short: "Promote the standby so that it serves clients",
+		Long: "Promote the standby so that it serves clients.\n\n" +
+			"For a planned promotion, which loses no data, pass --from. The command blocks writes on the source, " +
+			"copies the remaining changes, and promotes the standby. A Kiloraft source then becomes a standby " +
+			"itself. For an etcd source, list all members in --from and stop them when prompted. Because the " +
+			"command cannot tell a restart from a shutdown, on a terminal it asks you to confirm that the members " +
+			"are stopped. To resume an interrupted promotion, run the same command again. To cancel the promotion, " +
+			"press Ctrl-C.\n\n" +
+			"To fail over without contacting the source, pass --accept-loss. Writes after the standby's " +
+			"replication position are lost, revisions jump ahead, and all watchers must list their keys again. " +
+			"Make sure that no client can still reach the source.",
 		Example: "  kiloraft standby promote --from 127.0.0.1:2379\n  kiloraft standby promote --accept-loss",
 		Args:    cli.NoArguments,
 	}
 	p, from, f := &promote{Context: cc}, addSourceFlags(cc, cmd), cmd.Flags()
-	f.BoolVar(&p.cancel, "cancel", false, "take an unfinished promotion back, and let the source serve again")
-	f.BoolVar(&p.sourceStopped, "source-stopped", false, "finish a drained promotion: you have stopped the whole source")
-	f.BoolVar(&p.acceptLoss, "accept-loss", false, "serve without the source, and without its last writes")
-	f.BoolVar(&p.yes, "yes", false, "do not ask before --accept-loss, nor whether etcd is stopped")
-	f.BoolVar(&p.dryRun, "dry-run", false, "make the checks of a planned promotion, and change nothing")
+	f.BoolVar(&p.cancel, "cancel", false, "cancel an unfinished promotion and return the source to service")
+	f.BoolVar(&p.sourceStopped, "source-stopped", false,
+		"confirm that the entire source cluster is stopped, and complete a promotion that has already copied the "+
+			"last writes")
+	f.BoolVar(&p.acceptLoss, "accept-loss", false,
+		"promote without contacting the source, losing any writes that have not been replicated")
+	f.BoolVar(&p.yes, "yes", false, "skip the prompts that confirm --accept-loss and that etcd is stopped")
+	f.BoolVar(&p.dryRun, "dry-run", false, "run the checks for a planned promotion without making changes")
 	f.BoolVar(&p.skipClientCheck, "skip-client-check", false,
-		"promote although the standby refuses a client that connects as --from does")
+		"promote even if the standby rejects clients that use the --from-* credentials")
 	f.BoolVar(&p.awaitConfirmation, "await-confirmation", false,
-		"serve only after a second command with --source-stopped has confirmed that etcd is stopped")
-	f.Uint64Var(&p.minRevision, "min-revision", 0, "with --accept-loss, begin at this `REVISION` at least")
+		"do not promote until you confirm that etcd is stopped by running a second command with --source-stopped")
+	f.Uint64Var(&p.minRevision, "min-revision", 0, "with --accept-loss, start new revisions at or above `REVISION`")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch {
 		case (p.cancel && p.sourceStopped) || (p.acceptLoss && (p.cancel || p.sourceStopped)):

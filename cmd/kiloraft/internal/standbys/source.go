@@ -30,14 +30,17 @@ type source struct {
 
 func addSourceFlags(cc *cli.Context, cmd *cobra.Command) *source {
 	s, f := &source{cc: cc}, cmd.Flags()
-	f.StringSliceVar(&s.etcd.Endpoints, "from", nil, "`ADDRESSES` or URLs of the source: an etcd or a Kiloraft")
-	f.Var(cc.PathFlag(&s.files.CA), "from-cacert", "`FILE` with the CA of the source's certificates")
-	f.Var(cc.PathFlag(&s.files.Cert), "from-cert", "`FILE` with a client certificate for the source")
-	f.Var(cc.PathFlag(&s.files.Key), "from-key", "`FILE` with the key of --from-cert")
-	f.Var(cc.PathFlag(&s.certsDir), "from-certs-dir", "`FOLDER` with the certificates of a Kiloraft source")
-	f.Var(cli.WordFlag(&s.client), "from-client", "`NAME` of the certificate in --from-certs-dir, if it has several")
+	f.StringSliceVar(&s.etcd.Endpoints, "from", nil, "`ADDRESSES` or URLs of the source etcd or Kiloraft cluster")
+	f.Var(cc.PathFlag(&s.files.CA), "from-cacert", "verify the source's certificates using this CA `FILE`")
+	f.Var(cc.PathFlag(&s.files.Cert), "from-cert", "client certificate `FILE` for connecting to the source")
+	f.Var(cc.PathFlag(&s.files.Key), "from-key", "private key `FILE` for --from-cert")
+	f.Var(cc.PathFlag(&s.certsDir), "from-certs-dir",
+		"`DIR` containing the certificates for connecting to a Kiloraft source")
+	f.Var(cli.WordFlag(&s.client), "from-client",
+		"`NAME` of the client certificate to use if --from-certs-dir contains more than one")
 	f.Var(cli.SecretFlag(&s.etcd.User), "from-user",
-		"`NAME` or NAME:PASSWORD of a user with the role root; the password may be in KILORAFT_FROM_PASSWORD")
+		"source user as `NAME` or NAME:PASSWORD; must have the root role; the password can also be set in "+
+			"KILORAFT_FROM_PASSWORD")
 	names := []string{"from", "from-cacert", "from-cert", "from-key", "from-certs-dir", "from-client", "from-user"}
 	cli.GroupFlags(cmd, "Source", names...)
 	cli.GiveVariables(cmd, names...)

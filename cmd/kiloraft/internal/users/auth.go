@@ -26,10 +26,13 @@ const (
 func authEnableCommand(cc *cli.Context) *cobra.Command {
 	return withArguments(cc, &cobra.Command{
 		Use:   "enable",
-		Short: "Require a user for every call",
-		Long: "Switch authentication on: every call then needs a user with the right to it. The user root must exist and have the role root. " +
-			"All nodes must answer; if one does not, bring it back or decommission it, and repeat the command.\n\n" +
-			"Add the users of running programs first. With authentication on, " + certificatesWarning + ".",
+		Short: "Enable authentication",
+		Long: "Enable authentication and role-based access control (RBAC). Every request must then come from a " +
+			"user with the required permissions. The root user must already exist and have the root role. All " +
+			"nodes must be reachable. If a node is not, bring it back online or decommission it, and then " +
+			"retry.\n\n" +
+			"Create users for your running applications first. Once authentication is enabled, " +
+			certificatesWarning + ".",
 		Example: `  kiloraft user add root && kiloraft user grant-role root root && kiloraft auth enable
   kiloraft auth enable -o json`,
 	}, func(ctx context.Context, c *connection.Conn, _ subject) error {
@@ -48,8 +51,9 @@ func authEnableCommand(cc *cli.Context) *cobra.Command {
 func authDisableCommand(cc *cli.Context) *cobra.Command {
 	return withArguments(cc, &cobra.Command{
 		Use:   "disable",
-		Short: "Give every client all keys again",
-		Long:  "Switch authentication off: every client that a port admits may then read and write all keys. Users and roles stay, and all tokens end.",
+		Short: "Disable authentication",
+		Long: "Disable authentication. Any client that is allowed to connect can then read and write all keys. " +
+			"Users and roles are kept, but all tokens are invalidated.",
 		Example: `  kiloraft auth disable --user root
   kiloraft auth disable --user root --password-file root.txt -o json`,
 	}, func(ctx context.Context, c *connection.Conn, _ subject) error {
@@ -63,8 +67,9 @@ func authDisableCommand(cc *cli.Context) *cobra.Command {
 func authStatusCommand(cc *cli.Context) *cobra.Command {
 	return withArguments(cc, &cobra.Command{
 		Use:   "status",
-		Short: "Show whether authentication is on",
-		Long:  "Show whether authentication is on, and the revision of users and roles, which grows with each change. It needs no user.",
+		Short: "Show whether authentication is enabled",
+		Long: "Show whether authentication is enabled, along with the auth revision, which increases with every " +
+			"change to users or roles. You do not need to authenticate as a user to run this command.",
 		Example: `  kiloraft auth status
   kiloraft auth status -o json`,
 	}, func(ctx context.Context, c *connection.Conn, _ subject) error {

@@ -13,13 +13,13 @@ import (
 // Commands returns `user`, `role` and `auth`.
 func Commands(cc *cli.Context) []*cobra.Command {
 	return []*cobra.Command{
-		cli.Group("user", "Add users, set their passwords and give them roles",
+		cli.Group("user", "Manage users, their passwords and their roles",
 			userAddCommand(cc), userDeleteCommand(cc), userListCommand(cc), userShowCommand(cc), userPasswdCommand(cc),
 			userGrantRoleCommand(cc), userRevokeRoleCommand(cc)),
-		cli.Group("role", "Add roles, and give them permissions on keys",
+		cli.Group("role", "Manage roles and their key permissions",
 			roleAddCommand(cc), roleDeleteCommand(cc), roleListCommand(cc), roleShowCommand(cc),
 			roleGrantPermissionCommand(cc), roleRevokePermissionCommand(cc)),
-		cli.Group("auth", "Switch authentication on and off", authEnableCommand(cc), authDisableCommand(cc), authStatusCommand(cc)),
+		cli.Group("auth", "Enable or disable authentication", authEnableCommand(cc), authDisableCommand(cc), authStatusCommand(cc)),
 	}
 }
 
@@ -81,4 +81,5 @@ func readEach[R any](ctx context.Context, c *connection.Conn, names []string, re
 // visible returns a name for a table. Other clients may have put control characters into it.
 func visible(name string) string { return shard.FormatUserKey([]byte(name)) }
 
-const revocationHelp = "When the command has succeeded, every node enforces that, also for running watches."
+const revocationHelp = "Once the command succeeds, every node enforces the change, even on watches that are " +
+	"already open."

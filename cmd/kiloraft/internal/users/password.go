@@ -12,8 +12,9 @@ import (
 // passwordBytesMax is what bcrypt takes.
 const passwordBytesMax = 72
 
-const newPasswordHelp = "A terminal asks for the password twice, and does not show it. A script gives it on standard input or in a file. " +
-	"It has at most 72 bytes. --password is not the new password, but that of --user, who runs the command."
+const newPasswordHelp = "On a terminal, the command prompts for the password twice without echoing it. In a " +
+	"script, supply the password on standard input or in a file. Passwords are limited to 72 bytes. The --password " +
+	"flag does not set the new password; it authenticates the --user who runs the command."
 
 // newPassword is where the password comes from that a command sets.
 type newPassword struct{ text, file string }
@@ -21,7 +22,8 @@ type newPassword struct{ text, file string }
 func (p *newPassword) addFlags(cc *cli.Context, cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.Var(cc.PathFlag(&p.file), "new-user-password-file", "read the new password from `FILE`")
-	f.Var(cli.SecretFlag(&p.text), "new-user-password", "the new `PASSWORD`; other users of this machine can read flags")
+	f.Var(cli.SecretFlag(&p.text), "new-user-password",
+		"new `PASSWORD` for the user; this flag is visible to other users of the machine")
 	// etcdctl needs --interactive=false to read standard input.
 	f.Bool("interactive", true, "")
 	f.Lookup("interactive").Hidden = true

@@ -45,7 +45,7 @@ func roleAddCommand(cc *cli.Context) *cobra.Command {
 	return withArguments(cc, &cobra.Command{
 		Use:   "add ROLE",
 		Short: "Add a role",
-		Long:  "Add a role, which has no keys until `kiloraft role grant-permission`.",
+		Long:  "Add a role. The role has no permissions until you grant them with `kiloraft role grant-permission`.",
 		Example: `  kiloraft role add reader
   kiloraft role add reader --user root`,
 	}, func(ctx context.Context, c *connection.Conn, s subject) error {
@@ -60,7 +60,7 @@ func roleDeleteCommand(cc *cli.Context) *cobra.Command {
 	return withArguments(cc, &cobra.Command{
 		Use:   "delete ROLE",
 		Short: "Delete a role",
-		Long:  "Delete a role, and take it from all users. " + revocationHelp,
+		Long:  "Delete a role and revoke it from all users. " + revocationHelp,
 		Example: `  kiloraft role delete reader
   kiloraft role delete reader --user root`,
 	}, func(ctx context.Context, c *connection.Conn, s subject) error {
@@ -95,7 +95,7 @@ func roleShowCommand(cc *cli.Context) *cobra.Command {
 		Use:     "show ROLE",
 		Aliases: []string{"get"},
 		Short:   "Show a role's permissions",
-		Long:    "Show a role's permissions. Users may show their own roles.",
+		Long:    "Show a role's permissions. Users can view the roles that they have been granted.",
 		Example: `  kiloraft role show reader
   kiloraft role show reader -o json`,
 	}, func(ctx context.Context, c *connection.Conn, s subject) error {

@@ -69,15 +69,16 @@ type permissionChange struct {
 	permissionRecord
 }
 
-const keysHelp = "The keys are KEY alone, those from KEY up to, but not including, END, those that begin with KEY (--prefix), or all from " +
-	"KEY on (--from-key). --prefix '' means all keys."
+const keysHelp = "A permission covers a single KEY, the range from KEY (inclusive) to END (exclusive), all keys " +
+	"that start with KEY (--prefix), or all keys greater than or equal to KEY (--from-key). To cover all keys, use " +
+	"--prefix ''."
 
 // keysFlags say how a permission's KEY is meant.
 type keysFlags struct{ prefix, fromKey bool }
 
 func (f *keysFlags) addTo(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.prefix, "prefix", false, "all keys that begin with KEY")
-	cmd.Flags().BoolVar(&f.fromKey, "from-key", false, "all keys from KEY on")
+	cmd.Flags().BoolVar(&f.prefix, "prefix", false, "select all keys that start with KEY")
+	cmd.Flags().BoolVar(&f.fromKey, "from-key", false, "select all keys greater than or equal to KEY")
 }
 
 // parse returns the keys of the arguments KEY [END], in etcd's notation.
@@ -129,8 +130,9 @@ func roleGrantPermissionCommand(cc *cli.Context) *cobra.Command {
 	var keys keysFlags
 	cmd := &cobra.Command{
 		Use:   "grant-permission ROLE ACCESS KEY [END | --prefix | --from-key]",
-		Short: "Let a role read or write keys",
-		Long: "Let a role read or write keys. ACCESS is read, write or readwrite. It replaces what the role has for exactly these keys.\n\n" +
+		Short: "Grant a role permission to read or write keys",
+		Long: "Grant a role permission to read or write keys. ACCESS is read, write or readwrite. If the role " +
+			"already has a permission for exactly the same keys, that permission is replaced.\n\n" +
 			keysHelp + cli.KeyHelp,
 		Example: `  kiloraft role grant-permission reader read --prefix app/
   kiloraft role grant-permission writer readwrite logs/2024 logs/2025`,
@@ -164,9 +166,10 @@ func roleRevokePermissionCommand(cc *cli.Context) *cobra.Command {
 	var keys keysFlags
 	cmd := &cobra.Command{
 		Use:   "revoke-permission ROLE KEY [END | --prefix | --from-key]",
-		Short: "Take a permission from a role",
-		Long: "Take a permission from a role. " + revocationHelp + " Name the keys exactly as they were granted; another permission may " +
-			"still cover them.\n\n" + keysHelp + cli.KeyHelp,
+		Short: "Revoke a permission from a role",
+		Long: "Revoke a permission from a role. " + revocationHelp + " Specify the keys exactly as you did when " +
+			"granting the permission. The role may still have access to them through another permission.\n\n" +
+			keysHelp + cli.KeyHelp,
 		Example: `  kiloraft role revoke-permission reader --prefix app/
   kiloraft role revoke-permission writer logs/2024 logs/2025`,
 		Args: cli.ArgumentNames(2, roleArgument, "KEY", "END"),

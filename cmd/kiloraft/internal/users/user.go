@@ -32,14 +32,18 @@ func userAddCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add USER[:PASSWORD]",
 		Short: "Add a user",
-		Long: "Add a user, who has no rights until `kiloraft user grant-role`. " + newPasswordHelp + "\n\n" +
-			"A user with --no-password is the client whose certificate has USER as its common name. USER may have a colon if that flag " +
-			"or one with the password is given.",
+		Long: "Add a user. The user has no permissions until you grant a role with `kiloraft user grant-role`.\n\n" +
+			newPasswordHelp +
+			"\n\n" +
+			"A user created with --no-password authenticates with a client certificate whose common name (CN) is " +
+			"USER. USER can contain a colon only if you pass --no-password, --new-user-password or " +
+			"--new-user-password-file.",
 		Example: `  kiloraft user add alice
   kiloraft user add app --no-password`,
 		Args: userAlone,
 	}
-	noPassword := cmd.Flags().Bool("no-password", false, "the user never has a password, and shows a certificate instead")
+	noPassword := cmd.Flags().Bool("no-password", false,
+		"create a user who can never have a password and authenticates with a client certificate")
 	password.addFlags(cc, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		text := args[0]
@@ -74,8 +78,8 @@ func userPasswdCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "passwd USER",
 		Short: "Change a user's password",
-		Long: "Change a user's password. The user's tokens end, with the calls that were opened with them. A user that was added with " +
-			"--no-password stays without one.\n\n" + newPasswordHelp,
+		Long: "Change a user's password. This invalidates the user's tokens and cancels any open requests that use " +
+			"them. A user created with --no-password cannot be given a password.\n\n" + newPasswordHelp,
 		Example: `  kiloraft user passwd alice
   kiloraft user passwd alice --new-user-password-file alice.txt --user root`,
 	}
@@ -101,7 +105,8 @@ func userDeleteCommand(cc *cli.Context) *cobra.Command {
 	return withArguments(cc, &cobra.Command{
 		Use:   "delete USER",
 		Short: "Delete a user",
-		Long:  "Delete a user. The user's tokens and open calls end. Keys stay, and leases expire as usual.",
+		Long: "Delete a user. This invalidates the user's tokens and cancels the user's open requests. No keys " +
+			"are deleted, and leases expire as usual.",
 		Example: `  kiloraft user delete alice
   kiloraft user delete alice --user root`,
 	}, func(ctx context.Context, c *connection.Conn, s subject) error {
@@ -140,7 +145,7 @@ func userShowCommand(cc *cli.Context) *cobra.Command {
 		Use:     "show USER",
 		Aliases: []string{"get"},
 		Short:   "Show a user's roles and their permissions",
-		Long:    "Show a user's roles and their permissions. Users may show themselves.",
+		Long:    "Show a user's roles and their permissions. Users can view their own details.",
 		Example: `  kiloraft user show alice
   kiloraft user show alice -o json`,
 	}
@@ -169,8 +174,8 @@ func userShowCommand(cc *cli.Context) *cobra.Command {
 func userGrantRoleCommand(cc *cli.Context) *cobra.Command {
 	return withArguments(cc, &cobra.Command{
 		Use:   "grant-role USER ROLE",
-		Short: "Give a user a role",
-		Long:  "Give a user a role. The role root is built in: it has all keys, and may change users and roles.",
+		Short: "Grant a role to a user",
+		Long:  "Grant a role to a user. The built-in root role can access all keys and manage users and roles.",
 		Example: `  kiloraft user grant-role alice reader
   kiloraft user grant-role root root`,
 	}, func(ctx context.Context, c *connection.Conn, s subject) error {
@@ -184,8 +189,8 @@ func userGrantRoleCommand(cc *cli.Context) *cobra.Command {
 func userRevokeRoleCommand(cc *cli.Context) *cobra.Command {
 	return withArguments(cc, &cobra.Command{
 		Use:   "revoke-role USER ROLE",
-		Short: "Take a role from a user",
-		Long:  "Take a role from a user. " + revocationHelp,
+		Short: "Revoke a role from a user",
+		Long:  "Revoke a role from a user. " + revocationHelp,
 		Example: `  kiloraft user revoke-role alice reader
   kiloraft user revoke-role alice reader --user root`,
 	}, func(ctx context.Context, c *connection.Conn, s subject) error {
