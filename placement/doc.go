@@ -105,4 +105,9 @@
 //   - The meta shard has as many voters as other shards, and at least five where five nodes serve. With a
 //     replication factor of three it never has four for long, which tolerate no more failures than three.
 //     It has three if these survive the loss of any zone or region, and five would not.
+//
+// # Terms
+//
+// A stopgap is a replacement replica that is closer to the shard's other replicas than the voter it replaces
+// (allocate.go).
 package placement

@@ -112,4 +112,22 @@
 //   - snapshot_send.go, snapshot_receive.go, snapshot_install.go, truncate.go, spare.go: followers
 //     that lag behind
 //   - message.go, send.go, receive.go: bytes between nodes
+//
+// # Number of workers
+//
+// By default a host runs about one worker for every four cores, because more workers make each batch smaller. With 2 ms
+// syncs and GOMAXPROCS of 8 or 16, doubling the workers uses 6 to 10% more CPU and lowers throughput by 4 to 5%.
+//
+// # Log retention hints
+//
+// An append uses raft's RejectHint field to carry the index up to which all replicas have the log. Since cluster
+// version 10, heartbeats carry the index too, and 0 means unknown. This tells the followers of an idle shard when they
+// may truncate a long log (long_log.go).
+//
+// # Terms
+//
+//   - On a host with many groups awake, a group is steady if it is a leader with a lease, or a follower whose promise
+//     is in force. A steady group is ticked only at its deadlines (steady.go).
+//   - An orphan is a frozen replica of an absorbed shard that the node's replica of the left shard will never take over
+//     (merge.go).
 package raftgroup

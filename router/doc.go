@@ -140,4 +140,10 @@
 //     of its own. Two of these locks are never held together, and no callback is called under
 //     one.
 //   - A Completer is called exactly once for each submitted request.
+//
+// # Watch terms
+//
+//   - The frontier is the revision up to which a watch has received all events.
+//   - A loan is buffer space that a busy subscription holds beyond its equal share. The loan of a quiet subscription
+//     can be recalled (watch_loan.go).
 package router

@@ -19,4 +19,16 @@
 //     record that does not decode is never overwritten.
 //   - The package keeps no state between calls, caches nothing, and never decides where replicas
 //     go.
+//
+// # Formats
+//
+//   - The "home" record (cluster version 8) stores the value of placement.leaders that selected the home, the index of
+//     the home's locality in that list, and the home's nodes. Only placement writes it, using compare-and-put. A
+//     cluster that has only ever had one site has no such record. The setting itself uses the ordinary format, with up
+//     to 1,024 bytes of text.
+//   - The "roster" record (version 8) stores each member's ID, role, name, URLs and takeover step, and the token of the
+//     process that received the ID. Since version 9, it also records whether a promotion is unanswered. Every update is
+//     a compare-and-put (roster.go).
+//   - "set/~chosen/NAME" (version 10) stores the last value that an operator set for etcd.compaction or
+//     etcd.history_size, in the same format as the setting.
 package catalog

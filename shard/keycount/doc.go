@@ -69,4 +69,10 @@
 // for each version that it reads and up to 4 MiB of changes.
 //
 // A sample takes 0.5 to 2 KiB, from a budget of the same size. When that is used up samples get thinner, down to about 100 bytes.
+//
+// # Formats
+//
+// Since cluster version 10, a store keeps two records for each segment (records.go). Snapshots and backups do not
+// include them. If a record is damaged or fails a consistency check, the replica deletes all of its count records and
+// rebuilds them from its keys.
 package keycount

@@ -100,4 +100,8 @@
 //   - A lease that was reported dead is not alive again without a grant.
 //   - A lease is renewed, revoked or listed for its owner and for root only, unless it has no owner. Its owner never changes.
 //   - Without leases and without a restore there is no timer.
+//
+// # Terms
+//
+// A lane is a queue of similarly sized leases whose keys are to be deleted (end.go).
 package lessor

@@ -115,4 +115,9 @@
 //   - Reserved spans overlap neither each other nor another shard's replica
 //     (span_reservation.go).
 //   - No step waits for another one, and no request is kept past its reply.
+//
+// # Terms
+//
+// A flight is a batch of writes on a leader, from the allocation of its revisions until every write has an outcome
+// (write_pipeline.go).
 package replica

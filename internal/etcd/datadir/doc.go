@@ -19,4 +19,13 @@
 // Invariant: the intent is durable before the decoy, and the decoy before the store has an identity. So a decoy without
 // an intent, or a fulfilled intent without a store, means that files were lost or left out of a copy. The exception
 // is a member that is rejoining.
+//
+// # Formats
+//
+//   - kiloraft.json stores the --initial-* flags and whether the store has ever had an identity.
+//   - kiloraft.peers is a JSON file that stores the cluster, the addresses of the other members, and whether the store
+//     was given up. The addresses are used only to query those members. Older releases ignore the file.
+//   - kiloraft.pem contains a self-signed certificate and its key.
+//   - kiloraft.forced matters only by its presence. Its content is never read.
+//   - snap/db contains one line of text, which must never change.
 package datadir

@@ -26,4 +26,21 @@
 //   - A fence names an attempt of one standby. A lift removes no fence of a later attempt.
 //
 // The code is sequential, and waits only in Cluster. So a simulation can drive it on a coroutine.
+//
+// # Formats
+//
+// A standby requires cluster version 9. A role is encoded as a one-byte mode, followed by a number and a floor as
+// uvarints (package role). A cluster that has never been a standby or been fenced stores no role.
+//
+//   - Commands 60 to 63, in order, set a shard's role, set the oracle's role, replay rows, and write system keys on
+//     condition that one key is unchanged.
+//   - If an allocation has the Remove flag, a standby also responds to it, with its position.
+//   - If a scan has the ExpectAbsent flag, a standby serves it even while the first copy is incomplete.
+//   - Format 3 of a replica's state consists of the role, followed by a state in format 1 or 2.
+//   - In the meta shard's "rev/record", the role follows the two revisions.
+//   - The meta shard's "set/~standby" stores the Record message of standbypb/standby.proto. Version 10 adds the
+//     source's continuity, the reason for a stop, the ID of the last request, and the progress of the first copy.
+//     Version 11 adds the revision of the source's users.
+//   - The meta shard stores each piece under "standby/" followed by its 8-byte number. Rows are encoded as in a
+//     restore, and a row with version 0 is a delete.
 package keeper

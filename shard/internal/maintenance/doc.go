@@ -61,4 +61,14 @@
 // Periodic checks take a tenth of the time, and the oldest goes first (check_schedule.go). Each replica stores when its
 // shard was last checked (check_record.go). So a new leader continues the round, and from cluster version 10 on so does a
 // restarted node. A node that holds more than the others spends more than a tenth, because it also takes part in their checks.
+//
+// # Formats
+//
+// Since cluster version 10, each replica stores two local records, which snapshots do not include:
+//
+//   - The GC record holds the lowest revision that may still have garbage (gc_record.go). Code that writes versions
+//     without going through the running replica must delete this record in the same batch. If the record is missing or
+//     malformed, the replica is scanned once.
+//   - The check record holds the Unix time of the shard's last consistency check (check_record.go). It is used only to
+//     schedule checks.
 package maintenance
