@@ -197,9 +197,11 @@ func (s *server) gauges() []node.Gauge {
 	oneIf := map[bool]float64{true: 1}
 	return append(all,
 		node.Gauge{Name: "member_founds_if_wiped", Value: oneIf[s.cfg.Member.FoundsIfWiped],
-			Help: "1 if --initial-cluster lists only this member, and its state is new."},
+			Help: "1 if --initial-cluster lists only this member and --initial-cluster-state is new, so that the " +
+				"member would bootstrap a new cluster after losing its data; 0 otherwise."},
 		node.Gauge{Name: "member_shares_authority", Value: oneIf[s.security.source.AdmitsClientsOf(s.etcdPort.certs)],
-			Help: "1 if members and clients have the same authorities, and no flag names the members."})
+			Help: "1 if peer and client certificates share the same CAs and no flag restricts which certificates " +
+				"identify members, 0 otherwise."})
 }
 
 // announceMember waits until a member is ready, writes the settings of its flags, and calls Config.Ready. Below cluster

@@ -40,32 +40,37 @@ func (h *health) collectLeader(out scrape) {
 		leads = has && here && meta.Leadership().Leading
 	}
 	oneIf := map[bool]float64{true: 1}
-	out.gauge("etcd_server_has_leader", nil, oneIf[has], "1 if the meta shard has a leader that answers this node.")
-	out.gauge("etcd_server_is_leader", nil, oneIf[leads], "1 if this node leads the meta shard.")
+	out.gauge("etcd_server_has_leader", nil, oneIf[has],
+		"Whether the meta shard has a leader that responds to this node (1) or not (0).")
+	out.gauge("etcd_server_is_leader", nil, oneIf[leads], "Whether this node leads the meta shard (1) or not (0).")
 }
 
 // collectEtcd sends the other metrics that only etcd's names have.
 func (s *server) collectEtcd(out scrape, storeBytes float64) {
 	out.gauge("etcd_server_id", prometheus.Labels{"server_id": memberLabel(s.identity.Node)}, 1,
-		"1, with the node's ID in hexadecimal.")
+		"Always 1. The server_id label holds this node's ID in hexadecimal.")
 	self := s.node.Members().Known().Find(s.identity.Node)
 	out.gauge("etcd_server_is_learner", nil, map[bool]float64{true: 1}[self != nil && self.IsLearner()],
-		"1 if this member is listed as a learner.")
+		"Whether this member is listed as a learner (1) or not (0).")
 	out.gauge("etcd_server_version", prometheus.Labels{"server_version": etcdapi.Version}, 1,
-		"1, with the version of etcd whose API is served.")
+		"Always 1. The server_version label holds the etcd version whose API this node serves.")
 	out.gauge("etcd_cluster_version", prometheus.Labels{"cluster_version": etcdapi.MinorVersion}, 1,
-		"1, with that version's first two numbers.")
-	out.gauge("etcd_mvcc_db_total_size_in_bytes", nil, storeBytes, "Bytes of the store on disk.")
-	out.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", nil, storeBytes, "The same: a store needs no defragmentation.")
+		"Always 1. The cluster_version label holds the major and minor etcd version whose API this node serves.")
+	out.gauge("etcd_mvcc_db_total_size_in_bytes", nil, storeBytes, "Size of the store on disk.")
+	out.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", nil, storeBytes,
+		"Size of the store on disk. Equals etcd_mvcc_db_total_size_in_bytes, because the store needs no "+
+			"defragmentation.")
 	syncs, commits := s.engine.Durations()
-	out.seconds("etcd_disk_wal_fsync_duration_seconds", syncs, "Syncs of the write-ahead log.")
+	out.seconds("etcd_disk_wal_fsync_duration_seconds", syncs, "Latency of write-ahead log syncs.")
 	out.seconds("etcd_disk_backend_commit_duration_seconds", commits,
-		"Commits to the engine that wait for no sync, like those that apply log entries. They include write stalls.")
+		"Latency of storage engine commits that do not wait for a sync, such as those that apply log entries. "+
+			"Includes write stalls.")
 	watches, unread := s.callers.Watches(etcdpb.Watch_Watch_FullMethodName[1:])
-	out.gauge("etcd_debugging_mvcc_watcher_total", nil, float64(watches), "Watches of etcd's clients on this node.")
+	out.gauge("etcd_debugging_mvcc_watcher_total", nil, float64(watches), "Number of etcd API watches on this node.")
 	out.gauge("etcd_debugging_mvcc_slow_watcher_total", nil, float64(unread),
-		"Those of them whose client has not read for a second.")
-	out.counter("etcd_server_slow_apply_total", nil, float64(s.callers.SlowCalls()), "Calls that took too long.")
+		"Number of etcd API watches on this node whose client has not read for at least a second.")
+	out.counter("etcd_server_slow_apply_total", nil, float64(s.callers.SlowCalls()),
+		"Total number of calls that exceeded the slow request threshold.")
 	s.probes.collect(out, s.node.Addresses())
 }
 
@@ -97,11 +102,11 @@ func newProbeMetrics() *probeMetrics {
 		nodes: map[shard.NodeID]bool{},
 		roundTrips: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "etcd_network_peer_round_trip_time_seconds", Buckets: prometheus.ExponentialBuckets(0.0001, 2, 16),
-			Help: "Round trips of the probes to another node, which travel among the raft messages.",
+			Help: "Round-trip time of probes to a peer. Probes are sent along with raft messages.",
 		}, []string{"To"}),
 		failures: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "etcd_network_peer_sent_failures_total",
-			Help: "Probes that could not be sent to another node. There are two probes a second.",
+			Help: "Total number of probes that could not be sent to a peer. Probes are sent twice per second.",
 		}, []string{"To"}),
 	}
 }

@@ -28,19 +28,22 @@ type storeMetrics struct {
 
 func (m *storeMetrics) collect(out scrape) {
 	committed, applied := m.logIndexes()
-	out.gauge("etcd_server_proposals_committed_total", nil, float64(committed), "Committed entries of all replicas.")
-	out.gauge("etcd_server_proposals_applied_total", nil, float64(applied), "Applied entries of all replicas.")
+	out.gauge("etcd_server_proposals_committed_total", nil, float64(committed),
+		"Number of committed raft log entries, summed over this node's replicas.")
+	out.gauge("etcd_server_proposals_applied_total", nil, float64(applied),
+		"Number of applied raft log entries, summed over this node's replicas.")
 	if newest := m.store.NewestRevision(); newest > 0 {
-		out.gauge("etcd_debugging_mvcc_current_revision", nil, float64(newest), "Newest revision that this node knows.")
+		out.gauge("etcd_debugging_mvcc_current_revision", nil, float64(newest), "Latest revision known to this node.")
 	}
 	if m.engine.DiskStall() > 0 { // the others may read the disk
 		return
 	}
 	if keys, known := m.keys(); known {
-		out.gauge("etcd_debugging_mvcc_keys_total", nil, float64(keys), "Keys with a value in this node's replicas.")
+		out.gauge("etcd_debugging_mvcc_keys_total", nil, float64(keys), "Number of live keys in this node's replicas.")
 	}
 	if compacted, known := m.compacted(); known {
-		out.gauge("etcd_debugging_mvcc_compact_revision", nil, float64(compacted), "The compacted revision.")
+		out.gauge("etcd_debugging_mvcc_compact_revision", nil, float64(compacted),
+			"Revision up to which history has been compacted.")
 	}
 }
 

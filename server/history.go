@@ -121,9 +121,11 @@ func (s *peerService) NodeHistory(_ context.Context, q *pb.NodeHistoryRequest) (
 
 var (
 	durationMetric = prometheus.NewDesc("kiloraft_request_duration_seconds",
-		"Time from the arrival of a read or a write at its shard to the answer, for those that have succeeded on this node. A batch and a page of a scan are one each.", []string{"kind"}, nil)
+		"Latency of successful reads and writes on this node, from arrival at the shard to the response. A batch "+
+			"or a scan page counts as one request.", []string{"kind"}, nil)
 	errorsMetric = prometheus.NewDesc("kiloraft_request_errors_total",
-		"Attempts of reads and writes that have failed on this node through no fault of the caller: no leader, overload, a full disk. Most are retried.", []string{"kind"}, nil)
+		"Total number of read and write attempts that failed on this node for a server-side reason, such as a "+
+			"missing leader, overload or a full disk. Most are retried.", []string{"kind"}, nil)
 )
 
 // The histogram of /metrics has every power of two from 125 µs to 16 s.

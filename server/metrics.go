@@ -38,12 +38,12 @@ func (out scrape) counter(name string, labels prometheus.Labels, value float64, 
 // collectNode sends the tables of package node, the totals of the node's report, and etcd's metrics.
 func (s *server) collectNode(out scrape) {
 	report := s.node.Report(node.ReportQuery{LeadingOnly: true}).Node // it need not read the tables as well
-	out.gauge("kiloraft_shards", nil, float64(report.Shards), "Replicas on this node.")
-	out.gauge("kiloraft_leaders", nil, float64(report.Leaders), "Shards that this node leads.")
-	out.gauge("kiloraft_log_bytes", nil, float64(report.LogBytes), "Bytes of all raft logs.")
-	out.gauge("kiloraft_disk_bytes", nil, float64(report.Bytes), "Bytes of the store on disk.")
+	out.gauge("kiloraft_shards", nil, float64(report.Shards), "Number of replicas on this node.")
+	out.gauge("kiloraft_leaders", nil, float64(report.Leaders), "Number of shards led by this node.")
+	out.gauge("kiloraft_log_bytes", nil, float64(report.LogBytes), "Size of all raft logs on this node.")
+	out.gauge("kiloraft_disk_bytes", nil, float64(report.Bytes), "Size of the store on disk.")
 	out.counter("kiloraft_spans_dropped_total", nil, float64(s.spans.Dropped()),
-		"Spans that the collector of traces has not taken in time.")
+		"Total number of trace spans dropped because the collector did not accept them in time.")
 	for _, c := range s.node.Counters() {
 		out.counter("kiloraft_"+c.Name, nil, c.Value, c.Help)
 		if name, ok := etcdNames[c.Name]; ok {
@@ -69,10 +69,11 @@ func (s *server) collectLimits(out scrape) {
 			}
 			labels := prometheus.Labels{"prefix": shard.FormatUserKey(info.Limit.Prefix), "resource": resource}
 			out.gauge("kiloraft_quota_limit", labels, float64(limit),
-				"Quota of a prefix, of the resource keys or bytes. Only the leader of the meta shard has it.")
+				"Configured quota of a prefix, by resource: keys or bytes. Reported only by the meta shard's leader.")
 			if info.Quota != nil {
 				out.gauge("kiloraft_quota_used", labels, float64(used),
-					"Keys or bytes of that prefix, by its last counts. Absent before the first one.")
+					"Most recently measured usage of a prefix with a quota, by resource: keys or bytes. Absent "+
+						"until the first measurement.")
 			}
 		}
 		quota("keys", info.Limit.Keys, info.Quota.GetKeys())
@@ -82,10 +83,10 @@ func (s *server) collectLimits(out scrape) {
 		prefix, user := shard.FormatUserKey([]byte(use.Prefix)), shard.FormatUserKey([]byte(use.User))
 		labels := prometheus.Labels{"prefix": prefix, "user": user} // one of them is empty
 		out.gauge("kiloraft_limit_rate", labels, float64(use.Rate),
-			"Requests per second that a limit allows on each node.")
+			"Configured rate limit, in requests per second per node.")
 		out.counter("kiloraft_limit_rate_charged_total", labels, float64(use.Charged),
-			"What this node has charged to a rate: one for each operation and for each 16 KiB.")
+			"Total number of tokens charged against a rate limit on this node: one per operation, plus one per 16 KiB.")
 		out.counter("kiloraft_limit_rate_refused_total", labels, float64(use.Refused),
-			"Requests that this node has refused because they exceeded a rate.")
+			"Total number of requests that this node rejected for exceeding a rate limit.")
 	}
 }

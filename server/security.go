@@ -57,7 +57,8 @@ func (s *server) certificateGauges() (gauges []node.Gauge) {
 		gauges = append(gauges, node.Gauge{Name: "certificate_expiry_seconds", Help: "Unix time at which the node's certificate expires.", Value: float64(source.Expires().Unix())})
 	}
 	if s.etcdPort != nil && s.etcdPort.certs != nil {
-		gauges = append(gauges, node.Gauge{Name: "etcd_certificate_expiry_seconds", Help: "Unix time at which the certificate of the port for etcd's clients expires.",
+		gauges = append(gauges, node.Gauge{Name: "etcd_certificate_expiry_seconds", Help: "Unix time at which the " +
+			"certificate of the etcd client port expires.",
 			Value: float64(s.etcdPort.certs.Expires().Unix())})
 	}
 	return gauges

@@ -97,52 +97,62 @@ var compactionText = textSetting{
 // settings has all settings in order of name. Bounds exclude only values that cannot work.
 var settings = []Setting{
 	{Name: AuthTokenTTL, Kind: SettingDuration, Default: int64(time.Hour), Min: int64(time.Second), Max: int64(30 * day), Since: clusterversion.V5,
-		Doc: "how long a token is valid after its login, and on each node after its last use there"},
+		Doc: "how long an auth token stays valid after login; each use renews the token on the node that receives it"},
 	{Name: BackupHold, Kind: SettingDuration, Default: int64(time.Hour), Min: int64(time.Second), Max: int64(30 * day), Off: true, Since: clusterversion.V6,
-		Doc: "how long beyond kv.retention old versions are kept for a continuous backup that is behind; 0s turns it off"},
+		Doc: "how long beyond kv.retention to keep old versions for a lagging continuous backup; 0s disables the hold"},
 	// Nodes apply settings in this order. These precede kv.retention, which would compact without them.
 	{Name: EtcdCompaction, Kind: SettingText, text: &compactionText, Since: clusterversion.V9,
-		Doc: "what automatic compaction keeps: retention, a period like 8h, '1000 revisions', or with off everything"},
+		Doc: "how much history automatic compaction keeps: retention (follow kv.retention), a period such as 8h, " +
+			"a count such as '1000 revisions', or off (keep everything)"},
 	{Name: EtcdHistorySize, Kind: SettingBytes, Max: 1 << 50, Since: clusterversion.V9,
-		Doc: "bytes of history on a node above which the oldest is dropped, down to kv.retention; 0 turns it off"},
+		Doc: "history size per node above which the oldest history is dropped, except within kv.retention; 0 " +
+			"disables the limit"},
 	{Name: KVDropRate, Kind: SettingInteger, Default: 50_000, Min: 0, Max: 10_000_000,
-		Doc: "old versions that garbage collection removes per second on each node; 0 pauses it"},
+		Doc: "maximum number of old versions that garbage collection removes per second on each node; 0 pauses removal"},
 	{Name: KVRetention, Kind: SettingDuration, Default: int64(10 * time.Minute), Min: int64(time.Second), Max: int64(30 * day),
 		Doc: "how long overwritten and deleted values can still be read"},
 	{Name: LogSlowRequests, Kind: SettingDuration, Default: int64(time.Second), Min: int64(time.Millisecond), Max: int64(time.Hour), Off: true,
-		Doc: "requests that take longer are logged, with the time of each stage; 0s turns it off"},
+		Doc: "latency above which a request is logged with the time spent in each stage; 0s disables slow request " +
+			"logging"},
 	{Name: MergeAfter, Kind: SettingDuration, Default: int64(10 * time.Minute), Min: int64(time.Second), Max: int64(30 * day), Since: clusterversion.V6,
-		Doc: "how long two neighbouring shards are small and have little load before they are merged"},
+		Doc: "how long two adjacent shards must stay small and lightly loaded before they are merged"},
 	{Name: MergeSize, Kind: SettingBytes, Default: 32 << 20, Min: 1 << 10, Max: 1 << 40, Off: true, Since: clusterversion.V6,
-		Doc: "bytes of keys and values, at most a quarter of split.size, up to which two neighbouring shards together are merged; 0 turns it off"},
+		Doc: "combined size of keys and values up to which two adjacent shards are merged, capped at a quarter of " +
+			"split.size; 0 disables automatic merges"},
 	{Name: PlacementDeadAfter, Kind: SettingDuration, Default: int64(5 * time.Minute), Min: int64(5 * time.Second), Max: int64(30 * day),
-		Doc: "silence after which a node is declared dead and its replicas are replaced"},
+		Doc: "how long a node must be unreachable before it is declared dead and its replicas are replaced"},
 	{Name: PlacementFullSpace, Kind: SettingInteger, Default: 95, Min: 1, Max: 100,
-		Doc: "disk usage in percent from which on a node gets no replicas, and its shards go on without it or refuse new keys"},
+		Doc: "disk usage percentage at which a node receives no more replicas, and its shards either continue " +
+			"without it or reject new keys"},
 	{Name: PlacementLeaders, Kind: SettingText, text: &leadersText, Since: clusterversion.V8,
-		Doc: "where leaders are: auto keeps them near the meta shard's leader, any spreads them, localities name their home"},
+		Doc: "where to place leaders: near the meta shard's leader (auto), across all nodes (any), or in the " +
+			"listed localities"},
 	{Name: PlacementLowSpace, Kind: SettingInteger, Default: 80, Min: 1, Max: 100,
-		Doc: "disk usage in percent from which on replicas go to other nodes if they can, and kv.retention is shortened"},
+		Doc: "disk usage percentage at which replicas are placed on other nodes if possible, and kv.retention is " +
+			"shortened"},
 	{Name: PlacementMovesMax, Kind: SettingInteger, Default: 8, Min: 1, Max: 1000,
-		Doc: "moves for rebalancing that a node takes part in at the same time"},
+		Doc: "maximum number of concurrent rebalancing moves per node"},
 	{Name: PlacementPaused, Kind: SettingBoolean, Default: 0, Min: 0, Max: 1,
-		Doc: "no automatic splits, merges, replacement of dead nodes, new voters or rebalancing; only requested changes are made"},
+		Doc: "whether to pause automatic splits, merges, dead node replacement, up-replication and rebalancing; " +
+			"changes that you request still run"},
 	{Name: PlacementRebalance, Kind: SettingBoolean, Default: 1, Min: 0, Max: 1,
-		Doc: "replicas move by themselves to spread over localities and to balance nodes"},
+		Doc: "whether replicas move automatically to spread across localities and to balance nodes"},
 	{Name: PlacementReplicas, Kind: SettingInteger, Default: 3, Min: 3, Max: 7, odd: true, Since: clusterversion.V8,
-		Doc: "voters of each shard: 3, 5 or 7, which survive the loss of 1, 2 or 3 nodes"},
+		Doc: "number of voters per shard: 3, 5 or 7, to tolerate 1, 2 or 3 node failures"},
 	{Name: ShardCheckInterval, Kind: SettingDuration, Default: int64(time.Hour), Min: 0, Max: int64(30 * day),
-		Doc: "how often the replicas of each shard compare their content, within a tenth of the time; 0s turns it off"},
+		Doc: "interval between consistency checks of each shard, extended if checks would take over 10% of a " +
+			"node's time; 0s disables periodic checks"},
 	// By default a node that missed 2 GiB is back within a minute, and clients notice little.
 	{Name: SnapshotRate, Kind: SettingBytes, Default: 40 << 20, Min: 1 << 20, Max: 1 << 40,
-		Doc: "bytes per second that a node sends, and receives, in large snapshots"},
+		Doc: "rate limit for large snapshots, in bytes per second per node in each direction"},
 	// Below this rate something else keeps the processors busy, and a split would not help.
 	{Name: SplitLoad, Kind: SettingInteger, Default: 2_500, Min: 10, Max: 10_000_000, Off: true,
-		Doc: "requests per second, for ten seconds, that a shard has at least when it is split because processors are its bottleneck; 0 turns that off"},
+		Doc: "requests per second that a CPU-bound shard must sustain for ten seconds before it is split; 0 " +
+			"disables load-based splits"},
 	// The snapshot of a shard of this size takes seconds, and a few thousand such shards fill a
 	// disk.
 	{Name: SplitSize, Kind: SettingBytes, Default: 256 << 20, Min: 64 << 10, Max: 1 << 40, Off: true,
-		Doc: "bytes of keys and values from which on a shard is split; 0 turns it off"},
+		Doc: "size of keys and values at which a shard is split; 0 disables size-based splits"},
 }
 
 const day = 24 * time.Hour

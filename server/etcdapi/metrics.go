@@ -14,23 +14,35 @@ import (
 )
 
 var (
-	requestsMetric = prometheus.NewDesc("kiloraft_etcd_requests_total", "Calls of etcd's API that have ended, by method and gRPC code.", []string{"method", "code"}, nil)
+	requestsMetric = prometheus.NewDesc("kiloraft_etcd_requests_total",
+		"Total number of completed etcd API calls, by method and gRPC code.", []string{"method", "code"}, nil)
 	// handledMetric is requestsMetric under etcd's name, which common alerts read.
-	handledMetric = prometheus.NewDesc("grpc_server_handled_total", "The same as kiloraft_etcd_requests_total.", []string{"grpc_type", "grpc_service", "grpc_method", "grpc_code"}, nil)
-	memoryMetric  = prometheus.NewDesc("kiloraft_etcd_memory_bytes", "Memory that calls of etcd's API and their unsent responses hold.", nil, nil)
-	budgetMetric  = prometheus.NewDesc("kiloraft_etcd_memory_budget_bytes", "Budget of that memory. One connection gets at most half of it.", nil, nil)
+	handledMetric = prometheus.NewDesc("grpc_server_handled_total",
+		"Total number of completed etcd API calls. Equivalent to kiloraft_etcd_requests_total.",
+		[]string{"grpc_type", "grpc_service", "grpc_method", "grpc_code"}, nil)
+	memoryMetric = prometheus.NewDesc("kiloraft_etcd_memory_bytes",
+		"Memory held by etcd API calls and their unsent responses.", nil, nil)
+	budgetMetric = prometheus.NewDesc("kiloraft_etcd_memory_budget_bytes",
+		"Memory budget for etcd API calls and their unsent responses. A single connection can use at most half of "+
+			"the budget.", nil, nil)
 
 	methodLabels  = []string{"grpc_type", "grpc_service", "grpc_method"}
-	startedMetric = prometheus.NewDesc("grpc_server_started_total", "Calls that have begun.", methodLabels, nil)
-	inMetric      = prometheus.NewDesc("etcd_network_client_grpc_received_bytes_total", "Bytes of requests.", nil, nil)
-	outMetric     = prometheus.NewDesc("etcd_network_client_grpc_sent_bytes_total", "Bytes of responses.", nil, nil)
-	failedMetric  = prometheus.NewDesc("etcd_server_proposals_failed_total",
-		"Calls that may write, and have ended without an outcome: unavailable, timed out or canceled.", nil, nil)
+	startedMetric = prometheus.NewDesc("grpc_server_started_total",
+		"Total number of etcd API calls started.", methodLabels, nil)
+	inMetric = prometheus.NewDesc("etcd_network_client_grpc_received_bytes_total",
+		"Total bytes received in etcd API requests.", nil, nil)
+	outMetric = prometheus.NewDesc("etcd_network_client_grpc_sent_bytes_total",
+		"Total bytes sent in etcd API responses.", nil, nil)
+	failedMetric = prometheus.NewDesc("etcd_server_proposals_failed_total",
+		"Total number of etcd API calls that can write and that returned without an outcome: unavailable, timed "+
+			"out or canceled.", nil, nil)
 	leadersMetric = prometheus.NewDesc("etcd_server_leader_changes_seen_total",
-		"New leaders of the meta shard that this node has seen. It looks twice a second.", nil, nil)
-	pendingMetric = prometheus.NewDesc("etcd_server_proposals_pending", "Open calls that may write.", nil, nil)
-	rangesMetric  = prometheus.NewDesc("etcd_mvcc_range_total", "Calls of Range and RangeStream served.", nil, nil)
-	txnsMetric    = prometheus.NewDesc("etcd_mvcc_txn_total", "Calls of Txn served.", nil, nil)
+		"Total number of meta shard leader changes seen by this node, which checks twice per second.", nil, nil)
+	pendingMetric = prometheus.NewDesc("etcd_server_proposals_pending",
+		"Number of in-flight etcd API calls that can write.", nil, nil)
+	rangesMetric = prometheus.NewDesc("etcd_mvcc_range_total",
+		"Total number of Range and RangeStream calls served.", nil, nil)
+	txnsMetric = prometheus.NewDesc("etcd_mvcc_txn_total", "Total number of Txn calls served.", nil, nil)
 )
 
 // The counters of these services begin at 0 for the codes that etcd's alerts read. rate() misses the first failures of
@@ -51,7 +63,8 @@ var proposing = []string{
 
 func newDurations() *prometheus.HistogramVec {
 	return prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "grpc_server_handling_seconds", Help: "Unary calls, without those that wait for other clients.",
+		Name: "grpc_server_handling_seconds", Help: "Latency of unary etcd API calls, excluding calls that wait " +
+			"for other clients.",
 	}, methodLabels)
 }
 

@@ -63,10 +63,19 @@ func (n *Node) backupGauges() []Gauge {
 		}
 	}
 	return []Gauge{
-		{"backup_configured", "1 from the first `kiloraft backup run` until `kiloraft backup stop`, whether or not its process runs.", configured},
-		{"backup_restorable_timestamp_seconds", "Time up to which the continuous backup can restore the cluster, in seconds since 1970. 0: nothing is restorable.", restorableAt},
-		{"backup_restorable_revision", "Revision up to which the continuous backup can restore the cluster. 0: nothing is restorable.", restorable},
-		{"backup_hold_seconds", "How long beyond the retention old versions are kept now for a backup that is behind: backup.hold, or less while a disk is low on space.", n.store.BackupHold().Seconds()},
-		{"restoring", "1 while a restore of everything or an import has not ended. The cluster serves no keys then.", restoring},
+		{"backup_configured",
+			"1 from the first `kiloraft backup run` until `kiloraft backup stop`, even if the backup process is " +
+				"not running; 0 otherwise.", configured},
+		{"backup_restorable_timestamp_seconds",
+			"Latest Unix time to which the continuous backup can restore the cluster, or 0 if nothing is restorable.",
+			restorableAt},
+		{"backup_restorable_revision",
+			"Latest revision that the continuous backup can restore, or 0 if nothing is restorable.", restorable},
+		{"backup_hold_seconds",
+			"Time beyond the retention period for which old versions are kept for a lagging backup. Equals " +
+				"backup.hold, or less while a disk is low on space.", n.store.BackupHold().Seconds()},
+		{"restoring",
+			"1 while a full restore or an import is incomplete, 0 otherwise. The cluster serves no keys during " +
+				"that time.", restoring},
 	}
 }

@@ -279,7 +279,8 @@ func (c *CatchUp) endRound(reports []driver.Report, lost []shard.NodeID) {
 }
 
 func (c *CatchUp) gauge() Gauge {
-	g := Gauge{Name: "catching_up", Help: "1 while the node's voters are behind their leaders. It is not ready then."}
+	g := Gauge{Name: "catching_up", Help: "1 while this node's voters are catching up with their leaders, 0 " +
+		"otherwise. The node is not ready until they have caught up."}
 	if c.Check() != nil {
 		g.Value = 1
 	}

@@ -220,7 +220,11 @@ func (n *Node) quotaGauges() []Gauge {
 		}
 	}
 	return []Gauge{
-		{"quotas_near", "Prefixes that use at least 80 % of a quota, and are not full. Only the leader of the meta shard counts them.", near},
-		{"quotas_full", "Prefixes that have reached a quota, and refuse new keys. Only the leader of the meta shard counts them.", full},
+		{"quotas_near",
+			"Number of prefixes that use at least 80% of a quota but are not full. Counted only by the meta " +
+				"shard's leader.", near},
+		{"quotas_full",
+			"Number of prefixes that have reached a quota and reject new keys. Counted only by the meta shard's " +
+				"leader.", full},
 	}
 }

@@ -63,10 +63,13 @@ func (n *Node) replicaGauges() []Gauge {
 		}
 	}
 	return append([]Gauge{
-		{"replicas_stopped", "Replicas on this node that have stopped because of an error.", float64(h.stopped)},
-		{"replicas_leaderless", "Replicas on this node that know no leader of their shard.", float64(h.leaderless)},
-		{"shards_under_replicated", "Shards that this node leads, and of which too few voters answer and " +
-			"need no snapshot. Enough are placement.replicas, or one on each node, and at least 3.",
+		{"replicas_stopped",
+			"Number of replicas on this node that have stopped because of an error.", float64(h.stopped)},
+		{"replicas_leaderless", "Number of replicas on this node that have no known leader.", float64(h.leaderless)},
+		{"shards_under_replicated",
+			"Number of shards led by this node that have too few healthy voters. A healthy voter responds and " +
+				"needs no snapshot. The target is placement.replicas or the number of nodes, whichever is lower, " +
+				"but at least 3.",
 			float64(h.underReplicated)},
 	}, tolerance.gauges()...)
 }

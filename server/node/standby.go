@@ -63,8 +63,11 @@ func standbyGauges(state *catalog.BackupState, unixNow func() uint64) []Gauge {
 		}
 	}
 	return []Gauge{
-		{"standby", "1 while the cluster is a standby, or hands over to one.", standby},
-		{"standby_lag_seconds", "How far a standby is behind its source. 0 until its first copy is whole.", lagSeconds},
-		{"standby_promoting", "1 while the cluster is fenced, draining, drained or promoting.", promoting},
+		{"standby", "1 while the cluster is a standby or is handing over to its standby, 0 otherwise.", standby},
+		{"standby_lag_seconds",
+			"Replication lag of a standby behind its source, or 0 until the initial copy is complete.", lagSeconds},
+		{"standby_promoting",
+			"1 during a standby promotion, while the cluster is fenced, draining, drained or promoting; 0 otherwise.",
+			promoting},
 	}
 }

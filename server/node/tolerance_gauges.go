@@ -46,13 +46,17 @@ func (t *tolerance) add(d *shard.Descriptor, live []shard.NodeID) {
 
 func (t *tolerance) gauges() []Gauge {
 	return []Gauge{
-		{"tolerated_node_failures", "Nodes that may fail now without stopping a shard that this node leads. " +
-			"The cluster's figure is the minimum over its nodes.", float64(t.nodes)},
-		{"shards_needing_one_zone", "Shards that this node leads, and that the loss of one zone would stop now. " +
-			"A zone is the last tier of --locality; without localities this is 0.", float64(t.needZone)},
-		{"shards_needing_one_region", "Shards that this node leads, and that the loss of one region would stop now. " +
-			"A region is the first tier of --locality; without localities this is 0.", float64(t.needRegion)},
-		{"shards_badly_spread", "Shards that this node leads, and whose majority depends on one zone or region " +
-			"although the reachable nodes allow a better layout.", float64(t.avoidable)},
+		{"tolerated_node_failures",
+			"Number of nodes that can fail now without any shard led by this node losing quorum. Take the minimum " +
+				"over all nodes for the cluster-wide value.", float64(t.nodes)},
+		{"shards_needing_one_zone",
+			"Number of shards led by this node that would lose quorum if one zone failed now. The zone is the " +
+				"last tier of --locality. Always 0 without localities.", float64(t.needZone)},
+		{"shards_needing_one_region",
+			"Number of shards led by this node that would lose quorum if one region failed now. The region is the " +
+				"first tier of --locality. Always 0 without localities.", float64(t.needRegion)},
+		{"shards_badly_spread",
+			"Number of shards led by this node whose quorum depends on a single zone or region, although the " +
+				"reachable nodes allow a better layout.", float64(t.avoidable)},
 	}
 }

@@ -74,7 +74,7 @@ func (c *cluster) browseOnePrefix(t *testing.T, b *tab, role string) {
 	b.expectTexts(".keys-diff > *", "two", "three")
 
 	b.click("All keys")
-	b.awaitText("You may read some of these keys")
+	b.awaitText("The tree shows only the keys that you have permission to read")
 	b.expectTexts(".keys-tree > * > ul > li > .keys-row .key", "users/")
 	b.awaitText("00007") // the only prefix opens by itself
 	b.inspectBoth("user-all-keys")
@@ -88,7 +88,7 @@ func (c *cluster) browseOnePrefix(t *testing.T, b *tab, role string) {
 		c.call(t, "auth/role/revoke", message{"role": role, "key": []byte(start), "range_end": []byte(end)})
 	}
 	grant("carts/00010", "carts/00012")
-	b.awaitText("the keys from carts/00010 to before carts/00012")
+	b.awaitText("the keys from carts/00010 up to but excluding carts/00012")
 	b.click("carts/")
 	b.expectTexts(".keys-tree a.keys-name", "00010", "00011")
 	b.visit(keysRoute("prefix", "users/"))
@@ -97,7 +97,7 @@ func (c *cluster) browseOnePrefix(t *testing.T, b *tab, role string) {
 	revoke("carts/00010", "carts/00012")
 	revoke("users/", "users0")
 	c.put(t, key, "after the revocation")
-	b.awaitText("You may read no keys")
+	b.awaitText("You do not have permission to read any keys")
 	b.expectNoText("after the revocation")
 	grant("users/", "users0")
 	b.awaitText("00007")
@@ -125,7 +125,7 @@ func (s *suite) users(t *testing.T) {
 
 	b.tolerate(`status of 400.*/v3/auth/authenticate`)
 	b.logIn(reader, "wrong")
-	b.awaitText("password is wrong")
+	b.awaitText("Incorrect user name or password")
 	b.logIn(reader, "secret")
 	b.awaitText("users/", "<img")
 	b.await(isLoaded)
@@ -135,7 +135,7 @@ func (s *suite) users(t *testing.T) {
 	b.awaitText(`"id": "users/00007"`)
 	for _, route := range []string{"overview", "heatmap", "callers", "shards/2", "limits", "operations", "events", "node/1"} {
 		b.visit(route)
-		b.awaitText("Only users with the role root")
+		b.awaitText("Only users with the root role")
 	}
 	b.inspect("no-right")
 	b.tolerate(`status of 403`)

@@ -117,7 +117,7 @@ func upgradeIsShown(b *tab) {
 		{versions{upgraded, old, old}, []string{"from cluster version 6 to 7", "runs on 1 of 3 nodes", "kiloraft upgrade status"}},
 		{versions{upgraded, upgraded, nil}, []string{"runs on 2 of 3 nodes", "kiloraft upgrade status"}},
 		{versions{upgraded, upgraded, upgraded}, []string{"runs on 3 of 3 nodes", "kiloraft upgrade finalize"}},
-		{versions{raised, raised, upgraded}, []string{"no node can go back", "Done on 2 of 3 nodes"}},
+		{versions{raised, raised, upgraded}, []string{"can no longer be rolled back", "Done on 2 of 3 nodes"}},
 	} {
 		status := healthyStatus(c.nodes...)
 		b.prepare("Status", status)
@@ -149,7 +149,7 @@ func restoreAndBackupAreShown(b *tab) {
 	status.Backup = nil // is not the same as no backup
 	b.prepare("Status", status)
 	b.visit("overview")
-	b.awaitText("the meta shard does not answer")
+	b.awaitText("the meta shard is unavailable")
 }
 
 func standbyIsShown(b *tab) {
@@ -182,7 +182,7 @@ func findingsAreShown(b *tab) {
 	b.prepare("Doctor", message{"findings": []message{}})
 	b.visit("overview")
 	b.awaitText("Outage", "2 shards have no leader.")
-	b.expectNoText("finds no problem")
+	b.expectNoText("No problems found")
 }
 
 func gapsInHistoryAreShown(b *tab) {
@@ -193,7 +193,7 @@ func gapsInHistoryAreShown(b *tab) {
 		Cluster: &pb.Series{ReadsPerSecond: []float32{500, none, 900, 41_203}},
 	})
 	b.visit("overview")
-	b.awaitText("Reads ≥ 41.2k", "The sums are unknown here (node 2: older version)")
+	b.awaitText("Reads ≥ 41.2k", "Totals are incomplete here (node 2: older version)")
 	b.inspectBoth("gaps")
 	evaluate[bool](b, `!document.querySelector('.plot').focus()`)
 	run(b, chromedp.KeyEvent(kb.ArrowLeft))
@@ -234,7 +234,7 @@ func manyShardsArePaged(b *tab) {
 	b.visit("shards?offset=20000") // shards have been merged since
 	b.awaitText("9,951 to 10,000")
 	b.visit("shards?q=7")
-	b.awaitText("With this ID")
+	b.awaitText("Matching ID")
 	b.visit(`shards?q=a\b`)
 	b.awaitText(`A backslash is written \\`)
 }
@@ -287,7 +287,7 @@ func plainShardIsToldPlainly(b *tab) {
 	b.prepare("ListShards", &pb.ListShardsResponse{Shards: []*pb.ShardInfo{sh}})
 	b.prepare("ExplainPlacement", &pb.ExplainPlacementResponse{
 		Lines: []string{"the border at \"@\" is kept; `kiloraft shard merge` removes it"}})
-	for route, text := range map[string]string{"shards": `\x20`, "shards/7": "from 5 requests a second on",
+	for route, text := range map[string]string{"shards": `\x20`, "shards/7": "at least 5 requests per second",
 		"operations": "kept; kiloraft shard merge removes it"} {
 		b.visit(route)
 		b.awaitText(text)
@@ -316,14 +316,14 @@ func shardInTroubleIsShown(b *tab) {
 	b.prepare("ListShards", &pb.ListShardsResponse{Shards: []*pb.ShardInfo{sh}})
 	b.prepare("ExplainPlacement", &pb.ExplainPlacementResponse{Lines: []string{"replica 1 on node 1: voter, leads", "waits for node 3"}})
 	b.visit("shards/7")
-	b.awaitText("under-replicated", "4,000 entries behind", "not answering", "64 %", "Waits for node 3.", `kiloraft shard split 7 --at '\x2da b'`)
+	b.awaitText("under-replicated", "4,000 entries behind", "unreachable", "64 %", "Waits for node 3.", `kiloraft shard split 7 --at '\x2da b'`)
 	b.inspectBoth("shard-in-trouble")
 
 	b.prepare("ListShards", &pb.ListShardsResponse{})
 	b.visit("shards/7")
-	b.awaitText("No node that answers knows shard 7")
+	b.awaitText("Shard 7 was not found on any reachable node")
 	b.visit("shards/seven")
-	b.awaitText("The ID of a shard is a number")
+	b.awaitText("A shard ID must be a number")
 }
 
 func runningOperationsAreShown(b *tab) {
@@ -352,7 +352,7 @@ func limitsAreShown(b *tab) {
 	}
 	b.prepare("ListLimits", &pb.ListLimitsResponse{Limits: limits})
 	b.visit("limits")
-	b.awaitText("800 of 1,000 keys", "unknown of 1.0 GiB", "450/s refused", "kiloraft limit set near/ --keys 2000\n", `--for-user 'bob'\''s' --rate 100`)
+	b.awaitText("800 of 1,000 keys", "unknown of 1.0 GiB", "450/s rejected", "kiloraft limit set near/ --keys 2000\n", `--for-user 'bob'\''s' --rate 100`)
 	b.await(`[...document.querySelectorAll('main .badge')].map((badge) => badge.textContent).join() === 'full,throttled,near,unknown,ok'`)
 	b.inspectBoth("limits-reached")
 	b.visit("limits?q=near")
@@ -361,5 +361,5 @@ func limitsAreShown(b *tab) {
 	b.prepare("Status", healthyStatus(&pb.ClusterVersions{}))
 	evaluate[bool](b, `Boolean(answers.Status.limits = answers.ListLimits.limits.slice(1, 2))`)
 	b.visit("overview")
-	b.awaitText("Limits that are near or reached", "800 of 1,000 keys")
+	b.awaitText("Limits at or near capacity", "800 of 1,000 keys")
 }

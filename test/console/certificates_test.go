@@ -39,7 +39,7 @@ func TestCertificates(t *testing.T) {
 
 		b.tolerate(`status of 403|` + unanswered) // calls that are under way
 		c.run(t, "auth", "enable")
-		b.awaitText("certificate is for alice, and the cluster has no user of that name")
+		b.awaitText("certificate is for alice, but the cluster has no user with that name")
 		b.inspect("certificate-of-no-user")
 
 		c.run(t, "role", "add", "app")
@@ -52,16 +52,16 @@ func TestCertificates(t *testing.T) {
 		c.run(t, "kv", "put", "app/colour", "green")
 		b.expectTexts(changedKeys, "colour")
 		b.visit("shards")
-		b.awaitText("Only users with the role root")
+		b.awaitText("Only users with the root role")
 
 		b.click("Log in")
-		b.awaitText("certificate makes you the user alice")
+		b.awaitText("certificate identifies you as alice")
 		b.inspectBoth("certificate-login")
 		b.logIn("root", "secret")
 		b.awaitText("(meta shard)", "Log out")
 		b.inspectBoth("certificate-and-password")
 		b.click("Log out")
-		b.awaitText("Only users with the role root")
+		b.awaitText("Only users with the root role")
 		b.expectTexts(".user-name", "alice")
 
 		b.click("Log in")

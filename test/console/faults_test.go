@@ -33,7 +33,7 @@ func (s *suite) faults(t *testing.T) {
 	}
 
 	s.Nodes[2].Kill()
-	b.awaitText("Degraded", "2 of 3 nodes live", "The next failure of a node can stop shards")
+	b.awaitText("Degraded", "2 of 3 nodes live", "The next node failure can make shards unavailable")
 	if !testing.Short() {
 		b.awaitText("Not answering at " + s.Nodes[2].Address) // the doctor's finding
 		if text := b.text(); !strings.Contains(text, "kiloraft status --wait") || strings.Contains(text, "decommission") {
@@ -44,9 +44,9 @@ func (s *suite) faults(t *testing.T) {
 	b.inspect("node-killed")
 	b.visit("shards")
 	b.await(`[...new Set([...document.querySelectorAll('td .node-chip.silent')].map((chip) => chip.title))].join() ===
-		'Node 3: voter, not answering'`)
+		'Node 3: voter, unreachable'`)
 	b.visit("node/3")
-	b.awaitText("Node 3 has stopped answering node", "no answer", "node 3: not answering")
+	b.awaitText("Node 3 has stopped responding to node", "no response", "node 3: not answering")
 	b.await(`Object.values(` + readChart + `).some((legend) => /Writes \d/.test(legend))`)
 	b.inspect("page-of-a-dead-node")
 	b.visit("overview")
@@ -58,7 +58,7 @@ func (s *suite) faults(t *testing.T) {
 	visitAll("majority-lost")
 
 	s.Nodes[0].Kill()
-	b.await(saysItIsOld, "does not answer")
+	b.await(saysItIsOld, "is unreachable")
 	b.inspect("own-node-killed")
 
 	s.revive(t)

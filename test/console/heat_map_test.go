@@ -55,10 +55,10 @@ func (s *suite) labelsZoomToAPrefix(t *testing.T) {
 	b.await(labels + `.includes('carts/')`)
 
 	for _, c := range []struct{ typed, says string }{
-		{"nothing/", "No writes in this time"},
+		{"nothing/", "No writes in this period"},
 		{`a\b`, "A backslash is written"},
 		{strings.Repeat("k", 128), "first 127 bytes"},
-		{strings.Repeat(`\xff`, 127), "No writes in this time"},
+		{strings.Repeat(`\xff`, 127), "No writes in this period"},
 	} {
 		evaluate[bool](b, `(field => (field.value = %s, field.focus(), true))(document.querySelector('.heat-prefix input'))`, c.typed)
 		run(b, chromedp.KeyEvent(kb.Enter))

@@ -153,7 +153,7 @@ func (s *suite) versionsSpanDeletes(t *testing.T) {
 	s.put(t, "versions/large", large+"y")
 	b.visit(keysRoute("key", "versions/large"))
 	b.expectTexts(".keys-diff mark", "x", "y")
-	b.awaitText("These are the first 64.0 KiB")
+	b.awaitText("Showing the first 64.0 KiB")
 }
 
 func (s *suite) thousandsOfVersions(t *testing.T) {
@@ -178,7 +178,7 @@ func (s *suite) thousandsOfVersions(t *testing.T) {
 		}
 	}
 	b.expectTexts(".keys-versions summary > .muted", want...)
-	b.awaitText("The list ends after 200 versions")
+	b.awaitText("The list is limited to 200 versions")
 	line := strings.Fields(b.texts(".keys-versions + .keys-foot code")[0])
 	before := s.call(t, "kv/range", message{"key": []byte(key), "revision": line[len(line)-1]})["kvs"].([]any)[0].(message)
 	if before["version"] != "2800" {
@@ -346,7 +346,7 @@ func (s *suite) compactionIsSaid(t *testing.T) {
 	b.expectTexts(".keys-versions summary > .muted", "version 4", "version 3")
 	b.expectTexts(".keys-diff > *", "three", "four")
 	b.click("version 3")
-	b.awaitText("The version before is compacted")
+	b.awaitText("The previous version was compacted")
 	b.inspect("compacted")
 }
 

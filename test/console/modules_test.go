@@ -195,9 +195,9 @@ func pollMarksOldFigures(b *tab) {
 	want := []string{
 		"at first: 1 busy",
 		"answered: 1 one",
-		"failed: 2 stale stale-follower Old figures, from T: no leader.one",
+		"failed: 2 stale stale-follower Stale data from T: no leader.one",
 		"overtaken: 4 two",
-		"overdue: 5 stale stale-follower Old figures, from T: waiting for the node.two",
+		"overdue: 5 stale stale-follower Stale data from T: waiting for the node.two",
 		"answered late: 5 three",
 		"hidden: 5 three",
 		"shown: 6 four",

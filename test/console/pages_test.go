@@ -56,7 +56,7 @@ func (s *suite) pages(t *testing.T) {
 	}{
 		{"overview", "overview", []string{s.Nodes[2].Address, "orders/"}},
 		{"heatmap", "heatmap", nil},
-		{"callers", "callers", []string{"Calls of the last", "Open watches"}},
+		{"callers", "callers", []string{"Calls in the last", "Open watches"}},
 		{"shards", "shards", []string{"catalog/", "users/"}},
 		{"shard", "shards/" + s.shardOf(t, "events/"), []string{"events/", "leader"}},
 		{"keys", "keys", []string{"carts/", "users/"}},

@@ -18,8 +18,12 @@ func (l *Log) Collectors() []prometheus.Collector {
 		return prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 { return float64(value.Load()) })
 	}
 	return []prometheus.Collector{
-		counter("kiloraft_audit_events_total", "Events written to the audit log.", &c.written),
-		counter("kiloraft_audit_events_omitted_total", "Refusals and compactions beyond the limits of the audit log.", &c.omitted),
-		counter("kiloraft_audit_events_lost_total", "Events that the audit log could not write. The node's log has the changes among them.", &c.lost),
+		counter("kiloraft_audit_events_total", "Total number of events written to the audit log.", &c.written),
+		counter("kiloraft_audit_events_omitted_total",
+			"Total number of rejected requests and compactions omitted from the audit log because of its rate limits.",
+			&c.omitted),
+		counter("kiloraft_audit_events_lost_total",
+			"Total number of events that could not be written to the audit log. Lost events that record a change "+
+				"appear in the node's log instead.", &c.lost),
 	}
 }

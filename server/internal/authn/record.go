@@ -34,11 +34,12 @@ const (
 func newMetrics() metrics {
 	m := metrics{
 		refusals: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "kiloraft_auth_refusals_total",
-			Help: "Requests that were refused, by reason: no_identity, invalid_token or permission_denied."}, []string{"reason"}),
+			Help: "Total number of requests rejected by authentication or authorization, by reason: no_identity, " +
+				"invalid_token or permission_denied."}, []string{"reason"}),
 		logins: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "kiloraft_auth_logins_total",
-			Help: "Logins with a password, by outcome: ok, failed or throttled."}, []string{"outcome"}),
+			Help: "Total number of password logins, by outcome: ok, failed or throttled."}, []string{"outcome"}),
 		hashes: prometheus.NewCounter(prometheus.CounterOpts{Name: "kiloraft_auth_password_hashes_total",
-			Help: "Runs of bcrypt, to check or to set a password."}),
+			Help: "Total number of bcrypt hashes computed to verify or set a password."}),
 	}
 	for _, outcome := range []string{outcomeOK, outcomeFailed, outcomeThrottled} {
 		m.logins.WithLabelValues(outcome)

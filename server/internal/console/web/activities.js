@@ -12,11 +12,11 @@ export function activities({ node_infos: nodes = [], backup = {}, standby }) {
   return [
     upgradeCard(upgradeOf(nodes)),
     standby && standbyCard(standby),
-    backup.restore && card('A restore is under way',
-      h('p', `From ${formatName(backup.restore.description ?? '')}. The cluster serves no keys until it ends.`), progress(backup.restore.progress ?? {})),
+    backup.restore && card('Restore in progress',
+      h('p', `Restoring from ${formatName(backup.restore.description ?? '')}. The cluster serves no keys until the restore completes.`), progress(backup.restore.progress ?? {})),
     (backup.prefix_restores ?? []).map((restore) => card('A prefix is partly restored',
       h('p', keyText(fromBase64(restore.target)), ` from ${formatName(restore.description ?? '')}: ${plural(restore.keys_done, 'key')} so far.`))),
-    copy && card('A full backup is being copied', h('p', `To ${formatName(backup.backup.location ?? '')}.`), progress(copy)),
+    copy && card('Full backup in progress', h('p', `Copying to ${formatName(backup.backup.location ?? '')}.`), progress(copy)),
   ];
 }
 
@@ -34,14 +34,14 @@ function upgradeCard({ phase, active, target, nodes, ready }) {
   if (phase === 'finalized') return null;
   const fraction = `${ready.length} of ${plural(nodes.length, 'node')}`;
   const canFinalize = phase === 'upgraded' && ready.length === nodes.length;
-  return card(`An upgrade from cluster version ${active} to ${target} is under way`,
-    h('p', phase === 'finalizing' ? `It is being finalized, and no node can go back. Done on ${fraction}.` : `The new binary runs on ${fraction}. Every node can still go back.`),
+  return card(`An upgrade from cluster version ${active} to ${target} is in progress`,
+    h('p', phase === 'finalizing' ? `The upgrade is being finalized and can no longer be rolled back. Done on ${fraction}.` : `The new binary runs on ${fraction}. You can still roll back any node.`),
     meter(ready.length / nodes.length),
-    canFinalize ? command('kiloraft upgrade finalize', 'Finalize it, which ends the way back') : command('kiloraft upgrade status', 'See what is left to do'));
+    canFinalize ? command('kiloraft upgrade finalize', 'Finalize the upgrade (prevents rollback)') : command('kiloraft upgrade status', 'Show the remaining steps'));
 }
 
 function standbyCard({ state, source, position, lag_seconds: lag }) {
-  return card(state === 'fenced' ? 'This cluster hands over to its standby' : 'This cluster is a standby',
+  return card(state === 'fenced' ? 'This cluster is handing over to its standby' : 'This cluster is a standby',
     facts(['State', state], source && ['Source', formatName(source)], position && ['Position', count(position)],
       lag !== undefined && ['Lag', elapsed(lag)]));
 }

@@ -86,7 +86,7 @@ async function postJSON(url, request, { signal, timeout = timeoutMilliseconds })
   try {
     return await (await post(url, request, signal ? AbortSignal.any([signal, deadline]) : deadline, headers)).json();
   } catch (error) {
-    throw failure(deadline.aborted ? new APIError(Code.deadlineExceeded, `no answer within ${timeout / 1000} s`, { unreachable: true }) : error, signal);
+    throw failure(deadline.aborted ? new APIError(Code.deadlineExceeded, `no response within ${timeout / 1000} s`, { unreachable: true }) : error, signal);
   }
 }
 
@@ -98,12 +98,12 @@ async function post(url, request, signal, moreHeaders) {
   const body = await response.json().catch(() => ({})); // a proxy may answer with a page of its own
   const { code, message } = typeof body.error === 'object' ? body.error : body;
   if (message) throw new APIError(code, message);
-  throw new APIError(Code.unknown, `the answer is HTTP status ${response.status}`, { unreachable: response.status >= 502 });
+  throw new APIError(Code.unknown, `the server returned HTTP status ${response.status}`, { unreachable: response.status >= 502 });
 }
 
 function failure(error, signal) {
   if (signal?.aborted) return signal.reason;
-  if (!(error instanceof APIError)) error = new APIError(Code.unavailable, 'the node does not answer', { unreachable: true });
+  if (!(error instanceof APIError)) error = new APIError(Code.unavailable, 'the node is unreachable', { unreachable: true });
   if (error.unreachable || error.code === Code.unauthenticated || error.message.endsWith('user name is empty')) {
     events.dispatchEvent(new Event('trouble'));
   }
@@ -112,5 +112,5 @@ function failure(error, signal) {
 
 /** errorText returns what went wrong, as a clause for people. */
 export function errorText(error) {
-  return error.code === Code.permissionDenied ? 'you have no right to see this' : error.message.replace(/^etcdserver: /, '');
+  return error.code === Code.permissionDenied ? 'you do not have permission to view this' : error.message.replace(/^etcdserver: /, '');
 }

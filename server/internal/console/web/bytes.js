@@ -91,7 +91,7 @@ export function formatName(name, charactersMax) {
 export function parseKey(text) {
   const bytes = [];
   for (const [token, hex] of text.matchAll(/\\x([0-9a-fA-F]{2})|\\\\?|[^\\]+/g)) {
-    if (token === '\\') throw new Error('A backslash is written \\\\, a byte \\xNN.');
+    if (token === '\\') throw new Error('A backslash is written \\\\, and an arbitrary byte is written \\xNN.');
     if (hex) bytes.push(parseInt(hex, 16));
     else if (token === '\\\\') bytes.push(0x5c);
     else for (const byte of encoder.encode(token)) bytes.push(byte);

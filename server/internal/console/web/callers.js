@@ -57,7 +57,7 @@ export function show(page) {
   const content = h('.stack');
   const region = h('.stack', content);
   page.root.append(
-    heading('Callers', 'Each call counts on the node where it enters, from its arrival to its answer.',
+    heading('Callers', 'Each call is counted on the node that receives it, and timed from arrival to response.',
       order, choice({ label: 'Period', options: periods, value: view.period, onchange: (period) => change({ period }) })),
     region);
 
@@ -68,8 +68,8 @@ export function show(page) {
       const by = (field, a, b) => number(b[field]) - number(a[field]);
       callers.sort((a, b) => by(view.sort, a, b) || by('unread_seconds', a, b));
       update(content,
-        missing.length > 0 && notice('warning', `These nodes do not answer, or run an earlier release: ${missing.join(', ')}.`),
-        card(`Calls of the last ${elapsed(seconds)}`, listing('Calls', callFigures, callers.filter((row) => !isOfWatches(row)))),
+        missing.length > 0 && notice('warning', `These nodes are unreachable or run an earlier release: ${missing.join(', ')}.`),
+        card(`Calls in the last ${elapsed(seconds)}`, listing('Calls', callFigures, callers.filter((row) => !isOfWatches(row)))),
         card('Open watches', listing('Open watches', watchFigures, callers.filter(isOfWatches))));
     },
   });

@@ -27,7 +27,7 @@ export class Chart {
   constructor(options) {
     const { title, hint, signal } = (this.#options = options);
     this.#canvas = h('.plot', {
-      tabindex: 0, role: 'img', 'aria-label': `Chart: ${title}. The arrow keys read its values.`, style: { height: `${height}px` },
+      tabindex: 0, role: 'img', 'aria-label': `Chart: ${title}. Use the arrow keys to read its values.`, style: { height: `${height}px` },
       onkeydown: (event) => this.#step(event), onblur: () => this.#plot?.setCursor({ left: -10, top: -10 }),
     });
     this.element = h('section.card.chart', h('header', h('h3', title, hint && h('span.muted', ` ${hint}`)), this.#time), this.#canvas, this.#legend);

@@ -10,7 +10,7 @@ const metaShard = '1';
 
 export function show(page) {
   page.root.append(
-    heading('Events', ['The last changes of leaders, nodes and settings. Splits, merges and moves are in the ', h('a', { href: href('heatmap') }, 'heat map'), '.']),
+    heading('Events', ['Recent changes to leaders, nodes and settings. Splits, merges and moves appear in the ', h('a', { href: href('heatmap') }, 'heat map'), '.']),
     eventsCard(page));
 }
 
@@ -24,7 +24,7 @@ export function eventsCard(page, title, node) {
     render: ({ events = [] }) => update(content, table({
       label: 'Events',
       items: events.filter((event) => !node || event.node === node || event.source_node === node).reverse(),
-      empty: 'No node that answers remembers one.',
+      empty: 'No reachable node has recorded any events.',
       columns: [
         { title: 'Time', cell: (event) => dateTime(event.unix * 1000) },
         { title: 'Kind', wide: true, cell: ({ kind }) => badge(kind, { silent: 'critical', restarted: 'warning', heard: 'good' }[kind]) },
@@ -46,13 +46,13 @@ function describe(event) {
     case 'removed':
       return `Node ${event.node} has left the cluster.`;
     case 'silent':
-      return [node, ` has stopped answering ${observers}.`];
+      return [node, ` has stopped responding to ${observers}.`];
     case 'heard':
-      return [node, ` answers ${observers} again.`];
+      return [node, ` is responding to ${observers} again.`];
     case 'leaders':
-      return [node, ' leads ', shards(event), ' in place of ', nodeLink(event.source_node, `node ${event.source_node}`), '.'];
+      return [node, ' took over leadership of ', shards(event), ' from ', nodeLink(event.source_node, `node ${event.source_node}`), '.'];
     case 'setting':
-      return ['The setting ', h('code', event.name), ' is now ', h('code', event.value), '.'];
+      return ['The ', h('code', event.name), ' setting changed to ', h('code', event.value), '.'];
   }
   return event.kind;
 }

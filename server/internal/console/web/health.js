@@ -11,11 +11,11 @@ function verdict(status, examination) {
   const nodes = `${count(status.nodes_live)} of ${plural(status.nodes, 'node')} live${status.joining ? `, ${status.joining.length} still joining` : ''}`;
   const shards = plural(status.shards, 'shard');
   const down = number(status.leaderless) + number(status.shards_without_revisions);
-  if (down) return { word: 'Outage', tone: 'critical', text: `${nodes}. ${count(down)} of ${shards} cannot serve.` };
+  if (down) return { word: 'Outage', tone: 'critical', text: `${nodes}. ${count(down)} of ${shards} cannot serve requests.` };
   if (status.backup?.restore || status.backup?.restore_lost) return { word: 'Restoring', tone: 'warning', text: `${nodes}. No keys are served.` };
   if (!status.healthy) {
     const lacking = status.under_replicated ? `, ${count(status.under_replicated)} with too few caught-up voters` : '';
-    return { word: 'Degraded', tone: 'warning', text: `${nodes}. All ${shards} serve${lacking}.` };
+    return { word: 'Degraded', tone: 'warning', text: `${nodes}. All ${shards} are available${lacking}.` };
   }
   const text = `${nodes}. All ${shards} have a leader and enough caught-up voters.`;
   if (examination?.problems > 0) return { word: 'Needs attention', tone: examination.findings[0].severity, text };
@@ -26,8 +26,8 @@ function verdict(status, examination) {
 function mayFail(tolerance) {
   if (!tolerance) return '';
   const nodes = number(tolerance.nodes) > 0 && `any ${plural(tolerance.nodes, 'node')}`;
-  const localities = tolerance.localities?.length > 0 && `all of ${tolerance.localities.join(', or of ')}`;
-  if (!nodes) return localities ? ` May fail: only ${localities}.` : [' ', h('strong', 'The next failure of a node can stop shards.')];
+  const localities = tolerance.localities?.length > 0 && `all of ${tolerance.localities.join(', or all of ')}`;
+  if (!nodes) return localities ? ` May fail: only ${localities}.` : [' ', h('strong', 'The next node failure can make shards unavailable.')];
   return ` May fail: ${nodes}${localities ? `, or ${localities}` : ''}.`;
 }
 
@@ -41,9 +41,9 @@ export function summary(status, examination) {
       h('div', h('h2', { 'aria-live': 'polite' }, word), h('p.muted', text, mayFail(status.may_fail)))),
     h('dl.figures',
       figure('Keys', atLeast + compact(status.keys), 'estimated'),
-      figure('Data', atLeast + size(status.bytes), 'without replicas'),
+      figure('Data', atLeast + size(status.bytes), 'before replication'),
       figure('Shards', count(status.shards), lacking || h('a', { href: href('shards') }, 'see all')),
-      figure('Revision', count(status.revision), status.compacted_revision === undefined ? 'the newest seen' : `compacted ${count(status.compacted_revision)}`),
+      figure('Revision', count(status.revision), status.compacted_revision === undefined ? 'latest seen' : `compacted at ${count(status.compacted_revision)}`),
       backupFigure(status.backup, examination)),
   ];
 }
@@ -53,8 +53,8 @@ function figure(name, value, note, tone) {
 }
 
 function backupFigure(status, examination) {
-  if (!status) return figure('Backup', 'Unknown', 'the meta shard does not answer');
-  if (!status.backup) return figure('Backup', 'None', 'no continuous one runs');
+  if (!status) return figure('Backup', 'Unknown', 'the meta shard is unavailable');
+  if (!status.backup) return figure('Backup', 'None', 'no continuous backup');
   const tone = examination?.findings?.some((f) => f.about === 'backup' && f.severity !== 'note') ? 'warning' : null;
   if (!status.backup.restorable_unix_nanos) return figure('Backup', 'Not yet', 'nothing is restorable', tone);
   return figure('Backup', `${elapsed(status.age_seconds)} old`, `up to revision ${count(status.backup.restorable_revision)}`, tone);
@@ -70,12 +70,12 @@ export function findings(status, examination) {
   const early = problems.length === 0 && status && !status.healthy ? (status.problems ?? []) : [];
   return [
     h('ul.findings', early.slice(0, 10).map((problem) => h('li', h('p', sentence(problem)))), problems.map(finding)),
-    problems.length > 0 && h('p.muted.small', 'The doctor found this at ', h('time', { datetime: examination.at.toISOString() }, clock(examination.at)), '.'),
+    problems.length > 0 && h('p.muted.small', 'Last checked at ', h('time', { datetime: examination.at.toISOString() }, clock(examination.at)), '.'),
     examination?.omitted > 0 && h('p.muted', prose(`${plural(examination.omitted, 'more finding')}: see \`kiloraft doctor\``)),
     notes.length > 0 && h('details.notes',
-      h('summary', problems.length + early.length === 0 ? `The doctor finds no problem, and has ${plural(notes.length, 'note')}` : plural(notes.length, 'note')),
+      h('summary', problems.length + early.length === 0 ? `No problems found (${plural(notes.length, 'note')})` : plural(notes.length, 'note')),
       h('ul.findings', notes.map(finding))),
-    examination && all.length + early.length === 0 && h('p.muted.notes', 'The doctor finds no problem.'),
+    examination && all.length + early.length === 0 && h('p.muted.notes', 'No problems found.'),
   ];
 }
 
@@ -87,5 +87,5 @@ function finding(f) {
     h('h3', badge(f.severity, f.severity === 'note' ? 'info' : f.severity), ' ',
       id ? h('a', { href: href(`${kind === 'node' ? 'node' : 'shards'}/${id}`) }, f.about) : f.about, since && h('span.muted', ` · ${since}`)),
     h('p', sentence(f.what)),
-    (f.doing || f.todo) && facts(f.doing && ['What happens', doing], f.todo && ['What to do', advice(f.todo)]));
+    (f.doing || f.todo) && facts(f.doing && ['What to expect', doing], f.todo && ['What to do', advice(f.todo)]));
 }

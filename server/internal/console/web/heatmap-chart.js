@@ -171,9 +171,9 @@ function tooltip(map, { row: index, step }, events, touched) {
       fact('Up to', row.end ? keyText(row.end) : 'the end'),
       row.hotKey && fact('Hot key', hotKeyText(row.hotKey, sampledBytes.heatMap)),
       row.shard && fact('Shard', row.shards > 1 ? `${row.shard}, the busiest of ${row.shards}` : row.shard)),
-    map.missing[step] > 0 && h('p.heat-missing', `Without the figures of ${plural(map.missing[step], 'node')}.`),
+    map.missing[step] > 0 && h('p.heat-missing', `Data is missing from ${plural(map.missing[step], 'node')}.`),
     events.slice(0, 3).map((event) => h('p.heat-event', mark(event.kind), `${eventText(event)} at ${clock(event.unix * 1000)}.`)),
-    h('p.muted', touched ? `Tap again for ${target}.` : `Click or Enter opens ${target} with its hot keys.`),
+    h('p.muted', touched ? `Tap again for ${target}.` : `Click or press Enter to open ${target} and see its hot keys.`),
   ];
 }
 
@@ -188,11 +188,11 @@ function legend({ map, kind, scale }) {
     if (scale.fraction(power) > 0.14 && scale.fraction(power) < 0.86) ticks.push(power);
   }
   return [
-    h('.heat-scale', h('span', `${kindNames[kind]} per second and row`),
+    h('.heat-scale', h('span', `${kindNames[kind]} per second, by row`),
       h('.heat-ramp', { style: { 'background-image': `linear-gradient(to right, ${scale.stops})` } },
         ticks.sort((a, b) => a - b).map((tick) => h('span', { style: { left: `${scale.fraction(tick) * 100}%` } }, compact(Number(tick.toPrecision(2))))))),
     h('ul.heat-marks', Object.keys(shapes).map((name) => h('li', mark(name), name)),
-      map.missing.some(Boolean) && h('li', h('span.heat-hatch'), 'a node is missing')),
+      map.missing.some(Boolean) && h('li', h('span.heat-hatch'), 'incomplete data')),
   ];
 }
 

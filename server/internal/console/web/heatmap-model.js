@@ -33,10 +33,10 @@ export function rowOf(map, key) {
 /** eventText says what has happened. */
 export function eventText({ kind, shard, right_shard, source_node, target_node, count }) {
   const text = {
-    split: `Shard ${right_shard} split off shard ${shard}`,
+    split: `Shard ${right_shard} split from shard ${shard}`,
     merge: `Shard ${right_shard} merged into shard ${shard}`,
     move: `Shard ${shard} moved from node ${source_node} to node ${target_node}`,
-    'add-replica': `Shard ${shard} got a replica on node ${target_node}`,
+    'add-replica': `Shard ${shard} gained a replica on node ${target_node}`,
     'remove-replica': `Shard ${shard} lost its replica on node ${source_node}`,
   }[kind] ?? `Shard ${shard}: ${kind}`;
   return count > 1 ? `${text}, and ${plural(count - 1, 'other')} like it` : text;

@@ -24,7 +24,7 @@ export function show(page) {
   const zoomAddress = (prefix) => href('heatmap', parameters(formatKey(prefix)));
   let map, polling;
 
-  page.root.append(heading('Heat map', 'Which keys are read and written, and when. A click leads to the shard and its hot keys.',
+  page.root.append(heading('Heat map', 'Reads and writes by key over time. Click a row to see its shard and hot keys.',
     prefixForm(prefixText, (text) => (location.hash = href('heatmap', parameters(text)))),
     choice({ label: 'Requests', options: kinds, value: kind, onchange: (value) => change(() => (kind = value), render) }),
     choice({ label: 'Time', options: windows, value: seconds, onchange: (value) => change(() => (seconds = value), polling?.refresh) })));
@@ -71,12 +71,12 @@ export function show(page) {
 
 function parsePrefix(text) {
   const prefix = parseKey(text);
-  if (prefix.length > sampledBytes.heatMap) throw new Error(`Nodes remember the first ${sampledBytes.heatMap} bytes of a key: use a shorter one.`);
+  if (prefix.length > sampledBytes.heatMap) throw new Error(`Nodes record only the first ${sampledBytes.heatMap} bytes of a key. Enter a shorter prefix.`);
   return prefix;
 }
 
 function prefixForm(value, go) {
-  const input = h('input.mono', { type: 'search', name: 'prefix', value, placeholder: 'Only keys with a prefix', 'aria-label': 'Prefix', autocapitalize: 'none', autocomplete: 'off', spellcheck: 'false' });
+  const input = h('input.mono', { type: 'search', name: 'prefix', value, placeholder: 'Filter by prefix', 'aria-label': 'Prefix', autocapitalize: 'none', autocomplete: 'off', spellcheck: 'false' });
   return h('form.heat-prefix', {
     role: 'search',
     onsubmit(event) {
@@ -91,17 +91,17 @@ function notices(map, kind, prefix, zoomAddress) {
   const quiet = map.rows.every((row) => !row[kind].some(Boolean));
   return [
     prefix.length > 0 && h('p', 'Keys that begin with ', keyText(prefix), '. ', h('a', { href: zoomAddress(new Uint8Array()) }, 'Show all keys'),
-      ', or ', h('a', { href: href('keys', { prefix: formatKey(prefix) }) }, 'browse these'), '.'),
+      ', or ', h('a', { href: href('keys', { prefix: formatKey(prefix) }) }, 'browse this prefix'), '.'),
     gaps.length > 0 && notice('warning', gaps.slice(0, 5).map(gapText), gaps.length > 5 && `And ${plural(gaps.length - 5, 'other node')}. `,
-      'Where the map is hatched, it lacks what ', gaps.length === 1 ? 'that node has' : 'these nodes have', ' served.'),
-    quiet && notice('info', `No ${kind === 'all' ? 'reads or writes' : kind} in this time. They show here a few seconds after they happen.`),
+      'Hatched areas are missing the requests that ', gaps.length === 1 ? 'this node' : 'these nodes', ' served.'),
+    quiet && notice('info', `No ${kind === 'all' ? 'reads or writes' : kind} in this period. New requests appear within a few seconds.`),
   ];
 }
 
 function gapText({ id, gap, since_unix }) {
   const why = {
     restarted: `restarted at ${clock(since_unix * 1000)}`,
-    'not answering': 'is not answering',
+    'not answering': 'is unreachable',
     'older version': 'runs an older version, which keeps no history',
     removed: 'has left the cluster',
   }[gap] ?? gap;
@@ -110,7 +110,7 @@ function gapText({ id, gap, since_unix }) {
 
 function caption(map) {
   return `The last ${elapsed(map.steps * map.stepSeconds).replace(/ 0[ms]$/, '')} in steps of ${map.stepSeconds}s. ` +
-    'Rows follow the keys in use, so their height is not their size. Rates are estimated from samples.';
+    'Rows follow the keys in use, so row height does not indicate data size. Rates are estimated from samples.';
 }
 
 function busiestTable(map, kind, prefix, zoomAddress) {
@@ -128,10 +128,10 @@ function busiestTable(map, kind, prefix, zoomAddress) {
   const shards = ({ key, rows }) => (rows.every((row) => row.shard === rows[0].shard)
     ? h('a', { href: shardAddress(rows[0]) }, rows[0].shard ?? 'find') : h('a', { href: href('shards', { q: formatKey(key) }) }, 'several'));
   return table({
-    label: 'Busiest keys', items: parts.slice(0, listedMax), empty: 'No requests in this time.',
+    label: 'Busiest keys', items: parts.slice(0, listedMax), empty: 'No requests in this period.',
     columns: [
       { title: 'Keys', cell: (part) => name(names[part.kind](part.key)) },
-      { title: 'Of all', numeric: true, cell: (part) => percent(part.load / total) },
+      { title: 'Share', numeric: true, cell: (part) => percent(part.load / total) },
       { title: 'Peak', numeric: true, wide: true, cell: (part) => rate(peak(part.rows)) },
       { title: 'Shard', numeric: true, cell: shards },
     ],
@@ -143,13 +143,13 @@ function eventTable(map) {
   const earlier = map.events.slice(0, -listedMax).reduce((sum, event) => sum + event.count, 0);
   return [
     table({
-      label: 'Splits, merges and moves', items, empty: 'None in this time.',
+      label: 'Splits, merges and moves', items, empty: 'None in this period.',
       columns: [
         { title: 'Time', cell: (event) => clock(event.unix * 1000) },
         { title: 'Change', cell: (event) => [mark(event.kind), h('a', { href: href(`shards/${event.shard}`) }, eventText(event))] },
-        { title: 'At key', wide: true, cell: (event) => (event.key.length > 0 ? keyText(event.key, 60) : h('span.muted', 'the first')) },
+        { title: 'At key', wide: true, cell: (event) => (event.key.length > 0 ? keyText(event.key, 60) : h('span.muted', 'the first key')) },
       ],
     }),
-    (earlier > 0 || map.eventsOmitted) && h('p.muted.small', map.eventsOmitted ? 'There were more than the map shows.' : `The map has ${plural(earlier, 'earlier one')}.`),
+    (earlier > 0 || map.eventsOmitted) && h('p.muted.small', map.eventsOmitted ? 'Some changes are not shown on the map.' : `The map also shows ${plural(earlier, 'earlier change')}.`),
   ];
 }

@@ -15,7 +15,7 @@ const changedCharactersMax = 2000; // of a line
 /** diffView returns the nodes that show the step from one value to another. */
 export function diffView(before, after) {
   const first = commonLength(before, after);
-  if (first === before.length && first === after.length) return h('p.muted', 'The value is the same as before.');
+  if (first === before.length && first === after.length) return h('p.muted', 'The value is unchanged.');
 
   const cut = Math.max(before.length, after.length) > shownBytesMax;
   const offset = cut && first > shownBytesMax / 2 ? (first - 256) & ~15 : 0; // a change at the end of a large value is found, too
@@ -28,9 +28,9 @@ export function diffView(before, after) {
 
   const rows = diffRows(...lines);
   return [
-    h('.keys-diff', { class: format, dir: 'ltr', tabindex: 0, role: 'group', 'aria-label': 'Difference to the version before' },
+    h('.keys-diff', { class: format, dir: 'ltr', tabindex: 0, role: 'group', 'aria-label': 'Changes from the previous version' },
       rows.slice(0, rowsMax), rows.length > rowsMax && skipped('further differences are not shown')),
-    cut && h('p.muted.small', `Only ${size(shownBytesMax)} are compared, from byte ${count(offset)} on. The bytes before are the same.`),
+    cut && h('p.muted.small', `Only ${size(shownBytesMax)} are compared, starting at byte ${count(offset)}. The preceding bytes are identical.`),
   ];
 }
 

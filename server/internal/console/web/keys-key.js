@@ -19,7 +19,7 @@ export function keyPanel(place, page, signal) {
   const title = h('.keys-head',
     h('h2.keys-title', { tabindex: -1 }, keyText(key, Infinity)), copyButton(formatKey(key), 'Copy key'),
     h('a.button.keys-close', { href: place.href({ key: null }) }, 'Close'));
-  if (!covers(place.readable, keySpan(key))) return h('section.card', title, h('p.muted', 'You may not read this key.'));
+  if (!covers(place.readable, keySpan(key))) return h('section.card', title, h('p.muted', 'You do not have permission to read this key.'));
 
   const [about, commands] = [h('div'), h('div')];
   const value = valueBox();
@@ -73,7 +73,7 @@ function leaseID(decimal) {
 }
 
 function leaseText(id, { TTL, grantedTTL }) {
-  const state = number(TTL) < 0 ? 'has ended, and the key is about to be deleted' : `${elapsed(TTL)} left of ${elapsed(grantedTTL)}`;
+  const state = number(TTL) < 0 ? 'has expired or was revoked, and the key is about to be deleted' : `${elapsed(TTL)} left of ${elapsed(grantedTTL)}`;
   return [h('code', leaseID(id)), h('div', state)];
 }
 
@@ -81,9 +81,9 @@ function keyCommands(key, kv, root) {
   return [
     kv && command(commandLine('kv', 'get', key), 'Read the whole value'),
     command(commandLine('watch', '--key', key), 'Print every change'),
-    kv?.lease && command(commandLine('lease', 'show', leaseID(kv.lease)), 'List the keys of its lease'),
-    root && command(commandLine('debug', 'key', key), 'Compare its versions on all replicas'),
-    kv && command(commandLine('kv', 'del', key), 'Delete it'),
+    kv?.lease && command(commandLine('lease', 'show', leaseID(kv.lease)), 'List the keys attached to the same lease'),
+    root && command(commandLine('debug', 'key', key), 'Compare versions across replicas'),
+    kv && command(commandLine('kv', 'del', key), 'Delete the key'),
   ];
 }
 

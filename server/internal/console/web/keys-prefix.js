@@ -25,7 +25,7 @@ export function prefixPanel(place, signal) {
     latest = promise;
     if (!whole) return;
     summary.ariaBusy = !summary.hasChildNodes();
-    const content = await promise.then((usage) => usageView(place, usage, signal)).catch((error) => h('p.problem', `The size is not known: ${errorText(error)}.`));
+    const content = await promise.then((usage) => usageView(place, usage, signal)).catch((error) => h('p.problem', `The size could not be determined: ${errorText(error)}.`));
     if (promise !== latest) return;
     summary.ariaBusy = null;
     fill(summary, content);
@@ -51,7 +51,7 @@ async function usageView(place, usage, signal) {
   return [
     h('dl.keys-totals', figure(count(usage.keys), 'Keys'), figure(mark + size(usage.bytes), 'Size'), mean),
     largest.length > 0 && largestTable(place, usage, largest),
-    !usage.exact && h('p.muted.small', '~ marks an estimate. Sizes are those of keys and values, without old versions and replicas.'),
+    !usage.exact && h('p.muted.small', '~ marks an estimate. Sizes include keys and values, but not old versions and replicas.'),
   ];
 }
 
@@ -63,7 +63,7 @@ function largestTable(place, usage, largest) {
   const items = [
     ...largest.map((child) => ({ ...child, name: link(fromBase64(child.prefix)) })),
     { name: h('span.muted', 'other prefixes'), keys: sum('keys'), bytes: sum('bytes'), ...precision },
-    { name: h('span.muted', 'keys directly here'), keys: usage.direct_keys, bytes: usage.direct_bytes, ...precision },
+    { name: h('span.muted', 'keys at this level'), keys: usage.direct_keys, bytes: usage.direct_bytes, ...precision },
   ].filter((item) => number(item.keys) > 0);
   const fraction = (item) => number(item.bytes) / number(usage.bytes);
   return table({
@@ -73,23 +73,23 @@ function largestTable(place, usage, largest) {
       { title: 'Largest prefixes', cell: (item) => item.name },
       { title: 'Keys', numeric: true, cell: (item) => about(item.keysExact) + count(item.keys) },
       { title: 'Size', numeric: true, cell: (item) => about(item.exact) + size(item.bytes) },
-      { title: 'Of all bytes', wide: true, cell: (item) => h('.keys-fraction', meter(fraction(item)), percent(fraction(item))) },
+      { title: 'Share of bytes', wide: true, cell: (item) => h('.keys-fraction', meter(fraction(item)), percent(fraction(item))) },
     ],
   });
 }
 
 // readableList is for a user who may not read all of a prefix.
 function readableList(place, spans) {
-  if (spans.length === 0) return h('p.muted', 'You may not read these keys.');
+  if (spans.length === 0) return h('p.muted', 'You do not have permission to read these keys.');
   const describe = (span) => {
     const { start, end } = span;
     if (equalSpans(span, prefixSpan(start))) return ['the prefix ', h('a', { href: place.href({ prefix: start }) }, keyText(start))];
     if (equalSpans(span, keySpan(start))) return ['the key ', h('a', { href: place.href({ prefix: place.parentOf(start), key: start }) }, keyText(start))];
     const first = h('a', { href: place.href({ prefix: place.parentOf(start), from: start }) }, keyText(start));
-    return ['the keys from ', first, end ? [' to before ', keyText(end)] : ' on'];
+    return ['the keys from ', first, end ? [' up to but excluding ', keyText(end)] : ' onward'];
   };
   return [
-    h('p.muted', 'You may read some of these keys, and the tree has only those. Choose a prefix to see its size and its changes.'),
+    h('p.muted', 'The tree shows only the keys that you have permission to read. Choose a prefix to see its size and its changes.'),
     h('ul.keys-readable', spans.slice(0, readableRows).map((span) => h('li', describe(span))),
       spans.length > readableRows && h('li.muted', `and ${count(spans.length - readableRows)} more`)),
   ];
@@ -102,6 +102,6 @@ function commands(prefix) {
     command(commandLine('usage', ...flag.slice(1), '--exact'), 'Count exactly'),
     command(commandLine('kv', 'scan', ...flag, '--limit', '100'), 'List keys with their values'),
     command(commandLine('watch', ...flag), 'Print every change'),
-    some && command(commandLine('kv', 'del-range', ...flag, '--dry-run'), 'See how many keys a delete of the prefix would remove'),
+    some && command(commandLine('kv', 'del-range', ...flag, '--dry-run'), 'Preview how many keys would be deleted with this prefix'),
   ];
 }

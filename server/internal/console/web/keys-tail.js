@@ -34,7 +34,7 @@ class Follower {
     while (!signal.aborted) {
       const silent = new AbortController();
       try {
-        await this.#watch(AbortSignal.any([signal, silent.signal]), () => silent.abort(new APIError(Code.unavailable, 'the node does not answer')));
+        await this.#watch(AbortSignal.any([signal, silent.signal]), () => silent.abort(new APIError(Code.unavailable, 'the node is unreachable')));
       } catch (error) {
         if (signal.aborted) return;
         if (!(error instanceof APIError)) throw error;
@@ -62,7 +62,7 @@ class Follower {
         const reason = this.#receive(response, start, second);
         if (reason) return this.onState('skipping', (this.#skipped = reason));
       }
-      throw new APIError(Code.unavailable, 'the node has ended the watch');
+      throw new APIError(Code.unavailable, 'the node closed the watch');
     } finally {
       clearTimeout(timer);
       clearTimeout(calmTimer);
@@ -72,13 +72,13 @@ class Follower {
   // receive returns the reason to skip what follows, if there is one. second has what has come within this second.
   #receive({ header, created, canceled, compact_revision: compacted, cancel_reason: reason, events, fragment }, start, second) {
     if (canceled && compacted) return 'they were compacted before the watch resumed';
-    if (canceled) throw new APIError(Code.unavailable, reason ?? 'the node has ended the watch');
+    if (canceled) throw new APIError(Code.unavailable, reason ?? 'the node closed the watch');
     if (created) return this.#begin(BigInt(header.revision), start);
     if (!events) return void (this.#next = BigInt(header.revision) + 1n); // progress
     for (const event of events) {
       if (second.events >= eventsPerSecondMax || second.bytes >= bytesPerSecondMax) {
         this.#next = BigInt(event.kv.mod_revision);
-        return 'they come faster than this page reads them';
+        return 'they arrive faster than this page reads them';
       }
       second.events++;
       second.bytes += 0.75 * (event.kv.key.length + (event.kv.value?.length ?? 0));
@@ -86,11 +86,11 @@ class Follower {
     }
     // A watch cannot resume within a revision.
     this.#next = BigInt(events.at(-1).kv.mod_revision) + (fragment ? 0n : 1n);
-    return fragment && 'one revision has too many';
+    return fragment && 'a single revision contains too many changes';
   }
 
   #begin(revision, start) {
-    if (this.#skipped) this.onGap(`Changes from revision ${count(this.#next)} to ${count(revision)} are left out: ${this.#skipped}.`);
+    if (this.#skipped) this.onGap(`Changes from revision ${count(this.#next)} to ${count(revision)} were skipped: ${this.#skipped}.`);
     if (start === 0n) this.#next = revision + 1n;
     this.#skipped = '';
   }
@@ -102,7 +102,7 @@ export function tail(place, span, signal) {
   const toggle = h('button.primary', { type: 'button', onclick: () => want(!wanted) }, 'Watch');
   const clear = h('button', { type: 'button', hidden: true, onclick: clearRows }, 'Clear');
   const rows = h('tbody');
-  const list = h('.keys-tail', { hidden: true, tabindex: 0, role: 'group', 'aria-label': 'Changes, the newest first' },
+  const list = h('.keys-tail', { hidden: true, tabindex: 0, role: 'group', 'aria-label': 'Changes, newest first' },
     h('table', h('thead', h('tr', h('th.wide', 'Seen'), h('th.numeric.wide', 'Revision'), h('th', 'Change'), h('th', 'Key and value'))), rows));
   const note = h('p.muted', 'Puts and deletes appear here as they happen.');
   let [wanted, running, waiting, drawTimer] = [false, null, [], 0];
@@ -118,11 +118,11 @@ export function tail(place, span, signal) {
     status.dataset.state = state;
     fill(status, badge(state, { live: 'good', skipping: 'warning', interrupted: 'critical' }[state]));
     note.textContent = {
-      connecting: 'The watch begins.',
-      live: `The last ${rowsMax} changes are kept, the newest first.`,
-      skipping: `Changes are left out: ${reason}. The watch goes on at the newest revision.`,
-      paused: 'The watch resumes where it has paused.',
-      interrupted: `Changes do not arrive: ${reason}. The watch resumes where it was interrupted.`,
+      connecting: 'Starting the watch.',
+      live: `Showing up to ${rowsMax} recent changes, newest first.`,
+      skipping: `Skipping changes: ${reason}. The watch continues from the latest revision.`,
+      paused: 'The watch is paused and will resume where it left off.',
+      interrupted: `The watch was interrupted: ${reason}. It will resume where it left off.`,
     }[state];
   }
 

@@ -112,7 +112,7 @@ class Level {
     const usage = await this.#usage;
     if (signal.aborted) return;
     if (number(usage?.direct_keys) > pageRows && !usage.partial) {
-      this.#foot.append(h('span.muted', `${usage.exact ? '' : 'about '}${plural(usage.direct_keys, 'key')} directly here`));
+      this.#foot.append(h('span.muted', `${usage.exact ? '' : 'about '}${plural(usage.direct_keys, 'key')} at this level`));
     }
     if (usage?.partial) return; // each child would take a walk, too
     const { place } = this.shared;
@@ -133,7 +133,7 @@ class Level {
     const first = this.#starts.length === 1;
     const whole = covers(this.shared.place.readable, prefixSpan(this.prefix));
     return [
-      this.#list.childElementCount === 0 && h('p.muted', !first ? 'No keys follow.' : whole ? 'No keys.' : 'No keys that you may read.'),
+      this.#list.childElementCount === 0 && h('p.muted', !first ? 'No more keys.' : whole ? 'No keys.' : 'No keys that you have permission to read.'),
       !first && button(this.#starts.length === 2 ? '‹ First' : '‹ Previous', turn(() => this.#starts.pop())),
       next && button('Next ›', turn(() => this.#starts.push(next))),
     ];

@@ -93,7 +93,7 @@ export function valueView(value, format) {
   const content = !fieldNames[format] ? visible(text) : text.split(fieldNames[format]).map((piece, i) => (i % 2 === 1 ? h('span.keys-field', visible(piece)) : visible(piece)));
   const box = h('pre.keys-value', { class: format, dir: 'ltr', tabindex: 0, role: 'group', 'aria-label': 'Value' });
   for (const node of content.flat()) if (node !== '') box.append(node); // they may be too many for the arguments of one call
-  return [box, value.length > shownBytesMax && h('p.muted.small', `These are the first ${size(shownBytesMax)} of ${size(value.length)}.`)];
+  return [box, value.length > shownBytesMax && h('p.muted.small', `Showing the first ${size(shownBytesMax)} of ${size(value.length)}.`)];
 }
 
 export function hexColumns() {

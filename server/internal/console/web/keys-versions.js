@@ -59,7 +59,7 @@ export function versionList(key, newest, signal) {
     }
     if (page.next === '0') return h('p.muted.small', endText(oldest, compacted));
     if (list.childElementCount < rowsMax) return h('button', { type: 'button', onclick: showPage }, 'Older versions');
-    return command(commandLine('kv', 'get', key, '--revision', oldest.revision - 1n), `The list ends after ${rowsMax} versions. Read the one before`);
+    return command(commandLine('kv', 'get', key, '--revision', oldest.revision - 1n), `The list is limited to ${rowsMax} versions. Read the previous version`);
   }
 
   showPage();
@@ -69,7 +69,7 @@ export function versionList(key, newest, signal) {
 function endText(oldest, compacted) {
   if (compacted === 0n) return oldest ? 'There is no older version.' : 'The key has no versions.';
   const lost = oldest?.version > 1n ? 'Older versions are gone' : `If there were ${oldest ? 'older ' : ''}versions, they are gone`;
-  return `${lost}: revisions below ${count(compacted)} are compacted. The setting kv.retention says how long versions are kept.`;
+  return `${lost}: revisions below ${count(compacted)} are compacted. The kv.retention setting controls how long versions are kept.`;
 }
 
 function rowHead(revision, ...rest) {
@@ -107,13 +107,13 @@ function putRow(key, put, open, signal) {
 
 async function versionView(key, { revision, version, readable, hasBefore }, signal) {
   const [kv, before] = await Promise.all([readAt(key, readable, signal), hasBefore && readAt(key, revision - 1n, signal)]);
-  if (!kv) return h('p.muted', 'This version has been compacted meanwhile.');
+  if (!kv) return h('p.muted', 'This version has since been compacted.');
   const value = fromBase64(kv.value);
   const old = before && fromBase64(before.value);
   const sizes = old && old.length !== value.length ? `${size(old.length)} → ${size(value.length)}` : size(value.length);
   const lease = old && before.lease !== kv.lease ? (kv.lease ? ', with a new lease' : ', without its lease') : '';
   return [
-    h('p.muted.small', sizes, lease, !old && version > 1n && '. The version before is compacted, so this is the whole value.'),
+    h('p.muted.small', sizes, lease, !old && version > 1n && '. The previous version was compacted, so the full value is shown.'),
     old ? diffView(old, value) : valueView(value, formatsOf(value)[0]),
     command(commandLine('kv', 'get', key, '--revision', readable)),
   ];

@@ -60,7 +60,7 @@ class Place {
 
 function readKey(text) {
   const key = parseKey(text);
-  if (key.length > keyBytesMax) throw new Error('A key has at most 8,192 bytes.');
+  if (key.length > keyBytesMax) throw new Error('A key cannot be longer than 8,192 bytes.');
   return key;
 }
 
@@ -90,7 +90,7 @@ export function show(page) {
   const separator = h('select', { title: 'The character that divides keys into prefixes', onchange: changeSeparator },
     separators.map((text) => h('option', text)));
   const layout = h('.keys-layout', { hidden: true },
-    h('section.card.keys-browser', { 'aria-label': 'Tree of keys' }, h('.keys-head', path, h('label.keys-separator.muted.small', 'Separator', separator)), treePane.element),
+    h('section.card.keys-browser', { 'aria-label': 'Key tree' }, h('.keys-head', path, h('label.keys-separator.muted.small', 'Separator', separator)), treePane.element),
     h('.keys-detail', keyPane.element, prefixPane.element));
   let place = new Place({ query: new URLSearchParams(), session: page.session });
   let shownTree, shownPrefix;
@@ -104,10 +104,10 @@ export function show(page) {
       place = new Place(page);
     } catch (error) {
       layout.hidden = true;
-      return fill(problem, notice('warning', 'This address names no key. ', error.message, ' ', h('a', { href: href('keys') }, 'Go to the start.')));
+      return fill(problem, notice('warning', 'This URL does not contain a valid key. ', error.message, ' ', h('a', { href: href('keys') }, 'Browse all keys.')));
     }
     layout.hidden = place.readable.length === 0;
-    fill(problem, layout.hidden && notice('info', 'You may read no keys. A user with the role root can grant you a role that does.'));
+    fill(problem, layout.hidden && notice('info', 'You do not have permission to read any keys. Ask a user with the root role for access.'));
     if (!layout.hidden) showPlace(moveFocus);
   }
 

@@ -68,7 +68,7 @@ function rateCell(info) {
   const refused = info.rate?.refused_per_second > 0;
   return [
     useCell(fractions(info).rate, info.rate && compact(info.rate.busiest_node_per_second), `${count(info.limit.rate)}/s`, refused),
-    refused && h('.problem.small', `${rate(info.rate.refused_per_second)} refused`),
+    refused && h('.problem.small', `${rate(info.rate.refused_per_second)} rejected`),
   ];
 }
 

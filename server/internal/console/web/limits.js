@@ -15,7 +15,7 @@ export function show(page) {
   const filter = h('input.search', { type: 'search', 'aria-label': 'Filter by prefix or user', placeholder: 'Filter by prefix or user', value: page.query.get('q'), spellcheck: 'false' });
   const content = h('.stack');
   const region = h('.stack', content);
-  page.root.append(heading('Limits', 'A full prefix refuses new keys; reads and deletes go on. Each node admits a rate by itself.', filter), region);
+  page.root.append(heading('Limits', 'A full prefix rejects new keys, but reads and deletes still work. Rate limits apply per node.', filter), region);
 
   let limits;
   const render = () => limits && update(content, limits.length > 0 ? listing(limits, filter.value) : introduction());
@@ -39,9 +39,9 @@ function listing(limits, text) {
   const tight = matching.filter((info) => stateOf(info).rank >= 2).slice(0, commandsMax);
   return [
     card(null, limitTable(matching.slice(0, rowsMax), `None of the ${plural(limits.length, 'limit')} matches.`),
-      matching.length > rowsMax && h('p.empty', `${count(matching.length - rowsMax)} more are not shown. The filter finds them.`)),
+      matching.length > rowsMax && h('p.empty', `${count(matching.length - rowsMax)} more are not shown. Use the filter to find them.`)),
     h('.columns',
-      tight.length > 0 && card('Give more room', tight.map((info) => command(doubling(info), ['Double what is tight for ', target(info.limit)]))),
+      tight.length > 0 && card('Raise limits', tight.map((info) => command(doubling(info), ['Double the limits at or near capacity for ', target(info.limit)]))),
       card('Change limits', examples(), command('kiloraft limit remove tenants/a/', 'Remove a limit'))),
   ];
 }
@@ -57,13 +57,13 @@ function doubling(info) {
 }
 
 function introduction() {
-  return card('No limit is set', h('p.muted.lead', 'A limit keeps one tenant from taking the space or the time of the others.'), examples());
+  return card('No limits are set', h('p.muted.lead', 'Limits prevent one tenant from using up the storage or throughput that others need.'), examples());
 }
 
 function examples() {
   return [
-    command('kiloraft limit set tenants/a/ --keys 100000 --bytes 1GiB', 'Bound the keys and bytes under a prefix'),
-    command('kiloraft limit set /registry/events/ --rate 500', 'Bound the requests per second to a prefix'),
-    command('kiloraft limit set --for-user alice --rate 1000', 'Bound those of a user'),
+    command('kiloraft limit set tenants/a/ --keys 100000 --bytes 1GiB', 'Limit the keys and bytes under a prefix'),
+    command('kiloraft limit set /registry/events/ --rate 500', 'Limit the requests per second to a prefix'),
+    command('kiloraft limit set --for-user alice --rate 1000', 'Limit the requests per second from a user'),
   ];
 }

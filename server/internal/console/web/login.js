@@ -26,9 +26,9 @@ function showDialog(session, onLogin) {
 
 function introduction({ admitted, refusal, certificate }) {
   const name = h('bdi.key', formatName(certificate ?? '', 64));
-  if (admitted) return ["Your browser's certificate makes you the user ", name, '. A password overrides that until you log out or reload the page.'];
-  if (certificate && /permission denied/.test(refusal)) return ["Your browser's certificate is for ", name, ', and the cluster has no user of that name. Log in with a password, or have root add that user.'];
-  return 'Authentication is on in this cluster. The console shows what your user may read.';
+  if (admitted) return ["Your browser's certificate identifies you as ", name, '. Logging in with a password overrides the certificate until you log out or reload the page.'];
+  if (certificate && /permission denied/.test(refusal)) return ["Your browser's certificate is for ", name, ', but the cluster has no user with that name. Log in with a password, or ask an administrator to add the user.'];
+  return 'Authentication is enabled on this cluster. The console shows only what you have permission to read.';
 }
 
 /** loginForm returns the form. It shows `reason` at first, and calls onLogin once the token is set. onCancel is optional. */
@@ -46,7 +46,7 @@ export function loginForm({ session, reason, onLogin, onCancel }) {
       setToken((await etcd('auth/authenticate', { name: name.value, password: password.value })).token);
       await onLogin();
     } catch (error) {
-      problem.textContent = /invalid user ID or password/.test(error.message) ? 'The user or the password is wrong.' : sentence(errorText(error));
+      problem.textContent = /invalid user ID or password/.test(error.message) ? 'Incorrect user name or password.' : sentence(errorText(error));
       password.select();
     } finally {
       button.disabled = false;
@@ -59,5 +59,5 @@ export function loginForm({ session, reason, onLogin, onCancel }) {
     h('label', { for: name.id }, 'User'), name,
     h('label', { for: password.id }, 'Password'), password,
     problem, button, onCancel && h('button', { type: 'button', onclick: onCancel }, 'Cancel'),
-    h('p.muted.small', 'The browser stores nothing of the login: reloading the page ends it.'));
+    h('p.muted.small', 'Your login is not stored in the browser. Reloading the page logs you out.'));
 }

@@ -52,7 +52,7 @@ function setCondition(next, cause) {
   document.body.dataset.condition = condition = next;
   document.body.toggleAttribute('data-stale', condition !== 'live');
   const node = session?.node ? `Node ${session.node}` : 'The node';
-  const word = { live: 'live', 'no-majority': 'not ready', unreachable: 'no answer' }[condition];
+  const word = { live: 'live', 'no-majority': 'not ready', unreachable: 'unreachable' }[condition];
   update(document.getElementById('condition'), h('span.dot'), h('span', h('span.wide', `${node} · `), word));
   update(document.getElementById('banner'), bannerText(node, cause));
   if (changed) refreshAll();
@@ -61,16 +61,16 @@ function setCondition(next, cause) {
 function bannerText(node, cause) {
   const links = otherNodes.map(({ node_id: id, address }, i) =>
     [i > 0 && ', ', h('a', { href: `${location.protocol}//${address}${location.pathname}${location.hash}` }, `node ${id}`)]);
-  const elsewhere = links.length > 0 ? ['Try the console of ', links, '.'] : 'Every other node has this console, too.';
+  const elsewhere = links.length > 0 ? ['Try the console on ', links, '.'] : 'The console is also available on every other node.';
   switch (condition) {
     case 'unreachable':
       return h('p',
-        h('strong', cause.unreachable ? `${node} at ${location.host} does not answer. ` : `${node} refuses the console: ${errorText(cause)}. `),
-        answeredAt > 0 && `All figures are old: its last answer came at ${clock(answeredAt)}. `,
-        'The page keeps trying. ', elsewhere);
+        h('strong', cause.unreachable ? `${node} at ${location.host} is unreachable. ` : `${node} denied access to the console: ${errorText(cause)}. `),
+        answeredAt > 0 && `The data shown is stale. The last response arrived at ${clock(answeredAt)}. `,
+        'The page retries automatically. ', elsewhere);
     case 'no-majority':
-      return h('p', h('strong', `${node} cannot serve. `), sentence(cause.not_ready || 'it cannot tell who you are'),
-        session && ' The figures are what this node alone sees, and may be old.', ' ', elsewhere);
+      return h('p', h('strong', `${node} cannot serve requests. `), sentence(cause.not_ready || 'it cannot verify your identity'),
+        session && ' The data shown comes from this node only and may be stale.', ' ', elsewhere);
   }
   return null;
 }

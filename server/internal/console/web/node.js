@@ -16,7 +16,7 @@ export const stylesheet = 'overview.css';
 export function show(page) {
   const [id = ''] = page.path;
   const back = h('a.button', { href: href('overview') }, 'All nodes');
-  if (!isID(id)) return page.root.append(heading('No such node', null, back), notice('info', 'The ID of a node is a number, like 3.'));
+  if (!isID(id)) return page.root.append(heading('No such node', null, back), notice('info', 'A node ID must be a number, such as 3.'));
 
   const [content, traffic] = [h('.stack'), h('section.stack.traffic')];
   const region = h('.stack', content);
@@ -31,7 +31,7 @@ export function show(page) {
       const node = nodes.find((n) => n.id === id);
       if (!node) return update(content, notice('info', `The cluster has no node ${id}.`));
       update(content,
-        h('.columns', card('State', summary(node)), card('Links to its peers', links(node, nodes.filter((n) => n !== node)))),
+        h('.columns', card('State', summary(node)), card('Peer connections', links(node, nodes.filter((n) => n !== node)))),
         node.live && h('.columns', card('Memory', memory(node.gauges ?? {})), card('Watches', watches(node.gauges ?? {}))));
     },
   });
@@ -42,23 +42,23 @@ function summary(node) {
   const replicas = h('a', { href: href('shards', { node: node.id }) }, node.live ? count(node.shards) : 'list');
   return facts(
     ['State', [nodeState(node), node.gauges?.catching_up > 0 && badge('catching up', 'warning')]],
-    node.outlook && ['What happens', placementText(sentence(node.outlook))],
+    node.outlook && ['What to expect', placementText(sentence(node.outlook))],
     ['Address', [h('span.mono', node.address), node.locality && h('span.muted', ` in ${node.locality}`)]],
     ['Replicas', [replicas, node.live && `, of which it leads ${count(node.leaders)}`]],
-    node.live && ['Disk', [diskUse(node), stall > 0 && badge(`hangs for ${elapsed(stall)}`, 'critical')]],
+    node.live && ['Disk', [diskUse(node), stall > 0 && badge(`stalled for ${elapsed(stall)}`, 'critical')]],
     node.live && ['Uptime', [elapsed(node.uptime_seconds), h('span.muted', ` since start ${count(node.incarnation)}`)]],
     node.live && ['Version', node.version]);
 }
 
 function links(node, peers) {
   return table({
-    label: 'Links to its peers',
+    label: 'Peer connections',
     items: peers,
-    empty: 'It is the only node.',
+    empty: 'This is the only node.',
     columns: [
       { title: 'Peer', cell: (peer) => nodeLink(peer.id, `Node ${peer.id}`) },
-      { title: 'Round trip to it', cell: (peer) => link(node, peer) },
-      { title: 'From it', cell: (peer) => link(peer, node) },
+      { title: 'Round trip to peer', cell: (peer) => link(node, peer) },
+      { title: 'From peer', cell: (peer) => link(peer, node) },
     ],
   });
 }
@@ -66,7 +66,7 @@ function links(node, peers) {
 // link returns what source says of its link to target.
 function link(source, target) {
   const [broken, slow, trip] = [source.broken_links, source.slow_peers, source.round_trips].map((list) => list?.find(({ node }) => node === target.id));
-  if (broken) return [broken.relay ? badge(`through node ${broken.relay}`, 'warning') : badge('no answer', 'critical'), ` for ${elapsed(broken.seconds)}`];
+  if (broken) return [broken.relay ? badge(`through node ${broken.relay}`, 'warning') : badge('no response', 'critical'), ` for ${elapsed(broken.seconds)}`];
   return [trip && target.live ? latency(trip.nanoseconds / 1e9) : '–', slow && [' ', badge('slow', 'warning')]];
 }
 
@@ -77,7 +77,7 @@ function gaugeFacts(gauges, format, rows) {
 
 function memory(gauges) {
   return gaugeFacts(gauges, size, {
-    block_cache_bytes: 'Block cache', memtable_bytes: 'Memtables', count_index_bytes: 'Index of counts', watch_ring_bytes: 'Events for watches',
+    block_cache_bytes: 'Block cache', memtable_bytes: 'Memtables', count_index_bytes: 'Key count index', watch_ring_bytes: 'Watch event buffers',
     proposal_bytes: 'Proposals', incoming_bytes: 'Received raft messages',
   });
 }
@@ -85,8 +85,8 @@ function memory(gauges) {
 function watches(gauges) {
   const shard = number(gauges.watches_held_back_shard);
   return [
-    h('p.muted.lead', 'On the shards that it leads. A watch counts once for each shard.'),
+    h('p.muted.lead', 'Watches on the shards that this node leads. A watch counts once per shard.'),
     gaugeFacts(gauges, count, { watches: 'Open', watches_behind: 'Behind', watches_held_back: 'Held back by writes' }),
-    shard > 0 && h('p', h('a', { href: href(`shards/${shard}`) }, `Shard ${shard}`), ` has held some back for ${latency(gauges.watches_held_back_seconds)}.`),
+    shard > 0 && h('p', h('a', { href: href(`shards/${shard}`) }, `Shard ${shard}`), ` has been holding back watches for ${latency(gauges.watches_held_back_seconds)}.`),
   ];
 }

@@ -28,7 +28,7 @@ export function nodeTable(nodes) {
 export function nodeState(node) {
   const leaving = node.state && node.state !== 'serving' && badge(node.state, 'info');
   if (node.live) return [leaving || badge('live', 'good'), node.slow_seconds && badge('slow', 'warning')];
-  return [badge(node.dead ? 'dead' : 'not answering', 'critical'), leaving, node.silent_seconds && [' ', h('span.muted.small.nowrap', `for ${elapsed(node.silent_seconds)}`)]];
+  return [badge(node.dead ? 'dead' : 'unreachable', 'critical'), leaving, node.silent_seconds && [' ', h('span.muted.small.nowrap', `for ${elapsed(node.silent_seconds)}`)]];
 }
 
 export function diskUse({ capacity_bytes: capacity, available_bytes: available, gauges }) {

@@ -31,7 +31,7 @@ export function show(page) {
     region: regions[1],
     load: (signal) => call('ExplainPlacement', {}, { signal }),
     render: ({ lines = [] }) => update(placement,
-      h('p.muted.lead', 'It repairs, rebalances, splits and merges by itself, without operations.'),
+      h('p.muted.lead', 'Placement repairs, rebalances, splits and merges shards automatically. These changes are not listed as operations.'),
       h('ul.lines', lines.slice(0, rowsMax).map((line) => h('li', placementLine(line)))), more(lines, 'kiloraft placement explain')),
   });
 }
@@ -40,27 +40,27 @@ function running(operations) {
   return card('Running', table({
     label: 'Running operations',
     items: operations.slice(0, rowsMax),
-    empty: 'No operation runs.',
+    empty: 'No operations are running.',
     columns: [
       { title: 'ID', cell: (op) => op.id },
       { title: 'Operation', cell: describe },
       { title: 'Progress', cell: progress },
-      { title: 'Began', wide: true, cell: (op) => time(op.began_unix) },
-      { title: 'To cancel it', wide: true, cell: (op) => command(commandLine('ops', 'cancel', op.id)) },
+      { title: 'Started', wide: true, cell: (op) => time(op.began_unix) },
+      { title: 'To cancel', wide: true, cell: (op) => command(commandLine('ops', 'cancel', op.id)) },
     ],
   }), more(operations, 'kiloraft ops list'));
 }
 
 function ended(operations) {
-  return operations.length > 0 && card('Ended', h('p.muted.lead', 'Each shard and each node keeps its last one.'), table({
-    label: 'Operations that have ended',
+  return operations.length > 0 && card('Finished', h('p.muted.lead', 'Only the most recent operation is kept for each shard and node.'), table({
+    label: 'Finished operations',
     items: operations.slice(0, rowsMax),
     columns: [
       { title: 'ID', cell: (op) => op.id },
       { title: 'Operation', cell: (op) => [describe(op), op.reason && h('.muted.small', sentence(op.reason))] },
       { title: 'State', cell: (op) => badge(op.state, { done: 'good', failed: 'critical' }[op.state]) },
-      { title: 'Began', wide: true, cell: (op) => time(op.began_unix) },
-      { title: 'Took', numeric: true, cell: (op) => (op.ended_unix && op.began_unix ? elapsed(op.ended_unix - op.began_unix).replace(/^0s$/, '<1s') : '–') },
+      { title: 'Started', wide: true, cell: (op) => time(op.began_unix) },
+      { title: 'Duration', numeric: true, cell: (op) => (op.ended_unix && op.began_unix ? elapsed(op.ended_unix - op.began_unix).replace(/^0s$/, '<1s') : '–') },
     ],
   }), more(operations, 'kiloraft ops list'));
 }

@@ -59,11 +59,11 @@ export function show(page) {
   // The chart library is larger than all the rest, so nothing waits for it.
   import('./traffic.js').then(
     ({ showTraffic }) => page.signal.aborted || showTraffic(page, traffic),
-    () => update(traffic, h('p.empty', 'The node has not sent the charts. Reload the page.')));
+    () => update(traffic, h('p.empty', 'The charts could not be loaded. Reload the page.')));
 }
 
 function nearLimits(limits) {
-  return limits.length > 0 && card('Limits that are near or reached',
+  return limits.length > 0 && card('Limits at or near capacity',
     limitTable(mostUsedFirst(limits).slice(0, limitsMax)),
     h('p', h('a', { href: href('limits') }, limits.length > limitsMax ? `See all ${limits.length}` : 'See all limits')));
 }

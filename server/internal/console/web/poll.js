@@ -26,7 +26,7 @@ export function poll({ signal, region, followers = [], every = 5000, patience = 
 
   function markStale(reason) {
     if (!region) return;
-    note.textContent = loadedAt ? `Old figures, from ${clock(loadedAt)}: ${reason}.` : sentence(reason);
+    note.textContent = loadedAt ? `Stale data from ${clock(loadedAt)}: ${reason}.` : sentence(reason);
     region.classList.add('stale');
     for (const element of followers) element.classList.add('stale-follower');
     region.removeAttribute('aria-busy');

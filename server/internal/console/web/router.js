@@ -105,10 +105,10 @@ export async function route(main, session, { focus = false } = {}) {
 
 async function moduleOf(entry, session) {
   const message = (title, ...text) => ({ show: (page) => page.root.append(heading(title), notice('info', text)) });
-  if (!entry) return message('No such page', 'The console has no page at this address. ', h('a', { href: '#/' }, 'Go to the start.'));
+  if (!entry) return message('No such page', 'The console has no page at this address. ', h('a', { href: '#/' }, 'Go to the home page.'));
   if (!entry.anyUser && !session.root) {
-    return message(entry.title, 'Only users with the role root see this page, and ', h('bdi.key', formatName(session.user ?? '', 64)),
-      ' does not have it. ', h('a', { href: href('keys') }, 'See the keys that you may read.'));
+    return message(entry.title, 'Only users with the root role can view this page, and ', h('bdi.key', formatName(session.user ?? '', 64)),
+      ' does not have that role. ', h('a', { href: href('keys') }, 'Browse the keys that you can read.'));
   }
   try {
     const module = await import(entry.module);
@@ -117,6 +117,6 @@ async function moduleOf(entry, session) {
   } catch (error) {
     reportError(error);
     // A browser does not try a failed import again.
-    return message(entry.title, 'The node has not sent this page. ', h('button', { type: 'button', onclick: () => location.reload() }, 'Reload'));
+    return message(entry.title, 'This page could not be loaded. ', h('button', { type: 'button', onclick: () => location.reload() }, 'Reload'));
   }
 }

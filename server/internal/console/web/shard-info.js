@@ -46,6 +46,6 @@ export function troubles(shard) {
     leader?.old_parts && badge('keys blocked', 'warning'),
     shard.restoring && badge('restoring', 'info'),
     shard.descriptor.merge && shard.descriptor.merge.phase !== 2 && badge('merging', 'info'),
-    leader?.split_key && badge('to be split', 'info'),
+    leader?.split_key && badge('split pending', 'info'),
   ].filter(Boolean);
 }

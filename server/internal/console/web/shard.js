@@ -19,7 +19,7 @@ export function isID(text) {
 
 export function showShard(page, id) {
   const back = h('a.button', { href: href('shards') }, 'All shards');
-  if (!isID(id)) return page.root.append(heading('No such shard', null, back), notice('info', 'The ID of a shard is a number, like 7.'));
+  if (!isID(id)) return page.root.append(heading('No such shard', null, back), notice('info', 'A shard ID must be a number, such as 7.'));
 
   const content = h('.stack');
   const region = h('.stack', content);
@@ -33,7 +33,7 @@ export function showShard(page, id) {
       return { shard, explanation: shard && (await call('ExplainPlacement', { shard: id }, { signal })) };
     },
     render({ shard, explanation }) {
-      if (!shard) return update(content, notice('info', `No node that answers knows shard ${id}. It may have been merged into the shard before it.`));
+      if (!shard) return update(content, notice('info', `Shard ${id} was not found on any reachable node. It may have been merged into the preceding shard.`));
       update(content,
         h('.columns', card('Keys and load', summary(shard)), card('Hot keys', hotKeys(shard))),
         card('Replicas', replicas(shard)),
@@ -50,8 +50,8 @@ function summary(shard) {
   const hasBorder = !meta && userKey(start).length > 0;
   return facts(
     ['State', [badges.length > 0 ? badges : badge('serving', 'good'), leader?.asleep && h('span.muted', ' asleep until its next write')]],
-    meta && ['Holds', 'The records of the cluster: nodes, shards, settings, users and leases.'],
-    !meta && ['Start', [bound(shard, 'start', 256), hasBorder && !mergeable && [' ', h('span', { title: 'Placement never merges across this border.' }, badge('kept'))]]],
+    meta && ['Contents', 'Cluster metadata: nodes, shards, settings, users and leases.'],
+    !meta && ['Start', [bound(shard, 'start', 256), hasBorder && !mergeable && [' ', h('span', { title: 'Placement never merges across this boundary.' }, badge('kept'))]]],
     !meta && ['End', bound(shard, 'end', 256)],
     ['Size', meta ? size(shard.bytes) : [`about ${size(shard.bytes)} in `, h('a', { href: keysOf(shard) }, plural(shard.keys, 'key'))]],
     leader && ['Reads', rate(leader.reads_per_second)],
@@ -60,7 +60,7 @@ function summary(shard) {
     ['Epoch', [`${count(epoch.version)}.${count(epoch.conf_version)}`, shard.term && h('span.muted', ` in term ${count(shard.term)}`)]],
     leader?.split_reason && ['Split', splitText(leader)],
     leader?.old_parts && ['Blocked', blockedText(leader.old_parts)],
-    leader?.sweeps && ['Deleting', `${plural(leader.sweeps.length, 'large delete')} still to sweep`]);
+    leader?.sweeps && ['Deleting', `${plural(leader.sweeps.length, 'large delete')} in progress`]);
 }
 
 // keysOf returns the address of the tree at the shard's start, within the longest prefix that has all its keys.
@@ -72,11 +72,11 @@ function keysOf({ descriptor }) {
 }
 
 function splitText({ split_reason: reason, split_key: key, split_refusal: refusal }) {
-  return key ? [`Because of its ${reason}, at `, keyText(userKey(key))] : `Its ${reason} asks for one, but ${refusal}.`;
+  return key ? [`Because of its ${reason}, at `, keyText(userKey(key))] : `Needed because of its ${reason}, but ${refusal}.`;
 }
 
 function blockedText({ count: parts, oldest, keys }) {
-  return [`${plural(parts, 'transaction')} without an outcome, for ${elapsed(oldest?.age_seconds)}`, keys && [', at ', keyText(userKey(keys[0].start))]];
+  return [`${plural(parts, 'transaction')} unresolved for ${elapsed(oldest?.age_seconds)}`, keys && [', at ', keyText(userKey(keys[0].start))]];
 }
 
 // sampledRateMin is that of package maintenance.
@@ -90,12 +90,12 @@ function hotKeys(shard) {
   return table({
     label: 'Hot keys',
     items: leader?.hot_keys ?? [],
-    empty: !leader ? 'Only a leader knows them.' : all < sampledRateMin ? `Keys are sampled from ${sampledRateMin} requests a second on, and the shard has fewer.`
-      : 'None is known. A sample takes a few seconds, and leaves out scans and batches of several keys.',
+    empty: !leader ? 'Hot keys are unavailable while the shard has no leader.' : all < sampledRateMin ? `Keys are sampled only when the shard serves at least ${sampledRateMin} requests per second.`
+      : 'No hot keys found. Sampling takes a few seconds and excludes scans and multi-key batches.',
     columns: [
       { title: 'Key', cell: (hot) => link(userKey(hot.key)) },
       { title: 'Requests', numeric: true, cell: (hot) => rate(hot.per_second) },
-      { title: 'Of all', wide: true, cell: (hot) => h('.gauge', meter(fraction(hot)), percent(fraction(hot))) },
+      { title: 'Share', wide: true, cell: (hot) => h('.gauge', meter(fraction(hot)), percent(fraction(hot))) },
     ],
   });
 }
@@ -131,11 +131,11 @@ const caughtUpEntries = 512;
 function replicaState({ report, progress }, leader) {
   if (report?.stopped) return [badge('stopped', 'critical'), ' ', report.stopped];
   if (report?.check?.differs) return badge('differs from the leader', 'critical');
-  if (progress?.snapshot) return [badge('gets a snapshot', 'info'), ` ${size(progress.snapshot_bytes)} sent`];
-  if (!report) return badge('not answering', 'critical');
-  if (!leader) return badge('has no leader', 'warning');
+  if (progress?.snapshot) return [badge('receiving snapshot', 'info'), ` ${size(progress.snapshot_bytes)} sent`];
+  if (!report) return badge('unreachable', 'critical');
+  if (!leader) return badge('no leader', 'warning');
   if (report === leader) return badge('leads', 'good');
-  if (!progress?.active) return badge('not heard by the leader', 'warning');
+  if (!progress?.active) return badge('no contact with leader', 'warning');
   const behind = number(leader.commit) - number(progress.match);
   return behind > caughtUpEntries ? badge(`${plural(behind, 'entry', 'entries')} behind`, 'warning') : badge('caught up', 'good');
 }
@@ -154,10 +154,10 @@ function commands(shard) {
   const follower = leader && members(shard).find((member) => roleOf(shard, member) === 'voter' && leader.progress?.some((p) => p.replica === member.id && p.active));
   const border = !isMeta(shard) && userKey(start).length > 0 && userKey(start);
   return [
-    command(commandLine('shard', 'show', id), 'Show it in a terminal'),
-    follower && command(commandLine('shard', 'transfer-leader', id, '--to', follower.node), `Let node ${follower.node} lead it`),
-    leader?.split_key && command(commandLine('shard', 'split', id, '--at', userKey(leader.split_key)), 'Split it at the suggested key'),
-    border && command(commandLine('shard', 'merge', '--at', border, '--dry-run'), 'See what a merge with the shard before it would do'),
-    command(commandLine('debug', 'check', id), 'Compare the data of its replicas'),
+    command(commandLine('shard', 'show', id), 'Show the shard in a terminal'),
+    follower && command(commandLine('shard', 'transfer-leader', id, '--to', follower.node), `Transfer leadership to node ${follower.node}`),
+    leader?.split_key && command(commandLine('shard', 'split', id, '--at', userKey(leader.split_key)), 'Split the shard at the suggested key'),
+    border && command(commandLine('shard', 'merge', '--at', border, '--dry-run'), 'Preview a merge with the preceding shard'),
+    command(commandLine('debug', 'check', id), 'Check the replicas for consistency'),
   ];
 }

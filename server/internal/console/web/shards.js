@@ -46,7 +46,7 @@ export function show(page) {
   });
   const onlyTroubled = h('input', { type: 'checkbox', checked: view.show !== '', onchange: () => change({ show: onlyTroubled.checked ? 'under-replicated' : '' }) });
   page.root.append(
-    heading(view.node ? `Shards on node ${view.node}` : 'Shards', view.node ? h('a', { href: href('shards') }, 'Show those of all nodes') : 'Each holds the keys from its start up to its end.'),
+    heading(view.node ? `Shards on node ${view.node}` : 'Shards', view.node ? h('a', { href: href('shards') }, 'Show shards on all nodes') : 'Each shard holds the range from its start key up to its end key.'),
     h('.toolbar.shard-tools', search, h('label.toolbar', onlyTroubled, 'Only under-replicated'),
       h('.toolbar', h('span.muted', 'Sort by'), choice({ label: 'Sort by', options: orders, value: view.order, onchange: (order) => change({ order }) }))),
     problem, region);
@@ -62,7 +62,7 @@ export function show(page) {
       search.ariaInvalid = found.problem ? 'true' : null;
       if (found.total > 0 && view.offset >= found.total) return change({ offset: Math.floor((found.total - 1) / pageSize) * pageSize });
       update(content,
-        found.byID && h('.by-id', h('h2', 'With this ID'), shardTable([found.byID], found.silent, view.order, 'The shard with this ID'), h('h2', 'With keys that begin like this')),
+        found.byID && h('.by-id', h('h2', 'Matching ID'), shardTable([found.byID], found.silent, view.order, 'The shard with this ID'), h('h2', 'Matching key prefix')),
         shardTable(found.shards, found.silent, view.order, 'Shards', view.show && !view.q ? 'No shard is under-replicated.' : 'No shard matches.'),
         found.total > 0 && pager(view.offset, found.total, (offset) => change({ offset })));
     },
@@ -127,7 +127,7 @@ function state(shard) {
 }
 
 function nodeChip(node, role, isSilent) {
-  const text = isSilent ? `${role}, not answering` : role;
+  const text = isSilent ? `${role}, unreachable` : role;
   return h('span.node-chip', { class: isSilent ? 'silent' : role, title: `Node ${node}: ${text}` }, node, h('span.visually-hidden', ` ${text}, `));
 }
 

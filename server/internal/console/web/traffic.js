@@ -19,15 +19,15 @@ const charts = [
     { field: 'writes_per_second', label: 'Writes', color: '--series-2' },
     { field: 'errors_per_second', label: 'Failed attempts', color: '--critical', dashed: true },
   ] },
-  latencyChart('Latency', 'as clients see it', 'client_'),
+  latencyChart('Latency', 'as seen by clients', 'client_'),
   { title: 'CPU', hint: 'in cores', format: compact, least: 0.1, summed: true, lines: [{ field: 'cpu_cores', label: 'In use', color: '--series-3', filled: true }] },
-  { title: 'Stores', hint: 'with all replicas', format: size, least: 1 << 20, binary: true, summed: true, lines: [
+  { title: 'Stores', hint: 'including all replicas', format: size, least: 1 << 20, binary: true, summed: true, lines: [
     { field: 'disk_bytes', label: 'On disk', color: '--series-4', filled: true },
   ] },
 ];
 
 const nodeCharts = [
-  latencyChart('Shards', 'latency of their requests', ''),
+  latencyChart('Shards', 'request latency', ''),
   { title: 'Syncs', hint: 'of the write-ahead log', format: latency, least: 0.001, lines: [{ field: 'sync_seconds', label: 'Mean time', color: '--series-2' }] },
   { title: 'Memory', hint: 'of the process', format: size, least: 1 << 20, binary: true, lines: [
     { field: 'memory_bytes', label: 'Resident', color: '--series-3', filled: true },
@@ -75,5 +75,5 @@ function gapsText(nodes, summed) {
   const reasons = nodes.filter((node) => node.gap).map(({ id, gap, since_unix: since }) =>
     `node ${id}: ${gap}${gap === 'restarted' && since ? ` at ${clock(since * 1000)}` : ''}`);
   const why = reasons.length > 0 ? ` (${reasons.join('; ')})` : '';
-  return summed ? `The sums are unknown here${why}. Dots show the part of the other nodes.` : `Figures are missing here${why}.`;
+  return summed ? `Totals are incomplete here${why}. Dots show the total for the remaining nodes.` : `Data is missing here${why}.`;
 }
