@@ -59,7 +59,13 @@ func hasAnchor(text, anchor string) bool {
 // TestManualLinks checks that relative links lead somewhere, and that the index leads to every page.
 func TestManualLinks(t *testing.T) {
 	paths, index := modulePaths(t), readFile(t, path.Join(moduleRoot, "docs/README.md"))
-	for _, p := range readPages(t) {
+	pages := readPages(t)
+	for _, name := range paths {
+		if strings.HasPrefix(name, "test/") && path.Base(name) == "README.md" {
+			pages = append(pages, page{name, readFile(t, path.Join(moduleRoot, name))})
+		}
+	}
+	for _, p := range pages {
 		if path.Base(p.path) != "README.md" && !strings.Contains(index, strings.TrimPrefix(p.path, "docs/")+")") {
 			t.Errorf("docs/README.md lacks %s", p.path)
 		}

@@ -35,7 +35,7 @@ func TestManualReference(t *testing.T) {
 }
 
 func settingsTable() string {
-	table := "\n| setting | default | allowed | meaning |\n|---|---|---|---|\n"
+	table := "\n| Setting | Default | Allowed values | Description |\n|---|---|---|---|\n"
 	for _, s := range catalog.Settings() {
 		allowed := s.Format(s.Min) + " to " + s.Format(s.Max)
 		if s.Kind == catalog.SettingBoolean || s.Kind == catalog.SettingText {
@@ -95,7 +95,7 @@ var (
 
 // metricsTables keeps the order of a scrape, which is by name.
 func metricsTables(scrape string) string {
-	const head = "\n\n| metric | type | labels | meaning |\n|---|---|---|---|\n"
+	const head = "\n\n| Metric | Type | Labels | Description |\n|---|---|---|---|\n"
 	current, deprecated := "\n## Current"+head, "\n## Deprecated"+head
 	for _, m := range metricFamily.FindAllStringSubmatch(scrape, -1) {
 		name, help, kind, labels := m[1], m[2], m[3], strings.ReplaceAll(labelValue.ReplaceAllString(m[4], ""), ",", ", ")

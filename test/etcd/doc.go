@@ -6,7 +6,7 @@
 //	make backup-drill DRILLS=s3
 //	make release-test CHECKS=deb
 //
-// suites.go lists the suites, and docs/internals/testing.md describes them. With -apps the suites are the real programs of apps.go,
+// suites.go lists the suites, and test/etcd/README.md describes them. With -apps the suites are the real programs of apps.go,
 // which install.go installs; with -drill too, they are its drills of backup and restore, and with -release the checks of
 // release.go. Binaries and logs go to $SUITES_BIN. The
 // command runs in its own folder, and needs Linux.

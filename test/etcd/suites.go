@@ -37,7 +37,7 @@ const storageTests = "k8s.io/apiserver/pkg/storage/"
 const needNewStore = "TestTooLargeResourceVersionErrorForWatchList|TestWatch/RangeStream/WatchSemantics/sendInitialEvents=false,_RV=1"
 
 // commonLeftOut and e2eLeftOut match the tests of etcd that need what Kiloraft does differently.
-// docs/internals/testing.md has the reasons, in the same order.
+// test/etcd/README.md has the reasons, in the same order.
 var (
 	commonLeftOut = []string{
 		"^TestMemberAdd$/./^StrictReconfigCheck$/^NoWaitForQuorum$",

@@ -14,7 +14,7 @@ import (
 var update = flag.Bool("update", false, "write the table of flags into the manual")
 
 func TestManualHasTheTable(t *testing.T) {
-	want := "\n| flags | are | note |\n|---|---|---|\n"
+	want := "\n| Flags | Treatment | Notes |\n|---|---|---|\n"
 	for i, r := range table {
 		var names []string
 		for d := range table[i].definitions() {
