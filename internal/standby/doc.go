@@ -23,6 +23,12 @@
 //     time to live has passed do not count.
 //   - The standby has refused this source before.
 //
+// A time to live counts as passed if replication was down for that long, less one minute.
+//
+// etcd's grpc-proxy keeps connections open across a restart, so behind it the standby reads /metrics before each write.
+// If the proxy cannot forward that path, only etcd's term, revision, raft log and last written key can show a rollback.
+// A proxy with an empty --advertise-client-url is not recognized.
+//
 // # A planned promotion
 //
 //	standby    source
