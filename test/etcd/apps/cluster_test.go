@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	clusterHeading = "The cluster of the examples"
+	clusterHeading = "Set up the example cluster"
 	rootPassword   = "root-secret"
 )
 

@@ -101,9 +101,9 @@ func TestMachineDebianEtcd(t *testing.T) {
 	g.follow(replacingPage, "After a purge of Debian's package", 0)
 	g.expect(get+"; etcdctl get after", row, "stall")
 
-	g.follow(replacingPage, "Go back", 0)
+	g.follow(replacingPage, "Roll back", 0)
 	g.run("systemctl stop etcd; rm /etc/systemd/system/etcd.service.d/kiloraft.conf; systemctl daemon-reload")
-	oneMember := regexp.MustCompile(`,m2=\S+`).ReplaceAllString(blockOf(t, replacingPage, "Go back", 1), "")
+	oneMember := regexp.MustCompile(`,m2=\S+`).ReplaceAllString(blockOf(t, replacingPage, "Roll back", 1), "")
 	g.run(strings.NewReplacer("etcdutl", "etcdctl", "m1", "guest", "https://10.0.0.1", "http://localhost").Replace(oneMember))
 	g.expect("systemctl start etcd; pgrep -x etcd; "+get+"; etcdctl get after", row, "stall")
 }

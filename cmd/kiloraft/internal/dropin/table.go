@@ -21,7 +21,8 @@ type row struct {
 	treatment treatment
 	// flags are separated by spaces. NAME=VALUE has a default. NAME? is a boolean, NAME# a number, NAME~ a duration.
 	flags string
-	// note says what the flags do here, or what to do instead.
+	// note says what the flags do here, or what to do instead. The notes of honoured and own flags are Markdown for
+	// the manual. The others appear in errors and in the output of --check.
 	note string
 }
 
@@ -30,43 +31,65 @@ type row struct {
 var table = []row{
 	{honoured, "name=default data-dir config-file version?", ""},
 	{honoured, "listen-client-urls=http://localhost:2379 listen-client-http-urls advertise-client-urls",
-		"all serve gRPC and HTTP, but without the gateway the second is like --listen-metrics-urls; " +
-			"unix:// and unixs:// work"},
+		"All client URLs serve gRPC and HTTP, and can use `unix://` or `unixs://`. If the JSON gateway is " +
+			"disabled, `--listen-client-http-urls` behaves like `--listen-metrics-urls`."},
 	{honoured, "listen-peer-urls=http://localhost:2380 initial-advertise-peer-urls",
-		"the cluster port; members call the first advertised URL, and only the one that serves it is opened"},
-	{honoured, "feature-gates set-member-localaddr?", "of the gates only SetMemberLocalAddr; the others are logged"},
-	{honoured, "listen-metrics-urls", "metrics and health checks, without a user"},
+		"Members connect only to the first advertised URL, so Kiloraft opens only the corresponding listen " +
+			"URL. See [The peer port](#the-peer-port)."},
+	{honoured, "feature-gates set-member-localaddr?",
+		"Only the `SetMemberLocalAddr` feature gate is supported. Other gates are logged and ignored."},
+	{honoured, "listen-metrics-urls",
+		"These URLs serve metrics and health checks without requiring a login."},
 	{honoured, "initial-cluster initial-cluster-state=new initial-cluster-token=etcd-cluster",
-		"saved at the first start; later the list only finds members that have moved"},
-	{honoured, "discovery-srv discovery-srv-name", "in place of --initial-cluster, until the member has a cluster"},
-	{honoured, "wal-dir", "a takeover reads etcd's log there; Kiloraft's own log is in --data-dir"},
+		"The values are saved at the first start. After that, `--initial-cluster` is used only to locate " +
+			"members whose addresses have changed."},
+	{honoured, "discovery-srv discovery-srv-name",
+		"DNS discovery replaces `--initial-cluster`, and is used only to bootstrap or join a cluster."},
+	{honoured, "wal-dir",
+		"The takeover reads etcd's WAL from this directory. Kiloraft keeps its own WAL in `--data-dir`."},
 	{honoured, "max-learners#=1", ""},
-	{honoured, "force-new-cluster?", "[once](../operating/recovering.md#members-of-kiloraft-etcd), not at each start"},
+	{honoured, "force-new-cluster?",
+		"The flag [takes effect once](../operating/recovering.md#members-of-kiloraft-etcd), even if you leave " +
+			"it set across restarts."},
 	{honoured, "cert-file key-file auto-tls? trusted-ca-file client-cert-auth? client-crl-file " +
 		"client-cert-allowed-hostname enable-grpc-gateway?=true", ""},
-	{honoured, "tls-min-version tls-max-version cipher-suites", "for clients; members speak TLS 1.3"},
+	{honoured, "tls-min-version tls-max-version cipher-suites",
+		"These flags apply to client connections. Peer connections always use TLS 1.3."},
 	{honoured, "peer-cert-file peer-key-file peer-client-cert-file peer-client-key-file peer-trusted-ca-file " +
 		"peer-client-cert-auth? peer-crl-file peer-cert-allowed-cn peer-cert-allowed-hostname " +
 		"peer-skip-client-san-verification? peer-auto-tls?", ""},
-	{honoured, "auth-token=simple auth-token-ttl#", "the lifetime sets auth.token_ttl at each start, and counts from " +
-		"a token's last use; the keys of jwt are not used, and jwt without priv-key is refused; " +
-		"with an empty --auth-token no password logs in"},
+	{honoured, "auth-token=simple auth-token-ttl#",
+		"Kiloraft issues [its own tokens](../operating/users.md#tokens), whose TTL is measured from their " +
+			"last use. The TTL from these flags is copied to the `auth.token_ttl` setting at every start. The " +
+			"`jwt` type requires `priv-key`, although the signing keys are not used. An empty `--auth-token` " +
+			"disables password authentication."},
 	{honoured, "auto-compaction-mode=periodic auto-compaction-retention=0",
-		"they set etcd.compaction at each start"},
-	{honoured, "quota-backend-bytes#", "sets etcd.history_size at each start: it bounds history, and refuses no write"},
-	{honoured, "watch-progress-notify-interval~", "the default is 5s"},
+		"These flags update the `etcd.compaction` setting at every start."},
+	{honoured, "quota-backend-bytes#",
+		"Unlike in etcd, reaching the quota does not block writes. Kiloraft discards the oldest history " +
+			"instead. The flag updates the `etcd.history_size` setting at every start."},
+	{honoured, "watch-progress-notify-interval~",
+		"The default is 5 seconds."},
 	{honoured, "log-level=info debug? log-format=json log-outputs=default log-output", ""},
-	{honoured, "max-request-bytes# max-txn-ops#", "if they are given; Kiloraft's own limits apply, too"},
+	{honoured, "max-request-bytes# max-txn-ops#",
+		"These limits are enforced only if you set them. They cannot raise [Kiloraft's own " +
+			"limits](differences.md#limits)."},
 	{honoured, "warning-apply-duration~ warning-unary-request-duration~",
-		"calls are [logged](../operating/slow.md#the-log) from the lower one on; the default is 300ms"},
-	{honoured, "enable-pprof?", "while authentication is on, only for root"},
+		"The lower of the two values is the threshold for [logging slow " +
+			"requests](../operating/slow.md#the-log). The default is 300 ms."},
+	{honoured, "enable-pprof?",
+		"When authentication is enabled, profiling requires the root role."},
 	{honoured, "enable-distributed-tracing? distributed-tracing-address distributed-tracing-service-name=etcd " +
 		"distributed-tracing-instance-id distributed-tracing-sampling-rate#=0",
-		"[one span](../operating/slow.md#traces) for each sampled call"},
+		"Each sampled request produces [one span](../operating/slow.md#traces)."},
 
-	{own, "check?", "[says what a start would do](#check), and changes nothing; only on the command line"},
-	{own, "memory locality audit-log", "as in `kiloraft start`; their variables begin with KILORAFT_"},
-	{own, "standby?", "a new cluster is [a standby](#members-of-a-standby); also KILORAFT_STANDBY or ETCD_STANDBY"},
+	{own, "check?",
+		"This flag performs a [dry run](#check). You can set it only on the command line."},
+	{own, "memory locality audit-log",
+		"These flags work as in `kiloraft start`. Their environment variables use the `KILORAFT_` prefix."},
+	{own, "standby?",
+		"This flag bootstraps a new cluster as a [standby](#members-of-a-standby). You can also set " +
+			"`KILORAFT_STANDBY` or `ETCD_STANDBY`."},
 
 	{ignored, "heartbeat-interval election-timeout initial-election-tick-advance? pre-vote? snapshot-count " +
 		"snapshot-catchup-entries max-snapshots max-wals raft-read-timeout raft-write-timeout " +

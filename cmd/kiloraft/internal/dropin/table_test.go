@@ -14,13 +14,30 @@ import (
 var update = flag.Bool("update", false, "write the table of flags into the manual")
 
 func TestManualHasTheTable(t *testing.T) {
-	want := "\n| Flags | Treatment | Notes |\n|---|---|---|\n"
-	for i, r := range table {
+	want := "\n| Flags | Status | Notes |\n|---|---|---|\n"
+	addRow := func(names []string, status, note string) {
+		want += fmt.Sprintf("| %s | %s | %s |\n", strings.Join(names, ", "), status, note)
+	}
+	var ignoredNames, rejectedNames []string // explained in the prose above the table
+	for _, r := range table {
 		var names []string
-		for d := range table[i].definitions() {
+		for d := range r.definitions() {
 			names = append(names, "`--"+d.name+"`")
 		}
-		want += fmt.Sprintf("| %s | %s | %s |\n", strings.Join(names, ", "), r.treatment, r.note)
+		switch r.treatment {
+		case honoured:
+			addRow(names, "Supported", r.note)
+		case own:
+			addRow(names, "Kiloraft only", r.note)
+		case ignored:
+			ignoredNames = append(ignoredNames, names...)
+		case refused, leftOver:
+			rejectedNames = append(rejectedNames, names...)
+		default:
+			t.Fatalf("the manual has no row for the treatment %q", r.treatment)
+		}
 	}
+	addRow(ignoredNames, "[Ignored](#ignored-flags)", "")
+	addRow(rejectedNames, "[Rejected](#rejected-flags)", "")
 	clitest.CheckGenerated(t, "../../../../docs/etcd/replacing.md", want, *update)
 }
