@@ -27,7 +27,8 @@
 // prefix, and then their caller.
 //
 // Memory does not grow with the number of callers or prefixes. A row takes about 300 bytes. There are 2,048 for each of
-// at most 16 stripes, 6,000 for the last minute, and 3,000 for the last hour.
+// at most 16 stripes, 6,000 for the last minute, and 3,000 for the last hour. That is about 13 MiB in total.
+// Each past minute keeps 48 rows, chosen from the largest by each measure (window.go).
 //
 // A call that is not logged takes only the lock of one stripe, and allocates nothing if that has its row.
 package calls

@@ -42,12 +42,12 @@ func TestMachineContainers(t *testing.T) {
 	}
 
 	g.run("systemctl start docker")
-	g.follow(installingPage, "A store to try", 0)
+	g.follow(installingPage, "Trying Kiloraft in Docker", 0)
 	g.awaitOutput("the store", "curl -fsS 127.0.0.1:2379/readyz")
-	g.follow(installingPage, "A store to try", 1, "world")
+	g.follow(installingPage, "Trying Kiloraft in Docker", 1, "world")
 	g.expect("curl -fsS 127.0.0.1:2379/console/", "Kiloraft")
 	g.expect("docker stop kiloraft; docker inspect -f code={{.State.ExitCode}} kiloraft; docker rm kiloraft", "code=0")
-	g.follow(installingPage, "A store to try", 0)
+	g.follow(installingPage, "Trying Kiloraft in Docker", 0)
 	g.awaitOutput("the key in the volume", "etcdctl get hello", "world")
 	g.run("docker rm -f kiloraft")
 
