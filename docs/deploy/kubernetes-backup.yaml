@@ -1,7 +1,7 @@
-# The continuous backup of the cluster of kubernetes.yaml. One pod backs up, and the other stands by.
-# Set --to, which each cluster needs for itself, and --s3-endpoint. For Amazon's S3, give --s3-region instead.
+# A continuous backup of the cluster in kubernetes.yaml. One pod is active, and the other is a spare.
+# Set --to to a location that no other cluster uses, and set --s3-endpoint. For Amazon S3, set --s3-region instead.
 #
-# Keep copies of the key and of the credentials outside this Kubernetes cluster: without them nothing can be restored.
+# Keep copies of the encryption key and the S3 credentials outside this Kubernetes cluster. A restore requires both.
 #
 #   kiloraft cert create-client backup --admin --ca-dir ca --certs-dir backup
 #   (umask 077; openssl rand -hex 32 >backup/backup.key)
@@ -9,9 +9,10 @@
 #   kubectl create secret generic kiloraft-backup-s3 --from-env-file=s3.env    # AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
 #   kubectl apply -f kubernetes-backup.yaml
 #
-# To end the backup, delete the Deployment first, and then run `kiloraft backup stop`. A pod that is restarted begins again.
+# To stop backing up, delete the Deployment before you run `kiloraft backup stop`. Otherwise, a restarted pod starts
+# the backup again.
 #
-# Generated from the chart by `make manifests`. Checksum: f97178f13f89
+# Generated from the chart by `make manifests`. Checksum: 98263cdd19fc
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -1,21 +1,22 @@
-# Lets the Prometheus Operator scrape the cluster of kubernetes.yaml, as the job "kiloraft". Apply it in the cluster's namespace.
+# Lets the Prometheus Operator scrape the cluster in kubernetes.yaml, under the job name "kiloraft".
+# Apply this file in the cluster's namespace.
 #
 #   kiloraft cert create-client prometheus --ca-dir ca --certs-dir prometheus
 #   kubectl create secret generic kiloraft-prometheus --from-file=prometheus
 #   kubectl apply -f kubernetes-monitoring.yaml
 #
-# While authentication is on, the alerts on quotas and rates need a user "prometheus" with the role root.
+# If authentication is enabled, the quota and rate limit alerts require a "prometheus" user with the root role.
 #
-# The alerts are the spec of a PrometheusRule, and Grafana's sidecar finds the dashboard in a ConfigMap:
+# Load the alerts as a PrometheusRule, and the dashboard as a ConfigMap for the Grafana sidecar:
 #
 #   { printf 'apiVersion: monitoring.coreos.com/v1\nkind: PrometheusRule\nmetadata: {name: kiloraft}\nspec:\n'
 #     sed 's/|kube-etcd//g; s/^/  /' prometheus-alerts.yaml; } | kubectl apply -f -
 #   kubectl create configmap kiloraft-dashboard --from-file=grafana-dashboard.json
 #   kubectl label configmap kiloraft-dashboard grafana_dashboard=1
 #
-# If your Prometheus selects monitors and rules by a label, like kube-prometheus-stack by "release", add that label to both.
+# If your Prometheus selects monitors and rules by label (kube-prometheus-stack uses "release"), add that label to both.
 #
-# Generated from the chart by `make manifests`. Checksum: 3b745c0cad7e
+# Generated from the chart by `make manifests`. Checksum: 17f5d102ad17
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:

@@ -1,14 +1,15 @@
-# Restores what kubernetes-backup.yaml has saved into a new cluster of kubernetes.yaml. It uses the same two secrets.
-# It restores the newest revision, or add --time=2026-03-01T14:05:00Z. "10m ago" would differ for each pod.
+# Restores the backup from kubernetes-backup.yaml into a new cluster created by kubernetes.yaml, using the same two
+# secrets as the backup. By default, the latest revision is restored. For an earlier point, add an absolute time such as
+# --time=2026-03-01T14:05:00Z. A relative time such as "10m ago" would change each time the Job retries.
 #
 #   kubectl delete deployment kiloraft-backup    # it belongs to the lost cluster
-#   kubectl apply -f kubernetes.yaml             # with empty volumes; keep the clients away
+#   kubectl apply -f kubernetes.yaml             # with empty volumes; do not start any clients yet
 #   kubectl apply -f kubernetes-restore.yaml
 #   kubectl logs -f job/kiloraft-restore
 #
 # Then start the clients, and apply kubernetes-backup.yaml again.
 #
-# Generated from the chart by `make manifests`. Checksum: 5a9e5f418590
+# Generated from the chart by `make manifests`. Checksum: 7100f039c812
 apiVersion: batch/v1
 kind: Job
 metadata:

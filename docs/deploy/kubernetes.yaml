@@ -1,9 +1,10 @@
-# A cluster of three nodes. All have the same command line: they create the cluster together, and a
-# pod that has lost its volume joins the cluster that the others have.
-# `make release` builds the image. Put your registry in front, or load it onto the machines.
+# A three-node cluster. All nodes use the same command line: they bootstrap the cluster together, and a pod that loses
+# its volume rejoins the existing cluster.
+# Build the image with `make release`. Then push it and add your registry to the image name below, or load the image
+# onto each Kubernetes node.
 #
-# The nodes share a certificate, in a secret. Its wildcards cover every pod, also those that are added later.
-# Put your namespace in place of "default". localhost and 127.0.0.1 are for kubectl port-forward.
+# The nodes share one certificate, which is stored in a secret. Its wildcards also cover pods that you add later.
+# Replace "default" with your namespace. localhost and 127.0.0.1 are needed for kubectl port-forward.
 #
 #   kiloraft cert create-ca --certs-dir ca
 #   kiloraft cert create-node '*.kiloraft' '*.kiloraft.default.svc' '*.kiloraft.default.svc.cluster.local' \
@@ -13,11 +14,11 @@
 #   kubectl apply -f kubernetes.yaml
 #
 # Clients in the same namespace use kiloraft-0.kiloraft:7400,kiloraft-1.kiloraft:7400,kiloraft-2.kiloraft:7400.
-# For more nodes raise replicas, and keep the list of --join as it is: three addresses are enough to find
-# the cluster. Each pod needs a machine of its own. Before replicas are taken away, decommission their nodes
-# (kiloraft node decommission). Afterwards delete their volume claims: such a store never joins again.
+# To add nodes, increase replicas. Leave the --join list unchanged, because three addresses are enough to find the
+# cluster. Each pod needs a separate Kubernetes node. Before you decrease replicas, decommission the affected nodes
+# (kiloraft node decommission). Afterward, delete their volume claims, because a decommissioned store cannot rejoin.
 #
-# Generated from the chart by `make manifests`. Checksum: 8f3f15efff7a
+# Generated from the chart by `make manifests`. Checksum: af094ae4cd13
 apiVersion: v1
 kind: Service
 metadata:

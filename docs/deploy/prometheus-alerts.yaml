@@ -1,8 +1,13 @@
-# Prometheus' alert rules for Kiloraft. docs/operating/alerts.md has a section for each: what it means, and what to do.
+# Prometheus alerting rules for Kiloraft. docs/operating/alerts.md explains each alert and how to respond.
 #
-# A cluster is a job whose name begins with "kiloraft" (see prometheus.yaml), or kube-prometheus-stack's job "kube-etcd".
-# Remove the latter from the rules unless Kiloraft has replaced Kubernetes' own etcd. The chart does that.
-# critical: data is not served or is in danger, so wake somebody. warning: look today. info: a tenant has reached its limit.
+# The rules treat each scrape job whose name starts with "kiloraft" as one cluster (see prometheus.yaml). They also match
+# the "kube-etcd" job from kube-prometheus-stack. Remove that job from the rules unless Kiloraft has replaced the etcd
+# of your Kubernetes control plane. The Helm chart always removes it.
+#
+# Severities:
+#   critical: Data is unavailable or at risk. Page the on-call operator.
+#   warning:  Investigate the same day.
+#   info:     A tenant is close to its quota or is being rate limited.
 groups:
   - name: kiloraft-availability
     rules:
@@ -11,16 +16,16 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No node of {{ $labels.job }} answers and reaches a leader of the meta shard."
+          summary: "Every node in {{ $labels.job }} is either unreachable or unable to reach the meta shard leader."
           runbook: docs/operating/alerts.md#kiloraftclusterisunavailable
 
       - alert: KiloraftShardsHaveNoLeader
-        # No replica of a node that is cut off knows a leader, although the shards may serve.
+        # On a partitioned node, every replica is leaderless even if its shard is available.
         expr: max by (job) (kiloraft_replicas_leaderless > 0 and etcd_server_has_leader == 1)
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "At least {{ $value }} shards of {{ $labels.job }} have no leader."
+          summary: "At least {{ $value }} shards in {{ $labels.job }} have no leader."
           runbook: docs/operating/alerts.md#kiloraftshardshavenoleader
 
       - alert: KiloraftNodeIsDown
@@ -28,7 +33,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer Prometheus."
+          summary: "Prometheus cannot scrape {{ $labels.instance }}."
           runbook: docs/operating/alerts.md#kiloraftnodeisdown
 
       - alert: KiloraftNodeIsCutOff
@@ -36,7 +41,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not reach the meta shard, and other nodes do."
+          summary: "{{ $labels.instance }} cannot reach the meta shard, although other nodes can."
           runbook: docs/operating/alerts.md#kiloraftnodeiscutoff
 
       - alert: KiloraftNodeRestartsOften
@@ -52,7 +57,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} shards of {{ $labels.job }} have too few voters that answer."
+          summary: "{{ $value }} shards in {{ $labels.job }} have too few responsive voters."
           runbook: docs/operating/alerts.md#kiloraftshardsareunderreplicated
 
       - alert: KiloraftShardsAreBadlySpread
@@ -60,7 +65,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} shards of {{ $labels.job }} needlessly depend on one zone or region."
+          summary: "{{ $value }} shards in {{ $labels.job }} depend on a single zone or region, although a safer layout is possible."
           runbook: docs/operating/alerts.md#kiloraftshardsarebadlyspread
 
       - alert: KiloraftElectionsAreFrequent
@@ -68,7 +73,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} has called {{ $value | printf "%.0f" }} elections for each of its replicas in 15 minutes.'
+          summary: '{{ $labels.instance }} has started {{ $value | printf "%.0f" }} elections per replica in 15 minutes.'
           runbook: docs/operating/alerts.md#kiloraftelectionsarefrequent
 
       - alert: KiloraftIsNotScraped
@@ -76,7 +81,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'Prometheus has no target in a job whose name begins with "kiloraft".'
+          summary: 'Prometheus has no targets in any job whose name starts with "kiloraft".'
           runbook: docs/operating/alerts.md#kiloraftisnotscraped
 
   - name: kiloraft-requests
@@ -88,7 +93,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.job }} fail."
+          summary: "{{ $value | humanizePercentage }} of requests to {{ $labels.job }} are failing."
           runbook: docs/operating/alerts.md#kiloraftrequestsfail
 
       - alert: KiloraftRequestsAreSlow
@@ -99,7 +104,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The slowest 1 % of {{ $labels.kind }}{{ $labels.grpc_method }}s on {{ $labels.instance }} take more than {{ $value | humanizeDuration }}."
+          summary: "The p99 latency of {{ $labels.kind }}{{ $labels.grpc_method }} requests on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
           runbook: docs/operating/alerts.md#kiloraftrequestsareslow
 
       - alert: KiloraftTransactionBlocksKeys
@@ -107,7 +112,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "A transaction without an outcome has blocked keys on {{ $labels.instance }} for {{ $value | humanizeDuration }}."
+          summary: "An unresolved transaction has been blocking keys on {{ $labels.instance }} for {{ $value | humanizeDuration }}."
           runbook: docs/operating/alerts.md#kilorafttransactionblockskeys
 
       - alert: KiloraftWatchesAreHeldBack
@@ -115,7 +120,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "A shard on {{ $labels.instance }} has held back watches for {{ $value | humanizeDuration }}."
+          summary: "A shard on {{ $labels.instance }} has been stalling watches for {{ $value | humanizeDuration }}."
           runbook: docs/operating/alerts.md#kiloraftwatchesareheldback
 
   - name: kiloraft-data
@@ -140,11 +145,11 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The backup of {{ $labels.job }} cannot restore the writes of the last minute."
+          summary: "The continuous backup of {{ $labels.job }} has no restore point within the last minute."
           runbook: docs/operating/alerts.md#kiloraftbackupisold
 
       - alert: KiloraftStandbyIsBehind
-        # A node that is cut off has an old record.
+        # A partitioned node computes the lag from stale data.
         expr: max by (job) (kiloraft_standby_lag_seconds > 60 and etcd_server_has_leader == 1)
         for: 1m
         labels: {severity: warning}
@@ -157,7 +162,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }} takes no writes, because the promotion of a standby has not ended."
+          summary: "{{ $labels.job }} is not accepting writes because a standby promotion has not completed."
           runbook: docs/operating/alerts.md#kiloraftpromotionisunfinished
 
   - name: kiloraft-disks
@@ -167,7 +172,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The disk of {{ $labels.instance }} is full, and its shards go on without it or refuse new keys."
+          summary: "The disk on {{ $labels.instance }} is full. Affected shards are continuing without this node or rejecting new keys."
           runbook: docs/operating/alerts.md#kiloraftdiskisfull
 
       - alert: KiloraftDiskIsLowOnSpace
@@ -175,24 +180,24 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.instance }} has only {{ $value | humanize1024 }}B free."
+          summary: "The disk on {{ $labels.instance }} has only {{ $value | humanize1024 }}B free."
           runbook: docs/operating/alerts.md#kiloraftdiskislowonspace
 
       - alert: KiloraftDiskFillsUp
-        # The first load of an empty disk would look the same.
+        # The free space condition keeps the initial load of an empty disk from triggering the alert.
         expr: predict_linear(kiloraft_available_bytes[1h], 6 * 3600) < 0 and kiloraft_available_bytes < 0.4 * kiloraft_capacity_bytes
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "At the rate of the last hour, the disk of {{ $labels.instance }} is full within 6 hours."
+          summary: "Based on the last hour of growth, the disk on {{ $labels.instance }} will be full within 6 hours."
           runbook: docs/operating/alerts.md#kiloraftdiskfillsup
 
       - alert: KiloraftDiskHangs
-        # The node ends after 30 seconds, so one sample must be enough.
+        # The node exits after a 30-second stall, so a single sample must trigger the alert.
         expr: max_over_time(kiloraft_disk_stall_seconds[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.instance }} has hung for at least {{ $value | humanizeDuration }}."
+          summary: "The disk on {{ $labels.instance }} stalled for at least {{ $value | humanizeDuration }}."
           runbook: docs/operating/alerts.md#kiloraftdiskhangs
 
       - alert: KiloraftDiskIsSlow
@@ -200,7 +205,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "A sync of the WAL of {{ $labels.instance }} takes {{ $value | humanizeDuration }}."
+          summary: "The average WAL sync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
           runbook: docs/operating/alerts.md#kiloraftdiskisslow
 
       - alert: KiloraftCompactionIsBehind
@@ -208,18 +213,18 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "L0 of the store of {{ $labels.instance }} has {{ $value }} sublevels."
+          summary: "Storage engine compaction on {{ $labels.instance }} is falling behind ({{ $value }} L0 sublevels)."
           runbook: docs/operating/alerts.md#kiloraftcompactionisbehind
 
   - name: kiloraft-limits
     rules:
       - alert: KiloraftQuotaIsFull
-        # The meta shard's leader exports quotas. Without its instance, an alert outlasts a change of the leader.
+        # The meta shard's leader exports quota metrics. Dropping the instance label keeps the alert firing after a failover.
         expr: max by (job, prefix, resource) (kiloraft_quota_used / kiloraft_quota_limit) >= 1
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The prefix {{ $labels.prefix }} has reached its quota of {{ $labels.resource }}, and refuses new keys."
+          summary: "Prefix {{ $labels.prefix }} has reached its quota for {{ $labels.resource }} and is rejecting new keys."
           runbook: docs/operating/alerts.md#kiloraftquotaisfull
 
       - alert: KiloraftQuotaIsNearlyFull
@@ -227,7 +232,7 @@ groups:
         for: 15m
         labels: {severity: info}
         annotations:
-          summary: "The prefix {{ $labels.prefix }} uses {{ $value | humanizePercentage }} of its quota of {{ $labels.resource }}."
+          summary: "Prefix {{ $labels.prefix }} is using {{ $value | humanizePercentage }} of its quota for {{ $labels.resource }}."
           runbook: docs/operating/alerts.md#kiloraftquotaisnearlyfull
 
       - alert: KiloraftRateIsExceeded
@@ -236,8 +241,8 @@ groups:
         labels: {severity: info}
         annotations:
           summary: >-
-            The rate limit of {{ with $labels.user }}the user {{ . }}{{ else }}the prefix {{ $labels.prefix }}{{ end }}
-            refuses {{ $value | humanize }} requests a second.
+            The rate limit on {{ with $labels.user }}user {{ . }}{{ else }}prefix {{ $labels.prefix }}{{ end }}
+            is rejecting {{ $value | humanize }} requests per second.
           runbook: docs/operating/alerts.md#kiloraftrateisexceeded
 
   - name: kiloraft-maintenance
@@ -246,14 +251,14 @@ groups:
         expr: kiloraft_certificate_expiry_seconds - time() < 30 * 86400 or kiloraft_etcd_certificate_expiry_seconds - time() < 30 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "A certificate of {{ $labels.instance }} has {{ $value | humanizeDuration }} left."
+          summary: "A certificate on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           runbook: docs/operating/alerts.md#kiloraftcertificateexpiressoon
 
       - alert: KiloraftCertificateExpiresSoon
         expr: kiloraft_certificate_expiry_seconds - time() < 3 * 86400 or kiloraft_etcd_certificate_expiry_seconds - time() < 3 * 86400
         labels: {severity: critical}
         annotations:
-          summary: "A certificate of {{ $labels.instance }} has {{ $value | humanizeDuration }} left."
+          summary: "A certificate on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           runbook: docs/operating/alerts.md#kiloraftcertificateexpiressoon
 
       - alert: KiloraftUpgradeIsUnfinished
@@ -261,7 +266,7 @@ groups:
         for: 6h
         labels: {severity: warning}
         annotations:
-          summary: "The nodes of {{ $labels.job }} have run different releases for 6 hours."
+          summary: "The nodes in {{ $labels.job }} have been running different releases for 6 hours."
           runbook: docs/operating/alerts.md#kiloraftupgradeisunfinished
 
       - alert: KiloraftFileDescriptorsRunOut
@@ -269,7 +274,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors."
+          summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its file descriptor limit."
           runbook: docs/operating/alerts.md#kiloraftfiledescriptorsrunout
 
       - alert: KiloraftAuditEventsAreLost

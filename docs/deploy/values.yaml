@@ -1,68 +1,76 @@
-# NAME is the release's name, with "-kiloraft" appended unless it contains "kiloraft".
+# In these comments, NAME is the Helm release name, with "-kiloraft" appended unless it already contains "kiloraft".
 
-image: # `make release` builds it
+image: # Build the image with `make release`.
   repository: kiloraft
-  tag: "" # default: the chart's appVersion
-  pullSecrets: [] # names of secrets
+  tag: "" # Defaults to the chart's appVersion.
+  pullSecrets: [] # Names of image pull secrets.
 
-replicas: 3 # nodes: 1, or at least 3; each shard has three replicas until you set placement.replicas
-# --memory, a ceiling. A pod requests three times as much, so that it is not evicted under full load; that is its limit, too.
-# The least, 256MiB, is enough for a small store with a few hundred writes a second.
+# The number of Kiloraft nodes: either 1, or 3 or more. The number of replicas per shard is a separate cluster setting,
+# placement.replicas, which defaults to 3.
+replicas: 3
+# The value of --memory. Each pod's memory request and limit are three times this value, so that the pod is not evicted
+# under full load. The minimum, 256MiB, is enough for a small data set and a few hundred writes per second.
 memory: 1GiB
-cpu: "1" # a pod's request; there is no limit
-logFormat: text # or json
+cpu: "1" # The CPU request of each pod. No CPU limit is set.
+logFormat: text # Either text or json.
 
-# An admission policy that pauses every rollout while a pod is not ready, and keeps voters from being scaled away.
-# It needs Kubernetes 1.30, and the right to create objects outside the namespace.
+# Installs an admission policy that pauses rollouts while any pod is not ready, and prevents a scale-down from removing
+# nodes that still hold voters. Requires Kubernetes 1.30 or later, and permission to create cluster-scoped objects.
 rolloutGuard: false
 
-# Further flags of `kiloraft start`. These open a port for etcd's clients that have a password:
+# Additional flags for `kiloraft start`. For example, to open a port for etcd clients that authenticate with a password:
 # [--listen-client-urls=https://0.0.0.0:2379, --cert-file=/certs/node.crt, --key-file=/certs/node.key]
 extraArgs: []
 
-# Kubernetes refuses to change these in a StatefulSet. To grow the volumes, edit each claim, run
-# `kubectl delete statefulset NAME --cascade=orphan`, and upgrade with the new size. The pods go on running.
+# Kubernetes does not allow these values to change in an existing StatefulSet. To expand the volumes, edit each volume
+# claim, run `kubectl delete statefulset NAME --cascade=orphan`, and then run `helm upgrade` with the new size.
+# The pods keep running.
 storage:
   size: 100Gi
-  className: "" # default: the default class
+  className: "" # If empty, the default storage class is used.
 
-separateMachines: true # false lets nodes share a machine, as in kind or minikube
+separateMachines: true # Set to false to let pods share a Kubernetes node, for example in kind or minikube.
 zones:
-  required: false # true: a pod waits unless the pods then spread evenly over at least three zones
-  # Before Kubernetes 1.35 a pod cannot see its zone. Name an image with sh and kubectl, and an init container looks
-  # it up. Only that container gets a token, which may get Node objects.
+  required: false # If true, a pod stays pending unless the pods can be spread evenly across at least three zones.
+  # Before Kubernetes 1.35, a pod cannot see its zone. Specify an image that contains sh and kubectl, and an init
+  # container looks up the zone. Only that container receives a service account token, which can read Node objects.
   lookupImage: ""
 
 certificates:
-  # An issuer of cert-manager that puts ca.crt into its secrets. Without one, you create the secrets.
-  # The secrets are NAME-node-tls, NAME-backup-tls, NAME-prometheus-tls, and NAME-ops-tls for you: commands take its
-  # tls.crt and tls.key as client.ops.crt and client.ops.key. For a running cluster it must have the same authority.
+  # The name of a cert-manager issuer that includes ca.crt in its secrets. If empty, create the secrets yourself.
+  # To switch a running cluster to cert-manager, use an issuer with the cluster's existing CA.
+  # cert-manager creates NAME-node-tls, NAME-backup-tls, NAME-prometheus-tls and NAME-ops-tls. To run kiloraft commands,
+  # save tls.crt and tls.key from NAME-ops-tls as client.ops.crt and client.ops.key.
   issuer: ""
-  issuerKind: Issuer # or ClusterIssuer
-  extraDnsNames: [] # for the issuer's certificate of the nodes, such as a load balancer's
+  issuerKind: Issuer # Either Issuer or ClusterIssuer.
+  extraDnsNames: [] # Additional names for the node certificate from cert-manager, such as a load balancer's host name.
 
 backup:
-  to: "" # s3://BUCKET/PREFIX, for this cluster alone. To end the backup, empty it, and then run `kiloraft backup stop`
-  endpoint: "" # of a server other than Amazon's
+  # The backup location, as s3://BUCKET/PREFIX. Each cluster needs its own location.
+  # To stop backing up, clear this value, run `helm upgrade`, and then run `kiloraft backup stop`.
+  to: ""
+  endpoint: "" # The URL of an S3-compatible server. Leave empty for Amazon S3.
   region: ""
   keep: 7d
   rate: 100MiB/s
-  serviceAccount: "" # one that has a role at AWS, in place of the secret NAME-backup-s3
-  extraArgs: [] # for the restore, too. The secret NAME-backup is at /secrets: [--s3-ca-file=/secrets/s3-ca.crt]
+  serviceAccount: "" # A service account with an AWS IAM role, to use instead of the NAME-backup-s3 secret.
+  # Additional flags for both backup and restore. The NAME-backup secret is mounted at /secrets.
+  # Example: [--s3-ca-file=/secrets/s3-ca.crt]
+  extraArgs: []
 
 restore:
-  enabled: false # a Job restores backup.to; it refuses a cluster that has been written
-  time: "" # like 2026-03-01T14:05:00Z; default: the newest revision
+  enabled: false # Runs a Job that restores from backup.to. The Job fails if the cluster has already been written to.
+  time: "" # The point in time to restore, such as 2026-03-01T14:05:00Z. Defaults to the latest revision.
 
 monitoring:
-  enabled: false # a ServiceMonitor; needs the Prometheus Operator
-  labels: {} # by which your Prometheus selects monitors and rules, like {release: kube-prometheus-stack}
-  job: "" # begins with "kiloraft"; default: kiloraft-NAMESPACE-RELEASE
-  # Both cover all clusters that a Prometheus scrapes, so one release needs them.
-  rules: true # a PrometheusRule
-  dashboard: true # a ConfigMap for Grafana's sidecar
+  enabled: false # Creates a ServiceMonitor. Requires the Prometheus Operator.
+  labels: {} # Labels that Prometheus uses to select monitors and rules, such as {release: kube-prometheus-stack}.
+  job: "" # The scrape job name, which must start with "kiloraft". Defaults to kiloraft-NAMESPACE-RELEASE.
+  # The rules and the dashboard cover every cluster that Prometheus scrapes, so only one Helm release needs them.
+  rules: true # Creates a PrometheusRule.
+  dashboard: true # Creates a ConfigMap for the Grafana sidecar.
 
-# For all pods.
+# The following values apply to all pods.
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
@@ -71,6 +79,6 @@ podSecurityContext:
   runAsUser: 1000
   runAsGroup: 1000
   runAsNonRoot: true
-  fsGroup: 1000 # lets a process write its volume and read its secrets
-  fsGroupChangePolicy: OnRootMismatch # else every start changes the owner and mode of every file
+  fsGroup: 1000 # Lets each process write to its volume and read its secrets.
+  fsGroupChangePolicy: OnRootMismatch # Avoids changing the owner and mode of every file each time a pod starts.
   seccompProfile: {type: RuntimeDefault}

@@ -24,7 +24,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kiloraft, instance: n3}
             exp_annotations:
-              summary: 'n3 does not answer Prometheus.'
+              summary: 'Prometheus cannot scrape n3.'
               runbook: docs/operating/alerts.md#kiloraftnodeisdown
       - {alertname: KiloraftClusterIsUnavailable, eval_time: 20m}
       - {alertname: KiloraftIsNotScraped, eval_time: 20m}
@@ -34,7 +34,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kiloraft}
             exp_annotations:
-              summary: '9 shards of kiloraft have too few voters that answer.'
+              summary: '9 shards in kiloraft have too few responsive voters.'
               runbook: docs/operating/alerts.md#kiloraftshardsareunderreplicated
 
   - name: one zone holds majorities
@@ -49,7 +49,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kiloraft}
             exp_annotations:
-              summary: '2 shards of kiloraft needlessly depend on one zone or region.'
+              summary: '2 shards in kiloraft depend on a single zone or region, although a safer layout is possible.'
               runbook: docs/operating/alerts.md#kiloraftshardsarebadlyspread
 
   - name: the majority is lost, then the last node
@@ -67,7 +67,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: kiloraft}
             exp_annotations:
-              summary: 'No node of kiloraft answers and reaches a leader of the meta shard.'
+              summary: 'Every node in kiloraft is either unreachable or unable to reach the meta shard leader.'
               runbook: docs/operating/alerts.md#kiloraftclusterisunavailable
       - {alertname: KiloraftNodeIsCutOff, eval_time: 4m}
       - {alertname: KiloraftShardsHaveNoLeader, eval_time: 4m}
@@ -76,7 +76,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: kiloraft}
             exp_annotations:
-              summary: 'No node of kiloraft answers and reaches a leader of the meta shard.'
+              summary: 'Every node in kiloraft is either unreachable or unable to reach the meta shard leader.'
               runbook: docs/operating/alerts.md#kiloraftclusterisunavailable
 
   - name: a node is cut off, and later shards lose their leaders
@@ -97,7 +97,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kiloraft, instance: n2}
             exp_annotations:
-              summary: 'n2 does not reach the meta shard, and other nodes do.'
+              summary: 'n2 cannot reach the meta shard, although other nodes can.'
               runbook: docs/operating/alerts.md#kiloraftnodeiscutoff
       - {alertname: KiloraftShardsHaveNoLeader, eval_time: 10m}
       - alertname: KiloraftShardsHaveNoLeader
@@ -105,7 +105,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: kiloraft}
             exp_annotations:
-              summary: 'At least 2 shards of kiloraft have no leader.'
+              summary: 'At least 2 shards in kiloraft have no leader.'
               runbook: docs/operating/alerts.md#kiloraftshardshavenoleader
       - {alertname: KiloraftElectionsAreFrequent, eval_time: 40m}
 
@@ -124,7 +124,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kiloraft, instance: n1}
             exp_annotations:
-              summary: 'n1 has called 6 elections for each of its replicas in 15 minutes.'
+              summary: 'n1 has started 6 elections per replica in 15 minutes.'
               runbook: docs/operating/alerts.md#kiloraftelectionsarefrequent
       - alertname: KiloraftNodeRestartsOften
         eval_time: 6m
@@ -146,7 +146,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: 'Prometheus has no target in a job whose name begins with "kiloraft".'
+              summary: 'Prometheus has no targets in any job whose name starts with "kiloraft".'
               runbook: docs/operating/alerts.md#kiloraftisnotscraped
 
   - name: requests fail, and writes are slow
@@ -170,14 +170,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kiloraft}
             exp_annotations:
-              summary: '2% of the requests to kiloraft fail.'
+              summary: '2% of requests to kiloraft are failing.'
               runbook: docs/operating/alerts.md#kiloraftrequestsfail
       - alertname: KiloraftRequestsAreSlow
         eval_time: 15m
         exp_alerts:
           - exp_labels: {severity: warning, job: kiloraft, instance: n1, kind: write}
             exp_annotations:
-              summary: 'The slowest 1 % of writes on n1 take more than 750ms.'
+              summary: 'The p99 latency of write requests on n1 is 750ms.'
               runbook: docs/operating/alerts.md#kiloraftrequestsareslow
 
   - name: lists are slow although their pages are not
@@ -192,7 +192,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kube-etcd, instance: n1, grpc_service: etcdserverpb.KV, grpc_method: Range}
             exp_annotations:
-              summary: 'The slowest 1 % of Ranges on n1 take more than 750ms.'
+              summary: 'The p99 latency of Range requests on n1 is 750ms.'
               runbook: docs/operating/alerts.md#kiloraftrequestsareslow
 
   - name: keys and watches wait
@@ -208,14 +208,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: kiloraft, instance: n1}
             exp_annotations:
-              summary: 'A transaction without an outcome has blocked keys on n1 for 2m 0s.'
+              summary: 'An unresolved transaction has been blocking keys on n1 for 2m 0s.'
               runbook: docs/operating/alerts.md#kilorafttransactionblockskeys
       - alertname: KiloraftWatchesAreHeldBack
         eval_time: 3m
         exp_alerts:
           - exp_labels: {severity: warning, job: kiloraft, instance: n1}
             exp_annotations:
-              summary: 'A shard on n1 has held back watches for 3m 0s.'
+              summary: 'A shard on n1 has been stalling watches for 3m 0s.'
               runbook: docs/operating/alerts.md#kiloraftwatchesareheldback
 
   - name: replicas are damaged
@@ -257,7 +257,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kiloraft}
             exp_annotations:
-              summary: 'The backup of kiloraft cannot restore the writes of the last minute.'
+              summary: 'The continuous backup of kiloraft has no restore point within the last minute.'
               runbook: docs/operating/alerts.md#kiloraftbackupisold
 
   - name: a promotion stands still after five minutes; one node is cut off
@@ -284,7 +284,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: kiloraft}
             exp_annotations:
-              summary: 'kiloraft takes no writes, because the promotion of a standby has not ended.'
+              summary: 'kiloraft is not accepting writes because a standby promotion has not completed.'
               runbook: docs/operating/alerts.md#kiloraftpromotionisunfinished
 
   - name: a disk is low on space, then full
@@ -300,7 +300,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kiloraft, instance: n1}
             exp_annotations:
-              summary: 'The disk of n1 has only 2GiB free.'
+              summary: 'The disk on n1 has only 2GiB free.'
               runbook: docs/operating/alerts.md#kiloraftdiskislowonspace
       - {alertname: KiloraftDiskIsFull, eval_time: 9m}
       - {alertname: KiloraftDiskIsLowOnSpace, eval_time: 11m}
@@ -309,7 +309,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: kiloraft, instance: n1}
             exp_annotations:
-              summary: 'The disk of n1 is full, and its shards go on without it or refuse new keys.'
+              summary: 'The disk on n1 is full. Affected shards are continuing without this node or rejecting new keys.'
               runbook: docs/operating/alerts.md#kiloraftdiskisfull
 
   - name: disks fill; one slowly, and one is still nearly empty
@@ -328,7 +328,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kiloraft, instance: n1}
             exp_annotations:
-              summary: 'At the rate of the last hour, the disk of n1 is full within 6 hours.'
+              summary: 'Based on the last hour of growth, the disk on n1 will be full within 6 hours.'
               runbook: docs/operating/alerts.md#kiloraftdiskfillsup
 
   - name: a disk hangs, and its node ends
@@ -342,7 +342,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kiloraft, instance: n1}
             exp_annotations:
-              summary: 'The disk of n1 has hung for at least 12s.'
+              summary: 'The disk on n1 stalled for at least 12s.'
               runbook: docs/operating/alerts.md#kiloraftdiskhangs
       - {alertname: KiloraftDiskHangs, eval_time: 13m}
 
@@ -363,14 +363,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kiloraft, instance: n1}
             exp_annotations:
-              summary: 'A sync of the WAL of n1 takes 80ms.'
+              summary: 'The average WAL sync latency on n1 is 80ms.'
               runbook: docs/operating/alerts.md#kiloraftdiskisslow
       - alertname: KiloraftCompactionIsBehind
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: warning, job: kiloraft, instance: n1}
             exp_annotations:
-              summary: 'L0 of the store of n1 has 25 sublevels.'
+              summary: 'Storage engine compaction on n1 is falling behind (25 L0 sublevels).'
               runbook: docs/operating/alerts.md#kiloraftcompactionisbehind
 
   - name: a quota fills while the leader of the meta shard changes
@@ -388,7 +388,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, job: kiloraft, prefix: a/, resource: keys}
             exp_annotations:
-              summary: 'The prefix a/ uses 90% of its quota of keys.'
+              summary: 'Prefix a/ is using 90% of its quota for keys.'
               runbook: docs/operating/alerts.md#kiloraftquotaisnearlyfull
       - {alertname: KiloraftQuotaIsFull, eval_time: 19m}
       - {alertname: KiloraftQuotaIsNearlyFull, eval_time: 21m}
@@ -397,7 +397,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kiloraft, prefix: a/, resource: keys}
             exp_annotations:
-              summary: 'The prefix a/ has reached its quota of keys, and refuses new keys.'
+              summary: 'Prefix a/ has reached its quota for keys and is rejecting new keys.'
               runbook: docs/operating/alerts.md#kiloraftquotaisfull
 
   - name: rates refuse; one only for a moment
@@ -413,11 +413,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, job: kiloraft, prefix: a/}
             exp_annotations:
-              summary: 'The rate limit of the prefix a/ refuses 3 requests a second.'
+              summary: 'The rate limit on prefix a/ is rejecting 3 requests per second.'
               runbook: docs/operating/alerts.md#kiloraftrateisexceeded
           - exp_labels: {severity: info, job: kiloraft, user: bob}
             exp_annotations:
-              summary: 'The rate limit of the user bob refuses 5 requests a second.'
+              summary: 'The rate limit on user bob is rejecting 5 requests per second.'
               runbook: docs/operating/alerts.md#kiloraftrateisexceeded
 
   - name: certificates have 10, 2 and 31 days left
@@ -433,15 +433,15 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kiloraft, instance: n1}
             exp_annotations:
-              summary: 'A certificate of n1 has 10d 0h 0m 0s left.'
+              summary: 'A certificate on n1 expires in 10d 0h 0m 0s.'
               runbook: docs/operating/alerts.md#kiloraftcertificateexpiressoon
           - exp_labels: {severity: warning, job: kiloraft, instance: n2}
             exp_annotations:
-              summary: 'A certificate of n2 has 2d 0h 0m 0s left.'
+              summary: 'A certificate on n2 expires in 2d 0h 0m 0s.'
               runbook: docs/operating/alerts.md#kiloraftcertificateexpiressoon
           - exp_labels: {severity: critical, job: kiloraft, instance: n2}
             exp_annotations:
-              summary: 'A certificate of n2 has 2d 0h 0m 0s left.'
+              summary: 'A certificate on n2 expires in 2d 0h 0m 0s.'
               runbook: docs/operating/alerts.md#kiloraftcertificateexpiressoon
 
   - name: an upgrade has left a node behind
@@ -457,7 +457,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kiloraft}
             exp_annotations:
-              summary: 'The nodes of kiloraft have run different releases for 6 hours.'
+              summary: 'The nodes in kiloraft have been running different releases for 6 hours.'
               runbook: docs/operating/alerts.md#kiloraftupgradeisunfinished
 
   - name: file descriptors and the audit log
@@ -475,7 +475,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kiloraft, instance: n1}
             exp_annotations:
-              summary: 'n1 uses 90% of its file descriptors.'
+              summary: 'n1 is using 90% of its file descriptor limit.'
               runbook: docs/operating/alerts.md#kiloraftfiledescriptorsrunout
       - alertname: KiloraftAuditEventsAreLost
         eval_time: 2m
