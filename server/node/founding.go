@@ -100,14 +100,14 @@ func (f *Founding) checkVoters(voters int) {
 	})
 }
 
-// hasVoters reports whether a shard has that many voters. In a joint configuration the old voters are still needed.
+// hasVoters reports whether a shard has that many voters. A joint configuration needs them in both halves. It must count,
+// because a wide cluster that rebalances may have one in some shard at every moment.
 func hasVoters(d *shard.Descriptor, voters int) bool {
+	count := map[shard.Role]int{}
 	for _, r := range d.Replicas {
-		if r.Role == shard.Voter {
-			voters--
-		}
+		count[r.Role]++
 	}
-	return voters <= 0 && !d.IsJoint()
+	return count[shard.Voter]+min(count[shard.Incoming], count[shard.Outgoing]) >= voters
 }
 
 func (f *Founding) checkLater() {

@@ -102,7 +102,7 @@ func (m *mover) next(d *shard.Descriptor) (changes []shard.Change, done bool) {
 		return []shard.Change{{Kind: shard.Promote, Replica: target.ID}}, false
 	case old && source.Role == shard.Learner:
 		return []shard.Change{{Kind: shard.RemoveLearner, Replica: source.ID}}, false
-	case old:
+	case old && countVoters(d.Replicas) > replicationFactor: // or placement would promote it again, without end
 		return []shard.Change{{Kind: shard.Demote, Replica: source.ID}}, false
 	}
 	return nil, true
