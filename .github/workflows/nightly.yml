@@ -19,10 +19,21 @@ jobs:
           - sim-standby
           - sim-planted # all bugs, also the standby's
           - crash
-          - crash STORIES=1 KILORAFT_CROWDED=1
+          - sim-placement START=${{ github.run_number }}000
+          - time-lapse
+          - chaos DURATION=5m
           - chaos-upgrade
           - releases
-          - etcd-suites SUITES=migration
+          - upgrade-load
+          - etcd-suites
+          - etcd-apps
+          - backup-drill
+          - console-test
+          - alerts-test
+          - release-test
+          - release-twice
+          - machine-test
+          - bench-elastic PART=wide ARGS='-width 12'
           - fuzz
     runs-on: ubuntu-24.04
     timeout-minutes: 180
@@ -35,4 +46,10 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - run: chown -R root .
+      - run: >-
+          apt-get update && apt-get install -y --no-install-recommends
+          bzip2 chromium fonts-liberation libnss3-tools prometheus python3-etcd3
+      - uses: mamba-org/setup-micromamba@v2 # for the suites that install real applications
+        with:
+          init-shell: none
       - run: make ${{ matrix.make }}
