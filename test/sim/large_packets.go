@@ -2,6 +2,7 @@ package sim
 
 import (
 	"slices"
+	"time"
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/dialer/links"
@@ -15,9 +16,22 @@ func (n *Network) tooLarge(bytes int, source string, p links.Path, target string
 	})
 }
 
-// frameTooLarge is tooLarge on the path that source takes now.
-func (n *Network) frameTooLarge(bytes int, source, target string) bool {
-	return n.linkFaults != nil && n.tooLarge(bytes, source, n.path(source, target), target)
+// dropIfTooLarge is tooLarge for a frame that is sent now, on a connection that source has opened.
+func (n *Network) dropIfTooLarge(bytes int, source, target string) (dropped bool) {
+	if n.linkFaults == nil || !n.tooLarge(bytes, source, n.path(source, target), target) {
+		return false
+	}
+	if !slices.Contains(n.largePackets.sources, source) {
+		n.largePackets = largePacketLog{append(n.largePackets.sources, source), n.loop.now}
+	}
+	return true
+}
+
+// largePacketLog records when the fault began to affect each node. A node chooses the path of its own connections, and
+// cannot notice the fault before one of them carries a large packet.
+type largePacketLog struct {
+	sources []string
+	addedAt time.Duration // of the last source
 }
 
 // peerFrameStuck reports whether a frame of raft's transport is too large, or behind one that is. All these are lost
@@ -27,7 +41,7 @@ func (n *Network) peerFrameStuck(bytes int, source, target string, snapshot bool
 	f := n.peerFlows[direction]
 	switch {
 	case !snapshot && n.loop.now < f.stuckUntil:
-	case !n.frameTooLarge(bytes, source, target):
+	case !n.dropIfTooLarge(bytes, source, target):
 		return false
 	case snapshot:
 		n.noteDial(source, n.cluster.nodeNamed(target).Address)

@@ -87,7 +87,7 @@ func (p *serviceProbe) expect(call string) (served func()) {
 		if done {
 			return
 		}
-		since := began - min(c.faultAt, began)
+		since := began - min(max(c.faultAt, c.run.cluster.net.largePackets.addedAt), began)
 		c.figures.lateUntil = max(c.figures.lateUntil, since)
 		if c.promptAfter > 0 && since >= c.promptAfter {
 			c.run.checker.Fail("%s does not serve the %s within %v, %v after the fault", p.env.name, call, bound, since)
