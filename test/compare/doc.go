@@ -37,6 +37,9 @@
 // The part `long-txn`, not a default one, times transactions that compare and put 1,000 and 10,000 keys, in one shard
 // and in 100. It notes how long another client's put waits meanwhile.
 //
+// The part `expiry`, not a default one, writes keys with a TTL at half of each system's peak rate. It reports how late
+// they expire, and how late a lock expires beside them.
+//
 // The part `groups`, not a default one, counts what a put costs with 1 to 10,000 busy shards, beside the last release, etcd and
 // any -binary. It also measures the lag of a watch, the pause after a node's death and the time to restart.
 //

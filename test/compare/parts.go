@@ -198,6 +198,17 @@ var parts = []part{{
 	measure: inPairs((*config).measureLongTxns),
 	tables:  func(r *report) []table { return []table{r.LongTxn.sideBySide("guarded puts in one transaction")} },
 }, {
+	name: "expiry",
+	flags: func(c *config, f *flags) {
+		bounded(f, &c.expiryTime, "expiry-time", 5*time.Minute, 30*time.Second, 24*time.Hour,
+			"the part expiry writes keys with a TTL for `DURATION`")
+	},
+	takes: func(c *config) time.Duration {
+		return times(len(c.allSystems()), startAndStop+expiryPeakTime+c.expiryTime)
+	},
+	measure: once((*config).allSystems, (*config).measureExpiry),
+	tables:  func(r *report) []table { return []table{r.expiryTable()} },
+}, {
 	name: "merge",
 	flags: func(c *config, f *flags) {
 		bounded(f, &c.mergeShards, "merge-shards", 1000, shrunkShards, 10_000, "the part merge begins with `N` shards")

@@ -39,6 +39,7 @@ type report struct {
 	Survive        namedFigures     `json:"survive"`
 	Delete         namedFigures     `json:"delete"`
 	LongTxn        namedFigures     `json:"long_txn"`
+	Expiry         namedFigures     `json:"expiry"`
 	Merge          namedFigures     `json:"merge"`
 	List           namedFigures     `json:"list"`
 	Distance       []distanceFigure `json:"distance"`
