@@ -46,6 +46,7 @@ func openCluster(t testing.TB, shards int) (*routertest.Cluster, *client.Client)
 }
 
 func TestSuiteInOneProcess(t *testing.T) {
+	cputest.Long(t)
 	for _, shards := range []int{1, 13} {
 		t.Run(fmt.Sprint(shards, " shards"), func(t *testing.T) {
 			cluster := routertest.NewCluster(1, 3, shards)
@@ -56,6 +57,7 @@ func TestSuiteInOneProcess(t *testing.T) {
 
 // Callers notice no election and no split.
 func TestSuiteWhileLeadersMoveAndShardsSplit(t *testing.T) {
+	cputest.Long(t)
 	cluster := routertest.NewCluster(1, 3, 3)
 	var n int
 	cluster.Change(func() {

@@ -237,6 +237,7 @@ func largeLease(t *testing.T, r largeRange) {
 
 // There are more shards than prepares in flight.
 func TestDeleteOverManyShards(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	const shards = 260
 	r := allKeys(t, shards)

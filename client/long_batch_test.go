@@ -9,6 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -22,6 +23,7 @@ func (r largeRange) longBatch(keys int) (b client.BatchRequest) {
 }
 
 func TestLongBatches(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	const n = shard.BatchListMax
 	r, ctx := allKeys(t, 2), t.Context()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/sharedlease"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -103,6 +104,7 @@ func TestRevokedSharedLeaseIsReplaced(t *testing.T) {
 
 // A process whose clock is ahead has granted the leases of the next seconds.
 func TestLeaseOfAWrongClockIsNotShared(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c, stop := exampleClient()
 	defer stop()

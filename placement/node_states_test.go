@@ -275,6 +275,7 @@ func TestDeadAndLeavingNodesAreReplaced(t *testing.T) {
 // As TestDeadAndLeavingNodesAreReplaced, with nodes of different sizes and localities, and with
 // splits.
 func TestDeadAndLeavingNodesOfDifferentKindsAreReplaced(t *testing.T) {
+	cputest.Long(t)
 	splits := 0
 	for seed := range uint64(300) {
 		w := newChangingCluster(t, seed)

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -91,6 +92,7 @@ func TestFormatOfDisturbedSupport(t *testing.T) {
 }
 
 func TestAcceptedEntriesAndMessages(t *testing.T) {
+	cputest.Long(t)
 	l := goldentest.NewList(t, "raft", *update)
 	l.Values("entry of format", []byte{entryFormat}, 0, goldentest.ErrorOf(openEntry))
 

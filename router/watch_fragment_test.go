@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -65,6 +66,7 @@ func TestResumeWithinRevision(t *testing.T) {
 
 // The nodes obey their credit, fail at random, and have large revisions between small ones.
 func TestFragmentsAreExactAndBounded(t *testing.T) {
+	cputest.Long(t)
 	const shards, bufferBytes, newest = 4, 2000, 8
 	for seed := range uint64(5) {
 		random, held, most := rand.New(rand.NewPCG(seed, 0)), 0, 0

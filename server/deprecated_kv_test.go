@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -326,6 +327,7 @@ func TestDeprecatedKVLargeValues(t *testing.T) {
 
 // Responses that nobody reads use up the connection's budget, for this service and for etcd's alike.
 func TestDeprecatedKVSharesTheBudgetOfEtcdsAPI(t *testing.T) {
+	cputest.Long(t)
 	conn := startServer(t)
 	c := &kvCaller{pb.NewKVClient(conn), t, t.Context()}
 	c.put("k", string(make([]byte, shard.ValueBytesMax)))

@@ -158,6 +158,7 @@ func (crowdedFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 }
 
 func TestOtherFilesDoNotShortenTheRetention(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	cluster := pb.NewClusterClient(startServerWith(t, 1, func(c *Config) { c.disk = crowdedFS{vfs.Default} }))
 	s := awaitStatus(t, cluster, "the node has looked at its disk", func(s *pb.StatusResponse) bool { return s.Healthy && s.NodeInfos[0].UptimeSeconds > 1.5 })

@@ -14,11 +14,13 @@ import (
 	"golang.org/x/crypto/bcrypt"
 	"google.golang.org/grpc/status"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // Tools that declare users supply the same hash of a password each time.
 func TestTheSameHashRevivesNoToken(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	n := startAuthNode(t)
 	n.enable()
@@ -50,6 +52,7 @@ func TestTheSameHashRevivesNoToken(t *testing.T) {
 
 // A put with ignore_value sends the stored value again, and so its size decides whether the batch is too large.
 func TestAnErrorTellsAWriterNoSizeOfAValue(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	n := startAuthNode(t)
 	n.addUser("app")

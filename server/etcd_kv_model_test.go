@@ -19,6 +19,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // kvState is the content of a store.
@@ -361,6 +362,7 @@ func wrote(r *etcdpb.TxnResponse) bool {
 
 // Concurrent transactions get the responses that the model gives when it runs them in order of revision.
 func TestConcurrentEtcdTxnsAgainstAModel(t *testing.T) {
+	cputest.Long(t)
 	c := startKVModelCluster(t, true)
 	rapid.Check(t, func(t *rapid.T) {
 		m, header := c.reset(t)

@@ -163,6 +163,7 @@ func TestRefusedLongTxnsWriteNothing(t *testing.T) {
 }
 
 func TestComparedValuesMayExceedABatch(t *testing.T) {
+	cputest.Long(t)
 	const n = 100
 	kv, ctx := etcdpb.NewKVClient(startForLongTxns(t, 2)), t.Context()
 	succeed(kv.Txn(ctx, &etcdpb.TxnRequest{Success: overKeys(n, func(key []byte) *etcdpb.RequestOp {

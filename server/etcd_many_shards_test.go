@@ -4,10 +4,13 @@ import (
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // etcd takes 128 operations by default, and a compare over any range.
 func TestEtcdTxnInManyShards(t *testing.T) {
+	cputest.Long(t)
 	const shards = 128
 	conn, ctx := startServerWith(t, shards, func(*Config) {}), t.Context()
 	finalizeSingleNode(ctx, conn)

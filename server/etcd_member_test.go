@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 func TestEtcdMembersHaveTheSchemeOfTheirPort(t *testing.T) {
@@ -59,6 +60,7 @@ func TestEtcdHashKV(t *testing.T) {
 }
 
 func TestEtcdSnapshotsComeOneAtATime(t *testing.T) {
+	cputest.Long(t)
 	c, ctx := startEtcd(t, 1), t.Context()
 	for i := range 20 { // more than a stream's window can hold
 		if _, err := c.Put(ctx, fmt.Sprint(i), strings.Repeat("v", 1<<20)); err != nil {

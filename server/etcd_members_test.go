@@ -313,6 +313,7 @@ func TestMembersCopyFasterUnlessAnOperatorSaysOtherwise(t *testing.T) {
 }
 
 func TestMembersCompactAsTheirFlagsSay(t *testing.T) {
+	cputest.Long(t)
 	n := newEtcdNodes(t, 1, 1)[0]
 	n.cfg.Member.Compaction = autocompact.Policy{Period: time.Second}
 	startEtcdNodes(n)

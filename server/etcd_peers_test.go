@@ -152,6 +152,7 @@ func TestWhichCertificateIsAMember(t *testing.T) {
 }
 
 func TestMembersCallFromTheAddressOfTheirClientCertificate(t *testing.T) {
+	cputest.Long(t)
 	const local = "127.0.0.2"
 	needLoopback(t, local)
 	nodes, ca := newEtcdNodes(t, 2, 2), certstest.NewAuthority(t, "etcd")

@@ -14,6 +14,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs/certstest"
 	"github.com/kiloraft/kiloraft/internal/dialer"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -27,6 +28,7 @@ func needLoopback(t *testing.T, address string) {
 
 // The members are at 127.0.0.1, and the caller's certificate names only 127.0.0.2.
 func TestMemberWhoseCertificateNamesItsAddressIsRelayed(t *testing.T) {
+	cputest.Long(t)
 	const home, elsewhere = "127.0.0.2", "127.0.0.1"
 	needLoopback(t, home)
 	nodes, ca := newEtcdNodes(t, 2, 2), certstest.NewAuthority(t, "etcd")

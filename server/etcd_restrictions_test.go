@@ -8,9 +8,11 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 func TestTheRestrictionsOfAMembersFlagsHold(t *testing.T) {
+	cputest.Long(t)
 	nodes := newEtcdNodes(t, 3, 2)
 	a, b, ctx := nodes[0], nodes[1], t.Context()
 	flags := a.cfg.Member

@@ -11,9 +11,11 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs/certstest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 func TestMembersAgreeOnBeingAStandby(t *testing.T) {
+	cputest.Long(t)
 	nodes := newEtcdNodes(t, 2, 2)
 	a, b := nodes[0], nodes[1]
 	b.cfg.Standby = true // a would found

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 )
 
@@ -23,6 +24,7 @@ type leaseUser struct {
 
 // Package shard/lessor tests the rules. Here the user has to reach the lessor, by each protocol.
 func TestForeignLease(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	ctx, open := t.Context(), startEtcd(t, 4)
 	finalizeSingleNode(ctx, open.ActiveConnection())

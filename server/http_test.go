@@ -142,6 +142,7 @@ func enableAuthOverJSON(admin webClient, conn *grpc.ClientConn) {
 }
 
 func TestJSONCallsAreTheCallers(t *testing.T) {
+	cputest.Long(t)
 	n := startSecureServer(t)
 	client, admin := newWebClient(t, n.address, n.tlsConfig("client.client")), newWebClient(t, n.address, n.tlsConfig("client.admin"))
 	client.expect("/v3/kv/put", `{"key":"YQ==","value":"c2VjcmV0"}`, 200, "revision")

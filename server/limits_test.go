@@ -10,11 +10,13 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/limits"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 )
 
 // TestOperatorsChangeLimits takes limits and their borders through all their changes on a real node.
 func TestOperatorsChangeLimits(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	x := newRestoreTarget(t, 1)
 	cluster := pb.NewClusterClient(x.conn)

@@ -5,10 +5,12 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // A split is answered before the new shards have elected their leaders.
 func TestListRightAfterASplitHasLeaders(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	conn := clustertest.Start(t, clustertest.Config{Nodes: 3}).Conn()
 	for key := range byte(4) {

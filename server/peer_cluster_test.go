@@ -15,6 +15,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterid"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -44,6 +45,7 @@ func TestPeerCallsOfAnotherClusterAreRefused(t *testing.T) {
 }
 
 func TestPeerCallsNameTheirCluster(t *testing.T) {
+	cputest.Long(t)
 	nodes := newEtcdNodes(t, 2, 2)
 	a, b := nodes[0], nodes[1]
 	startEtcdNodes(a, b)

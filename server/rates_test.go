@@ -287,6 +287,7 @@ func (n *ratedNode) expectNamesOnlyForOperators() {
 }
 
 func TestMetricsNameLimitsOnlyToRoot(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	conn := startServer(t)
 	users, web := newNativeAdmin(t, conn), newWebClient(t, addressOf(conn), nil)

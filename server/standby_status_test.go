@@ -104,6 +104,7 @@ func TestStatusOfAStandbyFromEmptyToFenced(t *testing.T) {
 }
 
 func TestStandbyCollectsItsHistory(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	x := newOperatedStandby(t)
 	succeed(x.admin.SetSetting(x.ctx, &pb.SetSettingRequest{Name: catalog.KVRetention, Value: "1s"}))

@@ -141,6 +141,7 @@ func TestWatchOfLargestValues(t *testing.T) {
 
 // TestManyWatchesOfOneLargeValue: the watches of one client have more credit together than its stream may queue.
 func TestManyWatchesOfOneLargeValue(t *testing.T) {
+	cputest.Long(t)
 	h := openWithShards(t, 1)
 	var watchers []*client.Watcher
 	for range 200 {

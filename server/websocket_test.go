@@ -10,6 +10,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 func (c webClient) dialWebSocket(path string, protocols ...string) (*websocket.Conn, *http.Response, error) {
@@ -37,6 +38,7 @@ func (c webClient) webSocket(path, request string, protocols ...string) (expect 
 }
 
 func TestWebSocketsAndListsAreTheCallers(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	n := startSecureServer(t)
 	client := newWebClient(t, n.address, n.tlsConfig("client.client"))

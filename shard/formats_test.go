@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/standby/role"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 )
 
@@ -138,6 +139,7 @@ func TestFormatOfMembershipChanges(t *testing.T) {
 // A leader admits a command by its ClusterVersion. If that were lower than the version which introduced
 // something in the command, the command would stop older followers.
 func TestAcceptedCommandsHaveTheirClusterVersion(t *testing.T) {
+	cputest.Long(t)
 	l := goldentest.NewList(t, "commands", *update)
 	l.Constants("declared kind", "Kind")
 	for _, kind := range []Kind{role.KindAssign, role.KindAssignOracle, role.KindReplay, role.KindWriteIf} {

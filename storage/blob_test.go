@@ -441,6 +441,7 @@ func TestCorruptBlobFileInACopy(t *testing.T) {
 
 // A compaction that runs out of space within a blob file leaves nothing of it. A rewrite does not begin without space for its file.
 func TestBlobFilesLeaveDiskSpace(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	mem := &fullFS{MemFS: vfs.NewMem()}
 	mem.setFree(1 << 30)

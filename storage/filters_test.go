@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -28,6 +29,7 @@ func bytesOfGet(t *testing.T, e *Engine, key string) uint64 {
 }
 
 func TestGetsReadNoFiltersThatOutgrowTheCache(t *testing.T) {
+	cputest.Long(t)
 	const keys, filter = 100_000, 100_000 * filterBitsPerKey / 8
 	for _, c := range []struct {
 		lastLevel  bool

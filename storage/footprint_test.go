@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
@@ -93,6 +94,7 @@ func TestFlushThatMeetsAHangingDiskHoldsUpNoCommit(t *testing.T) {
 }
 
 func TestFootprintFollowsTheLoad(t *testing.T) {
+	cputest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		e, began, keys := open(t, Config{MemoryBytes: 192 << 20}), time.Now(), 0
 		raise(t, e, clusterversion.V9)

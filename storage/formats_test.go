@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -93,6 +94,7 @@ func TestFormatOfStoreFiles(t *testing.T) {
 }
 
 func TestAcceptedRecords(t *testing.T) {
+	cputest.Long(t)
 	l := goldentest.NewList(t, "store_records", *update)
 	// A binary ignores records that it does not know. After going back and forth they would be stale.
 	l.Constants("declared byte of keys", "storeRecords")

@@ -15,6 +15,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
@@ -68,6 +69,7 @@ func (f *fullFile) Write(b []byte) (int, error) {
 // On a full disk the ballast makes room for a running store and for one that starts. Nothing that
 // was committed is lost. With free space there is a ballast again.
 func TestBallast(t *testing.T) {
+	cputest.Long(t)
 	mem := &fullFS{MemFS: vfs.NewMem()}
 	mem.setFree(1 << 30)
 	exists := func() bool {
@@ -132,6 +134,7 @@ func (p postponed) Handle(_ context.Context, r slog.Record) error {
 // that. Flushes are not, and the engine goes on. With free space, a compaction gives back the space
 // of what was deleted.
 func TestCompactionsLeaveDiskSpace(t *testing.T) {
+	cputest.Long(t)
 	mem := &fullFS{MemFS: vfs.NewMem()}
 	mem.setFree(1 << 30)
 	log := postponed{slog.DiscardHandler, make(chan struct{}, 1)}
@@ -189,6 +192,7 @@ func TestMemtablesFitTheDisk(t *testing.T) {
 
 // A key that was overwritten many times is found by its tables. Many small keys are not.
 func TestLargestKeys(t *testing.T) {
+	cputest.Long(t)
 	t.Run("in tables", func(t *testing.T) { testLargestKeys(t, open(t, Config{})) })
 	t.Run("in blob files", func(t *testing.T) { testLargestKeys(t, openSeparating(t, Config{})) })
 }

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage/internal/journal"
@@ -186,6 +187,7 @@ func TestJournalAgreesWithAModel(t *testing.T) {
 }
 
 func TestCrashAtEachStepOfARetirement(t *testing.T) {
+	cputest.Long(t)
 	for _, lag := range []uint64{0, 1, math.MaxUint64} {
 		s := newJournalStore(t, clusterversion.V9, 2*retiredLogsPerStep+1, 1<<30)
 		for range 3 {
@@ -298,6 +300,7 @@ func TestDamagedJournalIsRefused(t *testing.T) {
 
 // Without the journal each entry costs two records here.
 func TestRecordsAndMemoryOfTheJournal(t *testing.T) {
+	cputest.Long(t)
 	const budget, perRound, rounds = 768 << 10, 20, 800
 	for _, c := range []struct {
 		name       string

@@ -14,6 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/crashtest"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -88,6 +89,7 @@ func TestWhatIsCutFromALiveCopyIsLoggedAndBounded(t *testing.T) {
 }
 
 func TestCrashInTheFirstStartOnALiveCopy(t *testing.T) {
+	cputest.Long(t)
 	c := newCopier(t)
 	logs := c.copyAheadOfTheWriter()
 	watched, cfg := crashtest.Watch(t, c.target, 1), liveConfig(c.target)

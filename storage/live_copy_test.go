@@ -17,6 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage/internal/disk"
@@ -107,6 +108,7 @@ func (c *copier) keepLinks() {
 }
 
 func TestLiveCopyOpensWholeOrNotAtAll(t *testing.T) {
+	cputest.Long(t)
 	const refused = 0
 	for name, test := range map[string]struct {
 		keys  int

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
@@ -47,6 +48,7 @@ func storeWithEdits(t testing.TB) (fs *vfs.MemFS, manifest string, content []byt
 // If any byte of the manifest is corrupt, the store is refused and nothing in it changes.
 // The last record is an exception: a crash might have left it so.
 func TestCorruptManifestIsRefused(t *testing.T) {
+	cputest.Long(t)
 	_, _, content, last := storeWithEdits(t)
 	if last == 0 || last >= len(content) {
 		t.Fatalf("the last of %d bytes begins at %d", len(content), last)

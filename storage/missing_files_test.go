@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -67,6 +68,7 @@ func (s *cleanedStore) reopen(keys int) {
 }
 
 func TestStoreOutlivesAJobThatCleansUpLogFiles(t *testing.T) {
+	cputest.Long(t)
 	for name, job := range map[string]func(string) error{
 		"delete":   os.Remove,
 		"truncate": func(path string) error { return os.Truncate(path, 0) },
@@ -165,6 +167,7 @@ func TestMissingTablesAreReported(t *testing.T) {
 }
 
 func TestFilesThatPebbleReplacesAreNotMissed(t *testing.T) {
+	cputest.Long(t)
 	var logged bytes.Buffer
 	e := open(t, Config{Dir: t.TempDir(), FS: vfs.Default, ManifestBytesMax: 1,
 		Logger: slog.New(slog.NewTextHandler(&logged, &slog.HandlerOptions{Level: slog.LevelError}))})

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/crashtest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage/internal/disk"
@@ -47,6 +48,7 @@ func TestManifestIsReplacedWhileTheStoreRuns(t *testing.T) {
 }
 
 func TestCopiesOpenAroundANewManifest(t *testing.T) {
+	cputest.Long(t)
 	replace := func(c *copier) { replaceManifest(c.T, c.e) }
 	for name, steps := range map[string]func(c *copier){
 		"before the list":     func(c *copier) { replace(c); c.list() },
@@ -81,6 +83,7 @@ func TestCopiesOpenAroundANewManifest(t *testing.T) {
 
 // The copy knows of a manifest with a higher number than the one that its own start begins.
 func TestCrashInTheFirstStartOnACopyThatMissedANewManifest(t *testing.T) {
+	cputest.Long(t)
 	for _, late := range []string{"SYNCED", "SYNCED.link"} {
 		c := newCopier(t)
 		c.skip(late)

@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -94,6 +95,7 @@ func TestExportOfAnUnknownShard(t *testing.T) {
 
 // Small and large snapshots replace several kinds of old content.
 func TestInstall(t *testing.T) {
+	cputest.Long(t)
 	for _, test := range []struct {
 		name     string
 		n, size  int
@@ -592,6 +594,7 @@ func TestExportEnds(t *testing.T) {
 
 // Sender and receiver agree on which snapshots are small.
 func TestSenderAndReceiverAgreeOnSmall(t *testing.T) {
+	cputest.Long(t)
 	seen := map[bool]bool{}
 	for n := 700; n < 1100; n += 13 {
 		e := open(t, Config{})

@@ -24,6 +24,7 @@ import (
 
 // The cluster is empty at first, and its leaders change.
 func TestBackupFollowsTheCluster(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	h := newHarness(t, clustertest.Config{Nodes: 3, Shards: 4})
 	p := h.start()

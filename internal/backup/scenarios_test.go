@@ -63,6 +63,7 @@ func TestCopyOutlastsRetention(t *testing.T) {
 
 // The owner hangs in a write, and does not reach the cluster. When it wakes up, the standby has taken over.
 func TestTwoWriters(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	h := newHarness(t, clustertest.Config{Shards: 4})
 	h.write(100)
@@ -337,6 +338,7 @@ func TestHugeRevision(t *testing.T) {
 }
 
 func TestCarriesALongBatchWhole(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	h := newHarness(t, clustertest.Config{Shards: 4})
 	h.write(10)

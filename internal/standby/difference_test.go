@@ -162,6 +162,7 @@ func TestDifferencesOutlastHistoryAndFailures(t *testing.T) {
 }
 
 func TestCopyBeginsAgainIfItsEventsAreGone(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	a, b := newPair(t)
 	source := newChurning(a, 3)
@@ -174,6 +175,7 @@ func TestCopyBeginsAgainIfItsEventsAreGone(t *testing.T) {
 
 // The attachment of the other process has discarded the pieces that the first one has staged.
 func TestDifferenceBeginsAgainAfterAnotherProcess(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	a, b := newPair(t)
 	b.catchUp(a)
@@ -188,6 +190,7 @@ func TestDifferenceBeginsAgainAfterAnotherProcess(t *testing.T) {
 }
 
 func TestOnlyTheProcessHasTheProgressBeforeVersion10(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	a := newSite(t, clustertest.Config{Version: clusterversion.V9})
 	b := newSite(t, clustertest.Config{Version: clusterversion.V9, Standby: true})
@@ -207,6 +210,7 @@ func TestOnlyTheProcessHasTheProgressBeforeVersion10(t *testing.T) {
 }
 
 func TestCopyDoesNotResumeFromASourceThatWentBack(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	a, b := newPair(t)
 	key := []byte("\x00deleted")

@@ -49,6 +49,7 @@ func TestFollowsLargeValuesDeletesAndLimits(t *testing.T) {
 }
 
 func TestCopyResumesAtALaterRevision(t *testing.T) {
+	cputest.Long(t)
 	a, b := newPair(t)
 	a.fill()
 	a.put("\x00gone", "")
@@ -99,6 +100,7 @@ func (c compacted) watch(ctx context.Context, after shard.Revision, deliver func
 }
 
 func TestCatchesUpAfterACompaction(t *testing.T) {
+	cputest.Long(t)
 	a, b := newPair(t)
 	for _, key := range []string{"\x00", "stays", "changed", "again", "\xff\xff"} {
 		a.put(key, "1")
@@ -192,6 +194,7 @@ type withoutLeases struct{ Source }
 func (withoutLeases) listLeases(context.Context) (leaseSet, error) { return nil, errCrashed }
 
 func TestLagRisesWhileAPollFails(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	a, b := newPair(t)
 	b.run(withoutLeases{a})
@@ -241,6 +244,7 @@ func TestOutlastsRestartsAndASecondProcess(t *testing.T) {
 }
 
 func TestFollowsALongBatchWhole(t *testing.T) {
+	cputest.Long(t)
 	a, b := newPair(t)
 	b.run(a)
 	b.await(a.put("first", ""))

@@ -92,6 +92,7 @@ func TestStopsBeforeItDeletesAKeyThatTheSourceMayNeverHaveHad(t *testing.T) {
 }
 
 func TestStopsBeforeItDeletesAKeyWithTimeToLive(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	a, b := newPair(t)
 	goBack := a.copyStore()
@@ -189,6 +190,7 @@ func TestUptimeDecidesBeforeVersion10(t *testing.T) {
 
 // The limit also splits a shard, which the old client then looks for in vain.
 func TestStopsBeforeItErasesALimit(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	a, b := newPair(t)
 	goBack := a.copyStore()

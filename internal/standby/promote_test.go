@@ -54,6 +54,7 @@ func TestPromotionResumesAfterEachStep(t *testing.T) {
 }
 
 func TestPromotionIsCancelledAfterEachStep(t *testing.T) {
+	cputest.Long(t)
 	a, b := newPair(t)
 	b.catchUp(a)
 	for steps := promotionSteps - 1; steps > 0; steps-- {
@@ -96,6 +97,7 @@ func TestOnlyOneStandbyFencesASource(t *testing.T) {
 }
 
 func TestPromotionUnderLoadLosesNothing(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	a := newSite(t, clustertest.Config{Nodes: 3, Shards: 4})
 	b := newSite(t, clustertest.Config{Nodes: 3, Shards: 3, Standby: true})
@@ -193,6 +195,7 @@ func (c twice) Invoke(ctx context.Context, method string, q, r any, options ...g
 }
 
 func TestPromotionOutlastsItsOwnRepeatedCalls(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	a, b := newPair(t)
 	b.catchUp(a)

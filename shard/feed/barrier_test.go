@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -95,6 +96,7 @@ func TestHeldSubscriptionLeavesItsBundle(t *testing.T) {
 
 // One large delete follows the other, so there is hardly a moment without a barrier.
 func TestSubscriptionsGetExactlyTheEventsOfLargeDeletes(t *testing.T) {
+	cputest.Long(t)
 	for seed := range uint64(18) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			const keys = 8

@@ -197,6 +197,7 @@ func TestSecondProcessOfANodeIsRefused(t *testing.T) {
 }
 
 func TestEndpointsOfTwoClustersAreRefused(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	a, b := startCluster(t, 1, 1), startCluster(t, 1, 1)
 	o := run(t, a.EndpointList()+","+b.EndpointList(), "kv", "put", "k", "v")

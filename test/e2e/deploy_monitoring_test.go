@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 const (
@@ -196,6 +198,7 @@ func TestMonitoringAlertsHaveASectionAndATest(t *testing.T) {
 }
 
 func TestMonitoringPassesPromtool(t *testing.T) {
+	cputest.Long(t)
 	if _, err := exec.LookPath("promtool"); err != nil {
 		t.Skip("promtool is not installed") //lacking: Prometheus' promtool
 	}

@@ -7,11 +7,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // TestFewFileDescriptors lets a node run with few file descriptors, and opens many more connections
 // to it than it has. The node goes on and serves, and says at its start that the limit is low.
 func TestFewFileDescriptors(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c := startCluster(t, 1, 1)
 	p := c.Nodes[0]

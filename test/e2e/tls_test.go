@@ -75,6 +75,7 @@ func (c *secureCluster) clientAs(name string) *client.Client {
 // TestMutualTLS connects to a cluster with valid and invalid certificates, and checks what each
 // role may do.
 func TestMutualTLS(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c := startSecureCluster(t, 3, 4)
 	first := c.Nodes[0]

@@ -11,6 +11,7 @@ import (
 
 // TestUsersAndRoles goes from the first user to a lost password, on a cluster with certificates.
 func TestUsersAndRoles(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	auditLog := filepath.Join(t.TempDir(), "audit.log")
 	c := startSecureClusterWith(t, 1, 1, func(string) []string { return []string{"--audit-log", auditLog} })

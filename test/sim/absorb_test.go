@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -25,7 +26,10 @@ var absorbScenarios = addScripts(map[string]scripted{
 	"RecoverMidMerge":                {script: recoverMidMerge},
 })
 
-func TestAbsorbScenarios(t *testing.T) { runScripts(t, absorbScenarios) }
+func TestAbsorbScenarios(t *testing.T) {
+	cputest.Long(t)
+	runScripts(t, absorbScenarios)
+}
 
 func withValuesOf(bytes int) func(*Config) {
 	return func(cfg *Config) { cfg.Workload.ValueBytes = bytes }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -104,6 +105,7 @@ func TestRolledBackDisksAreRefused(t *testing.T) {
 
 // A directory that stays out of date fails the run, even if everything else has converged.
 func TestDirectoryThatLagsIsNoticed(t *testing.T) {
+	cputest.Long(t)
 	none := Faults(0)
 	_, err := Run(Config{Seed: 5, PinRandom: func(s uint64) { cryptotest.SetGlobalRandom(t, s) }, Faults: &none, Bootstrap: new(bool), Nodes: 3, Duration: 2 * time.Second,
 		Ignore: func(error) bool { return true },

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/internal/etcd/force"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/node"
@@ -29,7 +30,10 @@ var forcedScripts = addScripts(map[string]scripted{
 	}},
 })
 
-func TestForcedScenarios(t *testing.T) { runScripts(t, forcedScripts) }
+func TestForcedScenarios(t *testing.T) {
+	cputest.Long(t)
+	runScripts(t, forcedScripts)
+}
 
 // onStore opens the store of a node that is down.
 func (s *Script) onStore(n *Node, use func(*storage.Engine, *Env) error) {

@@ -9,6 +9,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/describe"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -24,7 +25,10 @@ var readinessScenarios = addScripts(map[string]scripted{
 	"ReadyThroughMinorFault": {script: readyThroughMinorFaults, adjust: quietly(3)},
 })
 
-func TestReadiness(t *testing.T) { runScripts(t, readinessScenarios) }
+func TestReadiness(t *testing.T) {
+	cputest.Long(t)
+	runScripts(t, readinessScenarios)
+}
 
 func withProductionTimeouts(cfg *Config) {
 	cfg.Relays, cfg.Raft = true, &node.RaftConfig{Workers: 1, SupportDuration: 2 * time.Second}

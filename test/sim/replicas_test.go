@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -18,7 +19,10 @@ var replicaScripts = addScripts(map[string]scripted{
 	"JoinerDiesHalfWay":          {joinerDiesHalfWay, withNodes(3)},
 })
 
-func TestReplicaScenarios(t *testing.T) { runScripts(t, replicaScripts) }
+func TestReplicaScenarios(t *testing.T) {
+	cputest.Long(t)
+	runScripts(t, replicaScripts)
+}
 
 func withNodes(nodes int) func(*Config) {
 	return func(cfg *Config) {

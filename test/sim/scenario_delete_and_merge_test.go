@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -14,7 +15,10 @@ var deleteAndMergeScenarios = addScripts(map[string]scripted{
 	"MoveOfAnAbsorbedShard": {script: moveOfAnAbsorbedShard},
 })
 
-func TestDeleteAndMergeScenarios(t *testing.T) { runScripts(t, deleteAndMergeScenarios) }
+func TestDeleteAndMergeScenarios(t *testing.T) {
+	cputest.Long(t)
+	runScripts(t, deleteAndMergeScenarios)
+}
 
 // moveOfAnAbsorbedShard records an operation for a shard that placement has forgotten. The cluster converges only if it ends.
 func moveOfAnAbsorbedShard(s *Script) {

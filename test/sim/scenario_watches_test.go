@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -21,7 +22,10 @@ var watchScripts = addScripts(map[string]scripted{
 	"UnrelatedWatchGoesOn": {script: unrelatedWatchGoesOn, adjust: func(cfg *Config) { cfg.Workload.Keys = 240 }},
 })
 
-func TestWatchScripts(t *testing.T) { runScripts(t, watchScripts) }
+func TestWatchScripts(t *testing.T) {
+	cputest.Long(t)
+	runScripts(t, watchScripts)
+}
 
 // watchFromNow begins a watch of the first client.
 func (s *Script) watchFromNow(o router.WatchOptions) *watcher {

@@ -57,6 +57,7 @@ func (s *site) state() []proto.Message {
 // TestRoundTrip restores a cluster of one node into three. The first process is killed when the keys are written, and the
 // backup goes on before the second.
 func TestRoundTrip(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	ctx, source := t.Context(), newSite(t, clustertest.Config{})
 	source.fill("a/", 500)

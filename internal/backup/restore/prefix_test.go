@@ -246,6 +246,7 @@ func TestPrefixOfAnotherCluster(t *testing.T) {
 
 // TestPrefixAmongLargeValues has more bytes in the cluster's range than a page holds.
 func TestPrefixAmongLargeValues(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	s, large := newSite(t, clustertest.Config{}), strings.Repeat("v", batchBytesMax)
 	for _, key := range []string{"a", "c", "e", "g"} {

@@ -250,6 +250,7 @@ func TestReplaceLocksNobodyOutAndOpensNothing(t *testing.T) {
 }
 
 func TestInterruptedReplace(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	ctx, s := t.Context(), newSite(t, clustertest.Config{})
 	s.fill("p/", 3000)

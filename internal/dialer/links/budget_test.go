@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -92,6 +93,7 @@ func TestQuestionsDoNotGrowWithTheCluster(t *testing.T) {
 }
 
 func TestBrokenLinkIsRelayedWhileAZoneIsDown(t *testing.T) {
+	cputest.Long(t)
 	for _, delay := range []time.Duration{never, refused} {
 		for down := tick; down < 40*time.Second; down += tick {
 			n := newWideNetwork()

@@ -8,10 +8,12 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/bulkload"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // The target is down for longer than its client waits.
 func TestWritesOutlastAnOutageOfTheTarget(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	const timeout = 200 * time.Millisecond
 	ctx, cluster := t.Context(), clustertest.Start(t, clustertest.Config{})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/traffic"
 )
@@ -34,6 +35,7 @@ func (c *cluster) expectHeat(t *testing.T, minutes int) {
 }
 
 func TestTheHeatMapOutlastsTheNodeThatLedEverything(t *testing.T) {
+	cputest.Long(t)
 	c := newCluster(4)
 	leader := c.nodes["3"].cfg.Meter
 	load := func(m *traffic.Meter) {

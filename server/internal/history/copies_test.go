@@ -8,6 +8,7 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/traffic"
 )
@@ -108,6 +109,7 @@ func TestANodeCountsFromItsJoinToItsRemoval(t *testing.T) {
 }
 
 func TestCopiesAreBounded(t *testing.T) {
+	cputest.Long(t)
 	c := newCluster(3)
 	c.runCopying(t, time.Minute, steady)
 	c.kill(3)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
@@ -33,6 +34,7 @@ func newCheckedStore(t *testing.T, keys int) *testStore {
 }
 
 func TestChecksTakeATenthOfTheTime(t *testing.T) {
+	cputest.Long(t)
 	h := newCheckedStore(t, 2048) // a digest takes a sixteenth of a second
 	h.SetCheckInterval(time.Millisecond)
 	h.runFor(20 * time.Second)

@@ -35,6 +35,7 @@ func putKey(t *testing.T, cluster *clustertest.Cluster, key string) {
 
 // Each step types what the refusal before it has said.
 func TestNoRefusalIsADeadEnd(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	original, used, dir := clustertest.Start(t, clustertest.Config{}), clustertest.Start(t, clustertest.Config{}), t.TempDir()
 	backUp, restore := "backup run --once --to "+dir, "restore --from "+dir

@@ -18,6 +18,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -252,6 +253,7 @@ func TestTxnFromWindows(t *testing.T) {
 }
 
 func TestLongListOfJSONIsNotKept(t *testing.T) {
+	cputest.Long(t)
 	const elements = 50 * shard.BatchListMax
 	text := []byte(`{"then":[` + strings.Repeat(`{"kind":"get","key":"a"},`, elements) + `1]}`)
 	var err error

@@ -11,6 +11,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -44,6 +45,7 @@ estimated, except for the total of keys; --exact reads every key
 }
 
 func TestAWalkGoesOnAfterARefusal(t *testing.T) {
+	cputest.Long(t)
 	var refused atomic.Bool
 	address := clitest.Serve(t, &clitest.Cluster{OnUsage: func(q *pb.UsageRequest) (*pb.UsageResponse, error) {
 		switch {
