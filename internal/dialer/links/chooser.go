@@ -102,6 +102,7 @@ type link struct {
 	silentUpdates int // since answerAt, without those at which the link was not due
 
 	lateUntil, recoveredUntil time.Duration // see late.go
+	probation                 probation
 
 	asking  bool // a trial runs, or a question on the direct path
 	askAt   time.Duration
@@ -149,7 +150,7 @@ func (c *Chooser) Update(peers []Peer) {
 		if l.peer.Silent {
 			l.silentUpdates++
 		}
-		if l.fails() || relayed {
+		if l.fails() || relayed || l.isOnProbation(now) {
 			due = append(due, l)
 		}
 	}
@@ -182,6 +183,9 @@ func (c *Chooser) askWithinBudget(due []*link, now time.Duration) {
 			return
 		case l.fails():
 			c.beginTrial(l, charged, c.alternatives(l)...)
+		case l.isOnProbation(now):
+			relays := c.alternatives(l)
+			c.beginTrial(l, charged, relays[:min(len(relays), 1)]...)
 		default:
 			c.askDirect(l)
 		}
@@ -195,7 +199,7 @@ const (
 	justFailed = iota // it is due for the first time
 	suspected         // it has failed a question, as many do when nodes start together
 	undecided         // it has had fewer than decisiveTrials
-	settled           // its peer is down, or answers through a relay
+	settled           // its peer is down or answers through a relay, or it is on probation
 )
 
 // decisiveTrials is the number of trials with one outcome after which another outcome is unlikely.
@@ -308,7 +312,7 @@ const directAgain = "a node answers directly again, and its connections are not 
 func (c *Chooser) use(l *link, p Path) {
 	now := c.cfg.Env.Now()
 	l.path, l.changedAt, l.askAt, l.streak, l.returnAt = p, now, now+retryMin, 0, 0
-	l.suspect, l.shared = false, Path{}
+	l.suspect, l.shared, l.probation = false, Path{}, probation{}
 	c.cfg.Dialer.Use(p)
 }
 

@@ -17,7 +17,7 @@
 // A trial tells them apart (trial.go). It asks the peer on the present path and on a few others at once, each time on a new
 // connection. The present path loses if another one answers clearly earlier. It is left after two lost trials in a row: a peer
 // that opens its port during a trial refuses one connection and accepts the next. If the present path wins twice and the peer
-// stays silent, its connections are made anew.
+// stays silent, its connections are made anew. A link that flaps wins some trials and loses others; see flap.go.
 //
 // Relays are peers that answer on a direct path, and they dial directly, so a path has one relay at most.
 //

@@ -145,8 +145,8 @@ func (t *trial) end(o outcome) {
 	if o == unanswered && c.allSilent {
 		l.hold, l.askAt = 0, now+retryMin // a fault of all links says nothing against this one
 	}
-	switch {
-	case o == lost && l.streak == 1:
+	switch flaps := t.judgeFlapping(o, now); {
+	case o == lost && l.streak == 1 && !flaps:
 		c.beginTrial(l, t.cost, t.rival)
 		if t.prompt {
 			c.shareRelay(l, t.rival)
