@@ -155,7 +155,7 @@ func (c *Chooser) Update(peers []Peer) {
 		}
 	}
 	c.broken.Store(&broken)
-	c.askWithinBudget(due, now)
+	c.askWithinBudget(c.retryLoser(due, now), now)
 }
 
 // askWithinBudget begins trials and questions, the most urgent first. The others wait for a later Update.

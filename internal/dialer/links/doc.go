@@ -43,8 +43,8 @@
 // the budget is reserved for them. Peers that are down and links that are relayed take turns with the rest. A small
 // cluster does not exhaust the budget. A wide one spares the peers that a trial has found to be merely late (late.go).
 //
-// The one exception needs evidence that the cause is a link: if a relay answers promptly and wins, it is tried at once
-// for the other silent peers of that locality.
+// The exceptions need evidence that the cause is a link: if a relay answers promptly and wins, it is tried at once
+// for the other silent peers of that locality, and the loser's probation goes on, for one link at a time.
 //
 // # Safety
 //

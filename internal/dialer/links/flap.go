@@ -1,6 +1,9 @@
 package links
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // A link that fails several times a second stalls its connections for most of the time, because TCP backs off. Yet a
 // new connection often gets through, so the link rarely loses two trials in a row. A direct link is therefore put on
@@ -16,9 +19,21 @@ const probationTime = 3 * time.Second
 type probation struct {
 	until  time.Duration
 	losses int
+	rival  Path // to which it has lost
 }
 
 func (l *link) isOnProbation(now time.Duration) bool { return now < l.probation.until }
+
+// retryLoser begins the next trial of one due link that has lost on probation, and returns the other links. The trial
+// is free: the loss points to the link, and the budget may be empty for many seconds after nodes have started.
+func (c *Chooser) retryLoser(due []*link, now time.Duration) []*link {
+	i := slices.IndexFunc(due, func(l *link) bool { return l.isOnProbation(now) && l.probation.losses > 0 })
+	if i < 0 {
+		return due
+	}
+	c.beginTrial(due[i], free, due[i].probation.rival)
+	return slices.Delete(due, i, i+1)
+}
 
 // judgeFlapping notes the outcome of a trial that ends, and reports whether the link has failed its probation.
 func (t *trial) judgeFlapping(o outcome, now time.Duration) bool {
@@ -36,7 +51,7 @@ func (t *trial) judgeFlapping(o outcome, now time.Duration) bool {
 	}
 	l.askAt = now
 	if o == lost {
-		l.probation = probation{until: now + probationTime, losses: l.probation.losses + 1}
+		l.probation = probation{until: now + probationTime, losses: l.probation.losses + 1, rival: t.rival}
 	} else if !l.peer.Silent {
 		l.streak = 0 // or the trials of a later silence would begin with the longest pause
 	}

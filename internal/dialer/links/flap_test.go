@@ -39,3 +39,22 @@ func TestProbationCostsLittle(t *testing.T) {
 		}
 	}
 }
+
+func TestLinkThatHasLostATrialIsJudgedWithAnEmptyBudget(t *testing.T) {
+	n := newWideNetwork()
+	n.fail(refused, func(Path) bool { return true }) // as when all nodes start
+	n.pass(3 * time.Second)
+	n.fail(never, func(Path) bool { return false })
+	n.pass(time.Second)
+	n.chooser.budget.spent = burstConnections - 1
+
+	isLossy := func(p Path) bool { return p.Node == 98 && p.Relay == 0 }
+	n.fail(never, isLossy)
+	n.pass(tick)
+	n.fail(prompt, isLossy) // it wins the trial that would confirm its loss
+	n.pass(tick)
+	n.fail(tick, isLossy) // probes get through in time
+	if n.pass(2 * time.Second); n.relays[98] == 0 {
+		t.Error("it has no relay")
+	}
+}
