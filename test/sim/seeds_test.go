@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -33,6 +34,8 @@ var (
 
 func TestMain(m *testing.M) {
 	flag.Parse()
+	debug.SetGCPercent(400) // saves a fifth of the CPU time
+	debug.SetMemoryLimit(2 << 30)
 	switch {
 	case *workerFlag:
 		os.Exit(m.Run())

@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -42,7 +41,6 @@ func TestWorker(t *testing.T) {
 	if !*workerFlag {
 		return // only make sim starts workers
 	}
-	debug.SetGCPercent(200)
 	jobs, results := json.NewDecoder(bufio.NewReader(os.Stdin)), json.NewEncoder(os.NewFile(3, "results"))
 	for {
 		var j job
