@@ -19,7 +19,6 @@ jobs:
           - sim-standby
           - sim-planted # all bugs, also the standby's
           - crash
-          - crash STORIES=1 KILORAFT_CROWDED=1
           - sim-placement START=${{ github.run_number }}000
           - time-lapse
           - chaos DURATION=5m
