@@ -134,6 +134,14 @@ func staleOnAReturningNode(s *Script) {
 	write()
 	release()
 	read()
+
+	// Over slow links, the node cannot catch up before the first read.
+	n.Crash(false, 0)
+	write()
+	delayLinks(allLinks, 50*ms)(s, []*Node{n, s.run.cluster.nodes[0], s.run.cluster.nodes[1]})
+	n.Start()
+	s.Until("the node serves", n.Serving)
+	read()
 }
 
 // Some nodes have no replica of the only shard that is written.
