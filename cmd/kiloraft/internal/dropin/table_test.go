@@ -26,7 +26,7 @@ func TestManualHasTheTable(t *testing.T) {
 		}
 		switch r.treatment {
 		case honoured:
-			addRow(names, "Supported", r.note)
+			addRow(names, string(honoured), r.note)
 		case own:
 			addRow(names, "Kiloraft only", r.note)
 		case ignored:
@@ -37,7 +37,7 @@ func TestManualHasTheTable(t *testing.T) {
 			t.Fatalf("the manual has no row for the treatment %q", r.treatment)
 		}
 	}
-	addRow(ignoredNames, "[Ignored](#ignored-flags)", "")
-	addRow(rejectedNames, "[Rejected](#rejected-flags)", "")
+	addRow(ignoredNames, string(ignored), "See [Ignored flags](#ignored-flags).")
+	addRow(rejectedNames, string(refused), "See [Rejected flags](#rejected-flags).")
 	clitest.CheckGenerated(t, "../../../../docs/etcd/replacing.md", want, *update)
 }
