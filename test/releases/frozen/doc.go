@@ -9,5 +9,7 @@
 //
 // Files are found by their names in a folder clusterversion, which may move.
 //
+// The files that the packages install in /etc/default are frozen as well.
+//
 // The tests need the whole git history. They have the build tag "releases", and `make releases` runs them.
 package frozen
