@@ -82,6 +82,7 @@ func (s kvState) read(r *etcdpb.RangeRequest, header *etcdpb.ResponseHeader) *et
 type kvModel struct {
 	states         map[int64]kvState
 	oldest, newest int64
+	stalled        bool // see allowGapAfterStall
 }
 
 // apply returns the response to r. It takes all of the header but the revision from template.
@@ -300,11 +301,51 @@ func (c kvModelCluster) reset(t *rapid.T) (*kvModel, *etcdpb.ResponseHeader) {
 	for _, key := range modelKeys[:5] {
 		fill.Success = append(fill.Success, &etcdpb.RequestOp{Request: &etcdpb.RequestOp_RequestPut{RequestPut: &etcdpb.PutRequest{Key: []byte(key)}}})
 	}
-	if _, err := c.Txn(t.Context(), fill); err != nil {
+	began := time.Now()
+	filled, err := c.Txn(t.Context(), fill)
+	if err != nil {
 		t.Fatal(err)
 	}
+	m.allowGapAfterStall(began, filled)
 	_, _ = m.apply(fill, deleted.Header)
 	return m, deleted.Header
+}
+
+// allowGapAfterStall skips the unused revisions before a response, but only once a request has stalled. A shard repeats
+// its request to the oracle after 250 ms, and uses one of the answers.
+func (m *kvModel) allowGapAfterStall(began time.Time, r *etcdpb.TxnResponse) {
+	m.stalled = m.stalled || time.Since(began) >= 250*time.Millisecond
+	before := r.GetHeader().GetRevision()
+	if wrote(r) {
+		before--
+	}
+	for ; m.stalled && m.newest < before; m.newest++ {
+		m.states[m.newest+1] = m.states[m.newest]
+	}
+}
+
+// send calls the method of an operation. It returns the response as that of a transaction with this operation alone.
+func (c kvModelCluster) send(t *rapid.T, op *etcdpb.RequestOp) (*etcdpb.TxnResponse, error) {
+	one := &etcdpb.ResponseOp{}
+	all := &etcdpb.TxnResponse{Responses: []*etcdpb.ResponseOp{one}}
+	switch request := op.Request.(type) {
+	case *etcdpb.RequestOp_RequestRange:
+		r, err := c.Range(t.Context(), request.RequestRange)
+		all.Header, one.Response = r.GetHeader(), &etcdpb.ResponseOp_ResponseRange{ResponseRange: r}
+		return all, err
+	case *etcdpb.RequestOp_RequestPut:
+		r, err := c.Put(t.Context(), request.RequestPut)
+		all.Header, one.Response = r.GetHeader(), &etcdpb.ResponseOp_ResponsePut{ResponsePut: r}
+		return all, err
+	case *etcdpb.RequestOp_RequestDeleteRange:
+		r, err := c.DeleteRange(t.Context(), request.RequestDeleteRange)
+		all.Header, one.Response = r.GetHeader(), &etcdpb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: r}
+		return all, err
+	default:
+		r, err := c.Txn(t.Context(), op.GetRequestTxn())
+		all.Header, one.Response = r.GetHeader(), &etcdpb.ResponseOp_ResponseTxn{ResponseTxn: r}
+		return all, err
+	}
 }
 
 // One request at a time gets the model's response, with the same revisions.
@@ -322,31 +363,19 @@ func (c kvModelCluster) checkRequests(t *testing.T) {
 			if g.oneIn(2) {
 				op = g.op(0)
 			}
-			var response *etcdpb.ResponseOp
+			began := time.Now()
+			response, err := c.send(t, op)
+			m.allowGapAfterStall(began, response)
+			var want *etcdpb.ResponseOp
 			wantErr := rpctypes.ErrGRPCDuplicateKey
 			if list := []*etcdpb.RequestOp{op}; !writesTwice(nil, list) {
 				var all *etcdpb.TxnResponse
 				if all, wantErr = m.apply(&etcdpb.TxnRequest{Success: list}, header); wantErr == nil {
-					response = all.Responses[0]
+					want = all.Responses[0]
 				}
 			}
-			var got, want proto.Message
-			var err error
-			switch op := op.Request.(type) {
-			case *etcdpb.RequestOp_RequestRange:
-				want = response.GetResponseRange()
-				got, err = c.Range(t.Context(), op.RequestRange)
-			case *etcdpb.RequestOp_RequestPut:
-				want = response.GetResponsePut()
-				got, err = c.Put(t.Context(), op.RequestPut)
-			case *etcdpb.RequestOp_RequestDeleteRange:
-				want = response.GetResponseDeleteRange()
-				got, err = c.DeleteRange(t.Context(), op.RequestDeleteRange)
-			case *etcdpb.RequestOp_RequestTxn:
-				want = response.GetResponseTxn()
-				got, err = c.Txn(t.Context(), op.RequestTxn)
-			}
-			if !errors.Is(err, wantErr) || !proto.Equal(got, want) {
+			got := response.Responses[0]
+			if !errors.Is(err, wantErr) || (err == nil && !proto.Equal(got, want)) {
 				t.Fatal(strings.ReplaceAll(fmt.Sprintf("%v\n got %v, %v\nwant %v, %v", op, got, err, want, wantErr), longestKey, "b…"))
 			}
 		}
