@@ -53,7 +53,7 @@ func (r *report) throughputChart() []byte {
 	if len(labels) == 0 {
 		return nil
 	}
-	return chart.Bars("Operations per second, to etcd's (more is better)", labels, series)
+	return chart.Bars("Throughput relative to etcd (higher is better)", labels, series)
 }
 
 func (r *report) distanceChart() []byte {
@@ -80,10 +80,10 @@ func (r *report) sustainedChart() []byte {
 		return nil
 	}
 	plot := chart.Plot{
-		Title: "p99 of Kubernetes' writes, ms (lower is better)", Format: numberText,
-		XTitle: "writes offered per second, and the nodes of Kubernetes that send as many",
+		Title: "p99 write latency in ms (lower is better)", Format: numberText,
+		XTitle: "Writes offered per second (top) and simulated Kubernetes nodes (bottom)",
 		Notes: []string{r.Sustained[0].method(),
-			"A point is the median of the rounds, and its bar goes from the lowest to the highest."},
+			"Points show the median of all rounds, and bars show the range."},
 	}
 	for _, l := range r.sustainedLoads() {
 		rate := l.config().WritesPerSecond()

@@ -162,8 +162,8 @@ func (r *report) growthChart() []byte {
 	if len(r.Growth) == 0 {
 		return nil
 	}
-	grid := chart.Grid{Title: "Cost over size: one node, with a cold page cache", Format: numberText, Notes: []string{
-		"Shorter is better. Each group of bars has its own scale. A dash is a size that was not measured."}}
+	grid := chart.Grid{Title: "Cost by store size (one node, cold page cache)", Format: numberText, Notes: []string{
+		"Shorter is better. Each group of bars has its own scale. A dash marks a size that was not measured."}}
 	var sizes []int
 	for _, g := range r.Growth {
 		sizes, grid.Columns = append(sizes, g.Keys), append(grid.Columns, g.System)

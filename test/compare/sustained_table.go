@@ -141,8 +141,8 @@ func (r *report) sustainedTable() table {
 }
 
 func (run sustainedRun) method() string {
-	return "Each store runs alone, with three servers and the load on one machine, for " +
-		durationText(run.config().Duration) + " at a time."
+	return "Each run lasts " + durationText(run.config().Duration) +
+		", with three servers and the load generator on one machine."
 }
 
 // writeSustainedNotes writes the method, and why runs have not served all.
