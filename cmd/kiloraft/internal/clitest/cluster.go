@@ -41,6 +41,7 @@ type Cluster struct {
 	OnUsage        func(*kiloraftpb.UsageRequest) (*kiloraftpb.UsageResponse, error)
 	OnChange       func(*kiloraftpb.ChangeReplicasRequest) (*kiloraftpb.OperationResponse, error)
 	OnScatter      func(*kiloraftpb.ScatterShardsRequest) (*kiloraftpb.ScatterShardsResponse, error)
+	OnSplit        func(*kiloraftpb.SplitShardRequest) (*kiloraftpb.SplitShardResponse, error)
 	OnMerge        func(*kiloraftpb.MergeShardsRequest) (*kiloraftpb.MergeShardsResponse, error)
 	OnUnsplit      func(*kiloraftpb.UnsplitShardsRequest) (*kiloraftpb.UnsplitShardsResponse, error)
 	OnDrain        func(*kiloraftpb.DrainNodeRequest) (*kiloraftpb.OperationResponse, error)
@@ -104,6 +105,8 @@ func (f *Cluster) answer(ctx context.Context, request any, unimplemented grpc.Un
 		return f.OnChange(q)
 	case *kiloraftpb.ScatterShardsRequest:
 		return f.OnScatter(q)
+	case *kiloraftpb.SplitShardRequest:
+		return f.OnSplit(q)
 	case *kiloraftpb.MergeShardsRequest:
 		return f.OnMerge(q)
 	case *kiloraftpb.UnsplitShardsRequest:

@@ -74,17 +74,18 @@ type splitRecord struct {
 	DryRun bool   `json:"dry_run"`
 }
 
-func (r *splitRecord) text() string {
+// text describes the split. keptEnd is where the shard ends after all of its splits.
+func (r *splitRecord) text(keptEnd string) string {
 	start, end := describe.Bound(r.Start), describe.Bound(r.End)
 	switch {
 	case r.DryRun && r.Shard == 0:
 		return fmt.Sprintf("dry run: shard %d starts at \"%s\" already; would keep that border", r.New, r.At)
 	case r.DryRun:
-		return fmt.Sprintf("dry run: would split shard %d at \"%s\": it keeps [%s, %s), a new shard gets [%s, %s)", r.Shard, r.At, start, r.At, r.At, end)
+		return fmt.Sprintf("dry run: would split shard %d at \"%s\": it keeps [%s, %s), a new shard gets [%s, %s)", r.Shard, r.At, start, keptEnd, r.At, end)
 	case r.Shard == 0:
 		return fmt.Sprintf("shard %d starts at \"%s\" already; that border is kept", r.New, r.At)
 	}
-	return fmt.Sprintf("split shard %d at \"%s\": it keeps [%s, %s), new shard %d has [%s, %s)", r.Shard, r.At, start, r.At, r.New, r.At, end)
+	return fmt.Sprintf("split shard %d at \"%s\": it keeps [%s, %s), new shard %d has [%s, %s)", r.Shard, r.At, start, keptEnd, r.New, r.At, end)
 }
 
 func printSplits(cc *cli.Context, response *kiloraftpb.SplitShardResponse, dryRun bool) error {
@@ -98,8 +99,12 @@ func printSplits(cc *cli.Context, response *kiloraftpb.SplitShardResponse, dryRu
 		return r
 	})
 	var b strings.Builder
-	for _, r := range records {
-		b.WriteString(r.text() + "\n")
+	var keptEnd string
+	for i, r := range records {
+		if i == 0 || r.Shard != records[i-1].Shard {
+			keptEnd = r.At // the records are in key order
+		}
+		b.WriteString(r.text(keptEnd) + "\n")
 	}
 	return cc.PrintText(records, b.String())
 }

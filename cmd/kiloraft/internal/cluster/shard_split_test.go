@@ -1,0 +1,31 @@
+package cluster
+
+import (
+	"testing"
+
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+func TestShardSplitPrintsTheFinalRanges(t *testing.T) {
+	split := func(parent, child uint64, start, at, end string) *kiloraftpb.ShardSplit {
+		return &kiloraftpb.ShardSplit{Key: []byte(at),
+			Parent: &kiloraftpb.Descriptor{Id: parent, Start: shard.UserKey([]byte(start)), End: shard.UserKey([]byte(at))},
+			Child:  &kiloraftpb.Descriptor{Id: child, Start: shard.UserKey([]byte(at)), End: shard.UserKey([]byte(end))}}
+	}
+	address := clitest.Serve(t, &clitest.Cluster{OnSplit: func(*kiloraftpb.SplitShardRequest) (*kiloraftpb.SplitShardResponse, error) {
+		return &kiloraftpb.SplitShardResponse{Splits: []*kiloraftpb.ShardSplit{
+			split(2, 4, "a", "c", "g"), split(2, 5, "a", "g", "m"), split(3, 6, "m", "t", "z"),
+		}}, nil
+	}})
+	args := []string{"shard", "split", "--endpoints", address, "--at", "c", "--at", "g", "--at", "t"}
+	clitest.Command{}.Run(t, args...).Prints(t, `split shard 2 at "c": it keeps [a, c), new shard 4 has [c, g)
+split shard 2 at "g": it keeps [a, c), new shard 5 has [g, m)
+split shard 3 at "t": it keeps [m, t), new shard 6 has [t, z)
+`)
+	clitest.Command{}.Run(t, append(args, "--dry-run")...).Prints(t, `dry run: would split shard 2 at "c": it keeps [a, c), a new shard gets [c, g)
+dry run: would split shard 2 at "g": it keeps [a, c), a new shard gets [g, m)
+dry run: would split shard 3 at "t": it keeps [m, t), a new shard gets [t, z)
+`)
+}
