@@ -9,7 +9,7 @@
 #
 # Then start the clients, and apply kubernetes-backup.yaml again.
 #
-# Generated from the chart by `make manifests`. Checksum: 7100f039c812
+# Generated from the chart by `make manifests`. Checksum: 20c57d0954da
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -49,7 +49,7 @@ spec:
           emptyDir: {}
       containers:
         - name: restore
-          image: "kiloraft:0.11.0"
+          image: "kiloraft:0.12.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

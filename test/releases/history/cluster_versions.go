@@ -22,4 +22,5 @@ var EarlierVersions = []EarlierVersion{
 	{clusterversion.V8, Release34310602},
 	{clusterversion.V9, ReleaseB03afe5c},
 	{clusterversion.V10, Release21d891a9},
+	{clusterversion.V11, Release67effad8},
 }

@@ -19,11 +19,12 @@ const (
 	Release34310602 = "34310602" // cluster version 8
 	ReleaseB03afe5c = "b03afe5c" // cluster version 9
 	Release21d891a9 = "21d891a9" // cluster version 10
+	Release67effad8 = "67effad8" // cluster version 11
 )
 
 // Releases lists all releases, the oldest first.
 var Releases = []string{
-	ReleaseF564b88, Release6e50a5b, Release51d00b4b, Release34310602, ReleaseB03afe5c, Release21d891a9,
+	ReleaseF564b88, Release6e50a5b, Release51d00b4b, Release34310602, ReleaseB03afe5c, Release21d891a9, Release67effad8,
 }
 
 // Root returns the folder of the module that the working directory is in.
