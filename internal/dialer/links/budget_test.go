@@ -3,6 +3,7 @@ package links
 import (
 	"fmt"
 	"log/slog"
+	"slices"
 	"testing"
 	"time"
 
@@ -19,10 +20,14 @@ type wideNetwork struct {
 	redials     bool // all connections keep breaking
 	relays      map[shard.NodeID]shard.NodeID
 	connections int
+	nodes       shard.NodeID
+	asked       []shard.NodeID // the peer of each question
 }
 
-func newWideNetwork() *wideNetwork {
-	n := &wideNetwork{Env: envtest.New(1), relays: map[shard.NodeID]shard.NodeID{}}
+func newWideNetwork() *wideNetwork { return newNetworkOf(100) }
+
+func newNetworkOf(nodes shard.NodeID) *wideNetwork {
+	n := &wideNetwork{nodes: nodes, Env: envtest.New(1), relays: map[shard.NodeID]shard.NodeID{}}
 	n.chooser = NewChooser(Config{Node: 1, Locality: "1", Env: n.Env, Queue: n.Env, Dialer: n,
 		Logger: slog.New(slog.DiscardHandler)})
 	n.fail(never, func(Path) bool { return false })
@@ -41,6 +46,7 @@ func (n *wideNetwork) fail(delay time.Duration, fails func(Path) bool) {
 
 func (n *wideNetwork) Ask(p Path, timeout time.Duration, done func(bool)) {
 	n.connections += 1 + int(min(p.Relay, 1))
+	n.asked = append(n.asked, p.Node)
 	d := n.delay(p)
 	n.After(min(d, timeout), func() { done(d != refused && d < timeout) })
 }
@@ -58,7 +64,7 @@ func (n *wideNetwork) pass(d time.Duration) {
 	for range d / tick {
 		n.Advance(tick)
 		var peers []Peer
-		for id := shard.NodeID(2); id <= 100; id++ {
+		for id := shard.NodeID(2); id <= n.nodes; id++ {
 			delay := n.delay(Path{Node: id, Relay: n.relays[id]})
 			peers = append(peers, Peer{Node: id, Address: fmt.Sprint(id), Locality: shard.Locality(fmt.Sprint(id % 3)),
 				Silent: delay == refused || delay > tick})
@@ -153,5 +159,57 @@ func TestBrokenLinkGoesBeforeSuspectedOnes(t *testing.T) {
 	n.fail(never, func(p Path) bool { return p.Node == 98 && p.Relay == 0 })
 	if n.pass(1500 * time.Millisecond); n.relays[98] == 0 {
 		t.Error("it has no relay")
+	}
+}
+
+func TestUrgentLinksGetTheBudgetFirst(t *testing.T) {
+	const down, undecided, suspect, failed, failedToo = 2, 3, 4, 5, 6
+	for left, want := range map[int][]shard.NodeID{
+		burstConnections:    {failed, failedToo, suspect, undecided},
+		reservedConnections: {failed, failedToo, suspect},
+		10:                  {failed},
+	} {
+		n := newWideNetwork()
+		n.pass(silenceMax)
+		links := n.chooser.links
+		for id, updates := range map[shard.NodeID]int{down: 9, undecided: 9, failed: 1, failedToo: 1} {
+			links[id].peer.Silent, links[id].silentUpdates, links[id].answerAt = true, updates, 0
+		}
+		links[down].streak, links[suspect].suspect = decisiveTrials, true
+		n.chooser.budget.spent = float64(burstConnections - left)
+		n.chooser.askWithinBudget(n.chooser.sortedLinks()[:5], n.Now())
+		if got := slices.Compact(n.asked); !slices.Equal(got, want) {
+			t.Errorf("with %d connections left, %v were asked, want %v", left, got, want)
+		}
+	}
+}
+
+// The trials of a shared relay bypass the budget, so they need a prompt answer and are not repeated.
+func TestRelayIsSharedSparingly(t *testing.T) {
+	isBroken := func(p Path) bool { return inZone0(p) && p.Relay == 0 }
+	n := newWideNetwork()
+	n.delay = func(p Path) time.Duration {
+		if isBroken(p) {
+			return never
+		}
+		return prompt + time.Duration(min(p.Relay, 1))*promptMax
+	}
+	n.pass(4 * tick)
+	if asked := slices.Compact(slices.Sorted(slices.Values(n.asked))); len(asked) > 2*sampledLinks+5 {
+		t.Errorf("a slow relay was tried for %v", asked)
+	}
+
+	n = newWideNetwork()
+	n.fail(refused, inZone0)
+	n.pass(tick)
+	winner, other := n.chooser.links[3], n.chooser.links[99]
+	other.askAt = n.Now() + tick // so its trial has to wait for an Update
+	for _, want := range []bool{true, false} {
+		n.asked, n.chooser.budget.spent = nil, 10*burstConnections
+		n.chooser.shareRelay(winner, Path{Node: 3, Relay: 2})
+		n.pass(2 * retryMax)
+		if got := slices.Contains(n.asked, 99); got != want {
+			t.Errorf("the relay was tried: %v, want %v", got, want)
+		}
 	}
 }

@@ -58,3 +58,17 @@ func TestLinkThatHasLostATrialIsJudgedWithAnEmptyBudget(t *testing.T) {
 		t.Error("it has no relay")
 	}
 }
+
+func TestEarlierTrialsDoNotDelayThoseOfANewSilence(t *testing.T) {
+	for name, past := range map[string]func(*network){
+		"probation": func(n *network) { n.missOneProbe() },
+		"an outage": func(n *network) { n.only(refused); n.pass(time.Minute); n.only(prompt) },
+	} {
+		n := newNetwork("", "", "")
+		past(n)
+		n.pass(2 * probationTime)
+		if streak := n.chooser.links[2].streak; streak != 0 {
+			t.Errorf("after %s, %d trials still lengthen the pause", name, streak)
+		}
+	}
+}
