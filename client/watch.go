@@ -35,6 +35,9 @@ type WatchOptions struct {
 	// shrunk: about 2 KiB for each shard, and the events that wait for Next. The sum is 0 soon after the end. It runs on
 	// the client's event loop and must not block. An error ends the watch.
 	Meter func(bytes int) error
+	// IdleMeter, if not nil, replaces Meter for the memory that the watch takes for its shards. Meter then counts only
+	// events, whose memory a reader can free.
+	IdleMeter func(bytes int) error
 }
 
 // Event is a put, or the delete of a key that had a value. A delete has only Key, Revision and Previous.
@@ -112,7 +115,7 @@ func (c *Client) Watch(ctx context.Context, o WatchOptions) (*Watcher, error) {
 
 func (o *WatchOptions) routerOptions() (router.WatchOptions, error) {
 	r := router.WatchOptions{Span: shard.Span{Start: shard.UserKey(o.Start), End: shard.UserSpan().End}, After: o.From - 1, BufferBytes: o.BufferBytes,
-		Fragments: o.Fragments, Meter: o.Meter}
+		Fragments: o.Fragments, Meter: o.Meter, IdleMeter: o.IdleMeter}
 	if o.Previous {
 		r.Flags |= shard.WatchPrevious
 	}

@@ -27,6 +27,8 @@ type WatchOptions struct {
 	// Meter, if not nil, is told by how many bytes the memory of the watch has grown or shrunk. It is called from
 	// steps. An error ends the watch. The sum is 0 after the end.
 	Meter func(bytes int) error
+	// IdleMeter, if not nil, replaces Meter for the memory that the watch takes without any events.
+	IdleMeter func(bytes int) error
 }
 
 // Watch delivers the events of a span in order of revision, each of them once. Its methods are safe for concurrent use
@@ -72,9 +74,10 @@ type Watch struct {
 	err      error
 	due      bool // in Router.watchesDue
 
-	idleBytes  int // estimates the memory of all subscriptions without events
-	eventBytes int // of their events that were not delivered
-	metered    int // the sum of what Meter was told
+	idleBytes   int // estimates the memory of all subscriptions without events
+	eventBytes  int // of their events that were not delivered
+	metered     int // the sum of what Meter was told
+	idleMetered int // the same for IdleMeter
 }
 
 type nextFunc = func(events []shard.Event, closed shard.Revision, err error)
@@ -281,7 +284,11 @@ func (w *Watch) deliver() {
 }
 
 func (w *Watch) meter() {
-	if growth := w.idleBytes + w.eventBytes - w.metered; w.options.Meter != nil && growth != 0 {
+	if growth := w.idleBytes - w.idleMetered; w.options.IdleMeter != nil && growth != 0 {
+		w.idleMetered += growth
+		w.err = cmp.Or(w.err, w.options.IdleMeter(growth))
+	}
+	if growth := w.idleBytes - w.idleMetered + w.eventBytes - w.metered; w.options.Meter != nil && growth != 0 {
 		w.metered += growth
 		w.err = cmp.Or(w.err, w.options.Meter(growth))
 	}

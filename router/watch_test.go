@@ -284,6 +284,23 @@ func TestWatchMetersItsMemory(t *testing.T) {
 	}
 }
 
+func TestWatchMetersItsIdleMemorySeparately(t *testing.T) {
+	var events, idle int
+	var refusal error
+	w := newWatchHarnessWith(t, 2, router.WatchOptions{After: 1,
+		Meter:     func(bytes int) error { events += bytes; return refusal },
+		IdleMeter: func(bytes int) error { idle += bytes; return nil }})
+	if events != 0 || idle < 2*2048 {
+		t.Fatalf("an idle watch has %d bytes of events and %d others", events, idle)
+	}
+	refusal = errors.New("enough")
+	w.attemptFor("a").send(1, 2, "a")
+	w.expect("")
+	if w.err != refusal || events != 0 || idle != 0 {
+		t.Errorf("error %v, %d bytes of events and %d others", w.err, events, idle)
+	}
+}
+
 // After lost packets TCP can hold up one stream for long, while its node answers on every new connection.
 func TestWatchLeavesAStalledStream(t *testing.T) {
 	w := newWatchHarness(t, 1, 50)

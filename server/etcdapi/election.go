@@ -144,7 +144,7 @@ func (o *observer) follow(ctx context.Context) error {
 	watches := &o.memory.Connection().Watches
 	defer watches.Add(-1)
 	w, err := o.clientForWatch(watches.Add(1)).Watch(ctx, client.WatchOptions{Start: o.prefix, End: client.PrefixEnd(o.prefix), From: o.at + 1,
-		BufferBytes: watchBufferBytesMin, Fragments: true, Meter: o.memory.Reserve})
+		BufferBytes: watchBufferBytesMin, Fragments: true, Meter: o.memory.Reserve, IdleMeter: o.memory.ReserveIdle})
 	if err != nil {
 		return err
 	}

@@ -144,7 +144,8 @@ func (s *Server) predecessor(ctx context.Context, prefix []byte, own client.KeyV
 
 // awaitDelete returns nil when a key may have been deleted after a revision.
 func (s *Server) awaitDelete(ctx context.Context, memory *admission.EvictableReservation, key []byte, after client.Revision) error {
-	w, err := s.client.Watch(ctx, client.WatchOptions{Key: key, From: after + 1, NoPuts: true, Meter: memory.Reserve})
+	w, err := s.client.Watch(ctx, client.WatchOptions{Key: key, From: after + 1, NoPuts: true, Meter: memory.Reserve,
+		IdleMeter: memory.ReserveIdle})
 	if err != nil {
 		return err
 	}

@@ -96,6 +96,7 @@ type watch struct {
 	id       int64
 	start    client.Revision // of the request; 0: now
 	fragment bool
+	prevKV   bool
 	notify   notifyState
 	closed   client.Revision // all events up to it were sent
 	// compacted is the compacted revision when the watch began. Its events have no prev_kv, as in etcd: what they replaced is
@@ -262,7 +263,8 @@ func (s *watchStream) open(q *pb.WatchCreateRequest, n int64) (watcher, error) {
 		o.From = s.known.Newest + 1
 	}
 	if o.Previous && s.isBelowCompacted(q.StartRevision) {
-		o.Meter = s.memory.WatchMeter()
+		o.Meter, o.IdleMeter = s.memory.WatchMeter(), s.memory.ReserveIdle
+		o.BufferBytes = fitBuffer(o.BufferBytes, s.watchBudget)
 		return openResumed(s.ctx, s.clientForWatch(n), o)
 	}
 	return s.watchGroups.join(watchGroupKey{string(start), string(end), o.Previous, o.NoPuts, o.NoDeletes}, o.From-1, s.known.Newest,
@@ -293,14 +295,15 @@ func (s *Server) openBulkWatcher(ctx context.Context, o client.WatchOptions) (cl
 
 // add makes an open watcher a watch of the stream. The connection counts it already.
 func (s *watchStream) add(q *pb.WatchCreateRequest, opened watcher) {
-	w := &watch{watcher: opened, id: q.WatchId, start: client.Revision(q.StartRevision), fragment: q.Fragment, compacted: s.known.Compacted}
+	w := &watch{watcher: opened, id: q.WatchId, start: client.Revision(q.StartRevision), fragment: q.Fragment,
+		prevKV: q.PrevKv, compacted: s.known.Compacted}
 	if q.ProgressNotify {
 		w.notify = notifyIdle
 	}
 	for taken := w.id == 0; taken; s.nextID++ {
 		w.id, taken = s.nextID, s.watches[s.nextID] != nil
 	}
-	if err := s.memory.Reserve(watchBytes); err != nil {
+	if err := s.memory.ReserveIdle(watchBytes); err != nil {
 		s.fail(err)
 	}
 	s.watches[w.id] = w
@@ -327,7 +330,7 @@ func (s *watchStream) cancelBecause(w *watch, compacted client.Revision, reason 
 	rpc.RecordOf(s.ctx).CloseWatch(w.id)
 	s.connection.Watches.Add(-1)
 	delete(s.progress.behind, w)
-	s.memory.Release(watchBytes)
+	_ = s.memory.ReserveIdle(-watchBytes) // fails only if the stream is ending
 	s.send(max(s.known.Newest, s.progress.told), &pb.WatchResponse{WatchId: w.id, Canceled: true, CompactRevision: int64(compacted), CancelReason: reason})
 }
 

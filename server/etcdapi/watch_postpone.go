@@ -96,12 +96,18 @@ func (m *groupMember) budgetHasRoom(heldBytes, bytes int) bool {
 	return heldBytes+bytes <= admission.ModestEventBytes || m.memory.HasRoom(bytes)
 }
 
+// fitBuffer shrinks the buffer of a watcher if idle watches take most of the budget. A buffer for which there is never
+// room would be dropped and refetched at each delivery.
+func fitBuffer(bytes int, budget *admission.EvictingBudget) int {
+	return min(bytes, max(budget.EventBytesMax()/burstFraction, watchBufferBytesMin))
+}
+
 // roomNeeded returns the room for a response of the member's own watcher. A fragment needs much more than its size:
 // the rest of its revision follows, for all watches at once, and cannot be postponed.
 func (m *groupMember) roomNeeded(res client.WatchResponse) int {
 	bytes := sizeOfEvents(res.Events)
 	if res.Fragment && bytes > admission.ModestEventBytes {
-		bytes += m.memory.Budget().BytesMax() / 4
+		bytes += m.memory.Budget().EventBytesMax() / 4
 	}
 	return bytes
 }
@@ -115,7 +121,7 @@ func (m *groupMember) ownMeter() func(bytes int) error {
 		grown += bytes
 		unreserved += bytes
 		if bytes < 0 {
-			grown = 0 // what remains after a delivery is mostly subscriptions
+			grown = 0 // there was a delivery
 		}
 		if grown > admission.ModestEventBytes {
 			m.group.mu.Lock()

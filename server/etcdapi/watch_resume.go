@@ -38,9 +38,12 @@ func (s *watchStream) isBelowCompacted(start int64) bool {
 	return start > 0 && client.Revision(start) < s.known.Compacted
 }
 
-// meetsCompacted reports whether one of the events is between the watch's start and its compacted revision.
+// meetsCompacted reports whether one of the events is between the watch's start and its compacted revision. An event
+// at the compacted revision counts if the watch wants its prev_kv, which is compacted.
 func (w *watch) meetsCompacted(events []client.Event) bool {
-	return w.start < w.compacted && slices.ContainsFunc(events, func(e client.Event) bool { return w.start < e.Revision && e.Revision < w.compacted })
+	return w.start < w.compacted && slices.ContainsFunc(events, func(e client.Event) bool {
+		return (w.start < e.Revision && e.Revision < w.compacted) || (w.prevKV && e.Revision == w.compacted)
+	})
 }
 
 // resumedWatcher is a watch with previous values whose first revision is compacted. What the events of that revision replace may be

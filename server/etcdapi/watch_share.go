@@ -303,7 +303,9 @@ func (m *groupMember) chooseLocked() error {
 	if m.state == readWithSlot {
 		open = m.backlog.open
 	}
-	own, err := open(m.ctx, m.group.key.options(m.position, m.bufferBytes, m.ownMeter()))
+	options := m.group.key.options(m.position, fitBuffer(m.bufferBytes, m.memory.Budget()), m.ownMeter())
+	options.IdleMeter = m.memory.ReserveIdle
+	own, err := open(m.ctx, options)
 	if err != nil {
 		return err
 	}
@@ -367,7 +369,8 @@ func (m *groupMember) hasRoomLocked(events []client.Event, bytes int) bool {
 		return true
 	}
 	oneRevision := events[0].Revision == events[len(events)-1].Revision // a watcher of its own would hold it whole, too
-	return len(m.queue) == 0 && (oneRevision || m.memory.Bytes()+bytes <= m.memory.Budget().BytesMax()/burstFraction)
+	return len(m.queue) == 0 &&
+		(oneRevision || m.memory.EventBytes()+bytes <= m.memory.Budget().EventBytesMax()/burstFraction)
 }
 
 // flushLocked delivers to a member that waits, if there are events or requested progress.

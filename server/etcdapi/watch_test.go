@@ -188,3 +188,47 @@ func TestOnlyFragmentsDivideARevision(t *testing.T) {
 	x.watch(&pb.WatchCreateRequest{StartRevision: 1, Fragment: true}).deliver(9, 2, 2, 2, 3)
 	x.expect("3[2 2]@2+ 3[2]@2 3[3]@3")
 }
+
+func TestNoEventAfterTheStartLosesItsPreviousValue(t *testing.T) {
+	for _, c := range []struct {
+		start  int64
+		prevKV bool
+		event  client.Revision
+		want   string
+	}{
+		{3, true, 5, "0 compacted at 5"},
+		{3, false, 5, "0[5]@5"},
+		{3, true, 6, "0[6]@6"},
+		{3, true, 3, "0[3]@3"},
+		{5, true, 5, "0[5]@5"},
+	} {
+		x := newStreamTest(t)
+		x.known.Compacted = 5
+		x.watch(&pb.WatchCreateRequest{StartRevision: c.start, PrevKv: c.prevKV}).deliver(c.event, c.event)
+		x.expect(c.want)
+	}
+}
+
+func TestIdleWatchesAreNotCountedAsEvents(t *testing.T) {
+	x := newStreamTest(t)
+	x.watch(&pb.WatchCreateRequest{})
+	var opened client.WatchOptions
+	open := func(_ context.Context, o client.WatchOptions) (clientWatcher, error) {
+		opened = o
+		return new(clusterWatcher), nil
+	}
+	groups := watchGroups{groups: map[watchGroupKey]*watchGroup{}}
+	cfg := memberConfig{memory: x.memory, open: open, bufferBytes: watchBufferBytesMax}
+	if _, err := groups.join(watchGroupKey{start: "idle"}, 1, 1, cfg); err != nil {
+		t.Fatal(err)
+	}
+	const idleBytes = watchBudgetBytesMax - watchBufferBytesMax
+	defer opened.IdleMeter(-idleBytes)
+	if err := opened.IdleMeter(idleBytes); err != nil || x.memory.EventBytes() != 0 {
+		t.Fatalf("%d bytes count as events: %v", x.memory.EventBytes(), err)
+	}
+	_, err := groups.join(watchGroupKey{start: "active"}, 1, 1, cfg)
+	if err != nil || !x.memory.HasRoom(2*opened.BufferBytes) {
+		t.Errorf("there is no room for a delivery and a buffer of %d bytes: %v", opened.BufferBytes, err)
+	}
+}

@@ -40,7 +40,7 @@
 //
 // That is the last resort, because the largest call may be read, too. A watch can read its events again, so it drops
 // those for which it has no room, and a few watches at a time refetch theirs. Meanwhile the calls whose clients have
-// stopped reading are evicted.
+// stopped reading are evicted, if other calls wait. These rules count only events, so idle watches do not trigger them.
 //
 // # Waiting (scan_slots.go, pacer.go)
 //

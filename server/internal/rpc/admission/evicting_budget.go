@@ -22,9 +22,11 @@ var ErrRevisionTooLarge = status.Error(codes.ResourceExhausted, "the events of o
 type EvictingBudget struct {
 	bytesMax  int
 	refetches chan struct{} // has an element for each slot that is taken
+	waiting   atomic.Int64  // calls that wait for a slot
 
 	mu           sync.Mutex
 	bytes        int
+	idleBytes    int                                // a part of bytes; see ReserveIdle
 	reservations map[*EvictableReservation]struct{} // the open ones
 	checkedAt    time.Time                          // for clients that do not read
 }
@@ -37,9 +39,10 @@ type EvictableReservation struct {
 	resumable  atomic.Bool
 
 	// Guarded by the budget's lock:
-	bytes    int
-	err      error     // nil while the reservation is open
-	receiver *Receiver // may be nil
+	bytes     int
+	idleBytes int       // a part of bytes
+	err       error     // nil while the reservation is open
+	receiver  *Receiver // may be nil
 }
 
 // NewEvictingBudget returns a budget of which nothing is reserved.
@@ -50,6 +53,13 @@ func NewEvictingBudget(bytesMax int) *EvictingBudget {
 
 // BytesMax returns the size of the budget.
 func (b *EvictingBudget) BytesMax() int { return b.bytesMax }
+
+// EventBytesMax returns how much of the budget is left for events, beside what ReserveIdle has reserved.
+func (b *EvictingBudget) EventBytesMax() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.bytesMax - b.idleBytes
+}
 
 // NewReservation returns an empty reservation for a call, which an eviction ends by cancel. The caller closes it.
 func (b *EvictingBudget) NewReservation(connection *Connection, cancel context.CancelCauseFunc) *EvictableReservation {
@@ -74,13 +84,21 @@ func (r *EvictableReservation) SetResumable() { r.resumable.Store(true) }
 
 // Reserve adds bytes, and evicts until the budget holds. It fails if r is evicted or closed. Negative bytes are released, so it
 // can be a client.WatchOptions.Meter.
-func (r *EvictableReservation) Reserve(bytes int) error {
+func (r *EvictableReservation) Reserve(bytes int) error { return r.reserve(bytes, 0) }
+
+// ReserveIdle is Reserve for the memory that a watch takes without any events. No reader can free that memory, so it is
+// subtracted from the budget before the rest is divided among events. It can be a client.WatchOptions.IdleMeter.
+func (r *EvictableReservation) ReserveIdle(bytes int) error { return r.reserve(bytes, bytes) }
+
+func (r *EvictableReservation) reserve(bytes, idleBytes int) error {
 	b := r.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if r.err == nil {
 		r.bytes += bytes
 		b.bytes += bytes
+		r.idleBytes += idleBytes
+		b.idleBytes += idleBytes
 	}
 	for b.bytes > b.bytesMax {
 		b.largestLocked().evictLocked()
@@ -111,6 +129,13 @@ func (r *EvictableReservation) Bytes() int {
 	return r.bytes
 }
 
+// EventBytes returns what r holds besides the bytes of ReserveIdle.
+func (r *EvictableReservation) EventBytes() int {
+	r.budget.mu.Lock()
+	defer r.budget.mu.Unlock()
+	return r.bytes - r.idleBytes
+}
+
 // Close releases all that r holds, for good.
 func (r *EvictableReservation) Close() {
 	r.budget.mu.Lock()
@@ -131,6 +156,7 @@ func (r *EvictableReservation) closeLocked(cause error) {
 	if r.err == nil {
 		r.err = cause
 		r.budget.bytes -= r.bytes
+		r.budget.idleBytes -= r.idleBytes
 		delete(r.budget.reservations, r)
 	}
 }

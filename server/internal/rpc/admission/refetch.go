@@ -25,20 +25,25 @@ func (r *EvictableReservation) WithReceiver(receiver *Receiver) *EvictableReserv
 	return r
 }
 
-// HasRoom reports whether r may add events that could wait on the disks instead. These fill two thirds of the budget,
-// and each call leaves as much of that free as it holds.
+// HasRoom reports whether r may add events that could wait on the disks instead. These fill two thirds of
+// EventBytesMax, and each call leaves as much of that free as it holds.
 func (r *EvictableReservation) HasRoom(bytes int) bool {
 	b := r.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return r.bytes+bytes <= b.bytesMax/3*2-b.bytes-bytes
+	return r.bytes-r.idleBytes+bytes <= b.roomLocked(2, 3)-bytes
+}
+
+// roomLocked returns the bytes that can be added until events fill a fraction of EventBytesMax. It may be negative.
+func (b *EvictingBudget) roomLocked(numerator, denominator int) int {
+	return (b.bytesMax-b.idleBytes)/denominator*numerator - (b.bytes - b.idleBytes)
 }
 
 // IsNearlyFull reports whether bytes more would bring the budget close to an eviction.
 func (b *EvictingBudget) IsNearlyFull(bytes int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.bytes+bytes > b.bytesMax/8*7
+	return bytes > b.roomLocked(7, 8)
 }
 
 // Refetch waits for a slot and calls fetch, which begins to read events for which r had no room. fetch does not block.
@@ -46,12 +51,10 @@ func (b *EvictingBudget) IsNearlyFull(bytes int) bool {
 // sent, or until there is room beside them. It returns early if ctx ends.
 func (r *EvictableReservation) Refetch(ctx context.Context, fetch func() (arrived, sent <-chan struct{})) {
 	b := r.budget
-	select {
-	case b.refetches <- struct{}{}:
-		defer func() { <-b.refetches }()
-	case <-ctx.Done():
+	if err := b.awaitSlot(ctx); err != nil {
 		return
 	}
+	defer func() { <-b.refetches }()
 	arrived, sent := fetch()
 	select {
 	case <-arrived:
@@ -61,7 +64,7 @@ func (r *EvictableReservation) Refetch(ctx context.Context, fetch func() (arrive
 		return
 	}
 	for !r.HasRoom(0) {
-		b.evictStalled()
+		b.evictStalled(r)
 		select {
 		case <-time.After(recheckInterval):
 		case <-sent:
@@ -72,17 +75,30 @@ func (r *EvictableReservation) Refetch(ctx context.Context, fetch func() (arrive
 	}
 }
 
-// evictStalled ends the calls whose clients do not read, if they are in the way of others.
-func (b *EvictingBudget) evictStalled() {
+func (b *EvictingBudget) awaitSlot(ctx context.Context) error {
+	b.waiting.Add(1)
+	defer b.waiting.Add(-1)
+	select {
+	case b.refetches <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// evictStalled ends the calls whose clients do not read, but only if another call waits for a slot or for room. A client
+// that reads slowly can look stalled, because sockets and gRPC report progress in steps of megabytes.
+func (b *EvictingBudget) evictStalled(refetching *EvictableReservation) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	crowded := b.bytes > b.bytesMax/2 || len(b.refetches) == cap(b.refetches)
-	if !crowded || time.Since(b.checkedAt) < recheckInterval {
+	lacksSlot := b.waiting.Load() > 0 && len(b.refetches) == cap(b.refetches)
+	lacksRoom := b.roomLocked(1, 2) < 0 && !refetching.receiver.isStalled()
+	if (!lacksSlot && !lacksRoom) || time.Since(b.checkedAt) < recheckInterval {
 		return
 	}
 	b.checkedAt = time.Now()
 	for r := range b.reservations { //order-free: calls are independent
-		if r.bytes > ModestEventBytes && r.receiver.isStalled() {
+		if r.bytes-r.idleBytes > ModestEventBytes && r.receiver.isStalled() {
 			r.SetResumable()
 			r.evictLocked()
 		}
