@@ -11,7 +11,7 @@ import (
 // A stopgap is a replica that is nearer to the others than it should be. Rebalancing copies it a second time, and until
 // then the shard may depend on one zone. So only a repair takes one because the better nodes are busy: a voter too few
 // is the greater risk. And since a lost zone would leave a third of all data to the other two, stopgaps for silent
-// voters end below Limits.LowSpace.
+// voters end before they put a disk under pressure.
 
 // usableLearners returns the learners that are to become voters, at most need.missing. Among equally distant ones it
 // prefers those that have caught up. A learner that another change has left behind may be in the wrong locality.

@@ -76,9 +76,15 @@ func (p *Plan) stopgapSpace() int {
 }
 
 // fitsStopgap reports whether the node's disk has space for a stopgap, besides the replicas that are on their way.
+// Other files may fill a disk beyond stopgapSpace. Then it is enough that there is room for the store twice more: once
+// to avoid StorePressure, and once as the margin.
 func (p *Plan) fitsStopgap(n *nodeStats, replicaCost int64) bool {
 	coming := float64(max(n.learnerCost, 0) + n.promotedCost + replicaCost)
-	return n.capacity == 0 || n.usedPercent()+100*coming/float64(n.capacity) <= float64(p.stopgapSpace())
+	if n.capacity == 0 || n.usedPercent()+100*coming/float64(n.capacity) <= float64(p.stopgapSpace()) {
+		return true
+	}
+	room := float64(DiskRoom(n.capacity, n.available, p.limits.FullSpace)) - coming
+	return room >= 2*(float64(n.storeBytes)+coming)
 }
 
 // DiskFull reports whether a disk has no space for size more bytes beside its reserve. fullSpace is

@@ -49,6 +49,7 @@ func (p *Plan) setWeights(nodes []Node) {
 			known++
 		}
 		n.capacity, n.available = v.Capacity, min(v.Available, v.Capacity)
+		n.storeBytes = v.StoreBytes
 	}
 	for i := range p.nodes {
 		p.nodes[i].weight = 1

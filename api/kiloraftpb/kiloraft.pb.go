@@ -8371,7 +8371,7 @@ type PlacementNode struct {
 	Replicas      uint64                 `protobuf:"varint,7,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	Unplaceable   uint64                 `protobuf:"varint,8,opt,name=unplaceable,proto3" json:"unplaceable,omitempty"`                     // its replicas that no other node can take
 	SlowSeconds   float64                `protobuf:"fixed64,9,opt,name=slow_seconds,json=slowSeconds,proto3" json:"slow_seconds,omitempty"` // for how long most other nodes have found it slow; 0: it is not
-	Waiting       string                 `protobuf:"bytes,10,opt,name=waiting,proto3" json:"waiting,omitempty"`                             // what keeps it from being drained or decommissioned
+	Waiting       string                 `protobuf:"bytes,10,opt,name=waiting,proto3" json:"waiting,omitempty"`                             // what keeps it from being drained, decommissioned or, if it is dead, replaced
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

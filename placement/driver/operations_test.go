@@ -333,6 +333,22 @@ func TestADeadNodesReplicasStayWithoutAnotherNode(t *testing.T) {
 	w.until(20*time.Second, "rebuilt", w.steady)
 }
 
+func TestSummaryNamesARepairThatLacksSpace(t *testing.T) {
+	w, d := newTunedCluster(t, 3, 6, Tuning{DeadAfter: 10 * time.Second})
+	w.disks = map[shard.NodeID][2]uint64{4: {100 << 30, 1 << 30}}
+	w.join(4)
+	w.kill(3)
+	w.env.Advance(time.Minute)
+	if n := d.Summary().Nodes[2]; !strings.Contains(n.Waiting, "disk space") {
+		t.Errorf("%+v", n)
+	}
+	clear(w.disks)
+	w.until(20*time.Second, "the repair runs", func() bool { return d.Summary().Nodes[2].Waiting == "" })
+	if n := d.Summary().Nodes[2]; n.Replicas == 0 {
+		t.Errorf("the repair was reported as waiting until its end: %+v", n)
+	}
+}
+
 // After a driver was suspended, or has started, no node is dead at once: silence counts only
 // while the driver polls.
 func TestSilenceCountsOnlyWhilePolling(t *testing.T) {

@@ -42,7 +42,7 @@ type NodeSummary struct {
 	// Unplaceable is the number of its voters that no other node can take.
 	Unplaceable int
 	// Waiting is what the first shard needs that keeps the node from being drained or
-	// decommissioned; "": no shard does.
+	// decommissioned, or that cannot replace its voter on the dead node; "": no shard does.
 	Waiting string
 }
 
@@ -95,7 +95,7 @@ func (d *Driver) publishSummary(now time.Duration) {
 			continue
 		}
 		for i := range summary.Nodes {
-			if n := &summary.Nodes[i]; n.Waiting == "" && n.keeps(s) {
+			if n := &summary.Nodes[i]; n.Waiting == "" && (n.keeps(s) || n.lacksReplacement(s, d.plan)) {
 				n.Waiting = fmt.Sprintf("shard %d: %s", s.Descriptor.ID, text)
 			}
 		}
@@ -138,6 +138,15 @@ func (n *NodeSummary) keeps(s *shardState) bool {
 		return member
 	}
 	return false
+}
+
+// lacksReplacement reports whether the node is dead, and has a voter of the shard whose repair cannot proceed.
+func (n *NodeSummary) lacksReplacement(s *shardState, p *placement.Plan) bool {
+	if !n.Dead || s.InFlight != nil {
+		return false
+	}
+	r, member := s.Descriptor.ReplicaOn(n.ID)
+	return member && r.Role == shard.Voter && !p.BlocksRebalancing(&s.Shard)
 }
 
 // explain returns what is done about what a shard needs, and why its last step failed.

@@ -258,6 +258,9 @@ func outlook(n *pb.PlacementNode, p *pb.PlacementReport) string {
 			"restart node %d, or start another node", words.PlainPlural(n.Replicas, "replica"), when, n.Id)
 	case left > 0:
 		return fmt.Sprintf("its %s will be replaced in %s unless it returns", words.PlainPlural(n.Replicas, "replica"), seconds(left))
+	case n.Waiting != "":
+		return fmt.Sprintf("the replacement of its %s is waiting for %s", words.PlainPlural(n.Replicas, "replica"),
+			n.Waiting)
 	}
 	return fmt.Sprintf("its replicas are being replaced, %d left", n.Replicas)
 }

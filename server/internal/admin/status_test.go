@@ -25,6 +25,9 @@ func TestStatusExplainsUnreachableNodes(t *testing.T) {
 			"for 2m10s: its 9 replicas must be replaced in 2m50s, but no other node can take them: restart node 3, or start another node"},
 		{"dead, and no other node for the replicas", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) { n.Unplaceable, n.SilentSeconds = 9, 400 }), "must be replaced now, but no other node"},
 		{"dead", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) { n.SilentSeconds = 301 }), "for 5m1s: its replicas are being replaced, 9 left"},
+		{"dead, and the repair cannot proceed", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) {
+			n.Dead, n.Waiting = true, "shard 2: no space"
+		}), "the replacement of its 9 replicas is waiting for shard 2: no space"},
 		{"no replicas", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) { n.Replicas = 0 }), "for 2m10s: it has no replicas, so nothing is missing"},
 		{"all replicas replaced", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) { n.Replicas, n.SilentSeconds = 0, 301 }), "it has no replicas, and stays in the cluster"},
 		{"placement is paused", report(func(p *pb.PlacementReport, _ *pb.PlacementNode) { p.Paused = true }), "will not be replaced, because placement is paused"},
