@@ -22,6 +22,9 @@ const (
 	lockTTL    = 24 * time.Hour
 )
 
+// longSessionTTL is above the longest sessions in common use, which are Cilium's with 15 minutes.
+const longSessionTTL = 30 * time.Minute
+
 // LockOf returns the prefix of the lock or election to which a key belongs, or nil. etcd names such a key by its lease.
 func LockOf(key []byte, lease shard.LeaseID) []byte {
 	n := bytes.LastIndexByte(key, '/') + 1
@@ -42,4 +45,10 @@ func HasHolder(key []byte, lease shard.LeaseID, ttl time.Duration) bool {
 		return false
 	}
 	return ttl < sessionTTL || (ttl < lockTTL && LockOf(key, lease) != nil)
+}
+
+// MayHaveHolder is HasHolder, but includes long sessions. It is for a standby, which would otherwise stop following a
+// healthy source because such a session has ended.
+func MayHaveHolder(key []byte, lease shard.LeaseID, ttl time.Duration) bool {
+	return HasHolder(key, lease, ttl) || (lease != 0 && !sharedlease.IsID(lease) && ttl < longSessionTTL)
 }

@@ -94,7 +94,7 @@ func (s leaseSet) isExpendable(row shard.Row, away time.Duration) bool {
 		return false
 	}
 	ttl := time.Duration(lease.TtlNanos)
-	return lease.Ending || ttl <= away+expirySlack || leasedkey.HasHolder(row.Key[1:], row.Lease, ttl)
+	return lease.Ending || ttl <= away+expirySlack || leasedkey.MayHaveHolder(row.Key[1:], row.Lease, ttl)
 }
 
 // compareAccess notices a source that has lost only users or limits. Users have a revision of their own.
