@@ -3,10 +3,16 @@ package client
 import (
 	"cmp"
 	"log/slog"
+	"net/netip"
 	"unicode/utf8"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/dialer"
 	"github.com/kiloraft/kiloraft/internal/dialer/login"
+	"github.com/kiloraft/kiloraft/internal/dnscache"
 	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/input/address"
 	"github.com/kiloraft/kiloraft/router"
@@ -38,7 +44,7 @@ func (o *Options) setDialer() error {
 		return err
 	}
 	if o.TLS != nil {
-		o.Dialer = router.NewGRPCDialer(certs.ConfigCredentials(o.TLS), user.DialOptions()...)
+		o.Dialer = o.newDialer(certs.ConfigCredentials(o.TLS), user)
 		return nil
 	}
 	if o.CertsDir != "" {
@@ -46,7 +52,7 @@ func (o *Options) setDialer() error {
 		if err != nil {
 			return err
 		}
-		o.Dialer = router.NewGRPCDialer(source.ClientCredentials(), user.DialOptions()...)
+		o.Dialer = o.newDialer(source.ClientCredentials(), user)
 		return nil
 	}
 	for _, e := range o.Endpoints {
@@ -54,8 +60,22 @@ func (o *Options) setDialer() error {
 			return err
 		}
 	}
-	o.Dialer = router.NewGRPCDialer(nil, user.DialOptions()...)
+	o.Dialer = o.newDialer(nil, user)
 	return nil
+}
+
+// defaultDialer resolves the name of each node as soon as the router learns it. The client may first need that node
+// after a failover, when DNS is down.
+type defaultDialer struct{ *router.GRPCDialer }
+
+var _ interface{ Prefetch(string) } = defaultDialer{} // the router looks for this method
+
+// Prefetch does not block.
+func (defaultDialer) Prefetch(address string) { dnscache.Prefetch(address) }
+
+func (o *Options) newDialer(creds credentials.TransportCredentials, user *login.Login) defaultDialer {
+	connect := grpc.WithContextDialer(dialer.From(netip.Addr{}, o.Logger).Context)
+	return defaultDialer{router.NewGRPCDialer(creds, append(user.DialOptions(), connect)...)}
 }
 
 func (o *Options) log() *slog.Logger { return cmp.Or(o.Logger, slog.Default()) }

@@ -49,7 +49,8 @@ func giveUpStore(ctx context.Context, cfg Config, refusal error) error {
 	if err != nil {
 		return errors.Join(refusal, err)
 	}
-	peers := newPeerClient(source.ClientCredentials(), grpc.WithContextDialer(dialer.From(cfg.localAddr()).Context))
+	direct := dialer.From(cfg.localAddr(), cfg.Logger)
+	peers := newPeerClient(source.ClientCredentials(), grpc.WithContextDialer(direct.Context))
 	defer peers.close()
 	member := rejoin.Member{Dir: datadir.Dir(cfg.Member.DataDir), Address: cfg.Advertise, Log: cfg.Logger,
 		Dial: func(address string) (grpc.ClientConnInterface, error) { return peers.conn(address) }}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"log/slog"
 	"net"
 	"net/netip"
 	"sync"
@@ -43,8 +44,8 @@ type pathInUse struct {
 	dialed atomic.Bool
 }
 
-func newPeerDialer(creds credentials.TransportCredentials, local netip.Addr) *peerDialer {
-	direct := dialer.From(local)
+func newPeerDialer(creds credentials.TransportCredentials, local netip.Addr, log *slog.Logger) *peerDialer {
+	direct := dialer.From(local, log)
 	asker := router.NewGRPCDialer(creds, grpc.WithStreamInterceptor(asNode), grpc.WithUnaryInterceptor(padQuestion),
 		grpc.WithContextDialer(direct.Context))
 	return &peerDialer{creds: creds, direct: direct, asker: asker, paths: make(map[string]*pathInUse)}

@@ -18,7 +18,7 @@ import (
 )
 
 func TestConnectionsFollowThePath(t *testing.T) {
-	d := newPeerDialer(certs.Plaintext(), netip.Addr{})
+	d := newPeerDialer(certs.Plaintext(), netip.Addr{}, nil)
 	defer d.close()
 	d.cluster = relayCluster
 	direct := links.Path{Node: 2, Address: porttest.Reserve(t)} // only the relay reaches node 2, which echoes
@@ -53,7 +53,7 @@ func TestConnectionsFollowThePath(t *testing.T) {
 func TestQuestionFillsAJumboFrameInEachDirection(t *testing.T) {
 	n, proxy := startSecureServer(t), listenAnywhere(t)
 	info := succeed(pb.NewClusterClient(n.connect(certs.Client)).Info(t.Context(), &pb.InfoRequest{}))
-	d := newPeerDialer(n.credentials(certs.Node), netip.Addr{})
+	d := newPeerDialer(n.credentials(certs.Node), netip.Addr{}, nil)
 	defer d.close()
 	d.cluster = succeed(api.ToClusterID(info.ClusterId))
 	path := links.Path{Node: shard.NodeID(info.NodeId), Address: proxy.Addr().String()}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/netip"
 	"sync"
@@ -47,6 +48,7 @@ type relayService struct {
 	stop    *stopSignals
 	source  *certs.Source // of the port; nil: plaintext
 	local   netip.Addr    // see dialer.From
+	log     *slog.Logger
 
 	mu       sync.Mutex
 	byCaller map[*listener.Connection]int // relayed connections, by the caller's own
@@ -55,7 +57,7 @@ type relayService struct {
 func (s *server) newRelayService() *relayService {
 	return &relayService{cluster: s.identity.Cluster, self: s.identity.Node, address: s.node.Address, port: s.listener,
 		slots: make(chan struct{}, relayLimit(s.connections.Max())), stop: s.signals, source: s.security.source,
-		local: s.cfg.localAddr()}
+		local: s.cfg.localAddr(), log: s.log}
 }
 
 // relayLimit returns how many connections a node may relay if it may have so many altogether.
@@ -94,7 +96,7 @@ func (r *relayService) dial(ctx context.Context, target shard.NodeID, address st
 	ctx, cancel := context.WithTimeout(ctx, relayDialTimeout)
 	defer cancel()
 	connect := func() (net.Conn, error) {
-		conn, err := dialer.From(r.local).Context(ctx, address)
+		conn, err := dialer.From(r.local, r.log).Context(ctx, address)
 		if err != nil {
 			return nil, err
 		}

@@ -86,7 +86,7 @@ func runNode(ctx context.Context, cfg Config) (err error) {
 	if err := s.openStore(ctx); err != nil {
 		return err
 	}
-	s.links = newPeerDialer(s.security.credentials(), cfg.localAddr())
+	s.links = newPeerDialer(s.security.credentials(), cfg.localAddr(), s.log)
 	s.peers = s.security.newPeerClient(s.links.option(), namingCluster(&s.identity.Cluster))
 	if err := obeyForceFlag(ctx, s); err != nil {
 		return err

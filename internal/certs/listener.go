@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/credentials"
+
+	"github.com/kiloraft/kiloraft/internal/dnscache"
 )
 
 const (
@@ -222,7 +224,7 @@ func (h tlsHandshaker) handshake(ctx context.Context, raw net.Conn) (net.Conn, s
 	b := h.source.bundle()
 	config := b.serverConfig(h.clients, h.protocols)
 	if b.peers != nil {
-		b.restrictToMembers(ctx, config, raw.RemoteAddr())
+		b.restrictToMembers(ctx, dnscache.System(h.source.log), config, raw.RemoteAddr())
 	}
 	conn, protocol, err := acceptTLS(ctx, raw, config)
 	if protocol == vouchedProtocol {

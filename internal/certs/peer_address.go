@@ -10,10 +10,10 @@ import (
 	"strings"
 )
 
-// resolver is the part of net.Resolver that checkCallerAddress needs.
+// resolver is a dnscache.Resolver, except in tests.
 type resolver interface {
 	LookupAddr(ctx context.Context, address string) ([]string, error)
-	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
+	LookupHost(ctx context.Context, host string) (ips []netip.Addr, stale bool, err error)
 }
 
 // checkCallerAddress returns an error if a certificate names hosts, and none of them is the caller's. As in etcd's
@@ -31,28 +31,29 @@ func checkCallerAddress(ctx context.Context, dns resolver, c *x509.Certificate, 
 		"--peer-skip-client-san-verification", Identity{Name: c.Subject.CommonName}, hostsOf(c))
 }
 
-// resolvesEitherWay asks in both directions at once. A name server that is silent on one would use up the handshake.
+// resolvesEitherWay makes all lookups at once. A name server that is silent on one would use up the handshake.
 func resolvesEitherWay(ctx context.Context, dns resolver, names []string, ip netip.Addr) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	found := make(chan bool, 2)
-	go func() { found <- resolvesTo(ctx, dns, names, ip) }()
-	go func() { found <- resolvesBack(ctx, dns, names, ip) }()
-	first := <-found
-	return first || <-found
-}
-
-func resolvesTo(ctx context.Context, dns resolver, names []string, ip netip.Addr) bool {
+	found := make(chan bool, len(names)+1)
 	for _, name := range names {
-		if strings.HasPrefix(name, "*.") {
-			continue
-		}
-		found, _ := dns.LookupNetIP(ctx, "ip", name)
-		if slices.ContainsFunc(found, func(a netip.Addr) bool { return a.Unmap() == ip }) {
+		go func() { found <- resolvesTo(ctx, dns, name, ip) }()
+	}
+	go func() { found <- resolvesBack(ctx, dns, names, ip) }()
+	for range cap(found) {
+		if ok := <-found; ok {
 			return true
 		}
 	}
 	return false
+}
+
+func resolvesTo(ctx context.Context, dns resolver, name string, ip netip.Addr) bool {
+	if strings.HasPrefix(name, "*.") {
+		return false
+	}
+	found, _, _ := dns.LookupHost(ctx, name)
+	return slices.ContainsFunc(found, func(a netip.Addr) bool { return a.Unmap() == ip })
 }
 
 // resolvesBack lets a wildcard stand for any number of labels, as etcd does. In x509 it stands for one.

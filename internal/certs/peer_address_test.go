@@ -22,12 +22,12 @@ func (d fakeDNS) LookupAddr(ctx context.Context, _ string) ([]string, error) {
 	return []string{d.back}, nil
 }
 
-func (d fakeDNS) LookupNetIP(ctx context.Context, _, host string) ([]netip.Addr, error) {
+func (d fakeDNS) LookupHost(ctx context.Context, host string) ([]netip.Addr, bool, error) {
 	if host != d.forward || ctx.Err() != nil {
 		<-ctx.Done()
-		return nil, ctx.Err()
+		return nil, false, ctx.Err()
 	}
-	return []netip.Addr{callerAddress.Addr()}, nil
+	return []netip.Addr{callerAddress.Addr()}, false, nil
 }
 
 func TestCallersAreMatchedAsByEtcd(t *testing.T) {
@@ -46,7 +46,7 @@ func TestCallersAreMatchedAsByEtcd(t *testing.T) {
 			{"a.corp.test", fakeDNS{forward: "b.corp.test", back: "b.a.corp.test."}, false},
 		} {
 			ctx, cancel := context.WithTimeout(t.Context(), HandshakeTimeout)
-			cert := &x509.Certificate{DNSNames: []string{c.name}}
+			cert := &x509.Certificate{DNSNames: []string{"unanswered.test", c.name}}
 			err := checkCallerAddress(ctx, c.dns, cert, net.TCPAddrFromAddrPort(callerAddress))
 			cancel()
 			if (err == nil) != c.admitted {

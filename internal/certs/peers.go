@@ -135,7 +135,7 @@ func (b *bundle) admitsWithoutServerAuth(s tls.ConnectionState) bool {
 }
 
 // restrictToMembers changes the configuration of a connection that was accepted from an address.
-func (b *bundle) restrictToMembers(ctx context.Context, config *tls.Config, from net.Addr) {
+func (b *bundle) restrictToMembers(ctx context.Context, dns resolver, config *tls.Config, from net.Addr) {
 	if b.peers.SecretFile != "" {
 		config.ClientAuth = tls.VerifyClientCertIfGiven // a new member has no secret yet
 	}
@@ -146,7 +146,7 @@ func (b *bundle) restrictToMembers(ctx context.Context, config *tls.Config, from
 		if err := b.checkMember(s); err != nil || b.peers.AnyAddress {
 			return err
 		}
-		return checkCallerAddress(ctx, net.DefaultResolver, s.PeerCertificates[0], from)
+		return checkCallerAddress(ctx, dns, s.PeerCertificates[0], from)
 	}
 }
 

@@ -4,15 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"slices"
 	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/dnscache"
+	"github.com/kiloraft/kiloraft/internal/retry"
 )
 
 // silenceMax is how long an address has to accept the connection before the next one is tried, too.
@@ -20,8 +24,8 @@ const silenceMax = 300 * time.Millisecond
 
 // Dialer has what Context takes from the system, so that tests can replace it.
 type Dialer struct {
-	// Lookup returns the addresses of a host, the preferred family first.
-	Lookup func(ctx context.Context, host string) ([]netip.Addr, error)
+	// Lookup returns the addresses of a host, the preferred family first. They are stale if DNS has failed.
+	Lookup func(ctx context.Context, host string) (ips []netip.Addr, stale bool, err error)
 	// Connect connects to an IP address and port.
 	Connect func(ctx context.Context, address string) (net.Conn, error)
 	// Silence is how long an address may be silent until the next one is tried, too.
@@ -29,9 +33,7 @@ type Dialer struct {
 }
 
 var system = Dialer{
-	Lookup: func(ctx context.Context, host string) ([]netip.Addr, error) {
-		return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-	},
+	Lookup: dnscache.System(nil).LookupHost,
 	Connect: func(ctx context.Context, address string) (net.Conn, error) {
 		return (&net.Dialer{Control: SetUserTimeout}).DialContext(ctx, "tcp", address)
 	},
@@ -39,12 +41,13 @@ var system = Dialer{
 }
 
 // From returns a Dialer whose connections come from a local address. The system chooses one if that is the zero value,
-// is of the other family, or is not this machine's.
-func From(local netip.Addr) *Dialer {
-	if !local.IsValid() {
-		return &system
-	}
+// is of the other family, or is not this machine's. Warnings about DNS go to log, or to slog.Default if that is nil.
+func From(local netip.Addr, log *slog.Logger) *Dialer {
 	d := system
+	d.Lookup = dnscache.System(log).LookupHost
+	if !local.IsValid() {
+		return &d
+	}
 	bound := net.Dialer{Control: SetUserTimeout, LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(local, 0))}
 	d.Connect = func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := bound.DialContext(ctx, "tcp", address)
@@ -76,19 +79,49 @@ func (d *Dialer) Context(ctx context.Context, address string) (net.Conn, error) 
 	if _, err := netip.ParseAddr(host); err == nil || host == "" {
 		return d.Connect(ctx, address)
 	}
-	ips, err := d.Lookup(ctx, host)
+	for {
+		conn, moved, err := d.dialHost(ctx, host, port)
+		if err == nil || !moved {
+			return conn, err
+		}
+	}
+}
+
+// dialHost connects to one of a host's addresses. A stale address may be silent because the host has left it, as when
+// a pod is replaced. So the attempt ends as soon as DNS has a new address, which moved reports.
+func (d *Dialer) dialHost(ctx context.Context, host, port string) (conn net.Conn, moved bool, err error) {
+	ips, stale, err := d.Lookup(ctx, host)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	if len(ips) == 0 {
-		return nil, fmt.Errorf("%s has no address", host)
+		return nil, false, fmt.Errorf("%s has no address", host)
 	}
 	shufflePreferred(ips)
 	addresses := make([]string, len(ips))
 	for i, ip := range ips {
 		addresses[i] = net.JoinHostPort(ip.Unmap().String(), port)
 	}
-	return d.race(ctx, addresses)
+	racing, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if stale {
+		go func() {
+			defer cancel()
+			d.awaitNewAddress(racing, host, ips)
+		}()
+	}
+	conn, err = d.race(racing, addresses)
+	return conn, racing.Err() != nil && ctx.Err() == nil, err
+}
+
+// awaitNewAddress returns when a host has an address besides the old ones, or when ctx ends.
+func (d *Dialer) awaitNewAddress(ctx context.Context, host string, old []netip.Addr) {
+	for retry.Sleep(ctx, d.Silence) == nil {
+		ips, _, _ := d.Lookup(ctx, host)
+		if slices.ContainsFunc(ips, func(ip netip.Addr) bool { return !slices.Contains(old, ip) }) {
+			return
+		}
+	}
 }
 
 // shufflePreferred shuffles the addresses of the first one's family. If the first node of a name

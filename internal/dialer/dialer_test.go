@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -42,15 +43,15 @@ func (c *fakeConn) Close() error {
 
 func (n *fakeNetwork) dialer(silence time.Duration) *Dialer {
 	return &Dialer{Silence: silence,
-		Lookup: func(_ context.Context, host string) ([]netip.Addr, error) {
+		Lookup: func(_ context.Context, host string) ([]netip.Addr, bool, error) {
 			if host != "nodes" {
-				return nil, errors.New("no such host")
+				return nil, false, errors.New("no such host")
 			}
 			var ips []netip.Addr
 			for _, a := range n.addresses {
 				ips = append(ips, netip.MustParseAddr(a))
 			}
-			return ips, nil
+			return ips, false, nil
 		},
 		Connect: func(ctx context.Context, address string) (net.Conn, error) {
 			n.mu.Lock()
@@ -123,4 +124,23 @@ func TestOrderOfAddresses(t *testing.T) {
 	if conn, err := n.dialer(time.Hour).Context(t.Context(), "10.0.0.9:1"); err != nil || conn.(*fakeConn).address != "10.0.0.9:1" {
 		t.Errorf("%v, %v", conn, err)
 	}
+}
+
+// A pod's name vanishes with the pod, whose address is then silent. The name returns with another address.
+func TestStaleAddressDoesNotDelayTheNewOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &fakeNetwork{answers: map[string]string{"10.0.0.2": "connects"}}
+		d, returnsAt := n.dialer(silenceMax), time.Now().Add(time.Second)
+		d.Lookup = func(context.Context, string) ([]netip.Addr, bool, error) {
+			if time.Now().Before(returnsAt) {
+				return []netip.Addr{netip.MustParseAddr("10.0.0.1")}, true, nil
+			}
+			return []netip.Addr{netip.MustParseAddr("10.0.0.2")}, false, nil
+		}
+		ctx, cancel := context.WithDeadline(t.Context(), returnsAt.Add(silenceMax))
+		defer cancel()
+		if _, err := d.Context(ctx, "pod:1"); err != nil || len(n.asked) != 2 {
+			t.Errorf("after attempts at %v: %v", n.asked, err)
+		}
+	})
 }

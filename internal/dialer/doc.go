@@ -4,7 +4,7 @@
 // service of Kubernetes. Some of them may be silent, because their machine is gone. Go tries the
 // addresses of a name one after the other, and each may take its share of the whole time. Context
 // begins with the next address as soon as one has failed, or has been silent for a moment. The
-// first connection counts.
+// first connection counts. While DNS is down, a name keeps its last known addresses (package dnscache).
 //
 //	conn, err := grpc.NewClient("passthrough:///kiloraft.example.org:7400", dialer.Options()...)
 //

@@ -33,6 +33,7 @@ type Certificate struct {
 type Options struct {
 	Server    bool   // for 127.0.0.1 and localhost
 	IP        string // of a Server, in place of these
+	Host      string // likewise
 	Authority bool
 	RSA       bool
 	URI       string
@@ -92,6 +93,9 @@ func (a *Certificate) template(name string, o Options) *x509.Certificate {
 	}
 	if o.IP != "" {
 		c.DNSNames, c.IPAddresses = nil, []net.IP{net.ParseIP(o.IP)}
+	}
+	if o.Host != "" {
+		c.DNSNames, c.IPAddresses = []string{o.Host}, nil
 	}
 	if o.Authority {
 		c.IsCA, c.BasicConstraintsValid, c.KeyUsage, c.ExtKeyUsage = true, true, x509.KeyUsageCertSign|x509.KeyUsageCRLSign, nil

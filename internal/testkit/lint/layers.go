@@ -39,9 +39,11 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// The real clock and real goroutines. The simulation replaces them.
 	"internal/env/prod": {imports: []string{"internal/env"}, importers: []string{"server", "client", "internal/etcd/force"}},
 	// Certificates need files, sockets and the wall clock.
-	"internal/certs": {imports: []string{"shard", "internal/input"}, importers: []string{"router", "server", "server/internal/audit", "server/internal/authn", "server/internal/rpc", "server/internal/listener", "server/internal/httpport", "client", "internal/backup/location", "cmd", "test/chaos", "test/elastic", "test/compare"}},
+	"internal/certs": {imports: []string{"shard", "internal/input", "internal/dnscache"}, importers: []string{"router", "server", "server/internal/audit", "server/internal/authn", "server/internal/rpc", "server/internal/listener", "server/internal/httpport", "client", "internal/backup/location", "cmd", "test/chaos", "test/elastic", "test/compare"}},
 	// Connections need sockets and DNS.
-	"internal/dialer":     {imports: []string{"api"}, importers: []string{"router", "server", "server/internal/listener", "cmd"}},
+	"internal/dialer": {imports: []string{"api", "internal/dnscache", "internal/retry"},
+		importers: []string{"router", "server", "server/internal/listener", "client", "cmd"}},
+	"internal/dnscache":   {importers: []string{"internal/certs", "internal/dialer", "client"}},
 	"internal/env/socket": {importers: []string{"server", "server/internal/listener"}},
 	// A login blocks, and reads the wall clock.
 	"internal/dialer/login":       {imports: []string{"shard", "router"}, importers: []string{"client", "cmd", "internal/testkit/clustertest"}},

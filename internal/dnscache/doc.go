@@ -1,0 +1,14 @@
+// Package dnscache remembers the last answers of DNS, so that a running process survives a DNS outage.
+//
+//	ips, stale, err := dnscache.System(log).LookupHost(ctx, "node3.example.org")
+//
+// Nodes and clients open connections on demand, for example after a leader change, and each connection needs a lookup.
+// The cache never saves that lookup, because a name that moves must be followed at once. It supplies the last answer
+// only if the lookup fails or takes unusually long. Such an answer is stale.
+//
+// A lookup outlives its callers. If the first name server is down, the second one responds after every caller has
+// given up, and the next caller can still use that answer.
+//
+// Answers do not expire, because an outage can last for any time. A stale address is safe to dial: handshakes verify
+// the identity of the other side.
+package dnscache
