@@ -48,7 +48,7 @@ jobs:
       - run: chown -R root .
       - run: >-
           apt-get update && apt-get install -y --no-install-recommends
-          bzip2 chromium fonts-liberation libnss3-tools prometheus python3-etcd3
+          bzip2 chromium fonts-liberation iproute2 libnss3-tools prometheus python3-etcd3
       - uses: mamba-org/setup-micromamba@v2 # for the suites that install real applications
         with:
           init-shell: none

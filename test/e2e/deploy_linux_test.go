@@ -23,8 +23,9 @@ func TestKubernetesManifest(t *testing.T) {
 	createCerts(t, "create-client", "app", "--certs-dir", filepath.Join(dir, "client"), "--ca-dir", filepath.Join(dir, "ca"))
 	args := []string{"--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "testdata/statefulset.sh", binaryPath, dir}
 	args = append(args, readStatefulSet(t).Spec.Template.Spec.Containers[0].Args...)
+	cputest.NeedTool(t, "ip")
 	if out, err := exec.Command("unshare", "--net", "--mount", "ip", "link", "add", "x", "type", "bridge").CombinedOutput(); err != nil {
-		t.Skipf("network namespaces cannot be made here (it takes root and iproute2): %v: %s", err, out) //lacking: network namespaces
+		t.Skipf("network namespaces cannot be made here (it takes root): %v: %s", err, out) //lacking: network namespaces
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	defer cancel()

@@ -199,9 +199,7 @@ func TestMonitoringAlertsHaveASectionAndATest(t *testing.T) {
 
 func TestMonitoringPassesPromtool(t *testing.T) {
 	cputest.Long(t)
-	if _, err := exec.LookPath("promtool"); err != nil {
-		t.Skip("promtool is not installed") //lacking: Prometheus' promtool
-	}
+	cputest.NeedTool(t, "promtool")
 	// As recording rules, the dashboard's queries are parsed too.
 	rules, rulesFile := "groups:\n- name: dashboard\n  rules:\n", filepath.Join(t.TempDir(), "dashboard.yaml")
 	for i, q := range readDashboard(t) {
@@ -263,9 +261,7 @@ func TestMonitoringFitsTheManifest(t *testing.T) {
 }
 
 func TestMonitoringOfTheChartIgnoresTheEtcdOfKubernetes(t *testing.T) {
-	if _, err := exec.LookPath("helm"); err != nil {
-		t.Skip("helm is not installed") //lacking: helm
-	}
+	cputest.NeedTool(t, "helm")
 	objects := renderChart(t, "--set monitoring.enabled=true -s templates/alerts.yaml -s templates/dashboard.yaml")
 	found := regexp.MustCompile(`(?m)^[^#\n]*kube-etcd.*`).FindAllString(objects, -1)
 	if found != nil || !strings.Contains(objects, `absent(up{job=~"kiloraft.*"})`) {

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 const deployDir = "../../docs/deploy/"
@@ -172,9 +174,7 @@ func TestUnitAdvertisesAnAddressOfJoin(t *testing.T) {
 // systemd ignores a setting that is misspelled or in the wrong section.
 func TestSystemdAcceptsTheUnit(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("systemd-analyze"); err != nil {
-		t.Skip("systemd-analyze is not installed") //lacking: systemd
-	}
+	cputest.NeedTool(t, "systemd-analyze")
 	for _, unit := range []string{"kiloraft.service", "kiloraft-backup.service"} {
 		path := filepath.Join(t.TempDir(), unit)
 		if err := os.WriteFile(path, []byte(strings.ReplaceAll(readFile(t, deployDir+unit), "/usr/local/bin/kiloraft", binaryPath)), 0o644); err != nil {

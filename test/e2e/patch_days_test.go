@@ -10,13 +10,13 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // The script evaluates the file and matches a unit as needrestart 3.6 does.
 func TestNeedrestartSparesEveryUnitThatRunsKiloraft(t *testing.T) {
-	if _, err := exec.LookPath("perl"); err != nil {
-		t.Skip("perl is not installed") //lacking: perl
-	}
+	cputest.NeedTool(t, "perl")
 	const script = `use strict; our %nrconf = (override_rc => {qr(^dbus) => 0}); eval shift; die $@ if $@;
 		my $rules = $nrconf{override_rc};
 		for my $unit (@ARGV) { print "$unit " unless grep { "$unit.service" =~ /$_/ && !$rules->{$_} } keys %$rules }`

@@ -1,2 +1,2 @@
-// Package cputest measures CPU time for tests and benchmarks, and marks the tests that take much of it.
+// Package cputest measures CPU time for tests and benchmarks, and marks the tests that take much of it or need a tool.
 package cputest
