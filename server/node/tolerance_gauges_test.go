@@ -1,10 +1,15 @@
 package node
 
 import (
+	"errors"
 	"testing"
+	"time"
 
 	"github.com/kiloraft/kiloraft/internal/exposure"
+	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
 func TestToleranceGauges(t *testing.T) {
@@ -31,6 +36,48 @@ func TestToleranceGauges(t *testing.T) {
 			if g.Value != c.want[i] {
 				t.Errorf("%+v: %s is %v", c, g.Name, g.Value)
 			}
+		}
+	}
+}
+
+func TestToleranceWithoutALeader(t *testing.T) {
+	engine, _ := openTestStore(t)
+	book := openBook(t, engine)
+	var d shard.Descriptor
+	for id := range shard.NodeID(4) {
+		if _, err := book.Learn(map[shard.NodeID]storage.NodeAddress{id + 1: {Address: "a:1"}}); err != nil {
+			t.Fatal(err)
+		}
+		d.Replicas = append(d.Replicas, shard.Replica{Node: id + 1, Role: shard.Voter})
+	}
+	d.Replicas = d.Replicas[:3]
+	removed := raftgroup.Status{Err: raftgroup.ErrRemoved}
+	for name, c := range map[string]struct {
+		self        shard.NodeID
+		status      raftgroup.Status
+		unreachable []shard.NodeID
+		want        [4]int // nodes that may fail; shards that need a zone, need a region, are under-replicated
+	}{
+		"an ordinary election": {1, raftgroup.Status{}, nil, [4]int{1, 0, 0, 0}},
+		"an unrelated failure": {1, raftgroup.Status{}, []shard.NodeID{4}, [4]int{1, 0, 0, 0}},
+		"the leader reports":   {1, raftgroup.Status{LeaderNode: 2}, []shard.NodeID{3}, [4]int{1, 0, 0, 0}},
+		"a removed replica":    {1, removed, []shard.NodeID{3}, [4]int{1, 0, 0, 0}},
+		"a stopped replica":    {1, raftgroup.Status{LeaderNode: 2, Err: errors.New("corrupt")}, nil, [4]int{}},
+		"no quorum":            {3, raftgroup.Status{}, []shard.NodeID{1, 2}, [4]int{0, 1, 1, 1}},
+		"the first survivor":   {2, raftgroup.Status{}, []shard.NodeID{1}, [4]int{0, 1, 1, 1}},
+		"the second survivor":  {3, raftgroup.Status{}, []shard.NodeID{1}, [4]int{}},
+		"no replica survives":  {4, removed, []shard.NodeID{1, 2, 3}, [4]int{}},
+	} {
+		n := &Node{cfg: Config{Env: routertest.NewEnv(1), Locality: "r=1,z=a"}, addresses: book}
+		n.cfg.Identity.Node, n.prober.peers = c.self, map[shard.NodeID]*probedPeer{}
+		n.paths.learnLocalities(nil)
+		for _, id := range c.unreachable {
+			n.prober.peers[id] = &probedPeer{heardAt: -time.Hour}
+		}
+		counts := n.newTolerance(3)
+		counts.addReplica(&d, &c.status)
+		if got := [4]int{counts.nodes, counts.needZone, counts.needRegion, counts.underReplicated}; got != c.want {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
 		}
 	}
 }
