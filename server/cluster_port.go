@@ -9,8 +9,10 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/admin"
 	"github.com/kiloraft/kiloraft/server/internal/legacy"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // callWorkers is the number of goroutines that gRPC reuses for calls. Further calls get new ones, whose stacks have to grow first.
@@ -23,7 +25,7 @@ func (s *server) newClusterRPC() *grpc.Server {
 		Identity: s.identity, Advertise: s.advertise, Join: s.cfg.Join,
 		Node: s.node, Store: s.node.Store(), Router: s.node.Router(), Catalog: s.node.Catalog(), Peers: s.peers, Logger: s.log, Stopping: s.signals.ending,
 		Info: s.info, SupportedBy: s.node.Host().SupportedBy, UnixNow: unixNow, Rates: s.node.Rates(),
-		Roster:  s.node.Members().Known,
+		Roster: s.node.Members().Known, StoredLocality: s.storedLocality,
 		History: s.history, Founding: s.node.Founding().Err, MayBeStandby: s.standby.hint.Load,
 	})
 	s.admin.Store(service)
@@ -47,4 +49,16 @@ func (s *server) newClusterRPC() *grpc.Server {
 	s.health.registerWith(rpc, s.control, s.signals)
 	s.security.gate().checkTable(rpc)
 	return rpc
+}
+
+// storedLocality reads a node's record from the disk, because the loss of a zone may cost the meta shard its quorum.
+func (s *server) storedLocality(id shard.NodeID) shard.Locality {
+	view := s.engine.NewView()
+	defer view.Close()
+	value, _, found, err := view.Get(router.NodeKey(id), shard.MaxRevision)
+	if err != nil || !found {
+		return ""
+	}
+	record, _ := router.DecodeNodeRecord(value) // the locality is only displayed
+	return record.Locality
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/internal/exposure"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement"
@@ -14,6 +15,14 @@ import (
 
 // wideClusterNodes is the size from which two failures at once are to be expected.
 const wideClusterNodes = 15
+
+func checkLostLocalities(s *clusterState) (found []Finding) {
+	for _, what := range describe.LostLocalities(s.now.GetNodeInfos()) {
+		found = append(found, Finding{Severity: Warning, About: "cluster", What: what,
+			Todo: "check the machines and the network there, and check `kiloraft status` before you stop another node"})
+	}
+	return found
+}
 
 // checkSpread finds the zones and regions that hold a shard's majority although they need not.
 func checkSpread(s *clusterState) (found []Finding) {

@@ -20,6 +20,7 @@ var rules = []rule{
 	checkSweeps,
 	checkMerges,
 	checkRestores,
+	checkLostLocalities,
 	checkVoters,
 	eachNode(checkNodesAnswer),
 	checkLinks,

@@ -80,6 +80,8 @@ func TestChecks(t *testing.T) {
 		{"nothing", func(*clusterState) {}, nil},
 		{"plaintext", func(f *clusterState) { f.plaintext = true }, []string{"note cluster|plaintext|--certs-dir"}},
 		{"a silent node", func(f *clusterState) { silent(f, false) }, []string{"warning node 3|not answering at n3:1|(for 2m 10s)|its 9 replicas are replaced in 2m50s|start it again with its store"}},
+		{"a lost zone", func(f *clusterState) { silent(f, false); node(f, 3).Locality = "zone=c" },
+			[]string{"warning cluster|all of zone=c is unreachable (node 3)", "warning node 3"}},
 		{"a standby", func(f *clusterState) {
 			f.now.Standby = &pb.StandbyStatus{State: "following", LagSeconds: new(60.0)}
 		}, []string{"note standby|following, lag 1m"}},

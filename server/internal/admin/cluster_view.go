@@ -28,7 +28,7 @@ type clusterView struct {
 	nodes map[uint64]*pb.NodeAddress
 	// states has the states of the nodes whose records were read
 	states map[uint64]shard.NodeState
-	// recordedLocalities has the localities in those records
+	// recordedLocalities has the localities in those records, or in this node's copy of them
 	recordedLocalities map[uint64]shard.Locality
 	// removed has the nodes whose records say that they were decommissioned
 	removed []shard.NodeID
@@ -200,7 +200,8 @@ func (v *clusterView) nodeInfos() []*pb.NodeInfo {
 	var out []*pb.NodeInfo
 	for _, id := range slices.Sorted(maps.Keys(v.nodes)) {
 		known := v.nodes[id]
-		info := &pb.NodeInfo{Id: id, Address: known.Address, HttpAddress: known.HttpAddress}
+		info := &pb.NodeInfo{Id: id, Address: known.Address, HttpAddress: known.HttpAddress,
+			Locality: string(v.recordedLocalities[id])}
 		if r := v.reports[id]; r != nil {
 			info = r.Node
 		}

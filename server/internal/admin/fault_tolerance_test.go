@@ -151,3 +151,27 @@ func TestTheMetaShardsWantedVotersFollowTheZones(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusNamesLostLocalities(t *testing.T) {
+	localities := []string{"r=1,z=a", "r=1,z=ab", "r=1,z=ab", "r=2,z=a", "r=2,z=b", "", "r=3,z=a"}
+	for want, unreachable := range map[string][]uint64{
+		"":                  {2, 6, 7},
+		"r=1,z=a ":          {1},
+		"r=1,z=ab r=2,z=a ": {2, 3, 4},
+		"r=2 ":              {4, 5},
+	} {
+		v := newView(len(localities), map[shard.NodeID]shard.NodeState{7: shard.Decommissioning}, unreachable, 1, 2, 3)
+		for i, l := range localities {
+			v.recordedLocalities[uint64(i+1)] = shard.Locality(l)
+		}
+		got := ""
+		for _, problem := range withLocalities(v, localities...).status().Problems {
+			if rest, ok := strings.CutPrefix(problem, "all of "); ok {
+				got += strings.Fields(rest)[0] + " "
+			}
+		}
+		if got != want {
+			t.Errorf("without nodes %v: got %q, want %q", unreachable, got, want)
+		}
+	}
+}

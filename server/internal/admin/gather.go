@@ -59,6 +59,12 @@ func (s *Service) view(ctx context.Context, query node.ReportQuery) (*clusterVie
 	s.addReports(ctx, v, asked, query)
 	known := <-records
 	v.metaSilent = known == nil
+	if v.metaSilent && ctx.Err() == nil {
+		v.recordedLocalities = map[uint64]shard.Locality{}
+		for id := range v.nodes {
+			v.recordedLocalities[id] = s.cfg.StoredLocality(shard.NodeID(id))
+		}
+	}
 	for i := range known {
 		v.addNodeRecord(&known[i])
 	}

@@ -39,6 +39,8 @@ type Config struct {
 	SupportedBy func(shard.NodeID) bool
 	// Roster returns the node's copy of the members of `kiloraft etcd`. Optional.
 	Roster func() catalog.Roster
+	// StoredLocality returns a node's locality according to the local replica of the meta shard, or "".
+	StoredLocality func(shard.NodeID) shard.Locality
 	// Founding returns why a new cluster does not serve yet, or nil.
 	Founding func() error
 	// MayBeStandby reports whether the node has a sign that the cluster does not serve.

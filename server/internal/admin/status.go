@@ -35,6 +35,7 @@ func (v *clusterView) status() *pb.StatusResponse {
 	if s.Joining = v.joining; len(s.Joining) > 0 {
 		s.Problems = append(s.Problems, joiningText(s.Joining))
 	}
+	s.Problems = append(s.Problems, describe.LostLocalities(s.NodeInfos)...)
 	different := differingReplicas(v.shards())
 	s.Problems = append(s.Problems, different...)
 	for _, n := range s.NodeInfos {

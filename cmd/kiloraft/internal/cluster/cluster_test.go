@@ -231,3 +231,12 @@ func TestStatusWaitsForNodesThatAreJoining(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+func TestNodesAreListedWithTheirLocalities(t *testing.T) {
+	s := clitest.HealthyStatus()
+	s.NodeInfos[1].Locality = "region=eu,zone=b"
+	address := clitest.Serve(t, &clitest.Cluster{Nodes: s.NodeInfos})
+	c := clitest.Command{Env: map[string]string{"KILORAFT_ENDPOINTS": address}}
+	c.Run(t, "node", "list").Succeeds(t, "VERSION  LOCALITY\n", "0.1.0    –\n", "  region=eu,zone=b\n")
+	c.Run(t, "node", "show", "2", "-o", "json").HasJSON(t, `{"locality": "region=eu,zone=b"}`)
+}

@@ -37,13 +37,14 @@ type nodeRecord struct {
 	Dead          bool    `json:"dead"`           // its replicas are replaced on other nodes
 
 	EtcdURLs []string `json:"etcd_urls"` // of its port for etcd's clients
+	Locality string   `json:"locality"`  // empty: none, or unknown
 }
 
 func newNodeRecord(n *kiloraftpb.NodeInfo) nodeRecord {
 	return nodeRecord{ID: n.GetId(), Address: n.GetAddress(), HTTPAddress: n.GetHttpAddress(), Live: n.GetLive(),
 		Shards: n.GetShards(), Leaders: n.GetLeaders(), Bytes: n.GetBytes(), LogBytes: n.GetLogBytes(), Incarnation: n.GetIncarnation(),
 		UptimeSeconds: n.GetUptimeSeconds(), Version: n.GetVersion(), State: n.GetState(), SilentSeconds: n.GetSilentSeconds(), Dead: n.GetDead(),
-		EtcdURLs: append([]string{}, n.GetEtcdUrls()...)}
+		EtcdURLs: append([]string{}, n.GetEtcdUrls()...), Locality: n.GetLocality()}
 }
 
 // stateText returns the node's state, and how long it has not answered if it does not.
@@ -65,6 +66,11 @@ func (n *nodeRecord) stateText() string {
 // writeNodeTable writes nodes in columns. Only a node itself knows its figures: for one that
 // does not answer they are left out.
 func writeNodeTable(w io.Writer, nodes []nodeRecord) error {
+	head := []string{"NODE", "ADDRESS", "LIVE", "STATE", "SHARDS", "LEADERS", "DATA", "RAFT LOG", "UPTIME", "VERSION"}
+	hasLocalities := slices.ContainsFunc(nodes, func(n nodeRecord) bool { return n.Locality != "" })
+	if hasLocalities {
+		head = append(head, "LOCALITY")
+	}
 	var rows [][]string
 	for _, n := range nodes {
 		row := []string{output.Decimal(n.ID), n.Address, output.YesNo(n.Live), n.stateText()}
@@ -74,9 +80,12 @@ func writeNodeTable(w io.Writer, nodes []nodeRecord) error {
 		} else {
 			row = append(row, "–", "–", "–", "–", "–", "–")
 		}
+		if hasLocalities {
+			row = append(row, cmp.Or(n.Locality, "–"))
+		}
 		rows = append(rows, row)
 	}
-	return output.WriteTable(w, []string{"NODE", "ADDRESS", "LIVE", "STATE", "SHARDS", "LEADERS", "DATA", "RAFT LOG", "UPTIME", "VERSION"}, rows)
+	return output.WriteTable(w, head, rows)
 }
 
 // writeEtcdURLs writes the URLs of the ports for etcd's clients, if there are any. They are too long for a column of the table of nodes.
