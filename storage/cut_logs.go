@@ -63,7 +63,7 @@ func keepLogs(fs vfs.FS, dir, kept string, names []string) error {
 		return err
 	}
 	for _, name := range names {
-		err := vfs.LinkOrCopy(fs, fs.PathJoin(dir, name), fs.PathJoin(temp, name))
+		err := vfs.LinkOrCopy(disk.OptionalLinksFS{FS: fs}, fs.PathJoin(dir, name), fs.PathJoin(temp, name))
 		if err != nil && !errors.Is(err, iofs.ErrNotExist) {
 			return err
 		}

@@ -69,7 +69,7 @@ func newEngine(cfg Config) *Engine {
 	e := &Engine{cfg: cfg, reported: make(chan struct{}), gate: clusterversion.NewGate(clusterversion.State{Newest: cfg.NewestVersion})}
 	if !cfg.Simulated {
 		e.stalls.Log, e.stalls.Fail = cfg.Logger, e.failUnlogged
-		patient := disk.WaitForDescriptors(e.stalls.Watch(cfg.FS), cfg.Logger)
+		patient := disk.WaitForDescriptors(e.stalls.Watch(disk.OptionalLinksFS{FS: cfg.FS}), cfg.Logger)
 		e.cfg.FS, e.ballast = disk.WithBallast(patient, cfg.Dir, cfg.Logger)
 	}
 	e.fs = &disk.WALFS{FS: e.cfg.FS, Dir: cfg.Dir, Stalls: &e.stalls}

@@ -9,6 +9,7 @@
 //	WithBallast         frees space when the disk is full                   ballast.go
 //	WaitForDescriptors  waits when no file descriptor is left               descriptors.go
 //	StallDetector       finds operations that hang                          disk_stall.go
+//	OptionalLinksFS     lets Pebble copy where there are no hard links      links.go
 //
 // CheckLogs tells damage from a crash before Pebble opens a store (damage.go). CompactionScheduler paces compactions.
 // WALFS also finds the files that another program has deleted from an open store (missing_files.go).
