@@ -42,8 +42,9 @@ type etcdSocket struct {
 }
 
 // newEtcdRPC returns a gRPC server for the etcd port, without services. unknown answers the calls of those that it does not get.
-func newEtcdRPC(unknown grpc.StreamHandler) *grpc.Server {
-	return grpc.NewServer(append(api.ServerOptions(), grpc.ConnectionTimeout(certs.HandshakeTimeout), grpc.Creds(certs.ForeignServerCredentials()),
+func (s *server) newEtcdRPC(unknown grpc.StreamHandler) *grpc.Server {
+	return grpc.NewServer(append(s.etcdOptions(), grpc.ConnectionTimeout(certs.HandshakeTimeout),
+		grpc.Creds(certs.ForeignServerCredentials()),
 		rpc.CodecOption(), grpc.NumStreamWorkers(callWorkers), grpc.UnknownServiceHandler(unknown))...)
 }
 
@@ -94,7 +95,7 @@ func (s *server) refuseOnEtcdPort() (stop func()) {
 	if s.etcdPort == nil {
 		return func() {}
 	}
-	rpc, signals := newEtcdRPC(s.refuseWithoutCluster), newStopSignals()
+	rpc, signals := s.newEtcdRPC(s.refuseWithoutCluster), newStopSignals()
 	control := s.security.gate().control(rpc,
 		func(ctx context.Context, q any, _ *grpc.UnaryServerInfo, serve grpc.UnaryHandler) (any, error) {
 			return serve(ctx, q)

@@ -11,11 +11,28 @@ import (
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/keepalive"
 
+	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/server/internal/httpport"
 	"github.com/kiloraft/kiloraft/server/internal/listener"
 )
+
+// etcdOptions returns api.ServerOptions, overridden by a member's flags --grpc-keepalive-*.
+func (s *server) etcdOptions() []grpc.ServerOption {
+	options, m := api.ServerOptions(), s.cfg.Member
+	if m != nil && m.ClientPingMin > 0 {
+		policy := keepalive.EnforcementPolicy{MinTime: m.ClientPingMin, PermitWithoutStream: true}
+		options = append(options, grpc.KeepaliveEnforcementPolicy(policy))
+	}
+	if m != nil && m.PingIdle > 0 {
+		pings := keepalive.ServerParameters{Time: m.PingIdle, Timeout: m.PingTimeout}
+		options = append(options, grpc.KeepaliveParams(pings))
+	}
+	return options
+}
 
 func socketNeedsTLS(url string) bool { return strings.HasPrefix(url, "unixs:") }
 

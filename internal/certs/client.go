@@ -133,7 +133,8 @@ func (b *bundle) explain(ctx context.Context, address, protocol string, err erro
 	case errors.As(err, &alert) && alert.Op == "remote error" && alert.Err.Error() == "tls: no application protocol":
 		return errOtherProtocol(address, protocol)
 	case b.peers != nil && errors.As(err, &record):
-		return denied("%s does not speak TLS, as Kiloraft does on every peer URL; etcd itself may run there", address)
+		return denied("%s does not speak TLS, as Kiloraft does on every peer URL; etcd itself may run there, "+
+			"or an HTTP proxy that must forward TCP instead", address)
 	case b.peers != nil && b.peers.SecretFile != "" && errors.As(err, &verify):
 		return denied("the member at %s has another secret than %s: it is of another cluster, or of none yet",
 			address, b.file)

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -112,13 +113,13 @@ func (d Dir) incomplete(has, lacks string) error {
 		d, has, lacks, filepath.Join(string(d), "member"))
 }
 
-func readStart(path string, bytes int) (string, error) {
+func readStart(path string, length int) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return "", err
 	}
 	defer f.Close()
-	start, err := io.ReadAll(io.LimitReader(f, int64(bytes)))
+	start, err := io.ReadAll(io.LimitReader(f, int64(length)))
 	return string(start), err
 }
 
@@ -139,13 +140,45 @@ func (d Dir) Fence() error {
 	if err := d.vacate(kept); err != nil {
 		return err
 	}
-	if err := os.Link(d.Database(), kept); err != nil {
+	if err := linkOrCopy(d.Database(), kept); err != nil {
 		return err
 	}
 	if err := syncDir(filepath.Dir(kept)); err != nil {
 		return err
 	}
 	return d.PlaceDecoy()
+}
+
+// Link makes a hard link. Tests replace it to simulate a file system that has none.
+var Link = os.Link
+
+// linkOrCopy does not fall back to a rename, because etcd would start on a directory that a crash leaves without a db.
+func linkOrCopy(source, target string) error {
+	if err := Link(source, target); err == nil {
+		return nil
+	}
+	f, err := os.Open(source)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return writeFrom(target, f)
+}
+
+// ProbeFenceBytes returns the disk space that Fence needs. It makes a temporary hard link to find out, and returns 0 if
+// the directory is read-only.
+func (d Dir) ProbeFenceBytes() uint64 {
+	probe, err := os.MkdirTemp(filepath.Dir(d.Database()), "kiloraft-check-")
+	if err != nil {
+		return 0
+	}
+	defer os.RemoveAll(probe)
+	linkErr := Link(d.Database(), filepath.Join(probe, "db"))
+	info, err := os.Stat(d.Database())
+	if linkErr == nil || err != nil {
+		return 0
+	}
+	return uint64(info.Size())
 }
 
 // vacate frees the name for etcd's database. The file there is removed if it has the same bytes, as after a crash in
@@ -187,7 +220,9 @@ func digestOf(path string) (string, error) {
 var Sync = (*os.File).Sync
 
 // WriteFile creates or replaces a private file, and its folders, atomically and durably.
-func WriteFile(path string, content []byte) error {
+func WriteFile(path string, content []byte) error { return writeFrom(path, bytes.NewReader(content)) }
+
+func writeFrom(path string, content io.Reader) error {
 	if err := makeDir(filepath.Dir(path)); err != nil {
 		return err
 	}
@@ -195,7 +230,7 @@ func WriteFile(path string, content []byte) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(content)
+	_, err = io.Copy(f, content)
 	if err = errors.Join(err, Sync(f), f.Close()); err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/env/prod"
+	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -55,7 +56,10 @@ func copyStore(source, target string) error {
 		case kind == ".sst" || kind == ".blob":
 			err = os.Symlink(original, copied)
 		case os.SameFile(info, previous):
-			err = os.Link(filepath.Join(target, previous.Name()), copied)
+			second := filepath.Join(target, previous.Name())
+			if err = datadir.Link(second, copied); err != nil {
+				err = os.Rename(second, copied) // a store without the second name does not pass for a copy either
+			}
 		default:
 			err, previous = copyFile(original, copied), info
 		}

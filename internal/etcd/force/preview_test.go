@@ -4,6 +4,8 @@ import (
 	"errors"
 	"os"
 	"testing"
+
+	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
 )
 
 func TestTheCopyOfACrashedStoreIsNoLiveCopy(t *testing.T) {
@@ -15,5 +17,16 @@ func TestTheCopyOfACrashedStoreIsNoLiveCopy(t *testing.T) {
 	second, _ := os.Stat(target + "/SYNCED.link")
 	if err != nil || !os.SameFile(first, second) || os.SameFile(first, original) {
 		t.Errorf("the two names are not those of one new file: %v", err)
+	}
+}
+
+func TestACopyWithoutHardLinksHasNoSecondName(t *testing.T) {
+	datadir.Link = func(string, string) error { return errors.ErrUnsupported }
+	defer func() { datadir.Link = os.Link }()
+	source, target := t.TempDir(), t.TempDir()
+	err := errors.Join(os.WriteFile(source+"/SYNCED", nil, 0o600), os.Link(source+"/SYNCED", source+"/SYNCED.link"),
+		copyStore(source, target))
+	if files, _ := os.ReadDir(target); err != nil || len(files) != 1 || files[0].Name() != "SYNCED" {
+		t.Errorf("the copy has %v: %v", files, err)
 	}
 }

@@ -35,6 +35,10 @@ type Config struct {
 	Limits *Limits
 	// SlowCall, unless it is 0, is the time from which the member logs a call.
 	SlowCall time.Duration
+	// ClientPingMin, unless it is 0, is the shortest time that a client must leave between two pings.
+	ClientPingMin time.Duration
+	// PingIdle, unless it is 0, is the time after which an idle client gets a ping. It has PingTimeout to respond.
+	PingIdle, PingTimeout time.Duration
 	// Profiles is --enable-pprof.
 	Profiles bool
 	// NoTokens is an empty --auth-token: the member neither issues nor accepts a token.

@@ -120,7 +120,8 @@ func (f *Files) readLog(walDir string) (members []etcdsnapshot.Member, err error
 
 func (f *Files) setMembers(members []etcdsnapshot.Member) error {
 	for _, m := range members {
-		if err := member.CheckURLs(m.PeerURLs); err != nil {
+		// A lone member may have a Unix socket. The caller checks the URL that it will advertise.
+		if err := member.CheckURLs(m.PeerURLs); err != nil && len(members) > 1 {
 			return fmt.Errorf("member %x: %w; see `etcdctl member update`", m.ID, err)
 		}
 		f.Members = append(f.Members, member.Peer{Name: nameOf(m.ID), URLs: m.PeerURLs, Learner: m.IsLearner})

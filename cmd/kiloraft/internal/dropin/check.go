@@ -81,6 +81,7 @@ func (f *Flags) Check(ctx context.Context, w io.Writer) error {
 		if f.Text("metrics") != "extensive" {
 			r.add("alerts", "etcdGRPCRequestsSlow can fire after the switch: etcd has not served its histogram so far")
 		}
+		r.checkProxies(ctx, f, n)
 		r.refuse(r.checkTakeover(ctx, n))
 	case n.state == datadir.Kiloraft:
 		r.add("data", "%s is Kiloraft's already", n.dir)
@@ -126,7 +127,11 @@ func (r *report) checkForce(n *Node, s *force.Survivor) {
 func (r *report) listFlags(f *Flags) {
 	for _, name := range slices.Sorted(maps.Keys(f.given)) {
 		switch d := f.known[name]; {
-		case d.treatment == honoured:
+		case name == "locality":
+			for _, value := range f.Localities {
+				r.add("honoured", "--locality=%s", value)
+			}
+		case d.treatment == honoured, d.treatment == own && name != "check" && f.Given(name):
 			r.add("honoured", "--%s=%s", name, f.given[name])
 		case d.treatment == ignored:
 			r.add("ignored", "--%s: %s", name, d.note)
@@ -182,17 +187,20 @@ func (r *report) checkTakeover(ctx context.Context, n *Node) error {
 	r.add("data", "%s has %s, of %s with their values", n.dir, words.Plural(files.Keys, "key"),
 		words.Size(uint64(files.Bytes)))
 	r.add("pause", "about %v, from the start of the last member", pause.Round(time.Second))
-	return r.checkSpace(string(n.dir), bytes)
+	return r.checkSpace(string(n.dir), bytes, n.dir.ProbeFenceBytes())
 }
 
 // checkSpace compares what a load of some bytes needs with what is free, less the reserve that refuses writes.
-func (r *report) checkSpace(dir string, bytes uint64) error {
+func (r *report) checkSpace(dir string, bytes, fenceBytes uint64) error {
 	disk, err := vfs.Default.GetDiskUsage(dir)
 	temporary, tempErr := vfs.Default.GetDiskUsage(os.TempDir())
 	if err := errors.Join(err, tempErr); err != nil {
 		return fmt.Errorf("the free space is unknown: %w", err)
 	}
-	needed := min(storeBaseBytes, disk.TotalBytes/4) + storeCopies*bytes
+	needed := min(storeBaseBytes, disk.TotalBytes/4) + storeCopies*bytes + fenceBytes
+	if fenceBytes > 0 {
+		r.add("data", "%s has no hard links, so the takeover copies etcd's database (%s)", dir, words.Size(fenceBytes))
+	}
 	if onOneDisk(dir, os.TempDir()) {
 		needed += bytes
 	} else {

@@ -13,10 +13,8 @@ func (f *Flags) diagnosis(n *Node) {
 	n.Config.Member.Profiles = f.On("enable-pprof")
 	slow := &n.Config.Member.SlowCall
 	for _, name := range []string{"warning-apply-duration", "warning-unary-request-duration"} {
-		switch d, err := time.ParseDuration(cmp.Or(f.Text(name), "0")); {
-		case err != nil || d < 0:
-			n.warnf("--%s is ignored: it is %q, and must be a duration, like 300ms", name, f.Text(name))
-		case d > 0:
+		d := f.optionalDuration(n, name)
+		if d > 0 {
 			*slow = min(cmp.Or(*slow, d), d)
 		}
 	}
@@ -31,4 +29,14 @@ func (f *Flags) diagnosis(n *Node) {
 		return
 	}
 	n.Config.Tracing = cfg
+}
+
+// optionalDuration returns the value of a flag, or 0. It warns of a wrong value.
+func (f *Flags) optionalDuration(n *Node, name string) time.Duration {
+	d, err := time.ParseDuration(cmp.Or(f.Text(name), "0"))
+	if err != nil || d < 0 {
+		n.warnf("--%s is ignored: it is %q, and must be a duration, like 300ms", name, f.Text(name))
+		return 0
+	}
+	return d
 }

@@ -10,6 +10,8 @@
 //	takeover.go        a data directory that has etcd's files
 //	standby.go         --standby
 //	check.go           --check
+//	check_proxy.go     its warnings of proxies between the members
+//	keepalive.go       the flags --grpc-keepalive-*
 //	commands.go        how Kiloraft's commands reach the member
 //	log.go             etcd's format of the log
 //

@@ -18,8 +18,14 @@ import (
 	"github.com/kiloraft/kiloraft/internal/input"
 )
 
+// etcdLocalityVariable is what people write among etcd's variables. KILORAFT_LOCALITY overrides it.
+const etcdLocalityVariable = "ETCD_LOCALITY"
+
 // Flags is etcd's configuration, from whichever source.
 type Flags struct {
+	// Localities has each value of --locality, which may be repeated.
+	Localities []string
+
 	known   map[string]definition
 	given   map[string]string // by the name in the table; a boolean is "true" or "false"
 	unknown []string          // names of variables, or of keys in the file
@@ -48,6 +54,10 @@ func Parse(args, environment []string) (*Flags, error) {
 	}
 	if err = cmp.Or(err, f.readStandbyVariables(variables)); err != nil {
 		return nil, err
+	}
+	locality := input.Clean(cmp.Or(variables[cli.EnvName("locality")], variables[etcdLocalityVariable]))
+	if locality != "" && !f.Given("locality") {
+		f.Localities, f.given["locality"] = []string{locality}, locality
 	}
 	for name, d := range f.known {
 		if d.treatment == own && !d.boolean && name == d.name && !f.Given(name) {
@@ -86,7 +96,7 @@ func (f *Flags) readArguments(args []string) error {
 func (f *Flags) readVariables(variables map[string]string) error {
 	for _, variable := range slices.Sorted(maps.Keys(variables)) {
 		name, isEtcds := strings.CutPrefix(variable, "ETCD_")
-		if !isEtcds || variable == etcdStandbyVariable {
+		if !isEtcds || variable == etcdStandbyVariable || variable == etcdLocalityVariable {
 			continue
 		}
 		d, known := f.known[strings.ReplaceAll(strings.ToLower(name), "_", "-")]
@@ -115,6 +125,9 @@ func (f *Flags) set(d definition, value string) error {
 	}
 	if n, err := strconv.ParseUint(value, 0, 64); d.number && err == nil {
 		value = strconv.FormatUint(n, 10)
+	}
+	if d.name == "locality" {
+		f.Localities = append(f.Localities, value)
 	}
 	f.given[d.name] = value
 	return nil

@@ -64,6 +64,9 @@ func TestRefusals(t *testing.T) {
 		{"--auto-compaction-retention 1x", "", "must be a duration"},
 		{"--max-txn-ops many", "", "must be a number"},
 		{"--initial-cluster a=http://localhost:2380", "", "lacks this member"},
+		{"--listen-peer-urls unix://p:0 --initial-cluster default=http://a:1,b=http://b:1", "", "on Unix sockets"},
+		{"--listen-peer-urls unix://p:0 --initial-cluster-state existing", "", "on Unix sockets"},
+		{"--listen-peer-urls unix://p:0 --initial-cluster default=unix://p:0,b=unix://q:0", "", "is not NAME=http"},
 		{"--initial-cluster-state old", "", "new or existing"},
 	} {
 		if _, err := translate(c.args, c.variable); err == nil || !strings.Contains(err.Error(), c.want) {
@@ -172,6 +175,9 @@ func TestPeerAddresses(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, c := range []struct{ listen, advertise, wantListen, wantAdvertise string }{
 		{"http://localhost:0", "", "localhost:0", ""},
+		{"unix://peer.sock:0", "", "127.0.0.1:0", ""},
+		{"unixs:///run/peer", "unixs:///run/peer", "127.0.0.1:0", ""},
+		{"unix://peer.sock:0,http://0.0.0.0:8", "http://a:8", "0.0.0.0:8", ""},
 		{"http://0.0.0.0:7", "", "0.0.0.0:7", "127.0.0.1:7"},
 		{"http://127.0.0.1:7,http://0.0.0.0:8", "http://a:8", "0.0.0.0:8", ""},
 		{"http://192.0.2.1:7,http://192.0.2.2:7", "http://192.0.2.2:7", "192.0.2.2:7", ""},
@@ -283,6 +289,27 @@ func TestTheLocalAddress(t *testing.T) {
 		n := start(t, "--initial-advertise-peer-urls http://a:1,http://0.0.0.0:1,http://192.0.2.1:1 "+args)
 		if got := n.Config.Member.LocalAddr; (got.String() == "192.0.2.1") != want {
 			t.Errorf("%s: got %v", args, got)
+		}
+	}
+}
+
+func TestKeepaliveFlags(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for args, want := range map[string]string{ // the last number counts warnings
+		"":                            "0s 0s 0s 0",
+		"--min-time=1s":               "1s 0s 0s 0",
+		"--min-time=1m":               "5s 0s 0s 0",
+		"--min-time=soon":             "0s 0s 0s 1",
+		"--interval=10s --timeout=3s": "0s 10s 3s 0",
+		"--interval=1m":               "0s 20s 1m0s 0",
+		"--timeout=20s":               "0s 20s 2h0m0s 0",
+		"--interval=10s --timeout=0":  "0s 0s 0s 0",
+		"--interval=0 --timeout=3s":   "0s 0s 0s 0",
+	} {
+		n := start(t, strings.ReplaceAll(args, "--", "--grpc-keepalive-"))
+		m := n.Config.Member
+		if got := fmt.Sprint(m.ClientPingMin, m.PingIdle, m.PingTimeout, len(n.Warnings)); got != want {
+			t.Errorf("%s: got %s, want %s", args, got, want)
 		}
 	}
 }

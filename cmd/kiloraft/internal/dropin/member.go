@@ -60,6 +60,12 @@ func (f *Flags) findMember(ctx context.Context, n *Node) (err error) {
 
 // member returns the member that has an intent. Without --initial-cluster it is the only one.
 func (f *Flags) member(i datadir.Intent) (*member.Config, error) {
+	if isSocket(i.PeerURLs) && f.hasOnlyPeerSockets() { // see listenAlone
+		if i.Cluster == f.Text("name")+"="+i.PeerURLs {
+			i.Cluster = ""
+		}
+		i.PeerURLs = defaultPeerURL
+	}
 	m := &member.Config{Name: f.Text("name"), PeerURLs: strings.Split(cmp.Or(i.ListedURLs, i.PeerURLs), ","),
 		ClientURLs: f.list("advertise-client-urls"), Token: i.Token, Existing: i.State == "existing",
 		Alone: f.On("force-new-cluster"), NoTokens: f.isEmptied("auth-token")}

@@ -23,7 +23,11 @@ const progressIntervalMin = 100 * time.Millisecond
 // peerPort configures the cluster port.
 func (f *Flags) peerPort(n *Node) error {
 	c, own := &n.Config, n.Config.Member.PeerURLs[0]
-	listen, err := choosePeerURL(f.list("listen-peer-urls"), own, strings.Split(n.intent.PeerURLs, ",")[0])
+	if f.hasOnlyPeerSockets() {
+		return n.listenAlone()
+	}
+	urls := slices.DeleteFunc(f.list("listen-peer-urls"), isSocket)
+	listen, err := choosePeerURL(urls, own, strings.Split(n.intent.PeerURLs, ",")[0])
 	if err != nil {
 		return fmt.Errorf("--listen-peer-urls: %w", err)
 	}
@@ -63,6 +67,23 @@ func (f *Flags) peerPort(n *Node) error {
 		n.warnf("without --peer-trusted-ca-file and https://, whoever listens at a member's peer URL can join as " +
 			"that member, and gets all keys; to change that later, all members must stop together")
 	}
+	return nil
+}
+
+// hasOnlyPeerSockets reports whether --listen-peer-urls has nothing but Unix sockets. Tests start etcd that way, so
+// that many can run at once.
+func (f *Flags) hasOnlyPeerSockets() bool {
+	urls := f.list("listen-peer-urls")
+	return len(urls) > 0 && len(slices.DeleteFunc(urls, isSocket)) == 0
+}
+
+// listenAlone replaces the peer sockets of a lone member. The cluster port needs TCP, and the secret guards it.
+func (n *Node) listenAlone() error {
+	if m := n.Config.Member; len(m.InitialCluster) > 1 || len(m.Hints) > 1 || (m.Existing && !n.intent.Fulfilled) {
+		return errors.New("--listen-peer-urls: members cannot reach each other on Unix sockets; use http://HOST:PORT")
+	}
+	n.Config.Listen, n.Config.Peers = "127.0.0.1:0", &certs.PeerConfig{SecretFile: n.dir.File(certs.SecretName)}
+	n.warnf("--listen-peer-urls has only Unix sockets; the member uses a free loopback port instead")
 	return nil
 }
 

@@ -55,7 +55,7 @@ func (f *Flags) matchList(ctx context.Context, i *datadir.Intent) error {
 	peers, err := member.ParseCluster(i.Cluster)
 	own := slices.IndexFunc(peers, func(p member.Peer) bool { return p.Name == f.Text("name") })
 	if err != nil || own < 0 || len(peers) == 1 {
-		return err
+		return nil // Flags.member judges the list
 	}
 	matches := i.PeerURLs == defaultPeerURL && !f.Given("initial-advertise-peer-urls")
 	if !matches {

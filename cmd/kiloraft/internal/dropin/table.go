@@ -77,6 +77,9 @@ var table = []row{
 	{honoured, "warning-apply-duration~ warning-unary-request-duration~",
 		"The lower of the two values is the threshold for [logging slow " +
 			"requests](../operating/slow.md#the-log). The default is 300 ms."},
+	{honoured, "grpc-keepalive-min-time~ grpc-keepalive-interval~ grpc-keepalive-timeout~",
+		"An unresponsive client is disconnected after the interval plus the timeout. Even with higher values, " +
+			"clients can ping every 5 seconds, and idle clients are pinged after 20 seconds."},
 	{honoured, "enable-pprof?",
 		"When authentication is enabled, profiling requires the root role."},
 	{honoured, "enable-distributed-tracing? distributed-tracing-address distributed-tracing-service-name=etcd " +
@@ -86,7 +89,8 @@ var table = []row{
 	{own, "check?",
 		"This flag performs a [dry run](#check). You can set it only on the command line."},
 	{own, "memory locality audit-log",
-		"These flags work as in `kiloraft start`. Their environment variables use the `KILORAFT_` prefix."},
+		"These flags work as in `kiloraft start`. Their environment variables use the `KILORAFT_` prefix. " +
+			"You can also set `ETCD_LOCALITY`."},
 	{own, "standby?",
 		"This flag bootstraps a new cluster as a [standby](#members-of-a-standby). You can also set " +
 			"`KILORAFT_STANDBY` or `ETCD_STANDBY`."},
@@ -101,8 +105,8 @@ var table = []row{
 		"compact-hash-check-time enable-lease-checkpoint? enable-lease-checkpoint-persist? downgrade-check-time " +
 		"txn-mode-write-with-shared-buffer? stop-grpc-service-on-defrag?",
 		"these switch parts of etcd"},
-	{ignored, "grpc-keepalive-min-time grpc-keepalive-interval grpc-keepalive-timeout max-concurrent-streams " +
-		"socket-reuse-port? socket-reuse-address?", "connections have Kiloraft's own bounds"},
+	{ignored, "max-concurrent-streams socket-reuse-port? socket-reuse-address?",
+		"connections have Kiloraft's own bounds"},
 	{ignored, "cors", "pages of other origins are always refused"},
 	{ignored, "bcrypt-cost self-signed-cert-validity client-cert-file client-key-file",
 		"the cost of hashes is fixed, and the gateway needs no certificate"},

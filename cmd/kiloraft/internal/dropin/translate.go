@@ -65,6 +65,7 @@ func (f *Flags) translate(ctx context.Context, n *Node, log *slog.Logger) (err e
 	c.Member.DataDir = string(n.dir)
 	c.Store, c.AuditLog = n.dir.Store(), f.Text("audit-log")
 	f.diagnosis(n)
+	f.keepalive(n)
 	c.Member.Settings, err = f.settings()
 	return errors.Join(err, f.history(c.Member), f.limits(n), f.peerPort(n), f.clientPort(n))
 }

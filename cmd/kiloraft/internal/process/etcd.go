@@ -135,7 +135,7 @@ func findTempDir(dataDir string) {
 
 // readOwnFlags reads those that `kiloraft start` has, too.
 func readOwnFlags(flags *dropin.Flags, c *server.Config) (err error) {
-	if c.Locality, err = parseLocality(flags.Text("locality"), c.Logger); err != nil {
+	if c.Locality, err = parseLocality(c.Logger, flags.Localities...); err != nil {
 		return cli.Usagef("--locality: %v", err)
 	}
 	if flags.Given("memory") {

@@ -3,25 +3,21 @@ package process
 import (
 	"cmp"
 	"context"
-	"log/slog"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
-	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/server"
-	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
 func startCommand(cc *cli.Context, runServer func(context.Context, server.Config) error, afterCollections func(context.Context, func(heapUse))) *cobra.Command {
 	c := server.Config{Version: cc.Build.String(), Listen: cli.DefaultEndpoint, HTTP: "127.0.0.1:7401"}
 	memory := cli.BytesFlag(storage.DefaultMemoryBytes)
-	locality := ""
+	var localities []string
 	var level string
 	cmd := &cobra.Command{
 		Use:   "start --store DIR (--certs-dir DIR | --insecure)",
@@ -59,7 +55,7 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 				}
 			}
 			var err error
-			if c.Locality, err = parseLocality(locality, cc.Logger(level)); err != nil {
+			if c.Locality, err = parseLocality(cc.Logger(level), localities...); err != nil {
 				return cli.Usagef("--locality: %v", err)
 			}
 			c.HTTPOptional = !cmd.Flags().Changed("http") // another node on this machine may have the default
@@ -98,7 +94,7 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 	f.BoolVar(&c.Standby, "standby", false,
 		"when bootstrapping, create a standby cluster; set this flag on all nodes; has no effect on an existing "+
 			"cluster")
-	f.StringVar(&locality, "locality", "",
+	f.StringArrayVar(&localities, "locality", nil,
 		"node location as `K=V,K=V` tiers from broadest to narrowest, such as region=eu,zone=a; each shard's "+
 			"replicas are spread across localities")
 	f.BoolVar(&c.Insecure, "insecure", false, "serve without TLS; allowed only on loopback addresses")
@@ -177,15 +173,4 @@ func checkInsecure(c *server.Config, flag string, addresses ...string) error {
 		}
 	}
 	return nil
-}
-
-// parseLocality reads --locality. A single tier without a value is no locality: a manifest fills in "zone=$(ZONE)" also
-// on machines that have no zone.
-func parseLocality(text string, log *slog.Logger) (shard.Locality, error) {
-	text = strings.Trim(input.Clean(text), ", ")
-	if key, value, found := strings.Cut(text, "="); found && key != "" && value == "" {
-		log.Warn("--locality has no value, so placement does not know where this node is", "locality", text)
-		return "", nil
-	}
-	return shard.ParseLocality(text)
 }
