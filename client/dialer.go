@@ -12,7 +12,6 @@ import (
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/dialer"
 	"github.com/kiloraft/kiloraft/internal/dialer/login"
-	"github.com/kiloraft/kiloraft/internal/dnscache"
 	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/input/address"
 	"github.com/kiloraft/kiloraft/router"
@@ -64,18 +63,10 @@ func (o *Options) setDialer() error {
 	return nil
 }
 
-// defaultDialer resolves the name of each node as soon as the router learns it. The client may first need that node
-// after a failover, when DNS is down.
-type defaultDialer struct{ *router.GRPCDialer }
-
-var _ interface{ Prefetch(string) } = defaultDialer{} // the router looks for this method
-
-// Prefetch does not block.
-func (defaultDialer) Prefetch(address string) { dnscache.Prefetch(address) }
-
-func (o *Options) newDialer(creds credentials.TransportCredentials, user *login.Login) defaultDialer {
+// newDialer returns a dialer whose warnings about DNS go to Options.Logger.
+func (o *Options) newDialer(creds credentials.TransportCredentials, user *login.Login) *router.GRPCDialer {
 	connect := grpc.WithContextDialer(dialer.From(netip.Addr{}, o.Logger).Context)
-	return defaultDialer{router.NewGRPCDialer(creds, append(user.DialOptions(), connect)...)}
+	return router.NewGRPCDialer(creds, append(user.DialOptions(), connect)...)
 }
 
 func (o *Options) log() *slog.Logger { return cmp.Or(o.Logger, slog.Default()) }

@@ -99,9 +99,7 @@ func (r *Router) learnAddress(id shard.NodeID, address string) {
 	r.shared.Lock()
 	r.shared.addresses[id] = address
 	r.shared.Unlock()
-	if p, ok := r.cfg.Dialer.(prefetcher); ok {
-		p.Prefetch(address)
-	}
+	r.prefetchLater()
 }
 
 func (r *Router) learnAddresses(addresses map[shard.NodeID]string) {

@@ -18,9 +18,6 @@ type Dialer interface {
 	Info(address string, timeout time.Duration, done func(Info, error))
 }
 
-// prefetcher is a Dialer that wants to know each node's address before the router needs a connection to it.
-type prefetcher interface{ Prefetch(address string) }
-
 // StreamHandler receives the events of one stream.
 type StreamHandler interface {
 	// Accepted is called once, before Received, with the answer to the client handshake.

@@ -22,6 +22,7 @@ type discovery struct {
 	failures  int             // rounds without an answer, since the last one with an answer
 	notBefore time.Duration   // earliest start of the next round
 	nextRound timer
+	prefetch  timer // see prefetchLater
 
 	choice   clusterChoice
 	onOpened []func(error) // see Router.WhenOpened

@@ -16,6 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/dialer"
+	"github.com/kiloraft/kiloraft/internal/dnscache"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -97,6 +98,8 @@ func (d *GRPCDialer) withConn(ctx context.Context, relay Relay, watched certs.Mo
 	defer conn.Close()
 	return watched.Reason(use(conn))
 }
+
+func (*GRPCDialer) prefetch(address string) { dnscache.Prefetch(address) }
 
 // Info implements Dialer.
 func (d *GRPCDialer) Info(address string, timeout time.Duration, done func(Info, error)) {
