@@ -140,13 +140,16 @@ func (n *NodeSummary) keeps(s *shardState) bool {
 	return false
 }
 
-// lacksReplacement reports whether the node is dead, and has a voter of the shard whose repair cannot proceed.
+// lacksReplacement reports whether the node is dead, and has a voter of the shard whose repair fails or cannot
+// proceed.
 func (n *NodeSummary) lacksReplacement(s *shardState, p *placement.Plan) bool {
-	if !n.Dead || s.InFlight != nil {
+	if !n.Dead {
 		return false
 	}
-	r, member := s.Descriptor.ReplicaOn(n.ID)
-	return member && r.Role == shard.Voter && !p.BlocksRebalancing(&s.Shard)
+	if r, member := s.Descriptor.ReplicaOn(n.ID); !member || r.Role != shard.Voter {
+		return false
+	}
+	return s.steps.failure != "" || (s.InFlight == nil && !p.BlocksRebalancing(&s.Shard))
 }
 
 // explain returns what is done about what a shard needs, and why its last step failed.

@@ -260,7 +260,7 @@ func outlook(n *pb.PlacementNode, p *pb.PlacementReport) string {
 	case left > 0:
 		return fmt.Sprintf("its %s will be replaced in %s unless it returns", words.PlainPlural(n.Replicas, "replica"), seconds(left))
 	case n.Waiting != "":
-		return fmt.Sprintf("the replacement of its %s is waiting for %s", words.PlainPlural(n.Replicas, "replica"),
+		return fmt.Sprintf("it has %s left, and a repair is blocked: %s", words.PlainPlural(n.Replicas, "replica"),
 			n.Waiting)
 	}
 	return fmt.Sprintf("its replicas are being replaced, %d left", n.Replicas)

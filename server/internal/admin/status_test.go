@@ -27,7 +27,7 @@ func TestStatusExplainsUnreachableNodes(t *testing.T) {
 		{"dead", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) { n.SilentSeconds = 301 }), "for 5m1s: its replicas are being replaced, 9 left"},
 		{"dead, and the repair cannot proceed", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) {
 			n.Dead, n.Waiting = true, "shard 2: no space"
-		}), "the replacement of its 9 replicas is waiting for shard 2: no space"},
+		}), "it has 9 replicas left, and a repair is blocked: shard 2: no space"},
 		{"no replicas", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) { n.Replicas = 0 }), "for 2m10s: it has no replicas, so nothing is missing"},
 		{"all replicas replaced", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) { n.Replicas, n.SilentSeconds = 0, 301 }), "it has no replicas, and stays in the cluster"},
 		{"placement is paused", report(func(p *pb.PlacementReport, _ *pb.PlacementNode) { p.Paused = true }), "will not be replaced, because placement is paused"},
