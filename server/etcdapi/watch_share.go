@@ -140,7 +140,7 @@ func (all *watchGroups) add(key watchGroupKey, after, newest client.Revision, cf
 	m = &groupMember{memberConfig: cfg, group: g, position: after}
 	g.members[m] = struct{}{}
 	if g.source == nil && len(g.members) > 1 {
-		if source, err = cfg.open(context.Background(), key.options(newest, watchBufferBytesMax, all.meter(cfg.memory.Budget().BytesMax()/4))); err != nil {
+		if source, err = cfg.open(context.Background(), all.sourceOptions(key, newest, cfg.memory.Budget())); err != nil {
 			return m, nil, err
 		}
 		g.source, g.closed, g.asked = source, newest, 0
@@ -149,6 +149,16 @@ func (all *watchGroups) add(key watchGroupKey, after, newest client.Revision, cf
 		}
 	}
 	return m, source, m.chooseLocked()
+}
+
+// sourceOptions stops new sources before the bound of all sources, so that idle ones leave room for the events of others.
+func (all *watchGroups) sourceOptions(
+	key watchGroupKey, newest client.Revision, budget *admission.EvictingBudget,
+) client.WatchOptions {
+	bytesMax := budget.BytesMax() / 4
+	o := key.options(newest, watchBufferBytesMax, all.meter(bytesMax))
+	o.IdleMeter = all.meter(bytesMax - bytesMax/burstFraction)
+	return o
 }
 
 // meter returns the client.WatchOptions.Meter of a source.

@@ -253,3 +253,14 @@ func TestMembersGetExactlyTheirEvents(t *testing.T) {
 		})
 	}
 }
+
+func TestIdleSourcesLeaveRoomForEvents(t *testing.T) {
+	x := newShareTest(t)
+	o := x.all.sourceOptions(watchGroupKey{}, x.newest, x.memory.Budget())
+	for err := error(nil); err == nil; {
+		err = o.IdleMeter(2 << 10)
+	}
+	if err := o.Meter(o.BufferBytes); err != nil {
+		t.Error(err)
+	}
+}
