@@ -79,7 +79,8 @@ func TestSilentCollectorBlocksNobody(t *testing.T) {
 
 func TestVariablesReachTheCollectorOrAreLogged(t *testing.T) {
 	t.Setenv("OTEL_RESOURCE_ATTRIBUTES", " cluster = north%2C1,service.name=other,service.instance.id=n1,")
-	t.Setenv("OTEL_EXPORTER_OTLP_HEADERS", "X-Tenant=a+b=,secret")
+	t.Setenv("OTEL_EXPORTER_OTLP_HEADERS", "X-Tenant=a+b=,secret,"+
+		"Authorization: secret=,a!b=secret,token=secret%0A,city=Z%C3%BCrich,Connection=close,a_1.b-bin=%00")
 	t.Setenv("OTEL_EXPORTER_OTLP_TRACES_HEADERS", "")
 	t.Setenv("OTEL_TRACES_SAMPLER", "secret")
 	socket, err := net.Listen("tcp", "127.0.0.1:0")
@@ -109,8 +110,9 @@ func TestVariablesReachTheCollectorOrAreLogged(t *testing.T) {
 	defer e.Close()
 	text := log.String()
 	if !strings.Contains(text, "OTEL_TRACES_SAMPLER") || !strings.Contains(text, "HEADERS entry=2") ||
+		strings.Count(text, "HEADERS entry=") != 6 || strings.Contains(text, "entry=8") ||
 		strings.Contains(text, "secret") || strings.Contains(text, "ATTRIBUTES") {
-		t.Errorf("logged: %s", text)
+		t.Fatalf("logged: %s", text)
 	}
 	e.Export(Parent{}, "KV/Put", 0, codes.OK, nil)
 	if got := strings.Join(<-arrived, " "); got != "a+b= cluster:north,1 service.instance.id:n1 service.name:etcd" {
