@@ -206,7 +206,8 @@ func TestEtcdTxnWhoseAnswerExceedsTheBudget(t *testing.T) {
 	if _, err := c.Txn(ctx).Then(gets...).Commit(); status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("without a write: %v", err)
 	}
-	if _, err := c.Txn(ctx).Then(append(gets, clientv3.OpPut("k", ""))...).Commit(); !errors.Is(err, rpctypes.ErrTimeout) {
+	_, err := c.Txn(ctx).Then(append(gets, clientv3.OpPut("k", ""))...).Commit()
+	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "writes were applied") {
 		t.Errorf("after a write, which a refusal would deny: %v", err)
 	}
 }

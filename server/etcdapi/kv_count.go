@@ -64,6 +64,9 @@ func (l largeSpans) hash(keys keySpan) uint64 {
 // countOnly is count for a request that asks for nothing else. A span whose count has failed is not large any more, so the retries
 // for a shard without a majority do not fill the pacer.
 func (v *kvView) countOnly(ctx context.Context, keys keySpan) (int64, error) {
+	if res, ok := v.readExpected(ctx, countOnlyRead, kvScan{keys: keys}); ok {
+		return res.count, res.err
+	}
 	spans := v.s.largeSpans
 	hash := spans.hash(keys)
 	count, err := v.count(ctx, keys, spans.hashes.Contains(hash))
@@ -73,6 +76,11 @@ func (v *kvView) countOnly(ctx context.Context, keys keySpan) (int64, error) {
 		spans.hashes.Remove(hash)
 	}
 	return count, err
+}
+
+// isLargeCount reports whether countOnly would wait for the pacer.
+func (s *kvService) isLargeCount(keys keySpan) bool {
+	return s.largeSpans.hashes.Contains(s.largeSpans.hash(keys)) || s.spansShards(keys, largeCountShards)
 }
 
 // count returns how many keys of a span have a value.

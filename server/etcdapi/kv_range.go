@@ -24,6 +24,31 @@ func (v *kvView) readRange(ctx context.Context, r *pb.RangeRequest) (response *p
 	return response, err
 }
 
+// expectRange announces the reads of readRange. overlaid says whether the overlay will touch the range.
+func (v *kvView) expectRange(r *pb.RangeRequest, overlaid bool) {
+	switch keys := spanOf(r.Key, r.RangeEnd); {
+	case needsSorting(r) || overlaid:
+		v.expect(firstPageRead, scanToSort(r))
+	case r.CountOnly:
+		v.expect(countOnlyRead, kvScan{keys: keys})
+	default:
+		v.expect(firstPageRead, scanInKeyOrder(r))
+		if r.Limit > 0 && keys.kind == manyKeys && !v.s.spansShards(keys, largeCountShards) {
+			v.expect(unpacedCountRead, kvScan{keys: keys})
+		}
+	}
+}
+
+func scanInKeyOrder(r *pb.RangeRequest) kvScan {
+	reverse := r.SortOrder == pb.RangeRequest_DESCEND
+	return kvScan{keys: spanOf(r.Key, r.RangeEnd), limit: r.Limit, reverse: reverse, keysOnly: r.KeysOnly}
+}
+
+func scanToSort(r *pb.RangeRequest) kvScan {
+	keysOnly := r.CountOnly || (r.KeysOnly && r.SortTarget != pb.RangeRequest_VALUE)
+	return kvScan{keys: spanOf(r.Key, r.RangeEnd), keysOnly: keysOnly}
+}
+
 // addRows appends rows to a response, and reserves their memory.
 func (s *kvService) addRows(ctx context.Context, response *pb.RangeResponse, rows []client.KeyValue) error {
 	if kvs := toKeyValues(rows); response.Kvs == nil {
@@ -37,7 +62,7 @@ func (s *kvService) addRows(ctx context.Context, response *pb.RangeResponse, row
 // readInKeyOrder reads up to the limit, and lets the shards count the rest. A range without a limit is never cut short,
 // because its client does not look at "more".
 func (v *kvView) readInKeyOrder(ctx context.Context, r *pb.RangeRequest, visit pageVisitor) (count int64, more bool, err error) {
-	o := kvScan{keys: spanOf(r.Key, r.RangeEnd), limit: r.Limit, reverse: r.SortOrder == pb.RangeRequest_DESCEND, keysOnly: r.KeysOnly}
+	o := scanInKeyOrder(r)
 	if r.CountOnly {
 		count, err = v.countOnly(ctx, o.keys)
 		return count, false, err
@@ -49,12 +74,16 @@ func (v *kvView) readInKeyOrder(ctx context.Context, r *pb.RangeRequest, visit p
 		count += int64(len(rows))
 		return visit(rows, last)
 	})
+	if err != nil || rest.kind == noKeys {
+		return count, false, err
+	}
+	if all, ok := v.readExpected(ctx, unpacedCountRead, kvScan{keys: o.keys}); ok {
+		return all.count, all.count > count, all.err
+	}
 	var left int64
-	switch {
-	case err != nil || rest.kind == noKeys:
-	case o.reverse:
+	if o.reverse {
 		left, err = v.count(ctx, rest, false)
-	default:
+	} else {
 		left, err = v.countRest(ctx, o.keys.start, count, rest)
 	}
 	return count + left, left > 0, err
@@ -62,7 +91,7 @@ func (v *kvView) readInKeyOrder(ctx context.Context, r *pb.RangeRequest, visit p
 
 // readSorted reads the whole range with the overlay, and selects from it.
 func (v *kvView) readSorted(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	o := kvScan{keys: spanOf(r.Key, r.RangeEnd), keysOnly: r.CountOnly || r.KeysOnly && r.SortTarget != pb.RangeRequest_VALUE}
+	o := scanToSort(r)
 	selected := selection{s: v.s, request: r, limit: r.Limit}
 	replaced := make(map[string]client.KeyMeta) // only of the puts: a deleted range may have any size
 	_, err := v.scan(ctx, o, func(rows []client.KeyValue, _ bool) error {

@@ -38,6 +38,7 @@ type kvView struct {
 	// In a transaction:
 	reserved int // bytes, until close
 	overlay  kvOverlay
+	ahead    *prefetch
 }
 
 // kvOverlay is what the operations of a transaction have written so far. Only readRange shows it.
@@ -74,8 +75,9 @@ func (v *kvView) hold(ctx context.Context, rows ...client.KeyValue) error {
 	return err
 }
 
-// close releases what hold and load have reserved.
+// close releases what the view has reserved.
 func (v *kvView) close(ctx context.Context) {
+	v.endPrefetch(ctx)
 	rpc.Release(ctx, v.reserved)
 	v.loaded, v.reserved = nil, 0
 }
@@ -87,7 +89,8 @@ func (v *kvView) getOptions() []client.CallOption {
 	return []client.CallOption{client.AtRevision(v.at)}
 }
 
-// load reads those spans that are single keys side by side, and keeps them for get.
+// load reads those spans that are single keys side by side, and keeps them for get. It leaves them to expect if
+// they are many, and no batch can read them.
 func (v *kvView) load(ctx context.Context, spans []keySpan) error {
 	var keys [][]byte
 	for _, span := range spans {
@@ -107,16 +110,19 @@ func (v *kvView) load(ctx context.Context, spans []keySpan) error {
 		}
 		keys = keys[len(rows):]
 	}
-	for portion := range slices.Chunk(keys, getsAtOnce) {
-		rows, err := v.s.client.MultiGet(ctx, portion, v.getOptions()...)
-		if err != nil {
-			return err
-		}
-		if err := v.keep(ctx, rows); err != nil {
-			return err
-		}
+	if len(keys) == 0 || len(keys) > getsAtOnce {
+		return nil
 	}
-	return nil
+	rows, err := v.s.client.MultiGet(ctx, keys, v.getOptions()...)
+	if err != nil {
+		return err
+	}
+	return v.keep(ctx, rows)
+}
+
+func (v *kvView) isLoaded(keys keySpan) bool {
+	_, ok := v.loaded[string(keys.start)]
+	return ok && keys.kind == oneKey
 }
 
 // getLatest reads keys with one batch, whose limit on bytes bounds the memory. A batch cannot read at a revision.
@@ -170,6 +176,12 @@ func (v *kvView) get(ctx context.Context, key []byte) (client.KeyValue, error) {
 	if kv, ok := v.loaded[string(key)]; ok || len(key) > client.KeyBytesMax {
 		return kv, nil
 	}
+	if res, ok := v.readExpected(ctx, keyRead, kvScan{keys: spanOf(key, nil)}); ok {
+		if len(res.rows) == 0 {
+			return client.KeyValue{}, res.err
+		}
+		return res.rows[0], nil
+	}
 	kv, err := v.s.client.Get(ctx, key, v.getOptions()...)
 	if errors.Is(err, client.ErrNotFound) {
 		err = nil
@@ -221,6 +233,11 @@ func (v *kvView) readPage(ctx context.Context, o kvScan, pageBytes int) (rows []
 			kv.Value = nil
 		}
 		return []client.KeyValue{kv}, false, nil
+	}
+	if pageBytes == firstPageBytes {
+		if res, ok := v.readExpected(ctx, firstPageRead, o); ok {
+			return slices.Clone(res.rows), res.more, res.err
+		}
 	}
 	done, err := rpc.ReserveScanSlot(ctx)
 	if err != nil {

@@ -13,7 +13,8 @@ package etcdapi
 // All writes of the cluster are in one order, so the state at R-1 is the one on which the guards held. That is why gets need no
 // guards, hold no keys, and are not bound by the limits of a batch.
 //
-// A transaction that compares and writes one key needs no plan (txn_guarded.go).
+// A transaction that compares and writes one key needs no plan (txn_guarded.go). The reads of a plan run side by
+// side, and so do those of an answer (txn_prefetch.go).
 //
 // # Planning on the latest state
 //
@@ -36,6 +37,8 @@ import (
 	"hash/crc32"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
@@ -43,6 +46,7 @@ import (
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
+	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -50,6 +54,11 @@ const (
 	// A compare-and-swap that loses its race is answered by its second plan. It does not wait for a turn.
 	attemptsBeforeTurn = 2
 	txnAttemptsMax     = 256
+
+	// elementBytes is about the memory that a compare or an operation takes in the plan, the batch and the response.
+	elementBytes = 1 << 10
+	// unreservedElementsMax spares transactions within etcd's default limit a reservation for that.
+	unreservedElementsMax = 3 * 128
 )
 
 // errPlanAgain ends an attempt that has written nothing and has no answer.
@@ -110,6 +119,13 @@ func (s *kvService) runTxn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnRespon
 
 // attemptTxn plans a transaction until a plan holds.
 func (s *kvService) attemptTxn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+	if elements := countElements(r); elements > unreservedElementsMax {
+		bytes := min(elements*elementBytes, s.scratchBytesMax())
+		if err := rpc.Reserve(ctx, bytes); err != nil {
+			return nil, err
+		}
+		defer rpc.Release(ctx, bytes)
+	}
 	mode := firstPlanMode(r)
 	if write, ok := s.guardedWrite(r); ok {
 		if response, err := s.runGuarded(ctx, r, write); !errors.Is(err, errPlanAgain) {
@@ -141,6 +157,20 @@ func (s *kvService) attemptTxn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnRe
 	}
 	return nil, client.ErrBusy
 }
+
+// countElements returns the number of compares and operations in all branches of r, which may be nil.
+func countElements(r *pb.TxnRequest) int {
+	elements := len(r.GetCompare())
+	for _, list := range [...][]*pb.RequestOp{r.GetSuccess(), r.GetFailure()} {
+		for _, op := range list {
+			elements += 1 + countElements(op.GetRequestTxn())
+		}
+	}
+	return elements
+}
+
+// scratchBytesMax bounds a reservation for temporary data, so that a small node still has room for the response.
+func (s *kvService) scratchBytesMax() int { return s.pageBytesMax / 8 }
 
 func awaitTurn(ctx context.Context, turn chan<- struct{}) error {
 	defer rpc.RecordOf(ctx).Waited(calls.Throttle, calls.Now())
@@ -180,7 +210,7 @@ func (t *txn) run(ctx context.Context, r *pb.TxnRequest) (response *pb.TxnRespon
 		}
 		t.view.at = t.revisions.Newest
 	}
-	if response, err = t.plan(ctx, r); err != nil {
+	if response, err = t.planAll(ctx, r); err != nil {
 		return nil, err
 	}
 	switch changes, err := t.changesKeys(ctx); {
@@ -300,7 +330,13 @@ func (s *kvService) sendBatch(ctx context.Context, b client.BatchRequest) (clien
 }
 
 // afterWrite returns the error of a request that has changed keys and then failed. It must not look like a refusal.
-func afterWrite(err error) error { return fmt.Errorf("%w: %v", client.ErrUndetermined, err) }
+func afterWrite(err error) error {
+	if err == admission.ErrAnswerTooLarge { // "request timed out" would invite a retry, which fails in the same way
+		return status.Error(codes.Unavailable, "the writes were applied, but the response is too large for the "+
+			"node's memory; read the keys in separate requests, or raise --memory")
+	}
+	return fmt.Errorf("%w: %v", client.ErrUndetermined, err)
+}
 
 // txnTurns lets the transactions of a node that keep invalidating each other's plans run one at a time, in order of arrival. Each
 // channel is a lock for the keys that hash to it.

@@ -15,6 +15,7 @@ func (t *txn) answer(ctx context.Context, revision client.Revision) error {
 	t.header.Revision = int64(revision)
 	header := t.view.s.header(t.view.at)
 	err := t.view.load(ctx, t.keysToAnswer())
+	t.expectAnswer()
 	overlaid := 0 // steps; most transactions read nothing after a write, and need no overlay
 	for i := 0; i < len(t.steps) && err == nil; i++ {
 		step := &t.steps[i]
@@ -56,10 +57,39 @@ func (t *txn) keysToAnswer() (spans []keySpan) {
 	return spans
 }
 
+// expectAnswer announces what the responses read beyond the keys that are loaded.
+func (t *txn) expectAnswer() {
+	var written keySet // by the first overlaid steps
+	overlaid := 0
+	for i := range t.steps {
+		step := &t.steps[i]
+		switch r := step.request.GetRequestRange(); {
+		case r.GetRevision() > 0:
+			past := t.view.atRevision(r.Revision)
+			past.expectRange(r, false)
+			t.view.ahead = past.ahead
+		case r != nil:
+			for ; overlaid < i && step.keys.kind == manyKeys; overlaid++ {
+				written.add(t.steps[overlaid].writes...)
+			}
+			t.view.expectRange(r, written.overlaps(step.keys))
+		case step.wantsPrevious() && (step.isPut() || step.deleted > 0):
+			for _, keys := range step.writes {
+				t.view.expect(firstPageRead, kvScan{keys: keys})
+			}
+		}
+	}
+}
+
+// atRevision returns a view of another revision, which shares only the expected reads.
+func (v *kvView) atRevision(revision int64) *kvView {
+	return &kvView{s: v.s, at: client.Revision(revision), ahead: v.ahead}
+}
+
 func (t *txn) answerRange(ctx context.Context, step *txnStep, header *pb.ResponseHeader, r *pb.RangeRequest) error {
 	v := &t.view
 	if r.Revision > 0 {
-		v = &kvView{s: v.s, at: client.Revision(r.Revision)}
+		v = v.atRevision(r.Revision)
 	}
 	response, err := v.readRange(ctx, r)
 	if err != nil {

@@ -14,17 +14,10 @@ import (
 
 // compareAll reports whether all compares hold, and adds guards for that outcome.
 func (t *txn) compareAll(ctx context.Context, compares []*pb.Compare) (bool, error) {
-	spans := make([]keySpan, len(compares))
-	for i, c := range compares {
-		spans[i] = spanOf(c.Key, c.RangeEnd)
-	}
-	if err := t.view.load(ctx, spans); err != nil {
-		return false, err
-	}
 	first := len(t.guards)
-	for i, c := range compares {
+	for _, c := range compares {
 		own := len(t.guards)
-		if held, err := t.compare(ctx, spans[i], predicateOf(c)); err != nil || !held {
+		if held, err := t.compare(ctx, spanOf(c.Key, c.RangeEnd), predicateOf(c)); err != nil || !held {
 			t.guards = slices.Delete(t.guards, first, own) // this compare alone decides
 			return false, err
 		}

@@ -1,11 +1,13 @@
 package etcdapi
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/shard"
@@ -42,9 +44,6 @@ func (t *txn) plan(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, erro
 	if held {
 		list = r.Success
 	}
-	if err := t.view.load(ctx, nestedCompares(list)); err != nil {
-		return nil, err
-	}
 	t.steps = slices.Grow(t.steps, len(list))
 	response := &pb.TxnResponse{Header: t.header, Succeeded: held, Responses: make([]*pb.ResponseOp, len(list))}
 	for i, op := range list {
@@ -55,14 +54,34 @@ func (t *txn) plan(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, erro
 	return response, nil
 }
 
-// nestedCompares returns what the transactions of a list compare, so that it is read side by side.
-func nestedCompares(list []*pb.RequestOp) (spans []keySpan) {
-	for _, op := range list {
-		for _, c := range op.GetRequestTxn().GetCompare() {
-			spans = append(spans, spanOf(c.Key, c.RangeEnd))
+// planAll is plan for the outermost transaction. It lets the reads of all levels run side by side.
+func (t *txn) planAll(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+	spans := make([]keySpan, len(r.Compare))
+	for i, c := range r.Compare {
+		spans[i] = spanOf(c.Key, c.RangeEnd)
+	}
+	if err := t.view.load(ctx, spans); err != nil {
+		return nil, err
+	}
+	t.expectPlan(r)
+	defer t.view.endPrefetch(ctx)
+	return t.plan(ctx, r)
+}
+
+// expectPlan announces what plan may read. That includes both branches, or each level would take a round trip.
+func (t *txn) expectPlan(r *pb.TxnRequest) {
+	for _, c := range r.Compare {
+		t.view.expect(firstPageRead, kvScan{keys: spanOf(c.Key, c.RangeEnd), keysOnly: c.Target != pb.Compare_VALUE})
+	}
+	for _, list := range [...][]*pb.RequestOp{r.Success, r.Failure} {
+		for _, op := range list {
+			if put := op.GetRequestPut(); put.GetIgnoreValue() || put.GetIgnoreLease() {
+				t.view.expect(keyRead, kvScan{keys: spanOf(put.Key, nil)})
+			} else if nested := op.GetRequestTxn(); nested != nil {
+				t.expectPlan(nested)
+			}
 		}
 	}
-	return spans
 }
 
 func (t *txn) planOp(ctx context.Context, op *pb.RequestOp) (_ *pb.ResponseOp, err error) {
@@ -99,15 +118,18 @@ func (t *txn) refuse(ctx context.Context, lease int64, refusal error) error {
 		leases = append(leases, t.steps[i].request.GetRequestPut().GetLease())
 	}
 	slices.Sort(leases)
+	checks, ctx := errgroup.WithContext(ctx)
+	checks.SetLimit(windowBytesMax / readOverheadBytes)
 	for _, id := range slices.Compact(leases) {
 		if id == 0 {
 			continue
 		}
-		if _, err := t.view.s.client.TimeToLive(ctx, client.LeaseID(id)); err != nil {
+		checks.Go(func() error {
+			_, err := t.view.s.client.TimeToLive(ctx, client.LeaseID(id))
 			return err
-		}
+		})
 	}
-	return refusal
+	return cmp.Or(checks.Wait(), refusal)
 }
 
 // guardValueBytesMax bounds a value that a guard repeats. A larger one is guarded by its revision.

@@ -24,12 +24,19 @@ const refusalMarginMax = 500 * time.Millisecond
 // changesKeys reports whether the plan puts a key, or deletes one that has a value. It rehearses the deletes of ranges.
 func (t *txn) changesKeys(ctx context.Context) (bool, error) {
 	changes := slices.ContainsFunc(t.steps, txnStep.isPut)
+	if deadline, ok := ctx.Deadline(); ok && slices.ContainsFunc(t.steps, txnStep.deletesRange) {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-min(time.Until(deadline)/5, refusalMarginMax)))
+		defer cancel()
+	}
+	t.expectDeletes(changes)
+	defer t.view.endPrefetch(ctx)
 	var deleted keySet // by the steps before
 	for i := range t.steps {
 		step := &t.steps[i]
 		for _, keys := range step.writes {
 			switch {
-			case keys.kind == manyKeys && (!changes || step.wantsPrevious() || t.view.s.spansShards(keys, 1)):
+			case t.needsRehearsal(step, changes):
 				found, err := t.rehearseDelete(ctx, step, &deleted)
 				if err != nil {
 					return false, err
@@ -50,13 +57,30 @@ func (t *txn) changesKeys(ctx context.Context) (bool, error) {
 	return changes, nil
 }
 
+func (s txnStep) deletesRange() bool { return len(s.writes) == 1 && s.writes[0].kind == manyKeys }
+
+// needsRehearsal reports whether a step is rehearsed. changes says whether the plan is known to change a key.
+func (t *txn) needsRehearsal(step *txnStep, changes bool) bool {
+	return step.deletesRange() && (!changes || step.wantsPrevious() || t.view.s.spansShards(step.keys, 1))
+}
+
+// expectDeletes announces what changesKeys may read.
+func (t *txn) expectDeletes(changes bool) {
+	for i := range t.steps {
+		step := &t.steps[i]
+		switch o, rehearsed := (kvScan{keys: step.keys}), t.needsRehearsal(step, changes); {
+		case rehearsed && step.wantsPrevious():
+			t.view.expect(firstPageRead, o)
+		case rehearsed:
+			t.view.expect(unpacedCountRead, o)
+		case !changes && len(step.writes) > 0 && step.keys.kind == oneKey:
+			t.view.expect(keyRead, o)
+		}
+	}
+}
+
 // rehearseDelete reports whether the range of a step has a key.
 func (t *txn) rehearseDelete(ctx context.Context, step *txnStep, earlier *keySet) (found bool, err error) {
-	if deadline, ok := ctx.Deadline(); ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-min(time.Until(deadline)/5, refusalMarginMax)))
-		defer cancel()
-	}
 	var keys int64
 	if step.wantsPrevious() {
 		keys, err = t.view.holdPrevious(ctx, step.keys, earlier)
@@ -90,6 +114,9 @@ func (v *kvView) holdPrevious(ctx context.Context, span keySpan, earlier *keySet
 
 // countUnpaced counts the keys of a range for a write, which does not wait behind the counts of readers.
 func (v *kvView) countUnpaced(ctx context.Context, keys keySpan) (int64, error) {
+	if res, ok := v.readExpected(ctx, unpacedCountRead, kvScan{keys: keys}); ok {
+		return res.count, res.err
+	}
 	done, err := rpc.ReserveScanSlot(ctx)
 	if err != nil {
 		return 0, err

@@ -67,7 +67,8 @@ func TestDeleteNamesTheShardWithoutALeader(t *testing.T) {
 	t.Parallel()
 	all := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte{0}}}}
 	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("a")}}}
-	for name, list := range map[string][]*pb.RequestOp{"alone": {all}, "after a put": {put, all}} {
+	many := append(deletes("", false).build(20, true).Success, all)
+	for name, list := range map[string][]*pb.RequestOp{"alone": {all}, "after a put": {put, all}, "of many": many} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cluster := routertest.NewCluster(1, 3, 2)
