@@ -84,13 +84,17 @@ func (d Dir) Inspect() (State, error) {
 	}
 	intent, err := d.Intent()
 	hadStore := intent.Fulfilled || (state == Kiloraft && intent == Intent{})
-	files, _ := os.ReadDir(d.Store())
-	isData := func(f os.DirEntry) bool { return f.Name() != "lost+found" && f.Name() != "LOCK" } // as for package storage
-	peers, _ := d.Peers()                                                                        // a damaged file excuses nothing
-	if err == nil && hadStore && !peers.Rejoining && !slices.ContainsFunc(files, isData) {
+	peers, _ := d.Peers() // a damaged file excuses nothing
+	if err == nil && hadStore && !peers.Rejoining && !d.hasStore() {
 		err = d.incomplete("files of a Kiloraft node, whose snap/db holds no data", d.Store())
 	}
 	return state, err
+}
+
+func (d Dir) hasStore() bool {
+	files, _ := os.ReadDir(d.Store())
+	isData := func(f os.DirEntry) bool { return f.Name() != "lost+found" && f.Name() != "LOCK" } // as in storage
+	return slices.ContainsFunc(files, isData)
 }
 
 // Logs returns the names of the files of etcd's log in a folder, sorted.
@@ -162,7 +166,7 @@ func linkOrCopy(source, target string) error {
 		return err
 	}
 	defer f.Close()
-	return writeFrom(target, f)
+	return replaceFile(target, f)
 }
 
 // ProbeFenceBytes returns the disk space that Fence needs. It makes a temporary hard link to find out, and returns 0 if
@@ -220,12 +224,15 @@ func digestOf(path string) (string, error) {
 var Sync = (*os.File).Sync
 
 // WriteFile creates or replaces a private file, and its folders, atomically and durably.
-func WriteFile(path string, content []byte) error { return writeFrom(path, bytes.NewReader(content)) }
-
-func writeFrom(path string, content io.Reader) error {
+func WriteFile(path string, content []byte) error {
 	if err := makeDir(filepath.Dir(path)); err != nil {
 		return err
 	}
+	return replaceFile(path, bytes.NewReader(content))
+}
+
+// replaceFile is WriteFile for a running member. It creates no directory, which would be in the way of a renamed one.
+func replaceFile(path string, content io.Reader) error {
 	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err

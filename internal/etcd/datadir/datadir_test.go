@@ -78,3 +78,40 @@ func TestFenceKeepsTheDatabasesOfEarlierTakeovers(t *testing.T) {
 		}
 	}
 }
+
+func TestKeeperRestoresFilesOnlyBesideAStore(t *testing.T) {
+	files := []string{"kiloraft.json", "kiloraft.peers", "kiloraft.pem", "snap/db"}
+	for _, c := range []struct {
+		name, want string
+		job        func(path string) error
+	}{
+		{"deleted", "old", os.Remove},
+		{"emptied", "old", func(path string) error { return os.Truncate(path, 0) }},
+		{"replaced", "new", func(path string) error { return WriteFile(path, []byte("new")) }},
+		{"wiped", "", func(path string) error { return os.RemoveAll(filepath.Dir(path)) }},
+	} {
+		d := Dir(t.TempDir())
+		k, err := NewKeeper(d), WriteFile(d.File("kiloraft/KILORAFT"), nil)
+		for _, job := range []func(string) error{func(p string) error { return WriteFile(p, []byte("old")) }, c.job} {
+			for _, file := range files {
+				err = errors.Join(err, job(d.File(file)))
+			}
+			_, restoreErr := k.Restore()
+			err = errors.Join(err, restoreErr)
+		}
+		if _, walErr := os.Stat(d.WAL()); err != nil || (walErr == nil) != (c.want != "") {
+			t.Errorf("%s: %v; wal: %v", c.name, err, walErr)
+		}
+		for _, file := range files {
+			if got, _ := os.ReadFile(d.File(file)); string(got) != c.want {
+				t.Errorf("%s: %s has %q, want %q", c.name, file, got, c.want)
+			}
+		}
+	}
+}
+
+func TestSavePeersLeavesTheNameOfARenamedDirectoryFree(t *testing.T) {
+	if err := Dir(filepath.Join(t.TempDir(), "renamed")).SavePeers(Peers{}); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("got %v", err)
+	}
+}

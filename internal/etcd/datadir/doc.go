@@ -20,6 +20,8 @@
 // an intent, or a fulfilled intent without a store, means that files were lost or left out of a copy. The exception
 // is a member that is rejoining.
 //
+// A running member restores the files that its next start needs, if they are deleted or emptied; see Keeper.
+//
 // # Formats
 //
 //   - kiloraft.json stores the --initial-* flags and whether the store has ever had an identity.

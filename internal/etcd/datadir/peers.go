@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -36,10 +37,10 @@ func (d Dir) Peers() (Peers, error) {
 	return peers, nil
 }
 
-// SavePeers writes the peers durably.
+// SavePeers writes the peers durably. The directory must exist.
 func (d Dir) SavePeers(peers Peers) error {
 	content, _ := json.Marshal(peers) // strings always encode
-	return WriteFile(d.peersFile(), append(content, '\n'))
+	return replaceFile(d.peersFile(), bytes.NewReader(append(content, '\n')))
 }
 
 // GiveUpStore makes the store the OldStore, in place of an earlier one. A crash leaves the store where it is, or else a

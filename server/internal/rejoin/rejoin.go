@@ -32,9 +32,10 @@ const (
 
 var askBackoff = retry.Backoff{Min: 200 * time.Millisecond, Max: 5 * time.Second}
 
-// RecordPeers keeps the directory's peers up to date, until ctx ends.
+// RecordPeers keeps the directory's peers up to date, until ctx ends. It also restores the files beside the store.
 func RecordPeers(ctx context.Context, dir datadir.Dir, n *node.Node, log *slog.Logger) {
 	saved, _ := dir.Peers() // a damaged file is replaced
+	keeper := datadir.NewKeeper(dir)
 	for ready, ticks := n.Members().Ready(), time.Tick(recordInterval); ctx.Err() == nil; {
 		peers := datadir.Peers{Cluster: n.Identity().Cluster.String()}
 		for id, address := range n.Addresses() {
@@ -49,6 +50,12 @@ func RecordPeers(ctx context.Context, dir datadir.Dir, n *node.Node, log *slog.L
 			} else {
 				saved = peers
 			}
+		}
+		if files, err := keeper.Restore(); err != nil {
+			log.Error("cannot recreate files that another program has deleted or emptied", "files", files, "err", err)
+		} else if len(files) > 0 {
+			log.Warn("recreated files that another program had deleted or emptied; exclude the data directory from "+
+				"cleanup jobs", "files", files)
 		}
 		select {
 		case <-ready:
