@@ -81,6 +81,9 @@ func (s *server) openBulkClient() *client.Client {
 
 // quotaBytes is etcdapi.Config.QuotaBytes: what the store has, and what is free on its disk.
 func (s *server) quotaBytes() int64 {
-	_, available := s.engine.DiskSpace()
+	capacity, available := s.engine.DiskSpace()
+	if capacity == 0 {
+		return member.UnlimitedBytes
+	}
 	return s.engine.Stats().DiskBytes + int64(available)
 }

@@ -76,3 +76,14 @@ func TestScrapeOfAMemberNeedsNoUser(t *testing.T) {
 	}
 	web.expect("/v3/kv/range", `{"key":"YQ=="}`, 400, "user name is empty")
 }
+
+type sizelessFS struct{ vfs.FS }
+
+func (sizelessFS) GetDiskUsage(string) (vfs.DiskUsage, error) { return vfs.DiskUsage{}, nil }
+
+func TestDiskWithoutASizeHasNoQuota(t *testing.T) {
+	web, _ := startMemberOn(t, sizelessFS{vfs.Default})
+	web.await("/health", `"true"`)
+	web.expect("/v3/maintenance/status", `{}`, 200, "1125899906842624")
+	web.await("/metrics", "etcd_server_quota_backend_bytes 1.125899906842624e+15")
+}

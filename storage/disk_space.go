@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"fmt"
+	iofs "io/fs"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -49,8 +50,10 @@ func (c *spaceCheck) write(n int) error {
 	usage, err := c.engine.fs.GetDiskUsage(c.engine.cfg.Dir)
 	reserved := c.memtables*c.engine.memtableBytes + c.extraBytes
 	switch {
-	case errors.Is(err, vfs.ErrUnsupported):
-		return nil // a file system in memory
+	case errors.Is(err, vfs.ErrUnsupported), err == nil && usage.TotalBytes == 0:
+		return nil // the file system reports no size
+	case errors.Is(err, iofs.ErrNotExist):
+		return nil // the directory is renamed, which must not fail a compaction
 	case err != nil:
 		return err
 	case usage.AvailBytes < reserved:

@@ -308,3 +308,15 @@ func TestImportLeavesDiskSpace(t *testing.T) {
 		t.Errorf("with free space again: %v", err)
 	}
 }
+
+type sizelessFS struct{ vfs.FS }
+
+func (sizelessFS) GetDiskUsage(string) (vfs.DiskUsage, error) { return vfs.DiskUsage{}, nil }
+
+func TestDiskWithoutASizeIsNotFull(t *testing.T) {
+	e := open(t, Config{FS: sizelessFS{vfs.NewMem()}})
+	err := receive(t, e, testShard, 2, exportNew(t, userSpan("d", "f"), 9000)).Install(shard.Span{})
+	if _, copyErr := e.SetAside(); err != nil || copyErr != nil {
+		t.Error(err, copyErr)
+	}
+}

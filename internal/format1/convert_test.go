@@ -120,12 +120,22 @@ func TestKeptStoreIsNotOverwritten(t *testing.T) {
 type smallDisk struct{ vfs.FS }
 
 func (smallDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: spareBytes}, nil
+	return vfs.DiskUsage{AvailBytes: spareBytes, TotalBytes: 1 << 30}, nil
 }
 
 func TestFreeSpaceIsCheckedFirst(t *testing.T) {
 	fs := smallDisk{oldStore(t, oldRecords(t))}
 	expectRefusal(t, fs, func() error { return convert(t, fs) }, ErrNoSpace, "are needed beside the old store, and 64.0 MiB are free; free some space")
+}
+
+type sizelessDisk struct{ vfs.FS }
+
+func (sizelessDisk) GetDiskUsage(string) (vfs.DiskUsage, error) { return vfs.DiskUsage{}, nil }
+
+func TestDiskWithoutASizeIsNotFull(t *testing.T) {
+	if err := convert(t, sizelessDisk{oldStore(t, oldRecords(t))}); err != nil {
+		t.Error(err)
+	}
 }
 
 // largeRecords have several steps of progress.

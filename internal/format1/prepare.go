@@ -66,7 +66,7 @@ func (c *conversion) checkSpace() (bytes uint64, err error) {
 	}
 	usage, err := c.FS.GetDiskUsage(c.Dir)
 	switch needed := bytes + bytes/2 + spareBytes; {
-	case errors.Is(err, vfs.ErrUnsupported): // a file system in memory
+	case errors.Is(err, vfs.ErrUnsupported), err == nil && usage.TotalBytes == 0: // the file system reports no size
 	case err != nil:
 		return 0, err
 	case usage.AvailBytes < needed:

@@ -10,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/internal/env"
+	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
@@ -150,6 +151,9 @@ func (d *disks) figures() *diskFigures {
 	f := &diskFigures{Stats: e.Stats()}
 	f.capacity, f.available = e.DiskSpace()
 	f.usable = uint64(f.DiskBytes) + placement.DiskRoom(f.capacity, f.available, int(d.fullSpace.Load()))
+	if f.capacity == 0 {
+		f.usable = etcdmember.UnlimitedBytes
+	}
 	f.copies, f.copyBytes = e.SetAsideCopies()
 	d.lastFigures.Store(f)
 	return f

@@ -174,3 +174,7 @@ func IsLocal(peerURL string) bool {
 	host, _, _ := net.SplitHostPort(address)
 	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }
+
+// UnlimitedBytes is the room that a node reports for a file system without a size. etcd's alerts divide the size of the
+// store by its quota, so 0 would make them fire.
+const UnlimitedBytes = 1 << 50

@@ -144,10 +144,14 @@ func nodeShowCommand(cc *cli.Context) *cobra.Command {
 
 // writeNode writes a node with the details that a table has no space for.
 func writeNode(w io.Writer, r *nodeRecord, n *kiloraftpb.NodeInfo) error {
+	disk := "size unknown"
+	if n.GetCapacityBytes() > 0 {
+		disk = fmt.Sprintf("%s free of %s", words.Size(n.GetAvailableBytes()), words.Size(n.GetCapacityBytes()))
+	}
 	err := writeNodeTable(w, []nodeRecord{*r})
 	for _, detail := range []struct{ name, text string }{
 		{"http", r.HTTPAddress}, {"etcd", strings.Join(r.EtcdURLs, ",")}, {"locality", n.GetLocality()}, {"outlook", n.GetOutlook()}, {"starts", words.Count(r.Incarnation)},
-		{"disk", fmt.Sprintf("%s free of %s", words.Size(n.GetAvailableBytes()), words.Size(n.GetCapacityBytes()))},
+		{"disk", disk},
 	} {
 		if detail.text != "" && (n.GetLive() || detail.name != "disk" && detail.name != "starts") {
 			_, lineErr := fmt.Fprintf(w, "%-9s %s\n", detail.name, detail.text)

@@ -204,9 +204,9 @@ func (r *report) checkSpace(dir string, bytes, fenceBytes uint64) error {
 	if onOneDisk(dir, os.TempDir()) {
 		needed += bytes
 	} else {
-		r.needSpace(os.TempDir()+" (TMPDIR)", bytes, temporary.AvailBytes)
+		r.needSpace(os.TempDir()+" (TMPDIR)", bytes, temporary.TotalBytes, temporary.AvailBytes)
 	}
-	r.needSpace(dir, needed, placement.DiskRoom(disk.TotalBytes, disk.AvailBytes, 0))
+	r.needSpace(dir, needed, disk.TotalBytes, placement.DiskRoom(disk.TotalBytes, disk.AvailBytes, 0))
 	return nil
 }
 
@@ -215,7 +215,11 @@ func onOneDisk(a, b string) bool {
 	return syscall.Stat(a, &first) == nil && syscall.Stat(b, &second) == nil && first.Dev == second.Dev
 }
 
-func (r *report) needSpace(dir string, needed, usable uint64) {
+func (r *report) needSpace(dir string, needed, capacity, usable uint64) {
+	if capacity == 0 {
+		r.add("space", "%s needs about %s; its file system reports no size", dir, words.Size(needed))
+		return
+	}
 	r.add("space", "%s needs about %s, and has room for %s", dir, words.Size(needed), words.Size(usable))
 	if usable < needed {
 		r.refuse(fmt.Errorf("%s lacks space; make room first", dir))

@@ -26,3 +26,14 @@ func TestCheckListsAllRefusalsAndChangesNothing(t *testing.T) {
 		t.Errorf("it has made %v, and says\n%s", files, &out)
 	}
 }
+
+func TestDiskWithoutASizeIsNotFull(t *testing.T) {
+	for capacity, refused := range map[uint64]bool{0: false, 1 << 30: true} {
+		var text strings.Builder
+		r := report{w: &text}
+		r.needSpace("dir", 1<<20, capacity, 0)
+		if r.refused != refused {
+			t.Errorf("with a capacity of %d: %s", capacity, &text)
+		}
+	}
+}
