@@ -78,7 +78,8 @@ func (e *Engine) cutDamagedLogs() error {
 	return syncDirectory(fs, dir)
 }
 
-// AcceptedDamage says which logs Open has cut because of Config.AcceptLoss; "" if none.
+// AcceptedDamage says which logs Open has cut, or which manifest it has chosen, because of Config.AcceptLoss;
+// "" if none.
 func (e *Engine) AcceptedDamage() string { return e.cut }
 
 // keepFiles links the files of the store in dir into a new folder, and returns that. Pebble changes no file
@@ -93,7 +94,7 @@ func keepFiles(fs vfs.FS, dir string, names []string) (kept string, err error) {
 	}
 	for _, name := range names {
 		info, err := fs.Stat(fs.PathJoin(dir, name))
-		if err == nil && !info.IsDir() && name != disk.BallastFileName && name != "LOCK" {
+		if err == nil && !info.IsDir() && name != disk.BallastFileName && name != disk.LockFileName {
 			err = vfs.LinkOrCopy(fs, fs.PathJoin(dir, name), fs.PathJoin(kept, name))
 		}
 		if err != nil {

@@ -112,12 +112,12 @@ func TestBlobFilesBeginWithVersion4(t *testing.T) {
 		mustCompact(t, e)
 		rev += 2
 		putLarge(t, e, 20, 1, rev)
-		before, _ := disk.HasBlobFiles(fs, "store")
+		before := hasBlobFiles(fs)
 		crashed := open(t, Config{FS: fs.CrashClone(vfs.CrashCloneCfg{})})
 		requireLarge(t, crashed, 20, allAt(rev))
 		mustCompact(t, crashed)
 		requireLarge(t, crashed, 20, allAt(rev))
-		if after, _ := disk.HasBlobFiles(crashed.cfg.FS, "store"); before != wantBlobs || after != wantBlobs {
+		if after := hasBlobFiles(crashed.cfg.FS); before != wantBlobs || after != wantBlobs {
 			t.Fatalf("%s: blob files before the crash: %v, after it: %v", state, before, after)
 		}
 		if s := crashed.Stats(); wantBlobs && s.BlobBytes < 2*20*largeValueBytes {
@@ -480,4 +480,9 @@ func TestSortingOfValuesGivesWayToADeepL0(t *testing.T) {
 			t.Errorf("%+v: more slots: %t, depth %d", x, moreSlots, depth)
 		}
 	}
+}
+
+func hasBlobFiles(fs vfs.FS) bool {
+	names, _ := fs.List("store")
+	return slices.ContainsFunc(names, disk.IsBlobFile)
 }

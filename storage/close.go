@@ -17,8 +17,10 @@ func (e *Engine) Close() error {
 		return err
 	}
 	if !e.cfg.Simulated {
+		e.footprint.stop() // two checks must not overlap
 		if err := e.checkOpenLogs(e.db.Metrics()); err != nil {
-			return err
+			e.fail(err)
+			return e.failure()
 		}
 	}
 	if !e.cfg.Simulated && e.position.written.Load() > e.position.opened && e.diskHasRoomForFlush() {
@@ -36,6 +38,7 @@ func (e *Engine) closeDatabase() error {
 	e.footprint.stop()
 	err := errors.Join(e.db.Close(), e.live.close())
 	e.fs.Recorder.Close()
+	e.fs.ReleaseLock()
 	e.stalls.Close()
 	return err
 }

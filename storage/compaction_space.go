@@ -2,6 +2,7 @@ package storage
 
 import (
 	"errors"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -30,6 +31,14 @@ func (fs *compactionFS) Unwrap() vfs.FS { return fs.FS }
 
 // Create implements vfs.FS.
 func (fs *compactionFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := fs.create(name, category)
+	if err == nil && (strings.HasSuffix(name, ".sst") || disk.IsBlobFile(name)) {
+		f = &newTableFile{File: f, engine: fs.engine, path: name}
+	}
+	return f, err
+}
+
+func (fs *compactionFS) create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	space := spaceCheck{engine: fs.engine, memtables: compactionReserveMemtables}
 	switch category {
 	case disk.CompactionCategory:

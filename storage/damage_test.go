@@ -260,7 +260,7 @@ func TestDamageToAStoppedStoreIsRefused(t *testing.T) {
 	}
 	table := files.newest(".sst")
 	requireRefused(t, "a short table", files.with(table, files[table][:100]))
-	for _, name := range []string{table, name, files.newest("marker.manifest")} {
+	for _, name := range []string{table, name} {
 		requireRefused(t, "no "+name, files.with(name, nil))
 	}
 }

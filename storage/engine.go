@@ -43,6 +43,7 @@ type Engine struct {
 	reported chan struct{}         // closed when Config.Fatal has returned
 
 	stalls     disk.StallDetector
+	directory  disk.DirectoryFS
 	condemning sync.Once
 	cut        string // see AcceptedDamage
 
@@ -69,7 +70,9 @@ func newEngine(cfg Config) *Engine {
 	e := &Engine{cfg: cfg, reported: make(chan struct{}), gate: clusterversion.NewGate(clusterversion.State{Newest: cfg.NewestVersion})}
 	if !cfg.Simulated {
 		e.stalls.Log, e.stalls.Fail = cfg.Logger, e.failUnlogged
-		patient := disk.WaitForDescriptors(e.stalls.Watch(disk.OptionalLinksFS{FS: cfg.FS}), cfg.Logger)
+		e.directory.FS, e.directory.Await = disk.OptionalLinksFS{FS: cfg.FS}, e.awaitDirectory
+		watched := e.stalls.Watch(&e.directory) // so a wait counts as a stall
+		patient := disk.WaitForDescriptors(watched, cfg.Logger)
 		e.cfg.FS, e.ballast = disk.WithBallast(patient, cfg.Dir, cfg.Logger)
 	}
 	e.fs = &disk.WALFS{FS: e.cfg.FS, Dir: cfg.Dir, Stalls: &e.stalls}

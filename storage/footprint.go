@@ -25,7 +25,7 @@ type footprint struct {
 	sampledAt time.Duration
 	written   uint64 // to the WAL until then
 
-	filesCheckedAt time.Duration
+	files fileChecks
 }
 
 // AdjustFootprint fits the memtables, the block cache and the WALs of e to its data and its load. Call it at least once
@@ -52,12 +52,8 @@ func AdjustFootprint(e *Engine, now time.Duration) {
 // adjustLocked may wait for a few syncs.
 func (f *footprint) adjustLocked(e *Engine, now time.Duration) {
 	m := e.db.Metrics()
-	if err := e.checkOpenLogs(m); err != nil {
+	if err := f.files.run(e, m, now); err != nil {
 		return
-	}
-	if now-f.filesCheckedAt >= fileCheckInterval {
-		f.filesCheckedAt = now
-		e.reportMissingFile()
 	}
 	f.filters.update(e.db, m, f.blocks.MaxSize())
 	sample := f.sample(m, now)

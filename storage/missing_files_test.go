@@ -53,6 +53,11 @@ func (s *cleanedStore) each(pattern string, job func(path string) error) {
 	}
 }
 
+func (s *cleanedStore) glob(pattern string) []string {
+	paths, _ := filepath.Glob(filepath.Join(s.config.Dir, pattern))
+	return paths
+}
+
 // kill closes the store without a flush.
 func (s *cleanedStore) kill() {
 	_ = s.Abandon() // its files may be gone
@@ -146,6 +151,14 @@ func TestStoreFailsWithoutItsDirectory(t *testing.T) {
 			defer s.kill()
 			job(s)
 			adjustFootprint(s.Engine, time.Second)
+			if name == "deleted" || name == "moved" {
+				adjustFootprint(s.Engine, directoryAbsenceMax)
+				putKey(t, s.Engine, 5, 10)
+				adjustFootprint(s.Engine, directoryAbsenceMax+time.Second)
+			}
+			if name == "emptied" && len(s.glob("*")) > 0 {
+				t.Errorf("the wiped directory has %v", s.glob("*"))
+			}
 			if err := s.syncWAL(); err == nil || !strings.Contains(err.Error(), "deleted or moved") {
 				t.Errorf("a sync returns %v", err)
 			}
@@ -153,24 +166,11 @@ func TestStoreFailsWithoutItsDirectory(t *testing.T) {
 	}
 }
 
-func TestMissingTablesAreReported(t *testing.T) {
-	for _, name := range []string{".sst", ".blob", formatFileName} {
-		s := newCleanedStore(t, false)
-		dump(t, s.Engine, shard.UserSpan()) // opens the files
-		s.each("*"+name, os.Remove)
-		adjustFootprint(s.Engine, fileCheckInterval)
-		s.kill()
-		if text := s.errors.String(); !strings.Contains(text, "Take a backup") || !strings.Contains(text, name) {
-			t.Errorf("%s: the errors: %s", name, text)
-		}
-	}
-}
-
 func TestFilesThatPebbleReplacesAreNotMissed(t *testing.T) {
 	cputest.Long(t)
 	var logged bytes.Buffer
-	e := open(t, Config{Dir: t.TempDir(), FS: vfs.Default, ManifestBytesMax: 1,
-		Logger: slog.New(slog.NewTextHandler(&logged, &slog.HandlerOptions{Level: slog.LevelError}))})
+	e := open(t, Config{Dir: filepath.Join(t.TempDir(), "store"), FS: vfs.Default, ManifestBytesMax: 1,
+		Logger: slog.New(slog.NewTextHandler(&logged, &slog.HandlerOptions{Level: slog.LevelWarn}))})
 	raise(t, e, clusterversion.Newest)
 	for range 100 {
 		putKey(t, e, 0, 2000)
@@ -184,7 +184,7 @@ func TestFilesThatPebbleReplacesAreNotMissed(t *testing.T) {
 		must(<-flushed)
 	}
 	closeEngine(t, e)
-	if logged.Len() > 0 {
+	if strings.Contains(logged.String(), "ERROR") || strings.Contains(logged.String(), "recreated") {
 		t.Error(&logged)
 	}
 }

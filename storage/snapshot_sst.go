@@ -79,6 +79,7 @@ func (w *sstWriter) open() error {
 		return err
 	}
 	w.paths = append(w.paths, path)
+	f = &newTableFile{File: f, engine: w.engine, path: path}
 	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: incomingBytesPerSync})
 	w.writer = sstable.NewWriter(objstorageprovider.NewFileWritable(f), w.engine.writerOptions())
 	return nil

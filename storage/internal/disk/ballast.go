@@ -3,6 +3,7 @@ package disk
 import (
 	"encoding/binary"
 	"errors"
+	iofs "io/fs"
 	"log/slog"
 	"sync"
 
@@ -63,6 +64,9 @@ func (b *Ballast) Release() {
 func (b *Ballast) Restore(bytes, spare int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if info, err := b.fs.Stat(b.path); errors.Is(err, iofs.ErrNotExist) || (err == nil && info.Size() < b.bytes) {
+		b.bytes = 0 // another program has deleted or truncated it
+	}
 	if b.bytes >= bytes || b.failed || spare+b.bytes < bytes {
 		return
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	iofs "io/fs"
-	"slices"
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -27,12 +26,6 @@ const blobSuffix = ".blob"
 
 // IsBlobFile reports whether a name or a path is that of a blob file.
 func IsBlobFile(name string) bool { return strings.HasSuffix(name, blobSuffix) }
-
-// HasBlobFiles reports whether a store's folder has a blob file.
-func HasBlobFiles(fs vfs.FS, dir string) (bool, error) {
-	names, err := fs.List(dir)
-	return slices.ContainsFunc(names, IsBlobFile), err
-}
 
 // CheckBlobFiles returns an error unless each blob file exists and has its size.
 func CheckBlobFiles(db *pebble.DB, fs vfs.FS, dir string) error {

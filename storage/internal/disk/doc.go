@@ -9,6 +9,7 @@
 //	WithBallast         frees space when the disk is full                   ballast.go
 //	WaitForDescriptors  waits when no file descriptor is left               descriptors.go
 //	StallDetector       finds operations that hang                          disk_stall.go
+//	DirectoryFS         waits while the directory is renamed                directory.go
 //	OptionalLinksFS     lets Pebble copy where there are no hard links      links.go
 //
 // CheckLogs tells damage from a crash before Pebble opens a store (damage.go). CompactionScheduler paces compactions.
@@ -24,6 +25,7 @@
 //
 //   - the names and formats of WALs and manifests, and their order of syncs (wal_scan.go, manifest.go, damage.go,
 //     copy_end.go);
+//   - the names of its marker files and of its lock (markers.go, missing_files.go);
 //   - how it reads blob files, and which damage to them it overlooks (blob_damage.go);
 //   - the locks that it holds when it calls a scheduler (compaction_scheduler.go);
 //   - how long its description of the LSM may be read (lsm_files.go);

@@ -24,7 +24,8 @@ type TableFile struct {
 	// Pebble reads these some time after it has got the table. Until then Entries is 0.
 	Entries, ValueBytes uint64 // ValueBytes includes SeparatedBytes
 
-	file uint64 // in its name on disk; Number unless it is virtual
+	file      uint64 // in its name on disk; Number unless it is virtual
+	fileBytes uint64
 }
 
 type blobFile struct{ number, bytes uint64 }
@@ -50,7 +51,7 @@ func WithFiles(db *pebble.DB, use func(LSMFiles) error) error {
 		for t := range version.Levels[level].All() {
 			table := TableFile{Number: uint64(t.TableNum), Level: level, file: uint64(t.TableBacking.DiskFileNum),
 				First: t.Smallest().UserKey, Last: t.Largest().UserKey,
-				Bytes: t.Size + t.EstimatedReferenceSize(), Virtual: t.Virtual}
+				Bytes: t.Size + t.EstimatedReferenceSize(), Virtual: t.Virtual, fileBytes: t.TableBacking.Size}
 			for _, reference := range t.BlobReferences {
 				table.SeparatedBytes += reference.ValueSize
 			}

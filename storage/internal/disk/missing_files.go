@@ -6,33 +6,94 @@ import (
 	"fmt"
 	"io"
 	iofs "io/fs"
+	"math"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 // An open file can be written and synced after its name was deleted, so Pebble does not notice that. The checks here
 // look for the files by name, as the next start will. They report only what is certain: any other error of the file
 // system counts as a file that is there.
 
+// LockFileName is the empty file that Pebble locks.
+const LockFileName = "LOCK"
+
+// IsAbsent reports whether the store's directory lacks a name. "." is the directory itself.
+func (fs *WALFS) IsAbsent(name string) bool { return fs.IsShorter(name, 0) }
+
+// IsShorter reports whether a file of the store is absent or has fewer bytes.
+func (fs *WALFS) IsShorter(name string, bytes uint64) bool {
+	info, err := fs.Stat(fs.PathJoin(fs.Dir, name))
+	return errors.Is(err, iofs.ErrNotExist) || (err == nil && uint64(info.Size()) < bytes)
+}
+
+// stableInode returns the inode number of a new file, or 0 if its path and its descriptor disagree on it.
+func (fs *WALFS) stableInode(f vfs.File, name string) uint64 {
+	open, err := f.Stat()
+	named, namedErr := fs.Stat(fs.PathJoin(fs.Dir, name))
+	if err != nil || (namedErr == nil && inode(open) != inode(named)) {
+		return 0
+	}
+	return inode(open)
+}
+
+// isReplaced reports whether a name leads to no file, or to another than that with a result of stableInode.
+func (fs *WALFS) isReplaced(name string, original uint64) bool {
+	info, err := fs.Stat(fs.PathJoin(fs.Dir, name))
+	return errors.Is(err, iofs.ErrNotExist) || (err == nil && original != 0 && inode(info) != original)
+}
+
 // MissingManifest returns the name of the current manifest if that name no longer leads to the file, and otherwise "".
 func (fs *WALFS) MissingManifest() string {
 	open := fs.manifest.Load()
-	if open == nil {
-		return ""
-	}
-	info, err := fs.Stat(fs.PathJoin(fs.Dir, open.name))
-	missing := errors.Is(err, iofs.ErrNotExist) || (err == nil && inode(info) != open.inode)
-	if !missing || fs.manifest.Load() != open { // Pebble deletes a manifest that it has replaced
+	// Pebble deletes a manifest that it has replaced.
+	if open == nil || !fs.isReplaced(open.name, open.inode) || fs.manifest.Load() != open {
 		return ""
 	}
 	return open.name
 }
 
-// fileIdentity tells a file from a copy that has taken its name.
-type fileIdentity struct {
-	name  string
-	inode uint64
+// EmptiedManifest returns the name of the current manifest if it was truncated to nothing, and otherwise "". The next
+// write leaves zeros at its beginning.
+func (fs *WALFS) EmptiedManifest() string {
+	open := fs.manifest.Load()
+	if open == nil {
+		return ""
+	}
+	if number, _ := manifestNumber(open.name); number != fs.Recorder.Manifest().File { // it is not written yet
+		return ""
+	}
+	var header [chunkHeaderBytes]byte
+	if _, err := open.ReadAt(header[:], 0); errors.Is(err, io.EOF) || (err == nil && isZero(header[:])) {
+		return open.name
+	}
+	return ""
+}
+
+// OpenManifest returns the content of the manifest that MissingManifest has named. ok is false if the newest WAL is
+// missing as well: then the directory was wiped, or is another one.
+func (fs *WALFS) OpenManifest() (content io.Reader, ok bool) {
+	wals := fs.Recorder.Current().WALs
+	return io.NewSectionReader(fs.manifest.Load(), 0, math.MaxInt64), !fs.isMissing(wals[len(wals)-1])
+}
+
+// Relock locks a new lock file in place of a deleted one, which keeps no process out. Calls of Relock and
+// ReleaseLock must not overlap.
+func (fs *WALFS) Relock() (err error) {
+	fs.ReleaseLock()
+	// Pebble still holds the old lock, and rejects a second one whose path is spelled the same.
+	fs.lock, err = fs.Lock(fs.Dir + "/./" + LockFileName)
+	return err
+}
+
+// ReleaseLock releases the lock of Relock, if there is one.
+func (fs *WALFS) ReleaseLock() {
+	if fs.lock != nil {
+		_ = fs.lock.Close() // nothing was written
+		fs.lock = nil
+	}
 }
 
 // MissingWAL returns the name of an unflushed WAL that was deleted, emptied or replaced, and otherwise "". m is a
@@ -55,6 +116,9 @@ func (fs *WALFS) unflushedWALs(m *pebble.Metrics) []LogLength {
 
 // isMissing reads the first header, because a truncated file gets its size back with the next write.
 func (fs *WALFS) isMissing(wal LogLength) bool {
+	if fs.isReplaced(WALName(wal.File), fs.Recorder.inode(wal.File)) {
+		return true
+	}
 	f, err := fs.FS.Open(fs.PathJoin(fs.Dir, WALName(wal.File)))
 	if err != nil {
 		return errors.Is(err, iofs.ErrNotExist)
@@ -70,20 +134,20 @@ func (fs *WALFS) isMissing(wal LogLength) bool {
 	return binary.LittleEndian.Uint32(header[7:]) != uint32(wal.File)
 }
 
-// MissingTable returns the name of a table or blob file of db that is not in the directory, and otherwise "".
+// MissingTable returns the name of a table or blob file of db that was deleted or truncated, and otherwise "".
 func (fs *WALFS) MissingTable(db *pebble.DB) (missing string) {
-	check := func(number uint64, suffix string) {
+	check := func(number, bytes uint64, suffix string) {
 		name := fmt.Sprintf("%06d%s", number, suffix)
-		if _, err := fs.Stat(fs.PathJoin(fs.Dir, name)); errors.Is(err, iofs.ErrNotExist) {
+		if fs.IsShorter(name, bytes) {
 			missing = name
 		}
 	}
 	_ = WithFiles(db, func(files LSMFiles) error {
 		for _, table := range files.Tables {
-			check(table.file, ".sst")
+			check(table.file, table.fileBytes, ".sst")
 		}
 		for _, blob := range files.blobs {
-			check(blob.number, blobSuffix)
+			check(blob.number, blob.bytes, blobSuffix)
 		}
 		return nil
 	})

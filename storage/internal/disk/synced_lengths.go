@@ -122,8 +122,9 @@ func readSyncedFile(fs vfs.FS, path string) (SyncedLengths, error) {
 type SyncRecorder struct {
 	mu             sync.Mutex
 	lengths        SyncedLengths
-	newestManifest LogLength // which Pebble may not have switched to yet
-	file           vfs.File  // nil before Start
+	newestManifest LogLength         // which Pebble may not have switched to yet
+	file           vfs.File          // nil before Start
+	inodes         map[uint64]uint64 // of the WALs in lengths, by file number
 	buffer         []byte
 	log            *slog.Logger
 	warned         bool
@@ -170,13 +171,24 @@ func (r *SyncRecorder) SwitchManifest(info pebble.ManifestCreateInfo) {
 }
 
 // addWAL takes note of a new WAL. Pebble has closed the one before.
-func (r *SyncRecorder) addWAL(file uint64) {
+func (r *SyncRecorder) addWAL(file, inode uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.inodes == nil {
+		r.inodes = map[uint64]uint64{}
+	}
+	r.inodes[file] = inode
 	if len(r.lengths.WALs) == syncedWALsMax {
+		delete(r.inodes, r.lengths.WALs[0].File)
 		r.lengths.WALs = slices.Delete(r.lengths.WALs, 0, 1)
 	}
 	r.lengths.WALs = append(r.lengths.WALs, LogLength{File: file})
+}
+
+func (r *SyncRecorder) inode(wal uint64) uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.inodes[wal]
 }
 
 // noteWAL takes note of a completed sync of the newest WAL.

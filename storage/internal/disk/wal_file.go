@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	iofs "io/fs"
+	"sync"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -49,8 +50,13 @@ type WALFS struct {
 	Reuse    WALReuse
 	Stalls   *StallDetector // logs slow syncs; may be nil
 	Copying  atomic.Bool    // the store is being copied
+	// Fail, unless it is nil, gets the error of a WAL that cannot be created. Pebble panics then, and in a commit
+	// that cannot be recovered: it unlocks a mutex twice.
+	Fail func(error)
 
-	manifest atomic.Pointer[fileIdentity] // the newest one; nil until this process has begun one
+	manifest atomic.Pointer[manifestFile] // the newest one; nil until this process has begun one
+	markers  sync.Map                     // the name of the valid marker file, by kind
+	lock     io.Closer                    // see Relock
 }
 
 // Unwrap implements vfs.FS.
@@ -68,20 +74,19 @@ func (fs *WALFS) ownName(path string) string {
 func (fs *WALFS) Create(path string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := fs.FS.Create(path, category)
 	if err != nil {
-		return nil, err
+		return nil, fs.reportFailure(path, err)
 	}
 	name := fs.ownName(path)
 	if number, ok := WALNumber(name); ok {
 		return fs.newWAL(f, number), nil
 	}
 	if number, ok := manifestNumber(name); ok {
-		info, err := f.Stat()
-		if err != nil {
-			return nil, errors.Join(err, f.Close())
-		}
-		fs.manifest.Store(&fileIdentity{name, inode(info)})
-		return &manifestFile{File: f, recorder: &fs.Recorder, written: LogLength{File: number}}, nil
+		manifest := &manifestFile{File: f, name: name, inode: fs.stableInode(f, name), recorder: &fs.Recorder,
+			written: LogLength{File: number}}
+		fs.manifest.Store(manifest)
+		return manifest, nil
 	}
+	fs.NoteMarkers(name)
 	return f, nil
 }
 
@@ -91,9 +96,12 @@ func (fs *WALFS) ReuseForWrite(oldPath, newPath string, category vfs.DiskWriteCa
 	if errors.Is(err, iofs.ErrNotExist) { // another program has deleted the old WAL, which nothing needs
 		return fs.Create(newPath, category)
 	}
+	if err != nil {
+		return nil, fs.reportFailure(newPath, err)
+	}
 	number, ok := WALNumber(fs.ownName(newPath))
-	if err != nil || !ok {
-		return f, err
+	if !ok {
+		return f, nil
 	}
 	w := fs.newWAL(f, number)
 	if info, err := f.Stat(); err == nil {
@@ -102,8 +110,16 @@ func (fs *WALFS) ReuseForWrite(oldPath, newPath string, category vfs.DiskWriteCa
 	return w, nil
 }
 
+// reportFailure passes err to Fail if path is that of a WAL, and returns err.
+func (fs *WALFS) reportFailure(path string, err error) error {
+	if _, ok := WALNumber(fs.ownName(path)); ok && fs.Fail != nil {
+		fs.Fail(err)
+	}
+	return err
+}
+
 func (fs *WALFS) newWAL(f vfs.File, number uint64) *walFile {
-	fs.Recorder.addWAL(number)
+	fs.Recorder.addWAL(number, fs.stableInode(f, WALName(number)))
 	return &walFile{File: f, fs: fs, number: number}
 }
 
@@ -135,6 +151,8 @@ func (f *prefixFile) Read(p []byte) (int, error) { return f.prefix.Read(p) }
 // manifestFile is a manifest that is open for writing. Pebble uses it from one goroutine at a time.
 type manifestFile struct {
 	vfs.File
+	name     string
+	inode    uint64
 	recorder *SyncRecorder
 	written  LogLength
 }

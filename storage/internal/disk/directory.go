@@ -1,0 +1,71 @@
+package disk
+
+import (
+	"errors"
+	"fmt"
+	iofs "io/fs"
+	"syscall"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// DirectoryFS waits while the store's directory is renamed. Otherwise a new WAL or table would end the process, and a
+// table that cannot be opened would count as corrupt.
+type DirectoryFS struct {
+	vfs.FS
+	// Await returns nil once the directory is in place, or an error if it does not return.
+	Await func() error
+}
+
+// Unwrap implements vfs.FS.
+func (fs *DirectoryFS) Unwrap() vfs.FS { return fs.FS }
+
+// retry repeats an operation that has not found its path, once the directory is in place.
+func (fs *DirectoryFS) retry(operation func() error) error {
+	if err := operation(); !errors.Is(err, iofs.ErrNotExist) {
+		return err
+	}
+	if err := fs.Await(); err != nil {
+		return err
+	}
+	return operation()
+}
+
+func (fs *DirectoryFS) retryOpen(open func() (vfs.File, error)) (f vfs.File, err error) {
+	err = fs.retry(func() error {
+		f, err = open()
+		return err
+	})
+	return f, err
+}
+
+// Create implements vfs.FS. Its error says if inodes are lacking.
+func (fs *DirectoryFS) Create(path string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := fs.retryOpen(func() (vfs.File, error) { return fs.FS.Create(path, c) })
+	if errors.Is(err, syscall.ENOSPC) {
+		const ampleBytes = 1 << 20 // for an empty file
+		usage, usageErr := fs.GetDiskUsage(fs.PathDir(path))
+		if usageErr == nil && (usage.AvailBytes >= ampleBytes || usage.TotalBytes == 0) {
+			err = fmt.Errorf("%w: the disk is not full, so it has probably run out of inodes; check `df -i`", err)
+		}
+	}
+	return f, err
+}
+
+// Open implements vfs.FS.
+func (fs *DirectoryFS) Open(path string, options ...vfs.OpenOption) (vfs.File, error) {
+	return fs.retryOpen(func() (vfs.File, error) { return fs.FS.Open(path, options...) })
+}
+
+// Link implements vfs.FS.
+func (fs *DirectoryFS) Link(oldPath, newPath string) error {
+	return fs.retry(func() error { return fs.FS.Link(oldPath, newPath) })
+}
+
+// MkdirAll implements vfs.FS. It waits first, or it would put a new directory in the way of the renamed one.
+func (fs *DirectoryFS) MkdirAll(path string, mode iofs.FileMode) error {
+	if err := fs.Await(); err != nil {
+		return err
+	}
+	return fs.FS.MkdirAll(path, mode)
+}
