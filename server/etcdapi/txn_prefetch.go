@@ -13,7 +13,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
@@ -26,62 +25,6 @@ const (
 	// windowScansMax is the number of a connection's scan slots. More scans would queue ahead of its other calls.
 	windowScansMax = 32
 )
-
-type readKind byte
-
-const (
-	keyRead readKind = iota
-	firstPageRead
-	countOnlyRead
-	unpacedCountRead
-)
-
-// kvRead identifies a read of the cluster.
-type kvRead struct {
-	at                client.Revision
-	start, end        string
-	limit             int64
-	kind              readKind
-	reverse, keysOnly bool
-}
-
-// readOf returns a read of a span that is not empty. A get serves all reads of a single key.
-func (v *kvView) readOf(kind readKind, o kvScan) kvRead {
-	if o.keys.kind == oneKey {
-		return kvRead{at: v.at, start: string(o.keys.start)}
-	}
-	return kvRead{v.at, string(o.keys.start), string(o.keys.end), o.limit, kind, o.reverse, o.keysOnly}
-}
-
-func (r kvRead) keys() keySpan {
-	if r.kind != keyRead && r.end == "" {
-		return spanBetween([]byte(r.start), nil)
-	}
-	return spanOf([]byte(r.start), []byte(r.end))
-}
-
-type readResult struct {
-	rows  []client.KeyValue
-	more  bool
-	count int64
-	err   error
-}
-
-// execute reserves no memory, so it may run on any goroutine.
-func (r kvRead) execute(ctx context.Context, s *kvService) *readResult {
-	v, res := kvView{s: s, at: r.at}, &readResult{}
-	switch r.kind {
-	case countOnlyRead:
-		res.count, res.err = v.countOnly(ctx, r.keys())
-	case unpacedCountRead:
-		res.count, res.err = v.countUnpaced(ctx, r.keys())
-	default:
-		o := kvScan{keys: r.keys(), limit: r.limit, reverse: r.reverse, keysOnly: r.keysOnly}
-		res.rows, res.more, res.err = v.readPage(ctx, o, firstPageBytes)
-		res.count = int64(len(res.rows))
-	}
-	return res
-}
 
 // prefetch has the reads that a view expects.
 type prefetch struct {
@@ -156,29 +99,42 @@ func startWindow(ctx context.Context, s *kvService, expected []kvRead, bytesPerR
 	ctx, w.cancel = context.WithCancel(ctx)
 	droppable, dropAll := context.WithCancel(ctx)
 	w.dropAll = dropAll
-	for i, r := range reads {
-		read := func() *readResult {
-			if i < getsAtOnce {
-				return w.record(r.execute(ctx, s))
-			}
-			if res := w.record(r.execute(droppable, s)); droppable.Err() != context.Canceled {
-				return res
-			}
-			return nil
-		}
-		if r.kind == countOnlyRead && s.isLargeCount(r.keys()) {
-			w.results[r] = sync.OnceValue(read) // runs when it is awaited: the pacer slows down if several counts wait
-			continue
-		}
-		done := make(chan *readResult, 1)
-		w.results[r] = sync.OnceValue(func() *readResult { return <-done })
-		w.running.Go(func() { done <- read() })
+	first := min(len(reads), getsAtOnce)
+	for _, group := range s.groupReads(reads[:first]) {
+		w.start(ctx, s, group, false)
+	}
+	for _, group := range s.groupReads(reads[first:]) {
+		w.start(droppable, s, group, true)
 	}
 	return w
 }
 
-// record counts a result and returns it. Once the reservation is used up, the reads that may be dropped are cancelled.
-func (w *readWindow) record(res *readResult) *readResult {
+// start runs a group of reads on one goroutine.
+func (w *readWindow) start(ctx context.Context, s *kvService, group []kvRead, droppable bool) {
+	read := func() []*readResult {
+		results := s.executeGroup(ctx, group)
+		for _, res := range results {
+			w.record(res)
+		}
+		if droppable && ctx.Err() == context.Canceled {
+			clear(results)
+		}
+		return results
+	}
+	await := sync.OnceValue(read)
+	// A large count runs only when it is awaited, because the pacer slows down if several counts wait.
+	if r := group[0]; r.kind != countOnlyRead || !s.isLargeCount(r.keys()) {
+		done := make(chan []*readResult, 1)
+		w.running.Go(func() { done <- read() })
+		await = sync.OnceValue(func() []*readResult { return <-done })
+	}
+	for i, r := range group {
+		w.results[r] = func() *readResult { return await()[i] }
+	}
+}
+
+// record counts a result. Once the reservation is used up, the reads that may be dropped are cancelled.
+func (w *readWindow) record(res *readResult) {
 	if res.err == nil {
 		w.arrived.Add(1)
 		w.arrivedBytes.Add(int64(rowBytes(res.rows...)))
@@ -186,7 +142,6 @@ func (w *readWindow) record(res *readResult) *readResult {
 	if w.arrivedBytes.Load() > int64(w.reserved) {
 		w.dropAll()
 	}
-	return res
 }
 
 // firstDistinct returns up to limit different reads, with at most windowScansMax of ranges.

@@ -304,6 +304,9 @@ func TestTxnSendsNoNeedlessReads(t *testing.T) {
 func TestUntakenBranchMayNameAShardWithoutALeader(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		r, nested := newTripRig(t, 2), siblings(compares(pb.Compare_MOD)).build(tripKeys, false).Success
+		r.s.cfg.SpansShards = func(start, end []byte, _ int) bool {
+			return r.Cluster.ShardOf(shard.UserKey(start)) != r.Cluster.ShardOf(shard.UserKey(end))
+		}
 		r.Cluster.Change(func() { r.Cluster.ShardOf(shard.UserKey(tripKey(tripKeys))).Lead(0) })
 		if _, _, err := r.run(&pb.TxnRequest{Success: nested[:20], Failure: nested[tripKeys-20:]}); err != nil {
 			t.Error(err)
