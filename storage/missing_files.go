@@ -24,7 +24,8 @@ import (
 //   - Pebble's marker files, the lock and the format file hold only what the engine knows. It recreates them.
 //   - Without the manifest no start will find any further write, so the engine fails. It first saves the open file.
 //   - The directory may only be renamed, and a restart would then create an empty store in its place. So the engine
-//     fails only after directoryAbsenceMax. Until then, whatever needs a path waits (disk.DirectoryFS).
+//     fails only after directoryAbsenceMax. Until then, whatever needs a path waits (disk.DirectoryFS). If the files
+//     were deleted, as by a move to another file system, all writes wait.
 //   - Without a table, or with an emptied manifest, the next start is refused. But the engine can still read its open
 //     files. An exit would destroy what may be the last copy, so the engine only asks for a backup.
 
@@ -51,6 +52,7 @@ type fileChecks struct {
 // run makes the checks that are due. It returns errDirectoryAbsent or the engine's failure.
 func (c *fileChecks) run(e *Engine, m *pebble.Metrics, now time.Duration) error {
 	err := e.checkOpenLogs(m)
+	e.directory.Deleted.Store(errors.Is(err, errDirectoryAbsent) && e.fs.IsManifestUnlinked())
 	switch {
 	case !errors.Is(err, errDirectoryAbsent):
 		c.absentSince = 0

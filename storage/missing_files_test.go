@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -153,7 +154,12 @@ func TestStoreFailsWithoutItsDirectory(t *testing.T) {
 			adjustFootprint(s.Engine, time.Second)
 			if name == "deleted" || name == "moved" {
 				adjustFootprint(s.Engine, directoryAbsenceMax)
-				putKey(t, s.Engine, 5, 10)
+				if err := s.failure(); err != nil {
+					t.Fatalf("the engine has not waited: %v", err)
+				}
+				if name == "moved" {
+					putKey(t, s.Engine, 5, 10)
+				}
 				adjustFootprint(s.Engine, directoryAbsenceMax+time.Second)
 			}
 			if name == "emptied" && len(s.glob("*")) > 0 {
@@ -163,6 +169,21 @@ func TestStoreFailsWithoutItsDirectory(t *testing.T) {
 				t.Errorf("a sync returns %v", err)
 			}
 		})
+	}
+}
+
+func TestNoWriteToADeletedDirectoryIsAcknowledged(t *testing.T) {
+	s := newCleanedStore(t, false)
+	defer s.kill()
+	s.each("", os.RemoveAll)
+	adjustFootprint(s.Engine, time.Second)
+	var waited atomic.Bool
+	s.directory.Await = func() error {
+		waited.Store(true)
+		return nil
+	}
+	if err := s.syncWAL(); err != nil || !waited.Load() {
+		t.Errorf("a sync has ended without waiting for the directory: %v", err)
 	}
 }
 

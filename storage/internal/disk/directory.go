@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	iofs "io/fs"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -15,6 +16,8 @@ type DirectoryFS struct {
 	vfs.FS
 	// Await returns nil once the directory is in place, or an error if it does not return.
 	Await func() error
+	// Deleted says that the open files were deleted. Syncs of WALs then wait too, so that no write is acknowledged.
+	Deleted atomic.Bool
 }
 
 // Unwrap implements vfs.FS.
@@ -49,7 +52,35 @@ func (fs *DirectoryFS) Create(path string, c vfs.DiskWriteCategory) (vfs.File, e
 			err = fmt.Errorf("%w: the disk is not full, so it has probably run out of inodes; check `df -i`", err)
 		}
 	}
-	return f, err
+	if err != nil {
+		return nil, err
+	}
+	return directoryFile{f, fs}, nil
+}
+
+// ReuseForWrite implements vfs.FS.
+func (fs *DirectoryFS) ReuseForWrite(oldPath, newPath string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := fs.FS.ReuseForWrite(oldPath, newPath, c)
+	if err != nil {
+		return nil, err
+	}
+	return directoryFile{f, fs}, nil
+}
+
+// directoryFile is a file that is open for writing.
+type directoryFile struct {
+	vfs.File
+	fs *DirectoryFS
+}
+
+// SyncData implements vfs.File. Pebble syncs its WALs with this method.
+func (f directoryFile) SyncData() error {
+	if f.fs.Deleted.Load() {
+		if err := f.fs.Await(); err != nil {
+			return err
+		}
+	}
+	return f.File.SyncData()
 }
 
 // Open implements vfs.FS.
