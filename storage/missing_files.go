@@ -24,8 +24,7 @@ import (
 //   - Pebble's marker files, the lock and the format file hold only what the engine knows. It recreates them.
 //   - Without the manifest no start will find any further write, so the engine fails. It first saves the open file.
 //   - The directory may only be renamed, and a restart would then create an empty store in its place. So the engine
-//     fails only after directoryAbsenceMax. Until then, whatever needs a path waits (disk.DirectoryFS). If the files
-//     were deleted, as by a move to another file system, all writes wait.
+//     fails only after directoryAbsenceMax. Until then, writes and whatever needs a path wait (disk.DirectoryFS).
 //   - Without a table, or with an emptied manifest, the next start is refused. But the engine can still read its open
 //     files. An exit would destroy what may be the last copy, so the engine only asks for a backup.
 
@@ -52,7 +51,7 @@ type fileChecks struct {
 // run makes the checks that are due. It returns errDirectoryAbsent or the engine's failure.
 func (c *fileChecks) run(e *Engine, m *pebble.Metrics, now time.Duration) error {
 	err := e.checkOpenLogs(m)
-	e.directory.Deleted.Store(errors.Is(err, errDirectoryAbsent) && e.fs.IsManifestUnlinked())
+	e.directory.Absent.Store(errors.Is(err, errDirectoryAbsent))
 	switch {
 	case !errors.Is(err, errDirectoryAbsent):
 		c.absentSince = 0
@@ -97,10 +96,7 @@ func (e *Engine) checkOpenLogs(m *pebble.Metrics) error {
 		if e.fs.IsAbsent(".") || e.fs.MissingManifest() == "" { // the directory may have returned in between
 			return errDirectoryAbsent
 		}
-		advice := "if it was moved, move it back before you start the node"
-		if err := e.saveManifest(name); err == nil {
-			advice = "the file has been restored, so start the node again"
-		}
+		advice := e.saveManifest(name)
 		e.fail(fmt.Errorf("the directory or its file %s was deleted or moved while the node ran; %s", name, advice))
 		return e.failure()
 	}
@@ -115,18 +111,23 @@ func (e *Engine) checkOpenLogs(m *pebble.Metrics) error {
 	return e.flush() // also on a full disk, which is when cleanup jobs run: the reserve and the ballast are for this
 }
 
-// saveManifest gives the content of the open manifest its name back. It replaces no file.
-func (e *Engine) saveManifest(name string) error {
+// saveManifest gives the content of the open manifest its name back, and returns advice for the operator. If another
+// file has taken the name, both are kept.
+func (e *Engine) saveManifest(name string) (advice string) {
 	content, ok := e.fs.OpenManifest()
 	if !ok {
-		return iofs.ErrNotExist
+		return "if it was moved, move it back before you start the node"
 	}
 	fs, path := e.cfg.FS, e.fs.PathJoin(e.cfg.Dir, name)
-	err := writeSyncedFile(fs, path+".tmp", content)
-	if err == nil {
-		err = fs.Link(path+".tmp", path)
+	err := writeSyncedFile(fs, path+".saved", content)
+	advice = "the original has been saved as " + name + ".saved; rename it to " + name + " and start the node again"
+	if err == nil && e.fs.IsAbsent(name) {
+		advice, err = "the file has been restored, so start the node again", fs.Rename(path+".saved", path)
 	}
-	return errors.Join(err, fs.Remove(path+".tmp"), syncDirectory(fs, e.cfg.Dir))
+	if err = errors.Join(err, syncDirectory(fs, e.cfg.Dir)); err != nil {
+		return "it could not be restored: " + err.Error()
+	}
+	return advice
 }
 
 // newTableFile is a table or a blob file that is being written. It may stay empty until the end of a flush, so a job

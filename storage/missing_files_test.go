@@ -157,9 +157,6 @@ func TestStoreFailsWithoutItsDirectory(t *testing.T) {
 				if err := s.failure(); err != nil {
 					t.Fatalf("the engine has not waited: %v", err)
 				}
-				if name == "moved" {
-					putKey(t, s.Engine, 5, 10)
-				}
 				adjustFootprint(s.Engine, directoryAbsenceMax+time.Second)
 			}
 			if name == "emptied" && len(s.glob("*")) > 0 {
@@ -172,10 +169,10 @@ func TestStoreFailsWithoutItsDirectory(t *testing.T) {
 	}
 }
 
-func TestNoWriteToADeletedDirectoryIsAcknowledged(t *testing.T) {
+func TestNoWriteToAnAbsentDirectoryIsAcknowledged(t *testing.T) {
 	s := newCleanedStore(t, false)
 	defer s.kill()
-	s.each("", os.RemoveAll)
+	must(os.Rename(s.config.Dir, s.config.Dir+".old"))
 	adjustFootprint(s.Engine, time.Second)
 	var waited atomic.Bool
 	s.directory.Await = func() error {
@@ -185,6 +182,17 @@ func TestNoWriteToADeletedDirectoryIsAcknowledged(t *testing.T) {
 	if err := s.syncWAL(); err != nil || !waited.Load() {
 		t.Errorf("a sync has ended without waiting for the directory: %v", err)
 	}
+}
+
+func TestManifestIsSavedBesideAFileThatHasItsName(t *testing.T) {
+	s := newCleanedStore(t, false)
+	s.each("MANIFEST-*", func(path string) error { return errors.Join(os.Remove(path), os.WriteFile(path, nil, 0o600)) })
+	if err := s.checkOpenLogs(s.db.Metrics()); err == nil || !strings.Contains(err.Error(), ".saved") {
+		t.Errorf("the check returns %v", err)
+	}
+	s.kill()
+	s.each("*.saved", func(path string) error { return os.Rename(path, strings.TrimSuffix(path, ".saved")) })
+	s.reopen(5)
 }
 
 func TestFilesThatPebbleReplacesAreNotMissed(t *testing.T) {

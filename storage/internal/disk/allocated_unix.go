@@ -21,12 +21,6 @@ func hasOneName(info iofs.FileInfo) bool {
 	return ok && stat.Nlink == 1
 }
 
-// hasNoName reports whether an open file is known to be deleted.
-func hasNoName(info iofs.FileInfo) bool {
-	stat, ok := info.Sys().(*syscall.Stat_t)
-	return ok && stat.Nlink == 0
-}
-
 // inode returns the number of a file, or 0 if the file system does not tell.
 func inode(info iofs.FileInfo) uint64 {
 	if stat, ok := info.Sys().(*syscall.Stat_t); ok {

@@ -16,8 +16,9 @@ type DirectoryFS struct {
 	vfs.FS
 	// Await returns nil once the directory is in place, or an error if it does not return.
 	Await func() error
-	// Deleted says that the open files were deleted. Syncs of WALs then wait too, so that no write is acknowledged.
-	Deleted atomic.Bool
+	// Absent makes the syncs of WALs wait too. The directory may be deleted, or a copy may be about to replace it, so
+	// no write must be acknowledged.
+	Absent atomic.Bool
 }
 
 // Unwrap implements vfs.FS.
@@ -75,7 +76,7 @@ type directoryFile struct {
 
 // SyncData implements vfs.File. Pebble syncs its WALs with this method.
 func (f directoryFile) SyncData() error {
-	if f.fs.Deleted.Load() {
+	if f.fs.Absent.Load() {
 		if err := f.fs.Await(); err != nil {
 			return err
 		}

@@ -55,12 +55,6 @@ func (fs *WALFS) MissingManifest() string {
 	return open.name
 }
 
-// IsManifestUnlinked reports whether the manifest that MissingManifest has named was deleted, rather than renamed.
-func (fs *WALFS) IsManifestUnlinked() bool {
-	info, err := fs.manifest.Load().Stat()
-	return err == nil && hasNoName(info)
-}
-
 // EmptiedManifest returns the name of the current manifest if it was truncated to nothing, and otherwise "". The next
 // write leaves zeros at its beginning.
 func (fs *WALFS) EmptiedManifest() string {
