@@ -140,7 +140,8 @@ func (all *watchGroups) add(key watchGroupKey, after, newest client.Revision, cf
 	m = &groupMember{memberConfig: cfg, group: g, position: after}
 	g.members[m] = struct{}{}
 	if g.source == nil && len(g.members) > 1 {
-		if source, err = cfg.open(context.Background(), all.sourceOptions(key, newest, cfg.memory.Budget())); err != nil {
+		options := all.sourceOptions(key, newest, cfg.memory.Budget())
+		if source, err = cfg.open(context.Background(), options); err != nil {
 			return m, nil, err
 		}
 		g.source, g.closed, g.asked = source, newest, 0
@@ -151,7 +152,7 @@ func (all *watchGroups) add(key watchGroupKey, after, newest client.Revision, cf
 	return m, source, m.chooseLocked()
 }
 
-// sourceOptions stops new sources before the bound of all sources, so that idle ones leave room for the events of others.
+// sourceOptions stops new sources before the bound of all sources, so that idle ones leave room for events.
 func (all *watchGroups) sourceOptions(
 	key watchGroupKey, newest client.Revision, budget *admission.EvictingBudget,
 ) client.WatchOptions {

@@ -24,7 +24,10 @@ require (
 	google.golang.org/grpc v1.85.0
 )
 
-require github.com/anishathalye/porcupine v1.3.1 // indirect
+require (
+	github.com/anishathalye/porcupine v1.3.1 // indirect
+	github.com/hashicorp/golang-lru/v2 v2.0.7 // indirect
+)
 
 require (
 	github.com/VividCortex/ewma v1.2.0 // indirect

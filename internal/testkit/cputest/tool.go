@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// NeedTool skips a test if a program is not installed. CI sets KILORAFT_REQUIRE_TOOLS, which makes the test fail instead.
+// NeedTool skips a test if a program is not installed. CI sets KILORAFT_REQUIRE_TOOLS, which makes it fail instead.
 func NeedTool(t *testing.T, program string) {
 	t.Helper()
 	if _, err := exec.LookPath(program); err == nil {

@@ -67,6 +67,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/testkit/tracetest":  {},
 	"internal/testkit/cputest":    {},
 	"internal/testkit/porttest":   {imports: []string{"internal/env/child"}, importers: []string{"test/releases", "internal/testkit/clustertest"}},
+	"internal/testkit/dnstest":    {},
 	"internal/testkit/goldentest": {imports: []string{"internal/clusterversion"}},
 	// Planted bugs are edits that an overlay applies. The product's source has none.
 	"internal/testkit/planted": {importers: []string{"test/sim"}},

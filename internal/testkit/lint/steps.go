@@ -30,6 +30,8 @@ var Adapters = map[string]string{
 	"storage/internal/disk/disk_stall.go":           "times operations of the disk that hang",
 	"storage/internal/disk/allocated_unix.go":       "asks how many blocks the ballast has",
 	"storage/internal/disk/descriptors.go":          "waits for file descriptors",
+	"storage/internal/disk/directory.go":            "recognizes a lack of inodes by the system's error",
+	"storage/internal/disk/links.go":                "translates the system's error for a hard link",
 	"storage/internal/disk/linger.go":               "delays deletions; a simulated engine does not",
 	"storage/internal/disk/copy_point.go":           "spaces copy points; a simulated engine has none",
 	"storage/internal/disk/wal_reuse.go":            "delays the reuse of WALs; a simulated engine does not",

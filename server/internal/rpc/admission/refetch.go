@@ -86,8 +86,8 @@ func (b *EvictingBudget) awaitSlot(ctx context.Context) error {
 	}
 }
 
-// evictStalled ends the calls whose clients do not read, but only if another call waits for a slot or for room. A client
-// that reads slowly can look stalled, because sockets and gRPC report progress in steps of megabytes.
+// evictStalled ends the calls whose clients do not read, but only if another call waits for a slot or for room. A
+// client that reads slowly can look stalled, because sockets and gRPC report progress in steps of megabytes.
 func (b *EvictingBudget) evictStalled(refetching *EvictableReservation) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
