@@ -49,6 +49,7 @@ func TestFullDisk(t *testing.T) {
 	c.mustRun(nil, "settings", "set", "snapshot.rate", "1GiB")
 	small.waitExit()
 	small.waitLog("no space left on device; the process ends")
+	small.waitLog("run out of inodes")
 	c.mustRun(nil, "kv", "put", "ingest", "failed")
 	disk.limitNewFiles(1000)
 	small.start()

@@ -50,7 +50,7 @@ func (fs *DirectoryFS) Create(path string, c vfs.DiskWriteCategory) (vfs.File, e
 		const ampleBytes = 1 << 20 // for an empty file
 		usage, usageErr := fs.GetDiskUsage(fs.PathDir(path))
 		if usageErr == nil && (usage.AvailBytes >= ampleBytes || usage.TotalBytes == 0) {
-			err = fmt.Errorf("%w: the disk is not full, so it has probably run out of inodes; check `df -i`", err)
+			err = fmt.Errorf("the disk has free space, but has probably run out of inodes (check `df -i`): %w", err)
 		}
 	}
 	if err != nil {
