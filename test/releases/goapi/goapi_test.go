@@ -56,14 +56,15 @@ func readExceptions(t *testing.T) (lines []string) {
 
 func TestGoAPI(t *testing.T) {
 	root, last := must(history.Root()), must(history.Source(history.Releases[len(history.Releases)-1]))
+	releases := history.Tested(testing.Short())
 	var dirs []string
-	for _, release := range history.Releases {
+	for _, release := range releases {
 		must(history.Binary(release)) // or apidiff would compile its packages beside the other tests' builds
 		source := must(history.Source(release))
 		dirs = append(dirs, source, root, source, last)
 	}
 	found, exceptions, needed := compare(t, root, dirs...), readExceptions(t), map[string]bool{}
-	for i, release := range history.Releases {
+	for i, release := range releases {
 		today, contradicted := found[2*i], found[2*i+1]
 		for name, texts := range today {
 			if contradicted[name] != nil && !slices.Contains(texts, "removed") {
@@ -75,7 +76,8 @@ func TestGoAPI(t *testing.T) {
 		}
 	}
 	for _, line := range exceptions {
-		if !needed[line] {
+		release, _, _ := strings.Cut(line, " ")
+		if !needed[line] && (!testing.Short() || slices.Contains(releases, release)) {
 			t.Errorf("%q needs no exception; remove it from %s", line, exceptionsFile)
 		}
 	}

@@ -27,6 +27,15 @@ var Releases = []string{
 	ReleaseF564b88, Release6e50a5b, Release51d00b4b, Release34310602, ReleaseB03afe5c, Release21d891a9, Release67effad8,
 }
 
+// Tested returns the releases that a test covers. Each takes over a minute to build, so a short test has only the last
+// one and the first two, whose stores need the most migration.
+func Tested(short bool) []string {
+	if short {
+		return []string{ReleaseF564b88, Release6e50a5b, Releases[len(Releases)-1]}
+	}
+	return Releases
+}
+
 // Root returns the folder of the module that the working directory is in.
 func Root() (string, error) {
 	out, err := run("", "go", "list", "-m", "-f", "{{.Dir}}")

@@ -13,7 +13,7 @@ import (
 )
 
 func TestBinaryIsTheRelease(t *testing.T) {
-	for _, commit := range Releases {
+	for _, commit := range Tested(testing.Short()) {
 		binary, err := Binary(commit)
 		if err != nil {
 			t.Fatal(err)

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 
@@ -42,7 +41,7 @@ func readBackedUp(c *releasetest.Cluster) (b backedUp) {
 
 // TestBackupsOfReleases lets each release that has backups write a plain full one, and an encrypted one that goes on with a log.
 func TestBackupsOfReleases(t *testing.T) {
-	for _, release := range history.Releases[slices.Index(history.Releases, history.Release51d00b4b):] {
+	for _, release := range history.Tested(testing.Short())[2:] { // the first two have no backups
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			dir, old := t.TempDir(), startOneNode(t, releasetest.Binary(t, release))

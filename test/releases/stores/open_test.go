@@ -19,7 +19,7 @@ import (
 
 func forEachRelease(t *testing.T, test func(t *testing.T, release string)) {
 	t.Parallel()
-	for _, release := range history.Releases {
+	for _, release := range history.Tested(testing.Short()) {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			test(t, release)

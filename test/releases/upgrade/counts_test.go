@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/test/releases/history"
 	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
@@ -16,6 +17,7 @@ import (
 // TestCountsOutlastStarts takes a store without saved counts through an upgrade, a recovery and a restore. After each
 // of them a start reads no key for an exact count.
 func TestCountsOutlastStarts(t *testing.T) {
+	cputest.Long(t) // it builds a release that no short test needs
 	t.Parallel()
 	var old string
 	for _, e := range history.EarlierVersions {

@@ -18,7 +18,11 @@ import (
 // operation of etcd's client may fail.
 func TestRollingUpgradeOfMembers(t *testing.T) {
 	t.Parallel()
-	old := releasetest.Binary(t, history.Release34310602)
+	release := history.Release34310602
+	if testing.Short() { // see history.Tested
+		release = history.Releases[len(history.Releases)-1]
+	}
+	old := releasetest.Binary(t, release)
 	c := newCluster(t, releasetest.NewNode(t), releasetest.NewNode(t), releasetest.NewNode(t))
 	var peers, list []string
 	for i := range c.Nodes {

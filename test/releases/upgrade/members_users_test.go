@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/certs/certstest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/test/releases/history"
 	"github.com/kiloraft/kiloraft/test/releases/releasetest"
@@ -18,6 +19,7 @@ import (
 // TestRollingUpgradeOfMembersWithUsers has one authority for members and clients, and authentication on. No operation
 // of a user may fail, and no command with a member's certificate. Afterwards a user has no more rights at a peer URL.
 func TestRollingUpgradeOfMembersWithUsers(t *testing.T) {
+	cputest.Long(t) // it builds a release that no short test needs
 	t.Parallel()
 	old, ca := releasetest.Binary(t, history.ReleaseB03afe5c), certstest.NewAuthority(t, "etcd")
 	c := newCluster(t, releasetest.NewNode(t), releasetest.NewNode(t), releasetest.NewNode(t))
