@@ -25,7 +25,6 @@ func (r *Router) end(closed func()) {
 	r.fatal = ErrClosed
 	r.discovery.end(r)
 	r.timers.clear(&r.listening.timer)
-	r.timers.clear(&r.discovery.prefetch)
 	for _, n := range r.sortedNodes() {
 		r.endNode(n)
 	}

@@ -231,6 +231,7 @@ func (r *Router) failUnready() {
 // end stops the timers.
 func (d *discovery) end(r *Router) {
 	r.timers.clear(&d.nextRound)
+	r.timers.clear(&d.prefetch)
 	r.timers.clear(&d.choice.timer)
 	r.notifyOpened()
 }
