@@ -22,6 +22,7 @@ func TestStoreThatWentBackFallsSilent(t *testing.T) {
 	c.start()
 	leader := c.waitLeader(5)
 	c.waitLeader(6)
+	c.runFor(time.Second) // the image must have the first entry of that leader
 	n := c.node(leader.id%3 + 1)
 	image := n.fs.CrashClone(vfs.CrashCloneCfg{})
 	for i := range 5 {
