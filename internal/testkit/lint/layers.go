@@ -14,7 +14,7 @@ var layers = [][]string{
 	{"internal/standby/role"},
 	{"shard", "internal/env", "internal/auth", "internal/autocompact"},
 	{"internal/retry", "internal/ordered", "internal/ownwrites", "internal/successor", "internal/quarantine", "internal/clusterid", "internal/sharedlease"},
-	{"internal/limits", "internal/dialer/links", "internal/limits/refusals"},
+	{"internal/limits", "internal/dialer/links", "internal/limits/refusals", "internal/overload"},
 	{"storage/internal/disk", "storage/internal/journal", "storage/internal/sizing", "internal/ratelimit"},
 	{"storage", "placement", "api", "shard/quota", "shard/usage"},
 	{"raftgroup", "router", "internal/describe", "internal/describe/upgrade", "internal/describe/backupstatus", "internal/describe/limitstatus"},

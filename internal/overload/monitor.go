@@ -1,0 +1,63 @@
+package overload
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// A node reports overload once requests have been delayed for overloadAfter, until none was for overloadMemory.
+	overloadAfter  = 2 * time.Second
+	overloadMemory = 3 * time.Second
+)
+
+// Monitor collects a node's evidence of congestion, and what operators see of it. It is safe for concurrent use.
+type Monitor struct {
+	// Now is the clock of the node's queues and windows.
+	Now func() time.Duration
+	// WorkersBusy returns how long each raft worker has run so far. It may be nil.
+	WorkersBusy func() []time.Duration
+	// Rejected counts the calls that could not begin in time, and Dropped the requests whose callers had left.
+	Rejected, Dropped atomic.Uint64
+
+	congestedAt atomic.Int64 // a time of Now; 0: never
+
+	mu sync.Mutex
+	// The first and the last delayed request of a series without a long gap, and when that series ends:
+	first, last, until time.Duration
+}
+
+// NoteCongestion records that a request of this node has waited long for a CPU or a disk, here or on another node.
+func (m *Monitor) NoteCongestion() { m.congestedAt.Store(int64(max(m.Now(), 1))) }
+
+// WasCongested reports whether there was evidence of congestion within some time.
+func (m *Monitor) WasCongested(within time.Duration) bool {
+	at := time.Duration(m.congestedAt.Load())
+	return at != 0 && m.Now()-at < within
+}
+
+// NoteWait records that a request has left a Queue.
+func (m *Monitor) NoteWait(waited time.Duration, served bool) {
+	if served && waited < SlowRequest {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := m.Now()
+	if now >= m.until {
+		m.first = now
+	}
+	m.last, m.until = now, now+overloadMemory
+}
+
+// Overloaded returns how long the node has been delaying or rejecting requests, or 0. A short burst does not count.
+func (m *Monitor) Overloaded() time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := m.Now()
+	if now >= m.until || m.last-m.first < overloadAfter {
+		return 0
+	}
+	return now - m.first
+}

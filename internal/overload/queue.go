@@ -1,0 +1,180 @@
+package overload
+
+import (
+	"cmp"
+	"container/heap"
+	"time"
+)
+
+// Request is what a Queue holds.
+type Request interface {
+	// Abandoned reports whether the caller has left, and when it gave up. The time is 0 if it left for another reason.
+	Abandoned() (at time.Duration, ok bool)
+}
+
+// Queue orders waiting requests by weighted fair queueing. The zero value is empty. It is not safe for concurrent use,
+// and its user bounds it.
+//
+// Dropping abandoned requests is not enough, because the oldest remaining request is always about to be abandoned too.
+// So the queue learns from them how long callers wait, and sets aside the requests that are close to that limit. These
+// run if nothing else waits, or once their callers have proved to be more patient. As long as nobody gives up, each
+// flow is served in the order of arrival.
+type Queue[R Request] struct {
+	flows map[*flow]*queuedFlow[R]
+	order flowHeap[R]
+	// share is the work that a flow would have got if it had always had a request waiting (the virtual time).
+	share  float64
+	pushed uint64
+	len    int
+
+	aside       []entry[R]
+	servedAside bool // by the last Pop
+	patience    patience
+}
+
+type entry[R Request] struct {
+	request R
+	cost    int
+	arrived time.Duration
+	number  uint64
+}
+
+type queuedFlow[R Request] struct {
+	flow    *flow
+	entries []entry[R] // not empty
+	share   float64    // the work that it has got, on the scale of Queue.share
+}
+
+// Len returns the number of requests, including abandoned ones.
+func (q *Queue[R]) Len() int { return q.len }
+
+// Push adds a request.
+func (q *Queue[R]) Push(request R, caller *Caller, cost int, arrived time.Duration) {
+	q.len++
+	q.pushed++
+	e, key := entry[R]{request, cost, arrived, q.pushed}, caller.flowOf(cost)
+	if f := q.flows[key]; f != nil {
+		f.entries = append(f.entries, e)
+		return
+	}
+	if q.flows == nil {
+		q.flows = map[*flow]*queuedFlow[R]{}
+	}
+	f := &queuedFlow[R]{flow: key, entries: []entry[R]{e}, share: q.share}
+	q.flows[key] = f
+	heap.Push(&q.order, f)
+}
+
+// Pop removes a request from a queue that is not empty. Unless it is abandoned, it is the next one to run.
+func (q *Queue[R]) Pop(now time.Duration) (request R, abandoned bool) {
+	for len(q.order) > 0 && q.patience.isRunningOut(q.order[0].entries[0].arrived, now) {
+		q.aside = append(q.aside, q.popFlow(0))
+	}
+	var e entry[R]
+	if q.isAsideNext(now) {
+		e = shift(&q.aside)
+		abandoned = q.noteIfAbandoned(&e, now)
+		q.servedAside = q.servedAside || !abandoned
+	} else {
+		e = q.order[0].entries[0]
+		abandoned = q.noteIfAbandoned(&e, now)
+		if abandoned {
+			q.popFlow(0)
+		} else {
+			q.popFlow(e.cost)
+			q.servedAside = false
+		}
+	}
+	q.len--
+	if q.len == 0 {
+		*q = Queue[R]{patience: q.patience} // frees the memory of a backlog
+	}
+	return e.request, abandoned
+}
+
+// isAsideNext lets patient requests alternate with the others, so that neither group starves.
+func (q *Queue[R]) isAsideNext(now time.Duration) bool {
+	if len(q.aside) == 0 {
+		return false
+	}
+	_, abandoned := q.aside[0].request.Abandoned()
+	return abandoned || len(q.order) == 0 || (!q.servedAside && q.patience.isOutlasted(q.aside[0].arrived, now))
+}
+
+// popFlow removes the first entry of the first flow, and charges that flow for some work.
+func (q *Queue[R]) popFlow(work int) entry[R] {
+	f := q.order[0]
+	f.share += float64(work)
+	q.share += float64(work) / float64(len(q.order))
+	if len(f.entries) == 1 {
+		heap.Pop(&q.order)
+		delete(q.flows, f.flow)
+		return f.entries[0]
+	}
+	e := shift(&f.entries)
+	heap.Fix(&q.order, 0)
+	return e
+}
+
+func (q *Queue[R]) noteIfAbandoned(e *entry[R], now time.Duration) bool {
+	at, abandoned := e.request.Abandoned()
+	if abandoned && at-e.arrived >= patienceMin {
+		q.patience.add(at-e.arrived, now)
+	}
+	return abandoned
+}
+
+func shift[T any](items *[]T) T {
+	first := (*items)[0]
+	clear((*items)[:1])
+	*items = (*items)[1:]
+	return first
+}
+
+const (
+	// patienceMin is the wait below which a caller is assumed to have canceled for a reason of its own.
+	patienceMin = 50 * time.Millisecond
+	// patienceMemory is how long an abandoned request affects the order.
+	patienceMemory = 3 * time.Second
+)
+
+// patience is how long callers have lately waited before they gave up.
+type patience struct {
+	last, longest           time.Duration
+	lastUntil, longestUntil time.Duration // when they are forgotten
+}
+
+func (p *patience) add(waited, now time.Duration) {
+	p.last, p.lastUntil = waited, now+patienceMemory
+	if waited >= p.longest || now >= p.longestUntil {
+		p.longest, p.longestUntil = waited, p.lastUntil
+	}
+}
+
+func (p *patience) isRunningOut(arrived, now time.Duration) bool {
+	return now < p.lastUntil && now-arrived > WaitMax(p.last)
+}
+
+func (p *patience) isOutlasted(arrived, now time.Duration) bool {
+	return now >= p.lastUntil || now-arrived > p.longest+p.longest/4
+}
+
+// flowHeap implements heap.Interface. The first flow is the one that has had the least work after its next request.
+type flowHeap[R Request] []*queuedFlow[R]
+
+func (h flowHeap[R]) Len() int      { return len(h) }
+func (h flowHeap[R]) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
+func (h *flowHeap[R]) Push(f any)   { *h = append(*h, f.(*queuedFlow[R])) }
+
+func (h flowHeap[R]) Less(i, j int) bool {
+	a, b := &h[i].entries[0], &h[j].entries[0]
+	byShare := cmp.Compare(h[i].share+float64(a.cost), h[j].share+float64(b.cost))
+	return cmp.Or(byShare, cmp.Compare(a.number, b.number)) < 0
+}
+
+func (h *flowHeap[R]) Pop() any {
+	last := len(*h) - 1
+	f := (*h)[last]
+	(*h)[last], *h = nil, (*h)[:last]
+	return f
+}

@@ -1,0 +1,127 @@
+package overload
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+// testRequest is abandoned from giveUpAt on, unless that is 0.
+type testRequest struct {
+	now               *time.Duration
+	name              string
+	arrived, giveUpAt time.Duration
+}
+
+func (r *testRequest) Abandoned() (time.Duration, bool) {
+	return r.giveUpAt, r.giveUpAt != 0 && *r.now >= r.giveUpAt
+}
+
+type testQueue struct {
+	Queue[*testRequest]
+	now time.Duration
+}
+
+func (q *testQueue) push(name string, c *Caller, cost int, timeout time.Duration) {
+	r := &testRequest{now: &q.now, name: name, arrived: q.now}
+	if timeout > 0 {
+		r.giveUpAt = q.now + timeout
+	}
+	q.Push(r, c, cost, q.now)
+}
+
+func (q *testQueue) next() *testRequest {
+	for {
+		if r, abandoned := q.Pop(q.now); !abandoned {
+			return r
+		}
+	}
+}
+
+func TestQueueOrder(t *testing.T) {
+	var q testQueue
+	var a, b Caller
+	for _, name := range []string{"a1", "a2", "a3"} {
+		q.push(name, &a, 100, 0)
+	}
+	q.push("b1", &b, 100, 0)
+	q.push("b2", &b, 100, 0)
+	q.push("small", &a, 1, 0)
+	q.now = time.Hour // waiting alone changes nothing
+	var got []string
+	for q.Len() > 0 {
+		got = append(got, q.next().name)
+	}
+	if want := []string{"small", "a1", "b1", "a2", "b2", "a3"}; !slices.Equal(got, want) {
+		t.Errorf("%v, want %v", got, want)
+	}
+}
+
+func TestSmallRequestsNeitherWaitForLargeOnesNorStarveThem(t *testing.T) {
+	var q testQueue
+	for range 1000 {
+		q.push("large", new(Caller), 100, 0)
+	}
+	q.next()
+	q.push("small", new(Caller), 1, 0)
+	if r := q.next(); r.name != "small" {
+		t.Error("a small request waits behind 999 connections")
+	}
+
+	q = testQueue{}
+	q.push("large", new(Caller), 100, 0)
+	for served := 0; ; served++ {
+		q.push("small", new(Caller), 1, 0)
+		if q.next().name == "large" {
+			break
+		}
+		if served > 200 {
+			t.Fatal("new callers starve a large request")
+		}
+	}
+}
+
+// Three requests arrive for each that is served. Most callers give up after 2 s, and the others never do.
+func TestQueueServesRequestsThatCanStillComplete(t *testing.T) {
+	for _, connections := range []int{1, 1000} {
+		var q testQueue
+		callers := make([]Caller, connections)
+		served, inTime, patient := 0, 0, 0
+		for i := 0; q.now < 30*time.Second; i++ {
+			q.now += 10 * time.Millisecond
+			for k := range 3 {
+				q.push("", &callers[(3*i+k)%connections], 100, 2*time.Second)
+			}
+			if i%100 == 0 && q.now < 20*time.Second {
+				q.push("patient", &callers[i%connections], 100, 0)
+			}
+			switch r := q.next(); {
+			case r.name == "patient" && q.now-r.arrived < 7*time.Second: // 300 flows take 3 s for one request each
+				patient++
+			case r.giveUpAt-q.now > SlowRequest:
+				inTime++
+			}
+			served++
+		}
+		if inTime < served*9/10 || patient != 20 || q.Len() > 1000 {
+			t.Errorf("%d connections: %d of %d in time, %d of 20 patient ones, and %d left",
+				connections, inTime, served, patient, q.Len())
+		}
+	}
+}
+
+func TestOverloadIsReportedWhileItLasts(t *testing.T) {
+	var now time.Duration
+	m := Monitor{Now: func() time.Duration { return now }}
+	for _, step := range []struct{ second, waited, want time.Duration }{
+		{1, LongWait, 0}, {2, LongWait, 0}, {3, LongWait, 0}, // a busy node
+		{4, time.Second, 0}, {5, time.Second, 0}, {7, 0, 0}, // a burst
+		{20, time.Second, 0}, {22, time.Second, 2}, {24, 0, 4}, {25, 0, 0},
+	} {
+		now = step.second * time.Second
+		m.NoteWait(step.waited, true)
+		if got := m.Overloaded(); got != step.want*time.Second {
+			t.Errorf("at %v: %v", now, got)
+		}
+	}
+}

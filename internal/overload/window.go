@@ -1,0 +1,211 @@
+package overload
+
+import (
+	"math"
+	"sync"
+	"time"
+)
+
+const (
+	// limitMin lets two ranges, or 64 gets or puts, run however slow they are.
+	limitMin = 2 * RangeKeys
+	// A window becomes limited only on recent evidence of congestion. It stays limited for longer, because evidence
+	// arrives with responses, and an overloaded node may send none for a while.
+	recentEvidence  = 500 * time.Millisecond
+	lastingEvidence = 3 * time.Second
+
+	tickInterval = 100 * time.Millisecond
+)
+
+// Window limits the cost of the requests in progress. It is safe for concurrent use.
+//
+// An open window admits a burst of any size up to WindowConfig.Burst. It becomes limited when a request is slow during
+// congestion, and its limit then starts at what is running. From then on each request corrects the limit for its own
+// cost, by Little's law: one that took four times its target is replaced by a quarter of its cost. So a backlog shrinks
+// to the right size in one pass, and new requests still begin meanwhile. The window opens again when the congestion has
+// ended and nothing waits.
+//
+// A flow that runs less than an equal share of the limit never waits. So a light client does not notice the window.
+//
+// Invariant: requests that hang do not close the window, because they cause no congestion. Without congestion the
+// limit grows until waiting requests begin.
+type Window struct {
+	cfg WindowConfig
+
+	mu       sync.Mutex
+	limited  bool
+	slowAt   time.Duration // when a request was last slow during congestion
+	limit    float64       // 0 stands for the burst
+	running  int           // cost
+	flows    int           // that run or wait
+	queue    Queue[*waiter]
+	admitted bool // a waiting request since the last tick
+	ticking  bool
+}
+
+// WindowConfig configures a Window.
+type WindowConfig struct {
+	Monitor *Monitor
+	// After calls f after a time, from another goroutine or step.
+	After func(d time.Duration, f func())
+	// Burst returns the limit of an open window. If it is nil, there is none.
+	Burst func() int
+}
+
+// Ticket identifies a request to a Window.
+type Ticket struct {
+	Caller *Caller
+	Cost   int
+	Waited bool // it has begun through Wait
+}
+
+// Waiter is a request that waits for a Window.
+type Waiter interface {
+	Request
+	// Begin is called once, perhaps before Wait returns, and must not block. If the request is admitted, Leave must
+	// follow. Otherwise it was abandoned.
+	Begin(admitted bool)
+}
+
+type waiter struct {
+	Waiter
+	ticket    Ticket
+	arrived   time.Duration
+	abandoned bool
+}
+
+// NewWindow returns an open window.
+func NewWindow(cfg WindowConfig) *Window { return &Window{cfg: cfg} }
+
+// Enter admits a request if it may begin at once. Leave must follow then. Otherwise Enter returns the number of
+// requests of the same flow that are waiting.
+func (w *Window) Enter(t Ticket) (admitted bool, ahead int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	f, limit := t.Caller.flowOf(t.Cost), w.limitLocked()
+	hasRoom := w.queue.Len() == 0 && float64(w.running) < limit
+	if !hasRoom && (f.waiting > 0 || float64((f.running+t.Cost)*(w.flows+1)) > limit) {
+		return false, f.waiting
+	}
+	w.addLocked(t, t.Cost, 0)
+	return true, 0
+}
+
+// Wait queues a request that Enter has not admitted.
+func (w *Window) Wait(t Ticket, request Waiter) {
+	now := w.cfg.Monitor.Now()
+	w.mu.Lock()
+	w.addLocked(t, 0, 1)
+	w.queue.Push(&waiter{Waiter: request, ticket: t, arrived: now}, t.Caller, t.Cost, now)
+	w.admitAndUnlock()
+}
+
+// Outcome says how an admitted request has ended. The zero value leaves the limit as it is.
+type Outcome struct {
+	// Took is the time since it began, and Target the time that it should take. Target is 0 if it ran in vain.
+	Took, Target time.Duration
+	// MayHaveHung says that it has failed, perhaps because its shard is unavailable.
+	MayHaveHung bool
+}
+
+// Leave ends an admitted request.
+func (w *Window) Leave(t Ticket, o Outcome) {
+	w.mu.Lock()
+	w.adjustLocked(t, o)
+	w.addLocked(t, -t.Cost, 0)
+	w.admitAndUnlock()
+}
+
+func (w *Window) adjustLocked(t Ticket, o Outcome) {
+	slow, needsMore := o.Took > o.Target, t.Waited && w.queue.Len() > 0
+	if o == (Outcome{}) || (!slow && !needsMore) {
+		return
+	}
+	if slow && !o.MayHaveHung && w.cfg.Monitor.WasCongested(recentEvidence) {
+		if !w.isCongestedLocked() {
+			w.limit = float64(w.running)
+		}
+		w.limited, w.slowAt = true, w.cfg.Monitor.Now()
+	}
+	cost, speed := float64(t.Cost), float64(o.Target)/float64(max(o.Took, 1))
+	switch congested := w.isCongestedLocked(); {
+	case congested && slow:
+		w.limit = max(w.limit-cost*(1-speed), limitMin)
+	case congested:
+		w.limit += cost * min((speed-1)/2, 1)
+	case needsMore:
+		w.limit = w.limitLocked() + cost
+	}
+}
+
+func (w *Window) isCongestedLocked() bool {
+	return w.limited && w.cfg.Monitor.Now()-w.slowAt < lastingEvidence
+}
+
+func (w *Window) limitLocked() float64 {
+	switch {
+	case w.limit > 0:
+		return w.limit
+	case w.cfg.Burst == nil:
+		return math.Inf(1)
+	}
+	return float64(w.cfg.Burst())
+}
+
+// addLocked changes the cost that a flow runs, and the number of its requests that wait.
+func (w *Window) addLocked(t Ticket, running, waiting int) {
+	f := t.Caller.flowOf(t.Cost)
+	if *f == (flow{}) {
+		w.flows++
+	}
+	w.running += running
+	f.running += running
+	f.waiting += waiting
+	if *f == (flow{}) {
+		w.flows--
+	}
+}
+
+// admitAndUnlock begins the waiting requests for which there is room.
+func (w *Window) admitAndUnlock() {
+	var taken []*waiter
+	for w.queue.Len() > 0 && float64(w.running) < w.limitLocked() {
+		now := w.cfg.Monitor.Now()
+		next, abandoned := w.queue.Pop(now)
+		w.addLocked(next.ticket, 0, -1)
+		if !abandoned {
+			w.addLocked(next.ticket, next.ticket.Cost, 0)
+			w.admitted = true
+		}
+		if w.limited {
+			w.cfg.Monitor.NoteWait(now-next.arrived, !abandoned)
+		}
+		next.abandoned = abandoned
+		taken = append(taken, next)
+	}
+	if !w.ticking && (w.limit > 0 || w.queue.Len() > 0) {
+		w.ticking = true
+		w.cfg.After(tickInterval, w.tick)
+	}
+	w.mu.Unlock()
+	for _, next := range taken {
+		next.Begin(!next.abandoned)
+	}
+}
+
+// tick runs until the window is back in its initial state.
+func (w *Window) tick() {
+	w.mu.Lock()
+	switch {
+	case w.isCongestedLocked(): // the requests that leave adjust the limit
+	case w.queue.Len() == 0:
+		w.limited, w.limit = false, 0
+		if needed := float64(2 * w.running); needed > w.limitLocked() {
+			w.limit = needed
+		}
+	case !w.admitted && !w.cfg.Monitor.WasCongested(recentEvidence):
+		w.limit = float64(w.running) * 1.25
+	}
+	w.ticking, w.admitted = false, false
+	w.admitAndUnlock()
+}
