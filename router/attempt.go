@@ -35,7 +35,7 @@ type attemptState byte
 const (
 	// stateRouting: the turn is choosing the next state. The request is in no list.
 	stateRouting attemptState = iota
-	// stateWaiting for the first contact with the cluster, or for the directory.
+	// stateWaiting for the first contact with the cluster, for the directory, or for the window.
 	stateWaiting
 	// stateBackingOff until its timer expires, or until its route changes.
 	stateBackingOff

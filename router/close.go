@@ -28,7 +28,7 @@ func (r *Router) end(closed func()) {
 	for _, n := range r.sortedNodes() {
 		r.endNode(n)
 	}
-	for _, l := range [...]*requestList{&r.unready, &r.unrouted, &r.backingOff} {
+	for _, l := range [...]*requestList{&r.window.held, &r.unready, &r.unrouted, &r.backingOff} {
 		for l.head != nil {
 			r.giveUp(l.head, ErrClosed)
 		}

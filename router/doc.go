@@ -96,6 +96,11 @@
 // Reads have no effect and are simply sent again. So are the subscriptions of a watch (watch.go,
 // watch_merge.go, bundle.go, watch_fragment.go, watch_coalesce.go, watch_loan.go, watch_ask.go).
 //
+// # Overload
+//
+// When the caller of a sent request gives up, the router tells the node, which drops the request if it is still in a
+// backlog. While nodes report congestion, a client's router also holds large requests back (window.go).
+//
 // # Restores
 //
 // A restoring shard refuses requests with shard.ErrRestoring. They back off until it serves, and a GaveUpError names the

@@ -33,6 +33,7 @@ type Request struct {
 	onlyRoute    bool           // the request ends when it has a route; see Locate
 	onlyNode     shard.NodeID   // see Options.Node
 	size         int            // bytes that count against Config.QueueBytesMax; 0: not counted
+	cost         int            // in the window (window.go); 0: it is exempt
 	deadline     timer          // set if the caller named a timeout
 	completer    Completer
 	restore      *restoreProgress // nil for requests that belong to no restore
@@ -40,6 +41,7 @@ type Request struct {
 	// internal is called within the turn, in place of a completer: the router's own request.
 	internal func(shard.Result, error)
 
+	place *place // nil if it is exempt from the window
 	attempt
 	history
 

@@ -25,7 +25,7 @@ func (r *Router) frameReceived(conn *connection, frame []byte) {
 		r.noticeReceived(conn, frame)
 		return
 	}
-	responses := r.responses[:0]
+	responses, congested := r.responses[:0], false
 	n.mu.Lock()
 	newest, err := shard.DecodeResponses(frame, func(p shard.Response) {
 		q := conn.outstanding[p.ID]
@@ -33,6 +33,7 @@ func (r *Router) frameReceived(conn *connection, frame []byte) {
 			if p.ID == 0 && p.Result.Count != 0 {
 				responses = append(responses, response{result: p.Result})
 			}
+			congested = congested || (p.ID == 0 && errors.Is(p.Err, shard.ErrBusy))
 			return
 		}
 		if q.subscription == nil || p.Err != nil {
@@ -46,6 +47,9 @@ func (r *Router) frameReceived(conn *connection, frame []byte) {
 		responses = append(responses, response{q, p.Result, p.Err})
 	})
 	n.mu.Unlock()
+	if congested {
+		r.cfg.OnCongestion()
+	}
 	r.observeRevision(newest)
 	r.flushLater(n)
 	for i := range responses {

@@ -49,6 +49,9 @@ type Config struct {
 	LocalReplica func(key []byte, reverse bool, revision shard.Revision) (shard.ReplicaID, *shard.Descriptor)
 	// OwnWrites gets each write of user keys before it is completed. Only nodes set it.
 	OwnWrites *ownwrites.Log
+	// OnCongestion is called when a node reports that requests of this router wait long. It must not block. Only
+	// nodes set it. Without it the router holds large requests back by itself.
+	OnCongestion func()
 	// DirectOnly keeps the router from reaching nodes through its endpoints, also with a RelayDialer.
 	// Nodes set it: they need each other's own addresses anyway.
 	DirectOnly bool
@@ -112,6 +115,7 @@ type Router struct {
 	rateQueues rateQueues  // of those that wait for a rate
 	finished   []*Request  // completed at the end of the turn
 	watchesDue []*Watch    // served at the end of the turn
+	window     requestWindow
 	directory  directory
 	discovery  discovery
 	listening  listening
@@ -153,6 +157,10 @@ func New(cfg Config) *Router {
 	}
 	r.turnStep, r.timerStep = r.turn, r.envTimerExpired
 	r.shared.addresses = map[shard.NodeID]string{}
+	if cfg.OnCongestion == nil {
+		r.window.init(r)
+		r.cfg.OnCongestion = r.window.monitor.NoteCongestion
+	}
 	r.discovery.init(r)
 	r.relaying.init(r)
 	r.listening.timer.owner = timerFunc(r.listen)
@@ -301,6 +309,7 @@ func (r *Router) prepare(q *Request, cmd *shard.Command, options *Options) {
 		cmd.Op, cmd.StartRevision, cmd.Retry = r.NewOperationID(), shard.Revision(r.newest.Load()), false
 	}
 	q.router, q.kind, q.mayWrite = r, cmd.Kind, cmd.MayWrite()
+	q.cost = r.heldCost(cmd)
 	q.deadline.owner, q.backoff.owner = q, q
 	if timeout := cmp.Or(options.Timeout, r.cfg.Timeout); timeout > 0 {
 		q.deadline.at = r.clock() + timeout

@@ -42,6 +42,10 @@ func (r *Router) start(q *Request) {
 	if at := q.deadline.at; at > 0 {
 		r.timers.set(&q.deadline, at)
 	}
+	if q.cost > 0 && r.fatal == nil {
+		r.dispatchInWindow(q)
+		return
+	}
 	r.dispatch(q)
 }
 
@@ -103,6 +107,9 @@ func (r *Router) observeRevision(revision shard.Revision) {
 func (r *Router) finish(q *Request, res shard.Result, err error) {
 	r.timers.clear(&q.deadline)
 	r.timers.clear(&q.backoff)
+	if q.place != nil {
+		q.place.leave(err)
+	}
 	if err != nil && q.isWrite() {
 		err = r.writeError(q, err)
 	}
@@ -148,6 +155,10 @@ func (r *Router) withdraw(q *Request) (sent bool) {
 		// sent.
 		n.mu.Lock()
 		if sent = q.state == stateSent; sent {
+			if q.subscription == nil && !q.system { // the node drops it if it is still in a backlog
+				q.conn.controls = append(q.conn.controls, watchControl{id: q.id, cancel: true})
+				r.flushLater(n)
+			}
 			q.conn.forget(q)
 		} else {
 			n.queued.remove(q)

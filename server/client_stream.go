@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
+	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/server/node"
@@ -44,6 +45,7 @@ type executor interface {
 	// OnNewestRevision sets a function that is called periodically with the newest revision.
 	OnNewestRevision(send func(newest shard.Revision))
 	PauseWatches(paused bool)
+	SetPeer(overload.Peer)
 	Close()
 }
 
@@ -174,6 +176,11 @@ func serveOperations(s frameStream, info *nodeInfo, stop *stopSignals) error {
 	ended := make(chan error, 2)
 	out := newResponseQueue(info, exec.PauseWatches)
 	defer out.close()
+	peer := overload.Peer{Silent: info.clientVersion < clusterversion.V12}
+	if !peer.Silent {
+		peer.OnCongestion = func() { out.add(shard.Response{Err: shard.ErrBusy}) }
+	}
+	exec.SetPeer(peer)
 	exec.OnNewestRevision(func(newest shard.Revision) {
 		if info.stuck() {
 			info.refuse(shard.ErrUnavailable)
@@ -288,7 +295,7 @@ func (r *responseQueue) add(p shard.Response) {
 	if size := p.Result.Bytes(); size > smallResultBytes && r.bytes+size > unreadBytesMax/2 {
 		p = shard.Response{ID: p.ID, Err: unreadError(&p)}
 	}
-	if p.Err != nil {
+	if p.Err != nil && p.ID != 0 {
 		r.info.refusals.Add(refusals.KindOf(p.Err), "")
 		p.Err = shard.ErrorFor(r.info.clientVersion, p.Err)
 	}

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
@@ -146,4 +147,5 @@ func (x *denyingExecutor) Execute(q shard.Request, reply func(shard.Response)) {
 
 func (*denyingExecutor) OnNewestRevision(func(shard.Revision)) {}
 func (*denyingExecutor) PauseWatches(bool)                     {}
+func (*denyingExecutor) SetPeer(overload.Peer)                 {}
 func (*denyingExecutor) Close()                                {}

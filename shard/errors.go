@@ -284,6 +284,9 @@ func AppendError(b []byte, err error) []byte {
 	if err == nil {
 		return append(b, byte(codeOK))
 	}
+	if err == ErrBusy { // an overloaded node sends it more often than results
+		return append(b, byte(codeBusy))
+	}
 	if limited, ok := errors.AsType[*RateLimitError](err); ok { // first: it comes in floods, and the targets below are allocated
 		return appendRateLimit(append(b, byte(codeRateLimit)), limited)
 	}

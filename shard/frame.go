@@ -66,7 +66,7 @@ type Request struct {
 }
 
 // Response is the answer to the request with the same ID. Each request gets exactly one, except those of
-// watches (watch.go).
+// watches (watch.go). From cluster version 12 on, ErrBusy with ID 0 tells a router that its requests meet congestion.
 type Response struct {
 	ID     uint64
 	Err    error // one of the closed set, or nil

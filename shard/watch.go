@@ -22,6 +22,9 @@ const (
 	// adds Bytes to the credit, and asks for a response that is closed up to Revision. Remove ends the
 	// subscription instead. With request ID 0 it asks for an empty response, as a sign of life.
 	//
+	// With the ID of any other request, Remove says that its caller has given up. The node may then answer that request
+	// with ErrBusy instead of executing it. Nodes of earlier releases ignore this.
+	//
 	// With request ID 0 and a watch in Op.Sequence it asks that watch's bundle to close up to Revision. The
 	// answer has ID 0, the watch in Count, and a Revision up to which all members are closed. Only a node that
 	// has reported a member is asked.

@@ -10,10 +10,11 @@ import (
 
 // Stream is a node's end of a client stream. A newer stream of the same session replaces it.
 type Stream struct {
-	cluster *Cluster
-	node    shard.NodeID
-	session shard.Session // 0: no handshake yet
-	number  uint64
+	cluster    *Cluster
+	node       shard.NodeID
+	session    shard.Session // 0: no handshake yet
+	number     uint64
+	subscribed map[uint64]bool // by request ID
 }
 
 // sessionOnNode identifies the streams of a session to a node. The node serves only the newest.
@@ -23,7 +24,9 @@ type sessionOnNode struct {
 }
 
 // Open returns the end of a new stream to a node.
-func (c *Cluster) Open(n shard.NodeID) *Stream { return &Stream{cluster: c, node: n} }
+func (c *Cluster) Open(n shard.NodeID) *Stream {
+	return &Stream{cluster: c, node: n, subscribed: map[uint64]bool{}}
+}
 
 // Handle returns the answer to a frame: to a client handshake the server handshake, to requests
 // their responses. An error ends the stream.
@@ -37,6 +40,12 @@ func (s *Stream) Handle(frame []byte) ([]byte, error) {
 	replaced := c.newest[sessionOnNode{s.node, s.session}] != s.number
 	out := shard.BeginResponses(nil, c.revision)
 	err := shard.DecodeRequests(frame, func(q shard.Request) {
+		switch kind := shard.Kind(q.Command[0]); {
+		case kind == shard.KindWatch:
+			s.subscribed[q.ID] = true
+		case kind == shard.KindWatchControl && q.ID != 0 && !s.subscribed[q.ID]:
+			return // it cancels a request, and all requests are answered at once
+		}
 		p := shard.Response{ID: q.ID, Err: shard.ErrDropped}
 		if !replaced {
 			p = c.answer(s.node, &q)

@@ -101,6 +101,11 @@ func (n *Node) counters(engine *diskFigures, host raftgroup.HostStats, peers tra
 		counter("count_keys_indexed_total", replicas.KeysIndexed,
 			"Total number of keys read to build the key count index."),
 
+		counter("overload_rejections_total", n.overload.Rejected.Load(),
+			"Total number of etcd API calls that this node rejected because it was overloaded."),
+		counter("abandoned_requests_total", n.overload.Dropped.Load(),
+			"Total number of queued requests that this node dropped because their callers had given up."),
+
 		counter("quota_refusals_total", replicas.QuotaRefusals,
 			"Total number of writes that leaders on this node rejected because a prefix had reached its quota."),
 		counter("quota_keys_counted_total", replicas.QuotaKeys, "Total number of keys read to measure quota usage."),
@@ -209,6 +214,9 @@ func (n *Node) gauges(engine *diskFigures, host raftgroup.HostStats, peers trans
 		{"disk_pressure",
 			"Disk pressure, from 0 at placement.low_space to 100 when the disk is full. Stays at 0 while the disk " +
 				"has room for the store to double in size.", float64(n.disks.own.Load())},
+		{"overload_seconds",
+			"Duration of the current overload, during which this node delays or rejects requests, or 0 if there " +
+				"is none.", n.overload.Overloaded().Seconds()},
 		{"disk_stall_seconds",
 			"Duration of the current disk stall, or 0 if no write or sync has been blocked for more than a few " +
 				"seconds. The node exits at 30 seconds.", n.cfg.Engine.DiskStall().Seconds()},

@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/env"
 	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
+	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/internal/ownwrites"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/internal/retry"
@@ -177,6 +178,7 @@ type Node struct {
 	limits           *LimitsCopy
 	rates            *ratelimit.Limiter
 	refusals         *refusals.Log
+	overload         overload.Monitor
 	disks            disks
 	quotas           quotas
 	processors       processors
@@ -189,6 +191,8 @@ type Node struct {
 func New(cfg Config) (*Node, error) {
 	n := &Node{cfg: cfg, log: cfg.Logger, started: cfg.Env.Now(), queue: cfg.Env.NewQueue("node"), addresses: cfg.Addresses}
 	n.refusals = refusals.NewLog(cfg.Env.Now)
+	n.overload.Now = env.Stopwatch(cfg.Env)
+	n.overload.WorkersBusy = func() []time.Duration { return n.host.WorkersBusy() }
 	n.diskQueue, n.handOverQueue = cfg.Env.NewQueue("disk"), cfg.Env.NewQueue("hand-over")
 	self := storage.NodeAddress{Address: cfg.Advertise, Incarnation: cfg.Identity.Incarnation}
 	if _, err := n.addresses.Learn(map[shard.NodeID]storage.NodeAddress{cfg.Identity.Node: self}); err != nil {
@@ -206,6 +210,7 @@ func New(cfg Config) (*Node, error) {
 	n.router = router.New(router.Config{
 		Env: cfg.Env, Dialer: cfg.Dialer, Endpoints: n.endpoints(), Cluster: cfg.Identity.Cluster, Logger: cfg.Logger, Timeout: requestTimeout, DirectOnly: true,
 		RestoringIsFinal: true, RoundTrip: &n.roundTrip, LocalReplica: n.localReplica, OwnWrites: ownWrites,
+		OnCongestion: n.overload.NoteCongestion,
 	})
 	n.addresses.OnChange(n.router.AddNodeAddresses)
 	n.maintenance.catalog = catalog.New(n.router, cfg.Env, n.queue)
@@ -252,7 +257,7 @@ func New(cfg Config) (*Node, error) {
 		Lessor: n.lessor, Leases: n.leases, LeasesKnownAlive: n.leases.KnownAlive, MetaRecovered: n.metaRecovered, CommandVersion: cfg.CommandVersion,
 		DescriptorChanged: n.descriptorChanged, MetaLeaderChanged: n.metaLeaderChanged, RoundTrip: &n.roundTrip, Logger: cfg.Logger,
 		SendDatagram: (*datagramSender)(n).SendDatagram, RoutedRevision: n.router.NewestRevision, OwnWrites: ownWrites,
-		Quarantine: n.arbiter.spans, UnixNow: cfg.UnixNow,
+		Quarantine: n.arbiter.spans, UnixNow: cfg.UnixNow, Overload: &n.overload,
 	})
 	n.arbiter.store, n.arbiter.askOthers = n.store, n.reportsOfOthers
 	n.disks = newDisks(n)

@@ -3,10 +3,14 @@ package node
 import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
+	"github.com/kiloraft/kiloraft/internal/overload"
 )
 
 // Refusals returns the log in which the node's services note what they refuse their clients.
 func (n *Node) Refusals() *refusals.Log { return n.refusals }
+
+// Overload returns the monitor that the node's store, router and services share.
+func (n *Node) Overload() *overload.Monitor { return &n.overload }
 
 func describeRefusals(log *refusals.Log) (described []*pb.RecurringRefusal) {
 	for _, s := range log.Recurring() {

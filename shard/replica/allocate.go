@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -20,11 +21,12 @@ type revisionAllocator struct {
 	mu      sync.Mutex
 	state   allocatorState
 	waiting []*write
-	spare   []*write       // the other buffer, empty
-	flights []flight       // oldest first
-	beganAt time.Duration  // of the last batch; only noted if the round trip is long
-	pacing  bool           // a timer will call paced
-	asking  shard.Revision // not above the revisions of the allocation in flight; noWrites if there is none
+	backlog *overload.Queue[*write] // nil unless a batch has left writes behind (backlog_write.go)
+	spare   []*write                // the other buffer, empty
+	flights []flight                // oldest first
+	beganAt time.Duration           // of the last batch; only noted if the round trip is long
+	pacing  bool                    // a timer will call paced
+	asking  shard.Revision          // not above the revisions of the allocation in flight; noWrites if there is none
 	// lowest is not above the revision of any write that is on its way; noWrites if there is none. An
 	// allocation in flight gets revisions above all that were known when it was sent.
 	lowest shard.Revision
@@ -32,6 +34,7 @@ type revisionAllocator struct {
 
 	// Owned by the step that runs the current stage:
 	batch     []*write
+	counted   countedBatch // until the flight of batch takes it over
 	stage     batchStage
 	overlaps  bool           // batch began while another one was in flight
 	first     shard.Revision // of batch[0], after stageAllocate
@@ -87,19 +90,24 @@ func (a *revisionAllocator) run() {
 	}
 }
 
-// takeWaiting moves all waiting writes to batch.
+// takeWaiting moves waiting writes to batch, usually all of them.
 func (a *revisionAllocator) takeWaiting() bool {
 	a.mu.Lock()
-	defer a.mu.Unlock()
 	if !a.mayBeginLocked() {
 		a.state = allocatorIdle
+		a.mu.Unlock()
 		return false
 	}
 	if cfg := &a.r.store.cfg; cfg.RoundTrip.IsLong() {
 		a.beganAt = cfg.Env.Now()
 	}
 	a.overlaps = len(a.flights) > 0
-	a.batch, a.waiting, a.spare = a.waiting, a.spare, nil
+	abandoned := a.fillBatchLocked()
+	a.mu.Unlock()
+	a.counted = a.r.store.flightLimit.begin(costOfWrites(a.batch))
+	for _, w := range abandoned {
+		w.finish(shard.Response{Err: shard.ErrBusy})
+	}
 	return true
 }
 
@@ -183,6 +191,7 @@ func (a *revisionAllocator) allocated(first shard.Revision, err error) {
 	a.asking = noWrites
 	if err == nil {
 		a.flights = append(a.flights, a.newFlight(first))
+		a.counted = countedBatch{}
 	}
 	reads := a.advanceLowest(a.lowestLocked())
 	a.mu.Unlock()
@@ -213,6 +222,7 @@ func (a *revisionAllocator) proposeBatch() {
 
 // endBatch is called when all writes of batch are proposed or refused.
 func (a *revisionAllocator) endBatch() {
+	a.r.store.flightLimit.end(a.counted, false)
 	clear(a.batch)
 	a.previousRead.reset()
 	a.recycle()
@@ -270,6 +280,7 @@ func (a *revisionAllocator) leaderChanged(l *raftgroup.Leadership) {
 	for i := range a.flights {
 		a.releaseLocked(&a.flights[i])
 	}
+	a.dissolveBacklogLocked()
 	kept, refused := divide(a.waiting, func(w *write) bool { return !l.Leading || w.term != l.Term })
 	reads := a.reads
 	a.waiting, a.reads = kept, nil

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/internal/ownwrites"
 	"github.com/kiloraft/kiloraft/internal/quarantine"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
@@ -85,6 +86,8 @@ type Config struct {
 	RoutedRevision func() shard.Revision
 	// OwnWrites gets the writes that the store acknowledges to clients. The node's router shares it. nil: a new one.
 	OwnWrites *ownwrites.Log
+	// Overload gets the evidence of congestion. The node's router shares it. nil: a new one.
+	Overload *overload.Monitor
 	// Rates has the buckets that the commands of clients draw from. nil: nothing is limited.
 	Rates *ratelimit.Limiter
 	// CommandVersion returns the cluster version that a command belongs to, for tests; default:
@@ -125,6 +128,9 @@ func (c *Config) setDefaults() {
 		if *v == 0 {
 			*v = d
 		}
+	}
+	if c.Overload == nil {
+		c.Overload = &overload.Monitor{Now: env.Stopwatch(c.Env)}
 	}
 	if c.UnixNow == nil {
 		c.UnixNow = func() uint64 { return 0 }

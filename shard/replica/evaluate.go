@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
 )
@@ -94,7 +95,7 @@ func allHeld(all []shard.ShareResult) bool {
 
 // readBatch serves a batch that can only read and lies in several shards. It is read at the newest revision, and
 // nothing is locked. q.Command is kept until the reply.
-func (s *Store) readBatch(q *shard.Request, c *shard.Command, reply func(shard.Response)) {
+func (s *Store) readBatch(q *shard.Request, c *shard.Command, st *Stream, reply func(shard.Response)) {
 	id, batch, bytes := q.ID, *c, len(q.Command)
 	if !s.readBudget.take(bytes) {
 		s.refuse(id, c, shard.ErrBusy, reply)
@@ -102,7 +103,9 @@ func (s *Store) readBatch(q *shard.Request, c *shard.Command, reply func(shard.R
 	}
 	s.stats.read(c)
 	measured := s.measure(c, 0)
+	queued := &crossShardBatch{store: s, stream: st, id: id}
 	finish := func(p shard.Response) {
+		queued.leave(p.Err)
 		if p.ID = id; p.Err != nil {
 			s.stats.failed(p.Err)
 		}
@@ -110,19 +113,25 @@ func (s *Store) readBatch(q *shard.Request, c *shard.Command, reply func(shard.R
 		reply(p)
 		s.readBudget.release(bytes)
 	}
+	queued.run = func() { s.evaluateAtNewest(&batch, finish) }
+	queued.refuse = func() { finish(shard.Response{Err: shard.ErrBusy}) }
+	queued.enter(overload.CommandCost(c, bytes))
+}
+
+func (s *Store) evaluateAtNewest(batch *shard.Command, finish func(shard.Response)) {
 	s.cfg.Revisions.Allocate(0, func(first shard.Revision, err error) {
 		if err != nil {
 			finish(shard.Response{Err: err})
 			return
 		}
 		at := first - 1
-		e := &evaluation{store: s, batch: &batch, at: at, shardsMax: shardsMax(s.gate, &batch)}
+		e := &evaluation{store: s, batch: batch, at: at, shardsMax: shardsMax(s.gate, batch)}
 		e.run(func(all []shard.ShareResult, err error) {
 			if err != nil {
 				finish(shard.Response{Err: err})
 				return
 			}
-			res := mergeShares(&batch, all, allHeld(all), at)
+			res := mergeShares(batch, all, allHeld(all), at)
 			res.Revision = at
 			var size shard.BatchSize
 			size.Add(res.Results)

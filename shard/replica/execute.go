@@ -58,7 +58,7 @@ func (s *Store) execute(q *shard.Request, trusted bool, st *Stream, reply func(s
 	switch {
 	case c.Kind == shard.KindBatch && !c.MayWrite():
 		if !c.Within(r.descriptor.Load().Span) {
-			s.readBatch(q, &c, reply)
+			s.readBatch(q, &c, st, reply)
 			return
 		}
 	case c.Kind == shard.KindMerge:
@@ -77,7 +77,7 @@ func (s *Store) execute(q *shard.Request, trusted bool, st *Stream, reply func(s
 		s.serveRevisions(r, q.ID, &c, st.reportCompaction(&c, reply))
 		return
 	}
-	s.read(r, q, &c, reply)
+	s.read(r, q, &c, st, reply)
 }
 
 func decode(b []byte, c *shard.Command) error {

@@ -12,6 +12,7 @@ import (
 type flight struct {
 	first, end shard.Revision // end is the one after its last
 	left       int            // writes without an outcome
+	counted    countedBatch
 
 	keys   map[string]struct{} // of its writes of single keys; nil on a fast network
 	behind []*write            // guarded writes of these keys, which wait for the outcomes
@@ -27,7 +28,7 @@ const (
 func (a *revisionAllocator) mayBeginLocked() bool {
 	cfg := &a.r.store.cfg
 	switch {
-	case len(a.waiting) == 0:
+	case len(a.waiting) == 0 && a.backlog == nil:
 		return false
 	case len(a.flights) == 0:
 		return true
@@ -54,7 +55,7 @@ func (a *revisionAllocator) paced() {
 
 // newFlight returns the flight of batch.
 func (a *revisionAllocator) newFlight(first shard.Revision) flight {
-	f := flight{first: first, end: first + shard.Revision(len(a.batch)), left: len(a.batch)}
+	f := flight{first: first, end: first + shard.Revision(len(a.batch)), left: len(a.batch), counted: a.counted}
 	if a.r.store.cfg.RoundTrip.IsLong() {
 		f.keys = make(map[string]struct{}, len(a.batch))
 		for _, w := range a.batch {
@@ -105,6 +106,7 @@ func (a *revisionAllocator) landLocked(revision shard.Revision) bool {
 			return false
 		}
 		a.releaseLocked(f)
+		a.r.store.flightLimit.end(f.counted, true)
 		a.flights = slices.Delete(a.flights, i, i+1)
 		return true
 	}

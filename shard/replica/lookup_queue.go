@@ -45,7 +45,14 @@ type lookupConfig[T any] struct {
 
 	prepare func(taken []T) (left []T) // optional; returns those that need a view, in the same memory
 	lookUp  func(T, view)
-	served  func([]T) // optional; follows the closing of the view
+	served  func([]T)        // optional; follows the closing of the view
+	backlog lookupBacklog[T] // optional
+}
+
+// lookupBacklog chooses the next lookups, and may keep the other waiting ones. The queue's lock guards it.
+type lookupBacklog[T any] interface {
+	Len() int
+	take(waiting *fifo[T], taken []T, n int) []T
 }
 
 // lookupStep is what the timer sees of a step.
@@ -88,11 +95,15 @@ func (q *lookupQueue[T]) perStep() int {
 // unlockAndSubmit submits as many steps as the waiting lookups call for. Less than a full step waits for one that runs.
 func (q *lookupQueue[T]) unlockAndSubmit() {
 	active, perStep := len(q.running)-q.relieved, q.perStep()
-	wanted := (q.waiting.len() - active*(perStep-1) + perStep - 1) / perStep
+	waiting := q.waiting.len()
+	if q.backlog != nil {
+		waiting += q.backlog.Len()
+	}
+	wanted := (waiting - active*(perStep-1) + perStep - 1) / perStep
 	fillCores := q.store.cfg.ReadConcurrency * int(1+q.diskWait/lookupCPU)
 	steps := max(min(wanted, fillCores-active, q.stepsMax-len(q.running))-q.starting, 0)
 	q.starting += steps
-	if len(q.running) > 0 && q.waiting.len() > 0 {
+	if len(q.running) > 0 && waiting > 0 {
 		q.armLocked()
 	}
 	q.mu.Unlock()
@@ -146,7 +157,11 @@ func (q *lookupQueue[T]) begin() (s *lookupStep[T]) {
 	} else {
 		s = new(lookupStep[T])
 	}
-	s.lookups = q.waiting.take(s.lookups[:0], q.perStep())
+	if q.backlog != nil {
+		s.lookups = q.backlog.take(&q.waiting, s.lookups[:0], q.perStep())
+	} else {
+		s.lookups = q.waiting.take(s.lookups[:0], q.perStep())
+	}
 	q.starting--
 	q.running = append(q.running, s)
 	if len(s.lookups) > 1 {

@@ -16,6 +16,7 @@ import (
 // that, so no pointer to it may be kept.
 type read struct {
 	r            *Replica
+	stream       *Stream // nil if the request belongs to no stream
 	id           uint64
 	reply        func(shard.Response)
 	epochVersion uint64 // of the epoch that the client knew
@@ -31,6 +32,8 @@ type read struct {
 	// When the read came to each stage, for slowRequests.
 	arrivedAt, waitedAt, queuedAt, servedAt time.Duration
 
+	wait waitOutcome
+
 	measurement measurement
 
 	// Loaded before the view is opened.
@@ -40,7 +43,7 @@ type read struct {
 	cached       rowLookup      // of a get; after the others, like a view
 }
 
-func (s *Store) read(r *Replica, q *shard.Request, c *shard.Command, reply func(shard.Response)) {
+func (s *Store) read(r *Replica, q *shard.Request, c *shard.Command, st *Stream, reply func(shard.Response)) {
 	if c.Kind == shard.KindGetChanged {
 		s.readBudget.overdraw(len(q.Command)) // or readers could make all copies of the policy stale; a node has few under way
 	} else if !s.readBudget.take(len(q.Command)) {
@@ -50,6 +53,7 @@ func (s *Store) read(r *Replica, q *shard.Request, c *shard.Command, reply func(
 	rd := s.newAdmittedRead(r, len(q.Command), reply)
 	s.stats.read(c)
 	rd.measurement = s.measure(c, rd.arrivedAt)
+	rd.stream = st
 	rd.id, rd.epochVersion, rd.command = q.ID, q.Target.EpochVersion, *c
 	switch {
 	case c.Revision != 0:
@@ -112,6 +116,9 @@ func (rd *read) finish(p shard.Response) {
 	}
 	now := s.slow.finished(rd.r, rd.command.Kind, p.Err, stage{"confirm", rd.arrivedAt}, stage{"blocked", rd.waitedAt}, stage{"queue", rd.queuedAt}, stage{"view", rd.servedAt})
 	rd.measurement.endCommand(s, now, &rd.command, &p)
+	if rd.wait == waitedLong {
+		s.noteCongestion(rd.stream)
+	}
 	rd.reply(p)
 	if rd.memory != nil {
 		s.pagePool.Put(rd.memory)

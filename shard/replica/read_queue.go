@@ -12,15 +12,16 @@ import (
 // times as long, and has a step and a view of its own. Pages of scans have their own pool, so that
 // no get or batch waits behind the pages of many large lists.
 //
-// The queue is bounded by the store's budget for reads.
+// The queue is bounded by the store's budget for reads. backlog_read.go orders it when reads wait long.
 type readQueue struct {
 	store     *Store
 	gets      lookupQueue[*read]
 	batches   lookupQueue[*read] // and all else that is neither a get nor a scan; each has a view of its own
 	serveScan func()             // scanStep, bound once
 
-	mu    sync.Mutex
-	scans fifo[*read] // a step is submitted for each
+	mu          sync.Mutex
+	scans       fifo[*read] // a step is submitted for each
+	scanBacklog readBacklog
 }
 
 func (q *readQueue) init(s *Store) {
@@ -28,9 +29,12 @@ func (q *readQueue) init(s *Store) {
 	// Together they leave a quarter of the pool to the timers and to its other users.
 	cfg := lookupConfig[*read]{store: s, pool: s.cfg.DiskPool, prepare: q.begin, lookUp: (*read).serve}
 	cfg.perStepMax, cfg.stepsMax = getsPerView, max(s.cfg.DiskWorkers/2, 1)
+	cfg.backlog = &readBacklog{store: s}
 	q.gets.init(cfg)
 	cfg.perStepMax, cfg.stepsMax = 1, max(s.cfg.DiskWorkers/4, 1)
+	cfg.backlog = &readBacklog{store: s}
 	q.batches.init(cfg)
+	q.scanBacklog.store = s
 }
 
 // addConfirmed queues reads that their group has confirmed. The slice stays the group's.
@@ -66,10 +70,10 @@ func (q *readQueue) addAll(reads []*read) {
 
 func (q *readQueue) add(rd *read) { q.addAll([]*read{rd}) }
 
-// scanStep serves the first scan.
+// scanStep serves the next scan.
 func (q *readQueue) scanStep() {
 	q.mu.Lock()
-	reads := q.scans.take(make([]*read, 0, 1), 1)
+	reads := q.scanBacklog.take(&q.scans, make([]*read, 0, 1), 1)
 	q.mu.Unlock()
 	for _, rd := range q.begin(reads) {
 		v := q.store.openView()
@@ -85,6 +89,10 @@ func (q *readQueue) scanStep() {
 func (q *readQueue) begin(reads []*read) []*read {
 	begun, now := reads[:0], q.store.slow.now()
 	for _, rd := range reads {
+		if rd.wait == waitedInVain {
+			rd.fail(shard.ErrBusy)
+			continue
+		}
 		if !rd.begin() {
 			continue
 		}

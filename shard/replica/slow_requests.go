@@ -20,7 +20,7 @@ import (
 type slowRequests struct {
 	clock     func() time.Duration
 	log       *slog.Logger
-	threshold atomic.Int64 // a time.Duration; 0: nothing is logged, and the clock is not read
+	threshold atomic.Int64 // a time.Duration; 0: nothing is logged
 
 	mu      sync.Mutex
 	second  time.Duration // in which lines were logged
@@ -40,13 +40,8 @@ func (s *Store) SetSlowRequests(threshold time.Duration) {
 	s.slow.threshold.Store(int64(max(threshold, 0)))
 }
 
-// now returns the time for a stage, or 0 if nothing is logged.
-func (s *slowRequests) now() time.Duration {
-	if s.threshold.Load() == 0 {
-		return 0
-	}
-	return s.clock()
-}
+// now returns the time for a stage. Backlogs need it even if nothing is logged.
+func (s *slowRequests) now() time.Duration { return s.clock() }
 
 // stage is a part of a request's life.
 type stage struct {
@@ -54,8 +49,8 @@ type stage struct {
 	began time.Duration // 0: the request did not come to this stage
 }
 
-// finished logs a request that was slow. The first stage is the one in which it arrived. A request that
-// arrived while nothing was logged is ignored. It returns the time, or 0 if it has not read the clock.
+// finished logs a request that was slow. The first stage is the one in which it arrived. It returns the time, or
+// 0 if it has not read the clock.
 func (s *slowRequests) finished(r *Replica, kind shard.Kind, err error, stages ...stage) time.Duration {
 	threshold := time.Duration(s.threshold.Load())
 	if threshold == 0 || stages[0].began == 0 {

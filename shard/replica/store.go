@@ -6,6 +6,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/feed"
@@ -47,6 +48,14 @@ type Store struct {
 	pagePool      sync.Pool // *storage.PageMemory
 	writePool     sync.Pool
 
+	// For backlogs (backlog.go):
+	streamsOpened atomic.Uint64
+	ownRequests   overload.Caller
+	cancellations cancellations
+	flightLimit   flightLimit
+	workers       workerLoad
+	crossShard    *overload.Window
+
 	openView func() view
 
 	maintenance *maintenance.Manager
@@ -79,6 +88,9 @@ func NewStore(cfg Config) *Store {
 	s.caches = cacheTrimmer{keys: &s.previous.recent, rows: &s.rows, feeds: s.feeds, engine: cfg.Engine}
 	s.openView = func() view { return cfg.Engine.NewView() }
 	s.timerQueue = cfg.Env.NewQueue("replica/maintenance")
+	s.cancellations = cancellations{env: cfg.Env, queue: s.timerQueue}
+	s.flightLimit = flightLimit{now: s.slow.clock, roundTrip: cfg.RoundTrip}
+	s.workers.busy, s.crossShard = cfg.Overload.WorkersBusy, s.newCrossShardWindow()
 	s.maintenance = maintenance.NewManager(maintenance.Config{Store: maintainedStore{s}, Revisions: cfg.Revisions, Env: cfg.Env, Engine: cfg.Engine,
 		Queue: s.timerQueue, DiskPool: cfg.MaintenancePool, Logger: cfg.Logger, RestFactor: cfg.Sweeps.RestFactor,
 		Retention: cfg.Retention, CheckInterval: cfg.CheckInterval, GCRate: cfg.GCRate, Quarantine: cfg.Quarantine,

@@ -2,7 +2,9 @@ package replica
 
 import (
 	"sync"
+	"sync/atomic"
 
+	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/feed"
 )
@@ -24,6 +26,12 @@ type Stream struct {
 	caller  Caller // nil: all keys of users are open
 	user    string // of the caller when the stream was opened
 	watches *feed.Stream
+
+	// For backlogs (backlog.go):
+	serial             uint64 // unique in the store
+	peer               overload.Peer
+	requests           overload.Caller
+	congestionReported atomic.Int64 // the last congestionReportInterval with a report
 
 	mu       sync.Mutex
 	closed   bool   // or superseded: no write is accepted
@@ -51,7 +59,7 @@ func (s *Store) open(st *Stream) (*Stream, error) {
 	if st.session == 0 || st.number == 0 {
 		return nil, &shard.InvalidError{Field: "stream", Reason: "has no session or no number"}
 	}
-	st.store, st.watches = s, s.feeds.NewStream()
+	st.store, st.watches, st.serial = s, s.feeds.NewStream(), s.streamsOpened.Add(1)
 	if err := s.sessions.add(st); err != nil {
 		return nil, err
 	}
@@ -116,7 +124,8 @@ func (st *Stream) Execute(q shard.Request, reply func(shard.Response)) {
 // PauseWatches stops the events of the stream's watches, or lets them go on. It may be called by a reply.
 func (st *Stream) PauseWatches(paused bool) { st.watches.Pause(paused) }
 
-// Close ends the stream and its watches. Its operations continue until a newer stream of the session is opened.
+// Close ends the stream and its watches. Its operations continue until a newer stream of the session is opened,
+// except that those in a backlog get ErrBusy.
 func (st *Stream) Close() {
 	st.watches.Close()
 	st.mu.Lock()

@@ -68,6 +68,7 @@ type transaction struct {
 	began     time.Duration
 	conflicts int // attempts that had to give way
 	deciding  bool
+	queued    crossShardBatch
 
 	age, attempt shard.AttemptID
 
@@ -142,14 +143,24 @@ func (s *Store) do(c *shard.Command, timeout time.Duration, done func(shard.Resu
 // beginTransaction carries out a batch that lies in several shards, or is large.
 func (s *Store) beginTransaction(w *write, c *shard.Command) {
 	s.stats.transactionsRunning.Add(1)
-	w.transaction = &transaction{w: w, batch: *c, large: c.DeletesAll(), began: s.cfg.Env.Now()}
+	t := &transaction{w: w, batch: *c, large: c.DeletesAll()}
+	w.transaction = t
+	t.queued = crossShardBatch{store: s, stream: w.stream, id: w.id, run: t.admitted,
+		refuse: func() { w.finish(shard.Response{Err: shard.ErrBusy}) }}
+	t.queued.enter(w.cost)
+}
+
+// admitted is called when the store's window has room for the transaction.
+func (t *transaction) admitted() {
+	w, c := t.w, &t.batch
+	t.began = w.r.store.cfg.Env.Now()
 	share, own := c.Share(w.r.descriptor.Load().Span), *c
 	own.Compares, own.Then, own.Else = share.Compares, share.Then, share.Else
 	if own.HasRanges() {
 		w.checkWidth(&own) // it enters then, and so begins
 		return
 	}
-	w.transaction.begin()
+	t.begin()
 }
 
 // begin begins an attempt.
@@ -448,6 +459,7 @@ func (t *transaction) endParts() {
 // ended is called when the caller is about to be answered.
 func (t *transaction) ended(err error) {
 	t.w.r.store.stats.transactionsRunning.Add(-1)
+	t.queued.leave(err)
 	if err != nil && !errors.Is(err, shard.ErrUndetermined) {
 		t.endParts()
 		return

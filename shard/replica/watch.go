@@ -89,6 +89,9 @@ func (s *Store) watch(q *shard.Request, c *shard.Command, st *Stream, reply func
 	switch {
 	case q.ID != 0:
 		st.watches.Control(q.ID, c)
+		if c.Remove {
+			s.cancellations.add(st, q.ID, s.slow.now())
+		}
 	case c.Op.Sequence != 0:
 		st.watches.CloseWatch(c, reply)
 	default:

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
@@ -36,6 +37,7 @@ type writeAttempt struct {
 	key          []byte     // of a put, a delete or a guarded write, in command; nil for other writes
 	leases       *putLeases // nil if no put names a lease
 	budgetBytes  int        // taken from the budget; 0 if the write is exempt
+	cost         int        // see overload.CommandCost
 	epochVersion uint64     // of the epoch that the attempt is meant for
 	term         uint64     // that the attempt is meant for
 
@@ -43,6 +45,7 @@ type writeAttempt struct {
 	enteredAt   [writeStates]time.Duration // for the states that slowRequests shows
 	revision    shard.Revision             // 0 unless a flight counts the write
 	allocations int                        // of revisions, so far
+	waitedLong  bool                       // in a backlog
 	measurement measurement
 	previous    previousValue
 	guard       guard
@@ -121,7 +124,8 @@ func (s *Store) acceptWrite(r *Replica, q *shard.Request, c *shard.Command, repl
 	r.tracker.CountWrite(c, len(q.Command))
 	w := s.writePool.Get().(*write)
 	w.writeAttempt = writeAttempt{r: r, id: q.ID, reply: reply, command: q.Command, op: c.Op, leases: newPutLeases(c),
-		budgetBytes: bytes, epochVersion: q.Target.EpochVersion, term: q.Target.Term}
+		budgetBytes: bytes, cost: overload.CommandCost(c, len(q.Command)),
+		epochVersion: q.Target.EpochVersion, term: q.Target.Term}
 	if c.Kind == shard.KindPut || c.Kind == shard.KindDelete {
 		w.key = c.Key
 	}
@@ -331,6 +335,9 @@ func (w *write) noteOwn(revision shard.Revision) {
 // finish replies. w must not be used afterwards.
 func (w *write) finish(p shard.Response) {
 	r, s, revision, kind := w.r, w.r.store, w.revision, shard.Kind(w.command[0])
+	if w.metCongestion() {
+		s.noteCongestion(w.stream)
+	}
 	if t := w.transaction; t != nil {
 		t.ended(p.Err)
 		kind = shard.KindDecide // also if it did not come to that

@@ -173,5 +173,8 @@ func codeOf(err error) codes.Code {
 	if err == nil || notLeader || wrongShard {
 		return codes.OK
 	}
+	if err == shard.ErrBusy { // a status would cost more than the refusal
+		return codes.ResourceExhausted
+	}
 	return status.Code(api.Status(err))
 }

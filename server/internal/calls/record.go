@@ -118,7 +118,7 @@ func (r *Record) Received(q Request) {
 	r.request = q
 	r.request.cutKeys()
 	if r.kind == Unary {
-		r.stages[receive] = Now() - r.began
+		r.stages[receive] = Now() - r.began - r.stages[Throttle]
 		return
 	}
 	r.recorder.add(r.source(), prefixOf(q.Key), &sums{calls: uint64(q.Calls), requestBytes: uint64(q.Bytes)}, 0)

@@ -1,0 +1,63 @@
+package replica
+
+import (
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/overload"
+)
+
+const (
+	// readBacklogAfter is the wait from which on reads are no longer served in the order of arrival.
+	readBacklogAfter = 50 * time.Millisecond
+	// silentPatience is how long a read waits if its client does not report that it has given up. If the client is
+	// still waiting, it sends the read again.
+	silentPatience = 2 * time.Second
+)
+
+// waitOutcome says how a read has left its queue.
+type waitOutcome uint8
+
+const (
+	waitedBriefly waitOutcome = iota
+	waitedLong
+	waitedInVain // its caller has left
+)
+
+// readBacklog takes over the reads of a fifo in which they wait too long (backlog.go).
+type readBacklog struct {
+	overload.Queue[*read]
+	store *Store
+}
+
+// take moves up to n reads to the end of taken. These may be abandoned ones, which readQueue.begin refuses.
+func (b *readBacklog) take(waiting *fifo[*read], taken []*read, n int) []*read {
+	s := b.store
+	now := s.slow.now()
+	if b.Len() == 0 && (waiting.len() == 0 || now-waiting.items[waiting.head].queuedAt < readBacklogAfter) {
+		return waiting.take(taken, n)
+	}
+	for _, rd := range waiting.take(nil, waiting.len()) {
+		b.Push(rd, s.callerOf(rd.stream), overload.CommandCost(&rd.command, rd.bytes), rd.queuedAt)
+	}
+	for range min(n, b.Len()) {
+		rd, abandoned := b.Pop(now)
+		long := s.noteWait(now-rd.queuedAt, abandoned)
+		switch {
+		case abandoned:
+			rd.wait = waitedInVain
+		case long:
+			rd.wait = waitedLong
+		}
+		taken = append(taken, rd)
+	}
+	return taken
+}
+
+// Abandoned implements overload.Request.
+func (rd *read) Abandoned() (at time.Duration, ok bool) {
+	limit := rd.queuedAt + silentPatience
+	if rd.stream != nil && rd.stream.peer.Silent && rd.r.store.slow.now() >= limit {
+		return limit, true
+	}
+	return rd.stream.abandoned(rd.id)
+}
