@@ -54,6 +54,7 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 
 		Calls:         s.callers,
 		Refusals:      s.node.Refusals(),
+		Overload:      s.node.Overload(),
 		Rates:         s.node.Rates(),
 		Authenticator: s.security.authenticator,
 		Policy:        standbyGuard{restoreGuard{s.node.Policy(), s.node.Catalog()}, s.node.Router()},

@@ -22,6 +22,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
+	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -34,6 +35,7 @@ var errorTable = []struct{ own, etcd error }{
 	{client.ErrLeaseNotFound, rpctypes.ErrGRPCLeaseNotFound},
 	{client.ErrLeaseExists, rpctypes.ErrGRPCLeaseExist},
 	{client.ErrNotFound, rpctypes.ErrGRPCKeyNotFound},
+	{admission.ErrOverloaded, rpctypes.ErrGRPCRequestTooManyRequests},
 	{client.ErrBusy, rpctypes.ErrGRPCRequestTooManyRequests},
 	{client.ErrClosed, rpctypes.ErrGRPCStopped},
 	{shard.ErrUnavailable, rpctypes.ErrGRPCNoLeader},

@@ -21,6 +21,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -33,13 +34,20 @@ const (
 	// cutOffTicks without an answer end all calls that the monitor has. They outlast an election, and the change of a
 	// path around a broken link.
 	cutOffTicks = 10
+	// A busy leader answers late. So up to busyTicksMax ticks of a silence do not count, if the node knows a leader and
+	// its requests have met congestion within busyMemory.
+	busyTicksMax = 40
+	busyMemory   = 10 * time.Second
 )
 
 // monitor has the calls that wait or need a leader. It is safe for concurrent use.
 type monitor struct {
+	overload *overload.Monitor // may be nil
+
 	mu          sync.Mutex
 	calls       map[*rpc.Call]monitored
 	silentTicks int // since the first question that has no answer
+	busyTicks   int // that silentTicks leaves out
 	leaderKnown bool
 	stopping    bool
 }
@@ -122,6 +130,11 @@ func (m *monitor) tick(leaderKnown bool) (ask bool) {
 	if len(m.calls) == 0 && leaderKnown && m.silentTicks == 0 {
 		return false
 	}
+	busy := leaderKnown && m.overload != nil && m.overload.WasCongested(busyMemory)
+	if busy && m.silentTicks == cutOffTicks-1 && m.busyTicks < busyTicksMax {
+		m.busyTicks++
+		return true
+	}
 	if m.silentTicks++; m.silentTicks >= cutOffTicks {
 		m.endCallsLocked()
 	}
@@ -142,7 +155,7 @@ func (m *monitor) endWaits() {
 func (m *monitor) answered() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.silentTicks = 0
+	m.silentTicks, m.busyTicks = 0, 0
 }
 
 func (m *monitor) stop() {

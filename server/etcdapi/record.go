@@ -31,6 +31,6 @@ func (s *Server) askRevisions(ctx context.Context) (client.Revisions, error) {
 
 // pace waits for a slot of a pacer.
 func pace(ctx context.Context, p pacer) (release func(), err error) {
-	defer rpc.RecordOf(ctx).Waited(calls.Throttle, calls.Now())
+	defer rpc.WaitedForPacer(ctx, calls.Now())
 	return p.Reserve(ctx)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
+	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/internal/standby/standbypb"
@@ -65,6 +66,8 @@ type Config struct {
 	Calls *calls.Recorder
 	// Refusals is told of the calls that a limit refuses. It may be nil.
 	Refusals *refusals.Log
+	// Overload has the node's evidence of congestion. If it is nil, calls never wait for each other's completion.
+	Overload *overload.Monitor
 	// RequestedCompaction returns the newest revision up to which a client or an import has asked to compact. If it is nil, they have
 	// asked for every compaction.
 	RequestedCompaction func(ctx context.Context) (client.Revision, error)
@@ -126,9 +129,12 @@ func New(cfg Config) *Server {
 		watchBudget: admission.NewEvictingBudget(min(watches, watchBudgetBytesMax)),
 		watchGroups: watchGroups{groups: map[watchGroupKey]*watchGroup{}},
 		joinSlot:    make(chan struct{}, 1),
-		monitor:     monitor{calls: map[*rpc.Call]monitored{}},
+		monitor:     monitor{overload: cfg.Overload, calls: map[*rpc.Call]monitored{}},
 		durations:   newDurations(),
 		standby:     standbyGate{cfg.MayBeStandby, cfg.ReadStandby},
+	}
+	if cfg.Overload != nil {
+		s.budget.WithWindow(cfg.Overload, cfg.RoundTrip)
 	}
 	s.calls, s.guests = rpc.NewServer(s.callConfig()), rpc.NewServer(s.guestConfig())
 	return s

@@ -117,7 +117,10 @@ func (x *exchange) RecvMsg(any) error {
 // transport is an exchange as a grpc.ServerTransportStream. request.go has its methods for reading.
 type transport struct{ *exchange }
 
-var _ rpc.Transport = transport{}
+var (
+	_ rpc.Transport     = transport{}
+	_ rpc.JSONTransport = transport{}
+)
 
 // Method implements grpc.ServerTransportStream.
 func (t transport) Method() string { return t.endpoint.Method }

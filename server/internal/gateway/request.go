@@ -40,9 +40,10 @@ const (
 type requestReader struct {
 	body     body
 	buffered *bufio.Reader
-	length   int64  // of the body; -1: unknown
-	count    int    // of the requests that were read
-	encoded  []byte // the last one, as protobuf
+	length   int64                               // of the body; -1: unknown
+	count    int                                 // of the requests that were read
+	encoded  []byte                              // the last one, as protobuf
+	check    func(text []byte, fields int) error // see BeforeConversion; may be nil
 }
 
 func (r *requestReader) open(request *http.Request, control *http.ResponseController) {
@@ -74,6 +75,9 @@ func (t transport) ReadMessageHeader(prefix []byte) error {
 		read = r.next
 	}
 	text, fields, err := read(bytesMaxOf(t.ctx), memory)
+	if err == nil && r.check != nil {
+		err = r.check(text, fields)
+	}
 	if err != nil {
 		return err
 	}
@@ -86,6 +90,11 @@ func (t transport) ReadMessageHeader(prefix []byte) error {
 	prefix[0] = 0 // not compressed
 	binary.BigEndian.PutUint32(prefix[1:], uint32(len(r.encoded)))
 	return nil
+}
+
+// BeforeConversion implements rpc.JSONTransport.
+func (t transport) BeforeConversion(check func(text []byte, fields int) error) {
+	t.requests.check = check
 }
 
 // Read returns the request of the last ReadMessageHeader.

@@ -111,8 +111,11 @@ func ReserveScanSlot(ctx context.Context) (release func(), err error) {
 	if c == nil {
 		return func() {}, nil
 	}
-	defer c.record.Waited(calls.Throttle, calls.Now())
-	if release, err = c.Memory.Connection().ReserveScanSlot(ctx); err != nil {
+	began := calls.Now()
+	release, err = c.Memory.Connection().ReserveScanSlot(ctx)
+	c.record.Waited(calls.Throttle, began)
+	c.place.WaitedForSlot(calls.Now() - began)
+	if err != nil {
 		return nil, err
 	}
 	if err := c.checkCaller(); err != nil {

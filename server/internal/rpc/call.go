@@ -38,6 +38,7 @@ type Call struct {
 	Tail []mem.SliceBuffer
 
 	record          calls.Record
+	place           admission.Place
 	cancel          context.CancelCauseFunc // nil until AllowCancel
 	requestBytesMax int
 	answerBytes     int // what it has reserved since it collects

@@ -34,7 +34,11 @@ func (s *Server) serveStream(c *Call, service any, handle grpc.StreamHandler) er
 		s.handlers.Go(stream.queueRequests)
 	}
 	returned := make(chan error, 1)
-	s.handlers.Go(func() { returned <- handle(service, stream) })
+	s.handlers.Go(func() {
+		err := handle(service, stream)
+		c.place.Leave(c, err)
+		returned <- err
+	})
 	select {
 	case err := <-returned:
 		if c.Err() == nil {

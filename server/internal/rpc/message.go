@@ -66,6 +66,12 @@ func (c *Call) readRequest() (mem.Buffer, error) {
 
 // receiveOnly reads and decodes the request of a method that takes one.
 func (c *Call) receiveOnly(request any) error {
+	converter, isJSON := c.transport.(JSONTransport)
+	if isJSON {
+		converter.BeforeConversion(func(text []byte, fields int) error {
+			return c.enterWindow(c.Method.shape.costOfJSON(text, fields), len(text))
+		})
+	}
 	encoded, err := c.readRequest()
 	if err == io.EOF {
 		return errNotOne
@@ -77,6 +83,11 @@ func (c *Call) receiveOnly(request any) error {
 		return errNotOne
 	} else if err != io.EOF {
 		return err
+	}
+	if !isJSON {
+		if err := c.enterWindow(c.Method.shape.costOfProtobuf(encoded.ReadOnlyData()), encoded.Len()); err != nil {
+			return err
+		}
 	}
 	_, err = c.decode(encoded.ReadOnlyData(), request.(proto.Message))
 	return err

@@ -75,6 +75,7 @@ type Method struct {
 	Started, ReceivedBytes, SentBytes atomic.Uint64
 
 	ofAuth          bool // of the Auth service, whose handlers check the caller against the policy that they read
+	shape           requestShape
 	requestBytesMax int
 	handle          func(*Call) error
 }
@@ -138,13 +139,14 @@ func (r registrar) RegisterService(generated *grpc.ServiceDesc, service any) {
 			Name: name, Service: d.ServiceName, Unary: unary, ClientStreams: desc.ClientStreams,
 			Waits: !unary || Table[name].Has(Waits), Lasting: Table[name].Has(Lasting),
 			ofAuth:          d.ServiceName == pb.Auth_ServiceDesc.ServiceName,
-			requestBytesMax: r.cfg.RequestBytesMax(name), handle: handle,
+			requestBytesMax: r.cfg.RequestBytesMax(name), shape: requestShapes[name], handle: handle,
 		}
 		desc.Handler = r.counting(m)
 		r.methods, d.Streams = append(r.methods, m), append(d.Streams, desc)
 	}
 	for _, desc := range generated.Methods {
-		add(grpc.StreamDesc{StreamName: desc.MethodName}, func(c *Call) error {
+		add(grpc.StreamDesc{StreamName: desc.MethodName}, func(c *Call) (err error) {
+			defer func() { c.place.Leave(c, err) }()
 			response, err := desc.Handler(service, c, c.receiveOnly, r.cfg.Intercept)
 			if err != nil {
 				return err

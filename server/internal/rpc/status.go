@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -37,6 +38,8 @@ func NativeStatus(c *Call, err error) error {
 		return status.Errorf(codes.ResourceExhausted, "the request has more than %d bytes; send less in one call", c.requestBytesMax)
 	case err == rpctypes.ErrGRPCRequestTooManyRequests:
 		err = fmt.Errorf("%w: the node has no memory for this call; make fewer or smaller calls at a time", shard.ErrBusy)
+	case err == admission.ErrOverloaded:
+		err = fmt.Errorf("%w: %w", shard.ErrBusy, err)
 	case err == rpctypes.ErrGRPCRequestTooLarge:
 		err = &shard.InvalidError{Field: "request", Reason: fmt.Sprintf("has more than %d fields; name fewer keys", requestFieldsMax)}
 	}

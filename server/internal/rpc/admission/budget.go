@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/kiloraft/kiloraft/internal/overload"
 )
 
 // A connection that holds at most modestBytes may overdraw the budget by overdraftBytes. For a reservation of at most
@@ -21,6 +23,7 @@ type Budget struct {
 	bytesMax int
 	slot     answerSlot
 	sends    sendQueue
+	window   callWindow
 
 	mu          sync.Mutex // also of all connections and reservations
 	bytes       int
@@ -31,6 +34,9 @@ type Budget struct {
 // responses without telling.
 type Connection struct {
 	Watches atomic.Int64 // of all its streams, which count them
+
+	calls        overload.Caller
+	expiredScans atomic.Int64 // that still run after their slot has expired
 
 	budget     *Budget
 	bytes      int

@@ -17,10 +17,15 @@ func (c *Connection) ReserveScanSlot(ctx context.Context) (release func(), err e
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	expiry := time.AfterFunc(scanSlotTime, func() { <-c.scans })
+	expiry := time.AfterFunc(scanSlotTime, func() {
+		c.expiredScans.Add(1)
+		<-c.scans
+	})
 	return func() {
 		if expiry.Stop() {
 			<-c.scans
+		} else {
+			c.expiredScans.Add(-1)
 		}
 	}, nil
 }

@@ -1,0 +1,259 @@
+package admission
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/overload"
+)
+
+const (
+	// A modelNode serves modelCapacity calls of largeCost per second.
+	modelCapacity = 100
+	largeCost     = 100
+)
+
+// modelNode is a window in front of a shard that serves in the order of arrival, and skips abandoned requests.
+type modelNode struct {
+	t       *testing.T
+	monitor overload.Monitor
+	budget  *Budget
+	shard   chan struct{} // has an element while it serves
+	calls   sync.WaitGroup
+}
+
+func inModel(t *testing.T, test func(n *modelNode)) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		n := &modelNode{t: t, shard: make(chan struct{}, 1)}
+		n.monitor.Now = func() time.Duration { return time.Since(began) }
+		n.budget = NewBudget(256<<20).WithWindow(&n.monitor, nil)
+		test(n)
+		n.calls.Wait()
+		time.Sleep(5 * time.Second)
+		burst := n.offer(n.connect(1), 5000, 100*time.Millisecond, time.Second, takes(300*time.Millisecond))
+		n.calls.Wait()
+		if burst.delayed.Load() > 0 || n.monitor.Overloaded() > 0 {
+			t.Errorf("the window has not opened again: %v", burst)
+		}
+	})
+}
+
+func (n *modelNode) connect(count int) (connections []*Connection) {
+	for i := range count {
+		connections = append(connections, n.budget.Connection(context.WithValue(n.t.Context(), n, i)))
+	}
+	return connections
+}
+
+type modelHandler func(ctx context.Context, p *Place) error
+
+func (n *modelNode) serve(ctx context.Context, p *Place) error {
+	began := time.Now()
+	select {
+	case n.shard <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if time.Since(began) >= overload.LongWait {
+		n.monitor.NoteCongestion()
+	}
+	time.Sleep(time.Duration(p.ticket.Cost) * time.Second / modelCapacity / largeCost)
+	<-n.shard
+	return takes(20*time.Millisecond)(ctx, p)
+}
+
+func takes(d time.Duration) modelHandler {
+	return func(ctx context.Context, _ *Place) error {
+		select {
+		case <-time.After(d):
+		case <-ctx.Done():
+		}
+		return ctx.Err()
+	}
+}
+
+type tally struct{ ok, rejected, failed, delayed atomic.Int64 }
+
+func (c *tally) String() string {
+	return fmt.Sprintf("%d ok, %d rejected, %d failed, %d delayed",
+		c.ok.Load(), c.rejected.Load(), c.failed.Load(), c.delayed.Load())
+}
+
+// call makes one call. A negative timeout is one that the node does not know, as with JSON.
+func (n *modelNode) call(c *Connection, cost int, timeout time.Duration, handle modelHandler, counts *tally) {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	if timeout < 0 {
+		defer time.AfterFunc(-timeout, cancel).Stop()
+	} else {
+		ctx, cancel = context.WithTimeout(ctx, timeout)
+		defer cancel()
+	}
+	var p Place
+	waited, err := p.Enter(ctx, c, cost)
+	if err == nil {
+		err = handle(ctx, &p)
+	}
+	p.Leave(ctx, err)
+	if waited > 0 {
+		counts.delayed.Add(1)
+	}
+	switch err {
+	case nil:
+		counts.ok.Add(1)
+	case ErrOverloaded:
+		counts.rejected.Add(1)
+	default:
+		counts.failed.Add(1)
+	}
+}
+
+// offer begins large calls at a rate for some time.
+func (n *modelNode) offer(over []*Connection, rate int, d, timeout time.Duration, handle modelHandler) *tally {
+	counts := new(tally)
+	for i := range int(d.Seconds() * float64(rate)) {
+		n.calls.Go(func() { n.call(over[i%len(over)], largeCost, timeout, handle, counts) })
+		time.Sleep(time.Second / time.Duration(rate))
+	}
+	return counts
+}
+
+func TestWindowKeepsThroughputAndBystanders(t *testing.T) {
+	for _, c := range []struct {
+		times, connections int
+		timeout            time.Duration
+	}{
+		{2, 1, 2 * time.Second}, {2, 1000, 2 * time.Second}, {10, 1, 2 * time.Second}, {10, 1000, 2 * time.Second},
+		{3, 1, 500 * time.Millisecond}, {3, 1000, -2 * time.Second},
+	} {
+		inModel(t, func(n *modelNode) {
+			flood, light, bystander := n.connect(c.connections), n.connect(1)[0], new(tally)
+			n.offer(flood, c.times*modelCapacity, 5*time.Second, c.timeout, n.serve)
+			n.calls.Go(func() {
+				for range 10 {
+					n.call(light, 3, time.Second, n.serve, bystander)
+				}
+			})
+			during := n.offer(flood, c.times*modelCapacity, 8*time.Second, c.timeout, n.serve)
+			reported := n.monitor.Overloaded()
+			n.offer(flood, modelCapacity/10, 4*time.Second, c.timeout, n.serve)
+			after := n.offer(flood, modelCapacity/10, time.Second, 50*time.Millisecond, n.serve)
+			n.calls.Wait()
+			if during.ok.Load() < 7*modelCapacity || bystander.ok.Load() != 10 || after.ok.Load() != 10 || reported == 0 {
+				n.t.Errorf("%v: flood: %v; bystander: %v; afterwards: %v; %v", c, during, bystander, after, reported)
+			}
+			if c.timeout > 0 && during.failed.Load() > during.rejected.Load()/10 {
+				n.t.Errorf("%v: callers do not learn that their calls had no effect: %v", c, during)
+			}
+		})
+	}
+}
+
+func TestPatientCallsWait(t *testing.T) {
+	inModel(t, func(n *modelNode) {
+		counts := n.offer(n.connect(1), 5*modelCapacity, 4*time.Second, 30*time.Second, n.serve)
+		n.calls.Wait()
+		if counts.ok.Load() != 20*modelCapacity || counts.delayed.Load() == 0 || n.monitor.Now() > 21*time.Second {
+			n.t.Errorf("%v, after %v", counts, n.monitor.Now())
+		}
+	})
+}
+
+func TestSlowCallsAloneDelayNothing(t *testing.T) {
+	inModel(t, func(n *modelNode) {
+		congested := func(handle modelHandler) modelHandler {
+			return func(ctx context.Context, p *Place) error {
+				defer n.monitor.NoteCongestion()
+				return handle(ctx, p)
+			}
+		}
+		for name, handle := range map[string]modelHandler{
+			"a failover or a slow disk": takes(3 * time.Second),
+			"no quorum, on a busy node": congested(takes(time.Hour)),
+			"large lists, on a busy node": congested(func(ctx context.Context, p *Place) error {
+				p.WaitedForPacer(time.Second)
+				return takes(1500*time.Millisecond)(ctx, p)
+			}),
+			"scans behind others that hang": func(ctx context.Context, p *Place) error {
+				began := time.Now()
+				release, err := p.connection.ReserveScanSlot(ctx)
+				p.WaitedForSlot(time.Since(began))
+				if err != nil {
+					return err
+				}
+				defer release()
+				return takes(time.Hour)(ctx, p)
+			},
+		} {
+			counts := n.offer(n.connect(1), 50, 10*time.Second, 5*time.Second, handle)
+			n.calls.Wait()
+			if counts.delayed.Load() > 0 {
+				n.t.Errorf("%s: %v", name, counts)
+			}
+			time.Sleep(5 * time.Second)
+		}
+	})
+}
+
+func TestHangingCallsDoNotCloseTheWindow(t *testing.T) {
+	inModel(t, func(n *modelNode) {
+		c := n.connect(1)
+		n.offer(c, 2*modelCapacity, 5*time.Second, 2*time.Second, n.serve)
+		n.offer(c, modelCapacity, 7*time.Second, time.Minute, takes(time.Hour))
+		counts := n.offer(c, 10, time.Second, time.Second, n.serve)
+		n.calls.Wait()
+		if counts.delayed.Load() > 0 {
+			n.t.Error(counts)
+		}
+	})
+}
+
+// The slots keep the backlog away from the shard, which therefore reports no congestion.
+func TestWaitsForScanSlotsLimitTheWindow(t *testing.T) {
+	inModel(t, func(n *modelNode) {
+		const page = scanSlots * time.Second / modelCapacity / 4
+		list := func(ctx context.Context, p *Place) error {
+			for range 4 {
+				began := time.Now()
+				release, err := p.connection.ReserveScanSlot(ctx)
+				p.WaitedForSlot(time.Since(began))
+				if err != nil {
+					return err
+				}
+				time.Sleep(page)
+				release()
+			}
+			return ctx.Err()
+		}
+		counts := n.offer(n.connect(1), 3*modelCapacity, 20*time.Second, 2*time.Second, list)
+		if counts.ok.Load() < 15*modelCapacity {
+			n.t.Error(counts)
+		}
+	})
+}
+
+func TestWaitingCallsLeaveMemoryToOthers(t *testing.T) {
+	inModel(t, func(n *modelNode) {
+		c := n.connect(1000)
+		n.offer(c, 3*modelCapacity, 3*time.Second, time.Minute, n.serve)
+		for _, other := range c[1:800] {
+			memory := other.NewReservation()
+			defer memory.Close()
+			if err := memory.Reserve(256 << 10); err != nil {
+				n.t.Fatal(err)
+			}
+		}
+		var large, small tally
+		n.call(c[0], largeCost, time.Minute, n.serve, &large)
+		n.call(c[0], overload.RangeKeys-1, time.Minute, n.serve, &small)
+		if large.rejected.Load() != 1 || large.delayed.Load() != 0 || small.ok.Load() != 1 {
+			n.t.Errorf("large: %v; small: %v", &large, &small)
+		}
+	})
+}
