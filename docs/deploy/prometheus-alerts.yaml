@@ -107,6 +107,14 @@ groups:
           summary: "The p99 latency of {{ $labels.kind }}{{ $labels.grpc_method }} requests on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
           runbook: docs/operating/alerts.md#kiloraftrequestsareslow
 
+      - alert: KiloraftNodeIsOverloaded
+        expr: kiloraft_overload_seconds > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is overloaded, and is delaying or rejecting requests."
+          runbook: docs/operating/alerts.md#kiloraftnodeisoverloaded
+
       - alert: KiloraftTransactionBlocksKeys
         expr: kiloraft_oldest_part_seconds > 30
         for: 1m

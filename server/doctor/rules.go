@@ -34,6 +34,7 @@ var rules = []rule{
 	checkBackup,
 	checkStandby,
 	checkLimits,
+	wholeCluster(checkOverload),
 	checkRefusals,
 	eachLiveNode(checkSetAside),
 	eachLiveNode(checkCertificates),

@@ -249,6 +249,14 @@ func TestChecks(t *testing.T) {
 			f.settings = append(f.settings, &pb.Setting{Name: "placement.low_space", Value: "80"})
 			node(f, 2).AvailableBytes = 19 << 30
 		}, []string{"note node 2|only 19.0 GiB of its disk of 100 GiB are free|other files"}},
+		{"an overload that enters through other nodes", func(f *clusterState) {
+			node(f, 1).Gauges["overload_seconds"] = 12
+			f.callers = []*pb.CallerRow{
+				{Node: 1, Host: "10.0.0.1", Method: "KV/Range", Calls: 900, Seconds: 30},
+				{Node: 2, Host: "10.0.0.7", User: "import", Method: "KV/Txn", Calls: 20, Seconds: 20},
+				{Node: 3, Host: "10.0.0.7", User: "import", Method: "KV/Txn", Calls: 25, Seconds: 20},
+			}
+		}, []string{`warning cluster|overloaded: requests on node 1|10.0.0.7 (user "import"), with 45 calls of KV/Txn`}},
 		{"a disk that hangs", func(f *clusterState) { node(f, 2).Gauges["disk_stall_seconds"] = 7 }, []string{"critical node 2|hanging for 7|ends after 30"}},
 		{"a disk that is full", func(f *clusterState) { node(f, 2).AvailableBytes, node(f, 2).Gauges["disk_pressure"] = 4<<30, 100 }, []string{"critical node 2|refuse values"}},
 		{"one value that is overwritten", func(f *clusterState) {

@@ -44,6 +44,10 @@ func (v *clusterView) status() *pb.StatusResponse {
 	diskProblems, badDisk := diskProblems(s.NodeInfos)
 	s.Problems = append(s.Problems, diskProblems...)
 	s.Problems = append(s.Problems, v.shardProblems(s, lacking)...)
+	if text, lasted := describe.Overload(s.NodeInfos); text != "" {
+		s.Problems = append(s.Problems,
+			fmt.Sprintf("%s (for %s); `kiloraft doctor` names the caller", text, words.Duration(lasted)))
+	}
 	if s.InitialShards = v.placement().GetInitialShards(); s.InitialShards > 0 {
 		s.Problems = append(s.Problems, v.initialShardsText(s))
 	}

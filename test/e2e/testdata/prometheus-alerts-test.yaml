@@ -331,6 +331,21 @@ tests:
               summary: 'Based on the last hour of growth, the disk on n1 will be full within 6 hours.'
               runbook: docs/operating/alerts.md#kiloraftdiskfillsup
 
+  - name: a node is overloaded, and another one only for a moment
+    interval: 1m
+    input_series:
+      - {series: 'kiloraft_overload_seconds{job="kiloraft",instance="n1"}', values: '0 10 70 130 190 0'}
+      - {series: 'kiloraft_overload_seconds{job="kiloraft",instance="n2"}', values: '0 0 0 0 20 0'}
+    alert_rule_test:
+      - alertname: KiloraftNodeIsOverloaded
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft, instance: n1}
+            exp_annotations:
+              summary: 'n1 is overloaded, and is delaying or rejecting requests.'
+              runbook: docs/operating/alerts.md#kiloraftnodeisoverloaded
+      - {alertname: KiloraftNodeIsOverloaded, eval_time: 6m}
+
   - name: a disk hangs, and its node ends
     interval: 1m
     input_series:
