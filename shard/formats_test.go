@@ -70,6 +70,25 @@ func TestFormatOfSearchOptions(t *testing.T) {
 	}
 }
 
+func TestFormatOfSearchForEndingLeases(t *testing.T) {
+	s := goldentest.NewSamples(t, "v12_lease_search", *update)
+	c := Command{Kind: KindFindLeased, Leases: &LeaseRequest{IDs: []LeaseID{300}, Closed: 400, Ending: true}}
+	var got Command
+	err := DecodeCommand(s.Bytes("search", AppendCommand(nil, &c)), &got)
+	if err != nil || !sameCommand(&got, &c) || got.Check() != nil || got.ClusterVersion() != clusterversion.V12 {
+		t.Errorf("decoded %+v, %v", got.Leases, err)
+	}
+	for revision, name := range []string{"slow spans", "slow spans and revisions"} {
+		key := LeasedKey{Lease: 300, Key: []byte("\x02a"), Revision: Revision(revision)}
+		res := LeaseResult{Keys: []LeasedKey{key}, SlowSpans: []Span{UserSpan()}}
+		res, err = DecodeLeaseResult(s.Bytes(name, AppendLeaseResult(nil, &res)))
+		if err != nil || res.Keys[0].Revision != key.Revision || !res.SlowSpans[0].Equal(UserSpan()) {
+			t.Errorf("decoded %+v, %v", res, err)
+		}
+	}
+	s.Check()
+}
+
 func TestFormatOfLeaseRequestsWithAUser(t *testing.T) {
 	s := goldentest.NewSamples(t, "v5_lease_user", *update)
 	c := Command{Kind: KindKeepAlive, Leases: &LeaseRequest{IDs: []LeaseID{300}, User: "alice"}}

@@ -92,9 +92,15 @@ type LeaseRequest struct {
 
 	KeysPerLease  uint64 // the page skips the further keys of a lease after so many; 0: it skips none
 	WithRevisions bool   // asks for LeasedKey.Revision
+
+	// Ending says that the keys are to be deleted, from cluster version 12 on. The page may then include keys that a
+	// transaction is detaching from their lease, and the result has SlowSpans.
+	Ending bool
 }
 
-func (q *LeaseRequest) hasSearchOptions() bool { return q.KeysPerLease != 0 || q.WithRevisions }
+func (q *LeaseRequest) hasSearchOptions() bool {
+	return q.KeysPerLease != 0 || q.WithRevisions || q.Ending
+}
 
 // LeaseResult is the result of a command about leases.
 type LeaseResult struct {
@@ -102,6 +108,9 @@ type LeaseResult struct {
 	Keys   []LeasedKey // in order
 	Spans  []Span      // in order
 	Next   LeasedKey   // From of the next page; its Lease is 0 after the last one
+
+	// SlowSpans are those of the shards that the node leads, but that were too busy to be searched in time.
+	SlowSpans []Span
 
 	// The following are of a revoke. AppendLeaseResult omits them: they are the Revision and Found of its Result.
 
@@ -152,6 +161,9 @@ func appendLeaseRequest(b []byte, q *LeaseRequest) []byte {
 	if q.hasSearchOptions() {
 		b = appendBool(codec.AppendUvarints(b, q.KeysPerLease), q.WithRevisions)
 	}
+	if q.Ending {
+		b = appendBool(b, true)
+	}
 	return b
 }
 
@@ -164,6 +176,12 @@ func (r *reader) leaseRequest() *LeaseRequest {
 	}
 	if r.Len() > 0 {
 		q.KeysPerLease, q.WithRevisions = r.Uvarint(), r.bool()
+		if r.Len() > 0 {
+			q.Ending = r.bool()
+			if !q.Ending {
+				r.Fail("an unset option of a search")
+			}
+		}
 		if !q.hasSearchOptions() {
 			r.Fail("empty options of a search")
 		}
@@ -182,11 +200,10 @@ func AppendLeaseResult(b []byte, res *LeaseResult) []byte {
 	for _, k := range res.Keys {
 		b = appendLeasedKey(b, k)
 	}
-	b = codec.AppendUvarints(b, uint64(len(res.Spans)))
-	for _, s := range res.Spans {
-		b = codec.AppendBytes(codec.AppendBytes(b, s.Start), s.End)
+	b = appendLeasedKey(appendSpans(b, res.Spans), res.Next)
+	if len(res.SlowSpans) > 0 {
+		b = appendSpans(append(b, slowSpansTag), res.SlowSpans)
 	}
-	b = appendLeasedKey(b, res.Next)
 	if len(res.Keys) > 0 && res.Keys[0].Revision != 0 { // then all have one
 		for _, k := range res.Keys {
 			b = codec.AppendUvarints(b, uint64(k.Revision))
@@ -209,8 +226,15 @@ func DecodeLeaseResult(b []byte) (LeaseResult, error) {
 			}
 			return k
 		}),
-		Spans: readList(&r, 2, func() Span { return Span{Start: r.Bytes(), End: r.Bytes()} }),
+		Spans: r.spans(),
 		Next:  r.leasedKey(),
+	}
+	if r.Len() > 0 && b[len(b)-r.Len()] == slowSpansTag {
+		r.Byte()
+		res.SlowSpans = r.spans()
+		if len(res.SlowSpans) == 0 {
+			r.Fail("an empty list of slow spans")
+		}
 	}
 	if r.Len() > 0 {
 		for i := range res.Keys {
@@ -221,6 +245,21 @@ func DecodeLeaseResult(b []byte) (LeaseResult, error) {
 		}
 	}
 	return res, r.Done()
+}
+
+// slowSpansTag precedes LeaseResult.SlowSpans. The revisions that may follow instead never begin with this byte.
+const slowSpansTag = 0
+
+func appendSpans(b []byte, spans []Span) []byte {
+	b = codec.AppendUvarints(b, uint64(len(spans)))
+	for _, s := range spans {
+		b = codec.AppendBytes(codec.AppendBytes(b, s.Start), s.End)
+	}
+	return b
+}
+
+func (r *reader) spans() []Span {
+	return readList(r, 2, func() Span { return Span{Start: r.Bytes(), End: r.Bytes()} })
 }
 
 func appendLeasedKey(b []byte, k LeasedKey) []byte {

@@ -23,9 +23,9 @@ import (
 //
 //   - A lease is removed only after a pass over all its pages in which every shard has answered and every delete has
 //     succeeded.
-//   - The keys of a lease are deleted by one transaction, unless shards have been silent for gapWaitMax. Of a shared
-//     lease that holds for the keys of each write (end_shared.go). Before cluster version 6 it holds only if one batch
-//     can name them all (end_pieces.go).
+//   - The keys of a lease are deleted by one transaction, unless shards have been silent for gapWaitMax, or slow for
+//     slowWaitMax. Of a shared lease that holds for the keys of each write (end_shared.go). Before cluster version 6 it
+//     holds only if one batch can name them all (end_pieces.go).
 type ends struct {
 	fresh   lane // passes that begin
 	stalled lane // passes that are repeated
@@ -36,6 +36,7 @@ type ends struct {
 	sweeps deleteWindow
 
 	gapUntil time.Duration // when the wait for silent shards ends; 0 if the last search was complete
+	gapSince time.Duration // when that wait began
 }
 
 // lane is a queue of passes. The next round takes those that wait when the last round has ended.
@@ -70,6 +71,9 @@ const (
 	// gapWaitMax is longer than an election takes. After it the keys in the other shards are deleted: an outage of one
 	// shard must not keep every lock of the cluster.
 	gapWaitMax = 8 * time.Second
+	// slowWaitMax replaces gapWaitMax while every shard has a leader that responds. Overload is not an outage, but a
+	// leader that is stuck must not keep every lock either.
+	slowWaitMax = time.Minute
 )
 
 // beginEnd is called when the record that marks the lease as ending is applied.
@@ -174,6 +178,7 @@ func (l *lease) isSmall(keys, leasesInRound int) bool {
 // searchRequest returns the request for the passes of a round, which are in order of ID.
 func (t *term) searchRequest(n *lane, passes []*pass) shard.LeaseRequest {
 	q := shard.LeaseRequest{From: shard.LeasedKey{Lease: passes[0].lease.id, Key: passes[0].from}}
+	q.Ending = t.cfg.Gate.IsActive(clusterversion.V12)
 	for _, p := range passes {
 		q.IDs = append(q.IDs, p.lease.id)
 		q.WithRevisions = q.WithRevisions || p.shared != nil
@@ -191,9 +196,18 @@ func (t *term) waitsForGap(complete bool) bool {
 	case complete:
 		t.gapUntil = 0
 	case t.gapUntil == 0:
-		t.gapUntil = now + gapWaitMax
+		t.extendGapWait()
 	}
 	return now < t.gapUntil
+}
+
+// extendGapWait begins or restarts the wait for silent shards.
+func (t *term) extendGapWait() {
+	now := t.cfg.Env.Now()
+	if t.gapUntil == 0 {
+		t.gapSince = now
+	}
+	t.gapUntil = min(now+gapWaitMax, t.gapSince+slowWaitMax)
 }
 
 // addPage notes the keys that a page has of one lease. After the last page it deletes all of them.

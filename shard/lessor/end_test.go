@@ -81,6 +81,36 @@ func waitsForAShard(t *testing.T, version clusterversion.Version) {
 	}
 }
 
+func TestLeaseWaitsLongerForASlowShard(t *testing.T) {
+	all, m, x := shard.UserSpan(), shard.UserKey([]byte("m")), shard.UserKey([]byte("x"))
+	for name, c := range map[string]struct {
+		slowEnd            []byte
+		slowFor, silentFor time.Duration
+		want               []int
+	}{
+		"slow":                   {all.End, slowWaitMax - time.Second, 0, []int{6}},
+		"stuck":                  {all.End, slowWaitMax + time.Second, 0, []int{3, 3}},
+		"slow, then an election": {all.End, 20 * time.Second, gapWaitMax - time.Second, []int{6}},
+		"slow, then an outage":   {all.End, 20 * time.Second, gapWaitMax + time.Second, []int{3, 3}},
+		"slow beside an outage":  {x, gapWaitMax + time.Second, 0, []int{3, 3}},
+	} {
+		w := worldAt(clusterversion.V12)
+		for id := range shard.LeaseID(2) { // the first wait does not count towards the second
+			w.attach(id+1, 6, "az")
+			w.deletes, w.answering.End, w.slow = nil, m, []shard.Span{{Start: m, End: c.slowEnd}}
+			w.ask(shard.KindRevoke, id+1)
+			w.Advance(c.slowFor)
+			w.slow = nil
+			w.Advance(c.silentFor)
+			w.answering = all
+			w.Advance(time.Second)
+			if !slices.Equal(w.deletes, c.want) || w.Stats().Leases != 0 {
+				t.Errorf("%s: deletes of %v keys, %+v", name, w.deletes, w.Stats())
+			}
+		}
+	}
+}
+
 func TestSmallLeasesEndAtOneRevisionWhereverPagesEnd(t *testing.T) { inBothForms(t, endAtOneRevision) }
 
 func endAtOneRevision(t *testing.T, version clusterversion.Version) {

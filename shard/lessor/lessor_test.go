@@ -37,6 +37,7 @@ type world struct {
 
 	keys           []shard.LeasedKey // in order
 	answering      shard.Span
+	slow           []shard.Span
 	searches       int
 	pageKeys       int
 	holdLaterPages bool
@@ -133,6 +134,9 @@ func (w *world) findLeased(q *shard.LeaseRequest, reply func(shard.LeaseResult, 
 		return
 	}
 	res := shard.LeaseResult{Spans: []shard.Span{w.answering}}
+	if q.Ending {
+		res.SlowSpans = w.slow
+	}
 	for _, k := range w.keys {
 		if !slices.Contains(q.IDs, k.Lease) || k.Compare(q.From) < 0 || !w.answering.Contains(k.Key) {
 			continue

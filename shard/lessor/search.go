@@ -95,6 +95,8 @@ type search struct {
 	done    func(*page) // nil once it was called
 	waiting int         // for nodes
 	repeats int
+	began   time.Duration
+	slow    []shard.Span // that the nodes have reported since the last ask
 }
 
 const (
@@ -102,6 +104,7 @@ const (
 	// A shard may be between two leaders, or in a split. So a gap is asked for again, a few times.
 	searchRepeatsMax = 2
 	searchPause      = 20 * time.Millisecond
+	slowPause        = 100 * time.Millisecond // before slow shards are asked again
 )
 
 // search finds a page of the keys of leases, whose IDs are in order. The page is closed up to the newest revision of a
@@ -114,7 +117,7 @@ func (t *term) search(request shard.LeaseRequest, done func(*page)) {
 				return
 			}
 			request.Closed = res.Revision
-			s := &search{page: page{closed: res.Revision}, t: t, request: request, done: done}
+			s := &search{page: page{closed: res.Revision}, t: t, request: request, done: done, began: t.cfg.Env.Now()}
 			s.ask()
 		})
 	})
@@ -123,6 +126,7 @@ func (t *term) search(request shard.LeaseRequest, done func(*page)) {
 func (s *search) ask() {
 	nodes := s.t.cfg.Nodes()
 	s.request.Start, s.waiting = s.firstGap(), len(nodes)
+	s.slow = nil
 	for _, node := range nodes {
 		s.t.cfg.KV.DoWith(shard.Command{Kind: shard.KindFindLeased, Leases: &s.request}, router.Options{Node: node, Timeout: searchTimeout}, func(res shard.Result, err error) {
 			s.t.submit(func() { s.answered(decodeResult(res, err)) })
@@ -136,10 +140,15 @@ func (s *search) answered(res shard.LeaseResult, err error) {
 	}
 	if err == nil {
 		s.add(&res)
+		s.slow = append(s.slow, res.SlowSpans...)
 	}
 	if !s.complete() {
 		if s.waiting > 0 {
 			return
+		}
+		onlySlow := s.lacksOnlySlowShards()
+		if onlySlow {
+			s.t.extendGapWait()
 		}
 		if bytes.Equal(s.firstGap(), s.request.Start) {
 			s.repeats++
@@ -148,10 +157,22 @@ func (s *search) answered(res shard.LeaseResult, err error) {
 			s.t.after(searchPause, s.ask)
 			return
 		}
+		// A new search would have a newer revision, which an overloaded shard would again fail to reach in time.
+		if onlySlow && s.t.cfg.Env.Now() < min(s.began, s.t.gapSince)+slowWaitMax {
+			s.t.after(slowPause, s.ask)
+			return
+		}
 	}
 	done := s.done
 	s.done = nil
 	done(&s.page)
+}
+
+// lacksOnlySlowShards reports whether every shard that is missing from the page has a leader that responds.
+func (s *search) lacksOnlySlowShards() bool {
+	led := page{spans: slices.Concat(s.spans, s.slow)}
+	slices.SortFunc(led.spans, compareSpans)
+	return led.complete()
 }
 
 func decodeResult(res shard.Result, err error) (shard.LeaseResult, error) {

@@ -3,6 +3,7 @@ package replica
 import (
 	"bytes"
 	"errors"
+	"maps"
 	"slices"
 	"sort"
 	"sync"
@@ -15,7 +16,9 @@ import (
 // leasedKeysSearch serves a KindFindLeased for all shards that this node leads.
 //
 // Invariant: the answer names a span only if the keys were read from a view that has all versions up to
-// LeaseRequest.Closed that the span will ever have.
+// LeaseRequest.Closed that the span will ever have. With LeaseRequest.Ending, that holds only for the versions
+// that name one of the leases. Any other version can only detach a key. So the answer may have too many keys but never
+// too few, and the lessor's deletes are conditional.
 //
 // That is what a scan at the revision waits for (read_at_revision.go). So each shard gets a read that waits like a scan
 // of its whole span, and reads nothing. Under a leader's lease that takes no message, and the group sleeps on. Then one
@@ -31,6 +34,7 @@ type leasedKeysSearch struct {
 	mu      sync.Mutex
 	waiting int // for shards; 0 once the view is to be opened
 	closed  []searchedShard
+	slow    map[shard.ID]shard.Span // of the shards that have not answered, or with ErrBusy; only if the leases are ending
 	timer   env.Timer
 }
 
@@ -48,7 +52,9 @@ const (
 
 func (s *Store) findLeased(q *shard.Request, request *shard.LeaseRequest, reply func(shard.Response)) {
 	id, size := q.ID, len(q.Command)
-	if !s.readBudget.take(size) {
+	if request.Ending {
+		s.readBudget.overdraw(size) // a rejection would look like an outage; the lessor has few searches in flight
+	} else if !s.readBudget.take(size) {
 		s.fail(id, shard.ErrBusy, reply)
 		return
 	}
@@ -90,6 +96,12 @@ func (f *leasedKeysSearch) closeShards() {
 		return
 	}
 	f.waiting = len(shards)
+	if f.request.Ending {
+		f.slow = make(map[shard.ID]shard.Span, len(shards))
+		for _, x := range shards {
+			f.slow[x.descriptor.ID] = x.descriptor.Span
+		}
+	}
 	f.timer = s.cfg.Env.AfterFunc(searchWaitMax+s.cfg.RoundTrip.Times(2), s.cfg.DiskPool, f.stopWaiting)
 	for _, x := range shards {
 		d := x.descriptor
@@ -107,6 +119,9 @@ func (f *leasedKeysSearch) shardAnswered(x searchedShard, err error) {
 	}
 	if err == nil || errors.Is(err, shard.ErrCompacted) { // nothing is written below the GC threshold any more
 		f.closed = append(f.closed, x)
+	}
+	if !errors.Is(err, shard.ErrBusy) {
+		delete(f.slow, x.descriptor.ID)
 	}
 	if f.waiting--; f.waiting == 0 {
 		f.timer.Stop()
@@ -132,7 +147,8 @@ func (f *leasedKeysSearch) readKeys() {
 	v := f.store.cfg.Engine.NewView()
 	// The view has the data of the descriptors that have not changed.
 	f.closed = slices.DeleteFunc(f.closed, func(x searchedShard) bool { return x.r.seq.changed(x.sequence) })
-	var res shard.LeaseResult
+	byStart := func(a, b shard.Span) int { return bytes.Compare(a.Start, b.Start) }
+	res := shard.LeaseResult{SlowSpans: slices.SortedFunc(maps.Values(f.slow), byStart)}
 	for _, x := range f.closed {
 		res.Spans = append(res.Spans, x.descriptor.Span)
 	}
@@ -148,9 +164,11 @@ func (f *leasedKeysSearch) readKeys() {
 }
 
 // searchPasses reports whether a search need not wait for a part: it is a sweep, or only deletes keys of other leases.
+// A search for ending leases passes every part that names none of them.
 func searchPasses(p *shard.Part, q *shard.LeaseRequest) bool {
-	return p.IsSweep() || (len(p.Prepare.Else) == 0 && !slices.ContainsFunc(p.Prepare.Then, func(o shard.BatchOp) bool {
+	matters := func(o shard.BatchOp) bool {
 		_, searched := slices.BinarySearch(q.IDs, o.Lease)
-		return o.Kind == shard.KindPut || o.Lease == 0 || searched
-	}))
+		return searched || (!q.Ending && (o.Kind == shard.KindPut || o.Lease == 0))
+	}
+	return p.IsSweep() || !(slices.ContainsFunc(p.Prepare.Then, matters) || slices.ContainsFunc(p.Prepare.Else, matters))
 }

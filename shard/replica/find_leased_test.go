@@ -48,6 +48,35 @@ func TestSearchAnswersForClosedShardsOnly(t *testing.T) {
 	expect("[b,f) [f,m) [m,z) c", h.groups...)
 }
 
+func TestSearchForEndingLeasesWaitsOnlyForTheirParts(t *testing.T) {
+	putWith := func(lease shard.LeaseID) []shard.BatchOp {
+		return []shard.BatchOp{{Kind: shard.KindPut, Key: []byte("\x02g"), Lease: lease}}
+	}
+	for name, c := range map[string]struct {
+		then, otherwise []shard.BatchOp
+		slow            int
+	}{
+		"no lease":            {then: putWith(0), otherwise: putWith(0)},
+		"another lease":       {then: putWith(6)},
+		"the lease":           {then: putWith(5), slow: 1},
+		"the lease otherwise": {then: putWith(0), otherwise: putWith(5), slow: 1},
+	} {
+		h := newTransactionTest(t, func(c *Config) { c.Leases = everyLeaseAlive{} })
+		x := &shard.Transaction{Attempt: deadAttempt(1), Age: deadAttempt(1), Anchor: []byte("\x02b"),
+			Op: shard.OpID{Session: 9, Sequence: 1}}
+		h.do(h.groups[1], shard.Command{Kind: shard.KindPrepare, Then: c.then, Else: c.otherwise, Transaction: x})
+		q := &shard.LeaseRequest{IDs: []shard.LeaseID{5}, Ending: true}
+		h.store.cfg.Revisions.Allocate(1, func(first shard.Revision, _ error) { q.Closed = first })
+		var a answer
+		h.store.ExecuteTrusted(request(shard.Target{}, shard.Command{Kind: shard.KindFindLeased, Leases: q}), a.take)
+		h.settle(searchWaitMax+20*time.Millisecond, h.groups[1:]...) // the first shard is always slow
+		res, err := shard.DecodeLeaseResult(a.response(t).Result.Value)
+		if err != nil || len(res.SlowSpans) != 1+c.slow || len(res.Spans) != 2-c.slow {
+			t.Errorf("%s: searched %v, slow %v, %v", name, res.Spans, res.SlowSpans, err)
+		}
+	}
+}
+
 // orphanReports records the leases that a store names to the lessor.
 type orphanReports struct {
 	Shards
