@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 // Shards, clients and keys grow in proportion to the nodes, so a node has the same work in every cluster. With a fixed number
@@ -100,12 +101,12 @@ func scaleOut(ctx context.Context, cluster *testCluster, r *report) error {
 	limit, err := limitProcessors(cluster.endpoints, nodeCores())
 	switch {
 	case err == nil:
-		defer limit.remove()
+		defer limit.Remove()
 	case cluster.Scale.Strict:
-		return fmt.Errorf("%w; run this as root on Linux, with a writable %s", err, cgroupRoot)
+		return fmt.Errorf("%w; run this as root on Linux, with a writable %s", err, localcluster.CgroupRoot)
 	default:
 		cluster.logf("the nodes are not limited, so more of them will not carry more: %v", err)
-		limit = &processorLimit{}
+		limit = &localcluster.CPULimit{}
 	}
 	var figures []loadFigures
 	for _, l := range writeLoads {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 // loadFigures are the results of one load on one cluster.
@@ -49,12 +50,12 @@ func (f *loadFigures) busiest() nodeFigures {
 type reading struct {
 	at             time.Time
 	writes, events uint64
-	cpuSeconds     []float64      // of the nodes, in the order of the endpoints
-	periods        []quotaPeriods // likewise; nil without a limit
+	cpuSeconds     []float64                   // of the nodes, in the order of the endpoints
+	periods        []localcluster.QuotaPeriods // likewise; nil without a limit
 	idleSeconds    float64
 }
 
-func (l *runningLoad) read(limit *processorLimit) (r reading, err error) {
+func (l *runningLoad) read(limit *localcluster.CPULimit) (r reading, err error) {
 	r = reading{at: time.Now(), writes: l.writes.Load(), events: l.events.Load()}
 	proc, err := procfs.NewDefaultFS()
 	if err != nil {
@@ -72,7 +73,7 @@ func (l *runningLoad) read(limit *processorLimit) (r reading, err error) {
 		}
 		r.cpuSeconds = append(r.cpuSeconds, stat.CPUTime())
 	}
-	r.periods, err = limit.periods()
+	r.periods, err = limit.Periods()
 	return r, err
 }
 
@@ -87,7 +88,8 @@ func figuresBetween(before, after *reading) (loadFigures, error) {
 	for i, cpu := range after.cpuSeconds {
 		one := nodeFigures{Cores: (cpu - before.cpuSeconds[i]) / seconds}
 		if after.periods != nil {
-			one.Throttled = float64(after.periods[i].throttled-before.periods[i].throttled) / float64(max(after.periods[i].all-before.periods[i].all, 1))
+			one.Throttled = float64(after.periods[i].Throttled-before.periods[i].Throttled) /
+				float64(max(after.periods[i].All-before.periods[i].All, 1))
 		}
 		f.Nodes = append(f.Nodes, one)
 	}

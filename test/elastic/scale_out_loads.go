@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 // writeLoad is a closed loop of writes, spread evenly over all shards.
@@ -62,7 +63,8 @@ type runningLoad struct {
 }
 
 // measureLoad runs a load for the warmup and the window. A write that fails ends it with an error.
-func (cluster *testCluster) measureLoad(ctx context.Context, kind writeLoad, limit *processorLimit) (f loadFigures, err error) {
+func (cluster *testCluster) measureLoad(ctx context.Context, kind writeLoad,
+	limit *localcluster.CPULimit) (f loadFigures, err error) {
 	l := &runningLoad{writeLoad: kind, cluster: cluster}
 	defer l.close()
 	if err := l.open(ctx); err != nil {
@@ -84,7 +86,7 @@ func (cluster *testCluster) measureLoad(ctx context.Context, kind writeLoad, lim
 	return f, nil
 }
 
-func (l *runningLoad) run(ctx context.Context, limit *processorLimit) (f loadFigures, err error) {
+func (l *runningLoad) run(ctx context.Context, limit *localcluster.CPULimit) (f loadFigures, err error) {
 	group, ctx := errgroup.WithContext(ctx)
 	watchCtx, stopWatches := context.WithCancel(ctx)
 	defer stopWatches()
@@ -104,7 +106,7 @@ func (l *runningLoad) run(ctx context.Context, limit *processorLimit) (f loadFig
 	return f, err
 }
 
-func (l *runningLoad) measureWindow(ctx context.Context, limit *processorLimit) (loadFigures, error) {
+func (l *runningLoad) measureWindow(ctx context.Context, limit *localcluster.CPULimit) (loadFigures, error) {
 	var readings [2]reading
 	for i, pause := range []time.Duration{loadWarmup, l.cluster.Scale.ScaleOut.Window} {
 		if !bench.Sleep(ctx, pause) {

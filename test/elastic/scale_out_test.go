@@ -1,14 +1,13 @@
 package main
 
 import (
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 func TestIsBalanced(t *testing.T) {
@@ -37,8 +36,10 @@ func TestFiguresBetween(t *testing.T) {
 	node := func(id uint64, frames float64) *pb.NodeInfo {
 		return &pb.NodeInfo{Id: id, Counters: map[string]float64{"peer_frames_sent_total": frames}}
 	}
-	before := reading{writes: 50, cpuSeconds: []float64{1, 1}, periods: []quotaPeriods{{10, 10}, {10, 0}}}
-	after := reading{at: before.at.Add(2 * time.Second), writes: 250, cpuSeconds: []float64{1.5, 2}, periods: []quotaPeriods{{110, 35}, {110, 100}}}
+	before := reading{writes: 50, cpuSeconds: []float64{1, 1},
+		periods: []localcluster.QuotaPeriods{{All: 10, Throttled: 10}, {All: 10}}}
+	after := reading{at: before.at.Add(2 * time.Second), writes: 250, cpuSeconds: []float64{1.5, 2},
+		periods: []localcluster.QuotaPeriods{{All: 110, Throttled: 35}, {All: 110, Throttled: 100}}}
 	f, err := figuresBetween(&before, &after)
 	f.addReports(nodeReports{nodes: []*pb.NodeInfo{node(1, 10), node(2, 10)}}, nodeReports{nodes: []*pb.NodeInfo{node(1, 60), node(2, 110)}, metaLeader: 1}, 400)
 	want := []nodeFigures{{Node: 1, MetaLeader: true, Cores: 0.25, Throttled: 0.25}, {Node: 2, Cores: 0.5, Throttled: 1}}
@@ -70,18 +71,6 @@ func TestVerdictOfScaleOut(t *testing.T) {
 		}, true)
 		if got := strings.Join(r.Failures, "\n"); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%+v: %q", c, got)
-		}
-	}
-}
-
-func TestQuotaPeriods(t *testing.T) {
-	for _, text := range []string{"nr_periods 7\nnr_throttled 5\nthrottled_time 1\n", "usage_usec 9\nnr_periods 7\nnr_throttled 5\n"} { // versions 1 and 2
-		l := processorLimit{folders: []string{t.TempDir()}}
-		if err := os.WriteFile(filepath.Join(l.folders[0], "cpu.stat"), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if got, err := l.periods(); err != nil || !slices.Equal(got, []quotaPeriods{{7, 5}}) {
-			t.Errorf("%q: %v, %v", text, got, err)
 		}
 	}
 }

@@ -69,7 +69,7 @@ func spread(ctx context.Context, cluster *testCluster, r *report) error {
 	limit, err := limitProcessors(cluster.endpoints, spreadProcessors*float64(runtime.NumCPU()))
 	switch {
 	case err == nil:
-		defer limit.remove()
+		defer limit.Remove()
 	case cluster.Scale.Strict:
 		return fmt.Errorf("%w; run this as root", err)
 	default:
