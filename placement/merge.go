@@ -69,7 +69,7 @@ func (m *MergePolicy) SmallAndCold(left, right *Shard) bool {
 func bytesTogether(left, right *Shard) uint64 { return addSaturated(left.Bytes, right.Bytes) }
 
 func loadTogether(left, right *Shard) float64 {
-	return left.Load.Reads + left.Load.Writes + right.Load.Reads + right.Load.Writes
+	return left.Load.weighted() + right.Load.weighted()
 }
 
 // Pair is two neighbours that are being merged. Left absorbs Right.
@@ -244,7 +244,8 @@ func (p *Plan) whyNoCandidates(left, right *Shard) string {
 	case bytes > m.bytesMax():
 		return fmt.Sprintf("together they have about %s, and the limit is %s (setting merge.size, and a quarter of split.size)", words.Size(bytes), words.Size(m.bytesMax()))
 	case load >= m.loadMax():
-		return fmt.Sprintf("together they serve %.0f requests per second, and the limit is %.0f (at most a tenth of the setting split.load)", load, m.loadMax())
+		return fmt.Sprintf("together their load counts as %.0f requests per second, and the limit is %.0f "+
+			"(at most a tenth of the setting split.load)", load, m.loadMax())
 	}
 	return ""
 }

@@ -24,7 +24,7 @@ func (s *Shard) replicaCost() int64 { return replicaBaseCost + int64(min(s.Bytes
 
 // leaderCost returns what leading the shard costs a node, in operations per second.
 func (s *Shard) leaderCost() int64 {
-	served := s.Load.Reads + s.Load.Writes
+	served := s.Load.weighted()
 	if !(served > 0) { // negative, or not a number
 		return leaderBaseCost
 	}

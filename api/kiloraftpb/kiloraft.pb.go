@@ -2769,6 +2769,8 @@ type ReplicaInfo struct {
 	ReadsPerSecond        float64 `protobuf:"fixed64,19,opt,name=reads_per_second,json=readsPerSecond,proto3" json:"reads_per_second,omitempty"`
 	WritesPerSecond       float64 `protobuf:"fixed64,20,opt,name=writes_per_second,json=writesPerSecond,proto3" json:"writes_per_second,omitempty"`
 	BytesWrittenPerSecond float64 `protobuf:"fixed64,21,opt,name=bytes_written_per_second,json=bytesWrittenPerSecond,proto3" json:"bytes_written_per_second,omitempty"`
+	// For a leader, from cluster version 12 on: how many more requests its large reads count as in placement.
+	ExtraReadsPerSecond float64 `protobuf:"fixed64,33,opt,name=extra_reads_per_second,json=extraReadsPerSecond,proto3" json:"extra_reads_per_second,omitempty"`
 	// For a leader whose shard exceeds split.size, or split.load while processors are its bottleneck: the
 	// split suggestion, which is a full key and the reason, or why no key would help.
 	SplitKey       []byte    `protobuf:"bytes,22,opt,name=split_key,json=splitKey,proto3" json:"split_key,omitempty"`
@@ -2960,6 +2962,13 @@ func (x *ReplicaInfo) GetWritesPerSecond() float64 {
 func (x *ReplicaInfo) GetBytesWrittenPerSecond() float64 {
 	if x != nil {
 		return x.BytesWrittenPerSecond
+	}
+	return 0
+}
+
+func (x *ReplicaInfo) GetExtraReadsPerSecond() float64 {
+	if x != nil {
+		return x.ExtraReadsPerSecond
 	}
 	return 0
 }
@@ -12346,7 +12355,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x05lease\x18\b \x01(\bR\x05lease\x12\x1c\n" +
 	"\trestoring\x18\t \x01(\bR\trestoring\x12)\n" +
 	"\x10under_replicated\x18\n" +
-	" \x01(\bR\x0funderReplicated\"\xd7\b\n" +
+	" \x01(\bR\x0funderReplicated\"\x8c\t\n" +
 	"\vReplicaInfo\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\x04R\areplica\x12\x12\n" +
@@ -12372,7 +12381,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x05check\x18\x12 \x01(\v2\x19.kiloraft.v1.ReplicaCheckR\x05check\x12(\n" +
 	"\x10reads_per_second\x18\x13 \x01(\x01R\x0ereadsPerSecond\x12*\n" +
 	"\x11writes_per_second\x18\x14 \x01(\x01R\x0fwritesPerSecond\x127\n" +
-	"\x18bytes_written_per_second\x18\x15 \x01(\x01R\x15bytesWrittenPerSecond\x12\x1b\n" +
+	"\x18bytes_written_per_second\x18\x15 \x01(\x01R\x15bytesWrittenPerSecond\x123\n" +
+	"\x16extra_reads_per_second\x18! \x01(\x01R\x13extraReadsPerSecond\x12\x1b\n" +
 	"\tsplit_key\x18\x16 \x01(\fR\bsplitKey\x12!\n" +
 	"\fsplit_reason\x18\x17 \x01(\tR\vsplitReason\x12#\n" +
 	"\rsplit_refusal\x18\x18 \x01(\tR\fsplitRefusal\x12.\n" +

@@ -42,6 +42,7 @@ func (s *shardState) updateLoad(node shard.NodeID, r *ReplicaReport, now time.Du
 		weight := 1 - math.Exp(-float64(now-h.updatedAt)/float64(loadTimeConstant))
 		s.Load.Reads += weight * (r.Load.Reads - s.Load.Reads)
 		s.Load.Writes += weight * (r.Load.Writes - s.Load.Writes)
+		s.Load.ExtraReads += weight * (r.Load.ExtraReads - s.Load.ExtraReads)
 	}
 	s.RecentWrites, s.RecentBytes = r.Load.Writes, r.BytesWritten
 	h.updatedAt = max(now, 1)

@@ -26,6 +26,7 @@ type read struct {
 	confirmed    bool                // the leadership, and the commit index of then is applied
 	closed       shard.Revision      // of a scan of the latest state: allocated before it was confirmed, and no write up to it is on its way
 	buildWait    buildWait           // of a count; see countBuilder
+	walked       uint64              // keys that a count has read because no index has them
 	blockedUntil time.Duration       // see blockedQueue
 	holder       shard.AttemptID     // of the last part that deletes a value which the read has found
 
@@ -200,6 +201,7 @@ func (rd *read) serve(v view) {
 	}
 	if err == nil && rd.command.Kind != shard.KindFindLeased && rd.command.Kind != shard.KindUsage {
 		r.tracker.CountRead(&rd.command, res.Resume)
+		r.tracker.CountRows(&rd.command, &res, rd.walked)
 		if !r.leadership.Load().Leading {
 			addTo(&r.store.stats.FollowerReads, 1)
 		}

@@ -28,7 +28,7 @@ func (rd *read) count(v view, span shard.Span, at shard.Revision) (keys uint64, 
 		if rd.mayLeaveToLeader() && r.tracker.KeysMax() > pageWalkedKeysMax {
 			return 0, nil, errIndexNotBuilt
 		}
-		keys, resume, err = r.store.walkKeys(v, span, at)
+		keys, resume, err = rd.walkKeys(v, span, at)
 		// The child of a split has only an estimate of what was written to it.
 		if least := r.store.cfg.Counts.indexedKeysMin(); keys > least && r.shardID != shard.MetaID {
 			r.group.RunOnTurn(r.openCountIndex, func(error) {})
@@ -80,7 +80,7 @@ func (rd *read) countWithIndex(x *keycount.Index, v view, span shard.Span, at sh
 		case gap.Unbuilt && rd.buildWait == notWaited:
 			return 0, nil, errIndexNotBuilt
 		}
-		n, resume, err := rd.r.store.walkKeys(v, gap.Span, at)
+		n, resume, err := rd.walkKeys(v, gap.Span, at)
 		if err != nil || resume != nil {
 			return keys + n, resume, err
 		}
@@ -90,9 +90,10 @@ func (rd *read) countWithIndex(x *keycount.Index, v view, span shard.Span, at sh
 }
 
 // walkKeys counts one page of keys by reading them.
-func (s *Store) walkKeys(v view, span shard.Span, at shard.Revision) (keys uint64, resume []byte, err error) {
+func (rd *read) walkKeys(v view, span shard.Span, at shard.Revision) (keys uint64, resume []byte, err error) {
 	keys, resume, err = v.Count(span, at)
-	addTo(&s.stats.KeysWalked, keys)
+	addTo(&rd.r.store.stats.KeysWalked, keys)
+	rd.walked += keys
 	return keys, resume, err
 }
 

@@ -56,6 +56,25 @@ func (s *Sampler) ShouldSample() bool { return s.countdown.Add(-1) == 0 }
 func (s *Sampler) Add(start, end []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.addLocked(start, end)
+}
+
+// AddWeighted offers a request that counts as weight requests, so the sample may have it several times. A sampler is
+// used either with this method or with ShouldSample and Add. keys is called only if the request is sampled.
+func (s *Sampler) AddWeighted(weight int64, keys func() (start, end []byte)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if weight >= s.countdown.Load() {
+		start, end := keys()
+		for weight >= s.countdown.Load() {
+			weight -= s.countdown.Load()
+			s.addLocked(start, end)
+		}
+	}
+	s.countdown.Add(-weight)
+}
+
+func (s *Sampler) addLocked(start, end []byte) {
 	i := len(s.sample)
 	if i < s.size {
 		s.sample = s.sample[:i+1] // with the memory of an earlier window

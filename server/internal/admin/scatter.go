@@ -84,7 +84,8 @@ func (v *clusterView) placementView() placement.View {
 		}
 		s := &placement.Shard{Descriptor: d, Leader: shard.NodeID(sh.LeaderNode), Bytes: sh.Bytes, Restoring: sh.Restoring}
 		if leader := leaderReport(sh); leader != nil {
-			s.Load = placement.Load{Reads: leader.ReadsPerSecond, Writes: leader.WritesPerSecond}
+			s.Load = placement.Load{Reads: leader.ReadsPerSecond, Writes: leader.WritesPerSecond,
+				ExtraReads: leader.ExtraReadsPerSecond}
 			s.Commit = leader.Commit
 			for _, p := range leader.Progress {
 				s.Progress = append(s.Progress, placement.Progress{Replica: shard.ReplicaID(p.Replica), Match: p.Match, Active: p.Active, Snapshot: p.Snapshot})

@@ -20,6 +20,9 @@ import (
 type loadCounters struct {
 	// Since the start.
 	reads, writes, bytesWritten atomic.Uint64
+	extraReads                  atomic.Uint64 // see load_extra.go
+
+	extraSampler atomic.Pointer[splitkey.Sampler] // of the extra reads; nil whenever sampler is
 
 	monitored  atomic.Bool                      // loadMonitor looks at the replica
 	sampler    atomic.Pointer[splitkey.Sampler] // nil while keys are not sampled
@@ -31,12 +34,16 @@ type loadCounters struct {
 type Load struct {
 	Reads, Writes float64 // per second; a batch and a page of a scan are one each
 	BytesWritten  float64 // per second, of the writes' encoded commands
+	// ExtraReads is how many more requests per second the large reads count as. Short bursts do not raise it.
+	ExtraReads float64
 	// HotKeys are the keys with the most requests, the hottest first; at most splitkey.HotKeysMax.
 	// Scans and batches of several keys do not count. A follower reports none.
 	HotKeys []splitkey.HotKey
 }
 
 func (l *Load) requests() float64 { return l.Reads + l.Writes }
+
+func (l *Load) weighted() float64 { return l.requests() + l.ExtraReads }
 
 // Load returns the replica's load. HotKeys is shared: do not modify it.
 func (t *Tracker) Load() Load {
@@ -87,10 +94,11 @@ func (t *Tracker) ownShare(c *shard.Command) *shard.Command {
 }
 
 // requestCounts are the values of loadCounters at one time.
-type requestCounts struct{ reads, writes, bytesWritten uint64 }
+type requestCounts struct{ reads, writes, bytesWritten, extraReads uint64 }
 
 func (l *loadCounters) counts() requestCounts {
-	return requestCounts{reads: l.reads.Load(), writes: l.writes.Load(), bytesWritten: l.bytesWritten.Load()}
+	return requestCounts{reads: l.reads.Load(), writes: l.writes.Load(), bytesWritten: l.bytesWritten.Load(),
+		extraReads: l.extraReads.Load()}
 }
 
 func (c requestCounts) requests() uint64 { return c.reads + c.writes }
@@ -126,7 +134,7 @@ const (
 	// Keys are sampled only for the busiest replicas that this node leads: at most
 	// sampledReplicasMax, each with at least sampledRateMin requests per second. That bounds the
 	// memory. The windows of one replica take 70 KiB if keys are short, and 0.8 MiB if all
-	// requests are for ranges of long keys.
+	// requests are for ranges of long keys. Extra reads can double that.
 	sampledReplicasMax = 64
 	sampledRateMin     = 5.0
 	// idleRate is the requests per second below which a replica is not monitored any more.
@@ -207,13 +215,13 @@ func (k *loadMonitor) removeIdle() bool {
 func (k *loadMonitor) chooseSampled(now time.Duration) {
 	var busy []*monitoredReplica
 	for _, w := range k.replicas {
-		if w.load.requests() >= sampledRateMin && w.t.replica.Status().canSuggestSplit() {
+		if w.load.weighted() >= sampledRateMin && w.t.replica.Status().canSuggestSplit() {
 			busy = append(busy, w)
 		} else {
 			w.stopSampling()
 		}
 	}
-	slices.SortStableFunc(busy, func(a, b *monitoredReplica) int { return cmp.Compare(b.load.requests(), a.load.requests()) })
+	slices.SortStableFunc(busy, func(a, b *monitoredReplica) int { return cmp.Compare(b.load.weighted(), a.load.weighted()) })
 	for i, w := range busy {
 		if i < sampledReplicasMax {
 			w.startSampling(now)
@@ -228,21 +236,35 @@ type monitoredReplica struct {
 	t      *Tracker
 	counts requestCounts // at the last tick
 	load   Load
+	extra  recentRates // of extra reads
 
 	// Set while keys are sampled:
-	version        uint64 // of the epoch; all below is for its span
-	windowStart    time.Duration
-	requestsBefore uint64   // requests counted before the window
-	windows        []window // complete ones, the oldest first
-	splitKey       []byte   // set if the load is too much and a key is good enough
-	refusal        string   // set if the load is too much and no key is good enough: why
+	version     uint64 // of the epoch; all below is for its span
+	windowStart time.Duration
+	before      requestCounts // at the start of the window
+	windows     []window      // complete ones, the oldest first
+	splitKey    []byte        // set if the load is too much and a key is good enough
+	refusal     string        // set if the load is too much and no key is good enough: why
 }
 
 // window is the sample of a complete window.
 type window struct {
-	sample   []splitkey.Access
-	requests uint64
-	length   time.Duration
+	requests, extraReads sampledCount
+	length               time.Duration
+}
+
+// sampledCount is a number of requests, and a uniform sample of them.
+type sampledCount struct {
+	count  uint64
+	sample []splitkey.Access
+}
+
+func (c *sampledCount) appendTo(sample []splitkey.Request, window int) []splitkey.Request {
+	for _, a := range c.sample {
+		weight := float64(c.count) / float64(len(c.sample))
+		sample = append(sample, splitkey.Request{Access: a, Weight: weight, Late: window >= windowsKept-windowsLate})
+	}
+	return sample
 }
 
 // loadReport is what others see of a replica's load. It is immutable.
@@ -266,6 +288,8 @@ func (w *monitoredReplica) updateRates(passed time.Duration) {
 	follow(&w.load.Reads, counts.reads, w.counts.reads)
 	follow(&w.load.Writes, counts.writes, w.counts.writes)
 	follow(&w.load.BytesWritten, counts.bytesWritten, w.counts.bytesWritten)
+	w.extra.add(float64(counts.extraReads-w.counts.extraReads) / passed.Seconds())
+	w.load.ExtraReads = w.extra.median()
 	w.counts = counts
 }
 
@@ -277,13 +301,16 @@ func (w *monitoredReplica) startSampling(now time.Duration) {
 		return
 	}
 	w.stopSampling()
-	w.version, w.windowStart, w.requestsBefore = version, now, w.counts.requests()
-	l.sampler.Store(splitkey.NewSampler(w.t.m.cfg.Env.Uint64()))
+	w.version, w.windowStart, w.before = version, now, w.counts
+	seed := w.t.m.cfg.Env.Uint64()
+	l.sampler.Store(splitkey.NewSampler(seed))
+	l.extraSampler.Store(splitkey.NewSampler(^seed))
 }
 
 // stopSampling also discards the samples and the split key.
 func (w *monitoredReplica) stopSampling() {
 	w.t.load.sampler.Store(nil)
+	w.t.load.extraSampler.Store(nil)
 	w.windows, w.splitKey, w.refusal, w.load.HotKeys = nil, nil, "", nil
 }
 
@@ -298,14 +325,17 @@ func (w *monitoredReplica) update(now time.Duration, limit float64) {
 
 // endWindow ends the window and begins the next one.
 func (w *monitoredReplica) endWindow(s *splitkey.Sampler, now time.Duration) {
-	var spare []splitkey.Access
+	var x window // reuses the memory of the oldest window
 	if len(w.windows) == windowsKept {
-		spare = w.windows[0].sample
+		x = w.windows[0]
 		w.windows = w.windows[:copy(w.windows, w.windows[1:])]
 	}
-	requests := w.counts.requests()
-	w.windows = append(w.windows, window{sample: s.NextWindow(spare), requests: requests - w.requestsBefore, length: now - w.windowStart})
-	w.windowStart, w.requestsBefore = now, requests
+	extra := w.t.load.extraSampler.Load()
+	x.requests = sampledCount{w.counts.requests() - w.before.requests(), s.NextWindow(x.requests.sample)}
+	x.extraReads = sampledCount{w.counts.extraReads - w.before.extraReads, extra.NextWindow(x.extraReads.sample)}
+	x.length = now - w.windowStart
+	w.windows = append(w.windows, x)
+	w.windowStart, w.before = now, w.counts
 }
 
 // evaluate finds the hot keys, and the split key if the load was too much in all windows.
@@ -315,10 +345,14 @@ func (w *monitoredReplica) evaluate(limit float64) {
 	before := w.splitKey != nil || w.refusal != ""
 	w.splitKey, w.refusal = nil, ""
 	if limit > 0 && len(w.windows) == windowsKept && w.lowestRate() >= limit {
+		for i := range w.windows {
+			sample = w.windows[i].extraReads.appendTo(sample, i)
+		}
 		key, refusal := splitkey.ByLoad(sample, w.t.replica.Status().Descriptor.Span)
 		w.splitKey, w.refusal = bytes.Clone(key), refusal // the windows' memory is reused
 		if !before {
 			w.t.m.cfg.Logger.Info("a shard has the load to be split, should processors be its bottleneck", "shard", uint64(w.t.shardID), "requests_per_second", int(w.load.requests()),
+				"extra_reads_per_second", int(w.load.ExtraReads),
 				"split_at", shard.AbbreviateKey(w.splitKey), "refusal", refusal)
 		}
 	}
@@ -331,21 +365,19 @@ func (w *monitoredReplica) mergedSample() (sample []splitkey.Request, seconds fl
 	for i := range w.windows {
 		x := &w.windows[i]
 		seconds += x.length.Seconds()
-		for _, a := range x.sample {
-			sample = append(sample, splitkey.Request{Access: a, Weight: float64(x.requests) / float64(len(x.sample)), Late: i >= windowsKept-windowsLate})
-		}
+		sample = x.requests.appendTo(sample, i)
 	}
 	// The users of the sample sort it again, which is cheap if it is sorted.
 	slices.SortFunc(sample, func(a, b splitkey.Request) int { return bytes.Compare(a.Start, b.Start) })
 	return sample, seconds
 }
 
-// lowestRate returns the requests per second of the window with the fewest.
+// lowestRate returns the requests per second of the window with the fewest, including extra reads.
 func (w *monitoredReplica) lowestRate() float64 {
 	lowest := math.Inf(1)
 	for i := range w.windows {
 		x := &w.windows[i]
-		lowest = min(lowest, float64(x.requests)/x.length.Seconds())
+		lowest = min(lowest, float64(x.requests.count+x.extraReads.count)/x.length.Seconds())
 	}
 	return lowest
 }
