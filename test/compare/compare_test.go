@@ -22,7 +22,6 @@ func TestReport(t *testing.T) {
 	}
 	r.add(bench.Put, 64, "one shard", &load.Result{Errors: 7, FirstErrors: []string{"timed out"}, OpsPerSec: 3000})
 	r.Idle = []idleFigures{{System: "etcd", FormSeconds: 2.2, CorePercent: 1.23, MemoryBytes: 100 << 20}, {System: "48 shards", Failure: "not ready"}}
-	r.Overload = []overloadFigures{{System: "one shard", PeakPerSec: 10_000, GoodPerSec: 9000, P99Millis: 5000, PeakMicros: 33, OverloadMicros: 40, MemoryBefore: 100 << 20, MemoryPeak: 300 << 20, RecoverySeconds: -1}}
 	var b strings.Builder
 	if err := r.write(&b, false); err != nil {
 		t.Fatal(err)
@@ -31,7 +30,6 @@ func TestReport(t *testing.T) {
 		"| operation | clients |  etcd | one shard | ratio | 48 shards | ratio | spread |      p99, ms | server CPU, µs |     written, B |\n" +
 			"|-----------|--------:|------:|----------:|------:|----------:|------:|-------:|-------------:|---------------:|---------------:|\n" +
 			"| put       |      64 | 1,000 |     3,000 |   3.0 |         – |     – |  ±10 % | 20 / 4.2 / – |   150 / 50 / – | 12,300 / 0 / – |\n",
-		"| one shard |       10,000 |              9,000 |  90 % |      0 |   5,000 |        33 → 40 |   100 → 300 |           never |\n",
 		"| etcd      |         2 s |              1.2 |         100 |              – |\n",
 		"| 48 shards |   not ready |                – |           – |              – |\n",
 		"ERRORS: one shard, put, 64 clients, round 4: 7 operations failed; the first: timed out\n",

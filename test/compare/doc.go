@@ -52,8 +52,10 @@
 // The part `growth`, not a default one, measures how the costs of one node grow from 3 to 300 million keys. It keeps
 // its stores and their results.
 //
-// The part `overload` asks each store for ten times what it can serve, and the part `idle` measures
-// clusters without any load, once each.
+// The part `overload` offers each store up to ten times its peak, with and without CPU quotas (overload_flood.go). It
+// counts the sessions, elections and watches that other clients lose (overload_bystanders.go). It has one round.
+//
+// The part `idle` measures clusters without any load, once each.
 //
 // The part `watch` takes about twelve minutes, with one turn for each store. -watch selects its steps:
 //
@@ -78,7 +80,7 @@
 //	operations  the load of Kubernetes on 10 million objects, through restarts, a death, replacements and a backup
 //	survive     the load of Kubernetes on 10 million objects, while a node is killed, returns and catches up
 //
-// -charts draws the results of the workloads, of distance, of sustained and of growth with package chart.
+// -charts draws the results of the workloads, of distance, of sustained, of overload and of growth with package chart.
 //
 // `make compare` measures the build that `make release` ships. For another one: bin/compare -kiloraft BINARY.
 package main

@@ -40,9 +40,11 @@ type etcdAPI struct {
 	calls        atomic.Uint64
 }
 
-func dialEtcdAPI(c *cluster) (*etcdAPI, error) {
+func dialEtcdAPI(c *cluster) (*etcdAPI, error) { return dialEndpoints(c.endpoints()) }
+
+func dialEndpoints(addresses []string) (*etcdAPI, error) {
 	e := &etcdAPI{}
-	for _, address := range c.endpoints() {
+	for _, address := range addresses {
 		conn, err := kubernetes.Dial(address, insecure.NewCredentials())
 		if err != nil {
 			e.close()
@@ -59,9 +61,9 @@ func (e *etcdAPI) close() {
 	}
 }
 
-func (e *etcdAPI) kv() pb.KVClient {
-	return pb.NewKVClient(e.conns[e.calls.Add(1)%uint64(len(e.conns))])
-}
+func (e *etcdAPI) conn() *grpc.ClientConn { return e.conns[e.calls.Add(1)%uint64(len(e.conns))] }
+
+func (e *etcdAPI) kv() pb.KVClient { return pb.NewKVClient(e.conn()) }
 
 func (e *etcdAPI) Put(ctx context.Context, key, value []byte, _ ...client.CallOption) (client.Revision, error) {
 	answer, err := e.kv().Put(ctx, &pb.PutRequest{Key: key, Value: value})
@@ -80,6 +82,17 @@ func (f rangeFill) String() string {
 	return fmt.Sprintf("%s keys of %s B", words.Count(f.keys), words.Count(f.valueBytes))
 }
 
+// txn returns the transaction that writes a batch of rangeBatchKeys keys.
+func (f rangeFill) txn(batch int) *pb.TxnRequest {
+	txn := &pb.TxnRequest{}
+	for i := batch * rangeBatchKeys; i < min((batch+1)*rangeBatchKeys, f.keys); i++ {
+		put := &pb.PutRequest{Key: rangeKey(i * f.stride), Value: kubernetes.Content(rand.Uint64(), f.valueBytes),
+			Lease: f.lease}
+		txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
+	}
+	return txn
+}
+
 // fill writes transactions of neighbouring keys in a random order. The values are text, which compresses as Kubernetes' objects do.
 func (e *etcdAPI) fill(ctx context.Context, f rangeFill) error {
 	group, groupCtx := errgroup.WithContext(ctx)
@@ -89,12 +102,7 @@ func (e *etcdAPI) fill(ctx context.Context, f rangeFill) error {
 			break
 		}
 		group.Go(func() error {
-			txn := &pb.TxnRequest{}
-			for i := batch * rangeBatchKeys; i < min((batch+1)*rangeBatchKeys, f.keys); i++ {
-				put := &pb.PutRequest{Key: rangeKey(i * f.stride), Value: kubernetes.Content(rand.Uint64(), f.valueBytes), Lease: f.lease}
-				txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
-			}
-			if _, err := e.kv().Txn(groupCtx, txn); err != nil {
+			if _, err := e.kv().Txn(groupCtx, f.txn(batch)); err != nil {
 				return fmt.Errorf("filling: %w", err)
 			}
 			return nil

@@ -46,6 +46,7 @@ type config struct {
 	standby         standbyConfig
 	watchSteps      []string
 	watchEvents     uint64
+	overload        overloadConfig
 	idleShards      []int
 	groups          groupsConfig
 	faults          faultsConfig
@@ -95,10 +96,10 @@ func (c *config) addCommonFlags(f *flags) {
 		c.release = &wanted
 		return err
 	})
-	f.Func("binary", "also measure the Kiloraft `NAME=PATH` in the workloads and the parts guarded, calls, everyday, groups, expiry and large; "+
-		"may be repeated", c.addBinary)
+	f.Func("binary", "also measure the Kiloraft `NAME=PATH` in the workloads and the parts guarded, calls, "+
+		"everyday, groups, expiry, overload and large; may be repeated", c.addBinary)
 	bounded(f, &c.memoryMiB, "memory-mib", 512, 64, 1<<20, "where etcd is compared with one Kiloraft, its --memory is `N` MiB; "+
-		"not in the parts calls, everyday, sustained and standby")
+		"not in the parts calls, everyday, overload, sustained and standby")
 	bounded(f, &c.rounds, "rounds", 3, 1, 100, "measure each figure `N` times")
 	bounded(f, &c.keys, "keys", 100_000, 1000, 100_000_000, "`N` different keys")
 	seconds := f.Float64("seconds", 4, "measure each figure for `SECONDS`")

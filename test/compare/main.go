@@ -21,6 +21,9 @@ func main() {
 		os.Exit(load.Main(openKiloraft))
 	}
 	debug.SetGCPercent(400) // for the load of Kubernetes, as `kiloraft bench` does
+	if len(os.Args) == 2 && os.Args[1] == floodCommand {
+		os.Exit(floodMain())
+	}
 	// The operating system kills a load when the thread that started it ends.
 	runtime.LockOSThread()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

@@ -128,10 +128,6 @@ func (c *config) task(cluster *cluster, workload bench.Workload, clients int) lo
 
 // runLoad lets another process carry out a task.
 func runLoad(ctx context.Context, binary string, t load.Task) (*load.Result, error) {
-	task, err := json.Marshal(t)
-	if err != nil {
-		return nil, err
-	}
 	timeout := t.Settle + t.Warmup + t.Duration + loadTimeout
 	if t.CountSyscalls {
 		timeout += t.Duration
@@ -141,7 +137,16 @@ func runLoad(ctx context.Context, binary string, t load.Task) (*load.Result, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	cmd := subprocess.Command(ctx, binary, loadCommand)
+	return runGenerator[load.Result](ctx, binary, loadCommand, t)
+}
+
+// runGenerator runs a process that reads a task and prints a result, both as JSON.
+func runGenerator[Result any](ctx context.Context, binary, command string, t any) (*Result, error) {
+	task, err := json.Marshal(t)
+	if err != nil {
+		return nil, err
+	}
+	cmd := subprocess.Command(ctx, binary, command)
 	cmd.Stdin, cmd.Stderr = bytes.NewReader(task), os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{}
 	child.DieWithParent(cmd.SysProcAttr)
@@ -149,7 +154,7 @@ func runLoad(ctx context.Context, binary string, t load.Task) (*load.Result, err
 	if err != nil {
 		return nil, errors.Join(ctx.Err(), err)
 	}
-	result := &load.Result{}
+	result := new(Result)
 	return result, json.Unmarshal(text, result)
 }
 

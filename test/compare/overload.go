@@ -4,104 +4,163 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"syscall"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/bench"
-	"github.com/kiloraft/kiloraft/internal/words"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/kiloraft/kiloraft/test/compare/load"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
-const (
-	peakClients = 1024
-	// overloadFactor times the peak is due per second while a store is overloaded. Nothing can begin as
-	// much on the stores' own machine: overloadClients operations are always under way.
-	overloadFactor  = 10
-	overloadClients = 50_000
-	overloadTime    = time.Minute
-	// A store has recovered when it serves recoveredShare of its peak again. It has recoveryTimeout.
-	recoveredShare  = 0.8
-	recoveryTimeout = 30 * time.Second
-)
-
-// overloadFigures say what a store does when far more is asked of it than it can serve.
-type overloadFigures struct {
-	System      string   `json:"system"`
-	PeakPerSec  float64  `json:"peak_per_sec"`
-	GoodPerSec  float64  `json:"good_per_sec"` // answered without an error while overloaded
-	Errors      uint64   `json:"errors"`
-	FirstErrors []string `json:"first_errors"`
-	P99Millis   float64  `json:"p99_ms"`
-	// Processor time of all servers per put. Unlike the rates, it hardly depends on what else runs on the
-	// machine.
-	PeakMicros      float64 `json:"peak_server_cpu_us_per_op"`
-	OverloadMicros  float64 `json:"overload_server_cpu_us_per_op"`
-	MemoryBefore    uint64  `json:"memory_before"` // of all nodes, in bytes
-	MemoryPeak      uint64  `json:"memory_peak"`
-	RecoverySeconds float64 `json:"recovery_seconds"` // -1: not within recoveryTimeout
+type overloadConfig struct {
+	lists       bool
+	connections int
+	factors     []int // of the peak
+	quotas      []int // in percent of a core for each node; 0: none
+	duration    time.Duration
 }
 
-// measureOverload measures the peak of puts, overloads the store, and waits until it has recovered.
-func (c *config) measureOverload(ctx context.Context, r *report, s system) (err error) {
-	cluster, err := newCluster()
+func (c *config) addOverloadFlags(f *flags) {
+	o := &c.overload
+	f.BoolVar(&o.lists, "overload-lists", false, "the part overload sends lists instead of transactions")
+	bounded(f, &o.connections, "overload-connections", 1, 1, 10_000, "the part overload floods `N` connections")
+	f.numbers(&o.factors, "overload-factors", "1,2,4,10", 1, 100,
+		"the part overload offers these `MULTIPLES` of the peak")
+	f.numbers(&o.quotas, "overload-quotas", "0,25", 0, 10_000,
+		"the part overload limits each node to these `PERCENTAGES` of a core (at least 10); 0 is no limit")
+	f.finish("overload-quotas", func() error {
+		if slices.ContainsFunc(o.quotas, func(quota int) bool { return quota > 0 && quota < 10 }) {
+			return errors.New("a quota must be 0 or at least 10")
+		}
+		return nil
+	})
+	bounded(f, &o.duration, "overload-time", 10*time.Second, time.Second, time.Hour,
+		"the part overload measures each flood for `DURATION`")
+}
+
+func (c *config) overloadStores() []system { return c.allStores((*config).defaultKiloraft) }
+
+func (c *config) overloadTime() time.Duration {
+	const startAndRecover = 7 * time.Second
+	o := c.overload
+	each := times(len(o.factors), o.duration) + c.duration + times(1+len(o.factors), floodWarmup+startAndRecover)
+	return times(len(o.quotas)*len(c.overloadStores()), each)
+}
+
+// overloadFigures say what a store does under one flood.
+type overloadFigures struct {
+	System      string  `json:"system"`
+	Quota       int     `json:"cpu_quota_percent"` // 0: none
+	Lists       bool    `json:"lists"`
+	Connections int     `json:"connections"`
+	Factor      int     `json:"factor"` // 0: the closed loop that measures the peak
+	PeakPerSec  float64 `json:"peak_per_sec"`
+	floodResult
+	Lost losses `json:"lost"`
+	// CPU time of all servers per success; 0: none succeeded. Unlike the rates, it hardly depends on what else runs
+	// on the machine.
+	PeakMicros     float64 `json:"peak_server_cpu_us_per_op"`
+	OverloadMicros float64 `json:"overload_server_cpu_us_per_op"`
+	MemoryBefore   uint64  `json:"memory_before"` // of all nodes, in bytes
+	MemoryPeak     uint64  `json:"memory_peak"`
+}
+
+var errNoCPUQuota = errors.New("CPU quotas need root on Linux, and a writable " + localcluster.CgroupRoot)
+
+func (c *config) measureOverload(ctx context.Context, r *report) error {
+	for _, quota := range c.overload.quotas {
+		for _, s := range c.overloadStores() {
+			err := c.measureFloods(ctx, r, s, quota)
+			if errors.Is(err, errNoCPUQuota) {
+				logf("skipping the runs with %d%% of a core: %v", quota, err)
+				break
+			}
+			if err != nil {
+				return fmt.Errorf("%s: %w", s.name, err)
+			}
+		}
+	}
+	return nil
+}
+
+// measureFloods measures the peak, and then its multiples. Each gets a new cluster, so that it inherits no backlog.
+func (c *config) measureFloods(ctx context.Context, r *report, s system, quota int) error {
+	f := overloadFigures{System: s.name, Quota: quota, Lists: c.overload.lists, Connections: c.overload.connections}
+	for _, f.Factor = range append([]int{0}, c.overload.factors...) {
+		err := withCluster(ctx, s, func(cluster *cluster) error {
+			defer cluster.Stop(syscall.SIGKILL) // a graceful stop would wait for the backlog
+			return errors.Join(c.measureFlood(ctx, cluster, &f), cluster.exitError())
+		})
+		if err != nil {
+			return err
+		}
+		if f.Factor == 0 {
+			f.PeakPerSec, f.PeakMicros = f.GoodPerSec, f.OverloadMicros
+		}
+		if f.PeakPerSec == 0 {
+			return fmt.Errorf("no request succeeded in the closed loop: %q", f.FirstErrors)
+		}
+		r.Overload = append(r.Overload, f)
+		logf("%s: %s of %s requests/s succeeded; lost %+v; errors %q", f.store(), numberText(f.GoodPerSec),
+			numberText(f.OfferedPerSec), f.Lost, f.FirstErrors)
+	}
+	return nil
+}
+
+// measureFlood runs the flood that f describes, and fills in the results.
+func (c *config) measureFlood(ctx context.Context, cluster *cluster, f *overloadFigures) error {
+	ctx, cancel := context.WithTimeout(ctx, c.duration+c.overload.duration+loadTimeout)
+	defer cancel()
+	api, err := dialEtcdAPI(cluster)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, cluster.stop()) }()
-	if err := s.start(ctx, cluster, readyTimeout); err != nil {
+	defer api.close()
+	if err := api.fill(ctx, floodFill); err != nil {
 		return err
 	}
-	puts := func(clients int, d time.Duration, change func(*load.Task)) (*load.Result, error) {
-		t := c.task(cluster, bench.Put, clients)
-		t.Duration = d
-		change(&t)
-		result, err := runLoad(ctx, s.loader, t)
-		return result, errors.Join(cluster.exitError(), err)
+	var limit localcluster.CPULimit
+	defer limit.Remove()
+	clients := make([]*clientv3.Client, cluster.size)
+	for i, process := range cluster.processes() {
+		if clients[i], err = cluster.connect(i, "", ""); err != nil {
+			return err
+		}
+		defer clients[i].Close()
+		if f.Quota > 0 {
+			if err := limit.Add(process, float64(f.Quota)/100); err != nil {
+				return fmt.Errorf("%w: %w", errNoCPUQuota, err)
+			}
+		}
 	}
-	peak, err := puts(peakClients, c.duration, func(t *load.Task) { t.Fill, t.Warmup = true, c.warmup() })
-	if err != nil {
-		return err
+	t := floodTask{Lists: f.Lists, Duration: c.duration}
+	if f.Factor > 0 {
+		t.Rate, t.Duration = float64(f.Factor)*f.PeakPerSec, c.overload.duration
 	}
+	leader := max(0, slices.IndexFunc(clients, func(c *clientv3.Client) bool { return leads(ctx, c) }))
+	for i := range f.Connections {
+		t.Endpoints = append(t.Endpoints, cluster.Nodes[(leader+i)%cluster.size].Address)
+	}
+	f.Lost, err = withBystanders(ctx, clients, func() error { return c.runFlood(ctx, cluster, t, f) })
+	return err
+}
+
+func (c *config) runFlood(ctx context.Context, cluster *cluster, t floodTask, f *overloadFigures) error {
 	before, err := load.ReadUsage(cluster.processes())
 	if err != nil {
 		return err
 	}
-	over, err := puts(overloadClients, overloadTime, func(t *load.Task) { t.Rate = overloadFactor * peak.OpsPerSec })
-	if err != nil {
-		return fmt.Errorf("overloaded: %w", err)
-	}
-	ended := time.Now()
-	f := overloadFigures{System: s.name, PeakPerSec: peak.OpsPerSec, GoodPerSec: over.OpsPerSec, Errors: over.Errors, FirstErrors: over.FirstErrors,
-		P99Millis: over.P99Millis, PeakMicros: peak.ServerMicros, OverloadMicros: over.ServerMicros, MemoryBefore: before.Memory, RecoverySeconds: -1}
-	for f.RecoverySeconds < 0 && time.Since(ended) < recoveryTimeout {
-		now, err := puts(peakClients, time.Second, func(*load.Task) {})
-		if err != nil {
-			return err
-		}
-		logf("%s, %.0f s after the overload: %s/s", s.name, time.Since(ended).Seconds(), numberText(now.OpsPerSec))
-		if now.OpsPerSec >= recoveredShare*peak.OpsPerSec {
-			f.RecoverySeconds = time.Since(ended).Seconds()
-		}
-	}
-	after, err := load.ReadUsage(cluster.processes())
+	result, err := runGenerator[floodResult](ctx, c.self, floodCommand, t)
 	if err != nil {
 		return err
 	}
-	f.MemoryPeak = after.PeakMemory
-	r.Overload = append(r.Overload, f)
-	logf("%s, overloaded: %s/s of %s/s, %d errors", s.name, numberText(f.GoodPerSec), numberText(f.PeakPerSec), f.Errors)
-	return nil
-}
-
-func (r *report) overloadTable() [][]string {
-	rows := [][]string{{"overload", "peak, puts/s", "overloaded, puts/s", "share", "errors", "p99, ms", "server CPU, µs", "memory, MiB", "recovered after"}}
-	for _, f := range r.Overload {
-		recovered := fmt.Sprintf("%.0f s", f.RecoverySeconds)
-		if f.RecoverySeconds < 0 {
-			recovered = "never"
-		}
-		rows = append(rows, []string{f.System, numberText(f.PeakPerSec), numberText(f.GoodPerSec), fmt.Sprintf("%.0f %%", 100*f.GoodPerSec/f.PeakPerSec),
-			words.Count(f.Errors), numberText(f.P99Millis), numberText(f.PeakMicros) + " → " + numberText(f.OverloadMicros),
-			numberText(float64(f.MemoryBefore)/(1<<20)) + " → " + numberText(float64(f.MemoryPeak)/(1<<20)), recovered})
+	after, err := load.ReadUsage(cluster.processes())
+	f.floodResult, f.MemoryBefore, f.MemoryPeak = *result, before.Memory, after.PeakMemory
+	f.OverloadMicros = 0
+	if f.Successes > 0 {
+		f.OverloadMicros = float64(after.Since(before).CPU.Microseconds()) / float64(f.Successes)
 	}
-	return rows
+	return err
 }

@@ -136,8 +136,9 @@ var parts = []part{{
 	tables:  func(r *report) []table { return []table{r.watchTable()} },
 }, {
 	name:    "overload",
-	takes:   func(c *config) time.Duration { return times(len(c.systems()), startAndStop+c.duration+overloadTime) },
-	measure: once((*config).systems, (*config).measureOverload),
+	flags:   (*config).addOverloadFlags,
+	takes:   (*config).overloadTime,
+	measure: (*config).measureOverload,
 	tables:  func(r *report) []table { return []table{r.overloadTable()} },
 }, {
 	name: "idle",

@@ -19,7 +19,8 @@ const (
 	commonRate   = 3000   // puts per second; about half of what etcd serves on two cores
 	keepUpRate   = 20_000 // puts per second
 	// keepUpClients can have a fifth of a second's puts on their way. With fewer, the clients set the rate and not the store.
-	keepUpClients = 4096
+	keepUpClients     = 4096
+	etcdKeepUpClients = 1024
 
 	restWaitMax = time.Minute
 )
@@ -155,7 +156,7 @@ func (w *watchTurn) latency(ctx context.Context) error {
 func (w *watchTurn) rate(ctx context.Context) error {
 	clients := keepUpClients
 	if w.system.name == etcdSystem {
-		clients = peakClients // it refuses puts of more: "too many requests"
+		clients = etcdKeepUpClients // it refuses puts of more: "too many requests"
 	}
 	return w.follow(ctx, words.Count(keepUpRate)+" puts/s due", clients, keepUpRate, w.duration)
 }

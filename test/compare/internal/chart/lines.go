@@ -5,13 +5,14 @@ import (
 	"math"
 )
 
-// Plot has lines over a linear x axis from zero, and a logarithmic y axis.
+// Plot has lines over a linear x axis from zero, and a y axis that is logarithmic unless YStep is set.
 type Plot struct {
 	Title, XTitle string
 	Ticks         []Tick // of the x axis, ascending; the last one ends it
 	Lines         []Line
 	Notes         []string             // lines at the bottom
 	Format        func(float64) string // of a y value
+	YStep         float64              // between the grid lines of a linear y axis from zero
 }
 
 // Tick is a label of the x axis.
@@ -26,33 +27,42 @@ type Line struct {
 	Points []Point
 }
 
-// Point is a median with its spread. All values are above zero.
+// Point is a median with its spread. On a logarithmic axis, all values are above zero.
 type Point struct{ X, Y, Lowest, Highest float64 }
 
 const plotLeft, plotRight, plotHeight = 64, width - 56, 240
 
 // axes map values to the picture.
 type axes struct {
-	xMax               float64
-	powerMin, powerMax float64 // of ten
-	top                float64
+	xMax             float64
+	yStep            float64
+	gridMin, gridMax float64 // the numbers of the outer grid lines
+	top              float64
 }
 
 func (a axes) x(value float64) float64 { return plotLeft + value/a.xMax*(plotRight-plotLeft) }
 
 func (a axes) y(value float64) float64 {
-	return a.top + (a.powerMax-math.Log10(value))/(a.powerMax-a.powerMin)*plotHeight
+	return a.top + (a.gridMax-a.grid(value))/(a.gridMax-a.gridMin)*plotHeight
+}
+
+// grid returns the position of a y value in grid lines.
+func (a axes) grid(value float64) float64 {
+	if a.yStep > 0 {
+		return value / a.yStep
+	}
+	return math.Log10(value)
 }
 
 // Draw returns the picture.
 func (p Plot) Draw() []byte {
 	var legend []Series
-	a := axes{xMax: p.Ticks[len(p.Ticks)-1].X, powerMax: 1}
+	a := axes{xMax: p.Ticks[len(p.Ticks)-1].X, yStep: p.YStep, gridMax: 1}
 	for _, line := range p.Lines {
 		legend = append(legend, Series{Name: line.Name})
 		for _, point := range line.Points {
-			a.powerMin = min(a.powerMin, math.Floor(math.Log10(point.Lowest)))
-			a.powerMax = max(a.powerMax, math.Ceil(math.Log10(point.Highest)))
+			a.gridMin = min(a.gridMin, math.Floor(a.grid(point.Lowest)))
+			a.gridMax = max(a.gridMax, math.Ceil(a.grid(point.Highest)))
 		}
 	}
 	d := begin(p.Title, legend)
@@ -66,8 +76,11 @@ func (p Plot) Draw() []byte {
 }
 
 func (p Plot) drawAxes(d *drawing, a axes) {
-	for power := a.powerMin; power <= a.powerMax; power++ {
-		value := math.Pow(10, power)
+	for line := a.gridMin; line <= a.gridMax; line++ {
+		value := math.Pow(10, line)
+		if a.yStep > 0 {
+			value = line * a.yStep
+		}
 		fmt.Fprintf(d, `<path d="M%d %.0fH%d" stroke="#ddd"/>`+"\n", plotLeft, a.y(value), plotRight)
 		d.text(plotLeft-8, a.y(value)+4, `text-anchor="end"`, fmt.Sprint(value))
 	}
