@@ -24,6 +24,7 @@ type kvService struct {
 	largePages, limitedPages, largeCounts pacer
 	largeSpans                            largeSpans
 	turns                                 txnTurns
+	claims                                txnClaims
 }
 
 // pacer is an admission.Pacer.
@@ -33,6 +34,7 @@ type pacer interface {
 
 func newKVService(s *Server) *kvService {
 	return &kvService{Server: s, counts: newCountCache(), largeSpans: newLargeSpans(), turns: newTxnTurns(),
+		claims:       txnClaims{byKey: make(map[string]*txnClaim)},
 		limitedPages: admission.NewPacer(s.cfg.KnownRevision),
 		largePages:   admission.NewPacer(s.cfg.KnownRevision), largeCounts: admission.NewPacer(s.cfg.KnownRevision)}
 }

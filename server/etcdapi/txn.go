@@ -14,7 +14,8 @@ package etcdapi
 // guards, hold no keys, and are not bound by the limits of a batch.
 //
 // A transaction that compares and writes one key needs no plan (txn_guarded.go). The reads of a plan run side by
-// side, and so do those of an answer (txn_prefetch.go).
+// side, and so do those of an answer (txn_prefetch.go). Transactions that contend across shards wait for each other
+// before they commit (txn_claims.go).
 //
 // # Planning on the latest state
 //
@@ -69,6 +70,7 @@ type txn struct {
 	mode      planMode
 	revisions client.Revisions // zero with onLatest
 	view      kvView
+	claimant  *claimant
 
 	steps  []txnStep
 	guards []client.Compare
@@ -133,8 +135,13 @@ func (s *kvService) attemptTxn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnRe
 		}
 		mode = atNewest
 	}
+	claimant := s.newClaimant(r)
 	for attempt := 1; attempt <= txnAttemptsMax; attempt++ {
-		t := txn{mode: mode, view: kvView{s: s}, header: s.header(0)}
+		waited := claimant.awaitRivals(ctx)
+		if waited { // a compare probably fails now, which a plan on the latest state cannot answer
+			mode = max(mode, atNewest)
+		}
+		t := txn{mode: mode, view: kvView{s: s}, claimant: claimant, header: s.header(0)}
 		response, err := t.run(ctx, r)
 		t.view.close(ctx)
 		switch {
@@ -221,7 +228,13 @@ func (t *txn) run(ctx context.Context, r *pb.TxnRequest) (response *pb.TxnRespon
 	case !changes:
 		return response, t.answer(ctx, t.view.at)
 	}
+	waited := t.claimant.awaitRivals(ctx)
+	if waited {
+		return nil, errPlanAgain
+	}
+	release := t.claim()
 	revision, err := t.commit(ctx)
+	release()
 	if err != nil {
 		return nil, err
 	}
