@@ -120,6 +120,7 @@ func TestWhatIsNotMerged(t *testing.T) {
 		`the border at "\x80" is kept`:       func(w *cluster, _ *Driver) { keepAll(w) },
 		"33.0 MiB, and the limit is 32.0":    func(w *cluster, _ *Driver) { w.shards[1].bytes, w.shards[2].bytes = 16<<20, 17<<20 },
 		"per second, and the limit is 250":   func(w *cluster, _ *Driver) { w.shards[2].load.Reads = 2000 },
+		"together their load counts as":      func(w *cluster, _ *Driver) { w.shards[2].load.ExtraReads = 2000 },
 		"shard 3 is being restored":          func(w *cluster, _ *Driver) { w.shards[2].restoring = true },
 		"once the upgrade is finalized":      func(w *cluster, _ *Driver) { w.mergeable = false },
 		"on node 3, which has been silent":   func(w *cluster, _ *Driver) { w.kill(3) },

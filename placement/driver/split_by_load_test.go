@@ -132,3 +132,23 @@ func TestLoadThatANodeServesSplitsNothing(t *testing.T) {
 		t.Errorf("%d splits", m.splits)
 	}
 }
+
+func TestLeadersWithLargeReadsSpread(t *testing.T) {
+	w := newCluster(t, 3, 24)
+	d := w.newDriver()
+	d.Tune(func(t *Tuning) { t.Rebalance = true })
+	d.Start(1)
+	w.env.Advance(time.Minute)
+	scanned := slices.DeleteFunc(slices.Clone(w.shards[1:]), func(s *fakeShard) bool { return s.leader != 2 })[:6]
+	for _, s := range scanned {
+		s.load = placement.Load{Reads: 1, ExtraReads: 5000}
+	}
+	w.env.Advance(2 * time.Minute)
+	var led [3]int
+	for _, s := range scanned {
+		led[s.leader-1]++
+	}
+	if slices.Min(led[:]) == 0 || slices.Max(led[:]) > 3 {
+		t.Errorf("leaders of the scanned shards by node: %v", led)
+	}
+}

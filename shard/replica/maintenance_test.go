@@ -283,6 +283,23 @@ func TestNoGCThreshold(t *testing.T) {
 	}
 }
 
+func TestLoadCountsTheRowsOfScansAndCounts(t *testing.T) {
+	h, r, g := newTestShard(t)
+	for i := range 32 {
+		h.write(g, "\x02c"+string(rune('A'+i)), "v")
+	}
+	count := scan("\x02c", "\x02d")
+	count.CountOnly = true
+	for range 10 {
+		h.read(g, scan("\x02c", "\x02d"))
+		h.read(g, count)
+		h.env.Advance(time.Second)
+	}
+	if l := r.Load(); l.ExtraReads != 4 {
+		t.Errorf("%+v, want two extra reads for each request", l)
+	}
+}
+
 func TestLoadFollowsRequests(t *testing.T) {
 	h, r, g := newTestShard(t)
 	if l := r.Load(); l.Reads != 0 || l.Writes != 0 || l.HotKeys != nil {

@@ -40,7 +40,8 @@
 //
 // A leader only suggests a key, which package splitkey finds. Placement decides, and calls replica.Replica.Split.
 //
-//   - By load: requests are counted, and turned into rates once a second (load.go). For each of
+//   - By load: requests are counted, and turned into rates once a second (load.go). A large read counts as
+//     several (load_extra.go). For each of
 //     the busiest shards, 128 requests are sampled uniformly every two seconds. If a shard had much load for
 //     ten seconds, the sample shows the key that divides it best. The suggestion counts only while
 //     processors are the bottleneck, and placement follows it only if that helps.
