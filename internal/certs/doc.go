@@ -53,6 +53,10 @@
 // connections do not keep others out. Sessions are not resumed: each connection begins with
 // certificates that are valid then. It stays open when they expire or are replaced.
 //
+// A node's ports replace handshakesMax with a limit that follows their memory (HandshakeLimiter). A burst of TLS
+// handshakes waits for the CPU in a queue, so that the node's other work continues, and gets a longer timeout
+// (handshake_queue.go).
+//
 // A port for gRPC also returns connections that are for net/http. SpeaksHTTP tells them apart (sniff.go).
 //
 // # Reloading

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -24,7 +25,7 @@ import (
 const (
 	// HandshakeTimeout bounds a handshake.
 	HandshakeTimeout = 10 * time.Second
-	// handshakesMax bounds the handshakes that are under way on one port.
+	// handshakesMax bounds the handshakes that are under way on one port, unless it is a HandshakeLimiter.
 	handshakesMax = 512
 	// drainTimeout is how long a refused connection is still read. If it were closed with unread
 	// bytes, the other side might not get the reason.
@@ -46,6 +47,7 @@ type Listener struct {
 	refusals *Refusals
 	timeout  time.Duration
 	max      int
+	queue    handshakeQueue
 
 	results chan accepted
 	ctx     context.Context // ends with Close
@@ -96,6 +98,10 @@ func (s *Source) ListenHTTP(l net.Listener, log *slog.Logger) *Listener {
 
 func listen(port net.Listener, h handshaker, others Protocols, log *slog.Logger, timeout time.Duration, max int) *Listener {
 	l := &Listener{Listener: port, handshaker: h, others: others, refusals: &Refusals{Log: log}, timeout: timeout, max: max, results: make(chan accepted)}
+	if limiter, ok := port.(HandshakeLimiter); ok {
+		l.max = limiter.HandshakesMax()
+	}
+	l.queue.free = runnableHandshakesPerCPU * runtime.GOMAXPROCS(0)
 	l.ctx, l.end = context.WithCancelCause(context.Background())
 	l.running.Go(l.acceptLoop)
 	return l
@@ -164,6 +170,9 @@ func (l *Listener) startHandshake(raw net.Conn) {
 		oldest.Value.(context.CancelCauseFunc)(errTooMany)
 	}
 	element := l.pending.PushBack(cancel)
+	if l.pending.Len() > burstHandshakes {
+		l.queue.burstAt.Store(new(time.Now()))
+	}
 	l.running.Go(func() {
 		defer cancel(nil)
 		l.begin(ctx, raw)
@@ -175,7 +184,7 @@ func (l *Listener) startHandshake(raw net.Conn) {
 
 // begin completes the handshake of a connection and passes it on, or refuses it with a reason.
 func (l *Listener) begin(ctx context.Context, raw net.Conn) {
-	ctx, cancel := context.WithTimeoutCause(ctx, l.timeout, errTooSlow)
+	ctx, cancel := l.queue.withTimeout(ctx, l.timeout)
 	defer cancel()
 	conn, protocol, err := l.handshake(ctx, raw)
 	switch {
@@ -198,6 +207,12 @@ func (l *Listener) begin(ctx context.Context, raw net.Conn) {
 		drain(ctx, raw)
 	}
 	_ = raw.Close()
+}
+
+// HandshakeLimiter may be implemented by the port below a Listener.
+type HandshakeLimiter interface {
+	// HandshakesMax returns how many handshakes may be under way, at least 1.
+	HandshakesMax() int
 }
 
 // RefusalObserver may be implemented by the port below a Listener.

@@ -78,7 +78,7 @@ func acceptTLS(ctx context.Context, raw net.Conn, config *tls.Config) (net.Conn,
 	offersHTTP := false
 	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		offersHTTP = slices.Contains(hello.SupportedProtos, HTTP)
-		return nil, nil
+		return nil, awaitCPU(ctx)
 	}
 	conn := tls.Server(raw, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
