@@ -210,8 +210,8 @@ func (d *Driver) merged(left *shardState, st *placement.Step) {
 	d.log.info("two shards were merged", "shard", st.Shard, "absorbed", st.Right.ID, "at", shard.AbbreviateKey(st.Right.Span.Start))
 	if right := d.shards.byID[st.Right.ID]; right != nil {
 		left.Bytes += right.Bytes
-		left.Load = placement.Load{Reads: left.Load.Reads + right.Load.Reads, Writes: left.Load.Writes + right.Load.Writes,
-			ExtraReads: left.Load.ExtraReads + right.Load.ExtraReads}
+		left.Load = placement.Load{Reads: left.Load.Reads + right.Load.Reads,
+			Writes: left.Load.Writes + right.Load.Writes, ExtraReads: left.Load.ExtraReads + right.Load.ExtraReads}
 		d.dropAbsorbed([]*shardState{right})
 	}
 	d.poll.idle = false

@@ -34,7 +34,7 @@ type leasedKeysSearch struct {
 	mu      sync.Mutex
 	waiting int // for shards; 0 once the view is to be opened
 	closed  []searchedShard
-	slow    map[shard.ID]shard.Span // of the shards that have not answered, or with ErrBusy; only if the leases are ending
+	slow    map[shard.ID]shard.Span // shards that are busy or have yet to answer; nil unless the leases are ending
 	timer   env.Timer
 }
 

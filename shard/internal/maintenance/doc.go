@@ -40,11 +40,11 @@
 //
 // A leader only suggests a key, which package splitkey finds. Placement decides, and calls replica.Replica.Split.
 //
-//   - By load: requests are counted, and turned into rates once a second (load.go). A large read counts as
-//     several (load_extra.go). For each of
+//   - By load: requests are counted, and turned into rates once a second (load.go). For each of
 //     the busiest shards, 128 requests are sampled uniformly every two seconds. If a shard had much load for
 //     ten seconds, the sample shows the key that divides it best. The suggestion counts only while
-//     processors are the bottleneck, and placement follows it only if that helps.
+//     processors are the bottleneck, and placement follows it only if that helps. A large read counts as several
+//     requests (load_extra.go).
 //   - By size: a shard that is too large by its estimate is read once, in parts and at a bounded
 //     rate. That finds the key in the middle of its bytes, and corrects the estimate (size.go).
 //     For a shard with many keys the index of counts names that key (size_by_index.go). This suggestion goes first.

@@ -221,7 +221,9 @@ func (k *loadMonitor) chooseSampled(now time.Duration) {
 			w.stopSampling()
 		}
 	}
-	slices.SortStableFunc(busy, func(a, b *monitoredReplica) int { return cmp.Compare(b.load.weighted(), a.load.weighted()) })
+	slices.SortStableFunc(busy, func(a, b *monitoredReplica) int {
+		return cmp.Compare(b.load.weighted(), a.load.weighted())
+	})
 	for i, w := range busy {
 		if i < sampledReplicasMax {
 			w.startSampling(now)
