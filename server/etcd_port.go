@@ -43,7 +43,9 @@ type etcdSocket struct {
 
 // newEtcdRPC returns a gRPC server for the etcd port, without services. unknown answers the calls of those that it does not get.
 func (s *server) newEtcdRPC(unknown grpc.StreamHandler) *grpc.Server {
-	return grpc.NewServer(append(s.etcdOptions(), grpc.ConnectionTimeout(certs.HandshakeTimeout),
+	plaintext := slices.ContainsFunc(s.etcdPort.sockets, func(socket etcdSocket) bool { return !socket.tls })
+	options := append(s.etcdOptions(), bufferOptions(!plaintext)...)
+	return grpc.NewServer(append(options, grpc.ConnectionTimeout(certs.HandshakeTimeout),
 		grpc.Creds(certs.ForeignServerCredentials()),
 		rpc.CodecOption(), grpc.NumStreamWorkers(callWorkers), grpc.UnknownServiceHandler(unknown))...)
 }

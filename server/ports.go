@@ -21,11 +21,7 @@ func (s *server) bind() error {
 	limit := descriptorLimit()
 	tables, connections := shareDescriptors(limit)
 	logLowLimit(s.log, limit, tables, connections)
-	forEtcd := 0
-	if plan != nil {
-		forEtcd = connections / 2 // in a table of their own, so that they never evict a connection of the cluster port
-	}
-	s.tablesOpenMax, s.connections = tables, listener.NewConnections(connections-forEtcd, s.log)
+	s.tablesOpenMax, s.connections = tables, listener.NewConnections(connections, s.cfg.strangerBytes(), s.log)
 	flag := "--listen"
 	if s.cfg.Member != nil {
 		flag = "--listen-peer-urls"
@@ -52,7 +48,7 @@ func (s *server) bind() error {
 	if err := s.bindHTTP(); err != nil || plan == nil {
 		return err
 	}
-	return s.bindEtcdPort(plan, listener.NewConnections(forEtcd, s.log))
+	return s.bindEtcdPort(plan, s.connections.Split()) // etcd's clients cannot evict the cluster port's half
 }
 
 func (s *server) bindHTTP() (err error) {
@@ -93,6 +89,15 @@ func (s *server) listeners() []*listener.Port {
 		}
 	}
 	return slices.DeleteFunc(all, func(l *listener.Port) bool { return l == nil })
+}
+
+// bufferOptions replaces the buffers of api.ServerOptions, which are too large for thousands of clients. A connection
+// always holds its read buffer. Write buffers are pooled, but an event for all watchers takes one for each.
+func bufferOptions(tls bool) []grpc.ServerOption {
+	if tls { // TLS buffers what it reads, and makes a system call for each 16 KiB that it writes
+		return []grpc.ServerOption{grpc.ReadBufferSize(1 << 10), grpc.WriteBufferSize(16 << 10)}
+	}
+	return []grpc.ServerOption{grpc.ReadBufferSize(16 << 10), grpc.WriteBufferSize(32 << 10)}
 }
 
 // serveGRPC returns nil when the server is stopped.

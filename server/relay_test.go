@@ -72,7 +72,7 @@ func serveRelay(t *testing.T, stop *stopSignals, slots int) (connect func() *grp
 		}
 	}()
 	addresses := map[shard.NodeID]string{2: echo.Addr().String(), 3: porttest.Reserve(t)}
-	port := &listener.Port{Socket: succeed(net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})), All: listener.NewConnections(8*slots, slog.New(slog.DiscardHandler))}
+	port := &listener.Port{Socket: succeed(net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})), All: listener.NewConnections(8*slots, 64<<20, slog.New(slog.DiscardHandler))}
 	rpc := grpc.NewServer(api.ServerOptions()...)
 	if stop != nil {
 		api.RegisterRelay(rpc, &relayService{cluster: relayCluster, self: 1, address: func(n shard.NodeID) string { return addresses[n] },

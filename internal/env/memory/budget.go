@@ -15,6 +15,8 @@ type Budget struct {
 	Calls   int64 // of etcd's API, with their unsent responses
 	Watches int64 // of etcd's API, with their unread events
 
+	Strangers int64 // connections that have not authenticated; each of: the etcd port, and the other ports
+
 	Writes    int64 // that leaders have admitted and not answered
 	RaftQueue int64 // each of: proposals, received messages, and the messages that wait for one node
 }
@@ -33,6 +35,7 @@ func Divide(bytes int64) Budget {
 		CountIndex: bytes / 32,
 		Calls:      max(bytes/2, 256*mib),
 		Watches:    max(bytes/2, 128*mib),
+		Strangers:  min(max(bytes, 48*mib), 2000*mib),
 		Writes:     min(max(bytes/4, 64*mib), 128*mib),
 		RaftQueue:  min(max(bytes/8, 32*mib), 64*mib),
 	}

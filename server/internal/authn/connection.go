@@ -51,6 +51,20 @@ type Connection interface {
 	Admit()
 }
 
+// StrangerCharger may be implemented by a Connection.
+type StrangerCharger interface {
+	// ChargeStranger counts bytes against the memory of all strangers, which may close the oldest of them. Negative
+	// bytes are a refund. It does nothing once the connection is admitted.
+	ChargeStranger(bytes int)
+}
+
+// A stranger's call is charged several times its memory. It also counts in the budget of calls, which is half of that
+// of strangers, and which they must not fill.
+const (
+	strangerCallBytes        = 48 << 10
+	strangerLastingCallBytes = 256 << 10
+)
+
 // The bounds of a stranger's connection. Such a connection reaches only the methods that need no identity, and a
 // stream that refuses its watches.
 const (
@@ -73,7 +87,23 @@ func (c Caller) IsStranger() bool { return c.connection != nil && !c.connection.
 // BeginStrangerCall counts a call of a stranger until end is called. It fails if the connection has too many. A lasting
 // call never gets the last place, which a login needs.
 func (c Caller) BeginStrangerCall(lasting bool) (end func(), err error) {
-	calls, key := &c.authenticator.strangers, c.connection.Closed()
+	uncount, err := c.authenticator.strangers.begin(c.connection.Closed(), lasting)
+	charger, ok := c.connection.(StrangerCharger)
+	if err != nil || !ok {
+		return uncount, err
+	}
+	bytes := strangerCallBytes
+	if lasting {
+		bytes = strangerLastingCallBytes
+	}
+	charger.ChargeStranger(bytes)
+	return func() {
+		charger.ChargeStranger(-bytes)
+		uncount()
+	}, nil
+}
+
+func (calls *strangerCalls) begin(key context.Context, lasting bool) (end func(), err error) {
 	calls.mu.Lock()
 	defer calls.mu.Unlock()
 	if open := calls.open[key]; open >= strangerCallsMax || (lasting && open == strangerCallsMax-1) {

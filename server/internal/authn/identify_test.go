@@ -203,3 +203,16 @@ func BenchmarkCallWithToken(b *testing.B) {
 		}
 	}
 }
+
+func TestStrangersAreChargedForOpenCalls(t *testing.T) {
+	r := newRig(t)
+	caller := r.Unidentified(r.connect(Port{}))
+	charged := &caller.connection.(*fakeConnection).charged
+	for lasting, want := range map[bool]int64{false: strangerCallBytes, true: strangerLastingCallBytes} {
+		end, err := caller.BeginStrangerCall(lasting)
+		if err != nil || charged.Load() != want {
+			t.Fatalf("lasting: %v: %d bytes, %v", lasting, charged.Load(), err)
+		}
+		end()
+	}
+}

@@ -107,12 +107,14 @@ type fakeConnection struct {
 	port     Port
 	closed   context.Context
 	admitted atomic.Bool
+	charged  atomic.Int64
 }
 
-func (c *fakeConnection) Closed() context.Context { return c.closed }
-func (c *fakeConnection) Port() *Port             { return &c.port }
-func (c *fakeConnection) Admitted() bool          { return c.admitted.Load() }
-func (c *fakeConnection) Admit()                  { c.admitted.Store(true) }
+func (c *fakeConnection) Closed() context.Context  { return c.closed }
+func (c *fakeConnection) Port() *Port              { return &c.port }
+func (c *fakeConnection) Admitted() bool           { return c.admitted.Load() }
+func (c *fakeConnection) ChargeStranger(bytes int) { c.charged.Add(int64(bytes)) }
+func (c *fakeConnection) Admit()                   { c.admitted.Store(true) }
 
 // connect returns the context of calls on a new connection from loopback.
 func (r *rig) connect(port Port, options ...func(*peer.Peer)) context.Context {

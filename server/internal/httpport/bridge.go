@@ -102,6 +102,7 @@ func (b *bridge) reserve() (*http.ClientConn, error) {
 	if b.conn != nil && b.conn.Reserve() == nil {
 		return b.conn, nil
 	}
+	chargeStranger(b.ctx, strangerBridgeBytes)
 	transport := &http.Transport{DialContext: b.dial, Protocols: new(http.Protocols), DisableCompression: true,
 		HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: bridgeBytes}}
 	transport.Protocols.SetUnencryptedHTTP2(true)

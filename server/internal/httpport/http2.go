@@ -9,7 +9,8 @@ import (
 
 // http2Config has the pings of gRPC's server, which keep a quiet stream open through a load balancer.
 var http2Config = http.HTTP2Config{
-	MaxConcurrentStreams: 1024, // a proxy opens another connection for more
+	MaxConcurrentStreams: 1024,     // a proxy opens another connection for more
+	MaxReadFrameSize:     16 << 10, // the header of a frame alone makes net/http allocate this much
 	// A few requests that nobody reads do not hold up the others.
 	MaxReceiveBufferPerStream: 256 << 10, MaxReceiveBufferPerConnection: 2 << 20,
 	WriteByteTimeout: StallTimeout,
@@ -32,6 +33,8 @@ func (s *Server) byProtocol() http.Handler {
 			return // the connection is closed
 		}
 		defer s.streams.running.Done()
+		chargeStranger(r.Context(), strangerStreamBytes)
+		defer chargeStranger(r.Context(), -strangerStreamBytes)
 		// No browser speaks gRPC, so no request of one evades SameOrigin.
 		if strings.HasPrefix(r.Header.Get("Content-Type"), grpcContentType) && r.Header["Origin"] == nil {
 			b.ServeHTTP(w, r)

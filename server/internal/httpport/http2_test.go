@@ -48,8 +48,11 @@ type closingConn struct {
 
 type closingAddress struct {
 	authn.Connection
-	closed context.Context
+	closed  context.Context
+	charged *atomic.Int64
 }
+
+func (a closingAddress) ChargeStranger(bytes int) { a.charged.Add(int64(bytes)) }
 
 func (l closingListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
@@ -57,7 +60,7 @@ func (l closingListener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	closed, end := context.WithCancel(context.Background())
-	return closingConn{conn, closingAddress{closed: closed}, end}, nil
+	return closingConn{conn, closingAddress{closed: closed, charged: new(atomic.Int64)}, end}, nil
 }
 
 func (c closingConn) LocalAddr() net.Addr        { return c.address }
@@ -248,6 +251,26 @@ func TestOnlyAStalledStreamOfHTTP2Ends(t *testing.T) {
 		}
 		if p.web.Shutdown(context.Background()); !handled.Load() {
 			t.Error("Shutdown has not waited for the handler")
+		}
+	})
+}
+
+func TestStreamsAndBridgesAreChargedToStrangers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var charged *atomic.Int64
+		p := openSharedPort(t, nil, func(_ any, stream grpc.ServerStream) error {
+			caller, _ := peer.FromContext(stream.Context())
+			charged = caller.LocalAddr.(closingAddress).charged
+			return echo(nil, stream)
+		})
+		ctx, cancel := context.WithCancel(t.Context())
+		open(ctx, p.dial("proxy"))
+		synctest.Wait()
+		during := charged.Load()
+		cancel()
+		synctest.Wait()
+		if during != strangerBridgeBytes+strangerStreamBytes || charged.Load() != strangerBridgeBytes {
+			t.Errorf("%d bytes during the call, and %d after it", during, charged.Load())
 		}
 	})
 }

@@ -19,6 +19,21 @@ func IsStranger(ctx context.Context) bool {
 	return ok && !c.Admitted()
 }
 
+// A few bytes of HTTP/2 open a stream or a bridge, which takes about this much memory.
+const (
+	strangerStreamBytes = 32 << 10
+	strangerBridgeBytes = 128 << 10
+)
+
+// chargeStranger calls the authn.StrangerCharger of a request's connection.
+func chargeStranger(ctx context.Context, bytes int) {
+	if p, ok := peer.FromContext(ctx); ok {
+		if c, ok := p.LocalAddr.(authn.StrangerCharger); ok {
+			c.ChargeStranger(bytes)
+		}
+	}
+}
+
 // dismissStrangers closes the connection of a stranger after one answer. Otherwise the port would close it later, perhaps in the
 // middle of a health check.
 func dismissStrangers(h http.Handler) http.Handler {

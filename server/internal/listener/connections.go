@@ -1,6 +1,7 @@
 package listener
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -14,6 +15,7 @@ import (
 
 	"google.golang.org/grpc/peer"
 
+	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/env/socket"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
@@ -25,20 +27,42 @@ import (
 // rests connects again with its next operation. If new connections were refused instead, idle
 // clients could keep nodes and operators out.
 type Connections struct {
-	max int
-	log *slog.Logger
+	max       int
+	log       *slog.Logger
+	sibling   *Connections // nil without Split
+	strangers strangerBudget
 
 	mu       sync.Mutex
 	open     map[*Connection]struct{}
 	loggedAt time.Time
 }
 
-// NewConnections returns an empty table for at most max connections.
-func NewConnections(max int, log *slog.Logger) *Connections {
-	return &Connections{max: max, log: log, open: make(map[*Connection]struct{})}
+// NewConnections returns an empty table for at most max connections, whose strangers may take strangerBytes of memory.
+func NewConnections(max, strangerBytes int, log *slog.Logger) *Connections {
+	return &Connections{max: max, log: log, strangers: strangerBudget{bytesMax: strangerBytes},
+		open: make(map[*Connection]struct{})}
 }
 
-// Max returns the bound.
+// Split moves half of an empty table to a new one, which has its own budget for strangers. Each table may borrow what
+// the other does not use, and loses no connection while it is within its half.
+func (a *Connections) Split() *Connections {
+	b := NewConnections(a.max/2, a.strangers.bytesMax, a.log)
+	a.max -= b.max
+	a.sibling, b.sibling = b, a
+	return b
+}
+
+// unused returns how many connections the table can lend. a may be nil.
+func (a *Connections) unused() int {
+	if a == nil {
+		return 0
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return max(a.max-len(a.open), 0)
+}
+
+// Max returns the bound, without what the table may borrow.
 func (a *Connections) Max() int { return a.max }
 
 // Socket is a *net.TCPListener or a *net.UnixListener.
@@ -63,6 +87,9 @@ type Connection struct {
 	closed  context.Context
 	end     context.CancelFunc // of closed
 	admission
+
+	charge        strangerCharge
+	receivedBytes int // as a stranger, with its handshake; belongs to its reader
 }
 
 // localAddress implements authn.Connection.
@@ -71,10 +98,16 @@ type localAddress struct {
 	conn *Connection
 }
 
-func (a localAddress) Closed() context.Context { return a.conn.closed }
-func (a localAddress) Port() *authn.Port       { return &a.conn.port.Callers }
-func (a localAddress) Admitted() bool          { return a.conn.admitted.Load() }
-func (a localAddress) Admit()                  { a.conn.Admit() }
+func (a localAddress) Closed() context.Context  { return a.conn.closed }
+func (a localAddress) Port() *authn.Port        { return &a.conn.port.Callers }
+func (a localAddress) Admitted() bool           { return a.conn.admitted.Load() }
+func (a localAddress) Admit()                   { a.conn.Admit() }
+func (a localAddress) ChargeStranger(bytes int) { a.conn.chargeStranger(bytes) }
+
+var (
+	_ authn.StrangerCharger  = localAddress{}
+	_ certs.HandshakeLimiter = (*Port)(nil)
+)
 
 // Close lets package rpc end a connection that does not read.
 func (a localAddress) Close() error { return a.conn.Close() }
@@ -105,7 +138,10 @@ func (c *Connection) LocalAddr() net.Addr {
 func (c *Connection) Read(p []byte) (int, error) {
 	n, err := c.raw.Read(p)
 	c.heardAt.Store(time.Now().UnixNano())
-	c.countRead(n)
+	if !c.admitted.Load() {
+		c.chargeRead(n)
+		c.countRead(n)
+	}
 	return n, err
 }
 
@@ -118,6 +154,7 @@ func (c *Connection) Close() error {
 	all.mu.Lock()
 	delete(all.open, c)
 	all.mu.Unlock()
+	all.strangers.remove(c)
 	c.end()
 	return c.Stream.Close()
 }
@@ -149,10 +186,15 @@ func (l *Port) Add(conn Stream) *Connection {
 	c.closed, c.end = context.WithCancel(context.Background())
 	c.settled, c.settle = context.WithCancel(c.closed)
 	c.heardAt.Store(time.Now().UnixNano())
+	l.All.strangers.add(c)
 	l.All.mu.Lock()
 	l.All.open[c] = struct{}{}
 	l.All.mu.Unlock()
-	l.All.closeSilent(l.All.max)
+	c.chargeStranger(quietStrangerBytes)
+	l.All.closeSilent(l.All.max + l.All.sibling.unused())
+	if sibling := l.All.sibling; sibling != nil {
+		sibling.closeSilent(sibling.max + l.All.unused())
+	}
 	return c
 }
 
@@ -172,23 +214,30 @@ func (l *Port) CloseConnections() {
 // closeSilent closes the connection that has been silent for the longest time if more than max are
 // open.
 func (a *Connections) closeSilent(max int) {
-	const logInterval = time.Minute
 	a.mu.Lock()
 	if len(a.open) <= max {
 		a.mu.Unlock()
 		return
 	}
-	silent := a.victimLocked()
-	log := time.Since(a.loggedAt) >= logInterval
-	if log {
+	silent, open := a.victimLocked(), len(a.open)
+	delete(a.open, silent) // so that a concurrent call chooses another
+	a.mu.Unlock()
+	a.warn("too many connections: those that are silent for the longest time are closed",
+		"open", open, "max", cmp.Or(max, a.max), "closing", silent.RemoteAddr())
+	_ = silent.Close()
+}
+
+// warn logs at most once a minute.
+func (a *Connections) warn(message string, attributes ...any) {
+	a.mu.Lock()
+	due := time.Since(a.loggedAt) >= time.Minute
+	if due {
 		a.loggedAt = time.Now()
 	}
-	open := len(a.open)
 	a.mu.Unlock()
-	if log {
-		a.log.Warn("too many connections: those that are silent for the longest time are closed", "open", open, "max", a.max, "closing", silent.RemoteAddr())
+	if due {
+		a.log.Warn(message, attributes...)
 	}
-	_ = silent.Close()
 }
 
 // victimLocked returns the connection that has been silent for the longest time. It is a stranger's if strangers have more than a

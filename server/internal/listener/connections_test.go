@@ -25,7 +25,7 @@ func succeed[T any](value T, err error) T {
 
 // The connection that has been silent for the longest time makes room for a new one.
 func TestConnectionsAreBounded(t *testing.T) {
-	all := NewConnections(2, slog.New(slog.DiscardHandler))
+	all := NewConnections(2, 64<<20, slog.New(slog.DiscardHandler))
 	port := listenBounded(t, all)
 	connect := func() (client, server net.Conn) {
 		client, err := net.Dial("tcp", port.Addr().String())
@@ -66,7 +66,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 
 // A caller that connects and says nothing does not hold up a server that stops.
 func TestASilentConnectionEndsWithItsServer(t *testing.T) {
-	all := NewConnections(10, slog.New(slog.DiscardHandler))
+	all := NewConnections(10, 64<<20, slog.New(slog.DiscardHandler))
 	port, other := listenBounded(t, all), listenBounded(t, all)
 	rpc := grpc.NewServer(grpc.ConnectionTimeout(time.Hour))
 	go func() { _ = rpc.Serve(port) }()

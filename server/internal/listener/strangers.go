@@ -9,7 +9,6 @@ package listener
 // speaks HTTP/1.1 is told with each answer that the connection ends.
 
 import (
-	"container/list"
 	"context"
 	"io"
 	"net"
@@ -24,7 +23,9 @@ const (
 	strangerTimeout = 10 * time.Second
 	// strangerNotice is the part of the timeout that remains when a stranger is asked to leave.
 	strangerNotice = 2 * time.Second
-	strangersMax   = 512
+	// strangersPerTimeout is the number of strangers beyond which the timeout grows in proportion. Idle clients
+	// reconnect at once, so 10,000 of them would otherwise cost more than 1,000 handshakes per second.
+	strangersPerTimeout = 512
 	// strangerBytesMax bounds what is read from a stranger that speaks HTTP/2, which would buffer a window of several MiB for each open call.
 	strangerBytesMax = 128 << 10
 )
@@ -37,6 +38,7 @@ type admission struct {
 
 	bounded   atomic.Bool // the connection is past its handshake, a stranger, and speaks HTTP/2
 	readBytes int         // while it is bounded; belongs to its reader
+	onBlocked func()      // called before the reader blocks; set before bounded
 
 	mu    sync.Mutex // held while admitted is set, and while the caller is asked to leave
 	http2 io.Writer  // the connection above TLS; nil unless it speaks HTTP/2
@@ -61,6 +63,7 @@ func (a *admission) countRead(bytes int) {
 		return
 	}
 	if a.readBytes += bytes; a.readBytes > strangerBytesMax {
+		a.onBlocked()
 		<-a.settled.Done()
 	}
 }
@@ -107,14 +110,11 @@ func (l http2Listener) Accept() (net.Conn, error) {
 // Strangers has the strangers of one port.
 type Strangers struct {
 	timeout time.Duration
-	max     int
-
-	mu   sync.Mutex
-	open list.List // of context.CancelFunc, the oldest first
+	open    atomic.Int64
 }
 
 // NewStrangers returns the strangers of a port that has none yet.
-func NewStrangers() *Strangers { return &Strangers{timeout: strangerTimeout, max: strangersMax} }
+func NewStrangers() *Strangers { return &Strangers{timeout: strangerTimeout} }
 
 // Bound returns a listener whose connections are strangers unless known returns true. Those of l must be of a Port, and past
 // their handshake.
@@ -148,22 +148,25 @@ func (l *strangerBound) Accept() (net.Conn, error) {
 	return conn, nil
 }
 
-// add closes a connection after the timeout, or when it is the oldest of too many, unless it is admitted before.
+// add closes a connection after the timeout, unless it is admitted before.
 func (s *Strangers) add(conn io.Closer, a *admission) {
-	ctx, end := context.WithTimeout(a.settled, s.timeout)
-	notice := time.AfterFunc(s.timeout-strangerNotice, a.askToLeave)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.open.Len() >= s.max {
-		s.open.Remove(s.open.Front()).(context.CancelFunc)()
-	}
-	element := s.open.PushBack(end)
-	context.AfterFunc(ctx, func() {
-		if notice.Stop(); !a.admitted.Load() {
+	crowd := max(s.open.Add(1), strangersPerTimeout)
+	context.AfterFunc(a.settled, func() { s.open.Add(-1) })
+	a.closeAfter(conn, s.timeout*time.Duration(crowd)/strangersPerTimeout)
+	// A caller that is not read cannot log in, so a longer timeout would only stall it.
+	a.onBlocked = func() { a.closeAfter(conn, s.timeout) }
+}
+
+func (a *admission) closeAfter(conn io.Closer, timeout time.Duration) {
+	notice := time.AfterFunc(timeout-strangerNotice, a.askToLeave)
+	end := time.AfterFunc(timeout, func() {
+		if !a.admitted.Load() {
 			_ = conn.Close()
+			a.settle()
 		}
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.open.Remove(element) // does nothing if it was removed as the oldest
+	})
+	context.AfterFunc(a.settled, func() {
+		notice.Stop()
+		end.Stop()
 	})
 }

@@ -33,24 +33,28 @@ func pipeStranger(t *testing.T, s *Strangers) (net.Conn, *admission) {
 	return caller, a
 }
 
-func TestStrangersAreClosedByAgeAndByNumber(t *testing.T) {
+func TestStrangersAreClosedByAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, began := NewStrangers(), time.Now()
 		admitted, a := pipeStranger(t, s)
 		a.Admit()
 		synctest.Wait()
 		var callers []net.Conn
-		for range strangersMax + 1 {
+		for range 2 * strangersPerTimeout {
 			caller, _ := pipeStranger(t, s)
 			callers = append(callers, caller)
 		}
-		for i, want := range []time.Duration{0, strangerTimeout} {
+		blocked, a := pipeStranger(t, s)
+		a.bounded.Store(true)
+		go a.countRead(strangerBytesMax + 1)
+		callers = []net.Conn{callers[0], callers[strangersPerTimeout-1], blocked, callers[len(callers)-1]}
+		for i, want := range []time.Duration{strangerTimeout, strangerTimeout, strangerTimeout, 2 * strangerTimeout} {
 			if _, err := callers[i].Read(make([]byte, 1)); err != io.EOF || time.Since(began) != want {
 				t.Errorf("connection %d ends after %v with %v", i, time.Since(began), err)
 			}
 		}
-		if synctest.Wait(); s.open.Len() != 0 {
-			t.Errorf("%d connections are still listed", s.open.Len())
+		if synctest.Wait(); s.open.Load() != 0 {
+			t.Errorf("%d connections are still listed", s.open.Load())
 		}
 		_ = admitted.SetReadDeadline(time.Now().Add(time.Hour))
 		if _, err := admitted.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -66,7 +70,7 @@ func TestAStrangerIsAskedToLeave(t *testing.T) {
 	s.timeout = time.Hour
 	rpc, checks := grpc.NewServer(), grpchealth.NewServer()
 	healthpb.RegisterHealthServer(rpc, checks)
-	all := NewConnections(10, slog.New(slog.DiscardHandler))
+	all := NewConnections(10, 64<<20, slog.New(slog.DiscardHandler))
 	l := http2Listener{s.Bound(listenBounded(t, all), func(net.Conn) bool { return false })}
 	go func() { _ = rpc.Serve(l) }()
 	defer rpc.Stop()
@@ -123,7 +127,7 @@ func TestLittleIsReadFromAStranger(t *testing.T) {
 // A client of HTTP whose token has expired reads that only after it has sent its request.
 func TestOnlyTheBytesOfGRPCAreBounded(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
-	l := NewStrangers().Bound(certs.ListenForeignPlaintext(listenBounded(t, NewConnections(10, log)), log), func(net.Conn) bool { return false })
+	l := NewStrangers().Bound(certs.ListenForeignPlaintext(listenBounded(t, NewConnections(10, 64<<20, log)), log), func(net.Conn) bool { return false })
 	defer l.Close()
 	for start, want := range map[string]bool{"POST /v3/kv/put": false, "PRI * HTTP/2.0": true} {
 		caller := succeed(net.Dial("tcp", l.Addr().String()))
@@ -139,7 +143,7 @@ func TestOnlyTheBytesOfGRPCAreBounded(t *testing.T) {
 
 func TestStrangersDoNotEvictIdleClients(t *testing.T) {
 	const connectionsMax = 8
-	port := listenBounded(t, NewConnections(connectionsMax, slog.New(slog.DiscardHandler)))
+	port := listenBounded(t, NewConnections(connectionsMax, 64<<20, slog.New(slog.DiscardHandler)))
 	accept := func() *Connection {
 		caller := succeed(net.Dial("tcp", port.Addr().String()))
 		t.Cleanup(func() { _ = caller.Close() })
@@ -162,7 +166,7 @@ func TestAProxyIsAStrangerLikeAClientOfGRPC(t *testing.T) {
 	log, authority := slog.New(slog.DiscardHandler), certstest.NewAuthority(t, "ca")
 	own := authority.Issue("etcd", certstest.Options{Server: true})
 	port := succeed(certs.OpenForeignPort(certs.ForeignPortConfig{CertFile: own.CertFile, KeyFile: own.KeyFile}, log))
-	secure := port.Listen(listenBounded(t, NewConnections(10, log)), log)
+	secure := port.Listen(listenBounded(t, NewConnections(10, 64<<20, log)), log)
 	l := http2Listener{NewStrangers().Bound(secure, func(net.Conn) bool { return false })}
 	defer l.Close()
 	for _, offer := range [][]string{{certs.HTTP}, {certs.HTTP, certs.GRPC}} {
