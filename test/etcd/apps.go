@@ -31,6 +31,7 @@ var apps = []suite{
 	app("node-etcd3", "TestNodeEtcd3", npm{spec: "etcd3@1.1.2"}),
 	app("kubeadm", "TestKubeadm", kubernetes),
 	app("kubernetes-faults", "TestKubernetesThroughFaults", kubernetes),
+	app("kubernetes-flood", "TestKubernetesThroughAFlood", kubernetes),
 	withTools(app("kubernetes-standby", "TestKubernetesMovesToAStandby", kubernetes), etcdServer),
 	withTools(app("standby-move", "TestMoveFromEtcd", conda{spec: "kubernetes-server=1.33.4", command: "kubeadm"},
 		debian{packages: []string{"haproxy"}, command: "haproxy"}, oldEtcdctl), etcdServer),
