@@ -92,6 +92,10 @@
 // The leader of a shard absorbs its right neighbour, whose replicas are on the same nodes. merge.go explains the protocol and has
 // that leader's steps. merge_participants.go has those of right's leader and of each node, and pin.go what a node promises.
 //
+// # Overload
+//
+// Requests that have to wait are served fairly, and dropped if their callers have left (backlog.go).
+//
 // # Background work
 //
 // Package shard/internal/maintenance collects garbage, suggests splits and checks consistency (maintenance.go).

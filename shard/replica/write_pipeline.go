@@ -14,7 +14,8 @@ package replica
 //
 // # The rule
 //
-// A replica has one batch of writes at a time, which takes all that wait. The next batch begins when all earlier writes have
+// A replica has one batch of writes at a time, which takes all that wait unless the node is overloaded
+// (backlog_write.go). The next batch begins when all earlier writes have
 // their outcome. One step at a time owns the batch, so writes enter the log in the order of their revisions. The batch
 // goes through the stages of revisionAllocator.advance.
 //

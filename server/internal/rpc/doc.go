@@ -19,7 +19,8 @@
 //	call.go          asks the gate who calls, and runs the steps below; it ends a call whose caller loses a right
 //	message.go       counts the request against the budget (package admission), then reads, decompresses (gzip.go) and
 //	                 decodes it; Config.Admit then checks rights and rates
-//	call_stream.go   does that for each request of a stream
+//	window.go        lets the request wait before it is decoded, if the node is overloaded
+//	call_stream.go   reads and decodes each request of a stream
 //	answer.go        counts what the handler collects
 //	message.go       encodes the response, which counts until it has left
 //	stream_send.go   lets the responses of a stream wait for the budget

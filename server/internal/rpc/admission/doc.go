@@ -44,8 +44,15 @@
 //
 // # Waiting (scan_slots.go, pacer.go)
 //
-// Memory does not bound time. Nodes serve reads in the order of arrival, so a client with 1,000 ranges under way would put 1,000
-// pages before every get of another client. A scan therefore reserves one of its connection's slots, and waits if none is free.
+// Memory does not bound time. A shard cannot tell a node's clients apart, so one with 1,000 ranges under way would put
+// 1,000 pages before every range of another client.
+// A scan therefore reserves one of its connection's slots, and waits if none is free.
 // A slot expires, because a scan that waits for a shard without a majority must not stop the others.
 // Reads that are known to be large also wait for the node's Pacer, which leaves the CPUs to writes.
+//
+// # Overload (window.go)
+//
+// A call for keys takes a Place in the budget's window (package overload) before its request is decoded. That makes it
+// wait only during congestion. It is rejected when too little of its time is left, so that its caller learns that it
+// has had no effect. Waiting calls leave a quarter of the budget to those that run.
 package admission
