@@ -3,6 +3,7 @@ package etcdapi
 import (
 	"bytes"
 	"context"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -43,6 +44,7 @@ const (
 	claimComparesMax = 64
 	claimWaitsMax    = 6                      // of one transaction, so that it cannot starve
 	claimAgeMax      = 500 * time.Millisecond // besides the round trips of a commit
+	claimPauseFactor = 4                      // bounds the pause after a wait, in durations of the commit
 )
 
 func (s *kvService) newClaimant(r *pb.TxnRequest) *claimant {
@@ -66,6 +68,8 @@ func (c *claimant) awaitRivals(ctx context.Context) (waited bool) {
 		began := calls.Now()
 		select {
 		case <-rival.ended:
+			// Losers that return together would read the same values, and all but one would lose again.
+			time.Sleep(rand.N(min(claimPauseFactor*time.Since(rival.began), claimAgeMax/2) + 1))
 		case <-time.After(left):
 		case <-ctx.Done():
 		}

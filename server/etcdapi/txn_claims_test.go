@@ -59,7 +59,11 @@ func TestOnlyRivalsAcrossShardsWaitForACommit(t *testing.T) {
 			time.AfterFunc(c.commit, first.claim())
 			began := time.Now()
 			_, err := r.s.Txn(call, c.second)
-			if took := time.Since(began); err != nil || took != c.want {
+			longest := c.want
+			if c.want == c.commit { // a random pause follows
+				longest += claimAgeMax / 2
+			}
+			if took := time.Since(began); err != nil || took < c.want || took > longest {
 				t.Errorf("%s: took %v, want %v; %v", name, took, c.want, err)
 			}
 			time.Sleep(c.commit)
