@@ -30,6 +30,8 @@ type node struct {
 	flushPending  bool          // the node is in Router.flushNodes
 	pathChoice
 
+	congestedUntil time.Duration // shortly after its last report of congestion; owned by the turn
+
 	// mu also guards the attempts that are queued or sent here, and the second half of
 	// connection: streams call fill from outside the router's queue.
 	mu     sync.Mutex

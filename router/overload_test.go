@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -68,7 +69,7 @@ func TestClientHoldsLargeRequestsBackDuringCongestion(t *testing.T) {
 	tap := &tappedDialer{sent: map[uint64][]shard.Command{}}
 	w := newWarmHarness(t, 1, func(c *router.Config) { tap.Dialer, c.Dialer = c.Dialer, tap })
 	w.net.Latency = 400 * time.Millisecond
-	large := put("a", string(make([]byte, 200<<10)))
+	large := put("a", string(make([]byte, 2<<20)))
 	burst := func() (first, last *pending) { return w.do(large, 0), w.do(large, 0) }
 	for range 2 {
 		_, last := burst()
@@ -95,4 +96,26 @@ func TestClientHoldsLargeRequestsBackDuringCongestion(t *testing.T) {
 	w.env.Advance(time.Millisecond)
 	w.router.Close()
 	held.fails([]error{router.ErrClosed}, shard.ErrUndetermined)
+}
+
+func TestNodeWaitsLongerForACongestedNode(t *testing.T) {
+	tap := &tappedDialer{sent: map[uint64][]shard.Command{}}
+	w := newHarness(t, routertest.NewCluster(1, 1, 1), func(c *router.Config) {
+		tap.Dialer, c.Dialer, c.OnCongestion, c.Timeout = c.Dialer, tap, func() {}, 7*time.Second
+	})
+	w.warm()
+	w.net.LosesAnswers[w.leaderOf("a")] = true
+	for _, c := range []struct {
+		report        error
+		timeout, want time.Duration
+	}{{nil, 0, 7 * time.Second}, {shard.ErrBusy, time.Second, time.Second}, {shard.ErrBusy, 0, time.Minute}} {
+		p := w.do(get("a"), c.timeout)
+		for !p.done {
+			tap.handler.Received(shard.AppendResponse(shard.BeginResponses(nil, 0), &shard.Response{Err: c.report}))
+			w.env.Advance(500 * time.Millisecond)
+		}
+		if p.took.Truncate(time.Second) != c.want {
+			t.Errorf("%+v: it ends after %v", c, p.took)
+		}
+	}
 }

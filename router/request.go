@@ -61,6 +61,7 @@ type history struct {
 	anyReplica       bool            // may serve the next attempt; false after one refused
 	askedDirectory   bool            // the directory was asked again since the last backoff
 	retriesLeft      int             // how often a write may be sent again after an answer was lost
+	extensionsLeft   int             // see extensionsMax
 	outcome          outcome
 	// startRevision of a user's write whose first attempt had no retry mark; else shard.MaxRevision.
 	startRevision shard.Revision

@@ -48,6 +48,7 @@ func (r *Router) frameReceived(conn *connection, frame []byte) {
 	})
 	n.mu.Unlock()
 	if congested {
+		n.congestedUntil = r.now + congestionMemory
 		r.cfg.OnCongestion()
 	}
 	r.observeRevision(newest)

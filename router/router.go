@@ -50,7 +50,8 @@ type Config struct {
 	// OwnWrites gets each write of user keys before it is completed. Only nodes set it.
 	OwnWrites *ownwrites.Log
 	// OnCongestion is called when a node reports that requests of this router wait long. It must not block. Only
-	// nodes set it. Without it the router holds large requests back by itself.
+	// nodes set it. Their requests may then wait up to a minute, despite Timeout. Other routers hold large requests
+	// back instead.
 	OnCongestion func()
 	// DirectOnly keeps the router from reaching nodes through its endpoints, also with a RelayDialer.
 	// Nodes set it: they need each other's own addresses anyway.
@@ -315,6 +316,9 @@ func (r *Router) prepare(q *Request, cmd *shard.Command, options *Options) {
 		q.deadline.at = r.clock() + timeout
 	}
 	q.system, q.anyReplica, q.oneShard = cmd.System(), cmd.AnyReplica, options.OneShard
+	if options.Timeout == 0 && r.window.Window == nil && !q.system {
+		q.extensionsLeft = extensionsMax
+	}
 	q.onlyNode, q.stale = options.Node, cmd.Stale
 	if (cmd.Kind == shard.KindGet || cmd.Kind == shard.KindScan) && !q.system && !q.oneShard {
 		q.revision = cmd.Revision

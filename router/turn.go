@@ -2,6 +2,7 @@ package router
 
 import (
 	"context"
+	"time"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -136,7 +137,18 @@ func (r *Router) deliver() {
 	r.finished = emptied(r.finished)
 }
 
-func (r *Router) deadlinePassed(q *Request) { r.giveUp(q, context.DeadlineExceeded) }
+// extensionsMax is how often a node's router extends its default timeout by a second. That timeout is meant for shards
+// that do not respond, and the request's caller may be willing to wait for a backlog.
+const extensionsMax = 53
+
+func (r *Router) deadlinePassed(q *Request) {
+	if n := q.node; n != nil && q.extensionsLeft > 0 && r.now < n.congestedUntil {
+		q.extensionsLeft--
+		r.timers.set(&q.deadline, r.now+time.Second)
+		return
+	}
+	r.giveUp(q, context.DeadlineExceeded)
+}
 
 // giveUp ends a request early. A write that may have been sent is undetermined.
 func (r *Router) giveUp(q *Request, cause error) {

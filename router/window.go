@@ -15,6 +15,9 @@ import (
 // heldCostMin exempts small requests, which cost a node little until it executes them.
 const heldCostMin = 4
 
+// congestionMemory is how long a node counts as congested after it has reported so.
+const congestionMemory = 3 * time.Second
+
 var errOverloaded = errors.New("it was not sent, because the cluster is overloaded; send fewer requests at a time")
 
 // requestWindow limits the large requests in progress. It belongs to the turn.

@@ -27,6 +27,9 @@ type Queue[R Request] struct {
 	pushed uint64
 	len    int
 
+	// The last two different times of Pop. A user may take many requests at once, and then none for a while.
+	poppedAt, poppedBefore time.Duration
+
 	aside       []entry[R]
 	servedAside bool // by the last Pop
 	patience    patience
@@ -41,6 +44,7 @@ type entry[R Request] struct {
 
 type queuedFlow[R Request] struct {
 	flow    *flow
+	since   time.Duration
 	entries []entry[R] // not empty
 	share   float64    // the work that it has got, on the scale of Queue.share
 }
@@ -60,14 +64,17 @@ func (q *Queue[R]) Push(request R, caller *Caller, cost int, arrived time.Durati
 	if q.flows == nil {
 		q.flows = map[*flow]*queuedFlow[R]{}
 	}
-	f := &queuedFlow[R]{flow: key, entries: []entry[R]{e}, share: q.share}
+	f := &queuedFlow[R]{flow: key, since: arrived, entries: []entry[R]{e}, share: q.share}
 	q.flows[key] = f
 	heap.Push(&q.order, f)
 }
 
 // Pop removes a request from a queue that is not empty. Unless it is abandoned, it is the next one to run.
 func (q *Queue[R]) Pop(now time.Duration) (request R, abandoned bool) {
-	for len(q.order) > 0 && q.patience.isRunningOut(q.order[0].entries[0].arrived, now) {
+	if now != q.poppedAt {
+		q.poppedBefore, q.poppedAt = q.poppedAt, now
+	}
+	for len(q.order) > 0 && q.isLate(q.order[0]) {
 		q.aside = append(q.aside, q.popFlow(0))
 	}
 	var e entry[R]
@@ -90,6 +97,12 @@ func (q *Queue[R]) Pop(now time.Duration) (request R, abandoned bool) {
 		*q = Queue[R]{patience: q.patience} // frees the memory of a backlog
 	}
 	return e.request, abandoned
+}
+
+// isLate reports whether the first request of a flow is to be set aside. A new flow gets one chance first, so that the
+// short deadlines of others do not put a light caller behind a backlog.
+func (q *Queue[R]) isLate(f *queuedFlow[R]) bool {
+	return f.since < q.poppedBefore && q.patience.isRunningOut(f.entries[0].arrived, q.poppedAt)
 }
 
 // isAsideNext lets patient requests alternate with the others, so that neither group starves.
@@ -120,6 +133,8 @@ func (q *Queue[R]) noteIfAbandoned(e *entry[R], now time.Duration) bool {
 	at, abandoned := e.request.Abandoned()
 	if abandoned && at-e.arrived >= patienceMin {
 		q.patience.add(at-e.arrived, now)
+	} else if !abandoned {
+		q.patience.weight = max(q.patience.weight-1, 0)
 	}
 	return abandoned
 }
@@ -136,15 +151,25 @@ const (
 	patienceMin = 50 * time.Millisecond
 	// patienceMemory is how long an abandoned request affects the order.
 	patienceMemory = 3 * time.Second
+	// The order changes only after several requests were abandoned, and more than one for every abandonedWeight that
+	// were served.
+	abandonedWeight = 32
+	weightMin       = 2 * abandonedWeight
+	weightMax       = 1024 * abandonedWeight
 )
 
 // patience is how long callers have lately waited before they gave up.
 type patience struct {
 	last, longest           time.Duration
 	lastUntil, longestUntil time.Duration // when they are forgotten
+	weight                  int           // of the abandoned requests, less the served ones
 }
 
 func (p *patience) add(waited, now time.Duration) {
+	if now >= p.lastUntil {
+		p.weight = 0
+	}
+	p.weight = min(p.weight+abandonedWeight, weightMax)
 	p.last, p.lastUntil = waited, now+patienceMemory
 	if waited >= p.longest || now >= p.longestUntil {
 		p.longest, p.longestUntil = waited, p.lastUntil
@@ -152,7 +177,7 @@ func (p *patience) add(waited, now time.Duration) {
 }
 
 func (p *patience) isRunningOut(arrived, now time.Duration) bool {
-	return now < p.lastUntil && now-arrived > WaitMax(p.last)
+	return now < p.lastUntil && p.weight > weightMin && now-arrived > WaitMax(p.last)
 }
 
 func (p *patience) isOutlasted(arrived, now time.Duration) bool {

@@ -125,3 +125,36 @@ func TestOverloadIsReportedWhileItLasts(t *testing.T) {
 		}
 	}
 }
+
+// The queue has a backlog of patient requests, and serves 20 of them every 200 ms.
+func TestImpatientCallersDoNotDelayOthers(t *testing.T) {
+	for _, c := range []struct{ impatient, bystanders int }{{1, 50}, {15, 3}} {
+		var q testQueue
+		var importer, impatient, bystander Caller
+		for range 1000 {
+			q.push("", &importer, 100, 0)
+		}
+		served := 0
+		for batch := range 10 {
+			if batch == 0 || c.impatient > 1 {
+				for range c.impatient {
+					q.push("", &impatient, 100, 60*time.Millisecond)
+				}
+			}
+			if batch == 3 {
+				for range c.bystanders {
+					q.push("bystander", &bystander, 100, 0)
+				}
+			}
+			q.now += 200 * time.Millisecond
+			for range 20 {
+				if r := q.next(); r.name == "bystander" {
+					served++
+				}
+			}
+		}
+		if served != c.bystanders {
+			t.Errorf("%+v: %d were served", c, served)
+		}
+	}
+}

@@ -9,10 +9,12 @@ import (
 const (
 	// limitMin lets two ranges, or 64 gets or puts, run however slow they are.
 	limitMin = 2 * RangeKeys
-	// A window becomes limited only on recent evidence of congestion. It stays limited for longer, because evidence
-	// arrives with responses, and an overloaded node may send none for a while.
-	recentEvidence  = 500 * time.Millisecond
-	lastingEvidence = 3 * time.Second
+	// limitStart keeps a few slow requests on a quiet node from limiting it severely.
+	limitStart = 8 * limitMin
+	// recentEvidence is how long evidence of congestion counts.
+	recentEvidence = time.Second
+	// limitedTime is how long a window stays limited after a slow request.
+	limitedTime = 3 * time.Second
 
 	tickInterval = 100 * time.Millisecond
 )
@@ -32,15 +34,15 @@ const (
 type Window struct {
 	cfg WindowConfig
 
-	mu       sync.Mutex
-	limited  bool
-	slowAt   time.Duration // when a request was last slow during congestion
-	limit    float64       // 0 stands for the burst
-	running  int           // cost
-	flows    int           // that run or wait
-	queue    Queue[*waiter]
-	admitted bool // a waiting request since the last tick
-	ticking  bool
+	mu      sync.Mutex
+	limited bool
+	slowAt  time.Duration // when a request was last slow during congestion
+	limit   float64       // 0 stands for the burst
+	running int           // cost
+	flows   int           // that run or wait
+	queue   Queue[*waiter]
+	moving  bool // since the last tick, a request has made room for another one
+	ticking bool
 }
 
 // WindowConfig configures a Window.
@@ -113,6 +115,7 @@ func (w *Window) Leave(t Ticket, o Outcome) {
 	w.mu.Lock()
 	w.adjustLocked(t, o)
 	w.addLocked(t, -t.Cost, 0)
+	w.moving = w.moving || (w.queue.Len() > 0 && float64(w.running) < w.limitLocked())
 	w.admitAndUnlock()
 }
 
@@ -121,16 +124,18 @@ func (w *Window) adjustLocked(t Ticket, o Outcome) {
 	if o == (Outcome{}) || (!slow && !needsMore) {
 		return
 	}
-	if slow && !o.MayHaveHung && w.cfg.Monitor.WasCongested(recentEvidence) {
+	overloaded := slow && w.cfg.Monitor.WasCongested(recentEvidence)
+	if overloaded && !o.MayHaveHung {
 		if !w.isCongestedLocked() {
-			w.limit = float64(w.running)
+			w.limit = float64(max(w.running, limitStart))
 		}
 		w.limited, w.slowAt = true, w.cfg.Monitor.Now()
 	}
 	cost, speed := float64(t.Cost), float64(o.Target)/float64(max(o.Took, 1))
 	switch congested := w.isCongestedLocked(); {
-	case congested && slow:
+	case congested && overloaded:
 		w.limit = max(w.limit-cost*(1-speed), limitMin)
+	case congested && slow: // it may have hung
 	case congested:
 		w.limit += cost * min((speed-1)/2, 1)
 	case needsMore:
@@ -139,7 +144,7 @@ func (w *Window) adjustLocked(t Ticket, o Outcome) {
 }
 
 func (w *Window) isCongestedLocked() bool {
-	return w.limited && w.cfg.Monitor.Now()-w.slowAt < lastingEvidence
+	return w.limited && w.cfg.Monitor.Now()-w.slowAt < limitedTime
 }
 
 func (w *Window) limitLocked() float64 {
@@ -175,7 +180,6 @@ func (w *Window) admitAndUnlock() {
 		w.addLocked(next.ticket, 0, -1)
 		if !abandoned {
 			w.addLocked(next.ticket, next.ticket.Cost, 0)
-			w.admitted = true
 		}
 		if w.limited {
 			w.cfg.Monitor.NoteWait(now-next.arrived, !abandoned)
@@ -197,15 +201,17 @@ func (w *Window) admitAndUnlock() {
 func (w *Window) tick() {
 	w.mu.Lock()
 	switch {
-	case w.isCongestedLocked(): // the requests that leave adjust the limit
-	case w.queue.Len() == 0:
+	case w.queue.Len() == 0 && !w.isCongestedLocked():
 		w.limited, w.limit = false, 0
 		if needed := float64(2 * w.running); needed > w.limitLocked() {
 			w.limit = needed
 		}
-	case !w.admitted && !w.cfg.Monitor.WasCongested(recentEvidence):
+	case w.queue.Len() == 0 || w.moving: // the requests that leave adjust the limit
+	case !w.cfg.Monitor.WasCongested(recentEvidence):
 		w.limit = float64(w.running) * 1.25
+	case !w.isCongestedLocked(): // the congestion may be that of other requests
+		w.limit = float64(w.running) * 1.05
 	}
-	w.ticking, w.admitted = false, false
+	w.ticking, w.moving = false, false
 	w.admitAndUnlock()
 }

@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -21,12 +20,12 @@ type revisionAllocator struct {
 	mu      sync.Mutex
 	state   allocatorState
 	waiting []*write
-	backlog *overload.Queue[*write] // nil unless a batch has left writes behind (backlog_write.go)
-	spare   []*write                // the other buffer, empty
-	flights []flight                // oldest first
-	beganAt time.Duration           // of the last batch; only noted if the round trip is long
-	pacing  bool                    // a timer will call paced
-	asking  shard.Revision          // not above the revisions of the allocation in flight; noWrites if there is none
+	backlog *writeBacklog  // nil unless a batch has left writes behind (backlog_write.go)
+	spare   []*write       // the other buffer, empty
+	flights []flight       // oldest first
+	beganAt time.Duration  // of the last batch; only noted if the round trip is long
+	pacing  bool           // a timer will call paced
+	asking  shard.Revision // not above the revisions of the allocation in flight; noWrites if there is none
 	// lowest is not above the revision of any write that is on its way; noWrites if there is none. An
 	// allocation in flight gets revisions above all that were known when it was sent.
 	lowest shard.Revision

@@ -61,13 +61,27 @@ func (st *Stream) reportCongestion() {
 	}
 }
 
-// noteWait records that a request has left a backlog. It reports whether the wait is evidence of congestion.
-func (s *Store) noteWait(waited time.Duration, abandoned bool) bool {
-	if abandoned {
-		s.cfg.Overload.Dropped.Add(1)
-	}
+// waitOutcome says how a request has left a backlog.
+type waitOutcome uint8
+
+const (
+	notBacklogged waitOutcome = iota
+	waitedBriefly
+	waitedLong   // which is evidence of congestion
+	waitedInVain // its caller has left
+)
+
+// noteWait records that a request has left a backlog.
+func (s *Store) noteWait(waited time.Duration, abandoned bool) waitOutcome {
 	s.cfg.Overload.NoteWait(waited, !abandoned)
-	return waited >= overload.LongWait
+	switch {
+	case abandoned:
+		s.cfg.Overload.Dropped.Add(1)
+		return waitedInVain
+	case waited >= overload.LongWait:
+		return waitedLong
+	}
+	return waitedBriefly
 }
 
 const (

@@ -14,15 +14,6 @@ const (
 	silentPatience = 2 * time.Second
 )
 
-// waitOutcome says how a read has left its queue.
-type waitOutcome uint8
-
-const (
-	waitedBriefly waitOutcome = iota
-	waitedLong
-	waitedInVain // its caller has left
-)
-
 // readBacklog takes over the reads of a fifo in which they wait too long (backlog.go).
 type readBacklog struct {
 	overload.Queue[*read]
@@ -37,17 +28,17 @@ func (b *readBacklog) take(waiting *fifo[*read], taken []*read, n int) []*read {
 		return waiting.take(taken, n)
 	}
 	for _, rd := range waiting.take(nil, waiting.len()) {
-		b.Push(rd, s.callerOf(rd.stream), overload.CommandCost(&rd.command, rd.bytes), rd.queuedAt)
-	}
-	for range min(n, b.Len()) {
-		rd, abandoned := b.Pop(now)
-		long := s.noteWait(now-rd.queuedAt, abandoned)
-		switch {
-		case abandoned:
-			rd.wait = waitedInVain
-		case long:
-			rd.wait = waitedLong
+		if rd.wait == notBacklogged {
+			b.Push(rd, s.callerOf(rd.stream), overload.CommandCost(&rd.command, rd.bytes), rd.queuedAt)
+		} else {
+			waiting.push(rd) // a read waits in the backlog only once
 		}
+	}
+	returned := waiting.len()
+	taken = waiting.take(taken, n)
+	for range min(n-returned, b.Len()) {
+		rd, abandoned := b.Pop(now)
+		rd.wait = s.noteWait(now-rd.queuedAt, abandoned)
 		taken = append(taken, rd)
 	}
 	return taken

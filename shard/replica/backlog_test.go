@@ -79,6 +79,29 @@ func TestBacklogOfWrites(t *testing.T) {
 	}
 }
 
+func TestBacklogAfterAnElectionIsNoCongestion(t *testing.T) {
+	h, _, g := newTestShard(t)
+	floodWithWrites(t, h.stream(1), 50)
+	h.env.Advance(2 * time.Second)
+	g.applyAll(t)
+	if h.store.cfg.Overload.WasCongested(time.Hour) {
+		t.Error("congestion")
+	}
+}
+
+func TestWriteWaitsInTheBacklogOnlyOnce(t *testing.T) {
+	h, _, g := newTestShard(t)
+	answers := floodWithWrites(t, h.stream(1), 90)
+	h.revisions.next = 0 // the revision of the second write is stale, so it needs another batch
+	for range 4 {
+		g.apply(t)
+		h.env.Advance(time.Second)
+	}
+	if answers[1].times != 1 || answers[89].times != 0 || h.store.Stats().Reallocations != 1 {
+		t.Errorf("%d answers to the repeated write, and %d to the last", answers[1].times, answers[89].times)
+	}
+}
+
 func TestBacklogOfWritesEnds(t *testing.T) {
 	for name, end := range map[string]func(*testStore, *fakeGroup, *Stream){
 		"with the term":     func(_ *testStore, g *fakeGroup, _ *Stream) { g.lead(term + 1) },

@@ -6,6 +6,7 @@ package replica
 // one, which may have lost its quorum. It only takes smaller batches.
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -88,6 +89,12 @@ func costOfWrites(writes []*write) (cost int) {
 	return cost
 }
 
+// writeBacklog has the writes of a replica for which no batch has had room.
+type writeBacklog struct {
+	overload.Queue[*write]
+	since time.Duration
+}
+
 // fillBatchLocked moves waiting writes to batch, as many as the node has room for. It returns the abandoned ones.
 func (a *revisionAllocator) fillBatchLocked() (abandoned []*write) {
 	s := a.r.store
@@ -95,23 +102,22 @@ func (a *revisionAllocator) fillBatchLocked() (abandoned []*write) {
 	if cost := costOfWrites(a.batch); a.backlog == nil && (cost <= batchCostMin || cost <= s.flightLimit.room()) {
 		return nil
 	}
-	// The writes of a new backlog may have waited for an election, which is no congestion.
-	standing := a.backlog != nil
-	if !standing {
-		a.backlog = new(overload.Queue[*write])
+	now := s.slow.now()
+	if a.backlog == nil {
+		a.backlog = &writeBacklog{since: now}
 	}
-	for _, w := range a.batch {
-		caller := s.callerOf(w.stream)
-		if w.transaction != nil {
-			caller = s.callerOf(nil) // it holds keys in other shards, so it must not wait behind its stream
+	// A write waits in the backlog only once. A transaction has waited before it began, and now holds keys.
+	a.batch = slices.DeleteFunc(a.batch, func(w *write) bool {
+		if w.wait != notBacklogged || w.transaction != nil {
+			return false
 		}
-		a.backlog.Push(w, caller, w.cost, w.enteredAt[writeArrived])
-	}
-	clear(a.batch)
-	a.batch = a.batch[:0]
-	for now, room := s.slow.now(), s.flightLimit.room(); room > 0 && a.backlog.Len() > 0; {
+		a.backlog.Push(w, s.callerOf(w.stream), w.cost, w.enteredAt[writeArrived])
+		return true
+	})
+	for room := max(s.flightLimit.room()-costOfWrites(a.batch), batchCostMin); room > 0 && a.backlog.Len() > 0; {
 		w, left := a.backlog.Pop(now)
-		w.waitedLong = s.noteWait(now-w.enteredAt[writeArrived], left) && standing
+		// Before there was a backlog, the write may have waited for an election, which is no congestion.
+		w.wait = s.noteWait(now-max(w.enteredAt[writeArrived], a.backlog.since), left)
 		if left {
 			abandoned = append(abandoned, w)
 			continue
@@ -134,20 +140,15 @@ func (a *revisionAllocator) dissolveBacklogLocked() {
 	a.backlog = nil
 }
 
-// Abandoned implements overload.Request. A prepared transaction goes on, because ending its parts costs as much.
-func (w *write) Abandoned() (at time.Duration, ok bool) {
-	if w.transaction != nil {
-		return 0, false
-	}
-	return w.stream.abandoned(w.id)
-}
+// Abandoned implements overload.Request.
+func (w *write) Abandoned() (at time.Duration, ok bool) { return w.stream.abandoned(w.id) }
 
 // metCongestion reports whether an ending write has waited long in a backlog, or for a raft worker. The second happens
 // if the load is spread over so many shards that none has a backlog.
 func (w *write) metCongestion() bool {
 	s, proposed, applied := w.r.store, w.enteredAt[writeProposed], w.enteredAt[writeApplied]
 	slow := w.state == writeApplied && applied-proposed >= overload.LongWait/2+s.cfg.RoundTrip.Times(1)
-	return w.waitedLong || (slow && s.workers.sample(s.slow.now()))
+	return w.wait == waitedLong || (slow && s.workers.sample(s.slow.now()))
 }
 
 // workerLoad finds out whether a raft worker is saturated. It is safe for concurrent use.

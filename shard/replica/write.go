@@ -45,7 +45,7 @@ type writeAttempt struct {
 	enteredAt   [writeStates]time.Duration // for the states that slowRequests shows
 	revision    shard.Revision             // 0 unless a flight counts the write
 	allocations int                        // of revisions, so far
-	waitedLong  bool                       // in a backlog
+	wait        waitOutcome
 	measurement measurement
 	previous    previousValue
 	guard       guard

@@ -35,8 +35,8 @@ type Budget struct {
 type Connection struct {
 	Watches atomic.Int64 // of all its streams, which count them
 
-	calls        overload.Caller
-	expiredScans atomic.Int64 // that still run after their slot has expired
+	calls          overload.Caller
+	usefulScanTime atomic.Int64 // see addScanTime
 
 	budget     *Budget
 	bytes      int

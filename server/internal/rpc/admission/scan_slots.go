@@ -17,15 +17,26 @@ func (c *Connection) ReserveScanSlot(ctx context.Context) (release func(), err e
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	expiry := time.AfterFunc(scanSlotTime, func() {
-		c.expiredScans.Add(1)
+	began, expiry := time.Now(), time.AfterFunc(scanSlotTime, func() {
+		c.addScanTime(-scanSlotTime)
 		<-c.scans
 	})
 	return func() {
-		if expiry.Stop() {
-			<-c.scans
-		} else {
-			c.expiredScans.Add(-1)
+		if !expiry.Stop() {
+			return
 		}
+		held := time.Since(began)
+		if ctx.Err() != nil {
+			held = -held
+		}
+		c.addScanTime(held)
+		<-c.scans
 	}, nil
+}
+
+// addScanTime keeps the balance of the time for which slots were lately held: by scans that completed, less by those
+// that did not. It is an estimate, so a lost update does not matter.
+func (c *Connection) addScanTime(held time.Duration) {
+	const bound = int64(scanSlots * scanSlotTime / 4)
+	c.usefulScanTime.Store(min(max(c.usefulScanTime.Load()+int64(held), -bound), bound))
 }

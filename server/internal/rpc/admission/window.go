@@ -89,8 +89,12 @@ func (c *Connection) hasRoomToWait() bool {
 	return c.bytes+b.bytesMax/4 <= b.bytesMax-b.bytes
 }
 
-// WaitedForSlot notes a wait for a scan slot.
-func (p *Place) WaitedForSlot(d time.Duration) { p.forSlots.Add(int64(d)) }
+// WaitedForSlot notes a wait for a scan slot. A wait behind scans that hang is no congestion.
+func (p *Place) WaitedForSlot(d time.Duration) {
+	if p.connection != nil && p.connection.usefulScanTime.Load() > 0 {
+		p.forSlots.Add(int64(d))
+	}
+}
 
 // WaitedForPacer notes that the call is a bulk read, and how long it has waited for a Pacer.
 func (p *Place) WaitedForPacer(d time.Duration) { p.forPacer.Add(int64(max(d, 1))) }
@@ -129,14 +133,9 @@ func (p *Place) Leave(ctx context.Context, err error) {
 	w.Leave(p.ticket, o)
 }
 
-// isThrottled reports whether the call has spent much of its time behind other reads. Slots that expire were held by
-// scans that hang, which is no congestion.
+// isThrottled reports whether the call has spent much of its time behind other reads.
 func (p *Place) isThrottled(allowed time.Duration) bool {
-	waited := p.forPacer.Load()
-	if p.connection.expiredScans.Load() == 0 {
-		waited += p.forSlots.Load()
-	}
-	return time.Duration(waited) > allowed/6
+	return time.Duration(p.forPacer.Load()+p.forSlots.Load()) > max(allowed/6, overload.LongWait)
 }
 
 // measureRunQueue returns how long a goroutine that is ready to run has to wait for a CPU.

@@ -180,16 +180,7 @@ func TestSlowCallsAloneDelayNothing(t *testing.T) {
 				p.WaitedForPacer(time.Second)
 				return takes(1500*time.Millisecond)(ctx, p)
 			}),
-			"scans behind others that hang": func(ctx context.Context, p *Place) error {
-				began := time.Now()
-				release, err := p.connection.ReserveScanSlot(ctx)
-				p.WaitedForSlot(time.Since(began))
-				if err != nil {
-					return err
-				}
-				defer release()
-				return takes(time.Hour)(ctx, p)
-			},
+			"scans behind others that hang": hangingScan,
 		} {
 			counts := n.offer(n.connect(1), 50, 10*time.Second, 5*time.Second, handle)
 			n.calls.Wait()
@@ -199,6 +190,26 @@ func TestSlowCallsAloneDelayNothing(t *testing.T) {
 			time.Sleep(5 * time.Second)
 		}
 	})
+}
+
+func TestScansThatHangUntilAShortDeadlineDelayNothing(t *testing.T) {
+	inModel(t, func(n *modelNode) {
+		counts := n.offer(n.connect(1), 200, 5*time.Second, 800*time.Millisecond, hangingScan)
+		if counts.delayed.Load() > 0 {
+			n.t.Error(counts)
+		}
+	})
+}
+
+func hangingScan(ctx context.Context, p *Place) error {
+	began := time.Now()
+	release, err := p.connection.ReserveScanSlot(ctx)
+	p.WaitedForSlot(time.Since(began))
+	if err != nil {
+		return err
+	}
+	defer release()
+	return takes(time.Hour)(ctx, p)
 }
 
 func TestHangingCallsDoNotCloseTheWindow(t *testing.T) {
