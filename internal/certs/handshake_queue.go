@@ -80,7 +80,8 @@ func (q *handshakeQueue) withTimeout(ctx context.Context, timeout time.Duration)
 	})
 	await := func() {
 		timer.Stop()
-		defer timer.Reset(timeout - time.Since(began))
+		remaining := timeout - time.Since(began)
+		defer timer.Reset(remaining)
 		if ok := q.acquire(ctx); ok {
 			runtime.Gosched() // a slot covers only this wait, so a slow caller cannot hold one
 			q.release()

@@ -343,7 +343,7 @@ func TestAFullBudgetRefusesLastingStreamsAsUnavailable(t *testing.T) {
 	if err := established.RecvMsg(&pb.WatchResponse{}); err != nil {
 		t.Fatal(err)
 	}
-	r.waitForUsage("only the stream is", func(bytes int) bool { return bytes == rpc.StreamCallBytes })
+	r.waitForUsage("an idle stream holds nothing", func(bytes int) bool { return bytes == 0 })
 	exhaust(t, r.budget)
 	_ = established.SendMsg(echoRequest(1)) // the status tells
 	if err := finalStatus(established); status.Code(err) != codes.Unavailable {

@@ -7,8 +7,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
-
-	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
 func TestDecompressedRequestsCountAgainstTheBudget(t *testing.T) {
@@ -25,5 +23,5 @@ func TestDecompressedRequestsCountAgainstTheBudget(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.waitForUsage("the stream holds what it held at first", func(bytes int) bool { return bytes == rpc.StreamCallBytes })
+	r.waitForUsage("the stream holds what it held at first", func(bytes int) bool { return bytes == 0 })
 }

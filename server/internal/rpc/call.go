@@ -26,6 +26,10 @@ const (
 	StreamCallBytes = 64 << 10
 )
 
+// freeLastingStreams of a connection are part of its own cost, and do not count against the budget. An idle client has
+// one for watches and one for leases, so a few thousand clients would leave nothing for requests.
+const freeLastingStreams = 2
+
 // Call is one call of a method, and the context of its handler.
 type Call struct {
 	context.Context
@@ -137,6 +141,14 @@ func (c *Call) handle() error {
 	bytes := StreamCallBytes
 	if c.Method.Unary {
 		bytes = unaryCallBytes
+	}
+	if c.Method.Lasting {
+		lasting := &c.Memory.Connection().Lasting
+		open := lasting.Add(1)
+		defer lasting.Add(-1)
+		if open <= freeLastingStreams {
+			bytes = 0
+		}
 	}
 	if err := c.Memory.Reserve(bytes); err != nil {
 		return err

@@ -34,6 +34,7 @@ type Budget struct {
 // responses without telling.
 type Connection struct {
 	Watches atomic.Int64 // of all its streams, which count them
+	Lasting atomic.Int64 // its open streams with the rule Lasting, which count themselves
 
 	calls          overload.Caller
 	usefulScanTime atomic.Int64 // see addScanTime
