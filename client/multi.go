@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
@@ -11,6 +12,8 @@ import (
 const (
 	multiOpsMax   = 4096
 	multiBytesMax = 32 << 20
+	// largePairBytes is a size below which a busy shard does not reorder puts by their size.
+	largePairBytes = 4 << 10
 )
 
 // MultiGet reads many keys at the same time. Each value is the latest; they are not of one
@@ -79,6 +82,9 @@ func (c *Client) multiPut(ctx context.Context, pairs []KeyValue, o callOptions) 
 				errs[i] = &OpError{Op: "put", Key: pairs[i].Key, Err: e}
 			}
 		}}
+	if slices.ContainsFunc(pairs, func(p KeyValue) bool { return len(p.Key)+len(p.Value) >= largePairBytes }) {
+		m.orderedKey = func(i int) []byte { return pairs[i].Key }
+	}
 	m.run(ctx, len(pairs))
 	return revisions, errs
 }
@@ -90,13 +96,22 @@ type multi struct {
 	size    func(i int) int                         // bytes of the i-th command
 	command func(i int, x *call) shard.Command      // the i-th command, whose key x holds
 	report  func(i int, res *shard.Result, e error) // called for each command, in order
+	// orderedKey, unless it is nil, keeps commands with the same key in separate portions.
+	orderedKey func(i int) []byte
 }
 
 // run carries out count commands, in portions that keep the bounds.
 func (m *multi) run(ctx context.Context, count int) {
 	for start := 0; start < count; {
-		end, bytes := start, 0
+		end, bytes, keys := start, 0, map[string]bool{}
 		for end < count && end-start < multiOpsMax && bytes < multiBytesMax {
+			if m.orderedKey != nil {
+				key := string(m.orderedKey(end))
+				if keys[key] {
+					break
+				}
+				keys[key] = true
+			}
 			bytes += m.size(end)
 			end++
 		}
