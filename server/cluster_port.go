@@ -20,7 +20,8 @@ const callWorkers = 512
 
 // newClusterRPC returns the gRPC server of the cluster port, which has all services.
 func (s *server) newClusterRPC() *grpc.Server {
-	rpc := grpc.NewServer(slices.Concat(s.security.serverOptions(), s.calls.options(), []grpc.ServerOption{grpc.NumStreamWorkers(callWorkers)})...)
+	rpc := grpc.NewServer(slices.Concat(s.security.serverOptions(), s.calls.options(),
+		[]grpc.ServerOption{grpc.NumStreamWorkers(callWorkers), grpc.InTapHandle(s.etcd.Shed)})...)
 	service := admin.New(admin.Config{
 		Identity: s.identity, Advertise: s.advertise, Join: s.cfg.Join,
 		Node: s.node, Store: s.node.Store(), Router: s.node.Router(), Catalog: s.node.Catalog(), Peers: s.peers, Logger: s.log, Stopping: s.signals.ending,

@@ -42,9 +42,9 @@ type etcdSocket struct {
 }
 
 // newEtcdRPC returns a gRPC server for the etcd port, without services. unknown answers the calls of those that it does not get.
-func (s *server) newEtcdRPC(unknown grpc.StreamHandler) *grpc.Server {
+func (s *server) newEtcdRPC(unknown grpc.StreamHandler, more ...grpc.ServerOption) *grpc.Server {
 	plaintext := slices.ContainsFunc(s.etcdPort.sockets, func(socket etcdSocket) bool { return !socket.tls })
-	options := append(s.etcdOptions(), bufferOptions(!plaintext)...)
+	options := slices.Concat(s.etcdOptions(), bufferOptions(!plaintext), more)
 	return grpc.NewServer(append(options, grpc.ConnectionTimeout(certs.HandshakeTimeout),
 		grpc.Creds(certs.ForeignServerCredentials()),
 		rpc.CodecOption(), grpc.NumStreamWorkers(callWorkers), grpc.UnknownServiceHandler(unknown))...)

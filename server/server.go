@@ -267,7 +267,7 @@ func (s *server) serve(ctx context.Context) error {
 	s.callers = s.newCallRecorder()
 	s.etcd = s.newEtcdAPI()
 	if s.etcdPort != nil {
-		s.etcdPort.rpc = s.newEtcdRPC(refuseOtherService)
+		s.etcdPort.rpc = s.newEtcdRPC(refuseOtherService, grpc.InTapHandle(s.etcd.Shed))
 	}
 	s.recorder = s.newRecorder()
 	s.history = s.newHistory()

@@ -58,3 +58,7 @@ type flow struct {
 }
 
 func (c *Caller) flowOf(cost int) *flow { return &c.flows[min(bits.Len(uint(cost))/3, sizeClasses-1)] }
+
+func (f *flow) fits(cost int, limit float64) bool {
+	return f.waiting == 0 && float64(f.running+cost) <= limit
+}

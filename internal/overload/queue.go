@@ -35,6 +35,9 @@ type Queue[R Request] struct {
 	patience    patience
 }
 
+// queuedCostMin keeps a compare-and-swap from waiting several times as long as the puts of a thousand other callers.
+const queuedCostMin = 8
+
 type entry[R Request] struct {
 	request R
 	cost    int
@@ -56,7 +59,7 @@ func (q *Queue[R]) Len() int { return q.len }
 func (q *Queue[R]) Push(request R, caller *Caller, cost int, arrived time.Duration) {
 	q.len++
 	q.pushed++
-	e, key := entry[R]{request, cost, arrived, q.pushed}, caller.flowOf(cost)
+	e, key := entry[R]{request, max(cost, queuedCostMin), arrived, q.pushed}, caller.flowOf(cost)
 	if f := q.flows[key]; f != nil {
 		f.entries = append(f.entries, e)
 		return
@@ -117,13 +120,15 @@ func (q *Queue[R]) isAsideNext(now time.Duration) bool {
 // popFlow removes the first entry of the first flow, and charges that flow for some work.
 func (q *Queue[R]) popFlow(work int) entry[R] {
 	f := q.order[0]
-	f.share += float64(work)
-	q.share += float64(work) / float64(len(q.order))
 	if len(f.entries) == 1 {
+		// Even if it is dropped. Otherwise a series of new flows that give up would starve the larger requests.
+		q.share += float64(f.entries[0].cost) / float64(len(q.order))
 		heap.Pop(&q.order)
 		delete(q.flows, f.flow)
 		return f.entries[0]
 	}
+	f.share += float64(work)
+	q.share += float64(work) / float64(len(q.order))
 	e := shift(&f.entries)
 	heap.Fix(&q.order, 0)
 	return e

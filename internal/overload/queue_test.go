@@ -158,3 +158,21 @@ func TestImpatientCallersDoNotDelayOthers(t *testing.T) {
 		}
 	}
 }
+
+func TestLargerRequestPassesAFloodOfNewCallers(t *testing.T) {
+	for cost, waitMax := range map[int]time.Duration{3: 1100 * time.Millisecond, RangeKeys: 4500 * time.Millisecond} {
+		var q testQueue
+		for served := ""; served == ""; served = q.next().name {
+			q.now += 10 * time.Millisecond
+			for range 10 {
+				q.push("", new(Caller), 1, 2*time.Second)
+			}
+			if q.now == 5*time.Second {
+				q.push("bystander", new(Caller), cost, 0)
+			}
+			if q.now > 5*time.Second+waitMax+2500*time.Millisecond { // it may be set aside for so long
+				t.Fatalf("a request of cost %d starves", cost)
+			}
+		}
+	}
+}

@@ -27,7 +27,8 @@ const (
 // to the right size in one pass, and new requests still begin meanwhile. The window opens again when the congestion has
 // ended and nothing waits.
 //
-// A flow that runs less than an equal share of the limit never waits. So a light client does not notice the window.
+// A flow that runs less than an equal share of the limit never waits, and neither does a size class that runs less
+// than limitMin. So a light client does not notice the window.
 //
 // Invariant: requests that hang do not close the window, because they cause no congestion. Without congestion the
 // limit grows until waiting requests begin.
@@ -40,6 +41,7 @@ type Window struct {
 	limit   float64       // 0 stands for the burst
 	running int           // cost
 	flows   int           // that run or wait
+	all     Caller        // the sums over all callers
 	queue   Queue[*waiter]
 	moving  bool // since the last tick, a request has made room for another one
 	ticking bool
@@ -86,11 +88,18 @@ func (w *Window) Enter(t Ticket) (admitted bool, ahead int) {
 	defer w.mu.Unlock()
 	f, limit := t.Caller.flowOf(t.Cost), w.limitLocked()
 	hasRoom := w.queue.Len() == 0 && float64(w.running) < limit
-	if !hasRoom && (f.waiting > 0 || float64((f.running+t.Cost)*(w.flows+1)) > limit) {
+	if !hasRoom && !f.fits(t.Cost, limit/float64(w.flows+1)) && !w.all.flowOf(t.Cost).fits(t.Cost, limitMin) {
 		return false, f.waiting
 	}
 	w.addLocked(t, t.Cost, 0)
 	return true, 0
+}
+
+// HasBacklog reports whether a request and those that wait in its flow exceed that flow's share of the limit.
+func (w *Window) HasBacklog(t Ticket) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.queue.Len() > 0 && float64((t.Caller.flowOf(t.Cost).waiting+1)*t.Cost*w.flows) > w.limitLocked()
 }
 
 // Wait queues a request that Enter has not admitted.
@@ -126,10 +135,7 @@ func (w *Window) adjustLocked(t Ticket, o Outcome) {
 	}
 	overloaded := slow && w.cfg.Monitor.WasCongested(recentEvidence)
 	if overloaded && !o.MayHaveHung {
-		if !w.isCongestedLocked() {
-			w.limit = float64(max(w.running, limitStart))
-		}
-		w.limited, w.slowAt = true, w.cfg.Monitor.Now()
+		w.restrictLocked()
 	}
 	cost, speed := float64(t.Cost), float64(o.Target)/float64(max(o.Took, 1))
 	switch congested := w.isCongestedLocked(); {
@@ -141,6 +147,21 @@ func (w *Window) adjustLocked(t Ticket, o Outcome) {
 	case needsMore:
 		w.limit = w.limitLocked() + cost
 	}
+}
+
+// Restrict makes the window limited, for a node that is so short of CPU that no request may complete to show it.
+func (w *Window) Restrict() {
+	w.cfg.Monitor.NoteCongestion()
+	w.mu.Lock()
+	w.restrictLocked()
+	w.admitAndUnlock()
+}
+
+func (w *Window) restrictLocked() {
+	if !w.isCongestedLocked() {
+		w.limit = float64(max(w.running, limitStart))
+	}
+	w.limited, w.slowAt = true, w.cfg.Monitor.Now()
 }
 
 func (w *Window) isCongestedLocked() bool {
@@ -163,6 +184,9 @@ func (w *Window) addLocked(t Ticket, running, waiting int) {
 	if *f == (flow{}) {
 		w.flows++
 	}
+	all := w.all.flowOf(t.Cost)
+	all.running += running
+	all.waiting += waiting
 	w.running += running
 	f.running += running
 	f.waiting += waiting

@@ -3,6 +3,8 @@ package etcdapi
 import (
 	"context"
 
+	"google.golang.org/grpc/tap"
+
 	"github.com/kiloraft/kiloraft/internal/env/memory"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
@@ -48,6 +50,11 @@ func (s *Server) Connections() int {
 // translates the call's messages. The caller closes it.
 func (s *Server) NewReservation(ctx context.Context) *admission.Reservation {
 	return s.calls.NewReservation(ctx)
+}
+
+// Shed is a handle for grpc.InTapHandle. It rejects the calls of a flood at the lowest possible cost.
+func (s *Server) Shed(ctx context.Context, call *tap.Info) (context.Context, error) {
+	return ctx, rpc.Shed(ctx, s.budget, call.FullMethodName)
 }
 
 // newWatchReservation returns a reservation in the budget of watches for the call of ctx, whose method waits. The caller closes it.

@@ -35,11 +35,11 @@ func TestOverloadedNodeRejectsBeforeTheHandler(t *testing.T) {
 		}
 	}
 
-	kv, large := pb.NewKVClient(r.conn), &pb.RangeRequest{Key: make([]byte, 8<<10), RangeEnd: []byte{0}}
+	kv, large := pb.NewKVClient(r.conn), &pb.RangeRequest{Key: make([]byte, 400<<10), RangeEnd: []byte{0}}
 	if _, err := kv.Range(r.ctx, large); !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) {
 		t.Errorf("a large call: %v", err)
 	}
-	for range 100 { // more than the window has places
+	for range 300 { // more than the window has places
 		if _, err := kv.Range(r.ctx, &pb.RangeRequest{Key: []byte("k")}); err != nil {
 			t.Fatalf("a light call: %v", err)
 		}

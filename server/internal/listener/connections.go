@@ -19,6 +19,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/env/socket"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
 // Connections bounds the open connections to some of a node's ports, so that they leave file descriptors for
@@ -88,6 +89,8 @@ type Connection struct {
 	end     context.CancelFunc // of closed
 	admission
 
+	unreadSince atomic.Int64 // since when every read has filled its buffer, like heardAt; 0: the last one did not
+
 	charge        strangerCharge
 	receivedBytes int // as a stranger, with its handshake; belongs to its reader
 }
@@ -104,7 +107,14 @@ func (a localAddress) Admitted() bool           { return a.conn.admitted.Load() 
 func (a localAddress) Admit()                   { a.conn.Admit() }
 func (a localAddress) ChargeStranger(bytes int) { a.conn.chargeStranger(bytes) }
 
+// Unread implements rpc.UnreadConnection.
+func (a localAddress) Unread() time.Duration {
+	heardAt := a.conn.heardAt.Load()
+	return time.Duration(heardAt - cmp.Or(a.conn.unreadSince.Load(), heardAt))
+}
+
 var (
+	_ rpc.UnreadConnection   = localAddress{}
 	_ authn.StrangerCharger  = localAddress{}
 	_ certs.HandshakeLimiter = (*Port)(nil)
 )
@@ -137,7 +147,13 @@ func (c *Connection) LocalAddr() net.Addr {
 // Read implements net.Conn.
 func (c *Connection) Read(p []byte) (int, error) {
 	n, err := c.raw.Read(p)
-	c.heardAt.Store(time.Now().UnixNano())
+	now := time.Now().UnixNano()
+	c.heardAt.Store(now)
+	if n < len(p) {
+		c.unreadSince.Store(0)
+	} else {
+		c.unreadSince.CompareAndSwap(0, now)
+	}
 	if !c.admitted.Load() {
 		c.chargeRead(n)
 		c.countRead(n)

@@ -6,14 +6,18 @@ package rpc
 import (
 	"bytes"
 	"context"
+	"strings"
 	"time"
 
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
+	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 
 // requestShape says how the keys of a request are counted.
@@ -112,4 +116,32 @@ func WaitedForPacer(ctx context.Context, began time.Duration) {
 		c.record.Waited(calls.Throttle, began)
 		c.place.WaitedForPacer(calls.Now() - began)
 	}
+}
+
+// UnreadConnection is a Connection that knows whether the node keeps up with reading it.
+type UnreadConnection interface {
+	Connection
+	// Unread returns how long the socket has continuously had more to read.
+	Unread() time.Duration
+}
+
+// Shed returns "too many requests" if a call of etcd's API is to be rejected before gRPC starts its handler. It runs on
+// the goroutine that reads the connection.
+func Shed(ctx context.Context, budget *admission.Budget, method string) error {
+	if !budget.MayShed() || requestShapes[method] == exempt || !strings.HasPrefix(method, "/etcdserverpb.") {
+		return nil
+	}
+	deadline, hasDeadline := ctx.Deadline()
+	p, hasPeer := peer.FromContext(ctx)
+	if !hasDeadline || !hasPeer {
+		return nil
+	}
+	conn, ok := p.LocalAddr.(UnreadConnection)
+	if !ok {
+		return nil
+	}
+	if err := budget.Connection(conn.Closed()).Shed(time.Until(deadline), conn.Unread()); err != nil {
+		return rpctypes.ErrGRPCRequestTooManyRequests
+	}
+	return nil
 }

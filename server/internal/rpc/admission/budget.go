@@ -37,6 +37,7 @@ type Connection struct {
 	Lasting atomic.Int64 // its open streams with the rule Lasting, which count themselves
 
 	calls          overload.Caller
+	shedding       shedding
 	usefulScanTime atomic.Int64 // see addScanTime
 
 	budget     *Budget

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,8 +15,6 @@ import (
 const (
 	// lightWaiters of a flow may wait even while the waiting calls of others have used up their memory.
 	lightWaiters = 4
-	// longRunQueue is the wait for a CPU that is evidence of congestion. A call has about a dozen of these waits.
-	longRunQueue = 15 * time.Millisecond
 	// quickCall is a time that is not slow, whatever the deadline.
 	quickCall = 30 * time.Millisecond
 
@@ -30,14 +27,23 @@ var ErrOverloaded = errors.New("the node is overloaded")
 // callWindow limits the calls in progress while the node is congested.
 type callWindow struct {
 	*overload.Window
-	monitor   *overload.Monitor
-	roundTrip *retry.RoundTrip
+	monitor    *overload.Monitor
+	roundTrip  *retry.RoundTrip
+	runQueue   runQueue
+	shedsUntil atomic.Int64 // the latest shedding.until
+}
+
+func (w *callWindow) countRejection() {
+	w.monitor.Rejected.Add(1)
+	w.monitor.NoteWait(0, false)
 }
 
 // WithWindow makes the calls of a new budget wait during congestion, and returns the budget. roundTrip may be nil.
 func (b *Budget) WithWindow(monitor *overload.Monitor, roundTrip *retry.RoundTrip) *Budget {
 	after := func(d time.Duration, f func()) { time.AfterFunc(d, f) }
-	b.window = callWindow{overload.NewWindow(overload.WindowConfig{Monitor: monitor, After: after}), monitor, roundTrip}
+	b.window.Window = overload.NewWindow(overload.WindowConfig{Monitor: monitor, After: after})
+	b.window.monitor, b.window.roundTrip = monitor, roundTrip
+	b.window.runQueue.measure = measureRunQueue
 	return b
 }
 
@@ -59,6 +65,10 @@ func (p *Place) Enter(ctx context.Context, c *Connection, cost int) (waited time
 		return 0, nil
 	}
 	p.ticket, p.beganAt = overload.Ticket{Caller: &c.calls, Cost: cost}, w.monitor.Now()
+	saturated := w.runQueue.sample(p.beganAt)
+	if saturated {
+		w.Restrict()
+	}
 	admitted, ahead := w.Enter(p.ticket)
 	if !admitted {
 		err = ErrOverloaded
@@ -73,8 +83,10 @@ func (p *Place) Enter(ctx context.Context, c *Connection, cost int) (waited time
 	case nil:
 		p.connection = c
 	case ErrOverloaded:
-		w.monitor.Rejected.Add(1)
-		w.monitor.NoteWait(waited, false)
+		w.countRejection()
+		if deadline, ok := ctx.Deadline(); ok {
+			c.noteRejection(waited + time.Until(deadline))
+		}
 	default:
 		w.monitor.Dropped.Add(1)
 	}
@@ -125,7 +137,7 @@ func (p *Place) Leave(ctx context.Context, err error) {
 	throttled := p.isThrottled(allowed)
 	o.MayHaveHung = err != nil && !throttled
 	if o.Took > o.Target && !o.MayHaveHung && !w.monitor.WasCongested(overload.LongWait) {
-		runQueue := measureRunQueue()
+		runQueue := w.runQueue.measure()
 		if throttled || runQueue >= longRunQueue {
 			w.monitor.NoteCongestion()
 		}
@@ -136,13 +148,6 @@ func (p *Place) Leave(ctx context.Context, err error) {
 // isThrottled reports whether the call has spent much of its time behind other reads.
 func (p *Place) isThrottled(allowed time.Duration) bool {
 	return time.Duration(p.forPacer.Load()+p.forSlots.Load()) > max(allowed/6, overload.LongWait)
-}
-
-// measureRunQueue returns how long a goroutine that is ready to run has to wait for a CPU.
-func measureRunQueue() time.Duration {
-	began := time.Now()
-	runtime.Gosched()
-	return time.Since(began)
 }
 
 // await returns nil when the window has admitted a call.

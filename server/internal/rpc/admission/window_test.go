@@ -148,6 +148,9 @@ func TestWindowKeepsThroughputAndBystanders(t *testing.T) {
 			if during.ok.Load() < 7*modelCapacity || bystander.ok.Load() != 10 || after.ok.Load() != 10 || reported == 0 {
 				n.t.Errorf("%v: flood: %v; bystander: %v; afterwards: %v; %v", c, during, bystander, after, reported)
 			}
+			if bystander.delayed.Load() > 0 {
+				n.t.Errorf("%v: bystander: %v", c, bystander)
+			}
 			if c.timeout > 0 && during.failed.Load() > during.rejected.Load()/10 {
 				n.t.Errorf("%v: callers do not learn that their calls had no effect: %v", c, during)
 			}
@@ -262,9 +265,69 @@ func TestWaitingCallsLeaveMemoryToOthers(t *testing.T) {
 		}
 		var large, small tally
 		n.call(c[0], largeCost, time.Minute, n.serve, &large)
-		n.call(c[0], overload.RangeKeys-1, time.Minute, n.serve, &small)
-		if large.rejected.Load() != 1 || large.delayed.Load() != 0 || small.ok.Load() != 1 {
+		for range lightWaiters {
+			n.calls.Go(func() { n.call(c[0], overload.RangeKeys-1, time.Minute, n.serve, &small) })
+		}
+		n.calls.Wait()
+		if large.rejected.Load() != 1 || large.delayed.Load() != 0 || small.ok.Load() != lightWaiters {
 			n.t.Errorf("large: %v; small: %v", &large, &small)
 		}
 	})
+}
+
+func TestOnlyFloodingConnectionsShedCalls(t *testing.T) {
+	inModel(t, func(n *modelNode) {
+		const short, long, behind = 2 * time.Second, 5 * time.Second, time.Second
+		flood, other := n.connect(1), n.connect(1)[0]
+		check := func(name string, c *Connection, timeout, unread time.Duration, want bool) {
+			if err := c.Shed(timeout, unread); (err != nil) != want || (want && !n.budget.MayShed()) {
+				n.t.Errorf("%s: %v", name, err)
+			}
+		}
+		check("a busy connection", flood[0], short, behind, false)
+		n.offer(flood, 3*modelCapacity, 5*time.Second, short, n.serve)
+		check("a flood that is not read in time", flood[0], short, behind, true)
+		check("its patient call", flood[0], long, behind, false)
+		check("another connection", other, short, behind, false)
+		check("a call beside a flood of large ones", flood[0], short, 0, false)
+		for range 5000 {
+			n.calls.Go(func() { n.call(flood[0], 1, short, n.serve, new(tally)) })
+		}
+		synctest.Wait()
+		check("a flood of small calls", flood[0], short, 0, true)
+		n.calls.Wait()
+		check("after the flood", flood[0], short, 0, false)
+		time.Sleep(shedTime)
+		check("a busy connection after the flood", flood[0], short, behind, false)
+	})
+}
+
+func TestLongRunQueueLimitsTheWindow(t *testing.T) {
+	for name, c := range map[string]struct {
+		runQueue, call time.Duration
+		samples        int64
+		want           bool
+	}{
+		"no call completes": {time.Second, time.Hour, 1000, true},
+		"calls are slow":    {longRunQueue, time.Second, 1000, true},
+		"calls are fast":    {longRunQueue, 100 * time.Millisecond, 1000, false},
+		"one pause":         {time.Second, time.Hour, 1, false},
+	} {
+		inModel(t, func(n *modelNode) {
+			var samples atomic.Int64
+			n.budget.window.runQueue.measure = func() time.Duration {
+				taken := samples.Add(1)
+				if taken > c.samples {
+					return 0
+				}
+				return c.runQueue
+			}
+			counts := n.offer(n.connect(1), 100, 3*time.Second, 2*time.Second, takes(c.call))
+			n.calls.Wait()
+			samples.Store(c.samples)
+			if (counts.delayed.Load() > 0) != c.want {
+				n.t.Errorf("%s: %v", name, counts)
+			}
+		})
+	}
 }
