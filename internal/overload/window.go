@@ -102,6 +102,13 @@ func (w *Window) HasBacklog(t Ticket) bool {
 	return w.queue.Len() > 0 && float64((t.Caller.flowOf(t.Cost).waiting+1)*t.Cost*w.flows) > w.limitLocked()
 }
 
+// IsLimited reports whether the window is limited.
+func (w *Window) IsLimited() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.limited
+}
+
 // Wait queues a request that Enter has not admitted.
 func (w *Window) Wait(t Ticket, request Waiter) {
 	now := w.cfg.Monitor.Now()

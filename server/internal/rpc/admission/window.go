@@ -17,6 +17,10 @@ const (
 	lightWaiters = 4
 	// quickCall is a time that is not slow, whatever the deadline.
 	quickCall = 30 * time.Millisecond
+	// After calls have hung without congestion, as in a failover, the node has catchUpTime to work off their backlog.
+	// Until then calls wait up to their deadlines.
+	catchUpTime = 4 * time.Second
+	hungCall    = 2 * overload.SlowRequest
 
 	noDeadline = time.Duration(math.MaxInt64)
 )
@@ -27,10 +31,11 @@ var ErrOverloaded = errors.New("the node is overloaded")
 // callWindow limits the calls in progress while the node is congested.
 type callWindow struct {
 	*overload.Window
-	monitor    *overload.Monitor
-	roundTrip  *retry.RoundTrip
-	runQueue   runQueue
-	shedsUntil atomic.Int64 // the latest shedding.until
+	monitor        *overload.Monitor
+	roundTrip      *retry.RoundTrip
+	runQueue       runQueue
+	catchesUpUntil atomic.Int64 // see catchUpTime
+	shedsUntil     atomic.Int64 // the latest shedding.until
 }
 
 func (w *callWindow) countRejection() {
@@ -142,6 +147,10 @@ func (p *Place) Leave(ctx context.Context, err error) {
 			w.monitor.NoteCongestion()
 		}
 	}
+	hung := o.Took > o.Target && (o.MayHaveHung || o.Took > hungCall)
+	if hung && !w.monitor.WasCongested(hungCall) && !w.IsLimited() {
+		w.catchesUpUntil.Store(int64(w.monitor.Now() + catchUpTime))
+	}
 	w.Leave(p.ticket, o)
 }
 
@@ -150,10 +159,12 @@ func (p *Place) isThrottled(allowed time.Duration) bool {
 	return time.Duration(p.forPacer.Load()+p.forSlots.Load()) > max(allowed/6, overload.LongWait)
 }
 
+func (w *callWindow) isCatchingUp() bool { return int64(w.monitor.Now()) < w.catchesUpUntil.Load() }
+
 // await returns nil when the window has admitted a call.
 func (w *callWindow) await(ctx context.Context, t overload.Ticket) error {
 	var tooLate <-chan time.Time
-	if deadline, ok := ctx.Deadline(); ok {
+	if deadline, ok := ctx.Deadline(); ok && !w.isCatchingUp() {
 		timer := time.NewTimer(overload.WaitMax(time.Until(deadline)))
 		defer timer.Stop()
 		tooLate = timer.C

@@ -331,3 +331,15 @@ func TestLongRunQueueLimitsTheWindow(t *testing.T) {
 		})
 	}
 }
+
+func TestFailoverCausesNoRejections(t *testing.T) {
+	inModel(t, func(n *modelNode) {
+		n.shard <- struct{}{}
+		time.AfterFunc(3*time.Second, func() { <-n.shard })
+		counts := n.offer(n.connect(1), modelCapacity*8/10, 20*time.Second, 2*time.Second, n.serve)
+		n.calls.Wait()
+		if counts.rejected.Load() > 0 || counts.delayed.Load() == 0 {
+			n.t.Error(counts)
+		}
+	})
+}
