@@ -97,7 +97,7 @@ func bufferOptions(tls bool) []grpc.ServerOption {
 	if tls { // TLS buffers what it reads, and makes a system call for each 16 KiB that it writes
 		return []grpc.ServerOption{grpc.ReadBufferSize(1 << 10), grpc.WriteBufferSize(16 << 10)}
 	}
-	return []grpc.ServerOption{grpc.ReadBufferSize(16 << 10), grpc.WriteBufferSize(32 << 10)}
+	return []grpc.ServerOption{grpc.ReadBufferSize(4 << 10), grpc.WriteBufferSize(32 << 10)}
 }
 
 // serveGRPC returns nil when the server is stopped.

@@ -76,7 +76,11 @@ func (s *security) credentials() credentials.TransportCredentials {
 func (s *security) serverOptions() []grpc.ServerOption {
 	// The timeout covers the time from the connection to the first HTTP/2 frame.
 	options := append(api.ServerOptions(), rpc.CodecOption(), grpc.ConnectionTimeout(certs.HandshakeTimeout))
-	options = append(options, bufferOptions(s.secure())...)
+	if s.secure() {
+		options = append(options, bufferOptions(true)...)
+	} else { // the large write buffer saves system calls for the pages of native scans
+		options = append(options, grpc.ReadBufferSize(16<<10))
+	}
 	if s.source != nil {
 		options = append(options, grpc.Creds(s.source.ServerCredentials()))
 	}
