@@ -3,6 +3,9 @@ package etcdapi
 import (
 	"context"
 	"errors"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -10,6 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kiloraft/kiloraft/internal/overload"
+	"github.com/kiloraft/kiloraft/server/internal/gateway"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
@@ -35,9 +39,16 @@ func TestOverloadedNodeRejectsBeforeTheHandler(t *testing.T) {
 		}
 	}
 
-	kv, large := pb.NewKVClient(r.conn), &pb.RangeRequest{Key: make([]byte, 400<<10), RangeEnd: []byte{0}}
+	kv, large := pb.NewKVClient(r.conn), &pb.RangeRequest{Key: make([]byte, 460<<10), RangeEnd: []byte{0}}
 	if _, err := kv.Range(r.ctx, large); !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) {
 		t.Errorf("a large call: %v", err)
+	}
+	g := gateway.New(func(ctx context.Context) gateway.Reservation { return r.NewReservation(ctx) })
+	pb.RegisterKVServer(r.calls.Registrar(g), r)
+	response, undecodable := httptest.NewRecorder(), `{"success":[`+strings.Repeat("1,", 4000)+`1]}`
+	g.ServeHTTP(response, httptest.NewRequest("POST", "/v3/kv/txn", strings.NewReader(undecodable)))
+	if response.Code != http.StatusTooManyRequests {
+		t.Errorf("a large call in JSON: %d %s", response.Code, response.Body)
 	}
 	for range 300 { // more than the window has places
 		if _, err := kv.Range(r.ctx, &pb.RangeRequest{Key: []byte("k")}); err != nil {
@@ -48,7 +59,7 @@ func TestOverloadedNodeRejectsBeforeTheHandler(t *testing.T) {
 		t.Errorf("a watch: %v", err)
 	}
 	running.Leave(r.ctx, nil)
-	if _, err := kv.Range(r.ctx, large); err != nil || evidence.Rejected.Load() != 1 {
+	if _, err := kv.Range(r.ctx, large); err != nil || evidence.Rejected.Load() != 2 {
 		t.Errorf("afterwards: %v, and %d rejections", err, evidence.Rejected.Load())
 	}
 }

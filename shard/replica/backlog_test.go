@@ -104,9 +104,12 @@ func TestWriteWaitsInTheBacklogOnlyOnce(t *testing.T) {
 
 func TestBacklogOfWritesEnds(t *testing.T) {
 	for name, end := range map[string]func(*testStore, *fakeGroup, *Stream){
-		"with the term":     func(_ *testStore, g *fakeGroup, _ *Stream) { g.lead(term + 1) },
-		"with its stream":   func(_ *testStore, g *fakeGroup, st *Stream) { st.Close(); g.apply(t) },
-		"without revisions": func(h *testStore, g *fakeGroup, _ *Stream) { h.revisions.fail = shard.ErrNoRevision; g.apply(t) },
+		"with the term":   func(_ *testStore, g *fakeGroup, _ *Stream) { g.lead(term + 1) },
+		"with its stream": func(_ *testStore, g *fakeGroup, st *Stream) { st.Close(); g.apply(t) },
+		"without revisions": func(h *testStore, g *fakeGroup, _ *Stream) {
+			h.revisions.fail = shard.ErrNoRevision
+			g.apply(t)
+		},
 	} {
 		h, _, g := newTestShard(t)
 		st := h.stream(1)

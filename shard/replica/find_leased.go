@@ -107,7 +107,8 @@ func (f *leasedKeysSearch) closeShards() {
 		d := x.descriptor
 		c := shard.Command{Kind: shard.KindFindLeased, Start: d.Span.Start, End: d.Span.End, Revision: f.request.Closed,
 			Leases: f.request}
-		s.read(x.r, &shard.Request{Target: shard.Target{EpochVersion: d.Epoch.Version}}, &c, nil, func(p shard.Response) { f.shardAnswered(x, p.Err) })
+		s.read(x.r, &shard.Request{Target: shard.Target{EpochVersion: d.Epoch.Version}}, &c, nil,
+			func(p shard.Response) { f.shardAnswered(x, p.Err) })
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -99,4 +100,20 @@ func TestASilentConnectionEndsWithItsServer(t *testing.T) {
 	if len(all.open) != 1 {
 		t.Errorf("%d connections are open, want that of the other port", len(all.open))
 	}
+}
+
+func TestUnreadLastsWhileReadsFillTheirBuffer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, server := net.Pipe()
+		c := &Connection{raw: server}
+		c.admitted.Store(true)
+		go func() { _, _ = client.Write(make([]byte, 35)) }()
+		for i, want := range []time.Duration{0, time.Second, 2 * time.Second, 0} {
+			time.Sleep(time.Second)
+			_, err := c.Read(make([]byte, 10))
+			if got := (localAddress{conn: c}).Unread(); err != nil || got != want {
+				t.Errorf("read %d: %v, %v", i, got, err)
+			}
+		}
+	})
 }
