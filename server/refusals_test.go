@@ -39,8 +39,8 @@ func TestRefusalsOfTheNativeProtocolAreNoted(t *testing.T) {
 	log := refusals.NewLog(func() (now time.Duration) { return now })
 	out := newResponseQueue(&nodeInfo{refusals: log, newest: func() shard.Revision { return 1 }}, func(bool) {})
 	for range 5 {
-		out.add(shard.Response{Err: shard.ErrTooManyLeases})
-		out.add(shard.Response{Err: &shard.NotLeaderError{}})
+		out.add(shard.Response{ID: 1, Err: shard.ErrTooManyLeases})
+		out.add(shard.Response{ID: 1, Err: &shard.NotLeaderError{}})
 	}
 	if got := log.Recurring(); len(got) != 1 || got[0].Kind != refusals.TooManyLeases {
 		t.Error(got)
