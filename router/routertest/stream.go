@@ -14,7 +14,7 @@ type Stream struct {
 	node       shard.NodeID
 	session    shard.Session // 0: no handshake yet
 	number     uint64
-	subscribed map[uint64]bool // by request ID
+	subscribed *map[uint64]bool // by request ID; a pointer keeps Stream comparable
 }
 
 // sessionOnNode identifies the streams of a session to a node. The node serves only the newest.
@@ -25,7 +25,7 @@ type sessionOnNode struct {
 
 // Open returns the end of a new stream to a node.
 func (c *Cluster) Open(n shard.NodeID) *Stream {
-	return &Stream{cluster: c, node: n, subscribed: map[uint64]bool{}}
+	return &Stream{cluster: c, node: n, subscribed: &map[uint64]bool{}}
 }
 
 // Handle returns the answer to a frame: to a client handshake the server handshake, to requests
@@ -42,8 +42,8 @@ func (s *Stream) Handle(frame []byte) ([]byte, error) {
 	err := shard.DecodeRequests(frame, func(q shard.Request) {
 		switch kind := shard.Kind(q.Command[0]); {
 		case kind == shard.KindWatch:
-			s.subscribed[q.ID] = true
-		case kind == shard.KindWatchControl && q.ID != 0 && !s.subscribed[q.ID]:
+			(*s.subscribed)[q.ID] = true
+		case kind == shard.KindWatchControl && q.ID != 0 && !(*s.subscribed)[q.ID]:
 			return // it cancels a request, and all requests are answered at once
 		}
 		p := shard.Response{ID: q.ID, Err: shard.ErrDropped}
