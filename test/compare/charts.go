@@ -22,7 +22,7 @@ func (r *report) drawCharts(folder string) (err error) {
 	}
 	for name, svg := range map[string][]byte{
 		"throughput.svg": r.throughputChart(), "distance.svg": r.distanceChart(), "sustained.svg": r.sustainedChart(),
-		"growth.svg": r.growthChart(), "overload.svg": r.overloadChart(),
+		"overload.svg": r.overloadChart(),
 	} {
 		if svg != nil {
 			err = errors.Join(err, os.WriteFile(filepath.Join(folder, name), svg, 0o644))

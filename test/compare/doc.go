@@ -80,7 +80,7 @@
 //	operations  the load of Kubernetes on 10 million objects, through restarts, a death, replacements and a backup
 //	survive     the load of Kubernetes on 10 million objects, while a node is killed, returns and catches up
 //
-// -charts draws the results of the workloads, of distance, of sustained, of overload and of growth with package chart.
+// -charts draws the results of the workloads, of distance, of sustained and of overload with package chart.
 //
 // `make compare` measures the build that `make release` ships. For another one: bin/compare -kiloraft BINARY.
 package main

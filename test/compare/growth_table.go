@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io/fs"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,7 +12,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/words"
-	"github.com/kiloraft/kiloraft/test/compare/internal/chart"
 )
 
 // The figures of the part growth.
@@ -45,22 +43,21 @@ type growthRow struct {
 	name     string
 	ratioMax float64 // of Kiloraft's largest store to the next smaller one; 0: none
 	valueMax float64 // of the largest store; 0: none
-	charted  string  // its label in the chart; "": none
 }
 
 var growthRows = []growthRow{
 	{name: growthReady},
-	{name: growthFirstPage, ratioMax: 2, charted: "first page\nafter kill -9, s"},
+	{name: growthFirstPage, ratioMax: 2},
 	{name: growthPageWait, valueMax: 5},
 	{name: growthStartBytes},
-	{name: growthGetBytes, ratioMax: 3, charted: "random get\nKiB read"},
+	{name: growthGetBytes, ratioMax: 3},
 	{name: growthWarmGetBytes, ratioMax: 3},
-	{name: growthPageBytes, ratioMax: 3, charted: "page of 500\nKiB read"},
-	{name: growthPageCPU, charted: "page of 500\nCPU, ms"},
-	{name: growthUpdateCPU, ratioMax: 1.5, charted: "update\nCPU, µs"},
-	{name: growthMemory, ratioMax: 1.25, charted: "memory\nMiB resident"},
+	{name: growthPageBytes, ratioMax: 3},
+	{name: growthPageCPU},
+	{name: growthUpdateCPU, ratioMax: 1.5},
+	{name: growthMemory, ratioMax: 1.25},
 	{name: growthIdleTime},
-	{name: growthIdleCPU, ratioMax: 2, charted: "idle\nCPU, s"},
+	{name: growthIdleCPU, ratioMax: 2},
 	{name: growthIdleBytes, ratioMax: 2},
 	{name: growthDisk}, {name: growthShards}, {name: growthTables}, {name: growthBlobs}, {name: growthDescriptors},
 	{name: growthFillRate}, {name: growthFillCPU}, {name: growthAmplification},
@@ -155,36 +152,4 @@ func (row growthRow) boundText(value, ratio float64) string {
 		return fmt.Sprint(row.valueMax)
 	}
 	return ""
-}
-
-// growthChart has a column for each system, and a bar for each size.
-func (r *report) growthChart() []byte {
-	if len(r.Growth) == 0 {
-		return nil
-	}
-	grid := chart.Grid{Title: "Cost by store size (one node, cold page cache)", Format: numberText, Notes: []string{
-		"Shorter is better. Each group of bars has its own scale. A dash marks a size that was not measured."}}
-	var sizes []int
-	for _, g := range r.Growth {
-		sizes, grid.Columns = append(sizes, g.Keys), append(grid.Columns, g.System)
-	}
-	slices.Sort(sizes)
-	sizes, grid.Columns = slices.Compact(sizes), slices.Compact(grid.Columns)
-	for _, keys := range sizes {
-		grid.Series = append(grid.Series, words.Count(keys)+" keys")
-	}
-	for _, row := range growthRows {
-		if row.charted == "" {
-			continue
-		}
-		var cells [][]float64
-		for range grid.Columns {
-			cells = append(cells, slices.Repeat([]float64{math.NaN()}, len(sizes)))
-		}
-		for _, g := range r.Growth {
-			cells[slices.Index(grid.Columns, g.System)][slices.Index(sizes, g.Keys)] = median(g.Figures[row.name])
-		}
-		grid.Rows = append(grid.Rows, chart.Row{Label: row.charted, Cells: cells})
-	}
-	return grid.Draw()
 }

@@ -63,9 +63,6 @@ func TestGrowthKeepsOtherResults(t *testing.T) {
 			t.Errorf("the table lacks %q: %s", want, text)
 		}
 	}
-	if svg := string(r.growthChart()); !strings.Contains(svg, ">450<") || strings.Contains(svg, "NaN") {
-		t.Error(svg)
-	}
 }
 
 func TestGrowthNeedsSpace(t *testing.T) {

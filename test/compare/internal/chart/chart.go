@@ -5,14 +5,12 @@ import (
 	"fmt"
 	"html"
 	"math"
-	"strings"
 )
 
 const (
 	width, margin       = 720, 16
 	lineHeight          = 20
 	barHeight, barsLeft = 13, 190
-	gridLeft            = 124
 	labelWidth          = 56 // beside the longest bar
 )
 
@@ -96,51 +94,6 @@ func Bars(title string, labels []string, series []Series) []byte {
 	return d.finish()
 }
 
-// Grid is a table whose cells have a bar for each series. Each cell has its own scale, from zero.
-type Grid struct {
-	Title   string
-	Series  []string
-	Columns []string // headings of up to two lines
-	Rows    []Row
-	Notes   []string             // lines at the bottom
-	Format  func(float64) string // of the value beside a bar, which may be NaN
-}
-
-// Row is a row of a Grid.
-type Row struct {
-	Label string      // of up to two lines
-	Cells [][]float64 // by column and series
-	Note  string      // below the bars; "": none
-}
-
-// Draw returns the picture.
-func (g Grid) Draw() []byte {
-	var legend []Series
-	for _, name := range g.Series {
-		legend = append(legend, Series{Name: name})
-	}
-	d := begin(g.Title, legend)
-	cellWidth := float64(width-margin-gridLeft) / float64(len(g.Columns))
-	for i, heading := range g.Columns {
-		d.heading(gridLeft+float64(i)*cellWidth, heading)
-	}
-	d.y += 2 * barHeight
-	for _, row := range g.Rows {
-		d.rule()
-		d.heading(margin, row.Label)
-		for column, values := range row.Cells {
-			d.cell(gridLeft+float64(column)*cellWidth, cellWidth-labelWidth, values, g.Format)
-		}
-		d.y += float64(max(len(g.Series), 2) * barHeight)
-		if row.Note != "" {
-			d.y += barHeight + 2
-			d.text(gridLeft, d.y, `font-style="italic"`, row.Note)
-		}
-	}
-	d.notes(g.Notes)
-	return d.finish()
-}
-
 func (d *drawing) notes(lines []string) {
 	d.rule()
 	for _, line := range lines {
@@ -151,24 +104,7 @@ func (d *drawing) notes(lines []string) {
 
 const smallPrint = `font-size="11" fill="#555"`
 
-func (d *drawing) heading(x float64, lines string) {
-	first, second, _ := strings.Cut(lines, "\n")
-	d.text(x, d.y+barHeight-3, `font-weight="bold"`, first)
-	d.text(x, d.y+2*barHeight-2, smallPrint, second)
-}
-
 func (d *drawing) rule() {
 	fmt.Fprintf(d, `<path d="M%d %.0fH%d" stroke="#ddd"/>`+"\n", margin, d.y+lineHeight/2, width-margin)
 	d.y += lineHeight
-}
-
-func (d *drawing) cell(x, longest float64, values []float64, format func(float64) string) {
-	for i, v := range values {
-		y, length := d.y+float64(i*barHeight), 0.0
-		if v > 0 {
-			length = max(1, v/greatest(values)*longest)
-			d.box(x, y, length, i)
-		}
-		d.text(x+length+4, y+barHeight-3, `font-size="11"`, format(v))
-	}
 }

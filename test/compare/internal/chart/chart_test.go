@@ -2,7 +2,6 @@ package chart
 
 import (
 	"encoding/xml"
-	"fmt"
 	"math"
 	"slices"
 	"testing"
@@ -31,14 +30,5 @@ func TestBarsAreToScale(t *testing.T) {
 	}
 	if !slices.Contains(p.Texts, "a < b") || !slices.Contains(p.Texts, "x & y") {
 		t.Errorf("texts: %q", p.Texts)
-	}
-}
-
-func TestEachCellHasItsOwnScale(t *testing.T) {
-	g := Grid{Series: []string{"a", "b"}, Columns: []string{"x", "y"}, Format: func(v float64) string { return fmt.Sprint(v) },
-		Rows: []Row{{Cells: [][]float64{{1, 2}, {math.NaN(), 1000}}}}}
-	bars := read(t, g.Draw()).Boxes[3:] // after the background and the legend
-	if got := fmt.Sprint(bars); got != "[{117.0} {234.0} {234.0}]" {
-		t.Errorf("bars: %s", got)
 	}
 }

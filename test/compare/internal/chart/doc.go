@@ -1,2 +1,2 @@
-// Package chart draws bars as SVG, for the results of the command compare.
+// Package chart draws bars and lines as SVG, for the results of the command compare.
 package chart
