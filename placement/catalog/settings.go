@@ -128,8 +128,8 @@ var settings = []Setting{
 		Doc: "where to place leaders: near the meta shard's leader (auto), across all nodes (any), or in the " +
 			"listed localities"},
 	{Name: PlacementLowSpace, Kind: SettingInteger, Default: 80, Min: 1, Max: 100,
-		Doc: "disk usage percentage at which replicas are placed on other nodes if possible, and kv.retention is " +
-			"shortened"},
+		Doc: "disk usage percentage at which replicas are placed on other nodes if possible; kv.retention is " +
+			"shortened if the store also has no room to double in size"},
 	{Name: PlacementMovesMax, Kind: SettingInteger, Default: 8, Min: 1, Max: 1000,
 		Doc: "maximum number of concurrent rebalancing moves per node"},
 	{Name: PlacementPaused, Kind: SettingBoolean, Default: 0, Min: 0, Max: 1,

@@ -73,7 +73,7 @@ func (n *Node) backupGauges() []Gauge {
 			"Latest revision that the continuous backup can restore, or 0 if nothing is restorable.", restorable},
 		{"backup_hold_seconds",
 			"Time beyond the retention period for which old versions are kept for a lagging backup. Equals " +
-				"backup.hold, or less while a disk is low on space.", n.store.BackupHold().Seconds()},
+				"backup.hold, or less while a disk is under pressure.", n.store.BackupHold().Seconds()},
 		{"restoring",
 			"1 while a full restore or an import is incomplete, 0 otherwise. The cluster serves no keys during " +
 				"that time.", restoring},

@@ -132,7 +132,7 @@ func (n *Node) counters(engine *diskFigures, host raftgroup.HostStats, peers tra
 			"Total number of GC thresholds proposed by leaders on this node."),
 		counter("history_drops_total", replicas.HistoryDrops,
 			"Total number of history compactions that ran earlier than etcd.compaction specifies, because of "+
-				"etcd.history_size or low disk space."),
+				"etcd.history_size or disk pressure."),
 		counter("gc_runs_total", replicas.GCRuns,
 			"Total number of garbage collection runs, summed over this node's replicas."),
 		counter("versions_dropped_total", replicas.VersionsCollected,
