@@ -42,10 +42,27 @@ func settingsTable() string {
 			allowed = s.Allowed()
 		} else if s.Off {
 			allowed = "0, or " + allowed
+		} else if s.Kind == catalog.SettingInteger && s.Max-s.Min < listedValuesMax {
+			allowed = acceptedValues(s)
 		}
 		table += fmt.Sprintf("| `%s` | %s | %s | %s |\n", s.Name, s.Format(s.Default), allowed, s.Doc)
 	}
 	return table
+}
+
+// listedValuesMax is the size of the largest range whose values are listed one by one.
+const listedValuesMax = 8
+
+// acceptedValues lists the values that a setting accepts. Its range may have gaps.
+func acceptedValues(s catalog.Setting) string {
+	var values []string
+	for v := s.Min; v <= s.Max; v++ {
+		if _, err := s.Parse(s.Format(v)); err == nil {
+			values = append(values, s.Format(v))
+		}
+	}
+	last := len(values) - 1
+	return strings.Join(values[:last], ", ") + " or " + values[last]
 }
 
 // scrapeAllMetrics returns /metrics of a node that has certificates and a port for etcd's clients, has served etcd's API, and has a
