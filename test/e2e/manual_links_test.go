@@ -49,6 +49,17 @@ func readPages(t *testing.T) (pages []page) {
 	return pages
 }
 
+// readAllPages also returns the pages that lie beside the tests. TestManual does not run their commands.
+func readAllPages(t *testing.T) []page {
+	pages := readPages(t)
+	for _, name := range modulePaths(t) {
+		if strings.HasPrefix(name, "test/") && path.Ext(name) == ".md" {
+			pages = append(pages, page{name, readFile(t, path.Join(moduleRoot, name))})
+		}
+	}
+	return pages
+}
+
 // hasAnchor reports whether a page has a heading to which GitHub gives that anchor.
 func hasAnchor(text, anchor string) bool {
 	return slices.ContainsFunc(heading.FindAllStringSubmatch(codeBlock.ReplaceAllString(text, ""), -1), func(m []string) bool {
@@ -59,13 +70,7 @@ func hasAnchor(text, anchor string) bool {
 // TestManualLinks checks that relative links lead somewhere, and that the index leads to every page.
 func TestManualLinks(t *testing.T) {
 	paths, index := modulePaths(t), readFile(t, path.Join(moduleRoot, "docs/README.md"))
-	pages := readPages(t)
-	for _, name := range paths {
-		if strings.HasPrefix(name, "test/") && path.Base(name) == "README.md" {
-			pages = append(pages, page{name, readFile(t, path.Join(moduleRoot, name))})
-		}
-	}
-	for _, p := range pages {
+	for _, p := range readAllPages(t) {
 		if path.Base(p.path) != "README.md" && !strings.Contains(index, strings.TrimPrefix(p.path, "docs/")+")") {
 			t.Errorf("docs/README.md lacks %s", p.path)
 		}
@@ -84,7 +89,7 @@ func TestManualLinks(t *testing.T) {
 // TestManualSourceNames checks that the packages, Go files and functions that pages name exist.
 func TestManualSourceNames(t *testing.T) {
 	paths := modulePaths(t)
-	for _, p := range readPages(t) {
+	for _, p := range readAllPages(t) {
 		for _, m := range sourceName.FindAllStringSubmatch(p.text, -1) {
 			name, function := m[1], m[2]
 			if path.Ext(name) != ".go" {

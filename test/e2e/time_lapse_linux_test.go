@@ -57,7 +57,7 @@ type footprint struct {
 }
 
 // TestTimeLapse packs the events of a long uptime into laps, and fails if a node uses more after them than before.
-// docs/internals/growth.md lists the bounds.
+// growth.md lists the bounds.
 func TestTimeLapse(t *testing.T) {
 	cputest.Long(t)
 	t.Parallel()
