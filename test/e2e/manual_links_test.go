@@ -107,3 +107,23 @@ func TestManualSourceNames(t *testing.T) {
 		}
 	}
 }
+
+// quotedExample matches a block of Go below "<!-- From FILE. -->".
+var quotedExample = regexp.MustCompile("(?ms)^<!-- From (\\S+)\\. -->\n```go\n(.*?)^```$")
+
+// TestManualGoExamples checks that a page quotes an example as its file has it. The tests of its package run the example.
+func TestManualGoExamples(t *testing.T) {
+	found := 0
+	for _, p := range readPages(t) {
+		for _, m := range quotedExample.FindAllStringSubmatch(p.text, -1) {
+			found++
+			file, code := m[1], m[2]
+			if source := strings.ReplaceAll(readFile(t, path.Join(moduleRoot, file)), "\n\t", "\n"); !strings.Contains(source, code) {
+				t.Errorf("%s: %s lacks this code:\n%s", p.path, file, code)
+			}
+		}
+	}
+	if found == 0 {
+		t.Error("no example was found")
+	}
+}
