@@ -74,6 +74,13 @@ type Config struct {
 	// from then on, and the node should end. It must not block. Default: the evidence is logged.
 	OnForgotten func(*ForgottenError)
 
+	// RequestsSeen returns a number that changes while clients use the cluster. The node then renews its leases more
+	// often (renewal.go). It must not block. Default: the cluster counts as idle.
+	RequestsSeen func() uint64
+
+	// OnUnreachable is called with each new result of Host.Unreachable. It must not block. Default: nobody is told.
+	OnUnreachable func(nodes []shard.NodeID)
+
 	// RoundTrip lets several entries of a group wait for a quorum if it is long. Default: all nodes are near.
 	RoundTrip *retry.RoundTrip
 
@@ -84,9 +91,12 @@ type Config struct {
 	// CrowdedGroups is the number of groups that may be awake before steady ones get fewer ticks (steady.go).
 	// Default 128; negative: none, and followers apply as late as among thousands of groups.
 	CrowdedGroups int
-	// SupportDuration is how long a node supports another one after it has heard it (support.go). When a
-	// node dies, its shards have other leaders after about this time. Default 2 s.
+	// SupportDuration is how long a node supports another one after it has heard it (support.go), unless it
+	// finds that the node is gone. No lease is longer. Default 2 s.
 	SupportDuration time.Duration
+	// ElectionTimeout is how long a silent node keeps its leaders at least, from cluster version 12 on (suspicion.go,
+	// patience.go). Safety does not depend on it, and nodes need not agree on it. Default: half of SupportDuration.
+	ElectionTimeout time.Duration
 	LogBytesMax     int64 // of one group; see truncate.go; default 4 MiB
 
 	ProposalBytesMax int64 // of the node; past it shard.ErrBusy; default 64 MiB
@@ -159,6 +169,15 @@ func (c *Config) setDefaults() {
 	}
 	if c.SupportDuration <= 0 {
 		c.SupportDuration = defaultSupportDuration
+	}
+	if c.ElectionTimeout <= 0 {
+		c.ElectionTimeout = c.SupportDuration / 2
+	}
+	if c.RequestsSeen == nil {
+		c.RequestsSeen = func() uint64 { return 0 }
+	}
+	if c.OnUnreachable == nil {
+		c.OnUnreachable = func([]shard.NodeID) {}
 	}
 	if c.LogBytesMax <= 0 {
 		c.LogBytesMax = 4 << 20

@@ -91,6 +91,18 @@ func TestFormatOfDisturbedSupport(t *testing.T) {
 	s.Check()
 }
 
+func TestFormatOfLeasesAndSuspicions(t *testing.T) {
+	s := goldentest.NewSamples(t, "v12_support", *update)
+	m := supportMessage{incarnation: 300, sentAt: 1 << 40, duration: 3125e5}
+	if e, _, err := nextMessage(s.Bytes("request for a lease", appendSupport(nil, m))); err != nil || e.support != m {
+		t.Errorf("decoded %+v, %v", e.support, err)
+	}
+	if e, _, err := nextMessage(s.Bytes("a node is missed", appendMissed(nil, 300))); err != nil || e.missed != 300 {
+		t.Errorf("decoded %+v, %v", e, err)
+	}
+	s.Check()
+}
+
 func TestAcceptedEntriesAndMessages(t *testing.T) {
 	cputest.Long(t)
 	l := goldentest.NewList(t, "raft", *update)

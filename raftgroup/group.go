@@ -41,6 +41,7 @@ type Group struct {
 
 	promise       promise
 	standAt       uint64 // the group's clock at which this replica campaigns; 0: it does not
+	succession    succession
 	earlierCommit uint64 // the commit index when noteLags last looked
 	lagsNotedAt   uint64 // the clock then
 	terms         leadershipTerms

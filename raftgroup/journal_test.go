@@ -10,15 +10,18 @@ import (
 )
 
 // allowJournals activates the journal's cluster version in all stores, before they start.
-func (c *cluster) allowJournals() {
+func (c *cluster) allowJournals() { c.activate(clusterversion.V9) }
+
+// activate activates a cluster version in all stores, before they start.
+func (c *cluster) activate(version clusterversion.Version) {
 	for _, n := range c.nodes {
 		if n.engine == nil {
 			n.open()
 		}
-		if err := n.engine.RaiseMinimum(clusterversion.V9); err != nil {
+		if err := n.engine.RaiseMinimum(version); err != nil {
 			c.t.Fatal(err)
 		}
-		if err := n.engine.RaiseActive(clusterversion.V9, func() {}); err != nil {
+		if err := n.engine.RaiseActive(version, func() {}); err != nil {
 			c.t.Fatal(err)
 		}
 		n.sync()

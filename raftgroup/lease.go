@@ -11,12 +11,12 @@ import (
 // leadershipTerms is what a replica knows of its own time as a leader.
 //
 // A leader has a lease while no other replica can be elected. Then it may answer reads without asking
-// its followers (read.go), and may let its group sleep (sleep.go). It has one if all of this holds on
+// its followers (read.go). It has one if all of this holds on
 // its turn:
 //
 //   - raft says that it leads, and it has applied an entry of its term;
 //   - a majority has promised in this term to vote for nobody else, itself included, and the nodes of
-//     that majority support this node in the epochs of their promises;
+//     that majority have granted this node leases in the epochs of their promises (renewal.go);
 //   - it has not ordered another replica to take over in this term: the order may arrive at any time.
 //
 // The majority is looked for anew each time, in the configuration that is applied now, and in both of its
@@ -40,6 +40,13 @@ type leadershipTerms struct {
 func (g *Group) hasLease() bool {
 	g.scratch = g.appendPromises(g.scratch[:0])
 	return len(g.scratch) > 0 && g.host.support.hasQuorumNow(g.scratch)
+}
+
+// isSupported is hasLease for decisions on which safety does not depend, such as sleep. It outlasts a late answer.
+func (g *Group) isSupported() bool {
+	s := &g.host.support
+	g.scratch = g.appendPromises(g.scratch[:0])
+	return len(g.scratch) > 0 && s.hasQuorumBy(s.supportedAt, g.scratch, s.latest())
 }
 
 // memberPromise is what a leader knows of a member's promise to vote for nobody else.
@@ -71,12 +78,20 @@ func (s *nodeSupport) hasQuorumNow(promises []memberPromise) bool {
 	return s.hasQuorum(promises, s.latest()) || s.hasQuorum(promises, s.h.env.Now())
 }
 
-// hasQuorum reports whether the promises of a majority are in force. A replica on this node needs no
-// promise to itself.
+// hasQuorum reports whether the promises of a majority are certainly in force.
 func (s *nodeSupport) hasQuorum(promises []memberPromise, now time.Duration) bool {
+	return s.hasQuorumBy(s.leasedAt, promises, now)
+}
+
+// epochAt returns the epoch in which a node has last supported this one, and whether it lasts at a time.
+type epochAt func(shard.NodeID, time.Duration) (epoch uint64, ok bool)
+
+// hasQuorumBy reports whether a majority has promised in epochs that last. A replica on this node needs no
+// promise to itself.
+func (s *nodeSupport) hasQuorumBy(lasts epochAt, promises []memberPromise, now time.Duration) bool {
 	var incoming, outgoing quorum
 	for _, p := range promises {
-		current, supported := s.supportedAt(p.node, now)
+		current, supported := lasts(p.node, now)
 		promised := p.node == s.h.cfg.Node || supported && p.epoch == current
 		if p.role.staysVoter() {
 			incoming.add(promised)

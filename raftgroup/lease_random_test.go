@@ -7,6 +7,7 @@ import (
 	"testing/cryptotest"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -18,9 +19,19 @@ func leasesAtRandom(t *testing.T, seed uint64) error {
 	const low, high = 5, 7
 	rnd := rand.New(rand.NewPCG(seed, 11))
 	c := newCluster(t, 5000+seed, 3+rnd.IntN(3))
-	c.config = func(cfg *Config) { cfg.SupportDuration = time.Duration(400+rnd.IntN(1600)) * time.Millisecond }
+	shortLeases := seed%2 == 1
+	c.config = func(cfg *Config) {
+		cfg.SupportDuration = time.Duration(400+rnd.IntN(1600)) * time.Millisecond
+		if shortLeases {
+			cfg.ElectionTimeout = time.Duration(1+rnd.IntN(3000)) * time.Millisecond
+			cfg.RequestsSeen = func() uint64 { return uint64(c.env.Now() / (15 * time.Second)) }
+		}
+	}
 	for _, n := range c.nodes {
 		n.driftPPM = int64(rnd.IntN(160_001)) - 80_000
+	}
+	if shortLeases {
+		c.activate(clusterversion.V12)
 	}
 	for id := shard.ID(low); id <= high; id++ {
 		c.bootstrap(id, 1, 2, 3)
@@ -38,6 +49,9 @@ func leasesAtRandom(t *testing.T, seed uint64) error {
 	}
 	for range 60 {
 		c.injectFault(rnd, shard.ID(low+rnd.IntN(high-low+1)))
+		if shortLeases {
+			c.refuseAtRandom(rnd)
+		}
 		for end := c.env.Now() + time.Duration(rnd.IntN(1500))*time.Millisecond; c.env.Now() < end && c.env.Step(); {
 			if err := check(); err != nil {
 				return fmt.Errorf("seed %d, %v: %w", seed, c.env.Now(), err)
@@ -74,6 +88,17 @@ func (c *cluster) checkLeases(id shard.ID, terms map[shard.ID]uint64) error {
 		}
 	}
 	return nil
+}
+
+// refuseAtRandom makes a node seem dead, whether it is or not. Sometimes it cuts the node off, too.
+func (c *cluster) refuseAtRandom(rnd *rand.Rand) {
+	n := c.nodes[rnd.IntN(len(c.nodes))]
+	if rnd.IntN(6) == 0 {
+		c.heal()
+		c.runFor(time.Second)
+		c.isolate(n.id)
+	}
+	c.refuse(n)
 }
 
 // injectFault does something to the cluster, or to one shard.

@@ -161,6 +161,13 @@ var leaseScenarios = []plantedScenario{
 	{unawareVoter, []planted.Bug{planted.NewEpochUnnoticed}},
 	{unheardFollower, []planted.Bug{planted.ReturnOfSupportUnnoticed}},
 	{atSomeTime(leaderForgetsRemoval), []planted.Bug{planted.SleeperNeverAsks}},
+	{atSomeTime(rejectedLeader), []planted.Bug{planted.RefusalEndsLease, planted.ReadsRelyOnSupport}},
+	{hastyFollowers, []planted.Bug{planted.TimeoutEndsLease}},
+	{shorterRequest, []planted.Bug{planted.LeaseShortened}},
+	{greedyLeader, []planted.Bug{planted.LeaseAboveDuration}},
+	{cutLink, []planted.Bug{planted.SuspectedAlone}},
+	{networkFails, []planted.Bug{planted.SuspectedInOutage}},
+	{patientLeader, []planted.Bug{planted.ImpatientLeader}},
 }
 
 // TestLeases runs the scenarios without the bugs. TestPlantedBugs runs them with the bugs, too.

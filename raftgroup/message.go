@@ -20,7 +20,9 @@ import (
 //	          flagRemovalNotice: shard, removed replica, lowest replica that may follow it
 //	          flagRemovalInquiry: shard, replica that asks whether it was removed
 //	          flagSupportRequest: incarnation of the sender, time at the sender
-//	          flagSupportAnswer: both of the request, epoch, duration of the support
+//	          flagLeaseRequest: the same and a lease, from cluster version 12 on (renewal.go)
+//	          flagMissed: a node that the sender misses, from cluster version 12 on (suspicion.go)
+//	          flagSupportAnswer: incarnation and time of the request, epoch, lease
 //	          flagSupportAnswer with flagDisturbed: the same, from cluster version 9 on (resign.go)
 //	          flagRelease: shard, replica that does not lead any more, the last term in which it led
 //	shard, from replica, to replica   uvarints
@@ -45,6 +47,8 @@ const (
 	flagSupportAnswer  byte = 32
 	flagRelease        byte = 64
 	flagDisturbed      byte = 128
+	flagLeaseRequest   byte = flagSupportRequest | 128
+	flagMissed         byte = flagSupportRequest | flagSupportAnswer
 
 	fieldReject   byte = 1
 	fieldContext  byte = 2
@@ -83,7 +87,8 @@ type envelope struct {
 	// released is not 0 if replica from does not lead any more: the last term in which it led.
 	released uint64
 	support  supportMessage
-	promised uint64 // the epoch of the sender's promise, or 0
+	missed   shard.NodeID // not 0 if the sender misses that node
+	promised uint64       // the epoch of the sender's promise, or 0
 	msg      raftpb.Message
 	bytes    int64 // of memory, for the host's budget
 }
@@ -93,12 +98,13 @@ type supportMessage struct {
 	incarnation uint64 // of the node that asks; 0: the envelope has something else
 	sentAt      uint64 // by the clock of the node that asks
 	epoch       uint64 // of an answer; 0 in a request
-	duration    uint64 // of an answer: how long the support lasts, in nanoseconds
+	duration    uint64 // of the lease, in nanoseconds; 0 in a request for the longest
 	disturbed   bool   // of an answer: its sender is; see resign.go
 }
 
 func (e *envelope) isRaft() bool {
-	return e.datagram == nil && e.nextAllowed == 0 && !e.inquiry && e.released == 0 && e.support.incarnation == 0
+	return e.datagram == nil && e.nextAllowed == 0 && !e.inquiry && e.released == 0 &&
+		e.support.incarnation == 0 && e.missed == 0
 }
 
 // mayTravel reports whether messages of a type are accepted from the network. Forwarded proposals
@@ -237,6 +243,9 @@ func appendRelease(b []byte, id shard.ID, replica shard.ReplicaID, term uint64) 
 
 // appendSupport appends, with its length, a request for support, or an answer.
 func appendSupport(b []byte, m supportMessage) []byte {
+	if m.epoch == 0 && m.duration != 0 {
+		return appendNumbers(b, flagLeaseRequest, m.incarnation, m.sentAt, m.duration)
+	}
 	if m.epoch == 0 {
 		return appendNumbers(b, flagSupportRequest, m.incarnation, m.sentAt)
 	}
@@ -245,6 +254,11 @@ func appendSupport(b []byte, m supportMessage) []byte {
 		flags |= flagDisturbed
 	}
 	return appendNumbers(b, flags, m.incarnation, m.sentAt, m.epoch, m.duration)
+}
+
+// appendMissed appends, with its length, the message that the sender misses a node.
+func appendMissed(b []byte, node shard.NodeID) []byte {
+	return appendNumbers(b, flagMissed, uint64(node))
 }
 
 func appendNumbers(b []byte, flag byte, values ...uint64) []byte {
@@ -338,6 +352,17 @@ func (r *messageReader) envelope(e *envelope) {
 		e.shard, e.from, e.released = shard.ID(r.Uvarint()), shard.ReplicaID(r.Uvarint()), r.position()
 		if e.shard == 0 || e.from == 0 || e.released == 0 {
 			r.Fail("release by replica %d of shard %d in term %d", e.from, e.shard, e.released)
+		}
+		return
+	case flagMissed:
+		if e.missed = shard.NodeID(r.Uvarint()); e.missed == 0 {
+			r.Fail("node 0 is missed")
+		}
+		return
+	case flagLeaseRequest:
+		e.support = supportMessage{incarnation: r.position(), sentAt: r.position(), duration: r.position()}
+		if e.support.incarnation == 0 || e.support.duration == 0 {
+			r.Fail("support %+v", e.support)
 		}
 		return
 	case flagSupportRequest, flagSupportAnswer, flagSupportAnswer | flagDisturbed:

@@ -191,6 +191,8 @@ func FuzzMessage(f *testing.F) {
 			again = appendRemovalInquiry(nil, e.shard, e.from)
 		case e.released != 0:
 			again = appendRelease(nil, e.shard, e.from, e.released)
+		case e.missed != 0:
+			again = appendMissed(nil, e.missed)
 		case e.support.incarnation != 0:
 			again = appendSupport(nil, e.support)
 		default:

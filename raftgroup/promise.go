@@ -28,6 +28,8 @@ type promise struct {
 	leader shard.ReplicaID
 	node   shard.NodeID
 	epoch  uint64
+
+	preVote *raftpb.Message // a request that waits for the end of the promise (succession.go); may be nil
 }
 
 // bound reports whether the replica's promise is in force.
@@ -70,12 +72,18 @@ func (g *Group) mayAnswer(m *raftpb.Message) bool {
 		return false
 	}
 	if _, leads := g.raft.leads(); leads || p.term == 0 {
+		g.heardCandidate(m)
 		return true
 	}
 	over := m.Term > p.term && (isForced(m) || m.LogTerm > p.term)
 	if !over && g.bound() {
+		if m.Type == raftpb.MsgPreVote && g.host.support.isMissed(p.node) {
+			g.promise.preVote = new(*m)
+		}
 		return false
 	}
+	g.replaceSuspectedLeader()
+	g.heardCandidate(m)
 	g.endPromise()
 	return true
 }
@@ -122,19 +130,6 @@ func (g *Group) campaign() error {
 	return g.raft.Campaign()
 }
 
-// standPause is the time between two replicas that stand for election when support has ended, in ticks.
-const standPause = 5
-
-// standInTurn lets the replica stand after some ticks, and after the other followers of a leader that have smaller IDs.
-func (g *Group) standInTurn(leader shard.ReplicaID, ticks uint64) {
-	for _, r := range g.replicas.all {
-		if r.id != leader && r.id < g.replica && r.role.votes() {
-			ticks += standPause
-		}
-	}
-	g.standAt = g.clock + 1 + ticks
-}
-
 // standAgainIfOutdated repeats a campaign that was refused for its term. raft would wait a whole election timeout, and
 // this may be the only replica that can win.
 func (g *Group) standAgainIfOutdated(refusal *raftpb.Message) {
@@ -147,15 +142,13 @@ func (g *Group) standAgainIfOutdated(refusal *raftpb.Message) {
 // tickFollower is called with every tick of a replica that does not lead.
 //
 // While a promise is in force nobody is to be elected, and raft gets no ticks. When it ends, the leader's
-// node was silent for long enough. Then the replicas stand at once, in order of their IDs, each of
-// them standPause after the one before: the first may lack entries.
+// node was silent for long enough. Then the replicas stand in turn (succession.go).
 func (g *Group) tickFollower() {
 	if g.bound() || g.host.support.silent() {
 		return
 	}
-	if p := g.promise; p.term != 0 {
-		g.standInTurn(p.leader, 0)
-		g.endPromise()
+	if g.promise.term != 0 {
+		g.replaceLeader()
 	}
 	if g.host.support.resigned.Load() {
 		g.standAt = 0

@@ -48,6 +48,8 @@ func (h *Host) receiveOther(node shard.NodeID, e *envelope) {
 		return
 	}
 	switch g, found := h.Group(e.shard); {
+	case e.missed != 0:
+		h.support.missedBy(node, e.missed)
 	case e.datagram != nil:
 		h.cfg.OnDatagram(node, e.datagram)
 	case found && e.released != 0:

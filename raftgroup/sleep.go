@@ -17,7 +17,7 @@ import (
 // A follower falls asleep by itself when its promise is in force: nobody is to be elected, so there is
 // nothing to count. The leader stops its heartbeats when they have nothing left to say. So it needs
 //
-//   - a lease, and everything applied; no learner, no joint configuration, no transfer;
+//   - the promises of a majority, and everything applied; no learner, no joint configuration, no transfer;
 //   - an answer of every member to a heartbeat that was sent after all that, under the present epoch of
 //     its node. That a member has the last entry does not mean that it knows that this is committed.
 //
@@ -147,10 +147,10 @@ func (g *Group) hasWork() bool {
 		g.incomingSnapshot.parked() || g.outgoingSnapshots.any() || g.removal.nextAllowedReplica() != 0 || g.standAt != 0 || g.isFrozen()
 }
 
-// isQuiet reports whether this leader has a lease, and no member lacks anything.
+// isQuiet reports whether a majority supports this leader, and no member lacks anything.
 func (g *Group) isQuiet() bool {
 	commit := g.raft.BasicStatus().Commit
-	if last, err := g.log.LastIndex(); err != nil || last != commit || g.applied.Index != commit || !g.hasLease() {
+	if last, err := g.log.LastIndex(); err != nil || last != commit || g.applied.Index != commit || !g.isSupported() {
 		return false
 	}
 	quiet := true
@@ -284,13 +284,9 @@ func (s *sleepers) tick() {
 	}
 	clear(s.awake[len(kept):])
 	s.awake = kept
-	awake, nodes := slices.Clone(kept), s.nodes
-	s.nodes = nil
+	awake := slices.Clone(kept)
 	s.mu.Unlock()
-	backlog := 0
-	for _, w := range s.h.workers {
-		backlog = max(backlog, w.backlog())
-	}
+	limit := s.wakeLimit()
 	crowded := len(awake) > s.h.cfg.CrowdedGroups
 	s.crowded.Store(crowded)
 	number := s.h.ticks.Load()
@@ -299,12 +295,27 @@ func (s *sleepers) tick() {
 			g.pushTick()
 		}
 	}
-	s.wake(nodes, max(wakesPerTickMax-backlog, wakesPerTickMin))
+	s.wake(limit)
 }
 
-// wake wakes the groups that have a replica on one of the nodes, up to limit with this tick. Those whose leader
+// wakeNow wakes as many groups as a tick would, without waiting for one. It is called on the host's tickQueue.
+func (s *sleepers) wakeNow() { s.wake(s.wakeLimit()) }
+
+func (s *sleepers) wakeLimit() int {
+	backlog := 0
+	for _, w := range s.h.workers {
+		backlog = max(backlog, w.backlog())
+	}
+	return max(wakesPerTickMax-backlog, wakesPerTickMin)
+}
+
+// wake wakes up to limit of the groups that have a replica on one of s.nodes. Those whose leader
 // is there come first: they may serve nobody until they have elected another one.
-func (s *sleepers) wake(nodes []shard.NodeID, limit int) {
+func (s *sleepers) wake(limit int) {
+	s.mu.Lock()
+	nodes := s.nodes
+	s.nodes = nil
+	s.mu.Unlock()
 	if len(nodes) > 0 {
 		var orphans []*Group
 		for _, g := range s.h.sortedGroups() {

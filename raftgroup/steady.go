@@ -12,7 +12,7 @@ import (
 
 // With thousands of busy groups each one has only a few entries in a second. Its ticks and heartbeats then cost more
 // turns than its entries do. So on a crowded host, which has more than Config.CrowdedGroups groups awake, a steady
-// replica does less. A leader is steady while it has a lease, and a follower while its promise is in force: nobody is
+// replica does less. A leader is steady while a majority supports it, and a follower while its promise is in force: nobody is
 // to be elected, so nothing depends on a single tick.
 //
 //   - It gets a tick only at a deadline, and counts the others by itself (steady_clock.go).
@@ -23,7 +23,7 @@ import (
 //     with its leader.
 //
 // Invariant: raft gets none of the ticks that a steady follower has counted by itself. So no election begins early.
-// None begins late, because whatever ends a promise or a term ends the steadiness. A leader that loses its lease
+// None begins late, because whatever ends a promise or a term ends the steadiness. A leader that loses its support
 // notices that with its next tick.
 //
 // Safety does not depend on any of this: leases are measured by the node's clock, and not in ticks.
@@ -38,7 +38,7 @@ func (g *Group) updateSteadiness() bool {
 	// Everything waits for the meta shard.
 	steady := g.host.sleepers.crowded.Load() && g.shard != shard.MetaID && !g.joint.active
 	if _, leads := g.raft.leads(); leads {
-		steady = steady && g.hasLease() && !g.host.support.resigned.Load()
+		steady = steady && g.isSupported() && !g.host.support.resigned.Load()
 	} else {
 		steady = steady && g.bound() && !g.hasWork()
 	}
@@ -110,6 +110,6 @@ func (g *Group) stepSteadyTick() {
 		return
 	}
 	for range g.host.cfg.HeartbeatTicks {
-		g.raft.Tick()
+		g.tickLeader()
 	}
 }

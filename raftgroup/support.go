@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,22 +16,27 @@ import (
 // answer says "I vote for nobody else meanwhile". Thousands of idle groups would send the same two
 // sentences all the time. So the nodes say them once for all groups:
 //
-//	node A: "support me"           ->   node B
-//	node B: "until further notice, in epoch 7"   (for at least 2 s)
+//	node A: "support me, for at least 312 ms"   ->   node B
+//	node B: "until further notice, in epoch 7"
 //
 // A replica on B that follows a leader on A promises to vote for nobody else while epoch 7 lasts
 // (promise.go). A leader on A with such promises of a majority has a lease (lease.go). It may answer
 // reads alone, and may let its group sleep (sleep.go).
 //
+// The epoch certainly lasts for the time that A has named, which is the lease (renewal.go). Only that counts
+// for reads. Normally it lasts for the whole duration of 2 s, or for a longer election timeout (patience.go).
+// It ends between the two if B finds that A is gone (suspicion.go).
+//
 // What could break, and the rule that prevents it:
 //
 //   - The answer comes late, and A counts on support that has ended. A counts from when it sent the
-//     question, and only supportMargin of the duration: clocks may run 8 % fast or slow. They go on while
+//     question, and only supportMargin of the lease: clocks may run 8 % fast or slow. They go on while
 //     the machine is suspended (env.Env.Now).
 //   - An epoch ends on B, a replica there votes, and a late question extends the epoch. Finding that
 //     an epoch has ended and extending it happen under one lock. What has ended gets a new number.
 //   - B restarts and has forgotten its promises. It neither votes nor campaigns for the longest
-//     duration that it has ever granted. That duration is on disk before the first grant.
+//     duration that it has ever granted. That duration is on disk before the first grant, and no lease
+//     is longer.
 //   - B restarts and uses an epoch again. Epochs contain the incarnation of the node that grants.
 //   - A restarts, and is taken for the leader that it was. Each incarnation gets an epoch of its own.
 //     A message counts with the epoch that was in force when it arrived, however long it waits.
@@ -38,12 +44,12 @@ import (
 
 const (
 	defaultSupportDuration = 2 * time.Second
-	// supportRequests is the number of requests in one duration.
+	// supportRequests is the number of an idle node's requests in one duration.
 	supportRequests = 4
-	// supportMargin is the share of the duration, in percent, that the supported node counts on.
+	// supportMargin is the share of a lease or of the duration, in percent, that the supported node counts on.
 	supportMargin = 80
 	// epochsPerIncarnation bounds the epochs that one incarnation grants. One is used when a node
-	// was silent for the whole duration, so they last for thousands of years.
+	// was silent for a whole lease, so they last for decades even if that happens all the time.
 	epochsPerIncarnation = 1 << 32
 )
 
@@ -66,6 +72,8 @@ type nodeSupport struct {
 	// asked is the number of the last request. Each worker notes it when it gets to it.
 	asked atomic.Uint64
 
+	renewal     renewal
+	suspicions  suspicions
 	resignation resignation
 	resigned    atomic.Bool  // see resign.go
 	disturbedAt atomic.Int64 // from then on this node counts as disturbed; each punctual request postpones it
@@ -82,19 +90,26 @@ const (
 
 // grant is the support of this node for another one.
 type grant struct {
-	incarnation uint64 // of the other node
-	epoch       uint64
-	until       time.Duration
-	ended       bool // found to have ended; it never comes back
-	announced   bool // the groups that rely on it were woken
+	incarnation   uint64 // of the other node
+	epoch         uint64
+	askedAt       time.Duration // when the last request arrived
+	punctualSince time.Duration // since then each request has arrived within the lease of the one before
+	leasedUntil   time.Duration // the other node's reads may rely on the epoch until then
+	until         time.Duration // is never before leasedUntil
+	ended         bool          // found to have ended; it never comes back
+	announced     bool          // the groups that rely on it were woken
+	suspicion
 }
 
 // support is the support of another node for this one.
 type support struct {
-	epoch     uint64
-	sentAt    time.Duration // of the request that was answered
-	until     time.Duration
-	disturbed bool // the other node was when it answered
+	epoch       uint64
+	sentAt      time.Duration // of the request that was answered
+	leasedUntil time.Duration // the epoch certainly lasts until then
+	until       time.Duration // it probably does
+	returnedAt  time.Duration // when the last silence ended that was longer than the duration
+	delay       peakDelay     // of the answers
+	disturbed   bool          // the other node was when it answered
 }
 
 func (s *nodeSupport) init(h *Host) {
@@ -127,29 +142,32 @@ func (s *nodeSupport) ask() {
 	if h.closed.Load() {
 		return
 	}
-	n := s.asked.Load()
-	alive := true
-	for _, w := range h.workers {
-		alive = alive && w.reached.Load() == n
-	}
+	n, alive := s.asked.Load(), s.workersReported()
 	now, nodes := h.env.Now(), h.cfg.Nodes()
 	resigned := alive && s.resigns(nodes, now)
 	if alive && !resigned {
+		s.beginRequests(nodes, now)
 		s.asked.Store(n + 1)
-		for _, node := range nodes {
-			if node != h.cfg.Node {
-				s.send(node, supportMessage{incarnation: h.cfg.Incarnation, sentAt: uint64(now)})
-			}
-		}
 		for _, w := range h.workers {
 			w.queue.Submit(func() { w.reached.Store(n + 1) })
 		}
 	}
+	s.review()
 	h.sleepers.inquire()
 	if s.endsSoon() {
 		h.sleepers.resumeTicks()
 	}
 	h.env.AfterFunc(env.UntilNext(h.env, s.duration/supportRequests), h.tickQueue, s.ask)
+}
+
+// workersReported reports whether each worker has begun a step since ask last sent requests.
+func (s *nodeSupport) workersReported() bool {
+	for _, w := range s.h.workers {
+		if w.reached.Load() != s.asked.Load() {
+			return false
+		}
+	}
+	return true
 }
 
 // endsSoon reports whether support for a node may end before ask looks again, even if that is late. Only ticks
@@ -170,8 +188,9 @@ func (s *nodeSupport) endsSoon() bool {
 // not wait for any group.
 func (s *nodeSupport) requested(node shard.NodeID, m supportMessage) {
 	var ok bool
-	if m.epoch, ok = s.grant(node, m.incarnation); ok {
-		m.duration, m.disturbed = uint64(s.duration), s.saysDisturbed()
+	lease := min(cmp.Or(time.Duration(m.duration), s.duration), s.duration)
+	if m.epoch, ok = s.grant(node, m.incarnation, lease); ok {
+		m.duration, m.disturbed = uint64(lease), s.saysDisturbed()
 		s.send(node, m)
 	}
 }
@@ -181,7 +200,7 @@ func (s *nodeSupport) send(node shard.NodeID, m supportMessage) {
 }
 
 // grant extends the epoch of a node, or begins another one.
-func (s *nodeSupport) grant(node shard.NodeID, incarnation uint64) (epoch uint64, ok bool) {
+func (s *nodeSupport) grant(node shard.NodeID, incarnation uint64, lease time.Duration) (epoch uint64, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.recorded != recorded {
@@ -193,6 +212,9 @@ func (s *nodeSupport) grant(node shard.NodeID, incarnation uint64) (epoch uint64
 	if g != nil && incarnation < g.incarnation {
 		return 0, false
 	}
+	if g != nil && now < g.unreachableUntil {
+		s.h.tickQueue.Submit(s.review) // tells clients that the node is back
+	}
 	if g == nil || g.incarnation != incarnation || !s.lastsLocked(g, now) {
 		if g != nil && !g.announced {
 			s.h.sleepers.supportChanged(node)
@@ -201,7 +223,12 @@ func (s *nodeSupport) grant(node shard.NodeID, incarnation uint64) (epoch uint64
 		g = &grant{incarnation: incarnation, epoch: s.h.cfg.Incarnation*epochsPerIncarnation + s.epochs}
 		s.granted[node] = g
 	}
-	g.until = now + s.duration
+	if now >= g.leasedUntil || g.refused {
+		g.punctualSince = now
+	}
+	g.askedAt, g.suspicion = now, suspicion{}
+	g.leasedUntil = max(g.leasedUntil, now+lease)
+	g.until = now + s.patience()
 	return g.epoch, true
 }
 
@@ -251,7 +278,7 @@ func (s *nodeSupport) hasStoppedAsking(node shard.NodeID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g, now := s.granted[node], s.h.env.Now()
-	return g != nil && !s.isDisturbed(now) && now > g.until-s.duration+2*s.duration/supportRequests
+	return g != nil && !s.isDisturbed(now) && now > g.askedAt+2*s.idleInterval()
 }
 
 // answered processes another node's answer to a request of this node.
@@ -264,8 +291,14 @@ func (s *nodeSupport) answered(node shard.NodeID, m supportMessage) {
 		s.mu.Unlock()
 		return
 	}
-	until := sent + time.Duration(m.duration)*supportMargin/100
-	s.received[node] = support{epoch: m.epoch, sentAt: sent, until: until, disturbed: m.disturbed}
+	r := support{epoch: m.epoch, sentAt: sent, returnedAt: old.returnedAt, disturbed: m.disturbed}
+	r.leasedUntil = sent + time.Duration(m.duration)*supportMargin/100
+	r.until = max(r.leasedUntil, sent+s.duration*supportMargin/100)
+	r.delay = old.delay.note(now-sent, now, s.duration)
+	if old.epoch != 0 && now > old.sentAt+s.duration {
+		r.returnedAt = now
+	}
+	s.received[node] = r
 	s.mu.Unlock()
 	isNew, returns := old.epoch != m.epoch, old.until <= now
 	if isNew || returns {
@@ -297,10 +330,12 @@ func (s *nodeSupport) supportedAt(node shard.NodeID, now time.Duration) (epoch u
 	return r.epoch, r.epoch != 0 && now < r.until
 }
 
-// hasRunOut reports whether a node has supported this one, and does not now.
-func (s *nodeSupport) hasRunOut(node shard.NodeID) bool {
-	epoch, ok := s.supportedBy(node)
-	return epoch != 0 && !ok
+// leasedAt is supportedAt for reads: the other node cannot have ended the epoch.
+func (s *nodeSupport) leasedAt(node shard.NodeID, now time.Duration) (epoch uint64, ok bool) {
+	s.mu.Lock()
+	r := s.received[node]
+	s.mu.Unlock()
+	return r.epoch, r.epoch != 0 && now < r.leasedUntil
 }
 
 // tick is called with every tick of the host. It wakes the groups whose leader's node has lost the

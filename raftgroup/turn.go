@@ -55,6 +55,10 @@ func (g *Group) turn(r *round) {
 	g.repeatTakeOver()
 	g.sleep.mayShrink = len(m.messages) > 0
 	g.stepMessages(m)
+	if m.wake {
+		g.replaceSuspectedLeader()
+	}
+	g.standIfFirst()
 	g.noteHeartbeats(m.messages)
 	for _, q := range m.requests {
 		q.run()
@@ -147,7 +151,7 @@ func (g *Group) stepTicks(ticks int) {
 		g.clock++
 		if _, leads := g.raft.leads(); leads {
 			g.standAt = 0 // it was elected before its turn
-			g.raft.Tick()
+			g.tickLeader()
 			g.noteLags()
 			g.stepDownIfUnsupported()
 		} else {
@@ -159,9 +163,7 @@ func (g *Group) stepTicks(ticks int) {
 
 // afterTicks does what depends on the group's clock.
 func (g *Group) afterTicks() {
-	if g.raft.calledElection() {
-		g.host.stats.elections.Add(1)
-	}
+	g.countElection()
 	g.reads.expire()
 	g.proposals.expire()
 	g.abortLaggingTransfer()

@@ -28,6 +28,7 @@ type node struct {
 	connectedAt   time.Duration // when conn was opened
 	handshakeTime time.Duration // the shortest from there to the server handshake; 0: there was none
 	flushPending  bool          // the node is in Router.flushNodes
+	unreachable   bool          // other nodes have said so (failover.go)
 	pathChoice
 
 	congestedUntil time.Duration // shortly after its last report of congestion; owned by the turn
@@ -53,6 +54,7 @@ type connection struct {
 	handshakeTimer timer // set until then
 	probeTimer     timer // of the next probe of the other path; see relay.go
 	drainTimer     timer // set while draining
+	doubtTimer     timer // see failover.go
 	health
 	bundles map[uint64]*bundle // by the number of their watch
 
@@ -155,7 +157,9 @@ func (r *Router) connect(n *node) {
 	conn := &connection{router: r, node: n, number: r.streams, open: true, fillPending: true, outstanding: map[uint64]*Request{}, bundles: map[uint64]*bundle{}}
 	conn.fillFn = conn.fill
 	conn.handshakeTimer.owner, conn.healthTimer.owner = conn, timerFunc(func() { r.checkHealth(conn) })
+	conn.doubtTimer.owner = timerFunc(func() { r.doubt(conn) })
 	n.conn, n.connectedAt = conn, r.now
+	r.connections++
 	r.stats.connections.Add(1)
 	r.openStream(conn)
 	conn.stream.Ready(conn.fillFn)
@@ -272,7 +276,9 @@ func (r *Router) disconnect(conn *connection, cause error) {
 func (r *Router) detach(conn *connection) []*Request {
 	n := conn.node
 	n.conn = nil
-	for _, t := range [...]*timer{&conn.handshakeTimer, &conn.healthTimer, &conn.pingTimer, &conn.probeTimer, &conn.drainTimer} {
+	r.connections--
+	for _, t := range [...]*timer{&conn.handshakeTimer, &conn.healthTimer, &conn.pingTimer, &conn.probeTimer, &conn.drainTimer,
+		&conn.doubtTimer} {
 		r.timers.clear(t)
 	}
 	n.mu.Lock()

@@ -8,8 +8,9 @@ import (
 )
 
 // A connection may outlive the node at its other end by far: the machine is paused, or its
-// packets are lost. gRPC's pings find that out after some fifteen seconds. The other replicas
-// elect a leader within two or three, and requests to the old one would wait all the time.
+// packets are lost. gRPC's pings find that out after some fifteen seconds. Requests would wait all
+// that time, although the other replicas elect a leader much sooner. Usually other nodes tell the router
+// (failover.go). They cannot if only the router's own path has failed, or if they are overloaded.
 //
 // A request without a response proves little: a shard without a majority cannot answer, while
 // others on the same node do. So the connection is watched as a whole. If something was sent, and
@@ -32,7 +33,7 @@ type health struct {
 
 const (
 	// silenceMax is how long a connection may be silent before its node is asked, and probeTimeout how
-	// long the node may take to answer. Together they are what an election takes on average. If
+	// long the node may take to answer. Together they are how long nodes support each other. If
 	// they were longer, the shards that the node led would have new leaders that nobody asks.
 	silenceMax   = time.Second
 	probeTimeout = time.Second
@@ -50,6 +51,7 @@ func (r *Router) frameOffered(conn *connection, asks bool) {
 	if !conn.healthTimer.set && !conn.probing {
 		r.timers.set(&conn.healthTimer, r.now+silenceMax)
 	}
+	r.doubtLater(conn)
 }
 
 // checkHealth asks the node of a connection that was silent for too long.
@@ -102,6 +104,7 @@ func (r *Router) pingIfSilent(conn *connection) {
 	if r.now >= conn.receivedAt+healthPause {
 		conn.sendControl(watchControl{})
 	}
+	r.doubtLater(conn)
 	r.timers.set(&conn.healthTimer, r.now+silenceMax)
 }
 

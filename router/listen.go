@@ -65,6 +65,9 @@ func (r *Router) noticeReceived(conn *connection, frame []byte) {
 			r.forgetNode(n)
 		}
 	}
+	if !r.cfg.DirectOnly { // a node's router is told by its own node
+		r.avoid(notice.Unreachable)
+	}
 	if notice.Leaving {
 		r.leave(conn)
 	}

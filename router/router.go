@@ -99,33 +99,34 @@ type Router struct {
 	}
 
 	// Owned by the turn:
-	batch      batch // taken from the inbox
-	now        time.Duration
-	cluster    shard.ClusterID
-	ready      bool  // the cluster and its meta shard are known
-	fatal      error // ends every request
-	loginError error // ErrLoginFailed, if that has ended a stream and none was accepted since
-	routes     *Cache
-	nodes      map[shard.NodeID]*node
-	streams    uint64      // number of the last stream
-	rotation   int         // counts reads that any replica may serve, to alternate between voters
-	flushNodes []*node     // whose queues are flushed at the end of the turn
-	unready    requestList // wait for the first contact
-	unrouted   requestList // wait for the directory
-	backingOff requestList // wait for their backoff timer
-	rateQueues rateQueues  // of those that wait for a rate
-	finished   []*Request  // completed at the end of the turn
-	watchesDue []*Watch    // served at the end of the turn
-	window     requestWindow
-	directory  directory
-	discovery  discovery
-	listening  listening
-	relaying   relaying
-	timers     timerWheel
-	envTimer   env.Timer     // of the earliest timer; nil: none
-	envTimerAt time.Duration // while envTimer is not nil
-	expired    []*timer      // scratch
-	responses  []response    // scratch
+	batch       batch // taken from the inbox
+	now         time.Duration
+	cluster     shard.ClusterID
+	ready       bool  // the cluster and its meta shard are known
+	fatal       error // ends every request
+	loginError  error // ErrLoginFailed, if that has ended a stream and none was accepted since
+	routes      *Cache
+	nodes       map[shard.NodeID]*node
+	connections int         // open, or being opened
+	streams     uint64      // number of the last stream
+	rotation    int         // counts reads that any replica may serve, to alternate between voters
+	flushNodes  []*node     // whose queues are flushed at the end of the turn
+	unready     requestList // wait for the first contact
+	unrouted    requestList // wait for the directory
+	backingOff  requestList // wait for their backoff timer
+	rateQueues  rateQueues  // of those that wait for a rate
+	finished    []*Request  // completed at the end of the turn
+	watchesDue  []*Watch    // served at the end of the turn
+	window      requestWindow
+	directory   directory
+	discovery   discovery
+	listening   listening
+	relaying    relaying
+	timers      timerWheel
+	envTimer    env.Timer     // of the earliest timer; nil: none
+	envTimerAt  time.Duration // while envTimer is not nil
+	expired     []*timer      // scratch
+	responses   []response    // scratch
 }
 
 // New returns a router that looks for its cluster. The caller closes it.

@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"runtime"
+	"slices"
 	"sync"
 
 	"github.com/kiloraft/kiloraft/api"
@@ -58,7 +59,9 @@ type nodeInfo struct {
 	addresses   func() map[shard.NodeID]string
 	// addressesVersion grows with every change of addresses.
 	addressesVersion func() uint64
-	open             func(session shard.Session, stream uint64) (executor, error)
+	// unreachable is raftgroup.Host.Unreachable. It is nil if the stream's router is not to be told.
+	unreachable func() []shard.NodeID
+	open        func(session shard.Session, stream uint64) (executor, error)
 	// clientVersion is the newest cluster version of the stream's client. Other nodes know what the active version sends.
 	clientVersion clusterversion.Version
 	// stuck is node.Node.Stuck. The streams of such a node end, so that requests and watches go to other replicas.
@@ -71,6 +74,14 @@ type nodeInfo struct {
 
 func (info *nodeInfo) handshake() shard.ServerHandshake {
 	return shard.ServerHandshake{Cluster: info.cluster, Node: info.node, Incarnation: info.incarnation, NewestRevision: info.newest()}
+}
+
+// unreachableNodes returns the nodes that the client should avoid.
+func (info *nodeInfo) unreachableNodes() []shard.NodeID {
+	if info.unreachable == nil || info.clientVersion < clusterversion.V12 {
+		return nil
+	}
+	return info.unreachable()
 }
 
 // refuse ends the stream with an error. It does not block.
@@ -262,17 +273,18 @@ func receiveRequests(s frameStream, recorded *calls.NativeStream, exec executor,
 
 // responseQueue packs responses into frames, and sends notices. It is safe for concurrent use.
 type responseQueue struct {
-	mu         sync.Mutex
-	wake       sync.Cond
-	frame      []byte   // being filled; empty or started
-	ready      [][]byte // complete frames
-	bytes      int      // in frame and ready
-	closed     bool
-	info       *nodeInfo
-	newestSent shard.Revision // in the last frame that was started
-	noticeDue  bool           // the next frame is a notice
-	noticed    uint64         // version of the addresses in the last notice
-	leaving    bool           // notices ask the client to leave
+	mu          sync.Mutex
+	wake        sync.Cond
+	frame       []byte   // being filled; empty or started
+	ready       [][]byte // complete frames
+	bytes       int      // in frame and ready
+	closed      bool
+	info        *nodeInfo
+	newestSent  shard.Revision // in the last frame that was started
+	noticeDue   bool           // the next frame is a notice
+	noticed     uint64         // version of the addresses in the last notice
+	unreachable []shard.NodeID // in the last notice
+	leaving     bool           // notices ask the client to leave
 
 	pauseWatches func(bool)
 	paused       bool
@@ -326,13 +338,13 @@ func (r *responseQueue) beginLocked(newest shard.Revision) {
 	r.newestSent = newest
 }
 
-// update sends a notice if the addresses have changed. And it sends the newest revision in a frame
-// without responses, unless the client has it already or another frame is waiting, which has about
+// update sends a notice if the addresses or the unreachable nodes have changed. And it sends the newest revision in a
+// frame without responses, unless the client has it already or another frame is waiting, which has about
 // the same one.
 func (r *responseQueue) update(newest shard.Revision) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.noticed != r.info.addressesVersion() {
+	if r.noticed != r.info.addressesVersion() || !slices.Equal(r.unreachable, r.info.unreachableNodes()) {
 		r.noticeDue = true
 		r.wake.Signal()
 	}
@@ -355,8 +367,9 @@ func (r *responseQueue) askToLeave() {
 // noticeLocked is made when it is sent. So the addresses are in memory once for each client that is
 // being told of them, and not for each client.
 func (r *responseQueue) noticeLocked() []byte {
-	r.noticeDue, r.noticed = false, r.info.addressesVersion()
-	return shard.AppendNotice(framePool.Buffer(), &shard.Notice{Nodes: r.info.addresses(), Leaving: r.leaving})
+	r.noticeDue, r.noticed, r.unreachable = false, r.info.addressesVersion(), r.info.unreachableNodes()
+	notice := shard.Notice{Nodes: r.info.addresses(), Leaving: r.leaving, Unreachable: r.unreachable}
+	return shard.AppendNotice(framePool.Buffer(), &notice)
 }
 
 // smallResultBytes is the size of a result that is queued however much is unread.

@@ -33,6 +33,7 @@ func (o *clientStreams) serveClient(s *api.RawStream, caller authn.Caller) error
 	})
 	defer caller.OnLoss(info.refuse)()
 	info.clientVersion, info.refusals = api.ClientVersion(ctx), o.node.Refusals()
+	info.unreachable = o.node.Host().Unreachable
 	info.calls = o.calls.OpenNativeStream(rpc.DescribeCaller(ctx, &caller))
 	defer info.calls.Close()
 	return serveOperations(&checkedStream{ctx, s, caller.Check}, info, o.stop)

@@ -44,6 +44,7 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 		Corrupt:       s.node.Arbiter().Alarms,
 		NoSpace:       s.health.fullNodes,
 
+		ElectionTimeout:  s.node.Host().ElectionTimeout,
 		ProgressInterval: s.cfg.EtcdPort.ProgressInterval,
 		MemberLimits:     limits,
 

@@ -108,6 +108,16 @@ func TestFormatOfLeaseRequestsWithAUser(t *testing.T) {
 	}
 }
 
+func TestFormatOfUnreachableNodes(t *testing.T) {
+	s := goldentest.NewSamples(t, "v12_notice", *update)
+	notice := Notice{Nodes: map[NodeID]string{1: "a:7400", 300: "b:7400"}, Unreachable: []NodeID{2, 300}}
+	got, err := DecodeNotice(s.Bytes("notice with unreachable nodes", AppendNotice(nil, &notice)))
+	if err != nil || !reflect.DeepEqual(got, notice) {
+		t.Errorf("decoded %+v, %v", got, err)
+	}
+	s.Check()
+}
+
 func TestFormatOfAnswers(t *testing.T) {
 	s := goldentest.NewSamples(t, "v1_answers", *update)
 	check := func(got, want any, err error) {

@@ -168,6 +168,7 @@ func FuzzDecodeNotice(f *testing.F) {
 	f.Add(b[:len(b)-1])
 	f.Add(AppendNotice(nil, &Notice{}))
 	f.Add([]byte{frameNotice, 2})
+	f.Add(AppendNotice(nil, &Notice{Unreachable: []NodeID{2, 300}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		n, err := DecodeNotice(b)
 		if refused(t, err) {

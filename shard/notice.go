@@ -15,18 +15,34 @@ type Notice struct {
 	// Leaving: the node is about to stop. The client sends nothing more, and closes the stream when
 	// it has all responses.
 	Leaving bool
+	// Unreachable has the nodes whose leaders are being replaced, in ascending order. The client sends their requests
+	// elsewhere. A node sends a notice whenever the list changes, to clients of cluster version 12 and later.
+	Unreachable []NodeID
 }
+
+// The flags of a notice. With noticeUnreachable, a count and as many nodes precede the addresses.
+const (
+	noticeLeaving     byte = 1
+	noticeUnreachable byte = 2
+)
 
 // IsNotice reports whether a frame from a server is a notice. The others have responses.
 func IsNotice(frame []byte) bool { return len(frame) > 0 && frame[0] == frameNotice }
 
 // AppendNotice appends the frame of n to b.
 func AppendNotice(b []byte, n *Notice) []byte {
-	leaving := byte(0)
+	flags := byte(0)
 	if n.Leaving {
-		leaving = 1
+		flags = noticeLeaving
 	}
-	b = append(b, frameNotice, leaving)
+	if len(n.Unreachable) == 0 {
+		b = append(b, frameNotice, flags)
+	} else {
+		b = codec.AppendUvarints(append(b, frameNotice, flags|noticeUnreachable), uint64(len(n.Unreachable)))
+	}
+	for _, id := range n.Unreachable {
+		b = codec.AppendUvarints(b, uint64(id))
+	}
 	for _, id := range slices.Sorted(maps.Keys(n.Nodes)) {
 		b = codec.AppendUvarints(b, uint64(id))
 		b = codec.AppendBytes(b, n.Nodes[id])
@@ -38,11 +54,16 @@ func AppendNotice(b []byte, n *Notice) []byte {
 func DecodeNotice(b []byte) (Notice, error) {
 	r := newReader(b)
 	r.Format(frameNotice)
-	leaving := r.Byte()
-	if r.Err() == nil && leaving > 1 {
-		r.Fail("a notice with flags %#x", leaving)
+	flags := r.Byte()
+	if r.Err() == nil && flags&^(noticeLeaving|noticeUnreachable) != 0 {
+		r.Fail("a notice with flags %#x", flags)
 	}
-	n := Notice{Nodes: map[NodeID]string{}, Leaving: leaving == 1}
+	n := Notice{Nodes: map[NodeID]string{}, Leaving: flags&noticeLeaving != 0}
+	if flags&noticeUnreachable != 0 {
+		for left := r.Uvarint(); left > 0 && r.Err() == nil; left-- {
+			n.Unreachable = append(n.Unreachable, NodeID(r.Uvarint()))
+		}
+	}
 	for last := NodeID(0); r.Len() > 0; {
 		id, address := NodeID(r.Uvarint()), string(r.Bytes())
 		if r.Err() == nil && (id <= last || address == "") {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -48,6 +49,11 @@ type peer struct {
 	waitingSnapshots []*snapshotTask
 	snapshotSenders  int // goroutines that send small snapshots
 }
+
+// refusalReceiver is a raftgroup.Receiver that is also told of each failed attempt to connect.
+type refusalReceiver interface{ PeerRefused(node shard.NodeID) }
+
+var _ refusalReceiver = (*raftgroup.Host)(nil)
 
 // link is a connection, from its handshake until it breaks.
 type link struct {
@@ -413,6 +419,7 @@ func (p *peer) setUnreachable(wasConnected bool, err error) {
 	p.link = nil
 	transition := !p.unreachable || wasConnected
 	p.unreachable = true
+	p.connectWanted = p.connectWanted || wasConnected // one attempt tells a dead node from a reset connection
 	var dropped []*messageFrame
 	for f := p.queue.take(); f != nil; f = p.queue.take() {
 		dropped = append(dropped, f)
@@ -450,5 +457,8 @@ func (p *peer) setUnreachable(wasConnected bool, err error) {
 	}
 	if report {
 		p.transport.currentReceiver().PeerUnreachable(p.node)
+	}
+	if r, ok := p.transport.currentReceiver().(refusalReceiver); ok && !wasConnected {
+		r.PeerRefused(p.node)
 	}
 }

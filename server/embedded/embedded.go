@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"time"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server"
+	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -20,6 +22,8 @@ type Config struct {
 	Listen      string       // a loopback address with its port; "": a free port of 127.0.0.1
 	MemoryBytes int64        // for memtables and caches, as --memory: at least 16 MiB; 0: 64 MiB
 	Logger      *slog.Logger // nil: no log
+	// ElectionTimeout is --election-timeout: at most 50 s; 0: 1 s. It matters once other nodes have joined this one.
+	ElectionTimeout time.Duration
 }
 
 // Node is a running store. It is safe for concurrent use.
@@ -51,7 +55,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 			//lint:ignore SA1019 The node is the whole cluster, so an empty store cannot found a second one.
 			InitialShards: 1,
 			Bound:         func(address string) { n.address = address }, Ready: func(storage.Identity) { close(ready) },
-			StoreFailed: end,
+			StoreFailed: end, Raft: node.RaftConfig{ElectionTimeout: cfg.ElectionTimeout},
 		})
 		end(cmp.Or(err, errClosed))
 	}()

@@ -38,18 +38,22 @@ const (
 	// its requests have met congestion within busyMemory.
 	busyTicksMax = 40
 	busyMemory   = 10 * time.Second
+	// coveredTimeout is the longest election timeout that noLeaderTicks outlast. The rest of a longer one does not count.
+	coveredTimeout = 2 * time.Second
 )
 
 // monitor has the calls that wait or need a leader. It is safe for concurrent use.
 type monitor struct {
-	overload *overload.Monitor // may be nil
+	overload        *overload.Monitor    // may be nil
+	electionTimeout func() time.Duration // may be nil
 
-	mu          sync.Mutex
-	calls       map[*rpc.Call]monitored
-	silentTicks int // since the first question that has no answer
-	busyTicks   int // that silentTicks leaves out
-	leaderKnown bool
-	stopping    bool
+	mu           sync.Mutex
+	calls        map[*rpc.Call]monitored
+	silentTicks  int // since the first question that has no answer
+	busyTicks    int // that silentTicks leaves out
+	patientTicks int // likewise
+	leaderKnown  bool
+	stopping     bool
 }
 
 // monitored is what the monitor knows of a call.
@@ -130,6 +134,11 @@ func (m *monitor) tick(leaderKnown bool) (ask bool) {
 	if len(m.calls) == 0 && leaderKnown && m.silentTicks == 0 {
 		return false
 	}
+	if m.silentTicks > 0 && m.electionTimeout != nil &&
+		time.Duration(m.patientTicks)*monitorTick < m.electionTimeout()-coveredTimeout {
+		m.patientTicks++
+		return true
+	}
 	busy := leaderKnown && m.overload != nil && m.overload.WasCongested(busyMemory)
 	if busy && m.silentTicks == cutOffTicks-1 && m.busyTicks < busyTicksMax {
 		m.busyTicks++
@@ -155,7 +164,7 @@ func (m *monitor) endWaits() {
 func (m *monitor) answered() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.silentTicks, m.busyTicks = 0, 0
+	m.silentTicks, m.busyTicks, m.patientTicks = 0, 0, 0
 }
 
 func (m *monitor) stop() {

@@ -86,6 +86,8 @@ type Config struct {
 	// Partitioned, if it is not nil, reports whether the node has no path to leaders that other nodes reach. It does not
 	// block. The services find out by themselves that the meta shard does not answer.
 	Partitioned func() bool
+	// ElectionTimeout, if it is not nil, returns how long a silent leader is kept. Calls wait for it that much longer.
+	ElectionTimeout func() time.Duration
 	// QuotaBytes, if it is not nil, returns the size up to which the store can grow.
 	QuotaBytes func() int64
 	// Corrupt, if it is not nil, returns the nodes that have the alarm CORRUPT.
@@ -129,7 +131,7 @@ func New(cfg Config) *Server {
 		watchBudget: admission.NewEvictingBudget(min(watches, watchBudgetBytesMax)),
 		watchGroups: watchGroups{groups: map[watchGroupKey]*watchGroup{}},
 		joinSlot:    make(chan struct{}, 1),
-		monitor:     monitor{overload: cfg.Overload, calls: map[*rpc.Call]monitored{}},
+		monitor:     monitor{overload: cfg.Overload, electionTimeout: cfg.ElectionTimeout, calls: map[*rpc.Call]monitored{}},
 		durations:   newDurations(),
 		standby:     standbyGate{cfg.MayBeStandby, cfg.ReadStandby},
 	}

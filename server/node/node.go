@@ -40,6 +40,11 @@ const (
 // requestTimeout bounds the requests of the node's router that name no timeout: those on behalf of etcd's clients. It is etcd's.
 const requestTimeout = 7 * time.Second
 
+// routerTimeout extends requestTimeout for a long election timeout, as etcd does.
+func routerTimeout(electionTimeout time.Duration) time.Duration {
+	return requestTimeout + 2*max(electionTimeout-time.Second, 0)
+}
+
 // Config has all that a node needs. Witness, Links, HTTPAddress, EtcdURLs, Join, Locality, ProcessorTime, Gauges, UnixNow, ContinueRestore,
 // Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes, Counts, Sweeps, NamedLeaseKeysMax, WriteBytesMax, RaftQueueBytesMax, CommandVersion, WrapMachine and IgnorePolicy are optional.
 type Config struct {
@@ -117,8 +122,10 @@ type RaftConfig struct {
 	HeartbeatTicks int
 	LogBytesMax    int64
 	CrowdedGroups  int
-	// SupportDuration is how long a silent node keeps its leaders.
+	// SupportDuration is how long a silent node keeps its leaders if it is overloaded, or before cluster version 12.
 	SupportDuration time.Duration
+	// ElectionTimeout is how long a silent node keeps its leaders at least. Nodes may have different values. Default 1 s.
+	ElectionTimeout time.Duration
 }
 
 // Transport carries raft messages. It delivers nothing before Start.
@@ -208,9 +215,9 @@ func New(cfg Config) (*Node, error) {
 	n.paths.init(&cfg, n.queue)
 	ownWrites := new(ownwrites.Log)
 	n.router = router.New(router.Config{
-		Env: cfg.Env, Dialer: cfg.Dialer, Endpoints: n.endpoints(), Cluster: cfg.Identity.Cluster, Logger: cfg.Logger, Timeout: requestTimeout, DirectOnly: true,
+		Env: cfg.Env, Dialer: cfg.Dialer, Endpoints: n.endpoints(), Cluster: cfg.Identity.Cluster, Logger: cfg.Logger, DirectOnly: true,
 		RestoringIsFinal: true, RoundTrip: &n.roundTrip, LocalReplica: n.localReplica, OwnWrites: ownWrites,
-		OnCongestion: n.overload.NoteCongestion,
+		OnCongestion: n.overload.NoteCongestion, Timeout: routerTimeout(cfg.Raft.ElectionTimeout),
 	})
 	n.addresses.OnChange(n.router.AddNodeAddresses)
 	n.maintenance.catalog = catalog.New(n.router, cfg.Env, n.queue)
@@ -244,7 +251,8 @@ func New(cfg Config) (*Node, error) {
 	n.cutoffs.Presume(cfg.Engine)
 	n.lessor = lessor.New(lessor.Config{Env: cfg.Env, Gate: n.gate(), Meta: func() (lessor.Meta, bool) { return lessor.MetaIn(n.store) }, KV: n.router, Nodes: n.addresses.Nodes, Logger: cfg.Logger,
 		BeforeEnd: n.oracle.NoteLeaseEnd, Policy: n.policy.View, Restore: n.appliedRestorePhase, NamedKeysMax: cfg.NamedLeaseKeysMax,
-		Standby: func() bool { return isStandby(cfg.Engine) }, RoleChanges: roleChanges})
+		Standby: func() bool { return isStandby(cfg.Engine) }, RoleChanges: roleChanges,
+		ElectionTimeout: func() time.Duration { return n.host.ElectionTimeout() }, OutageEndedAt: n.metaOutageEndedAt})
 	n.leases = lessor.NewRememberingClient(n.router, n.revisions)
 	cores := max(cfg.Cores, 2)
 	diskWorkers := max(diskWorkersMin, diskWorkersPerCore*cores)
@@ -278,6 +286,7 @@ func New(cfg Config) (*Node, error) {
 		HeartbeatTicks: cfg.Raft.HeartbeatTicks, LogBytesMax: cfg.Raft.LogBytesMax, SupportDuration: cfg.Raft.SupportDuration,
 		ProposalBytesMax: cfg.RaftQueueBytesMax, IncomingBytesMax: cfg.RaftQueueBytesMax, RoundTrip: &n.roundTrip,
 		CrowdedGroups: cfg.Raft.CrowdedGroups, ShardBytes: n.shardBytes, SnapshotRest: moves.rest,
+		ElectionTimeout: cfg.Raft.ElectionTimeout, RequestsSeen: n.requestsSeen, OnUnreachable: n.nodesUnreachable,
 	})
 	if err != nil {
 		return nil, err
@@ -302,10 +311,26 @@ func (n *Node) metaLeaderChanged(l raftgroup.Leadership) {
 	n.lessor.MetaLeaderChanged()
 }
 
+// requestsSeen is raftgroup.Config.RequestsSeen. Clients that only keep leases alive need a quick failover, too.
+func (n *Node) requestsSeen() uint64 { return n.store.RequestsSeen() + n.lessor.Stats().KeepAlives }
+
+// nodesUnreachable tells the node's own router, and those of its clients, whose leaders are being replaced.
+func (n *Node) nodesUnreachable(nodes []shard.NodeID) {
+	n.router.NodesUnreachable(nodes)
+	n.handOverQueue.Submit(n.store.NotifyStreams)
+}
+
 // otherMetaLeader returns the node that the router takes for the meta shard's leader, or 0 if that is none or this one.
 func (n *Node) otherMetaLeader() shard.NodeID {
 	if leader, _ := n.router.MetaLeader(); leader != n.cfg.Identity.Node {
 		return leader
+	}
+	return 0
+}
+
+func (n *Node) metaOutageEndedAt() time.Duration {
+	if r, here := n.store.Replica(shard.MetaID); here {
+		return r.Group().OutageEndedAt()
 	}
 	return 0
 }

@@ -155,10 +155,22 @@ func (t *term) noteStall(expectedAt, now time.Duration) {
 	}
 }
 
+// noteOutage begins a grace if the leader has just outlasted an outage, which may have begun long before a deadline.
+// Holders have given up their connections by then, so they get more time than after a stall.
+func (t *term) noteOutage(now time.Duration) {
+	if t.cfg.OutageEndedAt == nil || t.graceUntil != 0 {
+		return
+	}
+	if endedAt := t.cfg.OutageEndedAt(); endedAt > t.clock.termAt && now < endedAt+2*grace {
+		t.graceUntil = endedAt + 2*grace
+	}
+}
+
 // expireOverdue is called with the outcome of the confirmation.
 func (t *term) expireOverdue(confirmed bool) {
 	now := t.cfg.Env.Now()
 	t.confirmation = confirmationNone
+	t.noteOutage(now)
 	if t.noteStall(t.confirmingAt, now); confirmed && now >= t.graceUntil {
 		t.graceUntil = 0
 		room := max(endingMax-int(t.stats.ending.Load()), expiriesPerTickMin-len(t.fresh.waiting))

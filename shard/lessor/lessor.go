@@ -42,6 +42,9 @@ type Config struct {
 	// Both may be nil.
 	Standby     func() bool
 	RoleChanges *atomic.Uint64
+	// ElectionTimeout is raftgroup.Host.ElectionTimeout, and OutageEndedAt is that of the meta shard's group. They keep
+	// a long timeout from ending leases that are being renewed. Both may be nil.
+	ElectionTimeout, OutageEndedAt func() time.Duration
 }
 
 // Lessor keeps the leases while its node leads the meta shard. Otherwise it answers with a NotLeaderError. It is safe

@@ -1,6 +1,9 @@
 package lessor
 
 import (
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/sharedlease"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -53,7 +56,7 @@ func (t *term) grant(q *request) {
 			t.fail(q, shard.ErrTooManyLeases)
 			return
 		}
-		l = t.add(record{id: id, ttl: max(q.TTL, shard.LeaseTTLMin), clock: t.clock.at(t.cfg.Env.Now()), op: q.op, owner: owner})
+		l = t.add(record{id: id, ttl: t.grantedTTL(q), clock: t.clock.at(t.cfg.Env.Now()), op: q.op, owner: owner})
 		t.save(l, stateGranting)
 		t.stats.granted.Add(1)
 		q.changed = true
@@ -71,6 +74,16 @@ func (t *term) grant(q *request) {
 		}
 		t.answer(q, shard.LeaseResult{Leases: []shard.Lease{granted}})
 	}
+}
+
+// grantedTTL raises a TTL that would not outlast a failover: clients give a lease up when a renewal takes too long.
+// Shared leases have no holder, and imports name an ID and need the TTL that they ask for.
+func (t *term) grantedTTL(q *request) time.Duration {
+	ttl := max(q.TTL, shard.LeaseTTLMin)
+	if t.cfg.ElectionTimeout == nil || q.ID != 0 || sharedlease.IsOperation(q.op) {
+		return ttl
+	}
+	return max(ttl, (2*t.cfg.ElectionTimeout() + time.Second - 1).Truncate(time.Second))
 }
 
 func (t *term) revoke(q *request) {

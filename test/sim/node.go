@@ -38,6 +38,8 @@ type Node struct {
 	lostDisk  bool  // it joins again, under a new ID
 	staysDown bool  // until the end of the run
 
+	electionTimeout time.Duration // 0: that of the cluster
+
 	binary      clusterversion.Version // its newest version; see binaries.go
 	seenMinimum clusterversion.Version // of its store, after its last step
 	fromImage   bool                   // its disk is an image from another time
@@ -243,7 +245,7 @@ func (n *Node) serve(id storage.Identity) {
 		Dialer: &Dialer{net: c.net, name: n.Name, env: n.env, trusted: true, binary: n.binary}, Peers: (*peerCalls)(n), Advertise: n.Address, Join: c.addresses(), Version: "sim",
 		Locality: n.locality, Member: n.member(), MemberCaller: (*peerCalls)(n), ProcessorTime: c.cpu.attach(n.env),
 		Links: n.linksDialer(), Logger: c.logger(n.Name), Stop: n.stop, CommandVersion: commandVersion, IgnorePolicy: !c.hasPolicy,
-		Raft: c.raft, AdvanceBoundBy: c.advanceBoundBy, FeedBytes: c.feedBytes, Counts: c.countConfig(n), Sweeps: c.sweeps, NamedLeaseKeysMax: c.namedLeaseKeysMax,
+		Raft: n.raftConfig(), AdvanceBoundBy: c.advanceBoundBy, FeedBytes: c.feedBytes, Counts: c.countConfig(n), Sweeps: c.sweeps, NamedLeaseKeysMax: c.namedLeaseKeysMax,
 		WrapMachine: func(g *raftgroup.Group, m raftgroup.Machine) raftgroup.Machine {
 			if n.outdated { // it must reach nobody, so what it does by itself does not matter
 				return m

@@ -275,6 +275,10 @@ func newRunOn(loop *Loop, cfg Config) (*run, error) {
 	if cfg.CPU != (CPU{}) {
 		r.cluster.cpu, r.cluster.sweeps.RestFactor = cfg.CPU, restFactor
 	}
+	if cfg.Scenario == nil && cfg.Raft == nil {
+		r.cluster.varyElectionTimeouts()
+		r.cluster.net.rejects = r.loop.rand.IntN(2) == 0
+	}
 	r.cluster.hasRelays = cfg.Relays
 	r.placeNodes()
 	r.cluster.assignZones(cfg.Zones)

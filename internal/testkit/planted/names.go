@@ -78,6 +78,14 @@ const (
 	ChildSpanNotReserved        Bug = "child's span not reserved"
 	SupportCountedFromAnswer    Bug = "support counted from the answer"
 	NoMarginForDrift            Bug = "no margin for drift"
+	RefusalEndsLease            Bug = "a refused connection ends a lease"
+	TimeoutEndsLease            Bug = "the election timeout ends a lease"
+	LeaseShortened              Bug = "a later request shortens a lease"
+	LeaseAboveDuration          Bug = "a lease above the duration of support"
+	ReadsRelyOnSupport          Bug = "reads rely on support beyond the lease"
+	SuspectedAlone              Bug = "judge: one node suspects alone"
+	SuspectedInOutage           Bug = "judge: suspicion in a common outage"
+	ImpatientLeader             Bug = "judge: a leader ignores a long election timeout"
 	EndedEpochExtended          Bug = "ended epoch extended"
 	NoSilenceAfterStart         Bug = "no silence after a start"
 	VoteInSpiteOfPromise        Bug = "vote in spite of a promise"
@@ -326,6 +334,8 @@ func Bugs() []Bug {
 		TombstoneNotWritten, RemovalNotAnnounced, VoterRemovedAtOnce, CommitNotTold,
 		SplitOverwritesVote, ChildBelowLastRevision, GCThresholdNotCopied, SplitIgnoresTombstone, ChildIDNotReserved, ChildSpanNotReserved,
 		SupportCountedFromAnswer, NoMarginForDrift, EndedEpochExtended, NoSilenceAfterStart, VoteInSpiteOfPromise, LeaseByOneHalf, LeaseAfterTransfer, NoTermAfterTransfer, NoRelease, FollowerSleepsUnsupported, SleepWithoutRound, EndOfSupportUnnoticed, SleeperNeverAsks,
+		RefusalEndsLease, TimeoutEndsLease, LeaseShortened, LeaseAboveDuration, ReadsRelyOnSupport,
+		SuspectedAlone, SuspectedInOutage, ImpatientLeader,
 		ClockAdvancedLate, ClockCountsStall, OwedAnswerIgnored, LastEntryWaits, RoundCommitsUnheld, BusyReplicaForgotten,
 		ClockStopsInPause, EpochsNumberedAnew, EarlierIncarnationHeard, LearnerKeepsNoPromise, AnswerStampedLate, EarlierReleaseTaken, LaterEntryIgnored, ReadWithoutCommitIndex,
 		ReleasedOnce, LeadershipNotedByTick, StoppedLeaderKeepsPromises, NewEpochUnnoticed, ReturnOfSupportUnnoticed, LeaderNotForgotten, NobodyStands,

@@ -48,6 +48,9 @@ var table = []row{
 	{honoured, "wal-dir",
 		"The takeover reads etcd's WAL from this directory. Kiloraft keeps its own WAL in `--data-dir`."},
 	{honoured, "max-learners#=1", ""},
+	{honoured, "election-timeout#=1000",
+		"A silent member [keeps its leaders](../operating/failover.md) for at least this long. Members can use " +
+			"different values."},
 	{honoured, "force-new-cluster?",
 		"The flag [takes effect once](../operating/recovering.md#members-of-kiloraft-etcd), even if you leave " +
 			"it set across restarts."},
@@ -95,7 +98,7 @@ var table = []row{
 		"This flag bootstraps a new cluster as a [standby](#members-of-a-standby). You can also set " +
 			"`KILORAFT_STANDBY` or `ETCD_STANDBY`."},
 
-	{ignored, "heartbeat-interval election-timeout initial-election-tick-advance? pre-vote? snapshot-count " +
+	{ignored, "heartbeat-interval initial-election-tick-advance? pre-vote? snapshot-count " +
 		"snapshot-catchup-entries max-snapshots max-wals raft-read-timeout raft-write-timeout " +
 		"strict-reconfig-check?", "raft needs no tuning, and changes of members are always checked"},
 	{ignored, "backend-batch-interval backend-batch-limit backend-bbolt-freelist-type compaction-batch-limit " +

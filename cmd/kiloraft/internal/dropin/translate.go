@@ -17,6 +17,9 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
+// electionTimeoutMax is etcd's limit for --election-timeout.
+const electionTimeoutMax = 50 * time.Second
+
 // Node is the node that the flags describe.
 type Node struct {
 	Config server.Config
@@ -67,7 +70,18 @@ func (f *Flags) translate(ctx context.Context, n *Node, log *slog.Logger) (err e
 	f.diagnosis(n)
 	f.keepalive(n)
 	c.Member.Settings, err = f.settings()
-	return errors.Join(err, f.history(c.Member), f.limits(n), f.peerPort(n), f.clientPort(n))
+	return errors.Join(err, f.history(c.Member), f.electionTimeout(n), f.limits(n), f.peerPort(n), f.clientPort(n))
+}
+
+// electionTimeout accepts every number, because members have always started with any value of this flag.
+func (f *Flags) electionTimeout(n *Node) error {
+	milliseconds, err := f.number("election-timeout")
+	asked := time.Duration(milliseconds) * time.Millisecond
+	n.Config.Raft.ElectionTimeout = min(asked, electionTimeoutMax)
+	if err == nil && asked > electionTimeoutMax {
+		n.warnf("--election-timeout is %d, which exceeds the maximum; using %d", milliseconds, electionTimeoutMax.Milliseconds())
+	}
+	return err
 }
 
 func (n *Node) warnf(format string, args ...any) {

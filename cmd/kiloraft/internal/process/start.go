@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -97,6 +98,9 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 	f.StringArrayVar(&localities, "locality", nil,
 		"node location as `K=V,K=V` tiers from broadest to narrowest, such as region=eu,zone=a; each shard's "+
 			"replicas are spread across localities")
+	c.Raft.ElectionTimeout = time.Second
+	f.Var((*electionTimeoutFlag)(&c.Raft.ElectionTimeout), "election-timeout",
+		"wait at least `DURATION` (up to 50s) before replacing the leaders of a node that hangs or is partitioned")
 	f.BoolVar(&c.Insecure, "insecure", false, "serve without TLS; allowed only on loopback addresses")
 	cli.AddLogLevelFlag(cmd, &level)
 	cc.AddLogFormatFlag(cmd)
@@ -106,7 +110,7 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 			"denied access")
 	cli.GroupFlags(cmd, "Store", "config", "store", "memory")
 	cli.GroupFlags(cmd, "Addresses", "listen", "advertise", "http")
-	cli.GroupFlags(cmd, "Cluster", "join", "init-alone", "standby", "locality")
+	cli.GroupFlags(cmd, "Cluster", "join", "init-alone", "standby", "locality", "election-timeout")
 	cli.GroupFlags(cmd, "Security and logs", "insecure", "log-level", "log-format", "audit-log")
 	addEtcdPortFlags(cc, cmd, &c.EtcdPort)
 	addTracingFlags(cmd, &c.Tracing)

@@ -1,0 +1,97 @@
+package router
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// Nodes find out that one of them is gone much sooner than a router could (raftgroup/suspicion.go), and tell their
+// clients in a notice. The router then gives up its connection to that node, and looks for the new leaders at once.
+//
+// A notice needs a stream to a surviving node. So a client whose only stream falls silent opens a second one, and so
+// does a client with a watch, which cannot tell silence from a lack of events. Nothing is polled: a failover costs each
+// client one frame, and at most one more connection.
+const (
+	// doubtAfter is the silence of the only stream after which a second one is opened.
+	doubtAfter = 200 * time.Millisecond
+	// avoidFor is how long an unreachable node is left alone, unless it returns. A node that is cut off from the others
+	// may still accept clients, and takes about as long to step down.
+	avoidFor = 2 * time.Second
+	// electionBackoffs is the number of backoffs after which a routeBackoff is about as long as an election.
+	electionBackoffs = 3
+)
+
+var errUnreachable = errors.New("the other nodes report that it is unreachable")
+
+// NodesUnreachable tells the router of a node whose leaders are being replaced, as shard.Notice tells that of a client.
+// The caller must not modify the slice afterwards.
+func (r *Router) NodesUnreachable(nodes []shard.NodeID) { r.post(func() { r.avoid(nodes) }) }
+
+// avoid processes a new list of the unreachable nodes.
+func (r *Router) avoid(unreachable []shard.NodeID) {
+	for _, n := range r.sortedNodes() {
+		was := n.unreachable
+		n.unreachable = slices.Contains(unreachable, n.id)
+		switch {
+		case n.unreachable && !was:
+			if n.conn != nil {
+				r.disconnect(n.conn, errUnreachable)
+			}
+			n.failures, n.failedAt, n.retryAt = max(n.failures, 1), r.now, r.now+avoidFor
+			r.expectLeaders(n.id)
+		case was && !n.unreachable:
+			r.seenAlive(n.id)
+		}
+	}
+}
+
+// expectLeaders shortens the backoffs of the requests that wait for the successors of a node's leaders.
+func (r *Router) expectLeaders(former shard.NodeID) {
+	for q := r.backingOff.head; q != nil; q = q.next {
+		if q.state != stateBackingOff || q.backoffs <= electionBackoffs {
+			continue
+		}
+		if route, ok := r.routeOf(q); ok && (route.Leader.Node == former || route.Leader.Node == 0) {
+			q.backoffs = electionBackoffs
+			r.timers.clear(&q.backoff)
+			r.timers.set(&q.backoff, r.now+r.jitter(routeBackoff, electionBackoffs))
+		}
+	}
+}
+
+// doubtLater watches a client's only connection.
+func (r *Router) doubtLater(conn *connection) {
+	if r.connections == 1 && len(r.nodes) > 1 && !r.cfg.DirectOnly && !conn.doubtTimer.set {
+		r.timers.set(&conn.doubtTimer, r.now+doubtAfter)
+	}
+}
+
+// doubt opens a second connection if the only one is silent, or has subscriptions.
+func (r *Router) doubt(conn *connection) {
+	n := conn.node
+	if n.conn != conn || r.connections > 1 {
+		return
+	}
+	n.mu.Lock()
+	waiting, subscribed := conn.awaitedLocked() > 0, conn.subscriptions > 0
+	n.mu.Unlock()
+	due := max(conn.receivedAt, conn.offeredAt) + doubtAfter
+	switch {
+	case !subscribed && !waiting && !conn.unanswered: // watched again from the next frame on
+	case !subscribed && r.now < due:
+		r.timers.set(&conn.doubtTimer, due)
+	case r.now >= n.congestedUntil: // an overloaded cluster needs no further handshakes
+		r.connectElsewhere()
+	}
+}
+
+// connectElsewhere connects to one of the nodes that have no connection, and have not failed.
+func (r *Router) connectElsewhere() {
+	nodes := slices.DeleteFunc(r.sortedNodes(), func(n *node) bool { return n.conn != nil || n.failures > 0 })
+	if len(nodes) > 0 {
+		r.connect(nodes[r.cfg.Env.Uint64()%uint64(len(nodes))])
+	}
+}
