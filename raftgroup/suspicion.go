@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -118,7 +119,7 @@ func (s *nodeSupport) review() {
 	pending := s.suspicions.reviewAt > now && s.suspicions.reviewAt <= next
 	if next < now+s.idleInterval() && !pending {
 		s.suspicions.reviewAt = next
-		h.env.AfterFunc(next-now, h.tickQueue, func() {
+		h.env.AfterFunc(next-now+env.UpperBoundSlack, h.tickQueue, func() { // a timer may fire a little early
 			s.suspicions.reviewAt = 0
 			s.review()
 		})

@@ -254,18 +254,16 @@ func TestCostOfRenewalsIsBounded(t *testing.T) {
 		c := newActiveCluster(t, 380, nodes, nil)
 		c.active = false
 		c.start()
-		frames := 0
+		frames, end := 0, time.Duration(0)
 		c.onSend = func(from *testNode, _ *envelope) {
-			if from.id == 1 {
+			if from.id == 1 && c.env.Now() > end-2*time.Second && c.env.Now() <= end {
 				frames++
 			}
 		}
 		perSecond := func() int {
-			c.runFor(time.Second)
-			frames = 0
-			began := c.env.Now()
-			c.runFor(5 * time.Second)
-			return int(time.Duration(frames) * time.Second / (c.env.Now() - began))
+			frames, end = 0, c.env.Now()+3050*time.Millisecond
+			c.runFor(4 * time.Second)
+			return frames / 2
 		}
 		idle := perSecond()
 		c.active = true

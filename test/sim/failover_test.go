@@ -138,7 +138,7 @@ func startPauseMeter(s *Script, n *Node) *pauseMeter {
 	m, w := &pauseMeter{Script: s, pauses: map[string]time.Duration{}}, s.run.workload
 	w.clientsMade++
 	m.measure("", &workloadClient{workload: w, id: w.clientsMade, env: n.env, core: n.node.Router(), timeoutMax: outageMax})
-	w.clients[0].retries = 0 // the default
+	w.clients[0].retries, w.clients[0].timeoutMax = 0, outageMax
 	m.measure("native ", w.clients[0])
 	return m
 }
