@@ -23,11 +23,14 @@ func (s *nodeSupport) hasRunOut(node shard.NodeID) bool {
 	return s.patience() == s.duration || s.silenceOf(node) >= s.patience()
 }
 
-// silenceOf returns the age of the last request that a node has answered.
+// silenceOf returns the time since a node's last answer, or 0 if there was none.
 func (s *nodeSupport) silenceOf(node shard.NodeID) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.h.env.Now() - s.received[node].sentAt
+	if r := s.received[node]; r.epoch != 0 {
+		return s.h.env.Now() - r.answeredAt
+	}
+	return 0
 }
 
 // tickLeader gives raft a tick, unless a patient leader waits for its quorum: raft would step down after ElectionTicks.
@@ -36,7 +39,7 @@ func (g *Group) tickLeader() {
 		var voters quorum
 		for _, r := range g.replicas.all {
 			if r.role.staysVoter() {
-				voters.add(r.id == g.replica || s.silenceOf(r.node) < 2*s.idleInterval() || !s.hasAnswered(r.node))
+				voters.add(s.silenceOf(r.node) < 2*s.idleInterval())
 			}
 		}
 		if !voters.complete() {
@@ -44,11 +47,6 @@ func (g *Group) tickLeader() {
 		}
 	}
 	g.raft.Tick()
-}
-
-func (s *nodeSupport) hasAnswered(node shard.NodeID) bool {
-	epoch, _ := s.supportedBy(node)
-	return epoch != 0
 }
 
 // OutageEndedAt returns when this leader last regained its quorum after an outage that was longer than
@@ -64,7 +62,7 @@ func (g *Group) OutageEndedAt() time.Duration {
 		r := s.received[p.node]
 		switch {
 		case !p.role.staysVoter(): // it is no part of the quorum
-		case r.epoch != 0 && now > r.sentAt+s.duration:
+		case r.epoch != 0 && now > r.answeredAt+s.duration:
 			returned = append(returned, now)
 		default:
 			returned = append(returned, r.returnedAt)

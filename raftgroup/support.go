@@ -107,6 +107,8 @@ type support struct {
 	sentAt      time.Duration // of the request that was answered
 	leasedUntil time.Duration // the epoch certainly lasts until then
 	until       time.Duration // it probably does
+	answeredAt  time.Duration // when that answer arrived
+	connectedAt time.Duration // when the first answer of the other node's incarnation arrived
 	returnedAt  time.Duration // when the last silence ended that was longer than the duration
 	delay       peakDelay     // of the answers
 	disturbed   bool          // the other node was when it answered
@@ -291,11 +293,17 @@ func (s *nodeSupport) answered(node shard.NodeID, m supportMessage) {
 		s.mu.Unlock()
 		return
 	}
-	r := support{epoch: m.epoch, sentAt: sent, returnedAt: old.returnedAt, disturbed: m.disturbed}
+	r := old
+	r.epoch, r.sentAt, r.answeredAt, r.disturbed = m.epoch, sent, now, m.disturbed
 	r.leasedUntil = sent + time.Duration(m.duration)*supportMargin/100
 	r.until = max(r.leasedUntil, sent+s.duration*supportMargin/100)
-	r.delay = old.delay.note(now-sent, now, s.duration)
-	if old.epoch != 0 && now > old.sentAt+s.duration {
+	if old.epoch == 0 || old.epoch/epochsPerIncarnation != m.epoch/epochsPerIncarnation {
+		r.connectedAt, r.delay = now, peakDelay{}
+	}
+	if sent >= r.connectedAt { // earlier requests have waited for the connections
+		r.delay = r.delay.note(now-sent, now, s.duration)
+	}
+	if old.epoch != 0 && now > old.answeredAt+s.duration {
 		r.returnedAt = now
 	}
 	s.received[node] = r

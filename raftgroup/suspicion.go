@@ -35,6 +35,7 @@ import (
 type suspicion struct {
 	refused  bool           // an attempt to connect has failed
 	missed   bool           // this node has told the others
+	toldAt   time.Duration  // when it has last done so
 	missedBy []shard.NodeID // the other nodes that have told this one
 	// unreachableUntil is set when the epoch ends early. Until then clients are told to avoid the node.
 	unreachableUntil time.Duration
@@ -52,11 +53,14 @@ func (h *Host) PeerRefused(node shard.NodeID) {
 	h.support.suspect(node, func(g *grant) { g.refused = true })
 }
 
-// Unreachable returns the nodes whose leaders have just been given up, because most nodes miss them. The caller must
-// not modify the slice.
+// Unreachable returns the nodes whose leaders have just been given up, because most nodes miss them. The slice is nil
+// only before cluster version 12. The caller must not modify it.
 func (h *Host) Unreachable() []shard.NodeID {
 	if nodes := h.support.suspicions.unreachable.Load(); nodes != nil {
 		return *nodes
+	}
+	if h.support.hasShortLeases() {
+		return []shard.NodeID{}
 	}
 	return nil
 }
@@ -120,14 +124,16 @@ func (s *nodeSupport) review() {
 	if next < now+s.idleInterval() && !pending {
 		s.suspicions.reviewAt = next
 		h.env.AfterFunc(next-now+env.UpperBoundSlack, h.tickQueue, func() { // a timer may fire a little early
-			s.suspicions.reviewAt = 0
-			s.review()
+			if s.suspicions.reviewAt == next { // otherwise another timer has replaced this one
+				s.suspicions.reviewAt = 0
+				s.review()
+			}
 		})
 	}
 }
 
-// judge returns the nodes that have become missed, and those whose epochs it has ended, both in order. next is when
-// the next node becomes overdue.
+// judge returns the missed nodes that the others are to be told of, and those whose epochs it has ended, both in order.
+// next is when the next node becomes overdue.
 func (s *nodeSupport) judge(now time.Duration) (missed, ended []shard.NodeID, next time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -148,7 +154,10 @@ func (s *nodeSupport) judge(now time.Duration) (missed, ended []shard.NodeID, ne
 	for _, node := range overdue {
 		g := s.granted[node]
 		if !g.missed && 2*s.punctualSinceLocked(g.askedAt, now) >= peers {
-			g.missed = true
+			g.missed, g.toldAt = true, now-s.duration
+		}
+		if g.missed && now >= g.toldAt+s.idleInterval()/2 { // the message may be lost, or be overtaken by a last request
+			g.toldAt = now
 			missed = append(missed, node)
 		}
 		if g.missed && 2*(len(g.missedBy)+1) > peers+1 {
@@ -180,7 +189,7 @@ func (s *nodeSupport) tellMissed(missed shard.NodeID) {
 
 // publishUnreachable updates the result of Host.Unreachable.
 func (s *nodeSupport) publishUnreachable(now time.Duration) {
-	var nodes []shard.NodeID
+	nodes := []shard.NodeID{}
 	s.mu.Lock()
 	for node, g := range s.granted { //order-free: sorted below
 		if now < g.unreachableUntil {
@@ -200,7 +209,7 @@ func (s *nodeSupport) suspects(node shard.NodeID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g := s.granted[node]
-	return g != nil && (g.refused || g.missed || g.ended) && s.hasShortLeases()
+	return g != nil && (g.refused || g.missed)
 }
 
 // isMissed reports whether any node misses another one, so that its support may end at any moment.

@@ -221,7 +221,7 @@ func TestUnreachableNodesAreReported(t *testing.T) {
 		c.runFor(outage)
 		c.heal()
 		c.runFor(200 * time.Millisecond)
-		if want := [][]shard.NodeID{{3}, nil}; !slices.EqualFunc(reports, want, slices.Equal) {
+		if want := [][]shard.NodeID{{3}, {}}; !slices.EqualFunc(reports, want, slices.Equal) {
 			t.Errorf("an outage of %v: reports %v, want %v", outage, reports, want)
 		}
 		c.runFor(3 * time.Second)

@@ -28,7 +28,7 @@ type node struct {
 	connectedAt   time.Duration // when conn was opened
 	handshakeTime time.Duration // the shortest from there to the server handshake; 0: there was none
 	flushPending  bool          // the node is in Router.flushNodes
-	unreachable   bool          // other nodes have said so (failover.go)
+	reported      report
 	pathChoice
 
 	congestedUntil time.Duration // shortly after its last report of congestion; owned by the turn

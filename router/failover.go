@@ -12,37 +12,47 @@ import (
 // clients in a notice. The router then gives up its connection to that node, and looks for the new leaders at once.
 //
 // A notice needs a stream to a surviving node. So a client whose only stream falls silent opens a second one, and so
-// does a client with a watch, which cannot tell silence from a lack of events. Nothing is polled: a failover costs each
-// client one frame, and at most one more connection.
+// does a client with a watch, which cannot tell silence from a lack of events. Nothing is polled: a failover costs two
+// small frames on each stream, and each client at most one more connection.
 const (
 	// doubtAfter is the silence of the only stream after which a second one is opened.
 	doubtAfter = 200 * time.Millisecond
 	// avoidFor is how long an unreachable node is left alone, unless it returns. A node that is cut off from the others
 	// may still accept clients, and takes about as long to step down.
 	avoidFor = 2 * time.Second
+	// secondStreamPause is how long a node whose connection has failed is not chosen for a second stream.
+	secondStreamPause = time.Minute
 	// electionBackoffs is the number of backoffs after which a routeBackoff is about as long as an election.
 	electionBackoffs = 3
 )
+
+// report is another node's word that a node is unreachable.
+type report struct {
+	sender shard.NodeID  // 0: the router's own node
+	until  time.Duration // 0: there is none
+}
 
 var errUnreachable = errors.New("the other nodes report that it is unreachable")
 
 // NodesUnreachable tells the router of a node whose leaders are being replaced, as shard.Notice tells that of a client.
 // The caller must not modify the slice afterwards.
-func (r *Router) NodesUnreachable(nodes []shard.NodeID) { r.post(func() { r.avoid(nodes) }) }
+func (r *Router) NodesUnreachable(nodes []shard.NodeID) { r.post(func() { r.avoid(0, nodes) }) }
 
-// avoid processes a new list of the unreachable nodes.
-func (r *Router) avoid(unreachable []shard.NodeID) {
+// avoid processes a node's list of the unreachable nodes. Only the sender of a report can take it back, because other
+// nodes may not have noticed the failure yet.
+func (r *Router) avoid(sender shard.NodeID, unreachable []shard.NodeID) {
 	for _, n := range r.sortedNodes() {
-		was := n.unreachable
-		n.unreachable = slices.Contains(unreachable, n.id)
+		listed, avoided := slices.Contains(unreachable, n.id), r.now < n.reported.until
 		switch {
-		case n.unreachable && !was:
+		case listed && !avoided:
+			n.reported = report{sender: sender, until: r.now + avoidFor}
 			if n.conn != nil {
 				r.disconnect(n.conn, errUnreachable)
 			}
-			n.failures, n.failedAt, n.retryAt = max(n.failures, 1), r.now, r.now+avoidFor
+			n.failures, n.failedAt, n.retryAt = max(n.failures, 1), r.now, n.reported.until
 			r.expectLeaders(n.id)
-		case was && !n.unreachable:
+		case !listed && avoided && n.reported.sender == sender:
+			n.reported = report{}
 			r.seenAlive(n.id)
 		}
 	}
@@ -64,7 +74,7 @@ func (r *Router) expectLeaders(former shard.NodeID) {
 
 // doubtLater watches a client's only connection.
 func (r *Router) doubtLater(conn *connection) {
-	if r.connections == 1 && len(r.nodes) > 1 && !r.cfg.DirectOnly && !conn.doubtTimer.set {
+	if r.connections == 1 && len(r.nodes) > 1 && r.getsReports && !conn.doubtTimer.set {
 		r.timers.set(&conn.doubtTimer, r.now+doubtAfter)
 	}
 }
@@ -88,9 +98,11 @@ func (r *Router) doubt(conn *connection) {
 	}
 }
 
-// connectElsewhere connects to one of the nodes that have no connection, and have not failed.
+// connectElsewhere connects to one of the nodes that have no connection, and have not failed lately.
 func (r *Router) connectElsewhere() {
-	nodes := slices.DeleteFunc(r.sortedNodes(), func(n *node) bool { return n.conn != nil || n.failures > 0 })
+	nodes := slices.DeleteFunc(r.sortedNodes(), func(n *node) bool {
+		return n.conn != nil || (n.failures > 0 && r.now < n.failedAt+secondStreamPause)
+	})
 	if len(nodes) > 0 {
 		r.connect(nodes[r.cfg.Env.Uint64()%uint64(len(nodes))])
 	}

@@ -61,12 +61,14 @@ func (r *Router) noticeReceived(conn *connection, frame []byte) {
 	r.learnAddresses(notice.Nodes)
 	for _, n := range r.sortedNodes() {
 		// A node that the sender does not know yet is found again when it is needed.
-		if _, listed := notice.Nodes[n.id]; !listed && n.conn == nil {
+		if _, listed := notice.Nodes[n.id]; !listed && n.conn == nil && (len(notice.Nodes) > 0 || notice.Unreachable == nil) {
 			r.forgetNode(n)
 		}
 	}
-	if !r.cfg.DirectOnly { // a node's router is told by its own node
-		r.avoid(notice.Unreachable)
+	if notice.Unreachable != nil {
+		r.getsReports = true
+		r.doubtLater(conn)
+		r.avoid(conn.node.id, notice.Unreachable)
 	}
 	if notice.Leaving {
 		r.leave(conn)

@@ -344,7 +344,9 @@ func (r *responseQueue) beginLocked(newest shard.Revision) {
 func (r *responseQueue) update(newest shard.Revision) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.noticed != r.info.addressesVersion() || !slices.Equal(r.unreachable, r.info.unreachableNodes()) {
+	unreachable := r.info.unreachableNodes()
+	finalized := r.unreachable == nil && unreachable != nil
+	if r.noticed != r.info.addressesVersion() || finalized || !slices.Equal(r.unreachable, unreachable) {
 		r.noticeDue = true
 		r.wake.Signal()
 	}
@@ -367,8 +369,12 @@ func (r *responseQueue) askToLeave() {
 // noticeLocked is made when it is sent. So the addresses are in memory once for each client that is
 // being told of them, and not for each client.
 func (r *responseQueue) noticeLocked() []byte {
-	r.noticeDue, r.noticed, r.unreachable = false, r.info.addressesVersion(), r.info.unreachableNodes()
-	notice := shard.Notice{Nodes: r.info.addresses(), Leaving: r.leaving, Unreachable: r.unreachable}
+	notice := shard.Notice{Leaving: r.leaving, Unreachable: r.info.unreachableNodes()}
+	version := r.info.addressesVersion()
+	if r.unreachable == nil || r.noticed != version || r.leaving { // in a failover, all streams get a notice at once
+		notice.Nodes = r.info.addresses()
+	}
+	r.noticeDue, r.noticed, r.unreachable = false, version, notice.Unreachable
 	return shard.AppendNotice(framePool.Buffer(), &notice)
 }
 

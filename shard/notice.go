@@ -16,7 +16,8 @@ type Notice struct {
 	// it has all responses.
 	Leaving bool
 	// Unreachable has the nodes whose leaders are being replaced, in ascending order. The client sends their requests
-	// elsewhere. A node sends a notice whenever the list changes, to clients of cluster version 12 and later.
+	// elsewhere. It is nil unless the cluster and the client have version 12. If only this list has changed, the
+	// notice has no Nodes.
 	Unreachable []NodeID
 }
 
@@ -35,7 +36,7 @@ func AppendNotice(b []byte, n *Notice) []byte {
 	if n.Leaving {
 		flags = noticeLeaving
 	}
-	if len(n.Unreachable) == 0 {
+	if n.Unreachable == nil {
 		b = append(b, frameNotice, flags)
 	} else {
 		b = codec.AppendUvarints(append(b, frameNotice, flags|noticeUnreachable), uint64(len(n.Unreachable)))
@@ -60,6 +61,7 @@ func DecodeNotice(b []byte) (Notice, error) {
 	}
 	n := Notice{Nodes: map[NodeID]string{}, Leaving: flags&noticeLeaving != 0}
 	if flags&noticeUnreachable != 0 {
+		n.Unreachable = []NodeID{}
 		for left := r.Uvarint(); left > 0 && r.Err() == nil; left-- {
 			n.Unreachable = append(n.Unreachable, NodeID(r.Uvarint()))
 		}

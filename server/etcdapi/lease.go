@@ -62,7 +62,11 @@ func (s leaseService) LeaseGrant(ctx context.Context, q *pb.LeaseGrantRequest) (
 	if err != nil {
 		return nil, err
 	}
-	l, err := s.client.Grant(forCaller(ctx), time.Duration(max(q.TTL, 0))*time.Second, client.WithLease(client.LeaseID(q.ID)))
+	ttl := time.Duration(max(q.TTL, 0)) * time.Second
+	if s.cfg.ElectionTimeout != nil { // the lessor does this only for the IDs that it chooses
+		ttl = max(ttl, (2 * s.cfg.ElectionTimeout()).Round(time.Second))
+	}
+	l, err := s.client.Grant(forCaller(ctx), ttl, client.WithLease(client.LeaseID(q.ID)))
 	if err != nil {
 		return nil, err
 	}

@@ -40,11 +40,6 @@ const (
 // requestTimeout bounds the requests of the node's router that name no timeout: those on behalf of etcd's clients. It is etcd's.
 const requestTimeout = 7 * time.Second
 
-// routerTimeout extends requestTimeout for a long election timeout, as etcd does.
-func routerTimeout(electionTimeout time.Duration) time.Duration {
-	return requestTimeout + 2*max(electionTimeout-time.Second, 0)
-}
-
 // Config has all that a node needs. Witness, Links, HTTPAddress, EtcdURLs, Join, Locality, ProcessorTime, Gauges, UnixNow, ContinueRestore,
 // Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes, Counts, Sweeps, NamedLeaseKeysMax, WriteBytesMax, RaftQueueBytesMax, CommandVersion, WrapMachine and IgnorePolicy are optional.
 type Config struct {
@@ -215,9 +210,9 @@ func New(cfg Config) (*Node, error) {
 	n.paths.init(&cfg, n.queue)
 	ownWrites := new(ownwrites.Log)
 	n.router = router.New(router.Config{
-		Env: cfg.Env, Dialer: cfg.Dialer, Endpoints: n.endpoints(), Cluster: cfg.Identity.Cluster, Logger: cfg.Logger, DirectOnly: true,
+		Env: cfg.Env, Dialer: cfg.Dialer, Endpoints: n.endpoints(), Cluster: cfg.Identity.Cluster, Logger: cfg.Logger, Timeout: requestTimeout, DirectOnly: true,
 		RestoringIsFinal: true, RoundTrip: &n.roundTrip, LocalReplica: n.localReplica, OwnWrites: ownWrites,
-		OnCongestion: n.overload.NoteCongestion, Timeout: routerTimeout(cfg.Raft.ElectionTimeout),
+		OnCongestion: n.overload.NoteCongestion,
 	})
 	n.addresses.OnChange(n.router.AddNodeAddresses)
 	n.maintenance.catalog = catalog.New(n.router, cfg.Env, n.queue)

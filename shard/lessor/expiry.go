@@ -24,6 +24,8 @@ type expiry struct {
 	// graceUntil: no lease expires before, because the leader has stood still. No grace begins until the leases
 	// that the last one has held back have had their turn: a leader that is always slow must not keep them forever.
 	graceUntil time.Duration
+	// graceCoversOutage: the grace was begun or extended for an outage, which happens once for each grace.
+	graceCoversOutage bool
 
 	timer      env.Timer // nil without leases in stateAlive
 	timerAt    time.Duration
@@ -151,18 +153,18 @@ func (t *term) tick() {
 // noteStall begins a grace if something that was expected at a time is much later. Holders could not renew meanwhile.
 func (t *term) noteStall(expectedAt, now time.Duration) {
 	if now-expectedAt >= stallMin && t.graceUntil == 0 {
-		t.graceUntil = now + grace
+		t.graceUntil, t.graceCoversOutage = now+grace, false
 	}
 }
 
-// noteOutage begins a grace if the leader has just outlasted an outage, which may have begun long before a deadline.
-// Holders have given up their connections by then, so they get more time than after a stall.
+// noteOutage begins or extends a grace if the leader has just outlasted an outage, which may have begun long before a
+// deadline. Holders have given up their connections by then, so they get more time than after a stall.
 func (t *term) noteOutage(now time.Duration) {
-	if t.cfg.OutageEndedAt == nil || t.graceUntil != 0 {
+	if t.cfg.OutageEndedAt == nil || (t.graceUntil != 0 && t.graceCoversOutage) {
 		return
 	}
 	if endedAt := t.cfg.OutageEndedAt(); endedAt > t.clock.termAt && now < endedAt+2*grace {
-		t.graceUntil = endedAt + 2*grace
+		t.graceUntil, t.graceCoversOutage = max(t.graceUntil, endedAt+2*grace), true
 	}
 }
 

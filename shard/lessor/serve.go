@@ -83,7 +83,7 @@ func (t *term) grantedTTL(q *request) time.Duration {
 	if t.cfg.ElectionTimeout == nil || q.ID != 0 || sharedlease.IsOperation(q.op) {
 		return ttl
 	}
-	return max(ttl, (2*t.cfg.ElectionTimeout() + time.Second - 1).Truncate(time.Second))
+	return max(ttl, (2 * t.cfg.ElectionTimeout()).Round(time.Second))
 }
 
 func (t *term) revoke(q *request) {

@@ -12,7 +12,7 @@ import (
 type electionTimeoutFlag time.Duration
 
 func (f *electionTimeoutFlag) String() string { return time.Duration(*f).String() }
-func (f *electionTimeoutFlag) Type() string   { return "duration" }
+func (f *electionTimeoutFlag) Type() string   { return "timeout" }
 
 func (f *electionTimeoutFlag) Set(text string) error {
 	text = input.Clean(text)
