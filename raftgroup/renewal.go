@@ -18,7 +18,7 @@ import (
 //	active, among at most 13 nodes              125 ms     312 ms
 //	active, among at most 38 nodes              250 ms     469 ms
 //	idle, or among more nodes                   500 ms     781 ms
-//	its requests or workers are 125 ms late     500 ms     1.1 s to 2 s
+//	its requests or workers are 125 ms late     500 ms     0.9 s to 2 s
 //
 // A lease covers delayFactor times the longest recent delay. An overloaded node thus sends no additional requests,
 // and keeps its leaders for the whole duration of the support.
@@ -31,7 +31,7 @@ const (
 	extraFramesPerSecondMax = 150
 	// activeRequests is the number of an idle node's requests for which a node counts as active after a client's request.
 	activeRequests = 20
-	delayFactor    = 3
+	delayFactor    = 2
 	// delayFadeDurations is the number of durations of support in which a peak of delay fades to about a third.
 	delayFadeDurations = 4
 )
