@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -189,6 +191,30 @@ func newTestQueue(t *testing.T, newest func() shard.Revision) (r *responseQueue,
 		t.Fatalf("the first frame: %+v, %v", n, err)
 	}
 	return r, addresses, version
+}
+
+func TestNoticesOfUnreachableNodes(t *testing.T) {
+	for _, version := range []clusterversion.Version{clusterversion.V11, clusterversion.V12} {
+		r, _, _ := newTestQueue(t, func() shard.Revision { return 7 })
+		r.info.clientVersion = version
+		// The cluster is finalized, loses a node, and gets it back. Only the first notice needs the addresses.
+		for i, nodes := range [][]shard.NodeID{{}, {2}, {}} {
+			r.info.unreachable = func() []shard.NodeID { return nodes }
+			if r.update(0); r.noticeDue != (version == clusterversion.V12) {
+				t.Fatalf("a client of version %d, change %d: a notice is due: %t", version, i, r.noticeDue)
+			}
+			if !r.noticeDue {
+				continue
+			}
+			n, err := shard.DecodeNotice(r.next())
+			if err != nil || n.Unreachable == nil || !slices.Equal(n.Unreachable, nodes) || (len(n.Nodes) > 0) != (i == 0) {
+				t.Errorf("change %d: %+v, %v", i, n, err)
+			}
+			if r.update(0); r.noticeDue {
+				t.Errorf("change %d is noticed twice", i)
+			}
+		}
+	}
 }
 
 // TestNotices checks that a client is told of the nodes when they change, and when it should leave.

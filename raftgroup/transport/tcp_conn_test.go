@@ -137,6 +137,36 @@ func TestSilentNodeIsGivenUp(t *testing.T) {
 	}
 }
 
+// A lost connection is tried again although nothing waits. Only a failure of that attempt counts as a refusal.
+func TestResetIsNoRefusal(t *testing.T) {
+	for _, accepted := range []int{1, 2} {
+		inPipes(t, func(t *testing.T, p *pipes) {
+			connections := 0
+			p.accept = func(server net.Conn) {
+				connections++
+				number := connections
+				go func() {
+					defer server.Close()
+					conn := newPeerConn(server)
+					if _, err := conn.Receive(handshakeBytesMax); err != nil || number > accepted {
+						return
+					}
+					_ = conn.Send(appendHandshakeReply(nil, &handshakeReply{Cluster: testCluster, Node: 2, Incarnation: 1}), nil)
+					_, _ = conn.Receive(1 << 20) // the first connection ends with the message
+				}()
+			}
+			hosttest.Send(p.nodes[1], 2, "x")
+			time.Sleep(time.Second)
+			host := p.hosts[1]
+			host.Mu.Lock()
+			defer host.Mu.Unlock()
+			if host.Unreachable[2] != 1 || host.Refused[2] != 2-accepted {
+				t.Errorf("%d connections are accepted: %d losses and %d refusals", accepted, host.Unreachable[2], host.Refused[2])
+			}
+		})
+	}
+}
+
 // A node closes connections whose other side says nothing.
 func TestSilentClientIsGivenUp(t *testing.T) {
 	for name, first := range map[string][]byte{"no handshake": nil, "a handshake alone": appendHandshakeRequest(nil, &handshakeRequest{Cluster: testCluster, Node: 7, Incarnation: 1, Process: 1, Target: 1})} {

@@ -112,6 +112,12 @@ func (n *Network) SendNotice(address string, leaving bool, nodes map[shard.NodeI
 	n.sendUnasked(address, func(*Cluster) []byte { return shard.AppendNotice(nil, &shard.Notice{Nodes: nodes, Leaving: leaving}) })
 }
 
+// SendUnreachable makes the node at an address tell all streams which nodes are unreachable.
+func (n *Network) SendUnreachable(address string, nodes ...shard.NodeID) {
+	notice := shard.Notice{Unreachable: append([]shard.NodeID{}, nodes...)}
+	n.sendUnasked(address, func(*Cluster) []byte { return shard.AppendNotice(nil, &notice) })
+}
+
 // SendResponses makes the node at an address send one frame on all streams, as nodes do for watches.
 func (n *Network) SendResponses(address string, responses ...shard.Response) {
 	n.sendUnasked(address, func(*Cluster) []byte {

@@ -64,6 +64,23 @@ func TestOverloadedNodeRejectsBeforeTheHandler(t *testing.T) {
 	}
 }
 
+func TestCallsOutlastALongElectionTimeout(t *testing.T) {
+	for timeout, want := range map[time.Duration]time.Duration{0: 5 * time.Second, time.Second: 5 * time.Second,
+		10 * time.Second: 13 * time.Second} {
+		m := monitor{calls: map[*rpc.Call]monitored{{}: {needsLeader: true}},
+			electionTimeout: func() time.Duration { return timeout }}
+		for range 2 {
+			var silence time.Duration
+			for m.answered(); !m.cutOff(); silence += monitorTick {
+				m.tick(true)
+			}
+			if silence != want {
+				t.Errorf("with a timeout of %v calls end after %v", timeout, silence)
+			}
+		}
+	}
+}
+
 func TestBusyLeaderIsNotTakenForMissing(t *testing.T) {
 	for _, c := range []struct {
 		congested, leaderKnown bool

@@ -99,6 +99,7 @@ func (f failover) check(s *Script, longest map[string]time.Duration) {
 		s.Require(pause <= f.pauseMax, "no %s has succeeded for %v", kind, pause)
 		longest[kind], worst = max(longest[kind], pause), max(worst, pause)
 	}
+	s.Require(f.binary != 0 || worst < meter.ttl*2/3, "the holder of a lease of %v has given it up", meter.ttl)
 	s.Require(worst >= f.pauseMin, "the leaders were replaced after only %v", worst)
 	s.run.nemesis.Stop()
 }
@@ -129,6 +130,7 @@ type pauseMeter struct {
 	*Script
 	probes  []*serviceProbe
 	pauses  map[string]time.Duration
+	ttl     time.Duration // that was granted for the shortest lease
 	running int
 	stopped bool
 }
@@ -149,7 +151,7 @@ func (m *pauseMeter) measure(prefix string, client *workloadClient) {
 	m.probes = append(m.probes, p)
 	p.events = p.watch(router.WatchOptions{Span: shard.UserSpan(), After: w.observed.newestRevision()}, func() {})
 	p.events.onEvents = p.received
-	p.grantLease(outageMax, func(id shard.LeaseID) { p.renewed = id })
+	p.doLease(shard.KindGrant, shard.LeaseRequest{TTL: time.Second}, func(l shard.Lease, _ error) { p.renewed, m.ttl = l.ID, l.TTL })
 	m.Until("it has a lease", func() bool { return p.renewed != 0 })
 	for _, key := range w.keys {
 		m.repeat(prefix+"put", func(served func()) { p.put(key, w.value(p.id), 0, served) })

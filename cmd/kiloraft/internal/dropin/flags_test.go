@@ -257,6 +257,8 @@ func TestWhatStartsEtcdIsAtMostWarnedOf(t *testing.T) {
 	for args, want := range map[string]string{
 		"--enable-v2 --wal-dir w --max-learners 0":                  "[]",
 		"--max-request-bytes 10485760":                              "above Kiloraft's limit",
+		"--election-timeout 50000":                                  "[]",
+		"--election-timeout 50001":                                  "exceeds the maximum; using 50000",
 		"--max-txn-ops 10000":                                       "[]",
 		"--max-txn-ops 10001":                                       "above Kiloraft's limit of 10000",
 		"--peer-client-cert-auth":                                   "restricts nobody",

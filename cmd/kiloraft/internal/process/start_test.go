@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
@@ -57,6 +58,23 @@ func TestStartSpellsAddressesOneWay(t *testing.T) {
 	if c.Listen != "0.0.0.0:7400" || c.HTTP != "0.0.0.0:7401" || c.Advertise != "n1.example.org:7400" || c.Locality != "region=eu,zone=a" ||
 		!slices.Equal(c.Join, []string{"n1.example.org:7400", "n2.example.org:7400"}) {
 		t.Errorf("%+v: %+v", r, c)
+	}
+}
+
+func TestElectionTimeoutAsTyped(t *testing.T) {
+	for text, want := range map[string]time.Duration{"400": 400 * time.Millisecond, "400ms": 400 * time.Millisecond,
+		" 5 s\r": 5 * time.Second, "\"5000\"": 5 * time.Second, "1.5s": 1500 * time.Millisecond} {
+		env := map[string]string{"KILORAFT_ELECTION_TIMEOUT": text}
+		if c, r := startConfig(t, env, "--insecure", "--store", "d"); c.Raft.ElectionTimeout != want {
+			t.Errorf("--election-timeout %q is %v, want %v: %+v", text, c.Raft.ElectionTimeout, want, r)
+		}
+	}
+	for _, text := range []string{"0", "-1s", "soon", "1.5"} {
+		_, r := startConfig(t, nil, "--insecure", "--store", "d", "--election-timeout="+text)
+		r.Fails(t, cli.ExitUsage, "a number of milliseconds")
+	}
+	if c, _ := startConfig(t, nil, "--insecure", "--store", "d", "--election-timeout=51s"); c.Check() == nil {
+		t.Error("51 s are accepted")
 	}
 }
 

@@ -24,6 +24,7 @@ type Recorder struct {
 	Received    map[shard.NodeID][]string // messages in order
 	frames      map[shard.NodeID][]int    // messages per frame
 	Unreachable map[shard.NodeID]int
+	Refused     map[shard.NodeID]int
 	Sinks       []*Sink
 	Open        int // sinks that are neither finished nor aborted
 	OpenMax     int
@@ -38,7 +39,8 @@ type Recorder struct {
 }
 
 func NewRecorder() *Recorder {
-	r := &Recorder{Received: map[shard.NodeID][]string{}, frames: map[shard.NodeID][]int{}, Unreachable: map[shard.NodeID]int{}}
+	r := &Recorder{Received: map[shard.NodeID][]string{}, frames: map[shard.NodeID][]int{}, Unreachable: map[shard.NodeID]int{},
+		Refused: map[shard.NodeID]int{}}
 	r.changed = sync.NewCond(&r.Mu)
 	return r
 }
@@ -81,6 +83,13 @@ func (r *Recorder) PeerUnreachable(node shard.NodeID) {
 	r.Mu.Lock()
 	defer r.Mu.Unlock()
 	r.Unreachable[node]++
+	r.changed.Broadcast()
+}
+
+func (r *Recorder) PeerRefused(node shard.NodeID) {
+	r.Mu.Lock()
+	defer r.Mu.Unlock()
+	r.Refused[node]++
 	r.changed.Broadcast()
 }
 
