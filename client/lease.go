@@ -35,7 +35,8 @@ const (
 // its leader may add a few seconds. NewSession grants a lease and keeps it alive.
 //
 // A ttl below LeaseTTLMin becomes that; one above LeaseTTLMax is an InvalidError. The cluster chooses the ID, unless
-// WithLease names one. Grant fails with ErrLeaseExists if that is in use, and with ErrTooManyLeases. After
+// WithLease names one. If it does, it also raises ttl to twice its election timeout, which is 1 s by default.
+// Grant fails with ErrLeaseExists if that is in use, and with ErrTooManyLeases. After
 // ErrUndetermined a lease may exist, and expires by itself.
 //
 // With authentication on, the lease belongs to the client's user. To other users than root, KeepAlive reports that it

@@ -46,6 +46,8 @@
 //     when they are committed.
 //   - Leases: nodes support each other (support.go), so replicas can promise to vote for nobody
 //     but their leader (promise.go), and a leader knows when no other can be elected (lease.go).
+//     The lease is much shorter than the support (renewal.go). So a node that is gone loses its support early
+//     (suspicion.go), and its followers elect at once (succession.go). A long election timeout delays that (patience.go).
 //     A node whose answers keep coming late gives up its leaders, unless those of all nodes do (resign.go).
 //   - The journal (journal.go): on a crowded host the entries of an append batch share one record,
 //     and so do the applied indexes of an apply batch.
@@ -78,7 +80,8 @@
 //   - A read is confirmed by a lease, or by a ReadIndex whose context was never used before, and only
 //     while this replica leads and has applied an entry of its term (read.go).
 //   - While a leader has a lease, no leader of a later term is elected. This relies on clocks that run
-//     at most 8 % fast or slow, and on nothing else about time (support.go).
+//     at most 8 % fast or slow, and on nothing else about time (support.go). Neither a refused connection nor
+//     the election timeout shortens a lease that was granted (suspicion.go).
 //   - A voter is demoted by a joint change before it is removed (membership.go).
 //   - Candidates and voters tell each other what is committed, so that no failure leaves a majority
 //     that disagrees about the configuration (commit_by_vote.go).
@@ -106,6 +109,7 @@
 //   - round.go, worker.go, mailbox.go, turn.go, ready.go, sync.go, defer_apply.go, apply.go: a round
 //   - propose.go, entry.go, read.go: writes and reads of clients
 //   - support.go, promise.go, lease.go, sleep.go, steady.go, steady_clock.go: why most groups send nothing
+//   - renewal.go, suspicion.go, succession.go, patience.go: failover
 //   - settled.go: how an idle leader is confirmed without a turn
 //   - replicas.go, membership.go, joint.go, commit_by_vote.go, followers.go, transfer.go,
 //     removal.go, inquiry.go, apply_split.go, merge.go: what placement asks for
@@ -126,7 +130,7 @@
 //
 // # Terms
 //
-//   - On a host with many groups awake, a group is steady if it is a leader with a lease, or a follower whose promise
+//   - On a host with many groups awake, a group is steady if it is a leader with support, or a follower whose promise
 //     is in force. A steady group is ticked only at its deadlines (steady.go).
 //   - An orphan is a frozen replica of an absorbed shard that the node's replica of the left shard will never take over
 //     (merge.go).

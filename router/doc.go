@@ -110,7 +110,8 @@
 //
 // Nodes tell their clients when the cluster's nodes change, and before they stop. A router that has
 // nothing to do keeps one stream open, and so finds the cluster even if every node was replaced
-// meanwhile (listen.go).
+// meanwhile (listen.go). Nodes also tell their clients which node has failed, so that these need not wait for it
+// (failover.go).
 //
 // # Nodes that cannot be reached
 //

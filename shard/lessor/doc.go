@@ -60,6 +60,9 @@
 // has stood still. A new leader makes an exception for the leases of client.WithTTL, which have no holder. Before a
 // planned handover the old leader logs the clock (Lessor.SaveClock).
 //
+// With a long election timeout a leader may outlast an outage. It then gives all holders 4 s (expiry.go), and it raises
+// the TTL of new leases so that their holders wait for a failover (serve.go).
+//
 // A meta shard that was recovered from a minority may have lost any write of "renewed". So its leader gives every lease the
 // whole TTL, in each term that it begins as the only voter.
 //

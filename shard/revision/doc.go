@@ -93,11 +93,11 @@
 //
 // If the node with the meta shard's leader falls silent, the writes of all shards stand for
 //
-//	2 s          the support for its node ends (raftgroup/support.go), and another replica is elected
+//	0.3 to 2 s   the support for its node ends (raftgroup/suspicion.go), and another replica is elected
 //	< 10 ms      the new leader applies its first entry, and advances the upper bound
 //	a message    each node with a replica of the meta shard repeats its request at once, until the
 //	             new leader is ready (Client.MetaLeaderChanged)
 //
-// A node without such a replica turns to the router after that time. That gives a silent node up after 2 s
-// (router/health.go) and then asks the other replicas, at most 0.5 s apart.
+// A node without such a replica turns to the router after that time. That gives the silent node up when its support
+// ends early (router/failover.go) or after 2 s (router/health.go), and then asks the other replicas.
 package revision

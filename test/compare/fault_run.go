@@ -17,7 +17,7 @@ import (
 const (
 	// faultShards gives each of five nodes a shard to lead.
 	faultShards   = 6
-	probeInterval = 250 * time.Millisecond
+	probeInterval = 50 * time.Millisecond
 	// A node serves at the end of a fault if each call has begun and succeeded there in the last servingWindow.
 	servingWindow = 6 * time.Second
 )
