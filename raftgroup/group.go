@@ -44,6 +44,7 @@ type Group struct {
 	succession    succession
 	earlierCommit uint64 // the commit index when noteLags last looked
 	lagsNotedAt   uint64 // the clock then
+	lagsNotedIn   uint64 // the term then
 	terms         leadershipTerms
 	scratch       []memberPromise // reused by hasLease
 	sleep         sleepState

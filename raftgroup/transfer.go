@@ -83,9 +83,11 @@ func (g *Group) noteLags() {
 	if g.clock < g.lagsNotedAt+lagTicks {
 		return
 	}
-	g.lagsNotedAt = g.clock
+	term, _ := g.raft.leads()
+	established := g.lagsNotedIn == term // a new leader has not heard any follower yet
+	g.lagsNotedAt, g.lagsNotedIn = g.clock, term
 	g.raft.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
-		if r := g.replicas.find(shard.ReplicaID(id)); r != nil && pr.Match > 0 && pr.Match < g.earlierCommit {
+		if r := g.replicas.find(shard.ReplicaID(id)); r != nil && (pr.Match > 0 || established) && pr.Match < g.earlierCommit {
 			r.laggedAt = g.clock
 		}
 	})
