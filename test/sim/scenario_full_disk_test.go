@@ -71,13 +71,15 @@ func (x *diskUser) expect(when string, newKeys, updates bool) {
 	x.Require(err == nil, "%s: a delete fails: %v", when, err)
 }
 
-// lag returns the number of entries that a node lacks in the shard of the keys.
+// lag returns the number of entries that a node lacks in the shard of the keys, apart from those on their way.
 func (x *diskUser) lag(n *Node) uint64 {
-	x.Sleep(time.Second)
+	x.Sleep(500 * time.Millisecond)
 	id := x.descriptorOf(tenantKey(0)).ID
 	leader, _ := x.replica(x.Leader(id), id)
 	follower, _ := x.replica(n, id)
-	return leader.Group().Status().Applied - follower.Group().Status().Applied
+	applied := leader.Group().Status().Applied
+	x.Sleep(500 * time.Millisecond)
+	return applied - min(follower.Group().Status().Last, applied)
 }
 
 // updatesOnFullDisks: where all disks are short of space, updates go on within the reserve, and no node is left behind.

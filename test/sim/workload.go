@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -51,6 +52,7 @@ type workloadClient struct {
 	running  int // operations in flight
 
 	writePercent int
+	atNode       bool              // core is the router of a node
 	retries      int               // see router.Config
 	resumable    []*resumableWrite // writes in flight that another client can resume
 	basicOpsOnly bool              // no batches, delete-ranges or reads at a revision
@@ -381,7 +383,9 @@ func (wc *workloadClient) do(cmd shard.Command, options router.Options, cancelAt
 		returned = true
 		wc.running--
 		wc.workload.Operations++
-		wc.workload.checkCallerError(&cmd, err)
+		if !wc.atNode || !errors.Is(err, shard.ErrRestoring) { // see router.Config.RestoringIsFinal
+			wc.workload.checkCallerError(&cmd, err)
+		}
 		ck.checkOracleAnswer(before, &cmd, &res, err)
 		ck.checkKeyMeta(&cmd, &res)
 		finish(res, err)

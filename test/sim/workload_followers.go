@@ -55,7 +55,8 @@ func (wc *workloadClient) readAtFollower(key []byte, timeout time.Duration, then
 // clientAt returns a client that calls through a node's own router, as one of etcd does.
 func (w *Workload) clientAt(n *Node) *workloadClient {
 	w.clientsMade++
-	return &workloadClient{workload: w, id: w.clientsMade, env: n.env, core: n.node.Router(), timeoutMax: patientTimeout}
+	return &workloadClient{workload: w, id: w.clientsMade, env: n.env, core: n.node.Router(), timeoutMax: patientTimeout,
+		atNode: true}
 }
 
 // serializableAlone checks both revisions that etcd's API may choose for a serializable read without the oracle. It

@@ -134,6 +134,7 @@ func TestStartIsConfiguredByTheEnvironment(t *testing.T) {
 	want := server.Config{Store: "here", Listen: "127.0.0.1:9100", Advertise: "localhost:9000", HTTP: "127.0.0.1:9001", Insecure: true,
 		MemoryBytes: 256 << 20, Join: []string{"127.0.0.1:7400", "[::1]:7402"}, Version: clitest.Build.String(),
 		Locality: "zone=a", Tracing: tracing.Config{Address: "127.0.0.1:9002", Service: "kiloraft"}}
+	want.Raft.ElectionTimeout = time.Second
 	if fmt.Sprintf("%+v", got) != fmt.Sprintf("%+v", want) {
 		t.Errorf("the server was configured as\n%+v, want\n%+v", got, want)
 	}
