@@ -143,6 +143,7 @@ func (c *Chooser) Update(peers []Peer) {
 		if relayed || now-l.answerAt >= silenceMax {
 			broken = append(broken, Broken{Node: l.peer.Node, Relay: l.path.Relay, Since: l.directAt})
 		}
+		l.abandonProbation()
 		c.tryShared(l, now)
 		if l.asking || now < l.askAt || l.isSpared(now) {
 			continue
@@ -185,7 +186,7 @@ func (c *Chooser) askWithinBudget(due []*link, now time.Duration) {
 			c.beginTrial(l, charged, c.alternatives(l)...)
 		case l.isOnProbation(now):
 			relays := c.alternatives(l)
-			c.beginTrial(l, charged, relays[:min(len(relays), 1)]...)
+			l.probation.trial = c.beginTrial(l, charged, relays[:min(len(relays), 1)]...)
 		default:
 			c.askDirect(l)
 		}

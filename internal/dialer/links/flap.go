@@ -19,7 +19,8 @@ const probationTime = 3 * time.Second
 type probation struct {
 	until  time.Duration
 	losses int
-	rival  Path // to which it has lost
+	rival  Path   // to which it has lost
+	trial  *trial // the last one against a single relay; may be nil
 }
 
 func (l *link) isOnProbation(now time.Duration) bool { return now < l.probation.until }
@@ -31,8 +32,16 @@ func (c *Chooser) retryLoser(due []*link, now time.Duration) []*link {
 	if i < 0 {
 		return due
 	}
-	c.beginTrial(due[i], free, due[i].probation.rival)
+	due[i].probation.trial = c.beginTrial(due[i], free, due[i].probation.rival)
 	return slices.Delete(due, i, i+1)
+}
+
+// abandonProbation ends the probation of a silent peer if neither path has answered its trial. The relay may have failed
+// together with the link, and the other relays must not wait for its timeout.
+func (l *link) abandonProbation() {
+	if t := l.probation.trial; t != nil && !t.over && t.rival == (Path{}) && l.peer.Silent {
+		t.over, l.asking, l.probation = true, false, probation{}
+	}
 }
 
 // judgeFlapping notes the outcome of a trial that ends, and reports whether the link has failed its probation.

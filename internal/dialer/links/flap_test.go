@@ -29,6 +29,18 @@ func TestFlappingLinkIsLeft(t *testing.T) {
 	}
 }
 
+// The only relay of a trial on probation may fail together with the link.
+func TestProbationDoesNotDelayADetour(t *testing.T) {
+	n := newNetwork("", "", "", "")
+	n.missOneProbe()
+	n.pass(tick)
+	n.narrow = true // the last probes were answered
+	n.only(never, 4)
+	n.pass(tick)
+	n.narrow = false
+	n.expect(t, 1500*time.Millisecond, 4, 1)
+}
+
 func TestProbationCostsLittle(t *testing.T) {
 	for delay, questions := range map[time.Duration]int{prompt: 14, grace + prompt: 2} {
 		n := newNetwork("", "", "")

@@ -52,7 +52,7 @@ type trial struct {
 	over    bool
 }
 
-func (c *Chooser) beginTrial(l *link, cost cost, others ...Path) {
+func (c *Chooser) beginTrial(l *link, cost cost, others ...Path) *trial {
 	paths := append([]Path{l.path}, others...)
 	t := &trial{chooser: c, link: l, cost: cost, began: c.cfg.Env.Now(), waiting: len(paths)}
 	if cost == charged {
@@ -62,6 +62,7 @@ func (c *Chooser) beginTrial(l *link, cost cost, others ...Path) {
 	for _, p := range paths {
 		c.ask(l, p, p.timeout(), func(answered bool) { t.record(p, answered) })
 	}
+	return t
 }
 
 // alternatives returns the paths that a trial compares with the present one.
