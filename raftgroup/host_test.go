@@ -353,6 +353,7 @@ func TestTransferIsRefused(t *testing.T) {
 	// A target that does not answer is given up after an election timeout. The leader leads again, in
 	// another term. Proposals that waited were meant for the term before.
 	to := shard.NodeID(uint64(l.id)%3 + 1)
+	c.mustAgree(5) // a target that lags would be refused
 	c.isolate(to)
 	moved := l.transfer(5, shard.ReplicaID(to))
 	o := l.propose(5, "k=v")

@@ -24,6 +24,7 @@ import (
 //   - The keys of a lease go at one revision, and of a shared lease those of each write, unless a shard was silent.
 //   - What clients are told about a lease was true at some moment of their call.
 type leaseLog struct {
+	term  uint64                         // of the entry that applyRecord is called with
 	lives map[shard.LeaseID][]*leaseLife // oldest first: an ID may be granted again
 	// revokes counts those that were sent and may still take effect.
 	revokes map[shard.LeaseID]int
@@ -41,6 +42,10 @@ type leaseLife struct {
 	grantedAt, endingAt, removedAt time.Duration // notYet until then
 	promisedUntil                  time.Duration
 	revoked                        bool // perhaps
+	// The leader of term counts the TTL from the commit, until committedUntil. A later one counts it from the proposal, so
+	// only the answers to clients promise something then.
+	term           uint64
+	committedUntil time.Duration
 
 	deletedAt map[shard.Revision]shard.Revision // by the revision of the put if the lease is shared, else by 0
 	torn      bool                              // keys that belong together were deleted at several revisions
@@ -97,13 +102,16 @@ func (l *leaseLog) applyRecord(c *shard.Command, m *model, now time.Duration, in
 		ttl, _ := binary.Uvarint(c.Value[2:])
 		life = &leaseLife{ttl: time.Duration(ttl) / (exactClockRate + clockDriftMaxPPM) * exactClockRate, grantedAt: now, endingAt: notYet, removedAt: notYet}
 		if !inherited { // otherwise the TTL has begun in the earlier term, and only the answer promises something
-			life.promisedUntil = now + life.ttl
+			life.term, life.committedUntil = l.term, now+life.ttl
 		}
 		l.lives[id] = append(l.lives[id], life)
 	}
 	switch ending := c.Value[1]&leaseRecordEnding != 0; {
 	case ending && life.endingAt == notYet:
 		life.endingAt, life.revoked = now, l.revokes[id] > 0
+		if l.term == life.term {
+			life.promisedUntil = max(life.promisedUntil, life.committedUntil)
+		}
 	case !ending && life.endingAt != notYet:
 		return fmt.Errorf("lease %v is alive again after it began to end at %v", id, life.endingAt)
 	}

@@ -26,6 +26,8 @@ func TestLeaseVerdicts(t *testing.T) {
 		{"it expires", "", func() error { return errors.Join(end(10), l.checkWrite("k", leased, version{}, true), l.notFound(7)) }},
 		{"it is revoked", "", func() error { l.revokes[7]++; return end(1) }},
 		{"it expires early", "before its time", func() error { return end(9) }},
+		{"a later leader counts from the request", "", func() error { l.term++; return errors.Join(l.granted(7, -time.Second), end(9)) }},
+		{"a later leader ends it early", "before its time", func() error { l.term++; return errors.Join(l.granted(7, 0), end(9)) }},
 		{"a keep-alive is forgotten", "before its time", func() error { return errors.Join(l.keptAlive(7, 5*time.Second), end(10)) }},
 		{"a keep-alive is answered late", "before its time", func() error { return errors.Join(end(10), l.keptAlive(7, 5*time.Second)) }},
 		{"a keep-alive after the end", "after its end", func() error { return errors.Join(end(10), l.keptAlive(7, time.Minute)) }},
