@@ -45,6 +45,7 @@ func (r *Router) backOff(q *Request, b retry.Backoff) {
 	state := stateThrottled
 	if b == routeBackoff {
 		state = stateBackingOff
+		r.forgetOldBackoffs(q)
 	}
 	r.backOffFor(q, r.jitter(b, q.backoffs), state)
 }

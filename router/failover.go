@@ -46,6 +46,7 @@ func (r *Router) avoid(sender shard.NodeID, unreachable []shard.NodeID) {
 		switch {
 		case listed && !avoided:
 			n.reported = report{sender: sender, until: r.now + avoidFor}
+			r.failovers++
 			if n.conn != nil {
 				r.disconnect(n.conn, errUnreachable)
 			}
@@ -65,10 +66,18 @@ func (r *Router) expectLeaders(former shard.NodeID) {
 			continue
 		}
 		if route, ok := r.routeOf(q); ok && (route.Leader.Node == former || route.Leader.Node == 0) {
-			q.backoffs = electionBackoffs
+			r.forgetOldBackoffs(q)
 			r.timers.clear(&q.backoff)
 			r.timers.set(&q.backoff, r.now+r.jitter(routeBackoff, electionBackoffs))
 		}
+	}
+}
+
+// forgetOldBackoffs lets a request count its backoffs anew after each failover. A subscription may have kept the count
+// from an earlier outage, and would look for its new leader only after half a second.
+func (r *Router) forgetOldBackoffs(q *Request) {
+	if q.failovers != r.failovers {
+		q.failovers, q.backoffs = r.failovers, min(q.backoffs, electionBackoffs)
 	}
 }
 

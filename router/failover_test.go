@@ -81,6 +81,23 @@ func TestNoticeShortensBackoffs(t *testing.T) {
 	}
 }
 
+// A subscription of a quiet shard keeps the count of its backoffs from an earlier outage, as this read does.
+func TestNoticeShortensLaterBackoffs(t *testing.T) {
+	w := newFailoverHarness(t)
+	w.cluster.Change(func() { w.shardOf("a").Lead(0) })
+	read := w.do(get("a"), 0)
+	w.env.Advance(2 * time.Second)
+	w.hang()
+	w.cluster.Change(func() { w.lead(w.shardOf("a"), w.leader) })
+	w.env.Advance(time.Second)
+	w.report(w.others, w.leader)
+	w.env.Advance(5 * time.Millisecond)
+	w.cluster.Change(func() { w.lead(w.shardOf("a"), 2) })
+	if read.ok(); read.took > 3100*time.Millisecond {
+		t.Errorf("the read took %v", read.took)
+	}
+}
+
 func TestSecondStreamNeedsAReason(t *testing.T) {
 	for _, c := range []struct {
 		reports, silent bool

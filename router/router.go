@@ -107,6 +107,7 @@ type Router struct {
 	loginError  error // ErrLoginFailed, if that has ended a stream and none was accepted since
 	routes      *Cache
 	nodes       map[shard.NodeID]*node
+	failovers   uint32      // counts the reports of unreachable nodes
 	getsReports bool        // nodes tell this router which others are unreachable
 	connections int         // open, or being opened
 	streams     uint64      // number of the last stream
