@@ -168,7 +168,7 @@ var parts = []part{{
 			return err
 		})
 		bounded(f, &c.faults.duration, "fault-duration", 20*time.Second, 2*servingWindow, time.Hour, "each for `DURATION`")
-		bounded(f, &c.faults.atOnce, "faults-at-once", 3, 1, 100, "into `N` clusters at a time")
+		bounded(f, &c.faults.atOnce, "faults-at-once", 2, 1, 100, "into `N` clusters at a time")
 	},
 	takes: func(c *config) time.Duration {
 		stores := len(c.pair())

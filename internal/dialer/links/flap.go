@@ -12,7 +12,8 @@ import (
 //   - It has a trial against one relay at every Update, as far as the budget allows.
 //   - It is left after its second lost trial, even if it has won others in between.
 //
-// An overloaded peer answers late on every path. That ends its probation, so the trials do not add to its load.
+// An overloaded peer answers late on every path. That ends its probation, so the trials do not add to its load. A new
+// silence during a trial that no path has answered ends it too, so that all relays are tried.
 const probationTime = 3 * time.Second
 
 // probation is the state of a link that may be flapping. The zero value is none.
