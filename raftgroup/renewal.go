@@ -29,7 +29,8 @@ const (
 	renewalsMax = 4
 	// extraFramesPerSecondMax bounds what these requests, and the answers to those of other nodes, cost a node.
 	extraFramesPerSecondMax = 150
-	// activeRequests is the number of an idle node's requests for which a node counts as active after a client's request.
+	// activeRequests is the number of an idle node's requests for which a node counts as active after a client's
+	// request.
 	activeRequests = 20
 	delayFactor    = 2
 	// delayFadeDurations is the number of durations of support in which a peak of delay fades to about a third.

@@ -12,8 +12,8 @@ import (
 
 // With thousands of busy groups each one has only a few entries in a second. Its ticks and heartbeats then cost more
 // turns than its entries do. So on a crowded host, which has more than Config.CrowdedGroups groups awake, a steady
-// replica does less. A leader is steady while a majority supports it, and a follower while its promise is in force: nobody is
-// to be elected, so nothing depends on a single tick.
+// replica does less. A leader is steady while a majority supports it, and a follower while its promise is in force:
+// nobody is to be elected, so nothing depends on a single tick.
 //
 //   - It gets a tick only at a deadline, and counts the others by itself (steady_clock.go).
 //   - A leader leaves out heartbeats while its members acknowledge new entries. Appends and their answers carry all

@@ -156,7 +156,8 @@ func (s *nodeSupport) judge(now time.Duration) (missed, ended []shard.NodeID, ne
 		if !g.missed && 2*s.punctualSinceLocked(g.askedAt, now) >= peers {
 			g.missed, g.toldAt = true, now-s.duration
 		}
-		if g.missed && now >= g.toldAt+s.idleInterval()/2 { // the message may be lost, or be overtaken by a last request
+		// The message is repeated, because it may be lost, or be overtaken by a last request.
+		if g.missed && now >= g.toldAt+s.idleInterval()/2 {
 			g.toldAt = now
 			missed = append(missed, node)
 		}
@@ -179,10 +180,10 @@ func (s *nodeSupport) punctualSinceLocked(since, now time.Duration) (n int) {
 }
 
 func (s *nodeSupport) tellMissed(missed shard.NodeID) {
-	h := s.h
+	h, encode := s.h, func(frame []byte) []byte { return appendMissed(frame, missed) }
 	for _, node := range h.cfg.Nodes() {
 		if node != h.cfg.Node && node != missed {
-			h.transport.SendUrgent(node, supportBytesMax, func(frame []byte) []byte { return appendMissed(frame, missed) })
+			h.transport.SendUrgent(node, supportBytesMax, encode)
 		}
 	}
 }

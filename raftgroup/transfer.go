@@ -87,7 +87,8 @@ func (g *Group) noteLags() {
 	established := g.lagsNotedIn == term // a new leader has not heard any follower yet
 	g.lagsNotedAt, g.lagsNotedIn = g.clock, term
 	g.raft.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
-		if r := g.replicas.find(shard.ReplicaID(id)); r != nil && (pr.Match > 0 || established) && pr.Match < g.earlierCommit {
+		r := g.replicas.find(shard.ReplicaID(id))
+		if r != nil && (pr.Match > 0 || established) && pr.Match < g.earlierCommit {
 			r.laggedAt = g.clock
 		}
 	})

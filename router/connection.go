@@ -277,8 +277,8 @@ func (r *Router) detach(conn *connection) []*Request {
 	n := conn.node
 	n.conn = nil
 	r.connections--
-	for _, t := range [...]*timer{&conn.handshakeTimer, &conn.healthTimer, &conn.pingTimer, &conn.probeTimer, &conn.drainTimer,
-		&conn.doubtTimer} {
+	for _, t := range [...]*timer{&conn.handshakeTimer, &conn.healthTimer, &conn.pingTimer, &conn.probeTimer,
+		&conn.drainTimer, &conn.doubtTimer} {
 		r.timers.clear(t)
 	}
 	n.mu.Lock()

@@ -59,9 +59,10 @@ func (r *Router) noticeReceived(conn *connection, frame []byte) {
 		return
 	}
 	r.learnAddresses(notice.Nodes)
+	hasAddresses := len(notice.Nodes) > 0 || notice.Unreachable == nil
 	for _, n := range r.sortedNodes() {
 		// A node that the sender does not know yet is found again when it is needed.
-		if _, listed := notice.Nodes[n.id]; !listed && n.conn == nil && (len(notice.Nodes) > 0 || notice.Unreachable == nil) {
+		if _, listed := notice.Nodes[n.id]; !listed && n.conn == nil && hasAddresses {
 			r.forgetNode(n)
 		}
 	}

@@ -30,8 +30,8 @@
 // fit or if its node does not answer, and Send returns false. Raft sends again what still
 // matters. A broken connection loses what was on its way; the host is told (PeerUnreachable), so
 // leaders probe again instead of assuming delivery. The transport then tries to connect once more even if nothing
-// waits, and reports each attempt that fails (raftgroup.Host.PeerRefused). Both sides send signs of life, and a side that
-// hears nothing for 15 seconds in which it has run ends the connection (tcp_conn.go).
+// waits, and reports each attempt that fails (raftgroup.Host.PeerRefused). Both sides send signs of life, and a side
+// that hears nothing for 15 seconds in which it has run ends the connection (tcp_conn.go).
 //
 // # Snapshots
 //

@@ -38,7 +38,8 @@ const (
 	// its requests have met congestion within busyMemory.
 	busyTicksMax = 40
 	busyMemory   = 10 * time.Second
-	// coveredTimeout is the longest election timeout that noLeaderTicks outlast. The rest of a longer one does not count.
+	// coveredTimeout is the longest election timeout that noLeaderTicks outlast. The rest of a longer one does not
+	// count.
 	coveredTimeout = 2 * time.Second
 )
 

@@ -131,9 +131,10 @@ func New(cfg Config) *Server {
 		watchBudget: admission.NewEvictingBudget(min(watches, watchBudgetBytesMax)),
 		watchGroups: watchGroups{groups: map[watchGroupKey]*watchGroup{}},
 		joinSlot:    make(chan struct{}, 1),
-		monitor:     monitor{overload: cfg.Overload, electionTimeout: cfg.ElectionTimeout, calls: map[*rpc.Call]monitored{}},
-		durations:   newDurations(),
-		standby:     standbyGate{cfg.MayBeStandby, cfg.ReadStandby},
+		monitor: monitor{overload: cfg.Overload, electionTimeout: cfg.ElectionTimeout,
+			calls: map[*rpc.Call]monitored{}},
+		durations: newDurations(),
+		standby:   standbyGate{cfg.MayBeStandby, cfg.ReadStandby},
 	}
 	if cfg.Overload != nil {
 		s.budget.WithWindow(cfg.Overload, cfg.RoundTrip)

@@ -119,7 +119,8 @@ type RaftConfig struct {
 	CrowdedGroups  int
 	// SupportDuration is how long a silent node keeps its leaders if it is overloaded, or before cluster version 12.
 	SupportDuration time.Duration
-	// ElectionTimeout is how long a silent node keeps its leaders at least. Nodes may have different values. Default 1 s.
+	// ElectionTimeout is how long a silent node keeps its leaders at least. Nodes may have different values.
+	// Default 1 s.
 	ElectionTimeout time.Duration
 }
 

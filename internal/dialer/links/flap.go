@@ -37,8 +37,8 @@ func (c *Chooser) retryLoser(due []*link, now time.Duration) []*link {
 	return slices.Delete(due, i, i+1)
 }
 
-// abandonProbation ends the probation of a silent peer if neither path has answered its trial. The relay may have failed
-// together with the link, and the other relays must not wait for its timeout.
+// abandonProbation ends the probation of a silent peer if neither path has answered its trial. The relay may have
+// failed together with the link, and the other relays must not wait for its timeout.
 func (l *link) abandonProbation() {
 	if t := l.probation.trial; t != nil && !t.over && t.rival == (Path{}) && l.peer.Silent {
 		t.over, l.asking, l.probation = true, false, probation{}

@@ -79,7 +79,8 @@ func (f *Flags) electionTimeout(n *Node) error {
 	asked := time.Duration(milliseconds) * time.Millisecond
 	n.Config.Raft.ElectionTimeout = min(asked, electionTimeoutMax)
 	if err == nil && asked > electionTimeoutMax {
-		n.warnf("--election-timeout is %d, which exceeds the maximum; using %d", milliseconds, electionTimeoutMax.Milliseconds())
+		n.warnf("--election-timeout is %d, which exceeds the maximum; using %d",
+			milliseconds, electionTimeoutMax.Milliseconds())
 	}
 	return err
 }
