@@ -129,6 +129,16 @@ func greedyLeader(t testing.TB) error {
 	return c.replacedWithoutConflict(l, 2500*time.Millisecond)
 }
 
+// healsWithoutElection ends a fault, and returns an error if there are more elections than before it.
+func (c *cluster) healsWithoutElection(fault string, before uint64) error {
+	c.heal()
+	c.runFor(time.Second)
+	if n := c.elections() - before; n != 0 {
+		return fmt.Errorf("%s has caused %d elections", fault, n)
+	}
+	return nil
+}
+
 // cutLink fails one link for less than the duration of support.
 func cutLink(t testing.TB) error {
 	c := newActiveCluster(t, 323, 3, nil)
@@ -137,12 +147,7 @@ func cutLink(t testing.TB) error {
 	c.disconnect(l.id, a.id)
 	a.host.PeerRefused(l.id)
 	c.runFor(1700 * time.Millisecond)
-	c.heal()
-	c.runFor(time.Second)
-	if n := c.elections() - before; n != 0 {
-		return fmt.Errorf("one broken link has caused %d elections", n)
-	}
-	return nil
+	return c.healsWithoutElection("one broken link", before)
 }
 
 // networkFails fails all links. Those of the leader return last, after the election timeout.
@@ -156,12 +161,7 @@ func networkFails(t testing.TB) error {
 	c.heal()
 	c.isolate(l.id)
 	c.runFor(700 * time.Millisecond)
-	c.heal()
-	c.runFor(time.Second)
-	if n := c.elections() - before; n != 0 {
-		return fmt.Errorf("an outage of the whole network has caused %d elections", n)
-	}
-	return nil
+	return c.healsWithoutElection("an outage of the whole network", before)
 }
 
 // patientLeader loses both followers for less than the election timeout, and then for longer.
