@@ -46,6 +46,12 @@ func (ck *Checker) mayLack(version clusterversion.Version, err error) bool {
 		strings.Contains(err.Error(), "upgrade finalize")
 }
 
+// mayBeTooWide reports whether an error refuses a batch that may lie in more shards than versions before 8 allow.
+func (ck *Checker) mayBeTooWide(c *shard.Command, err error) bool {
+	return ck.versions.founded < clusterversion.V8 && len(c.Then) > shard.TransactionShardsMax &&
+		errors.As(err, new(*shard.InvalidError)) && strings.Contains(err.Error(), "has keys in more than")
+}
+
 // storeMinimum returns the cluster version in the format file on the node's disk.
 func (n *Node) storeMinimum() clusterversion.Version {
 	const formatOfVersion0 = 3

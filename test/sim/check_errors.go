@@ -30,6 +30,7 @@ func (w *Workload) checkCallerError(c *shard.Command, err error) {
 		checker.check(checker.writes.leases.notFound(append(then, otherwise...)...))
 	case c.DeletesAll() && checker.isTooNew(err):
 	case c.ClusterVersion() == clusterversion.V11 && checker.mayLack(clusterversion.V11, err):
+	case checker.mayBeTooWide(c, err):
 	case errors.As(err, new(*shard.DiskFullError)):
 		w.RefusedFull++
 		if w.cluster.net.injected[FillDisks] == 0 || !c.StoresValue() {
