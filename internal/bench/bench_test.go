@@ -441,6 +441,39 @@ func TestKeysHaveThePrefix(t *testing.T) {
 	}
 }
 
+func TestKeysWithAPrefixArePrintable(t *testing.T) {
+	for _, d := range Distributions {
+		c := config(Put)
+		c.Distribution, c.Keys, c.Prefix = d, 1e12, "kiloraft-bench/"
+		k := newKeyBuilder(&c)
+		keys := append(c.SplitKeys(8), c.SplitKeys(2000)...)
+		for i := range uint64(1000) {
+			keys = append(keys, bytes.Clone(k.key(i)))
+		}
+		for _, key := range keys {
+			if len(bytes.Trim(key[len(c.Prefix):], "0123456789abcdef")) > 0 {
+				t.Fatalf("%s: a key is %q", d, key)
+			}
+		}
+		if got := testing.AllocsPerRun(100, func() { k.key(12345) }); got != 0 {
+			t.Errorf("%s: a key costs %g allocations", d, got)
+		}
+	}
+}
+
+// The comparisons with etcd rely on it: their shards divide the whole byte range.
+func TestKeysWithoutAPrefixSpreadOverAllBytes(t *testing.T) {
+	c := config(Put)
+	c.Distribution = Uniform
+	k, first := newKeyBuilder(&c), map[byte]bool{}
+	for i := range uint64(10_000) {
+		first[k.key(i)[0]] = true
+	}
+	if splits := c.SplitKeys(2); len(first) != 256 || string(splits[0]) != "\x80\x00" {
+		t.Errorf("keys begin with %d different bytes, and are split at %q", len(first), splits)
+	}
+}
+
 func TestSplitKeys(t *testing.T) {
 	for _, d := range Distributions {
 		c := config(Put)
@@ -470,7 +503,7 @@ func TestSplitKeys(t *testing.T) {
 func TestSplitKeysOfManyParts(t *testing.T) {
 	c := config(Put)
 	c.Distribution, c.Prefix = Uniform, "p/"
-	for parts, first := range map[int]string{2: "p/\x80\x00", 1001: "p/\x00\x41", 100_000: "p/\x00\x00\xa7\xc5"} {
+	for parts, first := range map[int]string{2: "p/8000", 1001: "p/0041", 100_000: "p/0000a7c5"} {
 		splits := c.SplitKeys(parts)
 		if len(splits) != parts-1 || string(splits[0]) != first {
 			t.Errorf("%d parts: %d keys, of which the first is %q", parts, len(splits), splits[0])

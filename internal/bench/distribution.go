@@ -28,19 +28,21 @@ func newHalves(c *Config, all chooser) [2]chooser {
 		middle := c.Keys / 2
 		return [2]chooser{&sequence{keys: middle}, &sequence{first: middle, keys: c.Keys - middle}}
 	}
-	return [2]chooser{hashedHalf{all: all, highBit: 0}, hashedHalf{all: all, highBit: 1}}
+	keys := newKeyBuilder(c)
+	return [2]chooser{hashedHalf{all: all, keys: keys, highBit: 0}, hashedHalf{all: all, keys: keys, highBit: 1}}
 }
 
 // hashedHalf chooses keys whose hash has this highest bit. Their relative probabilities are those of
 // all. Neither half is empty, because the hashes of the first two keys differ in the bit.
 type hashedHalf struct {
 	all     chooser
+	keys    *keyBuilder // only read
 	highBit uint64
 }
 
 func (h hashedHalf) next(r *rand.Rand) uint64 {
 	for {
-		if i := h.all.next(r); hash(i)>>63 == h.highBit {
+		if i := h.all.next(r); h.keys.position(i)>>63 == h.highBit {
 			return i
 		}
 	}

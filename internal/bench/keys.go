@@ -3,6 +3,7 @@ package bench
 import (
 	"bytes"
 	"encoding/binary"
+	"encoding/hex"
 	"math/rand/v2"
 )
 
@@ -17,15 +18,19 @@ const (
 // keyBuilder builds keys: the prefix, the hash of a number unless keys are sequential, and the last
 // digits of the number. Key i is the same in every run, so that one run can read what another has
 // written.
+//
+// After a prefix the hash is hexadecimal, so that people can read keys and shard boundaries. Without a prefix it is
+// binary, so that the keys spread over initial shards, which divide the whole byte range.
 type keyBuilder struct {
 	hashed   bool
+	text     bool // the hash is hexadecimal
 	hashAt   int
 	digitsAt int
 	buf      [keyBytes]byte
 }
 
 func newKeyBuilder(c *Config) *keyBuilder {
-	k := &keyBuilder{hashed: c.Distribution != Sequential}
+	k := &keyBuilder{hashed: c.Distribution != Sequential, text: c.Prefix != ""}
 	k.hashAt = copy(k.buf[:], c.Prefix)
 	k.digitsAt = k.hashAt
 	if k.hashed {
@@ -37,12 +42,26 @@ func newKeyBuilder(c *Config) *keyBuilder {
 // key returns the i-th key. The slice is valid until the next call.
 func (k *keyBuilder) key(i uint64) []byte {
 	if k.hashed {
-		binary.BigEndian.PutUint64(k.buf[k.hashAt:], hash(i))
+		var sum [hashBytes]byte
+		binary.BigEndian.PutUint64(sum[:], k.position(i))
+		if k.text {
+			hex.Encode(k.buf[k.hashAt:], sum[:hashBytes/2])
+		} else {
+			copy(k.buf[k.hashAt:], sum[:])
+		}
 	}
 	for p, n := keyBytes-1, i; p >= k.digitsAt; p, n = p-1, n/10 {
 		k.buf[p] = byte('0' + n%10)
 	}
 	return k.buf[:]
+}
+
+// position returns the hash by which the i-th key is sorted. A text key has only its upper half.
+func (k *keyBuilder) position(i uint64) uint64 {
+	if k.text {
+		return uint64(shortHash(uint32(i))) << 32
+	}
+	return hash(i)
 }
 
 // last returns the key of the last call of key.
@@ -70,7 +89,11 @@ func (c *Config) SplitKeys(parts int) (keys [][]byte) {
 			at = splitInHalves(uint64(i), uint64(parts), total)
 		}
 		if k.hashed {
-			keys = append(keys, append([]byte(c.Prefix), binary.BigEndian.AppendUint64(nil, at)[8-width:]...))
+			start := binary.BigEndian.AppendUint64(nil, at)[8-width:]
+			if k.text {
+				start = hex.AppendEncode([]byte(c.Prefix), start)
+			}
+			keys = append(keys, start)
 		} else {
 			keys = append(keys, bytes.Clone(k.key(at)))
 		}
@@ -96,6 +119,18 @@ func hash(i uint64) uint64 {
 	i ^= i >> 33
 	i *= 0xc4ceb9fe1a85ec53
 	return i ^ i>>33
+}
+
+// shortHash is like hash for 32 bits, which fill hashBytes hexadecimal digits. Two keys are equal only if their numbers
+// agree in these bits and in at least five decimal digits, so they are more than 1e13 apart. With the offset, the
+// hashes of 0 and 1 differ in the highest bit, as hashedHalf requires.
+func shortHash(i uint32) uint32 {
+	i += 2
+	i ^= i >> 16
+	i *= 0x85ebca6b
+	i ^= i >> 13
+	i *= 0xc2b2ae35
+	return i ^ i>>16
 }
 
 // values returns slices of one random buffer as values. They differ, hardly compress, and need no
