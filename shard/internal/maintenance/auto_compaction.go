@@ -115,9 +115,9 @@ func (b *historyBound) report(m *Manager, r *autocompact.Rules, compacted shard.
 	m.historyDrops.Add(1)
 	if now := m.cfg.Env.Now(); now >= b.quietUntil {
 		b.quietUntil = now + dropLogInterval
-		cause := "the history has reached etcd.history_size (--quota-backend-bytes); compact sooner, or raise that"
+		cause := "the history has reached etcd.history_size (--quota-backend-bytes); compact sooner, or raise the limit"
 		if r.Pressure > 0 {
-			cause = "a disk of the cluster is low on space"
+			cause = "a disk in the cluster is under pressure; run `kiloraft doctor` to find it, and free up space"
 		}
 		m.cfg.Logger.Warn("dropped the oldest history", "cause", cause, "compacted_revision", uint64(compacted))
 	}

@@ -145,7 +145,7 @@ func TestLowDiskDropsTheOldestHistory(t *testing.T) {
 	h.SetCompaction(autocompact.Rules{Policy: compactionOff, Pressure: 100})
 	h.write(15)
 	h.expectKept(9, 12)
-	if !strings.Contains(h.log.String(), "low on space") {
+	if !strings.Contains(h.log.String(), "under pressure") {
 		t.Error(&h.log)
 	}
 }
