@@ -689,7 +689,7 @@ func TestReportTexts(t *testing.T) {
 		t.Errorf("progress %q, want %q", got, want)
 	}
 	silent := Progress{Phase: "run", Elapsed: 5 * time.Second, Of: 10 * time.Second, Errors: 3}
-	if got, want := silent.String(), "   5s  0/s  nothing was answered  errors 3   ▇▇▇▇▇▇▇▇▇▇▁▁▁▁▁▁▁▁▁▁"; got != want {
+	if got, want := silent.String(), "   5s  0/s  no responses  errors 3   ▇▇▇▇▇▇▇▇▇▇▁▁▁▁▁▁▁▁▁▁"; got != want {
 		t.Errorf("progress %q, want %q", got, want)
 	}
 }

@@ -145,11 +145,11 @@ func (c *Config) Check() error {
 	case !slices.Contains(Distributions, c.Distribution):
 		return invalid("--distribution", "%q is not one of %s", string(c.Distribution), words.List(Distributions))
 	case c.Clients < 1 || c.Clients > 1_000_000:
-		return invalid("--clients", "is %d; it is between 1 and 1,000,000", c.Clients)
+		return invalid("--clients", "is %d; it must be between 1 and 1,000,000", c.Clients)
 	case c.Workload == Watch && (c.Watchers < 1 || c.Watchers > 100_000):
-		return invalid("--watchers", "is %d; it is between 1 and 100,000", c.Watchers)
+		return invalid("--watchers", "is %d; it must be between 1 and 100,000", c.Watchers)
 	case c.TTL != 0 && (c.TTL < shard.LeaseTTLMin || c.TTL > ttlMax):
-		return invalid("--ttl", "is %v; it is between %v and %v", c.TTL, shard.LeaseTTLMin, ttlMax)
+		return invalid("--ttl", "is %v; it must be between %v and %v", c.TTL, shard.LeaseTTLMin, ttlMax)
 	case c.TTL != 0 && (c.Workload != Put || c.Load || c.Distribution != Uniform):
 		return invalid("--ttl", "is only for the workload put, with the uniform distribution and without --load")
 	case c.Duration <= 0:
@@ -157,13 +157,13 @@ func (c *Config) Check() error {
 	case c.Warmup < 0:
 		return invalid("--warmup", "is %v; it must not be below 0", c.Warmup)
 	case c.Keys < 1 || c.Keys > 1e12:
-		return invalid("--keys", "is %d; it is between 1 and 1,000,000,000,000", c.Keys)
+		return invalid("--keys", "is %d; it must be between 1 and 1,000,000,000,000", c.Keys)
 	case c.Keys < c.Workload.keysPerOp():
 		return invalid("--keys", "is %d; %s needs at least %d", c.Keys, string(c.Workload), c.Workload.keysPerOp())
 	case c.ValueBytes < 0 || c.ValueBytes > shard.ValueBytesMax:
-		return invalid("--value-size", "is %d; it is between 0 and %d", c.ValueBytes, shard.ValueBytesMax)
+		return invalid("--value-size", "is %d; it must be between 0 and %d", c.ValueBytes, shard.ValueBytesMax)
 	case !(c.Rate >= 0 && c.Rate <= 1e9):
-		return invalid("--rate", "is %g; it is 0 (as fast as the answers come) or operations per second, up to 1e9", c.Rate)
+		return invalid("--rate", "is %g; it must be 0 (no limit) or a number of operations per second, up to 1e9", c.Rate)
 	case c.ProgressInterval < 0:
 		return invalid("progress interval", "is %v; it must not be below 0", c.ProgressInterval)
 	case len(c.Prefix) > prefixBytesMax || strings.HasSuffix(c.Prefix, "\xff"):

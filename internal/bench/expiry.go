@@ -123,13 +123,13 @@ func (e *expiry) follow(s sample) {
 		late := time.Since(s.due)
 		switch gone := errors.Is(err, client.ErrNotFound); {
 		case gone && late < 0:
-			e.record(s, 0, fmt.Errorf("a key was gone %v before its TTL was over", -late))
+			e.record(s, 0, fmt.Errorf("a key was deleted %v before its TTL expired", -late))
 			return
 		case gone:
 			e.record(s, late, nil)
 			return
 		case e.isStuck():
-			e.record(s, late, errors.Join(errors.New("keys have stopped expiring; --timeout waits longer"), err))
+			e.record(s, late, errors.Join(errors.New("keys have stopped expiring; to wait, raise --timeout"), err))
 			return
 		}
 		pause = max(pollInterval, min(late, e.config.Timeout)/10)

@@ -22,11 +22,10 @@ func (c *Config) Intro() string {
 	if c.TTL != 0 {
 		keys = fmt.Sprintf("new keys with a TTL of %v", c.TTL)
 	}
-	first := "loading nothing"
 	if c.Load {
-		first = "loading all keys first"
+		keys += " (preloaded)"
 	}
-	return fmt.Sprintf("%s; %s, %s B values, %s, %s clients, %s", first, keys, words.Count(uint64(c.ValueBytes)),
+	return fmt.Sprintf("%s, %s B values, %s, %s clients, %s", keys, words.Count(uint64(c.ValueBytes)),
 		c.Distribution, words.Count(uint64(c.Clients)), loop)
 }
 
@@ -46,7 +45,7 @@ func (p Progress) String() string {
 	case "warmup":
 		return fmt.Sprintf("%4.0fs  warming up", p.Elapsed.Seconds())
 	}
-	latency := "nothing was answered"
+	latency := "no responses"
 	if p.OpsPerSec > 0 {
 		latency = fmt.Sprintf("p50 %s  p99 %s  max %s", milliseconds(p.P50), milliseconds(p.P99), milliseconds(p.Max))
 	}
@@ -67,9 +66,9 @@ func (r *Report) WriteText(w io.Writer) error {
 		fmt.Fprintf(&b, "%-9s %s\n", "latency", r.Latency.Text())
 	}
 	if f := r.Watch; f != nil {
-		fmt.Fprintf(&b, "%-9s %s   %s/s   %s arrived before their put's answer\n", "events", words.Count(f.Events), words.Count(uint64(f.EventsPerSec)), words.Count(f.BeforeAnswer))
+		fmt.Fprintf(&b, "%-9s %s   %s/s   %s arrived before their put's response\n", "events", words.Count(f.Events), words.Count(uint64(f.EventsPerSec)), words.Count(f.BeforeAnswer))
 		fmt.Fprintf(&b, "%-9s %s after the put was sent\n", "", f.FromSend.Text())
-		fmt.Fprintf(&b, "%-9s %s after its answer\n", "", f.FromAnswer.Text())
+		fmt.Fprintf(&b, "%-9s %s after its response\n", "", f.FromAnswer.Text())
 	}
 	if f := r.Expiry; f != nil {
 		fmt.Fprintf(&b, "%-9s %s after the TTL, of %s sampled keys\n", "lateness", f.Lateness.Text(), words.Count(f.Samples))
@@ -83,7 +82,7 @@ func (r *Report) WriteText(w io.Writer) error {
 		fmt.Fprintf(&b, "%-9s asked for %s/s; %s operations were due but never started\n", "rate", words.Count(uint64(r.Rate+0.5)), words.Count(r.NeverBegun))
 	}
 	if r.NotFound > 0 {
-		fmt.Fprintf(&b, "%-9s %s of %s gets found no value; --load writes all keys first\n", "misses", words.Count(r.NotFound), words.Count(r.Gets+txnReads*r.Txns))
+		fmt.Fprintf(&b, "%-9s %s of %s gets found no value; pass --load to write all keys first\n", "misses", words.Count(r.NotFound), words.Count(r.Gets+txnReads*r.Txns))
 	}
 	if r.AttemptsPerTxn != nil {
 		fmt.Fprintf(&b, "%-9s %.2f per transaction\n", "attempts", *r.AttemptsPerTxn)

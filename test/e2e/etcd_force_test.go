@@ -50,7 +50,7 @@ func TestTheCommandsAroundAForcedCluster(t *testing.T) {
 	const check = " --force-new-cluster --check"
 	atA := " --timeout=1m --certs-dir=a.etcd/member --endpoints=" + addresses["a"]
 
-	expect(etcd("a")+check, "changes nothing")
+	expect(etcd("a")+check, "has no effect")
 	members := start(etcd("a"), etcd("b"))
 	expect("shard split --at=m"+atA, "")
 	for _, line := range []string{"lease grant 720h --id=7a", "kv put order v --lease=7a", "lease grant 720h --id=7b",

@@ -120,7 +120,7 @@ func plainError(err error) error {
 	case errors.Is(err, rpctypes.ErrGRPCCompacted):
 		return errCompacted
 	case status.Code(err) == codes.DeadlineExceeded:
-		return errors.New("no answer in time (--timeout)")
+		return errors.New("no response in time (--timeout)")
 	}
 	return errors.New(status.Convert(err).Message())
 }

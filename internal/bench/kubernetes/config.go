@@ -103,7 +103,7 @@ func (c *Config) Check() error {
 		{"--lists-at-once", c.ListsAtOnce, 0, maxBulkReaders},
 	} {
 		if n.value < n.least || n.value > n.most {
-			return fmt.Errorf("%s: it is %d and must be between %d and %s", n.flag, n.value, n.least, words.Count(uint64(n.most)))
+			return fmt.Errorf("%s: must be between %d and %s, got %d", n.flag, n.least, words.Count(uint64(n.most)), n.value)
 		}
 	}
 	for _, d := range []struct {
@@ -118,16 +118,16 @@ func (c *Config) Check() error {
 		{"--compact-interval", c.CompactInterval, 10 * time.Millisecond, 24 * time.Hour},
 	} {
 		if d.value < d.least || d.value > d.most {
-			return fmt.Errorf("%s: it is %v and must be between %v and %v", d.flag, d.value, d.least, d.most)
+			return fmt.Errorf("%s: must be between %v and %v, got %v", d.flag, d.least, d.most, d.value)
 		}
 	}
 	switch {
 	case len(c.Endpoints) == 0:
-		return errors.New("--endpoints: it names no node")
+		return errors.New("--endpoints: must not be empty")
 	case len(c.Prefix) < 2 || len(c.Prefix) > maxPrefixBytes || !strings.HasSuffix(c.Prefix, "/"):
-		return fmt.Errorf("--prefix: it is %q and must be a name that ends with a slash, of at most %d bytes", c.Prefix, maxPrefixBytes)
+		return fmt.Errorf("--prefix: must be a name of at most %d bytes that ends with a slash, got %q", maxPrefixBytes, c.Prefix)
 	case c.Compaction != CompactAuto && c.Compaction != CompactAlways && c.Compaction != CompactNever:
-		return fmt.Errorf("--compact: it is %q and must be auto, always or never", c.Compaction)
+		return fmt.Errorf("--compact: must be auto, always or never, got %q", c.Compaction)
 	}
 	return nil
 }

@@ -102,7 +102,7 @@ func (s *step) openWatches(ctx context.Context) (closeAll func(), err error) {
 			if last := s.watchError.Load(); last != nil {
 				return closeAll, *last
 			}
-			return closeAll, errors.New("no answer in time (--timeout)")
+			return closeAll, errors.New("no response in time (--timeout)")
 		}
 	}
 	return closeAll, nil

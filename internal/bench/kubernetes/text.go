@@ -15,13 +15,13 @@ func (c *Config) Intro() string {
 	writes := newSchedule(0, c.Interval, c.Nodes).total
 	load := fmt.Sprintf("%s nodes, %s writes/s", words.Count(uint64(c.Nodes)), words.Count(uint64(float64(writes)/c.Interval.Seconds())))
 	if c.FindLimit {
-		load = fmt.Sprintf("the most nodes with both p99 below %v, in steps of %v from %s on", c.Threshold, c.Warmup+c.Duration, words.Count(uint64(c.Nodes)))
+		load = fmt.Sprintf("finding the most nodes with both p99s below %v, in steps of %v starting at %s", c.Threshold, c.Warmup+c.Duration, words.Count(uint64(c.Nodes)))
 	}
-	keys := "are removed in the end"
+	keys := "deleted afterward"
 	if c.Keep {
-		keys = "remain until a run without --keep"
+		keys = "kept until a run without --keep"
 	}
-	return fmt.Sprintf("%s; apiservers: %d; open loop\nall keys begin with %s, and %s", load, c.APIServers, c.Prefix, keys)
+	return fmt.Sprintf("%s; apiservers: %d; open loop\nkeys are under %s (%s)", load, c.APIServers, c.Prefix, keys)
 }
 
 // String returns a line of text.
@@ -32,7 +32,7 @@ func (p Progress) String() string {
 	case Loading:
 		return fmt.Sprintf("%s  loading %s of %s objects  %s/s", elapsed, words.Count(p.Done), words.Count(p.Total), rate)
 	case Removing:
-		return fmt.Sprintf("%s  removing the keys: %s  %s/s", elapsed, words.Count(p.Done), rate)
+		return fmt.Sprintf("%s  deleting keys: %s  %s/s", elapsed, words.Count(p.Done), rate)
 	case Measuring:
 		_, writes := p.step.writes.Summary()
 		_, lag := p.step.lag.Summary()
@@ -49,7 +49,7 @@ func (s *LimitStep) text() string {
 	case s.Errors > 0:
 		verdict = "failed with errors: " + words.Count(s.Errors)
 	case !s.Passed && s.NeverBegun > 0:
-		verdict = "failed; never begun: " + words.Count(s.NeverBegun)
+		verdict = "failed; never started: " + words.Count(s.NeverBegun)
 	case !s.Passed:
 		verdict = "failed"
 	}
@@ -70,7 +70,7 @@ func (r *Report) Text() string {
 	line("cluster", "%s nodes, %s leases and pods; apiservers: %d", n(uint64(r.Nodes)), n(uint64(r.Objects)), r.APIServers)
 	line("writes", "%s in %.1f s   %s/s   %s errors   %s retries", n(r.Ops), r.Seconds, n(uint64(r.OpsPerSec)), n(r.Errors), n(r.Retries))
 	if r.NeverBegun > 0 {
-		line("", "%s more were due, but never begun: the store does not keep up", n(r.NeverBegun))
+		line("", "%s more were due but never started: the store cannot keep up", n(r.NeverBegun))
 	}
 	line("latency", "%s", r.Latency.Text())
 	if len(r.Periods) > 1 {
@@ -87,10 +87,10 @@ func (r *Report) Text() string {
 	line("counts", "%s   p99 %.1f ms", n(r.Counts), r.CountLatency.P99)
 	line("pages", "%s   p99 %.1f ms", n(r.Pages), r.PageLatency.P99)
 	if r.BulkReads+r.BulkRefused > 0 {
-		line("bulk", "%s counts and lists of everything   p99 %.1f ms   %s refused", n(r.BulkReads), r.BulkLatency.P99, n(r.BulkRefused))
+		line("bulk", "%s counts and lists of everything   p99 %.1f ms   %s rejected", n(r.BulkReads), r.BulkLatency.P99, n(r.BulkRefused))
 	}
 	if r.CompactionsSkipped > 0 {
-		line("compacted", "%s times, and not %s times: the store has other keys (--compact)", n(r.Compactions), n(r.CompactionsSkipped))
+		line("compacted", "%s times; skipped %s times: the store has other keys (--compact)", n(r.Compactions), n(r.CompactionsSkipped))
 	} else {
 		line("compacted", "%s times", n(r.Compactions))
 	}

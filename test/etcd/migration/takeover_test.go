@@ -207,7 +207,7 @@ func TestCheckReadsAnEtcdThatRuns(t *testing.T) {
 	files := must(filepath.Glob(m.dir + "/*/*"))
 	m.run("kiloraft", append(flags, "--check", "--host-whitelist=a")...).exits(1, "not supported", `key "large"`)
 	source.delete("large")
-	m.run("kiloraft", append(flags, "--check")...).exits(0, "has 1 key", "pause", "space", "there is no bbolt")
+	m.run("kiloraft", append(flags, "--check")...).exits(0, "has 1 key", "pause", "space", "does not use bbolt")
 	checkSame(t, files, must(filepath.Glob(m.dir+"/*/*")))
 
 	m.process = etcd

@@ -66,14 +66,14 @@ func Command(cc *cli.Context) *cobra.Command {
 			c.ValueBytes = int(valueSize)
 			c.Workload = bench.Workload(input.Clean(args[0]))
 			if !slices.Contains(bench.Workloads, c.Workload) {
-				return cli.Usagef("there is no workload %q; there are %s", args[0], strings.Join(names, ", ")+", kubernetes")
+				return cli.Usagef("unknown workload %q; choose one of %s", args[0], strings.Join(names, ", ")+", kubernetes")
 			}
 			c.Distribution, c.Timeout = bench.Distribution(distribution), cc.Global.Timeout
 			if err := c.Check(); err != nil {
 				return cli.Usagef("%v", err)
 			}
 			if c.shards < 0 || c.shards > maxBenchShards {
-				return cli.Usagef("--shards: it is %d and must be between 0 and %d", c.shards, maxBenchShards)
+				return cli.Usagef("--shards: must be between 0 and %d, got %d", maxBenchShards, c.shards)
 			}
 			return measure(cmd.Context(), cc, &c)
 		},
@@ -145,12 +145,12 @@ func measure(ctx context.Context, cc *cli.Context, c *benchRun) error {
 
 // intro says what will run, and what becomes of the keys.
 func (c *benchRun) intro() string {
-	text := c.Intro() + "\nall keys begin with " + benchPrefix
+	text := c.Intro() + "\nkeys are under " + benchPrefix
 	switch {
 	case c.removes():
-		text += ", and are removed in the end"
+		text += " (deleted afterward)"
 	case c.Writes():
-		text += ", and remain; `kiloraft kv del-range --prefix " + benchPrefix + "` removes them"
+		text += " (kept afterward); to delete them, run `kiloraft kv del-range --prefix " + benchPrefix + "`"
 	}
 	return text
 }
@@ -261,7 +261,7 @@ func splitBenchKeys(ctx context.Context, cc *cli.Context, cluster *connection.Co
 func removeBenchKeys(ctx context.Context, cc *cli.Context, store *client.Client, c *bench.Config) error {
 	if ctx.Err() != nil {
 		ctx = context.WithoutCancel(ctx)
-		fmt.Fprintln(cc.Stderr, "removing the keys; Ctrl-C leaves the rest of them")
+		fmt.Fprintln(cc.Stderr, "deleting the benchmark keys; press Ctrl-C again to leave the rest in place")
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -286,11 +286,11 @@ func removeBenchKeys(ctx context.Context, cc *cli.Context, store *client.Client,
 			if ctx.Err() != nil {
 				err = context.Cause(ctx)
 			}
-			return fmt.Errorf("keys of the benchmark are left: %w; `kiloraft kv del-range %s %s` removes them", cli.WithoutOperation(err), start, end)
+			return fmt.Errorf("failed to delete the benchmark keys: %w; run `kiloraft kv del-range %s %s`", cli.WithoutOperation(err), start, end)
 		}
 		if done.Deleted == 0 || sweeping {
 			line.End()
-			fmt.Fprintf(cc.Stderr, "removed the benchmark's keys: %s\n", words.Count(removed))
+			fmt.Fprintf(cc.Stderr, "benchmark keys deleted: %s\n", words.Count(removed))
 			return nil
 		}
 	}

@@ -123,13 +123,13 @@ func etcdTarget(cc *cli.Context, files etcdTLS) (connection.Target, error) {
 	case !hasFiles:
 		return cc.Target()
 	case (files.cert == "") != (files.key == ""):
-		return connection.Target{}, cli.Usagef("--etcd-cert and --etcd-key need each other")
+		return connection.Target{}, cli.Usagef("--etcd-cert and --etcd-key must be set together")
 	case cc.Global.CertsDir != "":
-		return connection.Target{}, cli.Usagef("--certs-dir excludes --etcd-cacert, --etcd-cert and --etcd-key")
+		return connection.Target{}, cli.Usagef("--certs-dir conflicts with --etcd-cacert, --etcd-cert and --etcd-key")
 	}
 	config, err := certs.ForeignClientConfig(files.ca, files.cert, files.key)
 	if err != nil {
-		return connection.Target{}, fmt.Errorf("the certificates for etcd: %w", err)
+		return connection.Target{}, fmt.Errorf("cannot load the certificates for etcd: %w", err)
 	}
 	t.Creds = credentials.NewTLS(config)
 	return t, nil

@@ -89,12 +89,12 @@ func TestBenchRemovesItsKeys(t *testing.T) {
 	}
 	keys := func() []string { return c.Keys(t) }
 	for _, workload := range []string{"put", "mixed", "transfer"} {
-		if r := run("bench", workload); !slices.Equal(keys(), user) || !strings.Contains(r.Stderr, "are removed in the end") || !strings.Contains(r.Stderr, "removed the benchmark's keys: ") {
+		if r := run("bench", workload); !slices.Equal(keys(), user) || !strings.Contains(r.Stderr, "(deleted afterward)") || !strings.Contains(r.Stderr, "benchmark keys deleted: ") {
 			t.Errorf("bench %s leaves %q: %+v", workload, keys(), r)
 		}
 	}
 	for _, args := range [][]string{{"bench", "get", "--load"}, {"bench", "put", "--keep"}} {
-		if r := run(args...); len(keys()) != len(user)+10 || !strings.Contains(r.Stderr, "and remain; `kiloraft kv del-range --prefix kiloraft-bench/` removes them") {
+		if r := run(args...); len(keys()) != len(user)+10 || !strings.Contains(r.Stderr, "(kept afterward); to delete them, run `kiloraft kv del-range --prefix kiloraft-bench/`") {
 			t.Errorf("%v leaves %q: %+v", args, keys(), r)
 		}
 	}
@@ -107,8 +107,8 @@ func TestBenchRemovesItsKeys(t *testing.T) {
 		}
 		return nil
 	})
-	if r := run("bench", "put"); r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "\nkeys of the benchmark are left: "+shard.ErrUndetermined.Error()) ||
-		!strings.Contains(r.Stderr, "`kiloraft kv del-range kiloraft-bench/ kiloraft-bench0` removes them; see `kiloraft doctor`\nkiloraft: bench: ") {
+	if r := run("bench", "put"); r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "\nfailed to delete the benchmark keys: "+shard.ErrUndetermined.Error()) ||
+		!strings.Contains(r.Stderr, "`kiloraft kv del-range kiloraft-bench/ kiloraft-bench0`; see `kiloraft doctor`\nkiloraft: bench: ") {
 		t.Errorf("a removal that fails: %+v", r)
 	}
 }

@@ -84,17 +84,18 @@ func (f *Flags) Check(ctx context.Context, w io.Writer) error {
 		r.checkProxies(ctx, f, n)
 		r.refuse(r.checkTakeover(ctx, n))
 	case n.state == datadir.Kiloraft:
-		r.add("data", "%s is Kiloraft's already", n.dir)
+		r.add("data", "%s already contains Kiloraft's data", n.dir)
 	default:
-		r.add("data", "%s has none; if etcd has some, give its flags and variables, in its working directory", n.dir)
+		r.add("data", "%s has no data; if etcd does, rerun with its flags, variables and working directory", n.dir)
 	}
 	if m := n.Config.Member; m != nil && m.Alone {
 		if err := force.Preview(n.dir.Store(), m, func(s *force.Survivor) { r.checkForce(n, s) }); err != nil {
-			r.refuse(fmt.Errorf("a temporary copy of the store: %w. If the member runs, stop it and check again", err))
+			r.refuse(fmt.Errorf("cannot inspect a copy of the store: %w. If the member is running, "+
+				"stop it and retry", err))
 		}
 	}
 	if r.refused {
-		return errors.New("a start would fail; see the lines that begin with \"refused\"")
+		return errors.New("the member would fail to start; see the lines that begin with \"refused\"")
 	}
 	r.add("ok", "nothing is refused")
 	return nil
@@ -105,21 +106,22 @@ func (r *report) checkForce(n *Node, s *force.Survivor) {
 	address, _ := member.Address(n.Config.Member.PeerURLs[0])
 	switch note := force.NoteOf(n.dir.Store()); {
 	case s.IsAlone() && n.state == datadir.Etcd:
-		r.add("force", "this member goes on alone with etcd's data")
+		r.add("force", "this member will continue alone with etcd's data")
 	case s.IsAlone():
-		r.add("force", "--force-new-cluster changes nothing: the directory knows no other member")
+		r.add("force", "--force-new-cluster has no effect: the data directory lists no other member")
 	case note.Exists():
-		r.add("force", "%s. It is obeyed on a copy of a member that runs", note.Advice())
+		r.add("force", "%s. The flag still takes effect on a copy of a running member", note.Advice())
 	case s.Refusal() != nil:
 		r.refuse(fmt.Errorf("--force-new-cluster: %w", s.Refusal()))
 	case s.HasMoved(cmp.Or(n.Config.Advertise, address)):
-		r.add("force", "this becomes the only member of a new cluster")
+		r.add("force", "this will become the only member of a new cluster")
 	default:
-		r.add("force", "this becomes the only member of a new cluster, unless a majority runs; stop the others first")
+		r.add("force", "this will become the only member of a new cluster, unless a quorum is still running; "+
+			"stop the other members first")
 	}
 	if warning := s.Warning(); warning != "" && !s.IsAlone() && s.Refusal() == nil {
-		r.add("warning", "if the flag is obeyed: %s. To avoid that, start without it, and save and restore a snapshot",
-			warning)
+		r.add("warning", "if the flag takes effect: %s. To avoid that, start without it, then save and restore "+
+			"a snapshot", warning)
 	}
 }
 
@@ -169,7 +171,7 @@ func (r *report) checkTakeover(ctx context.Context, n *Node) error {
 		schemes[needsTLS(p.URLs[0])] = true
 	}
 	if len(schemes) > 1 && n.Config.Peers.SecretFile == "" {
-		r.refuse(errors.New("some members have http:// and others certificates; finish that change with etcd first"))
+		r.refuse(errors.New("some peer URLs use http:// and others use TLS; finish that migration in etcd first"))
 	}
 	if err := files.Check(ctx); err != nil {
 		return err
@@ -180,11 +182,11 @@ func (r *report) checkTakeover(ctx context.Context, n *Node) error {
 	case files.Voters == 1:
 		r.refuse(errors.New(unapplied + "; " + member.FlushAdvice))
 	default:
-		r.add("warning", "%s; if that is so on a majority, %s", unapplied, member.FlushAdvice)
+		r.add("warning", "%s; if this is true of a majority of members, %s", unapplied, member.FlushAdvice)
 	}
 	bytes := uint64(files.Bytes + keyOverheadBytes*files.Keys)
 	pause := pauseBase + 2*time.Since(began) + time.Duration(bytes/loadBytesPerSecond)*time.Second // two reads
-	r.add("data", "%s has %s, of %s with their values", n.dir, words.Plural(files.Keys, "key"),
+	r.add("data", "%s has %s, totaling %s including values", n.dir, words.Plural(files.Keys, "key"),
 		words.Size(uint64(files.Bytes)))
 	r.add("pause", "about %v, from the start of the last member", pause.Round(time.Second))
 	return r.checkSpace(string(n.dir), bytes, n.dir.ProbeFenceBytes())
@@ -195,11 +197,12 @@ func (r *report) checkSpace(dir string, bytes, fenceBytes uint64) error {
 	disk, err := vfs.Default.GetDiskUsage(dir)
 	temporary, tempErr := vfs.Default.GetDiskUsage(os.TempDir())
 	if err := errors.Join(err, tempErr); err != nil {
-		return fmt.Errorf("the free space is unknown: %w", err)
+		return fmt.Errorf("cannot determine the free disk space: %w", err)
 	}
 	needed := min(storeBaseBytes, disk.TotalBytes/4) + storeCopies*bytes + fenceBytes
 	if fenceBytes > 0 {
-		r.add("data", "%s has no hard links, so the takeover copies etcd's database (%s)", dir, words.Size(fenceBytes))
+		r.add("data", "%s does not support hard links, so the takeover will copy etcd's database (%s)", dir,
+			words.Size(fenceBytes))
 	}
 	if onOneDisk(dir, os.TempDir()) {
 		needed += bytes
@@ -222,6 +225,6 @@ func (r *report) needSpace(dir string, needed, capacity, usable uint64) {
 	}
 	r.add("space", "%s needs about %s, and has room for %s", dir, words.Size(needed), words.Size(usable))
 	if usable < needed {
-		r.refuse(fmt.Errorf("%s lacks space; make room first", dir))
+		r.refuse(fmt.Errorf("%s does not have enough space; free up disk space first", dir))
 	}
 }

@@ -39,7 +39,7 @@ var restrictingKeys = map[string]string{
 	"client-transport-security.allowed-cn": "use allowed-hostname, or users with client-cert-auth",
 	"clienttlsinfo":                        "use client-transport-security, which also takes crl-file",
 	"peertlsinfo":                          "use peer-transport-security, which also takes crl-file",
-	"hostwhitelist":                        "requests of browsers are checked against the advertised hosts",
+	"hostwhitelist":                        "browser requests are checked against the advertised hosts",
 }
 
 // readFile reads etcd's YAML or JSON. As in etcd, an unknown key is no error, and the last of repeated keys counts.
@@ -143,7 +143,7 @@ func (f *fileReader) readKey(section, key string, value *yaml.Node) error {
 	name := strings.TrimPrefix(section+"."+key, ".")
 	isEmpty := value.Tag == "!!null" || (value.Value == "" && len(value.Content) == 0)
 	if advice := restrictingKeys[name]; advice != "" && !isEmpty {
-		return fmt.Errorf("line %d: %s is not supported; leave it out: %s", value.Line, name, advice)
+		return fmt.Errorf("line %d: %s is not supported; remove it: %s", value.Line, name, advice)
 	}
 	f.unknown = append(f.unknown, fmt.Sprintf("%.100s", name))
 	return nil

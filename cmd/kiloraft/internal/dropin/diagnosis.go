@@ -25,7 +25,7 @@ func (f *Flags) diagnosis(n *Node) {
 	cfg := tracing.Config{Enabled: true, Address: f.Text("distributed-tracing-address"), SamplingRate: rate,
 		Service: f.Text("distributed-tracing-service-name"), Instance: f.Text("distributed-tracing-instance-id")}
 	if err := cmp.Or(err, cfg.Check()); err != nil {
-		n.warnf("no spans are sent: %v", err)
+		n.warnf("tracing is disabled: %v", err)
 		return
 	}
 	n.Config.Tracing = cfg
@@ -35,7 +35,7 @@ func (f *Flags) diagnosis(n *Node) {
 func (f *Flags) optionalDuration(n *Node, name string) time.Duration {
 	d, err := time.ParseDuration(cmp.Or(f.Text(name), "0"))
 	if err != nil || d < 0 {
-		n.warnf("--%s is ignored: it is %q, and must be a duration, like 300ms", name, f.Text(name))
+		n.warnf("--%s is ignored: it must be a duration such as 300ms, got %q", name, f.Text(name))
 		return 0
 	}
 	return d

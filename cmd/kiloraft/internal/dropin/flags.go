@@ -72,7 +72,8 @@ func Parse(args, environment []string) (*Flags, error) {
 
 func (f *Flags) readArguments(args []string) error {
 	if len(args) > 0 && (args[0] == "gateway" || args[0] == "grpc-proxy") {
-		return fmt.Errorf("there is no %s; give clients the members' URLs, or run that of etcd itself", args[0])
+		return fmt.Errorf("there is no %s command; point clients at the members' URLs, or run it with etcd's binary",
+			args[0])
 	}
 	set := flag.NewFlagSet("etcd", flag.ContinueOnError)
 	set.SetOutput(io.Discard)
@@ -151,10 +152,10 @@ func (f *Flags) refuse(t treatment) (err error) {
 // LogIgnored logs what has no effect. It leaves the values out, because some are passwords.
 func (f *Flags) LogIgnored(log *slog.Logger) {
 	if names := append(f.changed(ignored), f.changed(leftOver)...); len(names) > 0 {
-		log.Info("these flags of etcd have no effect on Kiloraft", "flags", names)
+		log.Info("ignoring etcd flags that have no effect on Kiloraft", "flags", names)
 	}
 	if len(f.unknown) > 0 {
-		log.Warn("these variables or keys of the configuration are unknown, and have no effect", "names", f.unknown)
+		log.Warn("ignoring unknown environment variables or configuration keys", "names", f.unknown)
 	}
 }
 
@@ -186,7 +187,7 @@ func (f *Flags) isEmptied(name string) bool {
 func (f *Flags) number(name string) (int, error) {
 	n, err := strconv.ParseUint(cmp.Or(f.Text(name), strconv.Itoa(math.MaxInt32)), 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("--%s is %q, and must be a number", name, f.Text(name))
+		return 0, fmt.Errorf("--%s must be a number, got %q", name, f.Text(name))
 	}
 	return int(min(n, math.MaxInt32)), nil
 }

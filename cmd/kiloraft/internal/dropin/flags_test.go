@@ -261,8 +261,8 @@ func TestWhatStartsEtcdIsAtMostWarnedOf(t *testing.T) {
 		"--election-timeout 50001":                                  "exceeds the maximum; using 50000",
 		"--max-txn-ops 10000":                                       "[]",
 		"--max-txn-ops 10001":                                       "above Kiloraft's limit of 10000",
-		"--peer-client-cert-auth":                                   "restricts nobody",
-		"--client-cert-auth":                                        "restricts nobody",
+		"--peer-client-cert-auth":                                   "has no effect, as in etcd",
+		"--client-cert-auth":                                        "has no effect, as in etcd",
 		"--initial-advertise-peer-urls http://a:1,http://b:1":       "only the first",
 		"--listen-peer-urls https://localhost:1 --peer-cert-file c": "share a secret",
 	} {

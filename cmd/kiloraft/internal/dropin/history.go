@@ -15,7 +15,7 @@ import (
 func (f *Flags) history(m *member.Config) (err error) {
 	quota := cmp.Or(f.Text("quota-backend-bytes"), "0")
 	if m.QuotaBytes, err = strconv.ParseInt(quota, 0, 64); err != nil {
-		return fmt.Errorf("--quota-backend-bytes is %q, and must be a number of bytes", quota)
+		return fmt.Errorf("--quota-backend-bytes must be a number of bytes, got %q", quota)
 	}
 	if m.QuotaBytes < 0 { // etcd has no quota then
 		m.QuotaBytes = math.MaxInt64
@@ -35,10 +35,10 @@ func compactionPolicy(mode, retention string) (autocompact.Policy, error) {
 	}
 	switch {
 	case mode != "periodic" && mode != "revision":
-		return autocompact.Policy{}, fmt.Errorf("--auto-compaction-mode is %q, and must be periodic or revision", mode)
+		return autocompact.Policy{}, fmt.Errorf("--auto-compaction-mode must be periodic or revision, got %q", mode)
 	case count < 0 || (countErr != nil && periodErr != nil):
-		return autocompact.Policy{}, fmt.Errorf("--auto-compaction-retention is %q, and must be a duration, like 10m, "+
-			"or a number of hours or revisions", retention)
+		return autocompact.Policy{}, fmt.Errorf("--auto-compaction-retention must be a duration such as 10m, "+
+			"or a number of hours or revisions, got %q", retention)
 	case count == 0:
 		return autocompact.Policy{Off: true}, nil
 	case mode == "revision":

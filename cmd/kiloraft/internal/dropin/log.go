@@ -32,7 +32,7 @@ func (f *Flags) Logger(stdout, stderr io.Writer) (log *slog.Logger, flush func()
 func (f *Flags) loggerTo(w io.Writer) (*slog.Logger, error) {
 	level, known := levels[strings.ToLower(f.Text("log-level"))]
 	if !known {
-		return nil, fmt.Errorf("--log-level is %q, and must be debug, info, warn or error", f.Text("log-level"))
+		return nil, fmt.Errorf("--log-level must be debug, info, warn or error, got %q", f.Text("log-level"))
 	}
 	if f.On("debug") {
 		level = slog.LevelDebug
@@ -44,7 +44,7 @@ func (f *Flags) loggerTo(w io.Writer) (*slog.Logger, error) {
 	case "console":
 		return output.WithoutRepeats(slog.NewTextHandler(w, options)), nil
 	}
-	return nil, fmt.Errorf("--log-format is %q, and must be json or console", f.Text("log-format"))
+	return nil, fmt.Errorf("--log-format must be json or console, got %q", f.Text("log-format"))
 }
 
 func (f *Flags) openOutputs(stdout, stderr io.Writer) (io.Writer, error) {

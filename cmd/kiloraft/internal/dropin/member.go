@@ -96,7 +96,7 @@ func (f *Flags) member(i datadir.Intent) (*member.Config, error) {
 	switch {
 	case i.Fulfilled:
 	case !m.Existing && i.State != "new":
-		return nil, fmt.Errorf("--initial-cluster-state is %q, and must be new or existing", i.State)
+		return nil, fmt.Errorf("--initial-cluster-state must be new or existing, got %q", i.State)
 	case !slices.ContainsFunc(m.InitialCluster, func(p member.Peer) bool { return p.Name == m.ListedName() }):
 		return nil, fmt.Errorf("--initial-cluster lacks this member; add %s=%s, or correct --name", m.Name, m.PeerURLs[0])
 	}
@@ -128,7 +128,7 @@ func (n *Node) chooseAutoTLS(hosts []string) (certFile, keyFile string) {
 		if err == nil {
 			return certFile, keyFile
 		}
-		n.warnf("--auto-tls makes a new certificate in place of etcd's: %v", err)
+		n.warnf("--auto-tls is generating a new certificate because etcd's cannot be reused: %v", err)
 	}
 	n.selfSignedFor = hosts
 	return own, own

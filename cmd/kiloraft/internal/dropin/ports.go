@@ -32,7 +32,7 @@ func (f *Flags) peerPort(n *Node) error {
 		return fmt.Errorf("--listen-peer-urls: %w", err)
 	}
 	if len(c.Member.PeerURLs) > 1 {
-		n.warnf("members call only the first peer URL, %s, also while it is out of reach", own)
+		n.warnf("members connect only to the first peer URL, %s, even when it is unreachable", own)
 	}
 	c.Listen, c.Member.LocalAddr = listen.Host, f.localAddr(n)
 	if listen.Port() == "0" || own == defaultPeerURL { // nobody has checked that the default leads here
@@ -55,7 +55,7 @@ func (f *Flags) peerPort(n *Node) error {
 		f.warnOfPlaintext(n, "listen-peer-urls", peerRestrictions)
 	case restriction >= 0:
 		return fmt.Errorf("--%s needs an https:// URL in --listen-peer-urls, with --peer-cert-file, --peer-key-file "+
-			"and --peer-trusted-ca-file; give these, or leave the flag out", peerRestrictions[restriction])
+			"and --peer-trusted-ca-file; set these, or remove the flag", peerRestrictions[restriction])
 	case secure && p.CertFile == "" && !f.On("peer-auto-tls"):
 		return errors.New("an https:// peer URL needs --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, " +
 			"or else --peer-auto-tls alone")
@@ -64,8 +64,8 @@ func (f *Flags) peerPort(n *Node) error {
 	}
 	c.Peers = &certs.PeerConfig{SecretFile: n.dir.File(certs.SecretName)}
 	if c.Member.Remote {
-		n.warnf("without --peer-trusted-ca-file and https://, whoever listens at a member's peer URL can join as " +
-			"that member, and gets all keys; to change that later, all members must stop together")
+		n.warnf("without --peer-trusted-ca-file and https://, anyone listening at a member's peer URL can join " +
+			"as that member and read all keys; changing this later requires stopping all members at once")
 	}
 	return nil
 }
@@ -111,7 +111,7 @@ func (f *Flags) localAddr(n *Node) netip.Addr {
 func (f *Flags) warnOfPlaintext(n *Node, urlsFlag string, restrictions []string) {
 	for _, name := range restrictions {
 		if f.isChanged(name) {
-			n.warnf("--%s restricts nobody, as in etcd: --%s has no https:// URL", name, urlsFlag)
+			n.warnf("--%s has no effect, as in etcd: --%s has no https:// URL", name, urlsFlag)
 		}
 	}
 }

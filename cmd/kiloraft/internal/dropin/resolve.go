@@ -70,7 +70,7 @@ func (f *Flags) matchList(ctx context.Context, i *datadir.Intent) error {
 // discover reads the list from SRV records. These have no names, so each member is named by its address.
 func (f *Flags) discover(ctx context.Context, i *datadir.Intent) error {
 	if f.Given("initial-cluster") {
-		return errors.New("--discovery-srv contradicts --initial-cluster; leave one out")
+		return errors.New("--discovery-srv conflicts with --initial-cluster; set only one")
 	}
 	urls, err := f.lookUpMembers(ctx, i.PeerURLs)
 	var entries, own []string

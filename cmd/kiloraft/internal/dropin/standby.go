@@ -27,8 +27,8 @@ func (f *Flags) readStandbyVariables(variables map[string]string) error {
 func (f *Flags) standby(n *Node) error {
 	n.Config.Standby = f.On("standby")
 	if n.Config.Standby && n.state == datadir.Etcd {
-		return fmt.Errorf("--standby needs an empty data directory, and %s has etcd's data; give another --data-dir, "+
-			"or leave --standby out to take that data over and serve it", n.dir)
+		return fmt.Errorf("--standby needs an empty data directory, but %s has etcd's data; set another --data-dir, "+
+			"or remove --standby to take over that data and serve it", n.dir)
 	}
 	return nil
 }
@@ -37,10 +37,10 @@ func (f *Flags) standby(n *Node) error {
 func (r *report) checkStandby(n *Node) {
 	switch {
 	case n.saved.Fulfilled:
-		r.add("standby", "--standby changes nothing: %s has a cluster, which serves unless it is a standby", n.dir)
+		r.add("standby", "--standby has no effect: %s belongs to an existing cluster, which keeps its role", n.dir)
 	case n.Config.Member.Existing:
-		r.add("standby", "--standby changes nothing: the member joins a cluster, which serves unless it is a standby")
+		r.add("standby", "--standby has no effect: the member is joining an existing cluster, which keeps its role")
 	default:
-		r.add("standby", "a new cluster is a standby; all members of --initial-cluster need --standby")
+		r.add("standby", "a new cluster will be a standby; set --standby on all members of --initial-cluster")
 	}
 }

@@ -47,13 +47,13 @@ func TestStandbyLeavesEtcdsDataAlone(t *testing.T) {
 			t.Errorf("%q is missing in\n%s%v", want, &out, err)
 		}
 	}
-	check("a new cluster is a standby")
+	check("a new cluster will be a standby")
 	dir := datadir.Dir("default.etcd")
 	if err := datadir.WriteFile(dir.Database(), []byte("etcd's keys")); err != nil {
 		t.Fatal(err)
 	}
 	check("refused   --standby needs an empty data directory")
-	if _, err := translate("--standby"); err == nil || !strings.Contains(err.Error(), "leave --standby out") {
+	if _, err := translate("--standby"); err == nil || !strings.Contains(err.Error(), "remove --standby") {
 		t.Errorf("got %v", err)
 	}
 	if files, _ := os.ReadDir(dir.File("")); len(files) != 1 {

@@ -102,17 +102,17 @@ var table = []row{
 		"snapshot-catchup-entries max-snapshots max-wals raft-read-timeout raft-write-timeout " +
 		"strict-reconfig-check?", "raft needs no tuning, and changes of members are always checked"},
 	{ignored, "backend-batch-interval backend-batch-limit backend-bbolt-freelist-type compaction-batch-limit " +
-		"compaction-sleep-interval bootstrap-defrag-threshold-megabytes memory-mlock?", "there is no bbolt"},
+		"compaction-sleep-interval bootstrap-defrag-threshold-megabytes memory-mlock?", "Kiloraft does not use bbolt"},
 	{ignored, "unsafe-no-fsync?", "writes are always synced"},
 	{ignored, "initial-corrupt-check? corrupt-check-time compact-hash-check-enabled? " +
 		"compact-hash-check-time enable-lease-checkpoint? enable-lease-checkpoint-persist? downgrade-check-time " +
 		"txn-mode-write-with-shared-buffer? stop-grpc-service-on-defrag?",
-		"these switch parts of etcd"},
+		"the flag controls etcd internals that Kiloraft does not have"},
 	{ignored, "max-concurrent-streams socket-reuse-port? socket-reuse-address?",
-		"connections have Kiloraft's own bounds"},
-	{ignored, "cors", "pages of other origins are always refused"},
+		"Kiloraft applies its own connection limits"},
+	{ignored, "cors", "cross-origin requests are always rejected"},
 	{ignored, "bcrypt-cost self-signed-cert-validity client-cert-file client-key-file",
-		"the cost of hashes is fixed, and the gateway needs no certificate"},
+		"the password hashing cost is fixed, and the gateway needs no certificate"},
 	{ignored, "metrics", "all metrics are served, as with extensive; so the alert etcdGRPCRequestsSlow can fire"},
 	{ignored, "logger log-package-levels enable-log-rotation? log-rotation-config-json",
 		"there is one logger, and it appends; rotate with copytruncate"},
@@ -120,15 +120,15 @@ var table = []row{
 		"discovery-keepalive-time discovery-keepalive-timeout discovery-insecure-transport? " +
 		"discovery-insecure-skip-tls-verify? discovery-cert discovery-key discovery-cacert discovery-user " +
 		"discovery-password proxy-failure-wait proxy-refresh-interval proxy-dial-timeout proxy-write-timeout " +
-		"proxy-read-timeout", "they tune what is refused"},
+		"proxy-read-timeout", "the flag tunes an unsupported feature"},
 	{ignored, "cluster-active-size cluster-remove-delay cluster-sync-interval config force? max-result-buffer " +
 		"max-retry-attempts peer-heartbeat-interval peer-election-timeout retry-interval snapshot? v? vv? " +
-		"test.coverprofile test.outputdir", "etcd ignores them, too"},
-	{ignored, "enable-v2? enable-v2v3", "requests of the API v2 fail"},
+		"test.coverprofile test.outputdir", "etcd ignores it too"},
+	{ignored, "enable-v2? enable-v2v3", "v2 API requests fail"},
 
-	{refused, "host-whitelist=*", "requests of browsers are checked against the advertised hosts; leave the flag out"},
+	{refused, "host-whitelist=*", "browser requests are checked against the advertised hosts; remove the flag"},
 	{leftOver, "discovery discovery-endpoints discovery-token", "use --initial-cluster or --discovery-srv"},
-	{refused, "proxy=off", "give clients the members' URLs, or run etcd's grpc-proxy"},
+	{refused, "proxy=off", "point clients at the members' URLs, or run etcd's grpc-proxy"},
 }
 
 // definition is one flag of the table.

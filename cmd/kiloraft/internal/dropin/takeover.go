@@ -34,7 +34,7 @@ func (f *Flags) takeOver(ctx context.Context, n *Node, log *slog.Logger) (err er
 	}
 	files, own := n.etcd, n.etcd.OwnURLs()
 	if files.HasV2Keys {
-		n.warnf("clients have written keys by etcd's API v2; these are not taken over, and that API is not served")
+		n.warnf("etcd has keys written through the v2 API; Kiloraft does not take over these keys or serve that API")
 	}
 	if !f.Given("initial-advertise-peer-urls") {
 		n.intent.PeerURLs = strings.Join(own, ",")

@@ -112,7 +112,7 @@ func (f *Flags) settings() (map[string]string, error) {
 	} {
 		d, err := time.ParseDuration(cmp.Or(s.value, "0"))
 		if err != nil || d < 0 {
-			return nil, fmt.Errorf("%s is %q, and must be a duration, like 10m", s.flag, s.value)
+			return nil, fmt.Errorf("%s must be a duration such as 10m, got %q", s.flag, s.value)
 		}
 		if bounds, _ := catalog.FindSetting(s.name); d > 0 {
 			d = min(max(d, time.Duration(bounds.Min)), time.Duration(bounds.Max))
@@ -128,7 +128,7 @@ func (f *Flags) limits(n *Node) (err error) {
 		value, invalid := f.number(name)
 		err = errors.Join(err, invalid)
 		if f.Given(name) && value > most {
-			n.warnf("--%s is above Kiloraft's limit of %d; a request that needs more fails", name, most)
+			n.warnf("--%s is above Kiloraft's limit of %d; requests that exceed this limit will fail", name, most)
 		}
 		return value
 	}

@@ -116,7 +116,7 @@ func addCADirFlag(cc *cli.Context, cmd *cobra.Command, r *certs.Request) {
 // createCert creates a certificate in --certs-dir and prints what it has created.
 func createCert(cc *cli.Context, kind string, r *certs.Request, create func() (certs.Created, error)) error {
 	if r.Dir == "" {
-		return cli.Usagef("--certs-dir is missing: the folder for the certificates")
+		return cli.Usagef("--certs-dir is missing; set it to the directory for the certificates")
 	}
 	c, err := create()
 	if err != nil {

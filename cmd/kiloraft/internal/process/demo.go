@@ -52,11 +52,11 @@ func demoCommand(cc *cli.Context) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case d.nodeCount < 1 || d.nodeCount > maxDemoNodes:
-				return cli.Usagef("--nodes: it is %d and must be between 1 and %d", d.nodeCount, maxDemoNodes)
+				return cli.Usagef("--nodes: must be between 1 and %d, got %d", maxDemoNodes, d.nodeCount)
 			case d.shards < 1 || d.shards > maxInitialShards:
-				return cli.Usagef("--shards: it is %d and must be between 1 and %d", d.shards, maxInitialShards)
+				return cli.Usagef("--shards: must be between 1 and %d, got %d", maxInitialShards, d.shards)
 			case cmd.Flags().Changed("exec") && strings.TrimSpace(d.command) == "":
-				return cli.Usagef("--exec: it is empty")
+				return cli.Usagef("--exec: must not be empty")
 			}
 			d.Context = cc
 			// Scripts may rely on the default number of shards.
@@ -109,7 +109,7 @@ func (d *demo) run(ctx context.Context) (err error) {
 	if err = d.createCerts(); err != nil {
 		return err
 	}
-	d.printf("kiloraft demo: %s, %s, everything in a temporary folder (removed at the end)\n\n",
+	d.printf("kiloraft demo: %s, %s, data in a temporary directory (removed on exit)\n\n",
 		words.Plural(uint64(d.nodeCount), "node"), words.Plural(uint64(d.shards), "shard"))
 	status, err := d.start(ctx)
 	if err != nil {
@@ -250,7 +250,7 @@ func (d *demo) printInstructions(status *kiloraftpb.StatusResponse) {
 	}
 	d.printf("\nThe console: %s://%s/console/\n", scheme, d.nodes[0].address)
 	if d.secure {
-		d.printf("A browser needs the file ca.crt as an authority, and the certificate that this command makes:\n"+
+		d.printf("In your browser, trust ca.crt as a CA and import the client certificate that this command creates:\n"+
 			"  openssl pkcs12 -export -in %[1]s.crt -inkey %[1]s.key -out %[1]s.p12\n", filepath.Join(d.certsDir(), "client."+demoClient))
 	}
 	d.printf(`

@@ -114,7 +114,7 @@ func TestDemoInATerminalStartsWithOneShard(t *testing.T) {
 
 func TestDemoUntilInterrupted(t *testing.T) {
 	r := interruptDemo(t, "Ctrl-C stops the cluster.", cli.ExitDone)
-	r.Succeeds(t, "kiloraft demo: 3 nodes, 8 shards, everything in a temporary folder (removed at the end)\n\n  node 1  127.0.0.1:",
+	r.Succeeds(t, "kiloraft demo: 3 nodes, 8 shards, data in a temporary directory (removed on exit)\n\n  node 1  127.0.0.1:",
 		"\n  node 3  127.0.0.1:", "0 leaders\n", "1 leader\n", "The console: http://127.0.0.1:", "/console/\n", "export KILORAFT_ENDPOINTS=127.0.0.1:", "kv put hello world\n", "\n  etcdctl --endpoints 127.0.0.1:")
 }
 

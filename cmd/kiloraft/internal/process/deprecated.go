@@ -24,7 +24,7 @@ func checkInitialShards(cc *cli.Context, start *cobra.Command, c *server.Config)
 		return nil
 	}
 	if c.InitialShards < 1 || c.InitialShards > maxInitialShards {
-		return cli.Usagef("--initial-shards: it is %d and must be between 1 and %d", c.InitialShards, maxInitialShards)
+		return cli.Usagef("--initial-shards: must be between 1 and %d, got %d", maxInitialShards, c.InitialShards)
 	}
 	warning := "--initial-shards is deprecated: it creates a new, empty cluster whenever the store is empty, so a supervisor that restarts this node " +
 		"after its disk was lost creates a second cluster; remove the flag, and create a cluster once with `kiloraft init --shards N`"

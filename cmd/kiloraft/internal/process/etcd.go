@@ -83,7 +83,7 @@ func runAsEtcd(ctx context.Context, cc *cli.Context, flags *dropin.Flags,
 	if err := readOwnFlags(flags, c); err != nil {
 		return err
 	}
-	log.Info("Kiloraft runs in place of etcd", "version", c.Version, "name", c.Member.Name, "data-dir", flags.Dir())
+	log.Info("starting Kiloraft in place of etcd", "version", c.Version, "name", c.Member.Name, "data-dir", flags.Dir())
 	flags.LogIgnored(log)
 	for _, text := range node.Warnings {
 		log.Warn(text)
@@ -93,9 +93,9 @@ func runAsEtcd(ctx context.Context, cc *cli.Context, flags *dropin.Flags,
 	}
 	c.Bound = func(address string) {
 		if reach, err := node.SaveCommandFlags(address); err != nil {
-			log.Warn("Kiloraft's commands will not find this member", "err", err)
+			log.Warn("Kiloraft's commands will not find this member automatically", "err", err)
 		} else {
-			log.Info("Kiloraft's commands reach this member", "like", "kiloraft status "+reach)
+			log.Info("Kiloraft's commands can connect to this member", "like", "kiloraft status "+reach)
 		}
 	}
 	supervisor := findSystemd(cc, log)
@@ -104,7 +104,7 @@ func runAsEtcd(ctx context.Context, cc *cli.Context, flags *dropin.Flags,
 	}
 	c.Ready = func(storage.Identity) {
 		if err := node.Fulfil(); err != nil {
-			log.Warn("the next start checks the flags --initial-* again", "err", err)
+			log.Warn("failed to record this start; the next one will check the --initial-* flags again", "err", err)
 		}
 		log.Info("ready to serve client requests")
 		supervisor.ready()

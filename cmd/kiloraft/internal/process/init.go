@@ -43,9 +43,9 @@ func initCommand(cc *cli.Context) *cobra.Command {
 		RunE: cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
 			switch {
 			case len(c.Endpoints) != 1:
-				return cli.Usagef("--endpoints: name one node, not %d: that node creates the cluster, and the others join it", len(c.Endpoints))
+				return cli.Usagef("--endpoints: pass one node, not %d; that node bootstraps the cluster and the others join it", len(c.Endpoints))
 			case shards < 1 || shards > maxInitialShards:
-				return cli.Usagef("--shards: it is %d and must be between 1 and %d", shards, maxInitialShards)
+				return cli.Usagef("--shards: must be between 1 and %d, got %d", maxInitialShards, shards)
 			}
 			if err := checkFoundingVersion(ctx, c, version); err != nil {
 				return err
@@ -75,7 +75,7 @@ func initCommand(cc *cli.Context) *cobra.Command {
 				}
 			}
 			if standby {
-				cc.PrintMessage("The cluster is a standby. `kiloraft standby run --from SOURCE` fills it.")
+				cc.PrintMessage("The cluster is a standby. Start replication: `kiloraft standby run --from SOURCE`")
 			}
 			return cc.PrintLine(initRecord{Cluster: cluster.String(), Node: r.GetNodeId(), Shards: shards, ClusterVersion: api.ToClusterVersion(r.GetClusterVersion())},
 				"created cluster %v with %s; other nodes join it with --join %s", cluster, words.Plural(uint64(shards), "shard"), c.Endpoints[0])
@@ -95,7 +95,7 @@ func initCommand(cc *cli.Context) *cobra.Command {
 func checkFoundingStandby(ctx context.Context, c *connection.Conn) error {
 	newest, err := newestVersionOfNode(ctx, c)
 	if err == nil && newest < clusterversion.V9 {
-		return fmt.Errorf("--standby needs cluster version 9, and the node supports up to %s; start it with a newer binary",
+		return fmt.Errorf("--standby needs cluster version 9, but the node supports up to %s; start it with a newer binary",
 			newest.Describe())
 	}
 	return err
@@ -109,11 +109,11 @@ func checkFoundingVersion(ctx context.Context, c *connection.Conn, number uint32
 		return nil
 	}
 	if _, known := clusterversion.Lookup(version); !known || version > clusterversion.Newest {
-		return cli.Usagef("--cluster-version: it is %d, and this program supports 1 to %s", version, clusterversion.Newest.Describe())
+		return cli.Usagef("--cluster-version: got %d, but this binary supports 1 to %s", version, clusterversion.Newest.Describe())
 	}
 	newest, err := newestVersionOfNode(ctx, c)
 	if err == nil && newest < version {
-		return fmt.Errorf("--cluster-version: it is %d, and the node supports cluster versions up to %s; start it with a newer binary", version, newest.Describe())
+		return fmt.Errorf("--cluster-version: got %d, but the node supports cluster versions up to %s; start it with a newer binary", version, newest.Describe())
 	}
 	return err
 }
@@ -124,11 +124,11 @@ func checkFoundingReplicas(ctx context.Context, c *connection.Conn, replicas uin
 		return nil
 	}
 	if _, err := catalog.ReplicasRecord(int(replicas)); err != nil {
-		return cli.Usagef("--replicas: it is %d and must be 3, 5 or 7", replicas)
+		return cli.Usagef("--replicas: must be 3, 5 or 7, got %d", replicas)
 	}
 	newest, err := newestVersionOfNode(ctx, c)
 	if err == nil && newest < clusterversion.V8 {
-		return fmt.Errorf("--replicas needs cluster version 8, and the node supports up to %s; start it with a newer binary",
+		return fmt.Errorf("--replicas needs cluster version 8, but the node supports up to %s; start it with a newer binary",
 			newest.Describe())
 	}
 	return err

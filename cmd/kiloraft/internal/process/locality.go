@@ -34,7 +34,7 @@ func parseLocality(log *slog.Logger, values ...string) (shard.Locality, error) {
 	}
 	text := strings.Join(tiers, ",")
 	if key := keyOf(text); len(tiers) == 1 && key != "" && text == key+"=" {
-		log.Warn("--locality has no value, so placement does not know where this node is", "locality", text)
+		log.Warn("--locality has no value, so this node's location is unknown to replica placement", "locality", text)
 		return "", nil
 	}
 	locality, err := shard.ParseLocality(text)

@@ -126,13 +126,13 @@ func completeStartConfig(cc *cli.Context, c *server.Config) (err error) {
 	}
 	switch {
 	case c.Store == "":
-		return cli.Usagef("--store is missing: the folder of the node's data")
+		return cli.Usagef("--store is missing; set it to the node's data directory")
 	case !c.Insecure && c.CertsDir == "":
-		return cli.Usagef("give --certs-dir, the folder of the node's certificates (`kiloraft cert` creates them), or --insecure to serve plaintext on loopback addresses")
+		return cli.Usagef("pass --certs-dir with the node's certificate directory (see `kiloraft cert`), or --insecure to serve plaintext on loopback addresses")
 	case c.Insecure && c.CertsDir != "":
-		return cli.Usagef("give --certs-dir or --insecure, not both")
+		return cli.Usagef("pass --certs-dir or --insecure, not both")
 	case c.MemoryBytes < minMemory:
-		return cli.Usagef("--memory: it is %s and must be at least %s", words.Size(uint64(max(c.MemoryBytes, 0))), words.Size(minMemory))
+		return cli.Usagef("--memory: must be at least %s, got %s", words.Size(minMemory), words.Size(uint64(max(c.MemoryBytes, 0))))
 	}
 	if err := c.Tracing.Check(); err != nil {
 		return cli.Usagef("%v", err)
@@ -162,8 +162,8 @@ func completeStartConfig(cc *cli.Context, c *server.Config) (err error) {
 func foundAlone(c *server.Config) error {
 	own := cmp.Or(c.Advertise, c.Listen)
 	if slices.ContainsFunc(c.Join, func(address string) bool { return address != own }) {
-		return cli.Usagef("--init-alone is for a cluster of one node, and --join names another; " +
-			"remove it from all nodes, the first one too (with Helm: helm upgrade --set replicas=3)")
+		return cli.Usagef("--init-alone is for a single-node cluster, but --join lists another node; " +
+			"remove --init-alone from all nodes, including the first (with Helm: helm upgrade --set replicas=3)")
 	}
 	c.Join = nil
 	return nil

@@ -49,17 +49,17 @@ var otherEtcdFlags = []struct {
 	names   []string
 	instead string
 }{
-	{[]string{"data-dir", "wal-dir"}, "--store names a new folder, and `kiloraft import etcd` copies etcd's data"},
-	{[]string{"name", "initial-cluster-state", "initial-cluster-token"}, "leave it out: a node gets its number and its cluster by itself"},
-	{[]string{"initial-cluster"}, "--join names the other nodes, as host:port"},
-	{[]string{"listen-peer-urls"}, "--listen names the address for other nodes, as host:port"},
-	{[]string{"initial-advertise-peer-urls"}, "--advertise names the address for other nodes, as host:port"},
+	{[]string{"data-dir", "wal-dir"}, "set --store to a new directory, and copy etcd's data with `kiloraft import etcd`"},
+	{[]string{"name", "initial-cluster-state", "initial-cluster-token"}, "omit it: node and cluster IDs are assigned automatically"},
+	{[]string{"initial-cluster"}, "list the other nodes in --join, as host:port"},
+	{[]string{"listen-peer-urls"}, "set the peer address with --listen, as host:port"},
+	{[]string{"initial-advertise-peer-urls"}, "set the advertised address with --advertise, as host:port"},
 	{[]string{"peer-cert-file", "peer-key-file", "peer-trusted-ca-file", "peer-client-cert-auth", "peer-auto-tls"},
-		"--certs-dir has the certificates between nodes, which `kiloraft cert` creates"},
-	{[]string{"auto-tls"}, "give --cert-file and --key-file; node.crt and node.key of `kiloraft cert` will do"},
-	{[]string{"listen-metrics-urls"}, "--http names the address for metrics and health checks, as host:port"},
-	{[]string{"auth-token", "auth-token-ttl"}, "all nodes accept a token, and the setting auth.token_ttl says for how long it may be unused"},
-	{[]string{"auto-compaction-mode", "auto-compaction-retention"}, "the setting kv.retention says how long history is kept"},
+		"create peer certificates with `kiloraft cert`, and pass --certs-dir"},
+	{[]string{"auto-tls"}, "pass --cert-file and --key-file, such as node.crt and node.key from `kiloraft cert`"},
+	{[]string{"listen-metrics-urls"}, "serve metrics and health checks with --http, as host:port"},
+	{[]string{"auth-token", "auth-token-ttl"}, "tokens are valid on all nodes; set their idle timeout with the auth.token_ttl setting"},
+	{[]string{"auto-compaction-mode", "auto-compaction-retention"}, "set how long history is kept with the kv.retention setting"},
 }
 
 // explainEtcdFlag adds to the error about an unknown flag of etcd what takes its place.

@@ -34,7 +34,8 @@ func (s systemd) startProgress(pending error) {
 	}
 	message := "STATUS=" + strings.ReplaceAll(pending.Error(), "\n", " ")
 	if errors.Is(pending, describe.ErrStalled) {
-		s.log.Warn("systemd no longer waits for this node, which is not ready; stop no other node", "err", pending)
+		s.log.Warn("this node is not ready, but systemd is no longer waiting for it; do not stop any other node",
+			"err", pending)
 		message = "READY=1\n" + message
 	}
 	s.notify(message)
@@ -61,6 +62,6 @@ func (s systemd) notify(message string) {
 		err = cmp.Or(err, conn.Close())
 	}
 	if err != nil {
-		s.log.Warn("systemd was not notified", "notification", message, "err", err)
+		s.log.Warn("failed to notify systemd", "notification", message, "err", err)
 	}
 }
