@@ -95,7 +95,7 @@ func (o *Options) cleanEndpoints() error {
 		return errNoEndpoints()
 	}
 	for _, err := range malformed {
-		o.log().Warn("a malformed endpoint is skipped", "err", err)
+		o.log().Warn("skipping a malformed endpoint", "err", err)
 	}
 	o.Endpoints = nil
 	for _, a := range parsed {

@@ -104,7 +104,7 @@ func (w *applyWork) createChildren() {
 		switch {
 		case err != nil && h.closed.Load():
 		case err != nil:
-			h.log.Error("a split's child cannot be started, and will be with the next start of the node", "shard", uint64(c.id), "error", err)
+			h.log.Error("failed to start the new replica after a split; restart the node to start it", "shard", uint64(c.id), "error", err)
 		case c.group != nil:
 			child.pushSplitState(campaign)
 		case campaign:

@@ -216,6 +216,6 @@ func (c *Config) setDefaults() {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	if log := c.Logger; c.OnForgotten == nil {
-		c.OnForgotten = func(e *ForgottenError) { log.Error("the store has lost what it had synced", "error", e) }
+		c.OnForgotten = func(e *ForgottenError) { log.Error("the store has lost synced writes", "error", e) }
 	}
 }

@@ -51,7 +51,7 @@ func (g *Group) leaveJoint() {
 	m := &shard.MembershipChange{Shard: g.shard, Epoch: d.Epoch, Changes: []shard.Change{{Kind: shard.LeaveJoint}}}
 	g.proposeMembership(term, m, func(err error) {
 		if err != nil {
-			g.host.log.Info("a joint configuration is not left yet", "shard", uint64(g.shard), "error", err)
+			g.host.log.Info("cannot leave the joint configuration yet", "shard", uint64(g.shard), "error", err)
 		}
 	})
 }

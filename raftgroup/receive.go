@@ -97,7 +97,7 @@ func (h *Host) receiver(node shard.NodeID, e *envelope) *Group {
 		if g, err = h.create(e.shard, e.to, false); errors.Is(err, ErrRemoved) || errors.Is(err, shard.ErrUnavailable) {
 			return nil // the message is old, or a split is about to create the replica
 		} else if err != nil {
-			h.log.Warn("a replica could not be created", "shard", uint64(e.shard), "replica", uint64(e.to), "error", err)
+			h.log.Warn("failed to create a replica", "shard", uint64(e.shard), "replica", uint64(e.to), "error", err)
 			return nil
 		}
 	}

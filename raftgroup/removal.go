@@ -212,7 +212,7 @@ func (h *Host) eraseReplica(g *Group, nextAllowed shard.ReplicaID) bool {
 	b := h.engine.NewBatch()
 	if err := h.engine.StageRemoval(b, g.shard, nextAllowed); err != nil {
 		b.Close()
-		h.log.Error("a removed replica's data cannot be deleted", "shard", uint64(g.shard), "replica", uint64(g.replica), "error", err)
+		h.log.Error("failed to delete a removed replica's data", "shard", uint64(g.shard), "replica", uint64(g.replica), "error", err)
 		return false // it stays stopped, and is tried again after the next start
 	}
 	if h.engine.Commit(b) != nil {

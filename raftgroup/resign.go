@@ -71,7 +71,7 @@ func (s *nodeSupport) resigns(nodes []shard.NodeID, now time.Duration) bool {
 			}
 			*r = resignation{left: resignFor, pause: min(max(2*r.pause, resignPauseMin), resignPauseMax)}
 			s.h.stats.resignations.Add(1)
-			s.h.log.Warn("most other nodes answer late again and again, so this one gives up its leaders; check its network")
+			s.h.log.Warn("most peers are repeatedly slow to respond, so this node gives up its leaders; check its network")
 		}
 	}
 	resigned := r.left > 0

@@ -90,13 +90,13 @@ func (s *setAside) run() {
 	next := setAsideDelay
 	switch {
 	case err != nil:
-		h.log.Error("replicas that are in quarantine, or that a recovery has removed, keep their data in the store, "+
-			"because it cannot be set aside", "error", err)
+		h.log.Error("failed to set aside a copy of the store; keeping the data of replicas that are quarantined "+
+			"or were removed by a recovery", "error", err)
 		next = setAsideBackoff
 	case len(groups) == 0:
-		h.log.Warn("a replica that differs from others is replaced; the store as it was before is set aside", "copy", dir)
+		h.log.Warn("replacing a replica that differs from the others; a copy of the store was set aside first", "copy", dir)
 	default:
-		h.log.Warn("a recovery has removed replicas of this node; the store as it was before is set aside", "replicas", len(groups), "copy", dir)
+		h.log.Warn("a recovery removed replicas from this node; a copy of the store was set aside first", "replicas", len(groups), "copy", dir)
 		for _, g := range groups {
 			g.removal.copied.Store(true) // the next tick erases the replica
 		}

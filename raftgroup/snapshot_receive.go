@@ -145,7 +145,7 @@ func (k *snapshotSink) Add(chunk []byte) error {
 		return err
 	}
 	h.diskFullUntil.Store(int64(h.env.Now() + diskFullPause))
-	h.log.Error("a snapshot cannot be written, and is refused", "shard", uint64(k.g.shard), "error", err)
+	h.log.Error("cannot write a snapshot to disk; rejecting it", "shard", uint64(k.g.shard), "error", err)
 	return fmt.Errorf("the disk of node %d: %w: %w", h.cfg.Node, err, shard.ErrBusy)
 }
 
@@ -244,7 +244,7 @@ func (s *incomingSnapshot) close(r *receivedSnapshot) {
 		r.releaseSpan()
 	}
 	if err := r.data.Close(); err != nil {
-		s.g.host.log.Warn("a received snapshot could not be removed", "shard", uint64(s.g.shard), "error", err)
+		s.g.host.log.Warn("failed to delete a received snapshot", "shard", uint64(s.g.shard), "error", err)
 	}
 	s.release(r.large)
 }

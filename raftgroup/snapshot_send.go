@@ -189,7 +189,8 @@ func (d *snapshotDelivery) finish(err error) {
 				d.deliveredAt = max(g.clock, 1)
 				return
 			}
-			g.host.log.Info("a snapshot was not sent", "shard", uint64(g.shard), "to", uint64(d.replica), "error", err)
+			g.host.log.Info("failed to send a snapshot", "shard", uint64(g.shard), "to", uint64(d.replica),
+				"error", err)
 			s := &g.outgoingSnapshots
 			s.deliveries = slices.DeleteFunc(s.deliveries, func(o *snapshotDelivery) bool { return o == d })
 			g.raft.ReportSnapshot(uint64(d.replica), raft.SnapshotFailure)

@@ -12,7 +12,8 @@ func (g *Group) fail(err error) {
 	if g.stopped != nil {
 		return
 	}
-	g.host.log.Error("a replica stopped", "shard", uint64(g.shard), "replica", uint64(g.replica), "error", err)
+	g.host.log.Error("a replica failed and has stopped", "shard", uint64(g.shard), "replica", uint64(g.replica),
+		"error", err)
 	g.stop(fmt.Errorf("%w: %w", shard.ErrStopped, err), shard.ErrStopped)
 	g.machine.Stopped(g.stopped)
 }

@@ -196,7 +196,7 @@ func (r *Router) handshakeReceived(conn *connection, h shard.ServerHandshake) {
 		if r.relaying.dialer != nil {
 			level = slog.LevelDebug
 		}
-		r.log.Log(context.Background(), level, "an address leads to another node", "address", n.address, "node", n.id, "cluster", r.cluster, "answered_node", h.Node, "answered_cluster", h.Cluster)
+		r.log.Log(context.Background(), level, "found an unexpected node at an address", "address", n.address, "node", n.id, "cluster", r.cluster, "answered_node", h.Node, "answered_cluster", h.Cluster)
 		r.disconnect(conn, errOtherNode)
 		r.refresh()
 		return

@@ -42,7 +42,7 @@ var (
 	errNotInCluster   = errors.New("the node belongs to no cluster yet")
 	errAddressChanged = errors.New("the node has a new address")
 	errNoHandshake    = errors.New("the node did not complete the handshake in time")
-	errOtherNode      = errors.New("the address leads to another node")
+	errOtherNode      = errors.New("a different node is listening at this address")
 )
 
 func (d *discovery) init(r *Router) {

@@ -87,7 +87,7 @@ type connectionLostError struct {
 }
 
 func (e *connectionLostError) Error() string {
-	return fmt.Sprintf("the connection to node %d (%s) broke before the answer arrived (%v)", e.node, e.address, e.cause)
+	return fmt.Sprintf("the connection to node %d (%s) was lost before the response arrived (%v)", e.node, e.address, e.cause)
 }
 
 // undeterminedError: a write ended with cause, and an earlier attempt whose answer is lost may

@@ -41,7 +41,7 @@ const (
 	healthPause = 3 * time.Second
 )
 
-var errNoAnswer = errors.New("the node does not answer")
+var errNoAnswer = errors.New("the node is not responding")
 
 // frameOffered watches a connection on which something is sent. asks: the frame calls for a response.
 func (r *Router) frameOffered(conn *connection, asks bool) {

@@ -54,7 +54,7 @@ func (r *Router) listen() {
 func (r *Router) noticeReceived(conn *connection, frame []byte) {
 	notice, err := shard.DecodeNotice(frame)
 	if err != nil {
-		r.log.Error("a node sent a notice that does not decode", "node", conn.node.id, "address", conn.node.address, "error", err)
+		r.log.Error("cannot decode a notice from a node", "node", conn.node.id, "address", conn.node.address, "error", err)
 		r.disconnect(conn, err)
 		return
 	}

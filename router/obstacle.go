@@ -7,7 +7,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-const metaShardName = "the meta shard, which knows where the keys are,"
+const metaShardName = "the meta shard (needed to locate keys)"
 
 // obstacle says what keeps a request from being served, as far as the router can tell, or returns "". The
 // error of the last attempt says little: a request that waits for its route has made none, and the one
@@ -36,9 +36,9 @@ func (r *Router) obstacle(q *Request) string {
 		return ""
 	}
 	if err := r.directory.lookups[0].scan.lastError; err != nil {
-		return fmt.Sprintf("%s does not serve: %v", metaShardName, err)
+		return fmt.Sprintf("%s is unavailable: %v", metaShardName, err)
 	}
-	return metaShardName + " has not answered"
+	return metaShardName + " has not responded"
 }
 
 // shardObstacle names the voters of a shard that the router cannot reach, if that matters: they are half of
@@ -63,11 +63,11 @@ func (r *Router) shardObstacle(route *Route) string {
 	reasons := strings.Join(lost, "; ")
 	switch {
 	case len(lost) == voters:
-		return fmt.Sprintf("%s has no voter that this client reaches: %s", name, reasons)
+		return fmt.Sprintf("%s has no voter that this client can reach: %s", name, reasons)
 	case 2*len(lost) >= voters:
-		return fmt.Sprintf("%s needs a majority of its %d voters, and this client reaches %d: %s", name, voters, voters-len(lost), reasons)
+		return fmt.Sprintf("%s needs a quorum of its %d voters, but this client can reach only %d: %s", name, voters, voters-len(lost), reasons)
 	case leaderLost:
-		return fmt.Sprintf("%s has a leader that this client does not reach: %s", name, reasons)
+		return fmt.Sprintf("%s has a leader that this client cannot reach: %s", name, reasons)
 	}
 	return ""
 }
@@ -76,7 +76,7 @@ func (r *Router) shardObstacle(route *Route) string {
 func (n *node) failureText() string {
 	text := fmt.Sprintf("node %d (%s)", n.id, n.address)
 	if n.directError == nil && n.relayError == nil {
-		return text + ": no answer yet"
+		return text + ": no response yet"
 	}
 	separator := ": "
 	for _, err := range []error{n.directError, n.relayError} {

@@ -243,24 +243,24 @@ func TestGivingUpNamesTheNodesThatAreNotReached(t *testing.T) {
 		prepare func(*relayHarness)
 		want    []string
 	}{
-		"no majority, and no route": {loseMajority, []string{"the meta shard", "needs a majority of its 3 voters, and this client reaches 1", "node 1 (", "node 3 (", "connection refused"}},
-		"no majority":               {func(w *relayHarness) { w.do(get("\x01"), 0).ok(); loseMajority(w) }, []string{"shard 2 needs a majority of its 3 voters"}},
+		"no majority, and no route": {loseMajority, []string{"the meta shard", "needs a quorum of its 3 voters, but this client can reach only 1", "node 1 (", "node 3 (", "connection refused"}},
+		"no majority":               {func(w *relayHarness) { w.do(get("\x01"), 0).ok(); loseMajority(w) }, []string{"shard 2 needs a quorum of its 3 voters"}},
 		"no leader": {func(w *relayHarness) {
 			w.cluster.Answer = func(_ shard.NodeID, q *shard.Request, _ *shard.Command) (shard.Response, bool) {
 				return shard.Response{Err: &shard.NotLeaderError{Shard: q.Target.Shard}}, true
 			}
 		}, []string{"the meta shard", "leader"}},
-		"the leader alone": {func(w *relayHarness) { w.warm(); cutOff(w, w.leaderNode("\x01")) }, []string{"shard 2 has a leader that this client does not reach"}},
+		"the leader alone": {func(w *relayHarness) { w.warm(); cutOff(w, w.leaderNode("\x01")) }, []string{"shard 2 has a leader that this client cannot reach"}},
 		"nodes hang": {func(w *relayHarness) {
 			w.setAll(w.net.Silent, true)
 			for n := shard.NodeID(1); n <= 3; n++ {
 				w.net.Silent[pathTo(balancer, n)] = true
 			}
-		}, []string{"this client reaches 1", "did not complete the handshake", "no answer yet"}},
+		}, []string{"this client can reach only 1", "did not complete the handshake", "no response yet"}},
 		"relays refuse": {func(w *relayHarness) {
 			w.setAll(w.net.Down, true)
 			w.relays.refusal = errors.New("an earlier release")
-		}, []string{"no voter that this client reaches", "connection refused, and through " + balancer + ": an earlier release"}},
+		}, []string{"no voter that this client can reach", "connection refused, and through " + balancer + ": an earlier release"}},
 		"no endpoint": {func(w *relayHarness) { w.net.Down[balancer] = true }, []string{"no endpoint has answered: " + balancer + ": connection refused"}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -65,7 +65,7 @@ func (r *Router) frameReceived(conn *connection, frame []byte) {
 	}
 	r.responses = emptied(responses)
 	if err != nil {
-		r.log.Error("a node sent a frame that does not decode", "node", n.id, "address", n.address, "error", err)
+		r.log.Error("cannot decode a frame from a node", "node", n.id, "address", n.address, "error", err)
 		r.disconnect(conn, err)
 		return
 	}

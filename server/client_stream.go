@@ -133,7 +133,7 @@ func (o *clientStreams) Stream(s *api.RawStream) error {
 		return refuseUser(ctx, caller, api.OperationsStreamMethod, err)
 	}
 	if err != nil && ctx.Err() == nil {
-		o.log.Info("a client stream was cut off", "err", err)
+		o.log.Info("client stream ended with an error", "err", err)
 	}
 	return err
 }

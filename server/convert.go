@@ -21,7 +21,7 @@ func (s *server) convertStore(ctx context.Context) error {
 	if cfg := (format1.Config{Dir: s.cfg.Store, Logger: s.log}); format1.Pending(cfg) {
 		defer debug.SetGCPercent(debug.SetGCPercent(conversionGCPercent))
 		if err := format1.Convert(ctx, cfg); errors.Is(err, context.Canceled) {
-			s.log.Info("the conversion was interrupted; the store is unchanged, and the next start converts it", "store", s.cfg.Store)
+			s.log.Info("conversion interrupted; the store is unchanged and will be converted at the next start", "store", s.cfg.Store)
 			return ctx.Err()
 		} else if err != nil {
 			return fmt.Errorf("store %s: %w", s.cfg.Store, err)
@@ -30,7 +30,8 @@ func (s *server) convertStore(ctx context.Context) error {
 	}
 	kept := filepath.Join(s.cfg.Store, format1.KeptDir)
 	if _, err := os.Stat(kept); err == nil {
-		s.log.Info("the store of format 1 is kept; remove its folder once you will not go back to it", "folder", kept)
+		s.log.Info("keeping the format 1 store; remove its directory once you no longer need to roll back",
+			"folder", kept)
 	}
 	return nil
 }

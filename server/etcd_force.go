@@ -24,8 +24,8 @@ const (
 	forcePoll     = 200 * time.Millisecond
 )
 
-var errMajorityRuns = errors.New("a majority of the cluster runs, and would serve beside the new one; stop the other " +
-	"members first, or leave the flag out and use `etcdctl member remove`")
+var errMajorityRuns = errors.New("the cluster still has quorum, so a new one would cause a split brain; stop the " +
+	"other members first, or remove the flag and run `etcdctl member remove`")
 
 // forcedStart decides on --force-new-cluster, between the opening of the store and its next incarnation.
 type forcedStart struct {
@@ -67,8 +67,8 @@ func (f forcedStart) run(ctx context.Context) error {
 			return err
 		}
 	}
-	f.log.Warn("--force-new-cluster makes this the only member of a new cluster; writes that had not reached it "+
-		"are lost, and the other members can join only with empty data directories", "left", survivor.Identity.Cluster)
+	f.log.Warn("--force-new-cluster is making this the only member of a new cluster; writes that never reached it "+
+		"will be lost. Empty the other members' data directories before they rejoin", "left", survivor.Identity.Cluster)
 	_, err = await.Result(ctx, func(done func(struct{}, error)) {
 		if err := f.engine.CommitSync(f.engine.NewBatch(), 0, func() { done(struct{}{}, nil) }); err != nil {
 			done(struct{}{}, err)
@@ -95,7 +95,7 @@ func (f forcedStart) isMeant(ctx context.Context, s *force.Survivor) (bool, erro
 		case err != nil || ctx.Err() != nil:
 			return false, errors.Join(err, ctx.Err())
 		case majority && wasForced:
-			f.log.Warn("--force-new-cluster is ignored, because a majority answers; take it out of the configuration")
+			f.log.Warn("ignoring --force-new-cluster because the cluster has quorum; remove the flag")
 			return false, nil
 		case majority:
 			return false, errMajorityRuns
@@ -136,7 +136,7 @@ func (f forcedStart) repeatAdvice(ctx context.Context) {
 		if n := f.health.node.Load(); n != nil && !n.CutOff() {
 			return
 		}
-		f.log.Error("no majority answers. " + f.note.Advice())
+		f.log.Error("cannot reach a quorum. " + f.note.Advice())
 	}
 }
 

@@ -103,7 +103,7 @@ func TestForceBesideARunningCluster(t *testing.T) {
 	startEtcdNodes(a, b)
 	a.put()
 	b.stop()
-	b.expectForceRefused("a majority of the cluster runs")
+	b.expectForceRefused("the cluster still has quorum")
 
 	copyStore := func(change func(*storage.Engine, *storage.Batch) error) {
 		copied.cfg.Store = filepath.Join(t.TempDir(), "store")

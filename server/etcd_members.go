@@ -241,10 +241,11 @@ func (s *server) logStandby(ctx context.Context) {
 	}
 	switch err := checkServes(ctx, s.node); {
 	case errors.Is(err, shard.ErrStandby):
-		s.log.Info("this cluster is a standby: `kiloraft standby run` fills it, and it serves after a promotion")
+		s.log.Info("this cluster is a standby and does not serve clients until it is promoted; " +
+			"run `kiloraft standby run` to replicate into it")
 	case err == nil && s.cfg.Standby:
-		s.log.Warn("--standby has no effect, because this cluster exists and serves clients; a new standby needs " +
-			"empty data directories on all members")
+		s.log.Warn("ignoring --standby because this cluster already exists and is serving clients; a new standby " +
+			"requires empty data directories on all members")
 	}
 }
 

@@ -249,7 +249,7 @@ func TestMembersFoundOnlyIfAllAgree(t *testing.T) {
 	a, b, c := nodes[0], nodes[1], nodes[2]
 	a.start()
 	b.start()
-	a.awaitRefusal("an answer from " + c.cfg.Listen + ", which")
+	a.awaitRefusal("a response from " + c.cfg.Listen + ", which")
 	good := *c.cfg.Member
 	for text, spoil := range map[string]func(*member.Config){
 		"another --initial-cluster-token": func(m *member.Config) { m.Token = "other" },

@@ -42,14 +42,14 @@ func (s *server) bindEtcdPort(plan *etcdPortPlan, all *listener.Connections) (er
 		p.urls = append(p.urls, urlOf(u))
 		if u.NeedsTLS() && p.certs != nil {
 			if err := p.certs.Covers(u.Host); err != nil {
-				s.log.Warn("etcd's clients will refuse the certificate of an advertised URL", "url", urlOf(u), "err", plan.tls.CertFile+" "+err.Error())
+				s.log.Warn("etcd's clients will reject the certificate for an advertised URL", "url", urlOf(u), "err", plan.tls.CertFile+" "+err.Error())
 			}
 		}
 	}
 	plan.logIneffectiveFlags(&s.cfg.EtcdPort, s.log)
-	s.log.Info("the port for etcd's clients is open", "urls", p.urls)
+	s.log.Info("listening for etcd clients", "urls", p.urls)
 	if flags := &s.cfg.EtcdPort; !flags.AllowAnonymous && (flags.TrustedCAFile == "" || plan.hasPlaintext()) {
-		s.log.Info("while authentication is off, that port refuses callers without a certificate; " +
+		s.log.Info("while authentication is disabled, the client port rejects clients without a certificate; " +
 			"add users and run `kiloraft auth enable` on the cluster port, or start the node with --allow-anonymous")
 	}
 	return nil

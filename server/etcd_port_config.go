@@ -189,13 +189,13 @@ func (p *etcdPortPlan) hasPlaintext() bool {
 func (p *etcdPortPlan) logIneffectiveFlags(flags *EtcdPortConfig, log *slog.Logger) {
 	plaintext := p.hasPlaintext()
 	if flags.AllowAnonymous && flags.TrustedCAFile != "" && !plaintext {
-		log.Warn("--allow-anonymous has no effect: with --trusted-ca-file every caller needs a certificate")
+		log.Warn("--allow-anonymous has no effect: --trusted-ca-file requires a certificate from every client")
 	}
 	if flags.TrustedCAFile != "" && plaintext {
-		log.Warn("--trusted-ca-file applies to https:// URLs only: callers of http:// URLs need no certificate")
+		log.Warn("--trusted-ca-file applies only to https:// URLs; clients of http:// URLs need no certificate")
 	}
 	if len(p.weakSuites) > 0 {
-		log.Warn("--cipher-suites has suites without ECDHE or an AEAD, which are not offered", "suites", p.weakSuites)
+		log.Warn("ignoring the --cipher-suites entries that lack ECDHE or an AEAD cipher", "suites", p.weakSuites)
 	}
 }
 

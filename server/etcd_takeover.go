@@ -115,9 +115,9 @@ func (t takeoverRunner) logWait() {
 	}
 	switch {
 	case waitsFor != nil:
-		t.log.Info("the takeover of etcd's data waits for members; their logs say more", "members", waitsFor)
+		t.log.Info("waiting for other members to take over etcd's data; check their logs", "members", waitsFor)
 	case t.members.Known().IsTakingOver():
-		t.log.Error("the member that loaded etcd's data has lost it; stop all members, remove member/kiloraft " +
-			"on each, and repair that member with etcd itself")
+		t.log.Error("the member that was loading etcd's data has lost that data; stop all members, remove " +
+			"member/kiloraft on each, and repair that member using etcd")
 	}
 }

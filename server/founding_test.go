@@ -49,7 +49,7 @@ func foundWithoutTheLast(t *testing.T, nodes int) *listed {
 	for i := 1; i < nodes; i++ {
 		c.StartNode(i)
 	}
-	c.Configs[0].Logger = slog.New(slog.NewTextHandler(onLine{"founded a cluster", func() { c.StopNode(nodes - 1) }}, nil))
+	c.Configs[0].Logger = slog.New(slog.NewTextHandler(onLine{"bootstrapped a new cluster", func() { c.StopNode(nodes - 1) }}, nil))
 	c.StartNode(0)
 	clustertest.Eventually(t, "all nodes but one have joined", func() error {
 		s, err := pb.NewClusterClient(c.conns[1]).Status(t.Context(), &pb.StatusRequest{})
@@ -128,7 +128,7 @@ func TestANewClusterServesOnlyOnceItIsReplicated(t *testing.T) {
 	for i := range 2 {
 		for name, write := range c.writes(i) {
 			calls.Go(func() {
-				if err := write(); err == nil || !strings.Contains(err.Error(), "to get their replicas") {
+				if err := write(); err == nil || !strings.Contains(err.Error(), "to receive their replicas") {
 					t.Errorf("%s at node %d: %v", name, i, err)
 				}
 			})

@@ -29,7 +29,7 @@ func TestANodeThatWaitsIsLiveAndNotReady(t *testing.T) {
 	deadline := time.Now().Add(20 * time.Second)
 	for {
 		code, body, err := getHTTP("http://"+config.HTTP+"/readyz", nil)
-		if code == 503 && strings.Contains(body, "waits for an answer from "+silent) {
+		if code == 503 && strings.Contains(body, "waits for a response from "+silent) {
 			break
 		}
 		if code == 200 || time.Now().After(deadline) {

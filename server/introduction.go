@@ -104,7 +104,7 @@ func (s *server) logRefusingNodes() {
 		}
 		s.peers.Introduce(address, clusterCheckTimeout, func(_ node.Introduction, err error) {
 			if denied := (*shard.DeniedError)(nil); errors.As(err, &denied) {
-				s.log.Error("this node cannot work with another one", "peer", uint64(id), "address", address, "err", err)
+				s.log.Error("this node cannot work with a peer", "peer", uint64(id), "address", address, "err", err)
 			}
 		})
 	}

@@ -56,7 +56,7 @@ func (s *server) bindHTTP() (err error) {
 		s.httpListener, err = s.bindTo("--http", s.cfg.HTTP, s.connections)
 	}
 	if err != nil && s.cfg.HTTPOptional {
-		s.log.Warn("the node runs without health checks and metrics over HTTP", "err", err)
+		s.log.Warn("cannot open the --http port; continuing without its health checks and metrics", "err", err)
 		s.cfg.HTTP = ""
 		return nil
 	}

@@ -97,7 +97,7 @@ func runNode(ctx context.Context, cfg Config) (err error) {
 	if err := s.startNode(ctx); err != nil {
 		return err
 	}
-	s.log.Info("the node serves", "address", s.advertise, "http", s.cfg.HTTP, "locality", s.cfg.Locality, "console", loggedConsole(s))
+	s.log.Info("serving requests", "address", s.advertise, "http", s.cfg.HTTP, "locality", s.cfg.Locality, "console", loggedConsole(s))
 	s.logRefusingNodes()
 	if cfg.Ready != nil && cfg.Member == nil {
 		cfg.Ready(s.identity)
@@ -233,7 +233,7 @@ func (s *server) newTransport(addresses *node.AddressBook) (*transport.TCP, erro
 		},
 		OnPeer: func(p transport.Peer) {
 			if _, err := addresses.Learn(map[shard.NodeID]storage.NodeAddress{p.Node: {Address: p.Address, Incarnation: p.Incarnation}}); err != nil {
-				s.log.Error("address book not written", "err", err)
+				s.log.Error("failed to save peer addresses", "err", err)
 			}
 		},
 		OnRefused: s.refused,
@@ -330,11 +330,11 @@ func (s *server) close() {
 		s.env.Close()
 	}
 	if err := s.witness.Save(); err != nil {
-		s.log.Error("marks of other nodes' stores not written", "err", err)
+		s.log.Error("failed to save the markers that detect outdated peer stores", "err", err)
 	}
 	if s.engine != nil {
 		if err := s.engine.Close(); err != nil {
-			s.log.Error("store not closed cleanly", "err", err)
+			s.log.Error("failed to close the store cleanly", "err", err)
 		}
 	}
 	for _, l := range s.listeners() {

@@ -78,9 +78,10 @@ func (s *server) handOver() {
 	ended := make(chan int, 1)
 	s.node.HandOver(handOverTimeout, func(remaining int) { ended <- remaining })
 	if remaining := <-ended; remaining > 0 {
-		s.log.Warn("stopping, and no other node takes these leaders", "leaders", remaining, "after", time.Since(began))
+		s.log.Warn("stopping; could not transfer leadership of some shards", "leaders", remaining,
+			"after", time.Since(began))
 	} else {
-		s.log.Info("stopping, and leading no shard any more", "after", time.Since(began))
+		s.log.Info("stopping; this node no longer leads any shard", "after", time.Since(began))
 	}
 }
 

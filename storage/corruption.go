@@ -40,7 +40,7 @@ func (e *Engine) failCorrupt(cause error) {
 	err := fmt.Errorf("%w: %w", ErrDamaged, cause)
 	e.condemning.Do(func() {
 		if noteErr := e.Condemn(fmt.Sprintf("%v. %s", err, ReplaceAdvice)); noteErr != nil {
-			e.cfg.Logger.Error("storage: the store could not be marked as out of service; do not start the node on it again", slog.Any("error", noteErr))
+			e.cfg.Logger.Error("storage: failed to mark the store as out of service; do not restart the node with this store", slog.Any("error", noteErr))
 		}
 	})
 	e.fail(err)

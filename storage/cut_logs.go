@@ -31,8 +31,8 @@ func cutToView(cfg Config, view *disk.PrefixFS, manifest, lacks string) error {
 	if err := keepLogs(fs, dir, kept, append([]string{disk.SyncedFileName}, names...)); err != nil {
 		return err
 	}
-	cfg.Logger.Error("storage: this is a copy of a store that had not stopped, and its logs are cut. It lacks "+
-		"what was written while it was copied. If the store did not run then, this is damage: use another copy",
+	cfg.Logger.Error("storage: this is a copy of a running store; truncated its logs, so writes made during "+
+		"the copy are missing. If the node was stopped at the time, this copy is damaged: use another one",
 		slog.String("reason", lacks), slog.String("kept", kept))
 	if err := removeOldCutLogs(cfg); err != nil {
 		return err
@@ -85,7 +85,7 @@ func removeOldCutLogs(cfg Config) error {
 	}
 	numbers := slices.Sorted(maps.Keys(byNumber))
 	for _, number := range numbers[:max(0, len(numbers)-cutDirsMax)] {
-		cfg.Logger.Warn("storage: removing what was cut from an earlier copy", slog.String("folder", byNumber[number]))
+		cfg.Logger.Warn("storage: removing logs from an earlier truncation", slog.String("folder", byNumber[number]))
 		err = errors.Join(err, cfg.FS.RemoveAll(byNumber[number]))
 	}
 	return err

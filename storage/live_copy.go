@@ -111,7 +111,7 @@ func settleLiveCopy(cfg Config, lock *pebble.Lock, log pebble.Logger) error {
 	case end.Lacks != "":
 		err = cutToView(cfg, view, logs.Manifest.Name, end.Lacks)
 	default:
-		cfg.Logger.Warn("storage: this is a copy of a store that had not stopped; it lacks what was written since")
+		cfg.Logger.Warn("storage: this is a copy of a running store; writes made after the copy are missing")
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)

@@ -48,7 +48,7 @@ func OpenForeignPort(cfg ForeignPortConfig, log *slog.Logger) (*ForeignPort, err
 	// etcd takes such a key, and its files have to work as they are.
 	if key, err := readPEM(cfg.KeyFile); err == nil {
 		if err := key.checkPrivate(os.Geteuid()); err != nil {
-			log.Warn("a key is not private", "err", err)
+			log.Warn("a private key file is accessible to other users", "err", err)
 		}
 	}
 	return &ForeignPort{cfg, source}, nil

@@ -150,7 +150,7 @@ func TestForeignPortReloads(t *testing.T) {
 	renewed := ca.Issue("new", certstest.Options{Server: true, NotAfter: time.Now().Add(day)})
 	p.replace(cfg.CertFile, renewed.CertFile)
 	expect("with half of the new pair", caller, "old")
-	p.log.waitFor(t, "the old ones stay in use")
+	p.log.waitFor(t, "continuing to use the old ones")
 	p.replace(cfg.KeyFile, renewed.KeyFile)
 	expect("with the new pair", caller, "new")
 	if !p.Expires().Equal(renewed.Pair.Leaf.NotAfter) {
@@ -183,7 +183,7 @@ func TestForeignPortRefusesFiles(t *testing.T) {
 		wantError(t, err, want)
 	}
 	ok(t, os.Chmod(server.KeyFile, 0o644))
-	serveForeignPort(t, ForeignPortConfig{CertFile: server.CertFile, KeyFile: server.KeyFile}).log.waitFor(t, "a key is not private")
+	serveForeignPort(t, ForeignPortConfig{CertFile: server.CertFile, KeyFile: server.KeyFile}).log.waitFor(t, "a private key file is accessible")
 }
 
 func TestParseTLSOptions(t *testing.T) {

@@ -162,7 +162,7 @@ func TestHandshake(t *testing.T) {
 	} else {
 		wantDenied(t, got.Covers("10.0.0.1"), "and not for 10.0.0.1")
 	}
-	if s.log.count("refused") != 0 {
+	if s.log.count("rejected a connection") != 0 {
 		t.Errorf("refused a client:\n%s", s.log.text.String())
 	}
 }

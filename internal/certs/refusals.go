@@ -41,9 +41,9 @@ func (r *Refusals) Record(source net.Addr, reason string) {
 	}
 	r.mu.Unlock()
 	if skipped > 0 {
-		r.Log.Warn("more was refused than logged", "count", skipped)
+		r.Log.Warn("omitted some rejections from the log", "count", skipped)
 	}
 	if !suppressed {
-		r.Log.Warn("refused", "from", source, "reason", reason)
+		r.Log.Warn("rejected a connection or request", "from", source, "reason", reason)
 	}
 }

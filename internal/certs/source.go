@@ -129,7 +129,7 @@ func (s *Source) bundle() *bundle {
 	case !slices.Equal(found, s.failed):
 		// Logged once. The files are tried again at the next check.
 		s.failed = found
-		s.log.Error("new certificates are not valid; the old ones stay in use", "err", err)
+		s.log.Error("the new certificates are invalid; continuing to use the old ones", "err", err)
 	}
 	return s.current
 }

@@ -80,13 +80,13 @@ func TestReloadKeepsTheOldCertificates(t *testing.T) {
 		"gone":                          func() { ok(t, os.Remove(keyFile(dir, nodeName))) },
 		"readable by others":            func() { renew(t, dir, "127.0.0.1"); ok(t, os.Chmod(keyFile(dir, nodeName), 0o644)) },
 	} {
-		logged := log.count("are not valid")
+		logged := log.count("are invalid")
 		harm()
 		at, later := tick(), tick()
 		if at != first || later != first {
 			t.Errorf("%s: the certificate of before is not in use", what)
 		}
-		if got := log.count("are not valid"); got != logged+1 {
+		if got := log.count("are invalid"); got != logged+1 {
 			t.Errorf("%s: logged %d times, want once", what, got-logged)
 		}
 	}

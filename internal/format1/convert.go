@@ -95,7 +95,7 @@ func Convert(ctx context.Context, cfg Config) error {
 	if err := c.swap(stage); err != nil {
 		return unfinished(err)
 	}
-	c.Logger.Info("the store is converted", "store", c.Dir, "took", time.Since(began).Round(time.Millisecond))
+	c.Logger.Info("converted the store", "store", c.Dir, "took", time.Since(began).Round(time.Millisecond))
 	return nil
 }
 

@@ -149,7 +149,7 @@ func (c *Charge) Admit() error {
 	refusal, logDue := refuseLocked(empty, wait, now)
 	l.mu.Unlock()
 	if logDue {
-		l.log.Warn("requests are refused because they exceed a rate", "limit", empty.target.String(), "per_second", refusal.Rate)
+		l.log.Warn("rate limit exceeded; rejecting requests", "limit", empty.target.String(), "per_second", refusal.Rate)
 	}
 	return refusal
 }

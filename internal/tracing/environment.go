@@ -57,7 +57,7 @@ func readPairs(variable string, isValid func(key, value string) bool, log *slog.
 		if found && key != "" && err == nil && isValid(key, value) {
 			pairs[key] = value
 		} else if strings.TrimSpace(pair) != "" {
-			log.Warn("an entry is ignored; write KEY=VALUE, and %25 for %; a header needs a valid name and value",
+			log.Warn("ignoring an invalid entry; write KEY=VALUE, with %25 for %; headers need a valid name and value",
 				"variable", variable, "entry", i+1)
 		}
 	}
@@ -69,7 +69,7 @@ func logIgnoredVariables(log *slog.Logger) {
 	for _, entry := range os.Environ() {
 		name, value, _ := strings.Cut(entry, "=")
 		if strings.HasPrefix(name, "OTEL_") && value != "" && !slices.Contains(read, name) {
-			log.Warn("an OpenTelemetry variable has no effect; see the --distributed-tracing-* flags", "variable", name)
+			log.Warn("ignoring an OpenTelemetry variable; use the --distributed-tracing-* flags", "variable", name)
 		}
 	}
 }

@@ -86,7 +86,7 @@ func (d *Driver) cleanDirectory(now time.Duration) {
 		d.submit(run, func() {
 			if c.inFlight = false; err != nil {
 				c.version = 0
-				d.log.warn("the directory could not be searched for merged shards; trying again", "err", err)
+				d.log.warn("failed to search the shard directory for merged shards; retrying", "err", err)
 				return
 			}
 			d.tellOrphans(orphans, rows)

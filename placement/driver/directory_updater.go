@@ -277,7 +277,7 @@ func (u *DirectoryUpdater) sent(update *recordUpdate, value []byte, err error) {
 		// Repeating it would not help. The shard's next event leads to another attempt.
 		delete(u.lastValues, id)
 		delete(u.pending, id)
-		u.log.warn("the directory has an record that cannot be updated", "shard", id, "err", err)
+		u.log.warn("cannot update a record in the shard directory", "shard", id, "err", err)
 	case errors.Is(err, catalog.ErrAbsorbed): // a late update; the shard has no later descriptor
 		delete(u.lastValues, id)
 		delete(u.pending, id)
@@ -289,7 +289,7 @@ func (u *DirectoryUpdater) sent(update *recordUpdate, value []byte, err error) {
 		} else {
 			delete(u.pending, id)
 		}
-		u.log.warn("a recovery has given up a shard that this node leads; it gets no record in the directory", "shard", id)
+		u.log.warn("a recovery abandoned a shard that this node leads; not adding it to the shard directory", "shard", id)
 	case err != nil:
 		delete(u.lastValues, id)
 		u.enqueue(update)
@@ -321,7 +321,7 @@ func (u *DirectoryUpdater) limitLastValues() {
 
 // backOff pauses all updates: what failed for one record would fail for the others.
 func (u *DirectoryUpdater) backOff(doing string, err error) {
-	u.log.warn("the directory is not up to date; trying again after a pause", "doing", doing, "waiting", len(u.pending), "err", err)
+	u.log.warn("failed to update the shard directory; retrying after a backoff", "doing", doing, "waiting", len(u.pending), "err", err)
 	if u.inBackoff {
 		return
 	}

@@ -42,7 +42,7 @@ func (d *Driver) findGivenUp(now time.Duration) {
 	d.records.ListDirectory(func(rows []catalog.DirectoryRow, err error) {
 		d.submit(run, func() {
 			if err != nil {
-				d.log.warn("shards overlap, and the directory could not be read; trying again", "err", err)
+				d.log.warn("failed to read the shard directory to resolve overlapping shards; retrying", "err", err)
 				return
 			}
 			for _, s := range suspects {
@@ -82,7 +82,7 @@ func (d *Driver) overlappedShards(now time.Duration) (suspects []*shard.Descript
 
 // giveUp removes a shard's replicas, and its record if it has one.
 func (d *Driver) giveUp(s *shard.Descriptor, rows []catalog.DirectoryRow) {
-	d.log.warn("a recovery has given up a shard that still has replicas; they are removed, and their nodes keep a copy of their stores",
+	d.log.warn("a recovery abandoned a shard that still has replicas; removing them after each node saves a copy of its store",
 		"shard", s.ID, "keys from", shard.FormatKey(s.Span.Start))
 	for _, r := range s.Replicas {
 		d.cluster.GiveUp(s.ID, r)

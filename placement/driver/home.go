@@ -74,11 +74,11 @@ func (d *Driver) chooseHome(v *placement.View, now time.Duration) {
 			h.writing = false
 			if err != nil {
 				h.read = false // the write may have happened
-				d.log.warn("the home of leaders could not be recorded; trying again", "err", err)
+				d.log.warn("failed to record the preferred nodes for leaders; retrying", "err", err)
 				return
 			}
 			h.stored = home
-			d.log.info("leaders have another home", "nodes", home.Nodes)
+			d.log.info("changed the preferred nodes for leaders", "nodes", home.Nodes)
 			d.decide()
 		})
 	})

@@ -74,7 +74,7 @@ func (d *Driver) endInitialShards() {
 		d.submit(run, func() {
 			d.initial.ending = false
 			if err != nil {
-				d.log.warn("the number of initial shards could not be removed; trying again", "err", err)
+				d.log.warn("failed to record that the initial splits are complete; retrying", "err", err)
 				return
 			}
 			d.initial.wanted, d.initial.keys = 0, nil

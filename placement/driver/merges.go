@@ -198,7 +198,7 @@ func (d *Driver) relocationOfPairFailed(m *runningMerge, why string) {
 	if m.op != nil && !m.op.ended {
 		d.endOperation(m.op, catalog.OperationFailed, why)
 	} else {
-		d.log.warn("two shards are not merged", "left", m.left.Descriptor.ID, "right", m.right.Descriptor.ID, "reason", why)
+		d.log.warn("failed to merge two shards", "left", m.left.Descriptor.ID, "right", m.right.Descriptor.ID, "reason", why)
 	}
 	d.dissolve(m)
 }
@@ -207,7 +207,7 @@ func (d *Driver) relocationOfPairFailed(m *runningMerge, why string) {
 // shards on its sides stay small and cold. So a row of empty shards does not wait again for each of them.
 func (d *Driver) merged(left *shardState, st *placement.Step) {
 	d.mergesDone.Add(1)
-	d.log.info("two shards were merged", "shard", st.Shard, "absorbed", st.Right.ID, "at", shard.AbbreviateKey(st.Right.Span.Start))
+	d.log.info("merged two shards", "shard", st.Shard, "absorbed", st.Right.ID, "at", shard.AbbreviateKey(st.Right.Span.Start))
 	if right := d.shards.byID[st.Right.ID]; right != nil {
 		left.Bytes += right.Bytes
 		left.Load = placement.Load{Reads: left.Load.Reads + right.Load.Reads,

@@ -156,7 +156,7 @@ func (d *Driver) endRelocation(s *shardState, state catalog.OperationState, why 
 	} else if m := d.mergeOf(s); m != nil && state == catalog.OperationFailed {
 		d.relocationOfPairFailed(m, why)
 	} else if state == catalog.OperationFailed {
-		d.log.warn("a replica could not be moved for rebalancing", "shard", s.Descriptor.ID, "source", s.Relocation.Source, "target", s.Relocation.Target, "reason", why)
+		d.log.warn("failed to move a replica for rebalancing", "shard", s.Descriptor.ID, "source", s.Relocation.Source, "target", s.Relocation.Target, "reason", why)
 	}
 	s.Relocation = nil
 }
@@ -164,12 +164,12 @@ func (d *Driver) endRelocation(s *shardState, state catalog.OperationState, why 
 func (d *Driver) endOperation(op *runningOperation, state catalog.OperationState, why string) {
 	op.ended = true
 	run := d.leadership.run
-	d.log.info("an operation on a shard has ended", "operation", op.record.ID, "shard", op.record.Shard, "state", state.String(), "reason", why)
+	d.log.info("shard operation ended", "operation", op.record.ID, "shard", op.record.Shard, "state", state.String(), "reason", why)
 	d.records.EndOperation(op.record.Shard, op.record.ID, state, why, d.unixNow(), func(_ catalog.Operation, err error) {
 		d.submit(run, func() {
 			if err != nil {
 				op.ended = false // the next decision ends it again
-				d.log.warn("the end of an operation could not be recorded; trying again", "operation", op.record.ID, "err", err)
+				d.log.warn("failed to record the result of an operation; retrying", "operation", op.record.ID, "err", err)
 				return
 			}
 			d.readRecords()

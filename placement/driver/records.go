@@ -32,7 +32,7 @@ func (d *Driver) readRecords() {
 			d.recordsRead.inFlight, d.recordsRead.version = false, version
 			if err != nil {
 				d.recordsRead.version = 0
-				d.log.warn("the records of nodes and operations could not be read; trying again", "err", err)
+				d.log.warn("failed to read the node and operation records; retrying", "err", err)
 			} else if changed := update(); changed || !d.recordsRead.once {
 				d.recordsRead.once = true
 				d.decide()
@@ -139,7 +139,7 @@ func (d *Driver) pruneOperations(ended []catalog.Operation) {
 		d.records.ForgetOperation(op, func(err error) {
 			if err != nil {
 				d.queue.Submit(func() {
-					d.log.warn("the record of an old operation could not be removed; trying again", "operation", op.ID, "err", err)
+					d.log.warn("failed to delete the record of an old operation; retrying", "operation", op.ID, "err", err)
 				})
 			}
 		})

@@ -132,7 +132,7 @@ func (d *Driver) beginRosterChange() (end func(error)) {
 		d.submit(run, func() {
 			d.roster.changing = false
 			if err != nil {
-				d.log.warn("a change of the members could not be recorded; trying again", "err", err)
+				d.log.warn("failed to record a membership change; retrying", "err", err)
 			}
 			d.readRecords()
 		})

@@ -123,7 +123,7 @@ func (p *peer) logFailure(err error) error {
 
 func (t *TCP) closeChunks(s raftgroup.OutgoingSnapshot) {
 	if err := s.Chunks.Close(); err != nil {
-		t.log.once(slog.LevelWarn, 0, "closing the source of a snapshot", err)
+		t.log.once(slog.LevelWarn, 0, "failed to close the source of a snapshot", err)
 	}
 }
 

@@ -177,7 +177,7 @@ func (t *TCP) handshake(in *inbound) error {
 	}
 	h, err := decodeHandshakeRequest(frame)
 	if err != nil {
-		t.log.once(slog.LevelWarn, 0, "dropped a stream that no node opened", err)
+		t.log.once(slog.LevelWarn, 0, "dropped a peer stream that was not opened by a node", err)
 		return err
 	}
 	var older []*inbound

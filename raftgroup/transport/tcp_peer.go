@@ -447,7 +447,7 @@ func (p *peer) setUnreachable(wasConnected bool, err error) {
 	switch {
 	case !wasConnected && errors.As(err, &refused) && refused.Reason != NotReady:
 		p.transport.counters.connectsFailed.Add(1)
-		p.transport.log.once(slog.LevelError, p.node, "another node refuses this one, or is not the expected one", err)
+		p.transport.log.once(slog.LevelError, p.node, "a peer rejected this node or is not the expected node", err)
 	case wasConnected:
 		p.transport.counters.disconnects.Add(1)
 		p.transport.log.once(slog.LevelWarn, p.node, "lost the connection to a node", err)

@@ -43,9 +43,9 @@ func (t *TCP) reportRefusal(h *handshakeRequest, why *RefusedError) {
 	switch {
 	case why.Reason == TooOld && !h.Versions.named(): // nodes that are not raised yet do that, too
 		t.log.once(slog.LevelWarn, h.Node,
-			"refused a node that names no cluster version; unless its binary is too old it connects again at once", why)
+			"rejected a node that sent no cluster version; it will reconnect at once unless its binary is too old", why)
 	case why.Reason != NotReady:
-		t.log.once(slog.LevelError, h.Node, "refused a stream of a node", why)
+		t.log.once(slog.LevelError, h.Node, "rejected a connection from a node", why)
 	}
 }
 

@@ -382,7 +382,7 @@ func TestAcceptorRefuses(t *testing.T) {
 	}
 	f.stop(1)
 	// Two nodes (7 and 1) were refused, each at least three times. Each is logged once.
-	if lines := strings.Count(logged.String(), "refused a stream"); lines != 2 {
+	if lines := strings.Count(logged.String(), "rejected a connection"); lines != 2 {
 		t.Errorf("%d log lines:\n%s", lines, logged.String())
 	}
 }

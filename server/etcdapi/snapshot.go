@@ -93,7 +93,7 @@ func (s *maintenanceService) readAlone(ctx context.Context, r *snapshotReader) e
 		}
 		r.writer.SetAuth(toSnapshotAuth(view.Policy()))
 	}
-	s.cfg.Log.Warn("etcd snapshot: no majority answers; reading this node's replicas, which may lack the last writes",
+	s.cfg.Log.Warn("etcd snapshot: cannot reach a quorum; reading local replicas, which may lack the latest writes",
 		"revision", local.revisions.Newest)
 	return r.readLocal(ctx, local)
 }

@@ -255,7 +255,7 @@ func (a *Arbiter) settle(d *dispute, r *replica.Replica, members memberReports) 
 	members[r.Self()] = own
 	if check.EpochVersion == descriptor.Epoch.Version && !descriptor.IsJoint() { // else other keys, or two majorities
 		if verdict := members.judge(r.Self(), descriptor); verdict != level {
-			a.log.Warn("the digests of a shard's replicas were counted", "shard", uint64(descriptor.ID), "verdict", verdict)
+			a.log.Warn("compared the digests of a shard's replicas", "shard", uint64(descriptor.ID), "verdict", verdict)
 			a.spans.Put(descriptor.Span, verdict)
 			level, own.Quarantine = verdict, uint32(verdict)
 		}

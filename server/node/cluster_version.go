@@ -135,7 +135,7 @@ func (n *Node) raiseTo(record *catalog.VersionRecord, next func()) {
 		n.refuseOlder() // those with old stores
 		raised := n.gate().State()
 		n.versions.reported.Store(&raised)
-		n.log.Info("the cluster version is raised", "minimum", raised.Minimum, "active", raised.Active)
+		n.log.Info("raised the cluster version", "minimum", raised.Minimum, "active", raised.Active)
 		n.policy.start() // the store may get its first copy
 		next()
 	}
@@ -145,7 +145,7 @@ func (n *Node) raiseTo(record *catalog.VersionRecord, next func()) {
 		err = n.cfg.Engine.RaiseActive(record.Active, func() { n.queue.Submit(report) })
 	}
 	if err != nil {
-		n.log.Error("the finalization of the upgrade waits for this node, which tries again", "err", err)
+		n.log.Error("failed to finalize the upgrade on this node; retrying", "err", err)
 		n.after(upgradeInterval, n.followVersion)
 	}
 }

@@ -28,7 +28,7 @@ func Condemn(e *storage.Engine, self shard.NodeID, evidence error, stop func(err
 func takeOutOfService(e *storage.Engine, err error, stop func(error), log *slog.Logger) {
 	stop(err)
 	if err := e.Condemn(err.Error()); err != nil {
-		log.Error("the store could not be marked as out of service; do not start the node on it again", "err", err)
+		log.Error("failed to mark the store as out of service; do not restart the node with this store", "err", err)
 	}
 }
 
@@ -44,7 +44,7 @@ func (n *Node) forgotten(evidence *raftgroup.ForgottenError) {
 // saveMarks saves what this node has seen of the others' stores.
 func (n *Node) saveMarks() {
 	if err := n.cfg.Witness.Save(); err != nil {
-		n.log.Error("marks of other nodes' stores not written", "err", err)
+		n.log.Error("failed to save the markers that detect outdated peer stores", "err", err)
 	}
 }
 

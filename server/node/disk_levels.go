@@ -53,6 +53,6 @@ func (d *disks) setLevels(levels map[shard.NodeID]replica.DiskLevel) {
 	}
 	spared := guard.SparesThisNode()
 	if was := d.spared.Swap(spared); spared && !was {
-		d.node.log.Warn("the disk is full, and other nodes have space: they go on without this one until it has space again")
+		d.node.log.Warn("the disk is full; nodes that have space are continuing without this node until space is freed")
 	}
 }

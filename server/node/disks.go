@@ -261,10 +261,11 @@ func (d *disks) send(pressure int32) {
 func (d *disks) logFull(capacity, available uint64) {
 	free := slog.String("free", placement.FreeSpaceText(capacity, available))
 	if d.own.Load() == diskFull {
-		d.node.log.Warn("the disk is full: shards that need this node take no new keys", free, "free_bytes", available)
+		d.node.log.Warn("the disk is full; shards that need this node are rejecting new keys until space is freed",
+			free, "free_bytes", available)
 		return
 	}
-	d.node.log.Info("the disk has free space again: writes are accepted", free)
+	d.node.log.Info("the disk has free space again; accepting writes", free)
 }
 
 // receive handles a datagram of another node: its kind and a uvarint with its state. It ignores a

@@ -52,7 +52,7 @@ func (n *Node) recordEtcdURLs() {
 	record := catalog.EtcdURLsRecord{Node: n.cfg.Identity.Node, Incarnation: n.cfg.Identity.Incarnation, URLs: n.cfg.EtcdURLs}
 	n.maintenance.catalog.RecordEtcdURLs(record, func(err error) {
 		if err != nil {
-			n.log.Warn("the URLs for etcd's clients are not recorded yet, and the node tries again", "err", err)
+			n.log.Warn("failed to publish the client URLs of this node; retrying", "err", err)
 			n.after(registerBackoff, n.recordEtcdURLs)
 		}
 	})

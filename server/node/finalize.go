@@ -141,7 +141,7 @@ func (n *Node) activate(record *catalog.VersionRecord, next func()) {
 		*a = activation{target: record.Minimum}
 	}
 	fail := func(err error) {
-		n.log.Warn("the finalization of the upgrade waits", "err", err)
+		n.log.Warn("cannot finalize the upgrade yet; retrying", "err", err)
 		next()
 	}
 	n.listMembers(fail, func(members []member) {
@@ -174,7 +174,7 @@ func (n *Node) writeActive(fail func(error)) {
 			fail(err)
 			return
 		}
-		n.log.Info("the upgrade is finalized", "version", a.target)
+		n.log.Info("finalized the upgrade", "version", a.target)
 		n.followVersion()
 	})
 }

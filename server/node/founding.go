@@ -18,9 +18,9 @@ const (
 	foundingPoll     = 50 * time.Millisecond
 	foundingPatience = 5 * time.Second
 
-	waitsForVoters = "the other nodes of its list to get their replicas; a new cluster serves nothing before that"
-	founderLost    = "node 1, which has lost its store while it founded the cluster. If this lasts and no node was ever " +
-		"ready, nothing was acknowledged: stop all nodes, empty their stores, and start them again"
+	waitsForVoters = "the other initial nodes to receive their replicas; a new cluster serves no requests until then"
+	founderLost    = "node 1, which lost its store while bootstrapping the cluster. If this persists and no node " +
+		"was ever ready, no write was acknowledged: stop all nodes, empty their stores, and restart them"
 )
 
 // Founding keeps a node from serving while its cluster is being founded from a list of addresses.
@@ -133,7 +133,7 @@ func (f *Founding) end(err error) {
 func (f *Founding) open() {
 	f.waitsFor.Store(nil)
 	close(f.ended)
-	f.cfg.Logger.Info("the new cluster is replicated, and the node serves clients")
+	f.cfg.Logger.Info("the new cluster is replicated; accepting client requests")
 }
 
 // askFounder logs why the node still waits. If the founder's address leads to another store, the shards whose majority
@@ -150,7 +150,7 @@ func (f *Founding) askFounder() {
 				reason, level = founderLost, slog.LevelError
 			}
 			f.waitsFor.Store(&reason)
-			f.cfg.Logger.Log(context.Background(), level, "the node does not serve yet", "waits_for", reason)
+			f.cfg.Logger.Log(context.Background(), level, "not accepting client requests yet", "waits_for", reason)
 			f.after(foundingPatience, f.askFounder)
 		})
 	})

@@ -127,7 +127,7 @@ type initRequest struct {
 // NewInitializer returns an Initializer that waits since now. Its methods are safe for concurrent
 // use and do not block.
 func NewInitializer(cfg InitializerConfig) *Initializer {
-	i := &Initializer{cfg: cfg, queue: cfg.Env.NewQueue("initialize"), token: cfg.Env.Uint64() | 1, waitsFor: "the other nodes to answer"}
+	i := &Initializer{cfg: cfg, queue: cfg.Env.NewQueue("initialize"), token: cfg.Env.Uint64() | 1, waitsFor: "the other nodes to respond"}
 	i.addresses = append(slices.Clone(cfg.Join), cfg.Advertise)
 	slices.Sort(i.addresses)
 	i.addresses = slices.Compact(i.addresses)
@@ -270,7 +270,7 @@ func (i *Initializer) wait(reason string, err error) {
 	if err != nil {
 		log = log.With("err", err)
 	}
-	log.Info("the store is empty, and the node waits")
+	log.Info("the store is empty; waiting to join or bootstrap a cluster")
 	i.busy = false
 	i.next = i.cfg.Env.AfterFunc(initializeInterval, i.queue, i.ask)
 }
@@ -285,7 +285,7 @@ func (i *Initializer) bootstrap(r initRequest) {
 		err = bootstrap(i.cfg.Engine, i.cfg.Env, i.cfg.Advertise, r.InitOptions, func(id storage.Identity) {
 			i.raise(version, version, func(err error) {
 				if err == nil {
-					i.cfg.Logger.Info("founded a cluster", "cluster", id.Cluster, "shards", r.Shards, "version", version)
+					i.cfg.Logger.Info("bootstrapped a new cluster", "cluster", id.Cluster, "shards", r.Shards, "version", version)
 				}
 				r.done(id, err)
 				i.end(id, err)
@@ -377,7 +377,7 @@ type initialization struct {
 	initRefusal string   // why `kiloraft init` may not found a cluster; "": it may
 }
 
-const foundsItself = "the nodes of its --join list found a cluster by themselves, without `kiloraft init`"
+const foundsItself = "the nodes of its --join list bootstrap a cluster automatically, without `kiloraft init`"
 
 // decideInitialization decides what a node with an empty store does after a round. addresses are
 // those of --join and self, sorted.
@@ -422,16 +422,16 @@ func decideInitialization(self string, token uint64, addresses []string, answers
 	case len(d.members) > 0:
 		d.initRefusal = fmt.Sprintf("%s belongs to cluster %v, which this node joins", d.members[0], cluster)
 	case len(silent) > 0:
-		d.waitsFor = "an answer from " + strings.Join(silent, ", ")
-		d.initRefusal = "it waits for " + d.waitsFor + ", which may have a cluster; start this node without --join to found another one"
+		d.waitsFor = "a response from " + strings.Join(silent, ", ")
+		d.initRefusal = "it waits for " + d.waitsFor + ", which may have a cluster; start this node without --join to bootstrap another one"
 	case len(different) > 0:
-		d.waitsFor = "a cluster at an address of --join. It founds none itself, because the --join lists differ: this node has " +
+		d.waitsFor = "a cluster at an address of --join. It cannot bootstrap one because the --join lists differ: this node has " +
 			strings.Join(addresses, ",") + ", " + strings.Join(different, ", ")
 		d.initRefusal = "it waits for " + d.waitsFor
 	case len(addresses) < foundingNodesMin || len(nodes) < len(addresses):
-		d.waitsFor = fmt.Sprintf("`kiloraft init --endpoints %s`, which founds a cluster", founder)
+		d.waitsFor = fmt.Sprintf("`kiloraft init --endpoints %s`, which bootstraps a cluster", founder)
 		if len(addresses) >= foundingNodesMin { // the node that the other address is meant for may have a cluster
-			d.waitsFor += "; none is founded without it, because two addresses of --join lead to the same node"
+			d.waitsFor += "; automatic bootstrap is disabled because two --join addresses lead to the same node"
 		}
 		if founder != self { // two nodes that are asked at the same time would found two clusters
 			d.initRefusal = "it waits for " + d.waitsFor
@@ -440,7 +440,7 @@ func decideInitialization(self string, token uint64, addresses []string, answers
 		d.found = true
 		d.initRefusal = foundsItself
 	default:
-		d.waitsFor = founder + " to found the cluster"
+		d.waitsFor = founder + " to bootstrap the cluster"
 		d.initRefusal = foundsItself
 	}
 	return d

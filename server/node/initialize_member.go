@@ -30,7 +30,7 @@ const (
 	// callersMax bounds the callers that an Initializer asks. One is enough to keep it from founding.
 	callersMax = 8
 
-	waitsForCalls = "a few seconds, in which a cluster would call that has a member at this address"
+	waitsForCalls = "a few seconds, in case an existing cluster with a member at this address makes contact"
 	// standbySuffix ends InitialCluster.Members under --standby. A release without that flag would ignore a new field,
 	// and found a cluster that serves. This way it sees another list, and waits.
 	standbySuffix = " --standby"
@@ -112,7 +112,7 @@ func (m *memberStart) addresses() []string {
 
 // decide is decideInitialization for etcd's flags. A caller that has come during the round has no answer yet.
 func (m *memberStart) decide(token uint64, answers map[string]introduced) initialization {
-	d := initialization{initRefusal: "it founds or joins a cluster by etcd's flags"}
+	d := initialization{initRefusal: "it bootstraps or joins a cluster according to its etcd flags"}
 	var cluster shard.ClusterID
 	var silent, obstacles []string
 	tokens := map[uint64]bool{token: true}
@@ -142,9 +142,10 @@ func (m *memberStart) decide(token uint64, answers map[string]introduced) initia
 	switch {
 	case d.err != nil || len(d.members) > 0:
 	case m.cfg.Existing:
-		d.waitsFor = "a cluster at a URL of --initial-cluster. It founds none, because --initial-cluster-state is existing"
+		d.waitsFor = "a cluster at a URL of --initial-cluster. It does not bootstrap one because " +
+			"--initial-cluster-state is existing"
 	case len(silent) > 0:
-		d.waitsFor = "an answer from " + strings.Join(silent, ", ") + ", which may have the cluster's data. Start " +
+		d.waitsFor = "a response from " + strings.Join(silent, ", ") + ", which may have the cluster's data. Start " +
 			"Kiloraft there: a new cluster needs all of its members, and none of them may run etcd itself"
 	case len(obstacles) > 0:
 		d.waitsFor = "the members to agree: " + strings.Join(obstacles, "; ") + ". Correct that, and restart"
@@ -153,7 +154,7 @@ func (m *memberStart) decide(token uint64, answers map[string]introduced) initia
 	case refusal != nil: // the process stays, so that the others find the same
 		d.waitsFor = "an operator: " + refusal.Error()
 	case founder != m.cfg.ListedName():
-		d.waitsFor = "member " + founder + " to found the cluster"
+		d.waitsFor = "member " + founder + " to bootstrap the cluster"
 	case m.listens > 0:
 		m.listens--
 		d.waitsFor = waitsForCalls

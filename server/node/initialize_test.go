@@ -32,8 +32,8 @@ func TestDecideInitialization(t *testing.T) {
 		init      string // a part of the reason why `kiloraft init` is refused; "": it founds
 	}{
 		{"alone", []string{self}, nil, "kiloraft init --endpoints a:1", ""},
-		{"three empty nodes with one list", three, map[string]introduced{"b:1": empty(8, three...), "c:1": empty(9, three...)}, "found", "by themselves"},
-		{"one of three is silent", three, map[string]introduced{"b:1": empty(8, three...), "c:1": silent}, "an answer from c:1", "may have a cluster"},
+		{"three empty nodes with one list", three, map[string]introduced{"b:1": empty(8, three...), "c:1": empty(9, three...)}, "found", "automatically"},
+		{"one of three is silent", three, map[string]introduced{"b:1": empty(8, three...), "c:1": silent}, "a response from c:1", "may have a cluster"},
 		{"one of three has another list", three, map[string]introduced{"b:1": empty(8, three...), "c:1": empty(9, "c:1", "d:1", "e:1")}, "lists differ", "lists differ"},
 		{"one of three has a cluster", three, map[string]introduced{"b:1": empty(8, three...), "c:1": member(1)}, "join c:1", "belongs to cluster"},
 		{"one has a cluster, one is silent", three, map[string]introduced{"b:1": silent, "c:1": member(1)}, "join c:1", "belongs to cluster"},

@@ -97,7 +97,7 @@ func (n *Node) closeReplicas() {
 	n.periodically(closeInterval, n.closeReplicas)
 }
 
-const notRegistered = "the node is not registered with the cluster yet, and tries again"
+const notRegistered = "failed to register this node with the cluster; retrying"
 
 // register writes the record of this incarnation. It repeats that until the meta shard
 // answers. A refusal ends the process: either another process runs on a copy of this
@@ -189,7 +189,7 @@ func (n *Node) applyNodeRecords(askedAt time.Duration, nodes []router.NodeRecord
 	n.learn(addresses)
 	n.paths.learnLocalities(nodes)
 	if err := n.addresses.Forget(removed); err != nil {
-		n.log.Error("address book not written", "err", err)
+		n.log.Error("failed to save peer addresses", "err", err)
 	}
 	return true
 }

@@ -122,12 +122,12 @@ func (m *Members) Called(call MemberCall) {
 		return // neither is --force-new-cluster
 	}
 	if !call.Certified {
-		n.log.Error("a cluster says that it has a member at this address; if so, this member has founded a second " +
-			"one: stop it, move its data directory away, and start it again")
+		n.log.Error("another cluster claims to have a member at this address; if that is true, this member has " +
+			"bootstrapped a second cluster: stop it, move its data directory away, and restart it")
 		return
 	}
-	err := fmt.Errorf("%w: cluster %v, which has a majority at %s, has a member at this address. To rejoin that one, "+
-		"move the data directory away and start again. To keep this one, remove the member there, and see "+
+	err := fmt.Errorf("%w: cluster %v, which has quorum at %s, has a member at this address. To rejoin that cluster, "+
+		"move the data directory away and restart. To keep this cluster, remove the member from that one and see "+
 		"`kiloraft debug accept-loss --help`", ErrSecondCluster, call.Cluster, call.Address)
 	n.queue.Submit(func() { takeOutOfService(n.cfg.Engine, err, n.cfg.Stop, n.log) })
 }

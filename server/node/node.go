@@ -419,7 +419,7 @@ func (n *Node) Address(id shard.NodeID) string { return n.addresses.Lookup(id) }
 // learn stores addresses that another node reported.
 func (n *Node) learn(addresses map[shard.NodeID]storage.NodeAddress) {
 	if _, err := n.addresses.Learn(addresses); err != nil {
-		n.log.Error("address book not written", "err", err)
+		n.log.Error("failed to save peer addresses", "err", err)
 	}
 }
 

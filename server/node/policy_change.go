@@ -147,7 +147,7 @@ func (c *PolicyCopy) confirm(tokenKey []byte, done func()) {
 		return &catalog.PolicyRecord{Policy: current.Policy, Confirmed: true}, nil
 	}, func(_ *catalog.PolicyRecord, err error) {
 		if err != nil {
-			c.log.Warn("not recorded that every node has authentication on; the next change of users or roles needs every node", "err", err)
+			c.log.Warn("failed to record that all nodes have enabled authentication; the next change to users or roles requires all nodes", "err", err)
 		}
 		done()
 	})

@@ -253,7 +253,8 @@ func (c *PolicyCopy) logFailedRead(err error) {
 		return
 	}
 	c.warned = true
-	c.log.Warn("users are not served until the meta shard confirms this node's copy of their rights", "err", err)
+	c.log.Warn("cannot refresh permissions from the meta shard; rejecting requests from authenticated users",
+		"err", err)
 }
 
 // leaseEnd returns when a copy expires that was read from began on.
@@ -277,7 +278,7 @@ func (c *PolicyCopy) install(record *catalog.PolicyRecord, expires time.Duration
 	c.held.Store(next)
 	if c.warned && c.env.Now() < expires {
 		c.warned = false
-		c.log.Info("users are served again")
+		c.log.Info("refreshed permissions; accepting requests from authenticated users again")
 	}
 	// The clock is read after the store, so whoever has found the old copy stale is told.
 	if next.view == old.view && c.env.Now()+env.UpperBoundSlack < old.expires {

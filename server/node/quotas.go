@@ -115,7 +115,7 @@ func (q *quotas) received(record catalog.FullPrefixes, err error) {
 	q.busy = false
 	switch {
 	case errors.Is(err, shard.ErrMalformed):
-		q.node.log.Error("quotas are not enforced", "err", err)
+		q.node.log.Error("cannot decode the quota record; quotas are not being enforced", "err", err)
 	case err != nil:
 		q.node.log.Debug("full prefixes not read or not recorded", "err", err)
 		q.stale = true
@@ -140,10 +140,10 @@ func (q *quotas) logChanges(before []quota.Full) {
 		f, isFull := quota.FindFull(q.record.Prefixes, l)
 		switch _, wasFull := quota.FindFull(before, l); {
 		case isFull && !wasFull:
-			q.node.log.Warn("database space exceeded: a prefix has reached its quota, and takes no new keys",
+			q.node.log.Warn("database space exceeded: a prefix has reached its quota; rejecting new keys under it",
 				"prefix", shard.FormatUserKey([]byte(l.Prefix)), "keys", f.Use.Keys, "keys_quota", l.Keys, "bytes", f.Use.Bytes, "bytes_quota", l.Bytes)
 		case wasFull && !isFull:
-			q.node.log.Info("a prefix is below its quota again, and takes new keys", "prefix", shard.FormatUserKey([]byte(l.Prefix)))
+			q.node.log.Info("a prefix is below its quota again; accepting new keys", "prefix", shard.FormatUserKey([]byte(l.Prefix)))
 		}
 	}
 }

@@ -226,7 +226,7 @@ func (s *settings) applySetting(v *catalog.SettingValue) {
 	if v.Err != nil {
 		if s.invalid[v.Name] != v.Err.Error() {
 			s.invalid[v.Name] = v.Err.Error()
-			s.log.Error("invalid setting; this node keeps the value that it had", "setting", v.Name, "err", v.Err)
+			s.log.Error("invalid setting; keeping the previous value on this node", "setting", v.Name, "err", v.Err)
 		}
 		return
 	}

@@ -208,7 +208,7 @@ func (t *term) load(first shard.LeaseID, records []record) {
 	phase := t.restorePhase()
 	t.readRecords(first, func(page []record, next shard.LeaseID, err error) {
 		if err != nil {
-			t.cfg.Logger.Warn("the records of leases could not be read; trying again", "error", err)
+			t.cfg.Logger.Warn("failed to read the lease records; retrying", "error", err)
 			t.after(loadPause, func() { t.load(first, records) })
 			return
 		}

@@ -113,7 +113,7 @@ func (c *Closer) Tick() {
 		extraTicks := len(all) / tickShardsMax // of a pass over all replicas
 		if c.ticks%(extraTicks+1) == 0 && c.store.gate.IsActive(clusterversion.V9) {
 			if err := c.record.update(all); err != nil {
-				c.store.cfg.Logger.Warn("the store's closed revision is not readable", "error", err)
+				c.store.cfg.Logger.Warn("failed to read the store's closed revision", "error", err)
 			}
 		}
 		c.ticks++

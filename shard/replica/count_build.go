@@ -242,7 +242,7 @@ func (j *countBuild) walk() {
 		j.build.Add(h)
 	})
 	if err = errors.Join(err, v.Close()); err != nil {
-		s.cfg.Logger.Error("indexing the keys of a shard", "shard", uint64(j.r.shardID), "error", err)
+		s.cfg.Logger.Error("failed to index the keys of a shard", "shard", uint64(j.r.shardID), "error", err)
 		j.index.AbandonBuild(j.build)
 	} else {
 		j.index.EndBuild(j.build, resume)

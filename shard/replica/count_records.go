@@ -65,7 +65,7 @@ func (r *Replica) saveCountIndex() {
 // discardCountIndex closes an index that is damaged or wrong. It runs on the group's turn.
 func (r *Replica) discardCountIndex(cause error) {
 	cfg := &r.store.cfg
-	cfg.Logger.Error("a replica's index of counts is wrong, and is built anew", "shard", uint64(r.shardID), "error", cause)
+	cfg.Logger.Error("a replica's key count index is wrong; rebuilding it", "shard", uint64(r.shardID), "error", cause)
 	if cfg.Counts.Mismatch != nil {
 		cfg.Counts.Mismatch(fmt.Errorf("shard %d: %w", r.shardID, cause))
 	}

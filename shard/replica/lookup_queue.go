@@ -135,7 +135,7 @@ func (q *lookupQueue[T]) step() {
 		}
 		diskWait = v.DiskWait()
 		if err := v.Close(); err != nil {
-			q.store.cfg.Logger.Error("closing a view of the store", "error", err)
+			q.store.cfg.Logger.Error("failed to close a view of the store", "error", err)
 		}
 	}
 	if q.served != nil {

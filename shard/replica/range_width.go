@@ -61,7 +61,7 @@ func (s *Store) checkWidth(c *shard.Command) error {
 	}
 	switch {
 	case k.err != nil:
-		s.cfg.Logger.Error("reading the ranges of a write", "error", k.err)
+		s.cfg.Logger.Error("failed to read the key ranges of a write", "error", k.err)
 		return shard.ErrUnavailable
 	case k.tooManyDeletes:
 		return (&shard.BatchSize{Deleted: shard.DeleteRangeMax + 1}).Refusal()

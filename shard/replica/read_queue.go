@@ -79,7 +79,7 @@ func (q *readQueue) scanStep() {
 		v := q.store.openView()
 		rd.serve(v)
 		if err := v.Close(); err != nil {
-			q.store.cfg.Logger.Error("closing a view of the store", "error", err)
+			q.store.cfg.Logger.Error("failed to close a view of the store", "error", err)
 		}
 	}
 }

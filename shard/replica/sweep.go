@@ -156,7 +156,7 @@ func (x *sweeper) step(r *Replica) {
 	v := x.store.cfg.Engine.NewView()
 	c, err := v.NextSweepStep(p, pacer.StepKeys(x.store.cfg.Sweeps.StepKeys))
 	if err = errors.Join(err, v.Close()); err != nil {
-		x.store.cfg.Logger.Warn("listing the keys of a large delete", "shard", uint64(r.shardID), "error", err)
+		x.store.cfg.Logger.Warn("failed to list the keys of a large delete", "shard", uint64(r.shardID), "error", err)
 		x.stepEnded(r, err)
 		x.makeRoom(fullStep)
 		return

@@ -62,7 +62,7 @@ func (w *write) checkPut(v view, key, value []byte, fullNode shard.NodeID) error
 	old, found, err := v.Row(key, shard.MaxRevision)
 	if err != nil {
 		if !errors.Is(err, storage.ErrReplaced) {
-			s.cfg.Logger.Error("reading the value that a put replaces", "error", err)
+			s.cfg.Logger.Error("failed to read the value that a put replaces", "error", err)
 		}
 		return shard.ErrUnavailable
 	}

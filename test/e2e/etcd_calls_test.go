@@ -242,7 +242,7 @@ func TestGreedyEtcdClient(t *testing.T) {
 	if r, err := other.Get(ctx, "/pods/", clientv3.WithPrefix()); err != nil || len(r.Kvs) != objects {
 		t.Errorf("another client's list: %v", err)
 	}
-	node.waitLog("closing a connection that does not read")
+	node.waitLog("closing a connection that is not reading")
 	_ = greedy.Close()
 	c.waitFor(time.Minute, "all memory is returned", func() bool { return node.metric("kiloraft_etcd_memory_bytes") == 0 })
 }

@@ -54,7 +54,7 @@ func TestMemberTellsOnlyRootWhoCalls(t *testing.T) {
 	call(http.StatusOK, "", "/v3/auth/enable", `{}`)
 	call(http.StatusBadRequest, "", "/v3/auth/authenticate", `{"name":"tenant","password":"classified, too"}`)
 	logs("Auth.UserAdd", "tenant")
-	logs("authentication refused", "tenant", "127.0.0.1:")
+	logs("authentication rejected", "tenant", "127.0.0.1:")
 	call(http.StatusForbidden, "", "/debug/pprof/heap", "")
 	for user, want := range map[string]int{"tenant": http.StatusForbidden, "root": http.StatusOK} {
 		var answer struct{ Token string }

@@ -111,7 +111,7 @@ func TestMemberIsRebuiltOnlyFromAMajority(t *testing.T) {
 	b.start()
 	c.start()
 	for _, m := range []*copiedMember{b, c} {
-		m.await("keeps its store until a majority")
+		m.await("keeping its store until the cluster has quorum")
 		m.run("test ! -e data/member/kiloraft.old")
 	}
 	if err := c.Stop(syscall.SIGTERM, time.Minute); err != nil {

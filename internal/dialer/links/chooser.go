@@ -307,7 +307,7 @@ func (c *Chooser) askDirect(l *link) {
 	})
 }
 
-const directAgain = "a node answers directly again, and its connections are not relayed any more"
+const directAgain = "a node is directly reachable again; no longer relaying connections to it"
 
 // use makes all connections to a peer anew, on a path.
 func (c *Chooser) use(l *link, p Path) {

@@ -157,7 +157,7 @@ func (t *trial) end(o outcome) {
 	case o == won && l.streak > 1 && l.peer.Silent && now-l.answerAt >= silenceMax && now-l.changedAt >= l.hold:
 		l.noteFailure(now)
 		c.use(l, l.path)
-		c.cfg.Logger.Warn("a node that was silent has answered on a new connection, so those to it are made anew",
+		c.cfg.Logger.Warn("an unreachable node responded on a new connection; reopening all connections to it",
 			"peer", l.peer.Node)
 	case o == unanswered && l.path.Relay != 0 && l.peer.Silent:
 		c.use(l, l.path.direct()) // nothing says any more that it is the link which fails
@@ -195,6 +195,6 @@ func (c *Chooser) leavePath(l *link, p Path) {
 	l.noteFailure(c.cfg.Env.Now())
 	c.detours.Add(1)
 	c.use(l, p)
-	c.cfg.Logger.Warn("the link to a node is broken, so another node relays the connections to it", "peer", p.Node,
+	c.cfg.Logger.Warn("a node is not directly reachable; relaying connections through another node", "peer", p.Node,
 		"address", p.Address, "relay", p.Relay)
 }

@@ -38,6 +38,6 @@ func (n Note) Remove() error { return datadir.RemoveFile(string(n)) }
 
 // Advice says why the flag is ignored, and how to make it count.
 func (n Note) Advice() string {
-	return "--force-new-cluster is ignored, because the last start had it too; take it out of the configuration. " +
-		"If the majority is lost for good, remove " + string(n) + " and start again"
+	return "--force-new-cluster is ignored because it was also set at the previous start; remove the flag. " +
+		"If quorum is permanently lost, keep the flag, delete " + string(n) + " and restart"
 }

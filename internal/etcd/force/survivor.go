@@ -80,19 +80,19 @@ func (s *Survivor) HasMajority(running []shard.NodeID) (bool, error) {
 
 // Refusal returns why the store cannot become a cluster, or nil.
 func (s *Survivor) Refusal() error {
-	const elsewhere = "give the flag to another member, or restore a snapshot"
+	const elsewhere = "set the flag on another member, or restore a snapshot"
 	isLoading := func(m catalog.Member) bool { return m.Takeover == catalog.Loads || m.Takeover == catalog.AwaitsLoad }
 	switch gap := s.firstGap(); {
 	case s.flags.Etcd != nil:
-		return errors.New("the directory has etcd's database, and a store of several members; to go on with " +
-			"etcd's data, move member/kiloraft away and start again")
+		return errors.New("the data directory contains both etcd's database and the store of a multi-member " +
+			"cluster; to continue with etcd's data, move member/kiloraft away and restart")
 	case gap != "":
 		return fmt.Errorf("this member lacks %s; %s. `kiloraft debug recover` can join the shards of several members",
 			gap, elsewhere)
 	case s.roster == nil:
-		return errors.New("the cluster was not founded by `kiloraft etcd`; see `kiloraft debug recover --help`")
+		return errors.New("the cluster was not bootstrapped by `kiloraft etcd`; see `kiloraft debug recover --help`")
 	case slices.ContainsFunc(s.roster, isLoading):
-		return errors.New("this member has not seen the end of the load of etcd's data; " + elsewhere)
+		return errors.New("this member has not seen the takeover of etcd's data complete; " + elsewhere)
 	}
 	for _, p := range s.shards {
 		switch {
@@ -113,8 +113,8 @@ func (s *Survivor) Warning() string {
 	if userShards := len(s.shards) - 1; userShards <= 1 && !slices.ContainsFunc(s.shards, splits) {
 		return ""
 	}
-	return "the keys lie in several shards, and each goes on from the end of its own log; the last transactions " +
-		"over several shards may be incomplete"
+	return "the keys span several shards, and each shard resumes from the end of its own log, so the most recent " +
+		"cross-shard transactions may be incomplete"
 }
 
 // firstGap names the first shard that the store lacks, or returns "".

@@ -60,7 +60,7 @@ type Config struct {
 // Open reads the members and the log's end in a directory that has etcd's database. The caller closes the Files.
 func Open(ctx context.Context, cfg Config) (_ *Files, err error) {
 	f, path := &Files{dir: cfg.Dir, log: cfg.Log}, cfg.Dir.Database()
-	f.log.Info("the data directory is etcd's; reading it", "database", path)
+	f.log.Info("found etcd's data in the data directory; reading it", "database", path)
 	f.db, err = etcdsnapshot.Open(ctx, path, etcdsnapshot.Options{})
 	f.Running = errors.Is(err, etcdsnapshot.ErrRunning)
 	if f.Running && cfg.MayRun {
@@ -254,7 +254,7 @@ func (f *Files) load(ctx context.Context, c *client.Client, conn grpc.ClientConn
 		Chosen: func(etcdimport.Way) {}, Progress: f.reporter(), Warn: func(text string) { f.log.Warn(text) },
 	}, f.db)
 	if err == nil {
-		f.log.Info("etcd's data is loaded", "keys", r.Keys, "leases", r.Leases, "users", r.Users,
+		f.log.Info("finished loading etcd's data", "keys", r.Keys, "leases", r.Leases, "users", r.Users,
 			"etcd-revision", r.SourceRevision, "revision", uint64(r.Revision))
 	}
 	return err

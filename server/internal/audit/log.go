@@ -161,7 +161,7 @@ func (l *Log) enqueue(kind Kind, encoded []byte) <-chan struct{} {
 }
 
 func (l *Log) logChange(encoded string, err error) {
-	l.logger.Error("a change is not in the audit log", "err", err, "event", strings.TrimSpace(encoded))
+	l.logger.Error("failed to record a change in the audit log", "err", err, "event", strings.TrimSpace(encoded))
 }
 
 // Close writes what waits, and closes the file.
@@ -173,6 +173,6 @@ func (l *Log) Close() {
 	select {
 	case <-l.closed:
 	case <-time.After(patience):
-		l.logger.Error("the audit log was not closed", "err", errBehind)
+		l.logger.Error("timed out closing the audit log", "err", errBehind)
 	}
 }

@@ -191,7 +191,7 @@ func TestFullDisk(t *testing.T) {
 		if recorded != (tally{Changes: 1}) || omitted != (tally{Changes: 1, Refusals: 1}) || l.metrics.lost.Load() != 2 {
 			t.Errorf("recorded %+v, omitted %+v, the metric is %d", recorded, omitted, l.metrics.lost.Load())
 		}
-		for _, words := range []string{"cannot be written", "no space left", "while-full", "written again"} {
+		for _, words := range []string{"cannot write", "no space left", "while-full", "resumed writing"} {
 			if !strings.Contains(d.nodeLog.String(), words) {
 				t.Errorf("the node's log lacks %q:\n%s", words, &d.nodeLog)
 			}

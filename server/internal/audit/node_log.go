@@ -17,14 +17,14 @@ func (l *Log) recordInNodeLog(ctx context.Context, e *Event) {
 	if !strings.HasPrefix(e.Action, "/etcdserverpb.Auth/") {
 		return
 	}
-	level, message := slog.LevelInfo, "change of users or roles"
+	level, message := slog.LevelInfo, "changed users or roles"
 	var fields []slog.Attr
 	if e.Kind == Refusal {
 		omitted, ok := l.admitToNodeLog(e)
 		if !ok {
 			return
 		}
-		level, message = slog.LevelWarn, "authentication refused"
+		level, message = slog.LevelWarn, "authentication rejected"
 		if omitted > 0 {
 			fields = append(fields, slog.Int("omitted", omitted))
 		}

@@ -58,7 +58,7 @@ func (w *writer) write(why occasion) {
 	w.metrics.written.Add(uint64(b.size()))
 	if w.failing {
 		w.failing = false
-		w.logger.Info("the audit log is written again")
+		w.logger.Info("resumed writing the audit log")
 	}
 }
 
@@ -78,7 +78,7 @@ func (w *writer) take(why occasion) (b *batch, gap tally) {
 func (w *writer) failed(b *batch, gap tally, err error) {
 	if !w.failing {
 		w.failing = true
-		w.logger.Error("the audit log cannot be written; until it can, changes are logged here and refusals are counted", "err", err)
+		w.logger.Error("cannot write the audit log; until it recovers, changes are logged here and rejections are only counted", "err", err)
 	}
 	for _, change := range b.changes {
 		w.logChange(change, err)

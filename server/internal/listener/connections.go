@@ -238,7 +238,7 @@ func (a *Connections) closeSilent(max int) {
 	silent, open := a.victimLocked(), len(a.open)
 	delete(a.open, silent) // so that a concurrent call chooses another
 	a.mu.Unlock()
-	a.warn("too many connections: those that are silent for the longest time are closed",
+	a.warn("too many connections: closing those that have been idle the longest",
 		"open", open, "max", cmp.Or(max, a.max), "closing", silent.RemoteAddr())
 	_ = silent.Close()
 }

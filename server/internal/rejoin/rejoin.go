@@ -46,7 +46,7 @@ func RecordPeers(ctx context.Context, dir datadir.Dir, n *node.Node, log *slog.L
 		slices.Sort(peers.Addresses)
 		if !reflect.DeepEqual(peers, saved) {
 			if err := dir.SavePeers(peers); err != nil {
-				log.Warn("the other members' addresses were not saved", "err", err)
+				log.Warn("failed to save the addresses of the other members", "err", err)
 			} else {
 				saved = peers
 			}
@@ -104,20 +104,20 @@ type Member struct {
 func (m Member) GiveUpStore(ctx context.Context, refusal error) error {
 	peers, err := m.Dir.Peers()
 	if err != nil || len(peers.Addresses) == 0 {
-		return errors.Join(fmt.Errorf("%w. This member knows no other one to rebuild it: put a whole copy of %s back, %s",
+		return errors.Join(fmt.Errorf("%w. No other member is known to rebuild from: put back a full copy of %s, %s",
 			refusal, m.Dir, restoreAdvice), err)
 	}
 	aside := filepath.Join(m.Dir.OldStore(), "set-aside")
 	if copies, _ := os.ReadDir(aside); len(copies) > 0 {
 		return fmt.Errorf("%w. A rebuild would erase the copies in %s, which may have data that the cluster lacks "+
-			"(see `kiloraft debug restore --help`): move or delete that folder, and start again", refusal, aside)
+			"(see `kiloraft debug restore --help`): move or delete that directory and restart", refusal, aside)
 	}
 	lock, err := storage.Lock(vfs.Default, m.Dir.Store())
 	if err != nil {
 		return errors.Join(refusal, err)
 	}
 	defer lock.Close()
-	m.Log.Warn("this member cannot use its store, and asks the others to rebuild it", "err", refusal)
+	m.Log.Warn("this member's store is unusable; asking the other members to rebuild it", "err", refusal)
 	err = retry.Do(ctx, askBackoff, func() (again bool, _ error) {
 		var obstacles error
 		for _, address := range peers.Addresses {
@@ -127,17 +127,19 @@ func (m Member) GiveUpStore(ctx context.Context, refusal error) error {
 			}
 			obstacles = errors.Join(obstacles, fmt.Errorf("%s: %w", address, err))
 		}
-		m.Log.Error("this member keeps its store until a majority serves without it. If that majority is "+
-			"lost for good, use --force-new-cluster on a member that starts, "+restoreAdvice, "err", obstacles)
+		m.Log.Error("cannot rebuild this member yet; keeping its store until the cluster has quorum without it. "+
+			"If quorum is permanently lost, set --force-new-cluster on a member that can start, "+restoreAdvice,
+			"err", obstacles)
 		return true, nil
 	})
 	if err != nil {
 		return err
 	}
 	if err := m.Dir.GiveUpStore(peers); err != nil {
-		return fmt.Errorf("the store cannot be moved aside; remove %s, and start again: %w", m.Dir.File(""), err)
+		return fmt.Errorf("cannot move the store aside; remove %s and restart: %w", m.Dir.File(""), err)
 	}
-	m.Log.Warn("this member joins again with an empty store; delete the old one when it is ready", "old", m.Dir.OldStore())
+	m.Log.Warn("rejoining the cluster with an empty store; delete the old store once this member is ready",
+		"old", m.Dir.OldStore())
 	return nil
 }
 
@@ -162,7 +164,7 @@ func checkServesWithout(status *pb.StatusResponse, cluster, address string) erro
 			"member there, and start it with an empty data directory")
 	}
 	if status.CompactedRevision == nil {
-		return errors.New("the meta shard does not answer")
+		return errors.New("the meta shard is unavailable")
 	}
 	listed, live := false, map[uint64]bool{}
 	for _, n := range status.NodeInfos {
@@ -177,7 +179,7 @@ func checkServesWithout(status *pb.StatusResponse, cluster, address string) erro
 	for _, s := range status.ShardInfos {
 		d := s.GetDescriptor_()
 		if s.LeaderNode == 0 || !hasMajority(d, shard.Incoming, live) || !hasMajority(d, shard.Outgoing, live) {
-			return fmt.Errorf("shard %d has no leader with a majority", d.GetId())
+			return fmt.Errorf("shard %d has no leader with a quorum", d.GetId())
 		}
 	}
 	return nil

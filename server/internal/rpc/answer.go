@@ -63,7 +63,8 @@ func (c *Call) disconnect() {
 	NoteRefusal(c, refusals.UnreadAnswer)
 	if p, ok := peer.FromContext(c); ok {
 		if connection, ok := p.LocalAddr.(io.Closer); ok {
-			c.server.cfg.Log.Warn("closing a connection that does not read a large answer while others wait", "client", p.Addr)
+			c.server.cfg.Log.Warn("closing a connection that is not reading a large response while other clients wait",
+				"client", p.Addr)
 			_ = connection.Close()
 		}
 	}

@@ -256,7 +256,7 @@ func (j *digestJob) finish(err error) {
 	case err != nil:
 		report.State, report.Reason = CheckNotCompared, "its content cannot be read: "+err.Error()
 		t.check.mu.Unlock()
-		t.m.cfg.Logger.Error("a replica's content cannot be read", "shard", uint64(t.shardID), "replica", uint64(t.replicaID), "error", err)
+		t.m.cfg.Logger.Error("failed to read a replica for a consistency check", "shard", uint64(t.shardID), "replica", uint64(t.replicaID), "error", err)
 		return
 	case t.replica.Status().Stopped:
 		report.State, report.Reason = CheckNotCompared, "the replica has stopped"
@@ -339,7 +339,7 @@ func (t *Tracker) compareDigests() {
 			spans.Put(report.span, quarantine.Suspect)
 		}
 		t.m.stats.checksDiffer.Add(1)
-		t.m.cfg.Logger.Error("A REPLICA DIFFERS FROM ITS LEADER'S: one of them has lost or changed data, and reads of it are wrong",
+		t.m.cfg.Logger.Error("A REPLICA DIFFERS FROM ITS LEADER'S: one of the two has lost or corrupted data, and reads from that one return wrong results",
 			"shard", uint64(t.shardID), "replica", uint64(t.replicaID), "index", report.Index, "digest", hex.EncodeToString(report.Digest),
 			"leaders_digest", hex.EncodeToString(report.LeaderDigest), "versions", report.Versions, "bytes", report.Bytes)
 	}

@@ -186,7 +186,7 @@ func (t *Tracker) loadGCRecord() {
 	s, _ := t.replica.State()
 	r, err := t.readGCRecord(&s)
 	if err != nil {
-		t.m.cfg.Logger.Warn("the record of garbage collection is dropped, so the replica will be read once",
+		t.m.cfg.Logger.Warn("discarding an unusable garbage collection record; the replica will be scanned once",
 			"shard", uint64(t.shardID), "error", err)
 		t.m.commit(func(b *storage.Batch) { b.PutGCRecord(t.shardID, nil) })
 	}

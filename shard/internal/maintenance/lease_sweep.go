@@ -64,7 +64,7 @@ func (w *leaseSweeper) swept(page *storage.LeaseSweep, entriesLeft int, err erro
 	case errors.Is(err, storage.ErrReplaced):
 		w.added -= uint64(max(entriesLeft, 0) * addedPerValid) // the next tick makes up for it
 	default:
-		w.m.cfg.Logger.Warn("the index of leased keys could not be swept; trying again", "error", err)
+		w.m.cfg.Logger.Warn("failed to clean up the index of leased keys; retrying", "error", err)
 	}
 	if w.running = err == nil && page.Resume != nil && entriesLeft >= 0; w.running {
 		w.sweep(entriesLeft)

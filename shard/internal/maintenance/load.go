@@ -353,7 +353,7 @@ func (w *monitoredReplica) evaluate(limit float64) {
 		key, refusal := splitkey.ByLoad(sample, w.t.replica.Status().Descriptor.Span)
 		w.splitKey, w.refusal = bytes.Clone(key), refusal // the windows' memory is reused
 		if !before {
-			w.t.m.cfg.Logger.Info("a shard has the load to be split, should processors be its bottleneck", "shard", uint64(w.t.shardID), "requests_per_second", int(w.load.requests()),
+			w.t.m.cfg.Logger.Info("a shard is busy enough to be split if CPU is its bottleneck", "shard", uint64(w.t.shardID), "requests_per_second", int(w.load.requests()),
 				"extra_reads_per_second", int(w.load.ExtraReads),
 				"split_at", shard.AbbreviateKey(w.splitKey), "refusal", refusal)
 		}

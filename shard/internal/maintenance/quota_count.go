@@ -186,7 +186,7 @@ func (c *quotaCounter) step() {
 		c.m.cfg.Env.AfterFunc(cost-(c.m.cfg.Env.Now()-began), c.m.cfg.Queue, c.submit)
 	}
 	if err != nil && !errors.Is(err, errPieceChanged) && !errors.Is(err, storage.ErrReplaced) {
-		c.m.cfg.Logger.Error("counting the keys of a shard for a quota", "shard", uint64(run.t.shardID), "error", err)
+		c.m.cfg.Logger.Error("failed to count a shard's keys for a quota", "shard", uint64(run.t.shardID), "error", err)
 	}
 }
 

@@ -157,7 +157,7 @@ func (z *sizeMeasurer) measurePart() {
 		run.failed = true
 	} else if err := run.readPart(m.openView(), d.Span.End); err != nil {
 		run.failed = true
-		m.cfg.Logger.Error("measuring the size of a shard", "shard", uint64(run.t.shardID), "error", err)
+		m.cfg.Logger.Error("failed to measure the size of a shard", "shard", uint64(run.t.shardID), "error", err)
 	}
 	run.took = m.cfg.Env.Now() - began
 	m.cfg.Queue.Submit(z.partEnded)
@@ -203,5 +203,5 @@ func (run *measurement) finish() {
 	m := &measuredSize{version: run.version, bytes: k.Bytes, outgrownAt: grown(max(k.Bytes, indexed))}
 	m.splitKey, m.bytesBelow, m.refusal = k.SplitKey()
 	t.measured.Store(m)
-	t.m.cfg.Logger.Info("a shard was measured", "shard", uint64(t.shardID), "keys", k.Keys, "bytes", k.Bytes, "split_at", shard.AbbreviateKey(m.splitKey), "refusal", m.refusal)
+	t.m.cfg.Logger.Info("measured the size of a shard", "shard", uint64(t.shardID), "keys", k.Keys, "bytes", k.Bytes, "split_at", shard.AbbreviateKey(m.splitKey), "refusal", m.refusal)
 }

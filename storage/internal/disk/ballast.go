@@ -56,7 +56,7 @@ func (b *Ballast) Release() {
 		return
 	}
 	b.bytes = 0
-	b.log.Warn("storage: the disk is full; the ballast file was deleted so that the store can go on; free some space", slog.String("file", b.path))
+	b.log.Warn("storage: the disk is full; deleted the ballast file to keep the store running; free up disk space", slog.String("file", b.path))
 }
 
 // Restore creates the file with a size, unless it is there or would take more than the spare
@@ -73,7 +73,7 @@ func (b *Ballast) Restore(bytes, spare int64) {
 	if err := b.create(bytes); err != nil {
 		_ = b.fs.Remove(b.path)
 		b.bytes, b.failed = 0, true
-		b.log.Warn("storage: the ballast file cannot be created; without it the store may not start on a full disk", slog.String("file", b.path), slog.Any("error", err))
+		b.log.Warn("storage: failed to create the ballast file; without it the node may not start on a full disk", slog.String("file", b.path), slog.Any("error", err))
 		return
 	}
 	b.bytes = bytes

@@ -40,7 +40,7 @@ func (fs *descriptorFS) retry(open func() (vfs.File, error)) (vfs.File, error) {
 			return f, err
 		}
 		if !fs.logged.Swap(true) {
-			fs.log.Warn("storage: no file descriptor is left; the store waits for one; raise the limit on open files", slog.Any("error", err))
+			fs.log.Warn("storage: out of file descriptors; waiting for one to be released; raise the limit on open files", slog.Any("error", err))
 		}
 		time.Sleep(descriptorPause)
 	}

@@ -72,7 +72,7 @@ func (d *StallDetector) report(info vfs.DiskSlowInfo) {
 		d.Fail(fmt.Errorf("the disk hangs: a %s of %s has not ended in %v", info.OpType, info.Path, stall.Round(time.Second)))
 	case stall > 0 && before == 0:
 		// The log may lie on the same disk, and the next report must not wait for it.
-		go d.Log.Warn("storage: the disk hangs; if that goes on, the process ends", slog.String("operation", info.OpType.String()),
+		go d.Log.Warn("storage: the disk hangs; if this persists, the process ends", slog.String("operation", info.OpType.String()),
 			slog.String("file", info.Path), slog.Duration("limit", StallMax))
 	}
 }

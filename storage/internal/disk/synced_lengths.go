@@ -232,6 +232,6 @@ func (r *SyncRecorder) writeLocked() {
 func (r *SyncRecorder) warnLocked(err error) {
 	if err != nil && !r.warned {
 		r.warned = true
-		r.log.Warn("storage: the file "+SyncedFileName+" cannot be written; damage to the newest writes may pass for a crash at the next start", slog.Any("error", err))
+		r.log.Warn("storage: cannot write the file "+SyncedFileName+"; the next start may mistake corruption of recent writes for a crash", slog.Any("error", err))
 	}
 }
