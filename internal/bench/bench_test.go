@@ -681,7 +681,7 @@ func TestReportTexts(t *testing.T) {
 	}
 	c := config(Put)
 	c.Keys, c.Clients, c.ValueBytes = 1_000_000, 256, 256
-	if got, want := c.Intro(), "loading nothing; 1,000,000 keys, 256 B values, uniform, 256 clients, closed loop"; got != want {
+	if got, want := c.Intro(), "1,000,000 keys, 256 B values, uniform, 256 clients, closed loop"; got != want {
 		t.Errorf("intro %q, want %q", got, want)
 	}
 	load := Progress{Phase: "load", Elapsed: 5 * time.Second, Done: 250_000, Keys: 1_000_000, OpsPerSec: 50_000}

@@ -54,7 +54,7 @@ func TestRefusals(t *testing.T) {
 		{"grpc-proxy start", "", "there is no grpc-proxy"},
 		{"--name a", "ETCD_NAME=b", "conflicting"},
 		{"", "ETCD_DISCOVERY=u", "--discovery is not supported"},
-		{"--discovery-srv test --initial-cluster default=http://a:1", "", "contradicts"},
+		{"--discovery-srv test --initial-cluster default=http://a:1", "", "conflicts with"},
 		{"--discovery-srv test --initial-advertise-peer-urls http://192.0.2.9:2380", "", "0 of 2"},
 		{"--host-whitelist a", "", "is not supported"},
 		{"--listen-peer-urls https://localhost:1", "ETCD_PEER_CERT_ALLOWED_CN=a", "allowed-cn needs an https://"},
@@ -263,7 +263,7 @@ func TestWhatStartsEtcdIsAtMostWarnedOf(t *testing.T) {
 		"--max-txn-ops 10001":                                       "above Kiloraft's limit of 10000",
 		"--peer-client-cert-auth":                                   "has no effect, as in etcd",
 		"--client-cert-auth":                                        "has no effect, as in etcd",
-		"--initial-advertise-peer-urls http://a:1,http://b:1":       "only the first",
+		"--initial-advertise-peer-urls http://a:1,http://b:1":       "only to the first",
 		"--listen-peer-urls https://localhost:1 --peer-cert-file c": "share a secret",
 	} {
 		if n, err := translate(args); err != nil || !strings.Contains(fmt.Sprint(n.Warnings), want) {

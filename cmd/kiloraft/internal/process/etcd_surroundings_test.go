@@ -23,7 +23,7 @@ func TestTakeoverWithoutHardLinks(t *testing.T) {
 	with := m.dryRun()
 	datadir.Link = func(string, string) error { return syscall.EPERM }
 	defer func() { datadir.Link = os.Link }()
-	if without := m.dryRun(); strings.Contains(with, "no hard links") || !strings.Contains(without, "no hard links") {
+	if without := m.dryRun(); strings.Contains(with, "hard links") || !strings.Contains(without, "hard links") {
 		t.Errorf("with hard links:\n%swithout:\n%s", with, without)
 	}
 	if files, _ := os.ReadDir(m.dir(0).File("snap")); len(files) != 1 {

@@ -165,7 +165,7 @@ func TestStartTakesTheFlagsOfEtcd(t *testing.T) {
 }
 
 func TestStartNamesWhatReplacesAFlagOfEtcd(t *testing.T) {
-	for flag, says := range map[string]string{"--data-dir=d": "etcd's; --store", "--listen-metrics-urls": "etcd's; --http", "--other": "unknown flag: --other (see"} {
+	for flag, says := range map[string]string{"--data-dir=d": "etcd's; set --store", "--listen-metrics-urls": "with --http", "--other": "unknown flag: --other (see"} {
 		clitest.Command{}.Run(t, "start", flag).Fails(t, cli.ExitUsage, says)
 	}
 }
