@@ -70,7 +70,7 @@ func TestDecideInitialization(t *testing.T) {
 	if d := decideInitialization("b:1", token, two, map[string]introduced{"a:1": empty(8, two...)}); !strings.Contains(d.waitsFor, "init --endpoints a:1") || !strings.Contains(d.initRefusal, d.waitsFor) {
 		t.Errorf("the second of two: %+v", d)
 	}
-	if d := decideInitialization("b:1", token, three, map[string]introduced{"a:1": empty(8, three...), "c:1": empty(9, three...)}); d.found || !strings.Contains(d.waitsFor, "a:1 to found") {
+	if d := decideInitialization("b:1", token, three, map[string]introduced{"a:1": empty(8, three...), "c:1": empty(9, three...)}); d.found || !strings.Contains(d.waitsFor, "a:1 to bootstrap") {
 		t.Errorf("the second of three: %+v", d)
 	}
 }
