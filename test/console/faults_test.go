@@ -33,9 +33,9 @@ func (s *suite) faults(t *testing.T) {
 	}
 
 	s.Nodes[2].Kill()
-	b.awaitText("Degraded", "2 of 3 nodes live", "The next node failure can make shards unavailable")
+	b.awaitText("Degraded", "2 of 3 nodes live", "The next node failure can cause an outage")
 	if !testing.Short() {
-		b.awaitText("Not answering at " + s.Nodes[2].Address) // the doctor's finding
+		b.awaitText("Unreachable at " + s.Nodes[2].Address) // the doctor's finding
 		if text := b.text(); !strings.Contains(text, "kiloraft status --wait") || strings.Contains(text, "decommission") {
 			t.Errorf("the advice for a node that has just stopped is not to wait for it:\n%s", text)
 		}
@@ -45,8 +45,10 @@ func (s *suite) faults(t *testing.T) {
 	b.visit("shards")
 	b.await(`[...new Set([...document.querySelectorAll('td .node-chip.silent')].map((chip) => chip.title))].join() ===
 		'Node 3: voter, unreachable'`)
+	b.expectNoText("silent")
 	b.visit("node/3")
-	b.awaitText("Node 3 has stopped responding to node", "no response", "node 3: not answering")
+	b.awaitText("Node 3 became unreachable from node", "no response", "node 3: unreachable")
+	b.expectNoText("silent")
 	b.await(`Object.values(` + readChart + `).some((legend) => /Writes \d/.test(legend))`)
 	b.inspect("page-of-a-dead-node")
 	b.visit("overview")
@@ -99,7 +101,7 @@ func (s *suite) pastOutlastsANode(t *testing.T) {
 	s.Nodes[2].Kill()
 
 	for range 2 {
-		b.awaitText("node 3: not answering")
+		b.awaitText("node 3: unreachable")
 		after, compared := evaluate[map[string]string](b, readChart), 0
 		for at, legend := range before {
 			if after[at] == "" {

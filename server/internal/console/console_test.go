@@ -150,7 +150,7 @@ func TestWhoAmISaysWhyTheNodeCannotTell(t *testing.T) {
 	for want, cfg := range map[string]Config{
 		`"not_ready":"it starts","auth_enabled":false,"undecided":true,"admitted":false`:   starting,
 		`"not_ready":"no majority","auth_enabled":false,"undecided":false,"admitted":true`: cutOff,
-		`does not answer","auth_enabled":false,"undecided":true,"admitted":false`:          stale,
+		`is unreachable","auth_enabled":false,"undecided":true,"admitted":false`:           stale,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()

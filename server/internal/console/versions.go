@@ -86,7 +86,7 @@ type watchLine struct {
 func (s versionSource) WatchDeletes(first, _ uint64, found func(uint64)) (retained uint64, err error) {
 	ctx, cancel := context.WithCancel(s.request.Context())
 	defer cancel()
-	err = status.Error(codes.Unavailable, "the node has ended the watch")
+	err = status.Error(codes.Unavailable, "the node closed the watch")
 	lines := lineWriter(func(text []byte) {
 		var line watchLine
 		if ctx.Err() != nil || json.Unmarshal(text, &line) != nil {

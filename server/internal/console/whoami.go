@@ -68,7 +68,7 @@ func (c *console) whoAmI(ctx context.Context, route string) (identity, error) {
 	case codes.InvalidArgument, codes.Unauthenticated, codes.PermissionDenied:
 		who.Certificate, who.Refusal = owner.Name, outcome.Message()
 	default:
-		who.Undecided, who.NotReady = true, cmp.Or(who.NotReady, "this node cannot check users, because the meta shard does not answer")
+		who.Undecided, who.NotReady = true, cmp.Or(who.NotReady, "this node cannot authenticate users, because the meta shard is unreachable")
 	}
 	return who, nil
 }

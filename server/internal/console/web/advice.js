@@ -34,5 +34,6 @@ function withCode(text) {
 /** advice returns what the operator can do, and a line to copy for each command in it. */
 export function advice(message) {
   const commands = commandsIn(message);
-  return [message !== `\`${commands[0]}\`` && h('p', prose(message)), commands.map((line) => command(line))];
+  const isOnlyCommand = message.replace(/^run /, '') === `\`${commands[0]}\``;
+  return [!isOnlyCommand && h('p', prose(message)), commands.map((line) => command(line))];
 }

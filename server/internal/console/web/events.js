@@ -27,7 +27,7 @@ export function eventsCard(page, title, node) {
       empty: 'No reachable node has recorded any events.',
       columns: [
         { title: 'Time', cell: (event) => dateTime(event.unix * 1000) },
-        { title: 'Kind', wide: true, cell: ({ kind }) => badge(kind, { silent: 'critical', restarted: 'warning', heard: 'good' }[kind]) },
+        { title: 'Kind', wide: true, cell: ({ kind }) => badge({ silent: 'unreachable', heard: 'reachable' }[kind] ?? kind, { silent: 'critical', restarted: 'warning', heard: 'good' }[kind]) },
         { title: 'Event', cell: describe },
       ],
     })),
@@ -46,9 +46,9 @@ function describe(event) {
     case 'removed':
       return `Node ${event.node} has left the cluster.`;
     case 'silent':
-      return [node, ` has stopped responding to ${observers}.`];
+      return [node, ` became unreachable from ${observers}.`];
     case 'heard':
-      return [node, ` is responding to ${observers} again.`];
+      return [node, ` is reachable from ${observers} again.`];
     case 'leaders':
       return [node, ' took over leadership of ', shards(event), ' from ', nodeLink(event.source_node, `node ${event.source_node}`), '.'];
     case 'setting':

@@ -14,7 +14,7 @@ function verdict(status, examination) {
   if (down) return { word: 'Outage', tone: 'critical', text: `${nodes}. ${count(down)} of ${shards} cannot serve requests.` };
   if (status.backup?.restore || status.backup?.restore_lost) return { word: 'Restoring', tone: 'warning', text: `${nodes}. No keys are served.` };
   if (!status.healthy) {
-    const lacking = status.under_replicated ? `, ${count(status.under_replicated)} with too few caught-up voters` : '';
+    const lacking = status.under_replicated ? `, ${count(status.under_replicated)} under-replicated` : '';
     return { word: 'Degraded', tone: 'warning', text: `${nodes}. All ${shards} are available${lacking}.` };
   }
   const text = `${nodes}. All ${shards} have a leader and enough caught-up voters.`;
@@ -27,7 +27,7 @@ function mayFail(tolerance) {
   if (!tolerance) return '';
   const nodes = number(tolerance.nodes) > 0 && `any ${plural(tolerance.nodes, 'node')}`;
   const localities = tolerance.localities?.length > 0 && `all of ${tolerance.localities.join(', or all of ')}`;
-  if (!nodes) return localities ? ` May fail: only ${localities}.` : [' ', h('strong', 'The next node failure can make shards unavailable.')];
+  if (!nodes) return localities ? ` May fail: only ${localities}.` : [' ', h('strong', 'The next node failure can cause an outage.')];
   return ` May fail: ${nodes}${localities ? `, or ${localities}` : ''}.`;
 }
 

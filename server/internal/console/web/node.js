@@ -86,7 +86,7 @@ function watches(gauges) {
   const shard = number(gauges.watches_held_back_shard);
   return [
     h('p.muted.lead', 'Watches on the shards that this node leads. A watch counts once per shard.'),
-    gaugeFacts(gauges, count, { watches: 'Open', watches_behind: 'Behind', watches_held_back: 'Held back by writes' }),
-    shard > 0 && h('p', h('a', { href: href(`shards/${shard}`) }, `Shard ${shard}`), ` has been holding back watches for ${latency(gauges.watches_held_back_seconds)}.`),
+    gaugeFacts(gauges, count, { watches: 'Open', watches_behind: 'Lagging', watches_held_back: 'Blocked by writes' }),
+    shard > 0 && h('p', h('a', { href: href(`shards/${shard}`) }, `Shard ${shard}`), ` has been blocking watches for ${latency(gauges.watches_held_back_seconds)}.`),
   ];
 }

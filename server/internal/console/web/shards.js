@@ -136,6 +136,6 @@ function pager(offset, total, turn) {
   return h('.pager',
     h('span.muted', { role: 'status' }, total > pageSize ? `${count(offset + 1)} to ${count(Math.min(offset + pageSize, total))} of ` : '', plural(total, 'shard')),
     h('span.muted.small.wide', { 'aria-hidden': true }, h('span.node-chip.leader', 'n'), 'leader ', h('span.node-chip', 'n'), 'voter ', h('span.node-chip.learner', 'n'), 'learner ',
-      h('span.node-chip.silent', 'n'), 'silent'),
+      h('span.node-chip.silent', 'n'), 'unreachable'),
     total > pageSize && h('.toolbar', button('Previous', Math.max(0, offset - pageSize), offset === 0), button('Next', offset + pageSize, offset + pageSize >= total)));
 }

@@ -72,8 +72,9 @@ export function showTraffic(page, section, onlyNode) {
 }
 
 function gapsText(nodes, summed) {
+  const gapWords = { 'not answering': 'unreachable' };
   const reasons = nodes.filter((node) => node.gap).map(({ id, gap, since_unix: since }) =>
-    `node ${id}: ${gap}${gap === 'restarted' && since ? ` at ${clock(since * 1000)}` : ''}`);
+    `node ${id}: ${gapWords[gap] ?? gap}${gap === 'restarted' && since ? ` at ${clock(since * 1000)}` : ''}`);
   const why = reasons.length > 0 ? ` (${reasons.join('; ')})` : '';
   return summed ? `Totals are incomplete here${why}. Dots show the total for the remaining nodes.` : `Data is missing here${why}.`;
 }
