@@ -10,19 +10,21 @@ import (
 // Difference says what is wrong with the data of a shard's replica, and what to do. Both are empty if nothing is.
 func Difference(sh *pb.ShardInfo, r *pb.ReplicaInfo) (what, todo string) {
 	id, level := sh.GetDescriptor_().GetId(), quarantine.Level(r.GetQuarantine())
-	digests := fmt.Sprintf("`kiloraft debug check %d` shows all digests; ", id)
+	digests := fmt.Sprintf("run `kiloraft debug check %d` to see all digests; ", id)
 	switch {
 	case level == quarantine.Outvoted && r.GetCannotSetAside():
-		return fmt.Sprintf("the replica on node %d differs from the majority, and serves nothing; it is not rebuilt "+
-				"while the folder set-aside of that store has %d copies", r.Node, quarantine.CopiesMax),
+		return fmt.Sprintf("the replica on node %d differs from the majority and is quarantined; "+
+				"it will not be rebuilt "+
+				"while that store's set-aside directory holds %d copies", r.Node, quarantine.CopiesMax),
 			"test that machine's memory and disk; compare the copies with `kiloraft debug restore --dry-run`, and delete one"
 	case level == quarantine.Outvoted:
 		return fmt.Sprintf("the replica on node %d differs from the majority: it probably has corrupt data, "+
-				"and serves nothing", r.Node),
-			digests + "the replica is rebuilt by itself unless placement is paused; test that machine's memory and disk"
+				"and is quarantined", r.Node),
+			digests + "the replica is rebuilt automatically unless placement is paused; " +
+				"test that machine's memory and disk"
 	case level.Undecided():
 		return fmt.Sprintf("the replica on node %d differs from another: one of them has corrupt data, and no majority of "+
-				"digests says which, so nothing is erased (alarm CORRUPT)", r.Node),
+				"digests shows which, so nothing is erased (alarm CORRUPT)", r.Node),
 			digests + "start the shard's nodes that are down, or see \"Replicas that differ\" in docs/operating/recovering.md"
 	}
 	for _, other := range sh.GetReplicas() {
@@ -36,6 +38,6 @@ func Difference(sh *pb.ShardInfo, r *pb.ReplicaInfo) (what, todo string) {
 	// A node of an earlier release has no quarantine.
 	return fmt.Sprintf("the replica on node %d differs from the leader's on node %d: one of them has corrupt data",
 			r.Node, sh.LeaderNode),
-		digests + "if that lasts, stop the node with the odd one, empty its store, start it with --join, " +
-			"and decommission its old ID"
+		digests + "if this persists, stop the node whose digest differs from the others, empty its store, " +
+			"start it with --join, and decommission its old ID"
 }

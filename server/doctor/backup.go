@@ -10,7 +10,7 @@ func checkBackup(s *clusterState) []Finding {
 		return []Finding{newBackupFinding(Warning, "backup", alarm)}
 	}
 	if b.GetBackup() != nil && b.GetBackup().GetRestorableUnixNanos() == 0 {
-		return []Finding{{Severity: Note, About: "backup", What: backupstatus.Summary(b), Doing: "the cluster is restorable when the first full copy is complete"}}
+		return []Finding{{Severity: Note, About: "backup", What: backupstatus.Summary(b), Doing: "the backup can be restored once its first full copy completes"}}
 	}
 	return nil
 }

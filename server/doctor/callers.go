@@ -48,10 +48,11 @@ func checkSlowCalls(row *pb.CallerRow) *Finding {
 		severity = Note
 	}
 	return &Finding{Severity: severity,
-		What: fmt.Sprintf("calls of %s take up to %.1f s: %s of %s for \"%s\" sent %s and got %s", callerName(row),
-			row.GetMaxSeconds(), words.Plural(row.GetCalls(), "call"), row.GetMethod(), row.GetPrefix(),
-			words.Size(row.GetRequestBytes()), words.Size(row.GetResponseBytes())),
-		Todo: "`kiloraft top --callers` shows who causes the load, and the node's log what these calls wait for"}
+		What: fmt.Sprintf("slow requests from %s: %s for \"%s\" sent %s and received %s; the slowest took %.1f s",
+			callerName(row), words.Plural(row.GetCalls(), row.GetMethod()+" call"), row.GetPrefix(),
+			words.Size(row.GetRequestBytes()), words.Size(row.GetResponseBytes()), row.GetMaxSeconds()),
+		Todo: "run `kiloraft top --callers` to find the source of the load, " +
+			"and check the node's log for where these calls spend their time"}
 }
 
 // checkUnreadWatches has a bound below the 30 s after which a node disconnects a client of JSON.
@@ -61,9 +62,9 @@ func checkUnreadWatches(row *pb.CallerRow) *Finding {
 		return nil
 	}
 	return &Finding{Severity: Warning, SinceSeconds: uint64(row.GetUnreadSeconds()),
-		What:  fmt.Sprintf("the client %s does not read its watch of \"%s\"", callerName(row), row.GetPrefix()),
-		Doing: "its events wait on the disk until they are compacted",
-		Todo:  "find out why that program hangs, or restart it"}
+		What:  fmt.Sprintf("client %s is not reading its watch on \"%s\"", callerName(row), row.GetPrefix()),
+		Doing: "its events remain on disk until they are compacted",
+		Todo:  "find out why the client is stuck, or restart it"}
 }
 
 func callerName(row *pb.CallerRow) string {

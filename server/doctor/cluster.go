@@ -20,8 +20,8 @@ import (
 func checkNodesJoining(s *clusterState) (found []Finding) {
 	for _, address := range s.now.GetJoining() {
 		if slices.Contains(s.before.GetJoining(), address) {
-			found = append(found, Finding{Severity: Warning, About: "cluster", What: "the node at " + address + " is on the --join list, and has not joined",
-				Todo: "check that it runs; its log says what it waits for"})
+			found = append(found, Finding{Severity: Warning, About: "cluster", What: "the node at " + address + " is in the --join list but has not joined",
+				Todo: "check that it is running, and read its log to see what it is waiting for"})
 		}
 	}
 	return found
@@ -33,8 +33,9 @@ func checkMinorityView(s *clusterState) *Finding {
 	if s.metaShardServes() || 2*s.now.GetNodesLive() > s.now.GetNodes() {
 		return nil
 	}
-	return &Finding{Severity: Note, What: fmt.Sprintf("all of this is the view of a node that reaches %d of %d nodes", s.now.GetNodesLive(), s.now.GetNodes()),
-		Todo: "if the others are running, this node is cut off, and they may serve: ask one of them with --endpoints"}
+	return &Finding{Severity: Note, What: fmt.Sprintf("this report comes from a node that can reach only %d of %d nodes", s.now.GetNodesLive(), s.now.GetNodes()),
+		Todo: "if the others are running, this node is partitioned from them and they may still be available; " +
+			"pass one of them to --endpoints"}
 }
 
 // checkOperations finds operations that take long for the bytes that they copy, and those that
@@ -47,8 +48,8 @@ func checkOperations(s *clusterState) (found []Finding) {
 		running, ended := s.nowUnix-min(s.nowUnix, op.GetBeganUnix()), s.nowUnix-min(s.nowUnix, op.GetEndedUnix())
 		switch {
 		case op.GetState() == catalog.OperationRunning.String() && op.GetBeganUnix() > 0 && running > uint64(timeout.Seconds())+op.GetBytesTotal()/minBytesPerSecond:
-			found = append(found, Finding{Severity: Warning, About: about, What: "takes long: " + describe.Operation(op), SinceSeconds: running, Doing: describe.Progress(op),
-				Todo: fmt.Sprintf("`kiloraft ops cancel %d` cancels it", op.GetId())})
+			found = append(found, Finding{Severity: Warning, About: about, What: "taking longer than expected: " + describe.Operation(op), SinceSeconds: running, Doing: describe.Progress(op),
+				Todo: fmt.Sprintf("to cancel it, run `kiloraft ops cancel %d`", op.GetId())})
 		case op.GetState() == catalog.OperationFailed.String() && ended < uint64(recent.Seconds()):
 			found = append(found, Finding{Severity: Note, About: about, What: "failed: " + describe.Operation(op) + ": " + op.GetReason(), SinceSeconds: ended, event: true})
 		}
@@ -59,11 +60,11 @@ func checkOperations(s *clusterState) (found []Finding) {
 func checkPlacementWorks(s *clusterState) (found []Finding) {
 	if s.paused() {
 		found = append(found, Finding{Severity: Warning, About: "placement", What: "paused: " + describe.Paused,
-			Doing: "operations that you start are carried out", Todo: "`kiloraft placement resume`"})
+			Doing: "operations that you start manually still run", Todo: "run `kiloraft placement resume`"})
 	}
 	if !s.placementRuns && len(s.metaShardErrors) == 0 && s.metaShardServes() {
-		found = append(found, Finding{Severity: Warning, About: "placement", What: "not running: a new leader of the meta shard has not looked at the cluster yet",
-			Todo: "if this lasts, read the log of the node that leads the meta shard (`kiloraft shard show 1`)"})
+		found = append(found, Finding{Severity: Warning, About: "placement", What: "not running: the meta shard's new leader has not inspected the cluster yet",
+			Todo: "if this persists, check the log of the node that leads the meta shard (`kiloraft shard show 1`)"})
 	}
 	return found
 }
@@ -73,7 +74,8 @@ func checkMetaShardAnswers(s *clusterState) (found []Finding) {
 		return nil // checkLeaders has found that
 	}
 	for _, text := range s.metaShardErrors {
-		found = append(found, Finding{Severity: Warning, About: "cluster", What: "the meta shard did not answer: " + text})
+		found = append(found, Finding{Severity: Warning, About: "cluster",
+			What: "a request to the meta shard failed: " + text})
 	}
 	return found
 }
@@ -81,8 +83,9 @@ func checkMetaShardAnswers(s *clusterState) (found []Finding) {
 func checkSettings(s *clusterState) (found []Finding) {
 	for _, setting := range s.settings {
 		if setting.GetProblem() != "" {
-			found = append(found, Finding{Severity: Warning, About: "setting " + setting.GetName(), What: "nodes cannot read it: " + setting.GetProblem(),
-				Doing: "nodes keep its last value", Todo: fmt.Sprintf("`kiloraft settings set %s VALUE`", setting.GetName())})
+			found = append(found, Finding{Severity: Warning, About: "setting " + setting.GetName(), What: "nodes cannot parse its value: " + setting.GetProblem(),
+				Doing: "nodes are using its previous value",
+				Todo:  fmt.Sprintf("run `kiloraft settings set %s VALUE`", setting.GetName())})
 		}
 	}
 	return found
@@ -103,7 +106,7 @@ func checkVersions(s *clusterState) *Finding {
 		texts = append(texts, fmt.Sprintf("%s on %s", cmp.Or(version, "unknown"), words.List(ids)))
 	}
 	slices.Sort(texts)
-	return &Finding{Severity: Warning, What: "nodes run different versions: " + strings.Join(texts, "; "), Todo: "restart the nodes with the same binary, one at a time; `kiloraft upgrade status` lists them"}
+	return &Finding{Severity: Warning, What: "nodes are running different versions: " + strings.Join(texts, "; "), Todo: "restart the nodes with the same binary, one at a time; see `kiloraft upgrade status`"}
 }
 
 // checkUpgrade finds an upgrade that has not ended, and nodes that it has left behind. Operators may watch new
@@ -112,7 +115,7 @@ func checkUpgrade(s *clusterState) (found []Finding) {
 	u := upgrade.Of(s.now.GetNodeInfos())
 	for _, n := range u.Refused {
 		what, todo, _ := strings.Cut(n.Why.Error(), "; ")
-		found = append(found, Finding{Severity: Warning, About: nodeName(n.ID), What: "is refused by the others: " + what, Todo: todo})
+		found = append(found, Finding{Severity: Warning, About: nodeName(n.ID), What: "rejected by the other nodes: " + what, Todo: todo})
 	}
 	if u.Phase == upgrade.Finalized {
 		return found
@@ -157,12 +160,12 @@ func checkBalance(s *clusterState) (found []Finding) {
 		}
 		f := Finding{Severity: Note, About: "cluster",
 			What:  fmt.Sprintf("node %d has %s %s, and node %d has %s", most.GetId(), words.Count(kind.count(most)), kind.name, least.GetId(), words.Count(kind.count(least))),
-			Doing: "placement rebalances them, unless there are reasons not to; see `kiloraft placement explain`"}
+			Doing: "placement rebalances them unless something prevents it; see `kiloraft placement explain`"}
 		switch {
 		case s.paused():
-			f.Doing, f.Todo = "nothing, because placement is paused", "`kiloraft placement resume`"
+			f.Doing, f.Todo = "no rebalancing, because placement is paused", "run `kiloraft placement resume`"
 		case !kind.leaders && s.setting(catalog.PlacementRebalance) == "false": // it does not apply to leaders
-			f.Doing, f.Todo = "nothing, because the setting placement.rebalance is false", "`kiloraft settings set placement.rebalance true`"
+			f.Doing, f.Todo = "no rebalancing, because placement.rebalance is false", "run `kiloraft settings set placement.rebalance true`"
 		}
 		found = append(found, f)
 	}
@@ -174,7 +177,8 @@ func checkHome(s *clusterState) *Finding {
 	for _, listed := range placement.LeaderPolicy(s.setting(catalog.PlacementLeaders)).Localities() {
 		inside := func(n *pb.NodeInfo) bool { return placement.InLocality(shard.Locality(n.GetLocality()), listed) }
 		if !slices.ContainsFunc(s.now.GetNodeInfos(), inside) {
-			return &Finding{Severity: Note, What: fmt.Sprintf("placement.leaders lists %s, and no node is there", listed),
+			return &Finding{Severity: Note,
+				What: fmt.Sprintf("placement.leaders lists %s, but no node has that locality", listed),
 				Todo: "compare it with the localities in `kiloraft node list`"}
 		}
 	}
@@ -186,7 +190,7 @@ func checkNodeCount(s *clusterState) *Finding {
 	case 0, 1:
 		return &Finding{Severity: Note, What: "there is only one node: if it is lost, all data is lost", Todo: "start two more nodes with --join; under `kiloraft etcd`, use `etcdctl member add`"}
 	case 2:
-		return &Finding{Severity: Note, What: "there are only two nodes: if one stops, shards that need both stop serving", Todo: "start one more node with --join"}
+		return &Finding{Severity: Note, What: "there are only two nodes: if either stops, shards with voters on both lose quorum", Todo: "start one more node with --join"}
 	}
 	return nil
 }
@@ -195,6 +199,6 @@ func checkEncryption(s *clusterState) *Finding {
 	if !s.plaintext {
 		return nil
 	}
-	return &Finding{Severity: Note, What: "speaks plaintext (--insecure): every user of this machine can do everything",
-		Todo: "in production, start nodes with --certs-dir (`kiloraft cert --help`)"}
+	return &Finding{Severity: Note, What: "TLS is disabled (--insecure); any local user has full access",
+		Todo: "in production, start nodes with --certs-dir; see `kiloraft cert --help`"}
 }

@@ -24,8 +24,9 @@ func checkDiskStall(_ *clusterState, n *pb.NodeInfo) *Finding {
 		return nil
 	}
 	return &Finding{Severity: Critical, What: "its disk has been hanging for " + words.Duration(stall),
-		Doing: "it gives up its leaders, and ends after " + words.Duration(storage.DiskStallMax),
-		Todo:  "check the disk and the kernel's log; the node's log names the file"}
+		Doing: "the node is transferring leadership, and will exit if the hang lasts " +
+			words.Duration(storage.DiskStallMax),
+		Todo: "check the disk and the kernel log; the node's log names the affected file"}
 }
 
 // checkDiskSpace finds disks that are low on space, and says what takes it.
@@ -35,13 +36,13 @@ func checkDiskSpace(s *clusterState, n *pb.NodeInfo) *Finding {
 		return s.crowdedDisk(n)
 	}
 	f := &Finding{Severity: Warning,
-		What:  fmt.Sprintf("only %s of its disk of %s are free; %s", words.Size(n.GetAvailableBytes()), words.Size(n.GetCapacityBytes()), s.usageText(n)),
-		Doing: "replicas go to other nodes if these have space, and old versions are kept for a shorter time",
+		What:  fmt.Sprintf("low disk space: %s free of %s; %s", words.Size(n.GetAvailableBytes()), words.Size(n.GetCapacityBytes()), s.usageText(n)),
+		Doing: "replicas move to nodes that have space, and old versions are compacted sooner",
 		Todo:  "delete data, add space, or add a node"}
 	if pressure >= 100 {
 		f.Severity = Critical
-		f.Doing = "its shards go on without it if the other disks have space, and otherwise refuse values except small updates; " +
-			"reads and deletes work, and all resumes by itself when there is free space"
+		f.Doing = "shards that need this disk for quorum reject new keys and large updates until space is freed; " +
+			"reads and deletes still work"
 	}
 	return f
 }
@@ -55,9 +56,10 @@ func (s *clusterState) crowdedDisk(n *pb.NodeInfo) *Finding {
 		return nil
 	}
 	return &Finding{Severity: Note,
-		What:  fmt.Sprintf("only %s of its disk of %s are free, and its store takes %s", words.Size(n.GetAvailableBytes()), words.Size(capacity), words.Size(n.GetBytes())),
-		Doing: "replicas go to other nodes if these have space",
-		Todo:  "keep other files from filling the disk: on a full one its replicas fall behind, or its shards refuse values"}
+		What:  fmt.Sprintf("low disk space: %s free of %s; its store uses %s", words.Size(n.GetAvailableBytes()), words.Size(capacity), words.Size(n.GetBytes())),
+		Doing: "replicas move to nodes that have space",
+		Todo: "keep other files from filling the disk; if it fills up, " +
+			"its replicas fall behind or its shards reject writes"}
 }
 
 // usageText says what the store of a node consists of, and names its largest shards and keys.
@@ -107,7 +109,7 @@ func largeKeysText(n *pb.NodeInfo) string {
 	if len(keys) == 0 {
 		return ""
 	}
-	return "; the largest keys with their versions are " + strings.Join(keys, ", ")
+	return "; the largest keys, including old versions, are " + strings.Join(keys, ", ")
 }
 
 // checkShortRetention finds out whether full disks shorten the retention. It is the same on all
@@ -129,8 +131,8 @@ func checkShortRetention(s *clusterState) *Finding {
 		return nil
 	}
 	return &Finding{Severity: Warning,
-		What:  fmt.Sprintf("old versions are kept for %s only, and not for kv.retention (%s), because a disk is nearly full", words.Duration(shortest.Round(time.Second)), words.Duration(set)),
-		Doing: "the retention gets longer again when the disks have free space"}
+		What:  fmt.Sprintf("a disk is nearly full, so old versions are kept for only %s instead of kv.retention (%s)", words.Duration(shortest.Round(time.Second)), words.Duration(set)),
+		Doing: "retention returns to normal once the disks have free space"}
 }
 
 // checkDiskLatency judges the syncs of the write-ahead log between the two samples.
@@ -142,8 +144,8 @@ func checkDiskLatency(s *clusterState, n *pb.NodeInfo) *Finding {
 	if syncs < minSyncs || seconds/syncs < placement.SlowSync.Seconds() {
 		return nil
 	}
-	return &Finding{Severity: Warning, What: fmt.Sprintf("a sync of its WAL takes %.0f ms, and every write on it waits for one", 1000*seconds/syncs),
-		Todo: "find out what else uses the disk, or give the store a faster one"}
+	return &Finding{Severity: Warning, What: fmt.Sprintf("slow disk: WAL syncs are taking %.0f ms on average, which delays every write on this node", 1000*seconds/syncs),
+		Todo: "check what else is using the disk, or move the store to a faster one"}
 }
 
 func checkCompaction(_ *clusterState, n *pb.NodeInfo) *Finding {
@@ -152,8 +154,8 @@ func checkCompaction(_ *clusterState, n *pb.NodeInfo) *Finding {
 	if sublevels < maxSublevels {
 		return nil
 	}
-	return &Finding{Severity: Warning, What: fmt.Sprintf("L0 of its store has %.0f sublevels, which slows reads down: compaction is behind", sublevels),
-		Doing: "the store compacts as fast as disk and CPU allow", Todo: "write less for a while, or add nodes"}
+	return &Finding{Severity: Warning, What: fmt.Sprintf("storage compaction is falling behind: L0 has %.0f sublevels, which slows down reads", sublevels),
+		Doing: "the store is compacting as fast as its disk and CPU allow", Todo: "reduce the write load, or add nodes"}
 }
 
 // checkOldVersions finds stores that consist mostly of old versions. A single value that is
@@ -164,12 +166,13 @@ func checkOldVersions(s *clusterState, n *pb.NodeInfo) *Finding {
 	if old < minBytes || old < data {
 		return nil
 	}
-	f := &Finding{Severity: Note, What: fmt.Sprintf("overwritten and deleted values take %s of its store, and current ones %s", words.Size(old), words.Size(data)) + largeKeysText(n),
-		Doing: "they are removed after kv.retention, " + cmp.Or(s.setting(catalog.KVRetention), "which is not known now"),
-		Todo:  "if they take too much space, write these keys less often, or shorten the retention (`kiloraft settings set kv.retention 1m`)"}
+	f := &Finding{Severity: Note, What: fmt.Sprintf("its store holds %s of overwritten and deleted values, and %s of current ones", words.Size(old), words.Size(data)) + largeKeysText(n),
+		Doing: "they are removed after kv.retention, " +
+			cmp.Or(s.setting(catalog.KVRetention), "which is currently unknown"),
+		Todo: "if they take too much space, write these keys less often, or shorten the retention (`kiloraft settings set kv.retention 1m`)"}
 	if policy, _ := autocompact.Parse(s.setting(catalog.EtcdCompaction)); !policy.FollowsRetention() {
 		f.Doing += ", once they are compacted; etcd.compaction is " + policy.String()
-		f.Todo = "if they take too much space, run `etcdctl compact`, or give a short --auto-compaction-retention"
+		f.Todo = "if they take too much space, run `etcdctl compact`, or set a short --auto-compaction-retention"
 	}
 	return f
 }

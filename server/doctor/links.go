@@ -41,11 +41,12 @@ func brokenLink(source *pb.NodeInfo, target uint64) *pb.BrokenLink {
 
 func describeLink(source, target *pb.NodeInfo, link *pb.BrokenLink) Finding {
 	f := Finding{Severity: Warning, About: nodeName(source.GetId()), SinceSeconds: link.GetSeconds(),
-		What:  fmt.Sprintf("its link to node %d is cut, or loses many packets", target.GetId()),
-		Doing: fmt.Sprintf("node %d relays between them, until the link has worked for at least 10 s", link.GetRelay()),
-		Todo:  fmt.Sprintf("check routes and firewalls between %s and %s", source.GetAddress(), target.GetAddress())}
+		What: fmt.Sprintf("its link to node %d is down or is losing many packets", target.GetId()),
+		Doing: fmt.Sprintf("node %d is relaying their traffic until the link has been healthy for at least 10 s",
+			link.GetRelay()),
+		Todo: fmt.Sprintf("check routes and firewalls between %s and %s", source.GetAddress(), target.GetAddress())}
 	if link.GetRelay() == 0 {
-		f.Severity, f.Doing = Critical, "no other node relays between them, so requests that need both fail"
+		f.Severity, f.Doing = Critical, "no other node is relaying their traffic, so requests that need both nodes fail"
 	}
 	return f
 }
@@ -58,6 +59,7 @@ func checkRoundTrips(_ *clusterState, n *pb.NodeInfo) *Finding {
 		return nil
 	}
 	return &Finding{Severity: Note,
-		What: fmt.Sprintf("a round trip to any other node takes %.0f ms or more, and its clients wait for that", millis),
-		Todo: "unless it is that far away, check its network"}
+		What: fmt.Sprintf("the round trip to its nearest peer takes %.0f ms, "+
+			"which adds latency for its clients", millis),
+		Todo: "check its network, unless distance explains the latency"}
 }

@@ -42,9 +42,10 @@ func checkSpread(s *clusterState) (found []Finding) {
 	}
 	for _, area := range slices.Sorted(maps.Keys(exposed)) {
 		found = append(found, Finding{Severity: Warning, About: "cluster",
-			What: fmt.Sprintf("the loss of %s would stop %s, although the nodes allow a layout that survives it",
+			What: fmt.Sprintf("losing %s would make %s unavailable, although a safer placement is possible",
 				area, words.Plural(uint64(len(exposed[area])), "shard")),
-			Todo: fmt.Sprintf("if this lasts, `kiloraft placement explain --shard %d` says why", exposed[area][0])})
+			Todo: fmt.Sprintf("if this persists, run `kiloraft placement explain --shard %d` to see why",
+				exposed[area][0])})
 	}
 	return found
 }
@@ -54,7 +55,8 @@ func checkReplicasOfAWideCluster(s *clusterState) *Finding {
 		return nil
 	}
 	return &Finding{Severity: Note,
-		What: fmt.Sprintf("with three replicas, shards may stop if two of the %d nodes fail at once", s.now.GetNodes()),
-		Todo: "to survive any two, run `kiloraft settings set placement.replicas 5`; " +
-			"that takes two thirds more disk space"}
+		What: fmt.Sprintf("with three replicas, shards can lose quorum if two of the %d nodes fail at once",
+			s.now.GetNodes()),
+		Todo: "to survive any two failures, run `kiloraft settings set placement.replicas 5`; " +
+			"this uses two thirds more disk space"}
 }

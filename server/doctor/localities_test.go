@@ -18,7 +18,7 @@ func TestMajorityInOneZone(t *testing.T) {
 	for i, zone := range []string{"zone=a", "zone=a", "zone=b", "zone=c"} {
 		s.now.NodeInfos = append(s.now.NodeInfos, &pb.NodeInfo{Id: uint64(i + 1), Live: true, Locality: zone})
 	}
-	if found := checkSpread(s); len(found) != 1 || !strings.Contains(found[0].What, "zone=a would stop 1 shard") {
+	if found := checkSpread(s); len(found) != 1 || !strings.Contains(found[0].What, "zone=a would make 1 shard") {
 		t.Errorf("with a third zone: %+v", found)
 	}
 	s.now.NodeInfos[3].Live = false

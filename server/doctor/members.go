@@ -9,8 +9,10 @@ func checkLoneFounder(s *clusterState, n *pb.NodeInfo) *Finding {
 	if n.GetGauges()["member_founds_if_wiped"] == 0 || s.now.GetNodes() < 2 {
 		return nil
 	}
-	return &Finding{Severity: Note, Todo: "give it --initial-cluster-state existing, and all members in --initial-cluster",
-		What: "its flags list only itself: it founds a second cluster if it loses its disk while the others are out of reach"}
+	return &Finding{Severity: Note,
+		Todo: "set --initial-cluster-state existing, and list all members in --initial-cluster",
+		What: "its flags list only itself: " +
+			"it would bootstrap a second cluster if it lost its disk while its peers were unreachable"}
 }
 
 func checkSharedAuthority(_ *clusterState, n *pb.NodeInfo) *Finding {
@@ -18,7 +20,7 @@ func checkSharedAuthority(_ *clusterState, n *pb.NodeInfo) *Finding {
 		return nil
 	}
 	return &Finding{Severity: Warning,
-		What: "members and clients have the same authority: a client whose certificate allows serverAuth may pass " +
-			"as a member if it speaks the members' protocol, and then needs no user",
-		Todo: "name the members by --peer-cert-allowed-cn or --peer-cert-allowed-hostname, or give them their own authority"}
+		What: "members and clients share a CA: a client whose certificate allows serverAuth could impersonate " +
+			"a member over the peer protocol and bypass authentication",
+		Todo: "set --peer-cert-allowed-cn or --peer-cert-allowed-hostname, or use a separate CA for members"}
 }

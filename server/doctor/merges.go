@@ -21,15 +21,16 @@ func checkMerges(s *clusterState) (found []Finding) {
 	}
 	for _, m := range s.stuckMerges() {
 		f := Finding{Severity: Warning, About: shardNames([]uint64{m.left, m.right}),
-			What:  fmt.Sprintf("their merge has not ended: shard %d serves, but cannot be split or moved", m.left),
+			What:  fmt.Sprintf("their merge is stuck: shard %d is available, but cannot be split or moved", m.left),
 			Doing: fmt.Sprintf("the leader of shard %d completes or aborts the merge as soon as both shards have a leader", m.left),
-			Todo:  fmt.Sprintf("if this lasts, read the log of node %d, which leads shard %d", leaders[m.left], m.left)}
+			Todo: fmt.Sprintf("if this persists, check the log of node %d, which leads shard %d",
+				leaders[m.left], m.left)}
 		if m.frozen {
-			f.Severity, f.What = Critical, fmt.Sprintf("their merge has not ended: shard %d is frozen, and its keys can be neither read nor written", m.right)
+			f.Severity, f.What = Critical, fmt.Sprintf("their merge is stuck: shard %d is frozen, so its keys cannot be read or written", m.right)
 		}
 		for _, id := range []uint64{m.right, m.left} {
 			if leaders[id] == 0 {
-				f.Todo = fmt.Sprintf("restore a majority of shard %d: %s", id, s.startNodesText())
+				f.Todo = fmt.Sprintf("restore quorum for shard %d: %s", id, s.startNodesText())
 			}
 		}
 		found = append(found, f)

@@ -18,20 +18,21 @@ func checkNodesAnswer(s *clusterState, n *pb.NodeInfo) *Finding {
 	if n.GetLive() {
 		return nil
 	}
-	f := &Finding{Severity: Warning, What: "not answering at " + n.GetAddress(), SinceSeconds: n.GetSilentSeconds(),
-		Doing: n.GetOutlook(), Todo: "start it again with its store; `kiloraft status --wait` returns when it is back"}
+	f := &Finding{Severity: Warning, What: "unreachable at " + n.GetAddress(), SinceSeconds: n.GetSilentSeconds(),
+		Doing: n.GetOutlook(), Todo: "restart it with its existing store, then run `kiloraft status --wait`"}
 	switch {
 	case !s.metaShardServes():
-		f.Doing = "nothing, because the meta shard has no leader"
+		f.Doing = "its replicas cannot be replaced while the meta shard has no leader"
 	case s.paused():
-		f.Doing, f.Todo = "nothing, because placement is paused", "start it again with its store, or `kiloraft placement resume`"
+		f.Doing, f.Todo = "its replicas will not be replaced while placement is paused", "restart it with its existing store, or run `kiloraft placement resume`"
 	case n.GetDead():
-		f.Todo += fmt.Sprintf(". Only if it is lost for good, run `kiloraft node decommission %d`, which cannot be undone",
+		f.Todo += fmt.Sprintf(". Only if it is permanently lost, run `kiloraft node decommission %d`, "+
+			"which cannot be undone",
 			n.GetId())
 	}
 	if r := s.refusedStore(n.GetId()); r != nil {
-		f.What += fmt.Sprintf("; a process at %s was refused, because its store is a copy or went back in time", r.GetAddress())
-		f.Todo = "start the node with its newest store; if that is lost, " + replaceNodeText(fmt.Sprint(n.GetId()))
+		f.What += fmt.Sprintf("; a process at %s was rejected, because its store is a copy or was rolled back", r.GetAddress())
+		f.Todo = "start the node with its most recent store; if that is lost, " + replaceNodeText(fmt.Sprint(n.GetId()))
 	}
 	return f
 }
@@ -44,8 +45,8 @@ func checkCopiedStores(s *clusterState, n *pb.NodeInfo) *Finding {
 		return nil
 	}
 	return &Finding{Severity: Warning, SinceSeconds: r.GetAgeSeconds(), event: true,
-		What:  fmt.Sprintf("its address is %s, and a process at %s was started on a copy of its store", n.GetAddress(), r.GetAddress()),
-		Doing: "the copy was refused, and stays refused",
+		What:  fmt.Sprintf("a process at %s was started on a copy of its store; the node itself is at %s", r.GetAddress(), n.GetAddress()),
+		Doing: "the copy is permanently rejected",
 		Todo:  fmt.Sprintf("delete the copy at %s; to add a node there, start it with an empty store and --join", r.GetAddress())}
 }
 
@@ -65,7 +66,7 @@ func (s *clusterState) refusedStore(node uint64) (latest *pb.RefusedStore) {
 // store would create a new cluster. With it the node gets a new ID, and the old one still has its
 // replicas until it is decommissioned.
 func replaceNodeText(id string) string {
-	return fmt.Sprintf("stop node %s, empty its store, start it with --join, then run `kiloraft node decommission %s`; one node at a time", id, id)
+	return fmt.Sprintf("stop node %s, empty its store, start it with --join, then run `kiloraft node decommission %s`; replace only one node at a time", id, id)
 }
 
 // checkSlowNodes finds nodes that most other nodes find slow.
@@ -73,14 +74,15 @@ func checkSlowNodes(s *clusterState, n *pb.NodeInfo) *Finding {
 	if n.GetSlowSeconds() == 0 {
 		return nil
 	}
-	f := &Finding{Severity: Warning, What: fmt.Sprintf("slow: other nodes often wait more than %s for its answers, or its disk is far slower than theirs", words.Duration(placement.SlowDelay)), SinceSeconds: n.GetSlowSeconds(),
-		Doing: "its leaders have moved to faster nodes: it has none left, and gets some again when it has been well for a minute",
-		Todo:  "look at its machine and its network: a stopped process, swapping, a busy processor or disk, lost packets"}
+	f := &Finding{Severity: Warning, What: fmt.Sprintf("slow: other nodes often wait more than %s for its responses, or its disk is far slower than theirs", words.Duration(placement.SlowDelay)), SinceSeconds: n.GetSlowSeconds(),
+		Doing: "all its leaders have moved to faster nodes; it can lead again once it has been healthy for a minute",
+		Todo:  "check its machine and network for a paused process, swapping, a busy CPU or disk, or packet loss"}
 	if n.GetLeaders() > 0 {
-		f.Doing = fmt.Sprintf("it still leads %s, which move to faster nodes that have a voter", words.Plural(n.GetLeaders(), "shard"))
+		f.Doing = fmt.Sprintf("it still leads %s; leadership is moving to voters on faster nodes", words.Plural(n.GetLeaders(), "shard"))
 	}
 	if s.paused() {
-		f.Doing, f.Todo = "nothing, because placement is paused", "`kiloraft placement resume`; "+f.Todo
+		f.Doing = "its leaders will not move while placement is paused"
+		f.Todo = "run `kiloraft placement resume`; " + f.Todo
 	}
 	return f
 }
@@ -93,23 +95,24 @@ func checkSetAside(_ *clusterState, n *pb.NodeInfo) *Finding {
 		return nil
 	}
 	f := &Finding{Severity: Warning,
-		What: fmt.Sprintf("replicas of it were outvoted or removed by a recovery, and may have had better data; "+
-			"the folder set-aside of its store keeps them (%s, up to %s)",
-			words.Plural(uint64(copies), "subfolder"), words.Size(uint64(n.GetGauges()["set_aside_bytes"]))),
-		Todo: "on its machine, `kiloraft debug restore --store STORE/set-aside/N --dry-run` lists what differs or is " +
-			"newer in subfolder N; write back what is right, and then delete that subfolder"}
+		What: fmt.Sprintf("replicas on this node were outvoted or removed by a recovery, "+
+			"and may hold data that the cluster lacks; "+
+			"copies are in its store's set-aside directory (%s in total, using up to %s)",
+			words.Count(copies), words.Size(uint64(n.GetGauges()["set_aside_bytes"]))),
+		Todo: "on its machine, run `kiloraft debug restore --store STORE/set-aside/N --dry-run` to list what differs " +
+			"or is newer in copy N; write back the values that are correct, then delete that copy"}
 	if copies >= quarantine.CopiesMax {
-		f.Doing = "it rebuilds no further outvoted replica of this node until a copy is deleted"
+		f.Doing = "no more outvoted replicas are rebuilt on this node until you delete a copy"
 	}
 	return f
 }
 
 func checkCertificates(s *clusterState, n *pb.NodeInfo) *Finding {
-	return checkExpiry(s, n, "certificate_expiry_seconds", "its certificate", "create a new one in the same folder (`kiloraft cert create-node`)")
+	return checkExpiry(s, n, "certificate_expiry_seconds", "its certificate", "create a new one in the same directory (`kiloraft cert create-node`)")
 }
 
 func checkEtcdCertificate(s *clusterState, n *pb.NodeInfo) *Finding {
-	return checkExpiry(s, n, "etcd_certificate_expiry_seconds", "the certificate of its port for etcd's clients", "replace the files of --cert-file and --key-file")
+	return checkExpiry(s, n, "etcd_certificate_expiry_seconds", "the certificate of its etcd client port", "replace the files of --cert-file and --key-file")
 }
 
 // checkExpiry finds a certificate that expires soon, according to a gauge.
@@ -121,7 +124,7 @@ func checkExpiry(s *clusterState, n *pb.NodeInfo, gauge, certificate, remedy str
 		return nil
 	}
 	f := &Finding{Severity: Warning, What: certificate + " expires in " + words.Elapsed(left.Seconds()),
-		Todo: remedy + "; the node reads it without a restart"}
+		Todo: remedy + "; the node reloads it without a restart"}
 	switch {
 	case left <= 0:
 		f.Severity, f.What = Critical, certificate+" has expired"
@@ -138,9 +141,9 @@ func checkSnapshotQueue(s *clusterState, n *pb.NodeInfo) *Finding {
 	if queued < maxQueued || queued < before {
 		return nil
 	}
-	return &Finding{Severity: Warning, What: fmt.Sprintf("%.0f snapshots wait to be sent, and the queue does not get shorter", queued),
+	return &Finding{Severity: Warning, What: fmt.Sprintf("%.0f snapshots are waiting to be sent, and the queue is not shrinking", queued),
 		Doing: "large snapshots are sent two at a time, at " + cmp.Or(s.setting(catalog.SnapshotRate), "a limited rate") + " per second",
-		Todo:  "if the network allows it, increase the setting snapshot.rate"}
+		Todo:  "if the network allows it, increase the snapshot.rate setting"}
 }
 
 // checkRestarts finds nodes that have started much more often than the others, and recently.
@@ -156,23 +159,23 @@ func checkRestarts(s *clusterState, n *pb.NodeInfo) *Finding {
 	if starts < fewest+manyMore || n.GetUptimeSeconds() >= recent.Seconds() {
 		return nil
 	}
-	return &Finding{Severity: Warning, What: fmt.Sprintf("may be crashing: another node started %d times, and this one started %d times", fewest, starts),
-		SinceSeconds: uint64(n.GetUptimeSeconds()), event: true, Todo: "read the messages that it logged before its last start"}
+	return &Finding{Severity: Warning, What: fmt.Sprintf("may be crashing: it has started %d times, compared with %d for another node", starts, fewest),
+		SinceSeconds: uint64(n.GetUptimeSeconds()), event: true, Todo: "check what it logged before its last start"}
 }
 
 func checkNodesLeaving(_ *clusterState, n *pb.NodeInfo) *Finding {
 	switch n.GetState() {
 	case shard.Draining.String():
-		what := "drained: it leads no shard"
+		what := "drained: it leads no shards"
 		if !n.GetLive() {
-			what = "draining, and not answering"
+			what = "draining, and unreachable"
 		} else if n.GetLeaders() > 0 {
 			what = fmt.Sprintf("draining: it still leads %s", words.Plural(n.GetLeaders(), "shard"))
 		}
 		return &Finding{Severity: Note, What: what, Todo: fmt.Sprintf("to let it lead again, restart it or run `kiloraft node drain %d --undo`", n.GetId())}
 	case shard.Decommissioning.String():
 		return &Finding{Severity: Note, What: "being decommissioned",
-			Doing: fmt.Sprintf("its replicas move to other nodes; %s are left", words.Count(n.GetShards())), Todo: "`kiloraft ops list` shows the progress"}
+			Doing: fmt.Sprintf("its replicas are moving to other nodes; %s left", words.Count(n.GetShards())), Todo: "run `kiloraft ops list` to see the progress"}
 	}
 	return nil
 }

@@ -15,8 +15,8 @@ func checkOverload(s *clusterState) *Finding {
 		return nil
 	}
 	if row := busiestCaller(s.callers); row != nil {
-		text += fmt.Sprintf("; the busiest caller is %s, with %s of %s", callerName(row),
-			words.Plural(row.GetCalls(), "call"), row.GetMethod())
+		text += fmt.Sprintf("; the busiest caller is %s, with %s", callerName(row),
+			words.Plural(row.GetCalls(), row.GetMethod()+" call"))
 	}
 	return &Finding{Severity: Warning, SinceSeconds: uint64(lasted.Seconds()), What: text,
 		Doing: "light clients are served first, and leases and watches continue",

@@ -21,9 +21,9 @@ var rules = []rule{
 	checkMerges,
 	checkRestores,
 	checkLostLocalities,
-	checkVoters,
 	eachNode(checkNodesAnswer),
 	checkLinks,
+	checkVoters,
 	eachLiveNode(checkCopiedStores),
 	checkNodesJoining,
 	wholeCluster(checkMinorityView),
@@ -92,7 +92,7 @@ const (
 	Note     Severity = "note"     // a hint; nothing is wrong
 )
 
-// Summary says what was found, where and when: "node 3: not answering at n3:7400 (for 2m 10s)".
+// Summary says what was found, where and when: "node 3: unreachable at n3:7400 (for 2m 10s)".
 func (f *Finding) Summary() string {
 	switch {
 	case f.SinceSeconds == 0:

@@ -78,8 +78,9 @@ func TestChecks(t *testing.T) {
 		want   []string // for each finding "severity about|part of its text|another part"
 	}{
 		{"nothing", func(*clusterState) {}, nil},
-		{"plaintext", func(f *clusterState) { f.plaintext = true }, []string{"note cluster|plaintext|--certs-dir"}},
-		{"a silent node", func(f *clusterState) { silent(f, false) }, []string{"warning node 3|not answering at n3:1|(for 2m 10s)|its 9 replicas are replaced in 2m50s|start it again with its store"}},
+		{"plaintext", func(f *clusterState) { f.plaintext = true },
+			[]string{"note cluster|TLS is disabled|--certs-dir"}},
+		{"a silent node", func(f *clusterState) { silent(f, false) }, []string{"warning node 3|unreachable at n3:1|(for 2m 10s)|its 9 replicas are replaced in 2m50s|restart it with its existing store"}},
 		{"a lost zone", func(f *clusterState) { silent(f, false); node(f, 3).Locality = "zone=c" },
 			[]string{"warning cluster|all of zone=c is unreachable (node 3)", "warning node 3"}},
 		{"a standby", func(f *clusterState) {
@@ -109,23 +110,23 @@ func TestChecks(t *testing.T) {
 			}
 			f.now.Leaderless, f.now.UnderReplicated, f.settings, f.placementRuns = 2, 2, nil, false
 			f.metaShardErrors = []string{"the meta shard has no known leader"}
-		}, []string{"critical shards 1, 2|no leader|elected as soon as a majority|start node 3", "warning node 3|nothing, because the meta shard has no leader"}},
+		}, []string{"critical shards 1, 2|no leader|elected as soon as a quorum|start node 3", "warning node 3|cannot be replaced while the meta shard has no leader"}},
 		{"the view of a minority", func(f *clusterState) {
 			f.now.NodesLive, f.now.ShardInfos[0].LeaderNode = 1, 0
-		}, []string{"note cluster|a node that reaches 1 of 3 nodes|cut off"}},
+		}, []string{"note cluster|a node that can reach only 1 of 3 nodes|partitioned"}},
 		{"nodes that join", func(f *clusterState) {
 			f.before.Joining, f.now.Joining = []string{"n4:1"}, []string{"n4:1", "n5:1"}
 		}, []string{"warning cluster|the node at n4:1|has not joined"}},
 		{"a drained node", func(f *clusterState) { node(f, 1).State, node(f, 1).Leaders = "draining", 0 }, []string{"note node 1|drained: it leads no shard"}},
-		{"a silent node while placement is paused", func(f *clusterState) { silent(f, false); pause(f) }, []string{"warning node 3|nothing, because placement is paused", "warning placement|paused|kiloraft placement resume"}},
+		{"a silent node while placement is paused", func(f *clusterState) { silent(f, false); pause(f) }, []string{"warning node 3|while placement is paused", "warning placement|paused|kiloraft placement resume"}},
 		{"leaders without revisions", func(f *clusterState) {
 			f.before.ShardsWithoutRevisions, f.now.ShardsWithoutRevisions = 1, 1
-		}, []string{"critical cluster|1 shard get no revisions|network"}},
+		}, []string{"critical cluster|1 shard cannot get revisions|network"}},
 		{"a moment without revisions", func(f *clusterState) { f.now.ShardsWithoutRevisions = 1 }, nil},
 		{"a shard without a leader", func(f *clusterState) {
 			f.now.ShardInfos[1].LeaderNode, f.now.Leaderless, f.now.UnderReplicated = 0, 1, 1
 			f.explanations = map[uint64]string{2: "no leader is known: a majority of nodes 1, 2, 3 has to be up"}
-		}, []string{"critical shard 2|no leader|a majority of nodes 1, 2, 3|read the logs"}},
+		}, []string{"critical shard 2|no leader|a majority of nodes 1, 2, 3|check the logs"}},
 		{"a transaction without an outcome", func(f *clusterState) {
 			for i, sh := range f.now.ShardInfos[:2] {
 				sh.Descriptor_.Start, sh.Descriptor_.End = []byte{2, byte('a' + i)}, []byte{2, byte('b' + i)}
@@ -135,23 +136,23 @@ func TestChecks(t *testing.T) {
 				sh.Replicas[0].OldParts = &pb.OldParts{Count: 3, Blocked: 4, MoreKeys: 2, Keys: []*pb.BlockedKeys{{Start: []byte("\x02k")}, {Start: []byte("\x02m"), End: []byte("\x02p")}},
 					Oldest: &pb.HeldPart{Attempt: fmt.Sprintf("%d.2.1", 7-i), AgeSeconds: 70 + float64(i), Anchor: []byte("\x02aa")}}
 			}
-		}, []string{"critical shards 2, 3|blocks k, m to p and 2 more; 8 reads and writes wait now (for 1m 11s)|shard 1 decides it (attempt 6.2.1, key aa), and is asked|read the log of node 1, which leads shard 1"}},
+		}, []string{"critical shards 2, 3|is blocking k, m to p and 2 more; 8 requests are waiting (for 1m 11s)|shard 1 decides its outcome (attempt 6.2.1, key aa)|check the log of node 1, which leads shard 1"}},
 		{"a transaction that a lost shard decides", func(f *clusterState) {
 			silent(f, false)
 			f.now.ShardInfos[0].Descriptor_.Start, f.now.ShardInfos[0].Descriptor_.End, f.now.ShardInfos[0].LeaderNode = []byte{2}, []byte{3}, 0
 			f.now.Leaderless, f.now.UnderReplicated = 1, 1
 			f.now.ShardInfos[1].Replicas[0].OldParts = &pb.OldParts{Count: 1, Keys: []*pb.BlockedKeys{{Start: []byte("\x02k")}}, Oldest: &pb.HeldPart{AgeSeconds: 11, Anchor: []byte("\x02a")}}
-		}, []string{"critical shard 1|no leader", "critical shard 2|restore a majority of shard 1: start node 3", "warning node 3"}},
+		}, []string{"critical shard 1|no leader", "critical shard 2|restore quorum for shard 1: start node 3", "warning node 3"}},
 		{"a short sweep", func(f *clusterState) { sweeping(f, "", "a", 1) }, nil},
-		{"a long sweep", func(f *clusterState) { sweeping(f, "a", "m", 30) }, []string{"note shard 2|large delete at revision 9 is being swept|in [m, z) wait (for 30s)"}},
-		{"a sweep that has just begun to stand", func(f *clusterState) { sweeping(f, "a", "a", 3) }, []string{"note shard 2|is being swept"}},
-		{"a sweep that has stalled", func(f *clusterState) { sweeping(f, "a", "a", 30) }, []string{"critical shard 2|does not advance|log of node 2|transfer-leader 2"}},
+		{"a long sweep", func(f *clusterState) { sweeping(f, "a", "m", 30) }, []string{"note shard 2|large delete at revision 9 is in progress|in [m, z) are blocked (for 30s)"}},
+		{"a sweep that has just begun to stand", func(f *clusterState) { sweeping(f, "a", "a", 3) }, []string{"note shard 2|is in progress"}},
+		{"a sweep that has stalled", func(f *clusterState) { sweeping(f, "a", "a", 30) }, []string{"critical shard 2|is stuck|log of node 2|transfer-leader 2"}},
 		{"the sweep of a lease that waits for another on its node", func(f *clusterState) {
 			sweeping(f, "a", "a", 30)
 			f.now.ShardInfos[1].Replicas[0].Sweeps[0].Lease = 7
 			leader := f.before.ShardInfos[1].Replicas[0]
 			leader.Sweeps = append(leader.Sweeps, &pb.Sweep{Revision: 8})
-		}, []string{"note shard 2|the end of lease|of its keys in [a, z)"}},
+		}, []string{"note shard 2|the revocation of lease|of its keys in [a, z)"}},
 		{"one merge after another", func(f *clusterState) {
 			merging(f.before, 5, shard.MergeOpen, shard.MergeFrozen)
 			merging(f.now, 8, shard.MergeOpen, shard.MergeFrozen)
@@ -161,11 +162,11 @@ func TestChecks(t *testing.T) {
 			merging(f.now, 5, shard.MergeOpen, shard.MergeFrozen)
 			silent(f, false)
 			f.now.ShardInfos[1].LeaderNode, f.now.Leaderless = 0, 1
-		}, []string{"critical shard 2|no leader", "critical shards 2, 3|shard 3 is frozen|restore a majority of shard 2: start node 3", "warning node 3"}},
+		}, []string{"critical shard 2|no leader", "critical shards 2, 3|shard 3 is frozen|restore quorum for shard 2: start node 3", "warning node 3"}},
 		{"an aborted merge that does not end", func(f *clusterState) {
 			merging(f.before, 5, shard.MergeOpen, shard.NoMerge)
 			merging(f.now, 5, shard.MergeAborted, shard.NoMerge)
-		}, []string{"warning shards 2, 3|shard 2 serves, but cannot be split or moved|log of node 2"}},
+		}, []string{"warning shards 2, 3|shard 2 is available, but cannot be split or moved|log of node 2"}},
 		{"no replica of the meta shard", func(f *clusterState) {
 			f.now.ShardInfos = f.now.ShardInfos[1:]
 			f.now.Leaderless, f.now.UnderReplicated, f.metaShardErrors = 1, 1, []string{"no endpoint serves"}
@@ -179,13 +180,15 @@ func TestChecks(t *testing.T) {
 			}
 			f.now.UnderReplicated = 9
 		}, []string{"warning shards 3, 4, 5, 6, 7 and 4 more|fewer than 3 voters|needs 1 more of 3 voters"}},
-		{"voters that lag", func(f *clusterState) { f.now.UnderReplicated = 1 }, []string{"warning cluster|1 of 2 shards have voters that are not caught up|if its node answers"}},
+		{"voters that lag", func(f *clusterState) { f.now.UnderReplicated = 1 }, []string{"warning cluster|1 of 2 shards are under-replicated"}},
+		{"the cause of lagging voters comes first", func(f *clusterState) { silent(f, false); f.now.UnderReplicated = 1 },
+			[]string{"warning node 3|unreachable", "warning cluster|under-replicated"}},
 		{"a stopped replica", func(f *clusterState) { f.now.ShardInfos[0].Replicas[1].Stopped = "checksum" }, []string{"critical shard 1|node 2 has stopped: checksum"}},
-		{"an outvoted replica", func(f *clusterState) { f.now.ShardInfos[0].Replicas[1].Quarantine = 3 }, []string{"critical shard 1|node 2 differs from the majority|rebuilt by itself"}},
+		{"an outvoted replica", func(f *clusterState) { f.now.ShardInfos[0].Replicas[1].Quarantine = 3 }, []string{"critical shard 1|node 2 differs from the majority|rebuilt automatically"}},
 		{"an outvoted replica that cannot be set aside", func(f *clusterState) {
 			r := f.now.ShardInfos[0].Replicas[1]
 			r.Quarantine, r.CannotSetAside, node(f, 2).Gauges["set_aside_copies"] = 3, true, 3
-		}, []string{"critical shard 1|not rebuilt|delete one", "warning node 2|3 subfolders|until a copy is deleted"}},
+		}, []string{"critical shard 1|not be rebuilt|delete one", "warning node 2|3 in total|until you delete a copy"}},
 		{"no majority of digests", func(f *clusterState) { f.now.ShardInfos[0].Replicas[1].Quarantine = 2 }, []string{"critical shard 1|nothing is erased|nodes that are down"}},
 		{"a replica that differs", func(f *clusterState) { f.now.ShardInfos[0].Replicas[1].Check = &pb.ReplicaCheck{Differs: true} }, []string{"critical shard 1|node 2 differs from the leader's on node 1|debug check 1"}},
 		{"a joint configuration for a while", func(f *clusterState) {
@@ -194,7 +197,7 @@ func TestChecks(t *testing.T) {
 		{"a joint configuration with a silent node", func(f *clusterState) {
 			silent(f, false)
 			f.before.ShardInfos[1].Descriptor_.Replicas[2].Role, f.now.ShardInfos[1].Descriptor_.Replicas[2].Role = uint32(shard.Outgoing), uint32(shard.Outgoing)
-		}, []string{"warning node 3", "warning shard 2|joint configuration|not all of them answer|shard show 2"}},
+		}, []string{"warning node 3", "warning shard 2|joint configuration|some voters are unreachable|shard show 2"}},
 		{"a joint configuration that is new", func(f *clusterState) {
 			f.now.ShardInfos[1].Descriptor_.Replicas[2].Role, f.now.ShardInfos[1].Descriptor_.Epoch.ConfVersion = uint32(shard.Outgoing), 6
 		}, nil},
@@ -210,30 +213,30 @@ func TestChecks(t *testing.T) {
 		{"placement does not run", func(f *clusterState) {
 			f.placementRuns = false
 		}, []string{"warning placement|not running"}},
-		{"a shard that a recovery did not know", func(f *clusterState) { overlap(f.before); overlap(f.now) }, []string{"critical shards 2, 9|keys from m on|shard 2 was recovered|stop nodes 3, and keep their stores: shard 9"}},
+		{"a shard that a recovery did not know", func(f *clusterState) { overlap(f.before); overlap(f.now) }, []string{"critical shards 2, 9|keys from m on|shard 2 was recovered|stop nodes 3, and keep their stores|replicas of shard 9"}},
 		{"a split that is being applied", func(f *clusterState) { overlap(f.now) }, nil},
 		{"a slow node", func(f *clusterState) { node(f, 2).SlowSeconds = 70 }, []string{"warning node 2|wait more than 250ms|(for 1m 10s)|still leads 1 shard"}},
-		{"a slow node without leaders", func(f *clusterState) { node(f, 2).SlowSeconds, node(f, 2).Leaders, node(f, 1).Leaders = 70, 0, 30 }, []string{"warning node 2|has none left|well for a minute", "note cluster|node 1 has 30 leaders, and node 3 has 1"}},
-		{"a slow node while placement is paused", func(f *clusterState) { node(f, 2).SlowSeconds = 70; pause(f) }, []string{"warning node 2|nothing, because placement is paused", "warning placement"}},
+		{"a slow node without leaders", func(f *clusterState) { node(f, 2).SlowSeconds, node(f, 2).Leaders, node(f, 1).Leaders = 70, 0, 30 }, []string{"warning node 2|all its leaders have moved|healthy for a minute", "note cluster|node 1 has 30 leaders, and node 3 has 1"}},
+		{"a slow node while placement is paused", func(f *clusterState) { node(f, 2).SlowSeconds = 70; pause(f) }, []string{"warning node 2|while placement is paused", "warning placement"}},
 		{"replicas that a recovery has removed", func(f *clusterState) {
 			node(f, 2).Gauges["set_aside_copies"], node(f, 2).Gauges["set_aside_bytes"] = 1, 3<<30
 		}, []string{"warning node 2|up to 3.0 GiB|debug restore"}},
 		{"refusals that recur", func(f *clusterState) {
 			node(f, 2).RecurringRefusals = []*pb.RecurringRefusal{
 				{Kind: uint32(refusals.AnswerTooLarge), Count: 7, Seconds: 70, Method: "/etcdserverpb.KV/Range"}, {Kind: 99, Count: 5}}
-		}, []string{"warning node 2|answer is too large|7 calls, the last one KV/Range|(for 1m 10s)|raise --memory", "note node 2|newer"}},
+		}, []string{"warning node 2|response is too large|7 calls, most recently KV/Range|(for 1m 10s)|raise --memory", "note node 2|newer"}},
 		{"a broken link", func(f *clusterState) {
 			node(f, 1).BrokenLinks = []*pb.BrokenLink{{Node: 3}}
 			node(f, 3).BrokenLinks = []*pb.BrokenLink{{Node: 1, Relay: 2, Seconds: 70}}
-		}, []string{"warning node 3|link to node 1|(for 1m 10s)|node 2 relays|n3:1 and n1:1"}},
+		}, []string{"warning node 3|link to node 1|(for 1m 10s)|node 2 is relaying|n3:1 and n1:1"}},
 		{"a broken link without a relay", func(f *clusterState) {
 			node(f, 1).BrokenLinks, node(f, 3).BrokenLinks = []*pb.BrokenLink{{Node: 3}}, []*pb.BrokenLink{{Node: 1}}
-		}, []string{"critical node 1|link to node 3|no other node relays"}},
+		}, []string{"critical node 1|link to node 3|no other node is relaying"}},
 		{"a node that has just returned", func(f *clusterState) { node(f, 1).BrokenLinks = []*pb.BrokenLink{{Node: 3}} }, nil},
 		{"a copy of a store", func(f *clusterState) {
 			node(f, 2).Address = "own:7400"
 			node(f, 1).RefusedStores = []*pb.RefusedStore{{Node: 2, Address: "copy:7400", Reason: "copied store", AgeSeconds: 60}}
-		}, []string{"warning node 2|own:7400|copy:7400|stays refused"}},
+		}, []string{"warning node 2|own:7400|copy:7400|permanently rejected"}},
 		{"a copy of a store, long ago", func(f *clusterState) {
 			node(f, 1).RefusedStores = []*pb.RefusedStore{{Node: 2, Address: "copy:7400", Reason: "copied store", AgeSeconds: 4000}}
 		}, nil},
@@ -243,12 +246,12 @@ func TestChecks(t *testing.T) {
 			f.now.ShardInfos[1].Bytes, f.now.ShardInfos[1].Replicas[0].Bytes = 30<<20, 30<<20
 			n.LargeKeys = []*pb.LargeKey{{Key: []byte("\x02big"), Bytes: 20 << 20}, {Key: []byte("\x02small"), Bytes: 1 << 20}}
 			n.Gauges["retention_seconds"] = 300
-		}, []string{"warning node 2|only 19.0 GiB of its disk of 100 GiB are free|30.0 MiB of keys and values, and 40.0 MiB of old versions|largest shards are 2 (30.0 MiB)|big (20.0 MiB)|add a node",
-			"warning cluster|kept for 5m only|kv.retention (10m)"}},
+		}, []string{"warning node 2|low disk space: 19.0 GiB free of 100 GiB|30.0 MiB of keys and values, and 40.0 MiB of old versions|largest shards are 2 (30.0 MiB)|big (20.0 MiB)|add a node",
+			"warning cluster|kept for only 5m|kv.retention (10m)"}},
 		{"a disk with many other files", func(f *clusterState) {
 			f.settings = append(f.settings, &pb.Setting{Name: "placement.low_space", Value: "80"})
 			node(f, 2).AvailableBytes = 19 << 30
-		}, []string{"note node 2|only 19.0 GiB of its disk of 100 GiB are free|other files"}},
+		}, []string{"note node 2|low disk space: 19.0 GiB free of 100 GiB|other files"}},
 		{"an overload that enters through other nodes", func(f *clusterState) {
 			node(f, 1).Gauges["overload_seconds"] = 12
 			f.callers = []*pb.CallerRow{
@@ -256,24 +259,24 @@ func TestChecks(t *testing.T) {
 				{Node: 2, Host: "10.0.0.7", User: "import", Method: "KV/Txn", Calls: 20, Seconds: 20},
 				{Node: 3, Host: "10.0.0.7", User: "import", Method: "KV/Txn", Calls: 25, Seconds: 20},
 			}
-		}, []string{`warning cluster|overloaded: requests on node 1|10.0.0.7 (user "import"), with 45 calls of KV/Txn`}},
-		{"a disk that hangs", func(f *clusterState) { node(f, 2).Gauges["disk_stall_seconds"] = 7 }, []string{"critical node 2|hanging for 7|ends after 30"}},
-		{"a disk that is full", func(f *clusterState) { node(f, 2).AvailableBytes, node(f, 2).Gauges["disk_pressure"] = 4<<30, 100 }, []string{"critical node 2|refuse values"}},
+		}, []string{`warning cluster|overloaded: requests on node 1|10.0.0.7 (user "import"), with 45 KV/Txn calls`}},
+		{"a disk that hangs", func(f *clusterState) { node(f, 2).Gauges["disk_stall_seconds"] = 7 }, []string{"critical node 2|hanging for 7|exit if the hang lasts 30"}},
+		{"a disk that is full", func(f *clusterState) { node(f, 2).AvailableBytes, node(f, 2).Gauges["disk_pressure"] = 4<<30, 100 }, []string{"critical node 2|reject new keys"}},
 		{"one value that is overwritten", func(f *clusterState) {
 			node(f, 1).Gauges["table_bytes"] = 500 << 20
 			node(f, 1).LargeKeys = []*pb.LargeKey{{Key: []byte("\x02big"), Bytes: 490 << 20}}
-		}, []string{"note node 1|overwritten and deleted values take 500 MiB|big (490 MiB)|kv.retention, 10m|kiloraft settings set kv.retention"}},
+		}, []string{"note node 1|500 MiB of overwritten and deleted values|big (490 MiB)|kv.retention, 10m|kiloraft settings set kv.retention"}},
 		{"a disk of which nothing is known", func(f *clusterState) { node(f, 2).CapacityBytes, node(f, 2).AvailableBytes = 0, 0 }, nil},
 		{"a certificate that expires", func(f *clusterState) { node(f, 1).Gauges["certificate_expiry_seconds"] = float64(f.nowUnix) + 10*86400 }, []string{"warning node 1|expires in 10d 0h|cert create-node"}},
 		{"a certificate that expires soon", func(f *clusterState) { node(f, 1).Gauges["certificate_expiry_seconds"] = float64(f.nowUnix) + 86400 }, []string{"critical node 1|expires in 1d 0h"}},
 		{"a certificate that has expired", func(f *clusterState) { node(f, 1).Gauges["certificate_expiry_seconds"] = float64(f.nowUnix) - 1 }, []string{"critical node 1|has expired"}},
-		{"an expired certificate for etcd's clients", func(f *clusterState) { node(f, 1).Gauges["etcd_certificate_expiry_seconds"] = float64(f.nowUnix) - 1 }, []string{"critical node 1|etcd's clients has expired|--cert-file"}},
+		{"an expired certificate for etcd's clients", func(f *clusterState) { node(f, 1).Gauges["etcd_certificate_expiry_seconds"] = float64(f.nowUnix) - 1 }, []string{"critical node 1|etcd client port has expired|--cert-file"}},
 		{"a member that lists only itself", func(f *clusterState) { node(f, 1).Gauges["member_founds_if_wiped"] = 1 },
 			[]string{"note node 1|second cluster|--initial-cluster-state existing"}},
 		{"a shared authority", func(f *clusterState) { node(f, 1).Gauges["member_shares_authority"] = 1 }, nil},
 		{"a shared authority and users", func(f *clusterState) {
 			node(f, 1).Gauges["member_shares_authority"], node(f, 1).Gauges["auth_enabled"] = 1, 1
-		}, []string{"warning node 1|same authority|--peer-cert-allowed-cn"}},
+		}, []string{"warning node 1|share a CA|--peer-cert-allowed-cn"}},
 		{"a certificate without an end", func(f *clusterState) {
 			node(f, 1).Gauges["certificate_expiry_seconds"] = 253402300799
 		}, nil},
@@ -285,28 +288,29 @@ func TestChecks(t *testing.T) {
 				{Node: 1, Host: "10.0.0.7", User: "job", Method: "KV/Range", Prefix: "/a/", MaxSeconds: 9, SlowSeconds: 18},
 				{Node: 2, Host: "10.0.0.8", Prefix: "/b/", UnreadSeconds: 40},
 			}
-		}, []string{`warning node 1|10.0.0.7 (user "job")|9.0 s|KV/Range for "/a/"`, `warning node 2|10.0.0.8|"/b/"|40s`}},
+		}, []string{`warning node 1|10.0.0.7 (user "job")|9.0 s|KV/Range calls for "/a/"`,
+			`warning node 2|10.0.0.8|"/b/"|40s`}},
 		{"a distant node", func(f *clusterState) { node(f, 3).Gauges["nearest_round_trip_seconds"] = 0.2 },
 			[]string{"note node 3|200 ms"}},
 		{"a good certificate", func(f *clusterState) { node(f, 1).Gauges["certificate_expiry_seconds"] = float64(f.nowUnix) + 90*86400 }, nil},
-		{"a slow disk", func(f *clusterState) { node(f, 3).Counters["wal_sync_seconds_total"] = 9 }, []string{"warning node 3|takes 80 ms"}},
+		{"a slow disk", func(f *clusterState) { node(f, 3).Counters["wal_sync_seconds_total"] = 9 }, []string{"warning node 3|taking 80 ms"}},
 		{"a slow disk of which too little was seen", func(f *clusterState) {
 			node(f, 3).Counters["wal_syncs_total"], node(f, 3).Counters["wal_sync_seconds_total"] = 1002, 2
 		}, nil},
-		{"compaction behind", func(f *clusterState) { node(f, 3).Gauges["l0_sublevels"] = 25 }, []string{"warning node 3|L0 of its store has 25 sublevels"}},
+		{"compaction behind", func(f *clusterState) { node(f, 3).Gauges["l0_sublevels"] = 25 }, []string{"warning node 3|L0 has 25 sublevels"}},
 		{"a queue of snapshots", func(f *clusterState) {
 			f.before.NodeInfos[0].Gauges["snapshots_queued"], node(f, 1).Gauges["snapshots_queued"] = 40, 41
-		}, []string{"warning node 1|41 snapshots wait to be sent|64MiB per second"}},
+		}, []string{"warning node 1|41 snapshots are waiting to be sent|64MiB per second"}},
 		{"a queue of snapshots that gets shorter", func(f *clusterState) {
 			f.before.NodeInfos[0].Gauges["snapshots_queued"], node(f, 1).Gauges["snapshots_queued"] = 42, 41
 		}, nil},
-		{"restarts", func(f *clusterState) { node(f, 2).Incarnation, node(f, 2).UptimeSeconds = 9, 30 }, []string{"warning node 2|another node started 2 times, and this one started 9 times|(30s ago)"}},
+		{"restarts", func(f *clusterState) { node(f, 2).Incarnation, node(f, 2).UptimeSeconds = 9, 30 }, []string{"warning node 2|started 9 times, compared with 2|(30s ago)"}},
 		{"a recovery", func(f *clusterState) { node(f, 2).Incarnation, node(f, 2).UptimeSeconds = 100_003, 30 }, nil},
 		{"restarts of long ago", func(f *clusterState) { node(f, 2).Incarnation = 9 }, nil},
 		{"versions", func(f *clusterState) { node(f, 2).Version = "0.2.0" }, []string{"warning cluster|0.1.0 on 1, 3; 0.2.0 on 2"}},
 		{"an upgrade that is half done", func(f *clusterState) {
 			node(f, 2).Version, node(f, 2).ClusterVersions = "0.2.0", &pb.ClusterVersions{Newest: 2}
-		}, []string{"warning cluster|half done|restart nodes 1, 3"}},
+		}, []string{"warning cluster|is in progress|restart nodes 1, 3"}},
 		{"an upgrade that is not finalized", func(f *clusterState) {
 			for _, n := range f.now.NodeInfos {
 				n.ClusterVersions = &pb.ClusterVersions{Newest: 2}
@@ -315,9 +319,9 @@ func TestChecks(t *testing.T) {
 		{"a finalization that waits for an old node", func(f *clusterState) {
 			node(f, 1).ClusterVersions = &pb.ClusterVersions{Newest: 2, Minimum: 2}
 			node(f, 2).ClusterVersions = node(f, 1).ClusterVersions
-		}, []string{"warning node 3|refused|up to 1|start the node with a binary that supports version 2", "warning cluster|waits for node 3|decommission"}},
+		}, []string{"warning node 3|rejected|up to 1|start the node with a binary that supports version 2", "warning cluster|waiting for node 3|decommission"}},
 		{"a bad setting", func(f *clusterState) { f.settings[2].Problem = "is of no known format" }, []string{"warning setting placement.dead_after|no known format|settings set placement.dead_after"}},
-		{"nodes on their way out", func(f *clusterState) { node(f, 1).State, node(f, 2).State = "draining", "decommissioning" }, []string{"note node 1|draining: it still leads 1 shard|--undo", "note node 2|decommissioned|2 are left"}},
+		{"nodes on their way out", func(f *clusterState) { node(f, 1).State, node(f, 2).State = "draining", "decommissioning" }, []string{"note node 1|draining: it still leads 1 shard|--undo", "note node 2|decommissioned|2 left"}},
 		{"an even number of voters", func(f *clusterState) { f.now.ShardInfos[1] = healthyShard(2, 1, 2, 3, 4) }, []string{"note shard 2|even number of voters"}},
 		{"a shard that cannot be split", func(f *clusterState) {
 			f.now.ShardInfos[1].Replicas[0].SplitReason, f.now.ShardInfos[1].Replicas[0].SplitRefusal = "load", "one key has it all"
@@ -327,7 +331,7 @@ func TestChecks(t *testing.T) {
 			for _, s := range []*pb.ShardInfo{f.before.ShardInfos[1], f.now.ShardInfos[1]} {
 				s.Replicas[0].SplitReason, s.Replicas[0].SplitKey = "load", []byte{shard.UserKeyspace, 'm'}
 			}
-		}, []string{"note shard 2|a split would not help now|placement explain --shard 2"}},
+		}, []string{"note shard 2|a split would not help|placement explain --shard 2"}},
 		{"a busy shard that is about to be split", func(f *clusterState) {
 			f.now.ShardInfos[1].Replicas[0].SplitReason, f.now.ShardInfos[1].Replicas[0].SplitKey = "load", []byte{shard.UserKeyspace, 'm'}
 		}, nil},
@@ -339,7 +343,7 @@ func TestChecks(t *testing.T) {
 		{"a home without nodes", func(f *clusterState) {
 			node(f, 1).Locality = "region=eu,zone=a"
 			f.settings = append(f.settings, &pb.Setting{Name: "placement.leaders", Value: "zone=a region=ue"})
-		}, []string{"note cluster|lists region=ue, and no node is there"}},
+		}, []string{"note cluster|lists region=ue, but no node has that locality"}},
 		{"two nodes", func(f *clusterState) {
 			f.now.NodeInfos, f.now.Nodes = f.now.NodeInfos[:2], 2
 		}, []string{"note cluster|only two nodes"}},

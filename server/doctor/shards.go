@@ -63,9 +63,9 @@ func checkOverlaps(s *clusterState) (found []Finding) {
 		}
 		ids := []uint64{shardID(recovered), shardID(given)}
 		found = append(found, Finding{Severity: Critical, About: shardNames(ids),
-			What: fmt.Sprintf("both serve keys from %s on, and a read may return the data of either: shard %d was recovered from a store that lacked a split, and nodes that had been given up came back",
+			What: fmt.Sprintf("both are serving keys from %s onward, so a read may return data from either: shard %d was recovered from a store that lacked a split, and nodes that were declared lost have come back",
 				shard.FormatKey(pair[1].GetDescriptor_().GetStart()), ids[0]),
-			Todo: fmt.Sprintf("stop writing these keys, stop nodes %s, and keep their stores: shard %d in them has the newer data", words.List(returned), ids[1])})
+			Todo: fmt.Sprintf("stop writing these keys, stop nodes %s, and keep their stores, because their replicas of shard %d have the newer data", words.List(returned), ids[1])})
 	}
 	return found
 }
@@ -96,7 +96,8 @@ func checkRevisions(s *clusterState) []Finding {
 		return nil
 	}
 	return []Finding{{Severity: Critical, About: "cluster",
-		What: "the leaders of " + words.Plural(shards, "shard") + " get no revisions, and cannot serve",
+		What: "the leaders of " + words.Plural(shards, "shard") +
+			" cannot get revisions from the meta shard, so they cannot serve requests",
 		Todo: "check the network between the meta shard's leader and the nodes that `kiloraft status` names"}}
 }
 
@@ -108,18 +109,18 @@ func checkLeaders(s *clusterState) (found []Finding) {
 	for _, g := range s.groupShards(func(sh *pb.ShardInfo, _ string) bool { return sh.GetLeaderNode() == 0 }) {
 		listed += uint64(len(g.ids))
 		found = append(found, Finding{Severity: Critical, About: shardNames(g.ids), What: noLeaderText, Doing: g.explanation,
-			Todo: s.startNodesText() + "; if addresses have changed, start all nodes with --join; if disks are destroyed, see `kiloraft debug recover --help`"})
+			Todo: s.startNodesText() + "; if addresses have changed, start all nodes with --join; if disks are permanently lost, see `kiloraft debug recover --help`"})
 	}
 	if s.now.GetLeaderless() > listed { // no replica of the meta shard was seen
 		found = append(found, Finding{Severity: Critical, About: "meta shard", What: noLeaderText, Todo: s.startNodesText()})
 	}
 	for i := range found {
-		found[i].Doing = cmp.Or(found[i].Doing, "a leader is elected as soon as a majority of the replicas is up")
+		found[i].Doing = cmp.Or(found[i].Doing, "a leader will be elected as soon as a quorum of replicas is reachable")
 	}
 	return found
 }
 
-const noLeaderText = "no leader: keys can be neither read nor written"
+const noLeaderText = "no leader: keys cannot be read or written"
 
 // startNodesText returns the advice to start the nodes that do not answer.
 func (s *clusterState) startNodesText() string {
@@ -131,7 +132,7 @@ func (s *clusterState) startNodesText() string {
 	}
 	switch len(silent) {
 	case 0:
-		return "if this lasts, read the logs of the nodes that have its replicas (`kiloraft shard list`)"
+		return "if this persists, check the logs of the nodes that have its replicas (`kiloraft shard list`)"
 	case 1:
 		return "start " + nodeName(silent[0])
 	}
@@ -166,15 +167,15 @@ func checkOldParts(s *clusterState) (found []Finding) {
 		g := groups[id]
 		part := g.oldest.GetOldest()
 		anchor := shard.AbbreviateKey(part.GetAnchor())
-		decider, todo := shardName(id), fmt.Sprintf("restore a majority of shard %d: %s", id, s.startNodesText())
+		decider, todo := shardName(id), fmt.Sprintf("restore quorum for shard %d: %s", id, s.startNodesText())
 		if id == 0 {
-			decider, todo = "the shard of key "+anchor, "restore a majority of that shard: "+s.startNodesText()
+			decider, todo = "the shard of key "+anchor, "restore quorum for that shard: "+s.startNodesText()
 		} else if leader := s.shardOf(part.GetAnchor()).GetLeaderNode(); leader != 0 {
-			todo = fmt.Sprintf("if this lasts, read the log of node %d, which leads shard %d", leader, id)
+			todo = fmt.Sprintf("if this persists, check the log of node %d, which leads shard %d", leader, id)
 		}
 		found = append(found, Finding{Severity: Critical, About: shardNames(g.ids), SinceSeconds: uint64(part.GetAgeSeconds()),
-			What:  fmt.Sprintf("a transaction without an outcome blocks %s%s", blockedKeysText(g.oldest), waitingText(g.blocked)),
-			Doing: fmt.Sprintf("%s decides it (attempt %s, key %s), and is asked for the outcome again and again", decider, part.GetAttempt(), anchor),
+			What:  fmt.Sprintf("an unresolved transaction is blocking %s%s", blockedKeysText(g.oldest), waitingText(g.blocked)),
+			Doing: fmt.Sprintf("%s decides its outcome (attempt %s, key %s), and is being polled for it", decider, part.GetAttempt(), anchor),
 			Todo:  todo})
 	}
 	return found
@@ -198,9 +199,9 @@ func waitingText(operations uint64) string {
 	case 0:
 		return ""
 	case 1:
-		return "; 1 read or write waits now"
+		return "; 1 request is waiting"
 	}
-	return fmt.Sprintf("; %s reads and writes wait now", words.Count(operations))
+	return fmt.Sprintf("; %s requests are waiting", words.Count(operations))
 }
 
 // shardOf returns the shard of a full key, or nil if none is known.
@@ -224,8 +225,8 @@ func checkVoters(s *clusterState) (found []Finding) {
 	}
 	if lagging := s.now.GetUnderReplicated(); len(found) == 0 && lagging > s.now.GetLeaderless() {
 		found = append(found, Finding{Severity: Warning, About: "cluster",
-			What:  fmt.Sprintf("%s of %s shards have voters that are not caught up", words.Count(lagging-s.now.GetLeaderless()), words.Count(s.now.GetShards())),
-			Doing: "a voter catches up if its node answers and has disk space", Todo: s.todoIfPaused()})
+			What: fmt.Sprintf("%s of %s shards are under-replicated: they have too few caught-up voters", words.Count(lagging-s.now.GetLeaderless()), words.Count(s.now.GetShards())),
+			Todo: s.todoIfPaused()})
 	}
 	return found
 }
@@ -238,7 +239,7 @@ func (s *clusterState) replicas() int {
 // todoIfPaused returns the advice to resume placement if it is paused, else "".
 func (s *clusterState) todoIfPaused() string {
 	if s.paused() {
-		return "`kiloraft placement resume`: placement is paused and adds no voters"
+		return "run `kiloraft placement resume`; no voters are added while placement is paused"
 	}
 	return ""
 }
@@ -255,9 +256,10 @@ func checkJointConfigurations(s *clusterState) (found []Finding) {
 		}
 		if isJoint(d) && slices.ContainsFunc(d.GetReplicas(), silent) && slices.ContainsFunc(s.before.GetShardInfos(), same) {
 			found = append(found, Finding{Severity: Warning, About: shardName(d.GetId()),
-				What:  "in a joint configuration, so that it needs majorities of two sets of voters, and not all of them answer",
-				Doing: cmp.Or(s.explanations[d.GetId()], "its leader leaves the configuration when majorities of both sets answer"),
-				Todo:  fmt.Sprintf("start the nodes of voters that do not answer (`kiloraft shard show %d`)", d.GetId())})
+				What: "some voters are unreachable during a membership change (joint configuration), " +
+					"which needs a quorum of both the old and the new voters",
+				Doing: cmp.Or(s.explanations[d.GetId()], "the change completes once both quorums are reachable"),
+				Todo:  fmt.Sprintf("start the unreachable nodes; see `kiloraft shard show %d`", d.GetId())})
 		}
 	}
 	return found
@@ -275,8 +277,8 @@ func checkEvenVoters(s *clusterState) []Finding {
 	if len(ids) == 0 {
 		return nil
 	}
-	return []Finding{{Severity: Note, About: shardNames(ids), What: "an even number of voters: one less would survive as many failures",
-		Todo: "`kiloraft shard add-replica` or `kiloraft shard remove-replica`"}}
+	return []Finding{{Severity: Note, About: shardNames(ids), What: "an even number of voters: one fewer would tolerate just as many failures",
+		Todo: "run `kiloraft shard add-replica` or `kiloraft shard remove-replica`"}}
 }
 
 // checkRefusedSplits finds shards that are too large or too busy, and that cannot be split.
@@ -284,8 +286,8 @@ func checkRefusedSplits(s *clusterState) (found []Finding) {
 	for _, sh := range s.now.GetShardInfos() {
 		if leader := api.LeaderReplica(sh); leader.GetSplitRefusal() != "" {
 			found = append(found, Finding{Severity: Note, About: shardName(shardID(sh)),
-				What: fmt.Sprintf("should be split due to %s, but is not: %s", cmp.Or(leader.GetSplitReason(), "size or load"), leader.GetSplitRefusal()),
-				Todo: "`kiloraft top` shows its load and its hot keys"})
+				What: fmt.Sprintf("needs a split due to %s, but cannot be split: %s", cmp.Or(leader.GetSplitReason(), "size or load"), leader.GetSplitRefusal()),
+				Todo: "run `kiloraft top` to see its load and hot keys"})
 		}
 	}
 	return found
@@ -307,8 +309,8 @@ func checkBusyShards(s *clusterState) []Finding {
 	if len(ids) == 0 {
 		return nil
 	}
-	return []Finding{{Severity: Note, About: shardNames(ids), What: "served as fast as the processors of the leader's node allow, and a split would not help now",
-		Todo: fmt.Sprintf("`kiloraft placement explain --shard %d` says why; more nodes with processors of their own may help", ids[0])}}
+	return []Finding{{Severity: Note, About: shardNames(ids), What: "limited by the CPU of the leader's node; a split would not help at the moment",
+		Todo: fmt.Sprintf("run `kiloraft placement explain --shard %d` to see why; adding nodes with dedicated CPUs may help", ids[0])}}
 }
 
 // allReplicated reports whether every shard has a leader and enough caught-up voters.

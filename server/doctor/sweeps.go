@@ -57,11 +57,11 @@ func checkSweeps(s *clusterState) (found []Finding) {
 			return advancing[x.leader] || x.GetAgeSeconds() < stalledSweepSeconds
 		})
 		if len(stalled) == 0 {
-			found = append(found, newSweepFinding(Note, "is being swept", lasting[revision]))
+			found = append(found, newSweepFinding(Note, "is in progress", lasting[revision]))
 			continue
 		}
-		f := newSweepFinding(Critical, "does not advance", stalled)
-		f.Todo = fmt.Sprintf("read the log of node %d, which leads shard %d; `kiloraft shard transfer-leader %d --to NODE` lets another node go on",
+		f := newSweepFinding(Critical, "is stuck", stalled)
+		f.Todo = fmt.Sprintf("check the log of node %d, which leads shard %d; to let another node continue, run `kiloraft shard transfer-leader %d --to NODE`",
 			stalled[0].leader, stalled[0].shard, stalled[0].shard)
 		found = append(found, f)
 	}
@@ -77,12 +77,12 @@ func newSweepFinding(severity Severity, state string, sweeps []sweep) Finding {
 		ids, age = append(ids, x.shard), max(age, x.GetAgeSeconds())
 		start, end = shard.MinKey(start, x.GetStart()), shard.MaxKey(end, x.GetEnd())
 	}
-	what, keys := "the large delete", "the keys that are left"
+	what, keys := "the large delete", "the remaining keys"
 	if sweeps[0].GetLease() != 0 {
-		what, keys = "the end of lease "+shard.LeaseID(sweeps[0].GetLease()).String(), "its keys"
+		what, keys = "the revocation of lease "+shard.LeaseID(sweeps[0].GetLease()).String(), "its keys"
 	}
 	return Finding{Severity: severity, About: shardNames(ids), SinceSeconds: uint64(age),
-		What: fmt.Sprintf("%s at revision %d %s: reads, writes and watches of %s in [%s, %s) wait", what, sweeps[0].revision, state, keys,
+		What: fmt.Sprintf("%s at revision %d %s: reads, writes and watches of %s in [%s, %s) are blocked", what, sweeps[0].revision, state, keys,
 			describe.Bound(shard.FormatKey(start)), describe.Bound(shard.FormatKey(end))),
-		Doing: "the delete is decided, and the leaders remove its keys in steps"}
+		Doing: "the delete is committed, and the leaders are removing its keys in batches"}
 }

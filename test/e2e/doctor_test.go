@@ -6,7 +6,7 @@ import (
 )
 
 // ofTheMachine matches the findings that a crowded or nearly full machine causes under any set-up.
-var ofTheMachine = regexp.MustCompile(`^(slow:|a sync of its WAL|calls of |only .* are free)`)
+var ofTheMachine = regexp.MustCompile(`^(slow:|slow disk:|slow requests from |low disk space:)`)
 
 // expectCleanDoctor takes the output of `doctor -o json`.
 func expectCleanDoctor(t *testing.T, output string) {

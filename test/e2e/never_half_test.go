@@ -33,7 +33,7 @@ func TestMergesAndDeletesAreNeverHalf(t *testing.T) {
 	c.addNode("--insecure").start()
 	c.fillDeletedKeys()
 
-	expectFailure(t, c.run("shard", "merge", "--at", "d/0500"), 1, "d/0500", "border")
+	expectFailure(t, c.run("shard", "merge", "--at", "d/0500"), 1, "d/0500", "boundary")
 
 	c.mustRun(nil, "settings", "set", "split.size", "64KiB")
 	c.waitFor(time.Minute, "the shards are too large together", func() bool {

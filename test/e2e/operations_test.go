@@ -78,7 +78,7 @@ func TestInvalidOperationsAreRefused(t *testing.T) {
 	refused("move to an unknown node", move(source, 99), "node 99 does not exist")
 	refused("move to a node with a replica", move(source, used), fmt.Sprintf("node %d already has a replica", used))
 	refused("move from a node without a replica", move(free, used), fmt.Sprintf("node %d has no replica", free))
-	refused("removal that leaves too few voters", []string{"shard", "remove-replica", fmt.Sprint(s.ID), "--from", fmt.Sprint(source)}, "placement would add one at once")
+	refused("removal that leaves too few voters", []string{"shard", "remove-replica", fmt.Sprint(s.ID), "--from", fmt.Sprint(source)}, "placement would add one immediately")
 
 	c.mustNotChange("valid operations with --dry-run", func() {
 		for _, args := range [][]string{move(source, free), {"shard", "transfer-leader", fmt.Sprint(s.ID), "--to", fmt.Sprint(used)}, {"node", "drain", fmt.Sprint(free)}, {"node", "decommission", fmt.Sprint(free)}} {
@@ -133,7 +133,7 @@ func TestInvalidOperationsAreRefused(t *testing.T) {
 	}
 	c.waitFor(30*time.Second, "the killed node is not live", func() bool { return !c.node(source).Live })
 	c.mustRun(nil, "node", "drain", fmt.Sprint(source), "--undo")
-	refused("move to a dead node", move(used, source), fmt.Sprintf("node %d does not answer", source))
+	refused("move to a dead node", move(used, source), fmt.Sprintf("node %d is unreachable", source))
 	refused("leader transfer to a dead node", []string{"shard", "transfer-leader", "1", "--to", fmt.Sprint(source)}, fmt.Sprint(source))
 }
 

@@ -77,7 +77,7 @@ func TestOutdatedStoresStayRefused(t *testing.T) {
 	for range 2 {
 		expectFailure(t, run(t, "", p.Args()...), 1, "went back in time", "--join", fmt.Sprint("kiloraft node decommission ", id))
 	}
-	c.awaitDoctor("went back in time")
+	c.awaitDoctor("was rolled back")
 	c.mustHaveKeys(4)
 
 	// The other stores remember that across their restarts, until an operator accepts the loss.

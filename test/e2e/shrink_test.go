@@ -31,13 +31,13 @@ func TestShrinkToOneNodeAndGrow(t *testing.T) {
 		leaving.Kill()
 		c.Nodes = c.Nodes[1:]
 		c.mustRun(nil, "node", "decommission", id, "--shrink")
-		awaitMayFail("nothing")
+		awaitMayFail("nothing: the next node failure can cause an outage")
 	}
 	last := c.Nodes[0]
 	expectFailure(t, c.run("node", "decommission", fmt.Sprint(c.nodeID(last)), "--shrink"), 1, "last voter")
 	last.Kill()
 	last.start()
-	awaitMayFail("nothing")
+	awaitMayFail("nothing: the next node failure can cause an outage")
 	c.mustHaveKeys(8)
 
 	c.Dir = t.TempDir() // the numbers of the stores are used again

@@ -168,7 +168,7 @@ func TestAdminCommandsOverTLS(t *testing.T) {
 	// With one of three voters offline, neither of the others can be removed.
 	for _, node := range others {
 		o := c.as("ops", "shard", "remove-replica", id, "--from", node)
-		expectFailure(t, o, 1, "without a majority: it would have 2 voters, of which 1 answer")
+		expectFailure(t, o, 1, "without quorum: it would have 2 voters, with only 1 reachable")
 	}
 	if nodes := replicas(); len(nodes) != 3 {
 		t.Errorf("after a refused removal the replicas are on nodes %v", nodes)

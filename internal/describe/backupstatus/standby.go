@@ -45,7 +45,7 @@ func StandbySummary(s *pb.StandbyStatus) string {
 		text += ", lag " + words.Elapsed(*s.LagSeconds)
 	}
 	if s.State == "empty" {
-		text += "; `kiloraft standby run` fills it"
+		text += "; run `kiloraft standby run` to start replicating"
 	}
 	return text
 }
@@ -56,9 +56,11 @@ func StandbyAlarm(s *pb.StandbyStatus) *Condition {
 	switch s.GetState() {
 	case "fenced", "draining", "drained":
 		return &Condition{What: "a promotion has stopped writes: the cluster is " + s.State,
-			Todo: "if `kiloraft standby promote` has ended, run it again against the standby, or with --cancel"}
+			Todo: "if `kiloraft standby promote` has exited, run it again against the standby; " +
+				"pass --cancel to abort the promotion"}
 	case "promoting":
-		return &Condition{What: "the cluster is being promoted", Doing: "it serves once every shard has a leader"}
+		return &Condition{What: "the cluster is being promoted",
+			Doing: "it will serve requests once every shard has a leader"}
 	}
 	if s.GetStopped() != "" {
 		return &Condition{What: "the standby has stopped: " + printable(s.Stopped)}
@@ -67,5 +69,5 @@ func StandbyAlarm(s *pb.StandbyStatus) *Condition {
 		return nil
 	}
 	return &Condition{What: "the standby is " + words.Elapsed(s.GetLagSeconds()) + " behind " + printable(s.Source),
-		Todo: "see the log of `kiloraft standby run`, or start it"}
+		Todo: "check the log of `kiloraft standby run`, or start it if it is not running"}
 }

@@ -39,14 +39,14 @@ func (c *Condition) String() string {
 // Summary says in one line up to when the cluster can be restored.
 func Summary(s *pb.BackupStatus) string {
 	if s.Backup == nil {
-		return "none runs; `kiloraft backup run` starts a continuous one"
+		return "not configured; see `kiloraft backup run`"
 	}
 	text := restorable(s) + ", in " + printable(s.Backup.Location)
 	if c := s.Backup.Copy; c != nil {
-		text += "; a full copy runs: " + progress(c.BytesDone, c.BytesTotal)
+		text += "; full copy in progress: " + progress(c.BytesDone, c.BytesTotal)
 	}
 	if s.Backup.Trouble != "" && Alarm(s) == nil {
-		text += "; last trouble: " + printable(s.Backup.Trouble)
+		text += "; last error: " + printable(s.Backup.Trouble)
 	}
 	return text
 }
@@ -70,23 +70,23 @@ func Alarm(s *pb.BackupStatus) *Condition {
 	if s.AgeSeconds <= alarmAge.Seconds() && !failsFromStart {
 		return nil
 	}
-	c := &Condition{What: "the backup is behind: " + restorable(s), Todo: "see the log of `kiloraft backup run` on " + printable(b.Owner)}
+	c := &Condition{What: "the backup is behind: " + restorable(s), Todo: "check the log of `kiloraft backup run` on " + printable(b.Owner)}
 	var causes []string
 	if silence := since(s, b.UpdatedUnixNanos); b.Owner == "" || silence > silenceMax {
 		c.Todo = "start `kiloraft backup run` again, or end the backup with `kiloraft backup stop`"
 		if b.Owner == "" {
 			causes = append(causes, fmt.Sprintf("its process was stopped %s ago", words.Elapsed(silence.Seconds())))
 		} else {
-			causes = append(causes, fmt.Sprintf("its process (%s) has been silent for %s", printable(b.Owner), words.Elapsed(silence.Seconds())))
+			causes = append(causes, fmt.Sprintf("its process (%s) has not reported for %s", printable(b.Owner), words.Elapsed(silence.Seconds())))
 		}
 	} else if b.Copy != nil {
 		c.Doing = "a full copy is at " + progress(b.Copy.BytesDone, b.Copy.BytesTotal)
 	}
 	if b.Trouble != "" {
-		causes = append(causes, "it has reported: "+printable(b.Trouble))
+		causes = append(causes, "last error: "+printable(b.Trouble))
 	}
 	if len(causes) == 0 {
-		causes = append(causes, "its process runs, but does not advance")
+		causes = append(causes, "its process is running but not making progress")
 	}
 	c.What += ": " + strings.Join(causes, "; ")
 	return c
@@ -95,23 +95,23 @@ func Alarm(s *pb.BackupStatus) *Condition {
 // Restore describes the restore of everything, or returns nil if none runs.
 func Restore(s *pb.BackupStatus) *Condition {
 	if s.GetRestoreLost() {
-		return &Condition{What: "shards wait for a restore whose record the meta shard has lost, and serve no keys", Todo: "discard the cluster's stores, and restore into a new cluster"}
+		return &Condition{What: "the meta shard has lost the record of a restore, so the shards that are waiting for it cannot serve requests", Todo: "discard the cluster's stores, and restore into a new cluster"}
 	}
 	r := s.GetRestore()
 	if r == nil {
 		return nil
 	}
-	c := &Condition{What: "the cluster is being restored from " + printable(r.Description) + ", and serves no keys until the end"}
+	c := &Condition{What: "the cluster is being restored from " + printable(r.Description) + ", and is unavailable until the restore completes"}
 	switch p, silence := r.Progress, since(s, r.UpdatedUnixNanos); {
 	case r.Phase == "refused":
-		c.What, c.Doing = "a restore was refused, because the cluster is not empty", "the shards that had begun it serve again once they have a leader"
+		c.What, c.Doing = "a restore was rejected, because the cluster is not empty", "the shards that had started it become available again once they have a leader"
 	case r.Phase != "loading":
 		c.Doing = "the nodes are " + r.Phase + " it, which needs a leader in every shard"
 	case silence > alarmAge:
-		c.Doing = fmt.Sprintf("its process has been silent for %s, at %s", words.Elapsed(silence.Seconds()), progress(p.GetBytesDone(), p.GetBytesTotal()))
+		c.Doing = fmt.Sprintf("its process has not reported for %s, at %s", words.Elapsed(silence.Seconds()), progress(p.GetBytesDone(), p.GetBytesTotal()))
 		c.Todo = ResumeAdvice(r.Command)
 	default:
-		c.Doing = fmt.Sprintf("%s are written; if its process has ended, %s resumes it", progress(p.GetBytesDone(), p.GetBytesTotal()), command(r.Command))
+		c.Doing = fmt.Sprintf("%s written; if its process has exited, run %s to resume it", progress(p.GetBytesDone(), p.GetBytesTotal()), command(r.Command))
 	}
 	return c
 }
@@ -128,10 +128,10 @@ func PrefixRestore(s *pb.BackupStatus, p *pb.PrefixRestore) *Condition {
 		c.What = "the cluster, whose keys are being replaced, is partly restored from " + printable(p.Description)
 	}
 	if silence := since(s, p.UpdatedUnixNanos); silence > alarmAge {
-		c.Doing = fmt.Sprintf("its process has been silent for %s, after %s", words.Elapsed(silence.Seconds()), words.Plural(p.KeysDone, "key"))
+		c.Doing = fmt.Sprintf("its process has not reported for %s, after %s", words.Elapsed(silence.Seconds()), words.Plural(p.KeysDone, "key"))
 		c.Todo = "run " + command(p.Command) + " to complete it, or `kiloraft restore --cancel` to leave the keys as they are"
 	} else {
-		c.Doing = fmt.Sprintf("%s so far; if its process has ended, %s completes it", words.Plural(p.KeysDone, "key"), command(p.Command))
+		c.Doing = fmt.Sprintf("%s so far; if its process has exited, run %s to complete it", words.Plural(p.KeysDone, "key"), command(p.Command))
 	}
 	return c
 }

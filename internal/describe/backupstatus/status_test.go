@@ -29,15 +29,15 @@ func TestSummaryAndAlarm(t *testing.T) {
 		backup         *pb.Backup
 		summary, alarm string
 	}{
-		"none":  {0, nil, "none runs|kiloraft backup run", ""},
+		"none":  {0, nil, "not configured|kiloraft backup run", ""},
 		"fresh": {60, &pb.Backup{Owner: "h:1", Location: "/b", RestorableRevision: 1234, RestorableUnixNanos: ago(60), UpdatedUnixNanos: ago(1)}, "restorable up to 2027-01-15T07:59:00Z (1m|ago), revision 1234, in /b", ""},
-		"stuck": {61, &pb.Backup{Owner: "h:1", RestorableUnixNanos: ago(61), UpdatedUnixNanos: ago(1)}, "restorable up to", "1m 1s ago|runs, but does not advance|log|h:1"},
+		"stuck": {61, &pb.Backup{Owner: "h:1", RestorableUnixNanos: ago(61), UpdatedUnixNanos: ago(1)}, "restorable up to", "1m 1s ago|running but not making progress|log|h:1"},
 		"trouble": {90, &pb.Backup{Owner: "h:1", RestorableUnixNanos: ago(90), UpdatedUnixNanos: ago(1), Trouble: "full\x1b[2J", Copy: copying}, "restorable up to",
-			`reported: "full\x1b[2J"|1.0 GiB of about 4.0 GiB`},
-		"silent":          {90, &pb.Backup{Owner: "h:1", RestorableUnixNanos: ago(90), UpdatedUnixNanos: ago(85)}, "restorable up to", "(h:1) has been silent for 1m 25s|kiloraft backup stop"},
+			`last error: "full\x1b[2J"|1.0 GiB of about 4.0 GiB`},
+		"silent":          {90, &pb.Backup{Owner: "h:1", RestorableUnixNanos: ago(90), UpdatedUnixNanos: ago(85)}, "restorable up to", "(h:1) has not reported for 1m 25s|kiloraft backup stop"},
 		"stopped":         {90, &pb.Backup{RestorableUnixNanos: ago(90), UpdatedUnixNanos: ago(85)}, "restorable up to", "was stopped 1m 25s ago"},
 		"first copy":      {4, &pb.Backup{Owner: "h:1", BeganUnixNanos: ago(9000), UpdatedUnixNanos: ago(4), Copy: copying}, "nothing is restorable yet|1.0 GiB of about 4.0 GiB", ""},
-		"stuck copy":      {70, &pb.Backup{Owner: "h:1", BeganUnixNanos: ago(9000), UpdatedUnixNanos: ago(4), Copy: copying}, "nothing is restorable yet", "does not advance"},
+		"stuck copy":      {70, &pb.Backup{Owner: "h:1", BeganUnixNanos: ago(9000), UpdatedUnixNanos: ago(4), Copy: copying}, "nothing is restorable yet", "not making progress"},
 		"copy in trouble": {4, &pb.Backup{Owner: "h:1", BeganUnixNanos: ago(9000), UpdatedUnixNanos: ago(4), Copy: copying, Trouble: "the chain broke"}, "nothing", "the chain broke"},
 	} {
 		t.Run(name, func(t *testing.T) {

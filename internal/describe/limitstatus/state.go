@@ -99,26 +99,27 @@ func Describe(info *pb.LimitInfo) Condition {
 	}
 	c := Condition{About: l.Target.String(), What: words.Join(uses, "and"), Todo: fmt.Sprintf("raise the limit with `kiloraft limit set %s%s`", l.Argument(), flags)}
 	if ofQuota {
-		c.Todo = fmt.Sprintf("delete keys (`kiloraft usage %s` shows where they are), or %s", l.Argument(), c.Todo)
+		c.Todo = fmt.Sprintf("delete keys (find them with `kiloraft usage %s`), or %s", l.Argument(), c.Todo)
 	} else {
 		c.Todo = "slow its clients down, or " + c.Todo
 	}
 	switch state := Of(info); {
 	case state == Full && len(uses) == 0:
-		c.What, c.Doing = "full, and about to be freed", "new keys are refused; reads, deletes and small updates work"
+		c.What, c.Doing = "full, and about to be freed",
+			"new keys are rejected; reads, deletes and small updates still work"
 	case state == Full:
-		c.What, c.Doing = "full at "+c.What, "new keys are refused; reads, deletes and small updates work"
+		c.What, c.Doing = "full at "+c.What, "new keys are rejected; reads, deletes and small updates still work"
 	case state == Throttled:
-		c.What, c.Doing = "throttled at "+c.What, words.Plural(uint64(math.Ceil(r.GetRefusedPerSecond())), "request")+" per second refused"
+		c.What, c.Doing = "throttled at "+c.What, words.Plural(uint64(math.Ceil(r.GetRefusedPerSecond())), "request")+" per second rejected"
 	case ofQuota:
-		c.What, c.Doing = "near its limit at "+c.What, "new keys will be refused at 100 %"
+		c.What, c.Doing = "near its limit at "+c.What, "new keys will be rejected at 100 %"
 	default:
-		c.What, c.Doing = "near its limit at "+c.What, "requests above the rate will be refused"
+		c.What, c.Doing = "near its limit at "+c.What, "requests above the rate will be rejected"
 	}
 	return c
 }
 
 // More words the number of pressing limits that a list leaves out.
 func More(n int) string {
-	return words.Plural(n, "more limit") + " near or reached; `kiloraft limit list` shows all"
+	return words.Plural(n, "more limit") + " near or reached; see `kiloraft limit list`"
 }

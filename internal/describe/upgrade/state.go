@@ -77,14 +77,14 @@ func (u *State) Describe() (what, todo string) {
 	active := u.Cluster.Active
 	switch u.Phase {
 	case Mixed:
-		return fmt.Sprintf("an upgrade is half done: the cluster is at version %d, and only some nodes support version %d; every node can still go back", active, u.Cluster.Newest),
+		return fmt.Sprintf("an upgrade is in progress: the cluster is at version %d, and only some nodes support version %d; you can still roll back", active, u.Cluster.Newest),
 			fmt.Sprintf("restart %s with the new binary, one at a time, then run `kiloraft upgrade finalize`", words.IDs("node", u.old))
 	case Upgraded:
-		todo = "run `kiloraft upgrade finalize`, which ends the way back"
+		todo = "run `kiloraft upgrade finalize`; after that you cannot roll back"
 		if len(u.silent) > 0 {
 			todo = fmt.Sprintf("start or decommission %s, then %s", words.IDs("node", u.silent), todo)
 		}
-		return fmt.Sprintf("an upgrade is not finalized: the nodes run new binaries, and the cluster is still at version %d; every node can still go back", active), todo
+		return fmt.Sprintf("an upgrade is not finalized: the nodes are running new binaries, but the cluster is still at version %d; you can still roll back", active), todo
 	case Finalizing:
 		return u.describeFinalization()
 	}
@@ -92,7 +92,8 @@ func (u *State) Describe() (what, todo string) {
 }
 
 func (u *State) describeFinalization() (what, todo string) {
-	what = fmt.Sprintf("an upgrade is being finalized at version %d, and no node can go back", u.Cluster.Minimum)
+	what = fmt.Sprintf("an upgrade is being finalized at version %d, and can no longer be rolled back",
+		u.Cluster.Minimum)
 	absent := slices.Clone(u.silent)
 	for _, n := range u.Refused {
 		absent = append(absent, n.ID)
@@ -100,9 +101,9 @@ func (u *State) describeFinalization() (what, todo string) {
 	slices.Sort(absent)
 	switch {
 	case len(absent) > 0:
-		return what + "; it waits for " + words.IDs("node", absent), fmt.Sprintf("start %s with the new binary, or run `kiloraft node decommission`", words.IDs("node", absent))
+		return what + "; it is waiting for " + words.IDs("node", absent), fmt.Sprintf("start %s with the new binary, or run `kiloraft node decommission`", words.IDs("node", absent))
 	case len(u.unraised) > 0:
-		return what + "; it waits for " + words.IDs("node", u.unraised), fmt.Sprintf("if that takes more than seconds, read the log of %s", words.IDs("node", u.unraised))
+		return what + "; it is waiting for " + words.IDs("node", u.unraised), fmt.Sprintf("if this takes more than a few seconds, check the log of %s", words.IDs("node", u.unraised))
 	}
 	return what, ""
 }
@@ -119,7 +120,7 @@ func (u *State) Problems() (lines []string) {
 // Refusals returns a line for each refused node.
 func (u *State) Refusals() (lines []string) {
 	for _, n := range u.Refused {
-		lines = append(lines, fmt.Sprintf("node %d is refused by the others: %v", n.ID, n.Why))
+		lines = append(lines, fmt.Sprintf("node %d is rejected by the other nodes: %v", n.ID, n.Why))
 	}
 	return lines
 }

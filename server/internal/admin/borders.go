@@ -29,7 +29,7 @@ const (
 func (s *Service) UnsplitShards(ctx context.Context, q *pb.UnsplitShardsRequest) (*pb.UnsplitShardsResponse, error) {
 	ctx, cancel := beforeDeadline(ctx)
 	defer cancel()
-	if err := s.requireMerges("a border that is not kept"); err != nil {
+	if err := s.requireMerges("releasing a shard boundary"); err != nil {
 		return nil, err
 	}
 	if err := s.checkNoLimitAt(ctx, q.Keys...); err != nil {
@@ -68,7 +68,7 @@ func (s *Service) requireMerges(what string) error {
 // shardsToUnsplit returns the shards that start at the borders of a request, in order.
 func (v *clusterView) shardsToUnsplit(q *pb.UnsplitShardsRequest) (shards []*pb.ShardInfo, err error) {
 	if q.All && len(q.Keys) > 0 {
-		return nil, invalidf("request", "names both keys and all borders")
+		return nil, invalidf("request", "specifies both keys and all boundaries")
 	}
 	if q.All {
 		return slices.DeleteFunc(slices.Clone(v.shards()), func(sh *pb.ShardInfo) bool {
@@ -96,7 +96,7 @@ func (v *clusterView) shardStartingAt(key []byte) (*pb.ShardInfo, error) {
 		return sh, err
 	}
 	d := sh.Descriptor_
-	return nil, invalidf("key", "\"%s\" is no border: it lies within shard %d, which covers [%s, %s); `kiloraft shard list -o json` has the start of each shard",
+	return nil, invalidf("key", "\"%s\" is not a shard boundary; it is inside shard %d, which covers [%s, %s); run `kiloraft shard list -o json` to see where each shard starts",
 		shard.AbbreviateKey(key), d.Id, cmp.Or(shard.AbbreviateKey(d.Start), "–"), cmp.Or(shard.AbbreviateKey(d.End), "–"))
 }
 
@@ -110,7 +110,7 @@ func (s *Service) unsplitAll(ctx context.Context, shards []*pb.ShardInfo) error 
 		}
 		select {
 		case <-ctx.Done():
-			return &shard.NotReadyError{Reason: fmt.Sprintf("some borders are still kept, and the command may be repeated: %v", err)}
+			return &shard.NotReadyError{Reason: fmt.Sprintf("some boundaries are still kept; run the command again: %v", err)}
 		case <-time.After(splitBackoff):
 		}
 		if v, err := s.view(ctx, allShards); err == nil {

@@ -43,7 +43,7 @@ func (s *Service) ExplainPlacement(ctx context.Context, q *pb.ExplainPlacementRe
 	return r, nil
 }
 
-const placementNotRunning = "placement is not running: the meta shard has no leader, or a new leader has not looked at the cluster yet"
+const placementNotRunning = "placement is not running: the meta shard has no leader, or its new leader has not inspected the cluster yet"
 
 func (v *clusterView) explainAll() []string {
 	p := v.placement()
@@ -52,7 +52,7 @@ func (v *clusterView) explainAll() []string {
 	}
 	var lines []string
 	if p.Paused {
-		lines = append(lines, "placement is paused: it carries out only what operators request; run `kiloraft placement resume`")
+		lines = append(lines, "placement is paused: only operations that you start manually run; run `kiloraft placement resume`")
 	}
 	for _, note := range p.Shards {
 		lines = append(lines, fmt.Sprintf("shard %d: %s", note.Id, note.Text))
@@ -75,7 +75,7 @@ func (v *clusterView) explainShard(id uint64) ([]string, error) {
 			line += ", leads"
 		}
 		if v.reports[m.Node] == nil {
-			line += ", its node does not answer"
+			line += ", its node is unreachable"
 		} else if state := v.states[m.Node]; state != shard.Serving {
 			line += ", its node is " + state.String()
 		}
@@ -123,5 +123,5 @@ func (v *clusterView) explainNode(id uint64) ([]string, error) {
 		}
 		return lines, nil
 	}
-	return []string{"placement has not heard of it yet"}, nil
+	return []string{"placement does not know this node yet"}, nil
 }

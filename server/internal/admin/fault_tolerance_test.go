@@ -94,7 +94,7 @@ func TestShardWithoutRevisionsDoesNotServe(t *testing.T) {
 	v := asMeta(newView(3, nil, nil, 1, 2, 3))
 	v.reports[1].NoRevisions = true
 	s := v.status()
-	says := slices.ContainsFunc(s.Problems, func(p string) bool { return strings.Contains(p, "does not answer node 1") })
+	says := slices.ContainsFunc(s.Problems, func(p string) bool { return strings.Contains(p, "from node 1, so") })
 	if s.Healthy || s.ShardsWithoutRevisions != 1 || s.MayFail.Nodes != 0 || !says {
 		t.Errorf("%v", s)
 	}

@@ -93,9 +93,9 @@ func (v *clusterView) isRecorded(id shard.NodeID) bool {
 }
 
 func joiningText(addresses []string) string {
-	subject := "the node at %s is on the --join list, and has"
+	subject := "the node at %s is in the --join list but has"
 	if len(addresses) > 1 {
-		subject = "the nodes at %s are on the --join list, and have"
+		subject = "the nodes at %s are in the --join list but have"
 	}
-	return fmt.Sprintf(subject, strings.Join(addresses, ", ")) + " not joined yet; if this lasts, check that each runs, and read in its log what it waits for"
+	return fmt.Sprintf(subject, strings.Join(addresses, ", ")) + " not joined yet; if this persists, check that each is running, and read its log to see what it is waiting for"
 }

@@ -68,7 +68,7 @@ func (s *Service) SetLimit(ctx context.Context, q *pb.SetLimitRequest) (*pb.SetL
 	}
 	if r.Borders, err = s.keepBorders(ctx, target.Borders(), q.DryRun); err != nil {
 		if late, ok := errors.AsType[*shard.InternalError](err); ok {
-			err = notReadyf("the limit is not set; try again, with a longer --timeout if a node does not answer: %s", late.Reason)
+			err = notReadyf("the limit was not set; try again, with a longer --timeout if a node is unreachable: %s", late.Reason)
 		}
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func (s *Service) RemoveLimit(ctx context.Context, q *pb.RemoveLimitRequest) (*p
 		return r, nil
 	}
 	if r.Borders, err = s.releaseBordersOf(ctx, target, after, q.DryRun); err != nil {
-		return nil, notReadyf("the limit is removed, but its borders may still be kept; `kiloraft shard unsplit` releases them: %v", err)
+		return nil, notReadyf("the limit was removed, but its shard boundaries may still be kept; release them with `kiloraft shard unsplit`: %v", err)
 	}
 	return r, nil
 }

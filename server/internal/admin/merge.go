@@ -123,7 +123,7 @@ func (v *clusterView) checkCancelMerge(op *pb.Operation) error {
 	if left != nil && right != nil && len(placement.NewPair(left, right).Relocations()) > 0 {
 		return nil
 	}
-	return invalidf("operation", "%d has no replicas left to move and is about to end; `kiloraft shard split` undoes a merge", op.Id)
+	return invalidf("operation", "%d has no replicas left to move and is about to finish; to undo the merge, run `kiloraft shard split`", op.Id)
 }
 
 // checkNoOperation refuses a split or a merge of shards that an operation is about.
@@ -131,7 +131,7 @@ func checkNoOperation(records []catalog.Operation, ids ...shard.ID) error {
 	for i := range records {
 		op := &records[i]
 		if at := slices.IndexFunc(ids, op.Involves); at >= 0 && op.State == catalog.OperationRunning {
-			return &shard.NotReadyError{Shard: ids[at], Reason: fmt.Sprintf("operation %d is running on it (%s); wait for its end, or run `kiloraft ops cancel %d`",
+			return &shard.NotReadyError{Shard: ids[at], Reason: fmt.Sprintf("operation %d is running on it (%s); wait for it to finish, or run `kiloraft ops cancel %d`",
 				op.ID, describe.Operation(shardOperation(op, nil)), op.ID)}
 		}
 	}

@@ -140,7 +140,7 @@ func shardOperation(record *catalog.Operation, driver *pb.PlacementReport) *pb.O
 		op.Kind = kindRemove
 	}
 	if record.State == catalog.OperationRunning {
-		op.Progress = "waits for placement to start"
+		op.Progress = "queued"
 		for _, note := range driver.GetOperations() {
 			if note.Id == op.Id && note.Text != "" {
 				op.Progress = note.Text
@@ -153,7 +153,7 @@ func shardOperation(record *catalog.Operation, driver *pb.PlacementReport) *pb.O
 // nodeOperation describes a drain or a decommission, which are recorded as the node's state.
 func nodeOperation(n *router.NodeRecord, driver *pb.PlacementReport) *pb.Operation {
 	op := &pb.Operation{Id: n.Operation, Kind: kindDecommission, Node: uint64(n.ID), State: catalog.OperationRunning.String(), BeganUnix: n.Since, EndedUnix: n.Ended,
-		Progress: "waits for placement to start"}
+		Progress: "queued"}
 	switch n.State {
 	case shard.Draining:
 		op.Kind = kindDrain
@@ -249,7 +249,7 @@ func (s *Service) refuseUndo(ctx context.Context, id uint64) error {
 	}
 	for i := range nodes {
 		if n := &nodes[i]; uint64(n.ID) == id && n.State == shard.Decommissioning {
-			return invalidf("node", "%d is being decommissioned, not drained; `kiloraft ops cancel %d` cancels that", id, n.Operation)
+			return invalidf("node", "%d is being decommissioned, not drained; to cancel that, run `kiloraft ops cancel %d`", id, n.Operation)
 		}
 	}
 	return nil
@@ -318,7 +318,7 @@ func (s *Service) setState(ctx context.Context, v *clusterView, id uint64, to sh
 		}
 		if m := roster.Find(shard.NodeID(id)); m != nil && m.Leaving { // the driver would begin again
 			return nil, invalidf("node",
-				"%d is a member of etcd whose removal cannot be undone; add it again afterwards", id)
+				"%d is an etcd member whose removal cannot be undone; add it again afterwards", id)
 		}
 	}
 	if dry {
@@ -350,7 +350,7 @@ func (s *Service) CancelOperation(ctx context.Context, q *pb.CancelOperationRequ
 	}
 	i := slices.IndexFunc(ops, func(op *pb.Operation) bool { return op.Id == q.Id })
 	if i < 0 || q.Id == 0 {
-		return nil, invalidf("operation", "%d does not exist; `kiloraft ops list` shows the last operation of each shard and node", q.Id)
+		return nil, invalidf("operation", "%d does not exist; run `kiloraft ops list` to see the latest operation of each shard and node", q.Id)
 	}
 	op := ops[i]
 	over := op.State != catalog.OperationRunning.String()
@@ -358,7 +358,7 @@ func (s *Service) CancelOperation(ctx context.Context, q *pb.CancelOperationRequ
 	case over && op.Kind == kindDrain:
 		err = shard.InputDoneDrain.Invalidf("of node %d is done, and can only be undone", op.Node)
 	case over:
-		err = invalidf("operation", "%d is %s already", q.Id, op.State)
+		err = invalidf("operation", "%d is already %s", q.Id, op.State)
 	case op.Node != 0:
 		_, err = s.setState(ctx, nil, op.Node, shard.Serving, false)
 	default:

@@ -48,7 +48,7 @@ func (v *clusterView) checkChange(q *pb.ChangeReplicasRequest) error {
 			return shard.InputTargetNode.Invalidf("node %d already has a replica of shard %d, a %v", q.TargetNode, q.Shard, shard.Role(target.Role))
 		}
 		if source != nil && shard.Role(source.Role) == shard.Learner {
-			return shard.InputSourceNode.Invalidf("node %d has a learner of shard %d, and only voters can be moved; `kiloraft shard remove-replica` removes a learner", q.SourceNode, q.Shard)
+			return shard.InputSourceNode.Invalidf("node %d has a learner of shard %d, and only voters can be moved; remove the learner with `kiloraft shard remove-replica`", q.SourceNode, q.Shard)
 		}
 		if err := v.checkSurplus(sh, q.SourceNode); err != nil {
 			return err
@@ -66,8 +66,9 @@ func (v *clusterView) checkSurplus(sh *pb.ShardInfo, source uint64) error {
 	if source != 0 || !limits.Exact || v.placement().GetPaused() || voters < wanted {
 		return nil
 	}
-	return invalidf("shard", "%d has the %d voters that the setting placement.replicas asks for, and placement would "+
-		"remove a further one at once; use `kiloraft shard move`, or run `kiloraft placement pause` first", id, voters)
+	return invalidf("shard", "%d already has the %d voters that placement.replicas requires, so placement would "+
+		"remove an extra one immediately; use `kiloraft shard move`, "+
+		"or run `kiloraft placement pause` first", id, voters)
 }
 
 // checkSilentVoters refuses a new voter while the shard needs a silent one for its majority.
@@ -75,7 +76,7 @@ func (v *clusterView) checkSurplus(sh *pb.ShardInfo, source uint64) error {
 func (v *clusterView) checkSilentVoters(sh *pb.ShardInfo, source uint64) error {
 	stay, answer, silent := v.remainingVoters(sh, source)
 	if answer < stay && answer <= (stay+1)/2 {
-		return invalidf("shard", "%d has a voter on node %d, which does not answer; start that node, or move that replica first", sh.Descriptor_.Id, silent)
+		return invalidf("shard", "%d has a voter on node %d, which is unreachable; start that node, or move that replica first", sh.Descriptor_.Id, silent)
 	}
 	return nil
 }
@@ -108,11 +109,11 @@ func (v *clusterView) checkRemoval(sh *pb.ShardInfo, source uint64) error {
 	stay, live, _ := v.remainingVoters(sh, source)
 	switch {
 	case stay == 0:
-		return invalidf(removing, "would leave shard %d without a voter; `kiloraft shard move` moves it to another node", id)
+		return invalidf(removing, "would leave shard %d without a voter; use `kiloraft shard move` instead", id)
 	case 2*live <= stay:
-		return invalidf(removing, "would leave shard %d without a majority: it would have %d voters, of which %d answer", id, stay, live)
+		return invalidf(removing, "would leave shard %d without quorum: it would have %d voters, with only %d reachable", id, stay, live)
 	case stay < v.votersWantedOn(sh, v.hostsBut(0)) && !v.placement().GetPaused():
-		return invalidf(removing, "would leave shard %d with %d voters, and placement would add one at once; use `kiloraft shard move`, or run `kiloraft placement pause` first", id, stay)
+		return invalidf(removing, "would leave shard %d with %d voters, and placement would add one immediately; use `kiloraft shard move`, or run `kiloraft placement pause` first", id, stay)
 	}
 	return nil
 }
@@ -120,7 +121,7 @@ func (v *clusterView) checkRemoval(sh *pb.ShardInfo, source uint64) error {
 // checkCancel checks whether an operation on a shard can still be cancelled.
 func checkCancel(sh *pb.ShardInfo, op *pb.Operation) error {
 	past := func(what string) error {
-		return invalidf("operation", "%d has changed the shard's voters already and is about to end: %s; start another operation to undo it", op.Id, what)
+		return invalidf("operation", "%d has already changed the shard's voters and is about to finish: %s; start another operation to undo it", op.Id, what)
 	}
 	if target := replicaOn(sh, op.TargetNode); op.TargetNode != 0 && target != nil && shard.Role(target.Role) != shard.Learner {
 		return past(fmt.Sprintf("the replica on node %d is a voter", op.TargetNode))
@@ -140,21 +141,21 @@ func (v *clusterView) checkTransfer(q *pb.TransferLeaderRequest, first bool) (*p
 		return sh, 0, err
 	}
 	if state := v.states[q.TargetNode]; state != shard.Serving {
-		return nil, 0, shard.InputTargetNode.Invalidf("node %d is %v and takes no leadership", q.TargetNode, state)
+		return nil, 0, shard.InputTargetNode.Invalidf("node %d is %v and cannot become a leader", q.TargetNode, state)
 	}
 	for _, n := range v.placement().GetNodes() {
 		if n.Id == q.TargetNode && n.SlowSeconds > 0 {
-			return nil, 0, shard.InputTargetNode.Invalidf("node %d is slow, and leaders leave it; choose another node", q.TargetNode)
+			return nil, 0, shard.InputTargetNode.Invalidf("node %d is slow, so leaders are being moved off it; choose another node", q.TargetNode)
 		}
 	}
 	target := replicaOn(sh, q.TargetNode)
 	switch {
 	case target == nil:
-		return nil, 0, shard.InputTargetNode.Invalidf("node %d has no replica of the shard; `kiloraft shard show` lists them", q.TargetNode)
+		return nil, 0, shard.InputTargetNode.Invalidf("node %d has no replica of the shard; see `kiloraft shard show`", q.TargetNode)
 	case shard.Role(target.Role) != shard.Voter:
 		return nil, 0, shard.InputTargetNode.Invalidf("node %d has a replica that does not vote (%v)", q.TargetNode, shard.Role(target.Role))
 	case first && v.reports[q.TargetNode] == nil:
-		return nil, 0, shard.InputTargetNode.Invalidf("node %d does not answer; start it, or choose another node", q.TargetNode)
+		return nil, 0, shard.InputTargetNode.Invalidf("node %d is unreachable; start it, or choose another node", q.TargetNode)
 	}
 	return sh, shard.ReplicaID(target.Id), nil
 }
@@ -165,9 +166,9 @@ func (v *clusterView) checkHost(id uint64) error {
 	case v.nodes[id] == nil:
 		return shard.InputTargetNode.Invalidf("%v", unknownNodeError(id))
 	case v.states[id] != shard.Serving:
-		return shard.InputTargetNode.Invalidf("node %d is %v and takes no replicas", id, v.states[id])
+		return shard.InputTargetNode.Invalidf("node %d is %v and cannot accept replicas", id, v.states[id])
 	case v.reports[id] == nil:
-		return shard.InputTargetNode.Invalidf("node %d does not answer; start it, or choose another node", id)
+		return shard.InputTargetNode.Invalidf("node %d is unreachable; start it, or choose another node", id)
 	}
 	return nil
 }
@@ -188,7 +189,7 @@ func (v *clusterView) checkSpace(id, size uint64) error {
 	if full == 0 || !placement.DiskFull(n.GetCapacityBytes(), n.GetAvailableBytes(), size, int(full)) {
 		return nil
 	}
-	return shard.InputTargetNode.Invalidf("node %d has %s and takes no replicas; free space on its disk, or choose another node", id,
+	return shard.InputTargetNode.Invalidf("node %d has %s and cannot accept replicas; free space on its disk, or choose another node", id,
 		placement.FreeSpaceText(n.GetCapacityBytes(), n.GetAvailableBytes()))
 }
 
@@ -215,13 +216,14 @@ func (v *clusterView) checkStop(id uint64) error {
 	switch {
 	case len(silent) == 0:
 	case v.dependsOnUnheard(id):
-		why = fmt.Sprintf("leaders do not hear %s; check the network between the nodes", words.IDs("node", silent))
+		why = fmt.Sprintf("shard leaders cannot reach %s; check the network between the nodes",
+			words.IDs("node", silent))
 	case len(silent) == 1:
-		why = fmt.Sprintf("node %d does not answer; start it first, or wait until its replicas are replaced", silent[0])
+		why = fmt.Sprintf("node %d is unreachable; start it first, or wait until its replicas are replaced", silent[0])
 	default:
-		why = fmt.Sprintf("nodes %s do not answer; start them first, or wait until their replicas are replaced", words.List(silent))
+		why = fmt.Sprintf("nodes %s are unreachable; start them first, or wait until their replicas are replaced", words.List(silent))
 	}
-	return invalidf("node", "%d must not be stopped now: %s would lose the majority, because %s", id, shardsText(lost), why)
+	return invalidf("node", "%d must not be stopped now: %s would lose quorum, because %s", id, shardsText(lost), why)
 }
 
 // lostByStop returns the shards that would lose their majority without a node, and the other nodes that these are missing, sorted.
@@ -231,6 +233,7 @@ func (v *clusterView) lostByStop(id uint64) (lost, silent []uint64) {
 			lost, silent = append(lost, sh.Descriptor_.Id), append(silent, missing...)
 		}
 	}
+	slices.Sort(lost)
 	slices.Sort(silent)
 	return lost, slices.Compact(silent)
 }
@@ -299,7 +302,7 @@ func (v *clusterView) checkDecommission(id uint64) error {
 		return v.checkShrink(id)
 	}
 	return invalidf("node", "%d cannot be decommissioned: shard %d needs %d other serving nodes, and there are %d; "+
-		"start another node first, or use --shrink to go on with fewer voters",
+		"start another node first, or pass --shrink to continue with fewer voters",
 		id, shards[0].Descriptor_.Id, need, hosts)
 }
 
@@ -317,10 +320,10 @@ func (v *clusterView) checkShrink(id uint64) error {
 		stay, answer, silent := v.remainingVoters(sh, id)
 		switch {
 		case 2*answering <= voters:
-			return refuse("has no majority that could change its voters; start the nodes that do not answer, " +
-				"or see `kiloraft debug recover --help` if they are lost")
+			return refuse("has lost quorum, so its voters cannot be changed; start the unreachable nodes, " +
+				"or see `kiloraft debug recover --help` if they are permanently lost")
 		case stay > 0 && 2*answer <= stay:
-			return refuse("would be left without a majority, because node %d does not answer; "+
+			return refuse("would lose quorum, because node %d is unreachable; "+
 				"start that node, or decommission it first", silent)
 		case v.hostsBut(id) == 0:
 			return refuse("would lose its last voter on a serving node; start another node first")
@@ -340,7 +343,7 @@ func (v *clusterView) shardsWithVoterOn(id uint64) (shards []*pb.ShardInfo) {
 }
 
 func unknownNodeError(id uint64) error {
-	return invalidf("node", "%d does not exist; `kiloraft node list` shows all nodes", id)
+	return invalidf("node", "%d does not exist; see `kiloraft node list`", id)
 }
 
 func (v *clusterView) shard(id uint64) (*pb.ShardInfo, error) {
@@ -349,7 +352,7 @@ func (v *clusterView) shard(id uint64) (*pb.ShardInfo, error) {
 			return sh, nil
 		}
 	}
-	return nil, invalidf("shard", "%d does not exist; `kiloraft shard list` shows all shards", id)
+	return nil, invalidf("shard", "%d does not exist; see `kiloraft shard list`", id)
 }
 
 // replicaOn returns the shard's replica on a node, or nil.

@@ -74,14 +74,14 @@ func checkResumable(r *catalog.RestoreRecord, identity string) error {
 	case r.Phase == catalog.RestoreFinished:
 		return usedError("it was restored from " + r.Description)
 	case r.Identity != identity && r.Phase != catalog.RestoreRefused:
-		return invalidf("restore", "is refused: the cluster is being restored from %s; %s", r.Description, backupstatus.ResumeAdvice(r.Command))
+		return invalidf("restore", "is rejected: the cluster is being restored from %s; %s", r.Description, backupstatus.ResumeAdvice(r.Command))
 	}
 	return nil
 }
 
 // usedError refuses a cluster that is not new.
 func usedError(evidence string) error {
-	return invalidf("cluster", "is not empty: %s; restore into a new cluster whose nodes start with empty stores, and keep clients away until the restore has ended", evidence)
+	return invalidf("cluster", "is not empty: %s; restore into a new cluster whose nodes start with empty stores, and keep clients away until the restore completes", evidence)
 }
 
 // GetRestore returns the record of the restore that runs or has finished.
@@ -131,7 +131,7 @@ func (s *Service) recordReplacement(ctx context.Context, p *pb.PrefixRestore) er
 	now := time.Now().UnixNano()
 	_, err := s.changeRestore(ctx, func(r *catalog.RestoreRecord) error {
 		if r.Phase.Running() {
-			return invalidf("restore", "is refused: the cluster is being restored from %s", r.Description)
+			return invalidf("restore", "is rejected: the cluster is being restored from %s", r.Description)
 		}
 		*r = catalog.RestoreRecord{Phase: catalog.RestoreFinished, Identity: p.Identity, Description: p.Description,
 			Began: now, Updated: now}
@@ -155,7 +155,7 @@ func (s *Service) requireLoading(ctx context.Context, id uint64) error {
 		err = checkBegun(&record, id)
 	}
 	if err == nil && record.Phase != catalog.RestoreLoading {
-		return invalidf("restore", "has ended, and takes no more data")
+		return invalidf("restore", "has finished, and accepts no more data")
 	}
 	return err
 }

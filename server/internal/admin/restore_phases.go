@@ -74,7 +74,8 @@ func (s *Service) checkUnwritten(ctx context.Context) error {
 		}
 		select {
 		case <-waiting.Done():
-			return fmt.Errorf("a restore begins when every shard has a leader; see `kiloraft status`: %w", shard.ErrUnavailable)
+			return fmt.Errorf("a restore cannot start until every shard has a leader; see `kiloraft status`: %w",
+				shard.ErrUnavailable)
 		case <-time.After(leadersPoll):
 		}
 	}
@@ -151,7 +152,8 @@ func (s *Service) ContinueRestore() {
 			_, err = s.settleRestore(ctx, record)
 		}
 		if err != nil && !errors.Is(err, context.Canceled) {
-			s.cfg.Logger.Warn("the restore does not advance; trying again", "phase", record.Phase.String(), "err", err)
+			s.cfg.Logger.Warn("the restore is not making progress; retrying",
+				"phase", record.Phase.String(), "err", err)
 		}
 	}()
 }

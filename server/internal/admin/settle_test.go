@@ -17,8 +17,9 @@ func TestDrainWaitsForANewLeaderToHearItsFollowers(t *testing.T) {
 		says        string // "": it is allowed
 	}{
 		{"a new leader", 300 * time.Millisecond, nil, 300 * time.Millisecond, ""},
-		{"a broken link", time.Hour, nil, unheardWait, "shard 2 would lose the majority, because leaders do not hear node 3"},
-		{"a dead node", time.Hour, []uint64{3}, 0, "shard 2 would lose the majority, because node 3 does not answer"},
+		{"a broken link", time.Hour, nil, unheardWait,
+			"shard 2 would lose quorum, because shard leaders cannot reach node 3"},
+		{"a dead node", time.Hour, []uint64{3}, 0, "shard 2 would lose quorum, because node 3 is unreachable"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()

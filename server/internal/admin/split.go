@@ -169,7 +169,7 @@ func (s *Service) splitAll(ctx context.Context, v *clusterView, keys [][]byte, k
 		}
 		select {
 		case <-ctx.Done():
-			return nil, partialSplitError(&shard.InternalError{Reason: fmt.Sprintf("the shards were not split in time: %v; `kiloraft shard list` shows their current state", last)}, len(done), len(keys))
+			return nil, partialSplitError(&shard.InternalError{Reason: fmt.Sprintf("the shards were not split in time: %v; check their state with `kiloraft shard list`", last)}, len(done), len(keys))
 		case <-time.After(pause):
 		}
 	}
@@ -210,7 +210,7 @@ func (s *Service) splitRound(ctx context.Context, v *clusterView, keys [][]byte,
 	}
 	var failure error
 	if err := s.setBorders(ctx, unkept, keptBorder); err != nil { // the next view shows a merge's outcome, or the kept borders
-		failure = fmt.Errorf("a border could not be kept: %v", err)
+		failure = fmt.Errorf("a boundary could not be marked as kept: %v", err)
 	}
 	for range order {
 		select {
@@ -233,7 +233,7 @@ func (s *Service) startSplit(sh *pb.ShardInfo, keys [][]byte, kind borderKind, d
 		return
 	}
 	if sh.Descriptor_.Merge != nil {
-		done(nil, fmt.Errorf("shard %d takes part in a merge: %w", sh.Descriptor_.Id, shard.ErrBusy))
+		done(nil, fmt.Errorf("shard %d is being merged: %w", sh.Descriptor_.Id, shard.ErrBusy))
 		return
 	}
 	d, err := api.ToDescriptor(sh.Descriptor_)

@@ -102,7 +102,7 @@ func (s *Standby) Continue() {
 	go func() { // its commands fail when the node's router is closed
 		defer s.continuing.Store(false)
 		if _, err := keeper.Settle(commander{context.Background(), s.admin}); err != nil {
-			s.admin.cfg.Logger.Warn("the standby does not advance; trying again", "err", err)
+			s.admin.cfg.Logger.Warn("the standby is not making progress; retrying", "err", err)
 		}
 	}()
 }

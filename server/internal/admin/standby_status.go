@@ -33,6 +33,6 @@ func (s *Service) requireServing(ctx context.Context) error {
 	if err != nil || keeper.Serves(r) {
 		return err
 	}
-	return invalidf("the cluster", "is a standby, or hands over to one; use the cluster that serves, "+
+	return invalidf("the cluster", "is a standby, or is handing over to one; use the active cluster, "+
 		"or run `kiloraft standby promote` first")
 }

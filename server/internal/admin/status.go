@@ -27,10 +27,11 @@ func (v *clusterView) status() *pb.StatusResponse {
 	s.Home, s.GatheredOn = v.placement().GetHome(), v.placement().GetGatheredOn()
 	s.MayFail = v.faultTolerance(s)
 	if incomplete {
-		s.Problems = append(s.Problems, "the meta shard has no leader: shards whose nodes are all silent are missing here")
+		s.Problems = append(s.Problems,
+			"the meta shard has no leader, so this report omits shards whose nodes are all unreachable")
 	}
 	if incomplete && 2*s.NodesLive <= s.Nodes {
-		s.Problems = append(s.Problems, fmt.Sprintf("this is what node %d sees; if the nodes that it does not reach are running, it is cut off, and they may serve: ask one of them", v.self))
+		s.Problems = append(s.Problems, fmt.Sprintf("this report comes from node %d; if the unreachable nodes are running, it is partitioned from them and they may still be available: query one of them", v.self))
 	}
 	if s.Joining = v.joining; len(s.Joining) > 0 {
 		s.Problems = append(s.Problems, joiningText(s.Joining))
@@ -46,13 +47,13 @@ func (v *clusterView) status() *pb.StatusResponse {
 	s.Problems = append(s.Problems, v.shardProblems(s, lacking)...)
 	if text, lasted := describe.Overload(s.NodeInfos); text != "" {
 		s.Problems = append(s.Problems,
-			fmt.Sprintf("%s (for %s); `kiloraft doctor` names the caller", text, words.Duration(lasted)))
+			fmt.Sprintf("%s (for %s); run `kiloraft doctor` to find the caller", text, words.Duration(lasted)))
 	}
 	if s.InitialShards = v.placement().GetInitialShards(); s.InitialShards > 0 {
 		s.Problems = append(s.Problems, v.initialShardsText(s))
 	}
 	if n := s.ShardsWithOldParts; n > 0 {
-		s.Problems = append(s.Problems, shardsHave(n)+" keys that a transaction without an outcome blocks; see `kiloraft doctor`")
+		s.Problems = append(s.Problems, shardsHave(n)+" keys blocked by an unresolved transaction; see `kiloraft doctor`")
 	}
 	s.Healthy = len(s.Joining) == 0 && len(different) == 0 && !badDisk && s.ShardsWithOldParts == 0 && s.Nodes > 0 && s.NodesLive == s.Nodes && s.UnderReplicated == 0 && s.Leaderless == 0 &&
 		s.ShardsWithoutRevisions == 0 && !slices.ContainsFunc(s.NodeInfos, describe.IsCatchingUp)
@@ -69,17 +70,19 @@ func (v *clusterView) shardProblems(s *pb.StatusResponse, lacking int) (problems
 		problems = append(problems, fmt.Sprintf("%s fewer than %d caught-up voters, but every shard has a leader", shardsHave(uint64(lacking)), s.Replicas))
 	}
 	if s.Leaderless > 0 {
-		problems = append(problems, fmt.Sprintf("%s no leader and cannot serve; a leader is elected once a majority of the replicas is up", shardsHave(s.Leaderless)))
+		problems = append(problems, fmt.Sprintf("%s no leader and cannot serve requests; a leader will be elected once a quorum of replicas is reachable", shardsHave(s.Leaderless)))
 	}
 	if s.ShardsWithoutRevisions > 0 {
 		problems = append(problems, v.withoutRevisionsText(s))
 	}
 	if n := s.UnderReplicated - s.Leaderless; n > 0 {
-		doing := "`kiloraft doctor` says why"
+		doing := "run `kiloraft doctor` to see why"
 		if v.placement().GetPaused() {
-			doing = "placement is paused and adds none; run `kiloraft placement resume`"
+			doing = "none are added while placement is paused; run `kiloraft placement resume`"
 		} else if slices.ContainsFunc(v.shards(), v.isGainingVoter) {
 			doing = "replicas are being added or are catching up"
+		} else if s.NodesLive < s.Nodes {
+			return problems // the unreachable nodes are listed, and s has the count
 		}
 		problems = append(problems, fmt.Sprintf("%s fewer than %d caught-up voters; %s", shardsHave(n), v.wantedVoters(), doing))
 	}
@@ -108,16 +111,16 @@ func (v *clusterView) withoutRevisionsText(s *pb.StatusResponse) string {
 			nodes = append(nodes, n.Id)
 		}
 	}
-	return fmt.Sprintf("%s a leader that gets no revisions, and cannot serve: the meta shard does not answer %s; "+
-		"check that it has a leader, and the network between the nodes",
-		shardsHave(s.ShardsWithoutRevisions), words.IDs("node", nodes))
+	return fmt.Sprintf("the meta shard is unreachable from %s, so %s a leader that cannot get revisions or serve "+
+		"requests; check that the meta shard has a leader, and check the network between the nodes",
+		words.IDs("node", nodes), shardsHave(s.ShardsWithoutRevisions))
 }
 
 // initialShardsText says how far a new cluster is with the shards that it was asked for.
 func (v *clusterView) initialShardsText(s *pb.StatusResponse) string {
-	text := fmt.Sprintf("the keys are being divided into %d shards, and %d exist", s.InitialShards, s.Shards-1)
+	text := fmt.Sprintf("the keyspace is being split into %d shards (%d so far)", s.InitialShards, s.Shards-1)
 	if v.placement().GetPaused() {
-		text += "; placement is paused and creates none; run `kiloraft placement resume`"
+		text += "; none are created while placement is paused; run `kiloraft placement resume`"
 	}
 	return text
 }
@@ -205,24 +208,26 @@ func nodeProblems(n *pb.NodeInfo, p *pb.PlacementReport) (problems []string) {
 		}
 	}
 	if !n.Live {
-		text := "does not answer; start it again"
+		text := "is unreachable; restart it"
 		if driven != nil && !driven.Live {
 			text = silentText(driven, p)
 		}
 		problems = append(problems, fmt.Sprintf("node %d (%s) %s", n.Id, n.Address, text))
 	}
 	if n.Live && n.SlowSeconds > 0 {
-		problems = append(problems, fmt.Sprintf("node %d has answered other nodes slowly for %s; its leaders move to faster nodes", n.Id, seconds(float64(n.SlowSeconds))))
+		problems = append(problems, fmt.Sprintf("node %d has been responding slowly to other nodes for %s; its leaders are moving to faster nodes", n.Id, seconds(float64(n.SlowSeconds))))
 	}
 	if describe.IsCatchingUp(n) {
-		problems = append(problems, fmt.Sprintf("node %d is catching up; stop no other node until it is ready", n.Id))
+		problems = append(problems,
+			fmt.Sprintf("node %d is catching up; do not stop another node until it is ready", n.Id))
 	}
 	if n.Gauges["set_aside_copies"] > 0 {
-		problems = append(problems, fmt.Sprintf("node %d has set aside replicas that it erased; see `kiloraft doctor`", n.Id))
+		problems = append(problems, fmt.Sprintf("node %d has kept copies of erased replicas in its set-aside "+
+			"directory; see `kiloraft doctor`", n.Id))
 	}
 	switch n.State {
 	case shard.Draining.String():
-		problems = append(problems, fmt.Sprintf("node %d is draining: it leads no shard until it is restarted or `kiloraft node drain %d --undo` is run", n.Id, n.Id))
+		problems = append(problems, fmt.Sprintf("node %d is draining: it takes no leaders until you restart it or run `kiloraft node drain %d --undo`", n.Id, n.Id))
 	case shard.Decommissioning.String():
 		text := fmt.Sprintf("node %d is being decommissioned", n.Id)
 		if driven != nil && driven.State == n.State {
@@ -235,7 +240,7 @@ func nodeProblems(n *pb.NodeInfo, p *pb.PlacementReport) (problems []string) {
 
 // silentText says how long a node has been silent, and what happens to its replicas.
 func silentText(n *pb.PlacementNode, p *pb.PlacementReport) string {
-	return fmt.Sprintf("has not answered for %s: %s", seconds(n.SilentSeconds), outlook(n, p))
+	return fmt.Sprintf("has been unreachable for %s: %s", seconds(n.SilentSeconds), outlook(n, p))
 }
 
 // outlook says what happens to the replicas of a silent node. It offers no decommission, which cannot be undone: most
@@ -292,19 +297,20 @@ func diskProblems(nodes []*pb.NodeInfo) (problems []string, unhealthy bool) {
 	for _, n := range nodes {
 		if stall := n.GetGauges()["disk_stall_seconds"]; n.Live && stall > 0 {
 			unhealthy = true
-			problems = append(problems, fmt.Sprintf("the disk of node %d has been hanging for %s: the node gives up its leaders, and ends after %v; check the disk",
+			problems = append(problems, fmt.Sprintf("the disk of node %d has been hanging for %s: the node is transferring leadership, and will exit if the hang lasts %v; check the disk",
 				n.Id, seconds(stall), storage.DiskStallMax))
 		}
 		pressure := n.GetGauges()["disk_pressure"]
 		if !n.Live || pressure <= 0 {
 			continue
 		}
-		effect := "old versions are kept for a shorter time"
+		effect := "old versions are compacted sooner"
 		if pressure >= 100 {
-			unhealthy, effect = true, "until it has more its shards go on without it, or refuse values except small updates"
+			unhealthy, effect = true, "shards that need this disk for quorum reject new keys until space is freed"
 		}
-		problems = append(problems, fmt.Sprintf("node %d has only %s: %s; `kiloraft doctor` shows what takes the space",
-			n.Id, placement.FreeSpaceText(n.CapacityBytes, n.AvailableBytes), effect))
+		problems = append(problems,
+			fmt.Sprintf("node %d has only %s: %s; run `kiloraft doctor` to see what is using the space",
+				n.Id, placement.FreeSpaceText(n.CapacityBytes, n.AvailableBytes), effect))
 	}
 	return problems, unhealthy
 }

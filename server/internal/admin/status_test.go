@@ -20,7 +20,7 @@ func TestStatusExplainsUnreachableNodes(t *testing.T) {
 		p    *pb.PlacementReport
 		says string
 	}{
-		{"unreachable for a short time", report(func(*pb.PlacementReport, *pb.PlacementNode) {}), "node 3 (a:1) has not answered for 2m10s: its 9 replicas will be replaced in 2m50s unless it returns"},
+		{"unreachable for a short time", report(func(*pb.PlacementReport, *pb.PlacementNode) {}), "node 3 (a:1) has been unreachable for 2m10s: its 9 replicas will be replaced in 2m50s unless it returns"},
 		{"no other node for the replicas", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) { n.Unplaceable = 9 }),
 			"for 2m10s: its 9 replicas must be replaced in 2m50s, but no other node can take them: restart node 3, or start another node"},
 		{"dead, and no other node for the replicas", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) { n.Unplaceable, n.SilentSeconds = 9, 400 }), "must be replaced now, but no other node"},
@@ -31,7 +31,7 @@ func TestStatusExplainsUnreachableNodes(t *testing.T) {
 		{"no replicas", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) { n.Replicas = 0 }), "for 2m10s: it has no replicas, so nothing is missing"},
 		{"all replicas replaced", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) { n.Replicas, n.SilentSeconds = 0, 301 }), "it has no replicas, and stays in the cluster"},
 		{"placement is paused", report(func(p *pb.PlacementReport, _ *pb.PlacementNode) { p.Paused = true }), "will not be replaced, because placement is paused"},
-		{"no placement driver", nil, "node 3 (a:1) does not answer; start it again"},
+		{"no placement driver", nil, "node 3 (a:1) is unreachable; restart it"},
 	} {
 		s := newView(3, nil, []uint64{3}, 1, 2, 3).withPlacement(c.p).status()
 		if s.Healthy || s.NodesLive != 2 || !strings.Contains(strings.Join(s.Problems, "\n"), c.says) {
@@ -51,7 +51,7 @@ func TestStatusWithOldParts(t *testing.T) {
 		t.Errorf("%v", s)
 	}
 	v.reports[1].Replicas[0].OldParts = &pb.OldParts{Count: 2}
-	if s := v.status(); s.Healthy || s.ShardsWithOldParts != 1 || !strings.Contains(strings.Join(s.Problems, "\n"), "1 shard has keys that a transaction without an outcome blocks") {
+	if s := v.status(); s.Healthy || s.ShardsWithOldParts != 1 || !strings.Contains(strings.Join(s.Problems, "\n"), "1 shard has keys blocked by an unresolved transaction") {
 		t.Errorf("%v", s)
 	}
 }
@@ -77,7 +77,7 @@ func TestStatusOfAMinoritySaysWhoseViewItIs(t *testing.T) {
 	for silent, want := range map[int]bool{1: false, 2: true} {
 		v := newView(3, nil, []uint64{3, 2}[:silent], 1, 2, 3)
 		v.self, v.metaSilent = 1, true
-		if problems := v.status().Problems; strings.Contains(strings.Join(problems, "\n"), "this is what node 1 sees") != want {
+		if problems := v.status().Problems; strings.Contains(strings.Join(problems, "\n"), "this report comes from node 1") != want {
 			t.Errorf("with %d silent nodes: %q", silent, problems)
 		}
 	}
@@ -91,7 +91,7 @@ func TestDiskProblems(t *testing.T) {
 		pressure float64
 		full     bool
 		want     string // "": no problem
-	}{{0, false, ""}, {30, false, "old versions are kept for a shorter time"}, {100, true, "refuse values"}} {
+	}{{0, false, ""}, {30, false, "old versions are compacted sooner"}, {100, true, "reject new keys"}} {
 		problems, full := diskProblems([]*pb.NodeInfo{node(0), node(c.pressure)})
 		if full != c.full || len(problems) > 0 != (c.want != "") || !strings.Contains(strings.Join(problems, ""), c.want) {
 			t.Errorf("pressure %v: %v, %q", c.pressure, full, problems)
@@ -116,7 +116,11 @@ func TestStatusClaimsOnlyRepairsThatRun(t *testing.T) {
 	} {
 		c.v.reports[1].Replicas[0].Progress[2].Snapshot = true
 		text := strings.Join(asMeta(c.v).status().Problems, "\n")
-		if strings.Contains(text, "are being added") != c.repairs || strings.Count(text, "caught-up voters") != 1 {
+		lines := 1
+		if name == "node 3 is down" {
+			lines = 0 // the cause has a line, and the summary has the count
+		}
+		if strings.Contains(text, "are being added") != c.repairs || strings.Count(text, "caught-up voters") != lines {
 			t.Errorf("%s: %s", name, text)
 		}
 	}

@@ -47,7 +47,7 @@ func transferTimedOut(sh *pb.ShardInfo, target uint64) error {
 	if sh.LeaderNode == 0 {
 		return &shard.NotLeaderError{Shard: shard.ID(sh.Descriptor_.Id)}
 	}
-	return &shard.InternalError{Reason: "node " + shard.NodeID(target).String() + " did not take over in time; shard show names the leader"}
+	return &shard.InternalError{Reason: "node " + shard.NodeID(target).String() + " did not take over in time; run `kiloraft shard show` to see the current leader"}
 }
 
 // handOver asks the leader once. The next view shows whether it worked.

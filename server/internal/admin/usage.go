@@ -70,7 +70,7 @@ func (r *usageReader) answer(ctx context.Context, q *pb.UsageRequest) (*pb.Usage
 	if len(q.Continuation) > 0 {
 		w, err := usage.DecodeContinuation(q.Continuation, r.query)
 		if err != nil {
-			return nil, invalidf("continuation", "is not that of a response to this request; leave it out to begin anew")
+			return nil, invalidf("continuation", "does not belong to this request; omit it to start over")
 		}
 		r.revision = w.Revision
 		return r.walk(ctx, w)

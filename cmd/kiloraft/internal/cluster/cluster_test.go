@@ -18,8 +18,8 @@ func TestStatus(t *testing.T) {
 	clitest.Command{}.Run(t, "status", "-o", "json", "--endpoints", address).HasJSON(t, `{"healthy": true, "nodes": 2, "nodes_live": 2, "shards": 9, "under_replicated": 0, "leaderless": 0,
 		"revision": 18204551, "compacted_revision": 17000000, "cluster": "30313233-3435-3637-3839-616263646566", "problems": []}`)
 	r := clitest.Command{Env: map[string]string{"KILORAFT_ENDPOINTS": address}}.Run(t, "status")
-	r.Succeeds(t, "healthy   2 of 2 nodes live, 9 shards, all with a leader", "revision 18204551, compacted 17000000   1.8 GiB in 1,204,113 keys (estimates)\nauth      off\n",
-		"NODE  ADDRESS         LIVE  STATE                    SHARDS  LEADERS  DATA     RAFT LOG  UPTIME  VERSION\n1     127.0.0.1:7400  yes   serving                  9       5        1.0 GiB  61.0 MiB  2m 10s  0.1.0\n2     127.0.0.1:7402  no    not answering for 1m 5s  –")
+	r.Succeeds(t, "healthy   2 of 2 nodes live; all 9 shards available and fully replicated", "revision 18204551, compacted 17000000   1.8 GiB in 1,204,113 keys (estimates)\nauth      off\n",
+		"NODE  ADDRESS         LIVE  STATE                  SHARDS  LEADERS  DATA     RAFT LOG  UPTIME  VERSION\n1     127.0.0.1:7400  yes   serving                9       5        1.0 GiB  61.0 MiB  2m 10s  0.1.0\n2     127.0.0.1:7402  no    unreachable for 1m 5s  –")
 	if strings.Contains(r.Stdout, "\x1b") {
 		t.Error("colours where there is no terminal")
 	}
@@ -30,7 +30,7 @@ func TestStatusDegraded(t *testing.T) {
 	s.Healthy, s.NodesLive, s.UnderReplicated, s.Problems = false, 1, 9, []string{"node 2 is not answering since 2m 10s"}
 	address := clitest.Serve(t, &clitest.Cluster{Status: s})
 	r := clitest.Command{}.Run(t, "status", "--endpoints", address)
-	if r.Code != cli.ExitDone || !strings.HasPrefix(r.Stdout, "degraded  1 of 2 nodes live, all 9 shards serve, 9 with too few caught-up voters\n          node 2 is not answering") {
+	if r.Code != cli.ExitDone || !strings.HasPrefix(r.Stdout, "degraded  1 of 2 nodes live; all 9 shards available, 9 under-replicated\n          node 2 is not answering") {
 		t.Errorf("status: %+v", r)
 	}
 }
@@ -42,7 +42,7 @@ func TestStatusOfBackupAndRestore(t *testing.T) {
 		return clitest.Command{}.Run(t, append(args, "status", "--endpoints", clitest.Serve(t, &clitest.Cluster{Status: s}))...)
 	}
 	none := &kiloraftpb.BackupStatus{}
-	status(none).Succeeds(t, "healthy", "backup    none runs")
+	status(none).Succeeds(t, "healthy", "backup    not configured")
 	status(none, "-o", "json").HasJSON(t, `{"backup": {"configured": false, "restorable_time": null, "alarm": false}, "restore": null, "prefix_restores": []}`)
 
 	old := &kiloraftpb.BackupStatus{Backup: &kiloraftpb.Backup{Location: "/b", RestorableRevision: 1204, RestorableUnixNanos: 1_800_000_000_500_000_000}, AgeSeconds: 61}
@@ -50,7 +50,7 @@ func TestStatusOfBackupAndRestore(t *testing.T) {
 	status(old, "-o", "json").HasJSON(t, `{"backup": {"restorable_revision": 1204, "restorable_time": "2027-01-15T08:00:00.5Z", "age_seconds": 61, "alarm": true}}`)
 
 	restoring := &kiloraftpb.BackupStatus{Restore: &kiloraftpb.Restore{Phase: "loading", Command: "kiloraft restore", Progress: &kiloraftpb.RestoreProgress{BytesDone: 5}}}
-	status(restoring).Succeeds(t, "restoring 2 of 2 nodes live, no keys are served\n")
+	status(restoring).Succeeds(t, "restoring 2 of 2 nodes live; keys are unavailable until the restore completes\n")
 	status(restoring, "-o", "json").HasJSON(t, `{"restore": {"phase": "loading", "command": "kiloraft restore", "bytes_done": 5}}`)
 }
 
@@ -92,7 +92,7 @@ func TestStatusNodesCountsOnlyNodesWithARecord(t *testing.T) {
 	endpoint := clitest.Serve(t, &clitest.Cluster{Status: s})
 	clitest.Command{}.Run(t, "status", "--nodes", "1", "-o", "json", "--endpoints", endpoint).HasJSON(t, `{"healthy": true}`)
 	r := clitest.Command{}.Run(t, "status", "--nodes", "2", "--timeout", "1s", "--endpoints", endpoint)
-	if r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "1 of the 2 nodes of --nodes have joined") {
+	if r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "only 1 of 2 nodes (--nodes) have joined") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -102,7 +102,7 @@ func TestStatusWaitGivesUp(t *testing.T) {
 	s.Healthy, s.Leaderless = false, 4
 	never := clitest.Serve(t, &clitest.Cluster{Status: s})
 	r := clitest.Command{}.Run(t, "status", "--wait", "--timeout", "300ms", "--endpoints", never)
-	if r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "timed out after 300ms (--timeout): 2 of 2 nodes are live, 4 of 9 shards have no leader") || !strings.HasPrefix(r.Stdout, "outage    2 of 2 nodes live, 4 of 9 shards cannot serve\n") {
+	if r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "timed out after 300ms (--timeout): 2 of 2 nodes are live, 4 of 9 shards have no leader") || !strings.HasPrefix(r.Stdout, "outage    2 of 2 nodes live; 4 of 9 shards unavailable\n") {
 		t.Errorf("a cluster that stays degraded: %+v", r)
 	}
 	if r := (clitest.Command{}).Run(t, "status", "--endpoints", never); r.Code != cli.ExitFailed || r.Stderr != "" {

@@ -29,7 +29,7 @@ func TestDoctor(t *testing.T) {
 	}
 	address := clitest.Serve(t, f)
 	r := clitest.Command{}.Run(t, "doctor", "--endpoints", address)
-	if r.Code != cli.ExitDone || !strings.HasPrefix(r.Stdout, "no problems   3 of 3 nodes live, 2 shards\n\nnote      cluster: speaks plaintext") || r.Stderr != "" {
+	if r.Code != cli.ExitDone || !strings.HasPrefix(r.Stdout, "no problems   3 of 3 nodes live, 2 shards\n\nnote      cluster: TLS is disabled") || r.Stderr != "" {
 		t.Errorf("%+v", r)
 	}
 	second.AvailableBytes, second.Gauges = 1<<30, map[string]float64{"disk_pressure": 100}
@@ -37,7 +37,7 @@ func TestDoctor(t *testing.T) {
 		return nil, errors.New("the meta shard is away")
 	}
 	r = clitest.Command{}.Run(t, "doctor", "--endpoints", address)
-	if r.Code != cli.ExitFailed || !strings.HasPrefix(r.Stdout, "2 problems   3 of 3 nodes live") || !strings.Contains(r.Stdout, "\ncritical  node 2: only 1.0 GiB of its disk") || !strings.Contains(r.Stdout, "the meta shard is away") || r.Stderr != "" {
+	if r.Code != cli.ExitFailed || !strings.HasPrefix(r.Stdout, "2 problems   3 of 3 nodes live") || !strings.Contains(r.Stdout, "\ncritical  node 2: low disk space: 1.0 GiB free") || !strings.Contains(r.Stdout, "the meta shard is away") || r.Stderr != "" {
 		t.Errorf("%+v", r)
 	}
 	f.OnSettings = func() (*kiloraftpb.ListSettingsResponse, error) { return nil, errors.New("the meta shard is away") }

@@ -49,11 +49,12 @@ func limitSetCommand(cc *cli.Context) *cobra.Command {
 		case err != nil:
 			return err
 		case target.User != "" && (keys.value != nil || size.value != nil):
-			return cli.Usagef("a user can only have a --rate; give --keys and --bytes to a prefix")
+			return cli.Usagef("a user can only have a --rate; --keys and --bytes apply only to prefixes")
 		case keys.value == nil && size.value == nil && rate.value == nil:
-			return cli.Usagef("a bound is missing: --rate, or for a prefix also --keys or --bytes")
+			return cli.Usagef("no limit was specified: pass --rate, or for a prefix --keys or --bytes")
 		case rate.value != nil && *rate.value > limits.RateMax:
-			return cli.Usagef("--rate is %s, the most is %s", words.Count(*rate.value), words.Count(limits.RateMax))
+			return cli.Usagef("--rate is %s, but the maximum is %s", words.Count(*rate.value),
+				words.Count(limits.RateMax))
 		}
 		request := &kiloraftpb.SetLimitRequest{Prefix: []byte(target.Prefix), User: target.User, Keys: keys.value, Bytes: size.value, Rate: rate.value, DryRun: *dryRun}
 		return cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
@@ -71,13 +72,13 @@ func limitSetCommand(cc *cli.Context) *cobra.Command {
 // warnIfIneffective warns of a limit that is valid, and probably holds nobody back.
 func warnIfIneffective(ctx context.Context, cc *cli.Context, c *connection.Conn, target limits.Target) {
 	if stem, isPattern := strings.CutSuffix(target.Prefix, "*"); isPattern && stem != "" {
-		cc.PrintMessage("kiloraft: warning: a prefix is no pattern, so only keys that have the * are limited; did you mean %s?", limits.Target{Prefix: stem}.Argument())
+		cc.PrintMessage("kiloraft: warning: a prefix is not a pattern, so the limit applies only to keys with a literal *; did you mean %s?", limits.Target{Prefix: stem}.Argument())
 	}
 	if target.User == "" {
 		return
 	}
 	if r, err := connection.ReadAuth(ctx, c, etcdpb.AuthClient.AuthStatus, &etcdpb.AuthStatusRequest{}); err == nil && !r.GetEnabled() {
-		cc.PrintMessage("kiloraft: warning: authentication is off, so no caller is a user; the rate holds after `kiloraft auth enable`")
+		cc.PrintMessage("kiloraft: warning: authentication is off, so requests have no user; the rate limit takes effect after `kiloraft auth enable`")
 	}
 }
 
@@ -122,7 +123,7 @@ func limitRemoveCommand(cc *cli.Context) *cobra.Command {
 			case err != nil:
 				return limitsError(err)
 			case response.GetRemoved() == nil:
-				return cli.NotFoundf("%v has no limit; `kiloraft limit list` shows all", target)
+				return cli.NotFoundf("%v has no limit; see `kiloraft limit list`", target)
 			}
 			l := api.ToLimit(response.GetRemoved())
 			record := newLimitChange(l, response.GetBorders(), response.GetSilentNodes(), *dryRun)
@@ -144,14 +145,15 @@ func addTargetFlag(cmd *cobra.Command) func(args []string) (limits.Target, error
 		var text []byte
 		switch forUser := cmd.Flags().Changed("for-user"); {
 		case forUser && len(args) > 0:
-			return target, cli.Usagef("give PREFIX or --for-user, not both")
+			return target, cli.Usagef("pass PREFIX or --for-user, not both")
 		case forUser:
 			if target.User, err = cli.ParseName("--for-user", *user); err == nil {
 				text, err = cli.ParseKey(target.User)
 				target.User = string(text)
 			}
 		case len(args) == 0 && cmd.Flags().Changed("user"):
-			return target, cli.Usagef("PREFIX or --for-user is missing; --user only says as whom the command calls")
+			return target,
+				cli.Usagef("PREFIX or --for-user is missing; --user only sets the user that runs the command")
 		case len(args) == 0:
 			return target, cli.Usagef("PREFIX or --for-user is missing")
 		default:
@@ -198,7 +200,7 @@ func (f *boundFlag) Set(text string) error {
 // limitsError explains the answer of a node that does not know limits.
 func limitsError(err error) error {
 	if status.Code(err) == codes.Unimplemented {
-		return errors.New("the node runs a release without limits; they need 0.7.0 or later on every node, and then `kiloraft upgrade finalize`")
+		return errors.New("this node's release does not support limits; install 0.7.0 or later on every node, then run `kiloraft upgrade finalize`")
 	}
 	return err
 }
@@ -236,12 +238,12 @@ func (r *limitChange) text(first, done, planned string) string {
 	}
 	switch len(r.Borders) {
 	case 1:
-		lines = append(lines, fmt.Sprintf(`%s border at "%s"`, done, r.Borders[0]))
+		lines = append(lines, fmt.Sprintf(`%s shard boundary at "%s"`, done, r.Borders[0]))
 	case 2:
-		lines = append(lines, fmt.Sprintf(`%s borders at "%s" and "%s"`, done, r.Borders[0], r.Borders[1]))
+		lines = append(lines, fmt.Sprintf(`%s shard boundaries at "%s" and "%s"`, done, r.Borders[0], r.Borders[1]))
 	}
 	if len(r.SilentNodes) > 0 {
-		lines = append(lines, fmt.Sprintf("not confirmed by %s; a node follows the change as soon as it reaches the meta shard", words.IDs("node", r.SilentNodes)))
+		lines = append(lines, fmt.Sprintf("not confirmed by %s; a node applies the change as soon as it reaches the meta shard", words.IDs("node", r.SilentNodes)))
 	}
 	return strings.Join(lines, "\n") + "\n"
 }

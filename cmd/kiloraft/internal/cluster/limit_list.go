@@ -74,7 +74,7 @@ func newLimitUseRecord(info *kiloraftpb.LimitInfo) limitUseRecord {
 
 func writeLimitTable(w io.Writer, records []limitUseRecord) error {
 	if len(records) == 0 {
-		_, err := fmt.Fprintln(w, "no limits; `kiloraft limit set` gives one to a prefix or a user")
+		_, err := fmt.Fprintln(w, "no limits; set one for a prefix or a user with `kiloraft limit set`")
 		return err
 	}
 	return output.WriteTable(w, []string{"FOR", "NAME", "KEYS", "BYTES", "REQUESTS/S", "STATE"}, output.ConvertAll(records, limitUseRecord.row))
@@ -93,7 +93,7 @@ func (r limitUseRecord) row() []string {
 	}
 	if u := r.RateUse; u != nil {
 		if rate = words.Count(uint64(math.Round(u.BusiestNode))); u.Refused > 0 {
-			state += fmt.Sprintf(", %s/s refused", words.Count(uint64(math.Ceil(u.Refused))))
+			state += fmt.Sprintf(", %s/s rejected", words.Count(uint64(math.Ceil(u.Refused))))
 		}
 	}
 	return []string{kind, name, useCell(keys, r.Keys, words.Count), useCell(size, r.Bytes, words.Size), useCell(rate, r.Rate, words.Count), state}

@@ -36,27 +36,27 @@ func TestLimitSet(t *testing.T) {
 	}})
 	limit("set", "a/", "--keys", "2M", "--bytes", "1.5 GiB", "--rate", "1,000/s").Prints(t,
 		`prefix "a/" is limited to 2,000,000 keys, 1.5 GiB and 1,000 requests per second on each node
-the cluster now keeps the borders at "a/" and "a0"
+the cluster now keeps the shard boundaries at "a/" and "a0"
 `)
 	limit("set", "a/", "--keys", "1", "--dry-run").Prints(t, `dry run: would limit prefix "a/" to 1 key
-the cluster would keep the borders at "a/" and "a0"
+the cluster would keep the shard boundaries at "a/" and "a0"
 `)
 	limit("set", "had", "--keys", "none", "--rate", "5").Succeeds(t, "(before: 1 key and 2 requests per second on each node)", "not confirmed by node 3")
 	limit("set", `\x1b\xff`, "--bytes", "1k", "-o", "json").HasJSON(t,
 		`{"prefix": "\\x1b\\xff", "user": "", "keys": 0, "bytes": 1024, "rate": 0, "borders": [], "silent_nodes": [], "dry_run": false}`)
 	limit("set", "--for-user", ` \x2dann `, "--rate", "1").Succeeds(t, `user "-ann" is limited to 1 request per second`)
-	if r := limit("set", "a/*", "--keys", "1"); r.Code != 0 || !strings.Contains(r.Stderr, "a prefix is no pattern, so only keys that have the * are limited; did you mean a/?") {
+	if r := limit("set", "a/*", "--keys", "1"); r.Code != 0 || !strings.Contains(r.Stderr, "a prefix is not a pattern, so the limit applies only to keys with a literal *; did you mean a/?") {
 		t.Errorf("a pattern: %+v", r)
 	}
-	limit("set", "old", "--keys", "1").Fails(t, cli.ExitFailed, "a release without limits")
+	limit("set", "old", "--keys", "1").Fails(t, cli.ExitFailed, "does not support limits")
 
-	limit("set", "a").Fails(t, cli.ExitUsage, "a bound is missing")
+	limit("set", "a").Fails(t, cli.ExitUsage, "no limit was specified")
 	limit("set", "", "--keys", "1").Fails(t, cli.ExitUsage, "needs a prefix of at least 1 byte")
-	limit("set", "--user", "ann", "--rate", "1").Fails(t, cli.ExitUsage, "--user only says as whom the command calls")
+	limit("set", "--user", "ann", "--rate", "1").Fails(t, cli.ExitUsage, "--user only sets the user")
 	limit("set", "a", "--for-user", "ann", "--rate", "1").Fails(t, cli.ExitUsage, "not both")
 	limit("set", "--for-user", "ann", "--keys", "1").Fails(t, cli.ExitUsage, "can only have a --rate")
 	limit("set", "a", "--rate", "10MB/s").Fails(t, cli.ExitUsage, "requests per second")
-	limit("set", "a", "--rate", "2G").Fails(t, cli.ExitUsage, "the most is 1,000,000,000")
+	limit("set", "a", "--rate", "2G").Fails(t, cli.ExitUsage, "the maximum is 1,000,000,000")
 	limit("set", "a", "--keys", "-1").Fails(t, cli.ExitUsage, "must be a whole number")
 }
 
@@ -70,7 +70,7 @@ func TestLimitRemove(t *testing.T) {
 		}
 		return r, nil
 	}})
-	limit("remove", "a/").Prints(t, "removed the limit of prefix \"a/\": 5 keys\nplacement may remove the border at \"a/\"\n")
+	limit("remove", "a/").Prints(t, "removed the limit of prefix \"a/\": 5 keys\nplacement may remove the shard boundary at \"a/\"\n")
 	limit("remove", "a/", "--keep-borders", "--dry-run").Prints(t, "dry run: would remove the limit of prefix \"a/\": 5 keys\n")
 	limit("remove", "--for-user", "ann").Fails(t, cli.ExitNotFound, `user "ann" has no limit`)
 	limit("remove").Fails(t, cli.ExitUsage, "PREFIX or --for-user is missing")
@@ -89,7 +89,7 @@ prefix  a/       1,020 of 1,000  –                     –           full
 prefix  b/       –               ~8.0 MiB of 10.0 MiB  –           near
 prefix  c\x0a    ? of 5          –                     0 of 10     unknown
 user    ann      –               –                     70 of 100   ok
-user    \x1b[2J  –               –                     100 of 100  throttled, 1/s refused
+user    \x1b[2J  –               –                     100 of 100  throttled, 1/s rejected
 `)
 	limit("list", "-o", "json").Succeeds(t, `"state": "full"`, `"quota_use": null`, `"busiest_node_per_second": 70`)
 	none := limitRunner(t, &clitest.Cluster{})

@@ -17,6 +17,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // nodeRecord is a node as JSON.
@@ -55,7 +56,7 @@ func (n *nodeRecord) stateText() string {
 	case n.Dead:
 		text = "dead for " + words.Elapsed(float64(n.SilentSeconds))
 	case n.SilentSeconds > 0:
-		text = "not answering for " + words.Elapsed(float64(n.SilentSeconds))
+		text = "unreachable for " + words.Elapsed(float64(n.SilentSeconds))
 	}
 	if !n.Live && (n.State == "draining" || n.State == "decommissioning") {
 		text = n.State + ", " + text
@@ -137,7 +138,7 @@ func nodeShowCommand(cc *cli.Context) *cobra.Command {
 					return cc.Print(record, func(w io.Writer) error { return writeNode(w, &record, n) })
 				}
 			}
-			return fmt.Errorf("there is no node %d; `kiloraft node list` shows all nodes", id)
+			return fmt.Errorf("there is no node %d; see `kiloraft node list`", id)
 		})),
 	}
 }
@@ -192,11 +193,22 @@ func nodeDrainCommand(cc *cli.Context) *cobra.Command {
 		}
 		// Another node may have failed in the meantime.
 		if _, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.DrainNode, &kiloraftpb.DrainNodeRequest{Node: id, DryRun: true}); err != nil {
-			return fmt.Errorf("node %d leads no shard any more, but may still be needed: %w", id, err)
+			return unsafeToStopError(id, err)
 		}
-		return printOperation(cc, op, fmt.Sprintf("node %d is drained: it leads no shard and can be stopped", id))
+		return printOperation(cc, op, fmt.Sprintf("node %d is drained: it leads no shards and is safe to stop", id))
 	}))
 	return cmd
+}
+
+// unsafeToStopError words the failure of the check that follows a drain. A rejection has the form "verdict: cause".
+func unsafeToStopError(id uint64, err error) error {
+	if invalid, ok := errors.AsType[*shard.InvalidError](err); ok {
+		if _, cause, found := strings.Cut(invalid.Reason, ": "); found {
+			reason := fmt.Sprintf("%d is drained but NOT safe to stop: %s", id, cause)
+			return &shard.InvalidError{Field: "node", Reason: reason}
+		}
+	}
+	return fmt.Errorf("node %d is drained but may NOT be safe to stop, because the final check failed: %w", id, err)
 }
 
 func nodeDecommissionCommand(cc *cli.Context) *cobra.Command {

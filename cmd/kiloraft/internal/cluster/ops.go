@@ -162,7 +162,7 @@ func operation(ctx context.Context, c *connection.Conn, id uint64) (*kiloraftpb.
 		return nil, err
 	}
 	if len(response.GetOperations()) == 0 {
-		return nil, fmt.Errorf("there is %w %d; `kiloraft ops list` shows those that run and the last 200 that ended", errNoOperation, id)
+		return nil, fmt.Errorf("there is %w %d; run `kiloraft ops list` to see running operations and the last 200 finished ones", errNoOperation, id)
 	}
 	return response.GetOperations()[0], nil
 }
@@ -224,7 +224,7 @@ func awaitOperation(ctx context.Context, cc *cli.Context, c *connection.Conn, op
 // stoppedWaiting returns the error of a command that no longer waits for its operation.
 func stoppedWaiting(cause error, op *kiloraftpb.Operation) error {
 	r := newOperationRecord(op)
-	return fmt.Errorf("%w, but operation %d continues (%s): `kiloraft ops show %d` shows its progress, `kiloraft ops cancel %d` cancels it",
+	return fmt.Errorf("%w, but operation %d is still running (%s); track it with `kiloraft ops show %d`, or cancel it with `kiloraft ops cancel %d`",
 		cause, r.ID, r.details, r.ID, r.ID)
 }
 
@@ -290,7 +290,7 @@ func printForecast(cc *cli.Context, f *kiloraftpb.Forecast) error {
 		fmt.Fprintf(&b, "it would wait: %s\n", text)
 	}
 	if len(r.Changes) > 1 && r.Bytes > 0 {
-		fmt.Fprintf(&b, "it would copy about %s in all\n", words.Size(r.Bytes))
+		fmt.Fprintf(&b, "it would copy about %s in total\n", words.Size(r.Bytes))
 	}
 	return cc.PrintText(r, b.String())
 }

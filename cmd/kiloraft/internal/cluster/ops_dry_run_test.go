@@ -55,7 +55,7 @@ func TestDryRun(t *testing.T) {
   add a replica of shard 5 on node 4, about 1.0 MiB
   remove the replica of shard 6 on node 3
 it would wait: shard 9: waits until node 2 answers
-it would copy about 4.0 MiB in all
+it would copy about 4.0 MiB in total
 `
 	for _, line := range []string{"shard move 2 --from 3 --to 4", "shard move --key a --from 3 --to 4", "shard add-replica 2 --to 4", "shard remove-replica --key a --from 3",
 		"shard transfer-leader --key a --to 4", "node drain 4", "node drain 4 --undo", "node decommission 4"} {

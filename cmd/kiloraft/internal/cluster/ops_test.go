@@ -143,7 +143,7 @@ func TestCommandsWaitForTheirOperations(t *testing.T) {
 		"shard add-replica 2 --to 4":         "shard 2 now has a replica on node 4\n",
 		"shard remove-replica 2 --from 3":    "shard 2 no longer has a replica on node 3\n",
 		"shard move --key a --from 3 --to 4": "the replica of shard 2 has moved from node 3 to node 4\n",
-		"node drain 3":                       "node 3 is drained: it leads no shard and can be stopped\n",
+		"node drain 3":                       "node 3 is drained: it leads no shards and is safe to stop\n",
 		"node drain 3 --undo":                "node 3 is no longer drained; leaders return to it gradually\n",
 		"node decommission 3":                "node 3 has no replicas left and is no longer part of the cluster\n",
 	} {
@@ -176,7 +176,8 @@ func TestOperationsThatFail(t *testing.T) {
 	clitest.Command{}.Run(t, "node", "drain", "3", "--endpoints", address).Fails(t, cli.ExitFailed, "operation 7 has ended: it was cancelled")
 	_, address = serveOperations(t, "")
 	r = clitest.Command{}.Run(t, "node", "drain", "3", "--timeout", "700ms", "--endpoints", address)
-	r.Fails(t, cli.ExitFailed, "timed out after 700ms (--timeout), but operation 7 continues", "kiloraft ops cancel 7")
+	r.Fails(t, cli.ExitFailed, "timed out after 700ms (--timeout), but operation 7 is still running",
+		"kiloraft ops cancel 7")
 	ctx, interrupt := context.WithCancel(t.Context())
 	interrupt()
 	clitest.Command{}.RunContext(t, ctx, "shard", "add-replica", "2", "--to", "4", "--endpoints", address).Fails(t, cli.ExitFailed, "interrupted")
@@ -223,5 +224,5 @@ func TestWaitingEndsWithoutAnswers(t *testing.T) {
 	}
 	c := clitest.Command{Env: map[string]string{"KILORAFT_TIMEOUT": "1s"}}
 	r := c.Run(t, "node", "drain", "3", "--endpoints", address)
-	r.Fails(t, cli.ExitFailed, "unavailable", "but operation 7 continues")
+	r.Fails(t, cli.ExitFailed, "unavailable", "but operation 7 is still running")
 }

@@ -22,7 +22,7 @@ func placementPauseCommand(cc *cli.Context) *cobra.Command {
 		Example: `  kiloraft placement pause
   kiloraft placement pause -o json`,
 		Args: cli.NoArguments,
-		RunE: setPlacementPaused(cc, "true", "placement is paused; operations that you start are still carried out"),
+		RunE: setPlacementPaused(cc, "true", "placement is paused; operations that you start manually still run"),
 	}
 }
 
@@ -77,9 +77,9 @@ func placementExplainCommand(cc *cli.Context) *cobra.Command {
 		byKey := cmd.Flags().Changed("key")
 		switch {
 		case r.Shard != 0 && r.Node != 0:
-			return cli.Usagef("give --shard or --node, not both")
+			return cli.Usagef("pass --shard or --node, not both")
 		case byKey && (r.Shard != 0 || r.Node != 0):
-			return cli.Usagef("give --key, --shard or --node, and only one of them")
+			return cli.Usagef("pass --key, --shard or --node, but only one of them")
 		case byKey:
 			s, err := FindShardByKey(ctx, c, key)
 			if err != nil {

@@ -10,9 +10,9 @@ import (
 
 // Placement does not remember what an operator has moved, and may undo it within seconds.
 const (
-	leadersMoveText = "placement balances leaders, and may move this one away again within seconds; `kiloraft placement pause` stops that " +
-		"with all other automatic changes, and `kiloraft node drain` keeps leaders off one node"
-	replicasMoveText = "placement balances replicas, and may move them again within seconds; `kiloraft settings set " + catalog.PlacementRebalance + " false` stops that"
+	leadersMoveText = "placement balances leaders, and may move this one away again within seconds; run `kiloraft placement pause` to stop " +
+		"all automatic changes, or `kiloraft node drain` to keep leaders off one node"
+	replicasMoveText = "placement balances replicas, and may move them again within seconds; to prevent that, run `kiloraft settings set " + catalog.PlacementRebalance + " false`"
 )
 
 // rebalancingTimeout bounds the question for the settings. The command has done its work by then.

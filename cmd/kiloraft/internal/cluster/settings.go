@@ -86,7 +86,7 @@ func settingsGetCommand(cc *cli.Context) *cobra.Command {
 					return cc.PrintLine(r, "%v", r.Value)
 				}
 			}
-			return cli.Usagef("there is no setting %q; `kiloraft settings list` shows all", args[0])
+			return cli.Usagef("there is no setting %q; see `kiloraft settings list`", args[0])
 		}),
 	}
 }
@@ -108,7 +108,7 @@ func writeSettingTable(w io.Writer, records []settingRecord) error {
 	err := output.WriteTable(w, []string{"SETTING", "VALUE", "DEFAULT", "ALLOWED", "DESCRIPTION"}, rows)
 	for _, r := range records {
 		if r.Problem != "" {
-			_, printErr := fmt.Fprintf(w, "%s: nodes cannot read it and keep their last value; set it again: %s\n", r.Name, r.Problem)
+			_, printErr := fmt.Fprintf(w, "%s: nodes cannot parse its value and are using the previous one; set it again: %s\n", r.Name, r.Problem)
 			err = errors.Join(err, printErr)
 		}
 	}

@@ -57,7 +57,7 @@ kv.retention  5s     10m      1s to 30d      how long old versions can be read
 
 func TestSettingsListShowsUnreadableSetting(t *testing.T) {
 	address := clitest.Serve(t, &clitest.Cluster{Settings: []*kiloraftpb.Setting{{Name: "kv.retention", Kind: "duration", Value: "10m", Problem: "no known format"}}})
-	clitest.Command{}.Run(t, "settings", "list", "--endpoints", address).Succeeds(t, "kv.retention: nodes cannot read it and keep their last value; set it again: no known format\n")
+	clitest.Command{}.Run(t, "settings", "list", "--endpoints", address).Succeeds(t, "kv.retention: nodes cannot parse its value and are using the previous one; set it again: no known format\n")
 }
 
 func TestSettingsSet(t *testing.T) {

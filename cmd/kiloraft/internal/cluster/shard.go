@@ -133,7 +133,7 @@ func (s *shardSelector) find(ctx context.Context, c *connection.Conn, args []str
 	byKey := s.cmd.Flags().Changed("key")
 	switch {
 	case byKey && len(args) > 0:
-		return nil, cli.Usagef("give ID or --key, not both")
+		return nil, cli.Usagef("pass ID or --key, not both")
 	case byKey:
 		return FindShardByKey(ctx, c, s.key)
 	case len(args) == 0:

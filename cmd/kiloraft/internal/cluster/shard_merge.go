@@ -36,9 +36,11 @@ func shardMergeCommand(cc *cli.Context) *cobra.Command {
 	cmd.RunE = cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
 		switch {
 		case len(*at) == 0:
-			return cli.Usagef("--at is missing: the border to remove, a key from the column START of `kiloraft shard list`")
+			return cli.Usagef("--at is missing: pass the boundary to remove, " +
+				"a key from the START column of `kiloraft shard list`")
 		case len(*at) > 1:
-			return cli.Usagef("--at is given %d times, and a merge removes one border; run the command once for each", len(*at))
+			return cli.Usagef("--at was passed %d times, but a merge removes only one boundary; "+
+				"run the command once for each", len(*at))
 		}
 		key, err := cli.ParseKey((*at)[0])
 		if err != nil {
@@ -119,9 +121,9 @@ func shardUnsplitCommand(cc *cli.Context) *cobra.Command {
 	cmd.RunE = cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
 		switch {
 		case *all && len(*at) > 0:
-			return cli.Usagef("give --at or --all, not both")
+			return cli.Usagef("pass --at or --all, not both")
 		case !*all && len(*at) == 0:
-			return cli.Usagef("--at or --all is missing: the borders that placement may remove, from the column START of `kiloraft shard list`")
+			return cli.Usagef("--at or --all is missing: pass the boundaries that placement may remove, from the START column of `kiloraft shard list`")
 		}
 		keys, err := keysOfFlag(*at)
 		if err != nil {
@@ -145,7 +147,7 @@ type borderRecord struct {
 }
 
 func (r *borderRecord) text() string {
-	border := fmt.Sprintf("the border at \"%s\", where shard %d starts", r.At, r.Shard)
+	border := fmt.Sprintf("the boundary at \"%s\", where shard %d starts", r.At, r.Shard)
 	switch {
 	case !r.WasKept:
 		return border + ", was not kept"
@@ -161,7 +163,7 @@ func printBorders(cc *cli.Context, borders []*kiloraftpb.Border, dryRun bool) er
 	})
 	var b strings.Builder
 	if len(records) == 0 {
-		b.WriteString("nothing to do: no border is kept\n")
+		b.WriteString("nothing to do: no boundary is kept\n")
 	}
 	for _, r := range records {
 		b.WriteString(r.text() + "\n")

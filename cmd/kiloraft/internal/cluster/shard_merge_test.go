@@ -37,7 +37,7 @@ func TestShardMerge(t *testing.T) {
 	merge("--at", "fails").Fails(t, cli.ExitFailed, "operation 7 failed: node 3 is dead")
 	merge().Fails(t, cli.ExitUsage, "--at is missing")
 	merge("--at", "").Fails(t, cli.ExitUsage, "--at is empty")
-	merge("--at", "a", "--at", "b").Fails(t, cli.ExitUsage, "a merge removes one border")
+	merge("--at", "a", "--at", "b").Fails(t, cli.ExitUsage, "a merge removes only one boundary")
 }
 
 func TestShardUnsplit(t *testing.T) {
@@ -51,11 +51,11 @@ func TestShardUnsplit(t *testing.T) {
 	unsplit := func(args ...string) clitest.Result {
 		return clitest.Command{}.Run(t, append([]string{"shard", "unsplit", "--endpoints", address}, args...)...)
 	}
-	unsplit("--at", "m", "--at", "t").Prints(t, `placement may remove the border at "m", where shard 3 starts
-the border at "t", where shard 4 starts, was not kept
+	unsplit("--at", "m", "--at", "t").Prints(t, `placement may remove the boundary at "m", where shard 3 starts
+the boundary at "t", where shard 4 starts, was not kept
 `)
 	unsplit("--at", "m", "--dry-run", "-o", "json").HasJSON(t, `[{"at": "m", "shard": 3, "was_kept": true, "dry_run": true}]`)
-	unsplit("--all").Prints(t, "nothing to do: no border is kept\n")
+	unsplit("--all").Prints(t, "nothing to do: no boundary is kept\n")
 	unsplit().Fails(t, cli.ExitUsage, "--at or --all is missing")
 	unsplit("--all", "--at", "m").Fails(t, cli.ExitUsage, "not both")
 }

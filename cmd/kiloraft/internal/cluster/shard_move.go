@@ -63,9 +63,9 @@ func changeReplicasCommand(cc *cli.Context, cmd *cobra.Command, removes, adds bo
 	cmd.RunE = cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
 		switch {
 		case removes && source == 0:
-			return cli.Usagef("--from is missing: the node that loses its replica, an ID from `kiloraft shard show`")
+			return cli.Usagef("--from is missing: pass the node to remove the replica from; see `kiloraft shard show`")
 		case adds && target == 0:
-			return cli.Usagef("--to is missing: the node that gets a replica, an ID from `kiloraft node list`")
+			return cli.Usagef("--to is missing: pass the node to place the replica on; see `kiloraft node list`")
 		case source == target:
 			return cli.Usagef("--from and --to are both node %d", source)
 		}
@@ -124,7 +124,7 @@ func shardTransferLeaderCommand(cc *cli.Context) *cobra.Command {
 	selector := addShardSelector(cmd)
 	cmd.RunE = cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
 		if *target == 0 {
-			return cli.Usagef("--to is missing: the node that is to lead, an ID from `kiloraft shard show`")
+			return cli.Usagef("--to is missing: pass the node that should become the leader; see `kiloraft shard show`")
 		}
 		s, err := selector.find(ctx, c, args)
 		if err != nil {

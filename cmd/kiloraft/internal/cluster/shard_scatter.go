@@ -58,7 +58,8 @@ func waitForScatter(ctx context.Context, cc *cli.Context, c *connection.Conn, op
 	defer progress.Clear()
 	answered := time.Now()
 	stopped := func(cause error) error {
-		return fmt.Errorf("%w, but %d operations continue: `kiloraft ops list` shows their progress", cause, len(running))
+		return fmt.Errorf("%w, but %d operations are still running; track them with `kiloraft ops list`", cause,
+			len(running))
 	}
 	pause := operationPollInterval
 	for len(running) > 0 {

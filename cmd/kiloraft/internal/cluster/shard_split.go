@@ -33,7 +33,7 @@ func shardSplitCommand(cc *cli.Context) *cobra.Command {
 	selector := addShardSelector(cmd)
 	cmd.RunE = cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
 		if len(*splitKeys) == 0 {
-			return cli.Usagef("--at is missing: the first key of a new shard; it may be repeated")
+			return cli.Usagef("--at is missing: pass the first key of each new shard")
 		}
 		keys, err := keysOfFlag(*splitKeys)
 		if err != nil {
@@ -74,18 +74,18 @@ type splitRecord struct {
 	DryRun bool   `json:"dry_run"`
 }
 
-// text describes the split. keptEnd is where the shard ends after all of its splits.
-func (r *splitRecord) text(keptEnd string) string {
-	start, end := describe.Bound(r.Start), describe.Bound(r.End)
+// text describes the split.
+func (r *splitRecord) text() string {
+	end := describe.Bound(r.End)
 	switch {
 	case r.DryRun && r.Shard == 0:
-		return fmt.Sprintf("dry run: shard %d starts at \"%s\" already; would keep that border", r.New, r.At)
+		return fmt.Sprintf("dry run: shard %d already starts at \"%s\"; would keep that boundary", r.New, r.At)
 	case r.DryRun:
-		return fmt.Sprintf("dry run: would split shard %d at \"%s\": it keeps [%s, %s), a new shard gets [%s, %s)", r.Shard, r.At, start, keptEnd, r.At, end)
+		return fmt.Sprintf("dry run: would split shard %d at \"%s\": a new shard would cover [%s, %s)", r.Shard, r.At, r.At, end)
 	case r.Shard == 0:
-		return fmt.Sprintf("shard %d starts at \"%s\" already; that border is kept", r.New, r.At)
+		return fmt.Sprintf("shard %d already starts at \"%s\"; that boundary is kept", r.New, r.At)
 	}
-	return fmt.Sprintf("split shard %d at \"%s\": it keeps [%s, %s), new shard %d has [%s, %s)", r.Shard, r.At, start, keptEnd, r.New, r.At, end)
+	return fmt.Sprintf("split shard %d at \"%s\": new shard %d covers [%s, %s)", r.Shard, r.At, r.New, r.At, end)
 }
 
 func printSplits(cc *cli.Context, response *kiloraftpb.SplitShardResponse, dryRun bool) error {
@@ -99,12 +99,8 @@ func printSplits(cc *cli.Context, response *kiloraftpb.SplitShardResponse, dryRu
 		return r
 	})
 	var b strings.Builder
-	var keptEnd string
-	for i, r := range records {
-		if i == 0 || r.Shard != records[i-1].Shard {
-			keptEnd = r.At // the records are in key order
-		}
-		b.WriteString(r.text(keptEnd) + "\n")
+	for _, r := range records {
+		b.WriteString(r.text() + "\n")
 	}
 	return cc.PrintText(records, b.String())
 }

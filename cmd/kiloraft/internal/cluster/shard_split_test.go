@@ -8,7 +8,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-func TestShardSplitPrintsTheFinalRanges(t *testing.T) {
+func TestShardSplitPrintsTheRangesOfTheNewShards(t *testing.T) {
 	split := func(parent, child uint64, start, at, end string) *kiloraftpb.ShardSplit {
 		return &kiloraftpb.ShardSplit{Key: []byte(at),
 			Parent: &kiloraftpb.Descriptor{Id: parent, Start: shard.UserKey([]byte(start)), End: shard.UserKey([]byte(at))},
@@ -20,12 +20,12 @@ func TestShardSplitPrintsTheFinalRanges(t *testing.T) {
 		}}, nil
 	}})
 	args := []string{"shard", "split", "--endpoints", address, "--at", "c", "--at", "g", "--at", "t"}
-	clitest.Command{}.Run(t, args...).Prints(t, `split shard 2 at "c": it keeps [a, c), new shard 4 has [c, g)
-split shard 2 at "g": it keeps [a, c), new shard 5 has [g, m)
-split shard 3 at "t": it keeps [m, t), new shard 6 has [t, z)
+	clitest.Command{}.Run(t, args...).Prints(t, `split shard 2 at "c": new shard 4 covers [c, g)
+split shard 2 at "g": new shard 5 covers [g, m)
+split shard 3 at "t": new shard 6 covers [t, z)
 `)
-	clitest.Command{}.Run(t, append(args, "--dry-run")...).Prints(t, `dry run: would split shard 2 at "c": it keeps [a, c), a new shard gets [c, g)
-dry run: would split shard 2 at "g": it keeps [a, c), a new shard gets [g, m)
-dry run: would split shard 3 at "t": it keeps [m, t), a new shard gets [t, z)
+	clitest.Command{}.Run(t, append(args, "--dry-run")...).Prints(t, `dry run: would split shard 2 at "c": a new shard would cover [c, g)
+dry run: would split shard 2 at "g": a new shard would cover [g, m)
+dry run: would split shard 3 at "t": a new shard would cover [t, z)
 `)
 }

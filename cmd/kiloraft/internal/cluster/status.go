@@ -66,7 +66,7 @@ func (r *mayFailRecord) text() string {
 	nodes, localities := "any "+words.Plural(r.Nodes, "node"), "all of "+strings.Join(r.Localities, ", or of ")
 	switch {
 	case len(r.Localities) == 0 && r.Nodes == 0:
-		return "nothing"
+		return "nothing: the next node failure can cause an outage"
 	case len(r.Localities) == 0:
 		return nodes
 	case r.Nodes == 0:
@@ -149,7 +149,7 @@ func waitAndPrintStatus(ctx context.Context, cc *cli.Context, c *connection.Conn
 		return connection.FullyReplicated(s) && joinedNodes(s) >= nodes
 	})
 	if s != nil && joinedNodes(s) < nodes {
-		err = fmt.Errorf("%w; %d of the %d nodes of --nodes have joined", err, joinedNodes(s), nodes)
+		err = fmt.Errorf("%w; only %d of %d nodes (--nodes) have joined", err, joinedNodes(s), nodes)
 	}
 	if s != nil {
 		if printErr := printStatus(cc, s); printErr != nil {
@@ -176,15 +176,17 @@ func writeHealth(cc *cli.Context, w io.Writer, r *statusRecord, s *kiloraftpb.St
 	}
 	switch down := r.Leaderless + r.ShardsWithoutRevisions; {
 	case r.Healthy:
-		fmt.Fprintf(&b, "%s   %s, %s shards, all with a leader and enough caught-up voters\n", cc.Emphasis(w, true, "healthy"), nodes, words.Count(r.Shards))
+		fmt.Fprintf(&b, "%s   %s; all %s shards available and fully replicated\n", cc.Emphasis(w, true, "healthy"), nodes, words.Count(r.Shards))
 	case down > 0:
-		fmt.Fprintf(&b, "%s    %s, %s of %s shards cannot serve\n", cc.Emphasis(w, false, "outage"), nodes, words.Count(down), words.Count(r.Shards))
+		fmt.Fprintf(&b, "%s    %s; %s of %s shards unavailable\n", cc.Emphasis(w, false, "outage"), nodes, words.Count(down), words.Count(r.Shards))
 	case backup.GetRestore() != nil || backup.GetRestoreLost():
-		fmt.Fprintf(&b, "%s %s, no keys are served\n", cc.Emphasis(w, false, "restoring"), nodes)
+		fmt.Fprintf(&b, "%s %s; keys are unavailable until the restore completes\n",
+			cc.Emphasis(w, false, "restoring"), nodes)
 	default:
-		fmt.Fprintf(&b, "%s  %s, all %s shards serve", cc.Emphasis(w, false, "degraded"), nodes, words.Count(r.Shards))
+		fmt.Fprintf(&b, "%s  %s; all %s shards available", cc.Emphasis(w, false, "degraded"), nodes,
+			words.Count(r.Shards))
 		if r.UnderReplicated > 0 {
-			fmt.Fprintf(&b, ", %s with too few caught-up voters", words.Count(r.UnderReplicated))
+			fmt.Fprintf(&b, ", %s under-replicated", words.Count(r.UnderReplicated))
 		}
 		b.WriteString("\n")
 	}
@@ -198,7 +200,7 @@ func writeHealth(cc *cli.Context, w io.Writer, r *statusRecord, s *kiloraftpb.St
 		fmt.Fprintf(&b, "home      leaders are kept on %s\n", words.IDs("node", r.Home))
 	}
 	if r.GatheredOn != 0 && r.Shards > 2 && len(r.Home) != 1 {
-		fmt.Fprintf(&b, "leaders   of shards that write much are on node %d, while it has CPU to spare\n", r.GatheredOn)
+		fmt.Fprintf(&b, "leaders   node %d leads the write-heavy shards while it has spare CPU\n", r.GatheredOn)
 	}
 	revisions := output.Decimal(r.Revision)
 	if r.CompactedRevision != nil {
@@ -212,7 +214,7 @@ func writeHealth(cc *cli.Context, w io.Writer, r *statusRecord, s *kiloraftpb.St
 		fmt.Fprintf(&b, "backup    %s\n", backupstatus.Summary(backup))
 	}
 	if r.AuthEnabled {
-		b.WriteString("auth      on: every call needs a user\n\n")
+		b.WriteString("auth      on: every request must be authenticated\n\n")
 	} else {
 		b.WriteString("auth      off\n\n")
 	}

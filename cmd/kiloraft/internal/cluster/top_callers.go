@@ -101,7 +101,7 @@ type callersRecord struct {
 func readCallers(ctx context.Context, c *connection.Conn, since time.Duration, sortKey string) (topView, error) {
 	answer, err := c.Callers(ctx, &kiloraftpb.CallersRequest{Seconds: uint32(since.Seconds())})
 	if status.Code(err) == codes.Unimplemented {
-		return nil, errors.New("the node runs a release that records no callers; they need 0.10.0 or later")
+		return nil, errors.New("this node's release does not record callers; upgrade it to 0.10.0 or later")
 	}
 	r := &callersRecord{answer.GetWindowSeconds(), append([]uint64{}, answer.GetMissingNodes()...),
 		output.ConvertAll(answer.GetCallers(), newCallerRecord), sortKey}
@@ -114,9 +114,9 @@ func readCallers(ctx context.Context, c *connection.Conn, since time.Duration, s
 
 // write gives watches a table of their own. They take no time, so they would be the last rows of a common one.
 func (r *callersRecord) write(w io.Writer, maxLines, width int) error {
-	fmt.Fprintf(w, "calls of the last %s", words.Elapsed(float64(r.WindowSeconds)))
+	fmt.Fprintf(w, "calls in the last %s", words.Elapsed(float64(r.WindowSeconds)))
 	if len(r.MissingNodes) > 0 {
-		fmt.Fprintf(w, ", without %s (not answering, or of an earlier release)", words.IDs("node", r.MissingNodes))
+		fmt.Fprintf(w, ", excluding %s (unreachable, or running an earlier release)", words.IDs("node", r.MissingNodes))
 	}
 	if len(r.Callers) == 0 {
 		fmt.Fprint(w, ": none")

@@ -19,7 +19,7 @@ func TestTopCallers(t *testing.T) {
 	top := func(flags string) clitest.Result {
 		return clitest.Command{}.Run(t, strings.Fields("top --endpoints "+address+" "+flags)...)
 	}
-	top("--callers --since 30m --sort Failed-Compares").Is(t, cli.ExitDone, `calls of the last 30m 0s
+	top("--callers --since 30m --sort Failed-Compares").Is(t, cli.ExitDone, `calls in the last 30m 0s
 
 NODE  CALLER        METHOD    PREFIX  CALLS  TIME   LONGEST  SENT  RECEIVED  ERRORS  FAILED COMPARES
 2     10.0.0.8      KV/Txn    –       1,000  2.0 s  4.0 ms   0 B   0 B       0       999
@@ -31,7 +31,7 @@ NODE  CALLER    METHOD       PREFIX  WATCHES  REQUESTS  RECEIVED  UNREAD
 	if r := top(""); !strings.Contains(r.Stdout, "job@10.0.0.7") {
 		t.Errorf("top alone lacks the callers: %+v", r)
 	}
-	for flags, says := range map[string]string{"--since 5m": "needs --callers", "--callers --since 2h": "up to 1h",
+	for flags, says := range map[string]string{"--since 5m": "needs --callers", "--callers --since 2h": "at most 1h",
 		"--callers --sort id": "unread_seconds", "--sort calls": "reads"} {
 		if r := top(flags); r.Code != cli.ExitUsage || !strings.Contains(r.Stderr, says) {
 			t.Errorf("%s: %+v", flags, r)

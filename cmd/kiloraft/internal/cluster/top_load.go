@@ -152,7 +152,7 @@ func (r *topRecord) write(w io.Writer, maxLines, width int) error {
 	for _, n := range r.Nodes[:rowsOf[0]] {
 		state := n.State
 		if !n.Live {
-			state = "not answering"
+			state = "unreachable"
 		}
 		nodes = append(nodes, []string{output.Decimal(n.ID), describe.Truncate(n.Address, 24), state, words.Count(n.Shards), words.Count(n.Leaders), words.Size(n.Bytes),
 			rateText(n.Reads), rateText(n.Writes), words.Size(uint64(n.BytesWritten)) + "/s"})

@@ -35,9 +35,9 @@ func TestTop(t *testing.T) {
 	r := clitest.Command{}.Run(t, "top", "--endpoints", address)
 	want := `2 nodes, 3 shards   9,010 reads/s, 4,001 writes/s, 1.0 MiB/s written
 
-NODE  ADDRESS         STATE          SHARDS  LEADERS  DATA     READS/S  WRITES/S  WRITTEN
-1     127.0.0.1:7400  serving        9       5        1.0 GiB  9,000    0.5       0 B/s
-2     127.0.0.1:7402  not answering  0       0        0 B      10       4,000     1.0 MiB/s
+NODE  ADDRESS         STATE        SHARDS  LEADERS  DATA     READS/S  WRITES/S  WRITTEN
+1     127.0.0.1:7400  serving      9       5        1.0 GiB  9,000    0.5       0 B/s
+2     127.0.0.1:7402  unreachable  0       0        0 B      10       4,000     1.0 MiB/s
 
 SHARD  START     END       LEADER  DATA     READS/S  WRITES/S  SPLIT DUE TO
 3      m\x00     –         1       1.0 KiB  9,000    0.5       load
@@ -129,7 +129,7 @@ func TestTopNamesTheShardThatHoldsWatchesBack(t *testing.T) {
 	}
 	var b strings.Builder
 	r := newTopRecord(nodes, nil, "load")
-	if err := r.write(&b, 0, 0); err != nil || !strings.Contains(b.String(), "\nwatches: 1,200 with 3.0 MiB in rings, 3 behind, 6 held back, longest by shard 7 (30s)\n\n") {
+	if err := r.write(&b, 0, 0); err != nil || !strings.Contains(b.String(), "\nwatches: 1,200 (counted per shard), 3.0 MiB buffered, 3 lagging, 6 blocked, longest by shard 7 (30s)\n\n") {
 		t.Errorf("%s%v", &b, err)
 	}
 }

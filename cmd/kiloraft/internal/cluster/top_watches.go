@@ -34,7 +34,7 @@ func newTopWatches(nodes []*kiloraftpb.NodeInfo) (w topWatches) {
 }
 
 func (w topWatches) String() string {
-	text := fmt.Sprintf("watches: %s with %s in rings, %s behind, %s held back", words.Count(w.Count), words.Size(w.RingBytes), words.Count(w.Behind), words.Count(w.HeldBack))
+	text := fmt.Sprintf("watches: %s (counted per shard), %s buffered, %s lagging, %s blocked", words.Count(w.Count), words.Size(w.RingBytes), words.Count(w.Behind), words.Count(w.HeldBack))
 	if w.HeldBackShard != 0 {
 		text += fmt.Sprintf(", longest by shard %d (%s)", w.HeldBackShard, words.Duration(time.Duration(w.HeldBackSeconds*float64(time.Second)).Round(time.Millisecond)))
 	}

@@ -129,9 +129,9 @@ func upgradeFinalizeCommand(cc *cli.Context) *cobra.Command {
 		case r.From == r.To:
 			return cc.PrintLine(r, "there is nothing to finalize: the cluster is at version %s, the newest that its nodes support", r.To.Describe())
 		case r.DryRun && r.UnderWay:
-			return cc.PrintLine(r, "the finalization at cluster version %s has already begun, and no node can go back; `kiloraft upgrade status` says what it waits for", r.To.Describe())
+			return cc.PrintLine(r, "the finalization at cluster version %s has already started, and you can no longer roll back; run `kiloraft upgrade status` to see what it is waiting for", r.To.Describe())
 		case r.DryRun:
-			return cc.PrintLine(r, "would finalize the upgrade from cluster version %s to %s; no node could go back afterwards", r.From.Describe(), r.To.Describe())
+			return cc.PrintLine(r, "would finalize the upgrade from cluster version %s to %s; after that you cannot roll back", r.From.Describe(), r.To.Describe())
 		}
 		if err := waitUntilActive(ctx, cc, c, r.To); err != nil {
 			return err
@@ -141,8 +141,8 @@ func upgradeFinalizeCommand(cc *cli.Context) *cobra.Command {
 	return cmd
 }
 
-var errOldEndpoint = fmt.Errorf("the upgrade cannot be finalized, and nothing was changed: the node that was asked supports cluster versions up to %s; "+
-	"restart each node with a binary that supports version %s; `kiloraft upgrade status` lists the nodes", clusterversion.V1.Describe(), clusterversion.Newest.Describe())
+var errOldEndpoint = fmt.Errorf("the upgrade cannot be finalized, and nothing was changed: the contacted node supports cluster versions up to %s; "+
+	"restart each node with a binary that supports version %s; see `kiloraft upgrade status`", clusterversion.V1.Describe(), clusterversion.Newest.Describe())
 
 // waitUntilActive returns when target is active on all nodes that answer and are not refused.
 func waitUntilActive(ctx context.Context, cc *cli.Context, c *connection.Conn, target clusterversion.Version) error {
@@ -170,7 +170,8 @@ func waitUntilActive(ctx context.Context, cc *cli.Context, c *connection.Conn, t
 		select {
 		case <-time.After(c.PollPause(time.Since(asked))):
 		case <-ctx.Done():
-			return fmt.Errorf("%w: the finalization continues, and `kiloraft upgrade status` shows it: %s", ctx.Err(), waiting)
+			return fmt.Errorf("%w: the finalization is still running; track it with `kiloraft upgrade status`: %s",
+				ctx.Err(), waiting)
 		}
 	}
 }

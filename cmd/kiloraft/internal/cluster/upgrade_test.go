@@ -37,10 +37,11 @@ func TestUpgradeStatus(t *testing.T) {
 		{"211 111 111", upgrade.Mixed, "restart nodes 2, 3 with the new binary"},
 		{"211 211 211", upgrade.Upgraded, "run `kiloraft upgrade finalize`"},
 		{"211 211 -", upgrade.Upgraded, "start or decommission node 3"},
-		{"221 211 221", upgrade.Finalizing, "it waits for node 2"},
-		{"221 - 111", upgrade.Finalizing, "it waits for nodes 2, 3"},
+		{"221 211 221", upgrade.Finalizing, "it is waiting for node 2"},
+		{"221 - 111", upgrade.Finalizing, "it is waiting for nodes 2, 3"},
 		{"222 222 221", upgrade.Finalized, ""},
-		{"222 222 211", upgrade.Finalized, "node 3 is refused by the others: the node's store is at cluster version 1"},
+		{"222 222 211", upgrade.Finalized,
+			"node 3 is rejected by the other nodes: the node's store is at cluster version 1"},
 		{"322 222 222", upgrade.Mixed, "only some nodes support version 3"},
 	} {
 		address := clitest.Serve(t, &clitest.Cluster{Nodes: nodesAt(c.nodes), Status: &kiloraftpb.StatusResponse{NodeInfos: nodesAt(c.nodes)}})
@@ -68,11 +69,11 @@ func TestUpgradeFinalize(t *testing.T) {
 		text     string
 	}{
 		{"", 1, false, nil, []string{"211 211", "221 221", "222 221", "222 222"}, cli.ExitDone, "finalized the upgrade: the cluster is at version 2"},
-		{"--dry-run", 1, true, nil, nil, cli.ExitDone, "has already begun"},
+		{"--dry-run", 1, true, nil, nil, cli.ExitDone, "has already started"},
 		{"--dry-run", 1, false, nil, nil, cli.ExitDone, "would finalize the upgrade from cluster version 1"},
 		{"", 2, false, nil, nil, cli.ExitDone, "nothing to finalize"},
-		{"--timeout 1s", 1, true, nil, []string{"221 -"}, cli.ExitFailed, "the finalization continues"},
-		{"", 1, false, status.Error(codes.Unimplemented, "unknown method"), nil, cli.ExitFailed, "the node that was asked supports cluster versions up to 1"},
+		{"--timeout 1s", 1, true, nil, []string{"221 -"}, cli.ExitFailed, "the finalization is still running"},
+		{"", 1, false, status.Error(codes.Unimplemented, "unknown method"), nil, cli.ExitFailed, "the contacted node supports cluster versions up to 1"},
 	} {
 		var asked atomic.Int32
 		address := clitest.Serve(t, &clitest.Cluster{
