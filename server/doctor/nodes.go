@@ -27,8 +27,7 @@ func checkNodesAnswer(s *clusterState, n *pb.NodeInfo) *Finding {
 		f.Doing, f.Todo = "its replicas will not be replaced while placement is paused", "restart it with its existing store, or run `kiloraft placement resume`"
 	case n.GetDead():
 		f.Todo += fmt.Sprintf(". Only if it is permanently lost, run `kiloraft node decommission %d`, "+
-			"which cannot be undone",
-			n.GetId())
+			"which cannot be undone", n.GetId())
 	}
 	if r := s.refusedStore(n.GetId()); r != nil {
 		f.What += fmt.Sprintf("; a process at %s was rejected, because its store is a copy or was rolled back", r.GetAddress())

@@ -155,7 +155,7 @@ func (s *Service) requireLoading(ctx context.Context, id uint64) error {
 		err = checkBegun(&record, id)
 	}
 	if err == nil && record.Phase != catalog.RestoreLoading {
-		return invalidf("restore", "has finished, and accepts no more data")
+		return invalidf("restore", "has ended, and accepts no more data")
 	}
 	return err
 }
