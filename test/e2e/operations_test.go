@@ -150,7 +150,7 @@ func TestOperationsSurviveRestarts(t *testing.T) {
 			if !s.HasReplicaOn(n.ID) {
 				// The command stops waiting after 1 s. The operation goes on.
 				o := c.run("shard", "move", fmt.Sprint(s.ID), "--from", fmt.Sprint(s.Replicas[0].Node), "--to", fmt.Sprint(n.ID), "--timeout", "1s")
-				if o.Code != 0 && !strings.Contains(o.Stderr, "continues") {
+				if o.Code != 0 && !strings.Contains(o.Stderr, "is still running") {
 					t.Fatalf("shard move: %+v", o)
 				}
 				targets[s.ID] = n.ID

@@ -98,7 +98,8 @@ func TestAdminCommandsOverTLS(t *testing.T) {
 	for _, p := range c.Nodes {
 		p.waitLog("name=snapshot.rate value=1MiB")
 	}
-	expectFailure(t, c.as("ops", "node", "decommission", fmt.Sprint(free), "--timeout", "2s"), 1, "continues", "ops show", "ops cancel")
+	expectFailure(t, c.as("ops", "node", "decommission", fmt.Sprint(free), "--timeout", "2s"),
+		1, "is still running", "ops show", "ops cancel")
 	var ops []operationJSON
 	c.mustRun(&ops, "ops", "list")
 	i := slices.IndexFunc(ops, func(op operationJSON) bool { return op.Node == free && op.State == "running" })

@@ -8,6 +8,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/await"
@@ -165,7 +166,8 @@ func nodeOperation(n *router.NodeRecord, driver *pb.PlacementReport) *pb.Operati
 		if known.Id != op.Node || known.State != n.State.String() {
 			continue
 		}
-		op.Progress = fmt.Sprintf("%d replicas remain, %d of them leaders", known.Replicas, known.Leaders)
+		op.Progress = fmt.Sprintf("%s left, %d of them leaders",
+			words.PlainPlural(known.Replicas, "replica"), known.Leaders)
 		op.ReplicasLeft, op.LeadersLeft = known.Replicas, known.Leaders
 		if known.Unplaceable > 0 && n.State == shard.Decommissioning {
 			op.Progress += fmt.Sprintf("; no other node can take %d of them: start another node, "+
