@@ -19,7 +19,7 @@ func (p *Plan) Explain(s *Shard) string {
 	case s.Pair != nil && s.Pair.isMerging():
 		return p.ExplainPair(s.Pair)
 	case s.Leader == 0:
-		return "no leader is known: a majority of " + itsVoters(voters(d)) + " must be up before anything can change"
+		return "no leader is known: a quorum of " + itsVoters(voters(d)) + " must be reachable before anything can change"
 	case !p.isLive(s.Leader):
 		return fmt.Sprintf("its leader is on node %d, which %s", s.Leader, p.silenceText(s.Leader))
 	case s.InFlight != nil:
@@ -151,7 +151,7 @@ func (p *Plan) explainMissing(d *shard.Descriptor, need *voterNeed) string {
 	case len(replaced) > 0:
 		return "cannot replace " + itsVoters(replaced) + ": " + startNode
 	case len(silent) > 0 && p.paused:
-		return "no answer from " + nodesText(silent) + "; placement is paused and does not replace " + itsVoters(silent)
+		return "cannot reach " + nodesText(silent) + "; placement is paused and does not replace " + itsVoters(silent)
 	case len(silent) > 0:
 		var nodes []string
 		for _, r := range silent {
@@ -169,19 +169,19 @@ func (p *Plan) blockedText(silent shard.Replica) string {
 	return fmt.Sprintf("waiting for the voter on node %d, which %s", silent.Node, p.silenceText(silent.Node))
 }
 
-// silenceText returns text like "has been silent for 12s and will be declared dead after 5m", to
+// silenceText returns text like "has been unreachable for 12s and will be declared dead after 5m", to
 // follow the node's name.
 func (p *Plan) silenceText(id shard.NodeID) string {
 	n := p.node(id)
 	switch {
 	case n == nil || !n.dead && n.silence == 0:
-		return "does not answer"
+		return "is unreachable"
 	case n.dead:
 		return "is dead"
 	case p.deadAfter == 0:
-		return "has been silent for " + durationText(n.silence)
+		return "has been unreachable for " + durationText(n.silence)
 	}
-	return fmt.Sprintf("has been silent for %s and will be declared dead after %s", durationText(n.silence), durationText(p.deadAfter))
+	return fmt.Sprintf("has been unreachable for %s and will be declared dead after %s", durationText(n.silence), durationText(p.deadAfter))
 }
 
 // durationText returns d in whole seconds.
@@ -203,7 +203,7 @@ func (s *Shard) lagText(r shard.Replica) string {
 	progress := s.progress(r.ID)
 	switch {
 	case progress == nil || !progress.Active:
-		return fmt.Sprintf("the learner on node %d has not answered yet", r.Node)
+		return fmt.Sprintf("the learner on node %d has not responded yet", r.Node)
 	case progress.Snapshot || progress.Match == 0:
 		return fmt.Sprintf("the learner on node %d is receiving a snapshot", r.Node)
 	}

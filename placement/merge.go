@@ -237,7 +237,7 @@ func (p *Plan) whyNoCandidates(left, right *Shard) string {
 	case !m.Supported:
 		return ""
 	case !right.Descriptor.Mergeable:
-		return fmt.Sprintf("the border at \"%s\" is kept; `kiloraft shard merge` removes it, and `kiloraft shard unsplit` leaves that to placement",
+		return fmt.Sprintf("the boundary at \"%s\" is kept; remove it with `kiloraft shard merge`, or release it with `kiloraft shard unsplit`",
 			shard.AbbreviateKey(right.Descriptor.Span.Start))
 	case m.Size == 0:
 		return "not while the setting merge.size is 0"

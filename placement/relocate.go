@@ -74,7 +74,7 @@ func (p *Plan) checkLeaderChange(s *Shard) (RelocationState, string) {
 	case s.progress(r.ID) != nil && s.progress(r.ID).Quarantined:
 		return RelocationImpossible, fmt.Sprintf("the replica on node %d differs from others; see `kiloraft doctor`", leader)
 	case p.node(leader).slow:
-		return RelocationImpossible, fmt.Sprintf("node %d is slow, and leaders leave it", leader)
+		return RelocationImpossible, fmt.Sprintf("node %d is slow, so leaders are being moved off it", leader)
 	}
 	return RelocationRunning, ""
 }

@@ -49,7 +49,7 @@ func (p *Plan) ScatterRefusal(s *Shard) string {
 	need := p.voterNeed(s)
 	switch {
 	case s.Leader == 0 || !p.isLive(s.Leader):
-		return "it has no leader that answers"
+		return "it has no reachable leader"
 	case d.IsJoint() || voterCount(d) != len(d.Replicas):
 		return "its replicas are being changed"
 	case !need.none():
@@ -59,7 +59,7 @@ func (p *Plan) ScatterRefusal(s *Shard) string {
 	}
 	for _, r := range d.Replicas {
 		if !p.isLive(r.Node) {
-			return fmt.Sprintf("node %d, which has a voter of it, does not answer", r.Node)
+			return fmt.Sprintf("it has a voter on node %d, which is unreachable", r.Node)
 		}
 	}
 	hosts := slices.DeleteFunc(p.nodesOf(d.Replicas), func(n *nodeStats) bool { return !n.isCandidate() })

@@ -56,20 +56,20 @@ func (p *Processors) Limits(workerBusy float64) bool {
 func (p *Plan) loadSplit(s *Shard) (child *Relocation, whyNot string) {
 	n := p.node(s.Leader)
 	if n == nil || n.processors.Count == 0 {
-		return nil, "how busy the processors of its node are is not known, or not yet since the last split"
+		return nil, "its node's CPU usage is unknown, or has not been measured since the last split"
 	}
 	cpu := &n.processors
 	share := float64(s.leaderCost()) / float64(max(n.leaderCost, 1))
 	switch {
 	case !cpu.Limits(s.WorkerBusy):
-		return nil, fmt.Sprintf("it would not help, because %.0f %% of node %d's processor time is idle", 100*cpu.Idle/cpu.Count, n.id)
+		return nil, fmt.Sprintf("it would not help, because %.0f %% of node %d's CPU is idle", 100*cpu.Idle/cpu.Count, n.id)
 	case share < splitShareMin:
 		return nil, fmt.Sprintf("it has only %.0f %% of the load of node %d, whose leaders can move as they are", 100*share, n.id)
 	case !cpu.Bottleneck() && cpu.IdlestWorker <= targetWorkerMax:
 		return nil, ""
 	}
 	if child = p.childTarget(s, share*cpu.Used/2); child == nil {
-		return nil, fmt.Sprintf("node %d is busy, but no other node has enough idle processor time for half of the shard; start another node", n.id)
+		return nil, fmt.Sprintf("node %d is busy, but no other node has enough idle CPU for half of the shard; start another node", n.id)
 	}
 	return child, ""
 }

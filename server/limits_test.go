@@ -63,7 +63,7 @@ func TestOperatorsChangeLimits(t *testing.T) {
 		t.Errorf("a change returns %v", r)
 	}
 	succeed(x.admin.SplitShard(x.ctx, &pb.SplitShardRequest{Keys: [][]byte{[]byte("z")}}))
-	refused(`"c" is a border of prefix "b"`)(x.admin.MergeShards(x.ctx, &pb.MergeShardsRequest{Key: c}))
+	refused(`"c" is a boundary of prefix "b"`)(x.admin.MergeShards(x.ctx, &pb.MergeShardsRequest{Key: c}))
 	refused("`kiloraft limit remove a`")(x.admin.UnsplitShards(x.ctx, &pb.UnsplitShardsRequest{Keys: [][]byte{a}}))
 	succeed(x.admin.UnsplitShards(x.ctx, &pb.UnsplitShardsRequest{All: true}))
 	succeed(x.admin.RemoveLimit(x.ctx, &pb.RemoveLimitRequest{Prefix: a, DryRun: true}))

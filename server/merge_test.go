@@ -47,7 +47,7 @@ func TestOperatorsAndPlacementMerge(t *testing.T) {
 	succeed(x.admin.UnsplitShards(x.ctx, &pb.UnsplitShardsRequest{All: true, DryRun: true}))
 	succeed(x.admin.MergeShards(x.ctx, &pb.MergeShardsRequest{Key: []byte("b"), DryRun: true}))
 	_, err := x.admin.UnsplitShards(x.ctx, &pb.UnsplitShardsRequest{Keys: keys("c dd")})
-	refused(err, `key "dd" is no border`)
+	refused(err, `key "dd" is not a shard boundary`)
 	_, err = x.admin.MergeShards(x.ctx, &pb.MergeShardsRequest{})
 	refused(err, "is empty")
 	expect(" b c! d! e!")

@@ -61,7 +61,7 @@ func (x *operatedStandby) expectRefusing(state string, healthy bool) *pb.Standby
 	_, removeErr := x.admin.RemoveLimit(x.ctx, &pb.RemoveLimitRequest{Prefix: []byte("p")})
 	_, mergeErr := x.admin.MergeShards(x.ctx, &pb.MergeShardsRequest{Key: []byte("m")})
 	for i, err := range []error{setErr, removeErr, mergeErr} {
-		if err == nil || !strings.Contains(err.Error(), "use the cluster that serves") {
+		if err == nil || !strings.Contains(err.Error(), "use the active cluster") {
 			x.t.Errorf("%s, change %d: %v", state, i, err)
 		}
 	}

@@ -189,7 +189,7 @@ func (c *Catalog) ReadRoster(done func(Roster, error)) {
 func (c *Catalog) ChangeRoster(edit func(Roster) (Roster, error), done func(Roster, error)) {
 	changeRecord(c, "changing the members", RosterKey(), DecodeRoster, func(r Roster) ([]byte, error) {
 		if r == nil {
-			return nil, &shard.InvalidError{Field: "the cluster", Reason: "was not founded by `kiloraft etcd`"}
+			return nil, &shard.InvalidError{Field: "the cluster", Reason: "was not bootstrapped by `kiloraft etcd`"}
 		}
 		old := r.encode()
 		r, err := edit(r)

@@ -120,7 +120,7 @@ func (d *Driver) advanceRequest(op *runningOperation, p *placement.Plan, now tim
 		}
 	}
 	if now >= r.movedAt+mergeTimeout {
-		d.endOperation(op, catalog.OperationFailed, fmt.Sprintf("no progress for %v: %s; `kiloraft shard list` shows whether the border is still there", mergeTimeout, r.progress))
+		d.endOperation(op, catalog.OperationFailed, fmt.Sprintf("no progress for %v: %s; run `kiloraft shard list` to see whether the boundary still exists", mergeTimeout, r.progress))
 	}
 }
 

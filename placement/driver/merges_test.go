@@ -117,13 +117,13 @@ func TestWhatIsNotMerged(t *testing.T) {
 		return func(_ *cluster, d *Driver) { d.Tune(change) }
 	}
 	for says, prevent := range map[string]func(*cluster, *Driver){
-		`the border at "\x80" is kept`:       func(w *cluster, _ *Driver) { keepAll(w) },
+		`the boundary at "\x80" is kept`:       func(w *cluster, _ *Driver) { keepAll(w) },
 		"33.0 MiB, and the limit is 32.0":    func(w *cluster, _ *Driver) { w.shards[1].bytes, w.shards[2].bytes = 16<<20, 17<<20 },
 		"per second, and the limit is 250":   func(w *cluster, _ *Driver) { w.shards[2].load.Reads = 2000 },
 		"together their load counts as":      func(w *cluster, _ *Driver) { w.shards[2].load.ExtraReads = 2000 },
 		"shard 3 is being restored":          func(w *cluster, _ *Driver) { w.shards[2].restoring = true },
 		"once the upgrade is finalized":      func(w *cluster, _ *Driver) { w.mergeable = false },
-		"on node 3, which has been silent":   func(w *cluster, _ *Driver) { w.kill(3) },
+		"on node 3, which has been unreachable":   func(w *cluster, _ *Driver) { w.kill(3) },
 		"not while node 3 is draining":       func(w *cluster, _ *Driver) { w.setNodeState(3, shard.Draining) },
 		"moves to it resume at 20 % free":    func(w *cluster, _ *Driver) { w.disks = map[shard.NodeID][2]uint64{2: {100 << 30, 10 << 30}} },
 		"placement.rebalance is false":       tune(func(t *Tuning) { t.Rebalance = false }),
@@ -229,7 +229,7 @@ func TestRequestedMerge(t *testing.T) {
 		{name: "the left shard is moving", during: func(w *cluster, _ *Driver) { w.move(2, 2, 1) }},
 		{name: "all attempts are aborted", during: func(w *cluster, _ *Driver) { w.abort = func() error { return errAborted } },
 			fails: "6 attempts were aborted, and both shards are as they were; the last one: a transaction has not ended"},
-		{name: "a node dies", during: func(w *cluster, _ *Driver) { moving(w); w.kill(5) }, fails: "has a replica on node 5, which has been silent"},
+		{name: "a node dies", during: func(w *cluster, _ *Driver) { moving(w); w.kill(5) }, fails: "has a replica on node 5, which has been unreachable"},
 		{name: "the shards grow", during: func(w *cluster, _ *Driver) { moving(w); w.shards[2].bytes = 300 << 20 }, fails: "would be split again above 256 MiB"},
 		{name: "the target drains", during: func(w *cluster, _ *Driver) {
 			w.snapshotTime = 5 * time.Second

@@ -51,7 +51,7 @@ func startCluster(t *testing.T, shards int) *cluster {
 		if n.etcd = etcd; i == 0 {
 			c.run(t, "init", "--shards", strconv.Itoa(shards), "--timeout", "5m")
 		}
-		if _, err := n.Process().AwaitLog(patience, "the node serves", "console=http://"+n.Address+"/console/"); err != nil {
+		if _, err := n.Process().AwaitLog(patience, "serving requests", "console=http://"+n.Address+"/console/"); err != nil {
 			t.Fatalf("%v:\n%s", err, n.Tail(20))
 		}
 	}

@@ -25,8 +25,8 @@ func TestJoinsThatCannotSucceed(t *testing.T) {
 		flags []string
 		log   string
 	}{
-		"nothing listens at the address":               {[]string{"--join", freePorts(t, 1)[0]}, "an answer from"},
-		"another program listens at the address":       {[]string{"--join", startMailServer(t)}, "an answer from"},
+		"nothing listens at the address":               {[]string{"--join", freePorts(t, 1)[0]}, "a response from"},
+		"another program listens at the address":       {[]string{"--join", startMailServer(t)}, "a response from"},
 		"the advertised address leads nowhere":         {[]string{"--join", c.Nodes[0].Address, "--advertise", freePorts(t, 1)[0]}, "does not reach the new node"},
 		"the advertised address leads to another node": {[]string{"--join", c.Nodes[0].Address, "--advertise", other.Nodes[0].Address}, "reaches another process"},
 	} {
@@ -66,7 +66,7 @@ func TestInitCreatesOneCluster(t *testing.T) {
 	alone := newProcess(t, "alone", filepath.Join(c.Dir, "alone"), freePorts(t, 2), "--insecure", "--join", freePorts(t, 1)[0])
 	alone.start()
 	defer alone.Kill()
-	alone.waitLog("an answer from")
+	alone.waitLog("a response from")
 	expectFailure(t, run(t, "", "init", "--endpoints", alone.Address), 1, "may have a cluster")
 }
 
@@ -101,7 +101,7 @@ func TestOneCommandLineForAllNodes(t *testing.T) {
 		c.Nodes = append(c.Nodes, newProcess(t, name, filepath.Join(c.Dir, fmt.Sprintf("store%d", i+1)), ports[2*i:], "--insecure", "--join", join))
 	}
 	c.Nodes[2].start()
-	c.Nodes[2].waitLog("an answer from")
+	c.Nodes[2].waitLog("a response from")
 	c.Nodes[0].start()
 	c.Nodes[1].start()
 	c.waitHealthy()

@@ -40,7 +40,7 @@ func TestRollingRestart(t *testing.T) {
 	for _, p := range c.Nodes {
 		p.waitReady()
 		p.signal(syscall.SIGTERM)
-		p.waitLog("leading no shard any more")
+		p.waitLog("no longer leads any shard")
 		p.start()
 		p.waitReady()
 		c.waitHealthy()

@@ -113,7 +113,7 @@ func TestSystemdStopsWaitingForAStalledMember(t *testing.T) {
 	a, startA := newMember(t, "a")
 	b, startB := newMember(t, "b")
 	c.awaitStart(a, func() { startA() })
-	a.waitLog("commands reach this member")
+	a.waitLog("commands can connect to this member")
 	reach := regexp.MustCompile(`"kiloraft status ([^"]+)`).FindStringSubmatch(readFile(t, a.LogFile))[1]
 	c.mustRun(nil, strings.Fields("placement pause "+reach)...)
 	c.mustPost("http://"+a.HTTP+"/v3/cluster/member/add", `{"peerURLs":["http://`+b.Address+`"]}`)

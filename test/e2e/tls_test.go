@@ -199,7 +199,7 @@ func TestCertificatesReload(t *testing.T) {
 	expectFailure(t, c.as("ops", "status"), 1, "denied", "it is not signed by an authority that the node trusts")
 	// A node whose new certificate is invalid goes on with the old one.
 	writeFile(t, filepath.Join(c.nodeCerts(1), "node.crt"), "junk")
-	c.connectUntilLogged("new certificates are not valid", 1, c.Nodes[0])
+	c.connectUntilLogged("new certificates are invalid", 1, c.Nodes[0])
 	if o := c.as("app", "kv", "get", "k"); o.Code != 0 || !strings.Contains(o.Stdout, "v") {
 		t.Errorf("with the new certificates: exit code %d: %s", o.Code, o.Stderr)
 	}

@@ -29,7 +29,7 @@ func TestScatterChoosesValidNodes(t *testing.T) {
 		t.Fatalf("%v", err)
 	}
 	v = newView(5, nil, []uint64{3}, 1, 2, 3)
-	if _, _, err := v.scatter(2, second); err == nil || !strings.Contains(err.Error(), "shard 2 cannot be scattered now: node 3, which has a voter of it, does not answer") {
+	if _, _, err := v.scatter(2, second); err == nil || !strings.Contains(err.Error(), "shard 2 cannot be scattered now: it has a voter on node 3, which is unreachable") {
 		t.Fatalf("%v", err)
 	}
 	if r, spots, err := v.scatter(0, second); err != nil || len(spots) != 0 || len(r.Refused) != 1 {

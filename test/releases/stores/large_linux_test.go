@@ -36,7 +36,7 @@ func TestLargeStore(t *testing.T) {
 				t.Fatalf("%v: %s", err, out)
 			}
 			p := startNode(t, today, store)
-			p.AwaitLog("the store of format 1 is kept")
+			p.AwaitLog("keeping the format 1 store")
 			p.Kill()
 			usage := p.State().SysUsage().(*syscall.Rusage)
 			versions := strings.TrimSpace(string(out))

@@ -26,7 +26,7 @@ func TestHalfDoneUpgrade(t *testing.T) {
 		c.Nodes[1].Restart(today)
 		c.awaitVersion("mixed", old.Version)
 		for _, n := range []*node{first, last} { // an old node passes on what it does not know
-			c.through(n).expectAdvice("warning", "an upgrade is half done", "restart node 3 with the new binary", "`kiloraft upgrade finalize`")
+			c.through(n).expectAdvice("warning", "an upgrade is in progress", "restart node 3 with the new binary", "`kiloraft upgrade finalize`")
 			needed := newVersion
 			if n == last && old.Version > clusterversion.V1 { // it answers itself, and does not know the later release
 				needed = fmt.Sprint(uint32(clusterversion.Newest))

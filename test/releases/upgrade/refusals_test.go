@@ -83,7 +83,7 @@ func expectOldBinaryIsolated(others *cluster, image *node, old earlier) {
 	}
 	image.Start(old.binary).Process().AwaitLog(tooOld(old)...)
 	releasetest.Eventually(t, func() error {
-		return releasetest.Lacks(others.Run("status", "-o", "json").Stdout, append(tooOld(old), "node 3 is refused")...)
+		return releasetest.Lacks(others.Run("status", "-o", "json").Stdout, append(tooOld(old), "node 3 is rejected")...)
 	})
 	others.MustRun(nil, "kv", "put", "other key", "beside the image")
 	if _, err := image.Get("/readyz"); err == nil {

@@ -124,7 +124,7 @@ func TestBundleWithoutAMajority(t *testing.T) {
 		return err
 	})
 	files, missing := collect(t, c, "--cpu-profile", "0s", "--timeout", "8s")
-	if !strings.Contains(files["findings.txt"], "not answering at "+c.Endpoints[2]) || files["node-1/heap.pprof"] == "" {
+	if !strings.Contains(files["findings.txt"], "unreachable at "+c.Endpoints[2]) || files["node-1/heap.pprof"] == "" {
 		t.Errorf("missing: %q, findings:\n%s", missing, files["findings.txt"])
 	}
 	for _, name := range []string{"node-2/: ", "node-3/: ", "settings.json: "} {
