@@ -21,7 +21,7 @@ import (
 
 // This file finds out whether the standby will admit the source's clients.
 
-var errNotReached = errors.New("the node is not reached")
+var errNotReached = errors.New("the node is unreachable")
 
 func hasClientPort(n *kiloraftpb.NodeInfo) bool { return len(n.EtcdUrls) > 0 }
 
@@ -29,7 +29,7 @@ func hasClientPort(n *kiloraftpb.NodeInfo) bool { return len(n.EtcdUrls) > 0 }
 func (c *Cluster) checkClients(ctx context.Context, standby []*kiloraftpb.NodeInfo, say func(string)) error {
 	list, err := c.nodes.ListNodes(ctx, &kiloraftpb.ListNodesRequest{})
 	if slices.ContainsFunc(list.GetNodes(), hasClientPort) && !slices.ContainsFunc(standby, hasClientPort) {
-		say("warning: the source has a port for etcd's clients, and the standby has none; see --listen-client-urls")
+		say("warning: the source has an etcd client port, but the standby does not; see --listen-client-urls")
 	}
 	return err
 }
@@ -44,12 +44,12 @@ func (e *etcd) checkClients(ctx context.Context, standby []*kiloraftpb.NodeInfo,
 		}
 		switch err := e.callNode(ctx, n); {
 		case errors.Is(err, errNotReached):
-			say(fmt.Sprintf("warning: node %d of the standby is out of reach, so check yourself that it admits "+
-				"etcd's clients", n.Id))
+			say(fmt.Sprintf("warning: node %d of the standby is unreachable; check manually that it accepts "+
+				"etcd clients", n.Id))
 		case err != nil:
-			return fmt.Errorf("node %d of the standby would refuse etcd's clients: %w; start the nodes with etcd's "+
-				"--listen-client-urls and its flags for TLS, and with --allow-anonymous if etcd admits everyone; "+
-				"or give --skip-client-check if the clients will not connect as --from does", n.Id, err)
+			return fmt.Errorf("node %d of the standby would reject etcd clients: %w; start the nodes with etcd's "+
+				"--listen-client-urls and TLS flags, and add --allow-anonymous if etcd accepts any client. "+
+				"If clients will not use the --from-* credentials, pass --skip-client-check", n.Id, err)
 		}
 	}
 	return nil
@@ -106,7 +106,7 @@ func (e *etcd) callAsClient(ctx context.Context, target endpoint) error {
 			return nil
 		}
 	}
-	return errors.New("it does not admit this caller")
+	return errors.New("it rejects these credentials")
 }
 
 // forAnyName returns a configuration that verifies only the server's authority. Clients may know the standby by the

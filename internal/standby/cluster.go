@@ -81,7 +81,7 @@ func (c *Cluster) describe(ctx context.Context, standby *pb.Status) (*pb.Source,
 	case fence.GetStandby() == standby.Id && (replays || standby.Record.Attempt == 0):
 		return nil, errFenceLeft
 	case replays:
-		return nil, errors.New("the source is a standby itself; --from names the cluster that serves")
+		return nil, errors.New("the source is itself a standby; set --from to the cluster that is serving clients")
 	case fence != nil && fence.Standby != standby.Id:
 		return nil, fmt.Errorf("the source is fenced for the standby %s; finish or cancel that promotion", fence.Standby)
 	case s.ClusterVersion > standby.ClusterVersion:

@@ -48,7 +48,7 @@ func (c *collector) run(ctx context.Context) error {
 			c.reach(0)
 		case <-ticker.C:
 			if len(c.questions) > 0 && time.Since(heard) > watchSilenceMax {
-				return fmt.Errorf("the source's watch is silent after revision %d", c.reached.Revision)
+				return fmt.Errorf("the watch on the source stalled after revision %d", c.reached.Revision)
 			}
 			c.offer()
 		case <-ctx.Done():

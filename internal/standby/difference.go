@@ -98,7 +98,7 @@ func (d *difference) run(ctx context.Context) (seal *pb.Checkpoint, err error) {
 	})
 	if d.status().Record.Attempt == 0 {
 		renew := func() error { return d.history.renew(ctx, d.status()) }
-		tasks.Go(func() error { return d.poll(ctx, "hold the history", pollInterval, hold) })
+		tasks.Go(func() error { return d.poll(ctx, "retain history on the source", pollInterval, hold) })
 		tasks.Go(func() error { return d.poll(ctx, "check the source", checkInterval, renew) })
 	}
 	if d.copying { // or the records of ended leases would pile up
@@ -297,7 +297,7 @@ func (f *eventFeed) next(ctx context.Context, limit shard.Revision) (e events, e
 		select {
 		case e = <-f.batches:
 		case <-time.After(watchSilenceMax):
-			return e, fmt.Errorf("the source's watch is silent before revision %d", limit)
+			return e, fmt.Errorf("the watch on the source stalled before revision %d", limit)
 		case <-ctx.Done():
 			return e, ctx.Err()
 		}

@@ -130,7 +130,7 @@ func (s *site) finish(source *churning, process func() *history) {
 			if got, want := s.rowsBelow(c.Cursor, at), source.rowsBelow(c.Cursor, at); got != want {
 				s.t.Fatalf("%v: got\n%swant\n%s", c, got, want)
 			}
-			s.refuses(AcceptLoss(s.ctx, s.from(nil), 0, nil), "no whole copy")
+			s.refuses(AcceptLoss(s.ctx, s.from(nil), 0, nil), "initial copy")
 		}
 		if err == nil {
 			return
@@ -223,7 +223,7 @@ func TestCopyDoesNotResumeFromASourceThatWentBack(t *testing.T) {
 		t.Fatal("the copy has not taken the delete")
 	}
 	goBack()
-	b.refuses(b.attempt(newHistory(b.from(a), a)), "other keys at revision")
+	b.refuses(b.attempt(newHistory(b.from(a), a)), "different keys at revision")
 	b.session(compacted{a, a.put("later", "")}) // it records the new processes, and then dies
 	b.refuses(b.attempt(newHistory(b.from(a), a)), "deleted differed at revision")
 }

@@ -88,7 +88,7 @@ func (e *etcd) checkCluster(h *etcdpb.ResponseHeader) error {
 func (e *etcd) id(ctx context.Context) (string, error) {
 	h, err := e.readHeader(ctx, e.Reader)
 	if etcdimport.IsDenied(err) {
-		err = fmt.Errorf("%w; --from-user names a user with the role root", err)
+		err = fmt.Errorf("%w; set --from-user to a user with the root role", err)
 	}
 	return fmt.Sprintf("etcd cluster %x", h.GetClusterId()), err
 }

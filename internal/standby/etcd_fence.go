@@ -46,8 +46,9 @@ func (e *etcd) ownAlarms(ctx context.Context, f *pb.Fence) ([]uint64, error) {
 	ids, err := e.alarm(ctx, etcdpb.AlarmRequest_GET, 0)
 	for _, id := range ids {
 		if !isOwnAlarm(id, f) {
-			return nil, &shard.InvalidError{Field: "etcd", Reason: fmt.Sprintf("has the alarm CORRUPT for %x; if that is "+
-				"a member, repair it; if not, finish or cancel the promotion of another standby", id)}
+			return nil, &shard.InvalidError{Field: "etcd",
+				Reason: fmt.Sprintf("has a CORRUPT alarm for %x; if that is "+
+					"a member, repair it; otherwise finish or cancel the promotion of the other standby", id)}
 		}
 	}
 	return ids, err
@@ -96,7 +97,7 @@ func (e *etcd) silence(ctx context.Context, h handover) error {
 	if err := h.drained(); err != nil {
 		return err
 	}
-	h.say("Stop and disable all members of etcd now. " + e.stopAdvice(h))
+	h.say("Stop and disable all etcd members now. " + e.stopAdvice(h))
 	guard := func(check func() error) { // any other error is expected of an etcd that stops
 		tasks.Go(func() error {
 			for ; ctx.Err() == nil; _ = retry.Sleep(ctx, questionInterval) {

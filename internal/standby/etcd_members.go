@@ -39,7 +39,7 @@ func (e *etcd) checkHandover(ctx context.Context) error {
 		cfg.Endpoints = []string{endpoint}
 		r, err := etcdimport.Open(ctx, cfg)
 		if err != nil {
-			return fmt.Errorf("%w; a promotion needs all members: start this one, or remove it from etcd", err)
+			return fmt.Errorf("%w; a promotion requires all members: start this one, or remove it from etcd", err)
 		}
 		m := &member{Reader: r, endpoint: endpoint}
 		e.members = append(e.members, m)
@@ -56,7 +56,7 @@ func (e *etcd) checkHandover(ctx context.Context) error {
 			r.advertised = e.chooseURL(ctx, m, parseEndpoint(r.endpoint))
 		}
 		if !m.IsLearner && reached[m.ID] == nil {
-			return fmt.Errorf("--from lacks etcd's member %q at %q; list each member, and no load balancer",
+			return fmt.Errorf("--from does not include etcd member %q at %q; list every member, not a load balancer",
 				m.Name, strings.Join(m.ClientURLs, ","))
 		}
 	}

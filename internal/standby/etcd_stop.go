@@ -30,27 +30,28 @@ const (
 
 // warnOfUnconfirmedStop says before the fence where this command's own judgement may fail.
 func (e *etcd) warnOfUnconfirmedStop(say func(string)) {
-	say("warning: the fence fails etcd's /health. If a liveness probe then restarts etcd, that passes for your stop, " +
-		"and both clusters serve. Switch such a probe off, or give --await-confirmation.")
+	say("warning: etcd's /health check fails while etcd is fenced. If a liveness probe then restarts etcd, " +
+		"this command mistakes the restart for a shutdown, and both clusters will serve clients. " +
+		"Disable the probe, or pass --await-confirmation.")
 	for _, m := range e.members {
 		if m.advertised == nil {
-			say("warning: this command cannot see " + m.endpoint + " stop, because it reaches that member at no URL " +
-				"that it advertises. You will have to confirm the stop with --source-stopped.")
+			say("warning: this command cannot see whether " + m.endpoint + " has stopped, because none of its " +
+				"advertised URLs is reachable. After you stop it, confirm with --source-stopped.")
 		}
 	}
 }
 
 func (e *etcd) stopAdvice(h handover) string {
 	if h.awaitConfirmation != nil {
-		return "The standby serves once you have confirmed that."
+		return "The standby will start serving after you confirm."
 	}
 	for _, m := range e.members {
 		if m.advertised == nil {
-			return "Then run this command with --source-stopped beside this one."
+			return "Then leave this command running, and run it again with --source-stopped in another shell."
 		}
 	}
-	return "The standby serves as soon as they refuse connections.\n" +
-		"If their machines or addresses vanish instead, run this command with --source-stopped beside this one."
+	return "The standby will start serving as soon as they all refuse connections.\n" +
+		"If their machines become unreachable instead, run this command with --source-stopped in another shell."
 }
 
 // awaitStopped returns when one round finds all members stopped. A supervisor may start one again meanwhile.
@@ -69,8 +70,8 @@ func (e *etcd) awaitStopped(ctx context.Context, h handover, confirmation *atomi
 		case len(running) == 0:
 			return ctx.Err() // after a cancellation all calls fail
 		case time.Since(reminded) > reminderInterval:
-			h.say("Nothing takes writes, and etcd at " + strings.Join(running, ",") + " may still run. " +
-				"If it does not, run this command with --source-stopped beside this one.")
+			h.say("Neither cluster is accepting writes: etcd at " + strings.Join(running, ",") + " may still be " +
+				"running. If it has stopped, run this command with --source-stopped in another shell.")
 			reminded = time.Now()
 		}
 		if err := retry.Sleep(ctx, stopPollInterval); err != nil {

@@ -79,8 +79,9 @@ func (s *session) followEvents(ctx context.Context, done func() bool) error {
 	if s.status().Record.Attempt == 0 { // a promotion does these itself
 		poll("copy the leases", pollInterval, func() error { return s.leases.sync(ctx, rereadNone) })
 		poll("copy users and limits", pollInterval, func() error { return s.syncAccess(ctx, accessAgeMax) })
-		poll("hold the history", pollInterval, func() error { return s.source.hold(ctx, s.status().Id, s.position()) })
-		poll("follow the compaction", checkInterval, func() error { return s.followCompaction(ctx) })
+		poll("retain history on the source",
+			pollInterval, func() error { return s.source.hold(ctx, s.status().Id, s.position()) })
+		poll("apply the source's compaction", checkInterval, func() error { return s.followCompaction(ctx) })
 		poll("check the source", checkInterval, func() error { return s.history.renew(ctx, s.status()) })
 	}
 	if err := tasks.Wait(); err != errReached {
@@ -114,7 +115,7 @@ func (s *session) poll(ctx context.Context, task string, interval time.Duration,
 		case err == nil:
 			setFailing(0)
 		case ctx.Err() == nil && !errors.Is(err, shard.ErrConflict):
-			s.cfg.Log.Warn("cannot "+task+"; trying again", "error", err)
+			s.cfg.Log.Warn("cannot "+task+"; retrying", "error", err)
 			setFailing(1)
 			pause = pollInterval
 		}

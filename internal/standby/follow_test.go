@@ -55,8 +55,8 @@ func TestCopyResumesAtALaterRevision(t *testing.T) {
 	a.put("\x00gone", "")
 	cfg := b.crashing(a, 4, pb.Standby_Advance_FullMethodName) // the attachment, two holds, one piece
 	b.refuses(runSession(b.ctx, newHistory(cfg, must(cfg.Connect(b.ctx)))), "crashed")
-	b.refuses(Promote(b.ctx, b.from(a)), "no whole copy")
-	b.refuses(AcceptLoss(b.ctx, b.from(nil), 0, nil), "no whole copy")
+	b.refuses(Promote(b.ctx, b.from(a)), "initial copy")
+	b.refuses(AcceptLoss(b.ctx, b.from(nil), 0, nil), "initial copy")
 	must(a.keys.Delete(a.ctx, []byte("\x00gone")))
 	b.catchUp(compacted{a, a.put("\x00f", "changed")})
 	b.expectSame(a)
@@ -145,11 +145,11 @@ func TestRefusesAnotherHistory(t *testing.T) {
 		}
 		return s.follow(b.ctx, func() bool { return true })
 	}
-	b.refuses(follow(other), "and the standby follows")
+	b.refuses(follow(other), "but the standby is following")
 	b.refuses(follow(impostor{other, a}), "it is at revision")
 	for i := 0; other.put(fmt.Sprint("b", i), "") <= position; i++ {
 	}
-	b.refuses(follow(impostor{other, a}), "other keys at revision")
+	b.refuses(follow(impostor{other, a}), "different keys at revision")
 	v := must(Verify(b.ctx, b.from(impostor{other, a})))
 	if v.Differing != v.Keys || v.Keys < 3 || v.Differences[0].Key != "a" || !v.SameUsers {
 		t.Errorf("verdict %+v", v)
@@ -157,8 +157,8 @@ func TestRefusesAnotherHistory(t *testing.T) {
 	b.refuses(follow(impostor{compacted{other, other.put("c", "")}, a}), "differed at revision")
 	b.expectSame(a)
 
-	b.refuses(Run(b.ctx, other.from(a)), "is no standby")
-	b.refuses(follow(b), "is a standby itself")
+	b.refuses(Run(b.ctx, other.from(a)), "is not a standby")
+	b.refuses(follow(b), "is itself a standby")
 }
 
 func TestKeysOfAnEndedLeaseGoAfterALoss(t *testing.T) {

@@ -78,9 +78,9 @@ func (h *history) compareIfRestarted(ctx context.Context, status *pb.Status, now
 	case err != nil:
 		return err
 	case rewound:
-		return h.compare(ctx, status, "its raft log is too short for its revision, as after a restore")
+		return h.compare(ctx, status, "its Raft log is too short for its revision, which suggests a restore")
 	case status.Record.Stopped != "":
-		return h.compare(ctx, status, "the standby has refused it before")
+		return h.compare(ctx, status, "the standby has rejected it before")
 	case !running:
 		return h.compare(ctx, status, "")
 	}
@@ -227,7 +227,7 @@ func (h *history) checkWitness(ctx context.Context, status *pb.Status) error {
 		case err != nil:
 			return err
 		case !sameRow(theirs, ours) && (isCopied(theirs) || isCopied(ours)):
-			return otherHistoryf("it has other keys at revision %d", at)
+			return otherHistoryf("it has different keys at revision %d", at)
 		}
 	}
 	return nil
@@ -237,14 +237,14 @@ func (h *history) checkWitness(ctx context.Context, status *pb.Status) error {
 func newestRevision(ctx context.Context, source Source, position shard.Revision) (shard.Revision, error) {
 	newest, err := source.revision(ctx)
 	if err == nil && newest < position {
-		err = otherHistoryf("it is at revision %d, and the standby at %d", newest, position)
+		err = otherHistoryf("it is at revision %d, but the standby is at %d", newest, position)
 	}
 	return newest, err
 }
 
 func checkID(status *pb.Status, id string) error {
 	if recorded := status.Record.Source; recorded != nil && recorded.Id != id {
-		return otherHistoryf("it is %s, and the standby follows %s", id, recorded.Id)
+		return otherHistoryf("it is %s, but the standby is following %s", id, recorded.Id)
 	}
 	return nil
 }
@@ -261,7 +261,7 @@ func checkSource(ctx context.Context, standby *Cluster, source Source, status *p
 	own, err := standby.recoveries(ctx)
 	found.Recoveries = append(found.Recoveries, own...)
 	if hasNewRecovery(status, found.Recoveries) {
-		return nil, otherHistoryf("a shard of one of the two was recovered, and may have lost writes")
+		return nil, otherHistoryf("a shard in one of the two clusters was recovered and may have lost writes")
 	}
 	return found, err
 }

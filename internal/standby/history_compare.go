@@ -16,7 +16,7 @@ import (
 )
 
 // errDoubt: following might erase the only copy of some writes. Config.TrustedPosition overrides it.
-var errDoubt = errors.New("the source may have gone back in time")
+var errDoubt = errors.New("the source may have been rolled back")
 
 func isRefusal(err error) bool { return errors.Is(err, ErrOtherHistory) || errors.Is(err, errDoubt) }
 
@@ -25,7 +25,7 @@ func (h *history) doubtf(position shard.Revision, format string, args ...any) er
 	if position == h.cfg.TrustedPosition {
 		return nil
 	}
-	overwrite := fmt.Sprintf("`kiloraft standby run --trust-source-at %d` overwrites the standby", position)
+	overwrite := fmt.Sprintf("overwrite the standby with `kiloraft standby run --trust-source-at %d`", position)
 	return refusalf(errDoubt, overwrite, format, args...)
 }
 
@@ -75,7 +75,7 @@ func (h *history) compareWithNewest(ctx context.Context, status *pb.Status, susp
 		})
 	})
 	if suspicion == "" && lacked.CreateRevision > shared {
-		suspicion = "nothing shows that it ever had the key " + shard.AbbreviateKey(lacked.Key)
+		suspicion = "there is no evidence that it ever had the key " + shard.AbbreviateKey(lacked.Key)
 	}
 	if err != nil || suspicion == "" {
 		return err
@@ -109,7 +109,7 @@ func (h *history) compareAccess(ctx context.Context, status *pb.Status) error {
 	for _, limit := range ours.Limits {
 		same := func(l *kiloraftpb.Limit) bool { return bytes.Equal(l.Prefix, limit.Prefix) && l.User == limit.User }
 		if !theirs.KeepLimits && !slices.ContainsFunc(theirs.Limits, same) {
-			return h.doubtf(position, "it lacks a limit that the standby has")
+			return h.doubtf(position, "it is missing a limit that the standby has")
 		}
 	}
 	users, err := newPolicies(h.source, status.Record, theirs, ours)
@@ -121,7 +121,7 @@ func (h *history) compareAccess(ctx context.Context, status *pb.Status) error {
 			return err
 		}
 	}
-	return h.doubtf(position, "its users and roles differ from the standby's, and are not newer")
+	return h.doubtf(position, "its users and roles are older than the standby's, or have diverged from them")
 }
 
 func differedAt(theirs, ours shard.Row, at shard.Revision) error {

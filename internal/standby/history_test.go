@@ -202,7 +202,7 @@ func TestStopsBeforeItErasesALimit(t *testing.T) {
 	ctx, cancel := context.WithTimeout(b.ctx, time.Minute)
 	defer cancel()
 	b.refuses(h.reconnect(ctx, must(b.Status(ctx)), errCrashed), "crashed")
-	b.refuses(runSession(ctx, h), "lacks a limit")
+	b.refuses(runSession(ctx, h), "is missing a limit")
 }
 
 func TestKeptRunning(t *testing.T) {

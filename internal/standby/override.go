@@ -36,7 +36,7 @@ func Cancel(ctx context.Context, cfg Config) error {
 		err = source.lift(ctx, &pb.Fence{Standby: status.Id, Attempt: p.status.Record.Sequence})
 	}
 	if err != nil {
-		return fmt.Errorf("%w; the source may still be fenced: run the promotion with --cancel", err)
+		return fmt.Errorf("%w; the source may still be fenced: run `kiloraft standby promote --cancel` again", err)
 	}
 	return nil
 }
@@ -48,18 +48,19 @@ func PromoteStopped(ctx context.Context, cfg Config) error {
 		return err
 	}
 	if status.Record.State != pb.State_DRAINED {
-		return fmt.Errorf("the standby is %s, not drained, so it may lack writes; promote it while the source runs, "+
-			"or with --accept-loss", keeper.StateName(status.Record))
+		return fmt.Errorf("the standby is %s, not drained, so it may be missing writes; "+
+			"promote it while the source is running, or pass --accept-loss", keeper.StateName(status.Record))
 	}
 	short, cancel := context.WithTimeout(ctx, memberTimeout)
 	defer cancel()
 	switch source, err := cfg.Connect(short); {
 	case etcdimport.IsDenied(err) || retry.IsFinal(err):
-		return fmt.Errorf("%w; the source may still run", err)
+		return fmt.Errorf("%w; the source may still be running", err)
 	case err == nil:
 		defer source.Close()
 		if id, _ := source.id(short); id != status.Id { // else its address was moved to the standby
-			return errors.New("the source still answers; stop all of it, or leave --source-stopped out")
+			return errors.New("the source is still responding; stop the entire source cluster, " +
+				"or omit --source-stopped")
 		}
 	}
 	if err := ctx.Err(); err != nil {
@@ -81,7 +82,7 @@ func AcceptLoss(ctx context.Context, cfg Config, least shard.Revision, confirm f
 		return err
 	}
 	if hasNewRecovery(status, recoveries) {
-		cfg.Say("warning: a shard of the standby was recovered, so it may also lack writes below the position")
+		cfg.Say("warning: a shard of the standby was recovered, so writes before its position may also be missing")
 	}
 	if err := confirm(status); err != nil {
 		return err

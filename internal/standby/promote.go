@@ -90,7 +90,8 @@ func (p *promotion) drain(ctx context.Context) (err error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	deadline := time.AfterFunc(catchUpTimeout, func() {
-		fail(errors.New("the standby does not catch up in time; let `kiloraft standby run` bring its lag below 5s"))
+		fail(errors.New("the standby did not catch up in time; " +
+			"wait for `kiloraft standby run` to bring the lag below 5s"))
 	})
 	defer deadline.Stop()
 	defer func() { err = cmp.Or(context.Cause(ctx), err) }()
@@ -187,7 +188,7 @@ func (p *promotion) abandon(ctx context.Context, cause error) error {
 	switch {
 	case errors.Is(err, ErrPromoted):
 		if _, err := p.cfg.Standby.settled(ctx); err != nil {
-			return fmt.Errorf("%w; the promotion is decided, and ends once every shard has a leader", err)
+			return fmt.Errorf("%w; the promotion is committed and will complete once every shard has a leader", err)
 		}
 		return nil
 	case err != nil:
@@ -205,18 +206,19 @@ func (p *promotion) abandon(ctx context.Context, cause error) error {
 		return p.advise(cause)
 	}
 	if err := Cancel(ctx, p.cfg); err != nil {
-		return fmt.Errorf("%v; cancelling has failed: %w", cause, err)
+		return fmt.Errorf("%v; failed to cancel the promotion: %w", cause, err)
 	}
-	return fmt.Errorf("%v; the promotion is cancelled, and its fence is lifted", cause)
+	return fmt.Errorf("%v; cancelled the promotion and lifted the fence on the source", cause)
 }
 
 func (p *promotion) advise(err error) error {
 	switch p.status.Record.State {
 	case pb.State_DRAINED:
-		return fmt.Errorf("%v; the standby has all writes up to the fence: run the promotion again, or with --cancel; "+
-			"if the whole source is stopped, and nobody has disarmed etcd's alarm, give --source-stopped", err)
+		return fmt.Errorf("%v; the standby has all writes up to the fence: run the command again to resume, "+
+			"or pass --cancel. If the entire source is stopped and etcd's alarm was never disarmed, "+
+			"pass --source-stopped", err)
 	case pb.State_DRAINING:
-		return fmt.Errorf("%v; the source may be fenced: run the promotion again, or with --cancel", err)
+		return fmt.Errorf("%v; the source may be fenced: run the command again to resume, or pass --cancel", err)
 	}
 	return fmt.Errorf("%w; nothing was changed", err)
 }

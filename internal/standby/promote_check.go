@@ -19,7 +19,7 @@ func CheckPromotion(ctx context.Context, cfg Config) error {
 	}
 	p.source.Close()
 	if lag, _ := keeper.Lag(p.status); lag >= lagMax {
-		cfg.Say("warning: the lag is above 5s; a promotion gives the standby one minute to catch up")
+		cfg.Say("warning: the lag is above 5s; a promotion waits up to one minute for the standby to catch up")
 	}
 	return nil
 }
@@ -92,7 +92,7 @@ func compareCounts(ctx context.Context, standby *Cluster, source Source, at shar
 	theirs, sourceErr := source.count(ctx, at)
 	ours, err := standby.count(ctx, at)
 	if err = cmp.Or(err, sourceErr); err == nil && theirs != ours {
-		return fmt.Errorf("the source has %d keys, and the standby %d; see `kiloraft standby verify`", theirs, ours)
+		return fmt.Errorf("the source has %d keys, but the standby has %d; run `kiloraft standby verify`", theirs, ours)
 	}
 	return err
 }

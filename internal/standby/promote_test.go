@@ -61,8 +61,8 @@ func TestPromotionIsCancelledAfterEachStep(t *testing.T) {
 		b.refuses(Promote(b.ctx, b.crashing(a, steps, pb.Standby_Switch_FullMethodName)), "crashed")
 		b.refuses(Cancel(b.ctx, b.crashing(a, 1, pb.Standby_Switch_FullMethodName)), "--cancel")
 		if steps > 1 {
-			b.refuses(runSession(b.ctx, newHistory(b.from(a), a)), "still stopped by a promotion")
-			a.refuses(Cancel(a.ctx, a.from(b)), "names the source")
+			b.refuses(runSession(b.ctx, newHistory(b.from(a), a)), "still fenced by a promotion")
+			a.refuses(Cancel(a.ctx, a.from(b)), "points to the source")
 		}
 		lost := b.from(nil)
 		lost.Connect = func(context.Context) (Source, error) { return nil, errCrashed }
@@ -93,7 +93,7 @@ func TestOnlyOneStandbyFencesASource(t *testing.T) {
 	if err == nil {
 		t.Fatal("a fenced source changes its roles")
 	}
-	b.refuses(PromoteStopped(b.ctx, b.from(a)), "still answers")
+	b.refuses(PromoteStopped(b.ctx, b.from(a)), "still responding")
 }
 
 func TestPromotionUnderLoadLosesNothing(t *testing.T) {
@@ -211,7 +211,7 @@ func TestPromotionOutlastsItsOwnRepeatedCalls(t *testing.T) {
 func TestCheckOfAPromotionChangesNothing(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
-	b.refuses(CheckPromotion(b.ctx, b.from(a)), "no whole copy")
+	b.refuses(CheckPromotion(b.ctx, b.from(a)), "initial copy")
 	b.catchUp(a)
 	a.put("k", "")
 	before := must(b.Status(b.ctx)).Record.Version

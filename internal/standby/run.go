@@ -27,10 +27,11 @@ const (
 var ErrPromoted = errors.New("the standby has been promoted, and serves")
 
 var (
-	errPromoting = errors.New("a promotion is under way; if its command has ended, run it again, or with --cancel")
-	errFenceLeft = errors.New("the source is still stopped by a promotion; run `kiloraft standby promote --cancel`")
-	errHandsOver = errors.New("--endpoints names the source of a promotion; name its standby, " +
-		"or if that is lost, let this cluster serve again by `kiloraft standby promote --accept-loss`")
+	errPromoting = errors.New("a promotion is in progress; if `kiloraft standby promote` has exited, " +
+		"run it again to resume, or pass --cancel")
+	errFenceLeft = errors.New("the source is still fenced by a promotion; run `kiloraft standby promote --cancel`")
+	errHandsOver = errors.New("--endpoints points to the source of a promotion; set it to the standby. " +
+		"If the standby is lost, return this cluster to service with `kiloraft standby promote --accept-loss`")
 )
 
 // readStandby returns the settled record of a standby.
@@ -48,14 +49,14 @@ func (c *Cluster) asStandby(s *pb.Status, err error) (*pb.Status, error) {
 		return s, ErrPromoted
 	}
 	return s, &shard.InvalidError{Field: c.name,
-		Reason: "is no standby; --endpoints names a cluster that was created by `kiloraft init --standby`"}
+		Reason: "is not a standby; set --endpoints to a cluster created with `kiloraft init --standby`"}
 }
 
 // readWhole is readStandby for a standby that has finished its copy.
 func readWhole(ctx context.Context, c *Cluster) (*pb.Status, error) {
 	s, err := readStandby(ctx, c)
 	if err == nil && keeper.Mode(s.Record) == role.Copying {
-		err = errors.New("the standby has no whole copy yet; let `kiloraft standby run` finish it")
+		err = errors.New("the standby has not completed its initial copy; let `kiloraft standby run` finish it")
 	}
 	return s, err
 }
@@ -107,10 +108,10 @@ func Run(ctx context.Context, cfg Config) error {
 		case isFinal(err):
 			return err
 		case errors.Is(err, shard.ErrConflict):
-			cfg.Log.Info("waiting while another process feeds the standby")
+			cfg.Log.Info("another process is replicating to the standby; waiting to take over")
 			awaitQuiet(ctx, cfg.Standby)
 		default:
-			cfg.Log.Warn("cannot follow; trying again", "error", err)
+			cfg.Log.Warn("cannot replicate from the source; retrying", "error", err)
 		}
 	}
 }

@@ -44,10 +44,11 @@ var (
 // refusalf returns an error with the operator's next steps. The promotion comes last: beside a source that still
 // serves, it makes two clusters.
 func refusalf(kind error, keepSource, format string, args ...any) error {
-	return fmt.Errorf("%w: %s; the standby keeps its keys. First find out which side is right: check that --from "+
-		"names the right cluster, and whether that was restored, wiped or recovered; `kiloraft standby verify` or "+
-		"`etcdctl get --consistency s` shows what only the standby has. If the source is right, %s. If the standby "+
-		"is right, stop the source for good, and only then run `kiloraft standby promote --accept-loss`",
+	return fmt.Errorf("%w: %s; the standby keeps its keys. First determine which cluster has the correct data: "+
+		"check that --from points to the right cluster, and whether that cluster was restored, wiped or recovered. "+
+		"To see what only the standby has, run `kiloraft standby verify` or `etcdctl get --consistency s`. "+
+		"To keep the source's data, %s. To keep the standby's data, stop the source permanently, "+
+		"and only then run `kiloraft standby promote --accept-loss`",
 		kind, fmt.Sprintf(format, args...), keepSource)
 }
 

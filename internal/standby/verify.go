@@ -90,8 +90,8 @@ func (v *Verdict) compareKeys(ctx context.Context, cfg Config, source Source) er
 // compareWithNewest shows what a standby would lose that cannot catch up. The source's later writes are not listed,
 // because they would crowd that out.
 func (v *Verdict) compareWithNewest(ctx context.Context, cfg Config, source Source) error {
-	cfg.Say(fmt.Sprintf("The source does not have revision %d, so its newest keys are compared. "+
-		"Those that it has written since are counted, but not listed.", v.Position))
+	cfg.Say(fmt.Sprintf("The source does not have revision %d, so its latest keys are compared instead. "+
+		"Keys written since that revision are counted but not listed.", v.Position))
 	standby := cfg.Standby.cursorAt(nil, v.Position)
 	all := scan{cfg: cfg, source: source, choose: revisionsFrom(source, 0)}
 	return all.run(ctx, func(p page) error {

@@ -52,7 +52,7 @@ func Advance(cluster Cluster, q *pb.AdvanceRequest, now int64) (*pb.Record, erro
 		case q.Sequence != c.Sequence:
 			return shard.ErrConflict
 		case !Mode(c.Record).Replays() || c.State == pb.State_DRAINED:
-			return refusef("follows nothing: it is %s", StateName(c.Record))
+			return refusef("is not following a source: it is %s", StateName(c.Record))
 		case c.Stopped != "" && q.Id == 0: // of an older process, which would not see the reason
 			return refusef("has stopped: %s", c.Stopped)
 		case !IsSettled(c.Record):
@@ -89,7 +89,8 @@ func NoteUsers(cluster Cluster, revision uint64) (*pb.Record, error) {
 func (c *change) attach(source *pb.Source) error {
 	switch {
 	case c.Source != nil && c.Source.Id != source.Id:
-		return refusef("follows %s, and not %s; another source needs a new standby", c.Source.Id, source.Id)
+		return refusef("is following %s, not %s; to follow a different source, create a new standby",
+			c.Source.Id, source.Id)
 	case c.Source.GetName() == "":
 		c.Source = source
 	}
@@ -151,8 +152,8 @@ func (c *change) checkPiece(p *pb.Piece) error {
 	case len(p.Rows) > pieceBytesMax || upTo < after || upTo > shard.AdvanceRevisionMax:
 		return refusef("is at revision %d, and takes no piece of %d bytes up to %d", after, len(p.Rows), upTo)
 	case c.Staged-c.Sealed >= unsealedMax:
-		return refusef("cannot take more than %d MiB of its source at once; it stays at revision %d, "+
-			"so create a new standby beside it", unsealedMax*PieceBytes>>20, after)
+		return refusef("cannot apply more than %d MiB from its source at once, and remains at revision %d; "+
+			"create a new standby", unsealedMax*PieceBytes>>20, after)
 	case len(p.Rows) == 0:
 		return nil
 	}

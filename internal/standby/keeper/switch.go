@@ -37,9 +37,9 @@ func Switch(cluster Cluster, q *pb.SwitchRequest, now int64) (*pb.Record, error)
 func (c *change) promote(q *pb.SwitchRequest, now int64) error {
 	switch {
 	case Mode(c.Record) == role.Copying:
-		return refusef("has no whole copy yet; let `kiloraft standby run` finish it")
+		return refusef("has not completed its initial copy; let `kiloraft standby run` finish it")
 	case Mode(c.Record) != role.Following:
-		return refusef("is no standby: it is %s", StateName(c.Record))
+		return refusef("is not a standby: it is %s", StateName(c.Record))
 	case q.Step == pb.Step_CANCEL:
 		c.State, c.Attempt, c.settleLater = pb.State_FOLLOWING, 0, true
 	case !IsSettled(c.Record):

@@ -63,14 +63,14 @@ func promoteCommand(cc *cli.Context) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch {
 		case (p.cancel && p.sourceStopped) || (p.acceptLoss && (p.cancel || p.sourceStopped)):
-			return cli.Usagef("give only one of --cancel, --source-stopped and --accept-loss")
+			return cli.Usagef("pass only one of --cancel, --source-stopped and --accept-loss")
 		case (p.dryRun || p.awaitConfirmation) && (p.cancel || p.sourceStopped || p.acceptLoss):
-			return cli.Usagef("--dry-run and --await-confirmation are for a planned promotion; " +
-				"they exclude --cancel, --source-stopped and --accept-loss")
+			return cli.Usagef("--dry-run and --await-confirmation apply only to a planned promotion, " +
+				"and cannot be combined with --cancel, --source-stopped and --accept-loss")
 		case p.acceptLoss:
 			from = nil
 		case p.minRevision != 0:
-			return cli.Usagef("--min-revision is for --accept-loss; a planned promotion keeps the revisions")
+			return cli.Usagef("--min-revision requires --accept-loss; a planned promotion preserves revisions")
 		}
 		return withStandby(cmd.Context(), cc, from, func(cfg standby.Config) error { return p.run(cmd.Context(), cfg) })
 	}
@@ -99,15 +99,18 @@ func (p *promote) run(ctx context.Context, cfg standby.Config) (err error) {
 	}
 	switch {
 	case errors.Is(err, standby.ErrPromoted) && !p.cancel:
-		cfg.Say("nothing was changed: this cluster was promoted before")
+		cfg.Say("nothing was changed: this cluster has already been promoted")
 	case errors.Is(err, bulkload.ErrClock):
-		return fmt.Errorf("%w; set the clock, or give a --min-revision above all that clients have seen", err)
+		return fmt.Errorf("%w; correct the clock, or pass a --min-revision above any that clients have seen", err)
+	case errors.Is(err, shard.ErrConflict): // no transaction is involved
+		return errors.New(strings.Replace(err.Error(), shard.ErrConflict.Error(),
+			"another command changed the standby at the same time", 1))
 	case err != nil:
 		return err
 	case p.dryRun:
-		cfg.Say("no obstacle to a promotion was found; nothing was changed")
+		cfg.Say("the preflight checks passed; nothing was changed")
 	case p.cancel:
-		cfg.Say("the promotion is cancelled, and its fence is lifted")
+		cfg.Say("cancelled the promotion and lifted the fence on the source")
 	default:
 		cfg.Say("The standby is promoted. Remove the source from the clients' endpoints, and start a backup of this cluster.")
 	}
@@ -115,19 +118,25 @@ func (p *promote) run(ctx context.Context, cfg standby.Config) (err error) {
 }
 
 func (p *promote) confirm(ctx context.Context, s *pb.Status) error {
-	text := backupstatus.StandbySummary(keeper.Describe(s))
-	p.PrintMessage("This cluster is %s. Later writes of the other cluster are lost, and nothing stops it.", text)
+	status, other := keeper.Describe(s), "the source"
+	if s.Record.Fence != nil && s.Record.Attempt == 0 { // this cluster was the source of a promotion
+		other = "the other cluster"
+	}
+	p.PrintMessage("Current state: %s", backupstatus.StandbySummary(status))
+	p.PrintMessage("Writes to %s after revision %d will be lost.", other, status.Position)
+	p.PrintMessage("This command does NOT fence %s, which may still accept writes.", other)
 	if p.yes {
 		return nil
 	}
-	if ok := p.CanAsk() && p.Confirmed(ctx, "promote", "if no client can reach the other cluster"); !ok {
-		return errors.New("nothing was done: it was not confirmed; a script gives --yes")
+	if ok := p.CanAsk() && p.Confirmed(ctx, "promote", "to confirm that no client can reach "+other); !ok {
+		return errors.New("nothing was done: it was not confirmed; in a script, pass --yes")
 	}
 	return nil
 }
 
 func (p *promote) awaitSecondCommand(ctx context.Context) bool {
-	p.PrintMessage("To confirm, run `kiloraft standby promote --source-stopped` with the same addresses.")
+	p.PrintMessage("To confirm that etcd is stopped, " +
+		"run `kiloraft standby promote --source-stopped` with the same addresses.")
 	<-ctx.Done()
 	return false
 }
@@ -144,7 +153,7 @@ func (p *promote) askWhetherStopped(ctx context.Context) bool {
 		}()
 	}
 	for {
-		p.PrintMessage(`Type "stopped" when all members are stopped, and nothing will start them again:`)
+		p.PrintMessage(`Type "stopped" to confirm that all etcd members are stopped and will not be restarted:`)
 		select {
 		case line, ok := <-p.typed:
 			if !ok {

@@ -51,11 +51,11 @@ func (s *source) check() error {
 	s.etcd.Endpoints = slices.DeleteFunc(s.etcd.Endpoints, func(text string) bool { return input.Clean(text) == "" })
 	switch {
 	case len(s.etcd.Endpoints) == 0:
-		return cli.Usagef("--from is missing: it names the source, and --endpoints names the standby")
+		return cli.Usagef("--from is missing: set --from to the source and --endpoints to the standby")
 	case s.certsDir != "" && s.files != (cli.TLSFiles{}):
-		return cli.Usagef("give --from-certs-dir or single files, not both")
+		return cli.Usagef("pass either --from-certs-dir or individual certificate files, not both")
 	case s.certsDir == "" && s.client != "":
-		return cli.Usagef("--from-client names a certificate in --from-certs-dir, which is missing")
+		return cli.Usagef("--from-client requires --from-certs-dir")
 	}
 	return s.cc.CompleteEtcd(&s.etcd, s.files, "from", "KILORAFT_FROM_PASSWORD")
 }
