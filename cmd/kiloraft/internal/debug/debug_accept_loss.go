@@ -12,8 +12,8 @@ import (
 	"github.com/kiloraft/kiloraft/server"
 )
 
-const acceptLossWarning = "The store may lack acknowledged writes and votes. If its node counts towards a majority, these writes may be lost " +
-	"in the whole cluster, and a cluster of several nodes may use revisions again."
+const acceptLossWarning = "The store may be missing acknowledged writes and votes. If its node becomes part of a " +
+	"quorum, the entire cluster may lose those writes, and a multi-node cluster may reuse revisions."
 
 func debugAcceptLossCommand(cc *cli.Context) *cobra.Command {
 	var store string
@@ -50,10 +50,10 @@ func acceptLoss(ctx context.Context, cc *cli.Context, store string, yes bool) er
 		return err
 	}
 	if store == "" {
-		return cli.Usagef("--store is missing: the folder of the stopped node's data")
+		return cli.Usagef("--store is missing: set it to the data directory of the stopped node")
 	}
 	fmt.Fprintf(cc.Stderr, "%s\n\n", output.Wrap("WARNING: "+acceptLossWarning, cli.HelpWidth))
-	if !yes && !cc.Confirmed(ctx, "accept", "to go on") {
+	if !yes && !cc.Confirmed(ctx, "accept", "to continue") {
 		return errors.New("nothing was done: it was not confirmed")
 	}
 	id, damage, err := server.AcceptLoss(ctx, store)
@@ -67,5 +67,5 @@ func acceptLoss(ctx context.Context, cc *cli.Context, store string, yes bool) er
 		Node   uint64 `json:"node"`
 		Damage string `json:"damage,omitempty"`
 	}{uint64(id.Node), damage}
-	return cc.PrintLine(record, "the store is accepted as it is; start node %d", id.Node)
+	return cc.PrintLine(record, "accepted the store in its current state; start node %d", id.Node)
 }

@@ -42,7 +42,7 @@ func debugBundleCommand(cc *cli.Context) *cobra.Command {
 		"do not redact shard boundaries, hot keys, tenant and caller names, or messages that may quote them")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if cfg.CPUProfile < 0 || cfg.CPUProfile > api.CPUProfileMax {
-			return cli.Usagef("--cpu-profile: give 0s to %s", words.Duration(api.CPUProfileMax))
+			return cli.Usagef("--cpu-profile: must be from 0s to %s", words.Duration(api.CPUProfileMax))
 		}
 		if cfg.Target, err = cc.Target(); err != nil {
 			return err
@@ -69,7 +69,7 @@ func debugBundleCommand(cc *cli.Context) *cobra.Command {
 func writeBundle(ctx context.Context, cfg bundle.Config, path string) (*bundle.Bundle, error) {
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("%w; name a new file in a folder that exists", err)
+		return nil, fmt.Errorf("%w; choose a new file name in an existing directory", err)
 	}
 	b, err := bundle.Collect(ctx, cfg)
 	if err == nil {

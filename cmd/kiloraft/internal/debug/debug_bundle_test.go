@@ -143,8 +143,8 @@ func TestBundleThatFailsLeavesTheFolderAlone(t *testing.T) {
 	if err := os.WriteFile(old, []byte("old"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	run(old).Fails(t, cli.ExitFailed, "exists", "name a new file")
-	run(filepath.Join(dir, "new.zip")).Fails(t, cli.ExitFailed, "does not serve")
+	run(old).Fails(t, cli.ExitFailed, "exists", "choose a new file name")
+	run(filepath.Join(dir, "new.zip")).Fails(t, cli.ExitFailed, "cannot connect")
 	run(filepath.Join(dir, "new.zip"), "--cpu-profile", "2m").Fails(t, cli.ExitUsage, "--cpu-profile")
 	if entries := must(os.ReadDir(dir)); len(entries) != 1 || string(must(os.ReadFile(old))) != "old" {
 		t.Errorf("the folder has %v", entries)

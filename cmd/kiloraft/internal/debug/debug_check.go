@@ -69,7 +69,7 @@ func debugCheckCommand(cc *cli.Context) *cobra.Command {
 	all := cmd.Flags().Bool("all", false, "check all shards, several at a time")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *all != (len(args) == 0) {
-			return cli.Usagef("give IDs of shards, or --all")
+			return cli.Usagef("pass shard IDs or --all")
 		}
 		var ids []uint64
 		for _, text := range args {
@@ -215,7 +215,7 @@ func checkShard(parent context.Context, c *connection.Conn, id uint64, limits ch
 				begun, last = nil, errors.New("the shard's leader, span or replicas changed during the check")
 				break
 			}
-			last = errors.New("not all replicas have finished; give it a longer --timeout")
+			last = errors.New("not all replicas have finished; pass a longer --timeout")
 			if r.computing() {
 				cancel()
 				ctx, cancel = limits.extend(parent, ctx, time.Since(polled))
@@ -270,7 +270,8 @@ func (r *checkRecord) update(s *kiloraftpb.ShardInfo) bool {
 	finished := true
 	r.Verdict = verdictSame
 	for _, m := range s.GetDescriptor_().GetReplicas() {
-		p := checkReplicaRecord{Node: m.GetNode(), Replica: m.GetId(), State: string(replica.CheckNotCompared), Reason: "its node does not answer"}
+		p := checkReplicaRecord{Node: m.GetNode(), Replica: m.GetId(), State: string(replica.CheckNotCompared),
+			Reason: "its node is unreachable"}
 		for _, info := range s.GetReplicas() {
 			if info.GetReplica() != m.GetId() {
 				continue

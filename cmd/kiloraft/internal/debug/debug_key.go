@@ -156,7 +156,7 @@ func inspectKey(ctx context.Context, c *connection.Conn, text string) (*keyRecor
 		}
 		failures = append(failures, fmt.Sprintf("node %d: %s", r.Node, r.Error))
 	}
-	return nil, fmt.Errorf("no replica of shard %d answers: %s", record.Shard, strings.Join(failures, "; "))
+	return nil, fmt.Errorf("cannot read from any replica of shard %d: %s", record.Shard, strings.Join(failures, "; "))
 }
 
 // read sets r to what a node has of a key.

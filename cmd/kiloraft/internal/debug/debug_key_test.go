@@ -67,7 +67,8 @@ func TestDebugKey(t *testing.T) {
 	if len(first.Parts) != 2 || first.Parts[0] != (partRecord{"1190.2.1", 130, "zoo", true}) || len(first.Decisions) != 1 || first.Decisions[0].Revision != 1200 || got.Replicas[2].Parts == nil {
 		t.Errorf("%+v", first)
 	}
-	for i, message := range map[int]string{3: "connection refused", 4: "not a loopback address", 5: "there is node 1"} {
+	for i, message := range map[int]string{3: "connection refused", 4: "not a loopback address",
+		5: "is used by node 1"} {
 		if r := got.Replicas[i]; r.Node != uint64(i+1) || !strings.Contains(r.Error, message) || r.Versions == nil {
 			t.Errorf("%+v, want an error that says %q", r, message)
 		}
@@ -88,7 +89,9 @@ func TestDebugKey(t *testing.T) {
 func TestDebugKeyWithoutAnswers(t *testing.T) {
 	address := serveDirectory(t, serveInspectKey(t, nil, &shard.WrongShardError{Shard: 2}), porttest.Reserve(t))
 	r := clitest.Command{}.Run(t, "debug", "key", `hello\x00`, "--endpoints", address)
-	if r.Code != cli.ExitFailed || r.Stdout != "" || !strings.HasPrefix(r.Stderr, "kiloraft: debug key: no replica of shard 2 answers: node 1: shard 2 does not serve") || !strings.Contains(r.Stderr, "node 2: ") {
+	if r.Code != cli.ExitFailed || r.Stdout != "" || !strings.HasPrefix(r.Stderr, "kiloraft: debug key: "+
+		"cannot read from any replica of shard 2: node 1: shard 2 does not "+
+		"serve") || !strings.Contains(r.Stderr, "node 2: ") {
 		t.Errorf("debug key: %+v", r)
 	}
 	clitest.Command{}.Run(t, "debug", "key", "other", "--endpoints", address).Fails(t, cli.ExitFailed, `no shard is known to hold key "other"`)

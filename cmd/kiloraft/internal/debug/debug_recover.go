@@ -172,11 +172,11 @@ func completeRecoverFlags(cc *cli.Context, cmd *cobra.Command, f *recoverFlags) 
 func recoverShards(ctx context.Context, cc *cli.Context, f *recoverFlags) (err error) {
 	switch {
 	case f.store == "":
-		return cli.Usagef("--store is missing: the folder of the stopped node's data")
+		return cli.Usagef("--store is missing: set it to the data directory of the stopped node")
 	case len(f.lost) == 0:
-		return cli.Usagef("--lost is missing: the nodes that are lost for good")
+		return cli.Usagef("--lost is missing: pass the ID of each node that is permanently lost")
 	case f.force && len(f.shards) == 0:
-		return cli.Usagef("--force needs --shard: the shards to recover although a majority may be left")
+		return cli.Usagef("--force needs --shard: pass each shard to recover even though it may still have quorum")
 	}
 	store, err := server.OpenOffline(f.store)
 	if err != nil {
@@ -242,7 +242,8 @@ func (n remainingNodes) ListShards(ctx context.Context, addresses []string) ([]*
 	defer c.Close()
 	list, err := c.ListShards(ctx, &kiloraftpb.ListShardsRequest{})
 	if err != nil {
-		return nil, fmt.Errorf("nothing was done: other nodes run, and do not say whether the shards were split or merged later: %w", err)
+		return nil, fmt.Errorf("nothing was done: other nodes are running, "+
+			"but did not report whether the shards have since been split or merged: %w", err)
 	}
 	return list.GetShards(), nil
 }
@@ -256,11 +257,11 @@ func withFlagAdvice(err error) error {
 	advice, shards := "", strings.ReplaceAll(words.List(r.Shards), " ", "")
 	switch {
 	case r.Rule == recovery.MajorityMayRemain:
-		advice = "; start them, or give --force --shard " + shards
+		advice = "; start them, or pass --force --shard " + shards
 	case r.Rule == recovery.LostNodeRuns:
-		advice = ". To recover nevertheless, stop what runs there for good, or give --force --shard ID"
+		advice = ". To recover anyway, stop the running node permanently, or pass --force --shard ID"
 	case r.Rule == recovery.StoreLacksSplit && shards != "":
-		advice = "\nto recover only the others, give --shard " + shards
+		advice = "\nto recover only the other shards, pass --shard " + shards
 	case r.Rule == recovery.LossUnproven:
 		advice = ". If the disks are destroyed, add --destroyed"
 	}
@@ -277,10 +278,11 @@ func writeRecovery(w io.Writer, self uint64, records []recoveryRecord) {
 		}
 	}
 	if recoverable > 0 {
-		fmt.Fprintf(w, "node %d becomes the only voter of %s. For each of them:\n"+
-			"  - what the lost replicas had acknowledged above LAST INDEX is lost\n"+
-			"  - the entries MAYBE UNCOMMITTED are committed, whether they had been acknowledged or not\n"+
-			"  - the replicas that are removed stop serving if they ever start again; their nodes keep a copy of the data\n\n", self, words.Plural(recoverable, "shard"))
+		fmt.Fprintf(w, "node %d will become the only voter of %s. In each shard:\n"+
+			"  - acknowledged writes that never reached this node (after LAST INDEX) will be lost\n"+
+			"  - log entries counted under MAYBE UNCOMMITTED will be committed, even if they were never acknowledged\n"+
+			"  - the other replicas will be removed; if their nodes reconnect, "+
+			"they stop serving and keep a copy of the data\n\n", self, words.Plural(recoverable, "shard"))
 	}
 	var rows [][]string
 	for _, r := range records {
@@ -290,25 +292,30 @@ func writeRecovery(w io.Writer, self uint64, records []recoveryRecord) {
 	_ = output.WriteTable(w, []string{"SHARD", "KEYSPACE", "EPOCH", "ROLE HERE", "APPLIED", "LAST INDEX", "LAST TERM", "MAYBE UNCOMMITTED", "LAST REVISION", "LOST", "ALSO REMOVED"}, rows)
 	for _, r := range records {
 		if r.Keyspace == "system" {
-			fmt.Fprint(w, "\nshard 1 is the meta shard: the IDs of new nodes and shards, and revisions, will jump ahead.\n"+
-				"If this replica lacks the grant of a lease, the keys of that lease are deleted in all shards.\n")
+			fmt.Fprint(w, "\nshard 1 is the meta shard: "+
+				"revisions and the IDs of new nodes and shards will jump ahead.\n"+
+				"If this node has no record of a lease, all keys attached to that lease will be deleted, "+
+				"in every shard.\n")
 		}
 		if r.plan.Refusal != nil {
-			fmt.Fprintf(w, "\nNOT FROM THIS STORE: %v\n", r.plan.Refusal)
+			fmt.Fprintf(w, "\nCANNOT RECOVER FROM THIS STORE: %v\n", r.plan.Refusal)
 		}
 		if m := r.plan.Before.Merge; m.Phase == shard.MergeOpen && r.plan.Refusal == nil {
-			fmt.Fprintf(w, "\nshard %d was about to absorb shard %d: that merge is aborted.\n", r.Shard, m.Right)
+			fmt.Fprintf(w, "\nshard %d was about to absorb shard %d: that merge will be aborted.\n", r.Shard, m.Right)
 		}
 		if r.Differs {
-			fmt.Fprintf(w, "Shard %d: a check has found that this replica differs from others, so its data may be corrupt. "+
-				"A recovery serves and copies it; prefer another store, or a backup.\n", r.Shard)
+			fmt.Fprintf(w, "Shard %d: a consistency check found that this replica differs from others, "+
+				"so it may be corrupt. A recovery would serve and replicate its data; "+
+				"use another store or a backup if you can.\n", r.Shard)
 		}
 		if len(r.Others) > 0 {
-			fmt.Fprintf(w, "\nshard %d has replicas on nodes that are not named as lost: %s. Look at them with --dry-run: if one has a later\n"+
-				"LAST TERM, or the same and a larger LAST INDEX, recover the shard from that one instead.\n", r.Shard, describe.Replicas(r.plan.Others))
+			fmt.Fprintf(w, "\nshard %d has replicas on nodes that are not listed in --lost: %s.\n"+
+				"Run --dry-run on those nodes. If one has a higher LAST TERM, or the same term and a higher\n"+
+				"LAST INDEX, recover the shard from that node instead.\n", r.Shard, describe.Replicas(r.plan.Others))
 		}
 		if r.MajorityIsLeft {
-			fmt.Fprintf(w, "\nshard %d MAY STILL HAVE A MAJORITY. If those replicas run, the shard is served twice, with different data.\n", r.Shard)
+			fmt.Fprintf(w, "\nshard %d MAY STILL HAVE QUORUM. If those replicas are running, "+
+				"two copies of the shard will serve different data.\n", r.Shard)
 		}
 	}
 	fmt.Fprintln(w)
@@ -327,10 +334,10 @@ func confirmRecovery(ctx context.Context, cc *cli.Context, f *recoverFlags, plan
 	if err := plan.Check(destroyed); err != nil {
 		return false, withFlagAdvice(err)
 	}
-	word, question := "recover", "to go on"
+	word, question := "recover", "to continue"
 	if plan.Doubt != "" {
 		fmt.Fprintf(cc.Stderr, "%s.\n\n", output.Wrap("WARNING: "+plan.Doubt, cli.HelpWidth))
-		word, question = "destroyed", "if these disks no longer exist, and to go on"
+		word, question = "destroyed", "to confirm that these disks are permanently lost"
 	}
 	if !f.yes && !cc.Confirmed(ctx, word, question) {
 		return false, errors.New("nothing was done: it was not confirmed")

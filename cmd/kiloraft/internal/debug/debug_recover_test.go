@@ -36,7 +36,8 @@ func TestConfirmRecovery(t *testing.T) {
 		{"the right word", recoverFlags{}, doubted, "destroyed", ""},
 		{"the usual word, and no doubt", recoverFlags{}, recovery.Plan{}, "recover", ""},
 		{"a refused shard", recoverFlags{}, recovery.Plan{Shards: []recovery.Shard{refused}}, "recover", "split"},
-		{"one of three", recoverFlags{}, recovery.Plan{Shards: []recovery.Shard{refused, other(6), other(7)}}, "recover", "split\nto recover only the others, give --shard 6,7"},
+		{"one of three",
+			recoverFlags{}, recovery.Plan{Shards: []recovery.Shard{refused, other(6), other(7)}}, "recover", "split\nto recover only the other shards, pass --shard 6,7"},
 	} {
 		var asked bytes.Buffer
 		cc := &cli.Context{Streams: output.Streams{Stdin: strings.NewReader(c.typed), Stderr: &asked}}
@@ -60,8 +61,9 @@ func TestRecoveryWarnsOfDataLoss(t *testing.T) {
 	}
 	var out bytes.Buffer
 	writeRecovery(&out, 3, []recoveryRecord{r})
-	for _, want := range []string{"node 3 becomes the only voter of 1 shard", "above LAST INDEX is lost", "their nodes keep a copy of the data",
-		"MAYBE UNCOMMITTED", "1 on node 1", "2 on node 8", "the meta shard", "8 learner", "MAY STILL HAVE A MAJORITY"} {
+	for _, want := range []string{"node 3 will become the only voter of 1 shard", "will be lost",
+		"keep a copy of the data",
+		"MAYBE UNCOMMITTED", "1 on node 1", "2 on node 8", "the meta shard", "8 learner", "MAY STILL HAVE QUORUM"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in\n%s", want, out.String())
 		}
@@ -76,9 +78,9 @@ func TestRecoveryShowsRefusedShards(t *testing.T) {
 		t.Errorf("%+v", records)
 	}
 	for want, records := range map[string][]recoveryRecord{
-		`(?s)only voter of 1 shard\..*3\.7.*NOT FROM THIS STORE: a split`: records,
-		`(?s)^SHARD.*NOT FROM THIS STORE: a split`:                        records[:1],
-		`only voter of 1 shard\.`:                                         records[1:],
+		`(?s)only voter of 1 shard\..*3\.7.*CANNOT RECOVER FROM THIS STORE: a split`: records,
+		`(?s)^SHARD.*CANNOT RECOVER FROM THIS STORE: a split`:                        records[:1],
+		`only voter of 1 shard\.`: records[1:],
 	} {
 		var out bytes.Buffer
 		if writeRecovery(&out, 3, records); !regexp.MustCompile(want).Match(out.Bytes()) {

@@ -80,7 +80,7 @@ func debugRestoreCommand(cc *cli.Context) *cobra.Command {
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if store == "" {
-				return cli.Usagef("--store is missing: the folder set-aside/N of a node's store")
+				return cli.Usagef("--store is missing: set it to the set-aside/N directory in a node's store")
 			}
 			return restore(cmd.Context(), cc, store, keys, *dryRun)
 		},
@@ -130,12 +130,13 @@ func restore(ctx context.Context, cc *cli.Context, dir string, keys []string, dr
 	}
 	defer c.Close()
 	if err := job.Run(ctx, c, cc.Global.Timeout, dryRun); err != nil {
-		return fmt.Errorf("%w; %s were compared until then, and the command can be repeated", err, words.Plural(job.Compared, "key"))
+		return fmt.Errorf("%w; compared %s before the failure; it is safe to run the command again",
+			err, words.Plural(job.Compared, "key"))
 	}
 	r := restoreRecord{Compared: job.Compared, DryRun: dryRun, Newer: output.ConvertAll(job.Newer, func(k recovery.NewerKey) restoredKey { return restoredKey(k) })}
 	r.Differing = output.ConvertAll(job.Differing, newDifferingKey)
 	if job.Compared < uint64(len(only)) {
-		cc.PrintMessage("warning: of the %d keys of --key, the copy has %d", len(only), job.Compared)
+		cc.PrintMessage("warning: the copy contains only %d of the %d keys passed to --key", job.Compared, len(only))
 	}
 	return cc.Print(r, func(w io.Writer) error { return writeRestored(w, &r) })
 }
@@ -148,11 +149,12 @@ func findMembersCopy(ctx context.Context, cc *cli.Context, store string) (dir st
 	parent := filepath.Join(store, "set-aside")
 	switch copies, _ := os.ReadDir(parent); len(copies) {
 	case 0:
-		return "", false, cmp.Or(err, fmt.Errorf("no recovery has left %s behind, and it has set no copy aside", store))
+		return "", false, cmp.Or(err, fmt.Errorf("nothing to restore: %s was not left behind by a recovery and has "+
+			"no set-aside copy", store))
 	case 1:
 		return filepath.Join(parent, copies[0].Name()), false, nil
 	}
-	return "", false, fmt.Errorf("%s has several copies; give each to --store", parent)
+	return "", false, fmt.Errorf("%s has several copies; run the command with --store set to each one", parent)
 }
 
 // copyLeftStore sets a stopped store aside if the cluster's meta shard was recovered without it, or else returns "".
@@ -187,7 +189,7 @@ func prepareRestore(ctx context.Context, cc *cli.Context, copied *server.Offline
 		return err
 	})
 	if r, ok := errors.AsType[*recovery.Refusal](err); ok && r.Rule == recovery.OtherCluster {
-		err = fmt.Errorf("%w, and --endpoints leads to another one", err)
+		err = fmt.Errorf("%w, but --endpoints points to a different cluster", err)
 	}
 	return job, err
 }

@@ -29,7 +29,7 @@ func writeDiffering(w io.Writer, keys []differingKey) error {
 		}
 		rows = append(rows, []string{k.Key, excerpt(k.Value, k.CurrentValue), excerpt(k.CurrentValue, k.Value), restored})
 	}
-	const title = "\nThese keys differ. --key writes the copy's value back; -o json has whole values."
+	const title = "\nThese keys differ. Pass --key to restore the copy's value, or -o json to see the full values."
 	if _, err := fmt.Fprintln(w, title); err != nil {
 		return err
 	}
