@@ -86,7 +86,7 @@ func (c *chain) begin(ctx context.Context) error {
 		return err
 	}
 	c.report.update(func(r *report) { r.chain = c.writer.Chain() })
-	c.Log.Info("a chain begins", "chain", c.writer.Chain(), "revision", uint64(first.Revision))
+	c.Log.Info("starting a new chain", "chain", c.writer.Chain(), "revision", uint64(first.Revision))
 	return nil
 }
 
@@ -101,7 +101,7 @@ func (c *chain) resume(ctx context.Context, found *repository.Chain, counter uin
 	case position == 0:
 		return c.broken("its events are gone")
 	case counter < last.Counter:
-		return c.broken("the cluster has gone back in time, as after a start from disk images or a recovery of the meta shard")
+		return c.broken("the cluster was rolled back, for example to disk snapshots or by a recovery of the meta shard")
 	}
 	if c.state.knownShards, err = found.LastShards(ctx); err != nil {
 		return c.breakIfDamaged(err)

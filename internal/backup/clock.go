@@ -99,15 +99,15 @@ func (c *clock) trouble() string {
 	if c.skew.Abs() <= clockSkewMax {
 		return ""
 	}
-	side, taken := "ahead of", "its own"
+	side, taken := "ahead of", "its own clock"
 	if c.skew < 0 {
 		side = "behind"
 	}
 	if c.offset != 0 {
-		taken = "the cluster's"
+		taken = "the cluster's clock"
 	}
-	return fmt.Sprintf("the clock of the backup's machine is %v %s the cluster's, and its timestamps are by %s; "+
-		"set the wrong one", c.skew.Abs().Round(time.Second), side, taken)
+	return fmt.Sprintf("the backup machine's clock is %v %s the cluster's, and the backup is using %s; "+
+		"correct the clock that is wrong", c.skew.Abs().Round(time.Second), side, taken)
 }
 
 func (p *process) compareClocks(unixNanos int64, asked time.Time) {

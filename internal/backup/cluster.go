@@ -136,7 +136,7 @@ func (p *process) checkNoUsers(ctx context.Context) error {
 }
 
 // errShardsMissing is passing: a listing is put together from reports of different moments.
-var errShardsMissing = errors.New("the nodes that answer do not know all of them")
+var errShardsMissing = errors.New("the reachable nodes do not know all shards")
 
 func (p *process) readShards(ctx context.Context) (repository.Shards, error) {
 	res, err := callWithin(ctx, bulkTimeout, p.Cluster.ListShards, &pb.ListShardsRequest{})

@@ -33,7 +33,7 @@ func (p *process) runContinuously(ctx context.Context, seen recordState) (Result
 		case ctx.Err() != nil:
 			return result, nil
 		case errors.Is(err, errStopped):
-			p.Log.Info("the backup was stopped; its files stay")
+			p.Log.Info("the backup was stopped; its files are kept")
 			result.Stopped = true
 			return result, nil
 		case !errors.Is(err, errRecordLost):
@@ -172,7 +172,7 @@ func (o *owner) run(shutdown context.Context) error {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(shutdown))
 	defer context.AfterFunc(shutdown, func() {
 		if retry.Sleep(ctx, o.Tuning.Grace) == nil {
-			cancel(errors.New(cmp.Or(o.describe().Trouble, "the cluster or the location has not answered in time")))
+			cancel(errors.New(cmp.Or(o.describe().Trouble, "the cluster or the location did not respond in time")))
 		}
 	})()
 	fresh := make(chan struct{})
@@ -243,7 +243,8 @@ func (o *owner) beginChain(ctx context.Context) error {
 }
 
 func (p *process) logBreak(broken *breakError) {
-	p.Log.Error("the chain is broken; a new one begins with a full backup, and the files of the old one stay", "chain", broken.chain, "cause", broken.cause)
+	p.Log.Error("the chain is broken; starting a new one with a full backup, and keeping the old files", "chain",
+		broken.chain, "cause", broken.cause)
 }
 
 // release lets a standby take over at once. flushErr says why the last events may be missing.
@@ -251,7 +252,7 @@ func (o *owner) release(shutdown context.Context, flushErr error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(shutdown), o.Tuning.Grace)
 	defer cancel()
 	if flushErr != nil {
-		o.Log.Warn("the last events are not written; the next process will write them", "error", flushErr)
+		o.Log.Warn("failed to write the last events; the next process will write them", "error", flushErr)
 	}
 	o.record.content = func() *pb.Backup {
 		b := o.describe()
@@ -259,10 +260,11 @@ func (o *owner) release(shutdown context.Context, flushErr error) {
 		return b
 	}
 	if _, err := o.record.write(ctx); err != nil {
-		o.Log.Warn("cannot hand the backup over; a standby takes it by itself", "error", err, "takeover_after", o.Tuning.Takeover)
+		o.Log.Warn("cannot hand over the backup; a waiting process will take over automatically", "error",
+			err, "takeover_after", o.Tuning.Takeover)
 		return
 	}
-	o.Log.Info("the backup is handed over", "restorable_revision", uint64(o.report.result().Revision))
+	o.Log.Info("handed over the backup", "restorable_revision", uint64(o.report.result().Revision))
 }
 
 // describe returns the record as it should be now.

@@ -281,10 +281,12 @@ func (c *chain) writeEvents(ctx context.Context, b eventBatch) error {
 func (l *eventLog) stall() string {
 	patience := stallIntervals * l.Tuning.Interval
 	if since := l.writingSince.Load(); since != nil && time.Since(*since) > patience {
-		return fmt.Sprintf("the location is slow: a file of events has been under way for %s", words.Elapsed(time.Since(*since).Seconds()))
+		return fmt.Sprintf("the location is slow: writing an events file has taken %s so far",
+			words.Elapsed(time.Since(*since).Seconds()))
 	}
 	if s, found := l.timestamps.firstAbove(l.closedUpTo()); found && time.Since(s.taken) > patience {
-		return fmt.Sprintf("the events after revision %d are %s late: a shard has no majority or sweeps a large delete, or the backup is catching up",
+		return fmt.Sprintf("the events after revision %d are %s late: a shard has lost quorum or is applying a "+
+			"large delete, or the backup is catching up",
 			l.closedUpTo(), words.Elapsed(time.Since(s.taken).Seconds()))
 	}
 	return ""

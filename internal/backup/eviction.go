@@ -66,7 +66,7 @@ func (e *evictor) couldSave(ctx context.Context) bool {
 		return false // the owner waits for the same, and has the timestamps of that time
 	}
 	if err = e.probe(ctx); err != nil && ctx.Err() == nil {
-		e.Log.Error("the backup stands still, and this process cannot write it either", "error", err)
+		e.Log.Error("the backup is stalled, and this process cannot write to the location either", "error", err)
 	}
 	return err == nil
 }
@@ -79,7 +79,7 @@ func (e *evictor) evict(ctx context.Context, state recordState, stood time.Durat
 	res, err := call(ctx, e.Admin.UpdateBackup, &pb.UpdateBackupRequest{Expected: state.version, Backup: b})
 	if err == nil && res.Updated {
 		e.fruitless++
-		e.Log.Warn("taking over from a process that saves nothing", "owner", state.backup.Owner,
+		e.Log.Warn("taking over from a stalled backup process", "owner", state.backup.Owner,
 			"for", stood.Round(time.Second), "trouble", b.Trouble)
 	}
 }

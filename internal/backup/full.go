@@ -58,8 +58,8 @@ func (c *chain) tryToExpire(ctx context.Context) bool {
 	trouble := ""
 	err := c.expire(ctx, c.writer.Chain(), "")
 	if err != nil && ctx.Err() == nil {
-		c.Log.Error("old backups have not expired", "error", err)
-		trouble = "old backups have not expired: " + err.Error()
+		c.Log.Error("failed to delete expired backups", "error", err)
+		trouble = "failed to delete expired backups: " + err.Error()
 	}
 	c.report.update(func(r *report) { r.unexpired = trouble })
 	return trouble == "" || errors.Is(err, repository.ErrKept)
@@ -76,7 +76,7 @@ func (c *chain) takeFullBackup(ctx context.Context) error {
 		c.copy, c.mu.eventBytes = c.newCopy(c.mu.position, nil), 0
 		c.mu.Unlock()
 	}
-	c.Log.Info("a full backup is under way", "start_revision", uint64(c.copy.start), "bytes_done", c.copy.progress.Bytes)
+	c.Log.Info("taking a full backup", "start_revision", uint64(c.copy.start), "bytes_done", c.copy.progress.Bytes)
 	if err := c.copy.run(ctx); err != nil {
 		return err
 	}

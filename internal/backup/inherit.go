@@ -17,7 +17,8 @@ func (p *process) inherit(ctx context.Context) (*repository.Repository, error) {
 	origin := repository.ParseOrigin(res.GetRestore().GetIdentity())
 	r, err := repository.Inherit(ctx, patientLocation{p.Location, p.retry}, p.Key, p.Client.Cluster(), origin)
 	if err == nil {
-		p.Log.Info("this cluster was restored; the chains of earlier clusters stay until their folders are deleted",
+		p.Log.Info("this cluster was restored; the chains of earlier clusters are kept until you delete their "+
+			"directories",
 			"location", p.Location.String(), "first_cluster", r.ClusterID().String())
 	}
 	return r, err

@@ -66,7 +66,7 @@ func (r *retrier) failed(f *failure, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.isFailingLocked(f.task) {
-		r.log.Warn("cannot "+f.task+"; trying again", "error", err)
+		r.log.Warn("cannot "+f.task+"; retrying", "error", err)
 	}
 	if f.err == nil {
 		r.failures = append(r.failures, f)

@@ -73,7 +73,8 @@ func (p *process) start(ctx context.Context) (record recordState, err error) {
 			return record, fmt.Errorf("read the record of the backup: %w", err)
 		}
 	} else if !p.Once {
-		return record, fmt.Errorf("%w, and version %d is active: upgrade all nodes and run `kiloraft upgrade finalize`; until then --once takes a single backup",
+		return record, fmt.Errorf("%w, and version %d is active: upgrade all nodes and run "+
+			"`kiloraft upgrade finalize`; until then, pass --once to take a one-time backup",
 			ErrNotFinalized, p.version)
 	}
 	if _, err := p.readRevision(ctx); errors.Is(err, shard.ErrStandby) {
@@ -104,7 +105,7 @@ func (p *process) awaitRestore(ctx context.Context) error {
 		case p.Once:
 			return fmt.Errorf("%w from %q; back it up when that has finished", ErrRestoring, description)
 		case !waited:
-			p.Log.Info("the cluster is being restored; the backup begins when that has finished", "restore", description)
+			p.Log.Info("the cluster is being restored; waiting for the restore to finish", "restore", description)
 		}
 		if err := retry.Sleep(ctx, p.Tuning.Interval); err != nil {
 			return err
@@ -135,11 +136,13 @@ func (p *process) checkSameLocation(record recordState) error {
 	if record.backup == nil || record.backup.Location == p.locationText() {
 		return nil
 	}
-	return fmt.Errorf("%w, %q; a standby needs the same one; to move the backup, run `kiloraft backup stop` first", ErrOtherLocation, record.backup.Location)
+	return fmt.Errorf("%w, %q; a second backup process must use the same location; to move the backup, "+
+		"run `kiloraft backup stop` first", ErrOtherLocation, record.backup.Location)
 }
 
 func (p *process) chainMissing(chain string) error {
-	return fmt.Errorf("%w: %v has no chain %q; is it mounted? If the files are gone for good, run `kiloraft backup stop` and begin again",
+	return fmt.Errorf("%w: %v has no chain %q; is it mounted? If the files are permanently lost, "+
+		"run `kiloraft backup stop` and start the backup again",
 		ErrChainMissing, p.Location, chain)
 }
 
@@ -163,7 +166,8 @@ func (p *process) openRepository(ctx context.Context) (err error) {
 // runOnce takes a single backup. It writes no record, and so holds back no garbage collection. spare is the chain of a continuous backup.
 func (p *process) runOnce(ctx context.Context, spare repository.ChainID) (Result, error) {
 	if p.SkipUsers {
-		p.Log.Warn("users and roles are left out: a cluster that is restored from this backup has none, and its authentication is off")
+		p.Log.Warn("skipping users and roles: a cluster restored from this backup will have none, " +
+			"and authentication will be off")
 	}
 	writer, err := p.repository.NewChain(ctx, p.now())
 	if err != nil {
@@ -182,9 +186,10 @@ func (p *process) runOnce(ctx context.Context, spare repository.ChainID) (Result
 	p.askForClock(ctx)
 	switch err := p.expire(ctx, c.writer.Chain(), spare); {
 	case errors.Is(err, repository.ErrKept):
-		p.Log.Warn("old backups have not expired", "error", err)
+		p.Log.Warn("failed to delete expired backups", "error", err)
 	case err != nil:
-		return c.report.result(), fmt.Errorf("the backup is complete, but old ones have not expired: %w", err)
+		return c.report.result(), fmt.Errorf("the backup is complete, but expired backups could not be deleted: %w",
+			err)
 	}
 	return c.report.result(), nil
 }
@@ -193,7 +198,8 @@ func (p *process) runOnce(ctx context.Context, spare repository.ChainID) (Result
 func (p *process) expire(ctx context.Context, chain, spare repository.ChainID) error {
 	expired, err := p.repository.Expire(ctx, repository.ExpireOptions{Chain: chain, Spare: spare, Keep: p.Keep, Now: p.clock.earliest()})
 	if expired.Files > 0 {
-		p.Log.Info("old backups have expired", "full_backups", expired.FullBackups, "chains", expired.Chains, "files", expired.Files, "bytes", expired.Bytes)
+		p.Log.Info("deleted expired backups", "full_backups", expired.FullBackups, "chains", expired.Chains, "files",
+			expired.Files, "bytes", expired.Bytes)
 	}
 	return err
 }

@@ -310,7 +310,7 @@ func TestClusterFromDiskImage(t *testing.T) {
 	for h.write(100) <= client.Revision(old.Position) {
 	}
 	h.start()
-	h.expectNewChain(old, before, "has gone back in time")
+	h.expectNewChain(old, before, "was rolled back")
 }
 
 func TestHugeRevision(t *testing.T) {

@@ -148,7 +148,7 @@ func (c *chain) askForTimestamp(ctx context.Context) (t repository.Timestamp, er
 		return err
 	})
 	if err == nil && t.Revision < before {
-		err = c.broken("the cluster has gone back in time, from revision %d to %d", before, t.Revision)
+		err = c.broken("the cluster was rolled back from revision %d to %d", before, t.Revision)
 	}
 	c.timestamps.reached(t.Revision)
 	return t, err

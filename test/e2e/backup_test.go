@@ -57,7 +57,7 @@ func TestBackupProcess(t *testing.T) {
 		})
 	}
 	backup := c.startBackup("backup", c.Nodes[0], "--to", folder)
-	backup.waitLog("a chain begins")
+	backup.waitLog("starting a new chain")
 	c.Nodes[0].Kill()
 	awaitSaved("a")
 

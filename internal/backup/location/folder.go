@@ -62,7 +62,8 @@ func openFolder(root string, closed func(error)) (Location, error) {
 	case err != nil:
 		return nil, fmt.Errorf("open %s: %w", root, explainFileError(err))
 	case !info.IsDir():
-		return nil, fmt.Errorf("%s is a file; a backup needs a folder, and `kiloraft import etcd` reads etcd's files", root)
+		return nil, fmt.Errorf("%s is a file; a backup location must be a directory. To load an etcd snapshot, "+
+			"run `kiloraft import etcd`", root)
 	default:
 		f.mu.anchor = root
 	}
@@ -208,7 +209,7 @@ func (f *folder) get(ctx context.Context, name string) ([]byte, error) {
 		return nil, err
 	}
 	if _, err := os.Stat(f.root); err != nil {
-		return nil, fmt.Errorf("%w: the folder %s does not exist", ErrNotFound, f.root)
+		return nil, fmt.Errorf("%w: the directory %s does not exist", ErrNotFound, f.root)
 	}
 	return nil, ErrNotFound
 }
@@ -426,7 +427,8 @@ func explainFileError(err error) error {
 	case syscall.EROFS:
 		return fmt.Errorf("%w; mount it for writing", errno)
 	case syscall.EACCES, syscall.EPERM:
-		return fmt.Errorf("%w: the folder is read-only or closed for user %d; check its mode, or give it to that user with `chown -R`", errno, os.Geteuid())
+		return fmt.Errorf("%w: the directory is read-only or inaccessible to user %d; check its mode, "+
+			"or change its owner with `chown -R`", errno, os.Geteuid())
 	case syscall.ESTALE, syscall.ENOTCONN, syscall.ENODEV, syscall.EHOSTDOWN, syscall.EIO:
 		return fmt.Errorf("%w; check the disk, and that it is mounted", errno)
 	}

@@ -25,7 +25,7 @@ func (f *folder) ensureRoot() error {
 	parent := filepath.Dir(f.root)
 	switch err := os.Mkdir(f.root, folderMode); {
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("the folder %s does not exist; mount its disk, or create it", parent)
+		return fmt.Errorf("the directory %s does not exist; mount its disk, or create it", parent)
 	case err != nil && !errors.Is(err, fs.ErrExist):
 		return err
 	case err == nil:

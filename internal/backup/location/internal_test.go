@@ -16,7 +16,7 @@ func TestFileErrorsNameTheCause(t *testing.T) {
 		syscall.ENOSPC: "the disk is full",
 		syscall.EDQUOT: "the disk is full",
 		syscall.EROFS:  "read-only file system; mount it for writing",
-		syscall.EACCES: "read-only or closed for user",
+		syscall.EACCES: "read-only or inaccessible to user",
 		syscall.ESTALE: "that it is mounted",
 	} {
 		err := explainFileError(&fs.PathError{Op: "write", Path: temporaryPrefix + "1", Err: errno})

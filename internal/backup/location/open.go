@@ -58,7 +58,7 @@ func (o Options) variable(names ...string) string {
 	return ""
 }
 
-const forms = "a folder, or s3://BUCKET/PREFIX"
+const forms = "a directory or s3://BUCKET/PREFIX"
 
 // schemePattern also matches a URL with too few slashes, which would otherwise become a folder.
 var schemePattern = regexp.MustCompile(`^(?i)([a-z][a-z0-9+.-]*:/|s3:|s3//|file:)`)
@@ -74,7 +74,8 @@ func Open(_ context.Context, text string, options Options) (Location, error) {
 		return nil, errors.New("the location is empty; name " + forms)
 	}
 	if remotePattern.MatchString(text) {
-		return nil, errors.New("a location cannot be a folder on another machine; mount it, or name s3://BUCKET/PREFIX")
+		return nil, errors.New("a location cannot be a directory on another machine; mount it, " +
+			"or use s3://BUCKET/PREFIX")
 	}
 	path := text
 	if match := schemePattern.FindString(text); match != "" {
@@ -133,7 +134,7 @@ func absolutePath(path string, options Options) (string, error) {
 			}
 		}
 		if home == "" {
-			return "", fmt.Errorf("%s: the home folder %s is not known; write the path in full", path, first)
+			return "", fmt.Errorf("%s: the home directory %s is not known; write the path in full", path, first)
 		}
 		path = filepath.Join(home, rest)
 	}

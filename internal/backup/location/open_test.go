@@ -52,7 +52,7 @@ func TestRefusedLocations(t *testing.T) {
 	for text, phrase := range map[string]string{
 		" ":                               "is empty",
 		"doc.go":                          "is a file",
-		"~/b":                             "home folder ~ is not known",
+		"~/b":                             "home directory ~ is not known",
 		"file://":                         "no path",
 		"file://var/b":                    "write file:///var/b",
 		"gs://bucket":                     "cannot begin with gs://",
@@ -60,7 +60,7 @@ func TestRefusedLocations(t *testing.T) {
 		"https://127.0.0.1/bucket":        "?endpoint=https://HOST:PORT",
 		"me@host:/backup":                 "another machine",
 		"s3://":                           "names no bucket",
-		"s3://b":                          "no name of a bucket",
+		"s3://b":                          "not a valid bucket name",
 		"s3://127.0.0.1:9000/bucket":      "the bucket comes first",
 		"s3://bucket/a/../b":              `the element ".."`,
 		"s3://bucket/\xff":                "UTF-8",
@@ -68,11 +68,11 @@ func TestRefusedLocations(t *testing.T) {
 		"s3://bucket?secret-access-key=x": "must not hold credentials",
 		"s3://bucket?endpoint=id:" + secret + "@127.0.0.1": "must not hold credentials",
 		"s3://bucket?endpiont=x":                           `the parameter "endpiont"`,
-		"s3://bucket?sse=yes":                              "write AES256 or aws:kms",
-		"s3://bucket?sse=AES256&sse-kms-key-id=k":          "takes no key",
+		"s3://bucket?sse=yes":                              "use AES256 or aws:kms",
+		"s3://bucket?sse=AES256&sse-kms-key-id=k":          "does not take a key",
 		"s3://bucket?path-style=maybe":                     "must be",
-		"s3://bucket?region=EU (Frankfurt)":                "is no region",
-		"s3://bucket?endpoint=ftp://127.0.0.1":             "is no endpoint",
+		"s3://bucket?region=EU (Frankfurt)":                "not a valid region",
+		"s3://bucket?endpoint=ftp://127.0.0.1":             "not a valid endpoint",
 		"s3://bucket?endpoint=127.0.0.1/b":                 "has no path; write https://127.0.0.1,",
 	} {
 		_, err := location.Open(t.Context(), text, variables(keys...))

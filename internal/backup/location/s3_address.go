@@ -53,7 +53,7 @@ func resolveS3Address(text string, options Options) (s3Address, error) {
 	}
 	a.region = cmp.Or(input.Clean(options.Region), a.region, options.variable("AWS_REGION", "AWS_DEFAULT_REGION"))
 	if !regionPattern.MatchString(a.region) {
-		return a, fmt.Errorf("%q is no region; write it like eu-central-1", a.region)
+		return a, fmt.Errorf("%q is not a valid region; write it like eu-central-1", a.region)
 	}
 	if endpoint := cmp.Or(input.Clean(options.Endpoint), a.endpoint, options.variable("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL")); endpoint != "" {
 		if a.endpoint, err = parseEndpoint(endpoint); err != nil {
@@ -89,7 +89,7 @@ func parseS3Address(text string) (s3Address, error) {
 		return a, errors.New("the bucket comes first in a location, not the server; write s3://BUCKET/PREFIX?endpoint=https://HOST:PORT")
 	}
 	if err := s3utils.CheckValidBucketName(a.bucket); err != nil {
-		return a, fmt.Errorf("%q is no name of a bucket, which has 3 to 63 letters, digits, dots and hyphens", a.bucket)
+		return a, fmt.Errorf("%q is not a valid bucket name; use 3 to 63 letters, digits, dots and hyphens", a.bucket)
 	}
 	for _, element := range elements[1:] {
 		if element == "." || element == ".." {
@@ -152,7 +152,7 @@ func parseEndpoint(text string) (string, error) {
 	}
 	u, err := url.Parse(full)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" {
-		return "", fmt.Errorf("%q is no endpoint; write https://HOST or http://HOST:PORT", text)
+		return "", fmt.Errorf("%q is not a valid endpoint; write https://HOST or http://HOST:PORT", text)
 	}
 	endpoint := u.Scheme + "://" + u.Host
 	if strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {

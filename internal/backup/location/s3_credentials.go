@@ -177,11 +177,11 @@ func newInstanceRole(options Options) *instanceRole {
 func (r *instanceRole) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
 	value, err := r.IAM.RetrieveWithCredContext(cc)
 	if err == nil && (value.AccessKeyID == "" || value.SecretAccessKey == "") {
-		err = errors.New("the answer has no keys")
+		err = errors.New("the response contains no keys")
 	}
 	if err != nil {
 		// The cause is not wrapped, or it would be explained as a failure of the bucket's server.
-		return credentials.Value{}, fmt.Errorf("the instance role gives no credentials: %v", err)
+		return credentials.Value{}, fmt.Errorf("cannot get credentials from the instance role: %v", err)
 	}
 	return value, nil
 }

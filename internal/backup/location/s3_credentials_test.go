@@ -143,5 +143,5 @@ func TestInstanceRoleOnlyOnRequest(t *testing.T) {
 	expectCaller(t, openAt(t, options.Endpoint, options), "role token")
 	keyless.Store(true)
 	_, err := openAt(t, options.Endpoint, options).Get(t.Context(), "caller")
-	expectError(t, err, "the instance role gives no credentials")
+	expectError(t, err, "cannot get credentials from the instance role")
 }

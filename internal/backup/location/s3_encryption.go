@@ -17,9 +17,9 @@ func parseEncryption(method, keyID string) (encrypt.ServerSide, error) {
 	case method == "" || isKMS:
 		return encrypt.NewSSEKMS(keyID, nil)
 	case !isAES:
-		return nil, fmt.Errorf("%q is no server-side encryption; write AES256 or aws:kms", method)
+		return nil, fmt.Errorf("%q is not a server-side encryption method; use AES256 or aws:kms", method)
 	case keyID != "":
-		return nil, errors.New("server-side encryption with AES256 takes no key's ID; write aws:kms")
+		return nil, errors.New("server-side encryption with AES256 does not take a key ID; use aws:kms")
 	}
 	return encrypt.NewSSE(), nil
 }
@@ -27,8 +27,8 @@ func parseEncryption(method, keyID string) (encrypt.ServerSide, error) {
 // encryptionAdvice is for a put that was denied. S3 does not say which condition of a policy has failed.
 func (b *bucket) encryptionAdvice() string {
 	if b.address.encryption == nil {
-		return "if the bucket demands server-side encryption, give --s3-sse AES256 or --s3-sse aws:kms"
+		return "if the bucket requires server-side encryption, pass --s3-sse AES256 or --s3-sse aws:kms"
 	}
-	return "the bucket may demand another --s3-sse or --s3-sse-kms-key-id, " +
-		"and a key of KMS needs the right kms:GenerateDataKey"
+	return "the bucket may require a different --s3-sse or --s3-sse-kms-key-id, " +
+		"and a KMS key requires the kms:GenerateDataKey permission"
 }

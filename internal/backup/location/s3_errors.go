@@ -16,7 +16,8 @@ import (
 type notS3Error struct{ status int }
 
 func (e notS3Error) Error() string {
-	return fmt.Sprintf("the server answers %d %s, but not as S3 does; check the endpoint's port", e.status, http.StatusText(e.status))
+	return fmt.Sprintf("the server returned %d %s, which is not an S3 response; check the endpoint's port",
+		e.status, http.StatusText(e.status))
 }
 
 // A deniedError is ErrDenied in the server's words.
@@ -39,13 +40,13 @@ func (b *bucket) explain(err error) (transient bool, _ error) {
 	case foreign, redirected, errors.Is(err, ErrTooLarge), errors.Is(err, errUnsorted):
 		return false, err
 	case untrusted:
-		return false, fmt.Errorf("%w; if a private authority has signed it, name that authority's certificate in AWS_CA_BUNDLE", err)
+		return false, fmt.Errorf("%w; if a private CA signed it, set AWS_CA_BUNDLE to the CA certificate", err)
 	case errors.Is(err, http.ErrSchemeMismatch):
-		return false, errors.New("the server speaks no TLS; begin the endpoint with http://")
+		return false, errors.New("the server does not use TLS; begin the endpoint with http://")
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return true, fmt.Errorf("the server has been silent for %v", b.timing.stall)
+		return true, fmt.Errorf("the server has not responded for %v", b.timing.stall)
 	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):
-		return true, errors.New("the server's answer was cut")
+		return true, errors.New("the server's response was truncated")
 	}
 	return true, err
 }
@@ -54,12 +55,13 @@ func (b *bucket) explain(err error) (transient bool, _ error) {
 const answerRunesMax = 200
 
 func (b *bucket) explainResponse(response minio.ErrorResponse) (transient bool, _ error) {
-	answer := fmt.Sprintf("the server answers %d %.*q", response.StatusCode, answerRunesMax, response.Code+": "+response.Error())
+	answer := fmt.Sprintf("the server returned %d %.*q",
+		response.StatusCode, answerRunesMax, response.Code+": "+response.Error())
 	advise := func(format string, args ...any) error {
 		return errors.New(answer + "; " + fmt.Sprintf(format, args...))
 	}
 	if isWrongRegion(response) {
-		return false, advise("check the endpoint and the bucket's region, which the server gives as %.*q",
+		return false, advise("check the endpoint and the bucket's region, which the server reports as %.*q",
 			answerRunesMax, response.Region)
 	}
 	switch response.Code {
@@ -70,10 +72,10 @@ func (b *bucket) explainResponse(response minio.ErrorResponse) (transient bool, 
 	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "InvalidTokenId", "ExpiredToken":
 		return false, advise("check the credentials from %s", b.credentials.name)
 	case minio.AccessDenied, "AllAccessDisabled":
-		return false, deniedError{advise("the credentials from %s lack that right; "+
+		return false, deniedError{advise("the credentials from %s lack that permission; "+
 			"a backup puts, gets, lists and deletes objects", b.credentials.name)}
 	case "RequestTimeTooSkewed":
-		return false, advise("set this machine's clock")
+		return false, advise("correct this machine's clock")
 	case "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded", "QuotaExceeded", "InsufficientCapacity":
 		return false, advise("the bucket is full; make room in it")
 	case "InvalidObjectState":
@@ -83,7 +85,8 @@ func (b *bucket) explainResponse(response minio.ErrorResponse) (transient bool, 
 	}
 	switch status := response.StatusCode; status {
 	case 0: // the library has refused the answer
-		return false, fmt.Errorf("the server does not answer as S3 does (%.*q); check the endpoint", answerRunesMax, response.Error())
+		return false, fmt.Errorf("the server did not return an S3 response (%.*q); check the endpoint",
+			answerRunesMax, response.Error())
 	case http.StatusInsufficientStorage:
 		return false, advise("the bucket is full; make room in it")
 	case http.StatusRequestTimeout, http.StatusTooManyRequests:

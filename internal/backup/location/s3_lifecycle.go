@@ -33,7 +33,7 @@ func (b *bucket) checkLifecycle(ctx context.Context, put minio.UploadInfo) {
 		"NoncurrentVersionExpiration removes them; "
 	switch {
 	case err != nil && minio.ToErrorResponse(err).Code != "NoSuchLifecycleConfiguration":
-		b.warn(warning + "its rules cannot be read, which takes the right s3:GetLifecycleConfiguration")
+		b.warn(warning + "its rules cannot be read, which requires the s3:GetLifecycleConfiguration permission")
 	case err != nil || !slices.ContainsFunc(rules.Rules, b.freesVersions):
 		b.warn(warning + "it has none for this prefix")
 	}

@@ -87,7 +87,7 @@ func TestS3NamesTheCause(t *testing.T) {
 		attempts     int32
 	}{
 		{http.StatusForbidden, "SignatureDoesNotMatch", "check the credentials from AWS_ACCESS_KEY_ID", 1},
-		{http.StatusForbidden, "AccessDenied", "lack that right", 1},
+		{http.StatusForbidden, "AccessDenied", "lack that permission", 1},
 		{http.StatusForbidden, "RequestTimeTooSkewed", "clock", 1},
 		{http.StatusNotFound, "NoSuchBucket", "the bucket backups does not exist", 1},
 		{http.StatusInsufficientStorage, "Full", "the bucket is full", 1},
@@ -114,14 +114,15 @@ func TestOtherServersAreNoEmptyBucket(t *testing.T) {
 	console := func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<html><body>Log in</body></html>") }
 	for _, handler := range []http.HandlerFunc{http.NotFound, console} {
 		options := variables(append([]string{"AWS_REGION", "here"}, keys...)...)
-		expectAllFail(t, openAt(t, serve(t, handler), options), "not as S3 does")
+		expectAllFail(t, openAt(t, serve(t, handler), options), "not an S3 response")
 	}
 }
 
 func TestSilentAndAbsentServers(t *testing.T) {
 	t.Parallel()
 	silent := serve(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
-	for endpoint, phrase := range map[string]string{silent: "silent for 20ms", "http://" + porttest.Reserve(t): "connection refused"} {
+	for endpoint, phrase := range map[string]string{silent: "not responded for 20ms",
+		"http://" + porttest.Reserve(t): "connection refused"} {
 		stall := long
 		if endpoint == silent {
 			stall = 20 * time.Millisecond

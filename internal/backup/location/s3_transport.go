@@ -51,7 +51,7 @@ func newS3Transport(options Options, bucket string, stall time.Duration) (*s3Tra
 			transport.TLSClientConfig, err = certs.ForeignClientConfig(path, "", "")
 		}
 		if err != nil {
-			return nil, fmt.Errorf("the authority for S3: %w", err)
+			return nil, fmt.Errorf("the CA for S3: %w", err)
 		}
 	}
 	return &s3Transport{http: cmp.Or[http.RoundTripper](options.transport, transport), bucket: bucket}, nil

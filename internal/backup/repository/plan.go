@@ -238,7 +238,8 @@ func (p *Plan) load(ctx context.Context) (err error) {
 		return err
 	}
 	if p.Policy.Skipped {
-		p.notef("this backup was taken without users and roles: a cluster that is restored from it has none, and its authentication is off")
+		p.notef("this backup was taken without users and roles: a cluster restored from it will have none, " +
+			"and authentication will be off")
 	}
 	return nil
 }

@@ -91,9 +91,9 @@ func uncertain(t time.Time, passages []passage) error {
 	}
 	cause := "the backup's clock was set back over it"
 	if len(passages) == 1 && !passages[0].isExact(t) {
-		cause = "the backup did not run then, or its clock has leapt"
+		cause = "the backup did not run then, or its clock jumped"
 	}
-	return refuse(ErrUncertainTime, "the time %s names no certain revision: %s; the nearest are %s",
+	return refuse(ErrUncertainTime, "the time %s does not identify a single revision: %s; the nearest are %s",
 		formatTime(t), cause, strings.Join(choices[max(len(choices)-choicesMax, 0):], ", and "))
 }
 

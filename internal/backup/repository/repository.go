@@ -78,9 +78,9 @@ func Open(ctx context.Context, l location.Location, key *Key) (*Repository, erro
 	case err != nil:
 		return nil, withRepair(err)
 	case key == nil && len(h.keyCheck) > 0:
-		return nil, refuse(ErrKeyMissing, "the repository at %v is encrypted, and no key was given", l)
+		return nil, refuse(ErrKeyMissing, "the repository at %v is encrypted, but no key was provided", l)
 	case key != nil && len(h.keyCheck) == 0:
-		return nil, refuse(ErrNotEncrypted, "a key was given, but the repository at %v is not encrypted", l)
+		return nil, refuse(ErrNotEncrypted, "a key was provided, but the repository at %v is not encrypted", l)
 	case !hmac.Equal(h.keyCheck, h.checkOf(key)):
 		return nil, refuse(ErrWrongKey, "wrong key: the repository at %v is encrypted with another one", l)
 	}
@@ -91,7 +91,8 @@ func noRepository(l location.Location, otherFile string) error {
 	if otherFile == "" {
 		return refuse(ErrNoRepository, "there is no backup repository at %v", l)
 	}
-	return refuse(errors.Join(ErrNoRepository, ErrNotEmpty), "%v is no backup repository, and is not empty: it has %q", l, otherFile)
+	return refuse(errors.Join(ErrNoRepository, ErrNotEmpty), "%v is not a backup repository and is not empty: "+
+		"it contains %q", l, otherFile)
 }
 
 // Create opens the repository of a cluster for writing, and makes it first if the location is empty. Besides

@@ -246,7 +246,7 @@ func (v *verifier) finish(s *Survey) Report {
 		}
 	}
 	for _, name := range s.strays {
-		r.Notes = append(r.Notes, fmt.Sprintf("%q is no file of a backup, and is ignored", name))
+		r.Notes = append(r.Notes, fmt.Sprintf("%q is not a backup file and is ignored", name))
 	}
 	return r
 }

@@ -40,7 +40,7 @@ func (c *creations) add(group []byte, e entry) (err error) {
 		err = c.spool.Add(order, append(codec.AppendBytes(head, e.key), e.value...))
 	}
 	if err != nil {
-		return fmt.Errorf("sort the absent keys: %w; give --temp-dir a folder with space for them", err)
+		return fmt.Errorf("sort the missing keys: %w; set --temp-dir to a directory with enough space", err)
 	}
 	c.keys++
 	return nil
@@ -99,7 +99,7 @@ func mustFollow(e entry, batch []entry, strict bool) bool {
 // warnOfTies says if keys will share create revisions.
 func (c *Config) warnOfTies(absent int64) {
 	if !c.StrictOrder && absent > bulkload.StrictOrderKeysMax {
-		c.Warn("warning: so many keys are absent that successive ones will share a create revision; locks and " +
-			"elections keep their order, but a queue needs --strict-order")
+		c.Warn("warning: so many keys are missing that consecutive keys will share a create revision; locks and " +
+			"elections keep their order, but to preserve the order of a queue, pass --strict-order")
 	}
 }

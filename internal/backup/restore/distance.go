@@ -35,6 +35,6 @@ func compareDistance(goal, asked, answered, cluster time.Time) error {
 	if asked.Sub(cluster) <= distanceErrorMax && cluster.Sub(answered) <= distanceErrorMax {
 		return nil
 	}
-	return fmt.Errorf("%w: the time that you gave is %s by this machine's, and %s by the cluster's", ErrDistance,
+	return fmt.Errorf("%w: the requested time is %s by this machine's clock, but %s by the cluster's", ErrDistance,
 		goal.UTC().Format(time.RFC3339), goal.Add(cluster.Sub(answered)).UTC().Format(time.RFC3339))
 }

@@ -105,7 +105,8 @@ func checkMinRevision(record *bulkload.Record, o EverythingOptions) error {
 	if o.MinRevision <= record.FirstRevision {
 		return nil
 	}
-	return fmt.Errorf("the cluster cannot begin at revision %d: its restore has chosen %d already; leave the least revision out, and when the restore has ended, repeat it with that and --replace",
+	return fmt.Errorf("the cluster cannot start at revision %d: its restore has already chosen %d; "+
+		"finish the restore without --min-revision, and then repeat it with --min-revision and --replace",
 		o.MinRevision, record.FirstRevision)
 }
 

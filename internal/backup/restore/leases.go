@@ -32,8 +32,9 @@ func (c *Config) readLeases(ctx context.Context, reader *repository.Reader) (lea
 		leases = append(leases, bulkload.Lease(l))
 	}
 	if err == nil && len(unseen) > 0 {
-		c.Warn(fmt.Sprintf("warning: the backup lacks the TTL of %s that ended later, among them %v; each gets %s, "+
-			"and its keys vanish after that unless it is kept alive; `kiloraft lease revoke ID` ends one now",
+		c.Warn(fmt.Sprintf("warning: the backup does not contain the TTL of %s that ended later, including %v; "+
+			"each gets a TTL of %s, after which its keys are deleted unless it is renewed; "+
+			"to end one now, run `kiloraft lease revoke ID`",
 			words.Plural(len(unseen), "lease"), unseen[:min(len(unseen), namedLeasesMax)], words.Duration(unseenTTL)))
 	}
 	return leases, err
@@ -43,10 +44,11 @@ func (c *Config) warnOfEnded(keys int64, foreign bool) {
 	if keys == 0 {
 		return
 	}
-	cause := "a lease has ended"
+	cause := "a lease has expired or was revoked"
 	if foreign {
-		cause = "the backup is of another cluster, whose leases this one does not have"
+		cause = "the backup is from another cluster, whose leases do not exist in this one"
 	}
-	c.Warn(fmt.Sprintf("warning: %s; left out: %s with a lease; --drop-ended-leases writes such keys without one",
+	c.Warn(fmt.Sprintf("warning: %s; skipping %s with a lease; pass --drop-ended-leases to restore such keys "+
+		"without one",
 		cause, words.Plural(keys, "key")))
 }

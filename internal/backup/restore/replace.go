@@ -188,7 +188,8 @@ func (r *replacement) compare(ctx context.Context) (err error) {
 		return err
 	}
 	if r.isLoading() {
-		r.Warn("warning: the cluster is half filled from " + r.load.Description + "; its keys go, and are not counted")
+		r.Warn("warning: the cluster is partly loaded from " + r.load.Description +
+			"; those keys will be deleted, and are not included in the counts")
 	}
 	pass := &keyPass{replacement: r, phase: phaseComparing, dryRun: true, blind: r.isLoading()}
 	if r.result.KeyChanges, err = pass.run(ctx); err != nil {
@@ -196,7 +197,7 @@ func (r *replacement) compare(ctx context.Context) (err error) {
 	}
 	r.warnOfTies(pass.absent.keys)
 	if pass.requeued > 0 {
-		r.Warn(fmt.Sprintf("warning: for the order of locks and elections this deletes %s, to be created again; "+
+		r.Warn(fmt.Sprintf("warning: to restore the order of locks and elections, %s will be deleted and re-created; "+
 			"stop their clients first", words.Plural(pass.requeued, "key")))
 	}
 	saved, err := r.readLeases(ctx, r.reader)
@@ -298,10 +299,10 @@ func (r *replacement) awaitBackup(ctx context.Context) error {
 			return err
 		case client.Revision(b.RestorableRevision) >= present && hasState:
 			at := time.Unix(0, b.RestorableUnixNanos).UTC().Format(time.RFC3339Nano)
-			r.Warn("the state before this restore stays restorable from " + b.Location + ", at the time " + at)
+			r.Warn("to undo this restore, restore from " + b.Location + " with --replace --time " + at)
 			return nil
 		case b.Owner == "" || time.Now().After(deadline):
-			r.Warn("warning: the cluster's backup is behind, and does not have the state before this restore yet")
+			r.Warn("warning: the cluster's backup is behind and does not yet contain the state before this restore")
 			return nil
 		}
 	}
@@ -327,7 +328,8 @@ func (r *replacement) replaceKeys(ctx context.Context) error {
 		case err != nil:
 			return err
 		case n > 1 && wrong == 0 && found.Deleted > 0:
-			r.Warn(fmt.Sprintf("warning: clients are writing; this has deleted %s of theirs, and later ones stay",
+			r.Warn(fmt.Sprintf("warning: clients are still writing; deleted %s that they created, "+
+				"but later keys will remain",
 				words.Plural(found.Deleted, "new key")))
 			return nil
 		case wrong+found.Deleted == 0:

@@ -30,7 +30,8 @@ func (r *replacement) replaceSettingsAndLimits(ctx context.Context, dryRun bool)
 	}
 	r.result.Settings, r.result.Limits = changed, len(remove)+len(set)
 	if n := r.plan.Limits.Len(); n > 0 && r.version < clusterversion.V7 {
-		r.Warn(fmt.Sprintf("warning: leaving out %s: cluster version %d has none", words.Plural(n, "limit"), r.version))
+		r.Warn(fmt.Sprintf("warning: skipping %s: cluster version %d does not support limits",
+			words.Plural(n, "limit"), r.version))
 	}
 	return nil
 }
@@ -80,7 +81,7 @@ func (r *replacement) liftQuota(ctx context.Context, full *shard.QuotaError) err
 	request := &pb.RemoveLimitRequest{Prefix: []byte(full.Prefix), KeepBorders: true}
 	lifted, err := r.Target.Admin.RemoveLimit(ctx, request)
 	if lifted.GetRemoved() != nil {
-		r.Warn(fmt.Sprintf("warning: the limit of %s refuses the keys, and is removed until they are written",
+		r.Warn(fmt.Sprintf("warning: the limit of %s rejects the restored keys; removing it until they are written",
 			quoted(request.Prefix)))
 	}
 	return errors.Join(errors.New(full.Error()), err)

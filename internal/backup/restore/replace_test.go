@@ -125,7 +125,7 @@ func TestReplaceInTheOwnCluster(t *testing.T) {
 
 	var wayBack time.Time
 	c.Warn = func(text string) {
-		if _, at, ok := strings.Cut(text, "at the time "); ok {
+		if _, at, ok := strings.Cut(text, "--time "); ok {
 			wayBack = must(time.Parse(time.RFC3339Nano, at))
 		}
 	}
@@ -174,7 +174,7 @@ func TestWayBackFromReplaceHasTheLastUser(t *testing.T) {
 	c := s.asRoot(s.files, repository.Goal{Time: good})
 	var wayBack time.Time
 	c.Warn = func(text string) {
-		if _, at, ok := strings.Cut(text, "at the time "); ok {
+		if _, at, ok := strings.Cut(text, "--time "); ok {
 			wayBack = must(time.Parse(time.RFC3339Nano, at))
 		}
 	}

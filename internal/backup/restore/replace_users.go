@@ -46,8 +46,8 @@ func (r *replacement) wantedPolicy(present *auth.Policy) (wanted *auth.Policy, w
 	case saved.Skipped:
 		return present, nil
 	case present.Enabled && !saved.Enabled:
-		return present, []string{"authentication is on, and was off in the backup, so it stays on with the users and " +
-			"roles of today; for those of the backup run `kiloraft auth disable` first"}
+		return present, []string{"authentication is on, but was off in the backup, so it stays on with the current " +
+			"users and roles; to restore those in the backup, run `kiloraft auth disable` first"}
 	}
 	wanted = r.plan.Policy.Clone()
 	for _, name := range []string{auth.Root, r.options.User} {
@@ -58,7 +58,7 @@ func (r *replacement) wantedPolicy(present *auth.Policy) (wanted *auth.Policy, w
 		_ = wanted.AddUser(name, nil, false) // unless the backup has the user
 		u := wanted.User(name)
 		if !u.HasRole(auth.Root) || !bytes.Equal(u.PasswordHash, today.PasswordHash) {
-			warnings = append(warnings, fmt.Sprintf("the user %q keeps the password of today, and the role root", name))
+			warnings = append(warnings, fmt.Sprintf("user %q keeps its current password and the root role", name))
 		}
 		u.PasswordHash, u.NoPassword = today.PasswordHash, today.NoPassword
 		_ = wanted.GrantRole(name, auth.Root) // that role always exists

@@ -42,9 +42,9 @@ func TestWrongUsage(t *testing.T) {
 		{`restore --from b --prefix a\q`, "a backslash is written"},
 		{"restore --from b --as a", "--prefix is missing"},
 		{"restore --from b --overwrite", "--prefix is missing"},
-		{"restore --from b --prefix a --min-revision 5", "excludes --prefix"},
+		{"restore --from b --prefix a --min-revision 5", "cannot be combined with --prefix"},
 		{"restore --from b --min-revision 9000000000000000000", "the limit is"},
-		{"restore --from b --prefix a --replace", "--overwrite replaces values"},
+		{"restore --from b --prefix a --replace", "pass --overwrite"},
 		{"restore --cancel --dry-run", "--cancel has no --dry-run"},
 	} {
 		t.Run(c.line, func(t *testing.T) {
@@ -88,9 +88,9 @@ func TestRefusalsNameTheNextStep(t *testing.T) {
 	for _, command := range []string{"backup list", "backup verify", "restore"} {
 		t.Run(command, func(t *testing.T) {
 			run(t, command+" --from "+t.TempDir()).Fails(t, cli.ExitNotFound, "no backup", "mounted")
-			run(t, command+" --from "+encrypted).Fails(t, cli.ExitFailed, "give --key-file")
+			run(t, command+" --from "+encrypted).Fails(t, cli.ExitFailed, "pass --key-file")
 			run(t, command+" --from "+encrypted+" --key-file "+newKeyFile(t, "ee")).Fails(t, cli.ExitFailed, "wrong key", "--key-file")
-			run(t, command+" --from "+plain+" --key-file "+key).Fails(t, cli.ExitFailed, "leave --key-file out")
+			run(t, command+" --from "+plain+" --key-file "+key).Fails(t, cli.ExitFailed, "omit --key-file")
 		})
 	}
 	run(t, "backup list --from "+plain).Succeeds(t, "nothing is restorable", "not encrypted")

@@ -50,9 +50,9 @@ func TestResults(t *testing.T) {
 
 	restore := "restore --from " + dir
 	put("a/2", "y")
-	runOn(t, live, restore).Fails(t, cli.ExitFailed, "not empty", "--prefix restores keys")
+	runOn(t, live, restore).Fails(t, cli.ExitFailed, "not empty", "--prefix to restore")
 	runOn(t, live, restore+" --prefix b/").Succeeds(t, `no key has the prefix "b/" at revision 3`)
-	runOn(t, live, restore+" --prefix a/").Succeeds(t, "restored 0 of 2 keys", "--overwrite replaces it")
+	runOn(t, live, restore+" --prefix a/").Succeeds(t, "restored 0 of 2 keys", "pass --overwrite")
 	runOn(t, live, restore+" --prefix a/ --overwrite --dry-run").Succeeds(t, "would restore 1 of 2 keys", "nothing was changed")
 	runOn(t, live, restore+" --prefix a/ --overwrite -o json").HasJSON(t, `{"revision": 3, "replaced": 1, "unchanged": 1, "dry_run": false}`)
 	runOn(t, live, restore+" --prefix a/ --as b/ -o json").HasJSON(t, `{"written": 2}`)
@@ -74,7 +74,7 @@ func TestResults(t *testing.T) {
 		t.Errorf("a flipped bit: %+v", r)
 	}
 	again := restore + " --endpoints " + fresh.Endpoints[0]
-	runOn(t, fresh, restore).Fails(t, cli.ExitFailed, "backup verify", "serves nothing", "run `kiloraft "+again+"`\n")
+	runOn(t, fresh, restore).Fails(t, cli.ExitFailed, "backup verify", "is unavailable", "run `kiloraft "+again+"`\n")
 	runOn(t, fresh, "restore --cancel").Fails(t, cli.ExitFailed, "half filled", again)
 	flip()
 	runOn(t, live, again+" -o json").HasJSON(t, `{"revision": 3, "keys": 2, "resumed": true}`)
@@ -112,7 +112,7 @@ func TestBackupAndRestoreUnderLimits(t *testing.T) {
 
 	runOn(t, live, "backup run --once -o json --to "+dir).HasJSON(t, `{"keys": 1}`)
 	copyPrefix := "restore --prefix a/ --as a/copy/ --from " + dir
-	runOn(t, live, copyPrefix).Fails(t, cli.ExitFailed, `prefix "a/" has reached its quota of 1 key`, "to continue, run")
+	runOn(t, live, copyPrefix).Fails(t, cli.ExitFailed, `prefix "a/" has reached its quota of 1 key`, "to resume, run")
 	setLimit(&pb.SetLimitRequest{Keys: new(uint64(2))})
 	runOn(t, live, copyPrefix).Succeeds(t, "restored 1 of 1 key")
 	if use := limitOf(live).Rate; use.RefusedPerSecond > 0 {

@@ -15,7 +15,8 @@ import (
 // explain adds the next step to an error, and gives a backup that does not exist its exit code.
 func (l *locationFlags) explain(err error) error {
 	if l.flag == "from" && errors.Is(err, repository.ErrNoRepository) {
-		return cli.NotFoundf("%w; --from is the --to of `kiloraft backup run`, and its disk must be mounted", err)
+		return cli.NotFoundf("%w; set --from to the --to of `kiloraft backup run`, and check that its disk is mounted",
+			err)
 	}
 	if step := l.nextStep(err); step != "" {
 		return fmt.Errorf("%w; %s", err, step)
@@ -27,51 +28,52 @@ func (l *locationFlags) nextStep(err error) string {
 	is := func(target error) bool { return errors.Is(err, target) }
 	switch {
 	case is(location.ErrNoCredentials):
-		return "there are also --s3-credentials-file and --s3-instance-role"
+		return "alternatively, pass --s3-credentials-file or --s3-instance-role"
 	case is(repository.ErrNotEmpty):
-		return "give --to an empty folder or prefix"
+		return "set --to to an empty directory or prefix"
 	case is(repository.ErrForeign):
-		return "give another --to; only a cluster that was restored from this backup may write here"
+		return "pass a different --to; another cluster can write here only if it was restored from this backup"
 	case is(repository.ErrRivals):
 		return "choose one with --chain"
 	case is(repository.ErrKeyMissing):
-		return "give --key-file"
+		return "pass --key-file"
 	case is(repository.ErrWrongKey):
-		return "give the --key-file with which the backup was begun"
+		return "pass the --key-file that the backup was created with"
 	case is(repository.ErrNotEncrypted) && l.flag == "to":
-		return "an encrypted backup needs a new --to"
+		return "to start an encrypted backup, pass a new --to"
 	case is(repository.ErrNotEncrypted):
-		return "leave --key-file out"
+		return "omit --key-file"
 	case is(repository.ErrNewerFormat):
 		return "use the binary that wrote it, or a later one"
 	case is(repository.ErrTailLost):
-		return "to do without the rest, give that as --revision"
+		return "to restore without the later writes, pass that revision to --revision"
 	case is(repository.ErrUncertainTime):
-		return "give the one that you mean as --revision, with its --chain"
+		return "choose one with --revision and --chain"
 	case is(restore.ErrDistance):
-		return "give --time the one that is right, and set the other clock"
+		return "pass the correct timestamp to --time, and fix the clock that is wrong"
 	case is(repository.ErrOutsideWindows):
-		return fmt.Sprintf("`%v` shows all", l.reading("backup", "list"))
+		return fmt.Sprintf("run `%v` to see what is restorable", l.reading("backup", "list"))
 	case is(repository.ErrDamaged) && l.flag == "to":
-		return fmt.Sprintf("`%v` lists all damage; if it lasts, give another --to", l.reading("backup", "verify"))
+		return fmt.Sprintf("run `%v` to list all damage; if it persists, pass a different --to", l.reading("backup",
+			"verify"))
 	case is(repository.ErrDamaged) && l.cmd.Name() != "verify":
-		return fmt.Sprintf("`%v` lists all damage", l.reading("backup", "verify"))
+		return fmt.Sprintf("run `%v` to list all damage", l.reading("backup", "verify"))
 	case is(repository.ErrNothingRestorable) && l.cmd.Name() == "restore":
-		return "`kiloraft status` of the backup's cluster shows how far its first full backup is"
+		return "to see the progress of the first full backup, run `kiloraft status` on the backed-up cluster"
 	case is(repository.ErrTempDir):
-		return "give --temp-dir a writable folder with enough space"
+		return "set --temp-dir to a writable directory with enough space"
 	case is(backup.ErrUsers):
-		return "--skip-users makes a backup without them"
+		return "pass --skip-users to back up without them"
 	case is(bulkload.ErrNotNew):
-		return "--replace restores everything into a cluster that is in use, and --prefix restores keys into it"
+		return "pass --replace to overwrite the entire cluster, or --prefix to restore only some keys"
 	case is(restore.ErrClientsWrite):
 		return "stop the clients"
 	case is(restore.ErrNoUsers):
-		return "run `kiloraft upgrade finalize`, or found the cluster with the --cluster-version of the backup's"
+		return "run `kiloraft upgrade finalize`, or bootstrap the cluster with the backup's --cluster-version"
 	case is(bulkload.ErrOldCluster):
-		return "start its nodes with this binary; `kiloraft upgrade status` shows theirs"
+		return "start its nodes with this binary; run `kiloraft upgrade status` to see their releases"
 	case is(bulkload.ErrClock):
-		return "set the clock, or give a --min-revision above all that clients have seen"
+		return "correct the clock, or pass a --min-revision above any that clients have seen"
 	}
 	return ""
 }

@@ -24,7 +24,7 @@ func noArguments(cmd *cobra.Command, args []string) error {
 	case err == nil:
 		return nil
 	case cmd.Flags().Changed("time"):
-		return cli.Usagef("%v; a --time with blanks needs quotes", err)
+		return cli.Usagef("%v; a --time with spaces needs quotes", err)
 	case !cmd.Flags().Changed(flag):
 		return cli.Usagef("%v; did you mean --%s %s?", err, flag, args[0])
 	}
@@ -73,7 +73,7 @@ func (f *timeFlag) Set(text string) (err error) {
 		return cli.Usagef("must be after the start of 1970") // Go's zero time would mean the newest revision
 	}
 	if err != nil && !strings.ContainsAny(text, " :@") { // the shell may have cut it
-		return fmt.Errorf("%w; one with blanks needs quotes", err)
+		return fmt.Errorf("%w; a time with spaces needs quotes", err)
 	}
 	f.ago = 0
 	if later, _ := input.ParseTime(text, now.Add(time.Second)); !later.Equal(f.Time) {

@@ -114,7 +114,8 @@ func writeList(w io.Writer, r listRecord, windows []repository.Window) error {
 	if r.Encrypted {
 		encrypted = "encrypted"
 	}
-	fmt.Fprintf(w, "%s\nlocation  %s\ncluster   %s\nfiles     %s with %s, %s\n", restorableText(windows), r.Location, r.ClusterID,
+	fmt.Fprintf(w, "%s\nlocation  %s\ncluster   %s\nfiles     %s (%s), %s\n",
+		restorableText(windows), r.Location, r.ClusterID,
 		words.Count(r.Files), words.Size(uint64(r.Bytes)), encrypted)
 	if err := writeWindows(w, windows); err != nil || len(r.FullBackups) == 0 {
 		return err
@@ -123,7 +124,7 @@ func writeList(w io.Writer, r listRecord, windows []repository.Window) error {
 	var problems string
 	for i, f := range r.FullBackups {
 		if f.Heir != "" && (i == 0 || r.FullBackups[i-1].Chain != f.Chain) {
-			problems += fmt.Sprintf("\nChain %s is of the restored cluster %s.\n", f.Chain, f.Heir)
+			problems += fmt.Sprintf("\nChain %s belongs to the restored cluster %s.\n", f.Chain, f.Heir)
 		}
 		rows = append(rows, []string{string(f.Chain), formatTime(f.Time), words.Count(f.Keys), words.Size(uint64(f.Bytes)), output.YesNo(f.Complete)})
 		if !f.Complete {
@@ -143,7 +144,7 @@ func restorableText(windows []repository.Window) string {
 		return "nothing is restorable: no full backup is complete"
 	}
 	newest := windows[len(windows)-1]
-	return fmt.Sprintf("restorable up to revision %d, of %s", newest.Last, formatAge(newest.LastTime))
+	return fmt.Sprintf("restorable up to revision %d (%s)", newest.Last, formatAge(newest.LastTime))
 }
 
 // writeWindows writes an empty line and a table, or nothing.

@@ -61,7 +61,7 @@ func (l *locationFlags) addS3Flags() {
 // open returns the location, and the key or nil.
 func (l *locationFlags) open(ctx context.Context) (_ location.Location, key *repository.Key, err error) {
 	if input.Clean(l.url) == "" {
-		return nil, nil, cli.Usagef("--%s is missing: the folder of the backup, or s3://BUCKET/PREFIX", l.flag)
+		return nil, nil, cli.Usagef("--%s is missing: set it to the backup directory or s3://BUCKET/PREFIX", l.flag)
 	}
 	if l.keyFile == "" && l.cmd.Flags().Changed("key-file") { // else the backup would not be encrypted
 		return nil, nil, cli.Usagef("--key-file is empty; is a variable not set?")

@@ -43,13 +43,13 @@ func TestNoRefusalIsADeadEnd(t *testing.T) {
 	runOn(t, original, backUp).Succeeds(t)
 	putKey(t, used, "own")
 
-	runOn(t, used, backUp).Fails(t, cli.ExitFailed, "another --to", "restore")
+	runOn(t, used, backUp).Fails(t, cli.ExitFailed, "different --to", "restore")
 	runOn(t, used, restore).Fails(t, cli.ExitFailed, "--replace")
 	runOn(t, used, restore+" --replace").Fails(t, cli.ExitFailed, "1 written, 0 changed, 1 deleted", "--yes")
 	runOn(t, used, restore+" --replace --dry-run").Succeeds(t, "1 written, 0 changed, 1 deleted", "nothing was changed")
 	runOn(t, used, restore+" --replace --yes -o json").HasJSON(t, `{"written": 1, "changed": 0, "deleted": 1}`)
 	runOn(t, used, backUp).Succeeds(t)
-	runOn(t, used, "backup list --from "+dir).Succeeds(t, "of the restored cluster")
+	runOn(t, used, "backup list --from "+dir).Succeeds(t, "to the restored cluster")
 
 	putKey(t, original, "a/2")
 	runOn(t, original, backUp).Succeeds(t)
@@ -67,7 +67,8 @@ func TestNoRefusalIsADeadEnd(t *testing.T) {
 		if _, err := pb.NewAdminClient(original.Conn()).PutPrefixRestore(t.Context(), half); err != nil {
 			t.Fatal(err)
 		}
-		runOn(t, original, suggestion(t, runOn(t, original, restore+c.flags), "to give it up, run")).Succeeds(t, "forgot")
+		runOn(t, original, suggestion(t, runOn(t, original, restore+c.flags), "to cancel "+
+			"it, run")).Succeeds(t, "cancelled")
 		runOn(t, original, restore+c.flags).Succeeds(t, "restored")
 	}
 }
@@ -94,7 +95,7 @@ func TestRestoreIntoAnOldClusterVersion(t *testing.T) {
 	runOn(t, fresh, restore).HasJSON(t, `{"keys": 1, "written": 1}`)
 	runOn(t, fresh, "restore --from "+dir).Fails(t, cli.ExitFailed, "--replace")
 	runOn(t, fresh, restore+" --replace --yes").HasJSON(t, `{"keys": 1, "written": 0}`)
-	runOn(t, fresh, "backup run --once --to "+dir).Fails(t, cli.ExitFailed, "another --to")
+	runOn(t, fresh, "backup run --once --to "+dir).Fails(t, cli.ExitFailed, "different --to")
 }
 
 func TestBackupGoesOnWithTheRestoredCluster(t *testing.T) {

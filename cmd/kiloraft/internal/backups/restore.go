@@ -119,23 +119,26 @@ func (r *restoreRun) checkFlags() (err error) {
 	given := r.cmd.Flags().Changed
 	switch {
 	case given("revision") && given("time"):
-		return cli.Usagef("give --revision or --time, not both")
+		return cli.Usagef("pass --revision or --time, not both")
 	case given("prefix") && r.prefixText == "":
-		return cli.Usagef("--prefix is empty; is a variable not set? To restore everything, leave it out; a cluster in use needs --replace")
+		return cli.Usagef("--prefix is empty; is a variable not set? To restore everything, omit --prefix, " +
+			"and pass --replace if the cluster is in use")
 	case given("prefix") && r.replaces:
-		return cli.Usagef("--replace is for all keys and excludes --prefix; with --prefix, --overwrite replaces values")
+		return cli.Usagef("--replace applies to all keys and cannot be combined with --prefix; " +
+			"to replace values under a prefix, pass --overwrite")
 	case given("as") && r.asText == "":
 		return cli.Usagef("--as is empty; is a variable not set?")
 	case !given("prefix") && (given("as") || r.prefix.Overwrite):
-		return cli.Usagef("--prefix is missing: --as and --overwrite are for the keys of a prefix. --replace restores everything into a cluster in use")
+		return cli.Usagef("--prefix is missing: --as and --overwrite require it. " +
+			"To restore everything into a cluster that is in use, pass --replace")
 	case !given("prefix") && r.prefix.DropEndedLeases:
-		return cli.Usagef("--drop-ended-leases needs --prefix; a restore of everything grants the leases again")
+		return cli.Usagef("--drop-ended-leases needs --prefix; a full restore re-creates the leases")
 	case given("prefix") && given("min-revision"):
-		return cli.Usagef("--min-revision is for all keys and excludes --prefix, whose keys get the next revisions")
+		return cli.Usagef("--min-revision applies only to a full restore and cannot be combined with --prefix")
 	case shard.Revision(r.minRevision) > shard.AdvanceRevisionMax:
 		return cli.Usagef("--min-revision is %d, the limit is %d", r.minRevision, shard.AdvanceRevisionMax)
 	case r.cancel && *r.dryRun:
-		return cli.Usagef("--cancel has no --dry-run; `kiloraft doctor` shows what it would forget")
+		return cli.Usagef("--cancel has no --dry-run; run `kiloraft doctor` to see what it would cancel")
 	}
 	if given("prefix") {
 		r.prefix.Prefix, err = cli.ParseKey(r.prefixText)
@@ -212,7 +215,7 @@ func (r *restoreRun) showProgress(config *restore.Config) *cli.Meter {
 		switch {
 		case *r.dryRun:
 		case p.Resumed:
-			m.Say("continuing the restore of " + pointText(p))
+			m.Say("resuming the restore of " + pointText(p))
 		default:
 			m.Say("restoring " + pointText(p))
 		}
@@ -221,7 +224,7 @@ func (r *restoreRun) showProgress(config *restore.Config) *cli.Meter {
 }
 
 func pointText(p restore.Point) string {
-	return fmt.Sprintf("revision %d, of %s", p.Revision, formatAge(p.Time))
+	return fmt.Sprintf("revision %d (%s)", p.Revision, formatAge(p.Time))
 }
 
 func (r *restoreRun) record(p restore.Point, keys, bytes int64) restoreRecord {

@@ -41,10 +41,10 @@ func (r *restoreRun) everythingOptions() restore.EverythingOptions {
 func (r *restoreRun) printEverything(result restore.Result, err error) error {
 	switch {
 	case errors.Is(err, restore.ErrCannotResume):
-		return fmt.Errorf("%w; give --replace with a --time or --revision that the backup has", r.from.explain(err))
+		return fmt.Errorf("%w; pass --replace with a --time or --revision that the backup covers", r.from.explain(err))
 	case err != nil && result.TargetChanged:
-		return fmt.Errorf("%w; the cluster serves nothing until the restore is complete, or --replace has restored "+
-			"another point; to continue, run `%s`", r.from.explain(err), result.Command)
+		return fmt.Errorf("%w; the cluster is unavailable until this restore completes, or until you restore "+
+			"another point with --replace; to resume, run `%s`", r.from.explain(err), result.Command)
 	case err != nil:
 		return r.explainUnfinished(err, false, "")
 	}
@@ -54,10 +54,11 @@ func (r *restoreRun) printEverything(result restore.Result, err error) error {
 	case record.AlreadyDone:
 		return r.PrintLine(record, "this cluster was already restored to %s; nothing was changed", pointText(result.Point))
 	case record.DryRun:
-		return r.PrintLine(record, "would restore %s\n%s with %s; %s%s\nnothing was changed",
+		return r.PrintLine(record, "would restore %s\n%s (%s); %s%s\nnothing was changed",
 			pointText(result.Point), words.Plural(record.Keys, "key"), words.Size(uint64(record.Bytes)), limitsText(record), usersText(record))
 	}
-	return r.PrintLine(record, "restored revision %d: %s\n%s; %s%s\nthe cluster serves, above revision %d; restart the clients, and start the backup",
+	return r.PrintLine(record, "restored revision %d: %s\n%s; %s%s\nrestore complete; new revisions start above %d. "+
+		"Restart the clients and the backup",
 		record.Revision, amountText(record.Keys, record.Bytes, time.Since(r.started)), words.Plural(record.Leases, "lease"), limitsText(record), usersText(record), record.ClusterRevision)
 }
 

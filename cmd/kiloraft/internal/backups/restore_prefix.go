@@ -40,11 +40,11 @@ func (r *restoreRun) explainUnfinished(err error, changed bool, command string) 
 	other, refused := errors.AsType[*restore.UnfinishedError](err)
 	switch {
 	case refused:
-		return fmt.Errorf("%w; to give it up, run `%s`", err, r.cancelLine(other.Target))
+		return fmt.Errorf("%w; to cancel it, run `%s`", err, r.cancelLine(other.Target))
 	case errors.Is(err, restore.ErrCannotResume):
-		return fmt.Errorf("%w; to give it up, run `%s`", err, r.cancelLine(r.written()))
+		return fmt.Errorf("%w; to cancel it, run `%s`", err, r.cancelLine(r.written()))
 	case changed:
-		return fmt.Errorf("%w; some keys may be restored and others not; to continue, run `%s`",
+		return fmt.Errorf("%w; the keys may be only partly restored; to resume, run `%s`",
 			r.from.explain(err), command)
 	}
 	return r.from.explain(err)
@@ -72,12 +72,13 @@ func (r *restoreRun) written() []byte {
 
 func (r *restoreRun) writePrefixResult(w io.Writer, p prefixRecord, point restore.Point) error {
 	if p.Keys == 0 {
-		_, err := fmt.Fprintf(w, "no key has the prefix %s at %s\nto undo a delete, give a --time or --revision before it\n", quoted(r.prefix.Prefix), pointText(point))
+		_, err := fmt.Fprintf(w, "no key has the prefix %s at %s\nto undo a delete, "+
+			"pass a --time or --revision from before it\n", quoted(r.prefix.Prefix), pointText(point))
 		return err
 	}
-	verb, as := "restored", ""
+	verb, create, overwrite, skip, as := "restored", "created", "overwrote", "skipped", ""
 	if p.DryRun {
-		verb = "would restore"
+		verb, create, overwrite, skip = "would restore", "would create", "would overwrite", "would skip"
 	}
 	if r.prefix.As != nil {
 		as = " as " + quoted(r.prefix.As)
@@ -85,17 +86,17 @@ func (r *restoreRun) writePrefixResult(w io.Writer, p prefixRecord, point restor
 	text := fmt.Sprintf("%s %s of %s with the prefix %s%s, from revision %d\n",
 		verb, words.Count(p.Written+p.Replaced), words.Plural(p.Keys, "key"), quoted(r.prefix.Prefix), as, p.Revision)
 	for _, line := range []struct {
-		label, meaning string
-		keys           int64
+		verb, noun, reason string
+		keys               int64
 	}{
-		{"written", "absent from the cluster", p.Written},
-		{"replaced", "another value in the cluster", p.Replaced},
-		{"unchanged", "the same value in the cluster", p.Unchanged},
-		{"kept", "another value in the cluster; --overwrite replaces it", p.Kept},
-		{"skipped", "the lease has ended", p.LeaseEnded},
+		{create, "missing key", "", p.Written},
+		{overwrite, "key", " with a different value", p.Replaced},
+		{skip, "key", " with the same value in the cluster", p.Unchanged},
+		{skip, "key", " with a different value in the cluster; pass --overwrite to replace existing values", p.Kept},
+		{skip, "key", " whose lease does not exist in the cluster", p.LeaseEnded},
 	} {
 		if line.keys > 0 {
-			text += fmt.Sprintf("  %-9s  %*s  %s\n", line.label, len(words.Count(p.Keys)), words.Count(line.keys), line.meaning)
+			text += fmt.Sprintf("  %s %s%s\n", line.verb, words.Plural(line.keys, line.noun), line.reason)
 		}
 	}
 	if p.DryRun {
@@ -129,7 +130,8 @@ func (r *restoreRun) cancelPrefixes(ctx context.Context, t bulkload.Target) erro
 	record := cancelRecord{output.ConvertAll(cancelled, func(u restore.Unfinished) string { return shard.FormatUserKey(u.Target) })}
 	text := ""
 	for _, u := range cancelled {
-		text += fmt.Sprintf("forgot the restore of %s from %s; the keys that it wrote stay\n", keysText(u.Target), u.Description)
+		text += fmt.Sprintf("cancelled the restore of %s from %s; keys already written are kept\n",
+			keysText(u.Target), u.Description)
 	}
 	if len(cancelled) > 0 {
 		return r.PrintText(record, text)
@@ -138,9 +140,10 @@ func (r *restoreRun) cancelPrefixes(ctx context.Context, t bulkload.Target) erro
 	case err != nil:
 		return err
 	case load != nil && !load.Finished:
-		return fmt.Errorf("--cancel is for the restore of a prefix: %w", &bulkload.OtherLoadError{Record: *load})
+		return fmt.Errorf("--cancel applies only to a restore with --prefix or --replace: %w",
+			&bulkload.OtherLoadError{Record: *load})
 	case written != nil:
-		return r.PrintLine(record, "no restore of %s is unfinished", keysText(written))
+		return r.PrintLine(record, "there is no unfinished restore of %s", keysText(written))
 	}
-	return r.PrintLine(record, "no restore is unfinished")
+	return r.PrintLine(record, "there is no unfinished restore")
 }

@@ -52,7 +52,7 @@ func (r *restoreRun) replace(ctx context.Context, config restore.Config) error {
 	}
 	text += changesText(result)
 	if result.Written+result.Changed+result.Deleted == 0 && !result.Resumed {
-		text += "no key differs from that revision; to undo a mistake, give a --time or --revision before it\n"
+		text += "no key differs from that revision; to undo a mistake, pass a --time or --revision from before it\n"
 	}
 	if record.DryRun {
 		text += "nothing was changed\n"
@@ -74,10 +74,10 @@ func changesText(r restore.ReplaceResult) string {
 
 func (r *restoreRun) confirm(ctx context.Context, m *cli.Meter, found restore.ReplaceResult) error {
 	defer m.Hide()()
-	fmt.Fprintf(r.Stderr, "This replaces all that the cluster has by %s:\n%s",
+	fmt.Fprintf(r.Stderr, "This will replace the entire contents of the cluster with %s.\nPlanned changes:\n%s",
 		pointText(found.Point), changesText(found))
-	if !r.Confirmed(ctx, "replace", "to go on") {
-		return errors.New("nothing was done: it was not confirmed; a script gives --yes")
+	if !r.Confirmed(ctx, "replace", "to continue") {
+		return errors.New("nothing was done: it was not confirmed; in a script, pass --yes")
 	}
 	return nil
 }

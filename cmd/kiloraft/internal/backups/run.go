@@ -67,7 +67,7 @@ func runCommand(cc *cli.Context) *cobra.Command {
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if b.config.SkipUsers && !b.config.Once {
-				return cli.Usagef("--skip-users needs --once: a continuous backup always has the users")
+				return cli.Usagef("--skip-users needs --once: a continuous backup always includes users")
 			}
 			if b.config.Once && !cmd.Flags().Changed("log-level") {
 				b.logLevel = "warn" // the progress says the rest
@@ -97,7 +97,7 @@ func (b *backupRun) run(ctx context.Context) (err error) {
 	b.RelaxGC(goBytesMax)
 	b.to.s3.Warn = func(text string) { b.log.Warn(text) }
 	b.to.s3.Closed = func(err error) {
-		b.log.Warn("some files cannot be read; the backup does without them, and they never expire", "error", err)
+		b.log.Warn("some backup files are unreadable; they are ignored and will never expire", "error", err)
 	}
 	if b.config.Location, b.config.Key, err = b.to.open(ctx); err != nil {
 		return err
@@ -113,7 +113,7 @@ func (b *backupRun) run(ctx context.Context) (err error) {
 	case err != nil && b.config.Once && result.Revision != 0:
 		return fmt.Errorf("revision %d is backed up and restorable, but old backups may remain: %w", result.Revision, err)
 	case err != nil && b.config.Once && ctx.Err() != nil:
-		return fmt.Errorf("%w; this full backup is not complete, and earlier ones are as they were", err)
+		return fmt.Errorf("%w; this full backup is incomplete; earlier backups are not affected", err)
 	case err != nil && (ctx.Err() == nil || !errors.Is(err, context.Canceled)):
 		return err
 	}
@@ -129,7 +129,7 @@ func (b *backupRun) save(ctx context.Context, c *client.Client, conn *connection
 	defer flush()
 	config.Log = log
 	if config.Once && b.LogFormat != "json" {
-		m := b.StartMeter("beginning the backup")
+		m := b.StartMeter("starting the backup")
 		defer m.Stop()
 		config.Log = (&output.Streams{Stderr: m}).Logger(b.logLevel)
 		config.Progress = func(p backup.Progress) { m.ShowBytes("copying keys", p.Bytes, p.TotalBytes, 0) }
@@ -144,14 +144,15 @@ func (b *backupRun) print(r backup.Result, took time.Duration) error {
 	if !b.config.Once {
 		return b.PrintText(record, "") // the log has said why it ends
 	}
-	return b.PrintLine(record, "backed up %s to %s\nrestorable at revision %d, of %s", amountText(r.Keys, r.Bytes, took), record.Location, r.Revision, formatTime(r.Time))
+	return b.PrintLine(record, "backed up %s to %s\nrestorable at revision %d (%s)",
+		amountText(r.Keys, r.Bytes, took), record.Location, r.Revision, formatTime(r.Time))
 }
 
-// amountText returns "1,204 keys with 3.1 MiB in 2.5s".
+// amountText returns "1,204 keys (3.1 MiB) in 2.5s".
 func amountText(keys, bytes int64, took time.Duration) string {
 	elapsed := words.Elapsed(took.Seconds())
 	if took < 10*time.Second {
 		elapsed = fmt.Sprintf("%.1fs", took.Seconds())
 	}
-	return fmt.Sprintf("%s with %s in %s", words.Plural(keys, "key"), words.Size(uint64(bytes)), elapsed)
+	return fmt.Sprintf("%s (%s) in %s", words.Plural(keys, "key"), words.Size(uint64(bytes)), elapsed)
 }

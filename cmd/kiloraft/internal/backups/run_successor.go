@@ -19,7 +19,7 @@ import (
 // successorPoll is the time between two looks for a successor, and what the old cluster gets to answer in.
 const successorPoll = 3 * time.Second
 
-var errSucceeded = errors.New("the cluster does not answer, and a restored one is at its endpoints")
+var errSucceeded = errors.New("the cluster is unreachable, and a restored cluster is now at its endpoints")
 
 // saveUntilSucceeded is save, but ends a continuous backup with errSucceeded. The caller then begins anew.
 func (b *backupRun) saveUntilSucceeded(
@@ -47,7 +47,7 @@ func (b *backupRun) saveUntilSucceeded(
 	}()
 	result, err := b.save(ctx, c, conn)
 	if context.Cause(ctx) == errSucceeded {
-		b.log.Warn("the backup begins anew", "cause", errSucceeded)
+		b.log.Warn("restarting the backup", "cause", errSucceeded)
 		return result, errSucceeded
 	}
 	return result, err

@@ -37,7 +37,8 @@ func stopCommand(cc *cli.Context) *cobra.Command {
 		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
 			r, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.StopBackup, &kiloraftpb.StopBackupRequest{})
 			if status.Code(err) == codes.Unimplemented {
-				return errors.New("the node runs a release without continuous backups; see `kiloraft upgrade status`")
+				return errors.New("the node's release does not support continuous backups; " +
+					"see `kiloraft upgrade status`")
 			}
 			if err != nil {
 				return err
@@ -51,7 +52,8 @@ func stopCommand(cc *cli.Context) *cobra.Command {
 				return cc.PrintLine(record, "stopped the backup to %s; its first full backup was not complete", record.Location)
 			}
 			record.Time = time.Unix(0, b.GetRestorableUnixNanos()).UTC()
-			return cc.PrintLine(record, "stopped the backup to %s; it stays restorable up to %s at least", record.Location, formatTime(record.Time))
+			return cc.PrintLine(record, "stopped the backup to %s; it remains restorable up to at least %s",
+				record.Location, formatTime(record.Time))
 		}),
 	}
 }

@@ -91,14 +91,14 @@ func verify(ctx context.Context, cc *cli.Context, from *locationFlags, options r
 }
 
 func writeReport(cc *cli.Context, w io.Writer, r verifyRecord, windows []repository.Window) error {
-	read := fmt.Sprintf("%s with %s", words.Plural(r.Files, "file"), words.Size(uint64(r.Bytes)))
+	read := fmt.Sprintf("%s (%s)", words.Plural(r.Files, "file"), words.Size(uint64(r.Bytes)))
 	if r.OK {
 		fmt.Fprintf(w, "%s; read %s\n%s\n", cc.Emphasis(w, true, "no damage"), read, restorableText(windows))
 	} else {
 		fmt.Fprintf(w, "%s; read %s\n", cc.Emphasis(w, false, words.Plural(len(r.Problems)+r.MoreProblems, "problem")), read)
 	}
 	if r.OK && r.Deep {
-		compared := "there are no two full backups to compare"
+		compared := "found no consecutive full backups to compare"
 		if r.Compared > 0 {
 			compared = "compared " + words.Plural(r.Compared, "full backup") + " with the one before"
 		}
@@ -116,7 +116,8 @@ func writeReport(cc *cli.Context, w io.Writer, r verifyRecord, windows []reposit
 	if r.OK {
 		return nil
 	}
-	_, err := io.WriteString(w, "If the cluster lives, back it up to a new location now. Otherwise put damaged files back from a copy,\n"+
-		"or try an earlier revision: `kiloraft restore --dry-run` reads all that it needs.\n")
+	_, err := io.WriteString(w, "If the cluster is still running, back it up to a new location now. Otherwise, "+
+		"replace\n"+
+		"the damaged files from a copy, or test an earlier revision with `kiloraft restore --dry-run`.\n")
 	return err
 }
