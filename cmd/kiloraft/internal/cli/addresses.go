@@ -37,7 +37,7 @@ func (cc *Context) checkAddress(flag string, p address.Address) error {
 	case p.Host == "":
 		return Usagef("%s: %q has no host: it must be host:port", flag, p)
 	case p.NeedsTLS() && cc.Global.CertsDir == "":
-		return Usagef("%s: https://%s needs TLS: give --certs-dir, or leave https:// out for plaintext", flag, p)
+		return Usagef("%s: https://%s needs TLS: pass --certs-dir, or omit https:// to use plaintext", flag, p)
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -23,16 +24,18 @@ func (cc *Context) Target() (connection.Target, error) {
 // TargetAt returns the target with the endpoints that a flag names.
 func (cc *Context) TargetAt(flag string, endpoints []string) (connection.Target, error) {
 	cc.usedPlaintext = cc.Global.CertsDir == "" && flag == "--endpoints"
+	cc.endpointsFlag = flag
 	endpoints, err := cc.NodeAddresses(flag, endpoints)
 	if err != nil {
 		return connection.Target{}, err
 	}
 	if len(endpoints) == 0 {
-		return connection.Target{}, Usagef("%s: it names no node", flag)
+		return connection.Target{}, Usagef("%s: no address was specified", flag)
 	}
 	for _, e := range endpoints {
 		if cc.Global.CertsDir == "" && !connection.IsLoopback(e) {
-			return connection.Target{}, Usagef("%s: %s is not a loopback address and needs TLS: give --certs-dir", flag, e)
+			return connection.Target{}, Usagef("%s: %s is not a loopback address and needs TLS: pass --certs-dir",
+				flag, e)
 		}
 	}
 	creds, err := cc.Credentials()
@@ -40,7 +43,8 @@ func (cc *Context) TargetAt(flag string, endpoints []string) (connection.Target,
 		return connection.Target{}, err
 	}
 	user, err := cc.Login()
-	return connection.Target{Endpoints: endpoints, Creds: creds, User: user, CertsDir: cc.Global.CertsDir, Timeout: cc.Global.Timeout}, err
+	return connection.Target{Endpoints: endpoints, Creds: creds, User: user, CertsDir: cc.Global.CertsDir,
+		Timeout: cc.Global.Timeout, DialOptions: []grpc.DialOption{connection.NoteResponses(&cc.responded)}}, err
 }
 
 // Credentials returns the client certificate that the global flags name, or plaintext
@@ -48,7 +52,7 @@ func (cc *Context) TargetAt(flag string, endpoints []string) (connection.Target,
 func (cc *Context) Credentials() (credentials.TransportCredentials, error) {
 	if cc.Global.CertsDir == "" {
 		if cc.Global.client != "" {
-			return nil, Usagef("--client: it names a certificate in --certs-dir, which is missing")
+			return nil, Usagef("--client requires --certs-dir")
 		}
 		return certs.Plaintext(), nil
 	}

@@ -57,9 +57,9 @@ func (cc *Context) setFlagFromEntry(cmd *cobra.Command, e configEntry) error {
 	}
 	switch {
 	case strings.Contains(e.flag, "."):
-		return fmt.Errorf("%q is no flag; a setting of the cluster is changed by `kiloraft settings set`", e.flag)
+		return fmt.Errorf("%q is not a flag; to change a cluster setting, run `kiloraft settings set`", e.flag)
 	case flag == nil || e.flag == configFlag || e.flag == "help":
-		return fmt.Errorf("%q is no flag that the file can set", e.flag)
+		return fmt.Errorf("%q is not a flag that this file can set", e.flag)
 	case flag.Changed || e.isNull:
 		return nil
 	}
@@ -83,7 +83,7 @@ func parseConfig(file io.Reader) (entries []configEntry, err error) {
 		return nil, err
 	}
 	if mapping.Kind != yaml.MappingNode {
-		return nil, fmt.Errorf("line %d: expected the name of a flag, a colon, a blank and the value", mapping.Line)
+		return nil, fmt.Errorf("line %d: expected the name of a flag, a colon, a space and the value", mapping.Line)
 	}
 	if len(mapping.Content) > 2*configKeysMax {
 		return nil, fmt.Errorf("it has more than %d keys; is it the right file?", configKeysMax)

@@ -7,6 +7,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"sync/atomic"
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
@@ -31,7 +32,9 @@ type Context struct {
 	interrupt    <-chan struct{} // closed by Ctrl-C
 	flagsFromEnv []string        // names of the flags that environment variables have set
 
-	usedPlaintext bool // the command has asked for a target without --certs-dir
+	usedPlaintext bool        // the command has asked for a target without --certs-dir
+	endpointsFlag string      // the flag of the last target; "": none
+	responded     atomic.Bool // a node of a target has responded to a call
 
 	configFile    string
 	flagsFromFile []configEntry

@@ -17,7 +17,8 @@ const (
 // KILORAFT_DRY_RUN is obeyed because ignoring it would turn a rehearsal into a change.
 func (cc *Context) reportDeprecatedVariables(cmd *cobra.Command) {
 	if on, _ := cmd.Flags().GetBool(dryRunFlag); on && slices.Contains(cc.flagsFromEnv, dryRunFlag) {
-		fmt.Fprintf(cc.Stderr, "kiloraft: this is a dry run and changes nothing, because %s is set; that variable is deprecated, give --dry-run\n", EnvName(dryRunFlag))
+		fmt.Fprintf(cc.Stderr, "kiloraft: this is a dry run and changes nothing, because %s is set; "+
+			"that variable is deprecated, so pass --dry-run instead\n", EnvName(dryRunFlag))
 	}
 	if !cmd.HasParent() { // it only prints help
 		return
@@ -30,7 +31,8 @@ func (cc *Context) reportDeprecatedVariables(cmd *cobra.Command) {
 			return
 		}
 		if cc.Variable(EnvName(f.Name)) != "" {
-			fmt.Fprintf(cc.Stderr, "kiloraft: warning: %s is set and ignored; give --%s, or unset the variable\n", EnvName(f.Name), f.Name)
+			fmt.Fprintf(cc.Stderr, "kiloraft: warning: %s is set and ignored; pass --%s, or unset the variable\n",
+				EnvName(f.Name), f.Name)
 		}
 	})
 }

@@ -85,13 +85,24 @@ func (cc *Context) finish(cmd *cobra.Command, err error) int {
 	if _, ok := errors.AsType[*OperationError](err); ok {
 		name = cmd.Root().Name()
 	}
-	cc.PrintFailure("%s: %s", name, cc.NameVariables(cc.ErrorText(err)))
+	cc.PrintFailure("%s: %s", name, cc.NameVariables(cc.withEndpointAdvice(cc.ErrorText(err))))
 	if errors.As(err, new(notFoundError)) || errors.Is(err, client.ErrNotFound) || errors.Is(err, client.ErrLeaseNotFound) {
 		return ExitNotFound
 	}
 	cc.adviseMember(cmd)
 	return ExitFailed
 }
+
+// withEndpointAdvice adds what to check to the text of a command that found nothing listening at its endpoints.
+func (cc *Context) withEndpointAdvice(text string) string {
+	if cc.endpointsFlag == "" || cc.responded.Load() || !refusedEndpoint.MatchString(text) {
+		return text
+	}
+	return text + "; is the node running? Check " + cc.endpointsFlag
+}
+
+// refusedEndpoint matches the texts of package connection for endpoints at which nothing listens.
+var refusedEndpoint = regexp.MustCompile(`(cannot connect to|no endpoint is available:) .*: connection refused$`)
 
 // FlagError returns err as a usage error if it refuses a flag or an argument whatever the state of the
 // cluster is. Only the caller knows the latter: a node that does not exist yet may exist tomorrow.
@@ -118,6 +129,12 @@ func (cc *Context) ErrorText(err error) string {
 	text := err.Error()
 	if _, ok := errors.AsType[*VerbatimError](err); ok {
 		return text
+	}
+	if unreachable, ok := errors.AsType[*client.UnreachableError](err); ok {
+		text = strings.Replace(text, unreachable.Error(), connection.UnreachableText(unreachable), 1)
+	}
+	if errors.Is(err, shard.ErrConflict) {
+		text = strings.Replace(text, shard.ErrConflict.Error(), "transaction conflict; retry the transaction", 1)
 	}
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):

@@ -27,6 +27,9 @@ func TestPlainErrors(t *testing.T) {
 		want string
 	}{
 		{errors.New("a: b"), "a: b"},
+		{fmt.Errorf("txn: %w", shard.ErrConflict), "txn: transaction conflict; retry the transaction"},
+		{&client.UnreachableError{Cause: context.DeadlineExceeded, Answers: []string{"a:1: connection refused"}},
+			"timed out after 10s (--timeout): cannot connect to a:1: connection refused"},
 		{fmt.Errorf("get: %w", context.DeadlineExceeded), "get: timed out after 10s (--timeout)"},
 		{fmt.Errorf("scan: %w", context.Canceled), "scan: interrupted"},
 		{fmt.Errorf("scan: %w", context.Cause(interrupted)), "scan: interrupted"},

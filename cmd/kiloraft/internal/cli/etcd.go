@@ -18,7 +18,7 @@ type TLSFiles struct{ CA, Cert, Key string }
 // The password may be in a variable.
 func (cc *Context) CompleteEtcd(e *etcdimport.Etcd, files TLSFiles, prefix, variable string) (err error) {
 	if (files.Cert == "") != (files.Key == "") {
-		return Usagef("--%[1]s-cert and --%[1]s-key need each other", prefix)
+		return Usagef("--%[1]s-cert and --%[1]s-key must be used together", prefix)
 	}
 	e.Timeout = cc.Global.Timeout
 	for i, text := range e.Endpoints {

@@ -107,7 +107,7 @@ var NoArguments = ArgumentNames(0)
 func ParseID(text, what, list string) (uint64, error) {
 	id, err := strconv.ParseUint(input.Digits(text), 10, 64)
 	if err != nil || id == 0 {
-		return 0, Usagef("%q is not %s ID; `kiloraft %s` shows them", text, what, list)
+		return 0, Usagef("%q is not %s ID; run `kiloraft %s` to see the IDs", text, what, list)
 	}
 	return id, nil
 }

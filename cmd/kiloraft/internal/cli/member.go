@@ -13,7 +13,7 @@ import (
 // adviseMember prints how a command that has failed without certificates reaches a member of `kiloraft etcd` nearby.
 // The command does not go there by itself: it may be meant for a node that is down.
 func (cc *Context) adviseMember(cmd *cobra.Command) {
-	if !cc.usedPlaintext {
+	if !cc.usedPlaintext || cc.responded.Load() {
 		return
 	}
 	below, _ := filepath.Glob("*/member")

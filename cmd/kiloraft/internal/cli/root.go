@@ -44,7 +44,7 @@ func (cc *Context) rootCommand(commands []*cobra.Command) *cobra.Command {
 	root.SetIn(cc.Stdin)
 	root.SetOut(cc.Stdout)
 	root.SetErr(cc.Stderr)
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return flagSyntaxError(err) })
+	root.SetFlagErrorFunc(explainFlagError)
 	root.SetHelpFunc(cc.help)
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.CompletionOptions.HiddenDefaultCmd = true
@@ -82,7 +82,7 @@ func (cc *Context) prepare(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	if cc.Global.Timeout <= 0 {
-		return Usagef("--timeout: it is %v and must be more than 0", cc.Global.Timeout)
+		return Usagef("--timeout: must be more than 0, not %v", cc.Global.Timeout)
 	}
 	return nil
 }
@@ -117,9 +117,36 @@ func refuseUnknownCommand(cmd *cobra.Command, args []string) error {
 		return nil
 	}
 	if near := similarCommands(cmd, args[0]); len(near) > 0 {
+		if len(near) == 1 && len(args) > 1 {
+			near[0] = withSubcommand(cmd, near[0], args[1])
+		}
 		return Usagef("there is no command %q; did you mean %s?", args[0], strings.Join(near, " or "))
 	}
 	return Usagef("there is no command %q", args[0])
+}
+
+// withSubcommand appends to the name of a group below cmd the one command in it that next may mean, if there is one.
+func withSubcommand(cmd *cobra.Command, group, next string) string {
+	for _, c := range cmd.Commands() {
+		if c.Name() != group {
+			continue
+		}
+		if near := similarCommands(c, next); len(near) == 1 && !strings.Contains(near[0], " ") {
+			return group + " " + near[0]
+		}
+	}
+	return group
+}
+
+// PrefixAnnotation is the annotation of a command that has --prefix in etcdctl only. It names the command to use.
+const PrefixAnnotation = "prefix"
+
+// explainFlagError returns the error of the flag parser as a usage error.
+func explainFlagError(cmd *cobra.Command, err error) error {
+	if other := cmd.Annotations[PrefixAnnotation]; other != "" && err.Error() == "unknown flag: --prefix" {
+		return Usagef("%v; did you mean %s --prefix?", err, other)
+	}
+	return flagSyntaxError(err)
 }
 
 // commandSynonyms has names that other programs give to commands of this one.
@@ -128,6 +155,7 @@ var commandSynonyms = map[string][]string{
 	"ls": {"list", "scan"}, "list": {"scan"}, "range": {"scan"}, "describe": {"show"}, "info": {"show"}, "get": {"show"}, "show": {"get"},
 	"health": {"status"}, "serve": {"start"}, "server": {"start"}, "run": {"start", "run"}, "benchmark": {"bench"},
 	"start": {"run"}, "save": {"run"}, "snapshot": {"backup"}, "quota": {"limit"}, "quotas": {"limit"},
+	"member": {"node"}, "members": {"node"},
 }
 
 var deleting = []string{"del", "delete", "decommission"}

@@ -65,7 +65,7 @@ func (cc *Context) Login() (*login.Login, error) {
 	separate := max(password, file)
 	if input.Clean(u.text) == "" {
 		if separate == fromCommandLine {
-			return nil, Usagef("--user is missing: --password and --password-file are for the user as whom the command calls")
+			return nil, Usagef("--user is missing: --password and --password-file require it")
 		}
 		return nil, nil
 	}
@@ -79,7 +79,7 @@ func (cc *Context) Login() (*login.Login, error) {
 		}
 		secret, err = CheckPassword(secret)
 	case password == file && password != notGiven:
-		return nil, Usagef("give --password or --password-file, not both")
+		return nil, Usagef("pass --password or --password-file, not both")
 	case password > file:
 		name = u.text
 		secret, err = CheckPassword(u.password)
@@ -89,9 +89,9 @@ func (cc *Context) Login() (*login.Login, error) {
 			return nil, fmt.Errorf("--password-file: %w", err)
 		}
 	case cc.CanAsk():
-		secret, err = cc.AskForPassword(fmt.Sprintf("Password of %q", name))
+		secret, err = cc.AskForPassword(fmt.Sprintf("Password for %q", name))
 	default:
-		return nil, Usagef("--user: the password is missing: set KILORAFT_PASSWORD, or give --password-file")
+		return nil, Usagef("--user: the password is missing: set KILORAFT_PASSWORD, or pass --password-file")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("--user: %w", err)
@@ -142,7 +142,7 @@ func CheckPassword(text string) (string, error) {
 	case !utf8.ValidString(password):
 		return "", Usagef("the password is not UTF-8")
 	case strings.ContainsAny(password, "\r\n"):
-		return "", Usagef("the password has several lines; give the password alone")
+		return "", Usagef("the password has several lines; supply only the password")
 	default:
 		return password, nil
 	}
@@ -178,7 +178,7 @@ func (cc *Context) ReadPassword(path string) (string, error) {
 		return "", err
 	}
 	if len(content) > passwordFileBytesMax {
-		return "", errors.New("it is too long for a password; give the password alone")
+		return "", errors.New("it is too long for a password; supply only the password")
 	}
 	if content, err = input.DecodeText(content); err != nil {
 		return "", fmt.Errorf("the password %w", err)

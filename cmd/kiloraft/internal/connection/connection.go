@@ -47,7 +47,7 @@ func (t Target) at(address string) Target {
 // CheckPlaintext refuses an address that is not on this machine if there are no certificates.
 func (t Target) CheckPlaintext(address string) error {
 	if t.CertsDir == "" && !IsLoopback(address) {
-		return fmt.Errorf("its address %s is not a loopback address, and plaintext is for those only", address)
+		return fmt.Errorf("its address %s is not a loopback address, so it requires TLS", address)
 	}
 	return nil
 }
@@ -213,7 +213,7 @@ func CallAnyEndpoint[R any](ctx context.Context, c *Conn, call func(context.Cont
 		last = e.watched.Reason(api.Error(err))
 		if ctx.Err() != nil {
 			if grpcConnectionError.MatchString(last.Error()) { // the call has waited for a connection
-				return nil, fmt.Errorf("%w: %s does not serve: %w", ctx.Err(), e.address, last)
+				return nil, fmt.Errorf("%w: %w", ctx.Err(), &endpointError{e.address, last})
 			}
 			return nil, ctx.Err()
 		}
@@ -221,9 +221,9 @@ func CallAnyEndpoint[R any](ctx context.Context, c *Conn, call func(context.Cont
 			return nil, last
 		}
 		errors.As(last, &noLeader)
-		text := last.Error()
+		text := describeCause(last.Error())
 		if errors.Is(last, context.DeadlineExceeded) {
-			text = "no answer in time"
+			text = "did not respond in time"
 		}
 		failures = append(failures, e.address+": "+text)
 	}
@@ -231,9 +231,9 @@ func CallAnyEndpoint[R any](ctx context.Context, c *Conn, call func(context.Cont
 		return nil, noLeader // the endpoint serves; that others do not may be the reason
 	}
 	if len(failures) == 1 {
-		return nil, fmt.Errorf("%s does not serve: %w", c.Endpoints[0], last)
+		return nil, &endpointError{c.Endpoints[0], last}
 	}
-	return nil, errors.New("no endpoint serves: " + strings.Join(failures, "; "))
+	return nil, errors.New(noEndpointText + strings.Join(failures, "; "))
 }
 
 // isUnserved reports whether another node may answer a call that has failed.

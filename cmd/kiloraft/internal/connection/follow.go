@@ -95,7 +95,8 @@ func (f *follower) greet(ctx context.Context, e *endpoint, candidates int) error
 	case err != nil:
 		return err
 	case cluster != nil && !bytes.Equal(cluster, info.ClusterId):
-		return status.Error(codes.Unavailable, "the node there is not of the cluster that this command began with")
+		return status.Error(codes.Unavailable, "the node is not part of the cluster that this command first "+
+			"connected to")
 	case info.Uninitialized == nil:
 		f.info = info
 	}

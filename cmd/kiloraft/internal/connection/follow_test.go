@@ -119,7 +119,7 @@ func TestFollowNeverCallsAnotherCluster(t *testing.T) {
 	formCluster("b", nodes[0])
 	expectAnswer(t, c, nodes[1])
 	formCluster("b", nodes...)
-	if _, err := c.Status(t.Context()); err == nil || !strings.Contains(err.Error(), "not of the cluster") {
+	if _, err := c.Status(t.Context()); err == nil || !strings.Contains(err.Error(), "not part of the cluster") {
 		t.Errorf("the call ends with %v", err)
 	}
 }

@@ -74,9 +74,9 @@ func dialNode(ctx context.Context, t Target, want api.RelayTarget, options ...gr
 	switch {
 	case err != nil:
 	case string(info.GetClusterId()) != string(want.Cluster[:]):
-		err = fmt.Errorf("at its address %s there is a node of another cluster", address)
+		err = fmt.Errorf("its address %s is used by a node of another cluster", address)
 	case info.GetNodeId() != uint64(want.Node):
-		err = fmt.Errorf("at its address %s there is node %d", address, info.GetNodeId())
+		err = fmt.Errorf("its address %s is used by node %d", address, info.GetNodeId())
 	default:
 		return c, nil
 	}

@@ -91,7 +91,7 @@ func (c *Conn) WaitForStatus(ctx context.Context, ready func(*kiloraftpb.StatusR
 		case last != nil:
 			return last, fmt.Errorf("%w: %s", ctx.Err(), ReplicationText(last))
 		}
-		return nil, fmt.Errorf("%w: no endpoint answers: %s", ctx.Err(), strings.Join(c.Endpoints, ", "))
+		return nil, fmt.Errorf("%w: no response from %s", ctx.Err(), strings.Join(c.Endpoints, ", "))
 	}
 }
 
@@ -104,10 +104,10 @@ func deniesCaller(err error) bool {
 
 // ReplicationText returns what is missing until a cluster is fully replicated.
 func ReplicationText(s *kiloraftpb.StatusResponse) string {
-	text := fmt.Sprintf("%d of %d nodes are live, %d of %d shards have no leader, %d have too few caught-up voters",
+	text := fmt.Sprintf("%d of %d nodes are live, %d of %d shards have no leader, %d are under-replicated",
 		s.GetNodesLive(), s.GetNodes(), s.GetLeaderless(), s.GetShards(), s.GetUnderReplicated())
 	if n := s.GetShardsWithoutRevisions(); n > 0 {
-		text += fmt.Sprintf(", %d get no revisions", n)
+		text += fmt.Sprintf(", %d cannot allocate revisions", n)
 	}
 	for _, n := range s.GetNodeInfos() {
 		if describe.IsCatchingUp(n) {

@@ -21,7 +21,7 @@ func TestWaitingSaysWhyThereIsNoStatus(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var reason error
 	_, err = c.WaitForStatus(ctx, FullyReplicated, func(_ *kiloraftpb.StatusResponse, err error) { reason = err; cancel() })
-	if err == nil || reason == nil || !strings.Contains(reason.Error(), address+" does not serve") {
+	if err == nil || reason == nil || !strings.Contains(reason.Error(), "cannot connect to "+address) {
 		t.Errorf("%v, after %v", err, reason)
 	}
 }
@@ -33,7 +33,7 @@ func TestFullyReplicated(t *testing.T) {
 		"node 3 is dead (start it, or decommission it)": func(s *status) {
 			s.NodesLive, s.NodeInfos[2] = 2, &kiloraftpb.NodeInfo{Id: 3, Dead: true}
 		},
-		"2 get no revisions":    func(s *status) { s.ShardsWithoutRevisions = 2 },
+		"2 cannot allocate":     func(s *status) { s.ShardsWithoutRevisions = 2 },
 		"node 3 is catching up": func(s *status) { s.NodeInfos[2].Gauges = map[string]float64{"catching_up": 1} },
 	} {
 		s := &status{Shards: 9, Nodes: 3, NodesLive: 3}

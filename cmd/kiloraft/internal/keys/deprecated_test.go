@@ -37,7 +37,7 @@ func TestIgnoredVariablesGetAWarning(t *testing.T) {
 	c := clitest.Command{Store: clitest.NewStore(), Env: map[string]string{"KILORAFT_REVISION": "4", "KILORAFT_STORE": "for start", "KILORAFT_ANY_REPLICA": ""}}
 	c.Run(t, "kv", "put", "a", "first")
 	c.Run(t, "kv", "put", "a", "second")
-	const warning = "kiloraft: warning: KILORAFT_REVISION is set and ignored; give --revision, or unset the variable\n"
+	const warning = "kiloraft: warning: KILORAFT_REVISION is set and ignored; pass --revision, or unset the variable\n"
 	c.Run(t, "kv", "get", "a").Is(t, cli.ExitDone, "second", warning)
 	c.Run(t, "kv", "get", "a", "--revision", "4").Is(t, cli.ExitDone, "first", "")
 	c.Env["KILORAFT_ENDPOINTS"] = "127.0.0.1:1"

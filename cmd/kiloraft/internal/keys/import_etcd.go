@@ -124,7 +124,7 @@ func (m *etcdImport) checkSource(cmd *cobra.Command) error {
 		return nil
 	}
 	if len(m.etcd.Endpoints) == 0 {
-		return cli.Usagef("the source is missing: give the --endpoints of etcd, or a --snapshot")
+		return cli.Usagef("the source is missing: pass etcd's --endpoints, or --snapshot")
 	}
 	return m.CompleteEtcd(&m.etcd, m.tls, "etcd", "ETCDCTL_PASSWORD")
 }
@@ -275,13 +275,14 @@ func explainImportError(err error, r *etcdimport.Result) error {
 	}
 	switch {
 	case errors.Is(err, etcdimport.ErrCannotResume):
-		return fmt.Errorf("%w; the cluster serves nothing: import into a new one, with empty stores, or go on with --replace, which gives the keys new revisions", err)
+		return fmt.Errorf("%w; the cluster serves nothing: import into a new one, with empty stores, "+
+			"or continue with --replace, which assigns new revisions to the keys", err)
 	case errors.Is(err, etcdimport.ErrNotEmpty):
 		err = fmt.Errorf("%w; --replace deletes all its keys and leases", err)
 	case errors.Is(err, etcdimport.ErrUnsupported):
 		err = fmt.Errorf("%w; --skip-unsupported leaves such keys out", err)
 	case errors.Is(err, bulkload.ErrClock):
-		err = fmt.Errorf("%w; set the clock, or give a --min-revision above all that clients have seen", err)
+		err = fmt.Errorf("%w; correct the clock, or pass a --min-revision above any that clients have seen", err)
 	case errors.Is(err, etcdimport.ErrSourceIsKiloraft):
 		err = fmt.Errorf("%w; here --endpoints names etcd, and --into names Kiloraft", err)
 	case errors.Is(err, etcdimport.ErrNotFinalized):

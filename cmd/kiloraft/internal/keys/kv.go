@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -65,7 +66,7 @@ func expiryOption(cmd *cobra.Command, text string, lease client.LeaseID) (client
 		return client.WithLease(lease), nil
 	}
 	if lease != 0 {
-		return nil, cli.Usagef("give --ttl or --lease, not both")
+		return nil, cli.Usagef("pass --ttl or --lease, not both")
 	}
 	ttl, err := parseTTL(text)
 	if err != nil || ttl < client.LeaseTTLMin {
@@ -81,7 +82,7 @@ func readValue(ctx context.Context, cc *cli.Context, args []string, file string)
 	case len(args) == 1 && file == "":
 		return []byte(args[0]), nil
 	case len(args) == 1:
-		return nil, cli.Usagef("give VALUE or --value-file, not both")
+		return nil, cli.Usagef("pass VALUE or --value-file, not both")
 	case file == "":
 		return nil, cli.Usagef("VALUE is missing")
 	}
@@ -137,7 +138,8 @@ func kvGetCommand(cc *cli.Context) *cobra.Command {
 			"nonprintable bytes as \\xNN. The exit code is 3 if the key does not exist." + cli.KeyHelp,
 		Example: `  kiloraft kv get hello
   kiloraft kv get hello >file`,
-		Args: cli.ArgumentNames(1, "KEY"),
+		Args:        cli.ArgumentNames(1, "KEY"),
+		Annotations: map[string]string{cli.PrefixAnnotation: "kv scan"},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			key, err := cli.ParseKey(args[0])
 			if err != nil {
@@ -176,7 +178,8 @@ func kvDelCommand(cc *cli.Context) *cobra.Command {
 			"error." + cli.KeyHelp,
 		Example: `  kiloraft kv del hello
   kiloraft kv del 'bytes\x00\xff' -o json`,
-		Args: cli.ArgumentNames(1, "KEY"),
+		Args:        cli.ArgumentNames(1, "KEY"),
+		Annotations: map[string]string{cli.PrefixAnnotation: "kv del-range"},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			key, err := cli.ParseKey(args[0])
 			if err != nil {
@@ -187,10 +190,26 @@ func kvDelCommand(cc *cli.Context) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				if wasMissing(ctx, c, key, r) {
+					cc.PrintMessage("kiloraft: key %s does not exist; nothing was deleted", quoted(key))
+				}
 				return printWrite(cc, key, r)
 			})
 		},
 	}
+}
+
+// missingCheckTimeout bounds how long wasMissing delays a delete that has already succeeded.
+const missingCheckTimeout = time.Second
+
+// wasMissing reports whether a key had no value just before the revision of its delete, whose response does not say.
+// It returns false if the read fails, as it does for a user who may only write. A conditional delete would deny that
+// user the delete itself.
+func wasMissing(ctx context.Context, c *client.Client, key []byte, deleted shard.Revision) bool {
+	ctx, cancel := context.WithTimeout(ctx, missingCheckTimeout)
+	defer cancel()
+	_, err := c.GetAt(ctx, key, deleted-1)
+	return errors.Is(err, client.ErrNotFound)
 }
 
 // withClient calls do with a client for keys and values. --timeout is for each answer of the
@@ -311,7 +330,7 @@ func (f *revisionFlag) addTo(cmd *cobra.Command) {
 // check refuses --any-replica without --revision: the latest state is the leader's.
 func (f *revisionFlag) check() error {
 	if f.anyReplica && f.revision == 0 && !f.stale {
-		return cli.Usagef("--any-replica is for reads at a revision: give --revision, too")
+		return cli.Usagef("--any-replica is for reads at a revision: pass --revision too")
 	}
 	return nil
 }

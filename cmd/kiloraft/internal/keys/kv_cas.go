@@ -82,7 +82,7 @@ func (f *casFlags) condition(cmd *cobra.Command) (c client.Condition, text strin
 	case 1:
 		return c, text, nil
 	}
-	return c, "", cli.Usagef("give one condition: --if-value, --if-revision or --if-absent")
+	return c, "", cli.Usagef("pass only one condition: --if-value, --if-revision or --if-absent")
 }
 
 // swapRecord is the JSON output of a compare-and-set that has written.

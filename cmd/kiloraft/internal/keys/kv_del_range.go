@@ -94,23 +94,24 @@ func (f *delRangeFlags) keyRange(args []string) (keyRange, error) {
 	bounds := f.toEnd || len(args) > 0
 	switch {
 	case f.all && (f.prefixGiven || bounds) || f.prefixGiven && bounds || f.toEnd && len(args) == 2:
-		return keyRange{}, cli.Usagef("give START END, START --to-end, --prefix or --all, and only one of them")
+		return keyRange{}, cli.Usagef("pass START END, START --to-end, --prefix or --all, but only one of them")
 	case f.all:
 		return parseRange("", "")
 	case f.prefixGiven && f.prefix == "":
-		return keyRange{}, cli.Usagef("--prefix %s To delete all keys, give --all", unset)
+		return keyRange{}, cli.Usagef("--prefix %s To delete all keys, pass --all", unset)
 	case f.prefixGiven:
 		return parsePrefix(f.prefix)
 	case len(args) == 0:
 		return keyRange{}, cli.Usagef("START is missing; there are also --prefix and --all")
 	case args[0] == "":
-		return keyRange{}, cli.Usagef(`START %s To delete from the first key on, write '\x00'; to delete all keys, give --all`, unset)
+		return keyRange{}, cli.Usagef(`START %s To delete from the first key on, write '\x00'; to delete all keys, pass --all`, unset)
 	case f.toEnd:
 		return parseRange(args[0], "")
 	case len(args) == 1:
-		return keyRange{}, cli.Usagef("END is missing; to delete all keys from START on, give --to-end; to delete those that begin with it, --prefix")
+		return keyRange{}, cli.Usagef("END is missing; to delete all keys from START on, pass --to-end; " +
+			"to delete those that begin with it, pass --prefix")
 	case args[1] == "":
-		return keyRange{}, cli.Usagef("END %s To delete all keys from START on, give --to-end instead", unset)
+		return keyRange{}, cli.Usagef("END %s To delete all keys from START on, pass --to-end instead", unset)
 	}
 	return parseRange(args[0], args[1])
 }
@@ -153,7 +154,7 @@ func confirmDeleteRange(ctx context.Context, cc *cli.Context, c *client.Client, 
 		question = fmt.Sprintf("This deletes more than %s%s; --dry-run counts them.", words.Plural(unasked, "key"), r.text)
 	}
 	fmt.Fprintln(cc.Stderr, question)
-	if !cc.Confirmed(ctx, "delete", "to go on") {
+	if !cc.Confirmed(ctx, "delete", "to continue") {
 		return errors.New("nothing was deleted: it was not confirmed")
 	}
 	return nil

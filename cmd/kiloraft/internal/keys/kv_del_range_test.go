@@ -35,10 +35,12 @@ func TestKVDelRangeRefusesEmptyBounds(t *testing.T) {
 		args    []string
 		message string
 	}{
-		{[]string{"", ""}, "START is empty; is a variable not set? To delete from the first key on, write '\\x00'; to delete all keys, give --all"},
+		{[]string{"", ""}, "START is empty; is a variable not set? To delete from the first key on, write '\\x00'; " +
+			"to delete all keys, pass --all"},
 		{[]string{"", "z"}, "START is empty"},
 		{[]string{"", "--to-end"}, "START is empty"},
-		{[]string{"a", ""}, "END is empty; is a variable not set? To delete all keys from START on, give --to-end instead"},
+		{[]string{"a", ""}, "END is empty; is a variable not set? To delete all keys from START on, " +
+			"pass --to-end instead"},
 		{[]string{"--prefix", ""}, "--prefix is empty"},
 	} {
 		if r := c.Run(t, append([]string{"kv", "del-range"}, bad.args...)...); r.Code != cli.ExitUsage || !strings.Contains(r.Stderr, bad.message) || len(c.Keys(t)) != 1 {
@@ -93,7 +95,7 @@ func TestKVDelRangeAsks(t *testing.T) {
 		}
 		c.Put("z")
 		r := c.Run(t, append([]string{"kv", "del-range"}, strings.Fields(test.line)...)...)
-		asked := strings.Contains(r.Stderr, `Type "delete" to go on: `)
+		asked := strings.Contains(r.Stderr, `Type "delete" to continue: `)
 		if asked != (test.question != "") || !strings.Contains(r.Stderr, test.question) || keys+1-len(c.Keys(t)) != test.deleted {
 			t.Errorf("%s: %+v, %d keys are left", test.name, r, len(c.Keys(t)))
 		}

@@ -60,7 +60,7 @@ func kvScanCommand(cc *cli.Context) *cobra.Command {
 // scanRange returns the range to list. Whatever is left out or empty is no bound.
 func scanRange(args []string, prefix string) (keyRange, error) {
 	if prefix != "" && len(args) > 0 {
-		return keyRange{}, cli.Usagef("give START and END or --prefix, not both")
+		return keyRange{}, cli.Usagef("pass START and END or --prefix, not both")
 	}
 	if prefix != "" {
 		return parsePrefix(prefix)

@@ -31,6 +31,23 @@ func TestKV(t *testing.T) {
 	}
 }
 
+func TestKVDelReportsAMissingKey(t *testing.T) {
+	const note = "kiloraft: key \"k\" does not exist; nothing was deleted\n"
+	c := clitest.Command{Store: clitest.NewStore()}
+	c.Run(t, "kv", "del", "k").Is(t, cli.ExitDone, "revision 4\n", note)
+	c.Run(t, "kv", "put", "k", "").Succeeds(t)
+	c.Run(t, "kv", "del", "k").Is(t, cli.ExitDone, "revision 6\n", "")
+	c.Run(t, "kv", "del", "k").Is(t, cli.ExitDone, "revision 7\n", note)
+
+	c.Intercept(func(cmd *shard.Command) error {
+		if cmd.Kind == shard.KindGet {
+			return &shard.DeniedError{Reason: "the user may only write"}
+		}
+		return nil
+	})
+	c.Run(t, "kv", "del", "k").Is(t, cli.ExitDone, "revision 8\n", "")
+}
+
 func TestKVBinaryValue(t *testing.T) {
 	c := clitest.Command{Store: clitest.NewStore(), Stdin: "a\xff\x00"}
 	c.Run(t, "kv", "put", "k", "--value-file", "-").Succeeds(t)
@@ -169,7 +186,7 @@ func TestKVAtAnyReplica(t *testing.T) {
 		}
 	}
 	for _, line := range []string{"kv get a --any-replica", "kv scan --any-replica"} {
-		c.Run(t, strings.Fields(line)...).Fails(t, cli.ExitUsage, "give --revision, too")
+		c.Run(t, strings.Fields(line)...).Fails(t, cli.ExitUsage, "pass --revision too")
 	}
 	if r := c.Run(t, "kv", "get", "a", "--revision", "4"); r.Stdout != "first" || anyReplicaReads != 2 {
 		t.Errorf("without the flag: %+v, %d reads at any replica", r, anyReplicaReads)

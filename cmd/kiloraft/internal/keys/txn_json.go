@@ -41,7 +41,7 @@ type txnRangeInput struct {
 
 func parseTxnJSON(text []byte) (client.BatchRequest, error) {
 	if !utf8.Valid(text) {
-		return client.BatchRequest{}, errors.New("the JSON is not UTF-8; give other bytes as value_base64")
+		return client.BatchRequest{}, errors.New("the JSON is not UTF-8; put other bytes in value_base64")
 	}
 	var whole json.RawMessage
 	if err := json.Unmarshal(text, &whole); err != nil {
@@ -194,7 +194,7 @@ func txnKeyAndValue(element json.RawMessage) (key, value []byte, err error) {
 func (x *txnValueInput) bytes() (value []byte, err error) {
 	switch {
 	case x.Value != nil && x.ValueBase64 != nil:
-		return nil, errors.New("give value or value_base64, not both")
+		return nil, errors.New("set value or value_base64, not both")
 	case x.Value != nil:
 		value = []byte(*x.Value)
 	case x.ValueBase64 == nil:

@@ -148,7 +148,8 @@ func TestParseTxnRefusals(t *testing.T) {
 		{`{"then": [{"kind": "get", "key": 7}]}`, ".then[0]: key must be a string"},
 		{`{"then": [{"kind": "get"}]}`, ".then[0]: key is empty"},
 		{`{"then": [{"kind": "put", "key": "a"}]}`, ".then[0]: value is missing"},
-		{`{"then": [{"kind": "put", "key": "a", "value": "", "value_base64": ""}]}`, ".then[0]: give value or value_base64, not both"},
+		{`{"then": [{"kind": "put", "key": "a", "value": "", "value_base64": ""}]}`, ".then[0]: " +
+			"set value or value_base64, not both"},
 		{`{"then": [{"kind": "put", "key": "a", "value_base64": "?"}]}`, ".then[0]: value_base64 is not standard base64"},
 		{`{"then": [{"kind": "put", "key": "a", "value": "` + "\xff" + `"}]}`, "the JSON is not UTF-8"},
 		{`{"then": [{"kind": "scan", "limit": -1}]}`, ".then[0]: limit is -1"},

@@ -150,7 +150,8 @@ func askUsage(ctx context.Context, cc *cli.Context, c *connection.Conn, q *pb.Us
 func explainUsageError(err error) error {
 	switch {
 	case status.Code(err) == codes.Unimplemented:
-		return errors.New("the node runs a release without this command; upgrade it, or give only upgraded nodes in --endpoints")
+		return errors.New("the node runs a release without this command; upgrade it, " +
+			"or list only upgraded nodes in --endpoints")
 	case errors.Is(err, shard.ErrCompacted):
 		return fmt.Errorf("%w; the history was removed before all keys were read: ask for a longer prefix, or raise the setting kv.retention", err)
 	}

@@ -66,9 +66,9 @@ func (f *watchFlags) options(args []string, oneKey bool) (client.WatchOptions, e
 	switch {
 	case err != nil:
 	case f.once && o.From == 0:
-		err = cli.Usagef("--once prints past events: give --from, too")
+		err = cli.Usagef("--once prints past events: pass --from too")
 	case oneKey && (len(args) > 0 || f.prefix != ""):
-		err = cli.Usagef("give a range or --key, not both")
+		err = cli.Usagef("pass a range or --key, not both")
 	case oneKey && f.key == "":
 		err = cli.Usagef("--key: it is empty")
 	case oneKey:

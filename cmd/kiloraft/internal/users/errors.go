@@ -40,11 +40,15 @@ func explain(cc *cli.Context, s subject, err error) error {
 	case is(err, rpctypes.ErrGRPCRootRoleNotExist):
 		return errors.New("the user root lacks the role root: run `kiloraft user grant-role root root` first")
 	case is(err, rpctypes.ErrGRPCUserEmpty):
-		return errors.New("denied: authentication is on; give --user root, or another user with the role root")
+		return errors.New("denied: authentication is on; pass --user root, or another user with the role root")
 	case is(err, rpctypes.ErrGRPCPermissionDenied) && cc.UserName() != "":
 		return fmt.Errorf("denied: user %q lacks the role root, which this command needs", cc.UserName())
 	case is(err, rpctypes.ErrGRPCPermissionDenied):
-		return errors.New("denied: the certificate's common name is no user with the role root; give --user root, or an admin certificate")
+		return errors.New("denied: the certificate's common name is not a user with the role root; " +
+			"pass --user root, or use an admin certificate")
+	case is(err, rpctypes.ErrGRPCNotSupportedForLearner):
+		return errors.New("this cluster is a standby, which rejects this command until it is promoted; " +
+			"run the command on its source, which `kiloraft standby status` shows")
 	case status.Code(err) == codes.Unimplemented:
 		return fmt.Errorf("%w; the node's release has no users: upgrade all nodes, then run `kiloraft upgrade finalize`", err)
 	}

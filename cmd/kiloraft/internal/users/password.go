@@ -39,7 +39,7 @@ func (p *newPassword) read(cc *cli.Context, cmd *cobra.Command, user string) (pa
 	inText, inFile := p.text != "" || cmd.Flags().Changed("new-user-password"), cmd.Flags().Changed("new-user-password-file")
 	switch {
 	case inText && inFile:
-		return "", cli.Usagef("give --new-user-password or --new-user-password-file, not both")
+		return "", cli.Usagef("pass --new-user-password or --new-user-password-file, not both")
 	case inText:
 		password, err = cli.CheckPassword(p.text)
 	case inFile:
@@ -60,11 +60,11 @@ func (p *newPassword) read(cc *cli.Context, cmd *cobra.Command, user string) (pa
 }
 
 func askTwice(cc *cli.Context, user string) (string, error) {
-	password, err := cc.AskForPassword(fmt.Sprintf("New password of %q", user))
+	password, err := cc.AskForPassword(fmt.Sprintf("New password for %q", user))
 	if err != nil {
 		return "", err
 	}
-	again, err := cc.AskForPassword("The same again")
+	again, err := cc.AskForPassword("Confirm the password")
 	if err == nil && again != password {
 		err = errors.New("the two passwords differ; nothing was changed")
 	}
@@ -74,7 +74,8 @@ func askTwice(cc *cli.Context, user string) (string, error) {
 // userAlone checks the arguments of a command that sets a password. Its error does not show a second one, which may be the password.
 func userAlone(cmd *cobra.Command, args []string) error {
 	if len(args) > 1 {
-		return cli.Usagef("USER is the only argument; give the password at the prompt, on standard input or by --new-user-password-file")
+		return cli.Usagef("USER is the only argument; supply the password at the prompt, " +
+			"on standard input or with --new-user-password-file")
 	}
 	return cli.ArgumentNames(1, userArgument)(cmd, args)
 }

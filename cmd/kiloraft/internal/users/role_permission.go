@@ -90,9 +90,9 @@ func (f *keysFlags) parse(args []string) (p *authpb.Permission, err error) {
 	hasEnd := len(args) > 1
 	switch {
 	case f.prefix && f.fromKey || hasEnd && (f.prefix || f.fromKey):
-		return nil, cli.Usagef("give END, --prefix or --from-key, only one of them")
+		return nil, cli.Usagef("pass END, --prefix or --from-key, but only one of them")
 	case hasEnd && args[1] == "":
-		return nil, cli.Usagef("END is empty; is a variable not set? For all keys from KEY on, give --from-key")
+		return nil, cli.Usagef("END is empty; is a variable not set? For all keys from KEY on, pass --from-key")
 	case hasEnd:
 		if p.RangeEnd, err = cli.ParseKey(args[1]); err != nil {
 			return nil, err
@@ -102,7 +102,7 @@ func (f *keysFlags) parse(args []string) (p *authpb.Permission, err error) {
 	case f.prefix || f.fromKey:
 		p.RangeEnd = zeroByte
 	case len(p.Key) == 0:
-		return nil, cli.Usagef("KEY is empty; is a variable not set? For all keys, give --prefix ''")
+		return nil, cli.Usagef("KEY is empty; is a variable not set? For all keys, pass --prefix ''")
 	}
 	if len(p.Key) == 0 {
 		p.Key = zeroByte

@@ -49,7 +49,7 @@ func userAddCommand(cc *cli.Context) *cobra.Command {
 		text := args[0]
 		switch inFlag := password.inFlag(cmd); {
 		case inFlag && *noPassword:
-			return cli.Usagef("give a password or --no-password, not both")
+			return cli.Usagef("pass a password or --no-password, not both")
 		case !inFlag && !*noPassword:
 			text, password.text, _ = strings.Cut(text, ":")
 		}
@@ -165,7 +165,7 @@ func userShowCommand(cc *cli.Context) *cobra.Command {
 			RoleDetails []roleRecord `json:"role_details"`
 		}{user, roles}
 		if len(roles) == 0 {
-			return cc.PrintLine(record, "user %q has no role; `kiloraft user grant-role` gives one", s.User)
+			return cc.PrintLine(record, "user %q has no role; grant one with `kiloraft user grant-role`", s.User)
 		}
 		return cc.Print(record, func(w io.Writer) error { return writeRoleTable(w, roles) })
 	}, userArgument)

@@ -11,6 +11,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -64,7 +65,17 @@ func (f *fakeAuth) locked(do func()) {
 	do()
 }
 
-func (*fakeAuth) AuthStatus(context.Context, *etcdpb.AuthStatusRequest) (*etcdpb.AuthStatusResponse, error) {
+func TestAStandbyIsNamed(t *testing.T) {
+	f := serveAuth(t, rpctypes.ErrGRPCNotSupportedForLearner)
+	for _, line := range []string{"auth status", "role add r"} {
+		f.run(t, clitest.Command{}, line).Fails(t, cli.ExitFailed, "this cluster is a standby", "on its source")
+	}
+}
+
+func (f *fakeAuth) AuthStatus(context.Context, *etcdpb.AuthStatusRequest) (*etcdpb.AuthStatusResponse, error) {
+	if f.failure == rpctypes.ErrGRPCNotSupportedForLearner { // a standby rejects every call
+		return nil, f.failure
+	}
 	return &etcdpb.AuthStatusResponse{}, nil
 }
 
@@ -137,7 +148,8 @@ func TestNewUserAsEtcdctlTakesIt(t *testing.T) {
 func TestTerminalAsksTwice(t *testing.T) {
 	f := serveAuth(t, nil)
 	f.run(t, clitest.Command{Terminal: true, Stdin: "own-secret\nsecret\nsecret\n"}, "user add a --user root").
-		Is(t, cli.ExitDone, "added user \"a\", without a role\n", "Password of \"root\": \nNew password of \"a\": \nThe same again: \n")
+		Is(t, cli.ExitDone, "added user \"a\", without a role\n",
+			"Password for \"root\": \nNew password for \"a\": \nConfirm the password: \n")
 	if f.login != "root=own-secret" || f.added != "a=secret" {
 		t.Errorf("%q and %q", f.login, f.added)
 	}
