@@ -43,7 +43,8 @@ func describeFailure(address, cause string) string {
 	switch {
 	case stalledHandshake.MatchString(cause):
 		return address + " " + stalledText
-	case grpcConnectionError.MatchString(cause) || strings.HasSuffix(cause, "connection refused"):
+	case grpcConnectionError.MatchString(cause) || strings.HasSuffix(cause, "connection refused"),
+		strings.HasPrefix(cause, shard.ErrDenied.Error()): // a failed TLS handshake
 		return "cannot connect to " + address + ": " + cause
 	}
 	return address + " is not available: " + describeCause(cause)
