@@ -243,8 +243,8 @@ func (o *owner) beginChain(ctx context.Context) error {
 }
 
 func (p *process) logBreak(broken *breakError) {
-	p.Log.Error("the chain is broken; starting a new one with a full backup, and keeping the old files", "chain",
-		broken.chain, "cause", broken.cause)
+	p.Log.Error("the chain is broken; starting a new one with a full backup, and keeping the old files",
+		"chain", broken.chain, "cause", broken.cause)
 }
 
 // release lets a standby take over at once. flushErr says why the last events may be missing.
@@ -260,8 +260,8 @@ func (o *owner) release(shutdown context.Context, flushErr error) {
 		return b
 	}
 	if _, err := o.record.write(ctx); err != nil {
-		o.Log.Warn("cannot hand over the backup; a waiting process will take over automatically", "error",
-			err, "takeover_after", o.Tuning.Takeover)
+		o.Log.Warn("cannot hand over the backup; a waiting process will take over automatically",
+			"error", err, "takeover_after", o.Tuning.Takeover)
 		return
 	}
 	o.Log.Info("handed over the backup", "restorable_revision", uint64(o.report.result().Revision))

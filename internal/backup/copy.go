@@ -116,8 +116,8 @@ func (f *fullCopy) accompany(ctx context.Context, copied <-chan struct{}) error 
 func (f *fullCopy) logProgress(earlierBytes int64, elapsed time.Duration) {
 	p := f.currentProgress()
 	if perSecond := float64(p.Bytes-earlierBytes) / elapsed.Seconds(); perSecond > 0 && !f.chain.Once {
-		f.chain.Log.Info("full backup in progress", "done", words.Size(uint64(p.Bytes)), "total",
-			words.Size(uint64(p.TotalBytes)),
+		f.chain.Log.Info("full backup in progress", "done", words.Size(uint64(p.Bytes)),
+			"total", words.Size(uint64(p.TotalBytes)),
 			"rate", words.Size(uint64(perSecond))+"/s", "left", words.Elapsed(float64(p.TotalBytes-p.Bytes)/perSecond))
 	}
 }

@@ -24,8 +24,8 @@ func (p *process) probe(ctx context.Context) error {
 			err = p.Location.Delete(ctx, file.Name)
 		}
 		if err != nil {
-			p.Log.Warn("cannot delete a file; old backups cannot expire until the location allows deletes", "error",
-				err)
+			p.Log.Warn("cannot delete a file; old backups cannot expire until the location allows deletes",
+				"error", err)
 		}
 		if removed++; err != nil || removed == probesRemovedMax {
 			break

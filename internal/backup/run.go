@@ -198,8 +198,8 @@ func (p *process) runOnce(ctx context.Context, spare repository.ChainID) (Result
 func (p *process) expire(ctx context.Context, chain, spare repository.ChainID) error {
 	expired, err := p.repository.Expire(ctx, repository.ExpireOptions{Chain: chain, Spare: spare, Keep: p.Keep, Now: p.clock.earliest()})
 	if expired.Files > 0 {
-		p.Log.Info("deleted expired backups", "full_backups", expired.FullBackups, "chains", expired.Chains, "files",
-			expired.Files, "bytes", expired.Bytes)
+		p.Log.Info("deleted expired backups", "full_backups", expired.FullBackups, "chains", expired.Chains,
+			"files", expired.Files, "bytes", expired.Bytes)
 	}
 	return err
 }

@@ -50,7 +50,7 @@ func selectShards(all []node.Recovery, request Request) (selected []Shard, err e
 		case !p.MajorityRemains || request.Force:
 			selected = append(selected, Shard{p, p.Refusal()})
 		case named:
-			return nil, refuse(MajorityMayRemain, []shard.ID{p.Before.ID}, "shard %d may have a majority left: its replicas on nodes %s are not named as lost",
+			return nil, refuse(MajorityMayRemain, []shard.ID{p.Before.ID}, "shard %d may still have quorum: its replicas on nodes %s are not listed as lost",
 				p.Before.ID, describe.Replicas(append(slices.Clone(p.Others), p.Old)))
 		}
 	}
@@ -60,7 +60,7 @@ func selectShards(all []node.Recovery, request Request) (selected []Shard, err e
 		}
 	}
 	if len(selected) == 0 {
-		return nil, refuse(NothingLost, nil, "none of the %s in the store has lost its majority with these nodes", words.Plural(len(all), "shard"))
+		return nil, refuse(NothingLost, nil, "none of the %s in the store has lost quorum with the loss of these nodes", words.Plural(len(all), "shard"))
 	}
 	return selected, nil
 }
@@ -70,7 +70,7 @@ func refuseRunningNodes(found NodeSearch) error {
 	if len(found.Running) == 0 {
 		return nil
 	}
-	return refuse(LostNodeRuns, nil, "%s. What runs is not lost, and a recovery would give up what it has. Start this node again, with --join if "+
+	return refuse(LostNodeRuns, nil, "%s. A running node is not lost, and a recovery would discard its data. Restart this node, with --join if "+
 		"addresses have changed", strings.Join(found.Running, "; "))
 }
 
@@ -144,6 +144,6 @@ func doubtLoss(found NodeSearch) string {
 	if len(found.Silent) == 0 || len(found.Others) > 0 {
 		return ""
 	}
-	return fmt.Sprintf("nothing answers for %s. That does not prove a loss: a node that runs at a new address looks the same from here. If one of "+
-		"their disks still exists, start that node and this one with --join instead, and nothing is lost", words.Join(found.Silent, "and"))
+	return fmt.Sprintf("cannot reach %s. That does not prove a loss: a node may be running at a new address. If one of "+
+		"their disks still exists, start that node and this one with --join instead, which loses no data", words.Join(found.Silent, "and"))
 }

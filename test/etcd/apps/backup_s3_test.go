@@ -146,7 +146,7 @@ func (server s3Server) testRefusals(t *testing.T) {
 	for _, c := range []struct{ bucket, key, secret, phrase string }{
 		{bucket, key, "wrong", "check the credentials"},
 		{bucket, "unknown", secret, "check the credentials"},
-		{bucket, readerKey, secret, "lack that right"},
+		{bucket, readerKey, secret, "lack that permission"},
 		{"missing", key, secret, "the bucket missing does not exist"},
 	} {
 		err := openS3(t, server.direct, c.bucket, c.key, c.secret).Put(t.Context(), "file", []byte("content"))

@@ -116,7 +116,7 @@ func TestStandbyOfARestoredEtcd(t *testing.T) {
 	r.catchesUp()
 	trust := fmt.Sprint("--trust-source-at ", r.source.revision())
 	r.restart(func() { r.machine.restore(snapshot, "--bump-revision=1000000000", "--mark-compacted") })
-	r.run.exits(1, "as after a restore", trust)
+	r.run.exits(1, "suggests a restore", trust)
 	r.standby("run", "--trust-source-at=2").exits(1, trust)
 	r.keeps("today", "1")
 
@@ -147,7 +147,7 @@ func TestStandbyOfAnEtcdThatLostOnlyUsers(t *testing.T) {
 	must(r.source.RoleAdd(t.Context(), "today"))
 	waittest.Until(t, "the standby has the role", func() bool { return r.standby("verify").State().Success() })
 	r.goBack()
-	r.run.exits(1, "and are not newer")
+	r.run.exits(1, "are older than the standby's")
 	r.standby("verify").exits(1, "users and roles differ")
 }
 

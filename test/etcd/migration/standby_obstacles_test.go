@@ -42,15 +42,17 @@ func TestStandbyThatRefusesEtcdsClients(t *testing.T) {
 		"--from-key DIR/etcd/client.app.key --from " + etcdAddress
 	standby := kiloraft(node)
 	kiloraft("standby run" + both).says("following")
-	kiloraft("standby promote"+both).exits(1, "would refuse etcd's clients", "--listen-client-urls", "nothing was changed")
-	kiloraft("standby promote --dry-run --skip-client-check"+both).exits(0, "no obstacle", "following")
+	kiloraft("standby promote"+both).exits(1, "would reject etcd clients", "--listen-client-urls",
+		"nothing was changed")
+	kiloraft("standby promote --dry-run --skip-client-check"+both).exits(0, "checks passed", "following")
 
 	node += " --client-cert-auth --listen-client-urls https://" + porttest.Reserve(t)
 	for _, c := range []struct {
 		shows, trusts string
 		code          int
 		text          string
-	}{{"own", "etcd", 1, "unknown authority"}, {"etcd", "own", 1, "would refuse"}, {"etcd", "etcd", 0, "no obstacle"}} {
+	}{{"own", "etcd", 1, "unknown authority"}, {"etcd", "own", 1, "would reject"}, {"etcd", "etcd",
+		0, "checks passed"}} {
 		standby.Kill()
 		standby = kiloraft(node + " --trusted-ca-file DIR/" + c.trusts + "/ca.crt" +
 			" --cert-file DIR/" + c.shows + "/node.crt --key-file DIR/" + c.shows + "/node.key")
@@ -65,7 +67,7 @@ func TestStandbyIsNotTakenForEtcd(t *testing.T) {
 	target := startStandby(t)
 	source := startEtcd(t, "--advertise-client-urls", "http://"+strings.Replace(target.address, "127.0.0.1", "0.0.0.0", 1))
 	target.standby("run", source).says("following")
-	target.standby("promote", source, "--dry-run").exits(0, "cannot see "+source.address, "liveness probe")
+	target.standby("promote", source, "--dry-run").exits(0, "whether "+source.address, "liveness probe")
 	p, terminal := target.promoteAtATerminal(source)
 	must(terminal.WriteString("stopped\n"))
 	target.staysAStandby()

@@ -129,7 +129,7 @@ func TestStandbyPromotionIsInterrupted(t *testing.T) {
 	}
 	p := drained()
 	p.signal(os.Interrupt)
-	p.says("the promotion is cancelled")
+	p.says("cancelled the promotion")
 	source.put("after Ctrl-C", "")
 	drained().Kill()
 	target.standby("promote", source, "--cancel").exits(0, "following")
@@ -139,7 +139,7 @@ func TestStandbyPromotionIsInterrupted(t *testing.T) {
 
 	drained().Kill()
 	drained().Kill()
-	target.standby("promote", source, "--source-stopped").exits(1, "still answers")
+	target.standby("promote", source, "--source-stopped").exits(1, "still responding")
 	want := source.content(true)
 	source.Kill()
 	target.standby("promote", source, "--cancel", "--timeout=2s").exits(1, "--source-stopped")
@@ -165,13 +165,13 @@ func TestStandbyRefusesAWipedOrCorruptEtcd(t *testing.T) {
 	source, target, run := standbyOfEtcd(t)
 	alarm := &etcdpb.AlarmRequest{Action: etcdpb.AlarmRequest_ACTIVATE, MemberID: 7, Alarm: etcdpb.AlarmType_CORRUPT}
 	must(etcdpb.NewMaintenanceClient(source.ActiveConnection()).Alarm(t.Context(), alarm))
-	target.standby("promote", source).exits(1, "CORRUPT for 7", "nothing was changed")
+	target.standby("promote", source).exits(1, "CORRUPT alarm for 7", "nothing was changed")
 	source.Kill()
 	wiped := connect(etcdAt(t, "http://"+source.address), source.address, nil)
 	run.exits(1, "does not have the standby's history")
 	wiped.put("one more", "")
 	wiped.fill()
-	target.standby("run", wiped).exits(1, "other keys at revision")
+	target.standby("run", wiped).exits(1, "different keys at revision")
 	target.standby("verify", wiped).exits(1, "the source has revision")
 	target.standby("promote", wiped, "--accept-loss").exits(1, "--yes")
 }
@@ -181,7 +181,7 @@ func TestStandbyPromotionNeedsAllMembers(t *testing.T) {
 	source, target := runAll("etcd", newMachines(t, 3)...), startStandby(t)
 	target.standby("run", source)
 	target.reaches(source.revision())
-	target.standby("promote", source).exits(1, "--from lacks etcd's member", "nothing was changed")
+	target.standby("promote", source).exits(1, "--from does not include etcd member", "nothing was changed")
 	source.put("still", "serving")
 }
 
@@ -205,7 +205,8 @@ func TestStandbyWithUsers(t *testing.T) {
 	first.standby("verify", source, root...).exits(0, "are the same")
 	p := first.standby("promote", source, root...)
 	p.says(stopEtcd)
-	first.standby("promote", source, "--source-stopped", "--from-user=root:wrong", root[1]).exits(1, "may still run")
+	first.standby("promote", source, "--source-stopped", "--from-user=root:wrong",
+		root[1]).exits(1, "may still be running")
 	source.Kill()
 	p.exits(0)
 	write()

@@ -21,7 +21,7 @@ func TestLimitsDuringAnUpgrade(t *testing.T) {
 		for _, command := range [][]string{set, {"limit", "list"}, {"limit", "remove", "a/"}} {
 			older.Run(command...).ExpectRefusal(t, "0.7.0 or later on every node", "kiloraft upgrade finalize")
 		}
-		older.Run("usage").ExpectRefusal(t, "upgrade it, or give only upgraded nodes")
+		older.Run("usage").ExpectRefusal(t, "upgrade it, or list only upgraded nodes")
 		expectNoLimits := func() {
 			t.Helper()
 			newer.Run(set...).ExpectRefusal(t, "a limit needs cluster version 7", "kiloraft upgrade finalize")

@@ -110,7 +110,7 @@ func TestStatusWaitGivesUp(t *testing.T) {
 	}
 	dead := porttest.Reserve(t)
 	r = clitest.Command{}.Run(t, "status", "--wait", "--timeout", "300ms", "--endpoints", dead)
-	r.Fails(t, cli.ExitFailed, "timed out after 300ms (--timeout): "+dead+" does not serve: connection refused")
+	r.Fails(t, cli.ExitFailed, "timed out after 300ms (--timeout): cannot connect to "+dead+": connection refused")
 }
 
 func TestEndpointsAreTriedInTurn(t *testing.T) {
@@ -122,7 +122,8 @@ func TestEndpointsAreTriedInTurn(t *testing.T) {
 		{"id": 1, "address": "127.0.0.1:7400", "live": true, "shards": 9, "leaders": 5, "bytes": 1073741824},
 		{"live": false}]`)
 	r := clitest.Command{}.Run(t, "node", "list", "--endpoints", dead+","+refusing)
-	r.Fails(t, cli.ExitFailed, "kiloraft: node list: no endpoint serves: "+dead+": connection refused; "+refusing+": unavailable")
+	r.Fails(t, cli.ExitFailed, "kiloraft: node list: no endpoint is available: "+dead+": connection "+
+		"refused; "+refusing+": unavailable")
 }
 
 func TestNodeShow(t *testing.T) {

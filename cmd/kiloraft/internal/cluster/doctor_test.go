@@ -57,5 +57,6 @@ func TestDoctor(t *testing.T) {
 	if got.Healthy == nil || *got.Healthy || len(got.Findings) != 3 || got.Findings[0].About != "node 2" || got.Findings[0].Todo == "" {
 		t.Errorf("%+v", got)
 	}
-	clitest.Command{}.Run(t, "doctor", "--timeout", "300ms", "--endpoints", porttest.Reserve(t)).Fails(t, cli.ExitFailed, "does not serve")
+	clitest.Command{}.Run(t, "doctor", "--timeout", "300ms", "--endpoints",
+		porttest.Reserve(t)).Fails(t, cli.ExitFailed, "cannot connect")
 }

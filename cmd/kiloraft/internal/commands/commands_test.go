@@ -33,7 +33,7 @@ func TestWrongUsage(t *testing.T) {
 		{"import etcd --snapshot f --replace", "name it with --into"},
 		{"import etcd --snapshot f --into a:1", "--into: a:1 is not a loopback address"},
 		{"import etcd --endpoints a:1 --etcd-user u", "ETCDCTL_PASSWORD"},
-		{"import etcd --endpoints a:1 --etcd-cert f", "need each other"},
+		{"import etcd --endpoints a:1 --etcd-cert f", "must be used together"},
 		{"kv frob", `there is no command "frob"`},
 		{"kv put a b --frob", "unknown flag: --frob"},
 		{"kv put a", "VALUE is missing"},
@@ -58,13 +58,13 @@ func TestWrongUsage(t *testing.T) {
 		{"kv cas a", "NEW is missing"},
 		{"kv cas a b", "a condition is missing: --if-value, --if-revision or --if-absent"},
 		{"kv cas a b --if-absent=false", "a condition is missing"},
-		{"kv cas a b --if-absent --if-value c", "give one condition"},
-		{"kv cas a b --if-revision 3 --if-value=", "give one condition"},
+		{"kv cas a b --if-absent --if-value c", "pass only one condition"},
+		{"kv cas a b --if-revision 3 --if-value=", "pass only one condition"},
 		{"kv cas a b --if-revision 0", `"--if-revision" flag: must be a number from 1`},
 		{"kv cas a b c --if-absent", `"c" is one argument too many`},
 		{"kv del-range", "START is missing; there are also --prefix and --all"},
-		{"kv del-range a", "END is missing; to delete all keys from START on, give --to-end"},
-		{"kv del-range --prefix=", "--prefix is empty; is a variable not set? To delete all keys, give --all"},
+		{"kv del-range a", "END is missing; to delete all keys from START on, pass --to-end"},
+		{"kv del-range --prefix=", "--prefix is empty; is a variable not set? To delete all keys, pass --all"},
 		{"kv del-range --to-end", "START is missing"},
 		{"kv del-range --all a", "only one of them"},
 		{"kv del-range --all --prefix a", "only one of them"},
@@ -87,7 +87,7 @@ func TestWrongUsage(t *testing.T) {
 		{"watch a --prefix a", "not both"},
 		{"watch --key=", "it is empty"},
 		{"watch --from 0", "must be a number"},
-		{"watch --once", "give --from"},
+		{"watch --once", "pass --from"},
 		{"settings", "a subcommand is missing: list, get or set"},
 		{"settings list x", "one argument too many"},
 		{"settings set kv.retention", "VALUE is missing"},
@@ -100,9 +100,9 @@ func TestWrongUsage(t *testing.T) {
 		{"status --endpoints 10.1.2.3:7400", "not a loopback address"},
 		{"status --endpoints localhost", "is not host:port"},
 		{"status --endpoints :7400", "has no host"},
-		{"status --endpoints 10.1.2.3:7400", "needs TLS: give --certs-dir"},
-		{"status --client alice", "--client: it names a certificate in --certs-dir"},
-		{"kv get a --client alice", "--client: it names a certificate in --certs-dir"},
+		{"status --endpoints 10.1.2.3:7400", "needs TLS: pass --certs-dir"},
+		{"status --client alice", "--client requires --certs-dir"},
+		{"kv get a --client alice", "--client requires --certs-dir"},
 		{"cert", "a subcommand is missing: create-ca, create-node or create-client"},
 		{"cert create-ca", "--certs-dir is missing"},
 		{"cert create-ca x --certs-dir c", "one argument too many"},
@@ -300,7 +300,7 @@ func TestHTTPSNeedsCertificates(t *testing.T) {
 	for _, line := range []string{"status --endpoints", "import etcd --snapshot f --into", "debug recover --store d --lost 1 --join",
 		"start --insecure --store d --listen", "start --insecure --store d --advertise", "start --insecure --store d --join"} {
 		r := clitest.Command{}.Run(t, append(strings.Fields(line), "https://127.0.0.1:1")...)
-		r.Fails(t, cli.ExitUsage, "https://127.0.0.1:1 needs TLS: give --certs-dir")
+		r.Fails(t, cli.ExitUsage, "https://127.0.0.1:1 needs TLS: pass --certs-dir")
 	}
 }
 

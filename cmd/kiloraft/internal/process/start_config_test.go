@@ -42,9 +42,9 @@ func TestFlagsAndVariablesGoBeforeTheFile(t *testing.T) {
 
 func TestBadConfigFileNamesItsLine(t *testing.T) {
 	for content, want := range map[string]string{
-		"stroe: d":                 `line 2: "stroe" is no flag`,
-		"endpoints: a:1":           `line 2: "endpoints" is no flag`,
-		"config: other.yaml":       `line 2: "config" is no flag`,
+		"stroe: d":                 `line 2: "stroe" is not a flag`,
+		"endpoints: a:1":           `line 2: "endpoints" is not a flag`,
+		"config: other.yaml":       `line 2: "config" is not a flag`,
 		"kv.retention: 1h":         "`kiloraft settings set`",
 		"Insecure: true":           `line 2: "insecure" is already in line 1`,
 		"memory: much":             `line 2: invalid argument "much"`,

@@ -189,7 +189,7 @@ func TestStartEnds(t *testing.T) {
 func TestInitOfANodeThatIsDown(t *testing.T) {
 	dead := porttest.Reserve(t)
 	r := clitest.Command{}.Run(t, "init", "--timeout", "1s", "--endpoints", dead)
-	r.Fails(t, cli.ExitFailed, "timed out after 1s (--timeout): "+dead+" does not serve: connection refused")
+	r.Fails(t, cli.ExitFailed, "timed out after 1s (--timeout): cannot connect to "+dead+": connection refused")
 }
 
 func TestStandbyFlag(t *testing.T) {
