@@ -104,7 +104,7 @@ func TestRecoverLostMajority(t *testing.T) {
 	if plans[0].Recovered {
 		t.Error("--dry-run has recovered a shard")
 	}
-	expectFailure(t, debugRecover(lostAnd("--yes")...), 1, "nothing was done", "runs at a new address", "--destroyed")
+	expectFailure(t, debugRecover(lostAnd("--yes")...), 1, "nothing was done", "running at a new address", "--destroyed")
 	mustRecover("--yes", "--destroyed")
 	if !plans[4].Recovered {
 		t.Error("--yes has recovered nothing")
