@@ -65,7 +65,7 @@ func (r *Router) shardObstacle(route *Route) string {
 	case len(lost) == voters:
 		return fmt.Sprintf("%s has no voter that this client can reach: %s", name, reasons)
 	case 2*len(lost) >= voters:
-		return fmt.Sprintf("%s needs a quorum of its %d voters, but this client can reach only %d: %s", name, voters, voters-len(lost), reasons)
+		return fmt.Sprintf("%s needs a quorum of its %d voters, but this client can reach only %d; unreachable: %s", name, voters, voters-len(lost), reasons)
 	case leaderLost:
 		return fmt.Sprintf("%s has a leader that this client cannot reach: %s", name, reasons)
 	}

@@ -171,7 +171,7 @@ func TestOperationsOverGRPC(t *testing.T) {
 	_, err = cluster.ExplainPlacement(ctx, &pb.ExplainPlacementRequest{Node: 9})
 	expectError(t, "an unknown node", err, codes.InvalidArgument, nil)
 	_, err = pb.NewPeerClient(conn).Join(ctx, &pb.JoinRequest{Address: "127.0.0.1:1", Token: 1})
-	if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "does not reach the new node") {
+	if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "cannot reach the new node") {
 		t.Errorf("a join from an address that nothing listens at: %v", err)
 	}
 }

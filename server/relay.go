@@ -85,7 +85,7 @@ func (r *relayService) Connect(target api.RelayTarget, s *api.RawStream) error {
 		err = cause.Err // without the address, which the caller knows
 	}
 	if err != nil {
-		return status.Errorf(codes.Unavailable, "node %d does not reach node %d: %v", r.self, target.Node, err)
+		return status.Errorf(codes.Unavailable, "node %d cannot reach node %d: %v", r.self, target.Node, err)
 	}
 	defer conn.Close()
 	return (&relayedConn{caller: s, target: conn}).serve(r.stop)

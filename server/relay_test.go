@@ -119,7 +119,7 @@ func TestRelayRefusals(t *testing.T) {
 	}
 	expect(api.RelayTarget{Cluster: shard.ClusterID{2}, Node: 2}, "is not the cluster of this node")
 	expect(api.RelayTarget{Cluster: relayCluster, Node: 4}, "node 1 knows no node 4")
-	expect(api.RelayTarget{Cluster: relayCluster, Node: 3}, "node 1 does not reach node 3")
+	expect(api.RelayTarget{Cluster: relayCluster, Node: 3}, "node 1 cannot reach node 3")
 	first := succeed(open(echo, dialer.TunnelEvents{}))
 	succeed(open(echo, dialer.TunnelEvents{}))
 	expect(echo, "node 1 relays 2 connections, which is its limit")

@@ -41,7 +41,7 @@ func (n *Node) admitProcess(address string, token uint64, allocate idAllocator, 
 	n.cfg.Peers.Introduce(address, introduceTimeout, func(said Introduction, err error) {
 		switch {
 		case err != nil:
-			done(Membership{}, &shard.NotReadyError{Reason: fmt.Sprintf("node %d does not reach the new node at %s, which is its --advertise: %v", n.cfg.Identity.Node, address, err)})
+			done(Membership{}, &shard.NotReadyError{Reason: fmt.Sprintf("node %d cannot reach the new node at %s, which is its --advertise: %v", n.cfg.Identity.Node, address, err)})
 		case !said.Cluster.IsZero() || said.Token != token:
 			done(Membership{}, &shard.NotReadyError{Reason: fmt.Sprintf("at %s, which is the --advertise of the new node, node %d reaches another process", address, n.cfg.Identity.Node)})
 		default:

@@ -67,14 +67,14 @@ func TestRules(t *testing.T) {
 		refusal   *Refusal // with a part of the text
 	}{
 		{name: "only what has lost its majority", world: usual, recovered: ids{5}},
-		{name: "a majority", world: usual, request: Request{Shards: ids{7}}, refusal: &Refusal{MajorityMayRemain, ids{7}, "on nodes 2, 3 are not named"}},
+		{name: "a majority", world: usual, request: Request{Shards: ids{7}}, refusal: &Refusal{MajorityMayRemain, ids{7}, "on nodes 2, 3 are not listed"}},
 		{name: "a majority, by force", world: usual, request: Request{Shards: ids{7}, Force: true}, recovered: ids{7}},
 		{name: "another shard", world: usual, request: Request{Shards: ids{5, 8}}, refusal: &Refusal{NoReplica, nil, "shard 8"}},
 		{name: "nothing lost", world: world{plans: usual.plans[1:]}, refusal: &Refusal{NothingLost, nil, "none of the 1 shard"}},
 		{name: "a node runs", world: running, refusal: &Refusal{LostNodeRuns, nil, "node 1 runs at n1:1"}},
 		{name: "a node runs, by force", world: running, request: Request{Shards: ids{5}, Force: true}, recovered: ids{5}},
 		{name: "force without shards", world: running, request: Request{Force: true}, refusal: &Refusal{LostNodeRuns, nil, ""}},
-		{name: "silence", world: alone, refusal: &Refusal{LossUnproven, nil, "a node that runs at a new address looks the same"}},
+		{name: "silence", world: alone, refusal: &Refusal{LossUnproven, nil, "a node may be running at a new address"}},
 		{name: "silence, and destroyed disks", world: alone, destroyed: true, recovered: ids{5}},
 		{name: "silence, and another node answers", world: world{plans: usual.plans, found: NodeSearch{Silent: silent, Others: others}}, recovered: ids{5}},
 		{name: "an unapplied split", world: world{plans: []node.Recovery{split}}, refusal: &Refusal{StoreLacksSplit, nil, split.Refusal().Error()}},

@@ -27,7 +27,7 @@ func TestJoinsThatCannotSucceed(t *testing.T) {
 	}{
 		"nothing listens at the address":               {[]string{"--join", freePorts(t, 1)[0]}, "a response from"},
 		"another program listens at the address":       {[]string{"--join", startMailServer(t)}, "a response from"},
-		"the advertised address leads nowhere":         {[]string{"--join", c.Nodes[0].Address, "--advertise", freePorts(t, 1)[0]}, "does not reach the new node"},
+		"the advertised address leads nowhere":         {[]string{"--join", c.Nodes[0].Address, "--advertise", freePorts(t, 1)[0]}, "cannot reach the new node"},
 		"the advertised address leads to another node": {[]string{"--join", c.Nodes[0].Address, "--advertise", other.Nodes[0].Address}, "reaches another process"},
 	} {
 		t.Run(name, func(t *testing.T) {

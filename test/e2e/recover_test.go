@@ -98,6 +98,9 @@ func TestRecoverLostMajority(t *testing.T) {
 		if len(plans) != 5 || len(plans[0].Lost) != 2 || plans[0].LastIndex < plans[0].Applied || !strings.Contains(o.Stderr, "MAYBE UNCOMMITTED") {
 			t.Fatalf("%+v", o)
 		}
+		if strings.Contains(o.Stderr, "dry run: nothing was changed") != slices.Contains(args, "--dry-run") {
+			t.Errorf("%v: %s", args, o.Stderr)
+		}
 	}
 	mustRecover("--dry-run")
 	other.Kill()

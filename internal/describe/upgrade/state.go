@@ -80,7 +80,7 @@ func (u *State) Describe() (what, todo string) {
 		return fmt.Sprintf("an upgrade is in progress: the cluster is at version %d, and only some nodes support version %d; you can still roll back", active, u.Cluster.Newest),
 			fmt.Sprintf("restart %s with the new binary, one at a time, then run `kiloraft upgrade finalize`", words.IDs("node", u.old))
 	case Upgraded:
-		todo = "run `kiloraft upgrade finalize`; after that you cannot roll back"
+		todo = "to complete the upgrade, run `kiloraft upgrade finalize`; after that you cannot roll back"
 		if len(u.silent) > 0 {
 			todo = fmt.Sprintf("start or decommission %s, then %s", words.IDs("node", u.silent), todo)
 		}

@@ -219,9 +219,10 @@ func (v *clusterView) checkStop(id uint64) error {
 		why = fmt.Sprintf("shard leaders cannot reach %s; check the network between the nodes",
 			words.IDs("node", silent))
 	case len(silent) == 1:
-		why = fmt.Sprintf("node %d is unreachable; start it first, or wait until its replicas are replaced", silent[0])
+		why = fmt.Sprintf("node %d is unreachable; start that node first, or wait until its replicas are replaced",
+			silent[0])
 	default:
-		why = fmt.Sprintf("nodes %s are unreachable; start them first, or wait until their replicas are replaced", words.List(silent))
+		why = fmt.Sprintf("nodes %s are unreachable; start those nodes first, or wait until their replicas are replaced", words.List(silent))
 	}
 	return invalidf("node", "%d must not be stopped now: %s would lose quorum, because %s", id, shardsText(lost), why)
 }

@@ -65,7 +65,7 @@ func TestCheckDrainAndDecommission(t *testing.T) {
 		{"the fourth does not serve", newView(4, map[shard.NodeID]shard.NodeState{4: shard.Draining}, nil, 1, 2, 3), "", "and there are 2"},
 		{"the fourth is unreachable", newView(4, nil, []uint64{4}, 1, 2, 3), "", "and there are 2"},
 		{"a node without replicas", newView(3, nil, nil, 2, 3), "", ""},
-		{"another voter is dead", newView(4, nil, []uint64{3}, 1, 2, 3), "node 1 must not be stopped now: shard 2 would lose quorum, because node 3 is unreachable; start it first", "and there are 2"},
+		{"another voter is dead", newView(4, nil, []uint64{3}, 1, 2, 3), "node 1 must not be stopped now: shard 2 would lose quorum, because node 3 is unreachable; start that node first", "and there are 2"},
 		{"one of five voters is dead", newView(7, nil, []uint64{3}, 1, 2, 3, 4, 5), "", ""},
 		{"two of five voters are dead", newView(7, nil, []uint64{3, 4}, 1, 2, 3, 4, 5),
 			"nodes 3, 4 are unreachable", ""},

@@ -264,7 +264,7 @@ func outlook(n *pb.PlacementNode, p *pb.PlacementReport) string {
 		if left > 0 {
 			when = "in " + seconds(left)
 		}
-		return fmt.Sprintf("its %s must be replaced %s, but no other node can take them: "+
+		return fmt.Sprintf("its %s would be replaced %s, but no other node can take them: "+
 			"restart node %d, or start another node", words.PlainPlural(n.Replicas, "replica"), when, n.Id)
 	case left > 0:
 		return fmt.Sprintf("its %s will be replaced in %s unless it returns", words.PlainPlural(n.Replicas, "replica"), seconds(left))

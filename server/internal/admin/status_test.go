@@ -22,8 +22,8 @@ func TestStatusExplainsUnreachableNodes(t *testing.T) {
 	}{
 		{"unreachable for a short time", report(func(*pb.PlacementReport, *pb.PlacementNode) {}), "node 3 (a:1) has been unreachable for 2m10s: its 9 replicas will be replaced in 2m50s unless it returns"},
 		{"no other node for the replicas", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) { n.Unplaceable = 9 }),
-			"for 2m10s: its 9 replicas must be replaced in 2m50s, but no other node can take them: restart node 3, or start another node"},
-		{"dead, and no other node for the replicas", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) { n.Unplaceable, n.SilentSeconds = 9, 400 }), "must be replaced now, but no other node"},
+			"for 2m10s: its 9 replicas would be replaced in 2m50s, but no other node can take them: restart node 3, or start another node"},
+		{"dead, and no other node for the replicas", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) { n.Unplaceable, n.SilentSeconds = 9, 400 }), "would be replaced now, but no other node"},
 		{"dead", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) { n.SilentSeconds = 301 }), "for 5m1s: its replicas are being replaced, 9 left"},
 		{"dead, and the repair cannot proceed", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) {
 			n.Dead, n.Waiting = true, "shard 2: no space"

@@ -97,6 +97,17 @@ func TestStatusNodesCountsOnlyNodesWithARecord(t *testing.T) {
 	}
 }
 
+func TestStatusDoesNotPredictAnOutageThatHasBegun(t *testing.T) {
+	for leaderless, want := range map[uint64]string{0: "the next node failure", 4: "some shards are already"} {
+		s := clitest.HealthyStatus()
+		s.Healthy, s.Leaderless, s.MayFail = false, leaderless, &kiloraftpb.FaultTolerance{}
+		r := clitest.Command{}.Run(t, "status", "--endpoints", clitest.Serve(t, &clitest.Cluster{Status: s}))
+		if !strings.Contains(r.Stdout, "may fail  nothing: "+want) {
+			t.Errorf("with %d leaderless shards: %+v", leaderless, r)
+		}
+	}
+}
+
 func TestStatusWaitGivesUp(t *testing.T) {
 	s := clitest.HealthyStatus()
 	s.Healthy, s.Leaderless = false, 4

@@ -62,9 +62,11 @@ type mayFailRecord struct {
 	Localities []string `json:"localities"` // any one of them, in place of those nodes
 }
 
-func (r *mayFailRecord) text() string {
+func (r *mayFailRecord) text(outage bool) string {
 	nodes, localities := "any "+words.Plural(r.Nodes, "node"), "all of "+strings.Join(r.Localities, ", or of ")
 	switch {
+	case len(r.Localities) == 0 && r.Nodes == 0 && outage:
+		return "nothing: some shards are already unavailable"
 	case len(r.Localities) == 0 && r.Nodes == 0:
 		return "nothing: the next node failure can cause an outage"
 	case len(r.Localities) == 0:
@@ -194,7 +196,7 @@ func writeHealth(cc *cli.Context, w io.Writer, r *statusRecord, s *kiloraftpb.St
 		fmt.Fprintf(&b, "          %s\n", strings.ReplaceAll(p, "\n", "\n          "))
 	}
 	if r.MayFail != nil {
-		fmt.Fprintf(&b, "may fail  %s\n", r.MayFail.text())
+		fmt.Fprintf(&b, "may fail  %s\n", r.MayFail.text(r.Leaderless > 0))
 	}
 	if len(r.Home) > 0 {
 		fmt.Fprintf(&b, "home      leaders are kept on %s\n", words.IDs("node", r.Home))

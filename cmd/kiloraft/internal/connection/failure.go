@@ -38,7 +38,7 @@ const stalledText = "accepted the connection but did not respond in time"
 // a client.UnreachableError has nothing else.
 func describeFailure(address, cause string) string {
 	if m := initCommand.FindStringSubmatch(cause); m != nil {
-		return "the cluster is not initialized; run " + m[1] + m[2]
+		return "the node belongs to no cluster yet; to bootstrap a new one, run " + m[1] + m[2]
 	}
 	switch {
 	case stalledHandshake.MatchString(cause):

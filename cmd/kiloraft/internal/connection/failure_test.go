@@ -15,7 +15,7 @@ func TestUnreachableText(t *testing.T) {
 	for want, answers := range map[string][]string{
 		"cannot connect to a:1: connection refused":               {"a:1: connection refused"},
 		"a:1 accepted the connection but did not respond in time": {"a:1: " + stalled},
-		"the cluster is not initialized; run `kiloraft init --endpoints a:1`": {
+		"the node belongs to no cluster yet; to bootstrap a new one, run `kiloraft init --endpoints a:1`": {
 			waiting("`kiloraft init --endpoints a:1`, which bootstraps a cluster")},
 		"a:1 is not available: the node belongs to no cluster yet; it is waiting for b:1": {waiting("b:1")},
 		"no endpoint is available: a:1: the node belongs to no cluster yet; it is waiting for `kiloraft init`; " +

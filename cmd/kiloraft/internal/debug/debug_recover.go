@@ -196,6 +196,7 @@ func recoverShards(ctx context.Context, cc *cli.Context, f *recoverFlags) (err e
 	records := output.ConvertAll(plan.Shards, newRecoveryRecord)
 	writeRecovery(cc.Stderr, uint64(id.Node), records)
 	if f.dryRun {
+		fmt.Fprintln(cc.Stderr, "dry run: nothing was changed")
 		return cc.Print(records, func(io.Writer) error { return nil })
 	}
 	destroyed, err := confirmRecovery(ctx, cc, f, plan)
@@ -279,7 +280,8 @@ func writeRecovery(w io.Writer, self uint64, records []recoveryRecord) {
 	}
 	if recoverable > 0 {
 		fmt.Fprintf(w, "node %d will become the only voter of %s. In each shard:\n"+
-			"  - acknowledged writes that never reached this node (after LAST INDEX) will be lost\n"+
+			"  - acknowledged writes that never reached this node (after LAST INDEX) will be lost; "+
+			"their number is unknown\n"+
 			"  - log entries counted under MAYBE UNCOMMITTED will be committed, even if they were never acknowledged\n"+
 			"  - the other replicas will be removed; if their nodes reconnect, "+
 			"they stop serving and keep a copy of the data\n\n", self, words.Plural(recoverable, "shard"))
