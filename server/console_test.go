@@ -77,7 +77,7 @@ func TestConsoleInPlaintext(t *testing.T) {
 	c.expect("/console/api/Status", "", 400, "user name is empty")
 	c.expect("/console/api/Doctor", "", 400, "user name is empty")
 	c.expect("/console/api/WhoAmI", "", 200, `"auth_enabled":true,"undecided":false,"admitted":false`)
-	c.logIn("root", "secret").expect("/console/api/Doctor", "", 200, `"summary":"cluster: speaks plaintext`)
+	c.logIn("root", "secret").expect("/console/api/Doctor", "", 200, `"summary":"cluster: TLS is disabled`)
 }
 
 func TestConsoleRefusesOtherSites(t *testing.T) {

@@ -57,7 +57,7 @@ func TestRecoverLostMajority(t *testing.T) {
 	survivor.signal(syscall.SIGTERM)
 
 	expectFailure(t, debugRecover("--yes"), 2, "--lost")
-	expectFailure(t, debugRecover("--lost", ids[0], "--yes"), 1, "nothing was done", "majority")
+	expectFailure(t, debugRecover("--lost", ids[0], "--yes"), 1, "nothing was done", "has lost quorum")
 	expectFailure(t, debugRecover("--lost", ids[0], "--shard", "2", "--yes"), 1, "nothing was done", "shard 2 may still have quorum")
 	expectFailure(t, debugRecover(lostAnd("--lost", ids[2], "--yes")...), 1, "the node whose store this is")
 	expectFailure(t, debugRecover(lostAnd("--shard", "99", "--yes")...), 1, "no replica of shard 99")

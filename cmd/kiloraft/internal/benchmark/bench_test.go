@@ -40,7 +40,7 @@ func TestBench(t *testing.T) {
 	if cluster := got["cluster"].(map[string]any); cluster["shards"] != 9.0 || cluster["nodes"] != 1.0 {
 		t.Errorf("cluster: %v", cluster)
 	}
-	if !strings.Contains(r.Stderr, "loading all keys first; 100 keys") {
+	if !strings.Contains(r.Stderr, "100 keys (preloaded)") {
 		t.Errorf("stderr: %q", r.Stderr)
 	}
 	c.Run(t, line...).Succeeds(t, "\nlatency   p50 ", "\nmachine   ")
