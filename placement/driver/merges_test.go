@@ -117,20 +117,20 @@ func TestWhatIsNotMerged(t *testing.T) {
 		return func(_ *cluster, d *Driver) { d.Tune(change) }
 	}
 	for says, prevent := range map[string]func(*cluster, *Driver){
-		`the boundary at "\x80" is kept`:       func(w *cluster, _ *Driver) { keepAll(w) },
-		"33.0 MiB, and the limit is 32.0":    func(w *cluster, _ *Driver) { w.shards[1].bytes, w.shards[2].bytes = 16<<20, 17<<20 },
-		"per second, and the limit is 250":   func(w *cluster, _ *Driver) { w.shards[2].load.Reads = 2000 },
-		"together their load counts as":      func(w *cluster, _ *Driver) { w.shards[2].load.ExtraReads = 2000 },
-		"shard 3 is being restored":          func(w *cluster, _ *Driver) { w.shards[2].restoring = true },
-		"once the upgrade is finalized":      func(w *cluster, _ *Driver) { w.mergeable = false },
-		"on node 3, which has been unreachable":   func(w *cluster, _ *Driver) { w.kill(3) },
-		"not while node 3 is draining":       func(w *cluster, _ *Driver) { w.setNodeState(3, shard.Draining) },
-		"moves to it resume at 20 % free":    func(w *cluster, _ *Driver) { w.disks = map[shard.NodeID][2]uint64{2: {100 << 30, 10 << 30}} },
-		"placement.rebalance is false":       tune(func(t *Tuning) { t.Rebalance = false }),
-		"not while placement is paused":      tune(func(t *Tuning) { t.Paused = true }),
-		"while the cluster is a standby":     tune(func(t *Tuning) { t.Merging.Standby = true }),
-		"the setting merge.size is 0":        tune(func(t *Tuning) { t.Merging.Size = 0 }),
-		"are merged after 1h (setting merge": tune(func(t *Tuning) { t.Merging.After = time.Hour }),
+		`the boundary at "\x80" is kept`:        func(w *cluster, _ *Driver) { keepAll(w) },
+		"33.0 MiB, and the limit is 32.0":       func(w *cluster, _ *Driver) { w.shards[1].bytes, w.shards[2].bytes = 16<<20, 17<<20 },
+		"per second, and the limit is 250":      func(w *cluster, _ *Driver) { w.shards[2].load.Reads = 2000 },
+		"together their load counts as":         func(w *cluster, _ *Driver) { w.shards[2].load.ExtraReads = 2000 },
+		"shard 3 is being restored":             func(w *cluster, _ *Driver) { w.shards[2].restoring = true },
+		"once the upgrade is finalized":         func(w *cluster, _ *Driver) { w.mergeable = false },
+		"on node 3, which has been unreachable": func(w *cluster, _ *Driver) { w.kill(3) },
+		"not while node 3 is draining":          func(w *cluster, _ *Driver) { w.setNodeState(3, shard.Draining) },
+		"moves to it resume at 20 % free":       func(w *cluster, _ *Driver) { w.disks = map[shard.NodeID][2]uint64{2: {100 << 30, 10 << 30}} },
+		"placement.rebalance is false":          tune(func(t *Tuning) { t.Rebalance = false }),
+		"not while placement is paused":         tune(func(t *Tuning) { t.Paused = true }),
+		"while the cluster is a standby":        tune(func(t *Tuning) { t.Merging.Standby = true }),
+		"the setting merge.size is 0":           tune(func(t *Tuning) { t.Merging.Size = 0 }),
+		"are merged after 1h (setting merge":    tune(func(t *Tuning) { t.Merging.After = time.Hour }),
 	} {
 		w, d := newMergeCluster(t, 4, 2, mergeTuning, nil)
 		prevent(w, d)

@@ -50,7 +50,7 @@ func TestOldNodeCannotFoundNewestVersion(t *testing.T) {
 	forEarlierVersions(t, func(t *testing.T, old earlier) {
 		c := newCluster(t, releasetest.NewNode(t).Start(old.binary))
 		c.Run("init", "--cluster-version", fmt.Sprint(uint32(clusterversion.Newest))).ExpectRefusal(t,
-			fmt.Sprintf("it is %d", clusterversion.Newest), "supports cluster versions up to "+old.Version.Describe(), "start it with a newer binary")
+			fmt.Sprintf("got %d", clusterversion.Newest), "supports cluster versions up to "+old.Version.Describe(), "start it with a newer binary")
 		c.MustRun(nil, "init") // it would fail if the node had a cluster
 		c.awaitVersion("finalized", old.Version)
 	})
