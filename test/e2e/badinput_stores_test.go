@@ -18,6 +18,9 @@ import (
 // storedKeys is the number of keys in the stores that are damaged.
 const storedKeys = 300
 
+// lastValue marks the last acknowledged write in the WAL.
+const lastValue = "the last acknowledged write"
+
 func storedValue(i int) string { return fmt.Sprintf("value %d %s", i, strings.Repeat("v", 1000)) }
 
 // damagedStores returns starts of nodes on stores with damaged files. If no acknowledged write is
@@ -31,7 +34,8 @@ func damagedStores(t *testing.T) (cases []badInput) {
 	}
 	damaged("junk after its WAL", logged, starts, changeLog(func(b []byte) []byte { return append(b, bytes.Repeat([]byte("junk"), 100)...) }))
 	damaged("zeros after its WAL", logged, starts, changeLog(func(b []byte) []byte { return append(b, make([]byte, 64<<10)...) }))
-	damaged("a WAL whose last bytes are missing", logged, refuses, changeLog(func(b []byte) []byte { return b[:len(b)-20] }))
+	// The WAL may end with a write of the node itself that was never synced, and a node starts without that one.
+	damaged("a WAL that ends within the last acknowledged write", logged, refuses, changeLog(func(b []byte) []byte { return b[:bytes.Index(b, []byte(lastValue))] }))
 	damaged("a flipped byte in the middle of its WAL", logged, refuses, changeLog(func(b []byte) []byte { b[len(b)/2] ^= 0x40; return b }))
 	damaged("a hole in the middle of its WAL", logged, refuses, changeLog(func(b []byte) []byte { clear(b[len(b)/2 : len(b)/2+8<<10]); return b }))
 	damaged("a flipped byte in its manifest", flushed, refuses, changeLast("MANIFEST-*", func(b []byte) []byte { b[20] ^= 0x40; return b }))
@@ -68,10 +72,9 @@ func createStores(t *testing.T) (logged, flushed string) {
 			t.Fatal(err)
 		}
 	}
-	for i := range 5 { // the last bytes of the WAL are acknowledged writes
-		if _, err := cl.Put(t.Context(), fmt.Appendf(nil, "tail%d", i), nil); err != nil {
-			t.Fatal(err)
-		}
+	// The text is there twice, because a block of the WAL may end within one copy.
+	if _, err := cl.Put(t.Context(), []byte("tail"), []byte(lastValue+lastValue)); err != nil {
+		t.Fatal(err)
 	}
 	c.Nodes[0].Kill()
 	logged = c.copyStoppedStore(c.Nodes[0], "logged")
