@@ -23,4 +23,5 @@ var EarlierVersions = []EarlierVersion{
 	{clusterversion.V9, ReleaseB03afe5c},
 	{clusterversion.V10, Release21d891a9},
 	{clusterversion.V11, Release67effad8},
+	{clusterversion.V12, Release22996a1b},
 }

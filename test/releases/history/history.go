@@ -20,11 +20,13 @@ const (
 	ReleaseB03afe5c = "b03afe5c" // cluster version 9
 	Release21d891a9 = "21d891a9" // cluster version 10
 	Release67effad8 = "67effad8" // cluster version 11
+	Release22996a1b = "22996a1b" // cluster version 12
 )
 
 // Releases lists all releases, the oldest first.
 var Releases = []string{
 	ReleaseF564b88, Release6e50a5b, Release51d00b4b, Release34310602, ReleaseB03afe5c, Release21d891a9, Release67effad8,
+	Release22996a1b,
 }
 
 // Tested returns the releases that a test covers. Each takes over a minute to build, so a short test has only the last
