@@ -12,7 +12,7 @@
 # To stop backing up, delete the Deployment before you run `kiloraft backup stop`. Otherwise, a restarted pod starts
 # the backup again.
 #
-# Generated from the chart by `make manifests`. Checksum: a0c6e969cf8e
+# Generated from the chart by `make manifests`. Checksum: 5f0a546c500c
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -53,7 +53,7 @@ spec:
           emptyDir: {}
       containers:
         - name: backup
-          image: "kiloraft:0.12.0"
+          image: "kiloraft:0.13.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

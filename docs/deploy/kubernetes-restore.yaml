@@ -9,7 +9,7 @@
 #
 # Then start the clients, and apply kubernetes-backup.yaml again.
 #
-# Generated from the chart by `make manifests`. Checksum: 20c57d0954da
+# Generated from the chart by `make manifests`. Checksum: 75993ebb1117
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -49,7 +49,7 @@ spec:
           emptyDir: {}
       containers:
         - name: restore
-          image: "kiloraft:0.12.0"
+          image: "kiloraft:0.13.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

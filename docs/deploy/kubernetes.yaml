@@ -18,7 +18,7 @@
 # cluster. Each pod needs a separate Kubernetes node. Before you decrease replicas, decommission the affected nodes
 # (kiloraft node decommission). Afterward, delete their volume claims, because a decommissioned store cannot rejoin.
 #
-# Generated from the chart by `make manifests`. Checksum: b150c7839770
+# Generated from the chart by `make manifests`. Checksum: 33b918934311
 apiVersion: v1
 kind: Service
 metadata:
@@ -45,7 +45,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: kiloraft
-  annotations: {kiloraft/rollout: "adb567acfba7ee6c"}
+  annotations: {kiloraft/rollout: "de97a0dbc8da70cf"}
 spec:
   serviceName: kiloraft
   replicas: 3
@@ -81,7 +81,7 @@ spec:
             matchLabels: {app: kiloraft}
       containers:
         - name: kiloraft
-          image: "kiloraft:0.12.0"
+          image: "kiloraft:0.13.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
