@@ -28,7 +28,7 @@ func (s *server) openStore(ctx context.Context) error {
 	s.env = prod.New()
 	engine, err := storage.Open(storage.Config{
 		Dir: s.cfg.Store, MemoryBytes: s.cfg.MemoryBytes, TablesOpenMax: s.tablesOpenMax, Env: s.env, Logger: s.log,
-		FS: s.cfg.disk, Fatal: s.storeFailed, LiveCopies: s.cfg.hasDataDir(),
+		FS: s.cfg.disk, Fatal: s.storeFailed, Stopping: ctx.Done(), LiveCopies: s.cfg.hasDataDir(),
 	})
 	if !s.cfg.hasDataDir() || s.cfg.EtcdFiles != nil { // otherwise giveUpStore has the advice
 		err = withReplaceAdvice(err)

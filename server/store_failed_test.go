@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"os/exec"
 	"sync/atomic"
@@ -15,18 +16,57 @@ import (
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
-// An abandoned store keeps its goroutines, so the test has a process of its own.
-func TestStoreFailedKeepsTheProcess(t *testing.T) {
+const inChild, survived = "TEST_IN_CHILD", 42
+
+// runInChild runs the test in a process of its own, because an abandoned store keeps its goroutines.
+func runInChild(t *testing.T) {
 	t.Parallel()
-	const inChild, survived = "TEST_IN_CHILD", 42
+	child := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$", "-test.timeout=2m")
+	child.Env = append(os.Environ(), inChild+"=1", "TMPDIR="+t.TempDir())
+	if output, err := child.CombinedOutput(); child.ProcessState.ExitCode() != survived {
+		t.Errorf("%v:\n%s", err, output)
+	}
+}
+
+func TestAStopDoesNotWaitForADeletedDirectory(t *testing.T) {
+	cputest.Long(t)
 	if os.Getenv(inChild) == "" {
-		child := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$", "-test.timeout=2m")
-		child.Env = append(os.Environ(), inChild+"=1", "TMPDIR="+t.TempDir())
-		if output, err := child.CombinedOutput(); child.ProcessState.ExitCode() != survived {
-			t.Errorf("%v:\n%s", err, output)
-		}
+		runInChild(t)
+		return
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	ready, failures := make(chan struct{}), make(chan error, 1)
+	cfg := Config{Store: t.TempDir(), Listen: porttest.Reserve(t), Insecure: true, MemoryBytes: 32 << 20,
+		InitialShards: 1, Logger: slog.Default(), Ready: func(storage.Identity) { close(ready) },
+		StoreFailed: func(err error) { failures <- err }}
+	go func() { failures <- Run(ctx, cfg) }()
+	<-ready
+	c := succeed(client.Open(ctx, client.Options{Endpoints: []string{cfg.Listen}, Timeout: time.Second}))
+	err := os.RemoveAll(cfg.Store)
+	for err == nil { // until a write waits for the directory
+		_, err = c.Put(ctx, []byte("k"), nil)
+	}
+	stop()
+	select {
+	case <-failures:
+		os.Exit(survived)
+	case <-time.After(15 * time.Second): // half of the wait without a stop
+		t.Error("the node still waits")
+		os.Exit(1)
+	}
+}
+
+func TestStoreFailedKeepsTheProcess(t *testing.T) {
+	if os.Getenv(inChild) == "" {
+		runInChild(t)
 		return
 	}
 	var broken atomic.Bool

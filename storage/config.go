@@ -68,6 +68,9 @@ type Config struct {
 	// must not use the engine. If it returns, they and all later ones are refused with the
 	// same error, and no done callback of a CommitSync is called any more.
 	Fatal func(error)
+	// Stopping is closed when the process is asked to stop. The engine then fails instead of waiting for a directory
+	// that was deleted or moved. It may be nil.
+	Stopping <-chan struct{}
 
 	blobAgeMin time.Duration // for tests; default: blobAgeMin
 }

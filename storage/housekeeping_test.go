@@ -256,6 +256,26 @@ func TestWaitForTheDirectoryEnds(t *testing.T) {
 	})
 }
 
+func TestStopEndsTheWaitForTheDirectory(t *testing.T) {
+	s := newCleanedStore(t, false)
+	closeEngine(t, s.Engine)
+	stopping := make(chan struct{})
+	s.config.Stopping = stopping
+	s.Engine = open(t, s.config)
+	defer s.kill()
+	close(stopping)
+	if err := s.awaitDirectory(); err != nil {
+		t.Fatalf("with the directory in place: %v", err)
+	}
+	s.each("", os.RemoveAll)
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		if err := s.awaitDirectory(); !errors.Is(err, errDirectoryAbsent) || time.Since(began) > 0 {
+			t.Errorf("got %v after %v", err, time.Since(began))
+		}
+	})
+}
+
 // renumberingFS gives a file another inode number at each look.
 type renumberingFS struct {
 	vfs.FS

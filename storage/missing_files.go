@@ -24,7 +24,8 @@ import (
 //   - Pebble's marker files, the lock and the format file hold only what the engine knows. It recreates them.
 //   - Without the manifest no start will find any further write, so the engine fails. It first saves the open file.
 //   - The directory may only be renamed, and a restart would then create an empty store in its place. So the engine
-//     fails only after directoryAbsenceMax. Until then, writes and whatever needs a path wait (disk.DirectoryFS).
+//     fails only after directoryAbsenceMax, or at a stop. Until then, writes and whatever needs a path wait
+//     (disk.DirectoryFS).
 //   - Without a table, or with an emptied manifest, the next start is refused. But the engine can still read its open
 //     files. An exit would destroy what may be the last copy, so the engine only asks for a backup.
 
@@ -79,7 +80,7 @@ func (c *fileChecks) run(e *Engine, m *pebble.Metrics, now time.Duration) error 
 // written. It needs its own limit: the caller may hold a lock of Pebble for which fileChecks waits.
 func (e *Engine) awaitDirectory() error {
 	for began := time.Now(); e.fs.MissingManifest() != ""; time.Sleep(directoryPause) {
-		if time.Since(began) >= directoryAbsenceMax {
+		if time.Since(began) >= directoryAbsenceMax || e.isStopping() {
 			e.fail(errDirectoryAbsent)
 		}
 		if err := e.failure(); err != nil {
@@ -87,6 +88,15 @@ func (e *Engine) awaitDirectory() error {
 		}
 	}
 	return nil
+}
+
+func (e *Engine) isStopping() bool {
+	select {
+	case <-e.cfg.Stopping:
+		return true
+	default:
+		return false
+	}
 }
 
 // checkOpenLogs repairs what the next start needs, and fails the engine if the manifest is missing. It returns
