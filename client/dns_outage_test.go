@@ -7,8 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/internal/testkit/dnstest"
+	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -37,5 +41,26 @@ func TestNodesAreFirstUsedWhileDNSIsDown(t *testing.T) {
 		if _, err := c.Put(ctx, []byte{key}, nil); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+func TestANewClientDoesNotDialADeletedName(t *testing.T) {
+	const host = "deleted" + dnstest.Domain
+	cluster := routertest.NewCluster(1, 1, 1)
+	endpoint := strings.Replace(serveCluster(t, cluster)[0].listener.Addr().String(), "127.0.0.1", host, 1)
+	open := func() error {
+		c, err := client.Open(t.Context(), client.Options{Endpoints: []string{endpoint},
+			Dialer: router.NewGRPCDialer(insecure.NewCredentials()), DialTimeout: time.Second})
+		if err == nil {
+			err = c.Close()
+		}
+		return err
+	}
+	if err := open(); err != nil {
+		t.Fatal(err)
+	}
+	nameServer.Delete(t, host)
+	if err := open(); err == nil || !strings.Contains(err.Error(), "no such host") {
+		t.Errorf("got %v", err)
 	}
 }

@@ -99,9 +99,13 @@ func (r *Router) startRound(count int) {
 	for _, address := range chosen {
 		d.asking[address] = true
 	}
+	ask := r.cfg.Dialer.Info
+	if dialer, ok := r.cfg.Dialer.(resolver); ok && r.cluster.IsZero() {
+		ask = dialer.firstInfo
+	}
 	for _, address := range chosen {
 		r.stats.infos.Add(1)
-		r.cfg.Dialer.Info(address, infoTimeout, func(info Info, err error) {
+		ask(address, infoTimeout, func(info Info, err error) {
 			r.post(func() { r.infoReceived(address, info, err) })
 		})
 	}

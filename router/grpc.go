@@ -101,6 +101,24 @@ func (d *GRPCDialer) withConn(ctx context.Context, relay Relay, watched certs.Mo
 
 func (*GRPCDialer) prefetch(address string) { dnscache.Prefetch(address) }
 
+// confirmTimeout is how long a new client waits for DNS before it accepts an earlier client's answer. It leaves one
+// second of the default timeout of client.Open.
+const confirmTimeout = 4 * time.Second
+
+func (d *GRPCDialer) firstInfo(address string, timeout time.Duration, done func(Info, error)) {
+	if !d.start(func() {
+		ctx, cancel := context.WithTimeout(d.ctx, confirmTimeout)
+		defer cancel()
+		if err := dnscache.Confirm(ctx, address); err != nil {
+			done(Info{}, err)
+			return
+		}
+		done(d.info(Relay{Address: address}, timeout))
+	}) {
+		done(Info{}, ErrClosed)
+	}
+}
+
 // Info implements Dialer.
 func (d *GRPCDialer) Info(address string, timeout time.Duration, done func(Info, error)) {
 	d.InfoRelayed(Relay{Address: address}, timeout, done)

@@ -20,6 +20,8 @@ const (
 	delayMax = 100 * time.Millisecond
 	// retryInterval is the age at which a lookup is presumed lost. Until then, all callers share it.
 	retryInterval = time.Second
+	// confirmInterval is the pause before confirm repeats a lookup that has failed.
+	confirmInterval = 250 * time.Millisecond
 	// lookupTimeout lets the system try three name servers, for 5 seconds each.
 	lookupTimeout = 15 * time.Second
 	// warningInterval is the least time between two warnings about one name.
@@ -30,7 +32,7 @@ var errSlow = errors.New("no response in time")
 
 // cache has the last answers for one type of record.
 type cache[T any] struct {
-	resolve func(ctx context.Context, name string) ([]T, error)
+	resolve func(ctx context.Context, name string, last []T) ([]T, error) // it does not change the last answer
 
 	mu      sync.Mutex // guards the fields of all entries
 	entries *lru.Cache[string, *entry[T]]
@@ -42,6 +44,9 @@ type entry[T any] struct {
 	latency  time.Duration // of the last lookup; 0 if that was lost or has failed
 	pending  *lookup       // the newest lookup, until it ends
 	warnedAt time.Time
+
+	confirmedAt time.Time // when the last lookup began that has given an answer, or "no such host"
+	deleted     error     // of that lookup
 }
 
 type lookup struct {
@@ -50,7 +55,7 @@ type lookup struct {
 	err        error // valid once done is closed
 }
 
-func newCache[T any](resolve func(context.Context, string) ([]T, error)) *cache[T] {
+func newCache[T any](resolve func(context.Context, string, []T) ([]T, error)) *cache[T] {
 	entries, _ := lru.New[string, *entry[T]](entriesMax) // fails only for a size below 1
 	return &cache[T]{resolve: resolve, entries: entries}
 }
@@ -88,6 +93,32 @@ func (c *cache[T]) get(ctx context.Context, name string, log *slog.Logger) (answ
 	return answer, false, err
 }
 
+// confirm repeats the lookup of a known name until DNS gives a definite answer, or ctx ends. It returns an error if the
+// last definite answer is that the name does not exist.
+func (c *cache[T]) confirm(ctx context.Context, name string) error {
+	e, first, known := c.begin(name)
+	if !known {
+		return nil // nothing stale can be dialled
+	}
+	for l := first; ; _, l, _ = c.begin(name) {
+		pause, cancel := context.WithTimeout(ctx, confirmInterval)
+		select {
+		case <-l.done:
+		case <-pause.Done():
+		}
+		c.mu.Lock()
+		confirmed, deleted := !e.confirmedAt.Before(first.began), e.deleted
+		c.mu.Unlock()
+		if !confirmed {
+			<-pause.Done()
+		}
+		cancel()
+		if confirmed || ctx.Err() != nil {
+			return deleted
+		}
+	}
+}
+
 // begin returns a recent lookup of a name that has not ended, or a new one. known reports whether there is an answer.
 func (c *cache[T]) begin(name string) (e *entry[T], l *lookup, known bool) {
 	c.mu.Lock()
@@ -100,16 +131,16 @@ func (c *cache[T]) begin(name string) (e *entry[T], l *lookup, known bool) {
 	if now := time.Now(); e.pending == nil || now.Sub(e.pending.began) >= retryInterval {
 		e.pending = &lookup{began: now, due: now.Add(e.latency + delayMax), done: make(chan struct{})}
 		e.latency = 0
-		go c.run(name, e, e.pending)
+		go c.run(name, e, e.pending, e.answer)
 	}
 	return e, e.pending, len(e.answer) > 0
 }
 
 // run performs a lookup, and stores its answer unless a later lookup has overtaken it.
-func (c *cache[T]) run(name string, e *entry[T], l *lookup) {
+func (c *cache[T]) run(name string, e *entry[T], l *lookup, last []T) {
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
-	answer, err := c.resolve(ctx, name)
+	answer, err := c.resolve(ctx, name, last)
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -118,6 +149,9 @@ func (c *cache[T]) run(name string, e *entry[T], l *lookup) {
 		if took := time.Since(l.began); took < retryInterval {
 			e.latency = took
 		}
+	}
+	if (err == nil || isNotFound(err)) && !l.began.Before(e.confirmedAt) {
+		e.confirmedAt, e.deleted = l.began, err
 	}
 	if e.pending == l {
 		e.pending = nil

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -54,7 +55,7 @@ func runSteps(t *testing.T, steps []step) (lookups, warnings int) {
 	var current atomic.Pointer[step]
 	var count atomic.Int32
 	var logged strings.Builder
-	c := newCache(func(context.Context, string) ([]string, error) {
+	c := newCache(func(context.Context, string, []string) ([]string, error) {
 		s := current.Load()
 		count.Add(1)
 		time.Sleep(s.delay)
@@ -84,4 +85,50 @@ func runSteps(t *testing.T, steps []step) (lookups, warnings int) {
 	}
 	time.Sleep(lookupTimeout)
 	return int(count.Load()), strings.Count(logged.String(), "DNS")
+}
+
+// A name has moved from a to b. Each lookup takes the next of the responses, and the last one repeats.
+func TestConfirm(t *testing.T) {
+	const ms, s = time.Millisecond, time.Second
+	type response struct {
+		delay time.Duration
+		err   error
+	}
+	failure, deleted := errors.New("server failure"), &net.DNSError{IsNotFound: true}
+	for want, responses := range map[string][]response{
+		"b after 200ms":       {{200 * ms, nil}},
+		"b after 2.5s":        {{2400 * ms, nil}},
+		"b after 250ms":       {{0, failure}, {0, nil}},
+		"b after 1s":          {{10 * s, failure}, {0, nil}},
+		"a after 4s":          {{0, failure}},
+		"deleted after 300ms": {{300 * ms, deleted}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var count atomic.Int32
+			c := newCache(func(_ context.Context, _ string, last []string) ([]string, error) {
+				if last == nil {
+					return []string{"a"}, nil
+				}
+				r := responses[min(int(count.Add(1)), len(responses))-1]
+				time.Sleep(r.delay)
+				return []string{"b"}, r.err
+			})
+			log := slog.New(slog.DiscardHandler)
+			_, _, _ = c.get(t.Context(), "node", log)
+			time.Sleep(s)
+			began := time.Now()
+			ctx, cancel := context.WithTimeout(t.Context(), 4*s)
+			defer cancel()
+			err := c.confirm(ctx, "node")
+			took := time.Since(began)
+			answer, _, _ := c.get(t.Context(), "node", log)
+			if err != nil {
+				answer = []string{"deleted"}
+			}
+			if got := fmt.Sprintf("%s after %v", answer[0], took); got != want {
+				t.Errorf("got %s, want %s", got, want)
+			}
+			time.Sleep(lookupTimeout)
+		})
+	}
 }

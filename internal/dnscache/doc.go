@@ -9,6 +9,8 @@
 // A lookup outlives its callers. If the first name server is down, the second one responds after every caller has
 // given up, and the next caller can still use that answer.
 //
-// Answers do not expire, because an outage can last for any time. A stale address is safe to dial: handshakes verify
-// the identity of the other side.
+// Answers do not expire, because an outage can last for any time. A stale address may belong to another server by now,
+// so it is safe to dial only if the handshake compares cluster IDs. A caller that cannot do that, such as a new client,
+// calls Confirm first. It then uses a stale address only after it has waited for DNS in vain, and never that of a name
+// that was deleted.
 package dnscache

@@ -7,21 +7,38 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"slices"
 )
 
 // The caches are shared by all nodes and clients of the process.
 var (
-	systemHosts = newCache(func(ctx context.Context, host string) ([]netip.Addr, error) {
-		return newNetResolver().LookupNetIP(ctx, "ip", host)
-	})
-	systemNames = newCache(func(ctx context.Context, ip string) ([]string, error) {
+	systemHosts = newCache(lookupHost)
+	systemNames = newCache(func(ctx context.Context, ip string, _ []string) ([]string, error) {
 		names, err := newNetResolver().LookupAddr(ctx, ip)
-		if failure, ok := errors.AsType[*net.DNSError](err); len(names) > 0 || (ok && failure.IsNotFound) {
+		if len(names) > 0 || isNotFound(err) {
 			return names, nil
 		}
 		return nil, err
 	})
 )
+
+// lookupHost does not let a partial answer replace the last one. Go reports success if only one of the queries for A
+// and AAAA records fails. Strict errors are not the default, because some name servers always fail one of the two.
+func lookupHost(ctx context.Context, host string, last []netip.Addr) ([]netip.Addr, error) {
+	r := newNetResolver()
+	ips, err := r.LookupNetIP(ctx, "ip", host)
+	isNew := func(ip netip.Addr) bool { return !slices.Contains(last, ip) }
+	if err != nil || len(ips) >= len(last) || slices.ContainsFunc(ips, isNew) {
+		return ips, err
+	}
+	r.StrictErrors = true
+	return r.LookupNetIP(ctx, "ip", host)
+}
+
+func isNotFound(err error) bool {
+	failure, ok := errors.AsType[*net.DNSError](err)
+	return ok && failure.IsNotFound
+}
 
 // newNetResolver returns a copy of net.DefaultResolver. The original would add a new lookup to one that hangs.
 func newNetResolver() *net.Resolver {
@@ -54,4 +71,15 @@ func Prefetch(address string) {
 	if _, err := netip.ParseAddr(host); err != nil && host != "" && !systemHosts.entries.Contains(host) {
 		systemHosts.begin(host)
 	}
+}
+
+// Confirm precedes a connection to host:port that cannot verify the identity of the other side. It waits until the last
+// answer for the host is up to date, or until ctx ends, which means that DNS is down and is no error. It returns an
+// error if the name has been deleted.
+func Confirm(ctx context.Context, address string) error {
+	host, _, _ := net.SplitHostPort(address)
+	if !systemHosts.entries.Contains(host) { // an IP address, or a name whose first lookup is awaited in full anyway
+		return nil
+	}
+	return systemHosts.confirm(ctx, host)
 }

@@ -5,9 +5,11 @@ import (
 	"encoding/binary"
 	"io"
 	"net"
+	"net/netip"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"testing"
 
 	"golang.org/x/net/dns/dnsmessage"
 )
@@ -19,6 +21,7 @@ const Domain = ".outage.test"
 type Server struct {
 	Down     atomic.Bool // lookups in Domain fail
 	resolved sync.Map
+	scripts  sync.Map
 }
 
 // Install replaces net.DefaultResolver. Call it while the package is initialized, before any test can read that.
@@ -38,6 +41,26 @@ func (s *Server) HasResolved(host string) bool {
 	return ok
 }
 
+// Script makes a function respond to the queries for a host. It returns the addresses of the type, and the result code.
+func (s *Server) Script(host string, respond func(dnsmessage.Type) ([]netip.Addr, dnsmessage.RCode)) {
+	s.scripts.Store(host+".", respond)
+}
+
+// Delete makes the server respond that a host does not exist, until the test ends.
+func (s *Server) Delete(t testing.TB, host string) {
+	s.Script(host, func(dnsmessage.Type) ([]netip.Addr, dnsmessage.RCode) { return nil, dnsmessage.RCodeNameError })
+	t.Cleanup(func() { s.scripts.Delete(host + ".") })
+}
+
+func resource(q dnsmessage.Question, ip netip.Addr) dnsmessage.Resource {
+	r := dnsmessage.Resource{Header: dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class}}
+	r.Body = &dnsmessage.AAAAResource{AAAA: ip.As16()}
+	if ip.Is4() {
+		r.Body = &dnsmessage.AResource{A: ip.As4()}
+	}
+	return r
+}
+
 func (s *Server) serve(conn net.Conn) {
 	defer conn.Close()
 	var size uint16
@@ -48,15 +71,21 @@ func (s *Server) serve(conn net.Conn) {
 		return
 	}
 	m.Response, m.Authoritative = true, true
-	switch q := m.Questions[0]; {
+	q := m.Questions[0]
+	switch script, scripted := s.scripts.Load(q.Name.String()); {
+	case scripted:
+		var ips []netip.Addr
+		ips, m.RCode = script.(func(dnsmessage.Type) ([]netip.Addr, dnsmessage.RCode))(q.Type)
+		for _, ip := range ips {
+			m.Answers = append(m.Answers, resource(q, ip))
+		}
 	case !strings.HasSuffix(q.Name.String(), Domain+"."):
 		m.RCode = dnsmessage.RCodeNameError
 	case s.Down.Load():
 		m.RCode = dnsmessage.RCodeServerFailure
 	case q.Type == dnsmessage.TypeA:
 		s.resolved.Store(q.Name.String(), true)
-		m.Answers = []dnsmessage.Resource{{Header: dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class},
-			Body: &dnsmessage.AResource{A: [4]byte{127, 0, 0, 1}}}}
+		m.Answers = []dnsmessage.Resource{resource(q, netip.MustParseAddr("127.0.0.1"))}
 	}
 	response, _ := m.Pack()
 	_, _ = conn.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(response))), response...))
