@@ -35,6 +35,20 @@ func TestFormatOfShrinkingNodes(t *testing.T) {
 	s.Check()
 }
 
+func TestFormatOfJoiningNodes(t *testing.T) {
+	s := goldentest.NewSamples(t, "v13_joining_nodes", *update)
+	add := func(name string, n NodeRecord) {
+		n.ID, n.Address, n.Joins = 300, "a:1", true
+		if got, err := DecodeNodeRecord(s.Bytes(name, AppendNodeRecord(nil, &n))); got != n || err != nil {
+			t.Errorf("%s: decoded as %+v, %v", name, got, err)
+		}
+	}
+	add("serving", NodeRecord{})
+	add("drained, with a locality", NodeRecord{Locality: "zone=a", State: shard.Draining, Operation: 7, Ended: 1})
+	add("shrinking", NodeRecord{State: shard.Decommissioning, Operation: 7, Shrink: true})
+	s.Check()
+}
+
 func TestAcceptedRecords(t *testing.T) {
 	l := goldentest.NewList(t, "routing_records", *update)
 	decode := goldentest.ErrorOf(DecodeNodeRecord)

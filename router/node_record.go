@@ -29,6 +29,9 @@ type NodeRecord struct {
 	// Shrink, while the node is being decommissioned, allows shards to lose its voters without a replacement.
 	// It needs cluster version 8.
 	Shrink bool
+	// Joins says that the node was started with --join, and so bootstraps no cluster alone after a lost disk. It needs
+	// cluster version 13.
+	Joins bool
 }
 
 const (
@@ -39,9 +42,19 @@ const (
 	nodeLocated = 1 // Locality
 	nodeEnded   = 2 // Ended
 	nodeShrink  = 4 // Shrink, which excludes Ended
+	nodeJoins   = 8 // Joins
 	// nodeStringBytesMax bounds each string of a record.
 	nodeStringBytesMax = 1 << 10
 )
+
+// nodeFormats are the valid format bytes.
+var nodeFormats = func() (all []byte) {
+	for _, flag := range []byte{0, nodeEnded, nodeShrink} {
+		format := nodeFormat + flag
+		all = append(all, format, format+nodeLocated, format+nodeJoins, format+nodeLocated+nodeJoins)
+	}
+	return all
+}()
 
 // NodeKey returns the key of a node's record.
 func NodeKey(id shard.NodeID) []byte {
@@ -62,6 +75,9 @@ func AppendNodeRecord(b []byte, n *NodeRecord) []byte {
 	}
 	if n.Shrink {
 		format += nodeShrink
+	}
+	if n.Joins {
+		format += nodeJoins
 	}
 	b = append(b, format)
 	b = binary.AppendUvarint(b, uint64(n.ID))
@@ -93,9 +109,8 @@ func DecodeNodeRecord(b []byte) (NodeRecord, error) {
 		return string(s)
 	}
 	var n NodeRecord
-	extensions := r.Format(nodeFormat, nodeFormat+nodeLocated, nodeFormat+nodeEnded, nodeFormat+nodeLocated+nodeEnded,
-		nodeFormat+nodeShrink, nodeFormat+nodeLocated+nodeShrink) - nodeFormat
-	n.Shrink = extensions&nodeShrink != 0
+	extensions := r.Format(nodeFormats...) - nodeFormat
+	n.Shrink, n.Joins = extensions&nodeShrink != 0, extensions&nodeJoins != 0
 	n.ID = shard.NodeID(r.Uvarint())
 	n.Address = text()
 	n.HTTPAddress = text()

@@ -12,9 +12,8 @@ import (
 	"github.com/kiloraft/kiloraft/internal/certs/certstest"
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/dnstest"
+	"github.com/kiloraft/kiloraft/server"
 )
-
-var nameServer = dnstest.Install()
 
 // The members' URLs and certificates have only host names.
 func TestFailoverWhileDNSIsDown(t *testing.T) {
@@ -33,8 +32,8 @@ func TestFailoverWhileDNSIsDown(t *testing.T) {
 		Logger: nodes[0].cfg.Logger}))
 	defer c.Close()
 
-	nameServer.Down.Store(true)
-	defer nameServer.Down.Store(false)
+	server.NameServer.Down.Store(true)
+	defer server.NameServer.Down.Store(false)
 	nodes[0].stop()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -163,13 +164,13 @@ func (m etcdMembers) MoveLeader(ctx context.Context, target shard.NodeID) error 
 // memberCallOf returns the call that a request of Cluster.Info carries. A client's certificate makes none.
 func memberCallOf(ctx context.Context, q *pb.InfoRequest) (call node.MemberCall, ok bool) {
 	caller, shown := certs.CallerFromContext(ctx)
-	if q.MemberCall == nil || (shown && caller.Identity.Role != certs.Node) ||
-		authn.FromContext(ctx).IsClientOnPeerPort() {
+	m := cmp.Or(q.CheckedMemberCall, q.MemberCall)
+	if m == nil || (shown && caller.Identity.Role != certs.Node) || authn.FromContext(ctx).IsClientOnPeerPort() {
 		return call, false
 	}
-	cluster, err := api.ToClusterID(q.MemberCall.ClusterId)
-	call = node.MemberCall{Cluster: cluster, Address: q.MemberCall.Address, Majority: q.MemberCall.Majority}
-	call.Certified = shown
+	cluster, err := api.ToClusterID(m.ClusterId)
+	call = node.MemberCall{Cluster: cluster, Address: m.Address, Majority: m.Majority, Certified: shown}
+	call.Callee.Address, call.Callee.Name, call.Callee.TokenDigest = m.CalleeAddress, m.CalleeName, m.CalleeTokenDigest
 	return call, err == nil
 }
 

@@ -37,8 +37,8 @@ func (s *server) initialize(ctx context.Context) (storage.Identity, error) {
 	done := make(chan outcome, 1)
 	waiting := &uninitializedNode{gate: s.engine.Gate(), secret: s.security.secret}
 	waiting.Initializer = node.NewInitializer(node.InitializerConfig{
-		Env: s.env, Engine: s.engine, Peers: s.peers, Advertise: s.advertise, Join: s.cfg.Join, Logger: s.log,
-		Member: member, Standby: s.cfg.Standby, Alone: s.cfg.loneCluster(),
+		Env: s.env, Engine: s.engine, Peers: peersOfEmptyStore{s.peers}, Advertise: s.advertise, Join: s.cfg.Join,
+		Logger: s.log, Member: member, Standby: s.cfg.Standby, Alone: s.cfg.loneCluster(),
 		Done: func(id storage.Identity, err error) { done <- outcome{id, err} },
 	})
 	defer waiting.Close()

@@ -3,6 +3,7 @@ package server
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/kiloraft/kiloraft/api"
@@ -64,6 +65,21 @@ func toNodeAddresses(list []*pb.NodeAddress) map[shard.NodeID]storage.NodeAddres
 		m[shard.NodeID(n.NodeId)] = storage.NodeAddress{Address: n.Address, Incarnation: n.Incarnation}
 	}
 	return m
+}
+
+// addressesToCheck returns the addresses for sameCluster. If --join names only nodes that the store knows, another
+// cluster there means that an address was reused, rather than that the flag is wrong. Then all known nodes count.
+func addressesToCheck(join []string, known map[shard.NodeID]storage.NodeAddress, self string) []string {
+	var all []string
+	for _, a := range known {
+		all = append(all, a.Address)
+	}
+	isSelf := func(address string) bool { return address == self } // it does not answer yet
+	join = slices.DeleteFunc(slices.Clone(join), isSelf)
+	if len(join) == 0 || slices.ContainsFunc(join, func(a string) bool { return !slices.Contains(all, a) }) {
+		return join
+	}
+	return slices.DeleteFunc(all, isSelf)
 }
 
 // sameCluster returns an error if the store belongs to another cluster than the nodes at the

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -8,6 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
 // TestSameCluster starts a node whose store belongs to cluster 7, with several --join lists.
@@ -34,6 +36,16 @@ func TestSameCluster(t *testing.T) {
 		err := sameCluster(peers, "./n1", own, c.join)
 		if refused := err != nil; refused != c.refused || refused && !strings.Contains(err.Error(), foreign) {
 			t.Errorf("--join with %s: %v", c.name, err)
+		}
+	}
+}
+
+func TestAReusedJoinAddressIsNotTheOnlyOneChecked(t *testing.T) {
+	known := map[shard.NodeID]storage.NodeAddress{1: {Address: "a"}, 2: {Address: "self"}, 3: {Address: "c"}}
+	for join, want := range map[string]string{"": "", "self": "", "a": "a c", "a self": "a c", "x": "x", "a x": "a x"} {
+		got := addressesToCheck(strings.Fields(join), known, "self")
+		if slices.Sort(got); strings.Join(got, " ") != want {
+			t.Errorf("with --join %q it asks %v, want %s", join, got, want)
 		}
 	}
 }

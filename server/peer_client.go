@@ -13,6 +13,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/dialer"
+	"github.com/kiloraft/kiloraft/internal/dnscache"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -125,14 +126,45 @@ func (p *peerClient) Introduce(address string, timeout time.Duration, done func(
 // CallMember implements node.MemberCaller. Each call has a new connection: a kept one may spend all the seconds in
 // which the member listens on one attempt to connect, and on the pause after it.
 func (p *peerClient) CallMember(address string, call node.MemberCall, timeout time.Duration, done func()) {
-	q := &pb.MemberCall{ClusterId: call.Cluster[:], Address: call.Address, Majority: call.Majority}
-	caller := newPeerClient(p.introducer.creds, p.introducer.options...)
-	detach := context.AfterFunc(p.ctx, caller.close)
-	caller.info(address, &pb.InfoRequest{MemberCall: q}, timeout, func(*pb.InfoResponse, error) {
-		detach()
-		caller.close()
-		done()
-	})
+	m := &pb.MemberCall{ClusterId: call.Cluster[:], Address: call.Address, Majority: call.Majority,
+		CalleeAddress: call.Callee.Address, CalleeName: call.Callee.Name, CalleeTokenDigest: call.Callee.TokenDigest}
+	q := &pb.InfoRequest{MemberCall: m}
+	if call.OnlyIfChecked {
+		q = &pb.InfoRequest{CheckedMemberCall: m}
+	}
+	go func() {
+		if p.confirmName(address, timeout) != nil { // in another namespace, the address's new owner may have that name
+			done()
+			return
+		}
+		caller := newPeerClient(p.introducer.creds, p.introducer.options...)
+		detach := context.AfterFunc(p.ctx, caller.close)
+		caller.info(address, q, timeout, func(*pb.InfoResponse, error) {
+			detach()
+			caller.close()
+			done()
+		})
+	}()
+}
+
+// confirmName precedes a call that cannot verify the cluster of the other side. It adds at most half the timeout.
+func (p *peerClient) confirmName(address string, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(p.ctx, timeout/2)
+	defer cancel()
+	return dnscache.Confirm(ctx, address)
+}
+
+// peersOfEmptyStore is the node.Introducer of a node that joins whichever cluster answers.
+type peersOfEmptyStore struct{ *peerClient }
+
+func (p peersOfEmptyStore) Introduce(address string, timeout time.Duration, done func(node.Introduction, error)) {
+	go func() {
+		if err := p.confirmName(address, timeout); err != nil {
+			done(node.Introduction{}, err)
+			return
+		}
+		p.peerClient.Introduce(address, timeout, done)
+	}()
 }
 
 func (p *peerClient) info(address string, q *pb.InfoRequest, timeout time.Duration,

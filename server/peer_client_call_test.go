@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -13,6 +14,9 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials/insecure"
 
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/testkit/dnstest"
+	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/node"
 )
 
@@ -31,6 +35,51 @@ func TestEachCallOfAMemberConnects(t *testing.T) {
 	}
 	if n := dials.Load(); n < calls {
 		t.Errorf("%d calls tried to connect %d times", calls, n)
+	}
+}
+
+// NameServer answers the lookups of all tests.
+var NameServer = dnstest.Install()
+
+type callRecorder struct {
+	pb.UnimplementedClusterServer
+	requests chan *pb.InfoRequest
+}
+
+func (r callRecorder) Info(_ context.Context, q *pb.InfoRequest) (*pb.InfoResponse, error) {
+	r.requests <- q
+	return &pb.InfoResponse{}, nil
+}
+
+func TestWhatACallOfAMemberReaches(t *testing.T) {
+	const host = "called" + dnstest.Domain
+	l, rpc, callee := listenAnywhere(t), grpc.NewServer(), callRecorder{requests: make(chan *pb.InfoRequest, 2)}
+	pb.RegisterClusterServer(rpc, callee)
+	go func() { _ = rpc.Serve(l) }()
+	defer rpc.Stop()
+	p := newPeerClient(insecure.NewCredentials())
+	defer p.close()
+	address := strings.Replace(l.Addr().String(), "127.0.0.1", host, 1)
+	call := func(onlyIfChecked bool) {
+		done := make(chan struct{})
+		p.CallMember(address, node.MemberCall{OnlyIfChecked: onlyIfChecked}, time.Minute, func() { close(done) })
+		<-done
+	}
+	for _, onlyIfChecked := range []bool{false, true} {
+		call(onlyIfChecked)
+		q := <-callee.requests
+		if (q.MemberCall == nil) != onlyIfChecked || (q.CheckedMemberCall != nil) != onlyIfChecked {
+			t.Errorf("with OnlyIfChecked=%v the request is %v", onlyIfChecked, q)
+		}
+	}
+
+	NameServer.Delete(t, host)
+	call(true)
+	_, err := await.Result(t.Context(), func(done func(node.Introduction, error)) {
+		peersOfEmptyStore{p}.Introduce(address, time.Minute, done)
+	})
+	if len(callee.requests) > 0 {
+		t.Errorf("%d requests have reached the last address of a deleted name: %v", len(callee.requests), err)
 	}
 }
 

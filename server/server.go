@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
+	"github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/tracing"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup"
@@ -165,8 +165,11 @@ type server struct {
 func (s *server) identify(ctx context.Context) error {
 	// This check runs before the next incarnation is written.
 	if known, ok, err := s.engine.Identity(); err == nil && ok {
-		// This node does not answer yet.
-		others := slices.DeleteFunc(slices.Clone(s.cfg.Join), func(a string) bool { return a == s.advertise })
+		book, err := node.OpenAddressBook(s.engine)
+		if err != nil {
+			return err
+		}
+		others := addressesToCheck(s.cfg.Join, book.All(), s.advertise)
 		if err := sameCluster(s.peers, s.cfg.Store, known.Cluster, others); err != nil {
 			return err
 		}
@@ -304,7 +307,8 @@ func (s *server) serve(ctx context.Context) error {
 		s.announceMember(ctx)
 		<-ctx.Done()
 		cause := context.Cause(ctx)
-		s.stopServing(cluster, errors.Is(cause, context.Canceled) || errors.Is(cause, catalog.ErrRemoved))
+		isOut := errors.Is(cause, catalog.ErrRemoved) || errors.Is(cause, member.ErrReplaced)
+		s.stopServing(cluster, isOut || errors.Is(cause, context.Canceled))
 		return nil
 	})
 	return all.Wait()

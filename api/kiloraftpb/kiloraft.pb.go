@@ -283,11 +283,13 @@ func (*RefreshLimitsResponse) Descriptor() ([]byte, []int) {
 }
 
 type InfoRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	MemberCall    *MemberCall            `protobuf:"bytes,1,opt,name=member_call,json=memberCall,proto3" json:"member_call,omitempty"` // only between nodes that were started by etcd's flags
-	Padding       []byte                 `protobuf:"bytes,2,opt,name=padding,proto3" json:"padding,omitempty"`                         // by which a node tests whether a path carries large packets
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	MemberCall *MemberCall            `protobuf:"bytes,1,opt,name=member_call,json=memberCall,proto3" json:"member_call,omitempty"` // only between nodes
+	Padding    []byte                 `protobuf:"bytes,2,opt,name=padding,proto3" json:"padding,omitempty"`                         // by which a node tests whether a path carries large packets
+	// From cluster version 13 on this replaces member_call. Older binaries would obey that without checking its callee.
+	CheckedMemberCall *MemberCall `protobuf:"bytes,3,opt,name=checked_member_call,json=checkedMemberCall,proto3" json:"checked_member_call,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *InfoRequest) Reset() {
@@ -334,14 +336,25 @@ func (x *InfoRequest) GetPadding() []byte {
 	return nil
 }
 
+func (x *InfoRequest) GetCheckedMemberCall() *MemberCall {
+	if x != nil {
+		return x.CheckedMemberCall
+	}
+	return nil
+}
+
 // MemberCall says that the caller's cluster has a member at the address that it calls.
 type MemberCall struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     []byte                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`    // of the caller
-	Majority      bool                   `protobuf:"varint,3,opt,name=majority,proto3" json:"majority,omitempty"` // its meta shard answers
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId []byte                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Address   string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`    // of the caller
+	Majority  bool                   `protobuf:"varint,3,opt,name=majority,proto3" json:"majority,omitempty"` // its meta shard answers
+	// These describe the member that is called. Binaries before cluster version 13 neither send nor read them.
+	CalleeAddress     string `protobuf:"bytes,4,opt,name=callee_address,json=calleeAddress,proto3" json:"callee_address,omitempty"`
+	CalleeName        string `protobuf:"bytes,5,opt,name=callee_name,json=calleeName,proto3" json:"callee_name,omitempty"`                         // "": it has none, as under `kiloraft start`
+	CalleeTokenDigest uint64 `protobuf:"varint,6,opt,name=callee_token_digest,json=calleeTokenDigest,proto3" json:"callee_token_digest,omitempty"` // of its --initial-cluster-token; 0: not known
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *MemberCall) Reset() {
@@ -393,6 +406,27 @@ func (x *MemberCall) GetMajority() bool {
 		return x.Majority
 	}
 	return false
+}
+
+func (x *MemberCall) GetCalleeAddress() string {
+	if x != nil {
+		return x.CalleeAddress
+	}
+	return ""
+}
+
+func (x *MemberCall) GetCalleeName() string {
+	if x != nil {
+		return x.CalleeName
+	}
+	return ""
+}
+
+func (x *MemberCall) GetCalleeTokenDigest() uint64 {
+	if x != nil {
+		return x.CalleeTokenDigest
+	}
+	return 0
 }
 
 type InfoResponse struct {
@@ -12114,17 +12148,22 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\"\x17\n" +
 	"\x15RefreshPolicyResponse\"\x16\n" +
 	"\x14RefreshLimitsRequest\"\x17\n" +
-	"\x15RefreshLimitsResponse\"a\n" +
+	"\x15RefreshLimitsResponse\"\xaa\x01\n" +
 	"\vInfoRequest\x128\n" +
 	"\vmember_call\x18\x01 \x01(\v2\x17.kiloraft.v1.MemberCallR\n" +
 	"memberCall\x12\x18\n" +
-	"\apadding\x18\x02 \x01(\fR\apadding\"a\n" +
+	"\apadding\x18\x02 \x01(\fR\apadding\x12G\n" +
+	"\x13checked_member_call\x18\x03 \x01(\v2\x17.kiloraft.v1.MemberCallR\x11checkedMemberCall\"\xd9\x01\n" +
 	"\n" +
 	"MemberCall\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1a\n" +
-	"\bmajority\x18\x03 \x01(\bR\bmajority\"\x9b\x03\n" +
+	"\bmajority\x18\x03 \x01(\bR\bmajority\x12%\n" +
+	"\x0ecallee_address\x18\x04 \x01(\tR\rcalleeAddress\x12\x1f\n" +
+	"\vcallee_name\x18\x05 \x01(\tR\n" +
+	"calleeName\x12.\n" +
+	"\x13callee_token_digest\x18\x06 \x01(\x04R\x11calleeTokenDigest\"\x9b\x03\n" +
 	"\fInfoResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x17\n" +
@@ -13397,248 +13436,249 @@ var file_api_kiloraft_proto_goTypes = []any{
 }
 var file_api_kiloraft_proto_depIdxs = []int32{
 	7,   // 0: kiloraft.v1.InfoRequest.member_call:type_name -> kiloraft.v1.MemberCall
-	17,  // 1: kiloraft.v1.InfoResponse.meta:type_name -> kiloraft.v1.Descriptor
-	10,  // 2: kiloraft.v1.InfoResponse.nodes:type_name -> kiloraft.v1.NodeAddress
-	11,  // 3: kiloraft.v1.InfoResponse.uninitialized:type_name -> kiloraft.v1.Uninitialized
-	16,  // 4: kiloraft.v1.Descriptor.epoch:type_name -> kiloraft.v1.Epoch
-	19,  // 5: kiloraft.v1.Descriptor.replicas:type_name -> kiloraft.v1.Replica
-	18,  // 6: kiloraft.v1.Descriptor.merge:type_name -> kiloraft.v1.Merge
-	16,  // 7: kiloraft.v1.Merge.right_epoch:type_name -> kiloraft.v1.Epoch
-	28,  // 8: kiloraft.v1.StatusResponse.node_infos:type_name -> kiloraft.v1.NodeInfo
-	36,  // 9: kiloraft.v1.StatusResponse.shard_infos:type_name -> kiloraft.v1.ShardInfo
-	169, // 10: kiloraft.v1.StatusResponse.backup:type_name -> kiloraft.v1.BackupStatus
-	65,  // 11: kiloraft.v1.StatusResponse.limits:type_name -> kiloraft.v1.LimitInfo
-	23,  // 12: kiloraft.v1.StatusResponse.may_fail:type_name -> kiloraft.v1.FaultTolerance
-	22,  // 13: kiloraft.v1.StatusResponse.standby:type_name -> kiloraft.v1.StandbyStatus
-	28,  // 14: kiloraft.v1.ListNodesResponse.nodes:type_name -> kiloraft.v1.NodeInfo
-	171, // 15: kiloraft.v1.NodeInfo.counters:type_name -> kiloraft.v1.NodeInfo.CountersEntry
-	172, // 16: kiloraft.v1.NodeInfo.gauges:type_name -> kiloraft.v1.NodeInfo.GaugesEntry
-	33,  // 17: kiloraft.v1.NodeInfo.large_keys:type_name -> kiloraft.v1.LargeKey
-	32,  // 18: kiloraft.v1.NodeInfo.processors:type_name -> kiloraft.v1.Processors
-	9,   // 19: kiloraft.v1.NodeInfo.cluster_versions:type_name -> kiloraft.v1.ClusterVersions
-	31,  // 20: kiloraft.v1.NodeInfo.refused_stores:type_name -> kiloraft.v1.RefusedStore
-	30,  // 21: kiloraft.v1.NodeInfo.broken_links:type_name -> kiloraft.v1.BrokenLink
-	29,  // 22: kiloraft.v1.NodeInfo.recurring_refusals:type_name -> kiloraft.v1.RecurringRefusal
-	103, // 23: kiloraft.v1.NodeInfo.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
-	104, // 24: kiloraft.v1.NodeInfo.slow_peers:type_name -> kiloraft.v1.SlowPeer
-	36,  // 25: kiloraft.v1.ListShardsResponse.shards:type_name -> kiloraft.v1.ShardInfo
-	17,  // 26: kiloraft.v1.ShardInfo.descriptor:type_name -> kiloraft.v1.Descriptor
-	37,  // 27: kiloraft.v1.ShardInfo.replicas:type_name -> kiloraft.v1.ReplicaInfo
-	17,  // 28: kiloraft.v1.ReplicaInfo.descriptor:type_name -> kiloraft.v1.Descriptor
-	44,  // 29: kiloraft.v1.ReplicaInfo.progress:type_name -> kiloraft.v1.MemberProgress
-	43,  // 30: kiloraft.v1.ReplicaInfo.check:type_name -> kiloraft.v1.ReplicaCheck
-	42,  // 31: kiloraft.v1.ReplicaInfo.hot_keys:type_name -> kiloraft.v1.HotKey
-	39,  // 32: kiloraft.v1.ReplicaInfo.old_parts:type_name -> kiloraft.v1.OldParts
-	38,  // 33: kiloraft.v1.ReplicaInfo.sweeps:type_name -> kiloraft.v1.Sweep
-	40,  // 34: kiloraft.v1.OldParts.oldest:type_name -> kiloraft.v1.HeldPart
-	41,  // 35: kiloraft.v1.OldParts.keys:type_name -> kiloraft.v1.BlockedKeys
-	48,  // 36: kiloraft.v1.HistoryResponse.timeline:type_name -> kiloraft.v1.Timeline
-	50,  // 37: kiloraft.v1.HistoryResponse.cluster:type_name -> kiloraft.v1.Series
-	47,  // 38: kiloraft.v1.HistoryResponse.events:type_name -> kiloraft.v1.ClusterEvent
-	49,  // 39: kiloraft.v1.Timeline.nodes:type_name -> kiloraft.v1.HistoryNode
-	50,  // 40: kiloraft.v1.HistoryNode.series:type_name -> kiloraft.v1.Series
-	53,  // 41: kiloraft.v1.CallersResponse.callers:type_name -> kiloraft.v1.CallerRow
-	48,  // 42: kiloraft.v1.HeatMapResponse.timeline:type_name -> kiloraft.v1.Timeline
-	56,  // 43: kiloraft.v1.HeatMapResponse.rows:type_name -> kiloraft.v1.HeatRow
-	57,  // 44: kiloraft.v1.HeatMapResponse.events:type_name -> kiloraft.v1.HeatEvent
-	58,  // 45: kiloraft.v1.HeatEvent.event:type_name -> kiloraft.v1.ShardEvent
-	51,  // 46: kiloraft.v1.NodeHistoryRequest.callers:type_name -> kiloraft.v1.CallersRequest
-	61,  // 47: kiloraft.v1.NodeHistoryResponse.steps:type_name -> kiloraft.v1.NodeStep
-	42,  // 48: kiloraft.v1.NodeHistoryResponse.keys:type_name -> kiloraft.v1.HotKey
-	58,  // 49: kiloraft.v1.NodeHistoryResponse.events:type_name -> kiloraft.v1.ShardEvent
-	60,  // 50: kiloraft.v1.NodeHistoryResponse.copies:type_name -> kiloraft.v1.NodeHistoryResponse
-	47,  // 51: kiloraft.v1.NodeHistoryResponse.cluster_events:type_name -> kiloraft.v1.ClusterEvent
-	52,  // 52: kiloraft.v1.NodeHistoryResponse.callers:type_name -> kiloraft.v1.CallersResponse
-	63,  // 53: kiloraft.v1.NodeStep.reads:type_name -> kiloraft.v1.Latencies
-	63,  // 54: kiloraft.v1.NodeStep.writes:type_name -> kiloraft.v1.Latencies
-	62,  // 55: kiloraft.v1.NodeStep.keys:type_name -> kiloraft.v1.StepKeys
-	63,  // 56: kiloraft.v1.NodeStep.client_reads:type_name -> kiloraft.v1.Latencies
-	63,  // 57: kiloraft.v1.NodeStep.client_writes:type_name -> kiloraft.v1.Latencies
-	64,  // 58: kiloraft.v1.LimitInfo.limit:type_name -> kiloraft.v1.Limit
-	66,  // 59: kiloraft.v1.LimitInfo.quota:type_name -> kiloraft.v1.QuotaUse
-	69,  // 60: kiloraft.v1.LimitInfo.rate:type_name -> kiloraft.v1.RateUse
-	65,  // 61: kiloraft.v1.ListLimitsResponse.limits:type_name -> kiloraft.v1.LimitInfo
-	64,  // 62: kiloraft.v1.SetLimitResponse.limit:type_name -> kiloraft.v1.Limit
-	64,  // 63: kiloraft.v1.SetLimitResponse.previous:type_name -> kiloraft.v1.Limit
-	64,  // 64: kiloraft.v1.RemoveLimitResponse.removed:type_name -> kiloraft.v1.Limit
-	64,  // 65: kiloraft.v1.ImportLimitsRequest.limits:type_name -> kiloraft.v1.Limit
-	64,  // 66: kiloraft.v1.ImportLimitsResponse.left_out:type_name -> kiloraft.v1.Limit
-	78,  // 67: kiloraft.v1.ListSettingsResponse.settings:type_name -> kiloraft.v1.Setting
-	78,  // 68: kiloraft.v1.SetSettingResponse.setting:type_name -> kiloraft.v1.Setting
-	85,  // 69: kiloraft.v1.UsageResponse.usage:type_name -> kiloraft.v1.PrefixUsage
-	85,  // 70: kiloraft.v1.PrefixUsage.children:type_name -> kiloraft.v1.PrefixUsage
-	89,  // 71: kiloraft.v1.InspectKeyResponse.versions:type_name -> kiloraft.v1.KeyVersion
-	40,  // 72: kiloraft.v1.InspectKeyResponse.parts:type_name -> kiloraft.v1.HeldPart
-	88,  // 73: kiloraft.v1.InspectKeyResponse.decisions:type_name -> kiloraft.v1.KeyDecision
-	92,  // 74: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
-	93,  // 75: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
-	10,  // 76: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
-	99,  // 77: kiloraft.v1.NodeReportRequest.quotas:type_name -> kiloraft.v1.QuotaPoll
-	98,  // 78: kiloraft.v1.NodeReportRequest.differences:type_name -> kiloraft.v1.Differences
-	97,  // 79: kiloraft.v1.NodeReportRequest.filter:type_name -> kiloraft.v1.ShardFilter
-	100, // 80: kiloraft.v1.QuotaPoll.segments:type_name -> kiloraft.v1.QuotaSegment
-	28,  // 81: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
-	37,  // 82: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
-	105, // 83: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
-	104, // 84: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
-	101, // 85: kiloraft.v1.NodeReportResponse.quota_tallies:type_name -> kiloraft.v1.QuotaTally
-	65,  // 86: kiloraft.v1.NodeReportResponse.quotas:type_name -> kiloraft.v1.LimitInfo
-	65,  // 87: kiloraft.v1.NodeReportResponse.rates:type_name -> kiloraft.v1.LimitInfo
-	103, // 88: kiloraft.v1.NodeReportResponse.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
-	106, // 89: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
-	107, // 90: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
-	107, // 91: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
-	115, // 92: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
-	92,  // 93: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
-	115, // 94: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
-	115, // 95: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
-	107, // 96: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
-	107, // 97: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
-	17,  // 98: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
-	124, // 99: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
-	17,  // 100: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
-	17,  // 101: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
-	115, // 102: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
-	92,  // 103: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
-	17,  // 104: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
-	17,  // 105: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
-	129, // 106: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
-	16,  // 107: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
-	17,  // 108: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
-	17,  // 109: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
-	138, // 110: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
-	138, // 111: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
-	144, // 112: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
-	143, // 113: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	145, // 114: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	145, // 115: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
-	143, // 116: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
-	143, // 117: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	145, // 118: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	143, // 119: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
-	153, // 120: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
-	152, // 121: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	152, // 122: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	153, // 123: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
-	152, // 124: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	162, // 125: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
-	162, // 126: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
-	162, // 127: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
-	162, // 128: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
-	143, // 129: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
-	152, // 130: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
-	162, // 131: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
-	6,   // 132: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
-	20,  // 133: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
-	26,  // 134: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
-	34,  // 135: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
-	45,  // 136: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
-	54,  // 137: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
-	76,  // 138: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
-	67,  // 139: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
-	86,  // 140: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
-	83,  // 141: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
-	113, // 142: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
-	118, // 143: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
-	51,  // 144: kiloraft.v1.Diagnosis.Callers:input_type -> kiloraft.v1.CallersRequest
-	12,  // 145: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
-	90,  // 146: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
-	79,  // 147: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
-	70,  // 148: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
-	72,  // 149: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
-	108, // 150: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
-	109, // 151: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
-	110, // 152: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
-	111, // 153: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
-	116, // 154: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
-	81,  // 155: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
-	122, // 156: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
-	125, // 157: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
-	127, // 158: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
-	24,  // 159: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
-	14,  // 160: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
-	134, // 161: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
-	139, // 162: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
-	146, // 163: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
-	148, // 164: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
-	150, // 165: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
-	154, // 166: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
-	156, // 167: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
-	158, // 168: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
-	141, // 169: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
-	136, // 170: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
-	74,  // 171: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
-	160, // 172: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
-	163, // 173: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
-	165, // 174: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
-	167, // 175: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
-	94,  // 176: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
-	96,  // 177: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
-	59,  // 178: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
-	120, // 179: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
-	130, // 180: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
-	132, // 181: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
-	2,   // 182: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
-	4,   // 183: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
-	0,   // 184: kiloraft.v1.Debug.Capture:input_type -> kiloraft.v1.CaptureRequest
-	8,   // 185: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
-	21,  // 186: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
-	27,  // 187: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
-	35,  // 188: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
-	46,  // 189: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
-	55,  // 190: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
-	77,  // 191: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
-	68,  // 192: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
-	87,  // 193: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
-	84,  // 194: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
-	114, // 195: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
-	119, // 196: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
-	52,  // 197: kiloraft.v1.Diagnosis.Callers:output_type -> kiloraft.v1.CallersResponse
-	13,  // 198: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
-	91,  // 199: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
-	80,  // 200: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
-	71,  // 201: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
-	73,  // 202: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
-	112, // 203: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
-	112, // 204: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
-	112, // 205: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
-	112, // 206: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
-	117, // 207: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
-	82,  // 208: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
-	123, // 209: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
-	126, // 210: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
-	128, // 211: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
-	25,  // 212: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
-	15,  // 213: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
-	135, // 214: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
-	140, // 215: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
-	147, // 216: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
-	149, // 217: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
-	151, // 218: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
-	155, // 219: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
-	157, // 220: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
-	159, // 221: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
-	142, // 222: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
-	137, // 223: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
-	75,  // 224: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
-	161, // 225: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
-	164, // 226: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
-	166, // 227: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
-	168, // 228: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
-	95,  // 229: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
-	102, // 230: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
-	60,  // 231: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
-	121, // 232: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
-	131, // 233: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
-	133, // 234: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
-	3,   // 235: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
-	5,   // 236: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
-	1,   // 237: kiloraft.v1.Debug.Capture:output_type -> kiloraft.v1.CaptureResponse
-	185, // [185:238] is the sub-list for method output_type
-	132, // [132:185] is the sub-list for method input_type
-	132, // [132:132] is the sub-list for extension type_name
-	132, // [132:132] is the sub-list for extension extendee
-	0,   // [0:132] is the sub-list for field type_name
+	7,   // 1: kiloraft.v1.InfoRequest.checked_member_call:type_name -> kiloraft.v1.MemberCall
+	17,  // 2: kiloraft.v1.InfoResponse.meta:type_name -> kiloraft.v1.Descriptor
+	10,  // 3: kiloraft.v1.InfoResponse.nodes:type_name -> kiloraft.v1.NodeAddress
+	11,  // 4: kiloraft.v1.InfoResponse.uninitialized:type_name -> kiloraft.v1.Uninitialized
+	16,  // 5: kiloraft.v1.Descriptor.epoch:type_name -> kiloraft.v1.Epoch
+	19,  // 6: kiloraft.v1.Descriptor.replicas:type_name -> kiloraft.v1.Replica
+	18,  // 7: kiloraft.v1.Descriptor.merge:type_name -> kiloraft.v1.Merge
+	16,  // 8: kiloraft.v1.Merge.right_epoch:type_name -> kiloraft.v1.Epoch
+	28,  // 9: kiloraft.v1.StatusResponse.node_infos:type_name -> kiloraft.v1.NodeInfo
+	36,  // 10: kiloraft.v1.StatusResponse.shard_infos:type_name -> kiloraft.v1.ShardInfo
+	169, // 11: kiloraft.v1.StatusResponse.backup:type_name -> kiloraft.v1.BackupStatus
+	65,  // 12: kiloraft.v1.StatusResponse.limits:type_name -> kiloraft.v1.LimitInfo
+	23,  // 13: kiloraft.v1.StatusResponse.may_fail:type_name -> kiloraft.v1.FaultTolerance
+	22,  // 14: kiloraft.v1.StatusResponse.standby:type_name -> kiloraft.v1.StandbyStatus
+	28,  // 15: kiloraft.v1.ListNodesResponse.nodes:type_name -> kiloraft.v1.NodeInfo
+	171, // 16: kiloraft.v1.NodeInfo.counters:type_name -> kiloraft.v1.NodeInfo.CountersEntry
+	172, // 17: kiloraft.v1.NodeInfo.gauges:type_name -> kiloraft.v1.NodeInfo.GaugesEntry
+	33,  // 18: kiloraft.v1.NodeInfo.large_keys:type_name -> kiloraft.v1.LargeKey
+	32,  // 19: kiloraft.v1.NodeInfo.processors:type_name -> kiloraft.v1.Processors
+	9,   // 20: kiloraft.v1.NodeInfo.cluster_versions:type_name -> kiloraft.v1.ClusterVersions
+	31,  // 21: kiloraft.v1.NodeInfo.refused_stores:type_name -> kiloraft.v1.RefusedStore
+	30,  // 22: kiloraft.v1.NodeInfo.broken_links:type_name -> kiloraft.v1.BrokenLink
+	29,  // 23: kiloraft.v1.NodeInfo.recurring_refusals:type_name -> kiloraft.v1.RecurringRefusal
+	103, // 24: kiloraft.v1.NodeInfo.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
+	104, // 25: kiloraft.v1.NodeInfo.slow_peers:type_name -> kiloraft.v1.SlowPeer
+	36,  // 26: kiloraft.v1.ListShardsResponse.shards:type_name -> kiloraft.v1.ShardInfo
+	17,  // 27: kiloraft.v1.ShardInfo.descriptor:type_name -> kiloraft.v1.Descriptor
+	37,  // 28: kiloraft.v1.ShardInfo.replicas:type_name -> kiloraft.v1.ReplicaInfo
+	17,  // 29: kiloraft.v1.ReplicaInfo.descriptor:type_name -> kiloraft.v1.Descriptor
+	44,  // 30: kiloraft.v1.ReplicaInfo.progress:type_name -> kiloraft.v1.MemberProgress
+	43,  // 31: kiloraft.v1.ReplicaInfo.check:type_name -> kiloraft.v1.ReplicaCheck
+	42,  // 32: kiloraft.v1.ReplicaInfo.hot_keys:type_name -> kiloraft.v1.HotKey
+	39,  // 33: kiloraft.v1.ReplicaInfo.old_parts:type_name -> kiloraft.v1.OldParts
+	38,  // 34: kiloraft.v1.ReplicaInfo.sweeps:type_name -> kiloraft.v1.Sweep
+	40,  // 35: kiloraft.v1.OldParts.oldest:type_name -> kiloraft.v1.HeldPart
+	41,  // 36: kiloraft.v1.OldParts.keys:type_name -> kiloraft.v1.BlockedKeys
+	48,  // 37: kiloraft.v1.HistoryResponse.timeline:type_name -> kiloraft.v1.Timeline
+	50,  // 38: kiloraft.v1.HistoryResponse.cluster:type_name -> kiloraft.v1.Series
+	47,  // 39: kiloraft.v1.HistoryResponse.events:type_name -> kiloraft.v1.ClusterEvent
+	49,  // 40: kiloraft.v1.Timeline.nodes:type_name -> kiloraft.v1.HistoryNode
+	50,  // 41: kiloraft.v1.HistoryNode.series:type_name -> kiloraft.v1.Series
+	53,  // 42: kiloraft.v1.CallersResponse.callers:type_name -> kiloraft.v1.CallerRow
+	48,  // 43: kiloraft.v1.HeatMapResponse.timeline:type_name -> kiloraft.v1.Timeline
+	56,  // 44: kiloraft.v1.HeatMapResponse.rows:type_name -> kiloraft.v1.HeatRow
+	57,  // 45: kiloraft.v1.HeatMapResponse.events:type_name -> kiloraft.v1.HeatEvent
+	58,  // 46: kiloraft.v1.HeatEvent.event:type_name -> kiloraft.v1.ShardEvent
+	51,  // 47: kiloraft.v1.NodeHistoryRequest.callers:type_name -> kiloraft.v1.CallersRequest
+	61,  // 48: kiloraft.v1.NodeHistoryResponse.steps:type_name -> kiloraft.v1.NodeStep
+	42,  // 49: kiloraft.v1.NodeHistoryResponse.keys:type_name -> kiloraft.v1.HotKey
+	58,  // 50: kiloraft.v1.NodeHistoryResponse.events:type_name -> kiloraft.v1.ShardEvent
+	60,  // 51: kiloraft.v1.NodeHistoryResponse.copies:type_name -> kiloraft.v1.NodeHistoryResponse
+	47,  // 52: kiloraft.v1.NodeHistoryResponse.cluster_events:type_name -> kiloraft.v1.ClusterEvent
+	52,  // 53: kiloraft.v1.NodeHistoryResponse.callers:type_name -> kiloraft.v1.CallersResponse
+	63,  // 54: kiloraft.v1.NodeStep.reads:type_name -> kiloraft.v1.Latencies
+	63,  // 55: kiloraft.v1.NodeStep.writes:type_name -> kiloraft.v1.Latencies
+	62,  // 56: kiloraft.v1.NodeStep.keys:type_name -> kiloraft.v1.StepKeys
+	63,  // 57: kiloraft.v1.NodeStep.client_reads:type_name -> kiloraft.v1.Latencies
+	63,  // 58: kiloraft.v1.NodeStep.client_writes:type_name -> kiloraft.v1.Latencies
+	64,  // 59: kiloraft.v1.LimitInfo.limit:type_name -> kiloraft.v1.Limit
+	66,  // 60: kiloraft.v1.LimitInfo.quota:type_name -> kiloraft.v1.QuotaUse
+	69,  // 61: kiloraft.v1.LimitInfo.rate:type_name -> kiloraft.v1.RateUse
+	65,  // 62: kiloraft.v1.ListLimitsResponse.limits:type_name -> kiloraft.v1.LimitInfo
+	64,  // 63: kiloraft.v1.SetLimitResponse.limit:type_name -> kiloraft.v1.Limit
+	64,  // 64: kiloraft.v1.SetLimitResponse.previous:type_name -> kiloraft.v1.Limit
+	64,  // 65: kiloraft.v1.RemoveLimitResponse.removed:type_name -> kiloraft.v1.Limit
+	64,  // 66: kiloraft.v1.ImportLimitsRequest.limits:type_name -> kiloraft.v1.Limit
+	64,  // 67: kiloraft.v1.ImportLimitsResponse.left_out:type_name -> kiloraft.v1.Limit
+	78,  // 68: kiloraft.v1.ListSettingsResponse.settings:type_name -> kiloraft.v1.Setting
+	78,  // 69: kiloraft.v1.SetSettingResponse.setting:type_name -> kiloraft.v1.Setting
+	85,  // 70: kiloraft.v1.UsageResponse.usage:type_name -> kiloraft.v1.PrefixUsage
+	85,  // 71: kiloraft.v1.PrefixUsage.children:type_name -> kiloraft.v1.PrefixUsage
+	89,  // 72: kiloraft.v1.InspectKeyResponse.versions:type_name -> kiloraft.v1.KeyVersion
+	40,  // 73: kiloraft.v1.InspectKeyResponse.parts:type_name -> kiloraft.v1.HeldPart
+	88,  // 74: kiloraft.v1.InspectKeyResponse.decisions:type_name -> kiloraft.v1.KeyDecision
+	92,  // 75: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
+	93,  // 76: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
+	10,  // 77: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
+	99,  // 78: kiloraft.v1.NodeReportRequest.quotas:type_name -> kiloraft.v1.QuotaPoll
+	98,  // 79: kiloraft.v1.NodeReportRequest.differences:type_name -> kiloraft.v1.Differences
+	97,  // 80: kiloraft.v1.NodeReportRequest.filter:type_name -> kiloraft.v1.ShardFilter
+	100, // 81: kiloraft.v1.QuotaPoll.segments:type_name -> kiloraft.v1.QuotaSegment
+	28,  // 82: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
+	37,  // 83: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
+	105, // 84: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
+	104, // 85: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
+	101, // 86: kiloraft.v1.NodeReportResponse.quota_tallies:type_name -> kiloraft.v1.QuotaTally
+	65,  // 87: kiloraft.v1.NodeReportResponse.quotas:type_name -> kiloraft.v1.LimitInfo
+	65,  // 88: kiloraft.v1.NodeReportResponse.rates:type_name -> kiloraft.v1.LimitInfo
+	103, // 89: kiloraft.v1.NodeReportResponse.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
+	106, // 90: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
+	107, // 91: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
+	107, // 92: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
+	115, // 93: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
+	92,  // 94: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
+	115, // 95: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
+	115, // 96: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
+	107, // 97: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
+	107, // 98: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
+	17,  // 99: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
+	124, // 100: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
+	17,  // 101: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
+	17,  // 102: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
+	115, // 103: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
+	92,  // 104: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
+	17,  // 105: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
+	17,  // 106: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
+	129, // 107: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
+	16,  // 108: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
+	17,  // 109: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
+	17,  // 110: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
+	138, // 111: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
+	138, // 112: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
+	144, // 113: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
+	143, // 114: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	145, // 115: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	145, // 116: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
+	143, // 117: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
+	143, // 118: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	145, // 119: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	143, // 120: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
+	153, // 121: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
+	152, // 122: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	152, // 123: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	153, // 124: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
+	152, // 125: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	162, // 126: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
+	162, // 127: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
+	162, // 128: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
+	162, // 129: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
+	143, // 130: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
+	152, // 131: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
+	162, // 132: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
+	6,   // 133: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
+	20,  // 134: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
+	26,  // 135: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
+	34,  // 136: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
+	45,  // 137: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
+	54,  // 138: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
+	76,  // 139: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
+	67,  // 140: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
+	86,  // 141: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
+	83,  // 142: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
+	113, // 143: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
+	118, // 144: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
+	51,  // 145: kiloraft.v1.Diagnosis.Callers:input_type -> kiloraft.v1.CallersRequest
+	12,  // 146: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
+	90,  // 147: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
+	79,  // 148: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
+	70,  // 149: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
+	72,  // 150: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
+	108, // 151: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
+	109, // 152: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
+	110, // 153: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
+	111, // 154: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
+	116, // 155: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
+	81,  // 156: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
+	122, // 157: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
+	125, // 158: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
+	127, // 159: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
+	24,  // 160: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
+	14,  // 161: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
+	134, // 162: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
+	139, // 163: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
+	146, // 164: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
+	148, // 165: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
+	150, // 166: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
+	154, // 167: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
+	156, // 168: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
+	158, // 169: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
+	141, // 170: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
+	136, // 171: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
+	74,  // 172: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
+	160, // 173: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
+	163, // 174: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
+	165, // 175: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
+	167, // 176: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
+	94,  // 177: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
+	96,  // 178: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
+	59,  // 179: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
+	120, // 180: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
+	130, // 181: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
+	132, // 182: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
+	2,   // 183: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
+	4,   // 184: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
+	0,   // 185: kiloraft.v1.Debug.Capture:input_type -> kiloraft.v1.CaptureRequest
+	8,   // 186: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
+	21,  // 187: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
+	27,  // 188: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
+	35,  // 189: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
+	46,  // 190: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
+	55,  // 191: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
+	77,  // 192: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
+	68,  // 193: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
+	87,  // 194: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
+	84,  // 195: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
+	114, // 196: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
+	119, // 197: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
+	52,  // 198: kiloraft.v1.Diagnosis.Callers:output_type -> kiloraft.v1.CallersResponse
+	13,  // 199: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
+	91,  // 200: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
+	80,  // 201: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
+	71,  // 202: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
+	73,  // 203: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
+	112, // 204: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
+	112, // 205: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
+	112, // 206: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
+	112, // 207: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
+	117, // 208: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
+	82,  // 209: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
+	123, // 210: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
+	126, // 211: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
+	128, // 212: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
+	25,  // 213: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
+	15,  // 214: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
+	135, // 215: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
+	140, // 216: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
+	147, // 217: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
+	149, // 218: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
+	151, // 219: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
+	155, // 220: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
+	157, // 221: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
+	159, // 222: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
+	142, // 223: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
+	137, // 224: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
+	75,  // 225: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
+	161, // 226: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
+	164, // 227: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
+	166, // 228: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
+	168, // 229: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
+	95,  // 230: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
+	102, // 231: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
+	60,  // 232: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
+	121, // 233: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
+	131, // 234: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
+	133, // 235: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
+	3,   // 236: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
+	5,   // 237: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
+	1,   // 238: kiloraft.v1.Debug.Capture:output_type -> kiloraft.v1.CaptureResponse
+	186, // [186:239] is the sub-list for method output_type
+	133, // [133:186] is the sub-list for method input_type
+	133, // [133:133] is the sub-list for extension type_name
+	133, // [133:133] is the sub-list for extension extendee
+	0,   // [0:133] is the sub-list for field type_name
 }
 
 func init() { file_api_kiloraft_proto_init() }

@@ -27,8 +27,9 @@
 //     cluster that has only ever had one site has no such record. The setting itself uses the ordinary format, with up
 //     to 1,024 bytes of text.
 //   - The "roster" record (version 8) stores each member's ID, role, name, URLs and takeover step, and the token of the
-//     process that received the ID. Since version 9, it also records whether a promotion is unanswered. Every update is
-//     a compare-and-put (roster.go).
+//     process that received the ID. Since version 9, it also records whether a promotion is unanswered, and
+//     since version 13 the digest of the member's --initial-cluster-token and the ID as which it was added. Every
+//     update is a compare-and-put (roster.go).
 //   - "set/~chosen/NAME" (version 10) stores the last value that an operator set for etcd.compaction or
 //     etcd.history_size, in the same format as the setting.
 package catalog

@@ -35,6 +35,11 @@ type Member struct {
 	Takeover TakeoverStep
 	// EtcdDigest is that of these files, unless Takeover is TakenOver.
 	EtcdDigest uint64
+	// ClusterTokenDigest is that of the member's --initial-cluster-token; 0: not known. It needs cluster version 13.
+	ClusterTokenDigest uint64
+	// AddedAs is the ID that MemberAdd reserved for this member, or for the one whose store it replaces; 0: the member
+	// is a founder, or was added before cluster version 13.
+	AddedAs shard.NodeID
 
 	Name                 string
 	PeerURLs, ClientURLs []string
@@ -135,7 +140,13 @@ func (r Roster) encode() []byte {
 		if m.PromotionUnanswered {
 			flags |= 4
 		}
+		if m.ClusterTokenDigest != 0 || m.AddedAs != 0 {
+			flags |= 8
+		}
 		b = append(codec.AppendUvarints(b, uint64(m.ID), m.Token, m.EtcdDigest), byte(m.Role), byte(m.Takeover), flags)
+		if flags&8 != 0 {
+			b = codec.AppendUvarints(b, m.ClusterTokenDigest, uint64(m.AddedAs))
+		}
 		b = codec.AppendBytes(codec.AppendBytes(b, m.Address), m.Name)
 		for _, urls := range [][]string{m.PeerURLs, m.ClientURLs} {
 			b = codec.AppendUvarints(b, uint64(len(urls)))
@@ -165,10 +176,13 @@ func DecodeRoster(b []byte) (Roster, error) {
 		m := Member{ID: shard.NodeID(r.Uvarint()), Token: r.Uvarint(), EtcdDigest: r.Uvarint()}
 		m.Role, m.Takeover = MemberRole(r.Byte()), TakeoverStep(r.Byte())
 		flags := r.Byte()
-		if m.Role > Promoted || m.Takeover > Fences || flags > 7 {
+		if m.Role > Promoted || m.Takeover > Fences || flags > 15 {
 			r.Fail("a member with role %d, step %d and flags %d", m.Role, m.Takeover, flags)
 		}
 		m.Started, m.Leaving, m.PromotionUnanswered = flags&1 != 0, flags&2 != 0, flags&4 != 0
+		if flags&8 != 0 {
+			m.ClusterTokenDigest, m.AddedAs = r.Uvarint(), shard.NodeID(r.Uvarint())
+		}
 		m.Address, m.Name = string(r.Bytes()), string(r.Bytes())
 		m.PeerURLs, m.ClientURLs = urls(), urls()
 		if len(m.PeerURLs) == 0 {

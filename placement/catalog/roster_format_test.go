@@ -33,3 +33,16 @@ func TestFormatOfUnansweredPromotion(t *testing.T) {
 	}
 	s.Check()
 }
+
+func TestFormatOfMemberIdentities(t *testing.T) {
+	s := goldentest.NewSamples(t, "v13_roster", *update)
+	roster := Roster{
+		{ID: 1, Token: 7, ClusterTokenDigest: 1 << 63, Name: "a", PeerURLs: []string{"http://a:2380"}},
+		{ID: 5, Token: 9, AddedAs: 2, PeerURLs: []string{"http://b:2380"}},
+	}
+	got, err := DecodeRoster(s.Bytes("a token's digest, and the ID from MemberAdd", roster.encode()))
+	if err != nil || !reflect.DeepEqual(got, roster) {
+		t.Errorf("%+v is decoded as %+v, %v", roster, got, err)
+	}
+	s.Check()
+}

@@ -26,6 +26,7 @@ func TestDecommissionedNodesAreForgotten(t *testing.T) {
 	stops := 0
 	n := &Node{cfg: Config{Env: routertest.NewEnv(1)}, addresses: book, log: slog.New(slog.DiscardHandler)}
 	n.cfg.Identity = storage.Identity{Node: 2}
+	n.members = &Members{node: n}
 	n.cfg.Stop = func(why error) { stopped = why; stops++ }
 	if !n.applyNodeRecords(0, []router.NodeRecord{{ID: 1, Address: "a:1"}, {ID: 2, Address: "b:1"}, {ID: 3, Address: "c:1", State: shard.Removed}}) {
 		t.Fatal("a node that serves has stopped")

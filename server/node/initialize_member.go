@@ -3,7 +3,6 @@ package node
 import (
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"slices"
 	"strings"
 	"time"
@@ -20,8 +19,8 @@ import (
 // token. etcd needs only a majority, but two lost disks of three are one.
 //
 // A list of one proves nothing: kubeadm gives it to the first machine of many, for good. So members call those that
-// are silent (members_call.go), and an empty node listens for a while before it founds alone. A caller counts like an
-// address of the list from then on.
+// are silent (members_call.go), and an empty node listens for a while before it founds alone. If a call is meant for
+// it, the caller counts like an address of the list from then on.
 
 const (
 	// loneRounds is for how many rounds a node listens: 3 s, in which at least two calls begin. A clock would also
@@ -69,9 +68,8 @@ func newMemberStart(cfg *etcdmember.Config, standby bool) *memberStart {
 		}
 	}
 	if !cfg.Existing {
-		digest := fnv.New64a()
-		_, _ = digest.Write([]byte(cfg.Token)) // it never fails
-		m.said.Members, m.said.TokenDigest = strings.Join(slices.Sorted(slices.Values(entries)), ","), digest.Sum64()
+		m.said.Members = strings.Join(slices.Sorted(slices.Values(entries)), ",")
+		m.said.TokenDigest = etcdmember.TokenDigest(cfg.Token)
 		if standby {
 			m.said.Members += standbySuffix
 		}
@@ -90,6 +88,8 @@ func newMemberStart(cfg *etcdmember.Config, standby bool) *memberStart {
 func (i *Initializer) Called(call MemberCall) {
 	i.queue.Submit(func() {
 		switch {
+		case !call.isFor(i.cfg.Member, i.cfg.Advertise): // it is for an earlier owner of the address
+		case i.member != nil && i.member.cfg.Etcd != nil && !call.Majority: // a restore is the way out of a lost quorum
 		case i.lone != nil:
 			i.lone.callers = withCaller(i.lone.callers, call.Address)
 		case i.member != nil && len(i.member.peers) == 0:
@@ -123,6 +123,9 @@ func (m *memberStart) decide(token uint64, answers map[string]introduced) initia
 			silent = append(silent, address)
 		case a.err != nil:
 			silent, d.silence = append(silent, address), append(d.silence, fmt.Errorf("%s: %w", address, a.err))
+		case !a.Cluster.IsZero() && m.cfg.Rejoins != "" && a.Cluster.String() != m.cfg.Rejoins:
+			d.silence = append(d.silence, fmt.Errorf("%s belongs to another cluster, %v; to join that one, empty "+
+				"the data directory", address, a.Cluster))
 		case !a.Cluster.IsZero() && len(d.members) > 0 && a.Cluster != cluster:
 			d.err = fmt.Errorf("the members belong to two clusters: %s to %v, and %s to %v; stop those of the wrong one",
 				d.members[0], cluster, address, a.Cluster)

@@ -2,12 +2,13 @@ package node
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
@@ -35,6 +36,8 @@ type maintenance struct {
 	registered bool
 	// announced is the version of the address book that clients were told of.
 	announced uint64
+	// nodeRecords are those of all nodes, as they were last read; nil: not since the start.
+	nodeRecords atomic.Pointer[[]router.NodeRecord]
 
 	mu      sync.Mutex
 	stopped bool
@@ -45,6 +48,7 @@ func (n *Node) startMaintenance() {
 		ID: n.cfg.Identity.Node, Address: n.cfg.Advertise, HTTPAddress: n.cfg.HTTPAddress,
 		Incarnation: n.cfg.Identity.Incarnation, StartNonce: n.cfg.Env.Uint64(), Version: n.cfg.Version,
 		Locality: n.cfg.Locality,
+		Joins:    len(n.cfg.Join) > 0 && !n.cfg.InitAlone && n.cfg.Engine.Gate().IsActive(clusterversion.V13),
 	}
 	n.nonce.Store(n.maintenance.record.StartNonce)
 	n.queue.Submit(n.startFollowingVersion)
@@ -118,7 +122,7 @@ func (n *Node) register() {
 		case errors.Is(err, catalog.ErrStoreInUse):
 			n.queue.Submit(func() { n.condemn(err) })
 		case errors.Is(err, catalog.ErrRemoved):
-			n.cfg.Stop(err)
+			n.members.stopRemoved()
 		default:
 			n.log.Warn(notRegistered, "err", err)
 			n.after(registerBackoff, n.register)
@@ -180,12 +184,13 @@ func (n *Node) applyNodeRecords(askedAt time.Duration, nodes []router.NodeRecord
 		case record.State != shard.Removed:
 			addresses[record.ID] = storage.NodeAddress{Address: record.Address, Incarnation: record.Incarnation}
 		case record.ID == n.cfg.Identity.Node:
-			n.cfg.Stop(fmt.Errorf("node %d: %w", record.ID, catalog.ErrRemoved))
+			n.members.stopRemoved()
 			return false
 		default:
 			removed = append(removed, record.ID)
 		}
 	}
+	n.maintenance.nodeRecords.Store(&nodes)
 	n.learn(addresses)
 	n.paths.learnLocalities(nodes)
 	if err := n.addresses.Forget(removed); err != nil {

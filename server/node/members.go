@@ -1,12 +1,14 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/placement/catalog"
@@ -37,6 +39,7 @@ type Members struct {
 
 	// These belong to the node's queue.
 	version    uint64 // Node.metaVersion before the last read after which nothing was to do
+	digest     uint64 // tokenDigest at that time
 	reads      int    // since the start
 	calling    map[shard.NodeID]bool
 	lastCalled shard.NodeID
@@ -136,8 +139,9 @@ func (m *Members) Check() error {
 
 // follow reads the roster and brings the node's own entry up to date, again and again.
 func (m *Members) follow() {
-	n, version := m.node, m.node.metaVersion()
-	if !n.maintenance.registered || (version != 0 && version == m.version) {
+	n, version, digest := m.node, m.node.metaVersion(), m.tokenDigest()
+	// The token is due once a finalization has reached this node, which may be after the meta shard's last change.
+	if !n.maintenance.registered || (version != 0 && version == m.version && digest == m.digest) {
 		m.followLater()
 		return
 	}
@@ -157,7 +161,7 @@ func (m *Members) follow() {
 			case r != nil && !m.isPublished(self):
 				m.publish(false)
 			case m.isReady():
-				m.version = version
+				m.version, m.digest = version, digest
 				m.followLater()
 			case n.founding.Err() == nil && !r.IsTakingOver() && (r == nil || self.Role != catalog.Joining):
 				close(m.ready)
@@ -204,7 +208,16 @@ func (m *Members) findOutWhyUnlisted() {
 
 func (m *Members) isPublished(self *catalog.Member) bool {
 	return self.Started && self.Name == m.cfg.Name && self.Address == m.node.cfg.Advertise &&
-		slices.Equal(self.ClientURLs, m.cfg.ClientURLs)
+		slices.Equal(self.ClientURLs, m.cfg.ClientURLs) &&
+		self.ClusterTokenDigest == cmp.Or(m.tokenDigest(), self.ClusterTokenDigest)
+}
+
+// tokenDigest returns the catalog.Member.ClusterTokenDigest to publish, or 0 while the cluster version has none.
+func (m *Members) tokenDigest() uint64 {
+	if !m.node.cfg.Engine.Gate().IsActive(clusterversion.V13) {
+		return 0
+	}
+	return etcdmember.TokenDigest(m.cfg.LatestToken)
 }
 
 func (m *Members) publish(add bool) {
@@ -217,6 +230,7 @@ func (m *Members) publish(add bool) {
 		if self := r.Find(id); self != nil {
 			self.Started, self.Name, self.ClientURLs = true, m.cfg.Name, m.cfg.ClientURLs
 			self.Address = m.node.cfg.Advertise
+			self.ClusterTokenDigest = cmp.Or(m.tokenDigest(), self.ClusterTokenDigest)
 		}
 		return r, nil
 	}, func(catalog.Roster, error) { m.followLater() })

@@ -71,6 +71,7 @@ func (m *Members) assign(seen, admitted catalog.Member, done func(shard.NodeID, 
 			}
 		default:
 			admitted.Role, admitted.PeerURLs = catalog.Joining, old.PeerURLs
+			admitted.Name, admitted.ClusterTokenDigest, admitted.AddedAs = old.Name, old.ClusterTokenDigest, old.AddedAs
 			if old.Role == catalog.Learning {
 				admitted.Role = catalog.Learning
 			}
@@ -82,4 +83,32 @@ func (m *Members) assign(seen, admitted catalog.Member, done func(shard.NodeID, 
 		}
 		return r, nil
 	}, func(_ catalog.Roster, err error) { done(admitted.ID, err) })
+}
+
+// stopRemoved ends a node that was decommissioned. The error is etcdmember.ErrReplaced if nobody has removed the
+// member, and only an empty store has taken its place, as after one start without its volume.
+func (m *Members) stopRemoved() {
+	n := m.node
+	id := n.cfg.Identity.Node
+	removed := fmt.Errorf("node %d: %w", id, catalog.ErrRemoved)
+	if m.cfg == nil {
+		n.cfg.Stop(removed)
+		return
+	}
+	m.Read(func(r catalog.Roster, err error) {
+		switch successor := memberAt(r, n.cfg.Advertise); {
+		case err != nil:
+			n.after(registerBackoff, m.stopRemoved)
+		case replaces(successor, id, m.cfg.Name):
+			n.cfg.Stop(fmt.Errorf("%w: member %d is now member %d", etcdmember.ErrReplaced, id, successor.ID))
+		default:
+			n.cfg.Stop(removed)
+		}
+	})
+}
+
+// replaces reports whether admit has put a member, which may be nil, in the place of an earlier one at its address.
+// One that an operator has added since the earlier one was removed does not replace it.
+func replaces(m *catalog.Member, earlier shard.NodeID, name string) bool {
+	return m != nil && m.ID > earlier && m.Token != 0 && !m.Leaving && m.Name == name && m.AddedAs <= earlier
 }

@@ -1,18 +1,26 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterid"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // A member whose flags list only itself founds a new cluster when it has lost its disk. Only its old cluster knows
 // better, and so calls it (initialize_member.go). The same goes for a node with --init-alone.
+//
+// Addresses are reused, so a call may reach an unrelated server. Invariant: a call has an effect only on a process with
+// the flags of the member that is called (MemberCall.isFor), and ends only a cluster that such flags have founded from
+// an empty store (mayBeSecondCluster).
 
 const (
 	// callTimeout is short, because the next call waits for the end of the last.
@@ -36,6 +44,34 @@ type MemberCall struct {
 	// Certified is set by the callee if the caller has a node's certificate, or needs none. Otherwise anybody may have
 	// sent the call.
 	Certified bool
+	// OnlyIfChecked is set by the caller to hide the call from binaries that would not check Callee.
+	OnlyIfChecked bool
+	// Callee is the zero value in a call from such a binary.
+	Callee struct {
+		Address     string // as the caller lists it
+		Name        string // "": it has none, as under `kiloraft start`
+		TokenDigest uint64 // of its --initial-cluster-token; 0: not known
+	}
+}
+
+// isFor reports whether the call is meant for the process with these flags. cfg is nil under `kiloraft start`.
+//
+// A process without a token of its own may be any member, because operators remove the flag after the bootstrap.
+func (c *MemberCall) isFor(cfg *etcdmember.Config, advertise string) bool {
+	switch callee := c.Callee; {
+	case callee.Address == "":
+		return true
+	case callee.Address != advertise:
+		return false
+	case cfg == nil:
+		return callee.Name == ""
+	case callee.Name != cfg.Name:
+		return false
+	default:
+		token := cmp.Or(cfg.LatestToken, etcdmember.DefaultToken)
+		return token == etcdmember.DefaultToken || callee.TokenDigest == 0 ||
+			callee.TokenDigest == etcdmember.TokenDigest(token)
+	}
 }
 
 // MemberCaller calls a member. The call returns at once. done is called exactly once, from any goroutine.
@@ -49,7 +85,7 @@ func (m *Members) callSilent() {
 	silent, _ := n.prober.unheardSince(n.cfg.Env.Now() - doubtAfter)
 	all := n.addresses.Nodes()
 	due := slices.DeleteFunc(callees(n.cfg.Identity.Node, all, silent), func(id shard.NodeID) bool {
-		return m.cfg == nil && m.isSucceeded(id, silent)
+		return m.cfg == nil && (m.isSucceeded(id, silent) || !m.mayFoundAlone(id))
 	})
 	if len(all) > promptCallNodesMax {
 		unheard, _ := n.prober.unheardSince(n.cfg.Env.Now() - unheardAfter)
@@ -67,12 +103,33 @@ func (m *Members) callSilent() {
 			continue
 		}
 		m.calling[id], m.lastCalled = true, id
-		call := MemberCall{Cluster: n.cfg.Identity.Cluster, Address: n.cfg.Advertise, Majority: !n.CutOff()}
-		n.cfg.MemberCaller.CallMember(n.Address(id), call, callTimeout, func() {
+		n.cfg.MemberCaller.CallMember(n.Address(id), m.callFor(id), callTimeout, func() {
 			n.queue.Submit(func() { delete(m.calling, id) })
 		})
 	}
 	n.periodically(placement.ProbeInterval, m.callSilent)
+}
+
+// callFor returns the call for a silent node. It claims a majority only once the node records have been read, because
+// those may forbid the call (mayFoundAlone).
+func (m *Members) callFor(id shard.NodeID) MemberCall {
+	n := m.node
+	call := MemberCall{Cluster: n.cfg.Identity.Cluster, Address: n.cfg.Advertise,
+		Majority:      !n.CutOff() && n.maintenance.nodeRecords.Load() != nil,
+		OnlyIfChecked: n.cfg.Engine.Gate().IsActive(clusterversion.V13)}
+	call.Callee.Address = n.Address(id)
+	if listed := m.Known().Find(id); listed != nil {
+		call.Callee.Name, call.Callee.TokenDigest = listed.Name, listed.ClusterTokenDigest
+	}
+	return call
+}
+
+// mayFoundAlone reports whether a node may have --init-alone. Otherwise a process with that flag at its address is
+// another one. A node that is newer than the records has just joined.
+func (m *Members) mayFoundAlone(id shard.NodeID) bool {
+	records := m.node.maintenance.nodeRecords.Load()
+	return records == nil ||
+		slices.ContainsFunc(*records, func(r router.NodeRecord) bool { return r.ID == id && !r.Joins })
 }
 
 // callees returns the silent nodes that self calls, in the order of all. They are dealt out to the nodes that answer,
@@ -101,21 +158,25 @@ func (m *Members) isSucceeded(id shard.NodeID, silent []shard.NodeID) bool {
 	})
 }
 
-// mayBeSecondCluster reports whether the node may have founded its cluster by accident. One of several nodes is no
-// accident, and its address may have been reused.
+// mayBeSecondCluster reports whether the node may have founded its cluster by accident: alone, from an empty store, and
+// at this address. A cluster that has grown, has moved, or was restored from etcd's files is no accident. After its
+// first start a restored member counts as Existing.
 func (m *Members) mayBeSecondCluster() bool {
 	if m.cfg == nil {
 		return m.node.cfg.InitAlone && len(m.node.others()) == 0
 	}
-	return m.cfg.Remote && len(m.Known()) == 1
+	foundedAlone := len(m.cfg.InitialCluster) == 1 && !m.cfg.Existing && m.cfg.Etcd == nil
+	r := m.Known()
+	return m.cfg.Remote && foundedAlone && len(r) == 1 && memberAt(r, m.node.cfg.Advertise) != nil
 }
 
-// Called ends the node for good if it is the only member of its cluster, and another cluster that works has a member
-// at its address. Clients would write to both. The store is kept, because it may have acknowledged writes. A call
-// without a certificate is only logged.
+// Called ends the node for good if it is the only member of its cluster, and another cluster that works lists it as a
+// member. Clients would write to both. The store is kept, because it may have acknowledged writes. A call without a
+// certificate is only logged.
 func (m *Members) Called(call MemberCall) {
 	n := m.node
-	if !m.mayBeSecondCluster() || call.Cluster == n.cfg.Identity.Cluster || !call.Majority {
+	if !m.mayBeSecondCluster() || call.Cluster == n.cfg.Identity.Cluster || !call.Majority ||
+		!call.isFor(m.cfg, n.cfg.Advertise) {
 		return
 	}
 	if own := n.cfg.Identity.Cluster; clusterid.IsFork(own) || clusterid.Succeeds(call.Cluster, own) {

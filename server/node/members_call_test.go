@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -32,6 +33,35 @@ func TestEachSilentNodeHasAFewCallers(t *testing.T) {
 					t.Fatalf("%d of %d are silent, and one has %d callers", down, size, callers[id])
 				}
 			}
+		}
+	}
+}
+
+func TestWhomACallIsFor(t *testing.T) {
+	flags := func(name, token string) *etcdmember.Config { return &etcdmember.Config{Name: name, LatestToken: token} }
+	production, none := etcdmember.TokenDigest("production"), etcdmember.TokenDigest(etcdmember.DefaultToken)
+	for what, c := range map[string]struct {
+		address, name string
+		digest        uint64
+		process       *etcdmember.Config
+		want          bool
+	}{
+		"the member":                     {"a:1", "a", production, flags("a", "production"), true},
+		"the member, without its token":  {"a:1", "a", production, flags("a", etcdmember.DefaultToken), true},
+		"the member, before version 13":  {"a:1", "a", 0, flags("a", "production"), true},
+		"anybody, from an older release": {"", "", 0, flags("b", "scratch"), true},
+		"a node with --init-alone":       {"a:1", "", 0, nil, true},
+		"another host name":              {"b:1", "a", production, flags("a", "production"), false},
+		"another name":                   {"a:1", "a", production, flags("b", "production"), false},
+		"another token":                  {"a:1", "a", production, flags("a", "scratch"), false},
+		"a token, where there was none":  {"a:1", "a", none, flags("a", "scratch"), false},
+		"a node, in place of a member":   {"a:1", "a", production, nil, false},
+		"a member, in place of a node":   {"a:1", "", 0, flags("a", ""), false},
+	} {
+		var call MemberCall
+		call.Callee.Address, call.Callee.Name, call.Callee.TokenDigest = c.address, c.name, c.digest
+		if got := call.isFor(c.process, "a:1"); got != c.want {
+			t.Errorf("%s: got %v", what, got)
 		}
 	}
 }

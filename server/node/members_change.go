@@ -27,6 +27,9 @@ func (m *Members) Add(urls []string, learner bool, done func(shard.NodeID, catal
 		if learner {
 			added.Role = catalog.Learning
 		}
+		if m.node.cfg.Engine.Gate().IsActive(clusterversion.V13) {
+			added.AddedAs = id
+		}
 		m.change(func(r catalog.Roster) (catalog.Roster, error) {
 			voters := slices.DeleteFunc(slices.Clone(r), func(other catalog.Member) bool { return other.IsLearner() })
 			switch err := checkPeerURLs(r, urls); {

@@ -77,6 +77,13 @@ var upgradeScenarios = map[string]upgradeScenario{
 	"LongBatchesAfterFinalize": {longBatchesAfterFinalize, func(cfg *Config) {
 		cfg.Binaries = []clusterversion.Version{clusterversion.V10}
 	}},
+	"TokensAfterFinalize": {tokensAfterFinalize, func(cfg *Config) {
+		withMembers(3, 1)(cfg)
+		cfg.Binaries = []clusterversion.Version{clusterversion.V12}
+	}},
+	"JoinFlagsAfterFinalize": {joinFlagsAfterFinalize, func(cfg *Config) {
+		cfg.Bootstrap, cfg.Binaries = new(true), []clusterversion.Version{clusterversion.V12}
+	}},
 	"TooOldBinaryEnds": {tooOldBinaryEnds, func(cfg *Config) { cfg.Binaries = []clusterversion.Version{clusterversion.Newest} }},
 }
 

@@ -3,6 +3,7 @@ package member
 import (
 	"cmp"
 	"fmt"
+	"hash/fnv"
 	"net"
 	"net/netip"
 	"net/url"
@@ -29,6 +30,9 @@ type Config struct {
 	Hints []Peer
 	// FoundsIfWiped says that the flags would found a cluster on an empty store without asking any other member.
 	FoundsIfWiped bool
+	// LatestToken is this start's --initial-cluster-token, or else the saved one. The member is expected to have it
+	// again after a lost disk.
+	LatestToken string
 	// LearnersMax is --max-learners; 0: one; negative: none.
 	LearnersMax int
 	// Limits is nil unless a flag has given one.
@@ -52,14 +56,25 @@ type Config struct {
 	// QuotaBytes is --quota-backend-bytes, and not negative; 0: it was not given.
 	QuotaBytes int64
 
-	// These matter only to a store without an identity.
+	// These say how the store gets its identity. Once it has one, they keep their values.
 	InitialCluster []Peer // --initial-cluster, with this member, sorted by name
 	Alias          string // the name of this member in InitialCluster; "": Name
 	Token          string // --initial-cluster-token
 	Existing       bool   // --initial-cluster-state=existing: the member joins, and never founds
+	Rejoins        string // the ID of the only cluster that it may join, after it has given up a store; "": any
 
 	// Etcd, if it is not nil, says that the data directory is taken over. The fields above are then etcd's.
 	Etcd *EtcdData
+}
+
+// DefaultToken is the default of --initial-cluster-token.
+const DefaultToken = "etcd-cluster"
+
+// TokenDigest returns what members exchange in place of an --initial-cluster-token.
+func TokenDigest(token string) uint64 {
+	digest := fnv.New64a()
+	_, _ = digest.Write([]byte(token)) // it never fails
+	return digest.Sum64()
 }
 
 // Limits restrict the requests of etcd's API further than Kiloraft does.

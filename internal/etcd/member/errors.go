@@ -15,3 +15,7 @@ var (
 	ErrNotLeader       = errors.New("this member does not lead the meta shard")
 	ErrBadTransferee   = errors.New("the target is not a member that votes")
 )
+
+// ErrReplaced ends a member that nobody has removed, but whose store has lost its place in the cluster.
+var ErrReplaced = errors.New("this store is outdated because the member has since been started without it, " +
+	"for example before its volume was mounted")

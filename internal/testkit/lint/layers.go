@@ -43,7 +43,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// Connections need sockets and DNS.
 	"internal/dialer": {imports: []string{"api", "internal/dnscache", "internal/retry"},
 		importers: []string{"router", "server", "server/internal/listener", "client", "cmd"}},
-	"internal/dnscache":   {importers: []string{"internal/certs", "internal/dialer", "router"}},
+	"internal/dnscache":   {importers: []string{"internal/certs", "internal/dialer", "router", "server"}},
 	"internal/env/socket": {importers: []string{"server", "server/internal/listener"}},
 	// A login blocks, and reads the wall clock.
 	"internal/dialer/login":       {imports: []string{"shard", "router"}, importers: []string{"client", "cmd", "internal/testkit/clustertest"}},

@@ -1,4 +1,5 @@
-// Package rejoin lets a member of `kiloraft etcd` start over when its store went back in time, is torn or is damaged.
+// Package rejoin lets a member of `kiloraft etcd` start over when its store went back in time, is torn or is damaged,
+// or was replaced during a start without it.
 //
 //  1. While the member runs, RecordPeers keeps the others' addresses beside the store.
 //  2. When the store is refused, GiveUpStore asks there until every shard has a majority without this member. It then

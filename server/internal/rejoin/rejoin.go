@@ -76,6 +76,7 @@ func Joining(m *member.Config) (*member.Config, error) {
 		return m, err
 	}
 	joining := *m
+	joining.Rejoins = peers.Cluster
 	joining.Existing, joining.InitialCluster = true, []member.Peer{{Name: m.ListedName(), URLs: m.PeerURLs}}
 	for _, address := range peers.Addresses {
 		url := "https://" + address
@@ -87,7 +88,7 @@ func Joining(m *member.Config) (*member.Config, error) {
 // IsRefusal reports whether a node has ended because its store must not serve.
 func IsRefusal(err error) bool {
 	return errors.Is(err, node.ErrOutdatedStore) || errors.Is(err, storage.ErrCondemned) ||
-		errors.Is(err, storage.ErrDamaged)
+		errors.Is(err, storage.ErrDamaged) || errors.Is(err, member.ErrReplaced)
 }
 
 // Member is a member whose node has ended.
@@ -121,7 +122,7 @@ func (m Member) GiveUpStore(ctx context.Context, refusal error) error {
 	err = retry.Do(ctx, askBackoff, func() (again bool, _ error) {
 		var obstacles error
 		for _, address := range peers.Addresses {
-			err := m.ask(ctx, address, peers.Cluster)
+			err := m.ask(ctx, address, peers.Cluster, errors.Is(refusal, member.ErrReplaced))
 			if err == nil {
 				return false, nil
 			}
@@ -143,8 +144,9 @@ func (m Member) GiveUpStore(ctx context.Context, refusal error) error {
 	return nil
 }
 
-// ask returns nil if the node at an address is of the cluster, and sees it serve without this member.
-func (m Member) ask(ctx context.Context, address, cluster string) error {
+// ask returns nil if the node at an address is of the cluster, and sees it serve without this member. listed says that
+// the roster is known to have the member. The status lacks it if its last store never registered.
+func (m Member) ask(ctx context.Context, address, cluster string, listed bool) error {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	conn, err := m.Dial(address)
@@ -155,10 +157,10 @@ func (m Member) ask(ctx context.Context, address, cluster string) error {
 	if err != nil {
 		return api.Error(err)
 	}
-	return checkServesWithout(status, cluster, m.Address)
+	return checkServesWithout(status, cluster, m.Address, listed)
 }
 
-func checkServesWithout(status *pb.StatusResponse, cluster, address string) error {
+func checkServesWithout(status *pb.StatusResponse, cluster, address string, listed bool) error {
 	if id, _ := api.ToClusterID(status.ClusterId); id.String() != cluster {
 		return errors.New("it belongs to another cluster, as after --force-new-cluster; to join that one, add this " +
 			"member there, and start it with an empty data directory")
@@ -166,7 +168,7 @@ func checkServesWithout(status *pb.StatusResponse, cluster, address string) erro
 	if status.CompactedRevision == nil {
 		return errors.New("the meta shard is unavailable")
 	}
-	listed, live := false, map[uint64]bool{}
+	live := map[uint64]bool{}
 	for _, n := range status.NodeInfos {
 		if n.Address == address && n.Live {
 			return errors.New("another process is the member at " + address)

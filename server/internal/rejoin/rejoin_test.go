@@ -40,8 +40,12 @@ func TestServesWithout(t *testing.T) {
 			d.Replicas = append(d.Replicas, &pb.Replica{Node: uint64(i + 1), Role: uint32(shard.Voter)})
 		}
 		change(s)
-		if err := checkServesWithout(s, cluster, "a:1"); (err == nil) != (obstacle == "") {
+		if err := checkServesWithout(s, cluster, "a:1", false); (err == nil) != (obstacle == "") {
 			t.Errorf("%q: %v", obstacle, err)
+		}
+		err := checkServesWithout(s, cluster, "a:1", true)
+		if (err == nil) != (obstacle == "" || obstacle == "another address") {
+			t.Errorf("%q, for a member of the roster: %v", obstacle, err)
 		}
 	}
 }
@@ -65,7 +69,7 @@ func TestSuccessorNeverFounds(t *testing.T) {
 	}
 	m, err := Joining(&member.Config{Name: "a", PeerURLs: urls, DataDir: string(dir),
 		InitialCluster: []member.Peer{{Name: "a", URLs: urls}}})
-	if err != nil || m.Check() != nil || !m.Existing || len(m.InitialCluster) != 2 {
+	if err != nil || m.Check() != nil || !m.Existing || m.Rejoins != "c" || len(m.InitialCluster) != 2 {
 		t.Errorf("got %+v, %v", m, err)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
+	"github.com/kiloraft/kiloraft/internal/etcd/member"
 )
 
 func translate(args string, environment ...string) (*Node, error) {
@@ -87,6 +88,22 @@ func TestIntentOutlivesItsFlags(t *testing.T) {
 	}
 	if n, err := translate("--initial-cluster nonsense"); err != nil || !n.Config.Member.Existing {
 		t.Errorf("a member with a cluster heeds --initial-cluster: %v", err)
+	}
+}
+
+func TestTheLatestTokenFollowsTheFlag(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if got := start(t, "").Config.Member.LatestToken; got != member.DefaultToken {
+		t.Errorf("the default is %q", got)
+	}
+	n := start(t, "--initial-cluster-token first")
+	if err := errors.Join(n.Fulfil(), os.MkdirAll(n.Config.Store+"/table", 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	for args, want := range map[string]string{"": "first", "--initial-cluster-token second": "second"} {
+		if got := start(t, args).Config.Member.LatestToken; got != want {
+			t.Errorf("%q: got %q", args, got)
+		}
 	}
 }
 

@@ -69,6 +69,7 @@ func (f *Flags) member(i datadir.Intent) (*member.Config, error) {
 	m := &member.Config{Name: f.Text("name"), PeerURLs: strings.Split(cmp.Or(i.ListedURLs, i.PeerURLs), ","),
 		ClientURLs: f.list("advertise-client-urls"), Token: i.Token, Existing: i.State == "existing",
 		Alone: f.On("force-new-cluster"), NoTokens: f.isEmptied("auth-token")}
+	m.LatestToken = cmp.Or(f.given["initial-cluster-token"], i.Token)
 	m.Remote = !member.IsLocal(m.PeerURLs[0])
 	m.Hints, _ = member.ParseCluster(f.given["initial-cluster"]) // a member that has a cluster refuses no list
 	if len(m.ClientURLs) == 0 {
