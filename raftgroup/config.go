@@ -97,7 +97,11 @@ type Config struct {
 	// ElectionTimeout is how long a silent node keeps its leaders at least, from cluster version 12 on (suspicion.go,
 	// patience.go). Safety does not depend on it, and nodes need not agree on it. Default: half of SupportDuration.
 	ElectionTimeout time.Duration
-	LogBytesMax     int64 // of one group; see truncate.go; default 4 MiB
+	// WaitsOnlyForMetaLeader gives a long ElectionTimeout the meaning that it has in etcd: all nodes but the meta
+	// shard's leader get at most three quarters of SupportDuration.
+	WaitsOnlyForMetaLeader bool
+
+	LogBytesMax int64 // of one group; see truncate.go; default 4 MiB
 
 	ProposalBytesMax int64 // of the node; past it shard.ErrBusy; default 64 MiB
 	IncomingBytesMax int64 // of the node; past it messages are dropped; default 64 MiB

@@ -16,7 +16,11 @@ import (
 // leader may have a lease when a later one is elected, and everything converges in the end.
 func leasesAtRandom(t *testing.T, seed uint64) error {
 	cryptotest.SetGlobalRandom(t, seed) // raft's election timeouts
-	const low, high = 5, 7
+	low := shard.ID(5)
+	if seed%4 == 3 { // most nodes then wait only for the meta shard's leader
+		low = shard.MetaID
+	}
+	high := low + 2
 	rnd := rand.New(rand.NewPCG(seed, 11))
 	c := newCluster(t, 5000+seed, 3+rnd.IntN(3))
 	shortLeases := seed%2 == 1
@@ -25,6 +29,7 @@ func leasesAtRandom(t *testing.T, seed uint64) error {
 		if shortLeases {
 			cfg.ElectionTimeout = time.Duration(1+rnd.IntN(3000)) * time.Millisecond
 			cfg.RequestsSeen = func() uint64 { return uint64(c.env.Now() / (15 * time.Second)) }
+			cfg.WaitsOnlyForMetaLeader = low == shard.MetaID && cfg.Node != 3
 		}
 	}
 	for _, n := range c.nodes {
@@ -33,14 +38,14 @@ func leasesAtRandom(t *testing.T, seed uint64) error {
 	if shortLeases {
 		c.activate(clusterversion.V12)
 	}
-	for id := shard.ID(low); id <= high; id++ {
+	for id := low; id <= high; id++ {
 		c.bootstrap(id, 1, 2, 3)
 	}
 	c.start()
 	c.lossPercent, c.duplicatePercent, c.latePercent = uint64(rnd.IntN(3)), uint64(rnd.IntN(3)), uint64(rnd.IntN(4))
 	terms := map[shard.ID]uint64{}
 	check := func() error {
-		for id := shard.ID(low); id <= high; id++ {
+		for id := low; id <= high; id++ {
 			if err := c.checkLeases(id, terms); err != nil {
 				return err
 			}
@@ -48,7 +53,7 @@ func leasesAtRandom(t *testing.T, seed uint64) error {
 		return nil
 	}
 	for range 60 {
-		c.injectFault(rnd, shard.ID(low+rnd.IntN(high-low+1)))
+		c.injectFault(rnd, low+shard.ID(rnd.IntN(3)))
 		if shortLeases {
 			c.refuseAtRandom(rnd)
 		}
@@ -60,7 +65,7 @@ func leasesAtRandom(t *testing.T, seed uint64) error {
 	}
 	c.lossPercent, c.duplicatePercent, c.latePercent = 0, 0, 0
 	c.healAll()
-	for id := shard.ID(low); id <= high; id++ {
+	for id := low; id <= high; id++ {
 		if !c.within(time.Minute, func() bool { return c.converged(id) }) {
 			return fmt.Errorf("seed %d: shard %d has not converged a minute after everything was healed", seed, id)
 		}

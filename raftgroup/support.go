@@ -68,6 +68,8 @@ type nodeSupport struct {
 	epochs   uint64 // granted by this incarnation
 	granted  map[shard.NodeID]*grant
 	received map[shard.NodeID]support
+	// metaLeader is the node that led the meta shard at the last review, or 0 if none was known (patience.go).
+	metaLeader shard.NodeID
 
 	// asked is the number of the last request. Each worker notes it when it gets to it.
 	asked atomic.Uint64
@@ -230,7 +232,7 @@ func (s *nodeSupport) grant(node shard.NodeID, incarnation uint64, lease time.Du
 	}
 	g.askedAt, g.suspicion = now, suspicion{}
 	g.leasedUntil = max(g.leasedUntil, now+lease)
-	g.until = now + s.patience()
+	g.until = now + s.patienceLocked(node)
 	return g.epoch, true
 }
 

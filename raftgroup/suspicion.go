@@ -92,12 +92,12 @@ func (s *nodeSupport) suspect(node shard.NodeID, note func(*grant)) {
 	}
 }
 
-// overdueAt returns when a node becomes overdue unless it asks again.
-func (s *nodeSupport) overdueAt(g *grant) time.Duration {
+// overdueAtLocked returns when a node becomes overdue unless it asks again.
+func (s *nodeSupport) overdueAtLocked(node shard.NodeID, g *grant) time.Duration {
 	if g.refused {
 		return g.leasedUntil
 	}
-	return g.leasedUntil + max(s.h.cfg.ElectionTimeout-s.leaseFor(s.shortestInterval(), 0), 0)
+	return g.leasedUntil + max(s.electionTimeoutLocked(node)-s.leaseFor(s.shortestInterval(), 0), 0)
 }
 
 // review advances all suspicions. It runs with each request of an idle node, when evidence arrives, and when a node
@@ -108,6 +108,7 @@ func (s *nodeSupport) review() {
 		return
 	}
 	now := h.env.Now()
+	s.followMetaLeader(now)
 	missed, ended, next := s.judge(now)
 	for _, node := range missed {
 		s.tellMissed(node)
@@ -144,7 +145,7 @@ func (s *nodeSupport) judge(now time.Duration) (missed, ended []shard.NodeID, ne
 			continue
 		}
 		peers++
-		if at := s.overdueAt(g); now < at {
+		if at := s.overdueAtLocked(node, g); now < at {
 			next = min(next, at)
 		} else {
 			overdue = append(overdue, node)

@@ -37,6 +37,7 @@ func (s *server) bind() error {
 	}
 	s.security.member, s.health.member = s.cfg.Member != nil, s.cfg.Member != nil
 	s.security.authenticator.NoTokens = s.cfg.Member != nil && s.cfg.Member.NoTokens
+	s.security.authenticator.ElectionTimeout = s.cfg.electionTimeout()
 	if s.cfg.Peers != nil {
 		s.security.members = authn.NewMembers(s.security.authenticator, s.advertise, rpc.BetweenNodes)
 		s.listener.Callers.Members = s.security.members

@@ -7,5 +7,6 @@
 //
 // Do and Sleep block. A step uses only Backoff and Jitter, with a timer and a random number of its environment.
 //
-// A node extends its timeouts by the RoundTrip that it has measured.
+// A node extends its timeouts by the RoundTrip that it has measured. Those that must outlast a failover also grow with
+// its ElectionTimeout.
 package retry

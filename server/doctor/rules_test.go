@@ -147,6 +147,10 @@ func TestChecks(t *testing.T) {
 		{"a long sweep", func(f *clusterState) { sweeping(f, "a", "m", 30) }, []string{"note shard 2|large delete at revision 9 is in progress|in [m, z) are blocked (for 30s)"}},
 		{"a sweep that has just begun to stand", func(f *clusterState) { sweeping(f, "a", "a", 3) }, []string{"note shard 2|is in progress"}},
 		{"a sweep that has stalled", func(f *clusterState) { sweeping(f, "a", "a", 30) }, []string{"critical shard 2|is stuck|log of node 2|transfer-leader 2"}},
+		{"a sweep that stands for less than two long elections", func(f *clusterState) {
+			sweeping(f, "a", "a", 30)
+			f.now.NodeInfos[0].Gauges = map[string]float64{"election_timeout_seconds": 20}
+		}, []string{"note shard 2|is in progress"}},
 		{"the sweep of a lease that waits for another on its node", func(f *clusterState) {
 			sweeping(f, "a", "a", 30)
 			f.now.ShardInfos[1].Replicas[0].Sweeps[0].Lease = 7

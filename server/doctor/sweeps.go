@@ -5,15 +5,24 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/describe"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// stalledSweepSeconds is the age from which a sweep that does not advance is critical. It is above what an election takes.
-const stalledSweepSeconds = 10
+// stalledSweepSeconds returns the age from which a sweep that does not advance is critical. It is above what an
+// election takes.
+func stalledSweepSeconds(sample *pb.StatusResponse) float64 {
+	var longest float64
+	for _, n := range sample.GetNodeInfos() {
+		longest = max(longest, n.GetGauges()["election_timeout_seconds"])
+	}
+	return retry.ElectionTimeout(longest * float64(time.Second)).Extend(10 * time.Second).Seconds()
+}
 
 // sweepID identifies the sweep of one large delete in one shard.
 type sweepID struct{ shard, revision uint64 }
@@ -52,9 +61,10 @@ func checkSweeps(s *clusterState) (found []Finding) {
 			advancing[before.leader] = true
 		}
 	}
+	stalledSeconds := stalledSweepSeconds(s.now)
 	for _, revision := range slices.Sorted(maps.Keys(lasting)) {
 		stalled := slices.DeleteFunc(slices.Clone(lasting[revision]), func(x sweep) bool {
-			return advancing[x.leader] || x.GetAgeSeconds() < stalledSweepSeconds
+			return advancing[x.leader] || x.GetAgeSeconds() < stalledSeconds
 		})
 		if len(stalled) == 0 {
 			found = append(found, newSweepFinding(Note, "is in progress", lasting[revision]))

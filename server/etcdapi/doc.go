@@ -48,8 +48,9 @@
 //
 // # Time
 //
-// A call has only the deadline that its caller gives it. Each of its requests to the cluster ends after 7 s. So a long range goes
-// on while it makes progress, and ends with Unavailable when a majority is lost. Snapshot and a few others then answer from the
-// node's own replicas (survivor.go). Other streams and waits for locks end when the meta shard is silent, other leaders are out of
-// reach, or the node stops (monitor.go).
+// A call has only the deadline that its caller gives it. Each of its requests to the cluster ends after 5 s plus two
+// election timeouts, and no sooner than after 7 s. So a long range goes on while it makes progress, and ends with
+// Unavailable when a majority is lost. Snapshot and a few others then answer from the node's own replicas
+// (survivor.go). Other streams and waits for locks end when the meta shard is silent, other leaders are out of reach,
+// or the node stops (monitor.go).
 package etcdapi

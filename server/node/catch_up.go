@@ -41,7 +41,8 @@ const (
 	lagMax = 5 * time.Second
 	// leaderWait is longer than the elections after a start of all nodes.
 	leaderWait = 10 * time.Second
-	// stallWait is longer than an election followed by the first decisions of placement.
+	// stallWait is longer than an election followed by the first decisions of placement. A long election timeout
+	// extends it.
 	stallWait = 30 * time.Second
 	// A round reports on the node's shards. So the pauses grow with their number: by pausePerReplica if it has caught up,
 	// and by a tenth of that while it is behind.
@@ -216,13 +217,14 @@ func (c *CatchUp) Check() error {
 // withStall adds describe.ErrStalled to the reason why the node is not ready, if it is stalled. pending may be nil.
 func (c *CatchUp) withStall(pending error) error {
 	n, now, verdict := c.node, c.node.cfg.Env.Now(), c.verdict.Load()
+	wait := n.cfg.Raft.electionTimeout().Extend(stallWait)
 	switch since, cutOff := n.standing.contact(now); {
 	case pending == nil || cutOff || verdict == nil || verdict.since != since: // there is nothing to judge
 	case n.members.Hold() != nil: // a takeover waits for all members
 	case n.store.Disks().SparesThisNode():
 		return fmt.Errorf("%w (%w: its disk is full)", pending, describe.ErrStalled)
-	case now-verdict.progressAt >= stallWait:
-		return fmt.Errorf("%w (%w: no progress for %v; run `kiloraft doctor`)", pending, describe.ErrStalled, stallWait)
+	case now-verdict.progressAt >= wait:
+		return fmt.Errorf("%w (%w: no progress for %v; run `kiloraft doctor`)", pending, describe.ErrStalled, wait)
 	}
 	return pending
 }

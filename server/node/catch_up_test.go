@@ -1,14 +1,19 @@
 package node
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
+	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/replica"
 )
 
 // lagRound is a report on shard 2, which has replicas on nodes 1 to 3. Node 1 leads it, and node 3 is judged.
@@ -107,6 +112,28 @@ func TestLagsAskForTheShardsOfRemovedReplicas(t *testing.T) {
 		asked := slices.Equal(f.Nodes, []uint64{3, 2}) && slices.Equal(f.Shards, []uint64{5, uint64(shard.MetaID)})
 		if !asked || (err == nil) != (round == 1) {
 			t.Errorf("round %d: %v; then it asks for %v", round, err, f)
+		}
+	}
+}
+
+func TestStallWaitOutlastsALongElectionTimeout(t *testing.T) {
+	engine, _ := openTestStore(t)
+	for election, want := range map[time.Duration]time.Duration{0: 30 * time.Second, 20 * time.Second: 68 * time.Second} {
+		env := routertest.NewEnv(1)
+		n := &Node{cfg: Config{Env: env, Raft: RaftConfig{ElectionTimeout: election}}, members: &Members{}}
+		n.started = env.Now()
+		n.store = replica.NewStore(replica.Config{Env: env, Engine: engine})
+		n.store.Close() // only its disks are asked
+		n.members.roster.Store(new(catalog.Roster))
+		n.catchUp.node = n
+		n.standing.init(n)
+		n.catchUp.verdict.Store(&catchUpVerdict{since: n.started, progressAt: n.started})
+		for env.Now() < n.started+time.Hour && !errors.Is(n.catchUp.withStall(errNotCompared), describe.ErrStalled) {
+			env.Advance(time.Second)
+			n.learnStanding(env.Now(), nil)
+		}
+		if took := env.Now() - n.started; took != want {
+			t.Errorf("an election timeout of %v: stalled after %v, want %v", election, took, want)
 		}
 	}
 }

@@ -38,7 +38,9 @@ const (
 )
 
 // requestTimeout bounds the requests of the node's router that name no timeout: those on behalf of etcd's clients. It is etcd's.
-const requestTimeout = 7 * time.Second
+func (n *Node) requestTimeout() time.Duration {
+	return n.cfg.Raft.electionTimeout().Extend(7 * time.Second)
+}
 
 // Config has all that a node needs. Witness, Links, HTTPAddress, EtcdURLs, Join, Locality, ProcessorTime, Gauges, UnixNow, ContinueRestore,
 // Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes, Counts, Sweeps, NamedLeaseKeysMax, WriteBytesMax, RaftQueueBytesMax, CommandVersion, WrapMachine and IgnorePolicy are optional.
@@ -120,8 +122,12 @@ type RaftConfig struct {
 	// SupportDuration is how long a silent node keeps its leaders if it is overloaded, or before cluster version 12.
 	SupportDuration time.Duration
 	// ElectionTimeout is how long a silent node keeps its leaders at least. Nodes may have different values.
-	// Default 1 s.
+	// Default 1 s. With Config.Member, more than 1.5 s apply only to the meta shard's leader, as in etcd.
 	ElectionTimeout time.Duration
+}
+
+func (c *RaftConfig) electionTimeout() retry.ElectionTimeout {
+	return retry.ElectionTimeout(c.ElectionTimeout)
 }
 
 // Transport carries raft messages. It delivers nothing before Start.
@@ -211,7 +217,8 @@ func New(cfg Config) (*Node, error) {
 	n.paths.init(&cfg, n.queue)
 	ownWrites := new(ownwrites.Log)
 	n.router = router.New(router.Config{
-		Env: cfg.Env, Dialer: cfg.Dialer, Endpoints: n.endpoints(), Cluster: cfg.Identity.Cluster, Logger: cfg.Logger, Timeout: requestTimeout, DirectOnly: true,
+		Env: cfg.Env, Dialer: cfg.Dialer, Endpoints: n.endpoints(), Cluster: cfg.Identity.Cluster, Logger: cfg.Logger,
+		Timeout: n.requestTimeout(), DirectOnly: true,
 		RestoringIsFinal: true, RoundTrip: &n.roundTrip, LocalReplica: n.localReplica, OwnWrites: ownWrites,
 		OnCongestion: n.overload.NoteCongestion,
 	})
@@ -242,14 +249,16 @@ func New(cfg Config) (*Node, error) {
 	n.oracle = revision.NewOracle(revision.OracleConfig{Meta: func() (revision.Meta, bool) { return revision.MetaIn(n.store) }, Now: cfg.Env.Now, AdvanceBy: cfg.AdvanceBoundBy,
 		RoleChanges: roleChanges})
 	n.revisions = revision.NewClient(revision.ClientConfig{Env: cfg.Env, Queue: cfg.Env.NewQueue("revisions"), KV: n.router, Oracle: n.oracle, Datagrams: (*datagramSender)(n), Gate: n.gate(),
-		MetaLeader: n.otherMetaLeader, RoundTrip: &n.roundTrip})
+		MetaLeader: n.otherMetaLeader, RoundTrip: &n.roundTrip, ElectionTimeout: cfg.Raft.electionTimeout()})
 	n.cutoffs = revision.NewCutoffKeeper(n.oracle, n.router, n.gate())
+	n.cutoffs.ElectionTimeout = cfg.Raft.electionTimeout()
 	n.cutoffs.Presume(cfg.Engine)
 	n.lessor = lessor.New(lessor.Config{Env: cfg.Env, Gate: n.gate(), Meta: func() (lessor.Meta, bool) { return lessor.MetaIn(n.store) }, KV: n.router, Nodes: n.addresses.Nodes, Logger: cfg.Logger,
 		BeforeEnd: n.oracle.NoteLeaseEnd, Policy: n.policy.View, Restore: n.appliedRestorePhase, NamedKeysMax: cfg.NamedLeaseKeysMax,
 		Standby: func() bool { return isStandby(cfg.Engine) }, RoleChanges: roleChanges,
 		ElectionTimeout: func() time.Duration { return n.host.ElectionTimeout() }, OutageEndedAt: n.metaOutageEndedAt})
 	n.leases = lessor.NewRememberingClient(n.router, n.revisions)
+	n.leases.ElectionTimeout = cfg.Raft.electionTimeout()
 	cores := max(cfg.Cores, 2)
 	diskWorkers := max(diskWorkersMin, diskWorkersPerCore*cores)
 	n.store = replica.NewStore(replica.Config{
@@ -283,6 +292,7 @@ func New(cfg Config) (*Node, error) {
 		ProposalBytesMax: cfg.RaftQueueBytesMax, IncomingBytesMax: cfg.RaftQueueBytesMax, RoundTrip: &n.roundTrip,
 		CrowdedGroups: cfg.Raft.CrowdedGroups, ShardBytes: n.shardBytes, SnapshotRest: moves.rest,
 		ElectionTimeout: cfg.Raft.ElectionTimeout, RequestsSeen: n.requestsSeen, OnUnreachable: n.nodesUnreachable,
+		WaitsOnlyForMetaLeader: cfg.Member != nil,
 	})
 	if err != nil {
 		return nil, err

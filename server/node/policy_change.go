@@ -67,7 +67,7 @@ func (c *PolicyCopy) Change(change func(current *auth.View, next *auth.Policy) e
 
 // enqueue commits a node's changes one by one, because they would only lose races against each other. Their later phases overlap.
 func (c *PolicyCopy) enqueue(p *policyChange) {
-	p.deadline = c.env.Now() + requestTimeout
+	p.deadline = c.env.Now() + c.node.requestTimeout()
 	if c.changes = append(c.changes, p); len(c.changes) == 1 {
 		c.commitNext()
 	}

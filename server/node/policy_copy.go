@@ -146,7 +146,7 @@ func (c *PolicyCopy) TokenTTL() time.Duration { return time.Duration(c.tokenTTL.
 func (c *PolicyCopy) setTokenTTL(d time.Duration) { c.tokenTTL.Store(int64(d)) }
 
 // Read calls done with a view that has every change that was committed before the call. View returns that one or a later one from
-// then on. Read fails if the meta shard does not answer for 7 s.
+// then on. Read fails if the meta shard does not answer within the timeout of a request, by default 7 s.
 func (c *PolicyCopy) Read(done func(*auth.View, error)) {
 	if c.readers.Add(1) > policyReadersMax {
 		c.readers.Add(-1)
@@ -154,7 +154,7 @@ func (c *PolicyCopy) Read(done func(*auth.View, error)) {
 		return
 	}
 	c.queue.Submit(func() {
-		c.refreshUntil(c.env.Now()+requestTimeout, func(err error) {
+		c.refreshUntil(c.env.Now()+c.node.requestTimeout(), func(err error) {
 			c.readers.Add(-1)
 			if err != nil {
 				done(nil, err)

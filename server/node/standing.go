@@ -17,7 +17,8 @@ const (
 	// node's health, so this bounds the reads that others can cause.
 	standingFresh = 100 * time.Millisecond
 	// cutOffAfter is the time without contact after which a node is cut off. It is longer than an election, and than the
-	// change of a path around a broken link.
+	// change of a path around a broken link. It does not grow with the election timeout: a node that waits for the meta
+	// shard's leader cannot serve.
 	cutOffAfter = 5 * time.Second
 	// doubtAfter is the silence of any other node after which this one asks the meta shard.
 	doubtAfter = placement.ProbeInterval * 3 / 2

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -15,6 +16,9 @@ import (
 //
 // Invariant: a caller of Dead gets the answer to a question that was sent after its call. Only KnownAlive uses earlier answers.
 type Client struct {
+	// ElectionTimeout extends the timeout of a question. It is set before the first call.
+	ElectionTimeout retry.ElectionTimeout
+
 	kv        KV
 	revisions Revisions // nil: no answer is kept
 
@@ -140,7 +144,8 @@ func (c *Client) ask(ids []shard.LeaseID, dead map[shard.LeaseID]bool, done func
 	n := min(len(ids), shard.LeaseIDsMax)
 	c.questions.Add(1)
 	question := shard.Command{Kind: shard.KindDeadLeases, Leases: &shard.LeaseRequest{IDs: ids[:n]}}
-	c.kv.DoWith(question, router.Options{Timeout: questionTimeout}, func(encoded shard.Result, err error) {
+	options := router.Options{Timeout: c.ElectionTimeout.Extend(questionTimeout)}
+	c.kv.DoWith(question, options, func(encoded shard.Result, err error) {
 		res, err := decodeResult(encoded, err)
 		if err != nil {
 			done(shard.ErrNoRevision)

@@ -24,8 +24,8 @@
 // The condition of step 4 protects keys that have moved to another lease, and those of a later lease with the same ID.
 // If a shard does not answer in step 3, step 4 waits for it, so that a small lease ends at one revision. After 8 s the
 // keys in the other shards are deleted, and the lease stays in the state "ending". A shard whose leader reports that it
-// is only slow gets a minute. Step 3 does not wait for transactions that name none of the leases: they cannot attach a
-// key, and the condition of step 4 protects a key that they detach.
+// is only slow gets a minute. A long election timeout extends both waits. Step 3 does not wait for transactions that
+// name none of the leases: they cannot attach a key, and the condition of step 4 protects a key that they detach.
 //
 // # Large leases
 //

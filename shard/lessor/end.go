@@ -10,6 +10,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -72,7 +73,7 @@ const (
 	// shard must not keep every lock of the cluster.
 	gapWaitMax = 8 * time.Second
 	// slowWaitMax replaces gapWaitMax while every shard has a leader that responds. Overload is not an outage, but a
-	// leader that is stuck must not keep every lock either.
+	// leader that is stuck must not keep every lock either. A long election timeout extends both.
 	slowWaitMax = time.Minute
 )
 
@@ -207,7 +208,15 @@ func (t *term) extendGapWait() {
 	if t.gapUntil == 0 {
 		t.gapSince = now
 	}
-	t.gapUntil = min(now+gapWaitMax, t.gapSince+slowWaitMax)
+	t.gapUntil = min(now+t.extended(gapWaitMax), t.gapSince+t.extended(slowWaitMax))
+}
+
+// extended returns a timeout that outlasts a failover even if the election timeout is long.
+func (t *term) extended(timeout time.Duration) time.Duration {
+	if t.cfg.ElectionTimeout == nil {
+		return timeout
+	}
+	return retry.ElectionTimeout(t.cfg.ElectionTimeout()).Extend(timeout)
 }
 
 // addPage notes the keys that a page has of one lease. After the last page it deletes all of them.

@@ -111,6 +111,30 @@ func TestLeaseWaitsLongerForASlowShard(t *testing.T) {
 	}
 }
 
+func TestLeaseEndsAtOneRevisionAfterALongElection(t *testing.T) {
+	all, m := shard.UserSpan(), shard.UserKey([]byte("m"))
+	for _, c := range []struct {
+		electionTimeout, silence time.Duration
+		want                     []int
+	}{
+		{time.Second, gapWaitMax + time.Second, []int{3, 3}},
+		{10 * time.Second, 12 * time.Second, []int{6}},
+		{10 * time.Second, 27 * time.Second, []int{3, 3}},
+		{50 * time.Second, 102 * time.Second, []int{6}}, // two failovers take longer than slowWaitMax
+	} {
+		w := worldAt(clusterversion.V12)
+		w.cfg.ElectionTimeout = func() time.Duration { return c.electionTimeout }
+		w.attach(1, 6, "az")
+		w.answering.End = m
+		w.ask(shard.KindRevoke, 1)
+		w.Advance(c.silence)
+		w.answering = all
+		if w.Advance(time.Second); !slices.Equal(w.deletes, c.want) {
+			t.Errorf("%+v: deletes of %v keys", c, w.deletes)
+		}
+	}
+}
+
 func TestSmallLeasesEndAtOneRevisionWhereverPagesEnd(t *testing.T) { inBothForms(t, endAtOneRevision) }
 
 func endAtOneRevision(t *testing.T, version clusterversion.Version) {

@@ -43,7 +43,7 @@ type Config struct {
 	Standby     func() bool
 	RoleChanges *atomic.Uint64
 	// ElectionTimeout is raftgroup.Host.ElectionTimeout, and OutageEndedAt is that of the meta shard's group. They keep
-	// a long timeout from ending leases that are being renewed. Both may be nil.
+	// a long timeout from ending leases that are being renewed, and from ending any in several steps. Both may be nil.
 	ElectionTimeout, OutageEndedAt func() time.Duration
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/router/routertest"
@@ -306,6 +307,23 @@ func TestCallerSharesNoEarlierQuestion(t *testing.T) {
 	c.Dead(ids, count)
 	if w.Advance(time.Second); !slices.Equal(counts, []int{0, 1, len(ids)}) {
 		t.Errorf("dead leases: %v", counts)
+	}
+}
+
+// silentKV never answers, and notes the timeout of the last command.
+type silentKV struct{ timeout time.Duration }
+
+func (kv *silentKV) DoWith(_ shard.Command, o router.Options, _ func(shard.Result, error)) func() {
+	kv.timeout = o.Timeout
+	return func() {}
+}
+
+func TestQuestionOutlastsALongElectionTimeout(t *testing.T) {
+	kv := &silentKV{}
+	c := NewClient(kv)
+	c.ElectionTimeout = retry.ElectionTimeout(20 * time.Second)
+	if c.Dead([]shard.LeaseID{1}, func([]shard.LeaseID, error) {}); kv.timeout != 43*time.Second {
+		t.Errorf("the question has a timeout of %v", kv.timeout)
 	}
 }
 

@@ -35,6 +35,8 @@ type ClientConfig struct {
 	// Timeout bounds how long writes wait for a revision, from their request or from the last
 	// change of the meta shard's leader. The default of 5 s is longer than an election takes.
 	Timeout time.Duration
+	// ElectionTimeout extends the default of Timeout.
+	ElectionTimeout retry.ElectionTimeout
 	// RoundTrip extends the waits for the oracle. nil: all nodes are near.
 	RoundTrip *retry.RoundTrip
 }
@@ -102,7 +104,7 @@ var _ replica.RevisionClient = (*Client)(nil)
 // NewClient returns a node's client.
 func NewClient(cfg ClientConfig) *Client {
 	if cfg.Timeout <= 0 {
-		cfg.Timeout = defaultTimeout
+		cfg.Timeout = cfg.ElectionTimeout.Extend(defaultTimeout)
 	}
 	if cfg.MetaLeader == nil {
 		cfg.MetaLeader = func() shard.NodeID { return 0 }

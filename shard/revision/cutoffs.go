@@ -10,9 +10,11 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
 	"github.com/kiloraft/kiloraft/storage"
@@ -46,6 +48,9 @@ func DecodeCutoffs(b []byte) (replica.Cutoffs, error) {
 // CutoffKeeper keeps the record of cutoffs, and this node's copy of it. It stands between the node's store and its oracle. It is safe
 // for concurrent use and never blocks.
 type CutoffKeeper struct {
+	// ElectionTimeout extends the timeouts of requests to the meta shard. It is set before the first call.
+	ElectionTimeout retry.ElectionTimeout
+
 	oracle replica.RevisionOracle
 	kv     KV
 	gate   *clusterversion.Gate
@@ -155,7 +160,7 @@ func (k *CutoffKeeper) raise(least replica.Cutoffs, attempts int, done func(repl
 			return
 		}
 		swap := shard.Command{Kind: shard.KindCompareAndPut, Key: CutoffsKey(), Expect: stored, ExpectAbsent: stored == nil, Value: EncodeCutoffs(next)}
-		k.kv.Do(swap, defaultTimeout, func(res shard.Result, err error) {
+		k.kv.Do(swap, k.timeout(), func(res shard.Result, err error) {
 			if err == nil && !res.Found {
 				k.raise(least, attempts-1, done)
 			} else {
@@ -165,9 +170,18 @@ func (k *CutoffKeeper) raise(least replica.Cutoffs, attempts int, done func(repl
 	})
 }
 
+// timeout bounds a request to the meta shard. Reads at revisions may wait for the first attempt to read the record, so
+// it is not extended until the record is known.
+func (k *CutoffKeeper) timeout() time.Duration {
+	if k.known.Load() == nil {
+		return defaultTimeout
+	}
+	return k.ElectionTimeout.Extend(defaultTimeout)
+}
+
 // load reads the record. If there is none, stored is nil and the cutoffs are those of a new one.
 func (k *CutoffKeeper) load(done func(c replica.Cutoffs, stored []byte, err error)) {
-	k.kv.Do(shard.Command{Kind: shard.KindGet, Key: CutoffsKey()}, defaultTimeout, func(res shard.Result, err error) {
+	k.kv.Do(shard.Command{Kind: shard.KindGet, Key: CutoffsKey()}, k.timeout(), func(res shard.Result, err error) {
 		switch {
 		case err != nil:
 			done(replica.Cutoffs{}, nil, err)
@@ -175,7 +189,7 @@ func (k *CutoffKeeper) load(done func(c replica.Cutoffs, stored []byte, err erro
 			c, err := DecodeCutoffs(res.Value)
 			done(c, res.Value, err)
 		default:
-			k.kv.Do(allocation(k.gate, 0), defaultTimeout, func(res shard.Result, err error) {
+			k.kv.Do(allocation(k.gate, 0), k.timeout(), func(res shard.Result, err error) {
 				var revisions shard.Revisions
 				if err == nil {
 					revisions, err = res.Revisions()

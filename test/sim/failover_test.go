@@ -21,6 +21,7 @@ type failover struct {
 	nodes, shards   int // 0: three, and six
 	victims         int // 0: one; with two, shards have five replicas
 	follower        bool
+	members         bool // the nodes run as under `kiloraft etcd`
 	electionTimeout time.Duration
 	binary          clusterversion.Version // of the first node; 0: the newest
 	// The longest pause of any call is between these.
@@ -48,6 +49,12 @@ var failovers = map[string]failover{
 	"ShortTimeout":         {fault: hang, shards: 1, electionTimeout: 400 * ms, pauseMax: 600 * ms},
 	"LongTimeout":          {fault: hang, electionTimeout: 6 * time.Second, pauseMin: 5800 * ms, pauseMax: 6700 * ms},
 	"LongTimeoutAndKill":   {fault: kill, electionTimeout: 6 * time.Second, pauseMax: 500 * ms},
+	"LongTimeoutAndFollower": {fault: hang, follower: true, electionTimeout: 6 * time.Second,
+		pauseMin: 5800 * ms, pauseMax: 6700 * ms},
+	"LongTimeoutAndLeaderOfEtcd": {fault: hang, members: true, electionTimeout: 6 * time.Second,
+		pauseMin: 5800 * ms, pauseMax: 6700 * ms},
+	"LongTimeoutAndFollowerOfEtcd": {fault: hang, members: true, follower: true, electionTimeout: 6 * time.Second,
+		pauseMin: 1300 * ms, pauseMax: 1800 * ms},
 	"MixedCluster": {fault: kill, binary: clusterversion.V11, electionTimeout: 6 * time.Second,
 		pauseMin: 1400 * ms, pauseMax: 3 * time.Second},
 }
@@ -73,6 +80,9 @@ func (f failover) adjust(cfg *Config) {
 	cfg.Nodes, cfg.UserShards, cfg.Relays, cfg.AdvanceBoundBy = max(f.nodes, 3), 6, true, new(uint64)
 	if f.shards != 0 {
 		cfg.UserShards = f.shards
+	}
+	if f.members {
+		cfg.Bootstrap, cfg.FoundedByList, cfg.Founders = new(true), true, cfg.Nodes
 	}
 	if f.binary != 0 {
 		cfg.Binaries = []clusterversion.Version{f.binary, clusterversion.Newest, clusterversion.Newest}
@@ -115,10 +125,16 @@ func (f failover) arrange(s *Script, victims int) []*Node {
 	for s.Sleep(time.Second); c.WhyNotConverged() != ""; {
 		s.Sleep(500 * ms)
 	}
+	if f.members { // they begin with one shard, whose leader stays with that of the meta shard
+		s.Split(s.middleKey())
+	}
 	s.Sleep(13 * time.Second)
 	leader, _ := c.leaderOf(shard.MetaID)
 	v := slices.DeleteFunc(slices.Clone(c.nodes), func(n *Node) bool { return n == leader })
 	s.run.loop.rand.Shuffle(len(v), func(i, k int) { v[i], v[k] = v[k], v[i] })
+	if f.follower && f.members {
+		s.TransferLeader(c.descriptorOf(s.middleKey()).ID, v[0])
+	}
 	if f.follower {
 		return slices.Insert(v, victims, leader)
 	}

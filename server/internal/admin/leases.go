@@ -11,12 +11,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard/lessor"
 )
 
-const (
-	// commandTimeout bounds a command to a shard. It is longer than an election takes.
-	commandTimeout = 10 * time.Second
-	// commandsAtOnce fill a log entry, and leave room in the node's router for its other work.
-	commandsAtOnce = 1000
-)
+// commandsAtOnce fill a log entry, and leave room in the node's router for its other work.
+const commandsAtOnce = 1000
 
 // ExportLeases reads the records of leases, which have their owners. The lessor's commands do not tell these.
 func (s *Service) ExportLeases(ctx context.Context, q *pb.ExportLeasesRequest) (*pb.ExportLeasesResponse, error) {
@@ -85,7 +81,7 @@ func (s *Service) ImportLeases(ctx context.Context, q *pb.ImportLeasesRequest) (
 func (s *Service) doAll(ctx context.Context, commands []shard.Command) ([]shard.Result, error) {
 	results := make([]shard.Result, len(commands))
 	err := inParallel(ctx, len(commands), commandsAtOnce, func(i int, done func(error)) {
-		s.cfg.Router.Do(commands[i], commandTimeout, func(res shard.Result, err error) {
+		s.cfg.Router.Do(commands[i], s.commandTimeout(), func(res shard.Result, err error) {
 			results[i] = res
 			done(err)
 		})
@@ -98,7 +94,7 @@ func (s *Service) doAll(ctx context.Context, commands []shard.Command) ([]shard.
 
 // do sends one command to the meta shard.
 func (s *Service) do(ctx context.Context, c shard.Command) (shard.Result, error) {
-	return await.Meta(ctx, func(done func(shard.Result, error)) { s.cfg.Router.Do(c, commandTimeout, done) })
+	return await.Meta(ctx, func(done func(shard.Result, error)) { s.cfg.Router.Do(c, s.commandTimeout(), done) })
 }
 
 // inParallel starts n tasks, of which at most width run at a time. It returns the first error at once, and starts no more then.

@@ -184,7 +184,7 @@ func (s *Service) doPhase(ctx context.Context, r *catalog.RestoreRecord) (next c
 		return catalog.RestoreLoading, "", err
 	case catalog.RestoreRefused:
 		err = s.tellShards(ctx, func(span shard.Span, done func(error)) {
-			s.cfg.Router.CancelRestore(r.ID, span, commandTimeout, done)
+			s.cfg.Router.CancelRestore(r.ID, span, s.commandTimeout(), done)
 		})
 		if _, hasRows := errors.AsType[*shard.InvalidError](err); hasRows { // a recovery of the meta shard has taken the record back
 			return catalog.RestoreLoading, "", nil
@@ -195,7 +195,7 @@ func (s *Service) doPhase(ctx context.Context, r *catalog.RestoreRecord) (next c
 		return r.Phase, "", err
 	}
 	return catalog.RestoreFinished, "", s.tellShards(ctx, func(span shard.Span, done func(error)) {
-		s.cfg.Router.EndRestore(r.ID, span, commandTimeout, done)
+		s.cfg.Router.EndRestore(r.ID, span, s.commandTimeout(), done)
 	})
 }
 
@@ -212,7 +212,7 @@ func (s *Service) beginEverywhere(ctx context.Context, restore shard.Restore) (r
 		return refusal, err
 	}
 	err = s.tellShards(ctx, func(span shard.Span, done func(error)) {
-		s.cfg.Router.BeginRestore(restore, span, commandTimeout, done)
+		s.cfg.Router.BeginRestore(restore, span, s.commandTimeout(), done)
 	})
 	if _, used := errors.AsType[*shard.InvalidError](err); used {
 		return "a client has written to it, or a shard belongs to a restore whose record is lost", nil

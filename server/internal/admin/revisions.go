@@ -10,9 +10,6 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// advanceTimeout is longer than an election takes.
-const advanceTimeout = 10 * time.Second
-
 // cutoffsSpread is the time in which nodes read the cutoffs after a change of the meta shard.
 const cutoffsSpread = 1500 * time.Millisecond
 
@@ -20,7 +17,8 @@ const cutoffsSpread = 1500 * time.Millisecond
 // shard refuse native reads and watches below it, too.
 func (s *Service) AdvanceRevision(ctx context.Context, q *pb.AdvanceRevisionRequest) (*pb.AdvanceRevisionResponse, error) {
 	_, err := await.MetaWrite(ctx, func(done func(shard.Result, error)) {
-		s.cfg.Router.Do(shard.Command{Kind: shard.KindAdvanceRevision, Revision: shard.Revision(q.Revision)}, advanceTimeout, done)
+		advance := shard.Command{Kind: shard.KindAdvanceRevision, Revision: shard.Revision(q.Revision)}
+		s.cfg.Router.Do(advance, s.commandTimeout(), done)
 	})
 	if err != nil {
 		return nil, err

@@ -10,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/dialer/links"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/internal/history"
 	"github.com/kiloraft/kiloraft/server/node"
@@ -47,6 +48,8 @@ type Config struct {
 	MayBeStandby func() bool
 	// UnixNow returns the wall clock, for records that operators read.
 	UnixNow func() uint64
+	// ElectionTimeout extends the timeouts of commands to shards.
+	ElectionTimeout retry.ElectionTimeout
 }
 
 // Node is the part of *node.Node that the service uses.
@@ -123,4 +126,9 @@ func beforeDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 		return context.WithTimeout(ctx, time.Until(deadline)*9/10)
 	}
 	return context.WithTimeout(ctx, 10*time.Second)
+}
+
+// commandTimeout bounds a command to a shard. It is longer than an election takes.
+func (s *Service) commandTimeout() time.Duration {
+	return s.cfg.ElectionTimeout.Extend(10 * time.Second)
 }

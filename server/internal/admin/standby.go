@@ -40,7 +40,7 @@ func (c commander) Do(commands ...shard.Command) ([]shard.Result, error) {
 
 func (c commander) Locate(keys []shard.KeyRange) ([]shard.Span, error) {
 	return await.Result(c.ctx, func(done func([]shard.Span, error)) {
-		c.admin.cfg.Router.Locate(keys, commandTimeout, done)
+		c.admin.cfg.Router.Locate(keys, c.admin.commandTimeout(), done)
 	})
 }
 

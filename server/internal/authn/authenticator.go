@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 )
 
@@ -34,6 +35,8 @@ var errStale = status.Error(codes.Unavailable, "kiloraft: this node does not rea
 type Authenticator struct {
 	// NoTokens refuses all passwords and tokens. It is set before the first call.
 	NoTokens bool
+	// ElectionTimeout extends holdMax. It is set before the first call.
+	ElectionTimeout retry.ElectionTimeout
 
 	policy    atomic.Pointer[Policy] // nil until Follow
 	tokens    atomic.Pointer[tokenCache]
@@ -95,12 +98,12 @@ func (a *Authenticator) policyChanged() {
 	a.waiting.reviewSoon()
 }
 
-// ValidView returns the policy. While the node's copy is stale it waits, and fails with Unavailable after 7 s.
+// ValidView returns the policy. While the node's copy is stale it waits, and fails with Unavailable after holdMax.
 func (a *Authenticator) ValidView(ctx context.Context) (*auth.View, error) {
 	if view, valid := a.view(); valid {
 		return view, nil
 	}
-	timeout := time.NewTimer(holdMax)
+	timeout := time.NewTimer(a.ElectionTimeout.Extend(holdMax))
 	defer timeout.Stop()
 	for {
 		a.mu.Lock()

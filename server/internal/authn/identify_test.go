@@ -10,6 +10,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/retry"
 )
 
 var (
@@ -113,6 +114,18 @@ func TestTokensEnd(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestHoldOutlastsALongElectionTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.ElectionTimeout = retry.ElectionTimeout(5 * time.Second)
+		r.stale.Store(true)
+		began := time.Now()
+		if _, err := r.ValidView(t.Context()); err != errStale || time.Since(began) != 15*time.Second {
+			t.Errorf("%v after %v", err, time.Since(began))
+		}
+	})
 }
 
 func TestStaleNodeHoldsUsers(t *testing.T) {

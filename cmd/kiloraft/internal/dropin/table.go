@@ -49,8 +49,8 @@ var table = []row{
 		"The takeover reads etcd's WAL from this directory. Kiloraft keeps its own WAL in `--data-dir`."},
 	{honoured, "max-learners#=1", ""},
 	{honoured, "election-timeout#=1000",
-		"A silent member [keeps its leaders](../operating/failover.md) for at least this long. Members can use " +
-			"different values."},
+		"A silent leader [is kept](../operating/failover.md#setting-the-election-timeout) for at least this long. " +
+			"Other members lose their shards after at most 2 seconds. Members can use different values."},
 	{honoured, "force-new-cluster?",
 		"The flag [takes effect once](../operating/recovering.md#members-of-kiloraft-etcd), even if you leave " +
 			"it set across restarts."},
