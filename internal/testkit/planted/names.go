@@ -83,6 +83,9 @@ const (
 	LeaseShortened              Bug = "a later request shortens a lease"
 	LeaseAboveDuration          Bug = "a lease above the duration of support"
 	ReadsRelyOnSupport          Bug = "reads rely on support beyond the lease"
+	SupportedLeaderReads        Bug = "a supported leader reads without a lease"
+	SupportedLeaderSettled      Bug = "a supported leader is settled without a lease"
+	LeaseCountedFromAnswer      Bug = "a short lease counted from the answer"
 	SuspectedAlone              Bug = "judge: one node suspects alone"
 	SuspectedInOutage           Bug = "judge: suspicion in a common outage"
 	ImpatientLeader             Bug = "judge: a leader ignores a long election timeout"
@@ -335,6 +338,7 @@ func Bugs() []Bug {
 		SplitOverwritesVote, ChildBelowLastRevision, GCThresholdNotCopied, SplitIgnoresTombstone, ChildIDNotReserved, ChildSpanNotReserved,
 		SupportCountedFromAnswer, NoMarginForDrift, EndedEpochExtended, NoSilenceAfterStart, VoteInSpiteOfPromise, LeaseByOneHalf, LeaseAfterTransfer, NoTermAfterTransfer, NoRelease, FollowerSleepsUnsupported, SleepWithoutRound, EndOfSupportUnnoticed, SleeperNeverAsks,
 		RefusalEndsLease, TimeoutEndsLease, LeaseShortened, LeaseAboveDuration, ReadsRelyOnSupport,
+		SupportedLeaderReads, SupportedLeaderSettled, LeaseCountedFromAnswer,
 		SuspectedAlone, SuspectedInOutage, ImpatientLeader,
 		ClockAdvancedLate, ClockCountsStall, OwedAnswerIgnored, LastEntryWaits, RoundCommitsUnheld, BusyReplicaForgotten,
 		ClockStopsInPause, EpochsNumberedAnew, EarlierIncarnationHeard, LearnerKeepsNoPromise, AnswerStampedLate, EarlierReleaseTaken, LaterEntryIgnored, ReadWithoutCommitIndex,
