@@ -45,6 +45,14 @@ func (c *cluster) outlastsAnOutage(n *testNode) bool {
 	return c.leader(shard.MetaID) == n && n.group(shard.MetaID).Term() == term
 }
 
+// mustReplaceWithin requires that another node leads shard 5 after a time, and that no two leases have overlapped.
+func (c *cluster) mustReplaceWithin(leader *testNode, within time.Duration) {
+	c.t.Helper()
+	if err := c.replacedWithoutConflict(leader, within); err != nil || c.leader(5) == nil {
+		c.t.Errorf("no successor within %v, or a conflict: %v", within, err)
+	}
+}
+
 func TestLongTimeoutAppliesToTheMetaLeader(t *testing.T) {
 	c, l, _, _ := startLikeEtcd(t, 410)
 	if !c.outlastsAnOutage(l) || c.leader(5) != l {
@@ -57,9 +65,7 @@ func TestLongTimeoutSparesOtherNodes(t *testing.T) {
 	c.leadMetaBy(a)
 	c.runFor(time.Second)
 	c.isolate(l.id)
-	if err := c.replacedWithoutConflict(l, 1600*time.Millisecond); err != nil {
-		t.Error(err)
-	}
+	c.mustReplaceWithin(l, 1600*time.Millisecond)
 }
 
 // The followers of a leader that hears nothing keep their promises, so it must not wait for the long timeout either.
@@ -69,9 +75,7 @@ func TestLongTimeoutSparesADeafNode(t *testing.T) {
 	c.runFor(time.Second)
 	c.filter = func(_, to shard.NodeID, _ *envelope) bool { return to != l.id }
 	l.propose(5, "k=w")
-	if err := c.replacedWithoutConflict(l, 4*time.Second); err != nil {
-		t.Error(err)
-	}
+	c.mustReplaceWithin(l, 4*time.Second)
 }
 
 // In both cases, the meta shard's leader changes after the node's last request for support.
@@ -82,9 +86,7 @@ func TestLongTimeoutFollowsTheMetaLeader(t *testing.T) {
 		c.leadMetaBy(a)
 		c.isolate(l.id)
 		c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.missed == 0 } // no support ends early
-		if err := c.replacedWithoutConflict(l, 3*time.Second); err != nil {
-			t.Error(err)
-		}
+		c.mustReplaceWithin(l, 3*time.Second)
 	})
 	t.Run("the new leader gets it", func(t *testing.T) {
 		c, _, a, _ := startLikeEtcd(t, 414)
