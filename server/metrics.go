@@ -56,7 +56,20 @@ func (s *server) collectNode(out scrape) {
 			out.gauge(name, nil, g.Value, g.Help)
 		}
 	}
+	s.collectOverloadLimits(out)
 	s.collectEtcd(out, float64(report.Bytes))
+}
+
+// collectOverloadLimits sends a series for each adaptive limit.
+func (s *server) collectOverloadLimits(out scrape) {
+	limits := s.etcd.CallLimits()
+	limits["writes"], limits["cross_shard"] = s.node.Store().WriteLimits()
+	for name, limit := range limits {
+		out.gauge("kiloraft_overload_limit", prometheus.Labels{"requests": name}, limit,
+			"Current adaptive limit on the requests in progress, in keys, or 0 if there is none. A range counts as 32 "+
+				"keys, and 2 KiB of data as one. The requests label is calls, large_pages, limited_pages or "+
+				"large_counts for the etcd API, and writes or cross_shard for shards.")
+	}
 }
 
 // collectLimits sends two series for each quota, and three for each rate. Only operators choose their labels, and

@@ -17,7 +17,7 @@ const (
 
 	// LongWait is the time in a moving queue that counts as evidence of congestion.
 	LongWait = 200 * time.Millisecond
-	// SlowRequest is the latency that a window aims for during congestion, not counting the network.
+	// SlowRequest is the latency that a window aims for during congestion, not counting round trips and syncs.
 	SlowRequest = 500 * time.Millisecond
 )
 

@@ -20,6 +20,9 @@
 //   - A window shrinks only while the node's [Monitor] has evidence of congestion, which is a wait for a CPU or a disk
 //     that is serving other requests. Latency alone is no evidence. Requests are also slow during a failover, between
 //     distant nodes and on a shard without a quorum, and a smaller window would not help there.
+//   - The time that a request should take includes its round trips and its syncs, which it needs at any load.
+//
+// [Monitor.Unlimited] turns the windows off.
 //
 // Work is measured in keys; see [Cost].
 package overload

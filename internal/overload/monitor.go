@@ -10,6 +10,9 @@ const (
 	// A node reports overload once requests have been delayed for overloadAfter, until none was for overloadMemory.
 	overloadAfter  = 2 * time.Second
 	overloadMemory = 3 * time.Second
+
+	// syncTimeMax bounds what the targets allow for a sync. A disk that is slower counts as congested.
+	syncTimeMax = time.Second
 )
 
 // Monitor collects a node's evidence of congestion, and what operators see of it. It is safe for concurrent use.
@@ -20,8 +23,11 @@ type Monitor struct {
 	WorkersBusy func() []time.Duration
 	// Rejected counts the calls that could not begin in time, and Dropped the requests whose callers had left.
 	Rejected, Dropped atomic.Uint64
+	// Unlimited turns the node's adaptive limits off. Requests then wait only for memory.
+	Unlimited atomic.Bool
 
 	congestedAt atomic.Int64 // a time of Now; 0: never
+	syncTime    atomic.Int64
 
 	mu sync.Mutex
 	// The first and the last delayed request of a series without a long gap, and when that series ends:
@@ -36,6 +42,12 @@ func (m *Monitor) WasCongested(within time.Duration) bool {
 	at := time.Duration(m.congestedAt.Load())
 	return at != 0 && m.Now()-at < within
 }
+
+// SetSyncTime records how long a sync currently takes on the disks that a commit waits for.
+func (m *Monitor) SetSyncTime(d time.Duration) { m.syncTime.Store(int64(min(d, syncTimeMax))) }
+
+// Syncs returns the time of n syncs. One sync covers any number of writes, so admitting fewer does not save this time.
+func (m *Monitor) Syncs(n int) time.Duration { return time.Duration(int64(n) * m.syncTime.Load()) }
 
 // NoteWait records that a request has left a Queue.
 func (m *Monitor) NoteWait(waited time.Duration, served bool) {

@@ -3,6 +3,7 @@ package overload
 import (
 	"cmp"
 	"container/heap"
+	"container/list"
 	"time"
 )
 
@@ -15,6 +16,14 @@ type Request interface {
 // Queue orders waiting requests by weighted fair queueing. The zero value is empty. It is not safe for concurrent use,
 // and its user bounds it.
 //
+// With equal shares alone, a request of 1 MB would wait until each of the other flows has had 1 MB of work. So a small
+// fraction of the work goes to the flow that has gone longest without being served, whatever its request costs. A large
+// request then waits for a fixed multiple of its cost, however many flows there are.
+//
+// The small requests that a flow has waiting run in a row, at the position of the last one. Their responses then share
+// a write to the connection, and the client's next requests share a read. Serving one request of each flow in turn
+// would double the system calls of a node that is already short of CPU.
+//
 // Dropping abandoned requests is not enough, because the oldest remaining request is always about to be abandoned too.
 // So the queue learns from them how long callers wait, and sets aside the requests that are close to that limit. These
 // run if nothing else waits, or once their callers have proved to be more patient. As long as nobody gives up, each
@@ -22,6 +31,10 @@ type Request interface {
 type Queue[R Request] struct {
 	flows map[*flow]*queuedFlow[R]
 	order flowHeap[R]
+	// unserved has the flows by the time at which they arrived or were last served. workSincePromotion is the work that
+	// they have all got since the first of them was last moved to the front of order.
+	unserved           list.List
+	workSincePromotion int
 	// share is the work that a flow would have got if it had always had a request waiting (the virtual time).
 	share  float64
 	pushed uint64
@@ -38,6 +51,12 @@ type Queue[R Request] struct {
 // queuedCostMin keeps a compare-and-swap from waiting several times as long as the puts of a thousand other callers.
 const queuedCostMin = 8
 
+// batchCostMax bounds the requests of a flow that run in a row.
+const batchCostMax = 8 * queuedCostMin
+
+// promotionFactor is the work that is served in the fair order, for each unit that is served out of it.
+const promotionFactor = 7
+
 type entry[R Request] struct {
 	request R
 	cost    int
@@ -50,6 +69,24 @@ type queuedFlow[R Request] struct {
 	since   time.Duration
 	entries []entry[R] // not empty
 	share   float64    // the work that it has got, on the scale of Queue.share
+
+	// The batch is the first entries, which run in a row. batchNumber is the number of the one with which it began.
+	batchLen, batchCost int
+	batchNumber         uint64
+
+	index    int // in Queue.order
+	unserved *list.Element
+}
+
+// extendBatch adds the entries to the batch that fit into it. It begins a batch if there is none.
+func (f *queuedFlow[R]) extendBatch() {
+	if f.batchLen == 0 {
+		f.batchLen, f.batchCost, f.batchNumber = 1, f.entries[0].cost, f.entries[0].number
+	}
+	for f.batchLen < len(f.entries) && f.batchCost+f.entries[f.batchLen].cost <= batchCostMax {
+		f.batchCost += f.entries[f.batchLen].cost
+		f.batchLen++
+	}
 }
 
 // Len returns the number of requests, including abandoned ones.
@@ -62,13 +99,18 @@ func (q *Queue[R]) Push(request R, caller *Caller, cost int, arrived time.Durati
 	e, key := entry[R]{request, max(cost, queuedCostMin), arrived, q.pushed}, caller.flowOf(cost)
 	if f := q.flows[key]; f != nil {
 		f.entries = append(f.entries, e)
+		if f.batchLen == len(f.entries)-1 {
+			f.extendBatch()
+			heap.Fix(&q.order, f.index)
+		}
 		return
 	}
 	if q.flows == nil {
 		q.flows = map[*flow]*queuedFlow[R]{}
 	}
-	f := &queuedFlow[R]{flow: key, since: arrived, entries: []entry[R]{e}, share: q.share}
-	q.flows[key] = f
+	f := &queuedFlow[R]{flow: key, since: arrived, entries: []entry[R]{e}, share: q.share, index: len(q.order)}
+	q.flows[key], f.unserved = f, q.unserved.PushBack(f)
+	f.extendBatch()
 	heap.Push(&q.order, f)
 }
 
@@ -77,6 +119,7 @@ func (q *Queue[R]) Pop(now time.Duration) (request R, abandoned bool) {
 	if now != q.poppedAt {
 		q.poppedBefore, q.poppedAt = q.poppedAt, now
 	}
+	q.promote()
 	for len(q.order) > 0 && q.isLate(q.order[0]) {
 		q.aside = append(q.aside, q.popFlow(0))
 	}
@@ -102,6 +145,20 @@ func (q *Queue[R]) Pop(now time.Duration) (request R, abandoned bool) {
 	return e.request, abandoned
 }
 
+// promote moves the flow that has gone longest without being served to the front, once the others have had their work.
+func (q *Queue[R]) promote() {
+	if len(q.order) < 2 {
+		return
+	}
+	f, first := q.unserved.Front().Value.(*queuedFlow[R]), q.order[0]
+	if f == first || q.workSincePromotion < promotionFactor*f.batchCost {
+		return
+	}
+	q.workSincePromotion = -f.batchCost
+	f.share = first.share + float64(first.batchCost-f.batchCost-1)
+	heap.Fix(&q.order, f.index)
+}
+
 // isLate reports whether the first request of a flow is to be set aside. A new flow gets one chance first, so that the
 // short deadlines of others do not put a light caller behind a backlog.
 func (q *Queue[R]) isLate(f *queuedFlow[R]) bool {
@@ -120,16 +177,25 @@ func (q *Queue[R]) isAsideNext(now time.Duration) bool {
 // popFlow removes the first entry of the first flow, and charges that flow for some work.
 func (q *Queue[R]) popFlow(work int) entry[R] {
 	f := q.order[0]
+	q.workSincePromotion += work
 	if len(f.entries) == 1 {
 		// Even if it is dropped. Otherwise a series of new flows that give up would starve the larger requests.
 		q.share += float64(f.entries[0].cost) / float64(len(q.order))
 		heap.Pop(&q.order)
+		q.unserved.Remove(f.unserved)
 		delete(q.flows, f.flow)
 		return f.entries[0]
+	}
+	if work > 0 {
+		q.unserved.MoveToBack(f.unserved)
 	}
 	f.share += float64(work)
 	q.share += float64(work) / float64(len(q.order))
 	e := shift(&f.entries)
+	f.batchLen, f.batchCost = f.batchLen-1, f.batchCost-e.cost
+	if f.batchLen == 0 {
+		f.extendBatch()
+	}
 	heap.Fix(&q.order, 0)
 	return e
 }
@@ -189,17 +255,21 @@ func (p *patience) isOutlasted(arrived, now time.Duration) bool {
 	return now >= p.lastUntil || now-arrived > p.longest+p.longest/4
 }
 
-// flowHeap implements heap.Interface. The first flow is the one that has had the least work after its next request.
+// flowHeap implements heap.Interface. The first flow is the one that has had the least work after its next batch.
 type flowHeap[R Request] []*queuedFlow[R]
 
-func (h flowHeap[R]) Len() int      { return len(h) }
-func (h flowHeap[R]) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h *flowHeap[R]) Push(f any)   { *h = append(*h, f.(*queuedFlow[R])) }
+func (h flowHeap[R]) Len() int    { return len(h) }
+func (h *flowHeap[R]) Push(f any) { *h = append(*h, f.(*queuedFlow[R])) }
+
+func (h flowHeap[R]) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].index, h[j].index = i, j
+}
 
 func (h flowHeap[R]) Less(i, j int) bool {
-	a, b := &h[i].entries[0], &h[j].entries[0]
-	byShare := cmp.Compare(h[i].share+float64(a.cost), h[j].share+float64(b.cost))
-	return cmp.Or(byShare, cmp.Compare(a.number, b.number)) < 0
+	a, b := h[i], h[j]
+	byShare := cmp.Compare(a.share+float64(a.batchCost), b.share+float64(b.batchCost))
+	return cmp.Or(byShare, cmp.Compare(a.batchNumber, b.batchNumber)) < 0
 }
 
 func (h *flowHeap[R]) Pop() any {

@@ -1,6 +1,8 @@
 package overload
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -174,5 +176,52 @@ func TestLargerRequestPassesAFloodOfNewCallers(t *testing.T) {
 				t.Fatalf("a request of cost %d starves", cost)
 			}
 		}
+	}
+}
+
+// 400 connections always have five puts waiting.
+func TestLargeRequestDoesNotWaitForEachOtherFlow(t *testing.T) {
+	const largeCost = 512
+	for _, large := range []int{1, 1000} { // one request, or a flood on one connection
+		var q testQueue
+		var writer Caller
+		callers := map[string]*Caller{}
+		for i := range 2000 {
+			name := fmt.Sprint(i % 400)
+			callers[name] = cmp.Or(callers[name], new(Caller))
+			q.push(name, callers[name], 1, 0)
+		}
+		for range large {
+			q.push("large", &writer, largeCost, 0)
+		}
+		var servedAt []int
+		for i := range 20_000 {
+			if r := q.next(); r.name == "large" {
+				servedAt = append(servedAt, i)
+			} else {
+				q.push(r.name, callers[r.name], 1, 0)
+			}
+		}
+		share := float64(len(servedAt)*largeCost) / (20_000 * queuedCostMin)
+		if len(servedAt) == 0 || servedAt[0] > 4000 || share > 1.0/promotionFactor {
+			t.Errorf("%d large requests were served after %v small ones", large, servedAt)
+		}
+	}
+}
+
+func TestSmallRequestsOfAFlowRunInARow(t *testing.T) {
+	var q testQueue
+	var a, b, light Caller
+	for range 12 {
+		q.push("a", &a, 1, 0)
+		q.push("b", &b, 1, 0)
+	}
+	q.push("-", &light, 1, 0)
+	got := ""
+	for q.Len() > 0 {
+		got += q.next().name
+	}
+	if want := "-aaaaaaaabbbbbbbbaaaabbbb"; got != want {
+		t.Errorf("%s, want %s", got, want)
 	}
 }

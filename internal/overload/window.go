@@ -45,6 +45,8 @@ type Window struct {
 	queue   Queue[*waiter]
 	moving  bool // since the last tick, a request has made room for another one
 	ticking bool
+
+	throttledUntil time.Duration // the end of the evidence of Outcome.Throttled
 }
 
 // WindowConfig configures a Window.
@@ -95,6 +97,30 @@ func (w *Window) Enter(t Ticket) (admitted bool, ahead int) {
 	return true, 0
 }
 
+// Force admits a request that must not wait. Leave must follow.
+func (w *Window) Force(t Ticket) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.addLocked(t, t.Cost, 0)
+}
+
+// IsUsedBy reports whether a caller has requests that run or wait.
+func (w *Window) IsUsedBy(c *Caller) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return *c != Caller{}
+}
+
+// Limit returns the cost that may be in progress, or 0 if there is no limit.
+func (w *Window) Limit() float64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if limit := w.limitLocked(); !math.IsInf(limit, 1) {
+		return limit
+	}
+	return 0
+}
+
 // HasBacklog reports whether a request and those that wait in its flow exceed that flow's share of the limit.
 func (w *Window) HasBacklog(t Ticket) bool {
 	w.mu.Lock()
@@ -124,6 +150,9 @@ type Outcome struct {
 	Took, Target time.Duration
 	// MayHaveHung says that it has failed, perhaps because its shard is unavailable.
 	MayHaveHung bool
+	// Throttled says that it has waited long behind other requests of this window. That is evidence of congestion for
+	// this window only, because the node's CPUs and disks may be idle.
+	Throttled bool
 }
 
 // Leave ends an admitted request.
@@ -137,10 +166,13 @@ func (w *Window) Leave(t Ticket, o Outcome) {
 
 func (w *Window) adjustLocked(t Ticket, o Outcome) {
 	slow, needsMore := o.Took > o.Target, t.Waited && w.queue.Len() > 0
-	if o == (Outcome{}) || (!slow && !needsMore) {
+	if o == (Outcome{}) || (!slow && !needsMore) || w.cfg.Monitor.Unlimited.Load() {
 		return
 	}
-	overloaded := slow && w.cfg.Monitor.WasCongested(recentEvidence)
+	if slow && o.Throttled {
+		w.throttledUntil = w.cfg.Monitor.Now() + recentEvidence
+	}
+	overloaded := slow && w.hasEvidenceLocked()
 	if overloaded && !o.MayHaveHung {
 		w.restrictLocked()
 	}
@@ -159,9 +191,16 @@ func (w *Window) adjustLocked(t Ticket, o Outcome) {
 // Restrict makes the window limited, for a node that is so short of CPU that no request may complete to show it.
 func (w *Window) Restrict() {
 	w.cfg.Monitor.NoteCongestion()
+	if w.cfg.Monitor.Unlimited.Load() {
+		return
+	}
 	w.mu.Lock()
 	w.restrictLocked()
 	w.admitAndUnlock()
+}
+
+func (w *Window) hasEvidenceLocked() bool {
+	return w.cfg.Monitor.WasCongested(recentEvidence) || w.cfg.Monitor.Now() < w.throttledUntil
 }
 
 func (w *Window) restrictLocked() {
@@ -177,6 +216,8 @@ func (w *Window) isCongestedLocked() bool {
 
 func (w *Window) limitLocked() float64 {
 	switch {
+	case w.cfg.Monitor.Unlimited.Load():
+		return math.Inf(1)
 	case w.limit > 0:
 		return w.limit
 	case w.cfg.Burst == nil:
@@ -238,7 +279,7 @@ func (w *Window) tick() {
 			w.limit = needed
 		}
 	case w.queue.Len() == 0 || w.moving: // the requests that leave adjust the limit
-	case !w.cfg.Monitor.WasCongested(recentEvidence):
+	case !w.hasEvidenceLocked():
 		w.limit = float64(w.running) * 1.25
 	case !w.isCongestedLocked(): // the congestion may be that of other requests
 		w.limit = float64(w.running) * 1.05

@@ -30,6 +30,7 @@ const (
 	LogSlowRequests    = "log.slow_requests"
 	MergeAfter         = "merge.after"
 	MergeSize          = "merge.size"
+	OverloadControl    = "overload.control"
 	PlacementDeadAfter = "placement.dead_after"
 	PlacementFullSpace = "placement.full_space"
 	PlacementLeaders   = "placement.leaders"
@@ -119,6 +120,9 @@ var settings = []Setting{
 	{Name: MergeSize, Kind: SettingBytes, Default: 32 << 20, Min: 1 << 10, Max: 1 << 40, Off: true, Since: clusterversion.V6,
 		Doc: "combined size of keys and values up to which two adjacent shards are merged, capped at a quarter of " +
 			"split.size; 0 disables automatic merges"},
+	{Name: OverloadControl, Kind: SettingBoolean, Default: 1, Min: 0, Max: 1, Since: clusterversion.V13,
+		Doc: "whether congested nodes adapt how many requests they run at once, and queue or reject the others; " +
+			"memory budgets and rate limits apply either way"},
 	{Name: PlacementDeadAfter, Kind: SettingDuration, Default: int64(5 * time.Minute), Min: int64(5 * time.Second), Max: int64(30 * day),
 		Doc: "how long a node must be unreachable before it is declared dead and its replicas are replaced"},
 	{Name: PlacementFullSpace, Kind: SettingInteger, Default: 95, Min: 1, Max: 100,

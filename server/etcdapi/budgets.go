@@ -46,6 +46,9 @@ func (s *Server) Connections() int {
 	return connections
 }
 
+// CallLimits returns the cost that may be in progress in each window for calls, by the window's name. 0 is no limit.
+func (s *Server) CallLimits() map[string]float64 { return s.budget.Limits() }
+
 // NewReservation returns an empty reservation for the connection of a call, in the budget of calls. It is for a transport that
 // translates the call's messages. The caller closes it.
 func (s *Server) NewReservation(ctx context.Context) *admission.Reservation {

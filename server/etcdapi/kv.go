@@ -2,12 +2,14 @@ package etcdapi
 
 import (
 	"context"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
+	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
@@ -19,24 +21,47 @@ import (
 type kvService struct {
 	*Server
 	pb.UnimplementedKVServer
-	counts countCache
-	// Counts and ranges with a modest limit have pacers of their own, so that a page does not wait behind large lists.
-	largePages, limitedPages, largeCounts pacer
-	largeSpans                            largeSpans
-	turns                                 txnTurns
-	claims                                txnClaims
+	counts     countCache
+	pacers     map[admission.PacerID]pacer
+	largeSpans largeSpans
+	turns      txnTurns
+	claims     txnClaims
 }
 
 // pacer is an admission.Pacer.
 type pacer interface {
-	Reserve(context.Context) (release func(), err error)
+	Reserve(ctx context.Context, calledAt time.Time) (release func(), err error)
 }
 
 func newKVService(s *Server) *kvService {
 	return &kvService{Server: s, counts: newCountCache(), largeSpans: newLargeSpans(), turns: newTxnTurns(),
-		claims:       txnClaims{byKey: make(map[string]*txnClaim)},
-		limitedPages: admission.NewPacer(s.cfg.KnownRevision),
-		largePages:   admission.NewPacer(s.cfg.KnownRevision), largeCounts: admission.NewPacer(s.cfg.KnownRevision)}
+		claims: txnClaims{byKey: make(map[string]*txnClaim)},
+		pacers: map[admission.PacerID]pacer{
+			admission.LargePages:   admission.NewPacer(s.cfg.KnownRevision),
+			admission.LimitedPages: admission.NewPacer(s.cfg.KnownRevision),
+			admission.LargeCounts:  admission.NewPacer(s.cfg.KnownRevision),
+		}}
+}
+
+// reserveRead waits until a call may send a scan or a count to the cluster. The caller calls release after the answer.
+func (s *kvService) reserveRead(ctx context.Context, pacer admission.PacerID) (release func(), err error) {
+	if pacer == admission.NoPacer {
+		return rpc.ReserveScanSlot(ctx)
+	}
+	releaseSlot, err := rpc.ReservePacedSlot(ctx, pacer)
+	if err != nil {
+		return nil, err
+	}
+	defer rpc.WaitedForPacer(ctx, calls.Now())
+	releasePacer, err := s.pacers[pacer].Reserve(ctx, time.Now().Add(-rpc.RecordOf(ctx).Age()))
+	if err != nil {
+		releaseSlot()
+		return nil, err
+	}
+	return func() {
+		releasePacer()
+		releaseSlot()
+	}, nil
 }
 
 // Range implements pb.KVServer.

@@ -8,7 +8,7 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/server/internal/rpc"
+	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 
 // countCache remembers how many keys a paginated list has left.
@@ -91,19 +91,16 @@ func (v *kvView) count(ctx context.Context, keys keySpan, large bool) (int64, er
 	if kv, ok := v.loaded[string(keys.start)]; ok && keys.kind == oneKey {
 		return int64(min(kv.Revision, 1)), nil
 	}
-	done, err := rpc.ReserveScanSlot(ctx)
+	pacer := admission.NoPacer
+	if large || v.s.spansShards(keys, largeCountShards) {
+		pacer = admission.LargeCounts
+	}
+	done, err := v.s.reserveRead(ctx, pacer)
 	if err != nil {
 		return 0, err
 	}
 	defer done()
 	start, end := keys.bounds()
-	if large || v.s.spansShards(keys, largeCountShards) {
-		paced, err := pace(ctx, v.s.largeCounts)
-		if err != nil {
-			return 0, err
-		}
-		defer paced()
-	}
 	return v.s.client.Count(ctx, start, end, v.at)
 }
 

@@ -4,17 +4,19 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/router/routertest"
+	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 type notingPacer struct{ used bool }
 
-func (p *notingPacer) Reserve(context.Context) (func(), error) {
+func (p *notingPacer) Reserve(context.Context, time.Time) (func(), error) {
 	return func() { p.used = true }, nil
 }
 
@@ -35,7 +37,7 @@ func TestPageDoesNotWaitBehindListsOfEverything(t *testing.T) {
 	s := newServiceWithManyKeys(t)
 	for limit, behindLists := range map[int64]bool{0: true, modestLimit: false} {
 		lists, pages := &notingPacer{}, &notingPacer{}
-		s.largePages, s.limitedPages = lists, pages
+		s.pacers[admission.LargePages], s.pacers[admission.LimitedPages] = lists, pages
 		o := kvScan{keys: spanOf([]byte("k"), []byte("l")), limit: limit}
 		_, err := (&kvView{s: s}).scan(t.Context(), o, func([]client.KeyValue, bool) error { return nil })
 		if err != nil || lists.used != behindLists || pages.used == behindLists {
@@ -49,7 +51,7 @@ func TestOnlyRepeatedLargeCountsArePaced(t *testing.T) {
 	expect := func(start, end string, countOnly, paced bool) {
 		t.Helper()
 		p, r := &notingPacer{}, &pb.RangeRequest{Key: []byte(start), RangeEnd: []byte(end), CountOnly: countOnly, Limit: 1}
-		s.largeCounts = p
+		s.pacers[admission.LargeCounts] = p
 		count, _, err := (&kvView{s: s}).readInKeyOrder(t.Context(), r, func([]client.KeyValue, bool) error { return nil })
 		if err != nil || count < 100 || p.used != paced {
 			t.Errorf("%v: %d keys, paced %v: %v", r, count, p.used, err)

@@ -9,6 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/ordered"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
+	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -239,17 +240,12 @@ func (v *kvView) readPage(ctx context.Context, o kvScan, pageBytes int) (rows []
 			return slices.Clone(res.rows), res.more, res.err
 		}
 	}
-	done, err := rpc.ReserveScanSlot(ctx)
+	done, err := v.s.reserveRead(ctx, pacerOf(o, pageBytes))
 	if err != nil {
 		return nil, false, err
 	}
 	defer done()
 	if pageBytes > firstPageBytes {
-		paced, err := pace(ctx, v.s.pacerOf(o))
-		if err != nil {
-			return nil, false, err
-		}
-		defer paced()
 		if err := rpc.Reserve(ctx, pageBytes); err != nil {
 			return nil, false, err
 		}
@@ -260,11 +256,14 @@ func (v *kvView) readPage(ctx context.Context, o kvScan, pageBytes int) (rows []
 	return rows, resume != nil, err
 }
 
-func (s *kvService) pacerOf(o kvScan) pacer {
-	if o.limit > 0 && o.limit <= modestLimit {
-		return s.limitedPages
+func pacerOf(o kvScan, pageBytes int) admission.PacerID {
+	switch {
+	case pageBytes == firstPageBytes:
+		return admission.NoPacer
+	case o.limit > 0 && o.limit <= modestLimit:
+		return admission.LimitedPages
 	}
-	return s.largePages
+	return admission.LargePages
 }
 
 // firstKeys returns up to limit keys of a span that have a value, and holds their memory.

@@ -27,11 +27,11 @@ func TestOverloadedNodeRejectsBeforeTheHandler(t *testing.T) {
 	// A slow call limits the window, another one fills it, and nothing has the memory to wait.
 	var slow, running admission.Place
 	other := r.budget.Connection(r.ctx)
-	_, _ = slow.Enter(r.ctx, other, 1)
-	now += time.Second
+	_, _ = slow.Enter(r.ctx, other, admission.Request{Cost: 1})
+	now += 3 * time.Second
 	evidence.NoteCongestion()
 	slow.Leave(r.ctx, nil)
-	_, _ = running.Enter(r.ctx, other, 1000)
+	_, _ = running.Enter(r.ctx, other, admission.Request{Cost: 1000})
 	for i := range 7 {
 		memory := r.budget.Connection(context.WithValue(r.ctx, r, i)).NewReservation()
 		if err := memory.Reserve(1 << 20); err != nil {

@@ -28,9 +28,3 @@ func (s *Server) askRevisions(ctx context.Context) (client.Revisions, error) {
 	defer rpc.RecordOf(ctx).Waited(calls.Revision, calls.Now())
 	return s.client.Revisions(ctx)
 }
-
-// pace waits for a slot of a pacer.
-func pace(ctx context.Context, p pacer) (release func(), err error) {
-	defer rpc.WaitedForPacer(ctx, calls.Now())
-	return p.Reserve(ctx)
-}

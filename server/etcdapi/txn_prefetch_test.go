@@ -382,7 +382,7 @@ func TestLargeCountsOfATxnDoNotCrowdThePacer(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		r := newTripRig(t, 1)
 		r.s.cfg.SpansShards = func([]byte, []byte, int) bool { return true }
-		r.s.largeCounts = &notingPacer{}
+		r.s.pacers[admission.LargeCounts] = &notingPacer{}
 		for _, options := range []*pb.RangeRequest{{CountOnly: true}, {Limit: 1}} {
 			if _, trips, err := r.run(gets(options).build(20, true)); err != nil || trips < 20 {
 				t.Errorf("%v: 20 counts in %d round trips: %v", options, trips, err)

@@ -34,7 +34,9 @@ func serviceWithKeys(t *testing.T, cluster *routertest.Cluster, keys, valueBytes
 		MetaLeader:  func() (shard.NodeID, uint64) { return 1, 1 },
 		SpansShards: func([]byte, []byte, int) bool { return len(cluster.Shards()) > 2 },
 	}})
-	s.largePages, s.limitedPages, s.largeCounts = &notingPacer{}, &notingPacer{}, &notingPacer{}
+	for pacer := range s.pacers {
+		s.pacers[pacer] = &notingPacer{}
+	}
 	s.pageBytesMax = 1 << 20
 	budget := admission.NewBudget(1 << 20).WithSlot(3 << 20)
 	return s, &rpc.Call{Context: t.Context(), Method: &rpc.Method{}, Caller: authn.Trusted, Memory: budget.Connection(t.Context()).NewReservation()}

@@ -278,7 +278,7 @@ func New(cfg Config) (*Node, error) {
 	settings := &settingsReader{version: n.metaVersion, list: n.listSettings}
 	moves := &movePacer{now: cfg.Env.Now, requests: n.store.RequestsSeen, processors: n.processors.current,
 		restAfter: n.store.RestAfter, needsRepair: n.needsRepair}
-	parts := tunables{n.store, &n.disks, pacedTransport{cfg.Transport, moves}, n.driver, n.policy}
+	parts := tunables{n.store, &n.disks, pacedTransport{cfg.Transport, moves}, n.driver, n.policy, &n.overload}
 	n.maintenance.settings = newSettings(parts, settings.changed, n.periodically, cfg.Logger)
 	n.maintenance.settings.onChange = cfg.SettingChanged
 	host, err := raftgroup.NewHost(raftgroup.Config{

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
 	"sync"
@@ -77,6 +78,7 @@ type probedPeer struct {
 	answers   []placement.Answer // since the last probe
 	delays    placement.Delays
 	distance  distance
+	lastSync  time.Duration // the last sync time in an answer that was not 0
 	heard     bool          // an answer has arrived since the last probe, however late
 	heardAt   time.Duration // of the last answer
 	connected atomic.Bool   // the transport has taken the last probe
@@ -198,14 +200,34 @@ func (p *prober) receive(source shard.NodeID, datagram []byte) {
 	if peer == nil {
 		return
 	}
-	peer.heard, peer.heardAt = true, now
+	syncTime := time.Duration(binary.BigEndian.Uint64(datagram[9:]))
+	peer.heard, peer.heardAt, peer.lastSync = true, now, cmp.Or(syncTime, peer.lastSync)
 	if number >= p.valid && number <= p.number && number+probesPending > p.number && len(peer.answers) < probesPending {
 		peer.answers = append(peer.answers, placement.Answer{Delay: now - p.sentAt[number%probesPending],
-			Sync: time.Duration(binary.BigEndian.Uint64(datagram[9:])), OwnSync: p.lastSync})
+			Sync: syncTime, OwnSync: p.lastSync})
 		if p.observer != nil {
 			p.observer.ProbeAnswered(source, now-p.sentAt[number%probesPending])
 		}
 	}
+}
+
+// quorumSync returns the time of a sync on the slowest disk that a commit may have to wait for. A quorum does without
+// the slowest disk of the cluster, unless a node is missing or there are fewer than three.
+func (p *prober) quorumSync() time.Duration {
+	now := p.now()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	times := []time.Duration{p.lastSync}
+	for _, peer := range p.peers { //order-free: sorted below
+		if now-peer.heardAt <= 2*placement.ProbeInterval {
+			times = append(times, peer.lastSync)
+		}
+	}
+	slices.Sort(times)
+	if len(times) >= 3 && len(times) > len(p.peers) {
+		return times[len(times)-2]
+	}
+	return times[len(times)-1]
 }
 
 // slowPeers returns the nodes that this one finds slow.
@@ -228,6 +250,7 @@ func (n *Node) probeNodes() {
 	n.prober.synced(n.cfg.Engine.WALSyncs())
 	n.prober.probe(others)
 	n.roundTrip.Set(n.prober.farthest())
+	n.overload.SetSyncTime(n.prober.quorumSync())
 	n.saveMarks()
 	n.periodically(placement.ProbeInterval, n.probeNodes)
 }

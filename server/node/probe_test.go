@@ -135,3 +135,31 @@ func TestProberFindsVerySlowDisk(t *testing.T) {
 		}
 	}
 }
+
+func TestSyncTimeOfAQuorum(t *testing.T) {
+	const fast, slow = time.Millisecond, 250 * time.Millisecond
+	for name, c := range map[string]struct {
+		syncs     [3]time.Duration
+		thirdDown bool
+		want      time.Duration
+	}{
+		"all disks are slow":              {[3]time.Duration{slow, slow, slow}, false, slow},
+		"the other disks are slow":        {[3]time.Duration{fast, slow, slow}, false, slow},
+		"one disk is slow":                {[3]time.Duration{fast, slow, fast}, false, fast},
+		"a quorum needs the slow disk":    {[3]time.Duration{fast, slow, fast}, true, slow},
+		"the node with that disk is down": {[3]time.Duration{fast, fast, slow}, true, fast},
+	} {
+		nodes := newProbedNodes()
+		for i, took := range c.syncs {
+			nodes.probers[i+1].synced(1, took)
+		}
+		nodes.run(time.Second, func() bool { return false })
+		for i, took := range c.syncs { // an idle disk keeps its time
+			nodes.probers[i+1].synced(1, took)
+		}
+		nodes.run(3*time.Second, func() bool { return c.thirdDown })
+		if got := nodes.probers[1].quorumSync(); got != c.want {
+			t.Errorf("%s: %v, want %v", name, got, c.want)
+		}
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
@@ -52,6 +53,7 @@ type tunables struct {
 	transport transportSettings
 	placement placementSettings
 	policy    policySettings
+	overload  *overload.Monitor
 }
 
 // settings reads the cluster's settings periodically and applies changes to this node. Its
@@ -106,6 +108,7 @@ func newSettings(parts tunables, list func(func([]catalog.SettingValue, error)),
 			catalog.EtcdHistorySize: disks.SetHistorySize,
 			catalog.KVDropRate:      replicas.SetGCRate,
 			catalog.LogSlowRequests: func(v int64) { replicas.SetSlowRequests(time.Duration(v)) },
+			catalog.OverloadControl: func(v int64) { parts.overload.Unlimited.Store(v == 0) },
 			catalog.SnapshotRate:    transport.SetSnapshotRate,
 			catalog.PlacementDeadAfter: func(v int64) {
 				placement.Tune(func(t *driver.Tuning) { t.DeadAfter = time.Duration(v) })

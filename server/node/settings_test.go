@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
 )
@@ -60,20 +61,21 @@ func (p *recordedPlacement) Tune(change func(*driver.Tuning)) { change(&p.Tuning
 type settingsTest struct {
 	*settings
 	recordedTuning
-	placed recordedPlacement
-	policy PolicyCopy
-	log    strings.Builder
-	stored []catalog.SettingValue
-	err    error
-	next   func()
-	delay  time.Duration
+	placed   recordedPlacement
+	policy   PolicyCopy
+	overload overload.Monitor
+	log      strings.Builder
+	stored   []catalog.SettingValue
+	err      error
+	next     func()
+	delay    time.Duration
 }
 
 func newSettingsTest() *settingsTest {
 	f := &settingsTest{}
 	list := func(done func([]catalog.SettingValue, error)) { done(f.stored, f.err) }
 	later := func(d time.Duration, step func()) { f.next, f.delay = step, d }
-	f.settings = newSettings(tunables{&f.recordedTuning, &f.recordedTuning, &f.recordedTuning, &f.placed, &f.policy}, list, later, slog.New(slog.NewTextHandler(&f.log, nil)))
+	f.settings = newSettings(tunables{&f.recordedTuning, &f.recordedTuning, &f.recordedTuning, &f.placed, &f.policy, &f.overload}, list, later, slog.New(slog.NewTextHandler(&f.log, nil)))
 	return f
 }
 
@@ -227,6 +229,16 @@ func TestReplicasAreExactOnceTheyAreSet(t *testing.T) {
 		f.refreshOnce(t, nil, v)
 		if l := f.replication(); l.ReplicationFactor != int(c.value) || l.Exact != c.set || (f.placed.Replicas > 0) != c.set {
 			t.Errorf("%+v: the node has %+v, and placement %d", c, l, f.placed.Replicas)
+		}
+	}
+}
+
+func TestOverloadControlFollowsItsSetting(t *testing.T) {
+	f := newSettingsTest()
+	for _, value := range []int64{1, 0, 1} {
+		f.refreshOnce(t, nil, storedValue(catalog.OverloadControl, value))
+		if got := f.overload.Unlimited.Load(); got != (value == 0) {
+			t.Errorf("set to %d: unlimited is %v", value, got)
 		}
 	}
 }

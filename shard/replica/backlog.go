@@ -54,6 +54,9 @@ func (st *Stream) reportCongestion() {
 	if st == nil || st.peer.OnCongestion == nil || !st.store.gate.IsActive(clusterversion.V12) {
 		return
 	}
+	if st.store.cfg.Overload.Unlimited.Load() { // a client's window is one of the adaptive limits
+		return
+	}
 	interval := int64(st.store.slow.now() / congestionReportInterval)
 	last := st.congestionReported.Swap(interval)
 	if last != interval {

@@ -140,7 +140,8 @@ func TestBacklogDoesNotDelayOtherShards(t *testing.T) {
 
 func TestFlightLimitFollowsTheSpeedOfTheNode(t *testing.T) {
 	var now time.Duration
-	l := flightLimit{now: func() time.Duration { return now }, roundTrip: new(retry.RoundTrip)}
+	l := flightLimit{now: func() time.Duration { return now }, roundTrip: new(retry.RoundTrip),
+		monitor: new(overload.Monitor)}
 	for _, c := range []struct{ keysPerSecond, want int }{{1_000_000, 200_000}, {50_000, 10_000}, {100, flightCostMin}} {
 		for range 10 {
 			b := l.begin(l.room())

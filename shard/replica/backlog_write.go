@@ -4,8 +4,11 @@ package replica
 // groups, including the meta shard. So a node limits its flights to the work that it completes in about flightTime.
 // The other writes wait in the backlog of their replica (backlog.go). A replica never waits for the flights of another
 // one, which may have lost its quorum. It only takes smaller batches.
+//
+// Round trips and syncs add to flightTime, because a smaller flight would pay them too.
 
 import (
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -31,10 +34,12 @@ func overDistance(cost int, trip *retry.RoundTrip) int {
 type flightLimit struct {
 	now       func() time.Duration
 	roundTrip *retry.RoundTrip
+	monitor   *overload.Monitor
 
 	mu            sync.Mutex
 	flights, cost int
 	limit         int
+	syncsAtMin    time.Duration // the shortest time of a flight's syncs since the limit was at its minimum
 }
 
 // countedBatch is a batch in a flightLimit. The zero value stands for one that is not counted.
@@ -45,10 +50,30 @@ type countedBatch struct {
 
 // room returns the cost that the next batch may have: what is left of the limit, or else an equal share of it.
 func (l *flightLimit) room() int {
+	if l.monitor.Unlimited.Load() {
+		return math.MaxInt
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	limit := max(l.limit, overDistance(flightCostMin, l.roundTrip))
+	limit := l.limitLocked()
 	return max(limit-l.cost, limit/(l.flights+1), batchCostMin)
+}
+
+func (l *flightLimit) limitLocked() int {
+	return max(l.limit, overDistance(flightCostMin, l.roundTrip))
+}
+
+// WriteLimits returns the cost that may be in progress in the node's flights, and in its batches over several shards.
+// A limit is 0 if it is turned off. It is safe for concurrent use.
+func (s *Store) WriteLimits() (flights, crossShard float64) {
+	l := &s.flightLimit
+	if l.monitor.Unlimited.Load() {
+		return 0, 0
+	}
+	crossShard = s.crossShard.Limit()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return float64(l.limitLocked()), crossShard
 }
 
 // begin counts a batch, unless it is so small that no limit applies to it.
@@ -71,7 +96,14 @@ func (l *flightLimit) end(b countedBatch, proposed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if proposed {
-		speed := float64(flightTime+l.roundTrip.Times(3)) / float64(max(l.now()-b.beganAt, 1))
+		syncs := l.monitor.Syncs(2) // the one that is in progress, and the flight's own
+		if l.limitLocked() > l.limit || syncs < l.syncsAtMin {
+			l.syncsAtMin = syncs
+		}
+		// If syncs get slower as the flights grow, the disk is short of bandwidth. Allowing for that would let the
+		// flights grow further, so the increase is subtracted instead.
+		syncs = max(min(syncs, 2*l.syncsAtMin-syncs), 0)
+		speed := float64(flightTime+l.roundTrip.Times(3)+syncs) / float64(max(l.now()-b.beganAt, 1))
 		if estimate := int(float64(l.cost) * min(speed, 2)); speed < 1 {
 			l.limit = min(l.limit, estimate)
 		} else {
@@ -147,7 +179,8 @@ func (w *write) Abandoned() (at time.Duration, ok bool) { return w.stream.abando
 // if the load is spread over so many shards that none has a backlog.
 func (w *write) metCongestion() bool {
 	s, proposed, applied := w.r.store, w.enteredAt[writeProposed], w.enteredAt[writeApplied]
-	slow := w.state == writeApplied && applied-proposed >= overload.LongWait/2+s.cfg.RoundTrip.Times(1)
+	commitTime := s.cfg.RoundTrip.Times(1) + s.cfg.Overload.Syncs(2)
+	slow := w.state == writeApplied && applied-proposed >= overload.LongWait/2+commitTime
 	return w.wait == waitedLong || (slow && s.workers.sample(s.slow.now()))
 }
 

@@ -67,7 +67,8 @@ func (b *crossShardBatch) leave(err error) {
 		b.stream.reportCongestion()
 	}
 	if b.admitted {
-		s.crossShard.Leave(b.ticket, overload.Outcome{Took: s.slow.now() - b.beganAt,
-			Target: overload.SlowRequest + s.cfg.RoundTrip.Times(6), MayHaveHung: err != nil})
+		target := overload.SlowRequest + s.cfg.RoundTrip.Times(6) + s.cfg.Overload.Syncs(6)
+		s.crossShard.Leave(b.ticket,
+			overload.Outcome{Took: s.slow.now() - b.beganAt, Target: target, MayHaveHung: err != nil})
 	}
 }

@@ -89,7 +89,7 @@ func NewStore(cfg Config) *Store {
 	s.openView = func() view { return cfg.Engine.NewView() }
 	s.timerQueue = cfg.Env.NewQueue("replica/maintenance")
 	s.cancellations = cancellations{env: cfg.Env, queue: s.timerQueue}
-	s.flightLimit = flightLimit{now: s.slow.clock, roundTrip: cfg.RoundTrip}
+	s.flightLimit = flightLimit{now: s.slow.clock, roundTrip: cfg.RoundTrip, monitor: cfg.Overload}
 	s.workers.busy, s.crossShard = cfg.Overload.WorkersBusy, s.newCrossShardWindow()
 	s.maintenance = maintenance.NewManager(maintenance.Config{Store: maintainedStore{s}, Revisions: cfg.Revisions, Env: cfg.Env, Engine: cfg.Engine,
 		Queue: s.timerQueue, DiskPool: cfg.MaintenancePool, Logger: cfg.Logger, RestFactor: cfg.Sweeps.RestFactor,

@@ -105,6 +105,14 @@ func (r *Record) Begin(recorder *Recorder, method string, kind Kind) {
 	r.recorder, r.method, r.kind, r.began = recorder, method, kind, Now()
 }
 
+// Age returns the time since the call began. r may be nil.
+func (r *Record) Age() time.Duration {
+	if r == nil {
+		return 0
+	}
+	return Now() - r.began
+}
+
 // Identified names the caller.
 func (r *Record) Identified(c Caller) { r.caller = c }
 

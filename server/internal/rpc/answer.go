@@ -108,12 +108,16 @@ func (c *Call) release(bytes int) {
 // ReserveScanSlot waits for a slot of the connection of a call. The caller calls release after the cluster's answer. It fails if the
 // call has lost a right, so that its scans end.
 func ReserveScanSlot(ctx context.Context) (release func(), err error) {
+	return reserveScanSlot(ctx, admission.NoPacer)
+}
+
+func reserveScanSlot(ctx context.Context, pacer admission.PacerID) (release func(), err error) {
 	c := CallOf(ctx)
 	if c == nil {
 		return func() {}, nil
 	}
 	began := calls.Now()
-	release, err = c.Memory.Connection().ReserveScanSlot(ctx)
+	release, err = c.Memory.Connection().ReserveScanSlot(ctx, pacer)
 	c.record.Waited(calls.Throttle, began)
 	c.place.WaitedForSlot(calls.Now() - began)
 	if err != nil {

@@ -69,7 +69,7 @@ func (c *Call) receiveOnly(request any) error {
 	converter, isJSON := c.transport.(JSONTransport)
 	if isJSON {
 		converter.BeforeConversion(func(text []byte, fields int) error {
-			return c.enterWindow(c.Method.shape.costOfJSON(text, fields), len(text))
+			return c.enterWindow(c.Method.shape.describeJSON(text, fields), len(text))
 		})
 	}
 	encoded, err := c.readRequest()
@@ -85,7 +85,7 @@ func (c *Call) receiveOnly(request any) error {
 		return err
 	}
 	if !isJSON {
-		if err := c.enterWindow(c.Method.shape.costOfProtobuf(encoded.ReadOnlyData()), encoded.Len()); err != nil {
+		if err := c.enterWindow(c.Method.shape.describeProtobuf(encoded.ReadOnlyData()), encoded.Len()); err != nil {
 			return err
 		}
 	}

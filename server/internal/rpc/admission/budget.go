@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	lru "github.com/hashicorp/golang-lru/v2"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kiloraft/kiloraft/internal/overload"
@@ -23,7 +24,9 @@ type Budget struct {
 	bytesMax int
 	slot     answerSlot
 	sends    sendQueue
-	window   callWindow
+
+	windows     [pacerIDs]callWindow
+	pacedRanges *lru.Cache[uint64, PacerID] // by Request.Ranges
 
 	mu          sync.Mutex // also of all connections and reservations
 	bytes       int
@@ -36,7 +39,8 @@ type Connection struct {
 	Watches atomic.Int64 // of all its streams, which count them
 	Lasting atomic.Int64 // its open streams with the rule Lasting, which count themselves
 
-	calls          overload.Caller
+	calls          [pacerIDs]overload.Caller
+	newLists       newLists
 	shedding       shedding
 	usefulScanTime atomic.Int64 // see addScanTime
 
@@ -44,9 +48,9 @@ type Connection struct {
 	bytes      int
 	largeBytes int // of reservations above smallBytes; a part of bytes
 	closed     bool
-	scans      chan struct{} // has an element for each slot that is reserved
-	awaitsSlot chan struct{} // has an element while one of its calls is in the queue for the budget's slot
-	awaitsSend chan struct{} // likewise for the queue of responses
+	scans      [pacerIDs]chan struct{} // has an element for each slot that is reserved
+	awaitsSlot chan struct{}           // has an element while one of its calls is in the queue for the budget's slot
+	awaitsSend chan struct{}           // likewise for the queue of responses
 }
 
 // Reservation is what one call or one message holds of a Budget. It must not be copied after its first use.
@@ -83,8 +87,10 @@ func (b *Budget) Connection(closed context.Context) *Connection {
 	if c := b.connections[closed]; c != nil {
 		return c
 	}
-	c := &Connection{budget: b, scans: make(chan struct{}, scanSlots), awaitsSlot: make(chan struct{}, 1),
-		awaitsSend: make(chan struct{}, 1)}
+	c := &Connection{budget: b, awaitsSlot: make(chan struct{}, 1), awaitsSend: make(chan struct{}, 1)}
+	for pacer := range c.scans {
+		c.scans[pacer] = make(chan struct{}, scanSlots)
+	}
 	b.connections[closed] = c
 	context.AfterFunc(closed, func() {
 		b.mu.Lock()

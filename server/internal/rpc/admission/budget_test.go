@@ -33,14 +33,14 @@ func TestScansOfAConnectionTakeTurns(t *testing.T) {
 		c := NewBudget(0).Connection(t.Context())
 		began := time.Now()
 		for i := range 2 * scanSlots {
-			if release, _ := c.ReserveScanSlot(t.Context()); i < scanSlots {
+			if release, _ := c.ReserveScanSlot(t.Context(), NoPacer); i < scanSlots {
 				release()
 			}
 		}
 		if time.Since(began) != 0 {
 			t.Error("a scan has waited although slots were free")
 		}
-		if _, err := c.ReserveScanSlot(t.Context()); err != nil || time.Since(began) != scanSlotTime {
+		if _, err := c.ReserveScanSlot(t.Context(), NoPacer); err != nil || time.Since(began) != scanSlotTime {
 			t.Errorf("behind scans that hang: %v after %v", err, time.Since(began))
 		}
 	})

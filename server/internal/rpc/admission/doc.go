@@ -50,9 +50,10 @@
 // A slot expires, because a scan that waits for a shard without a majority must not stop the others.
 // Reads that are known to be large also wait for the node's Pacer, which leaves the CPUs to writes.
 //
-// # Overload (window.go, shed.go)
+// # Overload (window.go, target.go, paced_calls.go, shed.go)
 //
 // A call for keys takes a Place in the budget's window (package overload) before its request is decoded. That makes it
 // wait only during congestion. It is rejected when too little of its time is left, so that its caller learns that it
-// has had no effect. Waiting calls leave a quarter of the budget to those that run.
+// has had no effect. Waiting calls leave a quarter of the budget to those that run. A call that needs a Pacer gives
+// up its place for one in that pacer's window.
 package admission

@@ -18,13 +18,16 @@ const (
 	// shard's leader and in the client, and because every node has slots of its own.
 	restFactor = 9
 	restMax    = 300 * time.Millisecond
+	// lateRestFactor replaces restFactor after a read whose call has used up a quarter of its time.
+	lateRestFactor = 1
 )
 
 // Pacer keeps bulk reads from taking the CPUs that writes need. Ten lists of everything would otherwise fill the run queues, and
 // each of a write's dozens of hand-offs would wait there.
 //
 // Only a few reads run at once. If many wait while the cluster is written, a slot also rests after each read. A single list is
-// never slowed down, and nothing rests in a cluster that is only read.
+// never slowed down, and nothing rests in a cluster that is only read. The rest is short while calls are running
+// out of time, because they should not fail on a node with idle CPUs.
 type Pacer struct {
 	slots   chan struct{} // has an element for each slot that is taken
 	waiting atomic.Int64
@@ -40,8 +43,8 @@ func NewPacer(newest func() shard.Revision) *Pacer {
 	return &Pacer{slots: make(chan struct{}, max(runtime.GOMAXPROCS(0)/cpusPerPacerSlot, 1)), newest: newest}
 }
 
-// Reserve waits for a slot. The caller calls release after its read.
-func (p *Pacer) Reserve(ctx context.Context) (release func(), err error) {
+// Reserve waits for a slot. The caller calls release after its read. calledAt is when the call of ctx began.
+func (p *Pacer) Reserve(ctx context.Context, calledAt time.Time) (release func(), err error) {
 	p.waiting.Add(1)
 	defer p.waiting.Add(-1)
 	select {
@@ -55,7 +58,11 @@ func (p *Pacer) Reserve(ctx context.Context) (release func(), err error) {
 		if !expiry.Stop() {
 			return
 		}
-		if rest := p.rest(time.Since(began)); rest > 0 {
+		factor := time.Duration(restFactor)
+		if deadline, ok := ctx.Deadline(); ok && time.Since(calledAt) > deadline.Sub(calledAt)/4 {
+			factor = lateRestFactor
+		}
+		if rest := p.rest(factor * time.Since(began)); rest > 0 {
 			expiry.Reset(rest)
 		} else {
 			<-p.slots
@@ -63,10 +70,10 @@ func (p *Pacer) Reserve(ctx context.Context) (release func(), err error) {
 	}, nil
 }
 
-// rest returns how long a slot stays unused after a read.
-func (p *Pacer) rest(took time.Duration) time.Duration {
+// rest returns how long a slot stays unused after a read, which is at most the wanted time.
+func (p *Pacer) rest(wanted time.Duration) time.Duration {
 	if newest := uint64(p.newest()); p.seen.Swap(newest) == newest || p.waiting.Load() < int64(2*cap(p.slots)) {
 		return 0
 	}
-	return min(restFactor*took, restMax)
+	return min(wanted, restMax)
 }

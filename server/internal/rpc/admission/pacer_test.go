@@ -39,7 +39,7 @@ func TestPacerRestsOnlyForWritesUnderManyReads(t *testing.T) {
 				for range c.readers {
 					readers.Go(func() {
 						for range readsEach {
-							done, _ := p.Reserve(context.Background()) // fails only if the context ends
+							done, _ := p.Reserve(context.Background(), time.Now()) // fails only if the context ends
 							if time.Sleep(read); c.written {
 								revision.Add(1)
 							}
@@ -59,13 +59,13 @@ func TestPacerRestsOnlyForWritesUnderManyReads(t *testing.T) {
 func TestPacerPassesAReadThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, began := pacerWithOneSlot(nil), time.Now()
-		hung, _ := p.Reserve(t.Context())
+		hung, _ := p.Reserve(t.Context(), time.Now())
 		brief, cancel := context.WithTimeout(t.Context(), pacerSlotTime/2)
 		defer cancel()
-		if _, err := p.Reserve(brief); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := p.Reserve(brief, time.Now()); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a caller that gives up: %v", err)
 		}
-		done, err := p.Reserve(t.Context())
+		done, err := p.Reserve(t.Context(), time.Now())
 		if waited := time.Since(began); err != nil || waited != pacerSlotTime {
 			t.Fatalf("the next read has waited %v: %v", waited, err)
 		}
@@ -73,5 +73,39 @@ func TestPacerPassesAReadThatHangs(t *testing.T) {
 			t.Error("the late read has freed the slot of another")
 		}
 		done()
+	})
+}
+
+// With the full rest, each list would take 7.5 s.
+func TestPacerDoesNotRestWhileListsRunOutOfTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var revision, failed atomic.Uint64
+		p := pacerWithOneSlot(func() shard.Revision { return shard.Revision(revision.Add(1)) })
+		list := func() {
+			calledAt := time.Now()
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			defer cancel()
+			for range 5 {
+				done, err := p.Reserve(ctx, calledAt)
+				if err != nil {
+					failed.Add(1)
+					return
+				}
+				time.Sleep(time.Millisecond)
+				done()
+			}
+		}
+		var agents sync.WaitGroup
+		for range 150 {
+			agents.Go(func() {
+				for range 5 {
+					list()
+				}
+			})
+		}
+		agents.Wait()
+		if failed.Load() > 0 {
+			t.Errorf("%d lists have timed out", failed.Load())
+		}
 	})
 }

@@ -9,8 +9,8 @@ import (
 const (
 	// longRunQueue is the wait for a CPU that explains a slow call. A call has about a dozen of these waits.
 	longRunQueue = 15 * time.Millisecond
-	// saturatedRunQueue is the wait with which calls are certain to be slow.
-	saturatedRunQueue = 80 * time.Millisecond
+	// A call is certain to miss its target if one wait takes this fraction of it.
+	saturatedFraction = 6
 	runQueueInterval  = 100 * time.Millisecond
 	// runQueueCalls spares a quiet node the samples.
 	runQueueCalls = 16
@@ -27,7 +27,7 @@ type runQueue struct {
 
 // sample is called for each new call, and measures for a few. It reports whether two samples in a row have found the
 // CPUs saturated. A single one may have met a pause of the process.
-func (q *runQueue) sample(now time.Duration) (saturated bool) {
+func (q *runQueue) sample(now, target time.Duration) (saturated bool) {
 	calls, interval := q.calls.Add(1), int64(now/runQueueInterval)
 	if calls%runQueueCalls != 0 {
 		return false
@@ -36,7 +36,7 @@ func (q *runQueue) sample(now time.Duration) (saturated bool) {
 	if last == interval {
 		return false
 	}
-	long := q.measure() >= saturatedRunQueue
+	long := q.measure() >= target/saturatedFraction
 	return q.wasLong.Swap(long) && long
 }
 

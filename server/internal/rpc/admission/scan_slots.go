@@ -6,20 +6,22 @@ import (
 )
 
 const (
-	scanSlots    = 32          // of one connection
+	scanSlots    = 32          // of one connection, for each PacerID
 	scanSlotTime = time.Second // after which a slot expires
 )
 
 // ReserveScanSlot waits until the connection may send another scan to the cluster. The caller calls release after the answer.
-func (c *Connection) ReserveScanSlot(ctx context.Context) (release func(), err error) {
+// The scans of each pacer have slots of their own, because they hold them while they wait for it.
+func (c *Connection) ReserveScanSlot(ctx context.Context, pacer PacerID) (release func(), err error) {
+	slots := c.scans[pacer]
 	select {
-	case c.scans <- struct{}{}:
+	case slots <- struct{}{}:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 	began, expiry := time.Now(), time.AfterFunc(scanSlotTime, func() {
 		c.addScanTime(-scanSlotTime)
-		<-c.scans
+		<-slots
 	})
 	return func() {
 		if !expiry.Stop() {
@@ -30,7 +32,7 @@ func (c *Connection) ReserveScanSlot(ctx context.Context) (release func(), err e
 			held = -held
 		}
 		c.addScanTime(held)
-		<-c.scans
+		<-slots
 	}, nil
 }
 

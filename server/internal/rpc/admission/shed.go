@@ -31,7 +31,7 @@ func (c *Connection) noteRejection(timeout time.Duration) {
 }
 
 func (c *Connection) prolongShedding() {
-	w := &c.budget.window
+	w := &c.budget.windows[NoPacer]
 	until := int64(w.monitor.Now() + shedTime)
 	c.shedding.until.Store(until)
 	w.shedsUntil.Store(until)
@@ -39,19 +39,20 @@ func (c *Connection) prolongShedding() {
 
 // MayShed reports whether any connection may shed calls. It is cheap.
 func (b *Budget) MayShed() bool {
-	until := b.window.shedsUntil.Load()
-	return until != 0 && int64(b.window.monitor.Now()) < until
+	w := &b.windows[NoPacer]
+	until := w.shedsUntil.Load()
+	return until != 0 && int64(w.monitor.Now()) < until && !w.monitor.Unlimited.Load()
 }
 
 // Shed returns ErrOverloaded for a new call that is to be shed. unread is how long the connection has had more to read.
 func (c *Connection) Shed(timeout, unread time.Duration) error {
-	w := &c.budget.window
+	w := &c.budget.windows[NoPacer]
 	switch {
 	case int64(w.monitor.Now()) >= c.shedding.until.Load() || int64(timeout) > c.shedding.timeout.Load():
 		return nil
 	case unread > unreadMax:
 		c.prolongShedding()
-	case !w.HasBacklog(overload.Ticket{Caller: &c.calls, Cost: 1}): // the call's size is not known yet
+	case !w.HasBacklog(overload.Ticket{Caller: &c.calls[NoPacer], Cost: 1}): // the call's size is not known yet
 		return nil
 	}
 	w.countRejection()

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
+
 	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/internal/retry"
 )
@@ -34,6 +36,7 @@ type callWindow struct {
 	monitor        *overload.Monitor
 	roundTrip      *retry.RoundTrip
 	runQueue       runQueue
+	target         latencyTarget
 	catchesUpUntil atomic.Int64 // see catchUpTime
 	shedsUntil     atomic.Int64 // the latest shedding.until
 }
@@ -46,51 +49,84 @@ func (w *callWindow) countRejection() {
 // WithWindow makes the calls of a new budget wait during congestion, and returns the budget. roundTrip may be nil.
 func (b *Budget) WithWindow(monitor *overload.Monitor, roundTrip *retry.RoundTrip) *Budget {
 	after := func(d time.Duration, f func()) { time.AfterFunc(d, f) }
-	b.window.Window = overload.NewWindow(overload.WindowConfig{Monitor: monitor, After: after})
-	b.window.monitor, b.window.roundTrip = monitor, roundTrip
-	b.window.runQueue.measure = measureRunQueue
+	for pacer := range b.windows {
+		w := &b.windows[pacer]
+		w.Window = overload.NewWindow(overload.WindowConfig{Monitor: monitor, After: after})
+		w.monitor, w.roundTrip, w.runQueue.measure = monitor, roundTrip, measureRunQueue
+	}
+	b.pacedRanges, _ = lru.New[uint64, PacerID](pacedRangesMax) // fails only for a size below 1
 	return b
 }
 
-// Place is the place of one call in its budget's window. The zero value has not entered. Enter and Leave are called by
-// one goroutine.
+// Request describes a call before its request is decoded.
+type Request struct {
+	Cost int // see overload.Cost
+	// Ranges is a hash of the ranges that it names, or 0 if it names only single keys.
+	Ranges uint64
+	// ReadOnly says that it has no effect, so it may still be rejected after it has begun.
+	ReadOnly bool
+	// Patient says that a rejection would harm its client more than a timeout, so it waits until its deadline.
+	Patient bool
+}
+
+// Place is the place of one call in a window of its budget. The zero value has not entered. Enter and Leave are called
+// by one goroutine.
 type Place struct {
 	connection *Connection // nil unless it has entered
-	ticket     overload.Ticket
-	beganAt    time.Duration
+	request    Request
+	paced      atomic.Bool // MoveToPacer was called
+
+	window  *callWindow // nil unless it has a place
+	ticket  overload.Ticket
+	beganAt time.Duration
 	// The time for which the call has waited since then, as a time.Duration:
 	forSlots, forPacer atomic.Int64
 }
 
-// Enter waits until a call of some cost may run. It returns ErrOverloaded if too little of the call's time would be
-// left by then, or if there is no memory for the wait.
-func (p *Place) Enter(ctx context.Context, c *Connection, cost int) (waited time.Duration, err error) {
-	w := &c.budget.window
-	if w.Window == nil {
+// Enter waits until a call may run. It returns ErrOverloaded if too little of the call's time would be left by then, or
+// if there is no memory for the wait.
+func (p *Place) Enter(ctx context.Context, c *Connection, r Request) (waited time.Duration, err error) {
+	if c.budget.windows[NoPacer].Window == nil {
 		return 0, nil
 	}
-	p.ticket, p.beganAt = overload.Ticket{Caller: &c.calls, Cost: cost}, w.monitor.Now()
-	saturated := w.runQueue.sample(p.beganAt)
+	p.request = r
+	waited, err = p.enterWindow(ctx, c, c.expectedPacer(r))
+	if err == nil {
+		p.connection = c
+	}
+	return waited, err
+}
+
+func (p *Place) enterWindow(ctx context.Context, c *Connection, pacer PacerID) (waited time.Duration, err error) {
+	w, r := &c.budget.windows[pacer], p.request
+	p.ticket, p.beganAt = overload.Ticket{Caller: &c.calls[pacer], Cost: r.Cost}, w.monitor.Now()
+	var timeout time.Duration
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = time.Until(deadline)
+	}
+	w.target.note(timeout, p.beganAt)
+	saturated := w.runQueue.sample(p.beganAt, w.target.get())
 	if saturated {
 		w.Restrict()
 	}
 	admitted, ahead := w.Enter(p.ticket)
 	if !admitted {
 		err = ErrOverloaded
-		if c.hasRoomToWait() || (ahead < lightWaiters && cost < overload.RangeKeys) {
+		isLight := ahead < lightWaiters && (r.Cost < overload.RangeKeys || r.Patient)
+		if isLight || c.hasRoomToWait() {
 			p.ticket.Waited = true
-			err = w.await(ctx, p.ticket)
+			err = w.await(ctx, p.ticket, r.Patient)
 		}
 		waited = w.monitor.Now() - p.beganAt
 		p.beganAt += waited
 	}
 	switch err {
 	case nil:
-		p.connection = c
+		p.window = w
 	case ErrOverloaded:
 		w.countRejection()
-		if deadline, ok := ctx.Deadline(); ok {
-			c.noteRejection(waited + time.Until(deadline))
+		if timeout > 0 {
+			c.noteRejection(timeout)
 		}
 	default:
 		w.monitor.Dropped.Add(1)
@@ -118,11 +154,21 @@ func (p *Place) WaitedForPacer(d time.Duration) { p.forPacer.Add(int64(max(d, 1)
 
 // Leave ends the call of ctx, if it has entered. err is the error of its handler.
 func (p *Place) Leave(ctx context.Context, err error) {
-	if p.connection == nil {
+	if p.window != nil && err == nil && !p.paced.Load() {
+		p.noteUnpaced()
+	}
+	p.leaveWindow(ctx, err)
+}
+
+func (p *Place) leaveWindow(ctx context.Context, err error) {
+	w := p.window
+	if w == nil {
 		return
 	}
-	w := &p.connection.budget.window
-	o := overload.Outcome{Took: w.monitor.Now() - p.beganAt, Target: overload.SlowRequest + w.roundTrip.Times(4)}
+	p.window = nil
+	// A write waits for the flight before its own, and each of them for up to two syncs. A read may wait for both.
+	fixed := w.roundTrip.Times(4) + w.monitor.Syncs(3)
+	o := overload.Outcome{Took: w.monitor.Now() - p.beganAt, Target: w.target.get() + fixed}
 	if o.Took < quickCall {
 		w.Leave(p.ticket, o)
 		return
@@ -131,23 +177,24 @@ func (p *Place) Leave(ctx context.Context, err error) {
 	if deadline, ok := ctx.Deadline(); ok {
 		allowed = o.Took + time.Until(deadline)
 	}
-	switch {
+	fixed = min(fixed, allowed/2)
+	switch withinDeadline := fixed + (allowed-fixed)/3; {
 	case ctx.Err() != nil:
 		allowed, o.Target = o.Took, 0
 	case p.forPacer.Load() > 0: // a bulk read may take any time on a healthy cluster
-		o.Target = allowed / 3
+		o.Target = withinDeadline
 	default:
-		o.Target = min(o.Target, allowed/3)
+		o.Target = min(o.Target, withinDeadline)
 	}
-	throttled := p.isThrottled(allowed)
-	o.MayHaveHung = err != nil && !throttled
+	o.Throttled = p.isThrottled(allowed)
+	o.MayHaveHung = err != nil && !o.Throttled
 	if o.Took > o.Target && !o.MayHaveHung && !w.monitor.WasCongested(overload.LongWait) {
 		runQueue := w.runQueue.measure()
-		if throttled || runQueue >= longRunQueue {
+		if runQueue >= longRunQueue {
 			w.monitor.NoteCongestion()
 		}
 	}
-	hung := o.Took > o.Target && (o.MayHaveHung || o.Took > hungCall)
+	hung := o.Took > o.Target && (o.MayHaveHung || o.Took > hungCall) && !o.Throttled
 	if hung && !w.monitor.WasCongested(hungCall) && !w.IsLimited() {
 		w.catchesUpUntil.Store(int64(w.monitor.Now() + catchUpTime))
 	}
@@ -162,9 +209,9 @@ func (p *Place) isThrottled(allowed time.Duration) bool {
 func (w *callWindow) isCatchingUp() bool { return int64(w.monitor.Now()) < w.catchesUpUntil.Load() }
 
 // await returns nil when the window has admitted a call.
-func (w *callWindow) await(ctx context.Context, t overload.Ticket) error {
+func (w *callWindow) await(ctx context.Context, t overload.Ticket, patient bool) error {
 	var tooLate <-chan time.Time
-	if deadline, ok := ctx.Deadline(); ok && !w.isCatchingUp() {
+	if deadline, ok := ctx.Deadline(); ok && !patient && !w.isCatchingUp() {
 		timer := time.NewTimer(overload.WaitMax(time.Until(deadline)))
 		defer timer.Stop()
 		tooLate = timer.C

@@ -87,6 +87,11 @@ func (c *tally) String() string {
 
 // call makes one call. A negative timeout is one that the node does not know, as with JSON.
 func (n *modelNode) call(c *Connection, cost int, timeout time.Duration, handle modelHandler, counts *tally) {
+	n.send(c, Request{Cost: cost}, timeout, handle, counts)
+}
+
+// send is call for any request.
+func (n *modelNode) send(c *Connection, r Request, timeout time.Duration, handle modelHandler, counts *tally) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	if timeout < 0 {
@@ -96,7 +101,7 @@ func (n *modelNode) call(c *Connection, cost int, timeout time.Duration, handle 
 		defer cancel()
 	}
 	var p Place
-	waited, err := p.Enter(ctx, c, cost)
+	waited, err := p.Enter(ctx, c, r)
 	if err == nil {
 		err = handle(ctx, &p)
 	}
@@ -206,7 +211,7 @@ func TestScansThatHangUntilAShortDeadlineDelayNothing(t *testing.T) {
 
 func hangingScan(ctx context.Context, p *Place) error {
 	began := time.Now()
-	release, err := p.connection.ReserveScanSlot(ctx)
+	release, err := p.connection.ReserveScanSlot(ctx, NoPacer)
 	p.WaitedForSlot(time.Since(began))
 	if err != nil {
 		return err
@@ -235,7 +240,7 @@ func TestWaitsForScanSlotsLimitTheWindow(t *testing.T) {
 		list := func(ctx context.Context, p *Place) error {
 			for range 4 {
 				began := time.Now()
-				release, err := p.connection.ReserveScanSlot(ctx)
+				release, err := p.connection.ReserveScanSlot(ctx, NoPacer)
 				p.WaitedForSlot(time.Since(began))
 				if err != nil {
 					return err
@@ -315,7 +320,7 @@ func TestLongRunQueueLimitsTheWindow(t *testing.T) {
 	} {
 		inModel(t, func(n *modelNode) {
 			var samples atomic.Int64
-			n.budget.window.runQueue.measure = func() time.Duration {
+			n.budget.windows[NoPacer].runQueue.measure = func() time.Duration {
 				taken := samples.Add(1)
 				if taken > c.samples {
 					return 0
