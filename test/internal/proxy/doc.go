@@ -1,5 +1,5 @@
-// Package proxy blocks, delays and loses the data between real processes. It needs no root, and works for any program that
-// can advertise another address than the one at which it listens.
+// Package proxy blocks, delays, loses, throttles and counts the data between real processes. It needs no root, and
+// works for any program that can advertise another address than the one at which it listens.
 //
 //	px := proxy.New(3, rnd)
 //	defer px.Close()

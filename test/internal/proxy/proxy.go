@@ -26,6 +26,7 @@ type Proxy struct {
 	mu        sync.Mutex
 	rnd       *rand.Rand
 	links     [][]linkState // by source and target
+	traffic   map[Link]traffic
 	changed   chan struct{} // closed and replaced whenever a link changes
 	open      map[net.Conn]struct{}
 	listeners []net.Listener
@@ -41,6 +42,7 @@ type linkState struct {
 // New returns a Proxy for the nodes from 1 to nodes. rnd decides which data is lost.
 func New(nodes int, rnd *rand.Rand) *Proxy {
 	px := &Proxy{rnd: rnd, links: make([][]linkState, nodes+1), changed: make(chan struct{}), open: map[net.Conn]struct{}{}}
+	px.traffic = map[Link]traffic{}
 	for i := range px.links {
 		px.links[i] = make([]linkState, nodes+1)
 	}
@@ -93,6 +95,8 @@ func (px *Proxy) connect(downstream net.Conn, target int, dial func(source int) 
 		return
 	}
 	defer px.track(upstream)()
+	px.limitBuffer(downstream, Link{source, target})
+	px.limitBuffer(upstream, Link{target, source})
 	ctx, broken := context.WithCancel(px.ctx)
 	defer broken()
 	var both sync.WaitGroup
@@ -180,6 +184,7 @@ func (px *Proxy) forward(ctx context.Context, in, out net.Conn, source, target i
 		for buffer := make([]byte, chunkBytes); ; {
 			n, err := in.Read(buffer)
 			p := chunk{bytes: bytes.Clone(buffer[:n])}
+			time.Sleep(px.transmit(Link{source, target}, n))
 			px.mu.Lock()
 			p.due = time.Now().Add(px.links[source][target].delay)
 			px.mu.Unlock()
