@@ -36,7 +36,9 @@ type cluster struct {
 	proxy   *proxy.Proxy // between the nodes; nil: none
 	certs   string       // their folder; "": no TLS
 
-	initFlags []string // further flags of `kiloraft init`
+	nodeWrappers map[int][]string // by index; each runs its node inside wrapper
+	initFlags    []string         // further flags of `kiloraft init`
+	etcdFlags    []string         // further flags of etcd and of `kiloraft etcd`
 
 	spawning sync.Mutex // see processOf
 }
@@ -57,7 +59,7 @@ func newCluster() (*cluster, error) {
 func (c *cluster) start(n *node) error {
 	c.spawning.Lock()
 	defer c.spawning.Unlock()
-	n.Wrapper = c.wrapper
+	n.Wrapper = slices.Concat(c.wrapper, c.nodeWrappers[len(c.Nodes)])
 	return errors.Join(c.Add(n), n.Exec(n.binary, n.args...))
 }
 

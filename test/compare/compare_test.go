@@ -115,6 +115,7 @@ func TestFlags(t *testing.T) {
 		"-everyday nothing", "-everyday-after 3", "-everyday-after 3m,0s", "-everyday-window 0s", "-everyday-rest -1s",
 		"-standby nothing", "-standby-nodes 0", "-standby-duration 0s", "-standby-rate-duration 0s", "-standby-mib 0",
 		"-expiry-time 1s", "-faults nothing", "-fault-duration 1s", "-faults-at-once 0",
+		"-conditions nothing", "-conditions-nodes 0", "-conditions-time 1s",
 		"-sustained-time 1s", "-calls nothing", "-calls (", "-sustained-nodes 0", "-sustained-pods -1", "-retention 1s", "-round-trip 0s", "-disk-delay 1h"} {
 		if c, err := readFlags(strings.Fields(wrong)); err == nil {
 			t.Errorf("%s: %+v", wrong, c)

@@ -68,6 +68,10 @@
 // The part `faults`, not a default one, measures the seconds without service while a fault lasts. Each fault of faults.go gets a
 // new cluster of each store, whose nodes reach one another through package proxy. Package probe calls every node.
 //
+// The part `conditions`, not a default one, looks for regressions. It runs one load of Kubernetes against etcd, the
+// last release and the current build, under each condition of condition.go, such as slow syncs or capped links. It
+// marks each figure that is clearly worse than another store's (condition_figures.go). It has one round.
+//
 // These parts measure etcd beside a Kiloraft as `kiloraft init` creates it. The last four are not among the default
 // ones, and the last three have one round:
 //

@@ -50,6 +50,7 @@ type config struct {
 	idleShards      []int
 	groups          groupsConfig
 	faults          faultsConfig
+	conditions      conditionsConfig
 	deletes         deleteConfig
 	operations      operationsConfig
 	expiryTime      time.Duration
@@ -90,14 +91,14 @@ func (c *config) addCommonFlags(f *flags) {
 	f.numbers(&c.shards, "shards", "1,48", 1, 10_000, "compare etcd with a Kiloraft for each of these `NUMBERS` of shards")
 	f.choices(&c.stores, "stores", []string{"etcd", "kiloraft"},
 		"measure these `STORES` in the workloads, the parts guarded, groups and expiry, and those that compare etcd with one Kiloraft")
-	f.BoolFunc("last-release", "also measure the last release, built from the git history, "+
-		"where -binary applies and in the part faults (default true only for groups)", func(text string) error {
+	f.BoolFunc("last-release", "also measure the last release, built from the git history, where -binary applies "+
+		"and in the part faults (default true only for groups and conditions)", func(text string) error {
 		wanted, err := strconv.ParseBool(text)
 		c.release = &wanted
 		return err
 	})
 	f.Func("binary", "also measure the Kiloraft `NAME=PATH` in the workloads and the parts guarded, calls, "+
-		"everyday, groups, expiry, overload and large; may be repeated", c.addBinary)
+		"everyday, groups, expiry, overload, conditions and large; may be repeated", c.addBinary)
 	bounded(f, &c.memoryMiB, "memory-mib", 512, 64, 1<<20, "where etcd is compared with one Kiloraft, its --memory is `N` MiB; "+
 		"not in the parts calls, everyday, overload, sustained and standby")
 	bounded(f, &c.rounds, "rounds", 3, 1, 100, "measure each figure `N` times")

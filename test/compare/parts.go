@@ -180,6 +180,12 @@ var parts = []part{{
 	measure: (*config).measureFaults,
 	tables:  func(r *report) []table { return []table{r.faultsTable()} },
 }, {
+	name:    "conditions",
+	flags:   (*config).addConditionsFlags,
+	takes:   (*config).conditionsTime,
+	measure: (*config).measureConditions,
+	tables:  func(r *report) []table { return []table{r.Conditions.table(), r.Conditions.unavailableTable()} },
+}, {
 	name: "delete",
 	flags: func(c *config, f *flags) {
 		d := &c.deletes

@@ -52,6 +52,7 @@ type report struct {
 	Operations     []operationsRow  `json:"operations"`
 	Growth         []growthResult   `json:"growth"`
 	Faults         []faultFigures   `json:"faults"`
+	Conditions     conditionsReport `json:"conditions"`
 	KubernetesRuns []kubernetesRun  `json:"kubernetes_runs"` // of the parts kubernetes and survive
 }
 
@@ -167,7 +168,7 @@ func (r *report) errors() (n uint64) {
 			n += result.Errors
 		}
 	}
-	return n
+	return n + r.Conditions.errors()
 }
 
 func (r *report) write(w io.Writer, asJSON bool) error {
@@ -181,6 +182,7 @@ func (r *report) write(w io.Writer, asJSON bool) error {
 		writeTable(b, rows)
 	}
 	r.writeSustainedNotes(b)
+	r.Conditions.writeNotes(b)
 	m := r.Machine
 	fmt.Fprintf(b, "etcd %s, %s; %d cores (%s), %s %s; an fsync of 4 KiB takes %.2f ms; %g s for each figure\n", r.Etcd, m.Kiloraft,
 		m.Cores, cmp.Or(m.Processor, "unknown"), m.OS, m.Kernel, m.FsyncMillis, r.Seconds)

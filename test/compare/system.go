@@ -70,7 +70,8 @@ func (c *config) startEtcd(ctx context.Context, cluster *cluster, timeout time.D
 	}
 	for i := range clients {
 		args := []string{"node", cluster.store(i), strconv.Itoa(i), clients[i], peers[i], strings.Join(advertised, ",")}
-		if err := cluster.start(&node{localcluster.Node{Address: clients[i]}, c.etcd, append(args, cluster.certs)}); err != nil {
+		args = append(append(args, cluster.certs), cluster.etcdFlags...)
+		if err := cluster.start(&node{localcluster.Node{Address: clients[i]}, c.etcd, args}); err != nil {
 			return err
 		}
 	}

@@ -12,8 +12,8 @@ func main() {
 	switch args := os.Args[1:]; {
 	case len(args) == 1 && args[0] == "load":
 		os.Exit(load.Main(openClient))
-	case len(args) == 7 && args[0] == "node":
-		err = runNode(args[1], args[2], args[3], args[4], args[5], args[6])
+	case len(args) >= 7 && args[0] == "node":
+		err = runNode(args[1], args[2], args[3], args[4], args[5], args[6], args[7:])
 	default:
 		err = fmt.Errorf("unknown arguments %q; the command compare runs this one", args)
 	}

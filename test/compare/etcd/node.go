@@ -1,6 +1,7 @@
 package main
 
 import (
+	"flag"
 	"fmt"
 	"net/url"
 	"os"
@@ -15,14 +16,20 @@ import (
 // runNode runs the node with a number, from 0, until a signal. It serves clients at the address
 // clients and other nodes at listen, and advertises the one of peers with its number. certs is a folder of
 // Kiloraft's certificates, or "". Everything else is etcd's default, but for the size at which it refuses writes,
-// and the limits of a transaction.
-func runNode(dir, number, clients, listen, peers, certs string) error {
+// the limits of a transaction, and the timing that flags set.
+func runNode(dir, number, clients, listen, peers, certs string, flags []string) error {
 	addresses := strings.Split(peers, ",")
 	own, err := strconv.Atoi(number)
 	if err != nil || own < 0 || own >= len(addresses) {
 		return fmt.Errorf("there is no node %q of %d", number, len(addresses))
 	}
 	c := embed.NewConfig()
+	set := flag.NewFlagSet("etcd", flag.ContinueOnError)
+	set.UintVar(&c.TickMs, "heartbeat-interval", c.TickMs, "in milliseconds")
+	set.UintVar(&c.ElectionMs, "election-timeout", c.ElectionMs, "in milliseconds")
+	if err := set.Parse(flags); err != nil {
+		return err
+	}
 	c.Name, c.Dir, c.LogLevel = nodeName(own), dir, "warn"
 	c.QuotaBackendBytes = 8 << 30
 	c.MaxTxnOps, c.MaxRequestBytes = 10_000, 7<<20
