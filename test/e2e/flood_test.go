@@ -1,0 +1,95 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+)
+
+// flood sends transactions over one connection, and counts how they end.
+type flood struct {
+	conn     *grpc.ClientConn
+	rejected atomic.Int64
+	served   atomic.Int64 // after the first rejection
+}
+
+// write repeats a transaction that costs the node far more than the test, until ctx ends.
+func (f *flood) write(ctx context.Context, writer int) {
+	txn := &etcdpb.TxnRequest{}
+	for i := range 64 {
+		put := &etcdpb.PutRequest{Key: fmt.Appendf(nil, "flood/%d/%d", i, writer), PrevKv: true}
+		txn.Success = append(txn.Success, &etcdpb.RequestOp{Request: &etcdpb.RequestOp_RequestPut{RequestPut: put}})
+	}
+	for ctx.Err() == nil {
+		call, cancel := context.WithTimeout(ctx, time.Second)
+		switch _, err := etcdpb.NewKVClient(f.conn).Txn(call, txn); {
+		case errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests):
+			f.rejected.Add(1)
+			<-call.Done() // otherwise rejected calls would use up the machine
+		case err == nil && f.rejected.Load() > 0:
+			f.served.Add(1)
+		}
+		cancel()
+	}
+}
+
+// TestFloodIsRejectedInPart adds writers until a node with one CPU is overloaded, however fast the machine is.
+func TestFloodIsRejectedInPart(t *testing.T) {
+	cputest.Long(t)
+	c := newCluster(t)
+	node := c.addNode("--insecure")
+	node.Wrapper = []string{"env", "GOMAXPROCS=1"}
+	node.start()
+	c.mustRun(nil, "init", "--timeout", "30s")
+	c.waitHealthy()
+
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	f, key := &flood{conn: node.plainConnection()}, []byte("watched")
+	create := &etcdpb.WatchRequest_CreateRequest{CreateRequest: &etcdpb.WatchCreateRequest{Key: key}}
+	watch := beginCall(ctx, t, f.conn, etcdpb.Watch_Watch_FullMethodName, &etcdpb.WatchRequest{RequestUnion: create})
+	var watched etcdpb.WatchResponse
+	if err := watch.RecvMsg(&watched); err != nil || !watched.Created {
+		t.Fatalf("the watch has not begun: %v, %v", &watched, err)
+	}
+
+	const enough, writersPerStep, writersMax = 100, 200, 20_000
+	flooding, stop := context.WithTimeout(ctx, time.Minute)
+	var calls sync.WaitGroup
+	writers, complete := 0, false
+	for ; !complete && flooding.Err() == nil; time.Sleep(100 * time.Millisecond) {
+		if f.rejected.Load() < enough && writers < writersMax {
+			for writer := writers; writer < writers+writersPerStep; writer++ {
+				calls.Go(func() { f.write(flooding, writer) })
+			}
+			writers += writersPerStep
+		}
+		complete = f.rejected.Load() >= enough && f.served.Load() >= enough
+	}
+	stop()
+	calls.Wait()
+	t.Logf("%d writers: %d rejected, %d served", writers, f.rejected.Load(), f.served.Load())
+	if !complete {
+		t.Errorf("want %d rejected, and as many served after the first rejection", enough)
+	}
+	if node.metric("kiloraft_overload_rejections_total") < enough {
+		t.Error("overload control has not caused the rejections")
+	}
+
+	c.mustRun(nil, "kv", "put", string(key), "v", "--timeout", "1m")
+	for len(watched.Events) == 0 {
+		if err := watch.RecvMsg(&watched); err != nil || watched.Canceled {
+			t.Fatalf("the watch has not survived the flood: %v, %v", &watched, err)
+		}
+	}
+}
