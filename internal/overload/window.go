@@ -37,7 +37,7 @@ type Window struct {
 
 	mu      sync.Mutex
 	limited bool
-	slowAt  time.Duration // when a request was last slow during congestion
+	slowAt  time.Duration // when a request was last slow during congestion, or throttled since
 	limit   float64       // 0 stands for the burst
 	running int           // cost
 	flows   int           // that run or wait
@@ -169,8 +169,12 @@ func (w *Window) adjustLocked(t Ticket, o Outcome) {
 	if o == (Outcome{}) || (!slow && !needsMore) || w.cfg.Monitor.Unlimited.Load() {
 		return
 	}
-	if slow && o.Throttled {
-		w.throttledUntil = w.cfg.Monitor.Now() + recentEvidence
+	if o.Throttled {
+		now := w.cfg.Monitor.Now()
+		w.throttledUntil = now + recentEvidence
+		if w.isCongestedLocked() { // the limit is about right, so it must not start doubling
+			w.slowAt = now
+		}
 	}
 	overloaded := slow && w.hasEvidenceLocked()
 	if overloaded && !o.MayHaveHung {

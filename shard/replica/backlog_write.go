@@ -96,7 +96,8 @@ func (l *flightLimit) end(b countedBatch, proposed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if proposed {
-		syncs := l.monitor.Syncs(2) // the one that is in progress, and the flight's own
+		// A flight waits for the sync in progress and for its own. Twice that lets the limit double with each flight.
+		syncs := l.monitor.Syncs(4)
 		if l.limitLocked() > l.limit || syncs < l.syncsAtMin {
 			l.syncsAtMin = syncs
 		}
@@ -148,8 +149,9 @@ func (a *revisionAllocator) fillBatchLocked() (abandoned []*write) {
 	})
 	for room := max(s.flightLimit.room()-costOfWrites(a.batch), batchCostMin); room > 0 && a.backlog.Len() > 0; {
 		w, left := a.backlog.Pop(now)
-		// Before there was a backlog, the write may have waited for an election, which is no congestion.
-		w.wait = s.noteWait(now-max(w.enteredAt[writeArrived], a.backlog.since), left)
+		// Before there was a backlog, the write may have waited for an election, which is no congestion. Nor is the
+		// wait for the syncs of one more flight.
+		w.wait = s.noteWait(now-max(w.enteredAt[writeArrived], a.backlog.since)-s.cfg.Overload.Syncs(2), left)
 		if left {
 			abandoned = append(abandoned, w)
 			continue

@@ -18,11 +18,11 @@ func TestFlightLimitOnSlowDisks(t *testing.T) {
 		keysPerSecond int
 		least, most   int
 	}{
-		{"a fast disk", time.Millisecond, 1_000_000, 90_000, 100_000},
-		{"syncs become slow", 250 * time.Millisecond, 1_000_000, 40_000, 100_000},
-		{"and slower", 600 * time.Millisecond, 1_000_000, 20_000, 100_000},
-		{"and fast again", time.Millisecond, 1_000_000, 90_000, 100_000},
-		{"a flood makes syncs slow", 0, 50_000, flightCostMin, 5_000},
+		{"a fast disk", time.Millisecond, 1_000_000, 90_000, 110_000},
+		{"syncs become slow", 250 * time.Millisecond, 1_000_000, 100_000, 250_000},
+		{"and slower", 600 * time.Millisecond, 1_000_000, 100_000, 250_000},
+		{"and fast again", time.Millisecond, 1_000_000, 90_000, 110_000},
+		{"a flood makes syncs slow", 0, 50_000, flightCostMin, 10_000},
 		{"even those of the smallest flights", 0, 10_000, flightCostMin, 2 * flightCostMin},
 	} {
 		for range 20 {
@@ -48,6 +48,19 @@ func TestWritesThatWaitForSyncsAreNoCongestion(t *testing.T) {
 		g.apply(t)
 	}
 	if h.store.cfg.Overload.WasCongested(time.Hour) {
+		t.Error("congestion")
+	}
+}
+
+func TestWaitForOneMoreSlowFlightIsNoCongestion(t *testing.T) {
+	h, _, g := newTestShard(t)
+	h.store.cfg.Overload.SetSyncTime(250 * time.Millisecond)
+	floodWithWrites(t, h.stream(1), 30)
+	for range 3 {
+		h.env.Advance(600 * time.Millisecond)
+		g.apply(t)
+	}
+	if h.checkNoFlights(); h.store.cfg.Overload.WasCongested(time.Hour) {
 		t.Error("congestion")
 	}
 }

@@ -59,6 +59,9 @@ func (s requestShape) describeProtobuf(encoded []byte) admission.Request {
 	case transaction:
 		keys = d.addTxn(encoded, 0)
 		d.Patient = false
+		if !d.ReadOnly { // its ranges may be in a branch that is never taken, so it must not be taken for a list
+			d.Ranges = -d.Ranges
+		}
 	}
 	d.Cost = overload.Cost(keys, len(encoded))
 	return d.Request
@@ -95,11 +98,15 @@ type description struct {
 func (d *description) fields(message []byte) iter.Seq2[protowire.Number, []byte] {
 	return func(yield func(protowire.Number, []byte) bool) {
 		for rest := message; len(rest) > 0; d.fieldsSeen++ {
-			number, wireType, size := protowire.ConsumeField(rest)
+			number, wireType, tagBytes := protowire.ConsumeTag(rest)
+			if wireType == protowire.StartGroupType { // proto3 has none, and each level would scan those below it
+				d.ReadOnly = false // the decoder skips a group in a small request, and reads on
+				return
+			}
+			_, _, size := protowire.ConsumeField(rest)
 			if size < 0 || d.fieldsSeen >= requestFieldsMax {
 				return
 			}
-			_, _, tagBytes := protowire.ConsumeTag(rest)
 			value := rest[tagBytes:size]
 			if wireType == protowire.BytesType {
 				value, _ = protowire.ConsumeBytes(value)

@@ -74,6 +74,11 @@ func TestCostOfRequests(t *testing.T) {
 	if got := keyList.describeProtobuf([]byte{0x12, 0x7f}); got.Cost != 1 {
 		t.Errorf("a malformed request: %+v", got)
 	}
+	list, _ := proto.Marshal(txnOf(listOp))
+	inGroups := slices.Concat([]byte{0x13, 0x23}, list, []byte{0x24, 0x14}) // as success and request_txn
+	if got := transaction.describeProtobuf(inGroups); got.Cost != 1 || got.ReadOnly {
+		t.Errorf("nested groups: %+v", got)
+	}
 }
 
 func TestRangesTellListsApart(t *testing.T) {
@@ -86,6 +91,9 @@ func TestRangesTellListsApart(t *testing.T) {
 	}
 	if hash("a", "z", 500, 0) != hash("m", "z", 500, 7) {
 		t.Error("the pages of one list differ")
+	}
+	if describeKV("Txn", txnOf(listOp)).Ranges == describeKV("Txn", txnOf(listOp, putOp)).Ranges {
+		t.Error("a write is taken for the list that it contains")
 	}
 	others := []uint64{0, hash("a", "z", 0, 0), hash("y", "z", 0, 0), hash("a", "b", 0, 0), hash("a", "z", 1, 0)}
 	if slices.Sort(others); len(slices.Compact(others)) != 5 || hash("a", "", 0, 0) != 0 {

@@ -25,8 +25,10 @@ type Budget struct {
 	slot     answerSlot
 	sends    sendQueue
 
-	windows     [pacerIDs]callWindow
-	pacedRanges *lru.Cache[uint64, PacerID] // by Request.Ranges
+	windows [pacerIDs]callWindow
+	// What recent calls have needed, by Request.Ranges. The two are apart, so that a flood evicts only its own kind.
+	pacedRanges *lru.Cache[uint64, PacerID]
+	smallRanges *lru.Cache[uint64, struct{}]
 
 	mu          sync.Mutex // also of all connections and reservations
 	bytes       int

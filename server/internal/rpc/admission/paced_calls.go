@@ -9,8 +9,8 @@ package admission
 //
 //   - Its ranges needed the pacer the last time that they were read. Clients repeat their lists, so this tells a list
 //     from a small range even if both arrive on one connection.
-//   - Its connection keeps sending lists that the node has not seen before, and it either sends several at once or the
-//     node is congested.
+//   - Its ranges are new to the node, and its connection keeps sending new ranges that need the pacer. In addition,
+//     the connection has other lists in progress, or the node is congested.
 
 import (
 	"context"
@@ -35,8 +35,8 @@ const (
 var windowNames = [pacerIDs]string{"calls", "large_pages", "limited_pages", "large_counts"}
 
 const (
-	// pacedRangesMax is the number of different lists that a node remembers.
-	pacedRangesMax = 1024
+	// knownRangesMax is the number of different lists that a node remembers, and likewise of small ranges.
+	knownRangesMax = 1024
 	// newListsMax is the number of known lists after which a connection's new ones are forgotten.
 	newListsMax = 8
 	// congestionMemory is how long the congestion that first pages have caused counts.
@@ -67,7 +67,7 @@ func (c *Connection) expectedPacer(r Request) PacerID {
 	if pacer, ok := c.budget.pacedRanges.Get(r.Ranges); ok {
 		return pacer
 	}
-	if c.newLists.count.Load() == 0 || !r.ReadOnly {
+	if c.newLists.count.Load() == 0 || !r.ReadOnly || r.Patient || c.budget.smallRanges.Contains(r.Ranges) {
 		return NoPacer
 	}
 	pacer := PacerID(c.newLists.pacer.Load())
@@ -88,6 +88,7 @@ func (p *Place) MoveToPacer(ctx context.Context, pacer PacerID, mayWait bool) (w
 	if p.request.Ranges != 0 {
 		c.newLists.add(pacer, c.budget.pacedRanges.Contains(p.request.Ranges))
 		c.budget.pacedRanges.Add(p.request.Ranges, pacer)
+		c.budget.smallRanges.Remove(p.request.Ranges)
 	}
 	w := &c.budget.windows[pacer]
 	if p.window == w {
@@ -110,6 +111,7 @@ func (p *Place) noteUnpaced() {
 		return
 	}
 	c.newLists.count.Store(0)
+	c.budget.smallRanges.Add(p.request.Ranges, struct{}{})
 	if p.window != &c.budget.windows[NoPacer] {
 		c.budget.pacedRanges.Remove(p.request.Ranges)
 	}

@@ -29,9 +29,12 @@ func (l *modelLists) serve(ctx context.Context, p *Place) error {
 		began := time.Now()
 		release, err := p.connection.ReserveScanSlot(ctx, l.pacer)
 		if err == nil {
-			l.slot <- struct{}{}
-			time.Sleep(10 * time.Millisecond)
-			<-l.slot
+			select {
+			case l.slot <- struct{}{}:
+				time.Sleep(10 * time.Millisecond)
+				<-l.slot
+			case <-ctx.Done():
+			}
 			release()
 		}
 		p.WaitedForPacer(time.Since(began))
@@ -92,6 +95,18 @@ func TestPacedListsDelayNoOtherCalls(t *testing.T) {
 	}
 }
 
+func TestWindowOfAPacerIsSteady(t *testing.T) {
+	inModel(t, func(n *modelNode) {
+		l, agents, ranges := newModelLists(LargePages), n.connect(150), func(int) uint64 { return 1 }
+		l.flood(n, agents, 10*time.Second, ranges)
+		counts := l.flood(n, agents, time.Minute, ranges)
+		n.calls.Wait()
+		if counts.ok.Load() < 22*60 || counts.failed.Load() > 100 {
+			n.t.Error(counts)
+		}
+	})
+}
+
 func TestRejectedListsReadNoFirstPage(t *testing.T) {
 	for name, c := range map[string]struct {
 		connections int
@@ -120,6 +135,27 @@ func TestRejectedListsReadNoFirstPage(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSmallRangesBesideNewListsOfTheirConnection(t *testing.T) {
+	inModel(t, func(n *modelNode) {
+		c, counts := n.connect(1), new(tally)
+		known := Request{Cost: overload.RangeKeys, Ranges: 1, ReadOnly: true}
+		n.send(c[0], known, time.Second, smallRange, counts)
+		n.calls.Go(func() {
+			newModelLists(LargePages).flood(n, c, 20*time.Second, func(i int) uint64 { return uint64(i + 100) })
+		})
+		for i := range uint64(4) {
+			time.Sleep(3 * time.Second)
+			n.send(c[0], known, time.Second, smallRange, counts)
+			time.Sleep(time.Second)
+			search := Request{Cost: overload.RangeKeys, Ranges: i + 2, ReadOnly: true, Patient: true}
+			n.send(c[0], search, time.Second, smallRange, counts)
+		}
+		if counts.ok.Load() != 9 || counts.delayed.Load() > 0 {
+			n.t.Error(counts)
+		}
+	})
 }
 
 func TestCallsBesideAFloodOfLists(t *testing.T) {

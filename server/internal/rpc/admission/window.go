@@ -17,6 +17,8 @@ import (
 const (
 	// lightWaiters of a flow may wait even while the waiting calls of others have used up their memory.
 	lightWaiters = 4
+	// lightCost is above the cost of such a call. It may have one range, as the transaction of clientv3's Mutex does.
+	lightCost = 2 * overload.RangeKeys
 	// quickCall is a time that is not slow, whatever the deadline.
 	quickCall = 30 * time.Millisecond
 	// After calls have hung without congestion, as in a failover, the node has catchUpTime to work off their backlog.
@@ -54,7 +56,8 @@ func (b *Budget) WithWindow(monitor *overload.Monitor, roundTrip *retry.RoundTri
 		w.Window = overload.NewWindow(overload.WindowConfig{Monitor: monitor, After: after})
 		w.monitor, w.roundTrip, w.runQueue.measure = monitor, roundTrip, measureRunQueue
 	}
-	b.pacedRanges, _ = lru.New[uint64, PacerID](pacedRangesMax) // fails only for a size below 1
+	b.pacedRanges, _ = lru.New[uint64, PacerID](knownRangesMax) // fails only for a size below 1
+	b.smallRanges, _ = lru.New[uint64, struct{}](knownRangesMax)
 	return b
 }
 
@@ -112,8 +115,7 @@ func (p *Place) enterWindow(ctx context.Context, c *Connection, pacer PacerID) (
 	admitted, ahead := w.Enter(p.ticket)
 	if !admitted {
 		err = ErrOverloaded
-		isLight := ahead < lightWaiters && (r.Cost < overload.RangeKeys || r.Patient)
-		if isLight || c.hasRoomToWait() {
+		if c.hasRoomToWait() || (ahead < lightWaiters && r.Cost < lightCost) {
 			p.ticket.Waited = true
 			err = w.await(ctx, p.ticket, r.Patient)
 		}
@@ -167,7 +169,7 @@ func (p *Place) leaveWindow(ctx context.Context, err error) {
 	}
 	p.window = nil
 	// A write waits for the flight before its own, and each of them for up to two syncs. A read may wait for both.
-	fixed := w.roundTrip.Times(4) + w.monitor.Syncs(3)
+	fixed := w.roundTrip.Times(4) + w.monitor.Syncs(4)
 	o := overload.Outcome{Took: w.monitor.Now() - p.beganAt, Target: w.target.get() + fixed}
 	if o.Took < quickCall {
 		w.Leave(p.ticket, o)

@@ -271,7 +271,7 @@ func TestWaitingCallsLeaveMemoryToOthers(t *testing.T) {
 		var large, small tally
 		n.call(c[0], largeCost, time.Minute, n.serve, &large)
 		for range lightWaiters {
-			n.calls.Go(func() { n.call(c[0], overload.RangeKeys-1, time.Minute, n.serve, &small) })
+			n.calls.Go(func() { n.call(c[0], lightCost-1, time.Minute, n.serve, &small) })
 		}
 		n.calls.Wait()
 		if large.rejected.Load() != 1 || large.delayed.Load() != 0 || small.ok.Load() != lightWaiters {
