@@ -118,7 +118,8 @@ func TestLagsAskForTheShardsOfRemovedReplicas(t *testing.T) {
 
 func TestStallWaitOutlastsALongElectionTimeout(t *testing.T) {
 	engine, _ := openTestStore(t)
-	for election, want := range map[time.Duration]time.Duration{0: 30 * time.Second, 20 * time.Second: 68 * time.Second} {
+	wants := map[time.Duration]time.Duration{0: 30 * time.Second, 20 * time.Second: 68 * time.Second}
+	for election, want := range wants {
 		env := routertest.NewEnv(1)
 		n := &Node{cfg: Config{Env: env, Raft: RaftConfig{ElectionTimeout: election}}, members: &Members{}}
 		n.started = env.Now()

@@ -67,23 +67,26 @@ func TestFloodIsRejectedInPart(t *testing.T) {
 	flooding, stop := context.WithTimeout(ctx, time.Minute)
 	var calls sync.WaitGroup
 	writers, complete := 0, false
+	var byWindow float64 // a full memory budget rejects calls too, with the same error
 	for ; !complete && flooding.Err() == nil; time.Sleep(100 * time.Millisecond) {
-		if f.rejected.Load() < enough && writers < writersMax {
+		if byWindow < enough && writers < writersMax {
 			for writer := writers; writer < writers+writersPerStep; writer++ {
 				calls.Go(func() { f.write(flooding, writer) })
 			}
 			writers += writersPerStep
 		}
-		complete = f.rejected.Load() >= enough && f.served.Load() >= enough
+		if f.rejected.Load() >= enough {
+			counted, _ := node.Metric("kiloraft_overload_rejections_total") // the next iteration asks again
+			byWindow = max(byWindow, counted)
+		}
+		complete = byWindow >= enough && f.rejected.Load() >= enough && f.served.Load() >= enough
 	}
 	stop()
 	calls.Wait()
-	t.Logf("%d writers: %d rejected, %d served", writers, f.rejected.Load(), f.served.Load())
+	t.Logf("%d writers: %d rejected, %v of them by overload control; %d served",
+		writers, f.rejected.Load(), byWindow, f.served.Load())
 	if !complete {
-		t.Errorf("want %d rejected, and as many served after the first rejection", enough)
-	}
-	if node.metric("kiloraft_overload_rejections_total") < enough {
-		t.Error("overload control has not caused the rejections")
+		t.Errorf("want %d rejected by overload control, and as many served after the first rejection", enough)
 	}
 
 	c.mustRun(nil, "kv", "put", string(key), "v", "--timeout", "1m")

@@ -22,7 +22,8 @@ func (r *unavailableRouter) Do(_ shard.Command, timeout time.Duration, done func
 }
 
 func TestCommandsOutlastALongElectionTimeout(t *testing.T) {
-	for election, want := range map[time.Duration]time.Duration{0: 10 * time.Second, 20 * time.Second: 48 * time.Second} {
+	wants := map[time.Duration]time.Duration{0: 10 * time.Second, 20 * time.Second: 48 * time.Second}
+	for election, want := range wants {
 		r := &unavailableRouter{}
 		s := &Service{cfg: Config{Router: r, ElectionTimeout: retry.ElectionTimeout(election)}}
 		if _, err := s.AdvanceRevision(t.Context(), &pb.AdvanceRevisionRequest{}); err == nil || r.timeout != want {
