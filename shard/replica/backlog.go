@@ -54,7 +54,9 @@ func (st *Stream) reportCongestion() {
 	if st == nil || st.peer.OnCongestion == nil || !st.store.gate.IsActive(clusterversion.V12) {
 		return
 	}
-	if st.store.cfg.Overload.Unlimited.Load() { // a client's window is one of the adaptive limits
+	// A client's window is one of the adaptive limits. It does not know the time of a sync, and would shrink to nothing
+	// if syncs alone made a write slow.
+	if m := st.store.cfg.Overload; m.Unlimited.Load() || (!st.trusted && m.Syncs(4) > overload.SlowRequest) {
 		return
 	}
 	interval := int64(st.store.slow.now() / congestionReportInterval)

@@ -65,6 +65,22 @@ func TestWaitForOneMoreSlowFlightIsNoCongestion(t *testing.T) {
 	}
 }
 
+func TestOnlyNodesAreToldOfCongestionOnSlowDisks(t *testing.T) {
+	for _, isNode := range []bool{false, true} {
+		h, _, _ := newTestShard(t)
+		h.store.gate.Raise(clusterversion.V12, clusterversion.V12)
+		h.store.cfg.Overload.SetSyncTime(250 * time.Millisecond)
+		st, _ := h.store.OpenStream(1, 1, isNode)
+		told := false
+		st.SetPeer(overload.Peer{OnCongestion: func() { told = true }})
+		h.env.Advance(time.Second)
+		h.store.noteCongestion(st)
+		if told != isNode {
+			t.Errorf("a node: %v; told: %v", isNode, told)
+		}
+	}
+}
+
 func TestWriteLimitsCanBeTurnedOff(t *testing.T) {
 	h, _, g := newTestShard(t)
 	h.store.gate.Raise(clusterversion.V12, clusterversion.V12)
