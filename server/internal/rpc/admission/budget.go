@@ -29,6 +29,7 @@ type Budget struct {
 	// What recent calls have needed, by Request.Ranges. The two are apart, so that a flood evicts only its own kind.
 	pacedRanges *lru.Cache[uint64, PacerID]
 	smallRanges *lru.Cache[uint64, struct{}]
+	novelty     novelty
 
 	mu          sync.Mutex // also of all connections and reservations
 	bytes       int
@@ -42,7 +43,7 @@ type Connection struct {
 	Lasting atomic.Int64 // its open streams with the rule Lasting, which count themselves
 
 	calls          [pacerIDs]overload.Caller
-	newLists       newLists
+	lastPacer      atomic.Uint32 // the PacerID that its last range needed
 	shedding       shedding
 	usefulScanTime atomic.Int64 // see addScanTime
 

@@ -9,8 +9,8 @@ package admission
 //
 //   - Its ranges needed the pacer the last time that they were read. Clients repeat their lists, so this tells a list
 //     from a small range even if both arrive on one connection.
-//   - Its ranges are new to the node, and its connection keeps sending new ranges that need the pacer. In addition,
-//     the connection has other lists in progress, or the node is congested.
+//   - Its ranges are new, as are those of many recent lists, and the last range of its connection needed the pacer. In
+//     addition, the connection has other lists in progress, or the node is congested.
 
 import (
 	"context"
@@ -37,27 +37,26 @@ var windowNames = [pacerIDs]string{"calls", "large_pages", "limited_pages", "lar
 const (
 	// knownRangesMax is the number of different lists that a node remembers, and likewise of small ranges.
 	knownRangesMax = 1024
-	// newListsMax is the number of known lists after which a connection's new ones are forgotten.
-	newListsMax = 8
+	// A new list outweighs newListWeight known ones. The novelty follows about noveltyMax lists.
+	newListWeight = 4
+	noveltyMax    = 64
 	// congestionMemory is how long the congestion that first pages have caused counts.
 	congestionMemory = 3 * time.Second
 )
 
-// newLists describes a connection's latest paced calls whose ranges the node did not know. It is an estimate, so a lost
+// novelty says whether many of a node's paced calls have ranges that it does not know. It is an estimate, so a lost
 // update does not matter.
-type newLists struct {
-	count atomic.Int32 // less the calls whose ranges were known; 0 after a range that needed no pacer
-	pacer atomic.Uint32
+type novelty struct{ score atomic.Int32 }
+
+func (n *novelty) add(known bool) {
+	if known {
+		n.score.Store(max(n.score.Load()-1, 0))
+	} else {
+		n.score.Store(min(n.score.Load()+newListWeight, noveltyMax))
+	}
 }
 
-func (l *newLists) add(pacer PacerID, known bool) {
-	if known {
-		l.count.Store(max(l.count.Load()-1, 0))
-		return
-	}
-	l.pacer.Store(uint32(pacer))
-	l.count.Store(min(l.count.Load()+1, newListsMax))
-}
+func (n *novelty) isHigh() bool { return n.score.Load() > noveltyMax/2 }
 
 // expectedPacer returns the pacer that a call of the connection is likely to need.
 func (c *Connection) expectedPacer(r Request) PacerID {
@@ -67,10 +66,11 @@ func (c *Connection) expectedPacer(r Request) PacerID {
 	if pacer, ok := c.budget.pacedRanges.Get(r.Ranges); ok {
 		return pacer
 	}
-	if c.newLists.count.Load() == 0 || !r.ReadOnly || r.Patient || c.budget.smallRanges.Contains(r.Ranges) {
+	pacer := PacerID(c.lastPacer.Load())
+	mayBeList := pacer != NoPacer && r.ReadOnly && !r.Patient
+	if !mayBeList || !c.budget.novelty.isHigh() || c.budget.smallRanges.Contains(r.Ranges) {
 		return NoPacer
 	}
-	pacer := PacerID(c.newLists.pacer.Load())
 	w := &c.budget.windows[pacer]
 	if w.IsUsedBy(&c.calls[pacer]) || w.monitor.WasCongested(congestionMemory) {
 		return pacer
@@ -86,7 +86,8 @@ func (p *Place) MoveToPacer(ctx context.Context, pacer PacerID, mayWait bool) (w
 		return 0, nil
 	}
 	if p.request.Ranges != 0 {
-		c.newLists.add(pacer, c.budget.pacedRanges.Contains(p.request.Ranges))
+		c.lastPacer.Store(uint32(pacer))
+		c.budget.novelty.add(c.budget.pacedRanges.Contains(p.request.Ranges))
 		c.budget.pacedRanges.Add(p.request.Ranges, pacer)
 		c.budget.smallRanges.Remove(p.request.Ranges)
 	}
@@ -110,7 +111,7 @@ func (p *Place) noteUnpaced() {
 	if p.request.Ranges == 0 {
 		return
 	}
-	c.newLists.count.Store(0)
+	c.lastPacer.Store(uint32(NoPacer))
 	c.budget.smallRanges.Add(p.request.Ranges, struct{}{})
 	if p.window != &c.budget.windows[NoPacer] {
 		c.budget.pacedRanges.Remove(p.request.Ranges)

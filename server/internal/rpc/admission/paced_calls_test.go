@@ -114,6 +114,7 @@ func TestRejectedListsReadNoFirstPage(t *testing.T) {
 		ranges      func(i int) uint64
 	}{
 		"one list":                     {2000, false, func(int) uint64 { return 1 }},
+		"more lists than are known":    {1, false, func(i int) uint64 { return uint64(1 + i%3/2*i) }},
 		"new lists of one client":      {1, false, func(i int) uint64 { return uint64(i + 1) }},
 		"new lists of several clients": {1000, true, func(i int) uint64 { return uint64(i + 1) }},
 	} {

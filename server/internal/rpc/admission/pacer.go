@@ -18,16 +18,14 @@ const (
 	// shard's leader and in the client, and because every node has slots of its own.
 	restFactor = 9
 	restMax    = 300 * time.Millisecond
-	// lateRestFactor replaces restFactor after a read whose call has used up a quarter of its time.
-	lateRestFactor = 1
 )
 
 // Pacer keeps bulk reads from taking the CPUs that writes need. Ten lists of everything would otherwise fill the run queues, and
 // each of a write's dozens of hand-offs would wait there.
 //
 // Only a few reads run at once. If many wait while the cluster is written, a slot also rests after each read. A single list is
-// never slowed down, and nothing rests in a cluster that is only read. The rest is short while calls are running
-// out of time, because they should not fail on a node with idle CPUs.
+// never slowed down, and nothing rests in a cluster that is only read. Nor does it rest after the read of a
+// call that has used up a quarter of its time, because lists should not fail on a node with idle CPUs.
 type Pacer struct {
 	slots   chan struct{} // has an element for each slot that is taken
 	waiting atomic.Int64
@@ -58,11 +56,9 @@ func (p *Pacer) Reserve(ctx context.Context, calledAt time.Time) (release func()
 		if !expiry.Stop() {
 			return
 		}
-		factor := time.Duration(restFactor)
-		if deadline, ok := ctx.Deadline(); ok && time.Since(calledAt) > deadline.Sub(calledAt)/4 {
-			factor = lateRestFactor
-		}
-		if rest := p.rest(factor * time.Since(began)); rest > 0 {
+		deadline, ok := ctx.Deadline()
+		late := ok && time.Since(calledAt) > deadline.Sub(calledAt)/4
+		if rest := p.rest(time.Since(began)); rest > 0 && !late {
 			expiry.Reset(rest)
 		} else {
 			<-p.slots
@@ -70,10 +66,10 @@ func (p *Pacer) Reserve(ctx context.Context, calledAt time.Time) (release func()
 	}, nil
 }
 
-// rest returns how long a slot stays unused after a read, which is at most the wanted time.
-func (p *Pacer) rest(wanted time.Duration) time.Duration {
+// rest returns how long a slot stays unused after a read.
+func (p *Pacer) rest(took time.Duration) time.Duration {
 	if newest := uint64(p.newest()); p.seen.Swap(newest) == newest || p.waiting.Load() < int64(2*cap(p.slots)) {
 		return 0
 	}
-	return min(wanted, restMax)
+	return min(restFactor*took, restMax)
 }
