@@ -21,6 +21,8 @@ type Monitor struct {
 	Now func() time.Duration
 	// WorkersBusy returns how long each raft worker has run so far. It may be nil.
 	WorkersBusy func() []time.Duration
+	// CPUScarcity returns 0 while most of the machine's CPU is idle, and up to 1 as it runs out. It may be nil.
+	CPUScarcity func() float64
 	// Rejected counts the calls that could not begin in time, and Dropped the requests whose callers had left.
 	Rejected, Dropped atomic.Uint64
 	// Unlimited turns the node's adaptive limits off. Requests then wait only for memory.

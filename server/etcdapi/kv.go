@@ -37,9 +37,9 @@ func newKVService(s *Server) *kvService {
 	return &kvService{Server: s, counts: newCountCache(), largeSpans: newLargeSpans(), turns: newTxnTurns(),
 		claims: txnClaims{byKey: make(map[string]*txnClaim)},
 		pacers: map[admission.PacerID]pacer{
-			admission.LargePages:   admission.NewPacer(s.cfg.KnownRevision),
-			admission.LimitedPages: admission.NewPacer(s.cfg.KnownRevision),
-			admission.LargeCounts:  admission.NewPacer(s.cfg.KnownRevision),
+			admission.LargePages:   admission.NewPacer(s.cfg.KnownRevision, s.cfg.Overload),
+			admission.LimitedPages: admission.NewPacer(s.cfg.KnownRevision, s.cfg.Overload),
+			admission.LargeCounts:  admission.NewPacer(s.cfg.KnownRevision, s.cfg.Overload),
 		}}
 }
 

@@ -62,12 +62,15 @@ func (p *movePacer) rest(bytes int, took time.Duration) time.Duration {
 		return 0
 	}
 	longest := time.Duration(bytes) * time.Second / time.Duration(max(p.rate/moveRateDivisor, moveRateMin))
-	rest := p.restAfter(took)
-	if cpu := p.processors(); cpu.Count > 0 {
-		scarcity := (restIdleMax - cpu.Idle/cpu.Count) / (restIdleMax - restIdleMin)
-		rest = max(rest, time.Duration(scarcity*float64(longest)))
+	return min(max(p.restAfter(took), time.Duration(cpuScarcity(p.processors())*float64(longest))), longest)
+}
+
+// cpuScarcity returns the fraction of its longest rest that paced work takes, from 0 on idle CPUs to 1 on busy ones.
+func cpuScarcity(cpu placement.Processors) float64 {
+	if cpu.Count == 0 {
+		return 0
 	}
-	return min(rest, longest)
+	return min(max((restIdleMax-cpu.Idle/cpu.Count)/(restIdleMax-restIdleMin), 0), 1)
 }
 
 // pacedTransport hands snapshot.rate to both of its users.

@@ -202,6 +202,7 @@ func New(cfg Config) (*Node, error) {
 	n.refusals = refusals.NewLog(cfg.Env.Now)
 	n.overload.Now = env.Stopwatch(cfg.Env)
 	n.overload.WorkersBusy = func() []time.Duration { return n.host.WorkersBusy() }
+	n.overload.CPUScarcity = func() float64 { return cpuScarcity(n.processors.current()) }
 	n.diskQueue, n.handOverQueue = cfg.Env.NewQueue("disk"), cfg.Env.NewQueue("hand-over")
 	self := storage.NodeAddress{Address: cfg.Advertise, Incarnation: cfg.Identity.Incarnation}
 	if _, err := n.addresses.Learn(map[shard.NodeID]storage.NodeAddress{cfg.Identity.Node: self}); err != nil {

@@ -96,3 +96,18 @@ func TestFloodIsRejectedInPart(t *testing.T) {
 		}
 	}
 }
+
+func TestOverloadControlIsSwitchedWithoutARestart(t *testing.T) {
+	cputest.Long(t)
+	c := newCluster(t)
+	node := c.addNode("--insecure")
+	node.start()
+	c.mustRun(nil, "init", "--timeout", "30s")
+	c.waitHealthy()
+	for _, on := range []bool{false, true} {
+		c.mustRun(nil, "settings", "set", "overload.control", fmt.Sprint(on))
+		c.waitFor(time.Minute, fmt.Sprint("overload control is ", on), func() bool {
+			return (node.metric(`kiloraft_overload_limit{requests="writes"}`) > 0) == on
+		})
+	}
+}

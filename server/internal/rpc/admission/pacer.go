@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -24,21 +25,24 @@ const (
 // each of a write's dozens of hand-offs would wait there.
 //
 // Only a few reads run at once. If many wait while the cluster is written, a slot also rests after each read. A single list is
-// never slowed down, and nothing rests in a cluster that is only read. Nor does it rest after the read of a
-// call that has used up a quarter of its time, because lists should not fail on a node with idle CPUs.
+// never slowed down, and nothing rests in a cluster that is only read. After the read of a call that has used
+// up a quarter of its time, a slot rests only as far as CPU is scarce, because lists should not fail on an idle node.
 type Pacer struct {
 	slots   chan struct{} // has an element for each slot that is taken
 	waiting atomic.Int64
 	newest  func() shard.Revision
 	seen    atomic.Uint64 // what newest returned after the last read
+	monitor *overload.Monitor
 }
 
-// NewPacer returns a Pacer that learns of writes from newest, the newest revision that the node knows. newest may be nil.
-func NewPacer(newest func() shard.Revision) *Pacer {
+// NewPacer returns a Pacer that learns of writes from newest, the newest revision that the node knows. Both
+// arguments may be nil.
+func NewPacer(newest func() shard.Revision, monitor *overload.Monitor) *Pacer {
 	if newest == nil {
 		newest = func() shard.Revision { return 0 }
 	}
-	return &Pacer{slots: make(chan struct{}, max(runtime.GOMAXPROCS(0)/cpusPerPacerSlot, 1)), newest: newest}
+	slots := make(chan struct{}, max(runtime.GOMAXPROCS(0)/cpusPerPacerSlot, 1))
+	return &Pacer{slots: slots, newest: newest, monitor: monitor}
 }
 
 // Reserve waits for a slot. The caller calls release after its read. calledAt is when the call of ctx began.
@@ -56,9 +60,13 @@ func (p *Pacer) Reserve(ctx context.Context, calledAt time.Time) (release func()
 		if !expiry.Stop() {
 			return
 		}
+		rest := p.rest(time.Since(began))
 		deadline, ok := ctx.Deadline()
 		late := ok && time.Since(calledAt) > deadline.Sub(calledAt)/4
-		if rest := p.rest(time.Since(began)); rest > 0 && !late {
+		if late && p.monitor != nil && p.monitor.CPUScarcity != nil {
+			rest = time.Duration(float64(rest) * p.monitor.CPUScarcity())
+		}
+		if rest > 0 {
 			expiry.Reset(rest)
 		} else {
 			<-p.slots

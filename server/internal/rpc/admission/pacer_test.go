@@ -9,11 +9,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 func pacerWithOneSlot(newest func() shard.Revision) *Pacer {
-	p := NewPacer(newest)
+	p := NewPacer(newest, nil)
 	p.slots = make(chan struct{}, 1)
 	return p
 }
@@ -76,36 +77,42 @@ func TestPacerPassesAReadThatHangs(t *testing.T) {
 	})
 }
 
-// With the full rest, each list would take 7.5 s.
-func TestPacerDoesNotRestWhileListsRunOutOfTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var revision, failed atomic.Uint64
-		p := pacerWithOneSlot(func() shard.Revision { return shard.Revision(revision.Add(1)) })
-		list := func() {
-			calledAt := time.Now()
-			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-			defer cancel()
-			for range 5 {
-				done, err := p.Reserve(ctx, calledAt)
-				if err != nil {
-					failed.Add(1)
-					return
-				}
-				time.Sleep(time.Millisecond)
-				done()
+// With the full rest, each list takes 7.5 s.
+func TestPacerRestsForLateListsOnlyIfCPUIsScarce(t *testing.T) {
+	for _, scarcity := range []float64{0, 1} {
+		synctest.Test(t, func(t *testing.T) {
+			var revision, failed atomic.Uint64
+			p := pacerWithOneSlot(func() shard.Revision { return shard.Revision(revision.Add(1)) })
+			p.monitor = &overload.Monitor{CPUScarcity: func() float64 { return scarcity }}
+			var agents sync.WaitGroup
+			for range 150 {
+				agents.Go(func() {
+					for range 5 {
+						if err := listFivePages(t.Context(), p); err != nil {
+							failed.Add(1)
+						}
+					}
+				})
 			}
+			agents.Wait()
+			if (failed.Load() > 0) != (scarcity > 0) {
+				t.Errorf("with a scarcity of %v, %d lists have timed out", scarcity, failed.Load())
+			}
+		})
+	}
+}
+
+func listFivePages(ctx context.Context, p *Pacer) error {
+	calledAt := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	for range 5 {
+		done, err := p.Reserve(ctx, calledAt)
+		if err != nil {
+			return err
 		}
-		var agents sync.WaitGroup
-		for range 150 {
-			agents.Go(func() {
-				for range 5 {
-					list()
-				}
-			})
-		}
-		agents.Wait()
-		if failed.Load() > 0 {
-			t.Errorf("%d lists have timed out", failed.Load())
-		}
-	})
+		time.Sleep(time.Millisecond)
+		done()
+	}
+	return nil
 }
