@@ -49,12 +49,14 @@ func TestALoneNodeAtAJoinedNodesAddressIsNotCaptured(t *testing.T) {
 		defer c.Close()
 		return c.Cluster().String()
 	}
-	c.StopNode(2)
-	c.StopNode(0) // a start reads the node records at once
-	c.StartNode(0)
+	own := clusterAt(0)
+	for i := range 3 {
+		c.StopNode(i)
+	}
+	c.StartNode(0) // without a quorum, it has only its own copy of the node records
 	c.Configs[2].Store, c.Configs[2].Join, c.Configs[2].InitAlone = t.TempDir(), nil, true
 	c.StartNode(2)
-	if clusterAt(2) == clusterAt(0) {
+	if clusterAt(2) == own {
 		t.Error("it has joined")
 	}
 }

@@ -127,9 +127,15 @@ func (m *Members) callFor(id shard.NodeID) MemberCall {
 // mayFoundAlone reports whether a node may have --init-alone. Otherwise a process with that flag at its address is
 // another one. A node that is newer than the records has just joined.
 func (m *Members) mayFoundAlone(id shard.NodeID) bool {
-	records := m.node.maintenance.nodeRecords.Load()
-	return records == nil ||
-		slices.ContainsFunc(*records, func(r router.NodeRecord) bool { return r.ID == id && !r.Joins })
+	if records := m.node.maintenance.nodeRecords.Load(); records != nil {
+		return slices.ContainsFunc(*records, func(r router.NodeRecord) bool { return r.ID == id && !r.Joins })
+	}
+	// The meta shard has not responded since the start, and may have no quorum. The node's own replica may know.
+	v := m.node.cfg.Engine.NewView()
+	defer v.Close()
+	value, _, _, _ := v.Get(router.NodeKey(id), shard.MaxRevision)
+	record, err := router.DecodeNodeRecord(value)
+	return err != nil || !record.Joins
 }
 
 // callees returns the silent nodes that self calls, in the order of all. They are dealt out to the nodes that answer,

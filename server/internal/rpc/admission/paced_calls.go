@@ -78,8 +78,8 @@ func (c *Connection) expectedPacer(r Request) PacerID {
 	return NoPacer
 }
 
-// MoveToPacer is called before each wait for a pacer, on any goroutine of the call. The first time, it moves the call to
-// the pacer's window. A call that may have had an effect moves at once. Any other may wait and fail as in Enter.
+// MoveToPacer is called before each wait for a pacer, on any goroutine of the call. The first time, it moves the call
+// to the pacer's window. A call that may have had an effect moves at once. Any other may wait and fail as in Enter.
 func (p *Place) MoveToPacer(ctx context.Context, pacer PacerID, mayWait bool) (waited time.Duration, err error) {
 	c := p.connection
 	if c == nil || !p.paced.CompareAndSwap(false, true) {

@@ -81,7 +81,8 @@ func TestPacedListsDelayNoOtherCalls(t *testing.T) {
 						time.Sleep(200 * time.Millisecond)
 					}
 				})
-				lists := newModelLists(pacer).flood(n, agents, 20*time.Second, func(i int) uint64 { return uint64(i%5 + 1) })
+				fiveLists := func(i int) uint64 { return uint64(i%5 + 1) }
+				lists := newModelLists(pacer).flood(n, agents, 20*time.Second, fiveLists)
 				congested := n.monitor.WasCongested(time.Hour)
 				n.calls.Wait()
 				if others.ok.Load() != 150 || others.delayed.Load() > 0 || congested {
