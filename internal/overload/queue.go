@@ -54,8 +54,12 @@ const queuedCostMin = 8
 // batchCostMax bounds the requests of a flow that run in a row.
 const batchCostMax = 8 * queuedCostMin
 
-// promotionFactor is the work that is served in the fair order, for each unit that is served out of it.
-const promotionFactor = 7
+const (
+	// promotionFactor is the work that is served in the fair order, for each unit that is served out of it.
+	promotionFactor = 7
+	// promotionsInARow lets a flow pass more than one large request while each of the others is served once.
+	promotionsInARow = 4
+)
 
 type entry[R Request] struct {
 	request R
@@ -74,8 +78,10 @@ type queuedFlow[R Request] struct {
 	batchLen, batchCost int
 	batchNumber         uint64
 
-	index    int // in Queue.order
-	unserved *list.Element
+	index      int // in Queue.order
+	unserved   *list.Element
+	promotions int
+	keepsPlace bool // in Queue.unserved, when its next request is served
 }
 
 // extendBatch adds the entries to the batch that fit into it. It begins a batch if there is none.
@@ -155,6 +161,8 @@ func (q *Queue[R]) promote() {
 		return
 	}
 	q.workSincePromotion = -f.batchCost
+	f.promotions++
+	f.keepsPlace = f.promotions%promotionsInARow != 0
 	f.share = first.share + float64(first.batchCost-f.batchCost-1)
 	heap.Fix(&q.order, f.index)
 }
@@ -186,9 +194,10 @@ func (q *Queue[R]) popFlow(work int) entry[R] {
 		delete(q.flows, f.flow)
 		return f.entries[0]
 	}
-	if work > 0 {
+	if work > 0 && !f.keepsPlace {
 		q.unserved.MoveToBack(f.unserved)
 	}
+	f.keepsPlace = false
 	f.share += float64(work)
 	q.share += float64(work) / float64(len(q.order))
 	e := shift(&f.entries)

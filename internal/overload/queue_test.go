@@ -203,6 +203,9 @@ func TestLargeRequestDoesNotWaitForEachOtherFlow(t *testing.T) {
 			}
 		}
 		share := float64(len(servedAt)*largeCost) / (20_000 * queuedCostMin)
+		if large > 1 && share < 0.5/promotionFactor { // one request for each round of the others would be a quarter
+			t.Errorf("a series of large requests has had %.2f of the work", share)
+		}
 		if len(servedAt) == 0 || servedAt[0] > 4000 || share > 1.0/promotionFactor {
 			t.Errorf("%d large requests were served after %v small ones", large, servedAt)
 		}
