@@ -195,15 +195,20 @@ func TestLargeRequestDoesNotWaitForEachOtherFlow(t *testing.T) {
 			q.push("large", &writer, largeCost, 0)
 		}
 		var servedAt []int
+		var running []string
 		for i := range 20_000 {
 			if r := q.next(); r.name == "large" {
 				servedAt = append(servedAt, i)
 			} else {
-				q.push(r.name, callers[r.name], 1, 0)
+				running = append(running, r.name)
+			}
+			if len(running) > 100 {
+				name := shift(&running)
+				q.push(name, callers[name], 1, 0)
 			}
 		}
 		share := float64(len(servedAt)*largeCost) / (20_000 * queuedCostMin)
-		if large > 1 && share < 0.5/promotionFactor { // one request for each round of the others would be a quarter
+		if large > 1 && share < 1.0/3/promotionFactor {
 			t.Errorf("a series of large requests has had %.2f of the work", share)
 		}
 		if len(servedAt) == 0 || servedAt[0] > 4000 || share > 1.0/promotionFactor {

@@ -37,7 +37,7 @@ type Window struct {
 
 	mu      sync.Mutex
 	limited bool
-	slowAt  time.Duration // when a request was last slow during congestion, or throttled since
+	slowAt  time.Duration // when a request was last slow during congestion
 	limit   float64       // 0 stands for the burst
 	running int           // cost
 	flows   int           // that run or wait
@@ -169,12 +169,8 @@ func (w *Window) adjustLocked(t Ticket, o Outcome) {
 	if o == (Outcome{}) || (!slow && !needsMore) || w.cfg.Monitor.Unlimited.Load() {
 		return
 	}
-	if o.Throttled {
-		now := w.cfg.Monitor.Now()
-		w.throttledUntil = now + recentEvidence
-		if w.isCongestedLocked() { // the limit is about right, so it must not start doubling
-			w.slowAt = now
-		}
+	if o.Throttled { // even if it was not slow, or the limit would grow as if the requests hung
+		w.throttledUntil = w.cfg.Monitor.Now() + recentEvidence
 	}
 	overloaded := slow && w.hasEvidenceLocked()
 	if overloaded && !o.MayHaveHung {
