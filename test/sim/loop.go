@@ -140,9 +140,7 @@ type Env struct {
 	loop        *Loop
 	name        string
 	id          uint64
-	createdAt   time.Duration
-	origin      time.Duration // clock reading at creation
-	ratePPM     int64         // of the clock, in millionths of simulated time
+	clock       clock
 	pausedUntil time.Duration
 	slowQueues  map[string]delayRange // of steps, by name of the queue
 	stepTime    time.Duration         // of each step of a queue; see CPU
@@ -155,7 +153,8 @@ type Env struct {
 // 1,000,000 is exact.
 func (l *Loop) NewEnv(name string, ratePPM int64) *Env {
 	l.envs++
-	return &Env{loop: l, name: name, id: l.envs, createdAt: l.now, origin: l.between(0, time.Hour), ratePPM: ratePPM}
+	c := clock{since: l.now, until: l.now, origin: l.between(0, time.Hour), ratePPM: ratePPM}
+	return &Env{loop: l, name: name, id: l.envs, clock: c}
 }
 
 // Close discards all pending steps and timers, and ignores later ones.
@@ -178,7 +177,7 @@ func (e *Env) slowBetween(name string, d delayRange) {
 }
 
 // Jump moves the clock forward by d. Pending timers do not fire earlier.
-func (e *Env) Jump(d time.Duration) { e.origin += d }
+func (e *Env) Jump(d time.Duration) { e.clock.origin += d }
 
 // after runs step after d, outside of any queue, unless the environment is closed by then.
 func (e *Env) after(d time.Duration, name string, step func()) {
@@ -189,27 +188,28 @@ func (e *Env) after(d time.Duration, name string, step func()) {
 }
 
 // Now implements env.Env.
-func (e *Env) Now() time.Duration {
-	return e.origin + (e.loop.now-e.createdAt)*time.Duration(e.ratePPM)/1_000_000
-}
+func (e *Env) Now() time.Duration { return e.clock.read(e.loop.now) }
 
 // Uint64 implements env.Env.
 func (e *Env) Uint64() uint64 { return e.loop.rand.Uint64() }
 
 // AfterFunc implements env.Env.
 func (e *Env) AfterFunc(d time.Duration, q env.Queue, step func()) env.Timer {
-	t := &timer{}
+	t := &timer{due: e.Now() + max(d, 0)}
 	if e.closed {
 		t.spent = true
 		return t
 	}
-	d = max(d, 0) * 1_000_000 / time.Duration(e.ratePPM)
-	e.loop.push(&event{at: e.loop.now + d, env: e, name: "timer", timer: t, run: func() { q.Submit(step) }})
+	at := e.clock.after(e.loop.now, d)
+	e.loop.push(&event{at: at, env: e, name: "timer", timer: t, run: func() { q.Submit(step) }})
 	return t
 }
 
 // timer is an env.Timer. spent is true once it has fired or was stopped.
-type timer struct{ spent bool }
+type timer struct {
+	spent bool
+	due   time.Duration // by the clock of its environment
+}
 
 func (t *timer) fire() bool { return t.Stop() }
 
