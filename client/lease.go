@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/leaserevision"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -204,7 +205,9 @@ func (c *Client) leasePages(ctx context.Context, kind shard.Kind, first LeaseID)
 
 func (c *Client) askLessor(ctx context.Context, kind shard.Kind, q *shard.LeaseRequest) (shard.LeaseResult, error) {
 	q.User = auth.UserOf(ctx)
-	return leaseResultOf(c.do(ctx, newCall(nil), &shard.Command{Kind: kind, Leases: q}, &router.Options{}))
+	res, err := c.do(ctx, newCall(nil), &shard.Command{Kind: kind, Leases: q}, &router.Options{})
+	leaserevision.Report(ctx, shard.Revision(res.Count))
+	return leaseResultOf(res, err)
 }
 
 func leaseResultOf(res shard.Result, err error) (shard.LeaseResult, error) {

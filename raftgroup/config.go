@@ -78,6 +78,10 @@ type Config struct {
 	// often (renewal.go). It must not block. Default: the cluster counts as idle.
 	RequestsSeen func() uint64
 
+	// NewestRevision returns a revision below all that are requested after the call. Roll calls name it, so that they
+	// also confirm later reads up to it. It must not block. Default: none is known.
+	NewestRevision func() shard.Revision
+
 	// OnUnreachable is called with each new result of Host.Unreachable. It must not block. Default: nobody is told.
 	OnUnreachable func(nodes []shard.NodeID)
 
@@ -179,6 +183,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.RequestsSeen == nil {
 		c.RequestsSeen = func() uint64 { return 0 }
+	}
+	if c.NewestRevision == nil {
+		c.NewestRevision = func() shard.Revision { return 0 }
 	}
 	if c.OnUnreachable == nil {
 		c.OnUnreachable = func([]shard.NodeID) {}

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
@@ -99,6 +100,21 @@ func TestFormatOfLeasesAndSuspicions(t *testing.T) {
 	}
 	if e, _, err := nextMessage(s.Bytes("a node is missed", appendMissed(nil, 300))); err != nil || e.missed != 300 {
 		t.Errorf("decoded %+v, %v", e, err)
+	}
+	s.Check()
+}
+
+func TestFormatOfRollCalls(t *testing.T) {
+	s := goldentest.NewSamples(t, "v13_roll_calls", *update)
+	for i, m := range []rollcall.Message{
+		{Kind: rollcall.KindCall, Incarnation: 3, Number: 300, Revision: 1 << 40, Epoch: 1<<32 + 5},
+		{Kind: rollcall.KindAnswer, Incarnation: 3, Number: 300, Revision: 1 << 40, Epoch: 2<<32 + 1},
+		{Kind: rollcall.KindVoucher, Revision: 1 << 40, Epoch: 2<<32 + 1},
+	} {
+		name := []string{"call", "answer", "voucher"}[i]
+		if e, _, err := nextMessage(s.Bytes(name, appendRollCall(nil, m))); err != nil || e.rollCall != m {
+			t.Errorf("decoded %+v, %v", e.rollCall, err)
+		}
 	}
 	s.Check()
 }

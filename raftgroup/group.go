@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -46,7 +47,7 @@ type Group struct {
 	lagsNotedAt   uint64 // the clock then
 	lagsNotedIn   uint64 // the term then
 	terms         leadershipTerms
-	scratch       []memberPromise // reused by hasLease
+	scratch       []rollcall.Promise // reused by hasLease
 	sleep         sleepState
 	steadiness    steadiness
 

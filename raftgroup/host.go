@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -56,6 +57,7 @@ type Host struct {
 	diskFullUntil                               atomic.Int64 // by env.Now
 	ticks                                       atomic.Uint64
 	support                                     nodeSupport
+	rollCalls                                   *rollcall.Caller
 	sleepers                                    sleepers
 	noticesInTick                               atomic.Int64 // of removals
 	longLogs                                    longLogs
@@ -83,6 +85,7 @@ func NewHost(cfg Config) (*Host, error) {
 	}
 	h.ingestQueue = h.env.NewPool("raft/ingest", 2)
 	h.tickQueue = h.env.NewQueue("raft/clock")
+	h.rollCalls = newRollCalls(h)
 	return h, nil
 }
 

@@ -5,14 +5,14 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // leadershipTerms is what a replica knows of its own time as a leader.
 //
-// A leader has a lease while no other replica can be elected. Then it may answer reads without asking
-// its followers (read.go). It has one if all of this holds on
-// its turn:
+// A leader has a lease while, by its node's clock, no other replica can be elected. A read relies on the lease only if
+// it may trust that clock (read.go). A leader has one if all of this holds on its turn:
 //
 //   - raft says that it leads, and it has applied an entry of its term;
 //   - a majority has promised in this term to vote for nobody else, itself included, and the nodes of
@@ -49,58 +49,43 @@ func (g *Group) isSupported() bool {
 	return len(g.scratch) > 0 && s.hasQuorumBy(s.supportedAt, g.scratch, s.latest())
 }
 
-// memberPromise is what a leader knows of a member's promise to vote for nobody else.
-type memberPromise struct {
-	role  role
-	node  shard.NodeID
-	epoch uint64 // 0: there is none in this term
-}
-
 // appendPromises appends the promises to this replica, one of each member, if it leads and may have a
 // lease.
-func (g *Group) appendPromises(promises []memberPromise) []memberPromise {
+func (g *Group) appendPromises(promises []rollcall.Promise) []rollcall.Promise {
 	term, leads := g.raft.leads()
 	if !leads || g.stopped != nil || g.applied.Term != term || g.terms.transferTerm == term {
 		return promises
 	}
 	for i := range g.replicas.all {
 		r := &g.replicas.all[i]
-		p := memberPromise{role: r.role, node: r.node}
+		outgoing := r.role == role(shard.Voter) || r.role == role(shard.Outgoing)
+		p := rollcall.Promise{Node: r.node, Incoming: r.role.staysVoter(), Outgoing: outgoing}
 		if r.promisedTerm == term {
-			p.epoch = r.promisedEpoch
+			p.Epoch = r.promisedEpoch
 		}
 		promises = append(promises, p)
 	}
 	return promises
 }
 
-func (s *nodeSupport) hasQuorumNow(promises []memberPromise) bool {
+func (s *nodeSupport) hasQuorumNow(promises []rollcall.Promise) bool {
 	return s.hasQuorum(promises, s.latest()) || s.hasQuorum(promises, s.h.env.Now())
 }
 
 // hasQuorum reports whether the promises of a majority are certainly in force.
-func (s *nodeSupport) hasQuorum(promises []memberPromise, now time.Duration) bool {
+func (s *nodeSupport) hasQuorum(promises []rollcall.Promise, now time.Duration) bool {
 	return s.hasQuorumBy(s.leasedAt, promises, now)
 }
 
 // epochAt returns the epoch in which a node has last supported this one, and whether it lasts at a time.
 type epochAt func(shard.NodeID, time.Duration) (epoch uint64, ok bool)
 
-// hasQuorumBy reports whether a majority has promised in epochs that last. A replica on this node needs no
-// promise to itself.
-func (s *nodeSupport) hasQuorumBy(lasts epochAt, promises []memberPromise, now time.Duration) bool {
-	var incoming, outgoing quorum
-	for _, p := range promises {
-		current, supported := lasts(p.node, now)
-		promised := p.node == s.h.cfg.Node || supported && p.epoch == current
-		if p.role.staysVoter() {
-			incoming.add(promised)
-		}
-		if p.role == role(shard.Voter) || p.role == role(shard.Outgoing) {
-			outgoing.add(promised)
-		}
-	}
-	return incoming.complete() && outgoing.complete()
+// hasQuorumBy reports whether a majority has promised in epochs that last.
+func (s *nodeSupport) hasQuorumBy(lasts epochAt, promises []rollcall.Promise, now time.Duration) bool {
+	return rollcall.HasQuorum(s.h.cfg.Node, promises, func(p rollcall.Promise) bool {
+		current, supported := lasts(p.Node, now)
+		return supported && p.Epoch == current
+	})
 }
 
 // quorum counts the voters of one half of a configuration.

@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -24,6 +25,7 @@ import (
 //	          flagMissed: a node that the sender misses, from cluster version 12 on (suspicion.go)
 //	          flagSupportAnswer: incarnation and time of the request, epoch, lease
 //	          flagSupportAnswer with flagDisturbed: the same, from cluster version 9 on (resign.go)
+//	          flagRollCall: a rollcall.Message, from cluster version 13 on: kind, incarnation, number, revision, epoch
 //	          flagRelease: shard, replica that does not lead any more, the last term in which it led
 //	shard, from replica, to replica   uvarints
 //	start key length and bytes, if flagged: of appends that probe, and of snapshots
@@ -49,6 +51,7 @@ const (
 	flagDisturbed      byte = 128
 	flagLeaseRequest   byte = flagSupportRequest | 128
 	flagMissed         byte = flagSupportRequest | flagSupportAnswer
+	flagRollCall       byte = flagSupportRequest | flagRelease
 
 	fieldReject   byte = 1
 	fieldContext  byte = 2
@@ -68,9 +71,10 @@ const (
 	// lengthBytesMax is the most that the length before a message takes.
 	lengthBytesMax = 5
 	// removalBytesMax is the most that a removal notice or inquiry takes, with its length.
-	removalBytesMax = lengthBytesMax + 1 + 3*10
-	releaseBytesMax = removalBytesMax
-	supportBytesMax = removalBytesMax
+	removalBytesMax  = lengthBytesMax + 1 + 3*10
+	releaseBytesMax  = removalBytesMax
+	supportBytesMax  = removalBytesMax
+	rollCallBytesMax = lengthBytesMax + 2 + 4*10
 )
 
 // envelope is a message with its addresses. It is one of raft's messages, a datagram, a removal
@@ -87,6 +91,7 @@ type envelope struct {
 	// released is not 0 if replica from does not lead any more: the last term in which it led.
 	released uint64
 	support  supportMessage
+	rollCall rollcall.Message
 	missed   shard.NodeID // not 0 if the sender misses that node
 	promised uint64       // the epoch of the sender's promise, or 0
 	msg      raftpb.Message
@@ -104,7 +109,7 @@ type supportMessage struct {
 
 func (e *envelope) isRaft() bool {
 	return e.datagram == nil && e.nextAllowed == 0 && !e.inquiry && e.released == 0 &&
-		e.support.incarnation == 0 && e.missed == 0
+		e.support.incarnation == 0 && e.missed == 0 && e.rollCall.Kind == 0
 }
 
 // mayTravel reports whether messages of a type are accepted from the network. Forwarded proposals
@@ -261,6 +266,11 @@ func appendMissed(b []byte, node shard.NodeID) []byte {
 	return appendNumbers(b, flagMissed, uint64(node))
 }
 
+// appendRollCall appends, with its length, a roll call or an answer.
+func appendRollCall(b []byte, m rollcall.Message) []byte {
+	return appendNumbers(b, flagRollCall, uint64(m.Kind), m.Incarnation, m.Number, uint64(m.Revision), m.Epoch)
+}
+
 func appendNumbers(b []byte, flag byte, values ...uint64) []byte {
 	b = binary.AppendUvarint(b, uint64(1+uvarintsBytes(values...)))
 	return codec.AppendUvarints(append(b, flag), values...)
@@ -353,6 +363,14 @@ func (r *messageReader) envelope(e *envelope) {
 		if e.shard == 0 || e.from == 0 || e.released == 0 {
 			r.Fail("release by replica %d of shard %d in term %d", e.from, e.shard, e.released)
 		}
+		return
+	case flagRollCall:
+		m := rollcall.Message{Kind: rollcall.Kind(r.Byte()), Incarnation: r.position(), Number: r.position(),
+			Revision: shard.Revision(r.Uvarint()), Epoch: r.position()}
+		if !m.IsValid() {
+			r.Fail("roll call %+v", m)
+		}
+		e.rollCall = m
 		return
 	case flagMissed:
 		if e.missed = shard.NodeID(r.Uvarint()); e.missed == 0 {

@@ -106,9 +106,9 @@ func (g *Group) OutageEndedAt() time.Duration {
 	now := s.h.env.Now()
 	var returned []time.Duration
 	for _, p := range g.status.current.Load().promises {
-		r := s.received[p.node]
+		r := s.received[p.Node]
 		switch {
-		case !p.role.staysVoter(): // it is no part of the quorum
+		case !p.Incoming: // it is no part of the quorum
 		case r.epoch != 0 && now > r.answeredAt+s.duration:
 			returned = append(returned, now)
 		default:

@@ -102,6 +102,8 @@ func (g *Group) promiseTo(m *raftpb.Message, node shard.NodeID, epoch uint64) {
 	}
 	g.standAt = 0
 	switch {
+	case g.promise.term == m.Term && epoch < g.promise.epoch:
+		// The message has waited on a replaced connection. The leader counts on the newer epoch, so the promise stays.
 	case epoch != 0:
 		g.promise = promise{term: m.Term, leader: shard.ReplicaID(m.From), node: node, epoch: epoch}
 	case g.promise.term < m.Term:

@@ -8,7 +8,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// ReadRequest is a read request that needs raft's ReadIndex. The group does not look into it.
+// ReadRequest is a read request that needs a confirmed leader.
 type ReadRequest any
 
 // Read submits a read. The group hands it to Machine.Confirmed when the applied state is at
@@ -34,10 +34,11 @@ func (g *Group) Confirm(r ReadRequest) error {
 
 // reads are a group's reads until it is confirmed that this replica leads.
 //
-// In the simple case this leader has a lease (lease.go). Then its commit index covers every write that
-// was acknowledged so far, and the reads wait only until that index is applied.
+// In the simple case a quorum has promised to vote for nobody else, and the node finds out that these promises are in
+// force (roll_call.go). Then the commit index covers every write that was acknowledged before the reads arrived, and
+// they wait only until that index is applied.
 //
-// Without a lease raft's ReadIndex asks the followers. A read may only use a ReadIndex that was requested
+// Otherwise raft's ReadIndex asks the followers, which wakes the group. A read may only use a ReadIndex that was requested
 // after the read arrived. So one ReadIndex is in flight at a time, and all reads that arrive meanwhile
 // share the next one.
 //
@@ -48,12 +49,14 @@ func (g *Group) Confirm(r ReadRequest) error {
 type reads struct {
 	g         *Group
 	waiting   []ReadRequest
+	called    []*readBatch // wait for a roll call, which needs no ticks
+	doubted   bool         // a roll call has failed, so the waiting reads need a ReadIndex
 	inFlight  *readBatch
 	confirmed []readBatch // wait until their index is applied
 	counter   uint64      // of contexts
 }
 
-// readBatch is the reads that share one ReadIndex.
+// readBatch is the reads that share one confirmation.
 type readBatch struct {
 	context     []byte
 	term        uint64
@@ -64,9 +67,9 @@ type readBatch struct {
 
 func (q *reads) accept(reads []ReadRequest) { q.waiting = append(q.waiting, reads...) }
 
-// requestIndex requests a ReadIndex for the waiting reads, unless another one is in flight.
+// requestIndex confirms the waiting reads by promises, or else requests a ReadIndex unless another one is in flight.
 func (q *reads) requestIndex() {
-	if q.inFlight == nil && len(q.waiting) == 0 && len(q.confirmed) == 0 {
+	if q.inFlight == nil && len(q.waiting)+len(q.called)+len(q.confirmed) == 0 {
 		return
 	}
 	g := q.g
@@ -78,11 +81,8 @@ func (q *reads) requestIndex() {
 	if q.inFlight != nil && q.inFlight.term != term {
 		q.retry() // raft dropped it when the term ended
 	}
-	if len(q.waiting) > 0 && g.hasLease() {
-		b := readBatch{term: term, index: g.raft.BasicStatus().Commit, reads: q.waiting}
-		q.confirmed = append(q.confirmed, b)
-		q.waiting = nil
-		return
+	if len(q.waiting) > 0 {
+		q.confirmByPromises(term)
 	}
 	// Until an entry of the term is applied the reads wait: the commit index that raft would
 	// return may be below entries that were acknowledged.
@@ -90,7 +90,7 @@ func (q *reads) requestIndex() {
 		return
 	}
 	b := &readBatch{context: q.newContext(), term: term, requestedAt: g.clock, reads: q.waiting}
-	q.waiting = nil
+	q.waiting, q.doubted = nil, false
 	q.inFlight = b
 	g.host.stats.readIndexes.Add(1)
 	g.wakeUp() // a ReadIndex that was lost is found by ticks
@@ -105,7 +105,7 @@ func (q *reads) newContext() []byte {
 	return binary.BigEndian.AppendUint64(b, q.counter)
 }
 
-// any reports whether reads are under way.
+// any reports whether reads are under way that need ticks or entries.
 func (q *reads) any() bool { return q.inFlight != nil || len(q.waiting)+len(q.confirmed) > 0 }
 
 // retry puts the reads in flight first among those that wait for a new context.
@@ -166,11 +166,15 @@ func (q *reads) abandon(err error) {
 	for _, b := range q.confirmed {
 		all = append(all, b.reads...)
 	}
+	for _, b := range q.called {
+		all = append(all, b.reads...)
+	}
 	if q.inFlight != nil {
 		all = append(all, q.inFlight.reads...)
 	}
 	all = append(all, q.waiting...)
 	q.confirmed, q.inFlight, q.waiting = nil, nil, nil
+	q.called, q.doubted = nil, false
 	if len(all) > 0 {
 		q.handBack(all, err)
 	}

@@ -39,6 +39,10 @@ func (h *Host) receiveOther(node shard.NodeID, e *envelope) {
 	if !h.loaded.Load() || h.closed.Load() {
 		return
 	}
+	if e.rollCall.Kind != 0 {
+		h.rollCalls.Receive(node, e.rollCall)
+		return
+	}
 	if e.support.incarnation != 0 {
 		if e.support.epoch == 0 {
 			h.support.requested(node, e.support)

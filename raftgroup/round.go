@@ -27,6 +27,7 @@ import (
 //
 //	groups := worker.takeGroups()
 //	for g in groups { g.turn() }        // step, take one Ready, send its messages
+//	send a roll call                    // one for the reads of all groups
 //	commit(appends); request sync       // entries, terms and votes of all groups
 //	commit(applies)                     // committed entries of all groups; followers wait for more
 //	                                    // of them (defer_apply.go)
@@ -72,6 +73,7 @@ func (r *round) run() {
 		g.turn(r)
 		g.stageApply(r)
 	}
+	r.worker.host.rollCalls.Flush()
 	if !r.commitAppends() || !r.applyAll() {
 		// The engine has reported its failure (storage.Config.Fatal). No group is released.
 		r.worker.stopped = true

@@ -26,7 +26,7 @@ import (
 //
 // What wakes a replica:
 //
-//	a proposal, an append, a vote          at once; a read under a lease does not
+//	a proposal, an append, a vote          at once; a read does not
 //	support for the leader's node ends     all replicas here that follow leaders there
 //	support of a node returns              all leaders here with a member there, which may lack entries
 //

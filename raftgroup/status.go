@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/tracker"
 
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -28,7 +29,7 @@ type Status struct {
 	Asleep                bool       // the replica has nothing to do, and gets no ticks
 	Err                   error      // why the replica has stopped; nil while it runs
 
-	promises []memberPromise // to this replica, if it leads
+	promises []rollcall.Promise // to this replica, if it leads
 }
 
 // Progress is what a leader knows of one member.
@@ -108,12 +109,12 @@ func (g *Group) publishStatus() {
 }
 
 // promisesToPublish returns the promises to this leader, or nil. Nearly always they are the published ones.
-func (g *Group) promisesToPublish(published []memberPromise) []memberPromise {
+func (g *Group) promisesToPublish(published []rollcall.Promise) []rollcall.Promise {
 	g.scratch = g.appendPromises(g.scratch[:0])
 	if slices.Equal(g.scratch, published) {
 		return published
 	}
-	return append([]memberPromise(nil), g.scratch...)
+	return append([]rollcall.Promise(nil), g.scratch...)
 }
 
 func (g *Group) progress() []Progress {

@@ -20,14 +20,14 @@ import (
 //	node B: "until further notice, in epoch 7"
 //
 // A replica on B that follows a leader on A promises to vote for nobody else while epoch 7 lasts
-// (promise.go). A leader on A with such promises of a majority has a lease (lease.go). It may answer
-// reads alone, and may let its group sleep (sleep.go).
+// (promise.go). A leader on A with such promises of a majority may let its group sleep (sleep.go). Before it answers a
+// read, A asks whether the epochs still last (package rollcall), or relies on its lease (lease.go).
 //
 // The epoch certainly lasts for the time that A has named, which is the lease (renewal.go). Only that counts
-// for reads. Normally it lasts for the whole duration of 2 s, or for a longer election timeout (patience.go).
+// for reads that trust the clock. Normally it lasts for the whole duration of 2 s, or for a longer election timeout (patience.go).
 // It ends between the two if B finds that A is gone (suspicion.go).
 //
-// What could break, and the rule that prevents it:
+// What could break, and the rule that prevents it. Only leases need the rules that mention time:
 //
 //   - The answer comes late, and A counts on support that has ended. A counts from when it sent the
 //     question, and only supportMargin of the lease: clocks may run 8 % fast or slow. They go on while
@@ -157,6 +157,7 @@ func (s *nodeSupport) ask() {
 		}
 	}
 	s.review()
+	h.rollCalls.Tick()
 	h.sleepers.inquire()
 	if s.endsSoon() {
 		h.sleepers.resumeTicks()

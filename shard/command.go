@@ -182,6 +182,9 @@ type Command struct {
 	Stale bool
 	// AtNewest lets the leader of a get without a Revision ask for the cluster's newest one, and read at it.
 	AtNewest bool
+	// Poll marks a node's periodic read of the meta shard, or of the newest revision, which the node will soon repeat.
+	// The leader's lease confirms it, so its result may be outdated. It is sent from cluster version 13 on.
+	Poll     bool
 	Revision Revision // 0: the latest state
 
 	// For KindCompareDigest: the log index of the KindComputeDigest, and the applied index of
@@ -223,7 +226,12 @@ const (
 	flagMergeable = 1 << 7 // of KindSplit
 	flagAtNewest  = 1 << 3 // of KindGet
 	flagStale     = 1 << 4 // of KindGet and KindScan
+	flagPoll      = 1 << 6 // of the kinds that mayPoll
 )
+
+func (k Kind) mayPoll() bool {
+	return k == KindGet || k == KindGetChanged || k == KindScan || k == KindAllocate
+}
 
 // MarkRetry sets the retry mark of an encoded command.
 func MarkRetry(command []byte) { command[1] |= flagRetry }
@@ -250,6 +258,9 @@ func AppendCommand(b []byte, c *Command) []byte {
 	}
 	if c.Stale {
 		flags |= flagStale
+	}
+	if c.Poll && c.Kind.mayPoll() {
+		flags |= flagPoll
 	}
 	b = append(b, byte(c.Kind), flags)
 	b = binary.BigEndian.AppendUint64(b, uint64(c.Op.Session))
@@ -333,6 +344,9 @@ func DecodeCommand(b []byte, c *Command) error {
 	c.Remove = flags&flagRemove != 0
 	c.AnyReplica = flags&flagAny != 0
 	c.NoWait = flags&flagNoWait != 0
+	if c.Kind.mayPoll() {
+		c.NoWait, c.Poll = false, flags&flagPoll != 0
+	}
 	c.CountOnly = flags&flagCount != 0
 	c.Op.Session = Session(r.Uint64())
 	c.Op.Sequence = r.Uvarint()

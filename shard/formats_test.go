@@ -343,6 +343,22 @@ func TestLimitsOfFormats(t *testing.T) {
 	l.Check()
 }
 
+func TestFormatOfPolls(t *testing.T) {
+	s := goldentest.NewSamples(t, "v13_polls", *update)
+	key := []byte("\x01key")
+	for _, c := range []Command{
+		{Kind: KindGet, Key: key}, {Kind: KindGetChanged, Key: key}, {Kind: KindScan, Start: key, End: []byte{2}},
+		{Kind: KindAllocate},
+	} {
+		c.Poll = true
+		var got Command
+		if err := DecodeCommand(s.Bytes(c.Kind.Name(), AppendCommand(nil, &c)), &got); err != nil || !got.Poll || got.NoWait {
+			t.Errorf("decoded %+v, %v", got, err)
+		}
+	}
+	s.Check()
+}
+
 func TestFormatOfReadsAtAChosenRevision(t *testing.T) {
 	s := goldentest.NewSamples(t, "v8_chosen_revision", *update)
 	key := []byte("\x02key")

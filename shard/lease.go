@@ -112,6 +112,10 @@ type LeaseResult struct {
 	// SlowSpans are those of the shards that the node leads, but that were too busy to be searched in time.
 	SlowSpans []Span
 
+	// Newest was the cluster's newest revision during the command, before the lessor looked at a lease. It is 0 before
+	// cluster version 13. AppendLeaseResult omits it: it is the Count of the Result.
+	Newest Revision
+
 	// The following are of a revoke. AppendLeaseResult omits them: they are the Revision and Found of its Result.
 
 	Revision     Revision // of the last deletes; 0 if there were none, or if it is not known

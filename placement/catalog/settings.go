@@ -14,6 +14,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -27,6 +28,7 @@ const (
 	EtcdHistorySize    = "etcd.history_size"
 	KVDropRate         = "kv.drop_rate"
 	KVRetention        = "kv.retention"
+	KVTrustClocks      = "kv.trust_clocks"
 	LogSlowRequests    = "log.slow_requests"
 	MergeAfter         = "merge.after"
 	MergeSize          = "merge.size"
@@ -86,6 +88,15 @@ var leadersText = textSetting{
 	},
 }
 
+var trustText = textSetting{
+	preset:  rollcall.DefaultTrust.String(),
+	allowed: rollcall.TrustValues,
+	canonical: func(text string) (string, error) {
+		trust, err := rollcall.ParseTrust(text)
+		return trust.String(), err
+	},
+}
+
 var compactionText = textSetting{
 	preset:  autocompact.Policy{}.String(),
 	allowed: autocompact.Allowed,
@@ -112,6 +123,9 @@ var settings = []Setting{
 		Doc: "maximum number of old versions that garbage collection removes per second on each node; 0 pauses removal"},
 	{Name: KVRetention, Kind: SettingDuration, Default: int64(10 * time.Minute), Min: int64(time.Second), Max: int64(30 * day),
 		Doc: "how long overwritten and deleted values can still be read"},
+	{Name: KVTrustClocks, Kind: SettingText, text: &trustText, Since: clusterversion.V13,
+		Doc: "what may rely on clocks to save a round trip: nothing (never), the revisions of writes between distant " +
+			"nodes (distant-writes), or also reads and watches (always)"},
 	{Name: LogSlowRequests, Kind: SettingDuration, Default: int64(time.Second), Min: int64(time.Millisecond), Max: int64(time.Hour), Off: true,
 		Doc: "latency above which a request is logged with the time spent in each stage; 0s disables slow request " +
 			"logging"},

@@ -18,6 +18,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/leaserevision"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
@@ -48,6 +50,28 @@ func leaseRefusal(ctx context.Context, method string, q proto.Message, err error
 	return err
 }
 
+// askLessor runs one command about leases, and returns the header of its response, also with ErrLeaseNotFound. A lease
+// that the command finds alive had not ended at the header's revision.
+func askLessor[T any](ctx context.Context, s leaseService, command func(context.Context) (T, error)) (
+	result T, header *pb.ResponseHeader, err error,
+) {
+	var before, named client.Revision
+	if s.cfg.Gate == nil || !s.cfg.Gate.IsActive(clusterversion.V13) {
+		if before, err = s.client.Revision(ctx); err != nil {
+			return result, nil, err
+		}
+	}
+	result, err = command(leaserevision.ReportTo(ctx, &named))
+	newest := max(before, named)
+	if newest == 0 && (err == nil || errors.Is(err, client.ErrLeaseNotFound)) {
+		var failure error
+		if newest, failure = s.client.Revision(ctx); failure != nil {
+			return result, nil, failure
+		}
+	}
+	return result, s.header(newest), err
+}
+
 func seconds(d time.Duration) int64 { return int64(d / time.Second) }
 
 // LeaseGrant implements pb.LeaseServer.
@@ -58,19 +82,17 @@ func (s leaseService) LeaseGrant(ctx context.Context, q *pb.LeaseGrantRequest) (
 	case q.ID < 0:
 		return nil, &client.InvalidError{Field: "lease", Reason: "has a negative ID; choose a positive one, or 0 to let the cluster choose"}
 	}
-	newest, err := s.client.Revision(ctx)
-	if err != nil {
-		return nil, err
-	}
 	ttl := time.Duration(max(q.TTL, 0)) * time.Second
 	if s.cfg.ElectionTimeout != nil { // the lessor does this only for the IDs that it chooses
 		ttl = max(ttl, (2 * s.cfg.ElectionTimeout()).Round(time.Second))
 	}
-	l, err := s.client.Grant(forCaller(ctx), ttl, client.WithLease(client.LeaseID(q.ID)))
+	l, header, err := askLessor(forCaller(ctx), s, func(ctx context.Context) (client.Lease, error) {
+		return s.client.Grant(ctx, ttl, client.WithLease(client.LeaseID(q.ID)))
+	})
 	if err != nil {
 		return nil, err
 	}
-	return &pb.LeaseGrantResponse{Header: s.header(newest), ID: int64(l.ID), TTL: seconds(l.TTL)}, nil
+	return &pb.LeaseGrantResponse{Header: header, ID: int64(l.ID), TTL: seconds(l.TTL)}, nil
 }
 
 // LeaseRevoke implements pb.LeaseServer. The header has the revision of the deletes.
@@ -87,12 +109,10 @@ func (s leaseService) LeaseRevoke(ctx context.Context, q *pb.LeaseRevokeRequest)
 
 // LeaseTimeToLive implements pb.LeaseServer.
 func (s leaseService) LeaseTimeToLive(ctx context.Context, q *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
-	newest, err := s.client.Revision(ctx)
-	if err != nil {
-		return nil, err
-	}
-	res := &pb.LeaseTimeToLiveResponse{Header: s.header(newest), ID: q.ID, TTL: -1}
-	l, err := s.client.TimeToLive(ctx, existingLease(q.ID))
+	l, header, err := askLessor(ctx, s, func(ctx context.Context) (client.Lease, error) {
+		return s.client.TimeToLive(ctx, existingLease(q.ID))
+	})
+	res := &pb.LeaseTimeToLiveResponse{Header: header, ID: q.ID, TTL: -1}
 	if err == nil && q.Keys {
 		res.Keys, err = rpc.CollectAnswer(ctx, func() ([][]byte, error) { return s.keysOf(ctx, l.ID) })
 	}
@@ -199,16 +219,12 @@ func (s leaseService) answerKeepAlives(ctx context.Context, stream pb.Lease_Leas
 	return memory.Reserve(-bytes) // releases them, and tells of an eviction
 }
 
-// keepAlive asks for the revision first. So a lease that it finds alive had not ended at the header's revision.
 func (s leaseService) keepAlive(ctx context.Context, requested []int64) ([]client.Lease, *pb.ResponseHeader, error) {
-	newest, err := s.client.Revision(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
 	ids := make([]client.LeaseID, len(requested))
 	for i, id := range requested {
 		ids[i] = existingLease(id)
 	}
-	leases, err := s.client.KeepAliveAll(forCaller(ctx), ids)
-	return leases, s.header(newest), err
+	return askLessor(forCaller(ctx), s, func(ctx context.Context) ([]client.Lease, error) {
+		return s.client.KeepAliveAll(ctx, ids)
+	})
 }

@@ -56,6 +56,7 @@ func (n *Node) counters(engine *diskFigures, host raftgroup.HostStats, peers tra
 		counter("keys_put_total", replicas.KeysPut, "Total number of puts applied by replicas on this node."),
 		counter("keys_deleted_total", replicas.KeysDeleted,
 			"Total number of key deletions applied by replicas on this node."),
+		counter("roll_calls_total", n.rollCalls().Calls(), "Total number of calls to other nodes to confirm the leaders on this node."),
 		counter("read_indexes_total", host.ReadIndexes, "Total number of ReadIndex requests started on this node."),
 		counter("reads_total", host.Reads,
 			"Total number of reads confirmed on this node by a leader lease or a ReadIndex request."),

@@ -17,6 +17,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/ownwrites"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
 	"github.com/kiloraft/kiloraft/raftgroup"
@@ -250,14 +251,16 @@ func New(cfg Config) (*Node, error) {
 	n.oracle = revision.NewOracle(revision.OracleConfig{Meta: func() (revision.Meta, bool) { return revision.MetaIn(n.store) }, Now: cfg.Env.Now, AdvanceBy: cfg.AdvanceBoundBy,
 		RoleChanges: roleChanges})
 	n.revisions = revision.NewClient(revision.ClientConfig{Env: cfg.Env, Queue: cfg.Env.NewQueue("revisions"), KV: n.router, Oracle: n.oracle, Datagrams: (*datagramSender)(n), Gate: n.gate(),
-		MetaLeader: n.otherMetaLeader, RoundTrip: &n.roundTrip, ElectionTimeout: cfg.Raft.electionTimeout()})
+		MetaLeader: n.otherMetaLeader, RoundTrip: &n.roundTrip, ElectionTimeout: cfg.Raft.electionTimeout(),
+		RollCalls: n.rollCalls})
 	n.cutoffs = revision.NewCutoffKeeper(n.oracle, n.router, n.gate())
 	n.cutoffs.ElectionTimeout = cfg.Raft.electionTimeout()
 	n.cutoffs.Presume(cfg.Engine)
 	n.lessor = lessor.New(lessor.Config{Env: cfg.Env, Gate: n.gate(), Meta: func() (lessor.Meta, bool) { return lessor.MetaIn(n.store) }, KV: n.router, Nodes: n.addresses.Nodes, Logger: cfg.Logger,
 		BeforeEnd: n.oracle.NoteLeaseEnd, Policy: n.policy.View, Restore: n.appliedRestorePhase, NamedKeysMax: cfg.NamedLeaseKeysMax,
 		Standby: func() bool { return isStandby(cfg.Engine) }, RoleChanges: roleChanges,
-		ElectionTimeout: func() time.Duration { return n.host.ElectionTimeout() }, OutageEndedAt: n.metaOutageEndedAt})
+		ElectionTimeout: func() time.Duration { return n.host.ElectionTimeout() }, OutageEndedAt: n.metaOutageEndedAt,
+		Allocate: n.oracle.Allocate})
 	n.leases = lessor.NewRememberingClient(n.router, n.revisions)
 	n.leases.ElectionTimeout = cfg.Raft.electionTimeout()
 	cores := max(cfg.Cores, 2)
@@ -272,6 +275,7 @@ func New(cfg Config) (*Node, error) {
 		DescriptorChanged: n.descriptorChanged, MetaLeaderChanged: n.metaLeaderChanged, RoundTrip: &n.roundTrip, Logger: cfg.Logger,
 		SendDatagram: (*datagramSender)(n).SendDatagram, RoutedRevision: n.router.NewestRevision, OwnWrites: ownWrites,
 		Quarantine: n.arbiter.spans, UnixNow: cfg.UnixNow, Overload: &n.overload,
+		AllocateAbove: n.revisions.AllocateAbove, Vouch: func(node shard.NodeID) { n.rollCalls().Vouch(node) },
 	})
 	n.arbiter.store, n.arbiter.askOthers = n.store, n.reportsOfOthers
 	n.disks = newDisks(n)
@@ -279,7 +283,8 @@ func New(cfg Config) (*Node, error) {
 	settings := &settingsReader{version: n.metaVersion, list: n.listSettings}
 	moves := &movePacer{now: cfg.Env.Now, requests: n.store.RequestsSeen, processors: n.processors.current,
 		restAfter: n.store.RestAfter, needsRepair: n.needsRepair}
-	parts := tunables{n.store, &n.disks, pacedTransport{cfg.Transport, moves}, n.driver, n.policy, &n.overload}
+	parts := tunables{n.store, &n.disks, pacedTransport{cfg.Transport, moves}, n.driver, n.policy, &n.overload,
+		func(t rollcall.Trust) { n.rollCalls().SetTrust(t) }}
 	n.maintenance.settings = newSettings(parts, settings.changed, n.periodically, cfg.Logger)
 	n.maintenance.settings.onChange = cfg.SettingChanged
 	host, err := raftgroup.NewHost(raftgroup.Config{
@@ -293,7 +298,7 @@ func New(cfg Config) (*Node, error) {
 		ProposalBytesMax: cfg.RaftQueueBytesMax, IncomingBytesMax: cfg.RaftQueueBytesMax, RoundTrip: &n.roundTrip,
 		CrowdedGroups: cfg.Raft.CrowdedGroups, ShardBytes: n.shardBytes, SnapshotRest: moves.rest,
 		ElectionTimeout: cfg.Raft.ElectionTimeout, RequestsSeen: n.requestsSeen, OnUnreachable: n.nodesUnreachable,
-		WaitsOnlyForMetaLeader: cfg.Member != nil,
+		WaitsOnlyForMetaLeader: cfg.Member != nil, NewestRevision: n.newestRevision,
 	})
 	if err != nil {
 		return nil, err
@@ -316,6 +321,14 @@ func (n *Node) metaLeaderChanged(l raftgroup.Leadership) {
 	n.router.MetaLeaderChanged(router.Leader{Replica: l.Leader, Node: l.Node}, l.Term)
 	n.revisions.MetaLeaderChanged(l.Leader)
 	n.lessor.MetaLeaderChanged()
+}
+
+// rollCalls must not be called before n.host is set.
+func (n *Node) rollCalls() *rollcall.Caller { return n.host.RollCalls() }
+
+// newestRevision is raftgroup.Config.NewestRevision.
+func (n *Node) newestRevision() shard.Revision {
+	return max(n.store.NewestRevision(), n.router.NewestRevision(), n.oracle.Taken())
 }
 
 // requestsSeen is raftgroup.Config.RequestsSeen. Clients that only keep leases alive need a quick failover, too.

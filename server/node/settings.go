@@ -1,11 +1,13 @@
 package node
 
 import (
+	"cmp"
 	"log/slog"
 	"sync/atomic"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/overload"
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
@@ -54,6 +56,7 @@ type tunables struct {
 	placement placementSettings
 	policy    policySettings
 	overload  *overload.Monitor
+	setTrust  func(rollcall.Trust)
 }
 
 // settings reads the cluster's settings periodically and applies changes to this node. Its
@@ -141,7 +144,11 @@ func newSettings(parts tunables, list func(func([]catalog.SettingValue, error)),
 			},
 		},
 		textSetters: map[string]func(string){
-			catalog.EtcdCompaction:   disks.SetCompaction,
+			catalog.EtcdCompaction: disks.SetCompaction,
+			catalog.KVTrustClocks: func(v string) {
+				trust, _ := rollcall.ParseTrust(cmp.Or(v, rollcall.DefaultTrust.String())) // the catalog has checked it
+				parts.setTrust(trust)
+			},
 			catalog.PlacementLeaders: func(v string) { s.setLeaders(v) },
 		},
 		applied: make(map[string]settingValue),

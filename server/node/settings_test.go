@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/overload"
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
 )
@@ -69,13 +70,15 @@ type settingsTest struct {
 	err      error
 	next     func()
 	delay    time.Duration
+	trust    rollcall.Trust
 }
 
 func newSettingsTest() *settingsTest {
 	f := &settingsTest{}
 	list := func(done func([]catalog.SettingValue, error)) { done(f.stored, f.err) }
 	later := func(d time.Duration, step func()) { f.next, f.delay = step, d }
-	f.settings = newSettings(tunables{&f.recordedTuning, &f.recordedTuning, &f.recordedTuning, &f.placed, &f.policy, &f.overload}, list, later, slog.New(slog.NewTextHandler(&f.log, nil)))
+	f.settings = newSettings(tunables{&f.recordedTuning, &f.recordedTuning, &f.recordedTuning, &f.placed, &f.policy, &f.overload,
+		func(t rollcall.Trust) { f.trust = t }}, list, later, slog.New(slog.NewTextHandler(&f.log, nil)))
 	return f
 }
 
@@ -229,6 +232,19 @@ func TestReplicasAreExactOnceTheyAreSet(t *testing.T) {
 		f.refreshOnce(t, nil, v)
 		if l := f.replication(); l.ReplicationFactor != int(c.value) || l.Exact != c.set || (f.placed.Replicas > 0) != c.set {
 			t.Errorf("%+v: the node has %+v, and placement %d", c, l, f.placed.Replicas)
+		}
+	}
+}
+
+func TestTrustInClocksFollowsItsSetting(t *testing.T) {
+	f := newSettingsTest()
+	for text, want := range map[string]rollcall.Trust{
+		"": rollcall.DistantWrites, "distant-writes": rollcall.DistantWrites, "always": rollcall.Always, "never": rollcall.Never,
+	} {
+		value := storedValue(catalog.KVTrustClocks, 0)
+		value.Text = text
+		if f.refreshOnce(t, nil, value); f.trust != want {
+			t.Errorf("the node trusts its clock %v, want %v", f.trust, want)
 		}
 	}
 }

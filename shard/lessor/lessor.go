@@ -45,6 +45,9 @@ type Config struct {
 	// ElectionTimeout is raftgroup.Host.ElectionTimeout, and OutageEndedAt is that of the meta shard's group. They keep
 	// a long timeout from ending leases that are being renewed, and from ending any in several steps. Both may be nil.
 	ElectionTimeout, OutageEndedAt func() time.Duration
+	// Allocate is that of the node's revision.Oracle. The lessor confirms its leadership by asking for the newest
+	// revision, which its results name. If it is nil, they name none.
+	Allocate func(n int, done func(first shard.Revision, err error))
 }
 
 // Lessor keeps the leases while its node leads the meta shard. Otherwise it answers with a NotLeaderError. It is safe
@@ -75,10 +78,11 @@ type request struct {
 	retry bool
 	done  func(shard.LeaseResult, error)
 
-	place   *list.Element // in term.requests
-	changed bool          // it may have changed a lease
-	checked *lease        // of a revoke: the lease whose keys the user may write
-	renewed []shard.Lease // of a keep-alive: its answer so far
+	place   *list.Element  // in term.requests
+	newest  shard.Revision // of its confirmation
+	changed bool           // it may have changed a lease
+	checked *lease         // of a revoke: the lease whose keys the user may write
+	renewed []shard.Lease  // of a keep-alive: its answer so far
 }
 
 var _ replica.Lessor = (*Lessor)(nil)
@@ -174,10 +178,11 @@ type term struct {
 
 	leases map[shard.LeaseID]*lease
 
-	requests    list.List  // all without an answer
-	unconfirmed []*request // wait for the next confirmation
-	mayConfirm  bool       // the records are read, and no confirmation is in flight
-	pages       int        // of leases or keys that are being read for requests
+	requests    list.List           // all without an answer
+	unconfirmed []*request          // wait for the next confirmation
+	confirming  []*unconfirmedBatch // in order
+	mayConfirm  bool                // the records are read
+	pages       int                 // of leases or keys that are being read for requests
 
 	clock       leaseClock
 	checkpoints checkpoints
@@ -249,41 +254,9 @@ func (t *term) accept(q *request) {
 	t.confirm()
 }
 
-// confirm confirms the leadership for all requests that wait now, and serves them. The replica leads in this term before
-// and afterwards, so the confirmation is of this term. Leases that are overdue expire after these requests.
-func (t *term) confirm() {
-	if !t.mayConfirm || len(t.unconfirmed) == 0 && t.confirmation != confirmationWanted {
-		return
-	}
-	requests := t.unconfirmed
-	t.unconfirmed, t.mayConfirm = nil, false
-	forExpiry := t.confirmation == confirmationWanted
-	if forExpiry {
-		t.confirmation = confirmationAsked
-	}
-	confirmed := func(_ uint64, err error) {
-		t.submit(func() {
-			for _, q := range requests {
-				if err != nil {
-					t.fail(q, err)
-				} else {
-					t.serve(q)
-				}
-			}
-			if forExpiry {
-				t.expireOverdue(err == nil)
-			}
-			t.mayConfirm = true
-			t.confirm()
-		})
-	}
-	if err := t.meta.ConfirmLeadership(confirmed); err != nil {
-		confirmed(0, err)
-	}
-}
-
 func (t *term) answer(q *request, res shard.LeaseResult) {
 	t.requests.Remove(q.place)
+	res.Newest = q.newest
 	q.done(res, nil)
 }
 

@@ -177,11 +177,17 @@ func (a *revisionAllocator) allocate() {
 		w.moveTo(writeAllocating, now)
 		clear(w.enteredAt[writeProposed:]) // of an earlier revision
 	}
+	knowsClosures := a.knowsClosures() // before the newest revision is read
 	a.mu.Lock()
-	a.asking = a.r.store.NewestRevision() + 1
+	known := a.r.store.NewestRevision()
+	a.asking = known + 1
 	a.lowest = a.lowestLocked()
 	a.mu.Unlock()
-	a.r.store.cfg.Revisions.Allocate(len(a.batch), a.onAllocated)
+	if cfg := &a.r.store.cfg; knowsClosures && cfg.AllocateAbove != nil {
+		cfg.AllocateAbove(len(a.batch), max(known, a.newestSeen()), a.onAllocated)
+	} else {
+		cfg.Revisions.Allocate(len(a.batch), a.onAllocated)
+	}
 }
 
 // allocated takes the revisions for batch. It is called once, before Allocate returns or later.

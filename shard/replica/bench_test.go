@@ -21,7 +21,7 @@ func (instantGroup) ProposeMembership(uint64, shard.MembershipChange, func(error
 func (instantGroup) Confirm(raftgroup.ReadRequest) error                           { return nil }
 func (instantGroup) ApplyUpTo(raftgroup.Position)                                  {}
 func (instantGroup) LastAppended() uint64                                          { return 0 }
-func (instantGroup) IsSettled(uint64) bool                                         { return false }
+func (instantGroup) ConfirmSettled(uint64, shard.Revision, func(shard.Revision))   {}
 func (instantGroup) RunOnTurn(func(), func(error))                                 {}
 
 // withSlowRequests runs a benchmark without and with the log of slow requests. No request is slow.

@@ -152,13 +152,17 @@ func (c *Closer) closeNext(all []*Replica) {
 	c.ticked = newest
 }
 
-// askOracle learns the newest revision. It does not use Config.Revisions, where writes would wait for the answer.
+// askOracle learns the newest revision. It does not use Config.Revisions, where writes would wait for the answer. The
+// age of stale reads is a matter of clocks anyway, so the question is usually a poll.
 func (c *Closer) askOracle(ageMax time.Duration) {
 	cfg := &c.store.cfg
 	now := cfg.Env.Now()
 	c.freshness.tick(now, ageMax)
 	options := router.Options{Timeout: staleAgeMax + cfg.RoundTrip.Times(4)}
 	question := shard.Command{Kind: shard.KindAllocate, Remove: c.store.gate.IsActive(clusterversion.V9)}
+	takeOvers := c.store.takeOvers.last.Load()
+	question.Poll = c.store.gate.IsActive(clusterversion.V13) && cfg.OwnWrites.HasStart() &&
+		c.store.takeOvers.informed.Load() >= takeOvers
 	cfg.Router.DoWith(question, options, func(res shard.Result, err error) {
 		if err != nil {
 			return
@@ -167,7 +171,10 @@ func (c *Closer) askOracle(ageMax time.Duration) {
 		c.store.learnRevision(newest)
 		cfg.OwnWrites.SetStart(newest)
 		c.freshness.add(newestSample{now, newest})
-		c.queue.Submit(func() { c.ticked = max(c.ticked, newest) })
+		c.queue.Submit(func() {
+			c.ticked = max(c.ticked, newest)
+			c.store.takeOvers.inform(takeOvers)
+		})
 	})
 }
 

@@ -49,7 +49,7 @@ func (c *Closer) send(target shard.NodeID, kind byte, m closeMessage) {
 	}
 	d := &c.outbox[i]
 	if len(d.bytes)+closeMessageBytesMax > datagramBytesMax {
-		c.store.cfg.SendDatagram(target, d.bytes)
+		c.sendDatagram(d)
 		d.bytes = d.bytes[:1]
 	}
 	d.bytes = appendCloseMessage(d.bytes, m)
@@ -57,10 +57,18 @@ func (c *Closer) send(target shard.NodeID, kind byte, m closeMessage) {
 }
 
 func (c *Closer) flush() {
-	for _, d := range c.outbox {
-		c.store.cfg.SendDatagram(d.target, d.bytes)
+	for i := range c.outbox {
+		c.sendDatagram(&c.outbox[i])
 	}
 	c.outbox = c.outbox[:0]
+}
+
+// sendDatagram vouches for the leaders that are asked, which may spare them a roll call.
+func (c *Closer) sendDatagram(d *outgoingDatagram) {
+	if d.bytes[0] == datagramClose {
+		c.store.cfg.Vouch(d.target)
+	}
+	c.store.cfg.SendDatagram(d.target, d.bytes)
 }
 
 // appendCloseMessage appends to a datagram that has its kind.

@@ -33,7 +33,9 @@ type closure struct {
 // may name a higher one, or because of parts a lower one.
 func (r *Replica) makeClosure(revision shard.Revision, done func(closure)) {
 	addTo(&r.store.stats.Closures, 1)
-	revision = max(revision, r.allocator.newestWithoutWait()) // spares the next question
+	if !r.store.cfg.RoundTrip.IsLong() { // a higher revision spares the next question, but may need a roll call
+		revision = max(revision, r.allocator.newestWithoutWait())
+	}
 	rd := r.store.newRead(r, 0, func(p shard.Response) {
 		s, _ := r.State()
 		if p.Err != nil || s.Descriptor.IsFrozen() || s.Restoring() {

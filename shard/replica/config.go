@@ -59,6 +59,11 @@ type Config struct {
 	ScanPool    env.Queue      // another one, for pages of scans and counts; nil: DiskPool
 	// MaintenancePool is a third one, for garbage collection, digests and other background work; nil: DiskPool.
 	MaintenancePool env.Queue
+	// AllocateAbove is Revisions.Allocate for writes within one shard. It may promise no more than that the revisions are
+	// above floor (distant_writes.go). nil: Revisions is asked.
+	AllocateAbove func(n int, floor shard.Revision, done func(first shard.Revision, err error))
+	// Vouch is called before a leader on another node is asked for a closure (rollcall.Caller.Vouch). It may be nil.
+	Vouch func(node shard.NodeID)
 	// LeasesKnownAlive reports whether all of some leases are known to have been alive at or after the allocation of a
 	// revision. Then Leases is not asked. nil: none is known.
 	LeasesKnownAlive func(ids []shard.LeaseID, allocated shard.Revision) bool
@@ -170,6 +175,9 @@ func (c *Config) setDefaults() {
 	if c.SendDatagram == nil {
 		c.SendDatagram = func(shard.NodeID, []byte) bool { return false }
 	}
+	if c.Vouch == nil {
+		c.Vouch = func(shard.NodeID) {}
+	}
 	if c.RoutedRevision == nil {
 		c.RoutedRevision = func() shard.Revision { return 0 }
 	}
@@ -200,7 +208,7 @@ type group interface {
 	Confirm(r raftgroup.ReadRequest) error
 	ProposeMembership(term uint64, m shard.MembershipChange, done func(error))
 	RunOnTurn(run func(), abandoned func(error))
-	IsSettled(term uint64) bool
+	ConfirmSettled(term uint64, revision shard.Revision, done func(upTo shard.Revision))
 	ApplyUpTo(p raftgroup.Position)
 	LastAppended() uint64
 }

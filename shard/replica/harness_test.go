@@ -170,7 +170,13 @@ func (g *fakeGroup) ApplyUpTo(raftgroup.Position) {}
 
 func (g *fakeGroup) LastAppended() uint64 { return 0 }
 
-func (g *fakeGroup) IsSettled(uint64) bool { return g.settled }
+func (g *fakeGroup) ConfirmSettled(_ uint64, _ shard.Revision, done func(shard.Revision)) {
+	if g.settled {
+		done(shard.MaxRevision)
+	} else {
+		done(0)
+	}
+}
 
 func (g *fakeGroup) RunOnTurn(run func(), abandoned func(error)) {
 	g.mu.Lock()

@@ -58,5 +58,8 @@ func (s *Store) replyLeases(id uint64, res *shard.LeaseResult, err error, reply 
 	if s.gate.IsActive(clusterversion.V3) {
 		result.Revision, result.Found = res.Revision, res.RevisionLost
 	}
+	if s.gate.IsActive(clusterversion.V13) {
+		result.Count = uint64(res.Newest)
+	}
 	reply(shard.Response{ID: id, Result: result})
 }

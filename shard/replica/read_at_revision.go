@@ -1,6 +1,9 @@
 package replica
 
-import "github.com/kiloraft/kiloraft/shard"
+import (
+	"github.com/kiloraft/kiloraft/internal/rollcall"
+	"github.com/kiloraft/kiloraft/shard"
+)
 
 // A read at revision R returns for each key the newest version that is not above R. Repeated
 // anywhere and at any time, it returns the same. So it is served only from a view that has all
@@ -30,8 +33,8 @@ import "github.com/kiloraft/kiloraft/shard"
 //     which was applied before step 3.
 //   - This leader: no. The allocation for the write was either sent after step 1, and then its
 //     revision is above R. Or the write was on its way in step 2, which has waited for its outcome.
-//   - A later leader: no. It was elected after step 3, because a quorum confirmed then that there
-//     was none. A leader allocates the revisions of its writes itself, so they are above R.
+//   - A later leader: no. A quorum has confirmed that there was none after R was allocated. A leader
+//     allocates the revisions of its writes itself, so they are above R.
 //   - The leader of a child, after a split: no. The split's entry is not applied in the view, so it
 //     is above the commit index of step 3, too. It was committed later, and the child's leaders
 //     have allocated later still.
@@ -39,9 +42,9 @@ import "github.com/kiloraft/kiloraft/shard"
 //     the same holds for it. That leader admits writes of these keys only after the commit.
 //
 // The order of the steps matters. If the leadership was confirmed before R was allocated, a later
-// leader could have got a revision in between. If it was confirmed before the wait, this replica
-// could have been deposed while it waited, and the outcome of its own writes says nothing about
-// those of its successor.
+// leader could have got a revision in between. But any roll call since then will do, so step 3 usually
+// sends no message (package rollcall). It still follows the wait, in which this replica could have learned
+// that it is deposed: the outcome of its own writes says nothing about those of its successor.
 //
 // # The rejected alternative
 //
@@ -111,6 +114,21 @@ func (s *Store) ReadStale(key []byte, done func(row shard.Row, at shard.Revision
 func (rd *read) coveredBy(last shard.Revision) bool {
 	return rd.command.Revision <= last
 }
+
+var _ rollcall.Read = (*read)(nil)
+
+// Need implements rollcall.Read.
+func (rd *read) Need() rollcall.Need {
+	c := &rd.command
+	if c.Revision != 0 && rd.r.writesInOrder() {
+		return rollcall.Need{Revision: c.Revision}
+	}
+	return rollcall.Need{AcceptsLease: c.Poll && c.System()}
+}
+
+// writesInOrder reports whether a later leader would write only at revisions that it allocates itself. A standby takes
+// them from its source, and a restore fills a cluster that was never written with rows at old revisions.
+func (r *Replica) writesInOrder() bool { return !r.mode().Replays() && r.store.written.Load() }
 
 // confirm lets the group confirm that the replica leads, and queues the read then.
 func (rd *read) confirm() {

@@ -60,6 +60,7 @@ type Replica struct {
 	published   storage.ReplicaState
 	initialized bool
 
+	takeOver  atomic.Uint64 // the number of its last one (distant_writes.go)
 	allocator revisionAllocator
 	blocked   blockedQueue
 	resolver  resolver

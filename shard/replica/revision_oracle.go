@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -39,15 +40,26 @@ func (s *Store) serveRevisions(r *Replica, id uint64, c *shard.Command, reply fu
 
 // confirmation is a read that returns only whether this replica led.
 type confirmation struct {
+	need rollcall.Need
 	done func(term uint64, err error)
 }
 
+var _ rollcall.Read = (*confirmation)(nil)
+
+// Need implements rollcall.Read.
+func (c *confirmation) Need() rollcall.Need { return c.need }
+
 // ConfirmLeadership calls done with the term in which this replica led at some moment after
-// the call, or with a NotLeaderError or ErrUnavailable. It costs one round of heartbeats, which
-// all confirmations and reads that wait in the group share. done is called once, on the group's
+// the call, or with a NotLeaderError or ErrUnavailable. It costs one roll call, which
+// all confirmations and reads that wait on the node share. done is called once, on the group's
 // turn, unless ConfirmLeadership returns an error.
 func (r *Replica) ConfirmLeadership(done func(term uint64, err error)) error {
-	if err := r.group.Confirm(&confirmation{done}); err != nil {
+	return r.ConfirmLeadershipFor(rollcall.Need{}, done)
+}
+
+// ConfirmLeadershipFor is ConfirmLeadership for a caller that may need no roll call.
+func (r *Replica) ConfirmLeadershipFor(need rollcall.Need, done func(term uint64, err error)) error {
+	if err := r.group.Confirm(&confirmation{need, done}); err != nil {
 		return r.withAddress(err)
 	}
 	return nil

@@ -199,6 +199,9 @@ func (m stateMachine) LeaderChanged(l raftgroup.Leadership) {
 	l = m.barLeader(l)
 	gained := l.Leading && !m.leadership.Load().Leading
 	newTerm := l.Leading && m.leadership.Load().Term != l.Term
+	if gained || newTerm {
+		m.noteTakeOver()
+	}
 	m.leadership.Store(&l)
 	m.allocator.leaderChanged(&l)
 	m.blocked.leaderChanged(&l)
@@ -278,10 +281,12 @@ func (r *Replica) publish() {
 
 // publishDescriptor is called during a write of the seqlock.
 func (r *Replica) publishDescriptor() {
-	d := r.machine.State().Descriptor
+	d, l := r.machine.State().Descriptor, r.leadership.Load()
+	if l.Leading {
+		r.noteTakeOver() // of the right neighbour's keys, if this is a merge
+	}
 	r.descriptor.Store(&d)
 	r.store.replicas.stale.Store(true)
-	l := r.leadership.Load()
 	r.store.cfg.DescriptorChanged(d, l.Leading, l.Term)
 }
 

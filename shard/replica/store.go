@@ -25,6 +25,7 @@ type Store struct {
 	reservations  spanReservations
 	newestLearned atomic.Uint64 // see learnRevision
 	written       atomic.Bool   // a replica has had a write
+	takeOvers     takeOvers
 	closer        Closer
 	sessions      sessions
 	reads         readQueue

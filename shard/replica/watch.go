@@ -26,14 +26,16 @@ import (
 //
 //	1  know that X was allocated
 //	2  find no own write on its way whose revision may be up to X
-//	3  find the leader settled in the feed's term: it has a lease and has applied its whole log (raftgroup/settled.go)
+//	3  find the leader settled in the feed's term: it has applied its whole log, and had no successor when X was
+//	   allocated (raftgroup/settled.go)
 //	4  find that the last published state has no part, and has not ended the feed
 //
 // Suppose that an event up to X is published later. It is of
 //
 //   - a write of this leader: no. Its allocation was sent after step 2, or it had its outcome then.
 //   - an earlier leader: no. Its entries were applied at step 3.
-//   - a later leader, after an election or a transfer: no. There was none at step 3, and it allocates its revisions itself.
+//   - a later leader, after an election or a transfer: no. It was elected after X was allocated, and it allocates its
+//     revisions itself.
 //   - a child's leader: no. A split that was in the log at step 3 was applied, and step 4 sees the end of the feed. Any other
 //     is proposed after step 3.
 //   - a part: no. One that had ended at step 4 has published its events. One that is published later is decided later still,
@@ -143,11 +145,20 @@ func (x *feedSource) Stop() {
 func (x *feedSource) CloseUpTo(revision shard.Revision) {
 	// Under load the node knows the revisions of the next events already. Closing these, too, spares the next question.
 	newest := x.r.allocator.newestWithoutWait()
-	if revision <= newest && x.r.group.IsSettled(x.target.Term) && x.withoutParts.Load() {
-		x.feed.PublishClosed(newest)
+	if revision > newest {
+		x.closeOnTurn(revision)
 		return
 	}
-	x.closeOnTurn(max(revision, newest))
+	if !x.r.writesInOrder() {
+		revision = shard.MaxRevision // no earlier roll call will do
+	}
+	x.r.group.ConfirmSettled(x.target.Term, revision, func(upTo shard.Revision) {
+		if upTo != 0 && x.withoutParts.Load() {
+			x.feed.PublishClosed(min(newest, upTo))
+		} else {
+			x.closeOnTurn(newest)
+		}
+	})
 }
 
 func (x *feedSource) closeOnTurn(revision shard.Revision) {

@@ -34,12 +34,13 @@ type writeAttempt struct {
 	reply        func(shard.Response)
 	command      []byte
 	op           shard.OpID
-	key          []byte     // of a put, a delete or a guarded write, in command; nil for other writes
-	leases       *putLeases // nil if no put names a lease
-	budgetBytes  int        // taken from the budget; 0 if the write is exempt
-	cost         int        // see overload.CommandCost
-	epochVersion uint64     // of the epoch that the attempt is meant for
-	term         uint64     // that the attempt is meant for
+	seen         shard.Revision // the command's StartRevision
+	key          []byte         // of a put, a delete or a guarded write, in command; nil for other writes
+	leases       *putLeases     // nil if no put names a lease
+	budgetBytes  int            // taken from the budget; 0 if the write is exempt
+	cost         int            // see overload.CommandCost
+	epochVersion uint64         // of the epoch that the attempt is meant for
+	term         uint64         // that the attempt is meant for
 
 	state       writeState
 	enteredAt   [writeStates]time.Duration // for the states that slowRequests shows
@@ -124,7 +125,7 @@ func (s *Store) acceptWrite(r *Replica, q *shard.Request, c *shard.Command, repl
 	r.tracker.CountWrite(c, len(q.Command))
 	w := s.writePool.Get().(*write)
 	w.writeAttempt = writeAttempt{r: r, id: q.ID, reply: reply, command: q.Command, op: c.Op, leases: newPutLeases(c),
-		budgetBytes: bytes, cost: overload.CommandCost(c, len(q.Command)),
+		seen: c.StartRevision, budgetBytes: bytes, cost: overload.CommandCost(c, len(q.Command)),
 		epochVersion: q.Target.EpochVersion, term: q.Target.Term}
 	if c.Kind == shard.KindPut || c.Kind == shard.KindDelete {
 		w.key = c.Key

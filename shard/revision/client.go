@@ -9,6 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
@@ -39,6 +40,9 @@ type ClientConfig struct {
 	ElectionTimeout retry.ElectionTimeout
 	// RoundTrip extends the waits for the oracle. nil: all nodes are near.
 	RoundTrip *retry.RoundTrip
+	// RollCalls returns the node's caller. nil: there are no vouchers, and a request to this node's oracle waits for
+	// the one before it.
+	RollCalls func() *rollcall.Caller
 }
 
 const (
@@ -54,7 +58,7 @@ const (
 	callersCapMax = 1024
 )
 
-// Client allocates revisions for all replicas of a node, by one request at a time. It is
+// Client allocates revisions for all replicas of a node. It sends one request at a time to another node's oracle. It is
 // safe for concurrent use and never blocks.
 type Client struct {
 	cfg ClientConfig
@@ -71,6 +75,7 @@ type Client struct {
 	leader      shard.ReplicaID // of the meta shard, as this node's replica knows; 0: unknown
 	leaderSince time.Duration
 	leaseEnds   leaseEnds
+	local       [2]localRequest // the next ones to this node's oracle (local.go)
 
 	pacer pacer // of other nodes' requests
 
@@ -129,8 +134,17 @@ func (c *Client) Allocations() (requests, revisions uint64) {
 // ErrNoRevision or ErrStandby. If two callers share a request, the earlier one gets the smaller
 // revisions. If n is 0, first is the one after the newest revision that was allocated.
 func (c *Client) Allocate(n int, done func(first shard.Revision, err error)) {
+	if c.hasOracle() {
+		c.addLocal(confirmedRequest, 0, caller{n, done})
+	} else {
+		c.add(caller{n, done})
+	}
+}
+
+// add lets callers wait for the next request.
+func (c *Client) add(callers ...caller) {
 	c.mu.Lock()
-	c.waiting = append(c.waiting, caller{n, done})
+	c.waiting = append(c.waiting, callers...)
 	wasIdle := c.state == idle
 	if wasIdle {
 		c.state = scheduled
@@ -293,7 +307,7 @@ func (c *Client) askOracle(number uint64, n int) bool {
 	case l.Node == 0:
 		return false
 	}
-	return c.cfg.Datagrams.SendDatagram(l.Node, encodeDatagram(datagramAllocate, number, uint64(n)))
+	return c.askRemote(l.Node, number, n)
 }
 
 // oracleAnswered handles the answer of an oracle, which is 0 if it has refused the request.
@@ -356,9 +370,7 @@ func (c *Client) finish(number uint64, first, leaseEnd shard.Revision, err error
 	callers, n := c.callers, c.total
 	c.callers = nil
 	if err == nil {
-		c.leaseEnds = leaseEnds{last: leaseEnd, asOf: first + shard.Revision(n) - 1}
-		c.allocated.Add(uint64(n))
-		c.newest.Store(uint64(first) + uint64(n) - 1)
+		c.noteAnswerLocked(first, n, leaseEnd)
 	}
 	c.mu.Unlock()
 	for i := range callers {
@@ -376,4 +388,13 @@ func (c *Client) finish(number uint64, first, leaseEnd shard.Revision, err error
 	}
 	c.mu.Unlock()
 	c.cfg.Queue.Submit(c.beginStep)
+}
+
+// noteAnswerLocked keeps what an answer says about the newest revision. Answers may overtake each other.
+func (c *Client) noteAnswerLocked(first shard.Revision, n int, leaseEnd shard.Revision) {
+	c.allocated.Add(uint64(n))
+	if last := first + shard.Revision(n) - 1; last >= c.Newest() {
+		c.leaseEnds = leaseEnds{last: leaseEnd, asOf: last}
+		c.newest.Store(uint64(last))
+	}
 }

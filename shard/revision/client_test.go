@@ -263,8 +263,8 @@ func TestOracleAnswersARequestThatTimedOut(t *testing.T) {
 	if lost.calls != 1 || !errors.Is(lost.err, shard.ErrNoRevision) || len(m.confirms) != 1 {
 		t.Fatalf("%+v, %d confirmations", lost, len(m.confirms))
 	}
-	r := allocate(d, 3)
 	m.group.elect(m)
+	r := allocate(d, 3)
 	m.confirm() // in a later term: refused; the next call waits for an advance
 	if r.calls != 0 || len(w.commands) != 1 || w.commands[0].n != 1 {
 		t.Fatalf("%+v, asked %+v", r, w.commands)

@@ -3,6 +3,7 @@ package revision
 import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -17,12 +18,14 @@ type DatagramSender interface {
 // uvarints. The first one is the number of the client's request, the others are:
 //
 //	allocate             number of revisions
+//	allocate vouched     the same, and the epoch of a voucher (package rollcall); from cluster version 13 on
 //	allocated            first revision, 0 if refused
 //	allocated with end   the same, and the last end of a lease (lease_ends.go); from cluster version 4 on
 const (
 	datagramAllocate         byte = 1
 	datagramAllocated        byte = 2
 	datagramAllocatedWithEnd byte = 3
+	datagramAllocateVouched  byte = 4
 )
 
 // ReceiveDatagram handles a datagram of another node, and ignores a malformed one. It is
@@ -31,8 +34,8 @@ func (c *Client) ReceiveDatagram(source shard.NodeID, datagram []byte) {
 	d, ok := decodeDatagram(datagram)
 	switch {
 	case !ok:
-	case d.kind == datagramAllocate && d.value <= shard.AllocateMax:
-		c.pacer.submit(remoteRequest{source: source, number: d.number, n: int(d.value)})
+	case (d.kind == datagramAllocate || d.kind == datagramAllocateVouched) && d.value <= shard.AllocateMax:
+		c.pacer.submit(remoteRequest{source: source, number: d.number, n: int(d.value), voucher: d.voucher})
 	case d.kind == datagramAllocated:
 		c.oracleAnswered(d.number, shard.Revision(d.value), unknownLeaseEnd)
 	case d.kind == datagramAllocatedWithEnd:
@@ -42,7 +45,8 @@ func (c *Client) ReceiveDatagram(source shard.NodeID, datagram []byte) {
 
 // serveRemote passes another node's request to this node's oracle, and sends the answer.
 func (c *Client) serveRemote(q remoteRequest) {
-	c.cfg.Oracle.Allocate(q.n, func(first shard.Revision, err error) {
+	need := rollcall.Need{Voucher: rollcall.Voucher{Node: q.source, Epoch: q.voucher}}
+	c.cfg.Oracle.allocate(q.n, need, 0, func(first shard.Revision, err error) {
 		var answer []byte
 		switch {
 		case err != nil:
@@ -52,8 +56,21 @@ func (c *Client) serveRemote(q remoteRequest) {
 		default:
 			answer = encodeDatagram(datagramAllocated, q.number, uint64(first))
 		}
+		if c.cfg.RollCalls != nil {
+			c.cfg.RollCalls().Vouch(q.source) // for the reads at these revisions
+		}
 		c.cfg.Datagrams.SendDatagram(q.source, answer)
 	})
+}
+
+// askRemote sends a request to the oracle of another node. The voucher is made after all its callers have arrived.
+func (c *Client) askRemote(node shard.NodeID, number uint64, n int) bool {
+	if c.cfg.RollCalls != nil {
+		if voucher := c.cfg.RollCalls().Voucher(node); voucher != 0 {
+			return c.cfg.Datagrams.SendDatagram(node, encodeDatagram(datagramAllocateVouched, number, uint64(n), voucher))
+		}
+	}
+	return c.cfg.Datagrams.SendDatagram(node, encodeDatagram(datagramAllocate, number, uint64(n)))
 }
 
 func encodeDatagram(kind byte, fields ...uint64) []byte {
@@ -64,6 +81,7 @@ type decodedDatagram struct {
 	kind          byte
 	number, value uint64
 	leaseEnd      shard.Revision
+	voucher       uint64
 }
 
 func decodeDatagram(datagram []byte) (d decodedDatagram, ok bool) {
@@ -71,6 +89,9 @@ func decodeDatagram(datagram []byte) (d decodedDatagram, ok bool) {
 	d.kind, d.number, d.value = r.Byte(), r.Uvarint(), r.Uvarint()
 	if d.kind == datagramAllocatedWithEnd {
 		d.leaseEnd = shard.Revision(r.Uvarint())
+	}
+	if d.kind == datagramAllocateVouched {
+		d.voucher = r.Uvarint()
 	}
 	return d, r.Done() == nil
 }

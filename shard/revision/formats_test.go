@@ -26,7 +26,17 @@ func TestFormatOfRevisions(t *testing.T) {
 func TestFormatOfLeaseEnds(t *testing.T) {
 	s := goldentest.NewSamples(t, "v4_lease_ends", *update)
 	datagram := s.Bytes("datagram: allocated with end", encodeDatagram(datagramAllocatedWithEnd, 300, 1<<40, 1<<39))
-	if got, ok := decodeDatagram(datagram); !ok || got != (decodedDatagram{datagramAllocatedWithEnd, 300, 1 << 40, 1 << 39}) {
+	if got, ok := decodeDatagram(datagram); !ok || got != (decodedDatagram{datagramAllocatedWithEnd, 300, 1 << 40, 1 << 39, 0}) {
+		t.Errorf("decoded %+v, %v", got, ok)
+	}
+	s.Check()
+}
+
+func TestFormatOfVouchedRequests(t *testing.T) {
+	s := goldentest.NewSamples(t, "v13_vouchers", *update)
+	datagram := s.Bytes("datagram: allocate vouched", encodeDatagram(datagramAllocateVouched, 300, 7, 1<<32+5))
+	want := decodedDatagram{kind: datagramAllocateVouched, number: 300, value: 7, voucher: 1<<32 + 5}
+	if got, ok := decodeDatagram(datagram); !ok || got != want {
 		t.Errorf("decoded %+v, %v", got, ok)
 	}
 	s.Check()

@@ -1,6 +1,7 @@
 package revision
 
 import (
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
@@ -16,6 +17,20 @@ type Meta interface {
 	// SwapRecord replaces the record if it equals known, by a command that is proposed in the given
 	// term or never. done is called once, with the record right after the command.
 	SwapRecord(term uint64, known, next Record, done func(stored Record, err error))
+}
+
+// sparingMeta is a Meta that can spare a roll call.
+type sparingMeta interface {
+	ConfirmLeadershipFor(need rollcall.Need, done func(term uint64, err error)) error
+}
+
+var _ sparingMeta = metaReplica{}
+
+func confirmLeadership(meta Meta, need rollcall.Need, done func(term uint64, err error)) error {
+	if sparing, ok := meta.(sparingMeta); ok {
+		return sparing.ConfirmLeadershipFor(need, done)
+	}
+	return meta.ConfirmLeadership(done)
 }
 
 // MetaIn returns the replica of the meta shard in a node's store, if there is one.

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
@@ -15,8 +16,9 @@ import (
 // Invariants:
 //
 //   - An answer has only what the stored record covers: its compacted revision, and revisions up to its bound.
-//   - A call is answered from the state of one term, whose leader was confirmed after the answer was taken.
+//   - A call is answered from the state of one term, whose leader was confirmed after the call was made.
 //     Only a compaction that a write has carried out needs no confirmation.
+//   - A lease confirms a call for revisions only if these are above the call's floor.
 //   - One write of a term is in flight at a time. Calls are parked only while one is.
 
 const (
@@ -56,7 +58,9 @@ type Oracle struct {
 	writing bool
 	parked  []call // until the write has its outcome
 
-	round []call // calls that have their answers, and wait until the leadership is confirmed
+	round      []call       // calls that have their answers
+	confirming atomic.Int64 // calls of earlier rounds that wait until the leadership is confirmed
+	taken      atomic.Uint64
 
 	leaseEnd atomic.Uint64 // the last one (lease_ends.go); stored under mu
 
@@ -71,6 +75,8 @@ type call struct {
 	retry    bool
 	done     func(shard.Revisions, error)
 
+	need       rollcall.Need
+	floor      shard.Revision // of an allocation that accepts the lease
 	inAnyRole  bool
 	assignment *role.Assignment
 
@@ -100,74 +106,98 @@ func (o *Oracle) Allocated() (revisions, rounds uint64) {
 // Allocate allocates n consecutive revisions, at most shard.AllocateMax, and returns the first. If n is 0,
 // first is the one after the newest revision. done is called as by Serve.
 func (o *Oracle) Allocate(n int, done func(first shard.Revision, err error)) {
+	o.allocate(n, rollcall.Need{}, 0, done)
+}
+
+// allocate is Allocate for a caller that may need no roll call. One that accepts the lease still gets revisions above
+// floor.
+func (o *Oracle) allocate(n int, need rollcall.Need, floor shard.Revision, done func(first shard.Revision, err error)) {
 	if n < 0 || n > shard.AllocateMax {
 		done(0, &shard.InvalidError{Field: "allocation", Reason: fmt.Sprintf("of %d revisions, the limits are 0 and %d", n, shard.AllocateMax)})
 		return
 	}
-	o.Serve(shard.Command{Kind: shard.KindAllocate, Limit: uint64(n), Remove: true}, func(r shard.Revisions, err error) {
+	answered := func(r shard.Revisions, err error) {
 		if err != nil {
 			done(0, err)
 			return
 		}
 		done(r.Newest+1-shard.Revision(n), nil)
-	})
+	}
+	o.add(call{kind: shard.KindAllocate, n: shard.Revision(n), need: need, floor: floor, inAnyRole: true, done: answered})
 }
+
+// Taken returns the newest revision of the last round, which need not be confirmed. Every later call of this oracle or
+// of a successor gets larger ones.
+func (o *Oracle) Taken() shard.Revision { return shard.Revision(o.taken.Load()) }
 
 // Serve implements replica.RevisionOracle.
 func (o *Oracle) Serve(c shard.Command, done func(shard.Revisions, error)) {
-	o.mu.Lock()
-	if len(o.waiting)+len(o.parked) >= oracleWaitingMax {
-		o.mu.Unlock()
-		done(shard.Revisions{}, shard.ErrBusy)
-		return
-	}
 	next := call{kind: c.Kind, n: shard.Revision(c.Limit), revision: c.Revision, retry: c.Retry, done: done,
 		inAnyRole: c.Remove}
 	if c.Kind == role.KindAssignOracle {
 		a, _ := role.DecodeAssignment(c.Value) // the command was checked
 		next.assignment = &a
 	}
+	next.need.AcceptsLease = c.Poll && c.Limit == 0
+	o.add(next)
+}
+
+func (o *Oracle) add(next call) {
+	o.mu.Lock()
+	if len(o.waiting)+len(o.parked)+int(o.confirming.Load()) >= oracleWaitingMax {
+		o.mu.Unlock()
+		next.done(shard.Revisions{}, shard.ErrBusy)
+		return
+	}
 	o.waiting = append(o.waiting, next)
 	o.unlockAndBeginRound()
 }
 
-// unlockAndBeginRound begins a round if calls wait and none is running.
+// unlockAndBeginRound runs rounds while calls wait, unless another step does.
 func (o *Oracle) unlockAndBeginRound() {
-	begin := !o.inRound && len(o.waiting) > 0
-	o.inRound = o.inRound || begin
-	o.mu.Unlock()
-	if begin {
-		o.beginRound()
+	if o.inRound {
+		o.mu.Unlock()
+		return
 	}
+	for len(o.waiting) > 0 {
+		o.inRound = true
+		o.mu.Unlock()
+		o.runRound()
+		o.round = removeFirst(o.round, len(o.round))
+		o.mu.Lock()
+	}
+	o.inRound = false
+	o.mu.Unlock()
 }
 
-// beginRound serves all calls that wait now: it takes their answers, then confirms that this
-// replica leads, then replies. Calls that arrive in the meantime wait for the next round.
-func (o *Oracle) beginRound() {
+// runRound takes the answers of all calls that wait now. Each is sent when it is confirmed that this replica leads.
+// That may take a round trip, so the next round does not wait for it.
+func (o *Oracle) runRound() {
 	meta, term := o.leadingTerm()
 	o.enterTerm(term)
 	o.mu.Lock()
 	if term == 0 {
 		o.round, o.waiting = o.waiting, o.round
 		o.mu.Unlock()
-		o.endRound(0, 0, &shard.NotLeaderError{Shard: shard.MetaID})
+		for i := range o.round {
+			o.round[i].done(shard.Revisions{}, &shard.NotLeaderError{Shard: shard.MetaID})
+		}
 		return
 	}
 	before, known := o.newest, o.record
 	o.takeRound()
+	o.taken.Store(uint64(o.newest))
 	next, write := o.nextRecord(o.newest - before)
 	o.writing = o.writing || write
 	o.mu.Unlock()
 	if write {
 		o.write(meta, term, known, next)
 	}
-	if len(o.round) == 0 {
-		o.endRound(term, term, nil)
-		return
+	if len(o.round) > 0 {
+		o.rounds.Add(1)
 	}
-	o.rounds.Add(1)
-	if err := meta.ConfirmLeadership(func(confirmed uint64, err error) { o.endRound(term, confirmed, err) }); err != nil {
-		o.endRound(term, 0, err)
+	for _, c := range o.round {
+		o.replyIfLeading(meta, term, c)
 	}
 }
 
@@ -225,6 +255,9 @@ func (o *Oracle) decide(c *call) bool {
 		if o.newest+c.n > o.record.Bound {
 			return false
 		}
+		if o.newest < c.floor { // the floor is a successor's
+			c.need.AcceptsLease = false
+		}
 		o.newest += c.n
 	case c.revision <= o.record.Compacted:
 		c.err = c.changesNothing()
@@ -237,26 +270,25 @@ func (o *Oracle) decide(c *call) bool {
 	return true
 }
 
-// endRound replies to the calls of a round, whose answers were taken in term. They may be
-// used if this replica led in that very term when the leadership was confirmed, which was in
-// confirmedTerm.
-func (o *Oracle) endRound(term, confirmedTerm uint64, err error) {
-	if err == nil && confirmedTerm != term {
-		err = &shard.NotLeaderError{Shard: shard.MetaID}
-	}
-	for i := range o.round {
-		c := &o.round[i]
+// replyIfLeading replies to a call whose answer was taken in a term. The answer may be used if the replica is confirmed
+// as the leader of that very term.
+func (o *Oracle) replyIfLeading(meta Meta, term uint64, c call) {
+	o.confirming.Add(1)
+	confirmed := func(confirmedTerm uint64, err error) {
+		o.confirming.Add(-1)
+		if err == nil && confirmedTerm != term {
+			err = &shard.NotLeaderError{Shard: shard.MetaID}
+		}
 		if err != nil {
 			c.done(shard.Revisions{}, err)
-			continue
+			return
 		}
 		o.allocated.Add(uint64(c.n))
 		c.done(c.answer, c.err)
 	}
-	o.round = removeFirst(o.round, len(o.round))
-	o.mu.Lock()
-	o.inRound = false
-	o.unlockAndBeginRound()
+	if err := confirmLeadership(meta, c.need, confirmed); err != nil {
+		confirmed(0, err)
+	}
 }
 
 // nextRecord returns the record to write after a round that has taken some revisions. It serves all

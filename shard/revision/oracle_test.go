@@ -151,8 +151,8 @@ func TestAllocationsFollowEachOther(t *testing.T) {
 	m.runAll()
 	wantAllocated(t, a, 1)
 	b, c := allocateFrom(g, 2), allocateFrom(g, 1)
-	if b.calls != 0 || len(m.confirms) != 1 {
-		t.Error("allocated without a read index, or with more than one")
+	if b.calls != 0 || len(m.confirms) != 2 {
+		t.Error("allocated without a confirmation, or one call waits for that of the other")
 	}
 	m.runAll()
 	wantAllocated(t, b, 4)
@@ -162,8 +162,8 @@ func TestAllocationsFollowEachOther(t *testing.T) {
 	}
 }
 
-// A read index does not confirm the calls that arrive while it is under way: their revisions
-// are taken after the moment that it confirms.
+// A confirmation does not count for the calls that arrive while it is under way: they may have begun after the moment
+// that it confirms.
 func TestReadIndexConfirmsTheCallsBeforeIt(t *testing.T) {
 	m := &fakeMeta{group: &metaGroup{}}
 	m.group.elect(m)
@@ -175,10 +175,10 @@ func TestReadIndexConfirmsTheCallsBeforeIt(t *testing.T) {
 	later := allocateFrom(g, 5)
 	m.confirm()
 	wantAllocated(t, early, 2)
-	if late.calls+later.calls != 0 || len(m.confirms) != 1 {
+	if late.calls+later.calls != 0 || len(m.confirms) != 2 {
 		t.Error("a read index confirmed a call that was made after it")
 	}
-	m.confirm()
+	m.runAll()
 	wantAllocated(t, late, 3)
 	wantAllocated(t, later, 4)
 }

@@ -35,9 +35,10 @@ type pacer struct {
 
 // remoteRequest is the request of another node for n revisions.
 type remoteRequest struct {
-	source shard.NodeID
-	number uint64
-	n      int
+	source  shard.NodeID
+	number  uint64
+	n       int
+	voucher uint64 // its epoch, or 0
 }
 
 // submit serves a request now, or together with all that are held.

@@ -1,0 +1,178 @@
+package rollcall
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// lateAfter is how long a claim waits for its nearest followers alone, and how long a peer has one call at a time. It
+// is longer than a round trip between the zones of a region.
+const lateAfter = 2 * time.Millisecond
+
+// peer is what a caller knows of another node.
+type peer struct {
+	node shard.NodeID
+
+	called       moment        // of the last call
+	calledAt     time.Duration // when that was sent
+	pendingSince time.Duration // when the first call was sent since the peer had answered all
+
+	answered  uint64 // the highest number, in any epoch
+	epoch     uint64 // the newest that the peer has named
+	confirmed moment // the last one at which that epoch is known to have lasted
+}
+
+func (c *Caller) peerLocked(node shard.NodeID) *peer {
+	p := c.peers[node]
+	if p == nil {
+		p = &peer{node: node}
+		c.peers[node] = p
+	}
+	return p
+}
+
+func (p *peer) noteAnswer(m Message) {
+	p.answered = max(p.answered, m.Number)
+	if m.Epoch > p.epoch {
+		p.epoch, p.confirmed = m.Epoch, moment{}
+	}
+	if m.Epoch == p.epoch {
+		p.confirmed = moment{max(p.confirmed.number, m.Number), max(p.confirmed.revision, m.Revision)}
+	}
+}
+
+// confirms reports whether the peer's promise was in force at a moment that is late enough.
+func (p *peer) confirms(promise Promise, needs moment) bool {
+	return p.epoch == promise.Epoch && p.confirmed.covers(needs)
+}
+
+func (p *peer) isPending() bool { return p.answered < p.called.number }
+
+func (p *peer) isLate(now time.Duration) bool {
+	return p.isPending() && now-p.pendingSince >= lateAfter
+}
+
+// rank returns a copy of promises, with the nearest nodes first. It clears the epochs that have probably ended.
+func (c *Caller) rank(promises []Promise) []Promise {
+	type ranked struct {
+		Promise
+		delay time.Duration
+	}
+	all := make([]ranked, 0, 8)
+	for _, p := range promises {
+		epoch, delay := c.cfg.Received(p.Node)
+		if epoch != p.Epoch || !(p.Incoming || p.Outgoing) {
+			p.Epoch = 0
+		}
+		all = append(all, ranked{p, delay})
+	}
+	slices.SortStableFunc(all, func(a, b ranked) int { return cmp.Compare(a.delay, b.delay) })
+	sorted := make([]Promise, len(all))
+	for i := range all {
+		sorted[i] = all[i].Promise
+	}
+	return sorted
+}
+
+// wantLocked asks for the calls that a claim needs: those of the nearest quorum of punctual peers, and of the late ones
+// that are nearer.
+func (c *Caller) wantLocked(x *claim, now time.Duration) {
+	punctual := make([]shard.NodeID, 0, 8)
+	for _, promise := range x.promises {
+		if promise.Epoch == 0 {
+			continue
+		}
+		if HasQuorum(c.cfg.Node, x.promises, func(p Promise) bool { return slices.Contains(punctual, p.Node) }) {
+			return
+		}
+		p := c.peerLocked(promise.Node)
+		confirms := p.confirms(promise, x.needs)
+		if !confirms {
+			c.wantPeerLocked(p, x.needs)
+		}
+		if confirms || !p.isLate(now) {
+			punctual = append(punctual, p.node)
+		}
+	}
+	x.wide = true
+}
+
+// wantAllLocked asks all peers that can confirm a claim, and have not yet, for a call that covers a moment.
+func (c *Caller) wantAllLocked(x *claim, needs moment) {
+	x.wide = true
+	for _, promise := range x.promises {
+		if p := c.peerLocked(promise.Node); promise.Epoch != 0 && !p.confirms(promise, x.needs) {
+			c.wantPeerLocked(p, needs)
+		}
+	}
+}
+
+func (c *Caller) wantPeerLocked(p *peer, needs moment) {
+	underWay := p.isPending() && p.called.covers(needs)
+	if !underWay && !slices.Contains(c.wanted, p) {
+		c.wanted = append(c.wanted, p)
+		c.due.Store(true)
+	}
+}
+
+// Flush sends the calls that Confirm has asked for. All claims that were made since the last Flush share them.
+func (c *Caller) Flush() {
+	if c.due.Load() {
+		c.mu.Lock()
+		c.unlockAndCall()
+	}
+}
+
+// unlockAndCall calls the wanted peers, except those that are about to answer their last call.
+func (c *Caller) unlockAndCall() {
+	c.due.Store(false)
+	if len(c.wanted) == 0 {
+		c.mu.Unlock()
+		return
+	}
+	c.number++
+	now, m := c.now(), moment{c.number, c.cfg.NewestRevision()}
+	nodes := make([]shard.NodeID, 0, 8)
+	c.wanted = slices.DeleteFunc(c.wanted, func(p *peer) bool {
+		switch {
+		case !p.isPending():
+			p.pendingSince = now
+		case now-p.calledAt < lateAfter:
+			return false
+		}
+		p.called, p.calledAt, nodes = m, now, append(nodes, p.node)
+		return true
+	})
+	if len(c.wanted) > 0 {
+		c.startTimerLocked()
+	}
+	c.mu.Unlock()
+	c.calls.Add(uint64(len(nodes)))
+	for _, node := range nodes {
+		c.cfg.Send(node, Message{Kind: KindCall, Incarnation: c.cfg.Incarnation, Number: m.number, Revision: m.revision,
+			Epoch: c.cfg.Granted(node)})
+	}
+}
+
+// startTimerLocked lets widen run within lateAfter. The timer is never stopped, so a busy node starts few.
+func (c *Caller) startTimerLocked() {
+	if !c.timing {
+		c.timing = true
+		c.cfg.Env.AfterFunc(lateAfter, c.cfg.Queue, c.widen)
+	}
+}
+
+// widen calls all followers of the claims that still wait.
+func (c *Caller) widen() {
+	c.mu.Lock()
+	c.timing = false
+	for i := range c.claims {
+		if x := &c.claims[i]; !x.wide {
+			c.wantAllLocked(x, x.needs)
+		}
+	}
+	c.unlockAndCall()
+}

@@ -1,0 +1,58 @@
+package lessor
+
+import (
+	"slices"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// confirmationsMax bounds the confirmations in flight. Each takes a round trip, so a request should not wait for an
+// earlier one.
+const confirmationsMax = 16
+
+// unconfirmedBatch is the requests that share a confirmation.
+type unconfirmedBatch struct {
+	requests  []*request
+	forExpiry bool // leases that are overdue expire after the requests
+}
+
+// confirm confirms the leadership for all requests that wait now, and serves them. The replica leads in this term before
+// and afterwards, so the confirmation is of this term.
+func (t *term) confirm() {
+	forExpiry := t.confirmation == confirmationWanted
+	if !t.mayConfirm || len(t.confirming) == confirmationsMax || (len(t.unconfirmed) == 0 && !forExpiry) {
+		return
+	}
+	b := &unconfirmedBatch{t.unconfirmed, forExpiry}
+	t.unconfirmed, t.confirming = nil, append(t.confirming, b)
+	if forExpiry {
+		t.confirmation = confirmationAsked
+	}
+	confirmed := func(newest shard.Revision, err error) { t.submit(func() { t.serveUpTo(b, newest, err) }) }
+	if t.cfg.Allocate != nil {
+		t.cfg.Allocate(0, func(first shard.Revision, err error) { confirmed(first-1, err) })
+	} else if err := t.meta.ConfirmLeadership(func(_ uint64, err error) { confirmed(0, err) }); err != nil {
+		confirmed(0, err)
+	}
+}
+
+// serveUpTo takes the outcome of a batch's confirmation. It also counts for earlier batches, so requests begin in the
+// order of their arrival.
+func (t *term) serveUpTo(last *unconfirmedBatch, newest shard.Revision, err error) {
+	for slices.Contains(t.confirming, last) {
+		b := t.confirming[0]
+		t.confirming = slices.Delete(t.confirming, 0, 1)
+		for _, q := range b.requests {
+			if err != nil {
+				t.fail(q, err)
+				continue
+			}
+			q.newest = newest
+			t.serve(q)
+		}
+		if b.forExpiry {
+			t.expireOverdue(err == nil)
+		}
+	}
+	t.confirm()
+}

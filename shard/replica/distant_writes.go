@@ -1,0 +1,52 @@
+package replica
+
+import (
+	"slices"
+	"sync/atomic"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// Between distant nodes a roll call for a write's revision would take as long as the write's replication. So the oracle
+// may rely on its lease for the writes of its own node (rollcall.DistantWrites). If the node's clock has missed a pause,
+// that oracle may be deposed, and the revisions are below those of its successor.
+//
+// Such a write is out of order in real time. But it must not be lost to a watch, a backup, a standby or a read at a
+// revision, which all rely on the shard being closed up to some revision.
+//
+// Invariant: a write's revision is above every revision up to which a leader has closed its keys.
+//
+//   - This leader closes its shard only up to revisions that its node knows. So it asks for revisions above the newest
+//     of these. A deposed oracle has none above a successor's, and then needs the roll call, which fails.
+//   - The node may not know how far an earlier leader, or that of a merged neighbour, has closed the keys. So after it
+//     has taken them over, it first has to learn the newest revision from a confirmed oracle (Closer.askOracle).
+//   - Nor does it know how far other shards are closed. So transactions over several shards never rely on the lease.
+//
+// The revision is also above all that the write's client has seen. A retry looks for its first attempt only there.
+
+// takeOvers numbers the moments at which a leader on this node has begun a term, or has got another descriptor.
+type takeOvers struct {
+	last atomic.Uint64
+	// informed is the last one after which a confirmed oracle has told the node the newest revision.
+	informed atomic.Uint64
+}
+
+// inform is called on the closer's queue, when the node knows a revision that was the newest after a takeover.
+func (t *takeOvers) inform(takeOver uint64) { t.informed.Store(max(t.informed.Load(), takeOver)) }
+
+// noteTakeOver is called before the leader admits writes in its new term or span.
+func (r *Replica) noteTakeOver() { r.takeOver.Store(r.store.takeOvers.last.Add(1)) }
+
+// knowsClosures reports whether no key of the batch can have been closed above the node's newest revision.
+func (a *revisionAllocator) knowsClosures() bool {
+	return a.r.takeOver.Load() <= a.r.store.takeOvers.informed.Load() &&
+		!slices.ContainsFunc(a.batch, func(w *write) bool { return w.transaction != nil })
+}
+
+// newestSeen returns the newest revision that the clients of the batch have seen.
+func (a *revisionAllocator) newestSeen() (newest shard.Revision) {
+	for _, w := range a.batch {
+		newest = max(newest, w.seen)
+	}
+	return newest
+}

@@ -1,0 +1,99 @@
+package revision
+
+import (
+	"sync/atomic"
+
+	"github.com/kiloraft/kiloraft/internal/rollcall"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// A request to the node's own oracle sends no message, but waits for a roll call. So it does not wait for an earlier
+// request: the roll calls are what such requests share. One that fails or is late goes the usual way (client.go).
+
+// The kinds of local requests, as indexes of Client.local.
+const (
+	confirmedRequest = iota
+	leasedRequest    // accepts the oracle's lease
+)
+
+// localRequest is the callers that share a call of this node's oracle.
+type localRequest struct {
+	callers []caller
+	total   int            // revisions that they need
+	floor   shard.Revision // the highest of theirs
+}
+
+// hasOracle reports whether requests go straight to this node's oracle.
+func (c *Client) hasOracle() bool {
+	if c.cfg.RollCalls == nil {
+		return false
+	}
+	_, term := c.cfg.Oracle.leadingTerm()
+	return term != 0
+}
+
+// AllocateAbove implements replica.Config.AllocateAbove. It relies on the lease of this node's oracle if the operator
+// allows that, and if it saves a long round trip.
+func (c *Client) AllocateAbove(n int, floor shard.Revision, done func(first shard.Revision, err error)) {
+	if c.cfg.RoundTrip.IsLong() && c.hasOracle() && c.cfg.RollCalls().Trust() == rollcall.DistantWrites {
+		c.addLocal(leasedRequest, floor, caller{n, done})
+		return
+	}
+	c.Allocate(n, done)
+}
+
+// addLocal lets a caller join the next request of a kind. That is sent by a step of its own, like any other.
+func (c *Client) addLocal(kind int, floor shard.Revision, x caller) {
+	c.mu.Lock()
+	q := &c.local[kind]
+	first, fits := len(q.callers) == 0, q.total+x.n <= shard.AllocateMax
+	if fits {
+		*q = localRequest{append(q.callers, x), q.total + x.n, max(q.floor, floor)}
+	}
+	c.mu.Unlock()
+	switch {
+	case !fits:
+		c.add(x)
+	case first:
+		c.cfg.Queue.Submit(func() { c.sendLocal(kind) })
+	}
+}
+
+func (c *Client) sendLocal(kind int) {
+	c.mu.Lock()
+	q := c.local[kind]
+	c.local[kind] = localRequest{}
+	c.mu.Unlock()
+	c.requests.Add(1)
+	var ended atomic.Bool
+	giveUp := func() {
+		if !ended.Swap(true) {
+			c.add(q.callers...)
+		}
+	}
+	oracle := c.cfg.Oracle
+	timer := c.cfg.Env.AfterFunc(oracleTimeout+c.cfg.RoundTrip.Times(2), c.cfg.Queue, giveUp)
+	need := rollcall.Need{AcceptsLease: kind == leasedRequest}
+	oracle.allocate(q.total, need, q.floor, func(first shard.Revision, err error) {
+		timer.Stop()
+		if err != nil {
+			giveUp()
+		} else if !ended.Swap(true) {
+			c.finishLocal(q, first)
+		}
+	})
+	if kind == leasedRequest {
+		// Watches need a roll call to pass these revisions in other shards. It takes no longer than the writes.
+		oracle.Allocate(0, func(shard.Revision, error) {})
+	}
+}
+
+func (c *Client) finishLocal(q localRequest, first shard.Revision) {
+	c.mu.Lock()
+	c.noteAnswerLocked(first, q.total, c.cfg.Oracle.lastLeaseEnd())
+	c.mu.Unlock()
+	for _, x := range q.callers {
+		x.done(first, nil)
+		first += shard.Revision(x.n)
+	}
+}
