@@ -59,7 +59,7 @@ type Config struct {
 	ScanPool    env.Queue      // another one, for pages of scans and counts; nil: DiskPool
 	// MaintenancePool is a third one, for garbage collection, digests and other background work; nil: DiskPool.
 	MaintenancePool env.Queue
-	// AllocateAbove is Revisions.Allocate for writes within one shard. It may promise no more than that the revisions are
+	// AllocateAbove is Revisions.Allocate for writes whose closures the node knows. It may promise no more than that the revisions are
 	// above floor (distant_writes.go). nil: Revisions is asked.
 	AllocateAbove func(n int, floor shard.Revision, done func(first shard.Revision, err error))
 	// Vouch is called before a leader on another node is asked for a closure (rollcall.Caller.Vouch). It may be nil.

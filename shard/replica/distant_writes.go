@@ -20,7 +20,8 @@ import (
 //     of these. A deposed oracle has none above a successor's, and then needs the roll call, which fails.
 //   - The node may not know how far an earlier leader, or that of a merged neighbour, has closed the keys. So after it
 //     has taken them over, it first has to learn the newest revision from a confirmed oracle (Closer.askOracle).
-//   - Nor does it know how far other shards are closed. So transactions over several shards never rely on the lease.
+//   - Nor does it know how far other nodes have closed their shards. So a transaction relies on the lease only if this
+//     node leads the shards of all its parts. A shard that has a part is not closed any further.
 //
 // The revision is also above all that the write's client has seen. A retry looks for its first attempt only there.
 
@@ -37,10 +38,24 @@ func (t *takeOvers) inform(takeOver uint64) { t.informed.Store(max(t.informed.Lo
 // noteTakeOver is called before the leader admits writes in its new term or span.
 func (r *Replica) noteTakeOver() { r.takeOver.Store(r.store.takeOvers.last.Add(1)) }
 
+// isInformed reports whether no earlier leader has closed this one's keys above the node's newest revision.
+func (r *Replica) isInformed() bool { return r.takeOver.Load() <= r.store.takeOvers.informed.Load() }
+
+// leadsPart reports whether an informed leader on this node has the part of a transaction in the shard of a key.
+func (s *Store) leadsPart(key []byte, attempt shard.AttemptID) bool {
+	r := s.replicas.covering(&shard.Command{Kind: shard.KindGet, Key: key})
+	if r == nil {
+		return false
+	}
+	state, _ := r.State()
+	l := r.leadership.Load()
+	return state.Part(attempt) != nil && l.Leading && l.Term == state.AppliedTerm && r.isInformed()
+}
+
 // knowsClosures reports whether no key of the batch can have been closed above the node's newest revision.
 func (a *revisionAllocator) knowsClosures() bool {
-	return a.r.takeOver.Load() <= a.r.store.takeOvers.informed.Load() &&
-		!slices.ContainsFunc(a.batch, func(w *write) bool { return w.transaction != nil })
+	return a.r.isInformed() &&
+		!slices.ContainsFunc(a.batch, func(w *write) bool { return w.transaction != nil && !w.transaction.ledHere })
 }
 
 // newestSeen returns the newest revision that the clients of the batch have seen.

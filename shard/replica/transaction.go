@@ -68,6 +68,7 @@ type transaction struct {
 	began     time.Duration
 	conflicts int // attempts that had to give way
 	deciding  bool
+	ledHere   bool // the shards of all parts are, and the node knows their closures (distant_writes.go)
 	queued    crossShardBatch
 
 	age, attempt shard.AttemptID
@@ -355,11 +356,14 @@ func isFinal(err error) bool {
 func (t *transaction) decide() {
 	x := &shard.Transaction{Attempt: t.attempt, Age: t.age, Held: true}
 	all := make([]shard.ShareResult, len(t.answers))
+	store := t.w.r.store
+	t.ledHere = store.cfg.RoundTrip.IsLong() // nothing else asks
 	for i := range t.answers {
 		a := &t.answers[i].result
 		all[i] = *a
 		x.Held = x.Held && a.Held
 		share := t.prepareCommand(&a.Share, false)
+		t.ledHere = t.ledHere && store.leadsPart(share.RoutingKey(), t.attempt)
 		x.Parts = append(x.Parts, share.RoutingKey())
 		x.Since = max(x.Since, share.NewestCompared())
 	}

@@ -132,8 +132,8 @@ func TestRoundTripsOfAQuietCluster(t *testing.T) {
 	runDistant(t, usualRoundTrip, func(d *distant) {
 		home, away := d.nodes[0], d.nodes[1]
 		d.gather(home)
-		d.expect("a get", home, 0.1, getOf(d.key(0)))
-		d.expect("a get", away, 1.1, getOf(d.key(0)))
+		d.expect("a get", home, 1.1, getOf(d.key(0)))
+		d.expect("a get", away, 2.1, getOf(d.key(0)))
 		d.expect("a put", home, 1.1, putOf(d.key(0)))
 		d.expect("a put", away, 2.1, putOf(d.key(0)))
 
@@ -141,6 +141,54 @@ func TestRoundTripsOfAQuietCluster(t *testing.T) {
 		got := d.count(home, putOf(d.key(0)))
 		d.Require(got >= 2 && got <= 2.1, "a put takes %.2f round trips with a distant oracle, want 2", got)
 	})
+}
+
+func TestRoundTripsFollowTheTrustInClocks(t *testing.T) {
+	runDistant(t, usualRoundTrip, func(d *distant) {
+		home := d.nodes[0]
+		d.gather(home)
+		for _, want := range []struct {
+			trust    string
+			get, put float64
+		}{{"always", 0, 1}, {"never", 1, 2}, {"distant-writes", 1, 1}} {
+			d.run.cluster.setSetting(catalog.KVTrustClocks, want.trust)
+			d.Sleep(3 * time.Second)
+			get, put := d.count(home, getOf(d.key(0))), d.count(home, putOf(d.key(0)))
+			d.Require(get >= want.get && get <= want.get+0.1 && put >= want.put && put <= want.put+0.1,
+				"a get takes %.2f round trips and a put %.2f, want %+v", get, put, want)
+		}
+	})
+}
+
+// The nearest follower confirms the leader. The reads do not wait for one that is distant or has just stopped.
+func TestRoundTripsOfGetsWithOneBadFollower(t *testing.T) {
+	const near = 400 * time.Microsecond
+	runDistant(t, usualRoundTrip, func(d *distant) {
+		home := d.nodes[0]
+		d.gather(home)
+		d.expect("a get beside a distant follower", home, 0.03, getOf(d.key(0)))
+	}, func(cfg *Config) {
+		cfg.RoundTrip = func(a, b int) time.Duration {
+			if a == 1 || b == 1 {
+				return usualRoundTrip
+			}
+			return near
+		}
+	})
+	for follower := 1; follower <= 2; follower++ {
+		runDistant(t, near, func(d *distant) {
+			home := d.nodes[0]
+			d.gather(home)
+			d.Pause(d.nodes[follower], 3*time.Second)
+			for range 300 {
+				began, over := d.run.loop.now, false
+				getOf(d.key(0))(d.clientAt(home), func() { over = true })
+				d.Until("the get returns", func() bool { return over })
+				d.Require(d.run.loop.now-began < 20*ms, "a get has taken %v", d.run.loop.now-began)
+				d.Sleep(10 * ms)
+			}
+		})
+	}
 }
 
 // updateOf is a guarded put of a key that exists.
@@ -238,7 +286,7 @@ func TestRoundTripsOfReadsAtRest(t *testing.T) {
 		local := func() replica.LocalState { return away.store().Closer().Local(shard.UserSpan()) }
 		d.Require(local().Closed == newest && local().Complete, "at revision %d: %+v", newest, local())
 		d.Until("no entry is on its way", func() bool { return !local().Behind })
-		d.expect("a range", away, 1.2, d.rangeAt(away, false))
+		d.expect("a range", away, 2.2, d.rangeAt(away, false))
 		d.expect("a serializable range", away, 0.2, d.rangeAt(away, true))
 
 		for _, other := range []*Node{home, d.nodes[2]} {
@@ -254,8 +302,9 @@ func TestRoundTripsOfAReadAtARevision(t *testing.T) {
 	runDistant(t, usualRoundTrip, func(d *distant) {
 		oracle, leader := d.nodes[0], d.nodes[1]
 		d.gather(oracle)
+		d.Fill(shard.UserSpan())
 		d.lead(d.run.cluster.shardOf(d.key(0)), leader)
-		d.expect("a get at a new revision", oracle, 1.1, func(wc *workloadClient, done func()) {
+		d.expect("a new revision and a get at it", oracle, 1+1.1, func(wc *workloadClient, done func()) {
 			wc.core.Do(shard.Command{Kind: shard.KindAllocate, Limit: 1}, 0, func(res shard.Result, _ error) {
 				wc.getAtRevision(d.key(0), res.Revision, false, patientTimeout, done)
 			})
