@@ -13,7 +13,7 @@ var layers = [][]string{
 	{"internal/codec", "internal/clusterversion", "internal/input", "internal/env/memory"},
 	{"internal/standby/role"},
 	{"shard", "internal/env", "internal/auth", "internal/autocompact"},
-	{"internal/retry", "internal/ordered", "internal/ownwrites", "internal/successor", "internal/quarantine", "internal/clusterid", "internal/sharedlease"},
+	{"internal/retry", "internal/ordered", "internal/ownwrites", "internal/successor", "internal/quarantine", "internal/clusterid", "internal/sharedlease", "internal/rollcall", "internal/leaserevision"},
 	{"internal/limits", "internal/dialer/links", "internal/limits/refusals", "internal/overload"},
 	{"storage/internal/disk", "storage/internal/journal", "storage/internal/sizing", "internal/ratelimit"},
 	{"storage", "placement", "api", "shard/quota", "shard/usage"},

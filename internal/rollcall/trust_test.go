@@ -1,0 +1,31 @@
+package rollcall
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestParseTrust(t *testing.T) {
+	for text, want := range map[string]Trust{
+		"never": Never, "Always": Always, " distant-writes\n": DistantWrites, "distant_writes": DistantWrites,
+	} {
+		if got, err := ParseTrust(text); got != want || err != nil {
+			t.Errorf("%q is %v, %v; want %v", text, got, err, want)
+		}
+	}
+	for _, text := range []string{"", "true", "writes"} {
+		if _, err := ParseTrust(text); err == nil || !strings.Contains(err.Error(), TrustValues) {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+}
+
+func FuzzParseTrust(f *testing.F) {
+	f.Add("Distant Writes")
+	f.Fuzz(func(t *testing.T, text string) {
+		trust, _ := ParseTrust(text)
+		if again, err := ParseTrust(trust.String()); again != trust || err != nil {
+			t.Errorf("%v has become %v, %v", trust, again, err)
+		}
+	})
+}
