@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -56,6 +57,7 @@ func closedSet() []struct {
 		{shard.ErrTooManyLeases, codes.ResourceExhausted},
 		{shard.ErrConflict, codes.Aborted},
 		{&shard.CarriedOutError{Revision: 7}, codes.Internal}, // only nodes get it
+		{policyseq.ErrOutdated, codes.Internal},               // likewise
 		{&shard.InvalidError{Field: "key", Reason: "is empty"}, codes.InvalidArgument},
 		{&shard.NotLeaderError{Shard: 7, Leader: shard.LeaderHint{Replica: 2, Node: 3, Term: 9, Address: "h:1"}}, codes.Unavailable},
 		{&shard.WrongShardError{Shard: 7, Descriptors: []shard.Descriptor{testDescriptor()},

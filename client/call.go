@@ -89,7 +89,7 @@ func attach(cmd *shard.Command, lease LeaseID) {
 func (c *Client) do(ctx context.Context, x *call, cmd *shard.Command, o *router.Options) (shard.Result, error) {
 	err := ctx.Err()
 	if err == nil {
-		err = c.router.Prepare(&x.request, cmd, o, x)
+		err = c.prepare(ctx, x, cmd, *o)
 	}
 	if err == nil {
 		err = c.router.Submit(&x.request)
@@ -104,6 +104,12 @@ func (c *Client) do(ctx context.Context, x *call, cmd *shard.Command, o *router.
 		x.free()
 	}
 	return res, err
+}
+
+// prepare makes x the call for a command. On a node, ctx names the user on whose behalf the client writes.
+func (c *Client) prepare(ctx context.Context, x *call, cmd *shard.Command, o router.Options) error {
+	o.OnBehalfOf = ctx
+	return c.router.Prepare(&x.request, cmd, &o, x)
 }
 
 // wait returns when wake has a value. If the context ends first it cancels the requests, and

@@ -130,7 +130,7 @@ func (m *multi) runPortion(ctx context.Context, start, end int) {
 		portion[i] = x
 		cmd := m.command(start+i, x)
 		if errs[i] = ctx.Err(); errs[i] == nil {
-			errs[i] = m.client.router.Prepare(&x.request, &cmd, m.options, x)
+			errs[i] = m.client.prepare(ctx, x, &cmd, *m.options)
 		}
 		if errs[i] == nil {
 			x.set = g

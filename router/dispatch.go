@@ -9,10 +9,18 @@ import (
 // dispatch routes a request that is in no list: it queues the request at a node, or lets it wait
 // for a route.
 func (r *Router) dispatch(q *Request) {
-	if r.fatal != nil {
+	switch {
+	case r.fatal != nil:
 		r.finish(q, shard.Result{}, r.fatal)
-		return
+	case q.check.caller != nil:
+		r.dispatchForCaller(q)
+	default:
+		r.route(q)
 	}
+}
+
+// route is dispatch for a request that may be sent.
+func (r *Router) route(q *Request) {
 	if !r.ready {
 		r.wait(&r.unready, q)
 		return

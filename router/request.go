@@ -42,6 +42,7 @@ type Request struct {
 	internal func(shard.Result, error)
 
 	place *place // nil if it is exempt from the window
+	check callerCheck
 	attempt
 	history
 

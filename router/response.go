@@ -3,6 +3,7 @@ package router
 import (
 	"errors"
 
+	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -23,6 +24,10 @@ func (r *Router) frameReceived(conn *connection, frame []byte) {
 	conn.receivedAt, conn.unanswered = r.now, false
 	if shard.IsNotice(frame) {
 		r.noticeReceived(conn, frame)
+		return
+	}
+	if policyseq.IsFrame(frame) {
+		r.policyHeard(conn, frame)
 		return
 	}
 	responses, congested := r.responses[:0], false
@@ -142,6 +147,11 @@ func (r *Router) failed(q *Request, err error) {
 		r.backOff(q, revisionBackoff)
 	case errors.Is(err, shard.ErrDropped):
 		r.stats.retriesDropped.Add(1)
+		r.sendAgain(q)
+	case errors.Is(err, policyseq.ErrOutdated):
+		r.stats.retriesDropped.Add(1)
+		q.lastError = shard.ErrUnavailable // if the request ends here, its node could not read the policy
+		q.check.required = r.cfg.HeardPolicy.Sequence()
 		r.sendAgain(q)
 	case errors.Is(err, shard.ErrUnavailable):
 		r.stats.retriesUnavailable.Add(1)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/ownwrites"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -49,6 +50,8 @@ type Config struct {
 	LocalReplica func(key []byte, reverse bool, revision shard.Revision) (shard.ReplicaID, *shard.Descriptor)
 	// OwnWrites gets each write of user keys before it is completed. Only nodes set it.
 	OwnWrites *ownwrites.Log
+	// HeardPolicy gets the sequence numbers of the policy that nodes send. Only nodes set it.
+	HeardPolicy *policyseq.Heard
 	// OnCongestion is called when a node reports that requests of this router wait long. It must not block. Only
 	// nodes set it. Their requests may then wait up to a minute, despite Timeout. Other routers hold large requests
 	// back instead.
@@ -228,6 +231,9 @@ type Options struct {
 	// Node, if it is not 0, sends a command that changes nothing to that node instead of a shard. Every
 	// refusal ends it. The error is shard.ErrUnavailable if the node cannot be reached now.
 	Node shard.NodeID
+	// OnBehalfOf is the context of the call for which a node writes, or nil. The write ends with the error of its user's
+	// check if that user has lost a right. It needs Config.HeardPolicy.
+	OnBehalfOf policyseq.Context
 }
 
 // Operation identifies one write forever. However many clients send it, it takes effect once.
@@ -313,6 +319,7 @@ func (r *Router) prepare(q *Request, cmd *shard.Command, options *Options) {
 		cmd.Op, cmd.StartRevision, cmd.Retry = r.NewOperationID(), shard.Revision(r.newest.Load()), false
 	}
 	q.router, q.kind, q.mayWrite = r, cmd.Kind, cmd.MayWrite()
+	q.check.caller = r.callerOf(q, options)
 	q.cost = r.heldCost(cmd)
 	q.deadline.owner, q.backoff.owner = q, q
 	if timeout := cmp.Or(options.Timeout, r.cfg.Timeout); timeout > 0 {

@@ -120,7 +120,8 @@ func (conn *connection) packLocked(buf []byte) []byte {
 		if q.subscription != nil {
 			conn.subscriptions++
 		}
-		buf = shard.AppendRequest(buf, &shard.Request{ID: q.id, Target: q.target, Command: q.command})
+		attempt := shard.Request{ID: q.id, Target: q.target, Command: q.command, PolicySequence: q.check.sequence}
+		buf = shard.AppendRequest(buf, &attempt)
 	}
 	if count > 0 {
 		conn.router.stats.attempts.Add(uint64(count))

@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
 	"github.com/kiloraft/kiloraft/internal/overload"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/server/node"
@@ -65,9 +66,10 @@ type nodeInfo struct {
 	// clientVersion is the newest cluster version of the stream's client. Other nodes know what the active version sends.
 	clientVersion clusterversion.Version
 	// stuck is node.Node.Stuck. The streams of such a node end, so that requests and watches go to other replicas.
-	stuck    func() bool
-	refusals *refusals.Log       // nil unless the stream is a client's
-	calls    *calls.NativeStream // likewise
+	stuck       func() bool
+	refusals    *refusals.Log       // nil unless the stream is a client's
+	calls       *calls.NativeStream // likewise
+	heardPolicy *policyseq.Heard    // nil unless the stream is another node's
 	// refused ends the stream: its caller has lost a right, or is a node whose binary has become too old.
 	refused chan error
 }
@@ -140,6 +142,7 @@ func (o *clientStreams) Stream(s *api.RawStream) error {
 
 func (o *clientStreams) serveNode(s *api.RawStream) error {
 	info := trustedNodeInfo(o.node)
+	info.heardPolicy = o.node.Policy().Heard()
 	release, err := o.node.AdmitNodeStream(api.ClientVersion(s.Context()), info.refuse)
 	if err != nil {
 		return err
@@ -429,6 +432,7 @@ func (r *responseQueue) next() []byte {
 }
 
 func (r *responseQueue) sendTo(s frameStream) error {
+	policy := policyseq.Sender{Heard: r.info.heardPolicy}
 	for {
 		// Goroutines that are about to add a response run first and share this frame. A
 		// frame and its system call cost far more than a response.
@@ -436,6 +440,11 @@ func (r *responseQueue) sendTo(s frameStream) error {
 		frame := r.next()
 		if frame == nil {
 			return nil
+		}
+		if ahead := policy.TakeFrame(); ahead != nil {
+			if err := s.Send(ahead, nil); err != nil {
+				return err
+			}
 		}
 		if err := s.Send(frame, &framePool); err != nil {
 			return err

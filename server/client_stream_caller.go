@@ -13,6 +13,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/overload"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
@@ -108,10 +109,11 @@ type streamCaller struct {
 	ctx context.Context // of the stream
 }
 
+var _ policyseq.Caller = streamCaller{}
+
 func (c streamCaller) Admitted() bool {
-	ended, end := context.WithCancel(c.ctx)
-	end() // so that Check does not wait
-	return c.Check(ended) == nil
+	_, err := c.Recheck()
+	return err == nil
 }
 
 func (c streamCaller) Refused(kind shard.Kind, err *shard.DeniedError) {

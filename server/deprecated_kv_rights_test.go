@@ -17,6 +17,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/legacy"
@@ -100,9 +101,10 @@ func TestEveryDeprecatedKVCallNeedsItsRight(t *testing.T) {
 // fixedPolicy is an authn.Policy that is never stale.
 type fixedPolicy struct{ view *auth.View }
 
-func (p *fixedPolicy) View() (*auth.View, bool) { return p.view, true }
-func (*fixedPolicy) Subscribe(func())           {}
-func (*fixedPolicy) TokenTTL() time.Duration    { return time.Hour }
+func (p *fixedPolicy) Held() (*auth.View, uint64, bool) { return p.view, 0, true }
+func (*fixedPolicy) Heard() *policyseq.Heard            { return nil }
+func (*fixedPolicy) Subscribe(func())                   {}
+func (*fixedPolicy) TokenTTL() time.Duration            { return time.Hour }
 
 // A delete in steps would go on for as long as its range has keys.
 func TestDeprecatedDeleteRangeEndsWithItsRights(t *testing.T) {

@@ -77,7 +77,9 @@ func (s *server) spansShards(start, end []byte, n int) bool {
 
 // openBulkClient starts the router of etcdapi.Config.BulkClient. Most nodes never need it.
 func (s *server) openBulkClient() *client.Client {
-	s.bulkRouter = router.New(router.Config{Env: s.env, Dialer: s.dialer, Endpoints: []string{s.advertise}, Cluster: s.identity.Cluster, Logger: s.log, DirectOnly: true, RestoringIsFinal: true})
+	s.bulkRouter = router.New(router.Config{Env: s.env, Dialer: s.dialer, Endpoints: []string{s.advertise},
+		Cluster: s.identity.Cluster, Logger: s.log, DirectOnly: true, RestoringIsFinal: true,
+		HeardPolicy: s.node.Policy().Heard()})
 	return client.FromRouter(s.bulkRouter)
 }
 

@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -22,6 +23,7 @@ import (
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/listener"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
+	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/usage"
 )
@@ -37,6 +39,7 @@ type gate struct {
 	authenticator *authn.Authenticator
 	refusals      *certs.Refusals
 	hold          *foundingHold
+	policy        *atomic.Pointer[node.PolicyCopy]
 }
 
 // clientRequestBytesMax bounds a request to the node's own services that clients may send. The largest one has a key.
@@ -155,6 +158,8 @@ func (g *gate) admitBy(ctx context.Context, what string, r rpc.Rule) (authn.Call
 		return caller, g.checkRole(ctx, caller, what, r)
 	case r.Has(rpc.RootUser) && !caller.Rights().IsRoot():
 		return authn.Caller{}, refuseUser(ctx, caller, what, rpctypes.ErrGRPCPermissionDenied)
+	case changesCluster(what):
+		return caller, g.confirmRoot(ctx, caller, what)
 	}
 	return caller, nil
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"log/slog"
 	"net"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
@@ -27,7 +28,8 @@ type security struct {
 	authenticator *authn.Authenticator
 	log           *slog.Logger
 	hold          foundingHold
-	member        bool // the node was started by etcd's flags
+	policy        atomic.Pointer[node.PolicyCopy] // nil until the node serves
+	member        bool                            // the node was started by etcd's flags
 }
 
 // openSecurity loads the node's certificates. They must be valid for the advertised address.
@@ -89,7 +91,7 @@ func (s *security) serverOptions() []grpc.ServerOption {
 
 func (s *security) gate() *gate {
 	return &gate{secure: s.secure(), source: s.source, sharesSecret: s.secret != nil, authenticator: s.authenticator,
-		refusals: s.refusals, hold: &s.hold, member: s.member, members: s.members}
+		refusals: s.refusals, hold: &s.hold, member: s.member, members: s.members, policy: &s.policy}
 }
 
 // grpcPort and httpPort wrap a listener so that it returns connections after their handshake. On

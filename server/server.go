@@ -259,6 +259,7 @@ func (s *server) refused(by shard.NodeID, why *transport.RefusedError) {
 // serve serves until ctx ends, and then stops; see stopServing.
 func (s *server) serve(ctx context.Context) error {
 	all, ctx := errgroup.WithContext(ctx)
+	s.security.policy.Store(s.node.Policy())
 	s.security.authenticator.Follow(s.node.Policy())
 	s.security.hold.founding.Store(s.node.Founding())
 	if s.cfg.Member != nil {

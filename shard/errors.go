@@ -7,6 +7,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/internal/words"
 )
 
@@ -246,6 +247,7 @@ const (
 	codeQuota          errorCode = 29
 	codeRateLimit      errorCode = 30
 	codeStandby        errorCode = 31
+	codeOutdatedPolicy errorCode = 32
 )
 
 var codesOfErrors = []struct {
@@ -257,7 +259,7 @@ var codesOfErrors = []struct {
 	{codeCompacted, ErrCompacted}, {codeMalformed, ErrMalformed}, {codeNoRevision, ErrNoRevision},
 	{codeSpansShards, ErrSpansShards}, {codeRangeTooWide, ErrRangeTooWide}, {codeConflict, ErrConflict},
 	{codeLeaseNotFound, ErrLeaseNotFound}, {codeLeaseExists, ErrLeaseExists}, {codeTooManyLeases, ErrTooManyLeases},
-	{codeRestoring, ErrRestoring}, {codeStandby, ErrStandby},
+	{codeRestoring, ErrRestoring}, {codeStandby, ErrStandby}, {codeOutdatedPolicy, policyseq.ErrOutdated},
 }
 
 // ErrorFor returns the error that a client gets in place of err, if its newest cluster version is the given one.

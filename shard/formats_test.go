@@ -10,6 +10,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
@@ -114,6 +115,32 @@ func TestFormatOfUnreachableNodes(t *testing.T) {
 	got, err := DecodeNotice(s.Bytes("notice with unreachable nodes", AppendNotice(nil, &notice)))
 	if err != nil || !reflect.DeepEqual(got, notice) {
 		t.Errorf("decoded %+v, %v", got, err)
+	}
+	s.Check()
+}
+
+func TestFormatOfPolicySequences(t *testing.T) {
+	s := goldentest.NewSamples(t, "v13_policy_sequence", *update)
+	want := Request{ID: 1, Target: Target{Shard: 2, EpochVersion: 3, Replica: 4, Term: 5}, PolicySequence: 300,
+		Command: AppendCommand(nil, &Command{Kind: KindDelete, Key: []byte("\x02a")})}
+	var got Request
+	frame := s.Bytes("request of a user", AppendRequest(BeginRequests(nil), &want))
+	err := DecodeRequests(frame, func(q Request) { got = q })
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("decoded %+v, %v", got, err)
+	}
+	refusal := s.Bytes("refusal", AppendError(nil, policyseq.ErrOutdated))
+	if sent, err := DecodeError(refusal); sent != policyseq.ErrOutdated {
+		t.Errorf("decoded %v, %v", sent, err)
+	}
+	active := clusterversion.State{Newest: clusterversion.V13, Minimum: clusterversion.V13, Active: clusterversion.V13}
+	sender := policyseq.Sender{Heard: policyseq.NewHeard(clusterversion.NewGate(active), func() {})}
+	sender.Heard.Raise(300)
+	if sequence, err := policyseq.DecodeFrame(s.Bytes("frame", sender.TakeFrame())); sequence != 300 || err != nil {
+		t.Errorf("decoded %d, %v", sequence, err)
+	}
+	if Kind(policyPrefix).Name() != "" {
+		t.Error("a kind of command has the number of the prefix")
 	}
 	s.Check()
 }

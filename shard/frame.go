@@ -1,6 +1,8 @@
 package shard
 
 import (
+	"encoding/binary"
+
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 )
@@ -12,6 +14,7 @@ import (
 //	client -> server   requests, as many in a frame as were waiting
 //	server -> client   responses, in any order
 //	server -> client   notices, at any time
+//	server -> node     the sequence number of the policy (package policyseq), at any time
 //
 // The client handshake is the first frame, so the server knows a stream before any operation
 // arrives on it. When a session opens a newer stream, the server drops the operations that are
@@ -63,7 +66,13 @@ type Request struct {
 	ID      uint64
 	Target  Target
 	Command []byte // see AppendCommand; aliases the frame when decoded
+	// PolicySequence is the sequence number of the policy under which a node has checked the user of a write. It is 0
+	// in other requests, and before cluster version 13.
+	PolicySequence uint64
 }
+
+// policyPrefix and a uvarint precede the command of a request that has a PolicySequence. No Kind has this number.
+const policyPrefix byte = 255
 
 // Response is the answer to the request with the same ID. Each request gets exactly one, except those of
 // watches (watch.go). From cluster version 12 on, ErrBusy with ID 0 tells a router that its requests meet congestion.
@@ -119,7 +128,20 @@ func BeginRequests(b []byte) []byte { return append(b, frameRequests) }
 // AppendRequest adds q to a frame of requests.
 func AppendRequest(b []byte, q *Request) []byte {
 	b = codec.AppendUvarints(b, q.ID, uint64(q.Target.Shard), q.Target.EpochVersion, uint64(q.Target.Replica), q.Target.Term)
-	return codec.AppendBytes(b, q.Command)
+	if q.PolicySequence == 0 {
+		return codec.AppendBytes(b, q.Command)
+	}
+	prefix := binary.AppendUvarint(append(make([]byte, 0, 1+binary.MaxVarintLen64), policyPrefix), q.PolicySequence)
+	b = codec.AppendUvarints(b, uint64(len(prefix)+len(q.Command)))
+	return append(append(b, prefix...), q.Command...)
+}
+
+// cutPolicySequence moves the prefix of a command to PolicySequence. A malformed one stays, and fails as a command.
+func (q *Request) cutPolicySequence() {
+	r := codec.NewReader(q.Command[1:])
+	if sequence := r.Uvarint(); r.Err() == nil && sequence != 0 {
+		q.PolicySequence, q.Command = sequence, r.Rest()
+	}
 }
 
 // DecodeRequests calls each with every request of a frame, in order. It stops with an error at
@@ -132,6 +154,9 @@ func DecodeRequests(b []byte, each func(Request)) error {
 			Replica: ReplicaID(r.Uvarint()), Term: r.Uvarint()}, Command: r.Bytes()}
 		if r.Err() != nil {
 			break
+		}
+		if len(q.Command) > 0 && q.Command[0] == policyPrefix {
+			q.cutPolicySequence()
 		}
 		each(q)
 	}

@@ -16,7 +16,7 @@ type PolicyRecord struct {
 	Policy *auth.Policy
 	// Confirmed: every node has stored a policy with this token key. So none serves with authentication off.
 	Confirmed bool
-	// Sequence counts the writes of the record. It is 0 in a cluster that has none.
+	// Sequence grows with each write of the record, by 1 except after a recovery. It is 0 in a cluster that has none.
 	Sequence uint64
 
 	writers       []uint64 // IDs of the last writes, the newest first
@@ -46,7 +46,11 @@ func (p *PolicyRecord) HasPolicyOf(other *PolicyRecord) bool {
 
 // succeed makes p the record that a writer puts in the place of previous.
 func (p *PolicyRecord) succeed(previous *PolicyRecord, writer uint64) error {
-	p.Sequence = previous.Sequence + 1
+	if p.Sequence > previous.Sequence {
+		p.Sequence += policyWritersMax // so that no earlier writer looks for its ID in the wrong place
+	} else {
+		p.Sequence = previous.Sequence + 1
+	}
 	p.writers = append([]uint64{writer}, previous.writers[:min(len(previous.writers), policyWritersMax-1)]...)
 	return p.encode()
 }
@@ -146,7 +150,7 @@ func (c *Catalog) ReadPolicy(known *PolicyRecord, timeout time.Duration, done fu
 }
 
 // PolicyEdit returns the successor of a record, with Policy and Confirmed set, or nil to leave the record as it is. It runs again
-// whenever another writer was faster.
+// whenever another writer was faster. If it sets a Sequence above the current one, the record gets a higher one still.
 type PolicyEdit func(current *PolicyRecord) (*PolicyRecord, error)
 
 // ChangePolicy changes the record, and returns what it wrote or left. known is any earlier record. An error of edit is returned

@@ -20,7 +20,8 @@
 // length and its bytes (api.PeerProtocol, package api's frame.go). Send appends a message to the
 // next frame for its node, and a frame leaves with one write when the previous one is written. So
 // busy connections carry many messages per frame, and idle ones delay nothing. No timer is
-// involved. SendUrgent appends to a frame that leaves before all others.
+// involved. SendUrgent appends to a frame that leaves before all others. If the node has heard of a newer policy since
+// the last frame, its sequence number precedes the next one (package policyseq).
 //
 // On a gRPC stream a small frame takes a third more processor time and ten allocations, because it
 // passes through another goroutine on each side. Only snapshots use gRPC: their chunks are

@@ -25,6 +25,7 @@ const (
 	frameSnapshotReady    byte = 9  // server: send the chunks
 	frameAlive            byte = 10 // both, on connections for messages: nothing but a sign of life
 	framePosition         byte = 11 // client, from cluster version 3 on: how far its store is synced (witness.go)
+	// 20 is the client's frame with the sequence number of the policy, from cluster version 13 on (package policyseq).
 )
 
 const (

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/pace"
 	"github.com/kiloraft/kiloraft/shard"
@@ -102,6 +103,7 @@ type Memory struct {
 	// Guarded by network.mu.
 	gate     *clusterversion.Gate
 	witness  *Witness
+	policy   *policyseq.Heard
 	refused  func(by shard.NodeID, why *RefusedError)
 	receiver raftgroup.Receiver
 	ended    bool // closed, crashed or replaced by a newer incarnation: it neither sends nor receives
@@ -114,7 +116,10 @@ type Memory struct {
 	receivePacer   pace.Pacer  // of large ones that are received
 }
 
-var _ raftgroup.Transport = (*Memory)(nil)
+var (
+	_ raftgroup.Transport = (*Memory)(nil)
+	_ policyseq.Transport = (*Memory)(nil)
+)
 
 // memoryPeer is a process's connection to another node.
 type memoryPeer struct {
@@ -187,6 +192,13 @@ func (m *Memory) SetWitness(w *Witness, onRefused func(by shard.NodeID, why *Ref
 	m.network.mu.Lock()
 	defer m.network.mu.Unlock()
 	m.witness, m.refused = w, onRefused
+}
+
+// SetHeardPolicy is TCP.SetHeardPolicy. Every message has the number, because messages overtake each other.
+func (m *Memory) SetHeardPolicy(h *policyseq.Heard) {
+	m.network.mu.Lock()
+	defer m.network.mu.Unlock()
+	m.policy = h
 }
 
 // showPasts lets two processes check each other's stores, as the handshake of m's connection p does. Called under mu.
@@ -436,6 +448,7 @@ func (m *Memory) deliver(p *memoryPeer, target *Memory, frame []byte, delay time
 	n.mu.Lock()
 	p.bytesInFlight += len(frame)
 	advanceMark, position := p.advanceMark, m.witness.Position()
+	targetPolicy, sequence := target.policy, m.policy.ToSend()
 	n.mu.Unlock()
 	n.schedule(delay, target, func() {
 		n.mu.Lock()
@@ -449,6 +462,7 @@ func (m *Memory) deliver(p *memoryPeer, target *Memory, frame []byte, delay time
 			return
 		}
 		advanceMark(position)
+		targetPolicy.Raise(sequence)
 		target.count(&target.stats.FramesReceived, 1)
 		target.count(&target.stats.BytesReceived, len(frame))
 		err := receiver.Receive(m.node, frame)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/pace"
 	"github.com/kiloraft/kiloraft/shard"
@@ -130,6 +131,7 @@ type TCP struct {
 	cancel context.CancelCauseFunc
 	wg     sync.WaitGroup
 
+	policy   atomic.Pointer[policyseq.Heard]
 	receiver atomic.Pointer[raftgroup.Receiver]
 	peers    atomic.Pointer[map[shard.NodeID]*peer] // replaced under mu, read without it
 
@@ -143,7 +145,13 @@ type TCP struct {
 	largeSnapshots pace.LargeQueue[*snapshotTask]
 }
 
-var _ raftgroup.Transport = (*TCP)(nil)
+var (
+	_ raftgroup.Transport = (*TCP)(nil)
+	_ policyseq.Transport = (*TCP)(nil)
+)
+
+// SetHeardPolicy makes the transport exchange the sequence number of the policy with other nodes. Call it before Start.
+func (t *TCP) SetHeardPolicy(h *policyseq.Heard) { t.policy.Store(h) }
 
 // NewTCP returns a transport. It sends and receives nothing before Start.
 func NewTCP(cfg Config) (*TCP, error) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -279,6 +280,11 @@ func (t *TCP) receiveMessages(in *inbound) error {
 			var position uint64
 			if position, err = decodePosition(frame); err == nil {
 				in.mark.advance(position)
+			}
+		case policyseq.IsFrame(frame):
+			var sequence uint64
+			if sequence, err = policyseq.DecodeFrame(frame); err == nil {
+				t.policy.Load().Raise(sequence)
 			}
 		case len(frame) == 0 || frame[0] != frameMessages:
 			err = fmt.Errorf("%w: not a frame of messages", shard.ErrMalformed)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -354,6 +355,7 @@ func (p *peer) sendFrames(ctx context.Context, conn *peerConn) error {
 	})
 	defer alive.Stop()
 	var told uint64 // the last position on this connection
+	policy := policyseq.Sender{Heard: p.transport.policy.Load()}
 	for {
 		p.mu.Lock()
 		if ctx.Err() != nil { // under the lock: nothing that is sent after endIfOlder leaves on this connection
@@ -364,7 +366,7 @@ func (p *peer) sendFrames(ctx context.Context, conn *peerConn) error {
 		p.mu.Unlock()
 		switch {
 		case f != nil:
-			if err := p.sendFrame(conn, f, &told); err != nil {
+			if err := p.sendFrame(conn, f, &told, &policy); err != nil {
 				return err
 			}
 		case aliveDue.CompareAndSwap(true, false):
@@ -378,15 +380,23 @@ func (p *peer) sendFrames(ctx context.Context, conn *peerConn) error {
 	}
 }
 
-// sendFrame writes a frame and recycles it. The same write has the store's position, if that is above told.
-func (p *peer) sendFrame(conn *peerConn, f *messageFrame, told *uint64) error {
+// sendFrame writes a frame and recycles it. The same write has the store's position, if that is above told. A
+// sequence number of the policy that has risen precedes the frame.
+func (p *peer) sendFrame(conn *peerConn, f *messageFrame, told *uint64, policy *policyseq.Sender) error {
 	defer f.recycle()
 	counters := &p.transport.counters
 	api.SealFrame(f.bytes)
 	if position := p.transport.cfg.Witness.Position(); position > *told {
 		f.bytes, *told = appendPosition(f.bytes, position), position
 	}
-	if _, err := conn.Write(f.bytes); err != nil {
+	var err error
+	if ahead := policy.TakeFrame(); ahead != nil {
+		err = conn.Send(ahead, nil)
+	}
+	if err == nil {
+		_, err = conn.Write(f.bytes)
+	}
+	if err != nil {
 		counters.messagesDropped.Add(uint64(f.messages))
 		return err
 	}

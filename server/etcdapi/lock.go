@@ -23,6 +23,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 	"github.com/kiloraft/kiloraft/shard"
@@ -115,6 +116,7 @@ func (s *Server) dequeue(ctx context.Context, own, predecessor client.KeyValue) 
 		exists := client.Predicate{Field: shard.FieldCreateRevision, Accepts: shard.Equal, Number: int64(predecessor.CreateRevision)}
 		compares = append(compares, client.Compare{Key: predecessor.Key, If: client.If(exists)})
 	}
+	ctx = authn.NewContext(ctx, authn.Trusted) // also if the caller has lost its rights
 	_, _ = s.client.Batch(context.WithoutCancel(ctx), client.BatchRequest{Compares: compares, Then: []client.BatchOp{client.DeleteOp(own.Key)}})
 }
 

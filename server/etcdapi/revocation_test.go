@@ -16,6 +16,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
@@ -24,9 +25,10 @@ import (
 // settablePolicy is an authn.Policy that is never stale.
 type settablePolicy struct{ atomic.Pointer[auth.View] }
 
-func (p *settablePolicy) View() (*auth.View, bool) { return p.Load(), true }
-func (*settablePolicy) Subscribe(func())           {}
-func (*settablePolicy) TokenTTL() time.Duration    { return time.Hour }
+func (p *settablePolicy) Held() (*auth.View, uint64, bool) { return p.Load(), 0, true }
+func (*settablePolicy) Heard() *policyseq.Heard            { return nil }
+func (*settablePolicy) Subscribe(func())                   {}
+func (*settablePolicy) TokenTTL() time.Duration            { return time.Hour }
 
 // revokedWhilePlanning sends a transaction of a user who is deleted when the cluster gets its first scan. It returns how many scans and
 // writes have followed.

@@ -310,7 +310,7 @@ func (n *Node) countDiffering() (count int) {
 }
 
 func (n *Node) policyGauges() []Gauge {
-	view, valid := n.policy.View()
+	view, _, valid := n.policy.Held() // the short wait after a change is no fault
 	number := map[bool]float64{true: 1}
 	return []Gauge{
 		{"auth_enabled",

@@ -15,6 +15,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
 	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/internal/ownwrites"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/internal/rollcall"
@@ -218,11 +219,12 @@ func New(cfg Config) (*Node, error) {
 	n.prober.now, n.prober.send = cfg.Env.Now, (*datagramSender)(n).SendDatagram
 	n.paths.init(&cfg, n.queue)
 	ownWrites := new(ownwrites.Log)
+	heardPolicy := policyseq.NewHeard(n.gate(), func() { n.policy.queue.Submit(n.policy.catchUp) })
 	n.router = router.New(router.Config{
 		Env: cfg.Env, Dialer: cfg.Dialer, Endpoints: n.endpoints(), Cluster: cfg.Identity.Cluster, Logger: cfg.Logger,
 		Timeout: n.requestTimeout(), DirectOnly: true,
 		RestoringIsFinal: true, RoundTrip: &n.roundTrip, LocalReplica: n.localReplica, OwnWrites: ownWrites,
-		OnCongestion: n.overload.NoteCongestion,
+		OnCongestion: n.overload.NoteCongestion, HeardPolicy: heardPolicy,
 	})
 	n.addresses.OnChange(n.router.AddNodeAddresses)
 	n.maintenance.catalog = catalog.New(n.router, cfg.Env, n.queue)
@@ -233,7 +235,7 @@ func New(cfg Config) (*Node, error) {
 	if n.members, err = newMembers(n); err != nil {
 		return nil, err
 	}
-	if n.policy, err = newPolicyCopy(n); err != nil {
+	if n.policy, err = newPolicyCopy(n, heardPolicy); err != nil {
 		return nil, err
 	}
 	if n.limits, err = newLimitsCopy(n); err != nil {
@@ -276,6 +278,7 @@ func New(cfg Config) (*Node, error) {
 		SendDatagram: (*datagramSender)(n).SendDatagram, RoutedRevision: n.router.NewestRevision, OwnWrites: ownWrites,
 		Quarantine: n.arbiter.spans, UnixNow: cfg.UnixNow, Overload: &n.overload,
 		AllocateAbove: n.revisions.AllocateAbove, Vouch: func(node shard.NodeID) { n.rollCalls().Vouch(node) },
+		HeardPolicy: heardPolicy, MetaWritten: n.policy.metaWritten,
 	})
 	n.arbiter.store, n.arbiter.askOthers = n.store, n.reportsOfOthers
 	n.disks = newDisks(n)
@@ -311,6 +314,7 @@ func New(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n.standing.expectContact(cfg.Env.Now())
+	n.policy.connect(cfg.Transport)
 	cfg.Transport.Start(host)
 	n.startMaintenance()
 	return n, nil

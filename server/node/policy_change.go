@@ -6,6 +6,8 @@ package node
 //  2. List the members. A node that registers later reads the record later, too.
 //  3. Ask each to refresh its copy. Return when all have, or when the lease of any older copy has ended.
 //
+// If a clock fails, a node may hold an older copy after that. It hears of the change by other means (policy_heard.go).
+//
 // The last shortcut does not hold for a copy with authentication off, which never expires. So from the commit that switches it
 // on, every change needs an answer from every member. The first that gets them marks the record as confirmed. To spare operators
 // that state, all members are asked before that commit, too.

@@ -6,8 +6,9 @@ package node
 //
 // So with authentication on, a copy is a lease. The node reads the record every second, linearizably, and the copy is valid for
 // policyLease from the start of that read. The answer's arrival would not do: the process may have been paused before it. A
-// change waits a little longer than that for a node that does not answer. Like leader leases, this trusts the rates of
-// clocks, and needs a clock that runs during a pause.
+// change waits a little longer than that for a node that does not answer. This trusts the rates of clocks, and needs a
+// clock that runs during a pause. So a copy is also stale while the node has heard of a later record (policy_heard.go).
+// That alone protects writes and all that was written after a change. The lease bounds how long older data is served.
 //
 // With authentication off a copy never expires, so that a cluster without users pays nothing for them, neither reads nor
 // availability. Therefore switching it on needs every node, and a node syncs its copy before it answers.
@@ -32,6 +33,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -64,6 +66,7 @@ type PolicyCopy struct {
 	queue   env.Queue // not the node's, whose steps may wait for the disk
 	catalog *catalog.Catalog
 
+	heard    *policyseq.Heard
 	held     atomic.Pointer[heldPolicy]
 	tokenTTL atomic.Int64
 	readers  atomic.Int64 // calls of Read that wait
@@ -73,13 +76,14 @@ type PolicyCopy struct {
 	subscribers []func()
 
 	// These belong to the queue.
-	member   bool                  // a change that commits from now on asks this node
-	stored   *catalog.PolicyRecord // the last that was committed to the store, or nil
-	follower follower
-	polling  bool            // a timer will call poll
-	asked    bool            // some node has asked for a refresh, so users are in use
-	warned   bool            // the log says that the copy is stale
-	changes  []*policyChange // that wait for their commit; the first is at it
+	member     bool                  // a change that commits from now on asks this node
+	stored     *catalog.PolicyRecord // the last that was committed to the store, or nil
+	follower   follower
+	catchingUp bool            // a call of catchUp is under way
+	polling    bool            // a timer will call poll
+	asked      bool            // some node has asked for a refresh, so users are in use
+	warned     bool            // the log says that the copy is stale
+	changes    []*policyChange // that wait for their commit; the first is at it
 }
 
 // heldPolicy is immutable.
@@ -90,9 +94,9 @@ type heldPolicy struct {
 }
 
 // newPolicyCopy loads the copy from the node's store.
-func newPolicyCopy(n *Node) (*PolicyCopy, error) {
+func newPolicyCopy(n *Node, heard *policyseq.Heard) (*PolicyCopy, error) {
 	c := &PolicyCopy{node: n, env: n.cfg.Env, latest: env.UpperBound(n.cfg.Env), log: n.log, queue: n.cfg.Env.NewQueue("policy")}
-	c.catalog = catalog.New(n.router, c.env, c.queue)
+	c.heard, c.catalog = heard, catalog.New(n.router, c.env, c.queue)
 	backOff := func(next func()) { n.afterOn(c.queue, policyBackoff, next) }
 	c.follower = follower{now: c.env.Now, read: c.read, backOff: backOff}
 	c.setTokenTTL(firstTokenTTL)
@@ -128,12 +132,13 @@ func (n *Node) Policy() *PolicyCopy { return n.policy }
 // the node must neither admit a user's call nor answer one, even if the view has authentication off. View takes no lock, and reads
 // the clock only while authentication is on.
 func (c *PolicyCopy) View() (v *auth.View, valid bool) {
-	h := c.held.Load()
-	return h.view, h.expires == never || c.latest() < h.expires
+	heard := c.heard.Sequence()
+	v, sequence, leased := c.Held()
+	return v, leased && !policyseq.Outdated(sequence, heard)
 }
 
-// Subscribe has f called whenever View has begun to return another view, or a valid one again. A change of the policy waits for f.
-// Nothing is called when the copy becomes stale.
+// Subscribe has f called whenever View has begun to return another view, a valid one again, or one of a later record.
+// A change of the policy waits for f. Nothing is called when the copy becomes stale.
 func (c *PolicyCopy) Subscribe(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -244,11 +249,12 @@ func (c *PolicyCopy) read(began time.Duration, done func(error)) {
 		}
 		c.pollLater()
 		done(err)
+		c.catchUp() // authentication may have been switched on
 	})
 }
 
 func (c *PolicyCopy) logFailedRead(err error) {
-	if view, valid := c.View(); valid || !view.Policy().Enabled || c.warned {
+	if view, _, leased := c.Held(); leased || !view.Policy().Enabled || c.warned {
 		c.log.Debug("users and roles not read", "err", err)
 		return
 	}
@@ -276,12 +282,13 @@ func (c *PolicyCopy) install(record *catalog.PolicyRecord, expires time.Duration
 		c.log.Info("users and roles applied", "revision", record.Policy.Revision, "authentication", record.Policy.Enabled)
 	}
 	c.held.Store(next)
+	c.heard.Raise(record.Sequence)
 	if c.warned && c.env.Now() < expires {
 		c.warned = false
 		c.log.Info("refreshed permissions; accepting requests from authenticated users again")
 	}
 	// The clock is read after the store, so whoever has found the old copy stale is told.
-	if next.view == old.view && c.env.Now()+env.UpperBoundSlack < old.expires {
+	if record == old.record && c.env.Now()+env.UpperBoundSlack < old.expires {
 		return
 	}
 	c.mu.Lock()

@@ -9,6 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/internal/ownwrites"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/internal/quarantine"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/internal/retry"
@@ -122,6 +123,11 @@ type Config struct {
 	CheckInterval time.Duration // between consistency checks of a shard; 0: none
 	// UnixNow returns the wall clock in seconds, by which the age of a check outlasts a restart. Default: always 0.
 	UnixNow func() uint64
+	// HeardPolicy is compared with the policy under which the user of a write was checked (policy.go). It may be nil.
+	HeardPolicy *policyseq.Heard
+	// MetaWritten is called on the meta shard's turn for each compare-and-put that holds, before it is answered. It
+	// keeps neither slice, and may be nil.
+	MetaWritten func(key, value []byte)
 	// Quarantine has the spans whose data is in doubt. Default: an empty set.
 	Quarantine *quarantine.Set
 	// MayBeStandby, if it is not nil, is set before a standby's replica serves anything.

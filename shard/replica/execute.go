@@ -48,6 +48,10 @@ func (s *Store) execute(q *shard.Request, trusted bool, st *Stream, reply func(s
 	if err == nil {
 		r, err = s.admit(&q.Target, &c)
 	}
+	if err == nil && s.mustRefuseOnArrival(q, &c, st) {
+		s.refuseOnArrival(q.ID, st, reply)
+		return
+	}
 	if err == nil {
 		reply, err = s.chargeRates(st, r.descriptor.Load().Span, &c, reply)
 	}

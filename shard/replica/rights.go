@@ -10,7 +10,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// Caller is who sends the commands of a client's stream. Its methods are called concurrently, and must not block.
+// Caller is who sends the commands of a client's stream. Its methods are called concurrently, and must not block. If it
+// also is a policyseq.Caller, its writes are checked again once they have their revisions (policy.go).
 type Caller interface {
 	// Rights returns what the caller may do. They may grow. If the caller loses a right, the stream gets no more commands.
 	Rights() *auth.Rights

@@ -39,6 +39,9 @@ func (m stateMachine) Apply(b *storage.Batch, position raftgroup.Position, op []
 	restoring, epoch := m.machine.State().Restoring(), m.machine.State().Descriptor.Epoch
 	role, total := m.machine.State().Role, m.machine.State().Bytes
 	res, err := m.machine.Apply(b, position, op)
+	if res.Found && m.shardID == shard.MetaID && m.store.cfg.MetaWritten != nil {
+		m.reportMetaWrite(op)
+	}
 	if m.machine.State().Role != role {
 		m.roleChanged(role)
 	}

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kiloraft/kiloraft/internal/overload"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/feed"
 )
@@ -26,6 +27,7 @@ type Stream struct {
 	caller  Caller // nil: all keys of users are open
 	user    string // of the caller when the stream was opened
 	watches *feed.Stream
+	recheck policyseq.Caller // the caller, if its rights follow the policy
 
 	// For backlogs (backlog.go):
 	serial             uint64 // unique in the store
@@ -52,7 +54,9 @@ func (s *Store) OpenStream(session shard.Session, number uint64, trusted bool) (
 
 // OpenUserStream is OpenStream for a client whose commands are checked against its rights (rights.go).
 func (s *Store) OpenUserStream(session shard.Session, number uint64, caller Caller) (*Stream, error) {
-	return s.open(&Stream{session: session, number: number, caller: caller, user: caller.Rights().User()})
+	st := &Stream{session: session, number: number, caller: caller, user: caller.Rights().User()}
+	st.recheck, _ = caller.(policyseq.Caller)
+	return s.open(st)
 }
 
 func (s *Store) open(st *Stream) (*Stream, error) {

@@ -41,6 +41,7 @@ type writeAttempt struct {
 	cost         int            // see overload.CommandCost
 	epochVersion uint64         // of the epoch that the attempt is meant for
 	term         uint64         // that the attempt is meant for
+	checked      checkedUnder
 
 	state       writeState
 	enteredAt   [writeStates]time.Duration // for the states that slowRequests shows
@@ -80,6 +81,7 @@ func (s *Store) write(r *Replica, q *shard.Request, c *shard.Command, st *Stream
 		s.refuse(q.ID, c, shard.ErrBusy, reply)
 		return
 	}
+	w.checked = checkOf(q, st)
 	if st != nil && !st.add(w, c.Retry) {
 		w.finish(shard.Response{Err: shard.ErrDropped})
 		return
@@ -226,6 +228,10 @@ func (w *write) proposeWithoutRevision() {
 // other. Otherwise a delayed attempt could enter the log after a later attempt of the same
 // operation, and take effect twice (package router).
 func (w *write) propose(now time.Duration) {
+	if w.revision != 0 && w.checked.isOutdated(w.r.store.cfg.HeardPolicy.Sequence()) {
+		w.recheckCaller()
+		return
+	}
 	w.moveTo(writeProposed, now)
 	if w.proposal.Cancelled.Load() {
 		w.finish(shard.Response{Err: shard.ErrDropped})

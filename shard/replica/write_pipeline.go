@@ -30,6 +30,7 @@ package replica
 //	    |        ----> writeReading     a compare fails; back to write.enter if it holds after all
 //	    v
 //	writeAllocating                     revisions, then leases (put_leases.go), then keys (previous.go)
+//	    |        ----> writeWaiting     its user was checked under an older policy than the node has heard of (policy.go)
 //	    v
 //	writeProposed
 //	    v

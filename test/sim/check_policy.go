@@ -8,11 +8,15 @@ import (
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // The checks of users and roles:
 //
-//   - After a change has returned, no node holds a valid copy from before it with authentication on.
+//   - After a change has returned, no node holds a valid copy from before it with authentication on. This
+//     holds only as long as no clock has had a fault.
+//   - Whatever the clocks do, no write of a deleted user is executed that began after the deletion had returned, and
+//     the user sees nothing that was written after that.
 //   - After a change has returned with authentication on, no node holds a valid copy from before it at all.
 //   - A change takes effect once if it has succeeded, at most once if that is not known, and never if it was refused.
 //   - With authentication on, its caller was root in the policy that it has replaced.
@@ -23,6 +27,10 @@ type policyLog struct {
 	record *catalog.PolicyRecord // the newest
 	// The highest revisions that a change has returned: any, and one with authentication on.
 	returned, returnedOn uint64
+	lastOff              uint64 // the highest revision with authentication off
+	clockFailed          bool   // some node's clock has had a fault
+	// trustedClocks: some node has relied on clocks for its revisions, or has not exchanged sequence numbers.
+	trustedClocks bool
 	// By the name of the user that each change adds; see policyWorkload.
 	applied, refused map[string]bool
 }
@@ -58,6 +66,9 @@ func (ck *Checker) checkPolicyRecord(value []byte) {
 		p.applied[u.Name] = true
 	}
 	p.record = record
+	if !record.Policy.Enabled {
+		p.lastOff = record.Policy.Revision
+	}
 }
 
 // policyChangeSucceeded is called when a change has returned a policy.
@@ -86,17 +97,55 @@ func (ck *Checker) policyChangeRefused(name string, err error) {
 // has forgotten what it has confirmed.
 func (ck *Checker) checkPolicyCopy(n *Node) {
 	p := &ck.policy
+	p.clockFailed = p.clockFailed || (n.Up() && n.env.ClockError() != ClockError{})
+	p.trustedClocks = p.trustedClocks || (p.returned != 0 && n.Serving() && reliesOnClocks(n))
 	if p.returned == 0 || !n.Serving() || n.fromImage || n.outdated {
 		return
 	}
 	view, valid := n.node.Policy().View()
 	switch held := view.Policy(); {
 	case !valid:
-	case held.Enabled && held.Revision < p.returned:
+	case held.Enabled && held.Revision < p.returned && !p.clockFailed:
 		ck.Fail("%s holds a valid copy of revision %d of the policy after revision %d has returned", n.Name, held.Revision, p.returned)
 	case !held.Enabled && held.Revision < p.returnedOn:
 		ck.Fail("%s serves with authentication off, by revision %d of the policy, after revision %d has returned with it on", n.Name, held.Revision, p.returnedOn)
 	}
+}
+
+// reliesOnClocks reports whether a node exchanges no sequence numbers, or may allocate revisions under a lease.
+func reliesOnClocks(n *Node) bool {
+	return n.node.ClusterVersions().Active < clusterversion.V13 || n.node.RoundTrip().IsLong()
+}
+
+// isShutOut reports whether a guest's deletion has returned, and authentication has been on ever since. After a fault
+// of a clock that promises nothing in a cluster that trusts them.
+func (ck *Checker) isShutOut(c *guestCall) bool {
+	p := &ck.policy
+	if c.guest.revokedIn <= p.lastOff || c.node.fromImage || c.node.outdated {
+		return false
+	}
+	return !p.clockFailed || !p.trustedClocks
+}
+
+// checkGuestWrote is called when a guest's write has been executed.
+func (ck *Checker) checkGuestWrote(c *guestCall, kind shard.Kind) {
+	if c.forbidden && ck.isShutOut(c) {
+		ck.Fail("a deleted user has written: %s sent a %s to %s after the deletion had returned",
+			c.guest.name, kind.Name(), c.node.Name)
+	}
+}
+
+// checkGuestSaw is called for each version that a node lets a guest see.
+func (ck *Checker) checkGuestSaw(c *guestCall, revision shard.Revision) {
+	if last := c.guest.lastVisible; last != 0 && revision > last && ck.isShutOut(c) {
+		ck.Fail("a deleted user has read: %s gets revision %d from %s, and was deleted at revision %d",
+			c.guest.name, revision, c.node.Name, last)
+	}
+}
+
+func hasValidCopy(n *Node) bool {
+	_, valid := n.node.Policy().View()
+	return valid
 }
 
 // whyPolicyLags returns which node has no valid and current copy, or "". A node that has never heard of users does not look for them.

@@ -61,7 +61,8 @@
 //     service_probe_test.go).
 //   - Distance: how many round trips an operation takes (round_trips_test.go).
 //   - Stores: one that went back in time reaches no node, and stays refused (nemesis_roll_back.go).
-//   - Users and roles: no node serves by a policy from before a change that has returned (check_policy.go).
+//   - Users and roles: no node serves by a policy from before a change that has returned, and a deleted user neither
+//     writes nor sees later writes, whatever the clocks do (check_policy.go).
 //   - etcd's members: there is one cluster, and the list claims no more than the shards have (members_test.go).
 //   - A forced cluster and the old majority keep their own data, at the same addresses (forced_test.go).
 //   - Cluster versions: no node gets or stores what its binary does not support (binaries.go,

@@ -22,6 +22,10 @@ const secondCluster = "has identity|have founded a cluster|has got the ID"
 
 const oldPolicy = "holds a valid copy"
 
+const needsNoClock = "a revocation needs no clock"
+
+const deletedUserWrites = "a deleted user has written"
+
 const noService = "has served no|does not serve"
 
 const wrongCount = "a count differs from a walk"
@@ -161,6 +165,15 @@ var plantedBugs = []struct {
 	{planted.LeaseFromAnswer, 1, "a revocation holds on every node", oldPolicy, "", "RevokeWithNodePaused"},
 	{planted.StaleServes, 1, "a revocation holds on every node", oldPolicy, "", "RevokeWithNodeCutOff"},
 	{planted.ReturnsEarly, 1, "a revocation holds on every node", oldPolicy, "", "RevokeWithNodeCutOff"},
+	{planted.PolicyUnheard, 1, needsNoClock, deletedUserWrites, "", "RevokeWithClockAhead"},
+	{planted.PolicyNotOnTransport, 1, needsNoClock, deletedUserWrites, "", "RevokeWithClockAhead"},
+	{planted.StreamWriteUnchecked, 1, needsNoClock, deletedUserWrites, "", "RevokeWithClockAhead"},
+	{planted.PolicyNotOnStreams, 1, needsNoClock, "a deleted user has", "", "RevokeWithNodeFrozen"},
+	{planted.ServesDespiteNews, 1, needsNoClock, "a deleted user has read", "", "RevokeWithNodeFrozen"},
+	{planted.OutdatedProposed, 1, needsNoClock, deletedUserWrites, "", "RevokeWithNodeFrozen"},
+	{planted.OutdatedLeaseChange, 1, needsNoClock, deletedUserWrites, "", "RevokeWithNodeFrozen"},
+	{planted.RetryUnchecked, 1, needsNoClock, deletedUserWrites, "", "RevokeWithNodeFrozen"},
+	{planted.RecordStaysBehind, 1, "no node stays stale", "wait for a record that is lost", "", "RecordFallsBehind"},
 	{planted.EnableSkipsNode, 1, "authentication is on at every node", "serves with authentication off", "", "EnableWithNodeDown"},
 	{planted.RecoverOpens, 1, "authentication is on at every node", "has switched authentication off", "", "RecoverKeepsPolicy"},
 	{planted.EmptyServes, 3, "a standby serves no client", "and serves a", "", "StandbyFounded"},

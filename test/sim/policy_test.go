@@ -2,6 +2,7 @@ package sim
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -26,9 +27,14 @@ import (
 var policyScenarios = map[string]struct {
 	script  func(upgrade)
 	joiners int
+	shards  int // of users; 0: one
 }{
 	"RevokeWithNodeCutOff": {script: revokeWithNodeCutOff},
 	"RevokeWithNodePaused": {script: revokeWithNodePaused},
+	"RevokeWithNodeFrozen": {script: revokeWithNodeFrozen, shards: 2},
+	"RevokeWithClockAhead": {script: revokeWithClockAhead},
+	"WriteDuringChanges":   {script: writeDuringChanges, shards: 2},
+	"RecordFallsBehind":    {script: recordFallsBehind},
 	"RevokedRootWrites":    {script: revokedRootWrites},
 	"EnableWithNodeDown":   {script: enableWithNodeDown},
 	"RestartWithoutMeta":   {script: restartWithoutMeta},
@@ -46,6 +52,9 @@ func policyConfig(t *testing.T, seed uint64, scenario string) (Config, bool) {
 	s, scripted := policyScenarios[scenario]
 	if scripted {
 		cfg.Nodes, cfg.UserShards, cfg.Bootstrap, cfg.GC = 3+s.joiners, 1, new(s.joiners > 0), &GCConfig{}
+		if s.shards > 0 {
+			cfg.UserShards = s.shards
+		}
 		cfg.Workload = &WorkloadConfig{Clients: 1, Concurrent: 1, Keys: 2, ValueBytes: 40, Think: time.Second, RawClientInterval: time.Second}
 		cfg.Scenario = Scripted(func(script *Script) {
 			u := upgrade{script, script.run.cluster, &script.run.checker.versions}
@@ -96,6 +105,110 @@ func revokeWithNodePaused(u upgrade) {
 	u.requireChange(called, revokeRoot("ann"))
 	release()
 	u.Sleep(time.Second)
+}
+
+// revokeWithNodeFrozen deletes a user while a node's clock stands still. The node resumes with the rest of its lease,
+// and gets no raft messages at first, so that only the responses to its requests can tell it.
+func revokeWithNodeFrozen(u upgrade) {
+	called, frozen := u.nodes[0], u.nodes[2]
+	u.enableWithLeader(called)
+	for _, action := range []func(*guestCall){
+		(*guestCall).write, (*guestCall).writeAcrossShards, (*guestCall).revokeLease,
+		(*guestCall).read, (*guestCall).watch,
+	} {
+		g := u.addGuest(called)
+		u.requireCall(g.call(frozen, (*guestCall).write))
+		watch := g.call(frozen, (*guestCall).watch)
+		u.awaitPolicyAnswer(frozen)
+		u.Sleep(10 * time.Millisecond)
+		resumes := u.loop.Now() + 5*time.Second
+		u.isolate(frozen)
+		frozen.env.Freeze(resumes)
+		u.revokeGuest(called, g)
+		u.Until("the oracle has answered", func() bool { return g.lastVisible != 0 })
+		u.Fill(shard.UserSpan())
+		u.Sleep(resumes - u.loop.Now())
+
+		u.net.Heal()
+		u.net.deaf = frozen
+		u.Require(hasValidCopy(frozen), "the node has not resumed with a lease")
+		call := g.call(frozen, action)
+		u.Until("the calls end", func() bool { return call.ended && watch.ended })
+		u.Require(errors.Is(call.err, errGuestRevoked), "the call of a deleted user returns %v", call.err)
+		u.net.deaf = nil
+		u.leadWithAllValid(called)
+	}
+}
+
+// revokeWithClockAhead lets a deletion return before any node was asked to refresh its copy, because the clock of the
+// node that waits for them leaps. The user then writes at a shard's leader, whose replica of the meta shard lags.
+func revokeWithClockAhead(u upgrade) {
+	called, metaLeader, leader := u.nodes[0], u.nodes[1], u.nodes[2]
+	u.enableWithLeader(metaLeader)
+	for range 4 {
+		u.leadWithAllValid(leader)
+		u.leadOne(shard.MetaID, metaLeader)
+		g := u.addGuest(called)
+		u.requireCall(g.call(leader, (*guestCall).writeOnStream))
+		u.awaitPolicyAnswer(leader)
+		u.Sleep(10 * time.Millisecond)
+
+		u.net.deaf = leader
+		returned := false
+		u.run.policy.revoke(called, g, func(error) { returned = true })
+		u.Until("the node waits for the others", func() bool {
+			return slices.ContainsFunc(u.loop.events, func(e *event) bool {
+				return e.env == called.env && e.timer != nil && !e.timer.spent &&
+					e.timer.due == called.env.Now()+3500*time.Millisecond
+			})
+		})
+		u.isolate(called)
+		called.env.Leap(4 * time.Second)
+		u.Until("the deletion returns", func() bool { return returned })
+		u.Require(g.revokedIn != 0 && hasValidCopy(leader), "the deletion has failed, or the leader has heard of it")
+		u.net.deaf = nil
+		call := g.call(leader, (*guestCall).writeOnStream)
+		u.Until("the call ends", func() bool { return call.ended })
+		u.net.Heal()
+	}
+}
+
+// writeDuringChanges lets a user who loses nothing write while all nodes change the policy without a pause.
+func writeDuringChanges(u upgrade) {
+	leader, other := u.nodes[0], u.nodes[2]
+	u.enableWithLeader(leader)
+	g, changing := u.addGuest(leader), true
+	var change func(n *Node)
+	change = func(n *Node) {
+		u.run.policy.change(n, auth.Root, grantRoot("ann"), func(error) {
+			if changing {
+				change(n)
+			}
+		})
+	}
+	for range 4 {
+		change(leader)
+	}
+	before := u.checker.policy.record.Sequence
+	for range 10 {
+		u.requireCall(g.call(leader, (*guestCall).writeOnStream))
+		u.requireCall(g.call(other, (*guestCall).write))
+		u.requireCall(g.call(other, (*guestCall).writeAcrossShards))
+		u.requireCall(g.call(other, (*guestCall).revokeLease))
+	}
+	changing = false
+	u.Require(u.checker.policy.record.Sequence > before+20, "the policy has hardly changed")
+}
+
+// recordFallsBehind lets a node remember writes of the record that a recovery has lost.
+func recordFallsBehind(u upgrade) {
+	const lost = 1000
+	u.enableWithLeader(u.nodes[0])
+	u.nodes[2].node.Policy().Heard().Raise(lost)
+	u.Sleep(2 * time.Second)
+	u.Require(u.whyPolicyLags() == "", "nodes wait for a record that is lost: %s", u.whyPolicyLags())
+	u.requireQuickChange(u.nodes[0], revokeRoot("ann"))
+	u.Require(u.checker.policy.record.Sequence > lost, "later changes would go unheard")
 }
 
 // revokedRootWrites lets a user call a node that has not heard of the user's revocation.
@@ -249,11 +362,6 @@ func usersAfterFinalize(u upgrade) {
 	u.requireChange(called, u.enable())
 }
 
-func hasValidCopy(n *Node) bool {
-	_, valid := n.node.Policy().View()
-	return valid
-}
-
 func (u upgrade) enable() func(*auth.Policy) error { return u.run.policy.enable() }
 
 // leadWithAllValid pauses placement until the scenario ends. It returns when a node leads all shards and every node that is up has a valid copy.
@@ -268,6 +376,37 @@ func (u upgrade) leadWithAllValid(leader *Node) {
 func (u upgrade) enableWithLeader(leader *Node) {
 	u.leadWithAllValid(leader)
 	u.requireQuickChange(leader, u.enable())
+}
+
+// leadOne returns when a node leads a shard.
+func (u upgrade) leadOne(id shard.ID, n *Node) {
+	for leader, _ := u.leaderOf(id); leader != n; leader, _ = u.leaderOf(id) {
+		if target, here := u.replica(n, id); here && leader != nil {
+			source, _ := u.replica(leader, id)
+			source.Group().TransferLeader(target.Self(), func(error) {})
+		}
+		u.Sleep(100 * time.Millisecond)
+	}
+}
+
+func (u upgrade) addGuest(n *Node) *guest {
+	g := &guest{name: fmt.Sprint(guestPrefix, u.run.policy.changes)}
+	u.requireChange(n, g.add)
+	return g
+}
+
+func (u upgrade) revokeGuest(n *Node, g *guest) {
+	u.run.policy.revoke(n, g, func(err error) {
+		if err != nil {
+			u.checker.Fail("the deletion of a user returns %v", err)
+		}
+	})
+	u.Until("the deletion returns", func() bool { return g.revokedIn != 0 })
+}
+
+func (u upgrade) requireCall(c *guestCall) {
+	u.Until("a user's call ends", func() bool { return c.ended })
+	u.Require(c.err == nil, "the call of a user with all rights returns %v", c.err)
 }
 
 // beginChange returns a function that waits for the outcome.

@@ -555,13 +555,7 @@ func (u upgrade) setPaused(value string) {
 // leadAll makes a node the leader of all shards. Unless placement is paused, it moves some away again.
 func (u upgrade) leadAll(n *Node) {
 	for _, d := range slices.Clone(u.shards()) {
-		for leader, _ := u.leaderOf(d.ID); leader != n; leader, _ = u.leaderOf(d.ID) {
-			if target, here := u.replica(n, d.ID); here && leader != nil {
-				source, _ := u.replica(leader, d.ID)
-				source.Group().TransferLeader(target.Self(), func(error) {})
-			}
-			u.Sleep(100 * time.Millisecond)
-		}
+		u.leadOne(d.ID, n)
 	}
 }
 

@@ -27,14 +27,23 @@ var deputies = []string{"ann", "bob"}
 // policyMarksMax bounds the marks in the policy.
 const policyMarksMax = 4
 
-// start makes random changes until the workload stops. They overlap.
+// guestPrefix begins the names of guests (workload_guests.go).
+const guestPrefix = "guest"
+
+// start makes random changes until the workload stops, and lets guests call.
 func (p *policyWorkload) start() {
+	p.startChanges()
+	p.startGuests()
+}
+
+// startChanges makes changes that overlap.
+func (p *policyWorkload) startChanges() {
 	c, l := p.workload.cluster, p.workload.cluster.loop
 	l.After(l.between(0, 600*time.Millisecond), "change the policy", func() {
 		if p.workload.stopped {
 			return
 		}
-		p.start()
+		p.startChanges()
 		n, deputy := c.nodes[l.rand.IntN(len(c.nodes))], deputies[l.rand.IntN(len(deputies))]
 		edit := []func(*auth.Policy) error{p.enable(), p.enable(), grantRoot(deputy), grantRoot(deputy), revokeRoot(deputy), revokeRoot(deputy)}[l.rand.IntN(6)]
 		if l.chance(50) {
@@ -83,6 +92,19 @@ func addMark(next *auth.Policy, mark string) error {
 		err = errors.Join(err, next.DeleteUser(next.Users[other].Name))
 	}
 	return errors.Join(err, next.AddUser(mark, nil, false))
+}
+
+// withoutGuests returns an edit that first deletes all guests.
+func withoutGuests(edit func(*auth.Policy) error) func(*auth.Policy) error {
+	return func(next *auth.Policy) error {
+		var err error
+		for _, u := range slices.Clone(next.Users) {
+			if strings.HasPrefix(u.Name, guestPrefix) {
+				err = errors.Join(err, next.DeleteUser(u.Name))
+			}
+		}
+		return errors.Join(err, edit(next))
+	}
 }
 
 // enable returns an edit with a token key of its own.

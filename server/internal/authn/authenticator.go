@@ -10,15 +10,19 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 )
 
 // Policy is a node's copy of the cluster's policy. It is safe for concurrent use.
 type Policy interface {
-	// View returns the policy without blocking. It is not valid if the node may have missed a change.
-	View() (view *auth.View, valid bool)
-	// Subscribe has f called after a new view was installed, and when the copy is valid again.
+	// Held returns the policy without blocking, and its sequence number, which is 0 while authentication is off. leased
+	// is false if the node has not read the policy for too long.
+	Held() (view *auth.View, sequence uint64, leased bool)
+	// Heard returns the newest sequence number that the node has heard of, or nil.
+	Heard() *policyseq.Heard
+	// Subscribe has f called after a later record was installed, and when the copy is leased again.
 	Subscribe(f func())
 	// TokenTTL returns how long a token is valid after its login, or its last use.
 	TokenTTL() time.Duration
@@ -72,11 +76,27 @@ func (a *Authenticator) Follow(p Policy) {
 // noPolicy is the view of a node that belongs to no cluster yet.
 var noPolicy = auth.NewView(&auth.Policy{})
 
-func (a *Authenticator) view() (view *auth.View, valid bool) {
+func (a *Authenticator) held() (view *auth.View, sequence uint64, leased bool) {
 	if p := a.policy.Load(); p != nil {
-		return (*p).View()
+		return (*p).Held()
 	}
-	return noPolicy, true
+	return noPolicy, 0, true
+}
+
+func (a *Authenticator) heard() uint64 {
+	if p := a.policy.Load(); p != nil {
+		return (*p).Heard().Sequence()
+	}
+	return 0
+}
+
+// view returns the node's copy, and whether it is valid by the node's clock.
+func (a *Authenticator) view() (view *auth.View, leased bool) { return a.viewSince(0) }
+
+// viewSince returns the node's copy. It is valid if it is leased and has the changes up to a sequence number.
+func (a *Authenticator) viewSince(heard uint64) (view *auth.View, valid bool) {
+	view, sequence, leased := a.held()
+	return view, leased && !policyseq.Outdated(sequence, heard)
 }
 
 // LastView returns the node's copy of the policy, however stale. known is false if the node has never had a valid one:
@@ -99,8 +119,10 @@ func (a *Authenticator) policyChanged() {
 }
 
 // ValidView returns the policy. While the node's copy is stale it waits, and fails with Unavailable after holdMax.
+// It does not wait for changes that the node hears of meanwhile, or a series of them would hold it forever.
 func (a *Authenticator) ValidView(ctx context.Context) (*auth.View, error) {
-	if view, valid := a.view(); valid {
+	heard := a.heard()
+	if view, valid := a.viewSince(heard); valid {
 		return view, nil
 	}
 	timeout := time.NewTimer(a.ElectionTimeout.Extend(holdMax))
@@ -109,7 +131,7 @@ func (a *Authenticator) ValidView(ctx context.Context) (*auth.View, error) {
 		a.mu.Lock()
 		changed := a.changed
 		a.mu.Unlock()
-		if view, valid := a.view(); valid {
+		if view, valid := a.viewSince(heard); valid {
 			return view, nil
 		}
 		select {

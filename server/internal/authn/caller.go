@@ -11,11 +11,15 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
 )
 
 // ErrRightsChanged ends a call whose caller has lost a right. It is Unavailable because a write may have happened, and because clients
 // then resume their watches, which are checked anew.
 var ErrRightsChanged = status.Error(codes.Unavailable, "kiloraft: the caller's rights have changed during the call")
+
+// ErrWriteRefused is ErrRightsChanged for a write that has not been executed.
+var ErrWriteRefused = status.Error(codes.Unavailable, "kiloraft: the caller's rights have changed before a write")
 
 // basis says where a caller's rights come from.
 type basis uint8
@@ -126,6 +130,20 @@ func (c Caller) Check(ctx context.Context) error {
 	return c.follow(view)
 }
 
+var _ policyseq.Caller = (*Caller)(nil)
+
+// Recheck implements policyseq.Caller. Its error is ErrWriteRefused.
+func (c Caller) Recheck() (sequence uint64, err error) {
+	if c.basis == unidentified || c.basis == trusted {
+		return 0, nil
+	}
+	view, sequence, _ := c.authenticator.held()
+	if c.follow(view) != nil {
+		return 0, ErrWriteRefused
+	}
+	return sequence, nil
+}
+
 // follow moves the caller to a view that the node has installed, or returns ErrRightsChanged.
 func (c Caller) follow(view *auth.View) error {
 	switch {
@@ -183,8 +201,8 @@ func (c Caller) RightsUnder(view *auth.View) *auth.Rights {
 	return nil
 }
 
-// ContextKey is the key under which the context of a handler has a *Caller.
-type ContextKey struct{}
+// ContextKey is the key under which the context of a handler has a *Caller. The node's client finds it there too.
+type ContextKey = policyseq.ContextKey
 
 // NewContext returns a context for the handler of a caller's call.
 func NewContext(ctx context.Context, c Caller) context.Context {

@@ -33,7 +33,8 @@
 //   - A role counts only on the cluster port, and a claim to be a node only if that port is insecure.
 //   - A token that is not valid never falls back on a certificate.
 //   - A use delays only a token's expiry, and only on this node. It never revives a token that has expired here.
-//   - While the node's copy of the policy is stale, no user is identified and no user's Check returns nil.
+//   - While the node's copy of the policy is stale, no user is identified and no user's Check returns nil. That
+//     includes a copy that lacks a change which the node had heard of when the check began (package policyseq).
 //   - Once the node has installed a policy under which a caller has less than before, that caller's Check fails.
 //   - Only Identify returns "user name is empty" and "invalid auth token". etcd's clients repeat a write after these.
 //   - No password is compared with anything before its login has drawn from a bucket.

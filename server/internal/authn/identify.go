@@ -13,6 +13,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
 )
 
 // RoleHeader is the key of the metadata by which a node names its role on an InsecurePort.
@@ -63,10 +64,11 @@ func (a *Authenticator) Identify(ctx context.Context) (Caller, error) {
 func (c Caller) Identify(ctx context.Context) (Caller, error) {
 	shown, a := c, c.authenticator
 	shown.basis = unidentified
-	view, valid := a.view()
+	heard := a.heard()
+	view, sequence, leased := a.held()
 	c, err := shown.identify(ctx, view)
 	switch {
-	case valid || c.basis == trusted:
+	case c.basis == trusted, leased && (c.IsStranger() || !policyseq.Outdated(sequence, heard)):
 		return c, err
 	case c.IsStranger(): // gRPC buffers the request of a call that is held
 		return shown, errStale

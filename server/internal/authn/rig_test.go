@@ -20,6 +20,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
 )
 
 const tokenTTL = time.Hour
@@ -28,15 +29,21 @@ const tokenTTL = time.Hour
 // other. Their passwords are their names. app reads the keys from a to c.
 type rig struct {
 	*Authenticator
-	t       testing.TB
-	current atomic.Pointer[auth.View]
-	stale   atomic.Bool
-	changed func()
+	t        testing.TB
+	current  atomic.Pointer[auth.View]
+	sequence atomic.Uint64
+	heard    *policyseq.Heard
+	stale    atomic.Bool
+	changed  func()
 }
 
-func (r *rig) View() (*auth.View, bool) { return r.current.Load(), !r.stale.Load() }
-func (r *rig) Subscribe(f func())       { r.changed = f }
-func (r *rig) TokenTTL() time.Duration  { return tokenTTL }
+func (r *rig) Held() (*auth.View, uint64, bool) {
+	return r.current.Load(), r.sequence.Load(), !r.stale.Load()
+}
+
+func (r *rig) Heard() *policyseq.Heard { return r.heard }
+func (r *rig) Subscribe(f func())      { r.changed = f }
+func (r *rig) TokenTTL() time.Duration { return tokenTTL }
 
 func newRig(t testing.TB) *rig {
 	r := &rig{Authenticator: New(nil), t: t}

@@ -5,19 +5,23 @@ package rpc
 // long as it makes progress.
 
 import (
+	"cmp"
 	"context"
+	"errors"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // What an open call costs in stacks and in gRPC.
@@ -41,6 +45,7 @@ type Call struct {
 	// without a copy. Its last buffer is not empty.
 	Tail []mem.SliceBuffer
 
+	request         proto.Message // that Config.Admit has seen, unless the method waits
 	record          calls.Record
 	place           admission.Place
 	cancel          context.CancelCauseFunc // nil until AllowCancel
@@ -156,6 +161,17 @@ func (c *Call) handle() error {
 	return c.Method.handle(c)
 }
 
+// admitAgain returns the refusal that the call would get if it began now, or nil. It is for a call whose only write was
+// refused because its caller had lost a right.
+func (c *Call) admitAgain() error {
+	caller, err := c.server.cfg.Identify(c.Context, c.Method.Name)
+	if err != nil {
+		return err
+	}
+	c.Caller = caller
+	return c.server.cfg.Admit(c, c.request)
+}
+
 // statusOf withholds the error of a handler from a caller who has lost a right. An error tells of keys like a response,
 // for example by the branch that a transaction has taken. One without an outcome does not, and must not wait for a
 // stale node once more.
@@ -165,6 +181,9 @@ func (c *Call) statusOf(err error) error {
 		return status.FromContextError(ended).Err()
 	} else if c.Err() != nil {
 		return statusOf(c, context.Cause(c))
+	}
+	if c.request != nil && errors.Is(err, authn.ErrWriteRefused) && !errors.Is(err, shard.ErrUndetermined) {
+		return statusOf(c, cmp.Or(c.admitAgain(), authn.ErrWriteRefused))
 	}
 	err = statusOf(c, err)
 	if code := status.Code(err); code == codes.Unavailable || code == codes.DeadlineExceeded || code == codes.Unknown {

@@ -112,6 +112,9 @@ func (c *Call) decode(encoded []byte, request proto.Message) (held int, err erro
 	if err := c.checkCaller(); err != nil || c.server.cfg.Admit == nil {
 		return held, err
 	}
+	if !c.Method.Waits {
+		c.request = request
+	}
 	return held, c.server.cfg.Admit(c, request)
 }
 
