@@ -35,6 +35,7 @@ var policyScenarios = map[string]struct {
 	"RevokeWithClockAhead": {script: revokeWithClockAhead},
 	"WriteDuringChanges":   {script: writeDuringChanges, shards: 2},
 	"RecordFallsBehind":    {script: recordFallsBehind},
+	"HearsFromItsStore":    {script: hearsFromItsStore},
 	"RevokedRootWrites":    {script: revokedRootWrites},
 	"EnableWithNodeDown":   {script: enableWithNodeDown},
 	"RestartWithoutMeta":   {script: restartWithoutMeta},
@@ -198,6 +199,24 @@ func writeDuringChanges(u upgrade) {
 	}
 	changing = false
 	u.Require(u.checker.policy.record.Sequence > before+20, "the policy has hardly changed")
+}
+
+// hearsFromItsStore restarts a node that has a change only in its replica of the meta shard, and then only in its copy.
+func hearsFromItsStore(u upgrade) {
+	called, n := u.nodes[0], u.nodes[2]
+	u.enableWithLeader(called)
+	for _, stalled := range []string{"policy", roundQueues[0]} {
+		n.env.Slow(stalled, 1000*time.Hour)
+		u.requireChange(called, grantRoot("ann"))
+		u.isolate(n)
+		n.Crash(false, 0)
+		n.Start()
+		u.Until("the node has started", n.Serving)
+		heard, want := n.node.Policy().Heard().Sequence(), u.checker.policy.record.Sequence
+		u.Require(heard == want, "after a stall of the queue %s the node has heard of record %d of %d", stalled, heard, want)
+		u.net.Heal()
+		u.leadWithAllValid(called)
+	}
 }
 
 // recordFallsBehind lets a node remember writes of the record that a recovery has lost.

@@ -387,5 +387,7 @@ func Bugs() []Bug {
 		StagedOnFullDisk,
 		LeaseBeforeDeletes, LagFromHeartbeat, CompactionSkipped, WipedSourceFollowed, UnfencedFirst,
 		AllUnavailable, StreamsAsLearner, RefusedAfterEffect,
-		RevokedRootWrites, LeaseFromAnswer, StaleServes, ReturnsEarly, EnableSkipsNode, RecoverOpens}
+		RevokedRootWrites, LeaseFromAnswer, StaleServes, ReturnsEarly, EnableSkipsNode, RecoverOpens,
+		PolicyUnheard, PolicyNotOnTransport, PolicyNotOnStreams, ServesDespiteNews, OutdatedProposed,
+		OutdatedLeaseChange, RetryUnchecked, StreamWriteUnchecked, RecordStaysBehind}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/internal/retry"
 )
 
@@ -124,6 +125,28 @@ func TestHoldOutlastsALongElectionTimeout(t *testing.T) {
 		began := time.Now()
 		if _, err := r.ValidView(t.Context()); err != errStale || time.Since(began) != 15*time.Second {
 			t.Errorf("%v after %v", err, time.Since(began))
+		}
+	})
+}
+
+// A check that waited for later changes too would never end during a series of them.
+func TestCheckWaitsForTheChangesHeardBeforeIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.heard = policyseq.NewHeard(nil, func() {})
+		r.sequence.Store(5)
+		ctx := with(r.connect(Port{}), "token", r.token("app"))
+		open, checked := r.identify(ctx), make(chan error, 1)
+		r.heard.Raise(6)
+		go func() { checked <- open.Check(ctx) }()
+		if synctest.Wait(); len(checked) > 0 {
+			t.Fatalf("the check has not waited: %v", <-checked)
+		}
+		r.heard.Raise(7)
+		r.sequence.Store(6)
+		r.change()
+		if err := <-checked; err != nil {
+			t.Error(err)
 		}
 	})
 }
