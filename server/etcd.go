@@ -35,6 +35,11 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 			return cutoffs.Requested, err
 		},
 
+		PollLeader: func(ctx context.Context) error {
+			_, err := await.Result(ctx, s.node.PollOracle)
+			return err
+		},
+
 		KnownRevision: s.node.Store().NewestRevision,
 		SpansShards:   s.spansShards,
 		Closer:        s.node.Store().Closer(),

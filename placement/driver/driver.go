@@ -36,6 +36,7 @@ type Config struct {
 	Records Records
 	Roster  RosterRecords // nil: the cluster has none
 	Home    HomeRecord    // nil: leaders are balanced over all nodes
+	Polls   PolledRecords // nil: Records and Roster serve
 	Limits  placement.Limits
 	Logger  *slog.Logger // nil: none
 	// UnixNow returns the Unix time in seconds, for records that operators read. nil: 0.
@@ -72,6 +73,7 @@ type Driver struct {
 	cluster       Cluster
 	records       Records
 	rosterRecords RosterRecords
+	polls         PolledRecords
 	homeRecord    HomeRecord
 	limits        placement.Limits
 	log           *throttledLog
@@ -152,6 +154,7 @@ func New(cfg Config) *Driver {
 		cluster:       cfg.Cluster,
 		records:       cfg.Records,
 		rosterRecords: cfg.Roster,
+		polls:         cfg.Polls,
 		limits:        cfg.Limits,
 		log:           newThrottledLog(cfg.Logger, cfg.Env),
 		unixNow:       cfg.UnixNow,

@@ -150,7 +150,7 @@ func (d *Driver) startPoll() {
 	}
 	if v := d.cluster.RecordsVersion(); only == nil || now >= p.recordsAt+fullPollIntervalMin && (v == 0 || v != d.recordsRead.version) {
 		p.recordsAt = now
-		d.readRecords()
+		d.pollRecords(v)
 	}
 	if quiet {
 		d.nodes.stayLive(now)

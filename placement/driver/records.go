@@ -20,7 +20,24 @@ type recordsRead struct {
 }
 
 // readRecords reads nodes' states and operations, and decides anew if they have changed.
-func (d *Driver) readRecords() {
+func (d *Driver) readRecords() { d.readRecordsFrom(confirmedRecords{d.records, d.rosterRecords}) }
+
+// confirmedRecords reads the records of PolledRecords linearizably.
+type confirmedRecords struct {
+	Records
+	RosterRecords
+}
+
+// pollRecords is readRecords for a poll. version is the present Cluster.RecordsVersion.
+func (d *Driver) pollRecords(version uint64) {
+	if d.polls != nil && version != 0 && version == d.recordsRead.version {
+		d.readRecordsFrom(d.polls)
+	} else {
+		d.readRecords()
+	}
+}
+
+func (d *Driver) readRecordsFrom(source PolledRecords) {
 	if d.recordsRead.inFlight {
 		d.recordsRead.again = true
 		return
@@ -43,17 +60,17 @@ func (d *Driver) readRecords() {
 			}
 		})
 	}
-	d.records.ListNodes(func(nodes []router.NodeRecord, err error) {
+	source.ListNodes(func(nodes []router.NodeRecord, err error) {
 		if err != nil {
 			end(nil, err)
 			return
 		}
-		d.records.ListOperations(func(ops []catalog.Operation, err error) {
+		source.ListOperations(func(ops []catalog.Operation, err error) {
 			if err != nil {
 				end(nil, err)
 				return
 			}
-			d.readRoster(noRoster, func(roster catalog.Roster, err error) {
+			d.readRoster(source, noRoster, func(roster catalog.Roster, err error) {
 				if err != nil {
 					end(nil, err)
 					return

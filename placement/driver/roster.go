@@ -30,12 +30,12 @@ type rosterState struct {
 }
 
 // readRoster gives done the roster, or nil if the cluster has none.
-func (d *Driver) readRoster(absent bool, done func(catalog.Roster, error)) {
+func (d *Driver) readRoster(source PolledRecords, absent bool, done func(catalog.Roster, error)) {
 	if absent || d.rosterRecords == nil {
 		done(nil, nil)
 		return
 	}
-	d.rosterRecords.ReadRoster(done)
+	source.ReadRoster(done)
 }
 
 // update reports whether anything has changed that decisions depend on.

@@ -211,13 +211,18 @@ func (s *Server) Monitor() {
 			s.leaders.see(leader, term)
 			if s.monitor.tick(leader != 0) && !asking {
 				asking = true
-				go func() {
-					_, err := s.client.Revision(ctx)
-					answers <- err
-				}()
+				go func() { answers <- s.pollLeader(ctx) }()
 			}
 		}
 	}
+}
+
+func (s *Server) pollLeader(ctx context.Context) error {
+	if s.cfg.PollLeader != nil {
+		return s.cfg.PollLeader(ctx)
+	}
+	_, err := s.client.Revision(ctx)
+	return err
 }
 
 // reportMemory calls Config.OnMemory if there is a change, and returns what it knows now.

@@ -76,7 +76,8 @@ func (n *Node) followVersion() {
 	if !n.maintenance.registered {
 		own = clusterversion.Initial // a store that the cluster refuses must not finalize it
 	}
-	n.maintenance.catalog.RaiseClusterVersion(catalog.VersionRecord{Minimum: own.Minimum, Active: own.Active}, func(record catalog.VersionRecord, err error) {
+	reader := n.maintenance.reader(n.maintenance.registered)
+	reader.RaiseClusterVersion(catalog.VersionRecord{Minimum: own.Minimum, Active: own.Active}, func(record catalog.VersionRecord, err error) {
 		if err != nil {
 			if !n.versions.registering {
 				n.log.Warn(notRegistered, "err", err)

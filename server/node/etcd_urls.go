@@ -59,7 +59,12 @@ func (n *Node) recordEtcdURLs() {
 }
 
 func (n *Node) refreshEtcdURLsPeriodically() {
-	n.RefreshEtcdURLs(func() { n.periodically(addressesInterval, n.refreshEtcdURLsPeriodically) })
+	again := func() { n.periodically(addressesInterval, n.refreshEtcdURLsPeriodically) }
+	if n.gate().IsActive(clusterversion.V13) {
+		n.listEtcdURLs(n.maintenance.polls, func(error) { again() })
+	} else {
+		n.RefreshEtcdURLs(again)
+	}
 }
 
 // EtcdURLs returns the last known URLs of each node's port for etcd's clients. The caller must not change the slices.
@@ -89,8 +94,12 @@ func (n *Node) ReadEtcdURLs(done func(error)) {
 		n.askForEtcdURLs(func() { done(nil) })
 		return
 	}
+	n.listEtcdURLs(n.maintenance.catalog, done)
+}
+
+func (n *Node) listEtcdURLs(reader *catalog.Catalog, done func(error)) {
 	u, askedAt := &n.etcdURLs, n.cfg.Env.Now()
-	n.maintenance.catalog.ListEtcdURLs(func(urls map[shard.NodeID][]string, err error) {
+	reader.ListEtcdURLs(func(urls map[shard.NodeID][]string, err error) {
 		u.mu.Lock()
 		if err == nil && askedAt >= u.askedAt {
 			u.byNode, u.askedAt = urls, askedAt

@@ -30,6 +30,7 @@ const (
 // placement, and measures how fast other nodes answer.
 type maintenance struct {
 	catalog  *catalog.Catalog
+	polls    *catalog.Catalog // see poller
 	settings *settings
 	record   router.NodeRecord
 	// registered belongs to the node's queue.
@@ -70,6 +71,14 @@ func (n *Node) startMaintenance() {
 	if n.cfg.ProcessorTime != nil {
 		n.queue.Submit(n.measureProcessors)
 	}
+}
+
+// reader returns the catalog for a periodic read. That is a poll if the node has read the same before.
+func (m *maintenance) reader(readBefore bool) *catalog.Catalog {
+	if readBefore {
+		return m.polls
+	}
+	return m.catalog
 }
 
 func (n *Node) stopMaintenance() {
@@ -160,7 +169,7 @@ func (n *Node) findNodes(address string) {
 // refreshAddresses keeps the address book up to date with the nodes' records.
 func (n *Node) refreshAddresses() {
 	askedAt := n.cfg.Env.Now()
-	n.maintenance.catalog.ListNodes(func(nodes []router.NodeRecord, err error) {
+	n.maintenance.reader(n.maintenance.nodeRecords.Load() != nil).ListNodes(func(nodes []router.NodeRecord, err error) {
 		if err == nil && !n.applyNodeRecords(askedAt, nodes) {
 			return
 		}

@@ -171,12 +171,13 @@ func (n *Node) SlowRequests() (threshold time.Duration, set bool) {
 
 // listSettings also renews the node's copies of the cutoffs and of the backup's record, which change with the meta shard as settings do.
 func (n *Node) listSettings(done func([]catalog.SettingValue, error)) {
-	n.cutoffs.Read(func(_ replica.Cutoffs, err error) {
+	n.cutoffs.Poll(func(_ replica.Cutoffs, err error) {
 		if err != nil {
 			n.log.Debug("cutoffs not read", "err", err)
 		}
 	})
-	n.maintenance.catalog.ListSettingsAndBackup(func(values []catalog.SettingValue, backup catalog.BackupState, err error) {
+	reader := n.maintenance.reader(len(n.maintenance.settings.applied) > 0)
+	reader.ListSettingsAndBackup(func(values []catalog.SettingValue, backup catalog.BackupState, err error) {
 		if err == nil {
 			n.followBackup(backup)
 			n.limits.follow(backup.Limited)

@@ -113,6 +113,21 @@ func (k *CutoffKeeper) Read(done func(replica.Cutoffs, error)) {
 	k.raise(replica.Cutoffs{}, cutoffsAttemptsMax, done)
 }
 
+// Poll is Read for a periodic caller. Once the node knows cutoffs, which never fall, a poll is enough to raise them.
+func (k *CutoffKeeper) Poll(done func(replica.Cutoffs, error)) {
+	if k.known.Load() == nil || !k.gate.IsActive(clusterversion.V13) {
+		k.Read(done)
+		return
+	}
+	k.kv.Do(shard.Command{Kind: shard.KindGet, Key: CutoffsKey(), Poll: true}, k.timeout(), func(res shard.Result, err error) {
+		var c replica.Cutoffs
+		if err == nil && res.Found {
+			c, err = DecodeCutoffs(res.Value)
+		}
+		k.finish(c, err, done)
+	})
+}
+
 // Serve implements replica.RevisionOracle.
 func (k *CutoffKeeper) Serve(c shard.Command, done func(shard.Revisions, error)) {
 	switch {

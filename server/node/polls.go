@@ -1,0 +1,29 @@
+package node
+
+import (
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// poller is the catalog.KV of a node's periodic reads. It marks them as polls (shard.Command.Poll), so that an idle
+// cluster makes no roll calls.
+//
+// A leader whose clock has missed a pause answers a poll with an earlier state, as if the poll had been delayed. So a
+// poll must not be the first read of something after a start, nor serve a caller that waits for a change.
+type poller struct {
+	router *router.Router
+	gate   *clusterversion.Gate
+}
+
+func (p poller) Do(c shard.Command, timeout time.Duration, done func(shard.Result, error)) (cancel func()) {
+	c.Poll = p.gate.IsActive(clusterversion.V13)
+	return p.router.Do(c, timeout, done)
+}
+
+// PollOracle finds out whether the meta shard has a leader that serves. It calls done once.
+func (n *Node) PollOracle(done func(shard.Result, error)) {
+	poller{n.router, n.gate()}.Do(shard.Command{Kind: shard.KindAllocate}, 0, done)
+}
