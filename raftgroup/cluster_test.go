@@ -30,6 +30,8 @@ type cluster struct {
 	duplicatePercent uint64
 	// latePercent is the share of messages that take up to 8 s.
 	latePercent uint64
+	// instant lets messages take no time.
+	instant bool
 	// filter returns false for messages that are lost; nil if none is.
 	filter func(from, to shard.NodeID, e *envelope) bool
 	// onSend is called for each message as it leaves its host; may be nil.
@@ -541,6 +543,9 @@ func (t *loopTransport) deliver(to shard.NodeID, frame []byte) {
 	delay := time.Millisecond + time.Duration(c.env.Uint64()%uint64(time.Millisecond))
 	if c.env.Uint64()%100 < c.latePercent {
 		delay = time.Duration(c.env.Uint64() % uint64(8*time.Second))
+	}
+	if c.instant {
+		delay = 0
 	}
 	c.env.AfterFunc(delay, c.env.NewQueue(""), func() {
 		if _, ok := t.reach(to); !ok {

@@ -7,6 +7,7 @@ import (
 	"hash/fnv"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -34,8 +35,11 @@ type testMachine struct {
 
 // readRequest is a Read of testMachine.
 type readRequest struct {
+	need rollcall.Need
 	done func(m *testMachine, err error)
 }
+
+func (r *readRequest) Need() rollcall.Need { return r.need }
 
 var errCorrupt = errors.New("corrupt operation")
 

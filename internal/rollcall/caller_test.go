@@ -185,6 +185,14 @@ func TestPeerWithoutSupportIsNotCalled(t *testing.T) {
 	h.take(t, 3)
 }
 
+func TestClaimWithoutSupportFailsSoon(t *testing.T) {
+	h := newHarness()
+	h.silent[2], h.silent[3] = true, true
+	o := h.claim(group(2, 3), 0)
+	h.env.Advance(lateAfter)
+	want(t, failed, o)
+}
+
 func TestCallsToDistantPeersOverlap(t *testing.T) {
 	h := newHarness()
 	early := h.claim(group(2, 3), 0)

@@ -165,7 +165,7 @@ func (c *Caller) startTimerLocked() {
 	}
 }
 
-// widen calls all followers of the claims that still wait.
+// widen calls all followers of the claims that still wait, and ends those that have too few left.
 func (c *Caller) widen() {
 	c.mu.Lock()
 	c.timing = false
@@ -174,5 +174,5 @@ func (c *Caller) widen() {
 			c.wantAllLocked(x, x.needs)
 		}
 	}
-	c.unlockAndCall()
+	c.unlockAndDecide()
 }

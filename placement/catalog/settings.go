@@ -124,8 +124,8 @@ var settings = []Setting{
 	{Name: KVRetention, Kind: SettingDuration, Default: int64(10 * time.Minute), Min: int64(time.Second), Max: int64(30 * day),
 		Doc: "how long overwritten and deleted values can still be read"},
 	{Name: KVTrustClocks, Kind: SettingText, text: &trustText, Since: clusterversion.V13,
-		Doc: "what may rely on clocks to save a round trip: nothing (never), the revisions of writes between distant " +
-			"nodes (distant-writes), or also reads and watches (always)"},
+		Doc: "which results may rely on clocks to save a round trip: none (never), the revisions of writes between " +
+			"distant nodes (distant-writes), or also reads and watches (always)"},
 	{Name: LogSlowRequests, Kind: SettingDuration, Default: int64(time.Second), Min: int64(time.Millisecond), Max: int64(time.Hour), Off: true,
 		Doc: "latency above which a request is logged with the time spent in each stage; 0s disables slow request " +
 			"logging"},

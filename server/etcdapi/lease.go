@@ -56,20 +56,19 @@ func askLessor[T any](ctx context.Context, s leaseService, command func(context.
 	result T, header *pb.ResponseHeader, err error,
 ) {
 	var before, named client.Revision
-	if s.cfg.Gate == nil || !s.cfg.Gate.IsActive(clusterversion.V13) {
-		if before, err = s.client.Revision(ctx); err != nil {
-			return result, nil, err
-		}
+	if s.cfg.Gate != nil && s.cfg.Gate.IsActive(clusterversion.V13) && s.cfg.KnownRevision != nil {
+		before = s.cfg.KnownRevision() // stands in until the finalization has reached the lessor, too
+	} else if before, err = s.client.Revision(ctx); err != nil {
+		return result, nil, err
 	}
 	result, err = command(leaserevision.ReportTo(ctx, &named))
-	newest := max(before, named)
-	if newest == 0 && (err == nil || errors.Is(err, client.ErrLeaseNotFound)) {
+	if errors.Is(err, client.ErrLeaseNotFound) {
 		var failure error
-		if newest, failure = s.client.Revision(ctx); failure != nil {
+		if named, failure = s.client.Revision(ctx); failure != nil {
 			return result, nil, failure
 		}
 	}
-	return result, s.header(newest), err
+	return result, s.header(max(before, named)), err
 }
 
 func seconds(d time.Duration) int64 { return int64(d / time.Second) }

@@ -11,7 +11,8 @@ import (
 // may rely on its lease for the writes of its own node (rollcall.DistantWrites). If the node's clock has missed a pause,
 // that oracle may be deposed, and the revisions are below those of its successor.
 //
-// Such a write is out of order in real time. But it must not be lost to a watch, a backup, a standby or a read at a
+// Such a write is out of order in real time. A watch that begins after a successor's revision misses it, unless its
+// subscription has arrived here first. But it must not be lost to a running watch, a backup, a standby or a read at a
 // revision, which all rely on the shard being closed up to some revision.
 //
 // Invariant: a write's revision is above every revision up to which a leader has closed its keys.
@@ -23,7 +24,8 @@ import (
 //   - Nor does it know how far other nodes have closed their shards. So a transaction relies on the lease only if this
 //     node leads the shards of all its parts. A shard that has a part is not closed any further.
 //
-// The revision is also above all that the write's client has seen. A retry looks for its first attempt only there.
+// The revision is also above the start of the shard's subscriptions, and above all that the write's client has seen. A
+// retry looks for its first attempt only there.
 
 // takeOvers numbers the moments at which a leader on this node has begun a term, or has got another descriptor.
 type takeOvers struct {
@@ -37,6 +39,17 @@ func (t *takeOvers) inform(takeOver uint64) { t.informed.Store(max(t.informed.Lo
 
 // noteTakeOver is called before the leader admits writes in its new term or span.
 func (r *Replica) noteTakeOver() { r.takeOver.Store(r.store.takeOvers.last.Add(1)) }
+
+// noteWatch is called before a subscription begins after a revision. That may be a future one, which only costs writes
+// their roll call.
+func (r *Replica) noteWatch(after shard.Revision) {
+	for {
+		highest := r.watchedAfter.Load()
+		if uint64(after) <= highest || r.watchedAfter.CompareAndSwap(highest, uint64(after)) {
+			return
+		}
+	}
+}
 
 // isInformed reports whether no earlier leader has closed this one's keys above the node's newest revision.
 func (r *Replica) isInformed() bool { return r.takeOver.Load() <= r.store.takeOvers.informed.Load() }
@@ -58,8 +71,9 @@ func (a *revisionAllocator) knowsClosures() bool {
 		!slices.ContainsFunc(a.batch, func(w *write) bool { return w.transaction != nil && !w.transaction.ledHere })
 }
 
-// newestSeen returns the newest revision that the clients of the batch have seen.
-func (a *revisionAllocator) newestSeen() (newest shard.Revision) {
+// newestSeen returns the newest revision that the clients of the batch, or the shard's watches, have seen.
+func (a *revisionAllocator) newestSeen() shard.Revision {
+	newest := shard.Revision(a.r.watchedAfter.Load())
 	for _, w := range a.batch {
 		newest = max(newest, w.seen)
 	}

@@ -110,6 +110,7 @@ func (s *Store) subscribe(q *shard.Request, c *shard.Command, st *Stream, reply 
 	if !s.gate.IsActive(clusterversion.V4) {
 		c.Op = shard.OpID{} // its responses say nothing of bundles and exclusive events
 	}
+	r.noteWatch(c.Revision)
 	source := &feedSource{r: r, target: q.Target}
 	source.target.Term = r.leadership.Load().Term
 	return st.watches.Subscribe(q.ID, c, source, reply)

@@ -14,6 +14,7 @@ func TestIdleClusterMakesNoRollCalls(t *testing.T) {
 			}
 			return n
 		}
+		d.run.cluster.digestsPaused = true
 		d.count(d.nodes[0], putOf(d.key(0)))
 		d.Sleep(15 * time.Second)
 		before := calls()

@@ -1,0 +1,133 @@
+package revision
+
+import (
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/internal/rollcall"
+	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// sparingFakeMeta confirms at once what accepts the lease or has a voucher.
+type sparingFakeMeta struct {
+	*fakeMeta
+	needs []rollcall.Need
+}
+
+func (m *sparingFakeMeta) ConfirmLeadershipFor(need rollcall.Need, done func(uint64, error)) error {
+	if m.needs = append(m.needs, need); need == (rollcall.Need{}) {
+		return m.ConfirmLeadership(done)
+	}
+	done(m.believes.Term, nil)
+	return nil
+}
+
+// callingClient is the client of a node that makes roll calls. Its oracle has allocated revision 1.
+type callingClient struct {
+	*Client
+	env       *harness
+	meta      *sparingFakeMeta
+	network   fakeNetwork
+	roundTrip retry.RoundTrip
+	calls     *rollcall.Caller
+	vouchers  int // that it has sent
+}
+
+const grantedEpoch = 77
+
+func newCallingClient() *callingClient {
+	c := &callingClient{env: &harness{}, meta: &sparingFakeMeta{fakeMeta: &fakeMeta{group: &metaGroup{}}}}
+	c.meta.group.elect(c.meta.fakeMeta)
+	oracle := NewOracle(OracleConfig{Meta: func() (Meta, bool) { return c.meta, true }, Now: c.env.Now})
+	c.calls = rollcall.NewCaller(rollcall.Config{Env: c.env, Active: func() bool { return true },
+		NewestRevision: oracle.Taken, Granted: func(shard.NodeID) uint64 { return grantedEpoch },
+		Send: func(shard.NodeID, rollcall.Message) { c.vouchers++ }})
+	c.Client = NewClient(ClientConfig{Env: c.env, Queue: c.env, KV: c.env, Oracle: oracle, Datagrams: &c.network,
+		RoundTrip: &c.roundTrip, RollCalls: func() *rollcall.Caller { return c.calls }})
+	allocate(c.Client, 1)
+	c.meta.runAll()
+	return c
+}
+
+func TestLocalRequestsOverlap(t *testing.T) {
+	c := newCallingClient()
+	early, late := allocate(c.Client, 2), allocate(c.Client, 1)
+	if len(c.meta.confirms) != 2 {
+		t.Fatalf("%d confirmations are under way", len(c.meta.confirms))
+	}
+	c.meta.confirms[0], c.meta.confirms[1] = c.meta.confirms[1], c.meta.confirms[0]
+	c.meta.runAll()
+	wantAllocated(t, early, 2)
+	wantAllocated(t, late, 4)
+	if c.Newest() != 4 {
+		t.Errorf("the newest revision is %d", c.Newest())
+	}
+}
+
+func TestLocalRequestGoesTheUsualWay(t *testing.T) {
+	for name, fault := range map[string]func(*callingClient){
+		"refused": func(c *callingClient) { c.meta.confirm() },
+		"late":    func(c *callingClient) { c.env.timers[len(c.env.timers)-1].step() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCallingClient()
+			r := allocate(c.Client, 2)
+			c.meta.group.leader, c.meta.believes = nil, raftgroup.Leadership{}
+			fault(c)
+			if r.calls != 0 || len(c.env.commands) != 1 {
+				t.Fatalf("%+v, %d commands", r, len(c.env.commands))
+			}
+			c.meta.group.leader = c.meta.fakeMeta
+			c.meta.runAll() // too late
+			c.env.answer(0, 500)
+			wantAllocated(t, r, 500)
+		})
+	}
+}
+
+func TestOnlyDistantWritesAcceptTheLease(t *testing.T) {
+	const far = 80 * time.Millisecond
+	for _, want := range []struct {
+		trust     rollcall.Trust
+		roundTrip time.Duration
+		floor     shard.Revision
+		leased    bool
+	}{
+		{rollcall.DistantWrites, far, 1, true}, {rollcall.DistantWrites, far, 2, false},
+		{rollcall.DistantWrites, time.Millisecond, 1, false}, {rollcall.Never, far, 1, false},
+	} {
+		c, r := newCallingClient(), &reply{}
+		c.calls.SetTrust(want.trust)
+		c.roundTrip.Set(want.roundTrip)
+		// The roll call is made in any case, for the watches of other shards.
+		if c.AllocateAbove(1, want.floor, r.take); (r.calls == 1) != want.leased || len(c.meta.confirms) == 0 {
+			t.Errorf("%+v: %+v, with %d roll calls", want, r, len(c.meta.confirms))
+		}
+	}
+}
+
+func TestPollOfTheOracleAllocatesNothingUnderTheLease(t *testing.T) {
+	c := newCallingClient()
+	for limit := range uint64(2) {
+		answered := false
+		poll := shard.Command{Kind: shard.KindAllocate, Limit: limit, Poll: true}
+		if c.cfg.Oracle.Serve(poll, func(shard.Revisions, error) { answered = true }); answered != (limit == 0) {
+			t.Errorf("a poll for %d revisions is answered at once: %v", limit, answered)
+		}
+	}
+}
+
+func TestRequestsAndAnswersHaveVouchers(t *testing.T) {
+	follower, leader := newCallingClient(), newCallingClient()
+	follower.meta.believes = raftgroup.Leadership{Node: 3}
+	r := allocate(follower.Client, 2)
+	leader.ReceiveDatagram(2, follower.network.sent[0].datagram)
+	want := rollcall.Need{Voucher: rollcall.Voucher{Node: 2, Epoch: grantedEpoch}}
+	if got := leader.meta.needs[len(leader.meta.needs)-1]; got != want || leader.vouchers != 1 {
+		t.Fatalf("the oracle needs %+v, and has sent %d vouchers", got, leader.vouchers)
+	}
+	follower.ReceiveDatagram(3, leader.network.sent[0].datagram)
+	wantAllocated(t, r, 2)
+}
