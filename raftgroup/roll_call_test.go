@@ -154,7 +154,7 @@ func TestCostOfARead(t *testing.T) {
 			c.runFor(5 * time.Second)
 			const reads = 20
 			for range reads {
-				c.runFor(103 * time.Millisecond) // a tick repeats the calls of the reads that it meets
+				c.env.Advance(103 * time.Millisecond) // a tick repeats the calls of the reads that it meets
 				c.mustRead(5, "k", "v")
 			}
 			if want := reads * 2 * (size.replicas / 2); calls != want || others != 0 || !l.group(5).Status().Asleep {
