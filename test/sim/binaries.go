@@ -143,13 +143,17 @@ func (n *Nemesis) restartWith(node *Node, binary clusterversion.Version) {
 }
 
 // completeUpgrade ends the random upgrades. It gives all nodes a binary with merges and large deletes, decommissions the lost ones, for
-// which a finalization would wait, and finalizes until that version is active.
+// which a finalization would wait, and finalizes until that version is active. Faulty clocks need version 13.
 func (n *Nemesis) completeUpgrade() {
 	n.upgradeEnds = true
 	if n.stopped {
 		return
 	}
-	needed := max(clusterversion.V6, n.cluster.checker.versions.minimum) // a new disk may have got a binary that is refused
+	goal := clusterversion.V6
+	if n.faults.haveFaultyClocks() {
+		goal = clusterversion.V13
+	}
+	needed := max(goal, n.cluster.checker.versions.minimum) // a new disk may have got a binary that is refused
 	for _, node := range n.cluster.nodes {
 		if node.binary >= needed || node == n.corruptNode {
 			continue
@@ -157,7 +161,7 @@ func (n *Nemesis) completeUpgrade() {
 		node.replaceBinary(max(needed, node.storeMinimum()))
 		n.restartAfter(node, n.cluster.loop.between(time.Millisecond, 200*time.Millisecond))
 	}
-	if n.cluster.checker.versions.active >= clusterversion.V6 {
+	if n.cluster.checker.versions.active >= goal {
 		return
 	}
 	at := n.randomNode()

@@ -2,6 +2,8 @@ package sim
 
 import (
 	"errors"
+	"strings"
+	"time"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
@@ -41,4 +43,12 @@ func (w *Workload) checkCallerError(c *shard.Command, err error) {
 	default:
 		checker.Fail("an error reaches a caller: %w, of %+v", err, *c)
 	}
+}
+
+// isTimeoutOfFastClock reports whether a large delete was refused because a shard had been silent for 10 s, and a
+// faulty clock may have counted that much since the call.
+func (ck *Checker) isTimeoutOfFastClock(began time.Duration, err error) bool {
+	const silence = 10 * time.Second * exactClockRate / (exactClockRate + clockDriftMaxPPM)
+	return errors.As(err, new(*shard.NotReadyError)) && strings.Contains(err.Error(), "has not answered for 10s") &&
+		len(ck.loop.faulty) > 0 && ck.loop.fastestNow()-began >= silence
 }

@@ -36,7 +36,7 @@ type leaseLog struct {
 	ended, keysDeleted int
 }
 
-// leaseLife is one lease from its grant on. Times are true ones.
+// leaseLife is one lease from its grant on. Times are those of Loop.fastestNow.
 type leaseLife struct {
 	ttl                            time.Duration // as the fastest clock counts it
 	grantedAt, endingAt, removedAt time.Duration // notYet until then

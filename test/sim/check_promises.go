@@ -141,11 +141,11 @@ func (ck *Checker) checkLogTerms(node string, id shard.ID, log *storage.Log, own
 
 // checkLeases is called when a leader of a shard is elected. No leader of an earlier term may have a lease:
 // it would serve reads that miss the writes of the new one. A node that stands still counts, too. It may
-// answer reads as soon as it goes on.
+// answer reads as soon as it goes on. A lease is a promise about time, so a faulty clock excuses it.
 func (ck *Checker) checkLeases(id shard.ID, term uint64) {
 	for n := range ck.cluster.servingNodes {
 		if r, here := n.store().Replica(id); here {
-			if s := r.Group().Status(); s.Lease && s.Term < term {
+			if s := r.Group().Status(); s.Lease && s.Term < term && !n.mayOverrunLease() {
 				ck.Fail("shard %d has a leader in term %d, and %s has a lease in term %d", id, term, n.Name, s.Term)
 			}
 		}

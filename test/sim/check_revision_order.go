@@ -31,6 +31,9 @@ func (h *History) checkRevisionOrder(ops []*Op) error {
 		if o.Outcome != done || o.Revision == 0 || o.Kind == shard.KindGet || o.Kind == shard.KindBatch {
 			continue
 		}
+		if h.excused[o.Revision] && o.Kind != shard.KindAllocate {
+			continue
+		}
 		if newest != nil && (newest.revision > o.Revision || newest.revision == o.Revision && !o.isQuestion()) {
 			return fmt.Errorf("revisions do not follow real time: %d was known by %v before %v was called", newest.revision, newest.by, o)
 		}

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"container/heap"
+	"slices"
 	"time"
 )
 
@@ -68,10 +69,54 @@ func (e *Env) changeClock(leap time.Duration, faultPPM int64, until time.Duratio
 	earlier.Gained += leap
 	e.clock = clock{origin: e.Now() + leap, since: now, until: max(until, now), faultPPM: faultPPM,
 		ratePPM: e.clock.ratePPM, earlier: earlier}
+	e.noteFault(leap)
 	for _, pending := range e.loop.events {
 		if pending.env == e && pending.timer != nil {
 			pending.at = e.clock.after(now, pending.timer.due-e.Now())
 		}
 	}
 	heap.Init(&e.loop.events)
+}
+
+// repairClock ends a fault of the clock early.
+func (e *Env) repairClock() {
+	if e.clock.until > e.loop.now {
+		e.SetClockRate(e.clock.ratePPM, e.loop.now)
+	}
+}
+
+// noteFault records the clock's new segment for the checks of promises about time.
+func (e *Env) noteFault(leap time.Duration) {
+	c, l := &e.clock, e.loop
+	if c.faultPPM < c.ratePPM && c.until > l.now {
+		e.slowUpTo = max(e.slowUpTo, c.read(c.until))
+	}
+	if c.faultPPM > c.ratePPM {
+		e.fastUntil = max(e.fastUntil, c.until)
+	}
+	if leap > 0 {
+		e.fastUntil = max(e.fastUntil, l.now)
+	}
+	if !slices.Contains(l.faulty, e) {
+		l.faulty = append(l.faulty, e)
+	}
+}
+
+// mayOverrun reports whether a fault lets this environment believe in a promise of duration d that is over for the
+// one who made it. That takes a loss of time here, or a gain elsewhere, within the last d.
+func (e *Env) mayOverrun(d time.Duration) bool {
+	d = d * exactClockRate / (exactClockRate - clockDriftMaxPPM)
+	return (e.slowUpTo != 0 && e.Now() < e.slowUpTo+d) || slices.ContainsFunc(e.loop.faulty, func(other *Env) bool {
+		return other != e && other.fastUntil != 0 && e.loop.now < other.fastUntil+d
+	})
+}
+
+// fastestNow returns the simulated time plus all that clocks have gained by faults. Apart from its drift, no clock
+// measures a longer duration than this one.
+func (l *Loop) fastestNow() time.Duration {
+	now := l.now
+	for _, e := range l.faulty {
+		now += e.ClockError().Gained
+	}
+	return now
 }

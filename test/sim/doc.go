@@ -18,7 +18,8 @@
 // transport do not run.
 //
 //	interface             simulated by
-//	env.Env               Loop and Env: a seeded event loop with simulated time (loop.go)
+//	env.Env               Loop and Env: a seeded event loop with simulated time (loop.go), and
+//	                      clocks that stop, leap and run at the wrong speed (clock.go)
 //	vfs.FS                Disk: drops unsynced data in a crash, fails, flips bits (disk.go)
 //	raftgroup.Transport   Network: drops, delays, duplicates and blocks frames (network.go, link_faults.go),
 //	                      and has a round-trip time for each pair of nodes (distances.go)
@@ -67,6 +68,10 @@
 //   - A forced cluster and the old majority keep their own data, at the same addresses (forced_test.go).
 //   - Cluster versions: no node gets or stores what its binary does not support (binaries.go,
 //     check_versions.go).
+//
+// A faulty clock (nemesis_clock.go) excuses only promises that are about time, and only by its error: the TTL of a
+// lease on keys, the end of a leader's lease, and timeouts. check_outdated_oracle.go has the one exception to the order
+// of revisions.
 //
 // The checks are tested twice: with histories that violate them, and with planted bugs (build tag
 // planted, planted_test.go).

@@ -45,13 +45,16 @@ const (
 	FillDisks       // the disks of all nodes or of some are nearly full, and have space again later
 	UpgradeNodes    // nodes restart with newer or older binaries, and the upgrade is finalized
 	RollBackDisk    // a node starts on an earlier image of its disk, and is replaced
+	FreezeNode      // the machine pauses, and its clock does not count that; see Config.FaultyClocks
+	BreakClock      // the clock of a node stops, leaps, or runs much too fast or too slow; likewise
+	ChangeTrust     // the setting kv.trust_clocks changes; see Config.ChangingTrust
 	faultKinds
 )
 
 // faultTable says how often each fault is injected.
 //
-// perMille is the share of seeds that enable the fault. needsSpareNode restricts it to clusters
-// with more nodes than replicas of a shard. interval is the mean time between two calls of
+// perMille is the share of seeds that enable the fault, or 0 if the Config does. needsSpareNode restricts it to
+// clusters with more nodes than replicas of a shard. interval is the mean time between two calls of
 // inject, which reports whether it did anything. inject is nil for faults that last for the whole
 // run or have triggers of their own. SplitShard has no interval here: splits are spread over the
 // run.
@@ -96,6 +99,9 @@ var faultTable = [faultKinds]struct {
 	FillDisks:        {"fill-disks", 250, false, 8 * time.Second, (*Nemesis).fillDisks},
 	UpgradeNodes:     {"upgrade", 250, false, 700 * time.Millisecond, (*Nemesis).upgradeNodes},
 	RollBackDisk:     {"roll-back-disk", 250, false, 2 * time.Second, (*Nemesis).rollBackDisk},
+	FreezeNode:       {"freeze", 0, false, 500 * time.Millisecond, (*Nemesis).freezeNode},
+	BreakClock:       {"break-clock", 0, false, 700 * time.Millisecond, (*Nemesis).breakClock},
+	ChangeTrust:      {"change-trust", 0, false, time.Second, (*Nemesis).changeTrust},
 }
 
 func (k Fault) String() string { return faultTable[k].name }
@@ -121,6 +127,8 @@ func (f Faults) needPlacement() bool {
 	return f.Has(RequestPlacement) || f.Has(MergeWhenCold) || f.Has(LoseDisk) || f.Has(RollBackDisk) || f.Has(CorruptDisk) || f.Has(LeaveNodeDown)
 }
 
+func (f Faults) haveFaultyClocks() bool { return f.Has(FreezeNode) || f.Has(BreakClock) }
+
 func (f Faults) String() string {
 	var s []string
 	for k := range faultKinds {
@@ -138,7 +146,7 @@ func randomFaults(l *Loop, spareNode bool) (f Faults) {
 		return FaultsOf(SplitShard, MergeShards)
 	}
 	for k := range faultKinds {
-		if row := &faultTable[k]; l.chance(row.perMille) && (spareNode || !row.needsSpareNode) {
+		if row := &faultTable[k]; row.perMille > 0 && l.chance(row.perMille) && (spareNode || !row.needsSpareNode) {
 			f |= FaultsOf(k)
 		}
 	}

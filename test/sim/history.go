@@ -96,7 +96,8 @@ type History struct {
 	ops              []*Op
 	multiOps         []*MultiOp
 	revisionReads    []*RevisionRead
-	linearizableKeys int // keys whose operations were found linearizable
+	linearizableKeys int                     // keys whose operations were found linearizable
+	excused          map[shard.Revision]bool // see excuse
 	// loggedDeletes has the revisions of all deletes that took effect, by key. It is nil if no
 	// checker watched the logs.
 	loggedDeletes map[string][]shard.Revision

@@ -25,6 +25,7 @@ type Loop struct {
 	rand   *rand.Rand
 	trace  *Trace
 	envs   uint64 // environments created so far
+	faulty []*Env // whose clocks have had a fault
 }
 
 // NewLoop returns a loop at simulated time 0.
@@ -141,6 +142,8 @@ type Env struct {
 	name        string
 	id          uint64
 	clock       clock
+	slowUpTo    time.Duration // the clock's reading at the end of its last loss of time; 0: it has lost none
+	fastUntil   time.Duration // the simulated time at the end of its last gain; likewise
 	pausedUntil time.Duration
 	slowQueues  map[string]delayRange // of steps, by name of the queue
 	stepTime    time.Duration         // of each step of a queue; see CPU

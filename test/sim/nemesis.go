@@ -16,6 +16,7 @@ type Nemesis struct {
 	changesOnly        bool // no faults but splits, moves and merges begin
 	upgradeEnds        bool // see completeUpgrade
 	nextCrashAfterSend time.Duration
+	nextClockFault     time.Duration
 	nextInterruption   time.Duration
 	moving             map[shard.ID]bool
 	lostNodes          []shard.NodeID // IDs that ended with a lost disk
@@ -81,6 +82,12 @@ func (n *Nemesis) Start() {
 	if n.faults.Has(UpgradeNodes) {
 		NewRawClient(n.workload, 100*time.Millisecond).putFutureValues()
 	}
+	if n.faults.haveFaultyClocks() {
+		n.workload.startBackups()
+		if n.faults.Has(UpgradeNodes) {
+			l.After(l.between(0, 2*time.Second), "complete the upgrade", n.completeUpgrade)
+		}
+	}
 	n.every(2*time.Second, "check content", n.checkContent)
 }
 
@@ -99,6 +106,7 @@ func (n *Nemesis) ChangesOnly() {
 	n.changesOnly = true
 	n.cluster.net.onSend = func(*Node) {}
 	n.cluster.net.Heal()
+	n.cluster.stalledUntil = nil
 	for _, node := range n.cluster.nodes {
 		if node != n.corruptNode {
 			n.restartAfter(node, 0)
@@ -122,6 +130,7 @@ func (n *Nemesis) Stop() {
 	}
 	n.cluster.net.faults = NetworkFaults{}
 	n.cluster.net.Heal()
+	n.cluster.stalledUntil = nil
 	for _, node := range n.cluster.nodes {
 		node.disk.full.Store(false)
 		if node.staysDown {
@@ -135,6 +144,7 @@ func (n *Nemesis) Stop() {
 			continue
 		}
 		node.env.pausedUntil = 0
+		node.env.repairClock()
 		node.env.slowQueues = nil
 	}
 	n.cluster.net.onSend = func(*Node) {}

@@ -34,6 +34,13 @@ const wrongCopy = "contradicts the logs|" + wrongCount
 
 const wrongEvents = "a watch contradicts the logs"
 
+const wrongOrder = "do not follow real time|as a future one"
+
+const wrongRenewal = "was kept alive|ends before its time"
+
+// wrongByClock has what the checks say when a replaced leader serves.
+const wrongByClock = wrongResult + "|" + wrongOrder + "|" + wrongRenewal
+
 // plantedBugs lists in how many seeds each bug must be found, and by which check. message has
 // parts of its error text, separated by bars. Violations with a text in ignore are ignored, so a
 // later check can find the bug.
@@ -132,6 +139,21 @@ var plantedBugs = []struct {
 	{planted.ChildNotRestoring, 1, "nothing is served half restored", "rows are refused|" + wrongResult, "", "SplitWhileRestoring"},
 	{planted.RestoreAfterEnd, 1, "no row follows the end of a restore", "after the end of its restore", "", "EarlyClient"},
 	{planted.ThresholdAtRestored, 1, "old revisions are compacted", "can be read from", "", "OldWatcherIsTold"},
+	{planted.ReadsTrustClock, 10, "histories are linearizable", wrongResult, "", "FaultyClocks"},
+	{planted.FeedTrustsClock, 20, "a watch misses nothing", wrongEvents, "", "FaultyClocks"},
+	{planted.OracleTrustsClock, 10, "revisions follow real time", wrongOrder, "", "FaultyClocks"},
+	{planted.LessorTrustsClock, 20, "an ended lease is not renewed", wrongRenewal, "", "FaultyClocks"},
+	{planted.EarlierCallCounts, 10, "histories are linearizable", wrongByClock, "", "FaultyClocks"},
+	{planted.LowerRevisionCounts, 20, "a read at R repeats", wrongByClock, "", "FaultyClocks"},
+	{planted.OtherEpochCounts, 20, "histories are linearizable", wrongByClock, "", "FaultyClocks"},
+	{planted.ForeignVoucherCounts, 5, "revisions follow real time", wrongByClock, "", "OldOracleIsAskedByOthers"},
+	{planted.DistantWriteBelowKnown, 5, "a watch misses nothing", wrongByClock, "", "OldOracleKeepsShard"},
+	{planted.DistantWriteBelowSeen, 5, "no write takes effect twice", "took effect twice", "", "OldOracleKeepsShard"},
+	{planted.DistantTransaction, 10, "a watch misses nothing", wrongEvents, "", "OldOracleKeepsShard"},
+	{planted.DistantWriteInNewTerm, 10, "a watch misses nothing", wrongEvents, "", "OldOracleRegainsShard"},
+	{planted.DistantPartInNewTerm, 10, "a watch misses nothing", wrongEvents, "", "OldOracleTransacts"},
+	{planted.DistantWriteAfterMerge, 20, "a watch misses nothing", wrongEvents, "", "OldOracleAbsorbsShard"},
+	{planted.DistantWriteUntrusted, 5, "revisions follow real time", wrongOrder, "", "OldOracleKeepsShardWithoutTrust"},
 	{planted.MajorityFounds, 1, "there is one cluster", secondCluster, "", "TwoLostDisksFoundNoCluster"},
 	{planted.ForcedCondemned, 1, "no cluster ends another", "has founded a second cluster", "", "ForcedBesideTheOldMajority"},
 	{planted.LoneRefounds, 1, "there is one cluster", secondCluster, "", "LoneFounderLosesItsDisk"},
@@ -237,6 +259,8 @@ var pendingBugs = map[planted.Bug]string{
 	planted.ReadyDuringSnapshot:         "likewise",
 	planted.ThawByTimeout:               "likewise",
 	planted.SpansOverlap:                "it needs an exact order of steps; router's tests cover it",
+	planted.EarlierIncarnationCounts:    "an earlier process had other epochs; internal/rollcall's tests cover it",
+	planted.StaleVoucherCounts:          "a successor's voter asks no old oracle; internal/rollcall's tests cover it",
 	planted.PinnedErased:                "raftgroup's tests cover it",
 	planted.AbsorbedDeletesData:         "likewise",
 	planted.PinnedInstalls:              "shard/replica's tests cover it",

@@ -54,6 +54,9 @@ type Config struct {
 	AdvanceBoundBy *uint64 // see ClusterConfig; nil: random
 	CPU            CPU     // of each node; zero: not modelled
 
+	// FaultyClocks adds FreezeNode and BreakClock to the faults, and ChangingTrust adds ChangeTrust.
+	FaultyClocks, ChangingTrust bool
+
 	// Relays lets the nodes connect through a third where a link is blocked.
 	Relays bool
 	// FiveReplicas raises the number of replicas even if no node is spare then. It is for random faults; see raiseReplicas.
@@ -223,6 +226,9 @@ func newRunOn(loop *Loop, cfg Config) (*run, error) {
 	r.checker.ignore = cfg.Ignore
 	if r.cfg.Duration == 0 {
 		r.cfg.Duration = randomRunDuration(r.loop)
+		if cfg.FaultyClocks {
+			r.cfg.Duration = max(r.cfg.Duration, 8*time.Second) // each of these faults needs a whole failover
+		}
 	}
 	bootstrap := r.loop.rand.IntN(2) == 0
 	if cfg.Bootstrap != nil {
@@ -238,6 +244,12 @@ func newRunOn(loop *Loop, cfg Config) (*run, error) {
 	}
 	if cfg.Faults != nil {
 		faults = *cfg.Faults
+	}
+	if cfg.FaultyClocks {
+		faults |= FaultsOf(FreezeNode, BreakClock)
+	}
+	if cfg.ChangingTrust {
+		faults |= FaultsOf(ChangeTrust)
 	}
 	c := ClusterConfig{Nodes: nodes, UserShards: cfg.UserShards, InitialShards: cfg.InitialShards, Bootstrap: bootstrap,
 		Raft: randomRaftConfig(r.loop), AdvanceBoundBy: randomAdvanceBoundBy(r.loop)}

@@ -151,7 +151,7 @@ func (s *site) forgetAbove(position shard.Revision) {
 	for _, key := range slices.Sorted(maps.Keys(s.written)) {
 		if put := (shard.Command{Key: []byte(key), Value: s.written[key]}); leaseOfRecord(put.Key) != 0 {
 			ending := put.Value[1]&leaseRecordEnding != 0
-			s.checker.check(l.leases.applyRecord(&put, l.model, s.loop.now, ending))
+			s.checker.check(l.leases.applyRecord(&put, l.model, s.loop.fastestNow(), ending))
 		}
 	}
 }

@@ -36,8 +36,9 @@ func TestStandbyScenarios(t *testing.T) {
 }
 
 var standbyCrashScenarios = addScripts(map[string]scripted{
-	"StandbyUnderFaults": {withStandby(standbyUnderFaults), standbyFaults},
-	"StandbyLosesPower":  {withStandby(standbyLosesPower), standbyIdle},
+	"StandbyUnderFaults":      {withStandby(standbyUnderFaults), standbyFaults},
+	"StandbyWithFaultyClocks": {withStandby(standbyUnderFaults), standbyClocks},
+	"StandbyLosesPower":       {withStandby(standbyLosesPower), standbyIdle},
 })
 
 func TestStandbyScenariosWithCrashes(t *testing.T) {
@@ -66,6 +67,11 @@ func standbyFaults(cfg *Config) {
 	cfg.GC = nil
 	*cfg.Faults |= FaultsOf(CrashNode, CrashAfterSend, PartitionNodes, DropFrames, DuplicateFrames, DelayFrames,
 		PauseNode, BreakStreams, SlowDisk, SlowRounds)
+}
+
+func standbyClocks(cfg *Config) {
+	standbyLoad(cfg)
+	cfg.FaultyClocks = true
 }
 
 // standbyFounded founds both clusters on one node each, as `kiloraft init` does.
@@ -346,7 +352,7 @@ func standbyKeepsWatches(x *clusterPair) {
 	copied := shard.Revision(x.standby.record.Position.Revision)
 	for range 2 {
 		x.complete(func(p *standbyProcess) {
-			sent, q := x.run.loop.now, &shard.LeaseRequest{IDs: []shard.LeaseID{lease}}
+			sent, q := x.run.loop.fastestNow(), &shard.LeaseRequest{IDs: []shard.LeaseID{lease}}
 			if p.source.run != x.run {
 				p.at(p.source).do(shard.Command{Kind: shard.KindKeepAlive, Leases: q})
 				p.source.checker.check(p.source.checker.writes.leases.keptAlive(lease, sent))

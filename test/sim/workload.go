@@ -82,6 +82,7 @@ type WorkloadConfig struct {
 func NewWorkload(c *Cluster, cfg WorkloadConfig) *Workload {
 	w := &Workload{cluster: c, cfg: cfg, history: &History{}, observed: observations{loop: c.loop, values: make(map[string]version)}}
 	c.checker.writes.leases.onDelete = w.recordLeaseDelete
+	c.checker.onOutdated = func(r shard.Revision) { w.history.excuse(r) }
 	for i := range cfg.Keys {
 		w.keys = append(w.keys, shard.UserKey(fmt.Appendf([]byte{byte(i * 256 / cfg.Keys)}, "key%d", i)))
 	}
@@ -374,7 +375,7 @@ func (wc *workloadClient) do(cmd shard.Command, options router.Options, cancelAt
 	wc.running++
 	options.MaxRetries = wc.retries
 	ck := wc.workload.cluster.checker
-	before := ck.compaction.answered
+	before, began := ck.compaction.answered, ck.loop.fastestNow()
 	cancel := wc.core.DoWith(cmd, options, func(res shard.Result, err error) {
 		if returned {
 			wc.workload.cluster.checker.Fail("an operation of client %d returned twice: %+v", wc.id, cmd)
@@ -383,7 +384,8 @@ func (wc *workloadClient) do(cmd shard.Command, options router.Options, cancelAt
 		returned = true
 		wc.running--
 		wc.workload.Operations++
-		if !wc.atNode || !errors.Is(err, shard.ErrRestoring) { // see router.Config.RestoringIsFinal
+		restoring := wc.atNode && errors.Is(err, shard.ErrRestoring) // see router.Config.RestoringIsFinal
+		if !restoring && !ck.isTimeoutOfFastClock(began, err) {
 			wc.workload.checkCallerError(&cmd, err)
 		}
 		ck.checkOracleAnswer(before, &cmd, &res, err)

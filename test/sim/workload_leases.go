@@ -54,7 +54,7 @@ func (wc *workloadClient) doLease(kind shard.Kind, q shard.LeaseRequest, finish 
 func (wc *workloadClient) doLeaseWith(kind shard.Kind, q shard.LeaseRequest, o router.Options,
 	finish func(shard.Lease, error)) {
 	c := wc.workload.cluster
-	sent := c.loop.now
+	sent := c.loop.fastestNow()
 	wc.do(shard.Command{Kind: kind, Leases: &q}, o, 0, func(encoded shard.Result, err error) {
 		var lease shard.Lease
 		if err == nil && kind != shard.KindRevoke {
@@ -95,7 +95,7 @@ func (wc *workloadClient) grantAgain(slot int, id shard.LeaseID) {
 }
 
 func (wc *workloadClient) revoke(slot int, id shard.LeaseID) {
-	ck, sent := wc.workload.cluster.checker, wc.workload.cluster.loop.now
+	ck, sent := wc.workload.cluster.checker, wc.workload.cluster.loop.fastestNow()
 	log := &ck.writes.leases
 	log.revokes[id]++
 	wc.doLease(shard.KindRevoke, shard.LeaseRequest{ID: id}, func(_ shard.Lease, err error) {
@@ -113,17 +113,26 @@ func (wc *workloadClient) revoke(slot int, id shard.LeaseID) {
 }
 
 func (wc *workloadClient) keepAlive(slot int, id shard.LeaseID) {
-	ck, sent := wc.workload.cluster.checker, wc.workload.cluster.loop.now
-	wc.doLease(shard.KindKeepAlive, shard.LeaseRequest{IDs: []shard.LeaseID{id}}, func(lease shard.Lease, err error) {
-		switch {
-		case err != nil:
-		case lease.TTL == 0:
-			ck.check(ck.writes.leases.notFound(id))
+	wc.renew(id, func(gone bool) {
+		if gone {
 			wc.grantAgain(slot, id)
 			return
+		}
+		wc.scheduleLeaseOp()
+	})
+}
+
+// renew sends one keep-alive, and checks its result.
+func (wc *workloadClient) renew(id shard.LeaseID, then func(gone bool)) {
+	ck, sent := wc.workload.cluster.checker, wc.workload.cluster.loop.fastestNow()
+	wc.doLease(shard.KindKeepAlive, shard.LeaseRequest{IDs: []shard.LeaseID{id}}, func(lease shard.Lease, err error) {
+		switch {
+		case err != nil: // it promises nothing
+		case lease.TTL == 0:
+			ck.check(ck.writes.leases.notFound(id))
 		default:
 			ck.check(ck.writes.leases.keptAlive(id, sent))
 		}
-		wc.scheduleLeaseOp()
+		then(err == nil && lease.TTL == 0)
 	})
 }

@@ -150,7 +150,7 @@ func (ck *Checker) checkOperation(o *observedMachine, position raftgroup.Positio
 	if c.System() {
 		inherited := ck.lastTerms[o.shard] > position.Term
 		ck.writes.leases.term = position.Term
-		ck.check(ck.writes.leases.applyRecord(c, ck.writes.model, ck.loop.now, inherited))
+		ck.check(ck.writes.leases.applyRecord(c, ck.writes.model, ck.loop.fastestNow(), inherited))
 		return
 	}
 	ck.check(ck.writes.apply(here, h, c, res))

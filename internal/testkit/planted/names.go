@@ -329,6 +329,27 @@ const (
 	RefusedAfterEffect  Bug = "standby-refused-after-effect: a call that has begun gets the learner's error"
 )
 
+// Bugs of roll calls, and of the revisions that distant writes take under a lease.
+const (
+	ReadsTrustClock          Bug = "clock: reads trust the clock"
+	FeedTrustsClock          Bug = "clock: a feed is closed by the clock"
+	OracleTrustsClock        Bug = "clock: the oracle trusts the clock"
+	LessorTrustsClock        Bug = "clock: the lessor trusts the clock"
+	EarlierCallCounts        Bug = "clock: an answer to an earlier call counts"
+	LowerRevisionCounts      Bug = "clock: an answer for a lower revision counts"
+	OtherEpochCounts         Bug = "clock: an answer in another epoch counts"
+	ForeignVoucherCounts     Bug = "clock: a voucher of another node counts"
+	StaleVoucherCounts       Bug = "clock: a voucher of another epoch counts"
+	EarlierIncarnationCounts Bug = "clock: an earlier incarnation's answer counts"
+	DistantWriteBelowKnown   Bug = "clock: distant write below a known revision"
+	DistantWriteUntrusted    Bug = "clock: distant write although no clock is trusted"
+	DistantWriteInNewTerm    Bug = "clock: distant write right after an election"
+	DistantWriteAfterMerge   Bug = "clock: distant write right after a merge"
+	DistantPartInNewTerm     Bug = "clock: distant write over a shard that was just taken over"
+	DistantTransaction       Bug = "clock: distant write over several shards"
+	DistantWriteBelowSeen    Bug = "clock: distant write below what its client has seen"
+)
+
 // Bugs lists all names.
 func Bugs() []Bug {
 	return []Bug{AckBeforeQuorum, NoFsyncBeforeAck, VoteBeforeEarlierSync, StateApartFromData, EpochNotChecked, DescriptorNotRechecked,
@@ -380,6 +401,11 @@ func Bugs() []Bug {
 		SharedName, RestoreInsideCopy, ForeignCluster, ExpireToEnd, LeaseSinceListing,
 		SentBeforeGate, ClientPassesGate, ApplyReadsGate, NewestEncoding, NewDescriptorToClient, ReportBeforeSync, ActivateAfterCheck, MembersNotReread, OldPeerKept, RecoveryLowersVersion, JoinerAtNewest, OldStoreAccepted,
 		OldStoreAdmitted,
+		ReadsTrustClock, FeedTrustsClock, OracleTrustsClock, LessorTrustsClock,
+		EarlierCallCounts, LowerRevisionCounts, OtherEpochCounts, ForeignVoucherCounts,
+		StaleVoucherCounts, EarlierIncarnationCounts, DistantWriteBelowKnown, DistantWriteUntrusted,
+		DistantWriteInNewTerm, DistantWriteAfterMerge, DistantTransaction, DistantWriteBelowSeen,
+		DistantPartInNewTerm,
 		CutUnclosed, ClockReadFirst, RangeAtLatest, GapSkipped, RecoveryUnnoticed, ResumeAtHighest,
 		EndedEarly, UndoOverwrites,
 		EmptyServes, StagedBlindly, OpenRevisionApplied, PieceOvertakes, ChildForgetsRole, MergedWhileFollowing,
