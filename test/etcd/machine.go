@@ -13,10 +13,14 @@ var (
 	guestRoot = debianRoot{name: "machine", packages: "systemd-sysv,udev,dbus,linux-image-cloud-amd64,iproute2,iptables," +
 		"procps,curl,ca-certificates,busybox-static,etcd-server,etcd-client,containerd,runc,containernetworking-plugins," +
 		"apparmor,docker.io,docker-compose,docker-registry,skopeo"}
+	// bareRoot has no systemd and no services, so it boots in seconds.
+	bareRoot = debianRoot{name: "bare-machine", packages: "linux-image-cloud-amd64,iproute2"}
 )
 
-// machineStages are the suites of `make machine-test`: tests of package apps, each of which boots a fresh Debian.
+// machineStages are the suites of `make machine-test`: tests of package apps. All but the first boot a fresh Debian.
 var machineStages = []suite{
+	app("kvm-fallback", "TestMachineFallsBackToEmulation"),
+	asRoot("paused", "TestMachinePaused", qemu, bareRoot),
 	inGuest("systemd", "TestMachineSystemd", releasedPackage(history.Releases[len(history.Releases)-1])),
 	inGuest("debian-etcd", "TestMachineDebianEtcd"),
 	inGuest("containers", "TestMachineContainers"),

@@ -10,7 +10,8 @@
 //
 // `make release-test` runs those of release*_test.go, which install and run the files of `make release`.
 //
-// `make machine-test` runs those of machine*_test.go, which type the manual's steps into Debian in QEMU.
+// `make machine-test` runs those of machine*_test.go, which type the manual's steps into Debian in QEMU,
+// and pause a member there.
 //
 // helm*_test.go test the chart of docs/deploy with the commands of docs/operating/helm.md.
 //

@@ -8,18 +8,6 @@ rm -rf root/var/lib/apt/lists/*
 # Each test enables the services that it needs.
 rm -f root/etc/systemd/system/*.wants/{etcd,containerd,docker,docker-registry}.* root/etc/systemd/system/timers.target.wants/*
 
-# The agent reads a script, and answers with its exit code and its output. Both texts are one line of base64.
-cat >root/usr/local/bin/agent <<'END'
-#!/bin/bash
-until [ -e /dev/virtio-ports/agent ]; do sleep 0.2; done
-exec 3<>/dev/virtio-ports/agent
-echo 0 >&3
-while read -r script <&3; do
-  bash -eo pipefail -c "$(base64 -d <<<"$script")" </dev/null >/run/output 2>&1 3>&-
-  echo "$? $(base64 -w0 /run/output)" >&3
-done
-END
-chmod +x root/usr/local/bin/agent
 cat >root/etc/systemd/system/agent.service <<'END'
 [Service]
 User=root
