@@ -322,8 +322,13 @@ func waitsLoseRight(t *testing.T, n *authNode) {
 	for what, err := range map[string]error{"Lock": <-locked, "Observe": errorOf(observer.Recv()), "LeaseKeepAlive": errorOf(keepAlives.Recv()), "Watch": errorOf(watch.Recv())} {
 		expectStatus(t, what, err, authn.ErrRightsChanged)
 	}
-	if r := <-queue; len(r.Events) != 1 || r.Events[0].Type != clientv3.EventTypeDelete {
-		t.Errorf("the waiter does not leave the queue: %v", r)
+	select {
+	case r := <-queue:
+		if len(r.Events) != 1 || r.Events[0].Type != clientv3.EventTypeDelete {
+			t.Errorf("the waiter does not leave the queue: %v", r)
+		}
+	case <-time.After(30 * time.Second):
+		t.Error("the waiter stays in the queue until its lease expires")
 	}
 }
 

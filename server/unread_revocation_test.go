@@ -248,10 +248,6 @@ func TestNoResponsePassesAnUnreadRevocation(t *testing.T) {
 			t.Errorf("another user: %v", err)
 		}
 	})
-	calls.Go(func() { // a connection that has not logged in is not held, and not told that the node is stale
-		stranger := dial(t, x.address, insecure.NewCredentials())
-		expectStatus(t, "no user", rangeOf(ctx, stranger, string(key)), rpctypes.ErrGRPCUserEmpty)
-	})
 	time.Sleep(callsArrive)
 	releaseRefreshes()
 	calls.Wait()

@@ -174,7 +174,8 @@ func revokeWithClockAhead(u upgrade) {
 	}
 }
 
-// writeDuringChanges lets a user who loses nothing write while all nodes change the policy without a pause.
+// writeDuringChanges lets a user who loses nothing write while the policy changes without a pause. Allocations
+// are so slow that a change falls into each.
 func writeDuringChanges(u upgrade) {
 	leader, other := u.nodes[0], u.nodes[2]
 	u.enableWithLeader(leader)
@@ -191,13 +192,15 @@ func writeDuringChanges(u upgrade) {
 		change(leader)
 	}
 	before := u.checker.policy.record.Sequence
-	for range 10 {
+	leader.env.slowBetween("revisions", delayRange{50 * time.Millisecond, 60 * time.Millisecond})
+	for range 3 {
 		u.requireCall(g.call(leader, (*guestCall).writeOnStream))
 		u.requireCall(g.call(other, (*guestCall).write))
 		u.requireCall(g.call(other, (*guestCall).writeAcrossShards))
 		u.requireCall(g.call(other, (*guestCall).revokeLease))
 	}
 	changing = false
+	leader.env.Slow("revisions", 0)
 	u.Require(u.checker.policy.record.Sequence > before+20, "the policy has hardly changed")
 }
 

@@ -138,6 +138,9 @@ func TestCheckWaitsForTheChangesHeardBeforeIt(t *testing.T) {
 		ctx := with(r.connect(Port{}), "token", r.token("app"))
 		open, checked := r.identify(ctx), make(chan error, 1)
 		r.heard.Raise(6)
+		if _, err := r.Identify(r.connect(Port{})); err != rpctypes.ErrGRPCUserEmpty {
+			t.Errorf("a stranger: %v", err)
+		}
 		go func() { checked <- open.Check(ctx) }()
 		if synctest.Wait(); len(checked) > 0 {
 			t.Fatalf("the check has not waited: %v", <-checked)
