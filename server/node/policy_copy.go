@@ -4,7 +4,7 @@ package node
 // to refresh their copies, and returns when they have (policy_change.go). But a node that is cut off is not asked, and must not
 // go on with the old policy.
 //
-// So with authentication on, a copy is a lease. The node reads the record every second, linearizably, and the copy is valid for
+// So with authentication on, a copy is a lease. The node reads the record every second, and the copy is valid for
 // policyLease from the start of that read. The answer's arrival would not do: the process may have been paused before it. A
 // change waits a little longer than that for a node that does not answer. This trusts the rates of clocks, and needs a
 // clock that runs during a pause. So a copy is also stale while the node has heard of a later record (policy_heard.go).
@@ -65,6 +65,7 @@ type PolicyCopy struct {
 	log     *slog.Logger
 	queue   env.Queue // not the node's, whose steps may wait for the disk
 	catalog *catalog.Catalog
+	polls   *catalog.Catalog // see poller
 
 	heard    *policyseq.Heard
 	held     atomic.Pointer[heldPolicy]
@@ -76,14 +77,15 @@ type PolicyCopy struct {
 	subscribers []func()
 
 	// These belong to the queue.
-	member     bool                  // a change that commits from now on asks this node
-	stored     *catalog.PolicyRecord // the last that was committed to the store, or nil
-	follower   follower
-	catchingUp bool            // a call of catchUp is under way
-	polling    bool            // a timer will call poll
-	asked      bool            // some node has asked for a refresh, so users are in use
-	warned     bool            // the log says that the copy is stale
-	changes    []*policyChange // that wait for their commit; the first is at it
+	member      bool                  // a change that commits from now on asks this node
+	stored      *catalog.PolicyRecord // the last that was committed to the store, or nil
+	follower    follower
+	catchingUp  bool            // a call of catchUp is under way
+	mustConfirm bool            // somebody waits for the next read, so it is no poll
+	polling     bool            // a timer will call poll
+	asked       bool            // some node has asked for a refresh, so users are in use
+	warned      bool            // the log says that the copy is stale
+	changes     []*policyChange // that wait for their commit; the first is at it
 }
 
 // heldPolicy is immutable.
@@ -97,6 +99,7 @@ type heldPolicy struct {
 func newPolicyCopy(n *Node, heard *policyseq.Heard) (*PolicyCopy, error) {
 	c := &PolicyCopy{node: n, env: n.cfg.Env, latest: env.UpperBound(n.cfg.Env), log: n.log, queue: n.cfg.Env.NewQueue("policy")}
 	c.heard, c.catalog = heard, catalog.New(n.router, c.env, c.queue)
+	c.polls = catalog.New(poller{n.router, n.gate()}, c.env, c.queue)
 	backOff := func(next func()) { n.afterOn(c.queue, policyBackoff, next) }
 	c.follower = follower{now: c.env.Now, read: c.read, backOff: backOff}
 	c.setTokenTTL(firstTokenTTL)
@@ -179,7 +182,7 @@ func (c *PolicyCopy) Refresh(cluster shard.ClusterID, id shard.NodeID, done func
 	}
 	c.queue.Submit(func() {
 		c.member, c.asked = true, true // the caller has found it among the members
-		c.follower.refresh(func(err error) {
+		c.refresh(func(err error) {
 			if err == nil {
 				err = c.node.cfg.Engine.CommitSync(c.node.cfg.Engine.NewBatch(), 0, func() { done(nil) })
 			}
@@ -215,18 +218,24 @@ func (c *PolicyCopy) registered() {
 	})
 }
 
+// refresh calls done after a linearizable read that begins from now on.
+func (c *PolicyCopy) refresh(done func(error)) {
+	c.mustConfirm = true
+	c.follower.refresh(done)
+}
+
 // refreshOnce repeats a read until it succeeds.
 func (c *PolicyCopy) refreshOnce() {
-	c.follower.refresh(func(err error) {
+	c.refresh(func(err error) {
 		if err != nil {
 			c.node.afterOn(c.queue, policyBackoff, c.refreshOnce)
 		}
 	})
 }
 
-// refreshUntil is follower.refresh, and repeats a read that fails before the deadline.
+// refreshUntil is refresh, and repeats a read that fails before the deadline.
 func (c *PolicyCopy) refreshUntil(deadline time.Duration, done func(error)) {
-	c.follower.refresh(func(err error) {
+	c.refresh(func(err error) {
 		if err != nil && c.env.Now() < deadline {
 			c.refreshUntil(deadline, done)
 			return
@@ -235,9 +244,18 @@ func (c *PolicyCopy) refreshUntil(deadline time.Duration, done func(error)) {
 	})
 }
 
+// read lets a poll only renew a valid copy. Another record may be an earlier one, so it is read again.
 func (c *PolicyCopy) read(began time.Duration, done func(error)) {
-	member := c.member
-	c.catalog.ReadPolicy(c.held.Load().record, policyReadTimeout, func(record *catalog.PolicyRecord, err error) {
+	member, known, reader := c.member, c.held.Load().record, c.polls
+	if _, _, leased := c.Held(); c.mustConfirm || !leased {
+		reader, c.mustConfirm = c.catalog, false
+	}
+	reader.ReadPolicy(known, policyReadTimeout, func(record *catalog.PolicyRecord, err error) {
+		if err == nil && reader == c.polls && record != known {
+			c.refresh(func(error) {})
+			done(nil)
+			return
+		}
 		if err == nil {
 			c.install(record, leaseEnd(record, began, member))
 			if member {

@@ -72,7 +72,7 @@ func (c *PolicyCopy) catchUp() {
 		c.catchingUp = false
 		c.catchUp()
 	}
-	c.follower.refresh(func(err error) {
+	c.refresh(func(err error) {
 		if err == nil && c.held.Load().record.Sequence < heard {
 			c.raiseRecord(heard, again)
 			return

@@ -174,34 +174,39 @@ func revokeWithClockAhead(u upgrade) {
 	}
 }
 
-// writeDuringChanges lets a user who loses nothing write while the policy changes without a pause. Allocations
-// are so slow that a change falls into each.
+// writeDuringChanges lets a user who loses nothing write while the policy changes without a pause. The leader is so slow
+// that a change falls into each allocation, and that its copy is never current.
 func writeDuringChanges(u upgrade) {
-	leader, other := u.nodes[0], u.nodes[2]
+	leader, called, other := u.nodes[0], u.nodes[1], u.nodes[2]
 	u.enableWithLeader(leader)
 	g, changing := u.addGuest(leader), true
-	var change func(n *Node)
-	change = func(n *Node) {
-		u.run.policy.change(n, auth.Root, grantRoot("ann"), func(error) {
-			if changing {
-				change(n)
-			}
-		})
+	var change func()
+	change = func() {
+		if changing {
+			u.run.policy.change(called, auth.Root, grantRoot("ann"), func(error) {})
+			called.env.after(20*time.Millisecond, "change the policy", change)
+		}
 	}
-	for range 4 {
-		change(leader)
+	change()
+	before, slowQueues := u.checker.policy.record.Sequence, []string{"revisions", "policy"}
+	for _, queue := range slowQueues {
+		leader.env.slowBetween(queue, delayRange{50 * time.Millisecond, 60 * time.Millisecond})
 	}
-	before := u.checker.policy.record.Sequence
-	leader.env.slowBetween("revisions", delayRange{50 * time.Millisecond, 60 * time.Millisecond})
-	for range 3 {
-		u.requireCall(g.call(leader, (*guestCall).writeOnStream))
-		u.requireCall(g.call(other, (*guestCall).write))
-		u.requireCall(g.call(other, (*guestCall).writeAcrossShards))
-		u.requireCall(g.call(other, (*guestCall).revokeLease))
+	for _, action := range []func(*guestCall){
+		(*guestCall).write, (*guestCall).writeAcrossShards, (*guestCall).revokeLease,
+	} {
+		c := g.newCall(other)
+		action(c)
+		u.requireCall(c)
 	}
+	c := g.newCall(leader)
+	c.writeOnStream()
+	u.requireCall(c)
 	changing = false
-	leader.env.Slow("revisions", 0)
-	u.Require(u.checker.policy.record.Sequence > before+20, "the policy has hardly changed")
+	for _, queue := range slowQueues {
+		leader.env.Slow(queue, 0)
+	}
+	u.Require(u.checker.policy.record.Sequence > before+10, "the policy has hardly changed")
 }
 
 // hearsFromItsStore restarts a node that has a change only in its replica of the meta shard, and then only in its copy.

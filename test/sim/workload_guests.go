@@ -58,9 +58,13 @@ func (g *guest) add(next *auth.Policy) error {
 	return errors.Join(next.AddUser(g.name, nil, false), next.GrantRole(g.name, auth.Root))
 }
 
+func (g *guest) newCall(n *Node) *guestCall {
+	return &guestCall{guest: g, node: n, env: n.env, policy: n.node.Policy(), forbidden: g.revokedIn != 0}
+}
+
 // call makes a call if the node admits it.
 func (g *guest) call(n *Node, action func(*guestCall)) *guestCall {
-	c := &guestCall{guest: g, node: n, env: n.env, policy: n.node.Policy(), forbidden: g.revokedIn != 0}
+	c := g.newCall(n)
 	c.check(func() { action(c) })
 	return c
 }
