@@ -36,7 +36,7 @@ const wrongEvents = "a watch contradicts the logs"
 
 const wrongOrder = "do not follow real time|as a future one"
 
-const wrongRenewal = "was kept alive|ends before its time"
+const wrongRenewal = "was kept alive|ends before its time|and all are alive"
 
 // wrongByClock has what the checks say when a replaced leader serves.
 const wrongByClock = wrongResult + "|" + wrongOrder + "|" + wrongRenewal
@@ -101,7 +101,7 @@ var plantedBugs = []struct {
 	{planted.PartReadsNotBlocked, 40, "transactions are in one order", wrongResult, "", ""},
 	{planted.PartsIgnoredAtApply, 20, "transactions are in one order", "has wrong versions|" + wrongResult, "", ""},
 	{planted.ReadsIgnoreParts, 40, "histories are linearizable", wrongResult, "", ""},
-	{planted.SnapshotWithoutParts, 40, "everything converges once healed", "differs at index|has 0 leaders|not converged|has result revision|" + wrongResult, "", ""},
+	{planted.SnapshotWithoutParts, 40, "everything converges once healed", "differs at index|differs from its leader's|has 0 leaders|not converged|has result revision|" + wrongResult, "", ""},
 	{planted.GuardIgnoresEarlierWrite, 20, "a compare holds where its write lands", wrongResult + "|has wrong versions", "", "GuardsOfFewKeys"},
 	{planted.PreviousKeptOverEntries, 20, "a compare holds where its write lands", wrongResult + "|has wrong versions", "", ""},
 	{planted.PreviousInSpiteOfFlight, 5, "a compare holds where its write lands", wrongResult + "|has wrong versions", wrongCount, "BatchesOverlap"},
@@ -147,10 +147,11 @@ var plantedBugs = []struct {
 	{planted.LowerRevisionCounts, 20, "a read at R repeats", wrongByClock, "", "FaultyClocks"},
 	{planted.OtherEpochCounts, 20, "histories are linearizable", wrongByClock, "", "FaultyClocks"},
 	{planted.ForeignVoucherCounts, 5, "revisions follow real time", wrongByClock, "", "OldOracleIsAskedByOthers"},
-	{planted.DistantWriteBelowKnown, 5, "a watch misses nothing", wrongByClock, "", "OldOracleKeepsShard"},
+	{planted.DistantWriteBelowKnown, 20, "a watch misses nothing", wrongByClock, "", "OldOracleKeepsShard"},
 	{planted.DistantWriteBelowSeen, 5, "no write takes effect twice", "took effect twice", "", "OldOracleKeepsShard"},
+	{planted.DistantWriteBelowWatch, 5, "a watch misses nothing", "a watch misses a later write", "", "OldOracleKeepsShard"},
 	{planted.DistantTransaction, 10, "a watch misses nothing", wrongEvents, "", "OldOracleKeepsShard"},
-	{planted.DistantWriteInNewTerm, 10, "a watch misses nothing", wrongEvents, "", "OldOracleRegainsShard"},
+	{planted.DistantWriteInNewTerm, 20, "a watch misses nothing", wrongEvents, "", "OldOracleRegainsShard"},
 	{planted.DistantPartInNewTerm, 10, "a watch misses nothing", wrongEvents, "", "OldOracleTransacts"},
 	{planted.DistantWriteAfterMerge, 20, "a watch misses nothing", wrongEvents, "", "OldOracleAbsorbsShard"},
 	{planted.DistantWriteUntrusted, 5, "revisions follow real time", wrongOrder, "", "OldOracleKeepsShardWithoutTrust"},

@@ -1,9 +1,11 @@
 package sim
 
 import (
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
@@ -47,4 +49,15 @@ func faultyClocks(s *Script) {
 	n := s.run.nemesis
 	n.Start()
 	s.Until("clocks have failed", func() bool { return n.injected[FreezeNode]+n.injected[BreakClock] > 8 })
+}
+
+// trustClocks returns when all nodes let leases replace roll calls.
+func (s *Script) trustClocks() {
+	c := s.run.cluster
+	c.setTrust(rollcall.Always)
+	s.Until("all nodes trust their clocks", func() bool {
+		return !slices.ContainsFunc(c.nodes, func(n *Node) bool {
+			return !n.Serving() || n.node.Host().RollCalls().Trust() != rollcall.Always
+		})
+	})
 }

@@ -288,7 +288,7 @@ func (o *oldOracle) resume() {
 }
 
 // write sends the node a put from a client that knows no revision, and counts it.
-func (o *oldOracle) write(lease shard.LeaseID) {
+func (o *oldOracle) write(lease shard.LeaseID) *Op {
 	key, earlier := o.watchedKey(ownShard), o.earlier
 	if o.old.replicaOf(key).Leadership().Leading && o.old.hasOutdatedOracle() {
 		o.attempts++
@@ -303,6 +303,7 @@ func (o *oldOracle) write(lease shard.LeaseID) {
 			o.event("%v has a lower revision than %v", op, earlier)
 		}
 	})
+	return op
 }
 
 // writeAndRetry sends the node a put from a client that knows the earlier write's revision. The response is lost, so
@@ -315,6 +316,21 @@ func (o *oldOracle) writeAndRetry() {
 	o.raw.send(o.old, cmd, func(shard.Response) {})
 	cmd.Retry = true
 	o.retries = append(o.retries, cmd)
+}
+
+// watchAndWrite sends a put once the node has a subscription that begins after the earlier write. It must get that put.
+func (o *oldOracle) watchAndWrite() {
+	key, earlier := o.watchedKey(ownShard), o.earlier
+	before := o.old.store().WatchStats().Subscriptions
+	only := router.WatchOptions{Span: shard.Span{Start: key, End: o.keys[8*ownShard+7]}, After: earlier.Revision}
+	o.clientAt(o.old).watch(only, func() {})
+	o.Sleep(o.roundTrip / 2)
+	subscribed, op := o.old.store().WatchStats().Subscriptions > before, o.write(0)
+	o.When(func() bool { return op.Outcome != pending }, func() {
+		if subscribed && op.Outcome == done && op.Revision <= earlier.Revision {
+			o.cluster.checker.Fail("a watch misses a later write, since it begins after %d: %v", earlier.Revision, op)
+		}
+	})
 }
 
 // readAsEtcd reads the busy shard through the node's router, and then the own one at that revision.
@@ -336,6 +352,7 @@ func (o *oldOracle) writes() []func() {
 			o.Sleep(o.run.loop.between(0, 10*o.roundTrip))
 			o.write(o.lease)
 		},
+		o.watchAndWrite,
 	}
 }
 
@@ -381,14 +398,22 @@ func (o *oldOracle) regainsShard() {
 	x := o.watchOnly(o.clients[1], ownShard)
 	o.freeze(false)
 	o.advance(x)
+	x.watch.Cancel(context.Canceled) // or it would tell the node of that revision
 	if o.run.loop.chance(500) {
 		o.revoke()
 		o.Sleep(time.Second)
 		o.setStreams(o.cluster.net.Block, "n2")
 	}
 	o.resume()
-	o.leadBy(o.shardID(ownShard), o.old)
-	o.Sleep(2 * o.roundTrip)
+	own, term := o.old.replicaOf(o.watchedKey(ownShard)), o.cluster.checker.lastTerms[o.shardID(ownShard)]
+	stop := o.Go(func(s *Script) {
+		for ; ; s.Sleep(o.roundTrip) {
+			o.transferTo(o.shardID(ownShard), o.old)
+		}
+	})
+	defer stop()
+	// The first write comes before the running watches, whose subscriptions would also keep its revision up.
+	o.Until("the node leads again", func() bool { return own.Leadership().Leading && own.Leadership().Term > term })
 	o.act()
 	o.heal()
 }

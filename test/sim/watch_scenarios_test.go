@@ -28,6 +28,9 @@ func unsupportedLeaderCloses(s *Script) {
 	const id, away = shard.MetaID + 1, 5 * time.Second
 	c, w, raw := s.run.cluster, s.run.workload, NewRawClient(s.run.workload, 0)
 	c.setSetting(catalog.PlacementRebalance, "false")
+	if s.run.cfg.Seed%2 == 1 {
+		s.trustClocks()
+	}
 	meta, key := c.nodes[0], w.keys[0] // the first node has no replica of the shard
 	x := w.clients[0].watch(router.WatchOptions{Span: shard.Span{Start: key, End: w.keys[1]}}, func() {})
 	for asked := false; !asked; {

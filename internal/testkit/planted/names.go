@@ -346,6 +346,7 @@ const (
 	DistantWriteInNewTerm    Bug = "clock: distant write right after an election"
 	DistantWriteAfterMerge   Bug = "clock: distant write right after a merge"
 	DistantPartInNewTerm     Bug = "clock: distant write over a shard that was just taken over"
+	DistantWriteBelowWatch   Bug = "clock: distant write below the start of a watch"
 	DistantTransaction       Bug = "clock: distant write over several shards"
 	DistantWriteBelowSeen    Bug = "clock: distant write below what its client has seen"
 )
@@ -405,7 +406,7 @@ func Bugs() []Bug {
 		EarlierCallCounts, LowerRevisionCounts, OtherEpochCounts, ForeignVoucherCounts,
 		StaleVoucherCounts, EarlierIncarnationCounts, DistantWriteBelowKnown, DistantWriteUntrusted,
 		DistantWriteInNewTerm, DistantWriteAfterMerge, DistantTransaction, DistantWriteBelowSeen,
-		DistantPartInNewTerm,
+		DistantPartInNewTerm, DistantWriteBelowWatch,
 		CutUnclosed, ClockReadFirst, RangeAtLatest, GapSkipped, RecoveryUnnoticed, ResumeAtHighest,
 		EndedEarly, UndoOverwrites,
 		EmptyServes, StagedBlindly, OpenRevisionApplied, PieceOvertakes, ChildForgetsRole, MergedWhileFollowing,
