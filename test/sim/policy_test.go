@@ -174,8 +174,8 @@ func revokeWithClockAhead(u upgrade) {
 	}
 }
 
-// writeDuringChanges lets a user who loses nothing write while the policy changes without a pause. The leader is so slow
-// that a change falls into each allocation, and that its copy is never current.
+// writeDuringChanges lets a user who loses nothing write while the policy changes without a pause. The leader is so
+// slow that a change falls into each allocation, and that its copy is never current.
 func writeDuringChanges(u upgrade) {
 	leader, called, other := u.nodes[0], u.nodes[1], u.nodes[2]
 	u.enableWithLeader(leader)
