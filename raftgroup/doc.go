@@ -52,8 +52,8 @@
 //     A node whose answers keep coming late gives up its leaders, unless those of all nodes do (resign.go).
 //   - The journal (journal.go): on a crowded host the entries of an append batch share one record,
 //     and so do the applied indexes of an apply batch.
-//   - Reads (read.go): a leader with a lease answers alone. Without one, all reads that wait in a
-//     group share one ReadIndex.
+//   - Reads (read.go): the reads of all groups share one roll call, which asks whether the promises are in force
+//     (roll_call.go). If it fails, all reads that wait in a group share one ReadIndex.
 //   - Membership (membership.go): one learner is added or removed at a time, or one joint
 //     configuration entered or left. If a joint configuration is not left in time, the
 //     shard's leader leaves it (joint.go).
@@ -78,8 +78,9 @@
 //   - A replica's records are written on its own group's turn only. The exceptions hold neither term nor vote: the
 //     first state of a split's child (apply_split.go), the tombstone of an absorbed replica (merge.go), and what its
 //     worker moves out of the journal between rounds (journal.go).
-//   - A read is confirmed by a lease, or by a ReadIndex whose context was never used before, and only
-//     while this replica leads and has applied an entry of its term (read.go).
+//   - A read is confirmed by a roll call, or by a ReadIndex whose context was never used before, and only
+//     while this replica leads and has applied an entry of its term (read.go). A lease confirms it only if the read or
+//     the node trusts the clock, as all do before cluster version 13.
 //   - While a leader has a lease, no leader of a later term is elected. This relies on clocks that run
 //     at most 8 % fast or slow, and on nothing else about time (support.go). Neither a refused connection nor
 //     the election timeout shortens a lease that was granted (suspicion.go).
@@ -108,7 +109,7 @@
 //
 //   - group.go, host.go, machine.go: the types
 //   - round.go, worker.go, mailbox.go, turn.go, ready.go, sync.go, defer_apply.go, apply.go: a round
-//   - propose.go, entry.go, read.go: writes and reads of clients
+//   - propose.go, entry.go, read.go, roll_call.go: writes and reads of clients
 //   - support.go, promise.go, lease.go, sleep.go, steady.go, steady_clock.go: why most groups send nothing
 //   - renewal.go, suspicion.go, succession.go, patience.go: failover
 //   - settled.go: how an idle leader is confirmed without a turn

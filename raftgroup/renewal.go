@@ -8,9 +8,9 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// Support lasts two seconds, so that a busy machine keeps its leaders. Reads need much less: a lease only has to last
+// Support lasts two seconds, so that a busy machine keeps its leaders. A lease needs much less: it only has to last
 // until the next answer arrives. From cluster version 12 on, each request for support therefore names such a lease,
-// and reads rely on the lease alone. When the lease has expired, the other node may end its support (suspicion.go).
+// and no read relies on more. When the lease has expired, the other node may end its support (suspicion.go).
 //
 // The shorter the lease, the sooner a dead node is replaced. With the default duration:
 //
@@ -23,7 +23,7 @@ import (
 // A lease covers delayFactor times the longest recent delay. An overloaded node thus sends no additional requests,
 // and keeps its leaders for the whole duration of the support.
 //
-// Safety does not depend on any of these numbers. A leader whose lease has expired confirms reads with a ReadIndex.
+// Safety does not depend on any of these numbers. A leader whose lease has expired confirms reads by asking its peers.
 const (
 	// renewalsMax is the number of requests that an active node sends for each request of an idle one.
 	renewalsMax = 4

@@ -59,7 +59,7 @@ func (n *Node) counters(engine *diskFigures, host raftgroup.HostStats, peers tra
 		counter("roll_calls_total", n.rollCalls().Calls(), "Total number of calls to other nodes to confirm the leaders on this node."),
 		counter("read_indexes_total", host.ReadIndexes, "Total number of ReadIndex requests started on this node."),
 		counter("reads_total", host.Reads,
-			"Total number of reads confirmed on this node by a leader lease or a ReadIndex request."),
+			"Total number of reads confirmed on this node by a roll call, a leader lease or a ReadIndex request."),
 		counter("elections_total", host.Elections,
 			"Total number of elections that replicas on this node started because they did not hear from a leader."),
 		counter("resignations_total", host.Resignations,

@@ -96,7 +96,7 @@
 // # Invariants
 //
 //   - A command is served only after the leadership was confirmed after it arrived. Otherwise a deposed leader would let
-//     a session believe that it holds its locks.
+//     a session believe that it holds its locks. The same confirmation yields the newest revision (confirm.go).
 //   - A record is proposed in the term whose leader has read it, or never. One write of a record is in flight at a time.
 //   - A lease does not expire before its TTL has passed, on the leaders' clocks, since a grant or an answered keep-alive
 //     was sent. No clock is compared with that of another node.

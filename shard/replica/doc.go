@@ -38,7 +38,7 @@
 //
 // # A read
 //
-//	read.go:          Store.read                ask the raft group for a read index
+//	read.go:          Store.read                ask the raft group to confirm the leader
 //	read.go:          stateMachine.Confirmed    the replica still led, and has applied enough
 //	read_queue.go:    readQueue.begin           look in the row cache
 //	lookup_queue.go:  lookupQueue.step          open one view for the others; more steps if the disk is slow

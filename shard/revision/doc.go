@@ -48,13 +48,16 @@
 //	confirm that this replica still leads in term T
 //	use the revisions
 //
-// The revisions must be taken first, because a new leader may be elected right after the
-// confirmation. And the confirmation must be for term T: if the replica lost its leadership and
-// leads again in a later term, another leader may have allocated in between.
+// The confirmation must be of a moment after the request was made. A successor that is elected later allocates only for
+// writes that this request's do not follow. And it must be for term T: if the replica lost its leadership and leads
+// again in a later term, another leader may have allocated in between.
 //
-// The meta shard's group confirms its leader as it does for a read (raftgroup.Group.Confirm). With a
-// lease that takes no message. Without one it takes a round of heartbeats, which all requests share
-// that waited when it began.
+// The meta shard's group confirms its leader as it does for a read, by a roll call that all waiting requests share
+// (package rollcall). The revisions are taken first, so that the call also confirms reads up to them. Requests do not
+// wait for each other's confirmations (local.go). Two kinds of requests need no roll call:
+//
+//   - One from another voter of the meta shard has a voucher, and two voters are a quorum of three.
+//   - Between distant nodes, writes on the oracle's node may rely on its lease (shard/replica/distant_writes.go).
 //
 // # The newest revision
 //
