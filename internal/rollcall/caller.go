@@ -67,6 +67,8 @@ type Caller struct {
 	wanted []*peer // get a call as soon as they may
 	claims []claim
 	timing bool // the timer will call widen
+
+	lastPromises, lastRanked []Promise // the last argument and result of rankLocked
 }
 
 // claim is a leader's belief that it has no successor.
@@ -138,7 +140,7 @@ func (c *Caller) Confirm(promises []Promise, revision shard.Revision, done func(
 	if c.holdsLocked(promises, needs) {
 		return true
 	}
-	c.claims = append(c.claims, claim{promises: c.rank(promises), needs: needs, done: done})
+	c.claims = append(c.claims, claim{promises: c.rankLocked(promises), needs: needs, done: done})
 	c.wantLocked(&c.claims[len(c.claims)-1], c.now())
 	c.startTimerLocked()
 	return false
@@ -193,9 +195,8 @@ func (c *Caller) Receive(node shard.NodeID, m Message) {
 func (c *Caller) Tick() {
 	c.mu.Lock()
 	for i := range c.claims {
-		x := &c.claims[i]
-		x.ticks++
-		c.wantAllLocked(x, moment{number: c.number + 1})
+		c.claims[i].ticks++
+		c.repeatLocked(&c.claims[i])
 	}
 	c.unlockAndDecide()
 }

@@ -177,6 +177,19 @@ func TestLatePeerDelaysOneClaim(t *testing.T) {
 	h.take(t, 2)
 }
 
+func TestTimerCallsNobodyInPlaceOfAPunctualPeer(t *testing.T) {
+	h := newHarness()
+	for range 10 {
+		o := h.claim(group(2, 3), 0)
+		h.env.Advance(lateAfter * 2 / 3)
+		h.answer(firstEpoch, h.take(t, 2)...)
+		want(t, confirmed, o)
+	}
+	h.claim(group(2, 3), 0)
+	h.env.Advance(2 * lateAfter)
+	h.take(t, 2, 3)
+}
+
 func TestPeerWithoutSupportIsNotCalled(t *testing.T) {
 	h := newHarness()
 	h.silent[2] = true
@@ -232,7 +245,7 @@ func TestClaimFailsWhenItsQuorumHasContradicted(t *testing.T) {
 	h.answer(0, h.take(t, 2)...)
 	want(t, waiting, o)
 	h.env.Advance(lateAfter)
-	h.answer(firstEpoch+1, h.take(t, 2, 3)...)
+	h.answer(firstEpoch+1, h.take(t, 3)...)
 	want(t, failed, o)
 }
 

@@ -33,8 +33,8 @@
 //
 // # Whom to call
 //
-// A leader needs only a quorum, so its node calls the nearest followers. It also calls the others if no answer has
-// arrived after lateAfter, and from then on at once while that peer is late. A peer gets one call at a time unless it
+// A leader needs only a quorum, so its node calls the nearest followers. It also calls the next nearest while one of
+// these is late, which it is after lateAfter. A peer gets one call at a time unless it
 // is late, so a busy node shares each call among many reads. A claim that a peer contradicts, or that stays
 // unanswered, is left to raft's ReadIndex.
 //

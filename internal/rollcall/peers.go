@@ -8,8 +8,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// lateAfter is how long a claim waits for its nearest followers alone, and how long a peer has one call at a time. It
-// is longer than a round trip between the zones of a region.
+// lateAfter is how long a peer may take to answer before others are called, too, and before it gets another call. It is
+// longer than a round trip between the zones of a region.
 const lateAfter = 2 * time.Millisecond
 
 // peer is what a caller knows of another node.
@@ -55,8 +55,12 @@ func (p *peer) isLate(now time.Duration) bool {
 	return p.isPending() && now-p.pendingSince >= lateAfter
 }
 
-// rank returns a copy of promises, with the nearest nodes first. It clears the epochs that have probably ended.
-func (c *Caller) rank(promises []Promise) []Promise {
+// rankLocked returns a copy of promises, with the nearest nodes first. It clears the epochs that have probably ended.
+// Many groups have the same promises, so claims that share a call also share the result.
+func (c *Caller) rankLocked(promises []Promise) []Promise {
+	if n := len(c.claims); n > 0 && c.claims[n-1].needs.number > c.number && slices.Equal(promises, c.lastPromises) {
+		return c.lastRanked
+	}
 	type ranked struct {
 		Promise
 		delay time.Duration
@@ -74,6 +78,7 @@ func (c *Caller) rank(promises []Promise) []Promise {
 	for i := range all {
 		sorted[i] = all[i].Promise
 	}
+	c.lastPromises, c.lastRanked = append(c.lastPromises[:0], promises...), sorted
 	return sorted
 }
 
@@ -88,24 +93,25 @@ func (c *Caller) wantLocked(x *claim, now time.Duration) {
 		if HasQuorum(c.cfg.Node, x.promises, func(p Promise) bool { return slices.Contains(punctual, p.Node) }) {
 			return
 		}
-		p := c.peerLocked(promise.Node)
-		confirms := p.confirms(promise, x.needs)
-		if !confirms {
-			c.wantPeerLocked(p, x.needs)
-		}
-		if confirms || !p.isLate(now) {
+		switch p := c.peerLocked(promise.Node); {
+		case p.confirms(promise, x.needs):
 			punctual = append(punctual, p.node)
+		case p.answered < x.needs.number: // otherwise it has contradicted the claim
+			c.wantPeerLocked(p, x.needs)
+			if !p.isLate(now) {
+				punctual = append(punctual, p.node)
+			}
 		}
 	}
 	x.wide = true
 }
 
-// wantAllLocked asks all peers that can confirm a claim, and have not yet, for a call that covers a moment.
-func (c *Caller) wantAllLocked(x *claim, needs moment) {
+// repeatLocked asks for a new call of all peers that may still confirm a claim.
+func (c *Caller) repeatLocked(x *claim) {
 	x.wide = true
 	for _, promise := range x.promises {
-		if p := c.peerLocked(promise.Node); promise.Epoch != 0 && !p.confirms(promise, x.needs) {
-			c.wantPeerLocked(p, needs)
+		if p := c.peerLocked(promise.Node); promise.Epoch != 0 && p.answered < x.needs.number {
+			c.wantPeerLocked(p, moment{number: c.number + 1})
 		}
 	}
 }
@@ -165,14 +171,18 @@ func (c *Caller) startTimerLocked() {
 	}
 }
 
-// widen calls all followers of the claims that still wait, and ends those that have too few left.
+// widen calls further peers in place of those that have become late, and ends the claims that have too few left.
 func (c *Caller) widen() {
 	c.mu.Lock()
 	c.timing = false
+	now := c.now()
 	for i := range c.claims {
 		if x := &c.claims[i]; !x.wide {
-			c.wantAllLocked(x, x.needs)
+			c.wantLocked(x, now)
 		}
+	}
+	if slices.ContainsFunc(c.claims, func(x claim) bool { return !x.wide }) {
+		c.startTimerLocked()
 	}
 	c.unlockAndDecide()
 }
