@@ -209,7 +209,7 @@ func (r *Router) handshakeReceived(conn *connection, h shard.ServerHandshake) {
 	n.mu.Lock()
 	conn.newest = h.NewestRevision
 	n.mu.Unlock()
-	r.observeRevision(h.NewestRevision)
+	r.ObserveRevision(h.NewestRevision)
 	r.timers.clear(&conn.handshakeTimer)
 	r.flushLater(n)
 	if n.failures > 0 {

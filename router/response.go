@@ -56,7 +56,7 @@ func (r *Router) frameReceived(conn *connection, frame []byte) {
 		n.congestedUntil = r.now + congestionMemory
 		r.cfg.OnCongestion()
 	}
-	r.observeRevision(newest)
+	r.ObserveRevision(newest)
 	r.flushLater(n)
 	for i := range responses {
 		switch p := &responses[i]; {

@@ -96,10 +96,13 @@ func (r *Router) envTimerExpired() {
 	r.turn()
 }
 
-// observeRevision records a revision that was allocated. Later operations get larger ones.
-func (r *Router) observeRevision(revision shard.Revision) {
-	if revision > shard.Revision(r.newest.Load()) {
-		r.newest.Store(uint64(revision))
+// ObserveRevision records a revision that was allocated. Later operations get larger ones. It is safe for concurrent use.
+func (r *Router) ObserveRevision(revision shard.Revision) {
+	for {
+		newest := r.newest.Load()
+		if uint64(revision) <= newest || r.newest.CompareAndSwap(newest, uint64(revision)) {
+			return
+		}
 	}
 }
 
@@ -115,9 +118,9 @@ func (r *Router) finish(q *Request, res shard.Result, err error) {
 		err = r.writeError(q, err)
 	}
 	q.state, q.result, q.err = stateDone, res, err
-	r.observeRevision(res.Revision)
+	r.ObserveRevision(res.Revision)
 	if q.kind == shard.KindGet {
-		r.observeRevision(shard.Revision(res.Count))
+		r.ObserveRevision(shard.Revision(res.Count))
 	}
 	if q.internal != nil {
 		q.internal(res, err)

@@ -35,6 +35,9 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 			return cutoffs.Requested, err
 		},
 
+		NewestRevision: func(ctx context.Context) (client.Revision, error) {
+			return await.Result(ctx, s.node.AskNewestRevision)
+		},
 		PollLeader: func(ctx context.Context) error {
 			_, err := await.Result(ctx, s.node.PollOracle)
 			return err

@@ -18,6 +18,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/server/internal/calls"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
 )
@@ -44,7 +46,7 @@ func (s *kvService) linearizableView(ctx context.Context, r *pb.RangeRequest, ke
 		err := v.fetch(ctx, keys.start, client.ReportRevision(&v.at))
 		return v, v.at, err
 	}
-	revisions, err := s.askRevisions(ctx)
+	revisions, err := s.revisionsFor(ctx, r, keys)
 	if r.Serializable && errors.Is(err, shard.ErrStandby) {
 		revisions, err = s.standby.revisions(ctx)
 	}
@@ -60,6 +62,23 @@ func (s *kvService) linearizableView(ctx context.Context, r *pb.RangeRequest, ke
 		v.closeReplicas(ctx, keys)
 	}
 	return v, revisions.Newest, nil
+}
+
+// revisionsFor returns the cluster's revisions for a range. One that reads the latest state needs no compacted revision,
+// so the node can ask the oracle directly. If that does not succeed soon, the client's retries and timeout apply.
+func (s *kvService) revisionsFor(ctx context.Context, r *pb.RangeRequest, keys keySpan) (client.Revisions, error) {
+	direct := r.Revision <= 0 && s.cfg.NewestRevision != nil && keys.kind != noKeys && !s.standby.isPossible()
+	if direct && s.local(spanOf(keys.start, nil)).Complete { // a node with a replica knows whether it is a standby's
+		began := calls.Now()
+		brief, cancel := context.WithTimeout(ctx, majorityWait+s.cfg.RoundTrip.Times(3))
+		newest, err := s.cfg.NewestRevision(brief)
+		cancel()
+		rpc.RecordOf(ctx).Waited(calls.Revision, began)
+		if err == nil && !s.standby.isPossible() {
+			return client.Revisions{Newest: newest}, nil
+		}
+	}
+	return s.askRevisions(ctx)
 }
 
 // leaderAsksForRevision reports whether a get saves a round trip if its leader asks for the newest revision. It does

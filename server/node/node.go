@@ -417,6 +417,19 @@ func (n *Node) Host() *raftgroup.Host { return n.host }
 // Revisions returns what allocates revisions for the node's leaders.
 func (n *Node) Revisions() replica.RevisionClient { return n.revisions }
 
+// AskNewestRevision asks the oracle like a leader of this node does, which often needs no roll call. Unlike a command, it
+// is also answered on a standby. done is called once.
+func (n *Node) AskNewestRevision(done func(shard.Revision, error)) {
+	n.revisions.Allocate(0, func(first shard.Revision, err error) {
+		if err != nil {
+			done(0, err)
+			return
+		}
+		n.router.ObserveRevision(first - 1) // so that no leader asks whether it was allocated
+		done(first-1, nil)
+	})
+}
+
 // RoundTrip returns the measured round-trip time to the farthest node.
 func (n *Node) RoundTrip() *retry.RoundTrip { return &n.roundTrip }
 
