@@ -140,8 +140,12 @@ func (c *Caller) Confirm(promises []Promise, revision shard.Revision, done func(
 	if c.holdsLocked(promises, needs) {
 		return true
 	}
-	c.claims = append(c.claims, claim{promises: c.rankLocked(promises), needs: needs, done: done})
-	c.wantLocked(&c.claims[len(c.claims)-1], c.now())
+	x := claim{promises: c.rankLocked(promises), needs: needs, done: done}
+	if c.isDoomedLocked(&x) {
+		x.ticks = claimTicksMax // so the timer ends it
+	}
+	c.wantLocked(&x, c.now())
+	c.claims = append(c.claims, x)
 	c.startTimerLocked()
 	return false
 }
@@ -187,8 +191,9 @@ func (c *Caller) Receive(node shard.NodeID, m Message) {
 		return
 	}
 	c.mu.Lock()
-	c.peerLocked(node).noteAnswer(m)
-	c.unlockAndDecide()
+	p := c.peerLocked(node)
+	p.noteAnswer(m)
+	c.unlockAndDecide(p)
 }
 
 // Tick is called about twice a second. It repeats the calls that claims still wait for, which may have been lost.
@@ -198,19 +203,21 @@ func (c *Caller) Tick() {
 		c.claims[i].ticks++
 		c.repeatLocked(&c.claims[i])
 	}
-	c.unlockAndDecide()
+	c.unlockAndDecide(nil)
 }
 
-// unlockAndDecide ends the claims that have an outcome, and sends the next calls.
-func (c *Caller) unlockAndDecide() {
+// unlockAndDecide ends the claims that have an outcome, and sends the next calls. Thousands may wait between distant
+// nodes, so it examines only those that a peer has just answered, if heard is not nil.
+func (c *Caller) unlockAndDecide(heard *peer) {
 	type outcome struct {
 		done      func(bool)
 		confirmed bool
 	}
 	outcomes := make([]outcome, 0, 32)
 	c.claims = slices.DeleteFunc(c.claims, func(x claim) bool {
-		confirmed := c.holdsLocked(x.promises, x.needs)
-		decided := confirmed || x.ticks >= claimTicksMax || c.isDoomedLocked(&x)
+		answered := heard != nil && heard.hasAnswered(&x)
+		confirmed := answered && c.holdsLocked(x.promises, x.needs)
+		decided := confirmed || x.ticks >= claimTicksMax || (answered && c.isDoomedLocked(&x))
 		if decided {
 			outcomes = append(outcomes, outcome{x.done, confirmed})
 		}

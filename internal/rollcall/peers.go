@@ -49,6 +49,12 @@ func (p *peer) confirms(promise Promise, needs moment) bool {
 	return p.epoch == promise.Epoch && p.confirmed.covers(needs)
 }
 
+// hasAnswered reports whether the peer has confirmed or contradicted a promise of a claim.
+func (p *peer) hasAnswered(x *claim) bool {
+	return (p.answered >= x.needs.number || p.confirmed.covers(x.needs)) &&
+		slices.ContainsFunc(x.promises, func(promise Promise) bool { return promise.Node == p.node })
+}
+
 func (p *peer) isPending() bool { return p.answered < p.called.number }
 
 func (p *peer) isLate(now time.Duration) bool {
@@ -184,5 +190,5 @@ func (c *Caller) widen() {
 	if slices.ContainsFunc(c.claims, func(x claim) bool { return !x.wide }) {
 		c.startTimerLocked()
 	}
-	c.unlockAndDecide()
+	c.unlockAndDecide(nil)
 }
