@@ -71,9 +71,6 @@ const (
 // ClusterVersion returns the cluster version that introduced the command: its kind, and every flag and
 // field that it uses. A leader refuses the command until that version is active. A golden file has them all.
 func (c *Command) ClusterVersion() clusterversion.Version {
-	if c.Poll && c.Kind.mayPoll() {
-		return clusterversion.V13
-	}
 	if c.Leases != nil && c.Leases.Ending {
 		return clusterversion.V12
 	}
@@ -186,7 +183,8 @@ type Command struct {
 	// AtNewest lets the leader of a get without a Revision ask for the cluster's newest one, and read at it.
 	AtNewest bool
 	// Poll marks a node's periodic read of the meta shard, or of the newest revision, which the node will soon repeat.
-	// The leader's lease confirms it, so its result may be outdated. It is sent from cluster version 13 on.
+	// The leader's lease confirms it, so its result may be outdated. It is sent from cluster version 13 on. It never
+	// enters the log, and earlier binaries ignore it.
 	Poll     bool
 	Revision Revision // 0: the latest state
 
