@@ -1,5 +1,7 @@
 package server
 
+//lint:file-ignore SA1019 This file also tests the deprecated service.
+
 import (
 	"context"
 	"errors"

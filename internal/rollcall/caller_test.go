@@ -11,11 +11,9 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-const (
-	self        shard.NodeID = 1
-	incarnation              = 7
-	firstEpoch               = 100
-)
+const self shard.NodeID = 1
+
+const incarnation, firstEpoch = 7, 100
 
 // harness surrounds the caller of node 1. Node n is n microseconds away.
 type harness struct {
