@@ -48,6 +48,9 @@ type Config struct {
 	// LocalReplica returns the replica on the router's own node that serves a read at a revision without asking, and
 	// its descriptor, or nil. The read begins at a full key, or in reverse below it. Only nodes set it.
 	LocalReplica func(key []byte, reverse bool, revision shard.Revision) (shard.ReplicaID, *shard.Descriptor)
+	// SuppliesValues reports whether the Dialer can put back the values that a shard's leader omits from events
+	// (shard.WatchOmitValues). Only the watch routers of nodes set it.
+	SuppliesValues func(shard.ID) bool
 	// OwnWrites gets each write of user keys before it is completed. Only nodes set it.
 	OwnWrites *ownwrites.Log
 	// HeardPolicy gets the sequence numbers of the policy that nodes send. Only nodes set it.

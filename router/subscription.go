@@ -48,6 +48,7 @@ type subscription struct {
 	answered bool // the request is sent, and stays so until the turn changes that
 	credit   int
 	asked    shard.Revision
+	omits    bool // the node may omit values
 }
 
 // firstCreditMax is small, because the number of a watch's shards is not known when the first ones are asked.
@@ -66,6 +67,9 @@ func (w *Watch) subscribe(span shard.Span, closed shard.Revision) *subscription 
 
 func (s *subscription) command() shard.Command {
 	c := shard.Command{Kind: shard.KindWatch, Start: s.span.Start, End: s.span.End, Revision: s.closed, Watch: s.watch.options.Flags, Bytes: uint64(s.credit)}
+	if s.omits {
+		c.Watch |= shard.WatchOmitValues
+	}
 	if len(s.watch.subscriptions) > 1 {
 		c.Op.Sequence = s.watch.number
 	}
@@ -93,7 +97,14 @@ func (s *subscription) resume(end []byte) {
 		w.idleBytes += s.idleBytes()
 	}
 	s.answered, s.asked, s.credit = false, 0, min(max(s.share()-s.closedSize, 0), firstCreditMax)
+	s.omits = s.mayOmit()
 	s.request.command = shard.AppendCommand(s.request.command[:0], new(s.command()))
+}
+
+// mayOmit reports whether the router's own node can supply the values of the attempt's shard.
+func (s *subscription) mayOmit() bool {
+	supplies := s.watch.router.cfg.SuppliesValues
+	return supplies != nil && supplies(s.request.target.Shard)
 }
 
 // share returns the subscription's part of the watch's buffer.
@@ -146,6 +157,10 @@ func (s *subscription) received(conn *connection, res *shard.Result) {
 	}
 	s.completeUpTo(res.Revision)
 	s.setMembership(conn, res.Found)
+	if !s.omits && len(res.Value) > 0 && s.mayOmit() {
+		s.omits = true
+		conn.sendControl(watchControl{id: q.id, flags: shard.WatchOmitValues})
+	}
 	// A page of history is planned to leave a little of the credit.
 	if s.bundle == nil && (s.credit <= 0 || (len(res.Value) > 0 && s.credit < s.share()/4)) {
 		s.starved = true
@@ -235,6 +250,7 @@ type watchControl struct {
 	watch     uint64 // instead of id: the question is for this watch's bundle
 	credit    int
 	closeUpTo shard.Revision
+	flags     shard.WatchFlags // that the subscription gains
 	cancel    bool
 }
 
@@ -256,7 +272,8 @@ func (conn *connection) packControlsLocked(buf []byte) ([]byte, int) {
 	var scratch [commandOverhead]byte
 	n := min(len(conn.controls), controlsPerFrameMax)
 	for _, c := range conn.controls[:n] {
-		command := shard.AppendCommand(scratch[:0], &shard.Command{Kind: shard.KindWatchControl, Op: shard.OpID{Sequence: c.watch}, Bytes: uint64(c.credit), Revision: c.closeUpTo, Remove: c.cancel})
+		command := shard.AppendCommand(scratch[:0], &shard.Command{Kind: shard.KindWatchControl, Op: shard.OpID{Sequence: c.watch}, Bytes: uint64(c.credit),
+			Revision: c.closeUpTo, Watch: c.flags, Remove: c.cancel})
 		buf = shard.AppendRequest(buf, &shard.Request{ID: c.id, Command: command})
 	}
 	conn.controls = conn.controls[n:]

@@ -87,6 +87,9 @@ const defaultWatchBufferBytes = 8 << 20
 // Watch begins a watch, and keeps none of the options' slices. The caller cancels the watch unless Next has failed. The
 // error is an InvalidError or ErrClosed.
 func (r *Router) Watch(o WatchOptions) (*Watch, error) {
+	if o.Flags&shard.WatchOmitValues != 0 {
+		return nil, &shard.InvalidError{Field: "watch", Reason: "has options that watches do not have"}
+	}
 	o.Span = shard.Span{Start: bytes.Clone(o.Span.Start), End: bytes.Clone(o.Span.End)}
 	if o.BufferBytes <= 0 {
 		o.BufferBytes = defaultWatchBufferBytes

@@ -6,7 +6,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
-	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
@@ -20,7 +19,7 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 	}
 	return etcdapi.New(etcdapi.Config{
 		Client:     client.FromRouter(s.node.Router()),
-		BulkClient: sync.OnceValue(s.openBulkClient),
+		BulkClient: sync.OnceValue(s.openWatchClient),
 		Cluster:    s.identity.Cluster,
 		Node:       s.identity.Node,
 		Member:     etcdMember{s},
@@ -29,6 +28,8 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 		Gate:       s.engine.Gate(),
 		MetaLeader: s.node.MetaLeader,
 		Stopping:   s.signals.ending,
+
+		WatchClient: sync.OnceValue(s.openWatchClient),
 
 		RequestedCompaction: func(ctx context.Context) (client.Revision, error) {
 			cutoffs, err := await.Result(ctx, s.node.ReadCutoffs)
@@ -83,13 +84,8 @@ func (s *server) spansShards(start, end []byte, n int) bool {
 	return s.node.Router().ShardBoundaries(span, false, n+1, func(boundaries [][]byte) { found <- len(boundaries) }) && <-found > n
 }
 
-// openBulkClient starts the router of etcdapi.Config.BulkClient. Most nodes never need it.
-func (s *server) openBulkClient() *client.Client {
-	s.bulkRouter = router.New(router.Config{Env: s.env, Dialer: s.dialer, Endpoints: []string{s.advertise},
-		Cluster: s.identity.Cluster, Logger: s.log, DirectOnly: true, RestoringIsFinal: true,
-		HeardPolicy: s.node.Policy().Heard()})
-	return client.FromRouter(s.bulkRouter)
-}
+// openWatchClient is called when the node's clients first need one. Many nodes have no watches.
+func (s *server) openWatchClient() *client.Client { return client.FromRouter(s.node.NewWatchRouter()) }
 
 // quotaBytes is etcdapi.Config.QuotaBytes: what the store has, and what is free on its disk.
 func (s *server) quotaBytes() int64 {

@@ -156,8 +156,6 @@ type server struct {
 	recorder  *history.Recorder
 	journal   *history.Journal
 	history   *history.Service
-
-	bulkRouter *router.Router // nil until a stream of etcd's API needs it; read only after these have ended
 }
 
 // identify determines the store's identity: the next incarnation of the one that it has, or what

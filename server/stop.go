@@ -68,9 +68,6 @@ func (s *server) stopServing(cluster *grpc.Server, orderly bool) {
 	s.etcd.Wait()
 	s.control.Wait()
 	s.console.control.Wait()
-	if s.bulkRouter != nil {
-		s.bulkRouter.Close()
-	}
 }
 
 func (s *server) handOver() {

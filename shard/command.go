@@ -71,6 +71,9 @@ const (
 // ClusterVersion returns the cluster version that introduced the command: its kind, and every flag and
 // field that it uses. A leader refuses the command until that version is active. A golden file has them all.
 func (c *Command) ClusterVersion() clusterversion.Version {
+	if c.Watch&WatchOmitValues != 0 {
+		return clusterversion.V13
+	}
 	if c.Leases != nil && c.Leases.Ending {
 		return clusterversion.V12
 	}

@@ -45,6 +45,9 @@ const (
 	// WatchBatched lets the node hold events back for some tens of milliseconds, and send those of all shards together. It
 	// needs cluster version 6.
 	WatchBatched
+	// WatchOmitValues lets the node leave out large values, because the subscriber has a replica of the shard (package
+	// localvalues). A command of KindWatchControl may add it to a subscription. It needs cluster version 13.
+	WatchOmitValues
 
 	watchFlagsKnown = 1<<iota - 1
 )

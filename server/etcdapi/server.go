@@ -44,6 +44,8 @@ type Config struct {
 	// BulkClient returns a second client with connections of its own, always the same. It is for the watches of connections that
 	// have many.
 	BulkClient func() *client.Client
+	// WatchClient is like BulkClient, for all other watches. Their events then delay no call. nil: they use Client.
+	WatchClient func() *client.Client
 	// MemoryBytes is the node's --memory. The budget of calls and their responses is half of it, and at least 256 MiB. Watches get
 	// the other half, from 128 to 256 MiB, and a quarter of that again for what they share. One answer at a time may have
 	// twice the budget of calls, beside it.

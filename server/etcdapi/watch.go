@@ -39,7 +39,7 @@ const (
 
 	// budgetBytesPerWatch gives the limit of a connection's watches. Those of single keys then fill less than half the budget.
 	budgetBytesPerWatch = 8 << 10
-	// modestWatches of a connection share the node's own client with all calls.
+	// modestWatches of a connection share a client with those of all other connections.
 	modestWatches = 16
 	// The nth watch of a stream has a buffer of watchBufferBytesMax/n. So a stream with many is slowed, not evicted.
 	watchBufferBytesMax = 4 << 20
@@ -281,10 +281,13 @@ func watchKey(q *pb.WatchCreateRequest) []byte {
 }
 
 // clientForWatch returns the client for the nth watch of a connection. Watches of other keys get their own copies of an event, and a node answers
-// a client in order. So a thousand copies would delay the events and calls of all others, and the node's own requests.
+// a client in order. So a thousand copies would delay the events of all others.
 func (s *Server) clientForWatch(n int64) *client.Client {
 	if n > modestWatches {
 		return s.cfg.BulkClient()
+	}
+	if s.cfg.WatchClient != nil {
+		return s.cfg.WatchClient()
 	}
 	return s.client
 }

@@ -31,6 +31,7 @@ func (n *Node) counters(engine *diskFigures, host raftgroup.HostStats, peers tra
 	requests, allocated := n.revisions.Allocations()
 	oracleRevisions, oracleConfirmations := n.oracle.Allocated()
 	watches, leases := n.store.WatchStats(), n.lessor.Stats()
+	localValues := n.store.LocalValues().Stats()
 	merges, mergesFailed := n.driver.Merges()
 	return withDeprecatedCounters([]Counter{
 		counter("wal_syncs_total", engine.WALSyncs, "Total number of write-ahead log syncs."),
@@ -112,6 +113,10 @@ func (n *Node) counters(engine *diskFigures, host raftgroup.HostStats, peers tra
 		counter("quota_keys_counted_total", replicas.QuotaKeys, "Total number of keys read to measure quota usage."),
 
 		counter("watch_events_total", watches.Events, "Total number of events sent to watches."),
+		counter("watch_local_value_bytes_total", localValues.Bytes,
+			"Total bytes of values that this node's watches read from its own replicas instead of from the leaders."),
+		counter("watch_local_fallbacks_total", localValues.Fallbacks,
+			"Total number of responses whose values this node's replicas could not supply, so that the leader sent them."),
 		counter("watch_disk_reads_total", watches.DiskReads,
 			"Total number of event pages read from disk for watches that were behind the in-memory event buffers."),
 		counter("watch_previous_reads_total", watches.PreviousReads,
@@ -352,6 +357,9 @@ func (n *Node) watchGauges() []Gauge {
 		{"watches_held_back_shard",
 			"ID of the shard that has been holding back watches the longest, or 0 if there is none.",
 			float64(slowest)},
+		{"watch_local_values_suspended",
+			"1 while this node's watches get all values from the leaders, because its replicas lag or its disk is slow.",
+			map[bool]float64{true: 1}[n.store.LocalValues().Stats().Suspended]},
 		{"watch_ring_bytes", "Size of the recent events buffered in memory for watches.", float64(stats.RingBytes)},
 	}
 }

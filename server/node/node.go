@@ -166,6 +166,7 @@ type Node struct {
 	store            *replica.Store
 	host             *raftgroup.Host
 	router           *router.Router
+	routers          routerSet
 	directoryUpdater *driver.DirectoryUpdater
 	oracle           *revision.Oracle
 	revisions        *revision.Client
@@ -226,7 +227,10 @@ func New(cfg Config) (*Node, error) {
 		RestoringIsFinal: true, RoundTrip: &n.roundTrip, LocalReplica: n.localReplica, OwnWrites: ownWrites,
 		OnCongestion: n.overload.NoteCongestion, HeardPolicy: heardPolicy,
 	})
-	n.addresses.OnChange(n.router.AddNodeAddresses)
+	n.routers.add(n.router)
+	n.addresses.OnChange(func(addresses map[shard.NodeID]string) {
+		n.routers.each(func(r *router.Router) { r.AddNodeAddresses(addresses) })
+	})
 	n.maintenance.catalog = catalog.New(n.router, cfg.Env, n.queue)
 	n.maintenance.polls = catalog.New(poller{n.router, n.gate()}, cfg.Env, n.queue)
 	var err error
@@ -323,7 +327,7 @@ func New(cfg Config) (*Node, error) {
 
 // metaLeaderChanged spares the node's own requests to the meta shard the wait for its old leader.
 func (n *Node) metaLeaderChanged(l raftgroup.Leadership) {
-	n.router.MetaLeaderChanged(router.Leader{Replica: l.Leader, Node: l.Node}, l.Term)
+	n.routers.each(func(r *router.Router) { r.MetaLeaderChanged(router.Leader{Replica: l.Leader, Node: l.Node}, l.Term) })
 	n.revisions.MetaLeaderChanged(l.Leader)
 	n.lessor.MetaLeaderChanged()
 }
@@ -339,9 +343,9 @@ func (n *Node) newestRevision() shard.Revision {
 // requestsSeen is raftgroup.Config.RequestsSeen. Clients that only keep leases alive need a quick failover, too.
 func (n *Node) requestsSeen() uint64 { return n.store.RequestsSeen() + n.lessor.Stats().KeepAlives }
 
-// nodesUnreachable tells the node's own router, and those of its clients, whose leaders are being replaced.
+// nodesUnreachable tells the node's own routers, and those of its clients, whose leaders are being replaced.
 func (n *Node) nodesUnreachable(nodes []shard.NodeID) {
-	n.router.NodesUnreachable(nodes)
+	n.routers.each(func(r *router.Router) { r.NodesUnreachable(nodes) })
 	n.handOverQueue.Submit(n.store.NotifyStreams)
 }
 
@@ -397,7 +401,7 @@ func (n *Node) Close() {
 	n.driver.Stop(math.MaxUint64)
 	n.directoryUpdater.Close()
 	n.lessor.Close()
-	n.router.Close()
+	n.routers.close()
 	n.store.Close()
 	n.host.Close()
 }

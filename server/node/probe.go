@@ -211,6 +211,13 @@ func (p *prober) receive(source shard.NodeID, datagram []byte) {
 	}
 }
 
+// recentSync returns the mean time of this node's syncs since the last probe, or 0 if there was none.
+func (p *prober) recentSync() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.sync
+}
+
 // quorumSync returns the time of a sync on the slowest disk that a commit may have to wait for. A quorum does without
 // the slowest disk of the cluster, unless a node is missing or there are fewer than three.
 func (p *prober) quorumSync() time.Duration {
@@ -250,7 +257,9 @@ func (n *Node) probeNodes() {
 	n.prober.synced(n.cfg.Engine.WALSyncs())
 	n.prober.probe(others)
 	n.roundTrip.Set(n.prober.farthest())
-	n.overload.SetSyncTime(n.prober.quorumSync())
+	quorumSync := n.prober.quorumSync()
+	n.overload.SetSyncTime(quorumSync)
+	n.store.LocalValues().NoteSyncs(n.prober.recentSync(), quorumSync)
 	n.saveMarks()
 	n.periodically(placement.ProbeInterval, n.probeNodes)
 }

@@ -28,6 +28,11 @@
 // Every update normally costs a turn of the hub and a frame to the client. A backup watches all writes, and needs none of them at
 // once. If all subscriptions of a feed have shard.WatchBatched, its updates wait for the hub's next turn, at most 50 ms.
 //
+// # A client with a replica
+//
+// A node that watches a shard of which it has a follower needs no values. With shard.WatchOmitValues, a subscription
+// leaves out the large ones (package localvalues). They count against its credit all the same.
+//
 // # A client that is behind
 //
 // A subscription has no buffer. It has a position, and a credit that its client renews. Without credit it

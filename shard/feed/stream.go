@@ -63,7 +63,7 @@ func (st *Stream) Subscribe(id uint64, c *shard.Command, source Source, reply fu
 	st.subscriptions[id] = s
 	st.bytes += s.bytes()
 	h.subscriptionBytes += s.bytes()
-	s.postLocked(&shard.Command{Bytes: c.Bytes})
+	s.postLocked(&shard.Command{Bytes: c.Bytes, Watch: c.Watch})
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"container/list"
 
+	"github.com/kiloraft/kiloraft/internal/localvalues"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -34,6 +35,7 @@ type subscription struct {
 	unsent      []*shard.Event // of the next response; empty between steps
 	unsentSize  int
 	lastSent    shard.Revision // of the last event that was sent
+	omitsValues bool           // its client has asked for shard.WatchOmitValues
 	touched     bool           // in Feed.touched
 	history     *keptHistory   // from next on; nil if there is none
 	listReach   shard.Revision // of its last list of history
@@ -64,6 +66,7 @@ func (s state) isBehind() bool { return s == stalled || s == reading || s == hel
 type subscriptionMail struct {
 	listed    bool // in the inbox
 	cancelled bool
+	omits     bool
 	credit    uint64
 	wanted    shard.Revision
 }
@@ -85,7 +88,7 @@ func (s *subscription) postLocked(c *shard.Command) {
 		in.subscriptions = append(in.subscriptions, s)
 	}
 	*m = subscriptionMail{listed: true, cancelled: m.cancelled || c.Remove, wanted: max(m.wanted, c.Revision),
-		credit: m.credit + min(c.Bytes, creditGrantMax-m.credit)}
+		credit: m.credit + min(c.Bytes, creditGrantMax-m.credit), omits: m.omits || c.Watch&shard.WatchOmitValues != 0}
 }
 
 // creditGrantMax makes up for the largest event, which may have overdrawn the credit.
@@ -98,6 +101,7 @@ func (s *subscription) takeMail() {
 	s.mail = subscriptionMail{}
 	h.mu.Unlock()
 	asks := m.wanted > s.wanted
+	s.omitsValues = s.omitsValues || m.omits
 	s.credit, s.wanted = min(s.credit+int(m.credit), shard.WatchCreditMax), max(s.wanted, m.wanted)
 	switch {
 	case s.state == ended:
@@ -253,9 +257,9 @@ func (s *subscription) sendClosed() {
 // send sends a response.
 func (s *subscription) send() {
 	h := s.feed.hub
-	b := h.response[:0]
-	for _, e := range s.unsent {
-		b, s.lastSent = shard.AppendEvent(b, e, s.flags), e.Revision
+	b := s.appendUnsent(h.response[:0])
+	if n := len(s.unsent); n > 0 {
+		s.lastSent = s.unsent[n-1].Revision
 	}
 	if len(b) <= responseSizeMax {
 		h.response = b
@@ -267,6 +271,19 @@ func (s *subscription) send() {
 		res.Found, res.Count = s.updateMembership(), uint64(max(s.feed.shared, s.shared)+1)
 	}
 	s.reply(shard.Response{ID: s.id, Result: res})
+}
+
+// appendUnsent appends the events of the next response.
+func (s *subscription) appendUnsent(b []byte) []byte {
+	if s.omitsValues && localvalues.IsWorthOmitting(s.unsent, s.flags) {
+		if leader, ok := s.feed.source.(localvalues.Leader); ok {
+			return localvalues.Omit(b, leader.Applied(), s.unsent, s.flags)
+		}
+	}
+	for _, e := range s.unsent {
+		b = shard.AppendEvent(b, e, s.flags)
+	}
+	return b
 }
 
 // updateMembership is called for each response. It reports whether the subscription is a member of its bundle from then on.

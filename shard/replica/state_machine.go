@@ -280,6 +280,7 @@ func (r *Replica) publish() {
 	}
 	r.applied.Store(s.Applied)
 	r.store.closer.published(r)
+	r.notifyWatches()
 }
 
 // publishDescriptor is called during a write of the seqlock.

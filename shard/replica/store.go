@@ -6,6 +6,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/localvalues"
 	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
@@ -38,6 +39,7 @@ type Store struct {
 	transactions  transactions
 	sweeper       sweeper
 	feeds         *feed.Hub
+	localValues   *localvalues.Filler
 	caches        cacheTrimmer
 
 	disks         DiskGuard
@@ -86,6 +88,8 @@ func NewStore(cfg Config) *Store {
 	s.disks.store = s
 	cfg.Quarantine.Observe(s.replicas.quarantineChanged)
 	s.feeds = s.newHub()
+	s.localValues = localvalues.New(localvalues.Config{Env: cfg.Env, Engine: cfg.Engine, Replicas: valueReplicas{s},
+		DiskPool: cfg.DiskPool, Logger: cfg.Logger})
 	s.caches = cacheTrimmer{keys: &s.previous.recent, rows: &s.rows, feeds: s.feeds, engine: cfg.Engine}
 	s.openView = func() view { return cfg.Engine.NewView() }
 	s.timerQueue = cfg.Env.NewQueue("replica/maintenance")

@@ -61,6 +61,7 @@ type Node struct {
 	// initializer is set while the node waits for a cluster.
 	initializer *node.Initializer
 	streams     []*serverStream
+	watchClient *workloadClient // may be of an earlier incarnation
 }
 
 // Up reports whether an incarnation runs. It may still be starting.

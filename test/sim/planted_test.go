@@ -127,6 +127,8 @@ var plantedBugs = []struct {
 	{planted.SettledInSpiteOfWrites, 10, "a watch misses nothing", wrongEvents, "", "DenseWatches"},
 	{planted.SettledInSpiteOfParts, 10, "a watch misses nothing", wrongEvents, "", "DenseWatches"},
 	{planted.TransactionTakenAsExclusive, 10, "a watch misses nothing", wrongEvents, "", "DenseWatches"},
+	{planted.FallbackSkipsEvents, 3, "a watch misses nothing", wrongEvents, "", "WatchOnStalledFollower"},
+	{planted.FrameOvertakesHeld, 3, "a watch misses nothing", wrongEvents, "", "WatchOnStalledFollower"},
 	{planted.BundleKeepsStalled, 10, "a watch misses nothing", wrongEvents, "", "DenseWatches"},
 	{planted.UnclosedEventsKept, 10, "a watch gets nothing twice", wrongEvents, "", "WatchesResumeUnderLoad"},
 	{planted.EarlierAttemptHeard, 10, "a watch misses nothing", wrongEvents, "", "WatchesResumeUnderLoad"},

@@ -57,6 +57,9 @@ type Config struct {
 	// FaultyClocks adds FreezeNode and BreakClock to the faults, and ChangingTrust adds ChangeTrust.
 	FaultyClocks, ChangingTrust bool
 
+	// NodeWatches adds watches that nodes serve, with the values of their own replicas.
+	NodeWatches bool
+
 	// Relays lets the nodes connect through a third where a link is blocked.
 	Relays bool
 	// FiveReplicas raises the number of replicas even if no node is spare then. It is for random faults; see raiseReplicas.
@@ -309,6 +312,7 @@ func newRunOn(loop *Loop, cfg Config) (*run, error) {
 		workload.Keys, workload.ValueBytes = wideKeys, min(workload.ValueBytes, 300)
 		workload.Think = max(workload.Think, 200*time.Millisecond) // or few keys would keep their lease
 	}
+	workload.nodeWatches = cfg.NodeWatches
 	if workload.Watchers > 0 {
 		r.cluster.feedBytes = []int{0, 200, 4000}[r.loop.rand.IntN(3)]
 		r.cluster.net.eventsRefusedPerMille = []int{0, 0, 30}[r.loop.rand.IntN(3)]

@@ -72,6 +72,7 @@ type WorkloadConfig struct {
 	Transactions      int           // share of batches on keys of any shards in all operations, in percent
 	LeaseInterval     time.Duration // longest pause between two commands of a client about leases; 0: no leases
 	Watchers          int           // of one client at a time
+	nodeWatches       bool          // see Config
 	// LargeDeleteInterval is the longest pause between two large deletes of any clients; 0: none.
 	LargeDeleteInterval time.Duration
 	// LongBatches is the number of batches with more than shard.BatchOpsMax elements.
@@ -118,6 +119,9 @@ func (w *Workload) Start() {
 		w.scheduleLargeDelete()
 	}
 	w.scheduleLongBatches()
+	if w.cfg.nodeWatches {
+		w.scheduleNodeWatch()
+	}
 }
 
 // Replace ends a client as a crash does, and starts a new one. Operations in flight never return,

@@ -18,6 +18,7 @@ var layers = [][]string{
 	{"storage/internal/disk", "storage/internal/journal", "storage/internal/sizing", "internal/ratelimit"},
 	{"storage", "placement", "api", "shard/quota", "shard/usage"},
 	{"raftgroup", "router", "internal/describe", "internal/describe/upgrade", "internal/describe/backupstatus", "internal/describe/limitstatus"},
+	{"internal/localvalues"},
 	{"raftgroup/transport", "shard/machine", "shard/splitkey", "shard/keycount", "shard/feed"},
 	{"shard/internal/maintenance", "shard/traffic", "internal/standby/standbypb", "internal/leasedkey", "internal/exposure"},
 	{"shard/replica", "placement/catalog"},

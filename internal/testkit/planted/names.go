@@ -56,6 +56,8 @@ const (
 	SettledInSpiteOfWrites      Bug = "closed without a turn in spite of a write"
 	SettledInSpiteOfParts       Bug = "closed without a turn in spite of a part"
 	TransactionTakenAsExclusive Bug = "a transaction's event closes other shards"
+	FallbackSkipsEvents         Bug = "a watch goes on without the events whose values its node's replica lacks"
+	FrameOvertakesHeld          Bug = "a frame overtakes responses that wait for the node's replica"
 	BundleKeepsStalled          Bug = "a bundle answers for a subscription that is behind"
 	UnclosedEventsKept          Bug = "keep-buffer: events kept when resuming"
 	EarlierAttemptHeard         Bug = "no-generation: earlier subscription heard"
@@ -362,6 +364,7 @@ func Bugs() []Bug {
 		OwnWritesForgotten, StartOfOwnWritesIgnored, StaleOnLaggingReplica,
 		LeaseAtStart, LeaseEndNotNoted, EarlierLeaseEndsForgotten, ForeignRevoke, LeaseKeysUnchecked, BlindDelete, ClosedWithoutConfirming, ClosedDuringAllocation, ClosedDuringWrites, ClosedInSpiteOfParts, ClosedAfterSplit,
 		SettledWithoutLease, SettledWithUnappliedEntries, SettledInSpiteOfWrites, SettledInSpiteOfParts, TransactionTakenAsExclusive, BundleKeepsStalled,
+		FallbackSkipsEvents, FrameOvertakesHeld,
 		HoldAfterAdvance, FloorNotRaised, FragmentRepeated, EndedWithoutClosing, ExclusiveBeyondSpan,
 		UnclosedEventsKept, EarlierAttemptHeard, FailedAttemptHeard,
 		PinnedErased, PinnedInstalls, AbsorbedDeletesData, NoTakeOver, TakeOverLeaks, EraseBeforeInstall,

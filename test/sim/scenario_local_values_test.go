@@ -1,0 +1,159 @@
+package sim
+
+import (
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/localvalues"
+	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+var localValueScripts = addScripts(map[string]scripted{
+	"WatchOnStalledFollower":  {watchOnStalledFollower, largeValues},
+	"WatchOnSlowDisk":         {watchOnSlowDisk, largeValues},
+	"WatchOnEquallySlowDisks": {watchOnEquallySlowDisks, largeValues},
+	"WatchOnFullDisk":         {watchOnFullDisk, largeValues},
+	"WatchOnRelapsingDisk":    {watchOnRelapsingDisk, largeValues},
+	"WatchThroughUpgrade": {watchThroughUpgrade, func(cfg *Config) {
+		largeValues(cfg)
+		cfg.Binaries = []clusterversion.Version{clusterversion.V12}
+	}},
+})
+
+func TestLocalValueScripts(t *testing.T) { runScripts(t, localValueScripts) }
+
+func largeValues(cfg *Config) {
+	cfg.Workload.ValueBytes, cfg.Workload.BasicOpsOnly = 2000, true
+	cfg.Workload.RawClientInterval, cfg.Workload.Think = 1000*time.Hour, 200*ms
+}
+
+// followerWatch is a watch of all keys on a node that leads no shard.
+type followerWatch struct {
+	upgrade
+	*watcher
+	follower *Node
+}
+
+func newFollowerWatch(s *Script) *followerWatch {
+	x := &followerWatch{upgrade: upgrade{s, s.run.cluster, &s.run.checker.versions}}
+	s.untilRegistered()
+	x.setPaused("true")
+	x.leadAll(x.nodes[0])
+	x.follower = x.nodes[2]
+	x.begin()
+	return x
+}
+
+func (x *followerWatch) begin() {
+	w := x.run.workload
+	x.watcher = w.watchAt(x.follower, router.WatchOptions{Span: shard.UserSpan(), Flags: shard.WatchPrevious,
+		After: w.observed.newestRevision()})
+}
+
+func (x *followerWatch) stats() localvalues.Stats { return x.follower.store().LocalValues().Stats() }
+
+// observe writes large values for some time. It returns the longest time from the response to a write until its event,
+// and what the follower has done meanwhile.
+func (x *followerWatch) observe(d time.Duration) (delay time.Duration, localBytes, fallbacks uint64) {
+	w, before := x.run.workload, x.stats()
+	for end := x.loop.now + d; x.loop.now < end; x.Sleep(50 * ms) {
+		x.putKey(w.clients[0], w.keys[x.loop.rand.IntN(len(w.keys))])
+		written, writtenAt := w.observed.newestRevision(), x.loop.now
+		x.requestProgress(written)
+		x.Until("the watch has the write", func() bool { return x.watcher.closed >= written })
+		delay = max(delay, x.loop.now-writtenAt)
+	}
+	after := x.stats()
+	return delay, after.Bytes - before.Bytes, after.Fallbacks - before.Fallbacks
+}
+
+func (x *followerWatch) requireLocal(when string) {
+	x.observe(time.Second)
+	_, localBytes, fallbacks := x.observe(2 * time.Second)
+	x.Require(localBytes > 0 && fallbacks == 0, "%s: %d bytes were read locally, with %d fallbacks", when, localBytes,
+		fallbacks)
+}
+
+// requireFromLeader checks a fault that has lasted for a while. The watch is as fast as without a replica, and stays put.
+func (x *followerWatch) requireFromLeader(when string, d time.Duration) {
+	delay, _, fallbacks := x.observe(d)
+	x.Require(delay < 100*ms && fallbacks == 0, "%s: an event took %v, with %d fallbacks", when, delay, fallbacks)
+}
+
+func (x *followerWatch) delaySyncs(d time.Duration) {
+	x.follower.env.slowBetween(storageSyncQueue, delayRange{d, d})
+}
+
+// A follower applies nothing while a sync hangs, and no sync time shows that.
+func watchOnStalledFollower(s *Script) {
+	x := newFollowerWatch(s)
+	x.requireLocal("at first")
+	x.delaySyncs(20 * time.Second)
+	delay, _, fallbacks := x.observe(3 * time.Second)
+	x.Require(delay < 1200*ms && fallbacks > 0, "an event took %v, with %d fallbacks", delay, fallbacks)
+	x.requireFromLeader("the follower still lags", 15*time.Second)
+	x.delaySyncs(0)
+	x.Sleep(45 * time.Second)
+	x.requireLocal("the follower has caught up")
+}
+
+func watchOnSlowDisk(s *Script) {
+	x := newFollowerWatch(s)
+	x.delaySyncs(150 * ms)
+	x.observe(3 * time.Second)
+	x.requireFromLeader("its syncs are slow", 15*time.Second)
+	x.delaySyncs(0)
+	x.observe(7 * time.Second)
+	x.requireLocal("its syncs are fast again")
+}
+
+// The leader's events are no sooner if every commit waits for a slow disk.
+func watchOnEquallySlowDisks(s *Script) {
+	x := newFollowerWatch(s)
+	slowSyncs(50*ms)(s, x.nodes)
+	x.observe(3 * time.Second)
+	x.requireLocal("all disks are slow")
+	for _, n := range x.nodes {
+		n.env.slowBetween(storageSyncQueue, delayRange{})
+	}
+}
+
+// A full disk gets no entries.
+func watchOnFullDisk(s *Script) {
+	x := newFollowerWatch(s)
+	x.follower.disk.free.Store(reserveBytes)
+	delay, _, _ := x.observe(8 * time.Second)
+	x.Require(delay < 1200*ms, "an event took %v", delay)
+	x.requireFromLeader("its disk is full", 10*time.Second)
+	x.follower.disk.free.Store(roomyBytes)
+	x.Sleep(10 * time.Second)
+	x.requireLocal("its disk has space")
+}
+
+// A disk that hangs for two seconds out of four delays ever fewer events.
+func watchOnRelapsingDisk(s *Script) {
+	x := newFollowerWatch(s)
+	delays := 0
+	for range 20 {
+		x.delaySyncs(2 * time.Second)
+		x.After(100*ms, func() { x.delaySyncs(0) })
+		if delay, _, _ := x.observe(4 * time.Second); delay > 500*ms {
+			delays++
+		}
+	}
+	x.Require(delays > 0 && delays <= 5, "the watch was delayed in %d of 20 periods", delays)
+}
+
+// A subscription from before the finalization begins to use the replica afterward.
+func watchThroughUpgrade(s *Script) {
+	x := newFollowerWatch(s)
+	x.roll(newBinary, x.nodes...)
+	x.leadAll(x.nodes[0])
+	x.begin()
+	_, localBytes, _ := x.observe(2 * time.Second)
+	x.Require(localBytes == 0, "values are omitted before the finalization")
+	x.finalize()
+	x.requireLocal("after the finalization")
+}
