@@ -37,6 +37,12 @@ func found(t *testing.T, release string) *cluster {
 		c.Nodes[0].Start(c.Binary)
 		releasetest.Eventually(t, func() error { return c.Run("init", "--shards", "2").Decode(nil) })
 	}
+	c.grow()
+	return c
+}
+
+// grow adds two nodes to the first one.
+func (c *cluster) grow() {
 	c.awaitLive(1)
 	// The test must not depend on how full this machine's disk is.
 	c.MustRun(nil, "settings", "set", "placement.full_space", "100")
@@ -44,7 +50,6 @@ func found(t *testing.T, release string) *cluster {
 	c.join()
 	c.join()
 	c.awaitHealthy()
-	return c
 }
 
 func (c *cluster) join() {

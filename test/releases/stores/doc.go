@@ -7,4 +7,6 @@
 //	go test -tags releases ./test/releases/stores -run LargeStore -v -timeout 30m -mebibytes 1024
 //
 // The last one measures the time and the memory of a conversion.
+//
+// `make arm64-test` moves stores between today's binaries for two architectures instead.
 package stores
