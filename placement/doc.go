@@ -60,6 +60,9 @@
 // half of the tolerance. Nothing is rebalanced during a wave of initial splits. Replicas move only while no
 // shard needs anything else that it can be given, and each node takes part in few moves at once.
 //
+// While a node's syncs are slow, transfers from or to it that only optimize are postponed (postpone.go). The steps that
+// a shard needs do not wait, apart from the last one and a split by load that moves a leader.
+//
 // # Zones and regions
 //
 // The most diverse layout survives the loss of a region or a zone if any does (diversity.go). No move lowers diversity,

@@ -60,7 +60,7 @@ func (g *Gatherer) Update(p *Plan, shards []*Shard, now time.Duration) (changed 
 	case g.active:
 		reason = p.gatherUse(&demand) > 1
 	default:
-		reason = now >= g.endedAt+g.pause && p.gatherUse(&demand) < gatherBeginFraction
+		reason = now >= g.endedAt+g.pause && p.oracle.slowSyncs == 0 && p.gatherUse(&demand) < gatherBeginFraction
 	}
 	// After a load has ended, CPUs are idle while its rates still decay.
 	fading := !g.active && demand.writes < g.writes*gatherBeginFraction

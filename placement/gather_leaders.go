@@ -77,10 +77,14 @@ func (p *Plan) gatherLeaders(healthy []*Shard, meta *Shard, decided map[shard.ID
 	return steps
 }
 
-// transferTo decides to transfer leadership to a node, if that may lead and has a voter that has caught up.
+// transferTo decides to transfer leadership to a node, if that may lead and has a voter that has caught up. The syncs of
+// neither node may be slow.
 func (p *Plan) transferTo(s *Shard, target shard.NodeID) (Step, bool) {
 	r, member := s.Descriptor.ReplicaOn(target)
 	if !member || r.Role != shard.Voter || !s.caughtUp(r.ID) || !p.node(target).mayLead() {
+		return Step{}, false
+	}
+	if p.node(s.Leader).slowSyncs > 0 || p.node(target).slowSyncs > 0 {
 		return Step{}, false
 	}
 	st := s.step(TransferLeader)

@@ -48,6 +48,7 @@ func TestGatheringBeginsOnlyWithinItsBounds(t *testing.T) {
 		{"one busy machine for all", "1:cpu=0.5/2:idle=0 2:cpu=0.5/2:idle=0 3:cpu=0.5/2:idle=0", 16, 0, true},
 		{"a busy machine of its own", "1:cpu=0.5/2:idle=0 2:cpu=0.5/2 3:cpu=0.5/2", 16, 0, false},
 		{"CPU not known", "1 2 3", 16, 0, false},
+		{"slow syncs", "1:cpu=0/2:slow-syncs=2m 2:cpu=0/2 3:cpu=0/2", 16, 0, false},
 		{"many shards", idle, 65, 0, false},
 		{"many bytes", idle, 16, 1 << 20, false},
 	} {

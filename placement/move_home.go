@@ -38,10 +38,11 @@ func (p *Plan) leadersHome(healthy []*Shard, decided map[shard.ID]bool) (steps [
 }
 
 func (p *Plan) leaderHome(s *Shard) (Step, bool) {
-	if !p.node(s.Leader).away {
+	source := p.node(s.Leader)
+	if !source.away {
 		return Step{}, false
 	}
-	if target, _ := p.transferTarget(s, nil); target == nil || !target.mayLead() {
+	if target, _ := p.transferTarget(s, nil); target == nil || !target.mayLead() || p.postponesTransfer(source, target) {
 		return Step{}, false
 	}
 	return p.transferLeader(s, nil)

@@ -191,7 +191,8 @@ func (b *rebalancer) shardsOn(healthy []*Shard, node int) []*Shard {
 				continue
 			}
 			for _, r := range s.Descriptor.Replicas {
-				if i := p.index(r.Node); i >= 0 {
+				// The leader's replica cannot move without a transfer.
+				if i := p.index(r.Node); i >= 0 && (r.Node != s.Leader || !p.postpones(&p.nodes[i])) {
 					b.shards[i] = append(b.shards[i], s)
 				}
 			}

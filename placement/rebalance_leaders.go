@@ -11,7 +11,7 @@ func (p *Plan) rebalanceLeader(s *Shard, tolerance float64) (Step, bool) {
 		return Step{}, false
 	}
 	target, _ := p.transferTarget(s, nil)
-	if target == nil || !target.mayLead() {
+	if target == nil || !target.mayLead() || p.postponesTransfer(source, target) {
 		return Step{}, false
 	}
 	if !p.transferExceeds(source, target, s.leaderCost(), tolerance) {

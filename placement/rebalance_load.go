@@ -70,6 +70,9 @@ func (p *Plan) loadMove(s *Shard) (source, target *nodeStats) {
 		if !to.mayLead() || !p.acceptsMove(to, d) || !p.isTransferWorthwhile(leader, to, s.leaderCost()) || target != nil && to.leaderCost >= target.leaderCost {
 			continue
 		}
+		if p.postponesTransfer(leader, to) {
+			continue
+		}
 		for _, r := range d.Replicas {
 			from := p.node(r.Node)
 			if from == nil || from == leader || from.moves >= p.limits.MovesMax || !p.spaceAllowsMove(from, to, s.replicaCost()) ||

@@ -71,6 +71,9 @@ func (p *Plan) loadSplit(s *Shard) (child *Relocation, whyNot string) {
 	if child = p.childTarget(s, share*cpu.Used/2); child == nil {
 		return nil, fmt.Sprintf("node %d is busy, but no other node has enough idle CPU for half of the shard; start another node", n.id)
 	}
+	if target := p.node(child.Leader); p.postponesTransfer(n, target) {
+		return nil, p.postponedText(n, target)
+	}
 	return child, ""
 }
 

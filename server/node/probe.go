@@ -9,7 +9,9 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/successor"
 	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/placement/driver"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -50,6 +52,7 @@ type prober struct {
 	sync        time.Duration // mean between the last two probes; 0 if there was no sync
 	syncRepeats int           // further probes for which sync stays, if no other ends
 	lastSync    time.Duration // the last mean that was not 0
+	syncHistory successor.SyncHistory
 }
 
 // synced notes the number of all syncs of the WAL so far, and their time. It is called before each probe.
@@ -67,6 +70,8 @@ func (p *prober) synced(count uint64, total time.Duration) {
 	default:
 		p.sync = 0
 	}
+	p.syncHistory.Advance(placement.ProbeInterval)
+	p.syncHistory.Observe(p.sync)
 }
 
 // datagram is called under mu.
@@ -78,6 +83,7 @@ type probedPeer struct {
 	answers   []placement.Answer // since the last probe
 	delays    placement.Delays
 	distance  distance
+	syncs     successor.SyncHistory
 	lastSync  time.Duration // the last sync time in an answer that was not 0
 	heard     bool          // an answer has arrived since the last probe, however late
 	heardAt   time.Duration // of the last answer
@@ -164,6 +170,7 @@ func (p *prober) judge(now time.Duration) {
 			}
 		}
 		peer.answers, peer.heard = peer.answers[:0], false
+		peer.syncs.Advance(placement.ProbeInterval)
 	}
 }
 
@@ -202,6 +209,7 @@ func (p *prober) receive(source shard.NodeID, datagram []byte) {
 	}
 	syncTime := time.Duration(binary.BigEndian.Uint64(datagram[9:]))
 	peer.heard, peer.heardAt, peer.lastSync = true, now, cmp.Or(syncTime, peer.lastSync)
+	peer.syncs.Observe(syncTime)
 	if number >= p.valid && number <= p.number && number+probesPending > p.number && len(peer.answers) < probesPending {
 		peer.answers = append(peer.answers, placement.Answer{Delay: now - p.sentAt[number%probesPending],
 			Sync: syncTime, OwnSync: p.lastSync})
@@ -235,6 +243,21 @@ func (p *prober) quorumSync() time.Duration {
 		return times[len(times)-2]
 	}
 	return times[len(times)-1]
+}
+
+// addSlowSyncs sets the field SlowSyncs of reports. Every node tracks the syncs of all, so a new leader of the meta shard
+// knows for how long they have been slow.
+func (p *prober) addSlowSyncs(self shard.NodeID, reports []driver.Report) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for i := range reports {
+		r := &reports[i]
+		if r.Node == self {
+			r.SlowSyncs = p.syncHistory.SlowFor()
+		} else if peer := p.peers[r.Node]; peer != nil {
+			r.SlowSyncs = peer.syncs.SlowFor()
+		}
+	}
 }
 
 // slowPeers returns the nodes that this one finds slow.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/placement/driver"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -161,5 +162,32 @@ func TestSyncTimeOfAQuorum(t *testing.T) {
 		if got := nodes.probers[1].quorumSync(); got != c.want {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}
+	}
+}
+
+// A node knows for how long its own syncs and those of its peers have been slow. An idle disk does not stay slow.
+func TestProberTracksSlowSyncs(t *testing.T) {
+	const sync = 200 * time.Millisecond
+	c, syncs := newProbedNodes(), uint64(0)
+	run := func(d time.Duration, syncsPerProbe uint64) (slowFor []time.Duration) {
+		for range d / placement.ProbeInterval {
+			syncs += syncsPerProbe
+			c.probers[1].synced(syncs, time.Duration(syncs)*sync)
+			c.probers[2].synced(syncs, time.Duration(syncs)*sync)
+			c.probers[3].synced(syncs, time.Duration(syncs)*sync/2)
+			c.run(placement.ProbeInterval, func() bool { return false })
+		}
+		reports := []driver.Report{{Node: 1}, {Node: 2}, {Node: 3}, {Node: 4}}
+		c.probers[1].addSlowSyncs(1, reports)
+		for _, r := range reports {
+			slowFor = append(slowFor, r.SlowSyncs.Round(5*time.Second))
+		}
+		return slowFor
+	}
+	if got := run(time.Minute, 2); !slices.Equal(got, []time.Duration{time.Minute, time.Minute, 0, 0}) {
+		t.Errorf("after a minute the syncs have been slow for %v", got)
+	}
+	if got := run(11*time.Second, 0); slices.Max(got) != 0 {
+		t.Errorf("idle disks have been slow for %v", got)
 	}
 }
