@@ -111,7 +111,7 @@
 //   - round.go, worker.go, mailbox.go, turn.go, ready.go, sync.go, defer_apply.go, apply.go: a round
 //   - propose.go, entry.go, read.go, roll_call.go: writes and reads of clients
 //   - support.go, promise.go, lease.go, sleep.go, steady.go, steady_clock.go: why most groups send nothing
-//   - renewal.go, suspicion.go, succession.go, patience.go: failover
+//   - renewal.go, suspicion.go, succession.go, patience.go, full_link.go: failover
 //   - settled.go: how an idle leader is confirmed without a turn
 //   - replicas.go, membership.go, joint.go, commit_by_vote.go, followers.go, transfer.go,
 //     removal.go, inquiry.go, apply_split.go, merge.go: what placement asks for

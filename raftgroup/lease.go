@@ -32,6 +32,7 @@ type leadershipTerms struct {
 	led          uint64 // the last term in which this replica has sent something as a leader
 	leaderless   uint64 // ticks since this replica has known a leader
 	unsupported  uint64 // ticks for which this leader's node has lacked the support of a majority
+	unanswered   int    // ticks since a quorum has last counted as active in raft (full_link.go)
 	released     uint64 // the last term that was released
 	transferTerm uint64 // the last term in which a transfer began
 }

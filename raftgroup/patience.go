@@ -93,7 +93,7 @@ func (g *Group) tickLeader() {
 			return
 		}
 	}
-	g.raft.Tick()
+	g.tickOrAwaitQuorum()
 }
 
 // OutageEndedAt returns when this leader last regained its quorum after an outage that was longer than

@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kiloraft/kiloraft/internal/linkprobe"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -47,9 +48,15 @@ func (h *Host) sendMessage(node shard.NodeID, id shard.ID, startKey []byte, m *r
 // SendDatagram sends 1 to 256 bytes to another node's Config.OnDatagram. They travel in the next
 // frame to that node, together with the groups' messages, and cost next to nothing. Like a message
 // a datagram may be lost; false means that it was. The caller may reuse datagram after the call.
+//
+// A datagram that begins with the byte 16 or 17 is a link probe, and overtakes the messages that wait.
 func (h *Host) SendDatagram(node shard.NodeID, datagram []byte) bool {
 	if len(datagram) == 0 || len(datagram) > datagramBytesMax {
 		panic(fmt.Sprintf("raftgroup: a datagram of %d bytes", len(datagram)))
 	}
-	return h.transport.Send(node, len(datagram)+1+lengthBytesMax, func(frame []byte) []byte { return appendDatagram(frame, datagram) })
+	size, encode := len(datagram)+1+lengthBytesMax, func(frame []byte) []byte { return appendDatagram(frame, datagram) }
+	if linkprobe.IsDatagram(datagram[0]) {
+		return h.transport.SendUrgent(node, size, encode)
+	}
+	return h.transport.Send(node, size, encode)
 }

@@ -107,12 +107,14 @@ func (d *peerDialer) dialOptions() []grpc.DialOption {
 	return append(api.DialOptions(), d.option(), grpc.WithTransportCredentials(d.creds))
 }
 
-// dialMessages connects to the node at an address, for api.PeerProtocol.
+// dialMessages connects to the node at an address, for api.PeerProtocol. Only these connections have urgent messages, so
+// the others keep their large buffers.
 func (d *peerDialer) dialMessages(ctx context.Context, address string) (net.Conn, error) {
 	raw, err := d.dial(ctx, address)
 	if err != nil {
 		return nil, err
 	}
+	dialer.LimitUnsent(raw.(pathConn).Conn)
 	conn, _, err := certs.ForProtocol(d.creds, api.PeerProtocol).ClientHandshake(ctx, address, raw)
 	if err != nil {
 		_ = raw.Close()
@@ -120,7 +122,7 @@ func (d *peerDialer) dialMessages(ctx context.Context, address string) (net.Conn
 	return conn, err
 }
 
-// dial connects to an address. If the path changes meanwhile, it begins again on the new one.
+// dial connects to an address, and returns a pathConn. If the path changes meanwhile, it begins again on the new one.
 func (d *peerDialer) dial(ctx context.Context, address string) (net.Conn, error) {
 	for {
 		path := d.pathTo(address)

@@ -1,6 +1,7 @@
 package dialer
 
 import (
+	"net"
 	"syscall"
 	"time"
 
@@ -26,4 +27,23 @@ func ChangeUserTimeout(c syscall.RawConn, timeout time.Duration) error {
 		return controlErr
 	}
 	return err
+}
+
+// unsentBytesMax takes 26 ms on a link of 20 Mbit/s.
+const unsentBytesMax = 64 << 10
+
+// LimitUnsent sets TCP_NOTSENT_LOWAT, so that data waits in the caller's queue, where urgent data can overtake it. A
+// socket would otherwise hold megabytes. Data in flight does not count, so a long round trip costs no throughput.
+//
+// LimitUnsent does nothing if conn is not a socket, or if the kernel lacks the option.
+func LimitUnsent(conn net.Conn) {
+	socket, ok := conn.(syscall.Conn)
+	if !ok {
+		return
+	}
+	if raw, err := socket.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) {
+			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, unsentBytesMax)
+		})
+	}
 }

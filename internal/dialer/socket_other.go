@@ -3,6 +3,7 @@
 package dialer
 
 import (
+	"net"
 	"syscall"
 	"time"
 )
@@ -13,3 +14,6 @@ func SetUserTimeout(_, _ string, _ syscall.RawConn) error { return nil }
 
 // ChangeUserTimeout does nothing on this system.
 func ChangeUserTimeout(syscall.RawConn, time.Duration) error { return nil }
+
+// LimitUnsent does nothing on this system. Urgent messages wait for the socket's buffer.
+func LimitUnsent(net.Conn) {}

@@ -20,8 +20,12 @@
 // length and its bytes (api.PeerProtocol, package api's frame.go). Send appends a message to the
 // next frame for its node, and a frame leaves with one write when the previous one is written. So
 // busy connections carry many messages per frame, and idle ones delay nothing. No timer is
-// involved. SendUrgent appends to a frame that leaves before all others. If the node has heard of a newer policy since
-// the last frame, its sequence number precedes the next one (package policyseq).
+// involved. If the node has heard of a newer policy since the last frame, its sequence number precedes the next one
+// (package policyseq).
+//
+// SendUrgent appends to a frame that leaves before all others. It also overtakes a large frame that has begun, because
+// that leaves in fragments (tcp_frames.go). Nothing overtakes what the connection has accepted, so the connections of
+// Config.Dial should buffer little.
 //
 // On a gRPC stream a small frame takes a third more processor time and ten allocations, because it
 // passes through another goroutine on each side. Only snapshots use gRPC: their chunks are

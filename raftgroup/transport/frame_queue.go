@@ -31,6 +31,7 @@ const frameOverhead = api.FrameHeaderBytes + 1
 type messageFrame struct {
 	bytes    []byte
 	messages int
+	urgent   bool // it leaves whole, or later urgent messages would overtake it
 }
 
 const (
@@ -45,7 +46,7 @@ var messageFrames = sync.Pool{New: func() any { return &messageFrame{bytes: make
 // newMessageFrame returns a frame without messages. Its user recycles it.
 func newMessageFrame() *messageFrame {
 	f := messageFrames.Get().(*messageFrame)
-	f.bytes, f.messages = append(f.bytes[:0], 0, 0, 0, 0, frameMessages), 0
+	*f = messageFrame{bytes: append(f.bytes[:0], 0, 0, 0, 0, frameMessages)}
 	return f
 }
 
@@ -95,6 +96,7 @@ func (q *frameQueue) addUrgent(size int, encode func([]byte) []byte) bool {
 	}
 	if q.urgent == nil {
 		q.urgent = newMessageFrame()
+		q.urgent.urgent = true
 	}
 	q.urgent.add(size, encode)
 	return true
@@ -107,11 +109,17 @@ func (q *frameQueue) urgentBytes() int {
 	return len(q.urgent.bytes)
 }
 
+// takeUrgent removes and returns the urgent frame, or nil.
+func (q *frameQueue) takeUrgent() *messageFrame {
+	f := q.urgent
+	q.urgent = nil
+	return f
+}
+
 // take removes and returns the first frame, or nil.
 func (q *frameQueue) take() *messageFrame {
-	if f := q.urgent; f != nil {
-		q.urgent = nil
-		return f
+	if q.urgent != nil {
+		return q.takeUrgent()
 	}
 	if q.head == len(q.frames) {
 		return nil

@@ -25,6 +25,8 @@ const (
 	frameSnapshotReady    byte = 9  // server: send the chunks
 	frameAlive            byte = 10 // both, on connections for messages: nothing but a sign of life
 	framePosition         byte = 11 // client, from cluster version 3 on: how far its store is synced (witness.go)
+	frameFragment         byte = 12 // client, from cluster version 13 on: some bytes of a large frame (tcp_frames.go)
+	frameLastFragment     byte = 13 // client, likewise: the rest of them
 	// 20 is the client's frame with the sequence number of the policy, from cluster version 13 on (package policyseq).
 )
 

@@ -267,6 +267,11 @@ func (t *TCP) unregister(in *inbound) {
 // first malformed frame: what follows cannot be trusted.
 func (t *TCP) receiveMessages(in *inbound) error {
 	receiver := t.currentReceiver()
+	deliver := func(messages []byte) error {
+		t.counters.framesReceived.Add(1)
+		return receiver.Receive(in.node, messages)
+	}
+	fragments := fragmentJoiner{bytesMax: api.PeerFrameBytesMax}
 	for {
 		frame, err := in.stream.Receive(api.PeerFrameBytesMax)
 		in.frames.Add(1)
@@ -286,12 +291,14 @@ func (t *TCP) receiveMessages(in *inbound) error {
 			if sequence, err = policyseq.DecodeFrame(frame); err == nil {
 				t.policy.Load().Raise(sequence)
 			}
+		case isFragment(frame):
+			t.counters.bytesReceived.Add(uint64(len(frame)))
+			err = fragments.add(frame, deliver)
 		case len(frame) == 0 || frame[0] != frameMessages:
 			err = fmt.Errorf("%w: not a frame of messages", shard.ErrMalformed)
 		default:
-			t.counters.framesReceived.Add(1)
 			t.counters.bytesReceived.Add(uint64(len(frame)))
-			err = receiver.Receive(in.node, frame[1:])
+			err = deliver(frame[1:])
 		}
 		if errors.Is(err, shard.ErrMalformed) {
 			t.log.once(slog.LevelError, in.node, "dropped the connection of a node: malformed frame", err)

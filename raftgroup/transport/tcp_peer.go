@@ -354,19 +354,14 @@ func (p *peer) sendFrames(ctx context.Context, conn *peerConn) error {
 		signal(p.wake)
 	})
 	defer alive.Stop()
-	var told uint64 // the last position on this connection
-	policy := policyseq.Sender{Heard: p.transport.policy.Load()}
+	writer := frameWriter{peer: p, conn: conn, policy: policyseq.Sender{Heard: p.transport.policy.Load()}}
 	for {
-		p.mu.Lock()
-		if ctx.Err() != nil { // under the lock: nothing that is sent after endIfOlder leaves on this connection
-			p.mu.Unlock()
-			return context.Cause(ctx)
-		}
-		f := p.queue.take()
-		p.mu.Unlock()
+		f, err := p.takeFrame(ctx, (*frameQueue).take)
 		switch {
+		case err != nil:
+			return err
 		case f != nil:
-			if err := p.sendFrame(conn, f, &told, &policy); err != nil {
+			if err := writer.send(ctx, f); err != nil {
 				return err
 			}
 		case aliveDue.CompareAndSwap(true, false):
@@ -380,30 +375,14 @@ func (p *peer) sendFrames(ctx context.Context, conn *peerConn) error {
 	}
 }
 
-// sendFrame writes a frame and recycles it. The same write has the store's position, if that is above told. A
-// sequence number of the policy that has risen precedes the frame.
-func (p *peer) sendFrame(conn *peerConn, f *messageFrame, told *uint64, policy *policyseq.Sender) error {
-	defer f.recycle()
-	counters := &p.transport.counters
-	api.SealFrame(f.bytes)
-	if position := p.transport.cfg.Witness.Position(); position > *told {
-		f.bytes, *told = appendPosition(f.bytes, position), position
+// takeFrame takes a frame from the queue, unless the connection of ctx has ended. The frame may be nil.
+func (p *peer) takeFrame(ctx context.Context, take func(*frameQueue) *messageFrame) (*messageFrame, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if ctx.Err() != nil { // under the lock: nothing that is sent after endIfOlder leaves on this connection
+		return nil, context.Cause(ctx)
 	}
-	var err error
-	if ahead := policy.TakeFrame(); ahead != nil {
-		err = conn.Send(ahead, nil)
-	}
-	if err == nil {
-		_, err = conn.Write(f.bytes)
-	}
-	if err != nil {
-		counters.messagesDropped.Add(uint64(f.messages))
-		return err
-	}
-	counters.framesSent.Add(1)
-	counters.messagesSent.Add(uint64(f.messages))
-	counters.bytesSent.Add(uint64(len(f.bytes)))
-	return nil
+	return take(&p.queue), nil
 }
 
 // setConnected lets messages and snapshots be sent on l.

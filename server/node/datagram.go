@@ -1,17 +1,14 @@
 package node
 
 import (
+	"github.com/kiloraft/kiloraft/internal/linkprobe"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
 )
 
-// The first byte of a datagram between nodes says for which part of a node it is. Package replica
-// has 48 and 49, and package revision all other values that are not listed here.
-const (
-	datagramProbe       byte = 16 // see prober
-	datagramProbeAnswer byte = 17
-	datagramDisk        byte = 32 // see disks
-)
+// The first byte of a datagram between nodes says for which part of a node it is. Package linkprobe has 16 and 17,
+// package replica 48 and 49, and package revision all other values that are not listed here.
+const datagramDisk byte = 32 // see disks
 
 // datagramSender sends datagrams through n.host, which is set before the first one.
 type datagramSender Node
@@ -30,7 +27,7 @@ func (n *Node) receiveDatagram(source shard.NodeID, datagram []byte) {
 		return
 	}
 	switch datagram[0] {
-	case datagramProbe, datagramProbeAnswer:
+	case linkprobe.KindProbe, linkprobe.KindAnswer:
 		n.prober.receive(source, datagram)
 	case datagramDisk:
 		n.disks.receive(source, datagram)

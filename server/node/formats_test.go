@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/linkprobe"
 	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -35,6 +36,8 @@ func TestFormatOfDiskWithRoom(t *testing.T) {
 
 func TestKindsOfDatagrams(t *testing.T) {
 	l := goldentest.NewList(t, "node_datagrams", *update)
-	l.Constants("declared kind", "datagramProbe")
+	l.Add("declared kind %d", linkprobe.KindProbe)
+	l.Add("declared kind %d", linkprobe.KindAnswer)
+	l.Constants("declared kind", "datagramDisk")
 	l.Check()
 }

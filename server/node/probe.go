@@ -9,6 +9,7 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/linkprobe"
 	"github.com/kiloraft/kiloraft/internal/successor"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/driver"
@@ -16,8 +17,8 @@ import (
 )
 
 // Each node sends probes to all others and measures how long the answers take. Probes are datagrams
-// that travel among the raft messages, so they wait for what these wait for: the network and the
-// process. For the disk, an answer says how long the node's last syncs took. Placement judges what all
+// on the connection of the raft messages. They wait for the network and the process, but not for queued
+// messages. For the disk, an answer says how long the node's last syncs took. Placement judges what all
 // nodes have measured.
 //
 // A datagram of a probe is its kind, the probe's number and the sender's sync time in nanoseconds, each
@@ -135,7 +136,7 @@ func (p *prober) probe(nodes []shard.NodeID) {
 	p.judge(now)
 	p.number++
 	p.sentAt[p.number%probesPending] = now
-	datagram := p.datagram(datagramProbe, p.number)
+	datagram := p.datagram(linkprobe.KindProbe, p.number)
 	peers := make(map[shard.NodeID]*probedPeer, len(nodes))
 	for _, id := range nodes {
 		if peers[id] = p.peers[id]; peers[id] == nil {
@@ -193,9 +194,9 @@ func (p *prober) receive(source shard.NodeID, datagram []byte) {
 		return
 	}
 	number := binary.BigEndian.Uint64(datagram[1:])
-	if datagram[0] == datagramProbe {
+	if datagram[0] == linkprobe.KindProbe {
 		p.mu.Lock()
-		answer := p.datagram(datagramProbeAnswer, number)
+		answer := p.datagram(linkprobe.KindAnswer, number)
 		p.mu.Unlock()
 		p.send(source, answer)
 		return

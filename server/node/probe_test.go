@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/linkprobe"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/driver"
 	"github.com/kiloraft/kiloraft/shard"
@@ -94,8 +95,8 @@ func TestProberIgnoresFalseAnswers(t *testing.T) {
 	c := newProbedNodes()
 	c.run(time.Second, func() bool { return false })
 	before := len(c.probers[1].peers[2].answers)
-	for _, datagram := range [][]byte{{datagramProbe}, {datagramProbeAnswer, 0, 0},
-		c.probers[2].datagram(datagramProbeAnswer, 0), c.probers[2].datagram(datagramProbeAnswer, 200)} {
+	for _, datagram := range [][]byte{{linkprobe.KindProbe}, {linkprobe.KindAnswer, 0, 0},
+		c.probers[2].datagram(linkprobe.KindAnswer, 0), c.probers[2].datagram(linkprobe.KindAnswer, 200)} {
 		c.probers[1].receive(2, datagram)
 		if got := len(c.probers[1].peers[2].answers); got != before {
 			t.Errorf("%v counts as an answer", datagram)
