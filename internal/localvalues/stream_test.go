@@ -82,7 +82,7 @@ var key = shard.UserKey([]byte("key"))
 // put returns the event of the key's nth put, which has revision n.
 func put(n, size int) *shard.Event {
 	e := &shard.Event{EventPosition: shard.EventPosition{Revision: shard.Revision(n), Key: key},
-		KeyMeta: shard.KeyMeta{CreateRevision: 1, Version: uint64(n)}, Value: fmt.Appendf(nil, "%*d", size, n)}
+		KeyMeta: shard.KeyMeta{CreateRevision: 1, Version: uint64(n)}, Value: bytes.Repeat([]byte{byte(n)}, size)}
 	if n > 1 {
 		e.Previous = put(n-1, size)
 	}
@@ -316,7 +316,7 @@ func TestSmallValuesAreNotOmitted(t *testing.T) {
 	}
 }
 
-const golden = "00020201067a12f3510401" + "6b657902010200000101010100" + "00"
+const golden = "0002020106076ba99a" + "04026b65790201020000010101010000"
 
 func TestEncoding(t *testing.T) {
 	if got := fmt.Sprintf("%x", omitted(shard.WatchPrevious, put(2, 3)).Result.Value); got != golden {
