@@ -88,8 +88,8 @@ func (f *Filler) Supplies(id shard.ID) bool {
 	return !f.isSuspended() && f.cfg.Replicas.KeepsUp(id)
 }
 
-// NoteSyncs takes the recent time of a sync on this node, and on the disks that a commit waits for. A follower applies
-// only what it has synced, so its watches would wait for its disk, however fast the others are.
+// NoteSyncs takes the recent time of a sync on this node, and on the disks that a commit waits for. A leader limits the
+// entries that a follower has not synced, so under load the node's watches would wait for its disk.
 func (f *Filler) NoteSyncs(own, quorum time.Duration) {
 	f.mu.Lock()
 	if own > 2*quorum+slowSyncMin {

@@ -17,7 +17,8 @@ func TestBalancingWaitsForSlowSyncs(t *testing.T) {
 	}{"fast enough": {60 * ms, false}, "slow": {110 * ms, true}} {
 		script := func(s *Script) {
 			cluster, w := s.run.cluster, s.run.workload
-			leader := layout{replicas: replicationFactor}.arrange(s)[0]
+			s.untilRegistered()
+			leader := cluster.nodes[0]
 			(&distant{Script: s, roundTrip: 20 * ms}).gather(leader)
 			moved := func(d shard.Descriptor) bool { return s.Leader(d.ID) != leader }
 			movesWithin := func(limit time.Duration) bool {

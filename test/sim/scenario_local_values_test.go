@@ -86,15 +86,22 @@ func (x *followerWatch) delaySyncs(d time.Duration) {
 	x.follower.env.slowBetween(storageSyncQueue, delayRange{d, d})
 }
 
-// A follower applies nothing while a sync hangs, and no sync time shows that.
+// delayRounds is like a stall of the engine's writes.
+func (x *followerWatch) delayRounds(d time.Duration) {
+	for _, queue := range roundQueues {
+		x.follower.env.slowBetween(queue, delayRange{d, d})
+	}
+}
+
+// A follower applies nothing while its writes stall, and no sync time shows that.
 func watchOnStalledFollower(s *Script) {
 	x := newFollowerWatch(s)
 	x.requireLocal("at first")
-	x.delaySyncs(20 * time.Second)
+	x.delayRounds(20 * time.Second)
 	delay, _, fallbacks := x.observe(3 * time.Second)
 	x.Require(delay < 1200*ms && fallbacks > 0, "an event took %v, with %d fallbacks", delay, fallbacks)
 	x.requireFromLeader("the follower still lags", 15*time.Second)
-	x.delaySyncs(0)
+	x.delayRounds(0)
 	x.Sleep(45 * time.Second)
 	x.requireLocal("the follower has caught up")
 }
@@ -137,8 +144,8 @@ func watchOnRelapsingDisk(s *Script) {
 	x := newFollowerWatch(s)
 	delays := 0
 	for range 20 {
-		x.delaySyncs(2 * time.Second)
-		x.After(100*ms, func() { x.delaySyncs(0) })
+		x.delayRounds(2 * time.Second)
+		x.After(100*ms, func() { x.delayRounds(0) })
 		if delay, _, _ := x.observe(4 * time.Second); delay > 500*ms {
 			delays++
 		}
