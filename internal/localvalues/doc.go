@@ -17,7 +17,8 @@
 //
 // The replica may be missing, lag behind, or have other data. The Filler then replaces the response with shard.ErrBusy,
 // which the router treats like a response that the leader could not queue: it subscribes again after the last revision
-// that it has, and ignores the rest of the old subscription. The new one gets its values from the leader.
+// that it has, and ignores the rest of the old subscription. The new one gets its values from the leader,
+// which has kept the history for that (Hold).
 //
 // A replica that lags delays the whole stream, and the cause is usually the node's disk. So the node then stops
 // using all of its replicas for some time, which doubles with each relapse:

@@ -19,8 +19,9 @@ type Position struct {
 
 // Leader is the source of a feed whose values may be omitted.
 type Leader interface {
-	// Applied returns a position that covers all events that were published. It does not block.
-	Applied() Position
+	// Omits adds the revision of a response's first event to the replica's Hold. It returns a position that covers all
+	// events that were published, and does not block.
+	Omits(first shard.Revision) Position
 }
 
 // omission precedes events whose values are empty because the leader has omitted them.

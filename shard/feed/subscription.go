@@ -277,7 +277,7 @@ func (s *subscription) send() {
 func (s *subscription) appendUnsent(b []byte) []byte {
 	if s.omitsValues && localvalues.IsWorthOmitting(s.unsent, s.flags) {
 		if leader, ok := s.feed.source.(localvalues.Leader); ok {
-			return localvalues.Omit(b, leader.Applied(), s.unsent, s.flags)
+			return localvalues.Omit(b, leader.Omits(s.unsent[0].Revision), s.unsent, s.flags)
 		}
 	}
 	for _, e := range s.unsent {

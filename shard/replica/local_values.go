@@ -43,8 +43,8 @@ func (s valueReplicas) KeepsUp(id shard.ID) bool {
 	if l.Node == 0 || l.Node == s.cfg.Node || r.applied.Load() < r.awaitedValues.index.Load() {
 		return false
 	}
-	required, _ := s.closer.freshness.required(s.cfg.Env.Now())
-	return !s.closer.lags(d.Span, required)
+	required, known := s.closer.freshness.required(s.cfg.Env.Now())
+	return known && !s.closer.lags(d.Span, required)
 }
 
 func (s valueReplicas) Await(p localvalues.Position, revision shard.Revision) localvalues.Progress {
@@ -67,16 +67,17 @@ func (s valueReplicas) Await(p localvalues.Position, revision shard.Revision) lo
 	return localvalues.Behind
 }
 
-// notifyWatches is called after another state is published.
+// notifyWatches is called after another state is published, and when the replica stops serving reads.
 func (r *Replica) notifyWatches() {
 	if r.awaitedValues.notify.CompareAndSwap(true, false) {
 		r.store.localValues.Applied()
 	}
 }
 
-// Applied implements localvalues.Leader.
-func (x *feedSource) Applied() localvalues.Position {
+// Omits implements localvalues.Leader.
+func (x *feedSource) Omits(first shard.Revision) localvalues.Position {
 	r := x.r
+	r.omittedHistory.Add(r.store.slow.now(), first)
 	r.publishedMu.Lock()
 	defer r.publishedMu.Unlock()
 	return localvalues.Position{Shard: r.shardID, Index: r.published.Applied, Term: r.published.AppliedTerm}

@@ -160,6 +160,7 @@ func (r maintainedReplica) Status() maintenance.Status {
 	if x := r.source.Load(); x != nil {
 		s.NeededByWatches = x.feed.Needed()
 	}
+	s.NeededByWatches = min(s.NeededByWatches, r.omittedHistory.ThresholdMax(r.store.slow.now()))
 	return s
 }
 

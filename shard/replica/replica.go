@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/localvalues"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/internal/maintenance"
@@ -60,16 +61,17 @@ type Replica struct {
 	published   storage.ReplicaState
 	initialized bool
 
-	takeOver      atomic.Uint64 // the number of its last one (distant_writes.go)
-	watchedAfter  atomic.Uint64 // the highest revision after which a watch has begun
-	allocator     revisionAllocator
-	blocked       blockedQueue
-	resolver      resolver
-	merge         *mergeRun // nil if none is under way; owned by the transactions' queue
-	sweeping      sweepState
-	source        atomic.Pointer[feedSource] // nil if nobody watches; stored on the group's turn
-	awaitedValues awaitedValues
-	draining      atomic.Bool // a split or a freeze waits for the end of transactions, and none may begin
+	takeOver       atomic.Uint64 // the number of its last one (distant_writes.go)
+	watchedAfter   atomic.Uint64 // the highest revision after which a watch has begun
+	allocator      revisionAllocator
+	blocked        blockedQueue
+	resolver       resolver
+	merge          *mergeRun // nil if none is under way; owned by the transactions' queue
+	sweeping       sweepState
+	source         atomic.Pointer[feedSource] // nil if nobody watches; stored on the group's turn
+	awaitedValues  awaitedValues
+	omittedHistory localvalues.Hold
+	draining       atomic.Bool // a split or a freeze waits for the end of transactions, and none may begin
 
 	counts  countState
 	tracker *maintenance.Tracker

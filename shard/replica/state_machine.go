@@ -169,6 +169,7 @@ func (m stateMachine) Published() {
 // InstallBegin is called before the installation of a snapshot changes any data.
 func (m stateMachine) InstallBegin() {
 	m.seq.beginWrite()
+	m.notifyWatches()
 	m.closeCountIndex()
 	if x := m.source.Load(); x != nil {
 		x.end(shard.ErrUnavailable) // a snapshot brings versions without events
@@ -248,6 +249,7 @@ func (m stateMachine) Stopped(err error) {
 	for _, rd := range m.seq.stop() {
 		rd.fail(shard.ErrUnavailable)
 	}
+	m.notifyWatches()
 }
 
 // Removed takes the replica out of the store once its data is gone. Its span is free from

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -16,6 +17,10 @@ var localValueScripts = addScripts(map[string]scripted{
 	"WatchOnEquallySlowDisks": {watchOnEquallySlowDisks, largeValues},
 	"WatchOnFullDisk":         {watchOnFullDisk, largeValues},
 	"WatchOnRelapsingDisk":    {watchOnRelapsingDisk, largeValues},
+	"LaggingWatchFallsBack": {laggingWatchFallsBack, func(cfg *Config) {
+		largeValues(cfg)
+		cfg.GC = &GCConfig{Retention: time.Second, VersionsPerSecond: 50_000}
+	}},
 	"WatchThroughUpgrade": {watchThroughUpgrade, func(cfg *Config) {
 		largeValues(cfg)
 		cfg.Binaries = []clusterversion.Version{clusterversion.V12}
@@ -151,6 +156,29 @@ func watchOnRelapsingDisk(s *Script) {
 		}
 	}
 	x.Require(delays > 0 && delays <= 5, "the watch was delayed in %d of 20 periods", delays)
+}
+
+// A watch lags by more than the retention, so only the leader's hold keeps its history. Its node's reads hang.
+func laggingWatchFallsBack(s *Script) {
+	x := newFollowerWatch(s)
+	w := s.run.workload
+	for range 4 {
+		x.Until("the node reads its replicas", func() bool { return !x.stats().Suspended })
+		slow := w.watchAt(x.follower, router.WatchOptions{Span: shard.UserSpan(), Flags: shard.WatchPrevious,
+			After: w.observed.newestRevision(), BufferBytes: 32 << 10})
+		slow.pauseMax = 2 * time.Second
+		x.observe(5 * time.Second)
+		x.follower.env.slowBetween("reads", delayRange{2 * time.Second, 2 * time.Second})
+		slow.pauseMax = 0
+		_, _, fallbacks := x.observe(3 * time.Second)
+		x.follower.env.slowBetween("reads", delayRange{})
+		x.Require(fallbacks > 0, "no watch has fallen back")
+		written := w.observed.newestRevision()
+		slow.requestProgress(written)
+		x.Until("the watch has caught up", func() bool { return slow.ended || slow.closed >= written })
+		x.Require(!slow.ended, "the watch has ended at revision %d of %d", slow.closed, written)
+		slow.watch.Cancel(context.Canceled)
+	}
 }
 
 // A subscription from before the finalization begins to use the replica afterward.
