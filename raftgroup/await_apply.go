@@ -1,6 +1,8 @@
 package raftgroup
 
 import (
+	"slices"
+
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 )
@@ -36,5 +38,20 @@ func (g *Group) commitAwaited() {
 	if term, err := g.log.Term(p.Index); err == nil && term == p.Term {
 		_ = g.raft.Step(raftpb.Message{Type: raftpb.MsgApp, From: st.Lead, To: st.ID, Term: st.Term,
 			Index: p.Index, LogTerm: p.Term, Commit: p.Index})
+		g.committed.supplied = p.Index
+	}
+}
+
+// dropSuppliedAnswer takes raft's answer to the append of commitAwaited out of the responses of a MsgStorageAppend.
+// The leader has not asked, and would take a turn for it. A real answer for the same index is equal, and stays.
+func (g *Group) dropSuppliedAnswer(m *raftpb.Message) {
+	supplied := g.committed.supplied
+	if supplied == 0 {
+		return
+	}
+	g.committed.supplied = 0
+	i := slices.IndexFunc(m.Responses, func(r raftpb.Message) bool { return isAcknowledgement(&r) && r.Index == supplied })
+	if i >= 0 {
+		m.Responses = slices.Delete(m.Responses, i, i+1)
 	}
 }

@@ -42,7 +42,8 @@ type committedEntries struct {
 	urgent bool // one of the entries must not wait
 	listed bool // the group is on the worker's list
 
-	awaited Position // by a reader; see ApplyUpTo
+	awaited  Position // by a reader; see ApplyUpTo
+	supplied uint64   // the index of commitAwaited's append, until the next Ready
 }
 
 // addCommitted adds the entries of a MsgStorageApply to those that wait. A replica that sleeps wakes: others are to

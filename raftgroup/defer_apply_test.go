@@ -114,3 +114,22 @@ func TestLeaderWithASlowDisk(t *testing.T) {
 	c.put(5, "k=after")
 	c.mustAgree(5)
 }
+
+// A reader may ask before the follower has the entry, or afterward. It waits for no heartbeat either way.
+func TestAwaitedEntriesAreAppliedAtOnce(t *testing.T) {
+	c, l, f := waitingAt(t, 64)
+	for i := range 20 {
+		next := l.machine(5).Applied()
+		next.Index++
+		if i%2 == 0 {
+			f.group(5).ApplyUpTo(next) // too early for a real reader, but the entry does commit
+		}
+		c.put(5, "k=w")
+		if i%2 == 1 {
+			f.group(5).ApplyUpTo(next)
+		}
+		if !c.within(applyDelay/4, func() bool { return f.machine(5).Applied() == next }) {
+			t.Fatalf("put %d: applied is %+v, not %+v", i, f.machine(5).Applied(), next)
+		}
+	}
+}

@@ -118,6 +118,10 @@ func (g *Group) stageAppend(r *round, m *raftpb.Message) {
 		}
 	}
 	g.stepWritten(m)
+	g.dropSuppliedAnswer(m)
+	if len(m.Entries) > 0 {
+		g.commitAwaited() // the reader may have been faster than the entry
+	}
 	for i := range m.Responses {
 		g.tellCommitted(&m.Responses[i])
 	}
