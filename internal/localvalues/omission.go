@@ -34,9 +34,9 @@ type omission struct {
 // omissionPrefix begins an omission. No event begins with it, because it would be the length of an empty key.
 const omissionPrefix byte = 0
 
-// bytesPerEventMin is the mean size of an event's values from which they are omitted. Smaller ones cost less on the
-// wire than in the replica, which has to apply them at once and look them up.
-const bytesPerEventMin = 256
+// BytesPerEventMin is the mean size of an event's values from which they are omitted. The replica has to apply the event
+// at once and look its values up. For smaller ones, that adds more than a tenth to the CPU time of a write.
+const BytesPerEventMin = 1536
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -54,15 +54,15 @@ func (o *omission) add(value []byte) {
 	o.checksum = crc32.Update(o.checksum, castagnoli, value)
 }
 
-// IsWorthOmitting reports whether some events have large enough values for a watch with the given flags.
-func IsWorthOmitting(events []*shard.Event, flags shard.WatchFlags) bool {
+// IsWorthOmitting reports whether a watch with the given flags gets at least bytesMin of values per event.
+func IsWorthOmitting(events []*shard.Event, flags shard.WatchFlags, bytesMin int) bool {
 	bytes := 0
 	for _, e := range events {
 		for put := range valuesOf(e, flags) {
 			bytes += len(put.Value)
 		}
 	}
-	return bytes > 0 && bytes >= len(events)*bytesPerEventMin
+	return bytes > 0 && bytes >= len(events)*bytesMin
 }
 
 // Omit is shard.AppendEvent for all events of a response, without their values. The leader has applied them.

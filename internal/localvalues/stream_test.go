@@ -307,11 +307,11 @@ func TestSmallValuesAreNotOmitted(t *testing.T) {
 		flags shard.WatchFlags
 		want  bool
 	}{{255, 0, false}, {256, 0, true}, {127, shard.WatchPrevious, false}, {128, shard.WatchPrevious, true}} {
-		if IsWorthOmitting([]*shard.Event{put(2, c.size)}, c.flags) != c.want {
+		if IsWorthOmitting([]*shard.Event{put(2, c.size)}, c.flags, 256) != c.want {
 			t.Errorf("%+v", c)
 		}
 	}
-	if IsWorthOmitting(nil, 0) {
+	if IsWorthOmitting(nil, 0, 0) {
 		t.Error("a response without events is omitted")
 	}
 }

@@ -275,7 +275,9 @@ func (s *subscription) send() {
 
 // appendUnsent appends the events of the next response.
 func (s *subscription) appendUnsent(b []byte) []byte {
-	if s.omitsValues && localvalues.IsWorthOmitting(s.unsent, s.flags) {
+	// A hub with a few kilobytes of memory, as in the simulation, omits small values too.
+	bytesMin := min(localvalues.BytesPerEventMin, s.feed.hub.cfg.MemoryBytes/64)
+	if s.omitsValues && localvalues.IsWorthOmitting(s.unsent, s.flags, bytesMin) {
 		if leader, ok := s.feed.source.(localvalues.Leader); ok {
 			return localvalues.Omit(b, leader.Omits(s.unsent[0].Revision), s.unsent, s.flags)
 		}

@@ -30,7 +30,7 @@ var localValueScripts = addScripts(map[string]scripted{
 func TestLocalValueScripts(t *testing.T) { runScripts(t, localValueScripts) }
 
 func largeValues(cfg *Config) {
-	cfg.Workload.ValueBytes, cfg.Workload.BasicOpsOnly = 2000, true
+	cfg.Workload.ValueBytes, cfg.Workload.BasicOpsOnly = 4000, true
 	cfg.Workload.RawClientInterval, cfg.Workload.Think = 1000*time.Hour, 200*ms
 }
 
