@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -109,6 +110,7 @@ func (c *Client) do(ctx context.Context, x *call, cmd *shard.Command, o *router.
 // prepare makes x the call for a command. On a node, ctx names the user on whose behalf the client writes.
 func (c *Client) prepare(ctx context.Context, x *call, cmd *shard.Command, o router.Options) error {
 	o.OnBehalfOf = ctx
+	cmd.Poll = cmd.Kind == shard.KindGet && rollcall.IsTentative(ctx)
 	return c.router.Prepare(&x.request, cmd, &o, x)
 }
 

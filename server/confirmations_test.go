@@ -126,3 +126,30 @@ func TestGetThroughAFollowerNeedsNoRollCall(t *testing.T) {
 		return nil
 	})
 }
+
+// The commit checks the compares again, so their reads need no confirmation.
+func TestComparesOfAWriteNeedNoRollCall(t *testing.T) {
+	cputest.Long(t)
+	c, growth := startCounted(t)
+	kv := kvOfNodes(t, c)[0]
+	const transactions = 100
+	rollCalls := func(compares ...*etcdpb.Compare) float64 {
+		put := &etcdpb.RequestOp{Request: &etcdpb.RequestOp_RequestPut{RequestPut: &etcdpb.PutRequest{Key: []byte("k")}}}
+		return growth("kiloraft_roll_calls_total", func() {
+			for range transactions {
+				request := &etcdpb.TxnRequest{Compare: compares, Success: []*etcdpb.RequestOp{put}}
+				if _, err := kv.Txn(t.Context(), request); err != nil {
+					t.Fatal(err)
+				}
+			}
+		})
+	}
+	absent := func(key string) *etcdpb.Compare { return &etcdpb.Compare{Key: []byte(key)} }
+	clustertest.Eventually(t, "leaders stay in place, and compares add no roll calls", func() error {
+		before, guarded, after := rollCalls(), rollCalls(absent("a"), absent("b")), rollCalls()
+		if guarded > min(before, after)+transactions/2 {
+			return fmt.Errorf("%v roll calls with compares, and %v and %v without", guarded, before, after)
+		}
+		return nil
+	})
+}

@@ -185,9 +185,9 @@ type Command struct {
 	Stale bool
 	// AtNewest lets the leader of a get without a Revision ask for the cluster's newest one, and read at it.
 	AtNewest bool
-	// Poll marks a node's periodic read of the meta shard, or of the newest revision, which the node will soon repeat.
-	// The leader's lease confirms it, so its result may be outdated. It is sent from cluster version 13 on. It never
-	// enters the log, and earlier binaries ignore it.
+	// Poll marks a read that a node will soon repeat, or whose result a write will check. The leader's lease confirms
+	// it, so its result may be outdated. It is sent from cluster version 13 on. It never enters the log, and earlier
+	// binaries ignore it.
 	Poll     bool
 	Revision Revision // 0: the latest state
 

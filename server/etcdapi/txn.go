@@ -21,7 +21,7 @@ package etcdapi
 //
 // A read at G waits for all writes of its shard up to G. But by the invariant it does not matter where a plan comes from. So the first
 // plan for single keys reads their latest values and does not ask for G. Only its commit counts. If it would answer or refuse without
-// one, it is made again at G.
+// one, it is made again at G. For the same reason, its gets need not confirm their leaders (rollcall.Tentative).
 //
 // # Large deletes
 //
@@ -43,6 +43,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
@@ -211,16 +212,19 @@ func firstPlanMode(r *pb.TxnRequest) planMode {
 }
 
 func (t *txn) run(ctx context.Context, r *pb.TxnRequest) (response *pb.TxnResponse, err error) {
+	planning := ctx
 	if t.mode != onLatest {
 		if t.revisions, err = t.view.s.askRevisions(ctx); err != nil {
 			return nil, err
 		}
 		t.view.at = t.revisions.Newest
+	} else if gate := t.view.s.cfg.Gate; gate != nil && gate.IsActive(clusterversion.V13) {
+		planning = rollcall.Tentative(ctx)
 	}
-	if response, err = t.planAll(ctx, r); err != nil {
+	if response, err = t.planAll(planning, r); err != nil {
 		return nil, err
 	}
-	switch changes, err := t.changesKeys(ctx); {
+	switch changes, err := t.changesKeys(planning); {
 	case err != nil:
 		return nil, err
 	case !changes && t.mode == onLatest:

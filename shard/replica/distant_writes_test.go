@@ -102,8 +102,8 @@ func TestNeedOfARead(t *testing.T) {
 	r.roleMode.Store(uint32(role.Following))
 	expect("one on a standby", at, rollcall.Need{})
 
-	poll := &read{r: r, command: shard.Command{Kind: shard.KindGet, Key: []byte("\x02c"), Poll: true}}
-	expect("a poll of a user's key", poll, rollcall.Need{})
-	poll.command.Key = []byte("\x01version")
-	expect("a poll", poll, rollcall.Need{AcceptsLease: true})
+	latest := &read{r: r, command: shard.Command{Kind: shard.KindGet, Key: []byte("\x02c")}}
+	expect("a read of the latest state", latest, rollcall.Need{})
+	latest.command.Poll = true
+	expect("a poll", latest, rollcall.Need{AcceptsLease: true})
 }

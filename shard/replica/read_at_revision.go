@@ -123,7 +123,7 @@ func (rd *read) Need() rollcall.Need {
 	if c.Revision != 0 && rd.r.writesInOrder() {
 		return rollcall.Need{Revision: c.Revision}
 	}
-	return rollcall.Need{AcceptsLease: c.Poll && c.System()}
+	return rollcall.Need{AcceptsLease: c.Poll}
 }
 
 // writesInOrder reports whether a later leader would write only at revisions that it allocates itself. A standby takes
