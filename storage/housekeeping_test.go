@@ -267,7 +267,7 @@ func TestStopEndsTheWaitForTheDirectory(t *testing.T) {
 	if err := s.awaitDirectory(); err != nil {
 		t.Fatalf("with the directory in place: %v", err)
 	}
-	s.each("", os.RemoveAll)
+	s.each("", func(dir string) error { return os.Rename(dir, dir+".gone") }) // a removal would race with new files
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		if err := s.awaitDirectory(); !errors.Is(err, errDirectoryAbsent) || time.Since(began) > 0 {
