@@ -113,8 +113,8 @@ func (g *gate) admit(ctx context.Context, method string) (authn.Caller, error) {
 }
 
 // errSurvivorKnowsNoUser is not Unavailable, after which etcdctl would ask again without a word.
-var errSurvivorKnowsNoUser = status.Error(codes.FailedPrecondition, "kiloraft: this member reaches no majority, which "+
-	"may have revoked the user's rights; save the snapshot at its peer URL with its peer certificate, or restart it "+
+var errSurvivorKnowsNoUser = status.Error(codes.FailedPrecondition, "kiloraft: this member cannot reach a quorum, "+
+	"so it cannot check the user's permissions; save the snapshot at its peer URL with its peer certificate, or restart it "+
 	"with --force-new-cluster if the others are lost")
 
 // admitBy is admit under a rule. what is the RPC or the route.

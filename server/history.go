@@ -12,6 +12,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/incident"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/internal/history"
 	"github.com/kiloraft/kiloraft/server/node"
@@ -37,11 +38,14 @@ func (s *server) newRecorder() *history.Recorder {
 
 // record records the node's history until ctx ends. It wakes at the same moments as the node's other periodic work.
 func (s *server) record(ctx context.Context) error {
+	overloads := overloadLog{log: s.log, clock: incident.Clock{Now: s.env.Now, UnixNow: unixNow},
+		monitor: s.node.Overload(), callers: s.callers}
 	for {
 		select {
 		case <-time.After(env.UntilNext(s.env, history.Interval)):
 			s.recorder.Record()
 			s.observeCluster()
+			overloads.observe()
 		case <-ctx.Done():
 			return nil
 		}

@@ -21,6 +21,10 @@ import (
 // lastWordsTimeout bounds the messages of a process that ends because of its disk. The log may lie on a disk that hangs.
 const lastWordsTimeout = 2 * time.Second
 
+// memberReplaceAdvice is storage.ReplaceAdvice for `kiloraft etcd`.
+const memberReplaceAdvice = "Replace this store: move --data-dir away, and start the member with " +
+	"--initial-cluster-state existing. The other members rebuild it. If no other member has the data, restore a snapshot"
+
 func (s *server) openStore(ctx context.Context) error {
 	if err := s.convertStore(ctx); err != nil {
 		return err
@@ -69,7 +73,11 @@ func (s *server) storeFailed(err error) {
 	if errors.Is(err, storage.ErrDamaged) {
 		advice = ""
 	}
-	fmt.Fprintf(os.Stderr, "kiloraft: %s%s\n", advice, storage.ReplaceAdvice)
+	replace := storage.ReplaceAdvice
+	if s.cfg.hasDataDir() {
+		replace = memberReplaceAdvice
+	}
+	fmt.Fprintf(os.Stderr, "kiloraft: %s%s\n", advice, replace)
 	os.Exit(1)
 }
 

@@ -53,19 +53,6 @@ func openSecurity(certsDir, advertise string, auditLog *audit.Log, log *slog.Log
 // secure reports whether there are certificates.
 func (s *security) secure() bool { return s.source != nil }
 
-// certificateGauges returns the metrics of the certificates.
-func (s *server) certificateGauges() (gauges []node.Gauge) {
-	if source := s.security.source; source != nil {
-		gauges = append(gauges, node.Gauge{Name: "certificate_expiry_seconds", Help: "Unix time at which the node's certificate expires.", Value: float64(source.Expires().Unix())})
-	}
-	if s.etcdPort != nil && s.etcdPort.certs != nil {
-		gauges = append(gauges, node.Gauge{Name: "etcd_certificate_expiry_seconds", Help: "Unix time at which the " +
-			"certificate of the etcd client port expires.",
-			Value: float64(s.etcdPort.certs.Expires().Unix())})
-	}
-	return gauges
-}
-
 // credentials returns the credentials for connections to other nodes.
 func (s *security) credentials() credentials.TransportCredentials {
 	if s.source == nil {

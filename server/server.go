@@ -17,6 +17,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
+	"github.com/kiloraft/kiloraft/internal/loglevel"
 	"github.com/kiloraft/kiloraft/internal/tracing"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup"
@@ -58,7 +59,9 @@ func Run(ctx context.Context, cfg Config) error {
 func runNode(ctx context.Context, cfg Config) (err error) {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	s := &server{cfg: cfg, log: cfg.Logger, stop: stop, metrics: newMetrics(), limitMetrics: prometheus.NewRegistry(), signals: newStopSignals()}
+	logLevel := new(loglevel.Override)
+	cfg.Logger = logLevel.Wrap(cfg.Logger)
+	s := &server{cfg: cfg, log: cfg.Logger, logLevel: logLevel, stop: stop, metrics: newMetrics(), limitMetrics: prometheus.NewRegistry(), signals: newStopSignals()}
 	defer s.close()
 	if err := s.openAudit(); err != nil {
 		return err
@@ -113,9 +116,10 @@ func runNode(ctx context.Context, cfg Config) (err error) {
 
 // server is a running process. Its fields are set in the order of the calls in runNode.
 type server struct {
-	cfg  Config
-	log  *slog.Logger
-	stop context.CancelCauseFunc
+	cfg      Config
+	log      *slog.Logger
+	logLevel *loglevel.Override // of log
+	stop     context.CancelCauseFunc
 
 	audit *audit.Log
 	spans *tracing.Exporter // nil: none
@@ -213,8 +217,8 @@ func (s *server) startNode(ctx context.Context) error {
 		ProcessorTime: processorTime, Gauges: s.gauges, Probes: s.probes, Stop: s.stop, Raft: s.cfg.Raft,
 		Cores: runtime.GOMAXPROCS(0),
 		Join:  s.cfg.Join, UnixNow: unixNow, RowCacheBytes: budget.RowCache, WriteBytesMax: budget.Writes, RaftQueueBytesMax: budget.RaftQueue,
-		SettingChanged: s.journal.SettingChanged,
-		Counts:         replica.CountConfig{Bytes: budget.CountIndex}, Sweeps: replica.SweepConfig{StepsMax: sweepStepsMax(), RestFactor: sweepRestFactor},
+		SettingChanged: s.journal.SettingChanged, LogLevel: s.logLevel, ExpiringCertificates: s.expiringCertificates,
+		Counts: replica.CountConfig{Bytes: budget.CountIndex}, Sweeps: replica.SweepConfig{StepsMax: sweepStepsMax(), RestFactor: sweepRestFactor},
 	})
 	if errors.Is(err, raftgroup.ErrRaftPanicked) || errors.Is(err, shard.ErrMalformed) {
 		err = withReplaceAdvice(fmt.Errorf("%w: %w", storage.ErrDamaged, err))
@@ -275,6 +279,7 @@ func (s *server) serve(ctx context.Context) error {
 	s.history = s.newHistory()
 	all.Go(func() error { return s.record(ctx) })
 	all.Go(func() error { return s.copyHistories(ctx) })
+	all.Go(func() error { return s.logExpiries(ctx) })
 	if s.cfg.hasDataDir() {
 		all.Go(func() error {
 			rejoin.RecordPeers(ctx, datadir.Dir(s.cfg.Member.DataDir), s.node, s.log)

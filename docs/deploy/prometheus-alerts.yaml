@@ -256,14 +256,20 @@ groups:
   - name: kiloraft-maintenance
     rules:
       - alert: KiloraftCertificateExpiresSoon
-        expr: kiloraft_certificate_expiry_seconds - time() < 30 * 86400 or kiloraft_etcd_certificate_expiry_seconds - time() < 30 * 86400
+        expr: |
+          (kiloraft_etcd_certificate_expiry_seconds < kiloraft_certificate_expiry_seconds
+            or kiloraft_certificate_expiry_seconds or kiloraft_etcd_certificate_expiry_seconds) - time() < 30 * 86400
+          unless kiloraft_certificate_warning_seconds > time()
         labels: {severity: warning}
         annotations:
           summary: "A certificate on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           runbook: docs/operating/alerts.md#kiloraftcertificateexpiressoon
 
       - alert: KiloraftCertificateExpiresSoon
-        expr: kiloraft_certificate_expiry_seconds - time() < 3 * 86400 or kiloraft_etcd_certificate_expiry_seconds - time() < 3 * 86400
+        expr: |
+          (kiloraft_etcd_certificate_expiry_seconds < kiloraft_certificate_expiry_seconds
+            or kiloraft_certificate_expiry_seconds or kiloraft_etcd_certificate_expiry_seconds) - time() < 3 * 86400
+          unless kiloraft_certificate_critical_seconds > time()
         labels: {severity: critical}
         annotations:
           summary: "A certificate on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."

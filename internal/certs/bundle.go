@@ -20,6 +20,9 @@ type bundle struct {
 	file     string      // of the certificate
 	revoked  revocations // only of a ForeignPort and of OpenPeer
 
+	authorities []storedCert // those of roots
+	expiries    []Expiry     // never empty
+
 	peers       *PeerConfig      // nil unless it is of OpenPeer
 	peerCert    *tls.Certificate // shown to the members that are called
 	clientRoots *x509.CertPool   // of PeerConfig.ClientAuthoritiesFile, or nil
@@ -59,6 +62,8 @@ func load(dir, name, host string, now time.Time) (*bundle, error) {
 			return nil, invalidFile(file, "%s; %s", problemOf(err, leaf, now), howToCreate(name))
 		}
 	}
+	b.authorities = storedIn(certFile(dir, caName), true, authorities)
+	b.trackExpiry(pair, file)
 	return b, b.check(name, host)
 }
 

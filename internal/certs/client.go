@@ -182,7 +182,7 @@ func (b *bundle) refused(address string, err error) error {
 	if !ok {
 		reason = alert.Err.Error()
 	}
-	return denied("the node at %s refuses %s: %s; its log says more", address, b.file, reason)
+	return denied("the node at %s rejected %s: %s; see its log for details", address, b.file, reason)
 }
 
 // alerts explains the alerts that package tls sends about certificates.

@@ -27,6 +27,8 @@ type ForeignPortConfig struct {
 	MinVersion, MaxVersion uint16
 	// CipherSuites are those of TLS 1.2, from ParseCipherSuites. nil: all with ECDHE and an AEAD.
 	CipherSuites []uint16
+
+	mayHaveExpired bool // see PeerConfig.Alone
 }
 
 // ForeignPort has the certificates of such a port, and reloads them like a Source. It is safe for concurrent use.
@@ -69,7 +71,7 @@ func (c ForeignPortConfig) load(now time.Time) (_ *bundle, err error) {
 	switch {
 	case now.Before(leaf.NotBefore):
 		return nil, invalidFile(c.CertFile, "is not valid before %s; check this machine's clock", date(leaf.NotBefore))
-	case now.After(leaf.NotAfter):
+	case now.After(leaf.NotAfter) && !c.mayHaveExpired:
 		return nil, invalidFile(c.CertFile, "expired on %s; renew it", date(leaf.NotAfter))
 	case !allowsServerAuth(leaf):
 		return nil, invalidFile(c.CertFile, "is not a server's certificate; name one with the usage serverAuth")
@@ -81,7 +83,9 @@ func (c ForeignPortConfig) load(now time.Time) (_ *bundle, err error) {
 			return nil, err
 		}
 		b.roots, b.trusted = poolOf(authorities), len(authorities)
+		b.authorities = storedIn(c.AuthoritiesFile, true, authorities)
 	}
+	b.trackExpiry(pair, c.CertFile)
 	if c.RevocationsFile != "" {
 		if b.revoked, err = readRevocations(c.RevocationsFile); err != nil {
 			return nil, err
@@ -90,8 +94,8 @@ func (c ForeignPortConfig) load(now time.Time) (_ *bundle, err error) {
 	return b, nil
 }
 
-// Expires returns when the port's certificate expires.
-func (p *ForeignPort) Expires() time.Time { return p.source.Expires() }
+// Source returns the port's certificates.
+func (p *ForeignPort) Source() *Source { return p.source }
 
 // Covers returns an error unless the port's certificate names host. Its text continues the certificate's name.
 func (p *ForeignPort) Covers(host string) error { return covers(p.source.bundle().cert.Leaf, host) }

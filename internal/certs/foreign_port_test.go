@@ -153,8 +153,8 @@ func TestForeignPortReloads(t *testing.T) {
 	p.log.waitFor(t, "continuing to use the old ones")
 	p.replace(cfg.KeyFile, renewed.KeyFile)
 	expect("with the new pair", caller, "new")
-	if !p.Expires().Equal(renewed.Pair.Leaf.NotAfter) {
-		t.Errorf("it expires at %v", p.Expires())
+	if at := p.Source().Expiries()[0].At; !at.Equal(renewed.Pair.Leaf.NotAfter) {
+		t.Errorf("it expires at %v", at)
 	}
 	p.replace(cfg.AuthoritiesFile, list(nil))
 	expect("with an empty file of authorities", caller, "new")

@@ -243,7 +243,7 @@ func TestNodeRefusesClients(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			forge(t, dir, "odd", Client, nil, c.change)
 			_, err := dial(t, openUnchecked(t, dir, "odd").ClientCredentials(), s.address, "localhost")
-			wantDenied(t, err, "the node at localhost:", "refuses "+certFile(dir, "odd"), c.client)
+			wantDenied(t, err, "the node at localhost:", "rejected "+certFile(dir, "odd"), c.client)
 			s.log.waitFor(t, c.node)
 		})
 	}
@@ -276,7 +276,7 @@ func TestNodeRefusesClients(t *testing.T) {
 	})
 	t.Run("plaintext", func(t *testing.T) {
 		_, err := dial(t, Plaintext(), s.address, "localhost")
-		wantDenied(t, err, "speaks TLS", "--certs-dir")
+		wantDenied(t, err, "requires TLS", "--certs-dir")
 		s.log.waitFor(t, "it does not speak TLS; clients need --certs-dir")
 	})
 	t.Run("plaintext HTTP", func(t *testing.T) {

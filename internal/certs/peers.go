@@ -33,6 +33,9 @@ type PeerConfig struct {
 	ClientAuthoritiesFile string
 	// AnyAddress accepts a caller whose certificate names hosts, but not the one that it calls from.
 	AnyAddress bool
+	// Alone says that the flags list no other member. Nothing may be using the certificate then, so the member starts
+	// even if it has expired. A reload still rejects such a certificate.
+	Alone bool
 
 	clients *ForeignPort // see SetClientPort
 }
@@ -49,7 +52,7 @@ func OpenPeer(cfg PeerConfig, log *slog.Logger) (*Source, error) {
 		cfg.RevocationsFile, cfg.ClientAuthoritiesFile}
 	s, err := newSource(paths, cfg.load, log, time.Now)
 	if err == nil {
-		s.peers = &cfg
+		cfg.Alone, s.peers = false, &cfg
 	}
 	return s, err
 }
@@ -71,7 +74,7 @@ func peerIn(dir string) (cfg PeerConfig, ok bool) {
 
 func (c *PeerConfig) load(now time.Time) (*bundle, error) {
 	b, err := ForeignPortConfig{CertFile: c.CertFile, KeyFile: c.KeyFile, AuthoritiesFile: c.AuthoritiesFile,
-		RevocationsFile: c.RevocationsFile}.load(now)
+		RevocationsFile: c.RevocationsFile, mayHaveExpired: c.Alone}.load(now)
 	if err != nil {
 		return nil, err
 	}
@@ -86,6 +89,7 @@ func (c *PeerConfig) load(now time.Time) (*bundle, error) {
 		}
 		b.clientRoots = poolOf(authorities)
 	}
+	b.trackExpiry(client, c.ClientCertFile)
 	b.peers, b.peerCert, b.identity.Role = c, &client, Node
 	return b, nil
 }

@@ -30,7 +30,7 @@ func readPEM(path string) (*pemFile, error) {
 	case err != nil:
 		return nil, err
 	case info.IsDir():
-		return nil, invalidFile(path, "is a folder; Docker makes one if the file that it should mount does not exist")
+		return nil, invalidFile(path, "is a directory; Docker creates one if the file that it should mount does not exist")
 	}
 	file, err := os.Open(path)
 	if errors.Is(err, fs.ErrPermission) {

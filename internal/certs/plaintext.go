@@ -86,7 +86,7 @@ func (c *plaintextClientConn) Read(p []byte) (int, error) {
 	if n > 0 && !c.checked {
 		c.checked = true
 		if (p[0] == tlsAlert || p[0] == tlsHandshake) && (n == 1 || p[1] == tlsMajor) {
-			return 0, denied("%s speaks TLS; name certificates (--certs-dir)", c.address)
+			return 0, denied("%s requires TLS; pass --certs-dir", c.address)
 		}
 	}
 	return n, err

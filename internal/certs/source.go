@@ -13,12 +13,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-const (
-	// checkEvery is the shortest time between two checks of the files.
-	checkEvery = 2 * time.Second
-	// expirySoon is how long before the expiry of a certificate a warning is logged.
-	expirySoon = 30 * day
-)
+// checkEvery is the shortest time between two checks of the files.
+const checkEvery = 2 * time.Second
 
 // Source has the certificate of one node, client or port, and reloads it when its files change. It is
 // safe for concurrent use.
@@ -29,11 +25,12 @@ type Source struct {
 	now   func() time.Time
 	peers *PeerConfig // nil unless it is of OpenPeer
 
-	mu      sync.Mutex
-	checked time.Time   // when the files were checked
-	stamps  []fileStamp // of current
-	failed  []fileStamp // of the last files that were not valid, which is logged
-	current *bundle
+	mu       sync.Mutex
+	checked  time.Time   // when the files were checked
+	stamps   []fileStamp // of current
+	failed   []fileStamp // of the last files that were not valid, which is logged
+	current  *bundle
+	remindAt time.Time // see LogExpiry
 }
 
 // fileStamp changes when its file changes.
@@ -96,15 +93,12 @@ func newSource(paths []string, load func(time.Time) (*bundle, error), log *slog.
 	if s.current, err = load(s.now()); err != nil {
 		return nil, err
 	}
-	s.logExpiry()
+	s.logExpiryLocked()
 	return s, nil
 }
 
 // Identity returns the owner of the certificate.
 func (s *Source) Identity() Identity { return s.bundle().identity }
-
-// Expires returns when the certificate expires.
-func (s *Source) Expires() time.Time { return s.bundle().cert.Leaf.NotAfter }
 
 // bundle returns the certificates for a handshake that begins now. It checks the files if
 // checkEvery has passed.
@@ -125,20 +119,13 @@ func (s *Source) bundle() *bundle {
 	case err == nil:
 		s.current, s.stamps, s.failed = b, found, nil
 		s.log.Info("certificates reloaded", "file", b.file, "identity", b.identity, "until", b.cert.Leaf.NotAfter, "authorities", b.trusted)
-		s.logExpiry()
+		s.logExpiryLocked()
 	case !slices.Equal(found, s.failed):
 		// Logged once. The files are tried again at the next check.
 		s.failed = found
 		s.log.Error("the new certificates are invalid; continuing to use the old ones", "err", err)
 	}
 	return s.current
-}
-
-func (s *Source) logExpiry() {
-	leaf := s.current.cert.Leaf
-	if left := leaf.NotAfter.Sub(s.now()); left < expirySoon && leaf.NotAfter.Sub(leaf.NotBefore) > expirySoon {
-		s.log.Warn("a certificate expires soon", "file", s.current.file, "until", leaf.NotAfter)
-	}
 }
 
 // readStamps returns the stamps of all files.

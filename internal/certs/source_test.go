@@ -106,7 +106,7 @@ func TestExpirySoonIsLogged(t *testing.T) {
 	if log.count("expires soon") != 0 {
 		t.Error("40 days are soon")
 	}
-	_, err = open(dir, nodeName, "", log.logger(), func() time.Time { return time.Now().Add(20 * day) })
+	_, err = open(dir, nodeName, "", log.logger(), func() time.Time { return time.Now().Add(31 * day) })
 	ok(t, err)
 	log.waitFor(t, "expires soon")
 	log.waitFor(t, filepath.Base(certFile(dir, nodeName)))

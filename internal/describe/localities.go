@@ -11,8 +11,30 @@ import (
 )
 
 // LostLocalities returns a sentence for each region, zone or other area in which no node is live. A lost region stands
-// for its zones. An area whose nodes are all being decommissioned is not missed.
+// for its zones. An area whose nodes are all being decommissioned is not missed. An area with a single node is
+// left to that node's own problem; see LoneArea.
 func LostLocalities(nodes []*pb.NodeInfo) (sentences []string) {
+	lost := lostAreas(nodes)
+	for _, area := range slices.Sorted(maps.Keys(lost)) {
+		if len(lost[area]) > 1 {
+			sentences = append(sentences, "all of "+area+" is unreachable ("+words.IDs("node", lost[area])+")")
+		}
+	}
+	return sentences
+}
+
+// LoneArea returns a clause for the problem of an unreachable node if its area is lost with it, or else "".
+func LoneArea(nodes []*pb.NodeInfo, id uint64) string {
+	for area, lost := range lostAreas(nodes) { //order-free: a node is in one entry
+		if len(lost) == 1 && lost[0] == id {
+			return "; it is the only node in " + area
+		}
+	}
+	return ""
+}
+
+// lostAreas returns the nodes of each area that LostLocalities considers.
+func lostAreas(nodes []*pb.NodeInfo) map[string][]uint64 {
 	live, lost := map[string]bool{}, map[string][]uint64{}
 	for _, n := range nodes {
 		for _, area := range areasOf(n) {
@@ -26,10 +48,7 @@ func LostLocalities(nodes []*pb.NodeInfo) (sentences []string) {
 			lost[areas[widest]] = append(lost[areas[widest]], n.GetId())
 		}
 	}
-	for _, area := range slices.Sorted(maps.Keys(lost)) {
-		sentences = append(sentences, "all of "+area+" is unreachable ("+words.IDs("node", lost[area])+")")
-	}
-	return sentences
+	return lost
 }
 
 // areasOf returns the areas that contain a node, the widest first: "region=eu" and "region=eu,zone=a".

@@ -65,6 +65,13 @@ func (m *Monitor) NoteWait(waited time.Duration, served bool) {
 	m.last, m.until = now, now+overloadMemory
 }
 
+// SinceLastDelay returns the time since a request was last delayed or rejected.
+func (m *Monitor) SinceLastDelay() time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.Now() - m.last
+}
+
 // Overloaded returns how long the node has been delaying or rejecting requests, or 0. A short burst does not count.
 func (m *Monitor) Overloaded() time.Duration {
 	m.mu.Lock()

@@ -14,6 +14,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/internal/loglevel"
 	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"
@@ -29,6 +30,7 @@ const (
 	KVDropRate         = "kv.drop_rate"
 	KVRetention        = "kv.retention"
 	KVTrustClocks      = "kv.trust_clocks"
+	LogLevel           = "log.level"
 	LogSlowRequests    = "log.slow_requests"
 	MergeAfter         = "merge.after"
 	MergeSize          = "merge.size"
@@ -97,6 +99,8 @@ var trustText = textSetting{
 	},
 }
 
+var logLevelText = textSetting{preset: loglevel.Default, allowed: loglevel.Allowed, canonical: loglevel.Canonical}
+
 var compactionText = textSetting{
 	preset:  autocompact.Policy{}.String(),
 	allowed: autocompact.Allowed,
@@ -126,6 +130,8 @@ var settings = []Setting{
 	{Name: KVTrustClocks, Kind: SettingText, text: &trustText, Since: clusterversion.V13,
 		Doc: "which results may rely on clocks to save a round trip: none (never), the revisions of writes between " +
 			"distant nodes (distant-writes), or also reads and watches (always)"},
+	{Name: LogLevel, Kind: SettingText, text: &logLevelText, Since: clusterversion.V13,
+		Doc: "minimum level that all nodes log; default follows each node's --log-level"},
 	{Name: LogSlowRequests, Kind: SettingDuration, Default: int64(time.Second), Min: int64(time.Millisecond), Max: int64(time.Hour), Off: true,
 		Doc: "latency above which a request is logged with the time spent in each stage; 0s disables slow request " +
 			"logging"},

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/internal/words"
 )
 
@@ -49,7 +50,7 @@ func checkSlowCalls(row *pb.CallerRow) *Finding {
 	}
 	return &Finding{Severity: severity,
 		What: fmt.Sprintf("slow requests from %s: %s for \"%s\" sent %s and received %s; the slowest took %.1f s",
-			callerName(row), words.Plural(row.GetCalls(), row.GetMethod()+" call"), row.GetPrefix(),
+			describe.Caller(row), words.Plural(row.GetCalls(), row.GetMethod()+" call"), row.GetPrefix(),
 			words.Size(row.GetRequestBytes()), words.Size(row.GetResponseBytes()), row.GetMaxSeconds()),
 		Todo: "run `kiloraft top --callers` to find the source of the load, " +
 			"and check the node's log for where these calls spend their time"}
@@ -62,17 +63,7 @@ func checkUnreadWatches(row *pb.CallerRow) *Finding {
 		return nil
 	}
 	return &Finding{Severity: Warning, SinceSeconds: uint64(row.GetUnreadSeconds()),
-		What:  fmt.Sprintf("client %s is not reading its watch on \"%s\"", callerName(row), row.GetPrefix()),
+		What:  fmt.Sprintf("client %s is not reading its watch on \"%s\"", describe.Caller(row), row.GetPrefix()),
 		Doing: "its events remain on disk until they are compacted",
 		Todo:  "find out why the client is stuck, or restart it"}
-}
-
-func callerName(row *pb.CallerRow) string {
-	switch {
-	case row.GetUser() != "":
-		return fmt.Sprintf("%s (user \"%s\")", row.GetHost(), row.GetUser())
-	case row.GetCertificate() != "":
-		return fmt.Sprintf("%s (certificate \"%s\")", row.GetHost(), row.GetCertificate())
-	}
-	return row.GetHost()
 }

@@ -188,11 +188,20 @@ func checkHome(s *clusterState) *Finding {
 func checkNodeCount(s *clusterState) *Finding {
 	switch s.now.GetNodes() + uint64(len(s.now.GetJoining())) {
 	case 0, 1:
-		return &Finding{Severity: Note, What: "there is only one node: if it is lost, all data is lost", Todo: "start two more nodes with --join; under `kiloraft etcd`, use `etcdctl member add`"}
+		return &Finding{Severity: Note, What: "there is only one node: if it is lost, all data is lost", Todo: "add two nodes: for each, " + s.advice().addNodes}
 	case 2:
-		return &Finding{Severity: Note, What: "there are only two nodes: if either stops, shards with voters on both lose quorum", Todo: "start one more node with --join"}
+		return &Finding{Severity: Note, What: "there are only two nodes: if either stops, shards with voters on both lose quorum", Todo: "add a node: " + s.advice().addNodes}
 	}
 	return nil
+}
+
+// checkLogLevel finds a debug level that was forgotten. Unlike a flag, the setting survives restarts.
+func checkLogLevel(s *clusterState) *Finding {
+	if s.setting(catalog.LogLevel) != "debug" {
+		return nil
+	}
+	return &Finding{Severity: Note, What: "log.level is debug: all nodes log every call, which slows them down",
+		Todo: "when you have finished debugging, run `kiloraft settings set log.level default`"}
 }
 
 func checkEncryption(s *clusterState) *Finding {

@@ -172,7 +172,7 @@ func checkOldVersions(s *clusterState, n *pb.NodeInfo) *Finding {
 		Todo: "if they take too much space, write these keys less often, or shorten the retention (`kiloraft settings set kv.retention 1m`)"}
 	if policy, _ := autocompact.Parse(s.setting(catalog.EtcdCompaction)); !policy.FollowsRetention() {
 		f.Doing += ", once they are compacted; etcd.compaction is " + policy.String()
-		f.Todo = "if they take too much space, run `etcdctl compact`, or set a short --auto-compaction-retention"
+		f.Todo = "if they take too much space, run `etcdctl compaction`, or " + s.advice().compactSooner
 	}
 	return f
 }

@@ -3,9 +3,11 @@ package doctor
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/internal/quarantine"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement"
@@ -20,20 +22,43 @@ func checkNodesAnswer(s *clusterState, n *pb.NodeInfo) *Finding {
 	}
 	f := &Finding{Severity: Warning, What: "unreachable at " + n.GetAddress(), SinceSeconds: n.GetSilentSeconds(),
 		Doing: n.GetOutlook(), Todo: "restart it with its existing store, then run `kiloraft status --wait`"}
+	if n.GetName() != "" {
+		f.What += " (" + describe.MemberName(n.GetName()) + ")"
+	}
+	if successor := s.successorOf(n); successor != 0 {
+		f.What = fmt.Sprintf("replaced by node %d, which has taken its address %s", successor, n.GetAddress())
+		f.Todo = fmt.Sprintf("run `kiloraft node decommission %d` to remove the old ID", n.GetId())
+		return f
+	}
+	f.What += describe.LoneArea(s.now.GetNodeInfos(), n.GetId())
 	switch {
 	case !s.metaShardServes():
 		f.Doing = "its replicas cannot be replaced while the meta shard has no leader"
 	case s.paused():
 		f.Doing, f.Todo = "its replicas will not be replaced while placement is paused", "restart it with its existing store, or run `kiloraft placement resume`"
 	case n.GetDead():
-		f.Todo += fmt.Sprintf(". Only if it is permanently lost, run `kiloraft node decommission %d`, "+
-			"which cannot be undone", n.GetId())
+		f.Todo += ". Only if it is permanently lost, " + fmt.Sprintf(s.advice().removeLost, n.GetId())
 	}
 	if r := s.refusedStore(n.GetId()); r != nil {
 		f.What += fmt.Sprintf("; a process at %s was rejected, because its store is a copy or was rolled back", r.GetAddress())
-		f.Todo = "start the node with its most recent store; if that is lost, " + replaceNodeText(fmt.Sprint(n.GetId()))
+		f.Todo = "start the node with its most recent store; if that is lost, " + s.replaceNodeText(n.GetId())
 	}
 	return f
+}
+
+// successorOf returns the live node at the address of an unreachable one, or 0. It also returns 0 while any shard has a
+// replica on the unreachable node, or may have one: that node's store could still be needed.
+func (s *clusterState) successorOf(old *pb.NodeInfo) uint64 {
+	hasReplica := func(sh *pb.ShardInfo) bool { return hasReplicaOn(sh, old.GetId()) }
+	if !s.metaShardServes() || slices.ContainsFunc(s.now.GetShardInfos(), hasReplica) {
+		return 0
+	}
+	for _, n := range s.now.GetNodeInfos() {
+		if n.GetLive() && n.GetAddress() == old.GetAddress() {
+			return n.GetId()
+		}
+	}
+	return 0
 }
 
 // checkCopiedStores finds live nodes of whose store a copy was started.
@@ -46,7 +71,7 @@ func checkCopiedStores(s *clusterState, n *pb.NodeInfo) *Finding {
 	return &Finding{Severity: Warning, SinceSeconds: r.GetAgeSeconds(), event: true,
 		What:  fmt.Sprintf("a process at %s was started on a copy of its store; the node itself is at %s", r.GetAddress(), n.GetAddress()),
 		Doing: "the copy is permanently rejected",
-		Todo:  fmt.Sprintf("delete the copy at %s; to add a node there, start it with an empty store and --join", r.GetAddress())}
+		Todo:  fmt.Sprintf("delete the copy at %s; to add a node there, %s", r.GetAddress(), s.advice().addNodes)}
 }
 
 // refusedStore returns the latest refusal of a process with a node's store by any other node, or nil.
@@ -59,13 +84,6 @@ func (s *clusterState) refusedStore(node uint64) (latest *pb.RefusedStore) {
 		}
 	}
 	return latest
-}
-
-// replaceNodeText returns the steps that replace all replicas of a node. Without --join an empty
-// store would create a new cluster. With it the node gets a new ID, and the old one still has its
-// replicas until it is decommissioned.
-func replaceNodeText(id string) string {
-	return fmt.Sprintf("stop node %s, empty its store, start it with --join, then run `kiloraft node decommission %s`; replace only one node at a time", id, id)
 }
 
 // checkSlowNodes finds nodes that most other nodes find slow.
@@ -102,33 +120,6 @@ func checkSetAside(_ *clusterState, n *pb.NodeInfo) *Finding {
 			"or is newer in copy N; write back the values that are correct, then delete that copy"}
 	if copies >= quarantine.CopiesMax {
 		f.Doing = "no more outvoted replicas are rebuilt on this node until you delete a copy"
-	}
-	return f
-}
-
-func checkCertificates(s *clusterState, n *pb.NodeInfo) *Finding {
-	return checkExpiry(s, n, "certificate_expiry_seconds", "its certificate", "create a new one in the same directory (`kiloraft cert create-node`)")
-}
-
-func checkEtcdCertificate(s *clusterState, n *pb.NodeInfo) *Finding {
-	return checkExpiry(s, n, "etcd_certificate_expiry_seconds", "the certificate of its etcd client port", "replace the files of --cert-file and --key-file")
-}
-
-// checkExpiry finds a certificate that expires soon, according to a gauge.
-func checkExpiry(s *clusterState, n *pb.NodeInfo, gauge, certificate, remedy string) *Finding {
-	const warningTime, criticalTime = 30 * 24 * time.Hour, 3 * 24 * time.Hour
-	expiry, ok := n.GetGauges()[gauge]
-	left := time.Unix(int64(expiry), 0).Sub(time.Unix(int64(s.nowUnix), 0)) // Sub saturates at 292 years
-	if !ok || left >= warningTime {
-		return nil
-	}
-	f := &Finding{Severity: Warning, What: certificate + " expires in " + words.Elapsed(left.Seconds()),
-		Todo: remedy + "; the node reloads it without a restart"}
-	switch {
-	case left <= 0:
-		f.Severity, f.What = Critical, certificate+" has expired"
-	case left < criticalTime:
-		f.Severity = Critical
 	}
 	return f
 }

@@ -37,8 +37,7 @@ var rules = []rule{
 	wholeCluster(checkOverload),
 	checkRefusals,
 	eachLiveNode(checkSetAside),
-	eachLiveNode(checkCertificates),
-	eachLiveNode(checkEtcdCertificate),
+	checkCertificates,
 	eachLiveNode(checkSharedAuthority),
 	eachLiveNode(checkLoneFounder),
 	eachLiveNode(checkDiskLatency),
@@ -65,6 +64,7 @@ var rules = []rule{
 	checkSpread,
 	wholeCluster(checkReplicasOfAWideCluster),
 	wholeCluster(checkNodeCount),
+	wholeCluster(checkLogLevel),
 	wholeCluster(checkEncryption),
 }
 

@@ -72,6 +72,8 @@ func TestChecks(t *testing.T) {
 			}
 		}
 	}
+	var advice []string
+	defer func() { checkAdviceFile(t, advice) }()
 	for _, c := range []struct {
 		name   string
 		change func(*clusterState)
@@ -81,8 +83,40 @@ func TestChecks(t *testing.T) {
 		{"plaintext", func(f *clusterState) { f.plaintext = true },
 			[]string{"note cluster|TLS is disabled|--certs-dir"}},
 		{"a silent node", func(f *clusterState) { silent(f, false) }, []string{"warning node 3|unreachable at n3:1|(for 2m 10s)|its 9 replicas are replaced in 2m50s|restart it with its existing store"}},
-		{"a lost zone", func(f *clusterState) { silent(f, false); node(f, 3).Locality = "zone=c" },
-			[]string{"warning cluster|all of zone=c is unreachable (node 3)", "warning node 3"}},
+		{"a lost zone with one node", func(f *clusterState) { silent(f, false); node(f, 3).Locality = "zone=c" },
+			[]string{"warning node 3|the only node in zone=c"}},
+		{"a lost zone", func(f *clusterState) {
+			silent(f, false)
+			node(f, 3).Locality, node(f, 2).Locality, node(f, 2).Live = "zone=c", "zone=c", false
+		}, []string{"warning cluster|all of zone=c is unreachable (nodes 2, 3)", "warning node 2", "warning node 3"}},
+		{"a dead member", func(f *clusterState) {
+			silent(f, true)
+			node(f, 3).Name, node(f, 1).Gauges["member_founds_if_wiped"] = "infra\n3", 0
+		}, []string{`warning node 3|unreachable at n3:1 (infra\x0a3)|etcdctl member remove 3`}},
+		{"a store that is being replaced", func(f *clusterState) { silent(f, true); node(f, 2).Address = "n3:1" },
+			[]string{"warning node 3|restart it with its existing store"}},
+		{"a replaced store", func(f *clusterState) {
+			f.now.NodeInfos = append(f.now.NodeInfos, &pb.NodeInfo{Id: 4, Address: "n3:1", Dead: true})
+		}, []string{"warning node 4|replaced by node 3|run `kiloraft node decommission 4` to remove the old ID"}},
+		{"a wide cluster", func(f *clusterState) { f.now.Nodes, f.now.NodesLive = 15, 15 }, []string{"note cluster|placement.replicas 5"}},
+		{"rejections by limits", func(f *clusterState) {
+			node(f, 1).RecurringRefusals = []*pb.RecurringRefusal{{Kind: uint32(refusals.Rate), Count: 9}}
+		}, []string{"note node 1|kiloraft limit list"}},
+		{"history that is never compacted", func(f *clusterState) {
+			node(f, 1).Gauges["table_bytes"] = 1 << 30
+			f.settings = append(f.settings, &pb.Setting{Name: "etcd.compaction", Value: "off"})
+		}, []string{"note node 1|etcd.compaction is off|etcdctl compaction"}},
+		{"debug logs", func(f *clusterState) {
+			f.settings = append(f.settings, &pb.Setting{Name: "log.level", Value: "debug"})
+		}, []string{"note cluster|log.level is debug"}},
+		{"an authority that expires", func(f *clusterState) {
+			node(f, 1).ExpiringCertificates = []*pb.ExpiringCertificate{
+				{Name: "root", File: "ca.crt", Authority: true, Critical: true, ExpiryUnix: int64(f.nowUnix) + 2*86400}}
+		}, []string{`critical node 1|the CA "root" in ca.crt|expires in 2d|renew or replace that CA`}},
+		{"a fresh certificate for a day", func(f *clusterState) {
+			node(f, 1).Gauges["certificate_expiry_seconds"] = float64(f.nowUnix) + 86400
+			node(f, 1).Gauges["certificate_warning_seconds"] = float64(f.nowUnix) + 64800
+		}, nil},
 		{"a standby", func(f *clusterState) {
 			f.now.Standby = &pb.StandbyStatus{State: "following", LagSeconds: new(60.0)}
 		}, []string{"note standby|following, lag 1m"}},
@@ -356,6 +390,7 @@ func TestChecks(t *testing.T) {
 		f := healthyState()
 		c.change(f)
 		found := runChecks(f)
+		advice = append(advice, adviceOf(f)...)
 		if len(found) != len(c.want) {
 			t.Errorf("%s: %+v", c.name, found)
 			continue

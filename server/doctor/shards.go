@@ -33,7 +33,7 @@ func checkReplicasStopped(s *clusterState) (found []Finding) {
 			if r.GetStopped() != "" {
 				found = append(found, Finding{Severity: Critical, About: shardName(shardID(sh)),
 					What: fmt.Sprintf("its replica on node %d has stopped: %s", r.GetNode(), r.GetStopped()),
-					Todo: "check the disk of that node; to replace its replicas, " + replaceNodeText(fmt.Sprint(r.GetNode()))})
+					Todo: "check the disk of that node; to replace its replicas, " + s.replaceNodeText(r.GetNode())})
 			}
 		}
 	}
@@ -109,7 +109,7 @@ func checkLeaders(s *clusterState) (found []Finding) {
 	for _, g := range s.groupShards(func(sh *pb.ShardInfo, _ string) bool { return sh.GetLeaderNode() == 0 }) {
 		listed += uint64(len(g.ids))
 		found = append(found, Finding{Severity: Critical, About: shardNames(g.ids), What: noLeaderText, Doing: g.explanation,
-			Todo: s.startNodesText() + "; if addresses have changed, start all nodes with --join; if disks are permanently lost, see `kiloraft debug recover --help`"})
+			Todo: s.startNodesText() + "; " + s.advice().recoverQuorum})
 	}
 	if s.now.GetLeaderless() > listed { // no replica of the meta shard was seen
 		found = append(found, Finding{Severity: Critical, About: "meta shard", What: noLeaderText, Todo: s.startNodesText()})

@@ -24,7 +24,7 @@ import (
 
 // errCannotAnswerAlone is not Unavailable, after which etcd's client would ask again without a word.
 func errCannotAnswerAlone(reason error) error {
-	return status.Errorf(codes.FailedPrecondition, "kiloraft: this node reaches no majority, and cannot answer alone: "+
+	return status.Errorf(codes.FailedPrecondition, "kiloraft: this node cannot reach a quorum, and cannot respond alone: "+
 		"%v; ask another node, start those that are down, or see `kiloraft debug recover --help`", reason)
 }
 

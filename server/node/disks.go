@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/internal/env"
 	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
+	"github.com/kiloraft/kiloraft/internal/incident"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
@@ -42,6 +43,8 @@ import (
 //
 // The node's queue owns the fields, except the atomic ones.
 type disks struct {
+	full incident.Condition // for the log
+
 	node   *Node
 	limits placement.Limits // LowSpace and FullSpace are settings
 	// retention and backupHold are the settings. Those that apply may be shorter.
@@ -262,10 +265,10 @@ func (d *disks) logFull(capacity, available uint64) {
 	free := slog.String("free", placement.FreeSpaceText(capacity, available))
 	if d.own.Load() == diskFull {
 		d.node.log.Warn("the disk is full; shards that need this node are rejecting new keys until space is freed",
-			free, "free_bytes", available)
+			free, "free_bytes", available, d.full.Begin(d.node.clock(), 0))
 		return
 	}
-	d.node.log.Info("the disk has free space again; accepting writes", free)
+	d.node.log.Info("the disk has free space again; accepting writes", free, d.full.End(d.node.cfg.Env.Now()))
 }
 
 // receive handles a datagram of another node: its kind and a uvarint with its state. It ignores a

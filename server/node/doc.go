@@ -31,6 +31,7 @@
 // of an upgrade (finalize.go).
 //
 // It finds out whether it can serve (standing.go, partition.go), and whether its replicas have caught up (catch_up.go).
+// It logs when an outage begins and ends (incidents.go).
 //
 // It keeps a copy of the cluster's users and roles, against which callers are checked (policy_copy.go). Any node
 // changes them, and makes the others follow (policy_change.go). It keeps a copy of the limits, too (limits_copy.go).

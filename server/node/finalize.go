@@ -98,7 +98,7 @@ func finalizationTarget(minimum clusterversion.Version, members []member) (clust
 	for _, m := range members {
 		switch {
 		case !m.answered:
-			silent = append(silent, fmt.Sprintf("node %d (%s) does not answer", m.id, m.address))
+			silent = append(silent, fmt.Sprintf("node %d (%s) is unreachable", m.id, m.address))
 		case m.versions.Newest <= minimum:
 			old = append(old, fmt.Sprintf("node %d (%s) runs Kiloraft %s, which supports cluster versions up to %d", m.id, m.address, m.binary, m.versions.Newest))
 		default:

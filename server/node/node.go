@@ -12,7 +12,9 @@ import (
 	"github.com/kiloraft/kiloraft/internal/dialer/links"
 	"github.com/kiloraft/kiloraft/internal/env"
 	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
+	"github.com/kiloraft/kiloraft/internal/incident"
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
+	"github.com/kiloraft/kiloraft/internal/loglevel"
 	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/internal/ownwrites"
 	"github.com/kiloraft/kiloraft/internal/policyseq"
@@ -111,6 +113,10 @@ type Config struct {
 	MayBeStandby *atomic.Bool
 	// ContinueStandby is like ContinueRestore, for the record of a standby.
 	ContinueStandby func()
+	// LogLevel, if it is not nil, follows the setting log.level.
+	LogLevel *loglevel.Override
+	// ExpiringCertificates, if it is not nil, returns the certificates that are due for a warning.
+	ExpiringCertificates func() []*pb.ExpiringCertificate
 }
 
 // RaftConfig is the part of raftgroup.Config that a node passes on.
@@ -182,6 +188,7 @@ type Node struct {
 	standing         standing
 	catchUp          CatchUp
 	partition        partition
+	incidents        *incident.Log
 	etcdURLs         etcdURLs
 	versions         versionFollower
 	founding         *Founding
@@ -212,7 +219,7 @@ func New(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n.standing.init(n)
-	n.catchUp.node, n.partition.node = n, n
+	n.catchUp.node, n.partition.node, n.incidents = n, n, newIncidentLog(n)
 	n.etcdURLs.init(n)
 	versions := cfg.Engine.Gate().State()
 	n.versions.reported.Store(&versions)
@@ -292,7 +299,7 @@ func New(cfg Config) (*Node, error) {
 	moves := &movePacer{now: cfg.Env.Now, requests: n.store.RequestsSeen, processors: n.processors.current,
 		restAfter: n.store.RestAfter, needsRepair: n.needsRepair}
 	parts := tunables{n.store, &n.disks, pacedTransport{cfg.Transport, moves}, n.driver, n.policy, &n.overload,
-		func(t rollcall.Trust) { n.rollCalls().SetTrust(t) }}
+		func(t rollcall.Trust) { n.rollCalls().SetTrust(t) }, cfg.LogLevel}
 	n.maintenance.settings = newSettings(parts, settings.changed, n.periodically, cfg.Logger)
 	n.maintenance.settings.onChange = cfg.SettingChanged
 	host, err := raftgroup.NewHost(raftgroup.Config{
@@ -330,6 +337,7 @@ func (n *Node) metaLeaderChanged(l raftgroup.Leadership) {
 	n.routers.each(func(r *router.Router) { r.MetaLeaderChanged(router.Leader{Replica: l.Leader, Node: l.Node}, l.Term) })
 	n.revisions.MetaLeaderChanged(l.Leader)
 	n.lessor.MetaLeaderChanged()
+	n.incidents.MetaLeader(l.Node, l.Term)
 }
 
 // rollCalls must not be called before n.host is set.

@@ -228,7 +228,7 @@ func (r *refreshRound) silence() error {
 	}
 	var nodes []string
 	for _, m := range r.silent {
-		nodes = append(nodes, fmt.Sprintf("node %d (%s) does not answer", m.id, m.address))
+		nodes = append(nodes, fmt.Sprintf("node %d (%s) is unreachable", m.id, m.address))
 	}
 	return fmt.Errorf("%s; start each or remove it with `kiloraft node decommission`", strings.Join(nodes, ", "))
 }

@@ -33,6 +33,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/incident"
 	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
@@ -80,12 +81,12 @@ type PolicyCopy struct {
 	member      bool                  // a change that commits from now on asks this node
 	stored      *catalog.PolicyRecord // the last that was committed to the store, or nil
 	follower    follower
-	catchingUp  bool            // a call of catchUp is under way
-	mustConfirm bool            // somebody waits for the next read, so it is no poll
-	polling     bool            // a timer will call poll
-	asked       bool            // some node has asked for a refresh, so users are in use
-	warned      bool            // the log says that the copy is stale
-	changes     []*policyChange // that wait for their commit; the first is at it
+	catchingUp  bool               // a call of catchUp is under way
+	mustConfirm bool               // somebody waits for the next read, so it is no poll
+	polling     bool               // a timer will call poll
+	asked       bool               // some node has asked for a refresh, so users are in use
+	stale       incident.Condition // the log says that the copy is stale
+	changes     []*policyChange    // that wait for their commit; the first is at it
 }
 
 // heldPolicy is immutable.
@@ -272,13 +273,12 @@ func (c *PolicyCopy) read(began time.Duration, done func(error)) {
 }
 
 func (c *PolicyCopy) logFailedRead(err error) {
-	if view, _, leased := c.Held(); leased || !view.Policy().Enabled || c.warned {
+	if view, _, leased := c.Held(); leased || !view.Policy().Enabled || c.stale.Active() {
 		c.log.Debug("users and roles not read", "err", err)
 		return
 	}
-	c.warned = true
 	c.log.Warn("cannot refresh permissions from the meta shard; rejecting requests from authenticated users",
-		"err", err)
+		"err", err, c.stale.Begin(c.node.clock(), 0))
 }
 
 // leaseEnd returns when a copy expires that was read from began on.
@@ -301,9 +301,8 @@ func (c *PolicyCopy) install(record *catalog.PolicyRecord, expires time.Duration
 	}
 	c.held.Store(next)
 	c.heard.Raise(record.Sequence)
-	if c.warned && c.env.Now() < expires {
-		c.warned = false
-		c.log.Info("refreshed permissions; accepting requests from authenticated users again")
+	if c.stale.Active() && c.env.Now() < expires {
+		c.log.Info("refreshed permissions; accepting requests from authenticated users again", c.stale.End(c.env.Now()))
 	}
 	// The clock is read after the store, so whoever has found the old copy stale is told.
 	if record == old.record && c.env.Now()+env.UpperBoundSlack < old.expires {

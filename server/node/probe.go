@@ -9,6 +9,7 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/incident"
 	"github.com/kiloraft/kiloraft/internal/linkprobe"
 	"github.com/kiloraft/kiloraft/internal/successor"
 	"github.com/kiloraft/kiloraft/placement"
@@ -88,6 +89,7 @@ type probedPeer struct {
 	lastSync  time.Duration // the last sync time in an answer that was not 0
 	heard     bool          // an answer has arrived since the last probe, however late
 	heardAt   time.Duration // of the last answer
+	missed    int           // probes in a row after which no answer has arrived
 	connected atomic.Bool   // the transport has taken the last probe
 }
 
@@ -127,6 +129,19 @@ func (p *prober) unheardSince(at time.Duration) (nodes []shard.NodeID, lastHeard
 		}
 	}
 	return nodes, lastHeardAt
+}
+
+// unanswered returns the silent nodes. It counts probes, so a pause of this node does not make the others seem silent.
+func (p *prober) unanswered() (silent []incident.Silence) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for id, peer := range p.peers { //order-free: sorted below
+		if peer.missed > 0 && !peer.heard {
+			silent = append(silent, incident.Silence{Node: id, Lasted: time.Duration(peer.missed) * placement.ProbeInterval})
+		}
+	}
+	slices.SortFunc(silent, func(a, b incident.Silence) int { return cmp.Compare(a.Node, b.Node) })
+	return silent
 }
 
 // probe judges the answers since the last probe, and sends the next one to other nodes.
@@ -169,6 +184,10 @@ func (p *prober) judge(now time.Duration) {
 				peer.delays.Add(answer, now)
 				peer.distance.add(answer.Delay)
 			}
+		}
+		peer.missed++
+		if peer.heard {
+			peer.missed = 0
 		}
 		peer.answers, peer.heard = peer.answers[:0], false
 		peer.syncs.Advance(placement.ProbeInterval)

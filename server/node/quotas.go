@@ -6,6 +6,7 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/incident"
 	"github.com/kiloraft/kiloraft/internal/limits"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
@@ -35,6 +36,8 @@ type quotas struct {
 	stale       bool          // the record is to be read again
 	readAt      time.Duration
 	readVersion uint64 // Node.metaVersion before the last read
+
+	exceeded map[string]incident.Condition // by prefix, for the log
 }
 
 const fullPrefixesInterval = 10 * time.Second
@@ -136,16 +139,24 @@ func (q *quotas) received(record catalog.FullPrefixes, err error) {
 
 // logChanges names the prefixes on every node, because etcd's error cannot.
 func (q *quotas) logChanges(before []quota.Full) {
+	exceeded := map[string]incident.Condition{}
 	for _, l := range q.set.Prefixes() {
 		f, isFull := quota.FindFull(q.record.Prefixes, l)
+		prefix, condition := shard.FormatUserKey([]byte(l.Prefix)), q.exceeded[l.Prefix]
 		switch _, wasFull := quota.FindFull(before, l); {
 		case isFull && !wasFull:
 			q.node.log.Warn("database space exceeded: a prefix has reached its quota; rejecting new keys under it",
-				"prefix", shard.FormatUserKey([]byte(l.Prefix)), "keys", f.Use.Keys, "keys_quota", l.Keys, "bytes", f.Use.Bytes, "bytes_quota", l.Bytes)
+				"prefix", prefix, "keys", f.Use.Keys, "keys_quota", l.Keys, "bytes", f.Use.Bytes, "bytes_quota", l.Bytes,
+				condition.Begin(q.node.clock(), 0))
 		case wasFull && !isFull:
-			q.node.log.Info("a prefix is below its quota again; accepting new keys", "prefix", shard.FormatUserKey([]byte(l.Prefix)))
+			q.node.log.Info("a prefix is below its quota again; accepting new keys", "prefix", prefix,
+				condition.End(q.node.cfg.Env.Now()))
+		}
+		if condition.Active() {
+			exceeded[l.Prefix] = condition
 		}
 	}
+	q.exceeded = exceeded
 }
 
 // answer answers a poll. It is safe for concurrent use.

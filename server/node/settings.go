@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/loglevel"
 	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/placement"
@@ -57,6 +58,7 @@ type tunables struct {
 	policy    policySettings
 	overload  *overload.Monitor
 	setTrust  func(rollcall.Trust)
+	logLevel  *loglevel.Override
 }
 
 // settings reads the cluster's settings periodically and applies changes to this node. Its
@@ -149,6 +151,7 @@ func newSettings(parts tunables, list func(func([]catalog.SettingValue, error)),
 				trust, _ := rollcall.ParseTrust(cmp.Or(v, rollcall.DefaultTrust.String())) // the catalog has checked it
 				parts.setTrust(trust)
 			},
+			catalog.LogLevel:         parts.logLevel.Set,
 			catalog.PlacementLeaders: func(v string) { s.setLeaders(v) },
 		},
 		applied: make(map[string]settingValue),

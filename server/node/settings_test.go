@@ -78,7 +78,7 @@ func newSettingsTest() *settingsTest {
 	list := func(done func([]catalog.SettingValue, error)) { done(f.stored, f.err) }
 	later := func(d time.Duration, step func()) { f.next, f.delay = step, d }
 	f.settings = newSettings(tunables{&f.recordedTuning, &f.recordedTuning, &f.recordedTuning, &f.placed, &f.policy, &f.overload,
-		func(t rollcall.Trust) { f.trust = t }}, list, later, slog.New(slog.NewTextHandler(&f.log, nil)))
+		func(t rollcall.Trust) { f.trust = t }, nil}, list, later, slog.New(slog.NewTextHandler(&f.log, nil)))
 	return f
 }
 

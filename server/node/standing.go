@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/incident"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
@@ -99,7 +100,8 @@ func (s *standing) contact(now time.Duration) (since time.Duration, cutOff bool)
 // the queue of hand-overs, which never waits for the disk.
 func (n *Node) watchStanding() {
 	s, now := &n.standing, n.cfg.Env.Now()
-	heardAt, stalled := n.prober.allHeardAt(), n.cfg.Engine.DiskStall() > 0
+	heardAt, stall := n.prober.allHeardAt(), n.cfg.Engine.DiskStall()
+	stalled := stall > 0
 	leader, _ := n.MetaLeader()
 	s.mu.Lock()
 	overdue := !s.answered || s.owed || now > s.askedAt+addressesInterval+doubtAfter
@@ -110,8 +112,10 @@ func (n *Node) watchStanding() {
 		s.contactSince = now
 	}
 	s.stalled = stalled
+	contactAt := s.contactAt
 	s.mu.Unlock()
 	n.partition.check(now, leader)
+	n.logIncidents(contactAt, stall)
 	if stalled {
 		n.store.NotifyStreams() // they end if the node is Stuck
 	}
@@ -177,9 +181,9 @@ func (n *Node) CheckStanding() error {
 	defer s.mu.Unlock()
 	switch unserved := n.partition.unserved.Load(); {
 	case !s.answered:
-		return fmt.Errorf("the meta shard has not answered since this node started %v ago", (now - n.started).Round(time.Second))
+		return &incident.CutOffError{For: (now - n.started).Round(time.Second), SinceStart: true}
 	case now >= s.contactAt+cutOffAfter:
-		return fmt.Errorf("the meta shard has not answered for %v: this node is cut off, or the cluster has no majority", (now - s.contactAt).Round(time.Second))
+		return &incident.CutOffError{For: (now - s.contactAt).Round(time.Second)}
 	case s.stalled:
 		return fmt.Errorf("the disk of this node hangs")
 	case unserved != 0:

@@ -3,6 +3,7 @@ package replica
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"sync"
@@ -82,12 +83,20 @@ func (s *slowRequests) report(r *Replica, kind shard.Kind, err error, now, took 
 		attributes = append(attributes, slog.Duration(x.name, (end-x.began).Round(time.Microsecond)))
 	}
 	if err != nil {
-		attributes = append(attributes, slog.String("error", err.Error()))
+		attributes = append(attributes, slog.String("error", errorText(r, err)))
 	}
 	if omitted > 0 {
 		attributes = append(attributes, slog.Uint64("omitted", omitted))
 	}
 	s.log.LogAttrs(context.Background(), slog.LevelWarn, "slow request", attributes...)
+}
+
+// errorText returns the text of a request's error. A leader without a quorum knows no other leader to name.
+func errorText(r *Replica, err error) string {
+	if e, ok := errors.AsType[*shard.NotLeaderError](err); ok && e.Leader.Node == r.store.cfg.Node {
+		return "this node was the leader, but could not confirm that with a quorum"
+	}
+	return err.Error()
 }
 
 // allowLine reports whether a line may be logged now, and how many were omitted before it.

@@ -55,7 +55,7 @@ func (s *suite) faults(t *testing.T) {
 	visitAll("node-killed")
 
 	s.Nodes[1].Kill()
-	b.await(saysItIsOld, "no majority")
+	b.await(saysItIsOld, "no quorum")
 	b.inspect("majority-lost")
 	visitAll("majority-lost")
 
@@ -127,7 +127,7 @@ func (s *suite) loginOutlastsALostMajority(t *testing.T, b *tab) {
 	b.tolerate(unanswered)
 	s.Nodes[1].Kill()
 	s.Nodes[2].Kill()
-	b.await(saysItIsOld, "no majority")
+	b.await(saysItIsOld, "no quorum")
 	b.inspectBoth("majority-lost-with-users")
 	s.revive(t)
 	b.await(isCurrent)

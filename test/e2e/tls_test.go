@@ -120,8 +120,8 @@ func TestMutualTLS(t *testing.T) {
 		}
 	})
 	t.Run("plaintext", func(t *testing.T) {
-		expectFailure(t, c.run("kv", "get", "k"), 1, "speaks TLS", "--certs-dir")
-		expectFailure(t, c.run("status"), 1, "speaks TLS", "--certs-dir")
+		expectFailure(t, c.run("kv", "get", "k"), 1, "requires TLS", "--certs-dir")
+		expectFailure(t, c.run("status"), 1, "requires TLS", "--certs-dir")
 		first.waitLog("it does not speak TLS")
 	})
 	t.Run("a certificate of another authority", func(t *testing.T) {

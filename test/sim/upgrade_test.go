@@ -269,7 +269,7 @@ func checkpointsAndQuietWatches(u upgrade) {
 func finalizeWithNodeDown(u upgrade) {
 	u.roll(newBinary, u.nodes...)
 	u.nodes[2].Crash(false, 0)
-	u.requireRefusedFinalization("node 3 (n3:7400) does not answer")
+	u.requireRefusedFinalization("node 3 (n3:7400) is unreachable")
 	u.nodes[2].Start()
 	u.finalize()
 }

@@ -11,10 +11,10 @@ import (
 var layers = [][]string{
 	{"internal/words", "internal/listing", "internal/keyhistory"},
 	{"internal/codec", "internal/clusterversion", "internal/input", "internal/env/memory"},
-	{"internal/standby/role", "internal/policyseq", "internal/linkprobe"},
+	{"internal/standby/role", "internal/loglevel", "internal/policyseq", "internal/linkprobe"},
 	{"shard", "internal/env", "internal/auth", "internal/autocompact"},
 	{"internal/retry", "internal/ordered", "internal/ownwrites", "internal/successor", "internal/quarantine", "internal/clusterid", "internal/sharedlease", "internal/rollcall", "internal/leaserevision"},
-	{"internal/limits", "internal/dialer/links", "internal/limits/refusals", "internal/overload"},
+	{"internal/limits", "internal/dialer/links", "internal/limits/refusals", "internal/overload", "internal/incident"},
 	{"storage/internal/disk", "storage/internal/journal", "storage/internal/sizing", "internal/ratelimit"},
 	{"storage", "placement", "api", "shard/quota", "shard/usage"},
 	{"raftgroup", "router", "internal/describe", "internal/describe/upgrade", "internal/describe/backupstatus", "internal/describe/limitstatus"},

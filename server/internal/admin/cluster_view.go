@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -204,6 +205,9 @@ func (v *clusterView) nodeInfos() []*pb.NodeInfo {
 			Locality: string(v.recordedLocalities[id])}
 		if r := v.reports[id]; r != nil {
 			info = r.Node
+		}
+		if member := v.roster.Find(shard.NodeID(id)); member != nil {
+			info.Name = strings.ToValidUTF8(member.Name, "?")
 		}
 		if state, read := v.states[id]; read {
 			info.State = state.String()

@@ -168,6 +168,8 @@ func TestStatusNamesLostLocalities(t *testing.T) {
 		for _, problem := range withLocalities(v, localities...).status().Problems {
 			if rest, ok := strings.CutPrefix(problem, "all of "); ok {
 				got += strings.Fields(rest)[0] + " "
+			} else if _, area, ok := strings.Cut(problem, "it is the only node in "); ok {
+				got += area + " "
 			}
 		}
 		if got != want {

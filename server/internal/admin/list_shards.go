@@ -46,8 +46,9 @@ func (s *Service) ListShards(ctx context.Context, q *pb.ListShardsRequest) (*pb.
 func (v *clusterView) listShards(q *pb.ListShardsRequest) *pb.ListShardsResponse {
 	key, prefix := shard.UserKey(q.Key), shard.UserKey(q.Prefix)
 	var selected []*pb.ShardInfo
+	target := v.votersWithAllNodes()
 	for _, sh := range v.shards() {
-		sh.UnderReplicated = sh.LeaderNode == 0 || caughtUpVoters(sh) < v.wantedVotersOf(sh)
+		sh.UnderReplicated = sh.LeaderNode == 0 || caughtUpVoters(sh) < max(target, v.wantedVotersOf(sh))
 		span := spanOf(sh)
 		if (q.Id == 0 || sh.Descriptor_.Id == q.Id) &&
 			(len(q.Key) == 0 || span.Contains(key)) &&

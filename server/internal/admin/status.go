@@ -23,7 +23,7 @@ func (v *clusterView) status() *pb.StatusResponse {
 	}
 	incomplete := v.metaSilent && s.NodesLive < s.Nodes
 	s.Replicas = uint64(v.limits().ReplicationFactor)
-	lacking := v.count(s, incomplete)
+	v.count(s, incomplete)
 	s.Home, s.GatheredOn = v.placement().GetHome(), v.placement().GetGatheredOn()
 	s.MayFail = v.faultTolerance(s)
 	if incomplete {
@@ -40,11 +40,11 @@ func (v *clusterView) status() *pb.StatusResponse {
 	different := differingReplicas(v.shards())
 	s.Problems = append(s.Problems, different...)
 	for _, n := range s.NodeInfos {
-		s.Problems = append(s.Problems, nodeProblems(n, v.placement())...)
+		s.Problems = append(s.Problems, nodeProblems(n, s.NodeInfos, v.placement())...)
 	}
 	diskProblems, badDisk := diskProblems(s.NodeInfos)
 	s.Problems = append(s.Problems, diskProblems...)
-	s.Problems = append(s.Problems, v.shardProblems(s, lacking)...)
+	s.Problems = append(s.Problems, v.shardProblems(s)...)
 	if text, lasted := describe.Overload(s.NodeInfos); text != "" {
 		s.Problems = append(s.Problems,
 			fmt.Sprintf("%s (for %s); run `kiloraft doctor` to find the caller", text, words.Duration(lasted)))
@@ -63,12 +63,8 @@ func (v *clusterView) status() *pb.StatusResponse {
 	return s
 }
 
-// shardProblems describes shards without a leader or with too few voters. lacking is the number of
-// shards below the replication factor.
-func (v *clusterView) shardProblems(s *pb.StatusResponse, lacking int) (problems []string) {
-	if s.NodesLive < s.Nodes && uint64(lacking) > s.UnderReplicated && s.Leaderless == 0 {
-		problems = append(problems, fmt.Sprintf("%s fewer than %d caught-up voters, but every shard has a leader", shardsHave(uint64(lacking)), s.Replicas))
-	}
+// shardProblems describes shards without a leader or with too few voters.
+func (v *clusterView) shardProblems(s *pb.StatusResponse) (problems []string) {
 	if s.Leaderless > 0 {
 		problems = append(problems, fmt.Sprintf("%s no leader and cannot serve requests; a leader will be elected once a quorum of replicas is reachable", shardsHave(s.Leaderless)))
 	}
@@ -163,10 +159,21 @@ func (v *clusterView) wantedVotersOf(sh *pb.ShardInfo) int {
 	return v.wantedVoters()
 }
 
-// count adds the totals of all shards to s. lacking is the number of shards below the replication
-// factor. The meta shard exists even if no node reports it, and if it does not answer (metaSilent)
-// it has no leader, whatever a node reports.
-func (v *clusterView) count(s *pb.StatusResponse, metaSilent bool) (lacking int) {
+// votersWithAllNodes is wantedVoters as it would be if the unreachable nodes returned.
+func (v *clusterView) votersWithAllNodes() int {
+	nodes := 0
+	for id := range v.nodes {
+		if v.mayVote(id) {
+			nodes++
+		}
+	}
+	return min(v.limits().ReplicationFactor, nodes)
+}
+
+// count adds the totals of all shards to s. The meta shard exists even if no node reports it, and if it does not answer
+// (metaSilent) it has no leader, whatever a node reports.
+func (v *clusterView) count(s *pb.StatusResponse, metaSilent bool) {
+	target := v.votersWithAllNodes()
 	shards := v.shards()
 	if !slices.ContainsFunc(shards, func(sh *pb.ShardInfo) bool { return sh.Descriptor_.Id == uint64(shard.MetaID) }) {
 		shards = append(shards, &pb.ShardInfo{Descriptor_: &pb.Descriptor{Id: uint64(shard.MetaID)}})
@@ -185,22 +192,21 @@ func (v *clusterView) count(s *pb.StatusResponse, metaSilent bool) (lacking int)
 		if !leaderless && v.reports[sh.LeaderNode].GetNoRevisions() {
 			s.ShardsWithoutRevisions++
 		}
-		switch {
-		case leaderless:
+		if leaderless {
 			s.Leaderless++
-			s.UnderReplicated++
-		case voters < v.wantedVotersOf(sh):
+		}
+		underReplicated := leaderless || voters < v.wantedVotersOf(sh)
+		if underReplicated {
 			s.UnderReplicated++
 		}
-		if uint64(voters) < s.Replicas {
-			lacking++
+		if underReplicated || voters < target {
+			s.ShardsLackingVoters++
 		}
 	}
-	return lacking
 }
 
 // nodeProblems describes a node that does not answer, is draining or is being decommissioned.
-func nodeProblems(n *pb.NodeInfo, p *pb.PlacementReport) (problems []string) {
+func nodeProblems(n *pb.NodeInfo, all []*pb.NodeInfo, p *pb.PlacementReport) (problems []string) {
 	var driven *pb.PlacementNode
 	for _, known := range p.GetNodes() {
 		if known.Id == n.Id {
@@ -212,7 +218,8 @@ func nodeProblems(n *pb.NodeInfo, p *pb.PlacementReport) (problems []string) {
 		if driven != nil && !driven.Live {
 			text = silentText(driven, p)
 		}
-		problems = append(problems, fmt.Sprintf("node %d (%s) %s", n.Id, n.Address, text))
+		problems = append(problems, fmt.Sprintf("node %d (%s) %s%s", n.Id, describe.AddressAndName(n.Address, n.Name),
+			text, describe.LoneArea(all, n.Id)))
 	}
 	if n.Live && n.SlowSeconds > 0 {
 		problems = append(problems, fmt.Sprintf("node %d has been responding slowly to other nodes for %s; its leaders are moving to faster nodes", n.Id, seconds(float64(n.SlowSeconds))))

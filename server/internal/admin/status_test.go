@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -122,6 +123,29 @@ func TestStatusClaimsOnlyRepairsThatRun(t *testing.T) {
 		}
 		if strings.Contains(text, "are being added") != c.repairs || strings.Count(text, "caught-up voters") != lines {
 			t.Errorf("%s: %s", name, text)
+		}
+	}
+}
+
+func TestShardsWithAnUnreachableVoterAreUnderReplicated(t *testing.T) {
+	for _, c := range []struct {
+		nodes       int
+		unreachable []uint64
+		voters      []uint64
+		lacking     bool
+	}{
+		{1, nil, []uint64{1}, false}, {2, nil, []uint64{1, 2}, false}, {3, nil, []uint64{1, 2, 3}, false},
+		{3, []uint64{3}, []uint64{1, 2, 3}, true}, {4, []uint64{4}, []uint64{1, 2, 3}, false},
+	} {
+		v := newView(c.nodes, nil, c.unreachable, c.voters...)
+		for i, p := range v.reports[1].Replicas[0].Progress {
+			p.Active = !slices.Contains(c.unreachable, c.voters[i])
+		}
+		s, listed := v.status(), v.listShards(&pb.ListShardsRequest{UnderReplicated: true}).GetTotal()
+		// The view has no meta shard, which therefore counts as leaderless. A restore waits for the older count.
+		older, lacking := s.UnderReplicated-s.Leaderless, s.ShardsLackingVoters-s.Leaderless
+		if older != 0 || (lacking > 0) != c.lacking || listed != lacking {
+			t.Errorf("%+v: counts %d and %d, %d listed", c, older, lacking, listed)
 		}
 	}
 }

@@ -3,12 +3,14 @@ package console
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/incident"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -54,7 +56,9 @@ func (c *console) whoAmI(ctx context.Context, route string) (identity, error) {
 	}
 	node := c.Node(ctx)
 	who.Node, who.AuthEnabled = node.ID, node.AuthEnabled
-	if node.CutOff != nil {
+	if cutOff, ok := errors.AsType[*incident.CutOffError](node.CutOff); ok {
+		who.NotReady = cutOff.Explain()
+	} else if node.CutOff != nil {
 		who.NotReady = node.CutOff.Error()
 	}
 	ctx, cancel := context.WithTimeout(ctx, admissionTimeout)

@@ -442,6 +442,13 @@ tests:
       - {series: 'kiloraft_certificate_expiry_seconds{job="kiloraft",instance="n2"}', values: '2678400'}
       - {series: 'kiloraft_etcd_certificate_expiry_seconds{job="kiloraft",instance="n2"}', values: '172800'}
       - {series: 'kiloraft_certificate_expiry_seconds{job="kiloraft",instance="n3"}', values: '2678400'}
+      # A fresh certificate that lasts a day, and one of which four hours are left.
+      - {series: 'kiloraft_certificate_expiry_seconds{job="kiloraft",instance="n4"}', values: '86400'}
+      - {series: 'kiloraft_certificate_warning_seconds{job="kiloraft",instance="n4"}', values: '64800'}
+      - {series: 'kiloraft_certificate_critical_seconds{job="kiloraft",instance="n4"}', values: '77760'}
+      - {series: 'kiloraft_certificate_expiry_seconds{job="kiloraft",instance="n5"}', values: '14400'}
+      - {series: 'kiloraft_certificate_warning_seconds{job="kiloraft",instance="n5"}', values: '-7200'}
+      - {series: 'kiloraft_certificate_critical_seconds{job="kiloraft",instance="n5"}', values: '5760'}
     alert_rule_test:
       - alertname: KiloraftCertificateExpiresSoon
         eval_time: 0m
@@ -453,6 +460,10 @@ tests:
           - exp_labels: {severity: warning, job: kiloraft, instance: n2}
             exp_annotations:
               summary: 'A certificate on n2 expires in 2d 0h 0m 0s.'
+              runbook: docs/operating/alerts.md#kiloraftcertificateexpiressoon
+          - exp_labels: {severity: warning, job: kiloraft, instance: n5}
+            exp_annotations:
+              summary: 'A certificate on n5 expires in 4h 0m 0s.'
               runbook: docs/operating/alerts.md#kiloraftcertificateexpiressoon
           - exp_labels: {severity: critical, job: kiloraft, instance: n2}
             exp_annotations:

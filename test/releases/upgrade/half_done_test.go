@@ -41,7 +41,7 @@ func TestHalfDoneUpgrade(t *testing.T) {
 		releasetest.ExpectText(t, c.Run("upgrade", "finalize", "--dry-run").Stdout, "would finalize the upgrade from cluster version "+oldVersion+" to "+newVersion)
 
 		last.Stop()
-		c.through(first).Run("upgrade", "finalize").ExpectRefusal(t, unchanged, "node 3 ("+last.Address+") does not answer", "start each with the new binary", "`kiloraft node decommission`")
+		c.through(first).Run("upgrade", "finalize").ExpectRefusal(t, unchanged, "node 3 ("+last.Address+") is unreachable", "start each with the new binary", "`kiloraft node decommission`")
 
 		last.Start(old.binary).AwaitReady()
 		c.awaitVersion("mixed", old.Version)

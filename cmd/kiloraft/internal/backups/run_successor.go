@@ -28,7 +28,9 @@ func (b *backupRun) saveUntilSucceeded(
 	if b.config.Once {
 		return b.save(ctx, c, conn)
 	}
-	endpoints, err := connection.Dial(conn.Target) // unlike conn it calls any cluster
+	anyCluster := conn.Target
+	anyCluster.Expected = nil                     // under --context, the restart then fails and says how to update the context
+	endpoints, err := connection.Dial(anyCluster) // unlike conn it calls any cluster
 	if err != nil {
 		return backup.Result{}, err
 	}

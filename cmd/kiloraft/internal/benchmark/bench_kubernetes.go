@@ -59,6 +59,9 @@ func benchKubernetesCommand(cc *cli.Context) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if err := cc.CheckContext(cmd.Context()); err != nil {
+				return err
+			}
 			c.Endpoints, c.Credentials, c.DialOptions = t.Endpoints, t.Creds, user.DialOptions()
 			if err := c.Check(); err != nil {
 				return cli.Usagef("%v", err)

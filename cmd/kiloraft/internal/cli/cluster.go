@@ -44,7 +44,8 @@ func (cc *Context) TargetAt(flag string, endpoints []string) (connection.Target,
 	}
 	user, err := cc.Login()
 	return connection.Target{Endpoints: endpoints, Creds: creds, User: user, CertsDir: cc.Global.CertsDir,
-		Timeout: cc.Global.Timeout, DialOptions: []grpc.DialOption{connection.NoteResponses(&cc.responded)}}, err
+		Expected: cc.expected, Timeout: cc.Global.Timeout,
+		DialOptions: []grpc.DialOption{connection.NoteResponses(&cc.responded)}}, err
 }
 
 // Credentials returns the client certificate that the global flags name, or plaintext

@@ -36,6 +36,8 @@ type Context struct {
 	endpointsFlag string      // the flag of the last target; "": none
 	responded     atomic.Bool // a node of a target has responded to a call
 
+	expected *connection.ExpectedCluster // by --context; nil: none
+
 	configFile    string
 	flagsFromFile []configEntry
 }
@@ -45,6 +47,7 @@ type globalFlags struct {
 	Endpoints []string
 	CertsDir  string
 	client    string
+	context   string
 	Timeout   time.Duration // for one answer of the cluster
 	// waitLimit bounds how long a command waits for the cluster to change; 0: as long as that
 	// takes.

@@ -30,10 +30,13 @@ func GroupFlags(cmd *cobra.Command, heading string, names ...string) {
 const ignoredAnnotation = "ignored"
 
 // IgnoreGlobalFlags leaves flags of all commands out of the help of a command that ignores them. "user" stands for all
-// flags of the user.
+// flags of the user, and "endpoints" includes --context.
 func IgnoreGlobalFlags(cmd *cobra.Command, names ...string) {
 	if slices.Contains(names, "user") {
 		names = slices.Concat(names, userFlags)
+	}
+	if slices.Contains(names, "endpoints") {
+		names = append(slices.Clip(names), contextFlag)
 	}
 	cmd.Annotations = map[string]string{ignoredAnnotation: strings.Join(names, " ")}
 }

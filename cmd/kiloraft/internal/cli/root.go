@@ -2,11 +2,13 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/words"
@@ -50,6 +52,8 @@ func (cc *Context) rootCommand(commands []*cobra.Command) *cobra.Command {
 	root.CompletionOptions.HiddenDefaultCmd = true
 
 	flags := root.PersistentFlags()
+	flags.Var(WordFlag(&cc.Global.context), contextFlag,
+		"use the connection flags that \"kiloraft context save\" has stored as `NAME`")
 	flags.StringSliceVar(&cc.Global.Endpoints, "endpoints", []string{DefaultEndpoint},
 		"comma-separated node `ADDRESSES`, each as host:port")
 	flags.Lookup("endpoints").DefValue = DefaultEndpoint // without brackets
@@ -69,13 +73,16 @@ func (cc *Context) rootCommand(commands []*cobra.Command) *cobra.Command {
 	return root
 }
 
-// prepare runs before every command. It sets flags from the environment and from --config, then checks the
-// flags of all commands.
+// prepare runs before every command. It sets flags from the environment, --context and --config, then checks
+// the flags of all commands.
 func (cc *Context) prepare(cmd *cobra.Command, _ []string) error {
 	if cmd.Flags().Changed("timeout") {
 		cc.Global.waitLimit = cc.Global.Timeout
 	}
 	if err := cc.setFlagsFromEnv(cmd); err != nil {
+		return err
+	}
+	if err := cc.setFlagsFromContext(cmd); err != nil {
 		return err
 	}
 	if err := cc.setFlagsFromFile(cmd); err != nil {
@@ -143,10 +150,32 @@ const PrefixAnnotation = "prefix"
 
 // explainFlagError returns the error of the flag parser as a usage error.
 func explainFlagError(cmd *cobra.Command, err error) error {
-	if other := cmd.Annotations[PrefixAnnotation]; other != "" && err.Error() == "unknown flag: --prefix" {
+	if other := cmd.Annotations[PrefixAnnotation]; other != "" && unknownFlag(err) == "prefix" {
 		return Usagef("%v; did you mean %s --prefix?", err, other)
 	}
+	if hint := etcdctlHints[unknownFlag(err)]; hint != "" && connects(cmd) {
+		return Usagef("%v; %s", err, hint)
+	}
 	return flagSyntaxError(err)
+}
+
+const (
+	outputHint       = "did you mean -o json?"
+	certificatesHint = "put the certificates into a directory, and pass --certs-dir"
+)
+
+// etcdctlHints has flags of etcdctl that users type out of habit, and what to use in their place.
+var etcdctlHints = map[string]string{
+	"w": outputHint, "write-out": outputHint, "cacert": certificatesHint, "cert": certificatesHint, "key": certificatesHint,
+	"count-only": "to count keys, run `kiloraft usage PREFIX`", "command-timeout": "did you mean --timeout?",
+}
+
+// unknownFlag returns the name of the flag that a command lacks, or "" if err is about something else.
+func unknownFlag(err error) string {
+	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
+		return unknown.GetSpecifiedName()
+	}
+	return ""
 }
 
 // commandSynonyms has names that other programs give to commands of this one.

@@ -22,9 +22,11 @@ var userFlags = []string{"user", "password", "password-file"}
 type user struct {
 	text, password, passwordFile string // of userFlags
 	ignored                      bool
+	onlyName                     bool // text has no password, even if it has a colon
 
-	name  string       // "": none, or Login has not run yet
-	login *login.Login // likewise
+	name     string       // "": none, or Login has not run yet
+	login    *login.Login // likewise
+	readFrom string       // passwordFile, if Login has used it
 }
 
 func (cc *Context) addUserFlags(flags *pflag.FlagSet) {
@@ -71,6 +73,9 @@ func (cc *Context) Login() (*login.Login, error) {
 	}
 	// As in etcdctl, a name may have a colon if the password comes separately. A variable does not change how a flag is read.
 	name, secret, joined := strings.Cut(input.Clean(u.text), ":")
+	if u.onlyName {
+		name, joined = u.text, false
+	}
 	var err error
 	switch {
 	case joined && separate < cc.origin("user", u.text):
@@ -84,7 +89,7 @@ func (cc *Context) Login() (*login.Login, error) {
 		name = u.text
 		secret, err = CheckPassword(u.password)
 	case file > password:
-		name = u.text
+		name, cc.user.readFrom = u.text, u.passwordFile
 		if secret, err = cc.ReadPassword(u.passwordFile); err != nil {
 			return nil, fmt.Errorf("--password-file: %w", err)
 		}

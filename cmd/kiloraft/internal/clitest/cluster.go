@@ -20,6 +20,7 @@ import (
 // Cluster serves the services Cluster and Admin with its functions. Without a function, the status and the lists
 // come from the fields above them, and any other call panics.
 type Cluster struct {
+	ID       byte   // added to the cluster ID in the answer to Info
 	Node     uint64 // in the answer to Info
 	Status   *kiloraftpb.StatusResponse
 	Nodes    []*kiloraftpb.NodeInfo
@@ -57,7 +58,7 @@ type Cluster struct {
 func (f *Cluster) answer(ctx context.Context, request any, unimplemented grpc.UnaryHandler) (any, error) {
 	switch q := request.(type) {
 	case *kiloraftpb.InfoRequest:
-		return &kiloraftpb.InfoResponse{ClusterId: []byte{1, 15: 1}, NodeId: f.Node}, nil // as the fake store's
+		return &kiloraftpb.InfoResponse{ClusterId: []byte{1, 15: 1 + f.ID}, NodeId: f.Node}, nil // as the fake store's
 	case *kiloraftpb.StatusRequest:
 		if f.OnStatus != nil {
 			return f.OnStatus()

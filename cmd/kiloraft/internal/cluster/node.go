@@ -39,13 +39,14 @@ type nodeRecord struct {
 
 	EtcdURLs []string `json:"etcd_urls"` // of its port for etcd's clients
 	Locality string   `json:"locality"`  // empty: none, or unknown
+	Name     string   `json:"name"`      // of a member of `kiloraft etcd`; else empty
 }
 
 func newNodeRecord(n *kiloraftpb.NodeInfo) nodeRecord {
 	return nodeRecord{ID: n.GetId(), Address: n.GetAddress(), HTTPAddress: n.GetHttpAddress(), Live: n.GetLive(),
 		Shards: n.GetShards(), Leaders: n.GetLeaders(), Bytes: n.GetBytes(), LogBytes: n.GetLogBytes(), Incarnation: n.GetIncarnation(),
 		UptimeSeconds: n.GetUptimeSeconds(), Version: n.GetVersion(), State: n.GetState(), SilentSeconds: n.GetSilentSeconds(), Dead: n.GetDead(),
-		EtcdURLs: append([]string{}, n.GetEtcdUrls()...), Locality: n.GetLocality()}
+		EtcdURLs: append([]string{}, n.GetEtcdUrls()...), Locality: n.GetLocality(), Name: n.GetName()}
 }
 
 // stateText returns the node's state, and how long it has not answered if it does not.
@@ -72,6 +73,10 @@ func writeNodeTable(w io.Writer, nodes []nodeRecord) error {
 	if hasLocalities {
 		head = append(head, "LOCALITY")
 	}
+	hasNames := slices.ContainsFunc(nodes, func(n nodeRecord) bool { return n.Name != "" })
+	if hasNames {
+		head = append(head, "NAME")
+	}
 	var rows [][]string
 	for _, n := range nodes {
 		row := []string{output.Decimal(n.ID), n.Address, output.YesNo(n.Live), n.stateText()}
@@ -83,6 +88,9 @@ func writeNodeTable(w io.Writer, nodes []nodeRecord) error {
 		}
 		if hasLocalities {
 			row = append(row, cmp.Or(n.Locality, "–"))
+		}
+		if hasNames {
+			row = append(row, cmp.Or(describe.MemberName(n.Name), "–"))
 		}
 		rows = append(rows, row)
 	}

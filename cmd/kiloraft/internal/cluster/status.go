@@ -79,7 +79,7 @@ func (r *mayFailRecord) text(outage bool) string {
 
 func newStatusRecord(s *kiloraftpb.StatusResponse) statusRecord {
 	r := statusRecord{Healthy: s.GetHealthy(), Nodes: s.GetNodes(), NodesLive: s.GetNodesLive(), Shards: s.GetShards(),
-		UnderReplicated: s.GetUnderReplicated(), Leaderless: s.GetLeaderless(), ShardsWithOldParts: s.GetShardsWithOldParts(), Revision: s.GetRevision(), CompactedRevision: s.CompactedRevision, Keys: s.GetKeys(), Bytes: s.GetBytes(),
+		UnderReplicated: connection.UnderReplicated(s), Leaderless: s.GetLeaderless(), ShardsWithOldParts: s.GetShardsWithOldParts(), Revision: s.GetRevision(), CompactedRevision: s.CompactedRevision, Keys: s.GetKeys(), Bytes: s.GetBytes(),
 		AuthEnabled: s.GetAuthEnabled(), Joining: append([]string{}, s.GetJoining()...), Problems: append([]string{}, s.GetProblems()...), NodeDetails: output.ConvertAll(s.GetNodeInfos(), newNodeRecord)}
 	r.Backup, r.Restore = newBackupRecord(s.GetBackup()), newRestoreRecord(s.GetBackup().GetRestore())
 	r.PrefixRestores = output.ConvertAll(s.GetBackup().GetPrefixRestores(), newPrefixRestoreRecord)
@@ -196,7 +196,7 @@ func writeHealth(cc *cli.Context, w io.Writer, r *statusRecord, s *kiloraftpb.St
 		fmt.Fprintf(&b, "          %s\n", strings.ReplaceAll(p, "\n", "\n          "))
 	}
 	if r.MayFail != nil {
-		fmt.Fprintf(&b, "may fail  %s\n", r.MayFail.text(r.Leaderless > 0))
+		fmt.Fprintf(&b, "may fail  %s\n", r.MayFail.text(r.Leaderless+r.ShardsWithoutRevisions > 0))
 	}
 	if len(r.Home) > 0 {
 		fmt.Fprintf(&b, "home      leaders are kept on %s\n", words.IDs("node", r.Home))

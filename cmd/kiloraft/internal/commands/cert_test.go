@@ -32,7 +32,7 @@ func TestCommandsWithCertificates(t *testing.T) {
 		code    int
 		message string
 	}{
-		"plaintext":         {nil, cli.ExitFailed, address + " speaks TLS; name certificates (--certs-dir)"},
+		"plaintext":         {nil, cli.ExitFailed, address + " requires TLS; pass --certs-dir"},
 		"another authority": {[]string{"--certs-dir", other}, cli.ExitFailed, "is not signed by an authority that is trusted here"},
 		"no such client":    {[]string{"--certs-dir", dir, "--client", "eve"}, cli.ExitFailed, "client.eve.crt does not exist; kiloraft cert create-client eve makes it"},
 		"no such folder":    {[]string{"--certs-dir", filepath.Join(dir, "x")}, cli.ExitFailed, "does not exist"},

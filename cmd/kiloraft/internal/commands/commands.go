@@ -10,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/benchmark"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cluster"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/contexts"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/debug"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/keys"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/process"
@@ -22,5 +23,6 @@ import (
 func All(cc *cli.Context, runServer func(context.Context, server.Config) error) []*cobra.Command {
 	return slices.Concat(process.Commands(cc, runServer), keys.Commands(cc), cluster.Commands(cc), users.Commands(cc), backups.Commands(cc), []*cobra.Command{
 		standbys.Command(cc),
-		keys.ImportCommand(cc), benchmark.Command(cc), process.CertCommand(cc), debug.Command(cc), process.VersionCommand(cc)})
+		keys.ImportCommand(cc), benchmark.Command(cc), process.CertCommand(cc), contexts.Command(cc),
+		debug.Command(cc), process.VersionCommand(cc)})
 }

@@ -19,14 +19,14 @@ func TestWrongUsage(t *testing.T) {
 		{"nope", `there is no command "nope"`},
 		{"shad", "did you mean shard?"},
 		{"get hello", "did you mean kv get"},
-		{"delete x", "did you mean kv del or node decommission or user delete or role delete?"},
+		{"delete x", "did you mean kv del or node decommission or user delete or role delete or context delete?"},
 		{"backup restore", "did you mean kiloraft restore?"},
 		{"backup start", "did you mean run?"},
 		{"run", "did you mean start or backup run or standby run?"},
 		{"kv list", "did you mean scan?"},
 		{"kv delete a", "did you mean del?"},
 		{"node describe 1", "did you mean show?"},
-		{"kv", "a subcommand is missing: put, get, del, cas, scan, ls, history, del-range, export or import"},
+		{"kv", "a subcommand is missing: put, get, del, edit, cas, scan, ls, history, del-range, export or import"},
 		{"import etcd", "the source is missing"},
 		{"import etcd --snapshot f --endpoints a:1", "--into names Kiloraft"},
 		{"import etcd --snapshot f --min-revision 9000000000000000000", "--min-revision is 9000000000000000000, the limit is"},
@@ -204,6 +204,7 @@ func TestHelp(t *testing.T) {
 		"shard transfer-leader", "shard move", "shard add-replica", "shard remove-replica", "node drain", "node decommission", "ops", "ops list", "ops show", "ops cancel",
 		"placement", "placement pause", "placement resume", "placement explain", "top", "doctor", "settings", "settings list", "settings set", "debug", "debug key", "bench", "cert", "cert create-ca", "cert create-node", "cert create-client", "import etcd", "start",
 		"backup", "backup run", "backup list", "backup verify", "backup stop", "restore", "demo", "version",
+		"kv edit", "context", "context save", "context list", "context delete",
 		"debug bundle", "limit", "limit set", "limit list", "limit remove",
 		"user", "user add", "user delete", "user list", "user show", "user passwd", "user grant-role", "user revoke-role",
 		"role", "role add", "role delete", "role list", "role show", "role grant-permission", "role revoke-permission", "auth", "auth enable", "auth disable", "auth status"} {
@@ -235,7 +236,7 @@ func TestHelp(t *testing.T) {
 // A variable that was left behind in a shell changes where a command connects to, and how it
 // prints. It never changes what the command reads, writes or deletes, but it may make a dry run.
 func TestOnlyGlobalFlagsHaveEnvironmentVariables(t *testing.T) {
-	global := []string{"certs-dir", "client", "endpoints", "output", "password", "password-file", "timeout", "user"}
+	global := []string{"certs-dir", "client", "context", "endpoints", "output", "password", "password-file", "timeout", "user"}
 	supervised := []string{"to", "keep", "rate", "log-level", "log-format"} // of `backup run`, which a supervisor runs like `start`
 	cc := cli.New(clitest.Build, nil, io.Discard, io.Discard, func(string) (string, bool) { return "", false })
 	all := All(cc, nil)
@@ -249,7 +250,7 @@ func TestOnlyGlobalFlagsHaveEnvironmentVariables(t *testing.T) {
 			t.Fatal(err)
 		}
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
-			f.Changed = false
+			f.Changed, cmd.Flag("context").Changed = false, false // the context "1" does not exist
 			cc.LookupEnv = func(name string) (string, bool) { return "1", name == cli.EnvName(f.Name) }
 			err := cmd.Root().PersistentPreRunE(cmd, nil) // not every flag takes the value
 			want := cmd.Name() == "start" || f.Name == "dry-run" || slices.Contains(global, f.Name) && cmd.LocalFlags().Lookup(f.Name) == nil

@@ -1,6 +1,8 @@
 package commands
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,13 +18,16 @@ import (
 
 func TestEtcdctlCommandsGetAHint(t *testing.T) {
 	for line, hint := range map[string]string{
-		"member list":        "did you mean node list?",
-		"member remove 3":    "did you mean node decommission?",
-		"member frob":        "did you mean node?",
-		"kv get --prefix a":  "unknown flag: --prefix; did you mean kv scan --prefix?",
-		"kv get a --prefix":  "did you mean kv scan --prefix?",
-		"kv del --prefix a":  "did you mean kv del-range --prefix?",
-		"kv get a --prefixx": "unknown flag: --prefixx (see",
+		"member list":              "did you mean node list?",
+		"member remove 3":          "did you mean node decommission?",
+		"member frob":              "did you mean node?",
+		"kv get --prefix a":        "unknown flag: --prefix; did you mean kv scan --prefix?",
+		"kv get a --prefix":        "did you mean kv scan --prefix?",
+		"kv del --prefix a":        "did you mean kv del-range --prefix?",
+		"status -w json":           "did you mean -o json?",
+		"kv get a --cacert ca.crt": "pass --certs-dir",
+		"kv get a --count-only":    "`kiloraft usage PREFIX`",
+		"kv get a --prefixx":       "unknown flag: --prefixx (see",
 	} {
 		clitest.Command{}.Run(t, strings.Fields(line)...).Fails(t, cli.ExitUsage, hint)
 	}
@@ -51,4 +56,11 @@ func TestConnectionAdviceOnlyIfNoNodeResponded(t *testing.T) {
 			t.Errorf("after %v: %+v", failure, r)
 		}
 	}
+}
+
+func TestHTTPPortGetsAHint(t *testing.T) {
+	server := httptest.NewServer(http.NotFoundHandler())
+	defer server.Close()
+	clitest.Command{}.Run(t, "node", "list", "--endpoints", server.Listener.Addr().String()).
+		Fails(t, cli.ExitFailed, "seems to be an HTTP port", "cluster port")
 }

@@ -35,6 +35,7 @@ type Target struct {
 	Timeout   time.Duration // of a call; 0: until its context ends
 	ForBackup bool          // the client of OpenClient backs up, restores or imports; see api.ForBackup
 
+	Expected    *ExpectedCluster  // nil: any cluster
 	DialOptions []grpc.DialOption // of all connections
 }
 
@@ -192,6 +193,9 @@ func CallAnyEndpoint[R any](ctx context.Context, c *Conn, call func(context.Cont
 	for i, e := range endpoints {
 		attempt, cancel := AttemptContext(ctx, max(len(c.endpoints)-i, 1))
 		try := func() (*R, error) {
+			if err := c.Expected.verify(attempt, e); err != nil {
+				return nil, err
+			}
 			if c.follower == nil {
 				return call(attempt, e.conn)
 			}
@@ -288,7 +292,14 @@ func OpenClient(ctx context.Context, t Target) (*client.Client, error) {
 	if t.ForBackup {
 		options = append(options, api.ForBackup())
 	}
-	return client.Open(ctx, client.Options{Endpoints: t.Endpoints, Dialer: router.NewGRPCDialer(t.Creds, options...), DialTimeout: t.Timeout, Timeout: t.Timeout})
+	c, err := client.Open(ctx, client.Options{Endpoints: t.Endpoints, Dialer: router.NewGRPCDialer(t.Creds, options...), DialTimeout: t.Timeout, Timeout: t.Timeout})
+	if err != nil {
+		return nil, err
+	}
+	if err := t.Expected.check(c.Cluster()); err != nil { // a client stays with its first cluster
+		return nil, errors.Join(err, c.Close())
+	}
+	return c, nil
 }
 
 // grpcConnectionError matches gRPC's text for a failed connection. Its group is the cause.

@@ -30,9 +30,14 @@ var (
 	initCommand = regexp.MustCompile("^" + regexp.QuoteMeta(noClusterText) + "(`kiloraft init[^`]*`)[^;]*(.*)")
 	// stalledHandshake matches a connection that gRPC gave up on before the node sent its first frame.
 	stalledHandshake = regexp.MustCompile(`error reading server preface: .*(closed network connection|i/o timeout)`)
+	// httpResponse matches gRPC's attempt to read an HTTP/1 response as a frame.
+	httpResponse = regexp.MustCompile(`http2: frame too large`)
 )
 
-const stalledText = "accepted the connection but did not respond in time"
+const (
+	stalledText = "accepted the connection but did not respond in time"
+	httpText    = "seems to be an HTTP port; use the node's cluster port instead (--listen, 7400 by default)"
+)
 
 // describeFailure returns the message for a command whose only endpoint has failed. It takes the cause as text, because
 // a client.UnreachableError has nothing else.
@@ -41,6 +46,8 @@ func describeFailure(address, cause string) string {
 		return "the node belongs to no cluster yet; to bootstrap a new one, run " + m[1] + m[2]
 	}
 	switch {
+	case httpResponse.MatchString(cause):
+		return address + " " + httpText
 	case stalledHandshake.MatchString(cause):
 		return address + " " + stalledText
 	case grpcConnectionError.MatchString(cause) || strings.HasSuffix(cause, "connection refused"),
@@ -54,6 +61,9 @@ func describeFailure(address, cause string) string {
 func describeCause(cause string) string {
 	if awaited, ok := strings.CutPrefix(cause, noClusterText); ok {
 		return "the node belongs to no cluster yet; it is waiting for " + awaited
+	}
+	if httpResponse.MatchString(cause) {
+		return httpText
 	}
 	if stalledHandshake.MatchString(cause) {
 		return stalledText

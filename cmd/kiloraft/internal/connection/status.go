@@ -43,6 +43,12 @@ func ShardsReplicated(s *kiloraftpb.StatusResponse) bool {
 	return s.GetShards() > 0 && len(s.GetJoining()) == 0 && s.GetInitialShards() == 0 && s.GetLeaderless() == 0 && s.GetUnderReplicated() == 0
 }
 
+// UnderReplicated returns the number of shards with too few caught-up voters, including those whose missing voters are
+// on unreachable nodes. A node of an earlier release leaves the latter out.
+func UnderReplicated(s *kiloraftpb.StatusResponse) uint64 {
+	return max(s.GetShardsLackingVoters(), s.GetUnderReplicated())
+}
+
 // StatusPollIntervalMin and statusPollIntervalMax bound a PollPause.
 const (
 	StatusPollIntervalMin = 100 * time.Millisecond
@@ -68,7 +74,7 @@ func (c *Conn) WaitForStatus(ctx context.Context, ready func(*kiloraftpb.StatusR
 		switch {
 		case err == nil && ready(s):
 			return s, nil
-		case deniesCaller(err):
+		case deniesCaller(err), errors.As(err, new(*otherClusterError)):
 			return nil, err
 		case err == nil:
 			last, lastErr = s, nil
@@ -105,7 +111,7 @@ func deniesCaller(err error) bool {
 // ReplicationText returns what is missing until a cluster is fully replicated.
 func ReplicationText(s *kiloraftpb.StatusResponse) string {
 	text := fmt.Sprintf("%d of %d nodes are live, %d of %d shards have no leader, %d are under-replicated",
-		s.GetNodesLive(), s.GetNodes(), s.GetLeaderless(), s.GetShards(), s.GetUnderReplicated())
+		s.GetNodesLive(), s.GetNodes(), s.GetLeaderless(), s.GetShards(), UnderReplicated(s))
 	if n := s.GetShardsWithoutRevisions(); n > 0 {
 		text += fmt.Sprintf(", %d cannot allocate revisions", n)
 	}

@@ -46,6 +46,7 @@ func (f *Flags) peerPort(n *Node) error {
 		AuthoritiesFile: f.Text("peer-trusted-ca-file"), RevocationsFile: f.Text("peer-crl-file"),
 		AllowedNames: f.list("peer-cert-allowed-cn"), AllowedHosts: f.list("peer-cert-allowed-hostname"),
 		AnyAddress: f.On("peer-skip-client-san-verification"), ClientAuthoritiesFile: f.Text("trusted-ca-file"),
+		Alone: len(c.Member.InitialCluster) <= 1 && len(c.Member.Hints) <= 1 && (!c.Member.Existing || n.intent.Fulfilled),
 	}
 	restriction := slices.IndexFunc(peerRestrictions, f.isChanged)
 	switch p, secure := c.Peers, listen.Scheme == "https"; {

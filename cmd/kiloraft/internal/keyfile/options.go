@@ -25,9 +25,9 @@ type Options struct {
 }
 
 var (
-	errMaybeBase64 = errors.New("the text may be base64; give --base64 values for an export of Consul, " +
+	errMaybeBase64 = errors.New("the text may be base64; pass --base64 values for an export of Consul, " +
 		"--base64 all for keys and values of etcd, or --base64 none to store it as it is")
-	errNoValue = errors.New("the value is missing, as after --keys-only; give --empty-values to store an empty one")
+	errNoValue = errors.New("the value is missing, as after --keys-only; pass --empty-values to store an empty one")
 )
 
 // origin is what a record shows of the program that has written it. The highest one counts.

@@ -71,6 +71,7 @@ func demoCommand(cc *cli.Context) *cobra.Command {
 	cmd.Flags().Lookup("shards").DefValue = "1 in a terminal, 8 in a script"
 	cmd.Flags().BoolVar(&d.secure, "secure", false, "create certificates, and use mutual TLS on every port")
 	cmd.Flags().StringVar(&d.command, "exec", "", "run the shell command `CMD` on the cluster, then stop")
+	cli.IgnoreGlobalFlags(cmd, "context")
 	return cmd
 }
 
@@ -303,7 +304,7 @@ func (d *demo) runCommand(ctx context.Context) error {
 	}
 	cmd := exec.Command("sh", "-c", d.command)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = d.Stdin, d.Stdout, d.Stderr
-	cmd.Env = append(withoutCertVariables(os.Environ()), "KILORAFT_ENDPOINTS="+d.endpoints(), "PATH="+path)
+	cmd.Env = append(withoutClusterVariables(os.Environ()), "KILORAFT_ENDPOINTS="+d.endpoints(), "PATH="+path)
 	if d.secure {
 		cmd.Env = append(cmd.Env, "KILORAFT_CERTS_DIR="+d.certsDir())
 	}

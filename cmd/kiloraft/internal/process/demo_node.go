@@ -75,12 +75,12 @@ func withoutFlagVariables(environ []string) []string {
 	return slices.DeleteFunc(environ, func(e string) bool { return strings.HasPrefix(e, "KILORAFT_") })
 }
 
-// withoutCertVariables removes the variables that name certificates: those of the user are for
+// withoutClusterVariables removes the variables that name certificates or a context: those of the user are for
 // another cluster.
-func withoutCertVariables(environ []string) []string {
+func withoutClusterVariables(environ []string) []string {
 	return slices.DeleteFunc(environ, func(e string) bool {
 		name, _, _ := strings.Cut(e, "=")
-		return name == cli.EnvName("certs-dir") || name == cli.EnvName("client")
+		return name == cli.EnvName("certs-dir") || name == cli.EnvName("client") || name == cli.EnvName("context")
 	})
 }
 

@@ -1,6 +1,7 @@
 package process
 
 import (
+	"log/slog"
 	"strconv"
 	"time"
 
@@ -25,4 +26,15 @@ func (f *electionTimeoutFlag) Set(text string) error {
 	}
 	*f = electionTimeoutFlag(d)
 	return nil
+}
+
+// usefulTimeoutMin is about the shortest lease. No leader is replaced before its lease has expired.
+const usefulTimeoutMin = 300 * time.Millisecond
+
+// warnOfShortTimeout catches a number that was meant as seconds.
+func warnOfShortTimeout(log *slog.Logger, timeout time.Duration) {
+	if timeout < usefulTimeoutMin {
+		log.Warn("--election-timeout is shorter than a failover can be; a number without a unit means milliseconds, "+
+			"so write 5s for seconds", "value", timeout, "effective", usefulTimeoutMin)
+	}
 }

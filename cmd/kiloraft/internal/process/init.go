@@ -39,7 +39,10 @@ func initCommand(cc *cli.Context) *cobra.Command {
   kiloraft init --endpoints 127.0.0.1:7400 --replicas 5`,
 		Args: cli.NoArguments,
 		// A new cluster has no users, and a node without a cluster refuses logins.
-		PreRun: func(*cobra.Command, []string) { cc.IgnoreUser() },
+		PreRun: func(*cobra.Command, []string) {
+			cc.IgnoreUser()
+			cc.AcceptAnyCluster() // it creates a new one, and changes no existing one
+		},
 		RunE: cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
 			switch {
 			case len(c.Endpoints) != 1:

@@ -63,6 +63,7 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 			log, flush := cc.ServiceLogger(level)
 			defer flush()
 			c.Logger = log
+			warnOfShortTimeout(log, c.Raft.ElectionTimeout)
 			if supervisor := findSystemd(cc, c.Logger); supervisor.socket != "" {
 				c.StartProgress = supervisor.startProgress
 			}

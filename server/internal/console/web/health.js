@@ -14,7 +14,7 @@ function verdict(status, examination) {
   if (down) return { word: 'Outage', tone: 'critical', text: `${nodes}. ${count(down)} of ${shards} cannot serve requests.` };
   if (status.backup?.restore || status.backup?.restore_lost) return { word: 'Restoring', tone: 'warning', text: `${nodes}. No keys are served.` };
   if (!status.healthy) {
-    const lacking = status.under_replicated ? `, ${count(status.under_replicated)} under-replicated` : '';
+    const lacking = status.shards_lacking_voters ? `, ${count(status.shards_lacking_voters)} under-replicated` : '';
     return { word: 'Degraded', tone: 'warning', text: `${nodes}. All ${shards} are available${lacking}.` };
   }
   const text = `${nodes}. All ${shards} have a leader and enough caught-up voters.`;
@@ -22,9 +22,9 @@ function verdict(status, examination) {
   return { word: 'Healthy', tone: 'good', text };
 }
 
-// mayFail returns a sentence about what may fail now. An older node does not tell.
-function mayFail(tolerance) {
-  if (!tolerance) return '';
+// mayFail returns a sentence about what may fail now. An older node does not tell, and during an outage it is too late to warn.
+function mayFail({ may_fail: tolerance, leaderless, shards_without_revisions: withoutRevisions }) {
+  if (!tolerance || number(leaderless) + number(withoutRevisions) > 0) return '';
   const nodes = number(tolerance.nodes) > 0 && `any ${plural(tolerance.nodes, 'node')}`;
   const localities = tolerance.localities?.length > 0 && `all of ${tolerance.localities.join(', or all of ')}`;
   if (!nodes) return localities ? ` May fail: only ${localities}.` : [' ', h('strong', 'The next node failure can cause an outage.')];
@@ -34,11 +34,11 @@ function mayFail(tolerance) {
 /** summary returns the verdict and the main figures. */
 export function summary(status, examination) {
   const { word, tone, text } = verdict(status, examination);
-  const lacking = status.under_replicated && h('a', { href: href('shards', { show: 'under-replicated' }) }, `${count(status.under_replicated)} under-replicated`);
+  const lacking = status.shards_lacking_voters && h('a', { href: href('shards', { show: 'under-replicated' }) }, `${count(status.shards_lacking_voters)} under-replicated`);
   const atLeast = status.leaderless ? '≥ ' : ''; // shards whose nodes are all silent are missing
   return [
     h('.verdict', { class: tone }, h('span.verdict-sign', { 'aria-hidden': true }, tone === 'good' ? '✓' : '!'),
-      h('div', h('h2', { 'aria-live': 'polite' }, word), h('p.muted', text, mayFail(status.may_fail)))),
+      h('div', h('h2', { 'aria-live': 'polite' }, word), h('p.muted', text, mayFail(status)))),
     h('dl.figures',
       figure('Keys', atLeast + compact(status.keys), 'estimated'),
       figure('Data', atLeast + size(status.bytes), 'before replication'),

@@ -43,7 +43,7 @@ function summary(node) {
   return facts(
     ['State', [nodeState(node), node.gauges?.catching_up > 0 && badge('catching up', 'warning')]],
     node.outlook && ['What to expect', placementText(sentence(node.outlook))],
-    ['Address', [h('span.mono', node.address), node.locality && h('span.muted', ` in ${node.locality}`)]],
+    ['Address', [h('span.mono', node.address), node.name && ` (${node.name})`, node.locality && h('span.muted', ` in ${node.locality}`)]],
     ['Replicas', [replicas, node.live && `, of which it leads ${count(node.leaders)}`]],
     node.live && ['Disk', [diskUse(node), stall > 0 && badge(`stalled for ${elapsed(stall)}`, 'critical')]],
     node.live && ['Uptime', [elapsed(node.uptime_seconds), h('span.muted', ` since start ${count(node.incarnation)}`)]],

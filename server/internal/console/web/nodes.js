@@ -12,7 +12,7 @@ export function nodeTable(nodes) {
     items: nodes,
     columns: [
       { title: 'Node', cell: (node) => h('strong', nodeLink(node.id)) },
-      { title: 'Address', cell: (node) => [h('span.mono', node.address), node.locality && h('.muted.small', node.locality)] },
+      { title: 'Address', cell: (node) => [h('span.mono', node.address), node.name && h('.small', node.name), node.locality && h('.muted.small', node.locality)] },
       { title: 'State', cell: nodeState },
       { title: 'Replicas', numeric: true, wide: true, cell: (node) => h('a', { href: href('shards', { node: node.id }) }, node.live ? count(node.shards) : 'list') },
       { title: 'Leaders', numeric: true, cell: ifLive((node) => count(node.leaders)) },

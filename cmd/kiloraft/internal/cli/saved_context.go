@@ -1,0 +1,112 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/savedcontext"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+const contextFlag = "context"
+
+// SavedContexts returns the user's contexts.
+func (cc *Context) SavedContexts() (savedcontext.Store, error) { return savedcontext.Find(cc.Variable) }
+
+// setFlagsFromContext fills in the connection flags from --context. The command line takes precedence. So do
+// variables, if a variable has selected the context: a script that sets KILORAFT_ENDPOINTS must not be sent elsewhere by
+// the shell that runs it. The cluster's ID is checked in any case.
+func (cc *Context) setFlagsFromContext(cmd *cobra.Command) error {
+	if !cmd.Flags().Changed(contextFlag) || !connects(cmd) {
+		return nil
+	}
+	saved, err := cc.loadContext(cc.Global.context)
+	if err != nil {
+		return Usagef("--context: %v", err)
+	}
+	id, _ := shard.ParseClusterID(saved.Cluster) // Load has checked it
+	cc.expected = &connection.ExpectedCluster{ID: id, Context: saved.Name}
+	isOpen := func(flag string) bool {
+		return !cmd.Flags().Changed(flag) ||
+			(slices.Contains(cc.flagsFromEnv, flag) && !slices.Contains(cc.flagsFromEnv, contextFlag))
+	}
+	take := func(flag string) {
+		cmd.Flags().Lookup(flag).Changed = true
+		cc.flagsFromEnv = slices.DeleteFunc(cc.flagsFromEnv, func(name string) bool { return name == flag })
+	}
+	if isOpen("endpoints") {
+		cc.Global.Endpoints = saved.Endpoints
+		take("endpoints")
+	}
+	// A client's name belongs to its directory, and a password to its user.
+	if isOpen("certs-dir") {
+		cc.Global.CertsDir = saved.CertsDir
+		take("certs-dir")
+		if isOpen("client") {
+			cc.Global.client = saved.Client
+			take("client")
+		}
+	}
+	if isOpen("user") && saved.User != "" {
+		cc.user.text, cc.user.onlyName = saved.User, true
+		take("user")
+		if isOpen("password") && isOpen("password-file") && saved.PasswordFile != "" {
+			cc.user.passwordFile = saved.PasswordFile
+			take("password-file")
+		}
+	}
+	return nil
+}
+
+func (cc *Context) loadContext(text string) (savedcontext.Context, error) {
+	name, err := savedcontext.ParseName(text)
+	store, storeErr := cc.SavedContexts()
+	if err := errors.Join(err, storeErr); err != nil {
+		return savedcontext.Context{}, err
+	}
+	return store.Load(name)
+}
+
+// connects reports whether a command uses --endpoints. The others work even if KILORAFT_CONTEXT names no context, and
+// `start` must not take a client's --certs-dir.
+func connects(cmd *cobra.Command) bool {
+	ignored := strings.Fields(cmd.Annotations[ignoredAnnotation])
+	isCobras := cmd.Name() == "help" || cmd.Name() == cobra.ShellCompRequestCmd ||
+		(cmd.HasParent() && cmd.Parent().Name() == "completion")
+	return !slices.Contains(ignored, contextFlag) && !isCobras && !cmd.HasSubCommands()
+}
+
+// AcceptAnyCluster lets the command reach another cluster than that of --context.
+func (cc *Context) AcceptAnyCluster() { cc.expected = nil }
+
+// CheckContext returns an error unless the endpoints lead to the cluster of --context, if that is set. It is for a
+// command that connects without package connection.
+func (cc *Context) CheckContext(ctx context.Context) error {
+	if cc.expected == nil {
+		return nil
+	}
+	return cc.WithCluster(ctx, func(ctx context.Context, c *connection.Conn) error {
+		_, err := connection.CallCluster(ctx, c, kiloraftpb.ClusterClient.Info, &kiloraftpb.InfoRequest{})
+		return err
+	})
+}
+
+// CurrentContext returns the connection flags of a command that has connected to t, without any secret.
+func (cc *Context) CurrentContext(t connection.Target) (savedcontext.Context, error) {
+	c := savedcontext.Context{Endpoints: t.Endpoints, Client: cc.Global.client, User: cc.UserName()}
+	var dirErr, fileErr error
+	if t.CertsDir != "" {
+		c.CertsDir, dirErr = filepath.Abs(t.CertsDir)
+	}
+	if file := cc.user.readFrom; file != "" && file != "-" && !strings.HasPrefix(file, "/dev/") { // not a pipe
+		c.PasswordFile, fileErr = filepath.Abs(file)
+	}
+	return c, errors.Join(dirErr, fileErr)
+}

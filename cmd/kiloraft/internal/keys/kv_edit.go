@@ -1,0 +1,174 @@
+package keys
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+func kvEditCommand(cc *cli.Context) *cobra.Command {
+	return &cobra.Command{
+		Use:   "edit KEY",
+		Short: "Edit the value of a key in a text editor",
+		Long: "Open the value of a key in the editor that VISUAL or EDITOR names, or in vi. When the editor exits, the " +
+			"new value is written only if the key has not changed in the meantime. The key keeps its lease. If the " +
+			"write fails, the error names a private file that contains your text.\n\n" +
+			"Binary values are rejected. If the value had no final newline, one that the editor adds is removed. To " +
+			"cancel, exit without saving or save an empty file. The exit code is 3 if the key does not exist." +
+			cli.KeyHelp,
+		Example: `  kiloraft kv edit config/app.yaml
+  kiloraft kv edit hello -o json`,
+		Args: cli.ArgumentNames(1, "KEY"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			key, err := cli.ParseKey(args[0])
+			if err != nil {
+				return err
+			}
+			return withClient(cmd.Context(), cc, operationOn("edit", key), func(ctx context.Context, c *client.Client) error {
+				kv, err := c.Get(ctx, key)
+				if err != nil {
+					return err
+				}
+				if !isText(kv.Value) {
+					return errors.New("the value is binary, and an editor could corrupt it; " +
+						"use `kiloraft kv get` and `kiloraft kv put --value-file` instead")
+				}
+				kv.Key = key
+				return editValue(ctx, cc, c, kv)
+			})
+		},
+	}
+}
+
+// editRecord is the JSON output of an edit. Revision is that of the key's value afterward.
+type editRecord struct {
+	Key      string         `json:"key"`
+	Changed  bool           `json:"changed"`
+	Revision shard.Revision `json:"revision"`
+}
+
+// editValue removes its file unless that has text which may not be in the cluster.
+func editValue(ctx context.Context, cc *cli.Context, c *client.Client, kv client.KeyValue) error {
+	dir, err := os.MkdirTemp("", "kiloraft-edit-") // private, which also covers the editor's backup files
+	if err != nil {
+		return err
+	}
+	file := filepath.Join(dir, "value"+fileExtension.FindString(path.Ext(string(kv.Key))))
+	if err := os.WriteFile(file, kv.Value, 0o600); err != nil {
+		return errors.Join(err, os.RemoveAll(dir))
+	}
+	editorErr := runEditor(cc, file)
+	saved, err := readInput(context.WithoutCancel(ctx), cc, file, 2*shard.ValueBytesMax)
+	if err != nil {
+		return fmt.Errorf("cannot read the edited file, so nothing was written: %w", errors.Join(editorErr, err))
+	}
+	value := withoutEditorMarks(saved, kv.Value)
+	record := editRecord{Key: shard.FormatUserKey(kv.Key), Revision: kv.Revision}
+	record.Changed = len(value) > 0 && !bytes.Equal(value, kv.Value)
+	if err = editorErr; err == nil && record.Changed {
+		record.Revision, err = writeEdited(ctx, c, kv, value)
+	}
+	if err != nil && record.Changed {
+		if !bytes.Equal(value, saved) && isText(value) {
+			_ = os.WriteFile(file, value, 0o600) // for --value-file; otherwise the file only has an extra newline
+		}
+		return fmt.Errorf("%v; your text is in %s", cc.ErrorText(cli.WithoutOperation(err)), file)
+	}
+	if removeErr := os.RemoveAll(dir); removeErr != nil {
+		cc.PrintMessage("kiloraft: warning: %v", removeErr)
+	}
+	switch {
+	case err != nil:
+		return err
+	case record.Changed:
+		return cc.PrintLine(record, "revision %d", record.Revision)
+	case len(value) == 0 && len(kv.Value) > 0:
+		cc.PrintMessage("kiloraft: the file is empty, so nothing was written; use `kiloraft kv put` for an empty value")
+	default:
+		cc.PrintMessage("kiloraft: the value was not changed, so nothing was written")
+	}
+	return cc.Print(record, func(io.Writer) error { return nil })
+}
+
+// fileExtension matches the end of a key that the file keeps, so that the editor recognizes the format.
+var fileExtension = regexp.MustCompile(`^\.[A-Za-z0-9]{1,8}$`)
+
+// runEditor lets a shell split the editor's arguments, as git does. An interrupt does not kill the editor, which may
+// have unsaved text.
+func runEditor(cc *cli.Context, file string) error {
+	variable := func(name string) string {
+		if cc.Variable(name) == "" {
+			return ""
+		}
+		text, _ := cc.LookupEnv(name) // its quotes are for the shell
+		return strings.TrimSpace(text)
+	}
+	editor := cmp.Or(variable("VISUAL"), variable("EDITOR"))
+	if editor == "" && !cc.IsTerminal(cc.Stdin) {
+		return errors.New("the default editor needs a terminal; set EDITOR, or use `kiloraft kv put`")
+	}
+	editor = cmp.Or(editor, "vi")
+	cmd := exec.Command("sh", "-c", editor+` "$1"`, "sh", file)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = cc.Stdin, cc.Stderr, cc.Stderr
+	if cc.IsTerminal(cc.Stdout) {
+		cmd.Stdout = cc.Stdout
+	}
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("the editor %q failed (%w), so nothing was written", editor, err)
+	}
+	return nil
+}
+
+// withoutEditorMarks removes a final newline and a byte order mark, unless the original value had them.
+func withoutEditorMarks(saved, original []byte) []byte {
+	if mark := []byte(input.ByteOrderMark); !bytes.HasPrefix(original, mark) {
+		saved = bytes.TrimPrefix(saved, mark)
+	}
+	line, hasNewline := bytes.CutSuffix(saved, []byte("\n"))
+	switch {
+	case !hasNewline || bytes.HasSuffix(original, []byte("\n")):
+		return saved
+	case bytes.HasSuffix(original, []byte("\r")):
+		return line
+	}
+	return bytes.TrimSuffix(line, []byte("\r"))
+}
+
+func writeEdited(ctx context.Context, c *client.Client, kv client.KeyValue, value []byte) (shard.Revision, error) {
+	if len(value) <= shard.ValueBytesMax && !isText(value) { // a longer one gets the client's error
+		return 0, errors.New("the edited file is not UTF-8 text, so nothing was written")
+	}
+	swap, err := c.CompareAndSwap(ctx, kv.Key, client.IfRevision(kv.Revision), value, client.WithLease(kv.Lease))
+	switch {
+	case err != nil || swap.Swapped:
+		return swap.Revision, err
+	case swap.Current.Revision == 0:
+		return 0, errors.New("the key was deleted while you were editing it, so nothing was written")
+	}
+	return 0, fmt.Errorf("the key was changed at revision %d while you were editing it, so nothing was written",
+		swap.Current.Revision)
+}
+
+// isText reports whether a value is UTF-8 without control characters other than white space.
+func isText(value []byte) bool {
+	isControl := func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) }
+	return utf8.Valid(value) && !bytes.ContainsFunc(value, isControl)
+}

@@ -1,0 +1,69 @@
+package doctor
+
+import (
+	"fmt"
+	"time"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/words"
+)
+
+// checkCertificates finds certificates that expire soon, and authorities that do.
+func checkCertificates(s *clusterState) (found []Finding) {
+	for _, n := range s.now.GetNodeInfos() {
+		due := n.GetExpiringCertificates()
+		if len(due) == 0 {
+			due = s.expiringByGauges(n)
+		}
+		for _, c := range due {
+			found = appendAbout(found, nodeName(n.GetId()), s.describeExpiry(c))
+		}
+	}
+	return found
+}
+
+// expiringByGauges is for nodes that name no certificates, which none does before cluster version 13.
+func (s *clusterState) expiringByGauges(n *pb.NodeInfo) (due []*pb.ExpiringCertificate) {
+	const warningPeriod, criticalPeriod = 30 * 24 * time.Hour, 3 * 24 * time.Hour
+	now := float64(s.nowUnix)
+	reached := func(gauge string) bool { return now >= n.GetGauges()[gauge] } // an earlier release has neither gauge
+	for i, gauge := range []string{"certificate_expiry_seconds", "etcd_certificate_expiry_seconds"} {
+		expiry, ok := n.GetGauges()[gauge]
+		if ok && expiry-now < warningPeriod.Seconds() && reached("certificate_warning_seconds") {
+			due = append(due, &pb.ExpiringCertificate{EtcdPort: i == 1, ExpiryUnix: int64(expiry),
+				Critical: expiry-now < criticalPeriod.Seconds() && reached("certificate_critical_seconds")})
+		}
+	}
+	return due
+}
+
+func (s *clusterState) describeExpiry(c *pb.ExpiringCertificate) *Finding {
+	what, todo := "its certificate", s.advice().renewCertificate
+	if c.GetEtcdPort() {
+		what, todo = "the certificate of its etcd client port", "replace the files of --cert-file and --key-file"
+	}
+	switch {
+	case c.GetAuthority():
+		what = fmt.Sprintf("the CA %q in %s, on which %s,", c.GetName(), c.GetFile(), dependents(c))
+		todo = "renew or replace that CA (see \"Renewing certificates\" in docs/operating/security.md)"
+	case c.GetFile() != "":
+		what += " (" + c.GetFile() + ")"
+	}
+	f := &Finding{Severity: Warning, Todo: todo + "; the node reloads it without a restart"}
+	left := c.GetExpiryUnix() - int64(s.nowUnix)
+	f.What = what + " expires in " + words.Elapsed(float64(left))
+	if left <= 0 {
+		f.What = what + " has expired"
+	}
+	if c.GetCritical() || left <= 0 {
+		f.Severity = Critical
+	}
+	return f
+}
+
+func dependents(c *pb.ExpiringCertificate) string {
+	if c.GetEtcdPort() {
+		return "its etcd client port depends"
+	}
+	return "its connections to other nodes depend"
+}
