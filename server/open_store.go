@@ -21,9 +21,14 @@ import (
 // lastWordsTimeout bounds the messages of a process that ends because of its disk. The log may lie on a disk that hangs.
 const lastWordsTimeout = 2 * time.Second
 
-// memberReplaceAdvice is storage.ReplaceAdvice for `kiloraft etcd`.
-const memberReplaceAdvice = "Replace this store: move --data-dir away, and start the member with " +
-	"--initial-cluster-state existing. The other members rebuild it. If no other member has the data, restore a snapshot"
+// replaceAdvice says what to do with a damaged store, for the command that has started the node.
+func (c *Config) replaceAdvice() string {
+	if !c.hasDataDir() {
+		return storage.ReplaceAdvice
+	}
+	return "Replace this store: move --data-dir away, and start the member with --initial-cluster-state existing. " +
+		"If no other member has the data, restore a snapshot, or see `kiloraft debug accept-loss --help`"
+}
 
 func (s *server) openStore(ctx context.Context) error {
 	if err := s.convertStore(ctx); err != nil {
@@ -33,9 +38,10 @@ func (s *server) openStore(ctx context.Context) error {
 	engine, err := storage.Open(storage.Config{
 		Dir: s.cfg.Store, MemoryBytes: s.cfg.MemoryBytes, TablesOpenMax: s.tablesOpenMax, Env: s.env, Logger: s.log,
 		FS: s.cfg.disk, Fatal: s.storeFailed, Stopping: ctx.Done(), LiveCopies: s.cfg.hasDataDir(),
+		ReplaceAdvice: s.cfg.replaceAdvice(),
 	})
 	if !s.cfg.hasDataDir() || s.cfg.EtcdFiles != nil { // otherwise giveUpStore has the advice
-		err = withReplaceAdvice(err)
+		err = withReplaceAdvice(err, s.cfg.replaceAdvice())
 	}
 	if err != nil {
 		return fmt.Errorf("store %s: %w", s.cfg.Store, err)
@@ -64,7 +70,7 @@ func giveUpStore(ctx context.Context, cfg Config, refusal error) error {
 // storeFailed ends the process. After a failed write or sync, memory and disk no longer agree.
 func (s *server) storeFailed(err error) {
 	if s.cfg.StoreFailed != nil {
-		s.abandonStore(withReplaceAdvice(err))
+		s.abandonStore(withReplaceAdvice(err, s.cfg.replaceAdvice()))
 	}
 	time.AfterFunc(lastWordsTimeout, func() { os.Exit(1) })
 	s.log.Error("disk failed; the process ends", "store", s.cfg.Store, "err", err)
@@ -73,11 +79,7 @@ func (s *server) storeFailed(err error) {
 	if errors.Is(err, storage.ErrDamaged) {
 		advice = ""
 	}
-	replace := storage.ReplaceAdvice
-	if s.cfg.hasDataDir() {
-		replace = memberReplaceAdvice
-	}
-	fmt.Fprintf(os.Stderr, "kiloraft: %s%s\n", advice, replace)
+	fmt.Fprintf(os.Stderr, "kiloraft: %s%s\n", advice, s.cfg.replaceAdvice())
 	os.Exit(1)
 }
 
@@ -94,9 +96,9 @@ func (s *server) abandonStore(err error) {
 }
 
 // withReplaceAdvice adds to the refusal of a damaged store what to do.
-func withReplaceAdvice(err error) error {
+func withReplaceAdvice(err error, advice string) error {
 	if errors.Is(err, storage.ErrDamaged) {
-		return fmt.Errorf("%w. %s", err, storage.ReplaceAdvice)
+		return fmt.Errorf("%w. %s", err, advice)
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/incident"
 	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
+	"github.com/kiloraft/kiloraft/server/internal/history"
 )
 
 // overloadLog logs the start and the end of each overload. It is apart from the node's other incidents, because only the
@@ -18,6 +19,7 @@ type overloadLog struct {
 	callers *calls.Recorder
 
 	overload incident.Condition
+	rejected uint64 // the monitor's count before the overload
 }
 
 // observe is called every few seconds.
@@ -31,6 +33,10 @@ func (l *overloadLog) observe() {
 		l.log.Warn("this node is overloaded; delaying or rejecting requests", "cause", cause,
 			l.overload.Begin(l.clock, lasted))
 	case lasted == 0 && l.overload.Active():
-		l.log.Info("this node is no longer overloaded", l.overload.End(l.clock.Now()-l.monitor.SinceLastDelay()))
+		l.log.Info("this node is no longer overloaded", l.overload.End(l.clock.Now()-l.monitor.SinceLastDelay()),
+			"rejected_calls", l.monitor.Rejected.Load()-l.rejected)
+		l.rejected = l.monitor.Rejected.Load()
+	case lasted == 0 && l.monitor.SinceLastDelay() > history.Interval: // no overload is building up
+		l.rejected = l.monitor.Rejected.Load()
 	}
 }

@@ -50,7 +50,7 @@ func openOffline(cfg storage.Config) (*Offline, error) {
 			err = fmt.Errorf("%w; stop the node first", err)
 		}
 		if !cfg.AcceptLoss && !cfg.SetAside {
-			err = withReplaceAdvice(err)
+			err = withReplaceAdvice(err, storage.ReplaceAdvice)
 		}
 		return nil, fmt.Errorf("store %s: %w", dir, explainUnconverted(dir, err))
 	}

@@ -221,7 +221,7 @@ func (s *server) startNode(ctx context.Context) error {
 		Counts: replica.CountConfig{Bytes: budget.CountIndex}, Sweeps: replica.SweepConfig{StepsMax: sweepStepsMax(), RestFactor: sweepRestFactor},
 	})
 	if errors.Is(err, raftgroup.ErrRaftPanicked) || errors.Is(err, shard.ErrMalformed) {
-		err = withReplaceAdvice(fmt.Errorf("%w: %w", storage.ErrDamaged, err))
+		err = withReplaceAdvice(fmt.Errorf("%w: %w", storage.ErrDamaged, err), s.cfg.replaceAdvice())
 	}
 	if err != nil { // most likely something about the store's content
 		return fmt.Errorf("store %s: %w", s.cfg.Store, err)

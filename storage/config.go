@@ -42,6 +42,8 @@ type Config struct {
 	// LiveCopies lets `cp -r` copy Dir while the store runs (live_copy.go). Deleted files then take up to 256 MiB for
 	// 30 seconds. It excludes Simulated.
 	LiveCopies bool
+	// ReplaceAdvice, unless it is "", replaces the constant ReplaceAdvice in the note of a corrupt store.
+	ReplaceAdvice string
 	// NewestVersion makes the engine act as that of a binary with this newest cluster version, for
 	// tests; default: clusterversion.Newest.
 	NewestVersion clusterversion.Version

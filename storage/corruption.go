@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	iofs "io/fs"
@@ -39,7 +40,7 @@ func (e *Engine) damagedBlobFile(path string, cause error) error {
 func (e *Engine) failCorrupt(cause error) {
 	err := fmt.Errorf("%w: %w", ErrDamaged, cause)
 	e.condemning.Do(func() {
-		if noteErr := e.Condemn(fmt.Sprintf("%v. %s", err, ReplaceAdvice)); noteErr != nil {
+		if noteErr := e.Condemn(fmt.Sprintf("%v. %s", err, cmp.Or(e.cfg.ReplaceAdvice, ReplaceAdvice))); noteErr != nil {
 			e.cfg.Logger.Error("storage: failed to mark the store as out of service; do not restart the node with this store", slog.Any("error", noteErr))
 		}
 	})

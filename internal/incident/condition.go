@@ -28,7 +28,7 @@ func (c *Condition) Active() bool { return c.active }
 func (c *Condition) Begin(clock Clock, lasted time.Duration) slog.Attr {
 	*c = Condition{active: true, began: clock.Now() - lasted}
 	if clock.UnixNow != nil {
-		began := time.Unix(int64(clock.UnixNow()), 0).Add(-lasted).Round(time.Second)
+		began := time.Unix(int64(clock.UnixNow()), 0).Add(time.Second/2 - lasted) // UnixNow rounds down
 		c.since = slog.String("since", began.Format(time.RFC3339))
 	}
 	return c.since

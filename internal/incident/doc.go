@@ -4,7 +4,7 @@
 // The node calls Log.Observe about twice a second with what it knows by itself, and Log.MetaLeader when it learns of a
 // leader. The package sends no messages, so it works without a quorum.
 //
-// A warning marks the start of a condition and gives its cause. An info line marks its end and gives its duration. Both
+// A warning marks the start of an outage and gives its cause. An info line marks its end and gives its duration. Both
 // have the same "since", by which a reader pairs them. One line covers all nodes or shards that a condition affects, and
 // a healthy cluster causes no warning.
 package incident

@@ -16,9 +16,8 @@ import (
 const (
 	// pauseMin is the gap between two observations that counts as a pause of the process.
 	pauseMin = 2 * time.Second
-	// A peer is named as a cause after silentAfter, and gets a warning of its own after absentAfter. A quick restart
-	// therefore leaves only the line that gives its duration.
-	silentAfter, absentAfter = 2 * time.Second, 5 * time.Second
+	// silentAfter is the time without an answer after which a peer is logged, and is named as a cause.
+	silentAfter = 2500 * time.Millisecond
 	// shardsInterval is the time between two looks at all replicas, while a peer is silent.
 	shardsInterval = 2 * time.Second
 	// listedMax bounds the nodes or shards that a line names.
@@ -68,6 +67,7 @@ type Log struct {
 
 	outage, shards, disk, partition Condition
 	outageEnd                       string        // the message that ends outage
+	partitionedAt                   time.Duration // of the last observation with Unrouted
 	shardsAt                        time.Duration // of the last look at all replicas
 
 	mu     sync.Mutex
@@ -76,8 +76,7 @@ type Log struct {
 }
 
 type silentPeer struct {
-	node   shard.NodeID
-	absent bool // it has had its warning
+	node shard.NodeID
 	Condition
 }
 
@@ -97,7 +96,7 @@ func (l *Log) MetaLeader(leader shard.NodeID, term uint64) {
 		attributes = append(attributes, "previous", l.name(l.leader))
 	}
 	l.leader, l.term = leader, term
-	l.cfg.Logger.Info("the meta shard has elected a leader", attributes...)
+	l.cfg.Logger.Info("the meta shard has elected a leader, which etcd clients see as the cluster's leader", attributes...)
 }
 
 // Observe logs the conditions that have begun or ended since the last call.
@@ -108,7 +107,7 @@ func (l *Log) Observe(o Observation) {
 	l.observePeers(now, o.Unanswered)
 	l.observeOutage(now, o.ContactAt)
 	l.observeShards(now)
-	l.observePartition(now, o.Unrouted)
+	l.observePartition(now, o.ContactAt, o.Unrouted)
 }
 
 func (l *Log) observePause(now time.Duration) {
@@ -134,6 +133,7 @@ func (l *Log) observeDisk(now, stall time.Duration) {
 	}
 }
 
+// observePeers logs no warning, because every rolling restart would cause one.
 func (l *Log) observePeers(now time.Duration, unanswered []Silence) {
 	var peers []silentPeer
 	var absent []shard.NodeID
@@ -147,15 +147,12 @@ func (l *Log) observePeers(now time.Duration, unanswered []Silence) {
 			p = l.peers[i]
 			l.peers = slices.Delete(l.peers, i, i+1) // those that remain have stopped being silent
 		} else {
-			p.Begin(l.cfg.Clock, s.Lasted)
-		}
-		if !p.absent && s.Lasted >= absentAfter {
-			p.absent, absent, since = true, append(absent, p.node), p.since
+			absent, since = append(absent, p.node), p.Begin(l.cfg.Clock, s.Lasted)
 		}
 		peers = append(peers, p)
 	}
 	if len(absent) > 0 {
-		l.cfg.Logger.Warn("peers are not responding; they are down or paused, or the network to them has failed",
+		l.cfg.Logger.Info("no response from peers; they are down or paused, or the network to them has failed",
 			"peers", l.names(absent), since)
 	}
 	for _, p := range l.peers {
@@ -188,7 +185,7 @@ func (l *Log) explainOutage() (message, end, cause string) {
 		return voters != nil && !slices.Contains(voters, id)
 	})
 	if len(silent) > 0 && 2*len(silent) >= len(voters) {
-		return "no quorum; this node is not ready and cannot serve writes",
+		return "no quorum; this node cannot serve writes or linearizable reads",
 			"quorum is restored; this node is serving requests again",
 			"no response from " + l.names(silent) + "; they are down, or this node is partitioned from them"
 	}
@@ -203,7 +200,7 @@ func (l *Log) explainOutage() (message, end, cause string) {
 	default:
 		cause = "its voters are reachable, but may be overloaded or have disks that hang; run `kiloraft doctor`"
 	}
-	return "the meta shard is unavailable; this node is not ready and cannot serve writes",
+	return "the meta shard is unavailable; this node cannot serve writes or linearizable reads",
 		"the meta shard is available; this node is serving requests again", cause
 }
 
@@ -229,7 +226,11 @@ func (l *Log) observeShards(now time.Duration) {
 	}
 }
 
-func (l *Log) observePartition(now time.Duration, unrouted shard.NodeID) {
+// observePartition needs new contact for the end, because a node that is cut off altogether finds no partition either.
+func (l *Log) observePartition(now, contactAt time.Duration, unrouted shard.NodeID) {
+	if unrouted != 0 {
+		l.partitionedAt = now
+	}
 	switch {
 	case unrouted != 0 && !l.partition.Active():
 		var lasted time.Duration
@@ -238,7 +239,7 @@ func (l *Log) observePartition(now time.Duration, unrouted shard.NodeID) {
 		}
 		l.cfg.Logger.Warn("partitioned from a live node that leads shards; this node is not ready",
 			"peers", l.name(unrouted), l.partition.Begin(l.cfg.Clock, lasted))
-	case unrouted == 0 && l.partition.Active():
+	case unrouted == 0 && l.partition.Active() && contactAt > l.partitionedAt:
 		l.cfg.Logger.Info("no longer partitioned from any leader", l.partition.End(now))
 	}
 }

@@ -80,7 +80,7 @@ func TestLostQuorum(t *testing.T) {
 	n.lost = []shard.ID{shard.MetaID, 2, 3}
 	for range 2 {
 		n.run(time.Minute, false, 2, 3, 4)
-		n.expect(t, "WARN|peers are not responding", "WARN|no quorum|node 2 (n2), node 3 (n3) and node 4 (n4)")
+		n.expect(t, "INFO|no response from peers", "WARN|no quorum|node 2 (n2), node 3 (n3) and node 4 (n4)")
 		n.run(time.Second, true)
 		n.expect(t, "node 2|duration=1m0.5s", "node 3", "node 4", "INFO|quorum is restored|duration=1m0.5s")
 	}
@@ -95,7 +95,7 @@ func TestLongElection(t *testing.T) {
 	n.MetaLeader(1, 8)
 	n.MetaLeader(2, 7)
 	n.run(time.Second, true, 2)
-	n.expect(t, `elected|leader="node 2 (n2)" term=7`, "peers are not", "WARN|is unavailable|its leader, node 2",
+	n.expect(t, `elected|leader="node 2 (n2)" term=7`, "no response from peers", "WARN|is unavailable|its leader, node 2",
 		`leader="node 1 (this node)" term=8 previous="node 2 (n2)"`, "is available|duration=8.5s")
 	n.removed = 2
 	n.run(time.Second, true)
@@ -110,7 +110,7 @@ func TestHealthyClusterAndRestartCauseNoWarning(t *testing.T) {
 	n.expect(t)
 	n.run(4*time.Second, true, 3)
 	n.run(time.Second, true)
-	n.expect(t, "INFO|responding again|node 3|duration=4.5s")
+	n.expect(t, "INFO|no response from peers", "INFO|responding again|node 3|duration=4.5s")
 }
 
 func TestShardsAreSummarized(t *testing.T) {
@@ -119,7 +119,7 @@ func TestShardsAreSummarized(t *testing.T) {
 		n.lost = append(n.lost, 5001-id)
 	}
 	n.run(time.Minute, true, 6, 7)
-	n.expect(t, "WARN|no quorum|count=5000|2, 3, 4, 5, 6, 7, 8, 9, 10, 11 and 4,990 more|node 6", "peers are not")
+	n.expect(t, "no response from peers", "WARN|no quorum|count=5000|2, 3, 4, 5, 6, 7, 8, 9, 10, 11 and 4,990 more|node 6")
 	n.lost = nil
 	n.run(3*time.Second, true, 7)
 	n.expect(t, "responding again|node 6", "have a quorum again|duration=1m")
@@ -139,6 +139,9 @@ func TestDiskAndPartition(t *testing.T) {
 		n.now += tick
 		n.Observe(Observation{ContactAt: n.now, DiskStall: time.Second + i*tick, Unrouted: 4})
 	}
+	n.contactAt = n.now
+	n.run(time.Second, false)
+	n.expect(t, "WARN|partitioned|node 4", "no longer hangs|duration=5s")
 	n.run(time.Second, true)
-	n.expect(t, "WARN|partitioned|node 4", "no longer hangs|duration=5s", "no longer partitioned|duration=4s")
+	n.expect(t, "no longer partitioned|duration=5s")
 }

@@ -31,13 +31,15 @@ var startAdvice = advice{
 
 var memberAdvice = advice{
 	addNodes: "run `etcdctl member add`, and start it with an empty data directory and the flags that this prints",
-	recoverQuorum: "if addresses have changed, update --initial-cluster on all members; if disks are permanently lost, " +
-		"restart one surviving member with --force-new-cluster, after a preview with --force-new-cluster --check",
-	renewCertificate: "replace the files of --peer-cert-file and --peer-key-file",
+	recoverQuorum: "if addresses have changed, restart all members with an updated --initial-cluster, then run " +
+		"`etcdctl member update`; if disks are permanently lost, stop all remaining members, and start the most " +
+		"up-to-date one with --force-new-cluster (add --check for a preview)",
+	renewCertificate: "replace that peer certificate and its key",
 	compactSooner:    "set a short --auto-compaction-retention",
 	replaceStore: "stop node %d, empty its --data-dir, and start it with --initial-cluster-state existing, " +
 		"after which it rejoins with a new ID; replace only one member at a time",
-	removeLost: "start it with an empty --data-dir to rebuild it, or run `etcdctl member remove %x`",
+	removeLost: "rebuild it by starting it with an empty --data-dir and --initial-cluster-state existing, " +
+		"or run `etcdctl member remove %x`",
 }
 
 // advice returns that for `kiloraft etcd` if any node has a gauge that only its members have.

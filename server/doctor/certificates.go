@@ -48,8 +48,13 @@ func (s *clusterState) describeExpiry(c *pb.ExpiringCertificate) *Finding {
 		todo = "renew or replace that CA (see \"Renewing certificates\" in docs/operating/security.md)"
 	case c.GetFile() != "":
 		what += " (" + c.GetFile() + ")"
+	default:
+		todo += ", unless the node's log says that it is the CA that expires"
 	}
 	f := &Finding{Severity: Warning, Todo: todo + "; the node reloads it without a restart"}
+	if c.GetEtcdPort() && !c.GetAuthority() && s.advice() == &memberAdvice {
+		f.Todo += "; with --auto-tls, restart the member instead"
+	}
 	left := c.GetExpiryUnix() - int64(s.nowUnix)
 	f.What = what + " expires in " + words.Elapsed(float64(left))
 	if left <= 0 {

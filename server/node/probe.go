@@ -137,7 +137,8 @@ func (p *prober) unanswered() (silent []incident.Silence) {
 	defer p.mu.Unlock()
 	for id, peer := range p.peers { //order-free: sorted below
 		if peer.missed > 0 && !peer.heard {
-			silent = append(silent, incident.Silence{Node: id, Lasted: time.Duration(peer.missed) * placement.ProbeInterval})
+			probes := time.Duration(peer.missed + 1) // the last one has not been judged yet
+			silent = append(silent, incident.Silence{Node: id, Lasted: probes * placement.ProbeInterval})
 		}
 	}
 	slices.SortFunc(silent, func(a, b incident.Silence) int { return cmp.Compare(a.Node, b.Node) })

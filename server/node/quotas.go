@@ -2,6 +2,8 @@ package node
 
 import (
 	"errors"
+	"maps"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -129,7 +131,7 @@ func (q *quotas) received(record catalog.FullPrefixes, err error) {
 	q.sequence.Store(record.Sequence)
 	q.setGuard()
 	if record.Sequence != before.Sequence {
-		q.logChanges(before.Prefixes)
+		q.logChanges()
 		q.keeper.recordChanged()
 	}
 	if q.stale { // a poll has named a later change meanwhile
@@ -138,23 +140,26 @@ func (q *quotas) received(record catalog.FullPrefixes, err error) {
 }
 
 // logChanges names the prefixes on every node, because etcd's error cannot.
-func (q *quotas) logChanges(before []quota.Full) {
+func (q *quotas) logChanges() {
 	exceeded := map[string]incident.Condition{}
 	for _, l := range q.set.Prefixes() {
 		f, isFull := quota.FindFull(q.record.Prefixes, l)
-		prefix, condition := shard.FormatUserKey([]byte(l.Prefix)), q.exceeded[l.Prefix]
-		switch _, wasFull := quota.FindFull(before, l); {
-		case isFull && !wasFull:
+		if !isFull {
+			continue
+		}
+		condition := q.exceeded[l.Prefix]
+		if !condition.Active() {
 			q.node.log.Warn("database space exceeded: a prefix has reached its quota; rejecting new keys under it",
-				"prefix", prefix, "keys", f.Use.Keys, "keys_quota", l.Keys, "bytes", f.Use.Bytes, "bytes_quota", l.Bytes,
-				condition.Begin(q.node.clock(), 0))
-		case wasFull && !isFull:
-			q.node.log.Info("a prefix is below its quota again; accepting new keys", "prefix", prefix,
-				condition.End(q.node.cfg.Env.Now()))
+				"prefix", shard.FormatUserKey([]byte(l.Prefix)), "keys", f.Use.Keys, "keys_quota", l.Keys,
+				"bytes", f.Use.Bytes, "bytes_quota", l.Bytes, condition.Begin(q.node.clock(), 0))
 		}
-		if condition.Active() {
-			exceeded[l.Prefix] = condition
-		}
+		exceeded[l.Prefix] = condition
+		delete(q.exceeded, l.Prefix)
+	}
+	for _, prefix := range slices.Sorted(maps.Keys(q.exceeded)) { // their quotas may have been raised or removed
+		condition := q.exceeded[prefix]
+		q.node.log.Info("a prefix is below its quota again; accepting new keys",
+			"prefix", shard.FormatUserKey([]byte(prefix)), condition.End(q.node.cfg.Env.Now()))
 	}
 	q.exceeded = exceeded
 }

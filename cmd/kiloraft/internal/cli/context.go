@@ -45,10 +45,12 @@ type Context struct {
 // globalFlags are the flags of all commands, but for --output.
 type globalFlags struct {
 	Endpoints []string
-	CertsDir  string
-	client    string
-	context   string
-	Timeout   time.Duration // for one answer of the cluster
+	// EndpointsSaved says that Endpoints come from --context.
+	EndpointsSaved bool
+	CertsDir       string
+	client         string
+	context        string
+	Timeout        time.Duration // for one answer of the cluster
 	// waitLimit bounds how long a command waits for the cluster to change; 0: as long as that
 	// takes.
 	waitLimit time.Duration

@@ -33,16 +33,19 @@ func (cc *Context) setFlagsFromContext(cmd *cobra.Command) error {
 	}
 	id, _ := shard.ParseClusterID(saved.Cluster) // Load has checked it
 	cc.expected = &connection.ExpectedCluster{ID: id, Context: saved.Name}
+	global := cmd.Root().PersistentFlags() // a command may have its own flag of the same name
 	isOpen := func(flag string) bool {
-		return !cmd.Flags().Changed(flag) ||
-			(slices.Contains(cc.flagsFromEnv, flag) && !slices.Contains(cc.flagsFromEnv, contextFlag))
+		if slices.Contains(cc.flagsFromEnv, contextFlag) && cc.Variable(EnvName(flag)) != "" {
+			return false
+		}
+		return !global.Changed(flag) || slices.Contains(cc.flagsFromEnv, flag)
 	}
 	take := func(flag string) {
-		cmd.Flags().Lookup(flag).Changed = true
+		global.Lookup(flag).Changed = true
 		cc.flagsFromEnv = slices.DeleteFunc(cc.flagsFromEnv, func(name string) bool { return name == flag })
 	}
 	if isOpen("endpoints") {
-		cc.Global.Endpoints = saved.Endpoints
+		cc.Global.Endpoints, cc.Global.EndpointsSaved = saved.Endpoints, true
 		take("endpoints")
 	}
 	// A client's name belongs to its directory, and a password to its user.
@@ -55,7 +58,7 @@ func (cc *Context) setFlagsFromContext(cmd *cobra.Command) error {
 		}
 	}
 	if isOpen("user") && saved.User != "" {
-		cc.user.text, cc.user.onlyName = saved.User, true
+		cc.user.text = saved.User
 		take("user")
 		if isOpen("password") && isOpen("password-file") && saved.PasswordFile != "" {
 			cc.user.passwordFile = saved.PasswordFile
@@ -101,6 +104,10 @@ func (cc *Context) CheckContext(ctx context.Context) error {
 // CurrentContext returns the connection flags of a command that has connected to t, without any secret.
 func (cc *Context) CurrentContext(t connection.Target) (savedcontext.Context, error) {
 	c := savedcontext.Context{Endpoints: t.Endpoints, Client: cc.Global.client, User: cc.UserName()}
+	if strings.Contains(c.User, ":") {
+		return c, Usagef("--user: a name with a colon may contain a password, so it cannot be saved; " +
+			"save the context with a certificate or another user, and pass --user when you use it")
+	}
 	var dirErr, fileErr error
 	if t.CertsDir != "" {
 		c.CertsDir, dirErr = filepath.Abs(t.CertsDir)

@@ -22,7 +22,6 @@ var userFlags = []string{"user", "password", "password-file"}
 type user struct {
 	text, password, passwordFile string // of userFlags
 	ignored                      bool
-	onlyName                     bool // text has no password, even if it has a colon
 
 	name     string       // "": none, or Login has not run yet
 	login    *login.Login // likewise
@@ -73,9 +72,6 @@ func (cc *Context) Login() (*login.Login, error) {
 	}
 	// As in etcdctl, a name may have a colon if the password comes separately. A variable does not change how a flag is read.
 	name, secret, joined := strings.Cut(input.Clean(u.text), ":")
-	if u.onlyName {
-		name, joined = u.text, false
-	}
 	var err error
 	switch {
 	case joined && separate < cc.origin("user", u.text):

@@ -24,7 +24,7 @@ var (
 
 // etcdctlCommands has the commands of etcdctl that work on each kind of node.
 var etcdctlCommands = map[string][]string{
-	"start": {"compaction"}, "etcd": {"compaction", "member add", "member remove"},
+	"start": {"compaction"}, "etcd": {"compaction", "member add", "member remove", "member update"},
 }
 
 // checkAdvice returns an error if a text names a command or a flag that does not exist for a kind of node.

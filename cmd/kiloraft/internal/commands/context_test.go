@@ -1,14 +1,21 @@
 package commands
 
 import (
+	"context"
+	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
+
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/internal/input"
 )
 
@@ -75,4 +82,23 @@ func TestContextFiles(t *testing.T) {
 	}
 	c.Run(t, "context", "delete", "prod").Succeeds(t)
 	clitest.Command{}.Run(t, "context", "list").Fails(t, cli.ExitFailed, "set HOME")
+}
+
+// These commands have a flag of their own with the name of a connection flag.
+func TestContextLeavesACommandsOwnFlagsAlone(t *testing.T) {
+	c := clitest.Command{Env: map[string]string{"HOME": t.TempDir()}}
+	address := serveCluster(t, 1, "prod-node")
+	c.Run(t, "context", "save", "prod", "--endpoints", address).Succeeds(t)
+	var reached []string
+	c.Commands = func(cc *cli.Context) []*cobra.Command {
+		cc.OpenClient = func(_ context.Context, target connection.Target) (*client.Client, error) {
+			reached = target.Endpoints
+			return nil, errors.New("no cluster")
+		}
+		return All(cc, nil)
+	}
+	c.Run(t, "import", "etcd", "--snapshot", "etcd.db", "--context", "prod").Fails(t, cli.ExitFailed, "no cluster")
+	if !slices.Equal(reached, []string{address}) {
+		t.Errorf("the import went to %v", reached)
+	}
 }

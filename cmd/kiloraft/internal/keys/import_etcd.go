@@ -144,6 +144,9 @@ func (m *etcdImport) destination() (connection.Target, error) {
 	if m.config.Replace {
 		return connection.Target{}, cli.Usagef("--replace deletes all keys of a cluster: name it with --into")
 	}
+	if m.Global.EndpointsSaved {
+		return m.TargetAt("--context", m.Global.Endpoints)
+	}
 	if text := m.Variable(cli.EnvName("endpoints")); text != "" {
 		return m.TargetAt(cli.EnvName("endpoints"), []string{text})
 	}

@@ -9,10 +9,12 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"unicode"
 	"unicode/utf8"
 
@@ -76,6 +78,9 @@ func editValue(ctx context.Context, cc *cli.Context, c *client.Client, kv client
 		return errors.Join(err, os.RemoveAll(dir))
 	}
 	editorErr := runEditor(cc, file)
+	if ctx.Err() != nil { // the interrupt was meant for the editor; --timeout still applies
+		ctx = context.WithoutCancel(ctx)
+	}
 	saved, err := readInput(context.WithoutCancel(ctx), cc, file, 2*shard.ValueBytesMax)
 	if err != nil {
 		return fmt.Errorf("cannot read the edited file, so nothing was written: %w", errors.Join(editorErr, err))
@@ -91,6 +96,9 @@ func editValue(ctx context.Context, cc *cli.Context, c *client.Client, kv client
 			_ = os.WriteFile(file, value, 0o600) // for --value-file; otherwise the file only has an extra newline
 		}
 		return fmt.Errorf("%v; your text is in %s", cc.ErrorText(cli.WithoutOperation(err)), file)
+	}
+	if left, _ := os.ReadDir(dir); editorErr != nil && len(left) > 1 {
+		return fmt.Errorf("%w; its recovery files are in %s", editorErr, dir)
 	}
 	if removeErr := os.RemoveAll(dir); removeErr != nil {
 		cc.PrintMessage("kiloraft: warning: %v", removeErr)
@@ -111,7 +119,7 @@ func editValue(ctx context.Context, cc *cli.Context, c *client.Client, kv client
 // fileExtension matches the end of a key that the file keeps, so that the editor recognizes the format.
 var fileExtension = regexp.MustCompile(`^\.[A-Za-z0-9]{1,8}$`)
 
-// runEditor lets a shell split the editor's arguments, as git does. An interrupt does not kill the editor, which may
+// runEditor lets a shell split the editor's arguments, as git does. Interrupts are left to the editor, which may
 // have unsaved text.
 func runEditor(cc *cli.Context, file string) error {
 	variable := func(name string) string {
@@ -131,6 +139,9 @@ func runEditor(cc *cli.Context, file string) error {
 	if cc.IsTerminal(cc.Stdout) {
 		cmd.Stdout = cc.Stdout
 	}
+	interrupts := make(chan os.Signal, 1)
+	signal.Notify(interrupts, os.Interrupt, syscall.SIGQUIT)
+	defer signal.Stop(interrupts)
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("the editor %q failed (%w), so nothing was written", editor, err)
 	}

@@ -83,6 +83,8 @@ func TestKVEditRejects(t *testing.T) {
 	c, _ := editing(t, "old", "\xff\xfen\x00")
 	c.Run(t, "kv", "edit", "k").Fails(t, cli.ExitFailed, "not UTF-8", "your text is in")
 	c.Run(t, "kv", "edit", "missing").Fails(t, cli.ExitNotFound)
+	c.Env["EDITOR"] = `f() { echo unsaved >"$1.swp"; false; }; f`
+	c.Run(t, "kv", "edit", "k").Fails(t, cli.ExitFailed, "its recovery files are in")
 	c.Env = nil
 	c.Run(t, "kv", "edit", "k").Fails(t, cli.ExitFailed, "set EDITOR")
 }
