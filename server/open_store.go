@@ -21,10 +21,14 @@ import (
 // lastWordsTimeout bounds the messages of a process that ends because of its disk. The log may lie on a disk that hangs.
 const lastWordsTimeout = 2 * time.Second
 
+const startReplaceAdvice = "Replace this store: move its directory away, start the node with an empty one and --join, " +
+	"and run `kiloraft node decommission ID` with its old ID, which `kiloraft node list` shows. If no other node has " +
+	"the data, restore a backup, or see `kiloraft debug accept-loss --help`"
+
 // replaceAdvice says what to do with a damaged store, for the command that has started the node.
 func (c *Config) replaceAdvice() string {
 	if !c.hasDataDir() {
-		return storage.ReplaceAdvice
+		return startReplaceAdvice
 	}
 	return "Replace this store: move --data-dir away, and start the member with --initial-cluster-state existing. " +
 		"If no other member has the data, restore a snapshot, or see `kiloraft debug accept-loss --help`"

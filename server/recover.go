@@ -50,7 +50,7 @@ func openOffline(cfg storage.Config) (*Offline, error) {
 			err = fmt.Errorf("%w; stop the node first", err)
 		}
 		if !cfg.AcceptLoss && !cfg.SetAside {
-			err = withReplaceAdvice(err, storage.ReplaceAdvice)
+			err = withReplaceAdvice(err, startReplaceAdvice)
 		}
 		return nil, fmt.Errorf("store %s: %w", dir, explainUnconverted(dir, err))
 	}

@@ -47,8 +47,8 @@ func (e *Engine) failCorrupt(cause error) {
 	e.fail(err)
 }
 
-// ReplaceAdvice says what an operator does with a store that is damaged.
-const ReplaceAdvice = "Replace this store: move its directory away, start the node with an empty one and --join, and run " +
+// ReplaceAdvice says what an operator does with a store that is damaged. It is the default of Config.ReplaceAdvice.
+const ReplaceAdvice = "Replace this store: move its folder away, start the node with an empty one and --join, and run " +
 	"`kiloraft node decommission ID` with its old ID, which `kiloraft node list` shows. If no other node has the data, " +
 	"restore a backup, or see `kiloraft debug accept-loss --help`"
 

@@ -254,7 +254,7 @@ func enableWithNodeDown(u upgrade) {
 	called, silent := u.nodes[0], u.nodes[2]
 	requireUnavailable := func(err error, outcome string) {
 		u.Require(status.Code(err) == codes.Unavailable && strings.Contains(err.Error(), outcome) &&
-			strings.Contains(err.Error(), "node 3 (n3:7400) does not answer; start each or remove it with `kiloraft node decommission`"), "the change returns %v", err)
+			strings.Contains(err.Error(), "node 3 (n3:7400) is unreachable; start each or remove it with `kiloraft node decommission`"), "the change returns %v", err)
 	}
 	u.leadWithAllValid(called)
 	silent.Crash(false, 0)

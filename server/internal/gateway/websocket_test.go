@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/coder/websocket"
@@ -24,6 +25,9 @@ func inWebSocket(t *testing.T, path string, messages []string, test func(*rig, *
 			r.Fatal(err)
 		}
 		defer conn.CloseNow()
+		// The hijack sets a past deadline and clears it. bufconn applies a deadline from a timer, so if a message ended
+		// the pending read first, the cleared deadline could fail the next read.
+		synctest.Wait()
 		for _, text := range messages {
 			r.sendMessage(conn, text)
 		}
