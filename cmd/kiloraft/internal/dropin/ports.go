@@ -46,7 +46,7 @@ func (f *Flags) peerPort(n *Node) error {
 		AuthoritiesFile: f.Text("peer-trusted-ca-file"), RevocationsFile: f.Text("peer-crl-file"),
 		AllowedNames: f.list("peer-cert-allowed-cn"), AllowedHosts: f.list("peer-cert-allowed-hostname"),
 		AnyAddress: f.On("peer-skip-client-san-verification"), ClientAuthoritiesFile: f.Text("trusted-ca-file"),
-		Alone: len(c.Member.InitialCluster) <= 1 && len(c.Member.Hints) <= 1 && (!c.Member.Existing || n.intent.Fulfilled),
+		Alone: !n.expectsPeers(),
 	}
 	restriction := slices.IndexFunc(peerRestrictions, f.isChanged)
 	switch p, secure := c.Peers, listen.Scheme == "https"; {
@@ -78,9 +78,15 @@ func (f *Flags) hasOnlyPeerSockets() bool {
 	return len(urls) > 0 && len(slices.DeleteFunc(urls, isSocket)) == 0
 }
 
+// expectsPeers reports whether the flags list other members, or ask to join some.
+func (n *Node) expectsPeers() bool {
+	m := n.Config.Member
+	return len(m.InitialCluster) > 1 || len(m.Hints) > 1 || (m.Existing && !n.intent.Fulfilled)
+}
+
 // listenAlone replaces the peer sockets of a lone member. The cluster port needs TCP, and the secret guards it.
 func (n *Node) listenAlone() error {
-	if m := n.Config.Member; len(m.InitialCluster) > 1 || len(m.Hints) > 1 || (m.Existing && !n.intent.Fulfilled) {
+	if n.expectsPeers() {
 		return errors.New("--listen-peer-urls: members cannot reach each other on Unix sockets; use http://HOST:PORT")
 	}
 	n.Config.Listen, n.Config.Peers = "127.0.0.1:0", &certs.PeerConfig{SecretFile: n.dir.File(certs.SecretName)}
