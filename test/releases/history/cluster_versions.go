@@ -24,4 +24,5 @@ var EarlierVersions = []EarlierVersion{
 	{clusterversion.V10, Release21d891a9},
 	{clusterversion.V11, Release67effad8},
 	{clusterversion.V12, Release22996a1b},
+	{clusterversion.V13, Release6104a0b4},
 }
