@@ -91,7 +91,7 @@ func (g *Group) divideReads(reads []ReadRequest, promises []rollcall.Promise) (
 		}
 		switch {
 		case need.Revision != 0 && need.Revision <= known,
-			need.Voucher.Epoch != 0 && rollcall.HasQuorum(h.cfg.Node, promises, need.Voucher.Confirms),
+			h.rollCalls.HasConfirmed(promises, need.Arrival),
 			need.AcceptsLease && h.support.hasQuorumNow(promises):
 			reads[i], reads[n] = reads[n], r
 			n++

@@ -14,6 +14,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/ownwrites"
 	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -48,6 +49,9 @@ type Config struct {
 	// LocalReplica returns the replica on the router's own node that serves a read at a revision without asking, and
 	// its descriptor, or nil. The read begins at a full key, or in reverse below it. Only nodes set it.
 	LocalReplica func(key []byte, reverse bool, revision shard.Revision) (shard.ReplicaID, *shard.Descriptor)
+	// Voucher returns a voucher for the writes that are sent to another node now, or the zero value. It must not block.
+	// Only nodes set it.
+	Voucher func(target shard.NodeID) rollcall.Voucher
 	// SuppliesValues reports whether the Dialer can put back the values that a shard's leader omits from events
 	// (shard.WatchOmitValues). Only the watch routers of nodes set it.
 	SuppliesValues func(shard.ID) bool

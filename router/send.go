@@ -3,6 +3,7 @@ package router
 import (
 	"slices"
 
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -97,6 +98,11 @@ func (conn *connection) fill(buf []byte) []byte {
 func (conn *connection) packLocked(buf []byte) []byte {
 	n, start := conn.node, len(buf)
 	count, controls := 0, 0
+	// The node's lock keeps further requests out of the queue, so the voucher is younger than all in the frame.
+	var voucher rollcall.Voucher
+	if makeVoucher := conn.router.cfg.Voucher; makeVoucher != nil && n.queued.head != nil {
+		voucher = makeVoucher(n.id)
+	}
 	if len(conn.controls) > 0 {
 		buf, controls = conn.packControlsLocked(shard.BeginRequests(buf))
 	}
@@ -121,6 +127,9 @@ func (conn *connection) packLocked(buf []byte) []byte {
 			conn.subscriptions++
 		}
 		attempt := shard.Request{ID: q.id, Target: q.target, Command: q.command, PolicySequence: q.check.sequence}
+		if shard.Kind(q.command[0]).IsWrite() {
+			attempt.VoucherNode, attempt.VoucherEpoch = voucher.Node, voucher.Epoch
+		}
 		buf = shard.AppendRequest(buf, &attempt)
 	}
 	if count > 0 {

@@ -119,6 +119,24 @@ func TestFormatOfUnreachableNodes(t *testing.T) {
 	s.Check()
 }
 
+func TestFormatOfVouchers(t *testing.T) {
+	s := goldentest.NewSamples(t, "v14_voucher", *update)
+	want := Request{ID: 1, Target: Target{Shard: 2, EpochVersion: 3, Replica: 4, Term: 5},
+		VoucherNode: 6, VoucherEpoch: 2<<32 + 1, Command: AppendCommand(nil, &Command{Kind: KindDelete, Key: []byte("\x02a")})}
+	for _, name := range []string{"write", "write of a user"} {
+		var got Request
+		err := DecodeRequests(s.Bytes(name, AppendRequest(BeginRequests(nil), &want)), func(q Request) { got = q })
+		if err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: decoded %+v, %v", name, got, err)
+		}
+		want.PolicySequence = 300
+	}
+	if Kind(voucherPrefix).Name() != "" {
+		t.Error("a kind of command has the number of the prefix")
+	}
+	s.Check()
+}
+
 func TestFormatOfPolicySequences(t *testing.T) {
 	s := goldentest.NewSamples(t, "v13_policy_sequence", *update)
 	want := Request{ID: 1, Target: Target{Shard: 2, EpochVersion: 3, Replica: 4, Term: 5}, PolicySequence: 300,

@@ -69,7 +69,14 @@ type Request struct {
 	// PolicySequence is the sequence number of the policy under which a node has checked the user of a write. It is 0
 	// in other requests, and before cluster version 13.
 	PolicySequence uint64
+	// VoucherNode is the node that has passed a write on, and VoucherEpoch the one in which it supported the receiver
+	// then (package rollcall). Both are 0 in other requests, and before cluster version 14.
+	VoucherNode  NodeID
+	VoucherEpoch uint64
 }
+
+// voucherPrefix and two uvarints begin the command of a request that has a voucher. No Kind has this number.
+const voucherPrefix byte = 254
 
 // policyPrefix and a uvarint precede the command of a request that has a PolicySequence. No Kind has this number.
 const policyPrefix byte = 255
@@ -128,10 +135,16 @@ func BeginRequests(b []byte) []byte { return append(b, frameRequests) }
 // AppendRequest adds q to a frame of requests.
 func AppendRequest(b []byte, q *Request) []byte {
 	b = codec.AppendUvarints(b, q.ID, uint64(q.Target.Shard), q.Target.EpochVersion, uint64(q.Target.Replica), q.Target.Term)
-	if q.PolicySequence == 0 {
+	if q.PolicySequence == 0 && q.VoucherEpoch == 0 {
 		return codec.AppendBytes(b, q.Command)
 	}
-	prefix := binary.AppendUvarint(append(make([]byte, 0, 1+binary.MaxVarintLen64), policyPrefix), q.PolicySequence)
+	prefix := make([]byte, 0, 2+3*binary.MaxVarintLen64)
+	if q.VoucherEpoch != 0 {
+		prefix = codec.AppendUvarints(append(prefix, voucherPrefix), uint64(q.VoucherNode), q.VoucherEpoch)
+	}
+	if q.PolicySequence != 0 {
+		prefix = binary.AppendUvarint(append(prefix, policyPrefix), q.PolicySequence)
+	}
 	b = codec.AppendUvarints(b, uint64(len(prefix)+len(q.Command)))
 	return append(append(b, prefix...), q.Command...)
 }
@@ -141,6 +154,14 @@ func (q *Request) cutPolicySequence() {
 	r := codec.NewReader(q.Command[1:])
 	if sequence := r.Uvarint(); r.Err() == nil && sequence != 0 {
 		q.PolicySequence, q.Command = sequence, r.Rest()
+	}
+}
+
+// cutVoucher is cutPolicySequence for the voucher.
+func (q *Request) cutVoucher() {
+	r := codec.NewReader(q.Command[1:])
+	if node, epoch := r.Uvarint(), r.Uvarint(); r.Err() == nil && epoch != 0 {
+		q.VoucherNode, q.VoucherEpoch, q.Command = NodeID(node), epoch, r.Rest()
 	}
 }
 
@@ -154,6 +175,9 @@ func DecodeRequests(b []byte, each func(Request)) error {
 			Replica: ReplicaID(r.Uvarint()), Term: r.Uvarint()}, Command: r.Bytes()}
 		if r.Err() != nil {
 			break
+		}
+		if len(q.Command) > 0 && q.Command[0] == voucherPrefix {
+			q.cutVoucher()
 		}
 		if len(q.Command) > 0 && q.Command[0] == policyPrefix {
 			q.cutPolicySequence()

@@ -6,6 +6,8 @@ import (
 )
 
 const (
+	// roundTripZones is the shortest round trip between zones. One within a zone is shorter than a sync.
+	roundTripZones = 500 * time.Microsecond
 	// roundTripLong is the shortest round trip between sites. Those between the zones of a region are shorter.
 	roundTripLong = 5 * time.Millisecond
 	// roundTripMax bounds what timeouts follow. A node that is farther counts as slow.
@@ -27,5 +29,11 @@ func (r *RoundTrip) Times(n int) time.Duration {
 	return time.Duration(n) * time.Duration(r.nanos.Load())
 }
 
+// CrossesZones reports whether a round trip is worth more than the CPU time of some additional messages.
+func (r *RoundTrip) CrossesZones() bool { return r.Times(1) >= roundTripZones }
+
 // IsLong reports whether a commit may wait for the network much longer than for CPUs and disks.
-func (r *RoundTrip) IsLong() bool { return r.Times(1) >= roundTripLong }
+func (r *RoundTrip) IsLong() bool { return IsLong(r.Times(1)) }
+
+// IsLong is RoundTrip.IsLong for the round trip to one node.
+func IsLong(roundTrip time.Duration) bool { return roundTrip >= roundTripLong }

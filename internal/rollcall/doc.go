@@ -27,9 +27,31 @@
 // # Vouchers
 //
 // Two nodes are a quorum of three. So a node that asks another one for something can include the answer to a call that
-// nobody has sent: a voucher. A request for revisions has one, which confirms the oracle for that request (Need). The
-// oracle's response and a request for a closure are preceded by one, which names a revision (Caller.Vouch). Every call
-// is such a voucher, too.
+// nobody has sent: a voucher. One that is part of a request confirms the leader for that request alone. One that is a
+// message of its own names a revision, as an answer does (Caller.Vouch). Every call is such a voucher, too.
+//
+// # All ways to confirm a leader
+//
+// A request needs a moment after it began at which its leader had no successor. The first way that applies is taken.
+// The cost is in round trips.
+//
+//	way              the moment, and its proof             used by                            cost  where
+//	---------------  ------------------------------------  ---------------------------------  ----  -----------------
+//	lease            now, by the leader's clock            polls, whose results are checked   0     Need.AcceptsLease
+//	                                                       again or may be old; all that
+//	                                                       kv.trust_clocks allows
+//	named revision   after that revision was allocated,    reads at a revision, closures,     0     Need.Revision
+//	                 by any answer, call or voucher        the progress of watches
+//	voucher          when the request was sent, if the     a node's request for revisions;    0     Arrival.Vouchers
+//	                 two nodes are a quorum                a write that a node passes on
+//	earlier call     after the write arrived, by a call    all other writes on the oracle's   0-1   Arrival.Call
+//	                 that overlaps its other waits         node
+//	roll call        now, by a new call                    all other requests                 1     Caller.Confirm
+//	ReadIndex        now, by heartbeats that wake the      all requests for which a roll      1     raftgroup/read.go
+//	                 group                                 call has failed
+//
+// Only the lease depends on a clock. A write that relies on a lease or an Arrival may get its revision from an oracle
+// that has been deposed since, which shard/replica/revision_floor.go makes safe.
 //
 // # Whom to call
 //
@@ -41,7 +63,8 @@
 // # Invariants
 //
 //   - An answer is a statement about the past that stays true. It may be late, repeated or lost.
-//   - A claim counts only calls of this process that were sent after the claim was made.
+//   - A claim counts only calls of this process that were sent after the claim was made, and an arrival only those that
+//     were sent after it.
 //   - A node reads the revision that it names before it reads the epoch.
 //   - The clock decides only when a call is sent, and when a claim is given up.
 package rollcall

@@ -146,6 +146,7 @@ func (c *Caller) unlockAndCall() {
 		return
 	}
 	c.number++
+	c.sent.Store(c.number)
 	now, m := c.now(), moment{c.number, c.cfg.NewestRevision()}
 	nodes := make([]shard.NodeID, 0, 8)
 	c.wanted = slices.DeleteFunc(c.wanted, func(p *peer) bool {

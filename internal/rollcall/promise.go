@@ -29,21 +29,23 @@ func HasQuorum(self shard.NodeID, promises []Promise, inForce func(Promise) bool
 	return incoming > 0 && outgoing > 0
 }
 
-// Voucher says that a node supported the receiver's node in an epoch when it sent a request.
-type Voucher struct {
-	Node  shard.NodeID
-	Epoch uint64 // 0: there is no voucher
+// IsQuorum reports whether some nodes have a quorum of a shard's voters.
+func IsQuorum(d *shard.Descriptor, includes func(shard.NodeID) bool) bool {
+	members := make([]Promise, 0, 8)
+	for _, r := range d.Replicas {
+		members = append(members, Promise{Node: r.Node, Epoch: 1,
+			Incoming: r.Role == shard.Voter || r.Role == shard.Incoming,
+			Outgoing: r.Role == shard.Voter || r.Role == shard.Outgoing})
+	}
+	return HasQuorum(0, members, func(p Promise) bool { return includes(p.Node) })
 }
-
-// Confirms reports whether a promise was in force when the voucher was made.
-func (v Voucher) Confirms(p Promise) bool { return p.Node == v.Node && p.Epoch == v.Epoch }
 
 // Need says what spares a read the roll call. With the zero value nothing does.
 type Need struct {
 	// Revision is not 0 if the read needs no write above it. Any answer that names this revision confirms the read.
 	Revision shard.Revision
-	// Voucher was made after the read began. It confirms the read if the two nodes are a quorum.
-	Voucher Voucher
+	// Arrival confirms the read if its vouchers, or the calls since, are those of a quorum.
+	Arrival Arrival
 	// AcceptsLease lets the leader's lease confirm the read, which is then wrong if the node's clock is.
 	AcceptsLease bool
 }

@@ -12,14 +12,14 @@ type Trust int32
 const (
 	// Never is also the value of a node that has not read the setting yet.
 	Never Trust = iota
-	// DistantWrites lets writes take their revisions under the lease, if that saves a long round trip.
+	// DistantWrites lets writes take their revisions under the lease, if the meta shard's quorum is distant.
 	DistantWrites
 	// Always lets leases replace roll calls.
 	Always
 )
 
 // DefaultTrust is the value of a cluster that has not set one.
-const DefaultTrust = DistantWrites
+const DefaultTrust = Never
 
 var trustNames = []string{Never: "never", DistantWrites: "distant-writes", Always: "always"}
 

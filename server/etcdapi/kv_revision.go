@@ -68,7 +68,7 @@ func (s *kvService) linearizableView(ctx context.Context, r *pb.RangeRequest, ke
 // so the node can ask the oracle directly. If that does not succeed soon, the client's retries and timeout apply.
 func (s *kvService) revisionsFor(ctx context.Context, r *pb.RangeRequest, keys keySpan) (client.Revisions, error) {
 	direct := r.Revision <= 0 && s.cfg.NewestRevision != nil && keys.kind != noKeys && !s.standby.isPossible()
-	// A node that has a replica knows whether the cluster is a standby.
+	// A standby's oracle refuses. One of release 0.13.0 does not, and then only the node's replica can tell.
 	if direct && s.local(keySpan{kind: oneKey, start: keys.start}).Complete {
 		began := calls.Now()
 		brief, cancel := context.WithTimeout(ctx, majorityWait+s.cfg.RoundTrip.Times(3))

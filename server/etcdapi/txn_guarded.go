@@ -3,6 +3,7 @@ package etcdapi
 // Kubernetes writes with transactions about one key: if its compares hold, put or delete the key; otherwise perhaps get it. Such a
 // transaction is a guarded write of the store (shard.Command.GuardedKey), so it is sent as it is, in one round trip. If a compare
 // fails, the shard's leader takes no revision, and returns the key at the newest one. That is all that a plan would read.
+// The delete of one key is a guarded write even without compares, because it has to find the key.
 
 import (
 	"bytes"
@@ -18,11 +19,11 @@ import (
 // guardedWrite returns the write of a valid transaction that is a guarded write. Before cluster version 4 there is none, because
 // an older leader gives a revision to a compare that fails.
 func (s *kvService) guardedWrite(r *pb.TxnRequest) (write client.BatchOp, ok bool) {
-	if len(r.Compare) == 0 || len(r.Success) != 1 || s.cfg.Gate == nil || !s.cfg.Gate.IsActive(clusterversion.V4) {
+	if len(r.Success) != 1 || s.cfg.Gate == nil || !s.cfg.Gate.IsActive(clusterversion.V4) {
 		return write, false
 	}
 	switch put, del := r.Success[0].GetRequestPut(), r.Success[0].GetRequestDeleteRange(); {
-	case put != nil && !put.PrevKv && !put.IgnoreValue && !put.IgnoreLease && put.Lease >= 0:
+	case put != nil && len(r.Compare) > 0 && !put.PrevKv && !put.IgnoreValue && !put.IgnoreLease && put.Lease >= 0:
 		write = client.BatchOp{Kind: shard.KindPut, Key: put.Key, Value: put.Value, Lease: client.LeaseID(put.Lease)}
 	case del != nil && !del.PrevKv && len(del.RangeEnd) == 0:
 		write = client.DeleteOp(del.Key)

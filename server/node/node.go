@@ -171,6 +171,7 @@ type Node struct {
 	addresses        *AddressBook
 	store            *replica.Store
 	host             *raftgroup.Host
+	calls            atomic.Pointer[rollcall.Caller] // the host's, for the router, which runs before there is a host
 	router           *router.Router
 	routers          routerSet
 	directoryUpdater *driver.DirectoryUpdater
@@ -232,7 +233,7 @@ func New(cfg Config) (*Node, error) {
 		Env: cfg.Env, Dialer: cfg.Dialer, Endpoints: n.endpoints(), Cluster: cfg.Identity.Cluster, Logger: cfg.Logger,
 		Timeout: n.requestTimeout(), DirectOnly: true,
 		RestoringIsFinal: true, RoundTrip: &n.roundTrip, LocalReplica: n.localReplica, OwnWrites: ownWrites,
-		OnCongestion: n.overload.NoteCongestion, HeardPolicy: heardPolicy,
+		OnCongestion: n.overload.NoteCongestion, HeardPolicy: heardPolicy, Voucher: n.voucherFor,
 	})
 	n.routers.add(n.router)
 	n.addresses.OnChange(func(addresses map[shard.NodeID]string) {
@@ -319,6 +320,7 @@ func New(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n.host = host
+	n.calls.Store(host.RollCalls())
 	n.processors = processors{now: cfg.Env.Now, time: cfg.ProcessorTime, busy: host.WorkersBusy}
 	// All replicas are loaded before the first message arrives. A message for a replica
 	// that is not loaded would create it without its state.
@@ -342,6 +344,15 @@ func (n *Node) metaLeaderChanged(l raftgroup.Leadership) {
 
 // rollCalls must not be called before n.host is set.
 func (n *Node) rollCalls() *rollcall.Caller { return n.host.RollCalls() }
+
+// voucherFor is router.Config.Voucher.
+func (n *Node) voucherFor(target shard.NodeID) rollcall.Voucher {
+	calls, self := n.calls.Load(), n.cfg.Identity.Node
+	if calls == nil || target == self || !n.gate().IsActive(clusterversion.V14) {
+		return rollcall.Voucher{}
+	}
+	return rollcall.Voucher{Node: self, Epoch: calls.Voucher(target)}
+}
 
 // newestRevision is raftgroup.Config.NewestRevision.
 func (n *Node) newestRevision() shard.Revision {
@@ -429,8 +440,8 @@ func (n *Node) Host() *raftgroup.Host { return n.host }
 // Revisions returns what allocates revisions for the node's leaders.
 func (n *Node) Revisions() replica.RevisionClient { return n.revisions }
 
-// AskNewestRevision asks the oracle like a leader of this node does, which often needs no roll call. Unlike a command, it
-// is also answered on a standby. done is called once.
+// AskNewestRevision asks the oracle like a leader of this node does, which often needs no roll call. A standby
+// refuses with ErrStandby. done is called once.
 func (n *Node) AskNewestRevision(done func(shard.Revision, error)) {
 	n.revisions.Allocate(0, func(first shard.Revision, err error) {
 		if err != nil {

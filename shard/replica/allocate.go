@@ -183,10 +183,14 @@ func (a *revisionAllocator) allocate() {
 	a.asking = known + 1
 	a.lowest = a.lowestLocked()
 	a.mu.Unlock()
-	if cfg := &a.r.store.cfg; knowsClosures && cfg.AllocateAbove != nil {
-		cfg.AllocateAbove(len(a.batch), max(known, a.newestSeen()), a.onAllocated)
-	} else {
-		cfg.Revisions.Allocate(len(a.batch), a.onAllocated)
+	s, floor := a.r.store, max(known, a.newestSeen())
+	switch arrival := a.arrival(); {
+	case !arrival.IsZero():
+		s.arrivals.AllocateArrived(len(a.batch), floor, arrival, a.onAllocated)
+	case knowsClosures && s.cfg.AllocateAbove != nil:
+		s.cfg.AllocateAbove(len(a.batch), max(floor, shard.Revision(a.r.watchedAfter.Load())), a.onAllocated)
+	default:
+		s.cfg.Revisions.Allocate(len(a.batch), a.onAllocated)
 	}
 }
 

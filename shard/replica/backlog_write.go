@@ -150,8 +150,9 @@ func (a *revisionAllocator) fillBatchLocked() (abandoned []*write) {
 	for room := max(s.flightLimit.room()-costOfWrites(a.batch), batchCostMin); room > 0 && a.backlog.Len() > 0; {
 		w, left := a.backlog.Pop(now)
 		// Before there was a backlog, the write may have waited for an election, which is no congestion. Nor is the
-		// wait for the syncs of one more flight.
-		w.wait = s.noteWait(now-max(w.enteredAt[writeArrived], a.backlog.since)-s.cfg.Overload.Syncs(2), left)
+		// wait for its roll call, or for the syncs of one more flight.
+		since := max(w.enteredAt[writeArrived], w.confirmedAt, a.backlog.since)
+		w.wait = s.noteWait(now-since-s.cfg.Overload.Syncs(2), left)
 		if left {
 			abandoned = append(abandoned, w)
 			continue

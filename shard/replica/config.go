@@ -24,7 +24,8 @@ import (
 // returns.
 type RevisionClient interface {
 	// Allocate allocates n revisions, first to first+n-1. Each is larger than every revision
-	// that was allocated in the cluster before the call. The error is ErrNoRevision.
+	// that was allocated in the cluster before the call. The error is ErrNoRevision or
+	// ErrStandby. If n is 0, first-1 is the newest revision, at which a read is linearizable.
 	Allocate(n int, done func(first shard.Revision, err error))
 	// IsAllocated reports whether r was allocated before done is called, by any node and for
 	// any shard. With ErrNoRevision it is not known.
@@ -61,7 +62,7 @@ type Config struct {
 	// MaintenancePool is a third one, for garbage collection, digests and other background work; nil: DiskPool.
 	MaintenancePool env.Queue
 	// AllocateAbove is Revisions.Allocate for writes whose closures the node knows. It may promise no more than that the revisions are
-	// above floor (distant_writes.go). nil: Revisions is asked.
+	// above floor (revision_floor.go). nil: Revisions is asked.
 	AllocateAbove func(n int, floor shard.Revision, done func(first shard.Revision, err error))
 	// Vouch is called before a leader on another node is asked for a closure (rollcall.Caller.Vouch). It may be nil.
 	Vouch func(node shard.NodeID)

@@ -76,6 +76,7 @@ func isUnconditional(c *shard.Command) bool {
 // cluster counts without gaps. It does not replace checkLeases. A busy shard spares itself the round trip.
 func (w *write) checkLeasesEarly() {
 	ids := slices.Compact(slices.Sorted(slices.Values(w.leases.then)))
+	w.startCall()
 	w.r.store.cfg.Leases.Dead(ids, func(dead []shard.LeaseID, err error) {
 		switch {
 		case err != nil:

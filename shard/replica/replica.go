@@ -61,7 +61,7 @@ type Replica struct {
 	published   storage.ReplicaState
 	initialized bool
 
-	takeOver       atomic.Uint64 // the number of its last one (distant_writes.go)
+	takeOver       atomic.Uint64 // the number of its last one (revision_floor.go)
 	watchedAfter   atomic.Uint64 // the highest revision after which a watch has begun
 	allocator      revisionAllocator
 	blocked        blockedQueue

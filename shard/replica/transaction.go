@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
@@ -68,7 +69,7 @@ type transaction struct {
 	began     time.Duration
 	conflicts int // attempts that had to give way
 	deciding  bool
-	ledHere   bool // the shards of all parts are, and the node knows their closures (distant_writes.go)
+	ledHere   bool // the shards of all parts are, and the node knows their closures (revision_floor.go)
 	queued    crossShardBatch
 
 	age, attempt shard.AttemptID
@@ -255,6 +256,9 @@ func (t *transaction) prepare(spans []shard.Span, err error) {
 	t.answerBytes.Store(0)
 	t.w.moveTo(writePreparing, t.w.r.store.slow.now())
 	t.w.r.store.transactions.coordinate(t.attempt)
+	if len(t.others) > 0 {
+		t.w.startCall()
+	}
 	first := slices.IndexFunc(t.others, func(s shard.Share) bool { return t.contended != nil && s.Span.Contains(t.contended) })
 	rest := make([]int, 0, len(t.others))
 	for i := range t.others {
@@ -357,7 +361,7 @@ func (t *transaction) decide() {
 	x := &shard.Transaction{Attempt: t.attempt, Age: t.age, Held: true}
 	all := make([]shard.ShareResult, len(t.answers))
 	store := t.w.r.store
-	t.ledHere = store.cfg.RoundTrip.IsLong() // nothing else asks
+	t.ledHere = true
 	for i := range t.answers {
 		a := &t.answers[i].result
 		all[i] = *a
@@ -366,6 +370,9 @@ func (t *transaction) decide() {
 		t.ledHere = t.ledHere && store.leadsPart(share.RoutingKey(), t.attempt)
 		x.Parts = append(x.Parts, share.RoutingKey())
 		x.Since = max(x.Since, share.NewestCompared())
+	}
+	if !t.ledHere {
+		t.w.arriveWith(rollcall.Voucher{}) // a shard that has a part is not closed any further
 	}
 	if !t.large {
 		for _, held := range [...]bool{true, false} {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/overload"
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
@@ -42,6 +43,10 @@ type writeAttempt struct {
 	epochVersion uint64         // of the epoch that the attempt is meant for
 	term         uint64         // that the attempt is meant for
 	checked      checkedUnder
+
+	arrival     rollcall.Arrival // arrival.go
+	needsCall   bool             // before it joins a batch
+	confirmedAt time.Duration    // if it has waited for that call
 
 	state       writeState
 	enteredAt   [writeStates]time.Duration // for the states that slowRequests shows
@@ -82,6 +87,7 @@ func (s *Store) write(r *Replica, q *shard.Request, c *shard.Command, st *Stream
 		return
 	}
 	w.checked = checkOf(q, st)
+	w.arrive(q, st)
 	if st != nil && !st.add(w, c.Retry) {
 		w.finish(shard.Response{Err: shard.ErrDropped})
 		return
@@ -176,6 +182,10 @@ func (w *write) enter() {
 	case shard.KindPrepare, shard.KindResolve, shard.KindFence:
 		w.proposeWithoutRevision()
 	default:
+		if w.needsCall {
+			w.awaitCall()
+			return
+		}
 		w.r.allocator.add(w)
 	}
 }

@@ -25,6 +25,7 @@ package replica
 //	    v                  |
 //	write.enter <----------+
 //	    |       <----> writeBlocked     a part of a transaction holds one of its keys (blocked.go)
+//	    |       <----> writeConfirming  the oracle is on this node, and no voucher confirms it (arrival.go)
 //	    v
 //	writeWaiting <---> writePostponed   it is guarded, and an earlier write without an outcome has its key (guard.go)
 //	    |        ----> writeReading     a compare fails; back to write.enter if it holds after all
@@ -60,6 +61,7 @@ const (
 	writeArrived    writeState = iota // is being checked: room, the width of its ranges, perhaps its leases; a resolve waits here for company
 	writePreparing                    // waits for the other shards of its transaction
 	writeBlocked                      // waits for the end of a transaction's part
+	writeConfirming                   // waits for a roll call of the oracle
 	writeWaiting                      // waits for the next batch, or is in one that has not asked for revisions yet
 	writePostponed                    // leaves its batch for the next one, because an earlier write has its key
 	writeReading                      // has left its batch, because a compare fails; it is answered as a read

@@ -2,6 +2,7 @@ package revision
 
 import (
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -75,7 +76,7 @@ type Client struct {
 	leader      shard.ReplicaID // of the meta shard, as this node's replica knows; 0: unknown
 	leaderSince time.Duration
 	leaseEnds   leaseEnds
-	local       [2]localRequest // the next ones to this node's oracle (local.go)
+	local       [localKinds]localRequest // the next ones to this node's oracle (local.go)
 
 	pacer pacer // of other nodes' requests
 
@@ -102,6 +103,8 @@ const (
 type caller struct {
 	n    int
 	done func(first shard.Revision, err error)
+	// inAnyRole accepts the newest revision of a standby, which is too old for a linearizable read (standby.go).
+	inAnyRole bool
 }
 
 var _ replica.RevisionClient = (*Client)(nil)
@@ -132,12 +135,18 @@ func (c *Client) Allocations() (requests, revisions uint64) {
 
 // Allocate implements replica.RevisionClient. n is at most shard.AllocateMax. The error is
 // ErrNoRevision or ErrStandby. If two callers share a request, the earlier one gets the smaller
-// revisions. If n is 0, first is the one after the newest revision that was allocated.
+// revisions. If n is 0, first is the one after the newest revision that was allocated. That is the revision of a
+// linearizable read, so a standby refuses it.
 func (c *Client) Allocate(n int, done func(first shard.Revision, err error)) {
+	c.ask(caller{n: n, done: done})
+}
+
+// ask passes a caller to the oracle, which is then confirmed.
+func (c *Client) ask(x caller) {
 	if c.hasOracle() {
-		c.addLocal(confirmedRequest, 0, caller{n, done})
+		c.addLocal(confirmedRequest, 0, rollcall.Arrival{}, x)
 	} else {
-		c.add(caller{n, done})
+		c.add(x)
 	}
 }
 
@@ -163,7 +172,7 @@ func (c *Client) IsAllocated(r shard.Revision, done func(allocated bool, err err
 		done(true, nil)
 		return
 	}
-	c.Allocate(0, func(first shard.Revision, err error) { done(r < first, err) })
+	c.ask(caller{inAnyRole: true, done: func(first shard.Revision, err error) { done(r < first, err) }})
 }
 
 // Compact implements replica.RevisionClient. If r was compacted before, it asks how far.
@@ -297,7 +306,7 @@ func (c *Client) askOracle(number uint64, n int) bool {
 	}
 	switch {
 	case l.Leading:
-		c.cfg.Oracle.Allocate(n, func(first shard.Revision, err error) {
+		c.cfg.Oracle.allocate(n, rollcall.Need{}, 0, func(first shard.Revision, err error) {
 			if err != nil {
 				first = 0
 			}
@@ -337,14 +346,16 @@ func (c *Client) askRouter(number uint64, n int) {
 	if unanswered {
 		c.state = askingRouter
 	}
+	command := allocation(c.cfg.Gate, n)
+	command.Remove = command.Remove && !slices.ContainsFunc(c.callers, caller.isRead)
 	c.mu.Unlock()
 	if !unanswered {
 		return
 	}
 	c.startTimer(number, c.cfg.Timeout, func() { c.finish(number, 0, unknownLeaseEnd, shard.ErrNoRevision) })
-	c.cfg.KV.Do(allocation(c.cfg.Gate, n), c.cfg.Timeout, func(res shard.Result, err error) {
-		if n > 0 && errors.Is(err, shard.ErrStandby) {
-			c.refuseWrites(number)
+	c.cfg.KV.Do(command, c.cfg.Timeout, func(res shard.Result, err error) {
+		if errors.Is(err, shard.ErrStandby) {
+			c.refuseForRole(number)
 			return
 		}
 		if err == nil && res.Count != uint64(n) {

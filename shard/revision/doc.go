@@ -54,16 +54,18 @@
 //
 // The meta shard's group confirms its leader as it does for a read, by a roll call that all waiting requests share
 // (package rollcall). The revisions are taken first, so that the call also confirms reads up to them. Requests do not
-// wait for each other's confirmations (local.go). Two kinds of requests need no roll call:
+// wait for each other's confirmations (local.go). Three kinds of requests need no roll call:
 //
 //   - One from another voter of the meta shard has a voucher, and two voters are a quorum of three.
-//   - Between distant nodes, writes on the oracle's node may rely on its lease (shard/replica/distant_writes.go).
+//   - For the writes on the oracle's node, a moment after they began is enough, although that precedes the request
+//     (shard/replica/arrival.go).
+//   - If the operator trusts clocks, these writes may rely on the oracle's lease (shard/replica/revision_floor.go).
 //
 // # The newest revision
 //
 // A read of several shards needs a revision that no acknowledged write is above. For that, a request
 // for no revisions is answered with the newest one. It is confirmed like an allocation, and takes no
-// number. A deposed leader would name one that is too old.
+// number. A deposed leader would name one that is too old, and so would a standby (standby.go).
 //
 // # The compacted revision
 //

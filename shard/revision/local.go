@@ -13,7 +13,9 @@ import (
 // The kinds of local requests, as indexes of Client.local.
 const (
 	confirmedRequest = iota
+	arrivedRequest   // accepts a confirmation since the arrival of its writes
 	leasedRequest    // accepts the oracle's lease
+	localKinds
 )
 
 // localRequest is the callers that share a call of this node's oracle.
@@ -21,7 +23,10 @@ type localRequest struct {
 	callers []caller
 	total   int            // revisions that they need
 	floor   shard.Revision // the highest of theirs
+	arrival rollcall.Arrival
 }
+
+var _ rollcall.Allocator = (*Client)(nil)
 
 // hasOracle reports whether requests go straight to this node's oracle.
 func (c *Client) hasOracle() bool {
@@ -33,22 +38,49 @@ func (c *Client) hasOracle() bool {
 }
 
 // AllocateAbove implements replica.Config.AllocateAbove. It relies on the lease of this node's oracle if the operator
-// allows that, and if it saves a long round trip.
+// allows that, and if the quorum is distant.
 func (c *Client) AllocateAbove(n int, floor shard.Revision, done func(first shard.Revision, err error)) {
-	if c.cfg.RoundTrip.IsLong() && c.hasOracle() && c.cfg.RollCalls().Trust() == rollcall.DistantWrites {
-		c.addLocal(leasedRequest, floor, caller{n, done})
+	if c.hasOracle() && c.cfg.RollCalls().LeasesWrites() {
+		c.addLocal(leasedRequest, floor, rollcall.Arrival{}, caller{n: n, done: done})
 		return
 	}
 	c.Allocate(n, done)
 }
 
+// Arrive implements rollcall.Allocator.
+func (c *Client) Arrive(v rollcall.Voucher) rollcall.Arrival {
+	if c.cfg.RollCalls == nil {
+		return rollcall.Arrival{}
+	}
+	switch calls := c.cfg.RollCalls(); {
+	case calls.Trust() == rollcall.Always || calls.LeasesWrites():
+		return rollcall.Arrival{}
+	case v.Epoch != 0:
+		return rollcall.Vouched(v)
+	default:
+		return calls.Arrive()
+	}
+}
+
+// AllocateArrived implements rollcall.Allocator. An arrival says nothing about the oracle of another node.
+func (c *Client) AllocateArrived(n int, floor shard.Revision, a rollcall.Arrival, done func(shard.Revision, error)) {
+	if c.hasOracle() {
+		c.addLocal(arrivedRequest, floor, a, caller{n: n, done: done})
+		return
+	}
+	c.add(caller{n: n, done: done})
+}
+
 // addLocal lets a caller join the next request of a kind. That is sent by a step of its own, like any other.
-func (c *Client) addLocal(kind int, floor shard.Revision, x caller) {
+func (c *Client) addLocal(kind int, floor shard.Revision, arrival rollcall.Arrival, x caller) {
 	c.mu.Lock()
 	q := &c.local[kind]
 	first, fits := len(q.callers) == 0, q.total+x.n <= shard.AllocateMax
+	if !first {
+		arrival = arrival.Join(q.arrival)
+	}
 	if fits {
-		*q = localRequest{append(q.callers, x), q.total + x.n, max(q.floor, floor)}
+		*q = localRequest{append(q.callers, x), q.total + x.n, max(q.floor, floor), arrival}
 	}
 	c.mu.Unlock()
 	switch {
@@ -73,7 +105,7 @@ func (c *Client) sendLocal(kind int) {
 	}
 	oracle := c.cfg.Oracle
 	timer := c.cfg.Env.AfterFunc(oracleTimeout+c.cfg.RoundTrip.Times(2), c.cfg.Queue, giveUp)
-	need := rollcall.Need{AcceptsLease: kind == leasedRequest}
+	need := rollcall.Need{Arrival: q.arrival, AcceptsLease: kind == leasedRequest}
 	oracle.allocate(q.total, need, q.floor, func(first shard.Revision, err error) {
 		timer.Stop()
 		if err != nil {
@@ -82,7 +114,7 @@ func (c *Client) sendLocal(kind int) {
 			c.finishLocal(q, first)
 		}
 	})
-	if kind == leasedRequest {
+	if kind != confirmedRequest && c.cfg.RoundTrip.CrossesZones() {
 		// Watches need a roll call to pass these revisions in other shards. It takes no longer than the writes.
 		oracle.Allocate(0, func(shard.Revision, error) {})
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// sparingFakeMeta confirms at once what accepts the lease or has a voucher.
+// sparingFakeMeta confirms at once what accepts the lease or has an arrival.
 type sparingFakeMeta struct {
 	*fakeMeta
 	needs []rollcall.Need
@@ -101,9 +101,52 @@ func TestOnlyDistantWritesAcceptTheLease(t *testing.T) {
 		c, r := newCallingClient(), &reply{}
 		c.calls.SetTrust(want.trust)
 		c.roundTrip.Set(want.roundTrip)
+		c.calls.SetQuorumDistant(c.roundTrip.IsLong())
 		// The roll call is made in any case, for the watches of other shards.
 		if c.AllocateAbove(1, want.floor, r.take); (r.calls == 1) != want.leased || len(c.meta.confirms) == 0 {
 			t.Errorf("%+v: %+v, with %d roll calls", want, r, len(c.meta.confirms))
+		}
+	}
+}
+
+// A caller's floor counts wherever it stands in a shared request. The oracle has allocated only revision 1.
+func TestSharedRequestKeepsTheHighestFloor(t *testing.T) {
+	vouched := rollcall.Vouched(rollcall.Voucher{Node: 2, Epoch: grantedEpoch})
+	for _, want := range []struct {
+		floors []shard.Revision
+		atOnce bool
+	}{{[]shard.Revision{1, 1}, true}, {[]shard.Revision{500, 1}, false}, {[]shard.Revision{1, 500}, false}} {
+		c, last := newCallingClient(), &reply{}
+		c.env.held = true
+		c.AllocateArrived(1, want.floors[0], vouched, func(shard.Revision, error) {})
+		c.AllocateArrived(1, want.floors[1], vouched, last.take)
+		if c.env.Drain(); (last.calls == 1) != want.atOnce {
+			t.Errorf("%+v: %+v", want, last)
+		}
+	}
+}
+
+func TestSharedRequestHasAllArrivals(t *testing.T) {
+	c := newCallingClient()
+	vouched, called := c.Arrive(rollcall.Voucher{Node: 2, Epoch: grantedEpoch}), c.Arrive(rollcall.Voucher{})
+	c.env.held = true
+	c.AllocateArrived(1, 0, vouched, func(shard.Revision, error) {})
+	c.AllocateArrived(1, 0, called, func(shard.Revision, error) {})
+	c.env.Drain()
+	want := rollcall.Arrival{Vouchers: vouched.Vouchers, Call: called.Call}
+	if got := c.meta.needs[len(c.meta.needs)-1].Arrival; got != want || called.Call == 0 {
+		t.Errorf("the oracle needs %+v, want %+v", got, want)
+	}
+}
+
+// Watches need a roll call that names the new revisions. Within a zone they make it themselves.
+func TestRollCallFollowsAnArrivalBetweenZones(t *testing.T) {
+	for roundTrip, want := range map[time.Duration]int{100 * time.Microsecond: 0, 2 * time.Millisecond: 1} {
+		c, r := newCallingClient(), &reply{}
+		c.roundTrip.Set(roundTrip)
+		c.AllocateArrived(1, 0, c.Arrive(rollcall.Voucher{Node: 2, Epoch: grantedEpoch}), r.take)
+		if wantAllocated(t, r, 2); len(c.meta.confirms) != want {
+			t.Errorf("at %v there are %d roll calls, want %d", roundTrip, len(c.meta.confirms), want)
 		}
 	}
 }
@@ -124,7 +167,7 @@ func TestRequestsAndAnswersHaveVouchers(t *testing.T) {
 	follower.meta.believes = raftgroup.Leadership{Node: 3}
 	r := allocate(follower.Client, 2)
 	leader.ReceiveDatagram(2, follower.network.sent[0].datagram)
-	want := rollcall.Need{Voucher: rollcall.Voucher{Node: 2, Epoch: grantedEpoch}}
+	want := rollcall.Need{Arrival: rollcall.Vouched(rollcall.Voucher{Node: 2, Epoch: grantedEpoch})}
 	if got := leader.meta.needs[len(leader.meta.needs)-1]; got != want || leader.vouchers != 1 {
 		t.Fatalf("the oracle needs %+v, and has sent %d vouchers", got, leader.vouchers)
 	}

@@ -16,9 +16,9 @@ import (
 // Invariants:
 //
 //   - An answer has only what the stored record covers: its compacted revision, and revisions up to its bound.
-//   - A call is answered from the state of one term, whose leader was confirmed after the call was made.
-//     Only a compaction that a write has carried out needs no confirmation.
-//   - A lease confirms a call for revisions only if these are above the call's floor.
+//   - A call is answered from the state of one term, whose leader was confirmed after the call was made, or after its
+//     writes began. Only a compaction that a write has carried out needs no confirmation.
+//   - An arrival or a lease confirms a call for revisions only if these are above the call's floor.
 //   - One write of a term is in flight at a time. Calls are parked only while one is.
 
 const (
@@ -76,7 +76,7 @@ type call struct {
 	done     func(shard.Revisions, error)
 
 	need       rollcall.Need
-	floor      shard.Revision // of an allocation that accepts the lease
+	floor      shard.Revision // of an allocation that may need no roll call
 	inAnyRole  bool
 	assignment *role.Assignment
 
@@ -106,12 +106,16 @@ func (o *Oracle) Allocated() (revisions, rounds uint64) {
 // Allocate allocates n consecutive revisions, at most shard.AllocateMax, and returns the first. If n is 0,
 // first is the one after the newest revision. done is called as by Serve.
 func (o *Oracle) Allocate(n int, done func(first shard.Revision, err error)) {
-	o.allocate(n, rollcall.Need{}, 0, done)
+	o.addAllocation(n, call{inAnyRole: true}, done)
 }
 
-// allocate is Allocate for a caller that may need no roll call. One that accepts the lease still gets revisions above
-// floor.
+// allocate is Allocate for a node's Client, which may need no roll call. Without one, the revisions are still above
+// floor. A standby refuses it, even if n is 0.
 func (o *Oracle) allocate(n int, need rollcall.Need, floor shard.Revision, done func(first shard.Revision, err error)) {
+	o.addAllocation(n, call{need: need, floor: floor}, done)
+}
+
+func (o *Oracle) addAllocation(n int, c call, done func(first shard.Revision, err error)) {
 	if n < 0 || n > shard.AllocateMax {
 		done(0, &shard.InvalidError{Field: "allocation", Reason: fmt.Sprintf("of %d revisions, the limits are 0 and %d", n, shard.AllocateMax)})
 		return
@@ -123,7 +127,8 @@ func (o *Oracle) allocate(n int, need rollcall.Need, floor shard.Revision, done 
 		}
 		done(r.Newest+1-shard.Revision(n), nil)
 	}
-	o.add(call{kind: shard.KindAllocate, n: shard.Revision(n), need: need, floor: floor, inAnyRole: true, done: answered})
+	c.kind, c.n, c.done = shard.KindAllocate, shard.Revision(n), answered
+	o.add(c)
 }
 
 // Taken returns the newest revision of the last round, which need not be confirmed. Every later call of this oracle or
@@ -256,7 +261,7 @@ func (o *Oracle) decide(c *call) bool {
 			return false
 		}
 		if o.newest < c.floor { // the floor is a successor's
-			c.need.AcceptsLease = false
+			c.need = rollcall.Need{}
 		}
 		o.newest += c.n
 	case c.revision <= o.record.Compacted:

@@ -10,6 +10,10 @@ import (
 
 // The record has the cluster's role. Unless that serves, the oracle allocates nothing, and the bound is the newest
 // revision. So one write both fences the cluster and fixes its last revision.
+//
+// Invariant: only the oracle decides whether the cluster may serve a linearizable read. A replica cannot, because one
+// that lags has not heard of a switchover, and may be closed up to the last revision. So a standby's oracle names its
+// newest revision only to a command that asks in any role. It refuses a node's direct requests.
 
 // assigned returns the record after an assignment.
 func (r Record) assigned(a role.Assignment) Record {
@@ -52,21 +56,36 @@ func allocation(gate *clusterversion.Gate, n int) shard.Command {
 	return shard.Command{Kind: shard.KindAllocate, Limit: uint64(n), Remove: inAnyRole}
 }
 
-// refuseWrites ends the callers of a request that need revisions, and repeats it for the others. Watches must reach the
-// last revision of a fenced cluster, however many writes arrive.
-func (c *Client) refuseWrites(number uint64) {
+// isRead reports whether the caller needs the revision of a linearizable read.
+func (x caller) isRead() bool { return x.n == 0 && !x.inAnyRole }
+
+// refuseForRole ends the callers of a request that the cluster's role has refused, and repeats it for the others. The
+// writes go first, because a fenced cluster still serves reads, and its watches must reach its last revision however
+// many writes arrive.
+func (c *Client) refuseForRole(number uint64) {
 	c.mu.Lock()
 	if !c.inFlight(number) {
 		c.mu.Unlock()
 		return
 	}
-	writes := slices.DeleteFunc(slices.Clone(c.callers), func(x caller) bool { return x.n == 0 })
-	c.callers, c.total = slices.DeleteFunc(c.callers, func(x caller) bool { return x.n > 0 }), 0
-	c.newRequest()
-	number = c.number
-	c.mu.Unlock()
-	for _, w := range writes {
-		w.done(0, shard.ErrStandby)
+	isRefused := caller.isRead
+	if c.total > 0 {
+		isRefused = func(x caller) bool { return x.n > 0 }
 	}
-	c.send(number, 0)
+	refused := slices.DeleteFunc(slices.Clone(c.callers), func(x caller) bool { return !isRefused(x) })
+	c.callers, c.total = slices.DeleteFunc(c.callers, isRefused), 0
+	repeats := len(refused) > 0 && len(c.callers) > 0
+	if repeats {
+		c.newRequest()
+		number = c.number
+	}
+	c.mu.Unlock()
+	for _, x := range refused {
+		x.done(0, shard.ErrStandby)
+	}
+	if repeats {
+		c.send(number, 0)
+	} else {
+		c.finish(number, 0, unknownLeaseEnd, shard.ErrStandby)
+	}
 }

@@ -3,7 +3,9 @@ package revision
 import (
 	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
@@ -45,6 +47,43 @@ func TestOnlyAFenceInterruptsTheLessor(t *testing.T) {
 		m.runAll()
 		if changes := o.cfg.RoleChanges.Load(); changes != step.changes || r.calls != 1 || r.err != step.err {
 			t.Errorf("%s: %d changes, and an allocation gets %+v", step.name, changes, r)
+		}
+	}
+}
+
+// roleKV passes commands to an oracle, as the router does.
+type roleKV struct{ oracle *Oracle }
+
+func (kv roleKV) Do(c shard.Command, _ time.Duration, done func(shard.Result, error)) func() {
+	kv.oracle.Serve(c, func(r shard.Revisions, err error) { done(r.Result(c.Limit), err) })
+	return func() {}
+}
+
+// Callers of all kinds share a request, and each gets the answer for its own kind.
+func TestRoleDecidesWhoGetsTheNewestRevision(t *testing.T) {
+	for _, want := range []struct {
+		mode        role.Mode
+		write, read error
+	}{
+		{role.Serving, nil, nil}, {role.Fenced, shard.ErrStandby, nil},
+		{role.Following, shard.ErrStandby, shard.ErrStandby}, {role.Copying, shard.ErrStandby, shard.ErrStandby},
+	} {
+		c := newCallingClient()
+		c.cfg.KV = roleKV{c.cfg.Oracle}
+		c.cfg.Gate = clusterversion.NewGate(clusterversion.State{Newest: clusterversion.Newest,
+			Minimum: clusterversion.Newest, Active: clusterversion.Newest})
+		assignment := role.Assignment{Role: role.Role{Number: 1, Mode: want.mode}, Revision: 500}.Encode()
+		c.cfg.Oracle.Serve(shard.Command{Kind: role.KindAssignOracle, Value: assignment}, func(shard.Revisions, error) {})
+		c.meta.runAll()
+
+		c.env.held = true
+		write, read, asked := allocate(c.Client, 1), allocate(c.Client, 0), &reply{}
+		c.IsAllocated(shard.MaxRevision, func(_ bool, err error) { asked.take(0, err) })
+		c.env.held = false
+		c.env.Drain()
+		c.meta.runAll()
+		if write.calls != 1 || write.err != want.write || read.calls != 1 || read.err != want.read || *asked != (reply{calls: 1}) {
+			t.Errorf("in mode %d a write gets %+v, a read %+v, and a question %+v", want.mode, write, read, asked)
 		}
 	}
 }

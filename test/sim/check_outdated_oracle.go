@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/revision"
 )
@@ -21,8 +20,7 @@ func (n *Node) hasOutdatedOracle() bool {
 
 // runNotingOutdated runs a step of a node, and reports the revisions that the exception applies to.
 func (n *Node) runNotingOutdated(step func()) {
-	if len(n.cluster.loop.faulty) == 0 || !n.hasOutdatedOracle() ||
-		n.node.Host().RollCalls().Trust() != rollcall.DistantWrites {
+	if len(n.cluster.loop.faulty) == 0 || !n.hasOutdatedOracle() || !n.node.Host().RollCalls().LeasesWrites() {
 		step()
 		return
 	}

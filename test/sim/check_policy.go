@@ -114,7 +114,7 @@ func (ck *Checker) checkPolicyCopy(n *Node) {
 
 // reliesOnClocks reports whether a node exchanges no sequence numbers, or may allocate revisions under a lease.
 func reliesOnClocks(n *Node) bool {
-	return n.node.ClusterVersions().Active < clusterversion.V13 || n.node.RoundTrip().IsLong()
+	return n.node.ClusterVersions().Active < clusterversion.V13 || n.node.Host().RollCalls().LeasesWrites()
 }
 
 // isShutOut reports whether a guest's deletion has returned, and authentication has been on ever since. After a fault

@@ -39,7 +39,7 @@ func TestRoundTripsWithLeadersAtHome(t *testing.T) {
 		home := d.untilLeadersAtHome()
 		d.Fill(shard.UserSpan())
 		d.load()
-		d.expect("an update", home, 1.3, updateOf(d.key(0)))
+		d.expect("an update", home, 2.3, updateOf(d.key(0)))
 		d.expect("an update", d.otherThan(home), 2.3, updateOf(d.key(1)))
 	})
 }

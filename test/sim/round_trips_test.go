@@ -134,7 +134,7 @@ func TestRoundTripsOfAQuietCluster(t *testing.T) {
 		d.gather(home)
 		d.expect("a get", home, 1.1, getOf(d.key(0)))
 		d.expect("a get", away, 2.1, getOf(d.key(0)))
-		d.expect("a put", home, 1.1, putOf(d.key(0)))
+		d.expect("a put", home, 2.1, putOf(d.key(0)))
 		d.expect("a put", away, 2.1, putOf(d.key(0)))
 
 		d.lead(shard.MetaID, away)
@@ -221,10 +221,38 @@ func TestRoundTripsOfWritesUnderLoad(t *testing.T) {
 		d.gather(home)
 		d.Fill(shard.UserSpan())
 		d.load()
-		d.expect("an update", home, 1.3, updateOf(d.key(0)))
+		d.expect("an update", home, 2.3, updateOf(d.key(0)))
 		d.expect("an update", away, 2.3, updateOf(d.key(0)))
 		d.expect("a transaction", home, 2.5, transactionOf(d.key(0), d.key(1)))
 		d.expect("a transaction", away, 3.5, transactionOf(d.key(0), d.key(1)))
+	})
+}
+
+// A voucher makes no quorum of five, so there a write that a node passes on waits for a roll call, too.
+func TestRoundTripsOfWritesWithFiveReplicas(t *testing.T) {
+	longWithoutRace(t)
+	runDistant(t, usualRoundTrip, func(d *distant) {
+		home, away := d.nodes[0], d.nodes[1]
+		for d.run.raiseReplicas(); countVoters(d.run.cluster.shards()[0].Replicas) < 5; {
+			d.Sleep(time.Second)
+		}
+		d.gather(home)
+		d.Fill(shard.UserSpan())
+		d.load()
+		d.expect("an update", home, 2.3, updateOf(d.key(0)))
+		d.expect("an update", away, 3.3, updateOf(d.key(0)))
+	}, func(cfg *Config) { cfg.Nodes, cfg.FiveReplicas = 5, true })
+}
+
+// A put through the oracle's node is waiting for its roll call when one through another node arrives.
+func TestRoundTripsOfAForwardedWriteBesideALocalOne(t *testing.T) {
+	runDistant(t, usualRoundTrip, func(d *distant) {
+		home, away := d.nodes[0], d.nodes[1]
+		d.gather(home)
+		d.expect("a put beside a local one", away, 2.1, func(wc *workloadClient, done func()) {
+			d.After(d.roundTrip*4/10, func() { putOf(d.run.workload.keys[1])(d.clientAt(home), func() {}) })
+			putOf(d.key(0))(wc, done)
+		})
 	})
 }
 

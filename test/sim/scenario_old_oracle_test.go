@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -96,7 +97,8 @@ type oldOracle struct {
 	frozen  bool
 	earlier *Op // the write of the busy shard meanwhile
 
-	retries []shard.Command // see writeAndRetry
+	retries  []shard.Command // see writeAndRetry
+	arrivals *arrivals       // nil unless the writes are vouched (scenario_arrival_test.go)
 
 	attempts   int // writes that the node got as the leader of its shard, under an outdated lease
 	inversions int // those with a revision below the earlier write's
@@ -151,6 +153,9 @@ func (o *oldOracle) arrange() {
 	o.await(func(done func()) { o.put(wc, o.watchedKey(ownShard), o.lease, done) })
 	o.await(func(done func()) { wc.allocateRevision(patientTimeout, func(shard.Revision) { done() }) })
 	o.Sleep(o.run.loop.between(200*ms, time.Second))
+	if o.arrivals != nil {
+		o.vouch()
+	}
 }
 
 // leadBy is distant.lead for shards whose voters are not a majority of the nodes.
@@ -343,6 +348,9 @@ func (o *oldOracle) readAsEtcd() {
 
 // writes returns the kinds of writes.
 func (o *oldOracle) writes() []func() {
+	if o.arrivals != nil {
+		return append(slices.Clip(o.arrivals.held), o.copyVoucher)
+	}
 	return []func(){
 		func() { o.write(0) },
 		o.writeAndRetry,
@@ -467,6 +475,10 @@ func (o *oldOracle) transacts() {
 		x.watch.Cancel(context.Canceled)
 		o.leadBy(upper, o.old)
 	}
+	if o.arrivals != nil {
+		o.arrivals.held[transactionInOwnShard]()
+		o.Sleep(5 * o.roundTrip)
+	}
 	var batch *MultiOp
 	earlier := o.earlier
 	batch = o.transact(wc, ownShard, func() {
@@ -530,6 +542,10 @@ func (o *oldOracle) isFenced(x *clusterPair) {
 
 // requireReached requires that the scenario has reached what it aims at.
 func (o *oldOracle) requireReached(inverts bool) {
+	if o.arrivals != nil {
+		o.requireVouched(inverts)
+		return
+	}
 	o.event("%d writes met an outdated lease, and %d are out of order", o.attempts, o.inversions)
 	o.Require(o.attempts > 0, "no write has met an outdated lease")
 	if o.trust == rollcall.Never {

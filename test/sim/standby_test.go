@@ -27,6 +27,7 @@ var standbyScenarios = addScripts(map[string]scripted{
 	"StandbyHasTwoProcesses":  {withStandby(standbyHasTwoProcesses), standbyIdle},
 	"StandbyMidCopy":          {withStandby(standbyMidCopy), standbyIdle},
 	"StandbyMidReplay":        {withStandby(standbyMidReplay), standbyIdle},
+	"StandbyWithALaggingNode": {withStandby(standbyWithALaggingNode), standbyIdle},
 	"StandbyMergeInPromotion": {withStandby(standbyMergeInPromotion), standbyIdle},
 })
 
@@ -170,6 +171,47 @@ func standbyMergeInPromotion(x *clusterPair) {
 	}
 	x.complete(requireService)
 	x.source, x.standby = x.standby, x.source
+	x.promote()
+}
+
+// standbyWithALaggingNode reads as etcd's API does on all nodes of the former source, after a write to the new one. One
+// of them has replicas that know nothing of the switchover, and are closed up to the last revision.
+func standbyWithALaggingNode(x *clusterPair) {
+	x.shareHistory()
+	x.followFor(0)
+	x.punctual = true
+	former, all := x.source, shard.UserSpan()
+	c := former.cluster
+	x.complete(func(p *standbyProcess) { p.promoteUpTo(pb.Step_FENCE) })
+	last := shard.Revision(former.record.Position.Revision)
+	lagging := c.nodes[0]
+	if leader, _ := c.leaderOf(shard.MetaID); leader == lagging {
+		lagging = c.nodes[1]
+	}
+	x.Until("the node is closed", func() bool { return lagging.store().Closer().Local(all).Closed >= last })
+	c.stallTransport(c.linksTo(lagging), scriptTimeout)
+	x.promote()
+	written := x.source.workload.observed.newestRevision()
+	x.Require(lagging.store().Closer().Local(all).Closed == last && written > last, "the node does not lag")
+	for _, n := range c.nodes {
+		var err error
+		answered := false
+		n.node.AskNewestRevision(func(newest shard.Revision, refusal error) {
+			if err, answered = refusal, true; err == nil {
+				former.workload.clientAt(n).scanThrough(n, all, newest, func(err error) {
+					if err == nil {
+						former.checker.Fail("a former source serves a stale read: %s reads revision %d after %d",
+							n.Name, newest, written)
+					}
+				})
+			}
+		})
+		x.Until("the node answers", func() bool { return answered })
+		x.Sleep(100 * time.Millisecond)
+		x.Require(errors.Is(err, shard.ErrStandby), "a former source serves a stale read: %s returns %v", n.Name, err)
+	}
+	c.stallTransport(c.linksTo(lagging), 0)
+	x.followFor(0)
 	x.promote()
 }
 

@@ -84,6 +84,9 @@ var upgradeScenarios = map[string]upgradeScenario{
 	"JoinFlagsAfterFinalize": {joinFlagsAfterFinalize, func(cfg *Config) {
 		cfg.Bootstrap, cfg.Binaries = new(true), []clusterversion.Version{clusterversion.V12}
 	}},
+	"VouchersAfterFinalize": {vouchersAfterFinalize, func(cfg *Config) {
+		cfg.Binaries = []clusterversion.Version{clusterversion.V13}
+	}},
 	"TooOldBinaryEnds": {tooOldBinaryEnds, func(cfg *Config) { cfg.Binaries = []clusterversion.Version{clusterversion.Newest} }},
 }
 

@@ -328,6 +328,7 @@ const (
 	UnfencedFirst       Bug = "standby-unfenced-first: a cancel lifts the fence before it is recorded"
 	AllUnavailable      Bug = "standby-all-unavailable: no call gets the learner's error"
 	StreamsAsLearner    Bug = "standby-streams-as-learner: a stream gets the learner's error"
+	StandbyNamesNewest  Bug = "standby-names-newest: a node gets the revision for a linearizable read"
 	RefusedAfterEffect  Bug = "standby-refused-after-effect: a call that has begun gets the learner's error"
 )
 
@@ -351,6 +352,20 @@ const (
 	DistantWriteBelowWatch   Bug = "clock: distant write below the start of a watch"
 	DistantTransaction       Bug = "clock: distant write over several shards"
 	DistantWriteBelowSeen    Bug = "clock: distant write below what its client has seen"
+)
+
+// Bugs of writes for which the oracle is confirmed on arrival.
+const (
+	ArrivalBelowKnown      Bug = "arrival: a write below a known revision"
+	ArrivalBelowSeen       Bug = "arrival: a write below what its client has seen"
+	ArrivalInNewTerm       Bug = "arrival: a voucher counts right after an election"
+	ArrivalAfterMerge      Bug = "arrival: a voucher counts right after a merge"
+	ArrivalBeforeParts     Bug = "arrival: it precedes a part on another node"
+	ArrivalPartInNewTerm   Bug = "arrival: it precedes a part in a shard that was just taken over"
+	ArrivalBeforeLastCall  Bug = "arrival: an earlier call counts"
+	ArrivalOfFirstWrite    Bug = "arrival: that of the first write counts for the batch"
+	ArrivalVouchedByClient Bug = "arrival: a client's voucher counts"
+	VoucherBeforeGate      Bug = "arrival: a voucher is sent before its version is active"
 )
 
 // Bugs lists all names.
@@ -410,11 +425,13 @@ func Bugs() []Bug {
 		StaleVoucherCounts, EarlierIncarnationCounts, DistantWriteBelowKnown, DistantWriteUntrusted,
 		DistantWriteInNewTerm, DistantWriteAfterMerge, DistantTransaction, DistantWriteBelowSeen,
 		DistantPartInNewTerm, DistantWriteBelowWatch,
+		ArrivalBelowKnown, ArrivalBelowSeen, ArrivalInNewTerm, ArrivalAfterMerge, ArrivalBeforeParts,
+		ArrivalPartInNewTerm, ArrivalBeforeLastCall, ArrivalOfFirstWrite, ArrivalVouchedByClient, VoucherBeforeGate,
 		CutUnclosed, ClockReadFirst, RangeAtLatest, GapSkipped, RecoveryUnnoticed, ResumeAtHighest,
 		EndedEarly, UndoOverwrites,
 		EmptyServes, StagedBlindly, OpenRevisionApplied, PieceOvertakes, ChildForgetsRole, MergedWhileFollowing,
 		NewestFromShard, PromotedMidPiece, NoJump, ReadInGap, PartialCopyRead, OldRoleReturns, LaterFenceLifted,
-		StagedOnFullDisk,
+		StagedOnFullDisk, StandbyNamesNewest,
 		LeaseBeforeDeletes, LagFromHeartbeat, CompactionSkipped, WipedSourceFollowed, UnfencedFirst,
 		AllUnavailable, StreamsAsLearner, RefusedAfterEffect,
 		RevokedRootWrites, LeaseFromAnswer, StaleServes, ReturnsEarly, EnableSkipsNode, RecoverOpens,

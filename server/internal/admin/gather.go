@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"time"
 
@@ -132,7 +133,7 @@ func Report(ctx context.Context, n Node, q node.ReportQuery) (*pb.NodeReportResp
 	if q.Revisions && report.Node.GetLeaders() > 0 {
 		newest := func(done func(shard.Revision, error)) { n.Revisions().Allocate(0, done) }
 		_, err := awaitFor(ctx, catalogTimeout, newest)
-		report.NoRevisions = err != nil
+		report.NoRevisions = err != nil && !errors.Is(err, shard.ErrStandby) // then the oracle has responded
 	}
 	return await.Result(ctx, func(done func(*pb.NodeReportResponse, error)) {
 		n.Explain(q, report, func(r *pb.NodeReportResponse) { done(r, nil) })

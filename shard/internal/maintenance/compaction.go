@@ -112,7 +112,8 @@ func (c *compaction) followPolicy(rules *autocompact.Rules, now time.Duration, d
 	target := c.learned
 	if !rules.Off && len(trackers) > 0 && trackers[0].shardID == shard.MetaID && trackers[0].replica.Status().Leading {
 		target = max(target, scheduled)
-		revisions.Allocate(0, func(shard.Revision, error) {}) // so Newest includes the shards that are not here
+		// The answer lets Newest include the shards that are not here, also on a standby.
+		revisions.IsAllocated(shard.MaxRevision, func(bool, error) {})
 	}
 	bounded := c.bound.target(rules, trackers, c.learned, due)
 	c.asking = true

@@ -218,3 +218,5 @@ func TestTakeTurns(t *testing.T) {
 		}
 	}
 }
+
+func (x *fakeRevisions) IsAllocated(r shard.Revision, done func(bool, error)) { done(r <= x.next, nil) }

@@ -66,6 +66,7 @@ type Store interface {
 // Revisions reaches the revision oracle; see replica.RevisionClient.
 type Revisions interface {
 	Allocate(n int, done func(first shard.Revision, err error))
+	IsAllocated(r shard.Revision, done func(allocated bool, err error))
 	Compact(r shard.Revision, done func(compacted shard.Revision, err error))
 }
 

@@ -7,25 +7,27 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// Between distant nodes a roll call for a write's revision would take as long as the write's replication. So the oracle
-// may rely on its lease for the writes of its own node (rollcall.DistantWrites). If the node's clock has missed a pause,
-// that oracle may be deposed, and the revisions are below those of its successor.
-//
-// Such a write is out of order in real time. A watch that begins after a successor's revision misses it, unless its
-// subscription has arrived here first. But it must not be lost to a running watch, a backup, a standby or a read at a
-// revision, which all rely on the shard being closed up to some revision.
+// A write may get its revision from an oracle that has been deposed, in two ways. The oracle was confirmed when the
+// write arrived (arrival.go). Or it relies on its lease (rollcall.DistantWrites), and the node's clock has missed a
+// pause. Either way the revision is below those of the successor. The write must not be lost to a running watch, a
+// backup, a standby, the end of a lease or a read at a revision, which all rely on the shard being closed up to some
+// revision.
 //
 // Invariant: a write's revision is above every revision up to which a leader has closed its keys.
 //
 //   - This leader closes its shard only up to revisions that its node knows. So it asks for revisions above the newest
-//     of these. A deposed oracle has none above a successor's, and then needs the roll call, which fails.
+//     of these, the floor. A deposed oracle has none above a successor's, and then needs the roll call, which fails.
 //   - The node may not know how far an earlier leader, or that of a merged neighbour, has closed the keys. So after it
-//     has taken them over, it first has to learn the newest revision from a confirmed oracle (Closer.askOracle).
-//   - Nor does it know how far other nodes have closed their shards. So a transaction relies on the lease only if this
-//     node leads the shards of all its parts. A shard that has a part is not closed any further.
+//     has taken them over, it accepts neither a voucher nor the lease until it is informed: it has learned the newest
+//     revision from a confirmed oracle (Closer.askOracle).
+//   - Nor does it know how far other nodes have closed their shards. So unless informed leaders on this node have all
+//     parts of a transaction, that needs a roll call once the parts exist.
 //
-// The revision is also above the start of the shard's subscriptions, and above all that the write's client has seen. A
-// retry looks for its first attempt only there.
+// The revision is also above all that the write's client has seen, because a retry looks for its first attempt only
+// there.
+//
+// Only under the lease can a write be out of order in real time. It may then have begun after a watch, so its revision
+// is above the start of the shard's subscriptions, too. A watch whose subscription has not arrived yet misses it.
 
 // takeOvers numbers the moments at which a leader on this node has begun a term, or has got another descriptor.
 type takeOvers struct {
@@ -71,9 +73,8 @@ func (a *revisionAllocator) knowsClosures() bool {
 		!slices.ContainsFunc(a.batch, func(w *write) bool { return w.transaction != nil && !w.transaction.ledHere })
 }
 
-// newestSeen returns the newest revision that the clients of the batch, or the shard's watches, have seen.
-func (a *revisionAllocator) newestSeen() shard.Revision {
-	newest := shard.Revision(a.r.watchedAfter.Load())
+// newestSeen returns the newest revision that the clients of the batch have seen.
+func (a *revisionAllocator) newestSeen() (newest shard.Revision) {
 	for _, w := range a.batch {
 		newest = max(newest, w.seen)
 	}

@@ -1,0 +1,97 @@
+package replica
+
+// # The simple case
+//
+// A batch asks for its revisions, and a roll call confirms the oracle afterwards (package revision). That takes as long
+// as the batch's replication, and the next batch waits for both.
+//
+// # The rule
+//
+// A write must follow only the writes that were acknowledged before it began. So it is enough that the oracle had no
+// successor at some moment after that, however long before the allocation. Each write notes what can prove this
+// (rollcall.Arrival):
+//
+//   - A node that passes a write on includes a voucher. Two nodes are a quorum of three, so that needs no message.
+//   - Any other write notes the number of the next roll call. Between zones it waits for the answer before it joins a
+//     batch, so that it delays no other write. A transaction lets the call overlap with its prepares.
+//
+// The allocation checks the arrivals, and makes a roll call if they prove nothing. So the waits decide only how long a
+// write takes.
+//
+// # What breaks
+//
+// The oracle may have been deposed since the arrival, and its successor has allocated larger revisions. To clients that
+// looks like a write that got its revision on arrival, and was slow. But a leader waits for such a write before it
+// closes its shard, and it has not waited for this one. So the revision must be above all closures (revision_floor.go).
+// Where the node does not know them, the write needs a later arrival: once the oracle is confirmed for a moment after a
+// closure, its next revision is above that closure.
+//
+// A write may still get a revision below the start of a watch that began after it, as a slow write may.
+
+import (
+	"github.com/kiloraft/kiloraft/internal/rollcall"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// arrive notes the arrival of a write that its leader has admitted.
+func (w *write) arrive(q *shard.Request, st *Stream) {
+	var voucher rollcall.Voucher
+	// A voucher may be older than a closure of an earlier leader.
+	if st != nil && st.trusted && w.r.isInformed() {
+		voucher = rollcall.Voucher{Node: q.VoucherNode, Epoch: q.VoucherEpoch}
+	}
+	w.arriveWith(voucher)
+}
+
+// arriveWith lets the write arrive now. The voucher may be zero.
+func (w *write) arriveWith(voucher rollcall.Voucher) {
+	s := w.r.store
+	if s.arrivals == nil {
+		return
+	}
+	w.arrival, w.needsCall = s.arrivals.Arrive(voucher), false
+	if w.arrival.IsZero() || !s.cfg.RoundTrip.CrossesZones() {
+		return
+	}
+	if meta, here := s.replicas.get(shard.MetaID); here && meta.leadership.Load().Leading {
+		if w.needsCall = !isQuorumWith(meta.descriptor.Load(), s.cfg.Node, voucher); w.needsCall {
+			w.arrival = s.arrivals.Arrive(rollcall.Voucher{})
+		}
+	}
+}
+
+// isQuorumWith reports whether a node and the sender of a voucher are a quorum of a shard.
+func isQuorumWith(d *shard.Descriptor, node shard.NodeID, voucher rollcall.Voucher) bool {
+	return rollcall.IsQuorum(d, func(n shard.NodeID) bool { return n == node || (n == voucher.Node && voucher.Epoch != 0) })
+}
+
+// awaitCall lets the write enter once a roll call has confirmed its arrival.
+func (w *write) awaitCall() {
+	s := w.r.store
+	w.state, w.needsCall = writeConfirming, false
+	s.cfg.Revisions.Allocate(0, func(_ shard.Revision, err error) {
+		if err != nil {
+			w.finish(shard.Response{Err: err})
+			return
+		}
+		w.confirmedAt = s.slow.now()
+		w.enter()
+	})
+}
+
+// startCall is awaitCall for a write that waits a round trip for something else.
+func (w *write) startCall() {
+	if w.needsCall {
+		w.needsCall = false
+		w.r.store.cfg.Revisions.Allocate(0, func(shard.Revision, error) {})
+	}
+}
+
+// arrival returns that of all writes of the batch.
+func (a *revisionAllocator) arrival() rollcall.Arrival {
+	all := a.batch[0].arrival
+	for _, w := range a.batch[1:] {
+		all = all.Join(w.arrival)
+	}
+	return all
+}
