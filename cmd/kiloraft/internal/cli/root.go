@@ -38,6 +38,7 @@ func (cc *Context) rootCommand(commands []*cobra.Command) *cobra.Command {
 		Args: refuseUnknownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 
+		Annotations:       map[string]string{groupAnnotation: "true"},
 		Version:           cc.Build.Line(), // for --version
 		SilenceErrors:     true,
 		SilenceUsage:      true,
@@ -94,6 +95,9 @@ func (cc *Context) prepare(cmd *cobra.Command, _ []string) error {
 	return nil
 }
 
+// groupAnnotation is the annotation of a command that does nothing but hold subcommands.
+const groupAnnotation = "group"
+
 // Group returns a command that only has subcommands.
 func Group(use, short string, commands ...*cobra.Command) *cobra.Command {
 	names := output.ConvertAll(commands, (*cobra.Command).Name)
@@ -101,6 +105,7 @@ func Group(use, short string, commands ...*cobra.Command) *cobra.Command {
 		RunE: func(*cobra.Command, []string) error {
 			return Usagef("a subcommand is missing: %s", words.Join(names, "or"))
 		}}
+	group.Annotations = map[string]string{groupAnnotation: "true"}
 	group.AddCommand(commands...)
 	group.Example = firstExamples(commands, 2)
 	return group

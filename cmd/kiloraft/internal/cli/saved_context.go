@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -24,6 +25,10 @@ func (cc *Context) SavedContexts() (savedcontext.Store, error) { return savedcon
 // variables, if a variable has selected the context: a script that sets KILORAFT_ENDPOINTS must not be sent elsewhere by
 // the shell that runs it. The cluster's ID is checked in any case.
 func (cc *Context) setFlagsFromContext(cmd *cobra.Command) error {
+	typed := cmd.Flags().Changed(contextFlag) && !slices.Contains(cc.flagsFromEnv, contextFlag)
+	if reason := cmd.Annotations[noContextAnnotation]; typed && reason != "" {
+		return Usagef("--context does not apply to this command: %s", reason)
+	}
 	if !cmd.Flags().Changed(contextFlag) || !connects(cmd) {
 		return nil
 	}
@@ -78,12 +83,29 @@ func (cc *Context) loadContext(text string) (savedcontext.Context, error) {
 }
 
 // connects reports whether a command uses --endpoints. The others work even if KILORAFT_CONTEXT names no context, and
-// `start` must not take a client's --certs-dir.
+// `start` must not take a client's --certs-dir. A command connects unless it declares otherwise, even if it has
+// subcommands, as `bench` does.
 func connects(cmd *cobra.Command) bool {
 	ignored := strings.Fields(cmd.Annotations[ignoredAnnotation])
 	isCobras := cmd.Name() == "help" || cmd.Name() == cobra.ShellCompRequestCmd ||
 		(cmd.HasParent() && cmd.Parent().Name() == "completion")
-	return !slices.Contains(ignored, contextFlag) && !isCobras && !cmd.HasSubCommands()
+	return !slices.Contains(ignored, contextFlag) && !isCobras && cmd.Annotations[groupAnnotation] == ""
+}
+
+// noContextAnnotation is the annotation of a command that rejects --context. Its value is the reason.
+const noContextAnnotation = "no-context"
+
+// RejectContext makes --context an error for a command that acts on a cluster which no context can select. The command
+// still ignores KILORAFT_CONTEXT, so that it works in any shell. Call it after IgnoreGlobalFlags.
+func RejectContext(cmd *cobra.Command, reason string) { cmd.Annotations[noContextAnnotation] = reason }
+
+// CheckStoreCluster returns an error if --context is for another cluster than that of a stopped node's store.
+func (cc *Context) CheckStoreCluster(found shard.ClusterID) error {
+	if cc.expected == nil || cc.expected.ID == found {
+		return nil
+	}
+	return fmt.Errorf("context %q is for cluster %v, but the store belongs to cluster %v; check --store and --context",
+		cc.expected.Context, cc.expected.ID, found)
 }
 
 // AcceptAnyCluster lets the command reach another cluster than that of --context.

@@ -183,15 +183,18 @@ func recoverShards(ctx context.Context, cc *cli.Context, f *recoverFlags) (err e
 		return err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
+	id, err := store.Identity()
+	if err != nil {
+		return err
+	}
+	if err := cc.CheckStoreCluster(id.Cluster); err != nil {
+		return err
+	}
 	plan, err := recovery.Prepare(ctx, store, remainingNodes{cc, store, f.join}, recovery.Request{Force: f.force,
 		Lost:   output.ConvertAll(f.lost, func(n uint) shard.NodeID { return shard.NodeID(n) }),
 		Shards: output.ConvertAll(f.shards, func(n uint) shard.ID { return shard.ID(n) })})
 	if err != nil {
 		return withFlagAdvice(err)
-	}
-	id, err := store.Identity()
-	if err != nil {
-		return err
 	}
 	records := output.ConvertAll(plan.Shards, newRecoveryRecord)
 	writeRecovery(cc.Stderr, uint64(id.Node), records)

@@ -131,9 +131,13 @@ func (m *etcdImport) checkSource(cmd *cobra.Command) error {
 
 // resumeCommand returns a command that resumes the import. It lacks passwords, and the certificates and the user for the target.
 func (m *etcdImport) resumeCommand() string {
+	into := m.into
+	if len(into) == 0 && m.Global.EndpointsSaved { // without --into, the command would go to KILORAFT_ENDPOINTS
+		into = m.Global.Endpoints
+	}
 	return cli.CommandLine{"import", "etcd"}.With("endpoints", strings.Join(m.etcd.Endpoints, ",")).With("snapshot", m.snapshot).
 		With("etcd-cacert", m.tls.CA).With("etcd-cert", m.tls.Cert).With("etcd-key", m.tls.Key).With("etcd-user", m.etcd.User).
-		With("into", strings.Join(m.into, ",")).WithSwitch("once", m.once).WithSwitch("skip-hash-check", m.skipHashCheck).
+		With("into", strings.Join(into, ",")).WithSwitch("once", m.once).WithSwitch("skip-hash-check", m.skipHashCheck).
 		WithSwitch("skip-unsupported", m.config.SkipUnsupported).WithSwitch("skip-users", m.config.SkipUsers).String()
 }
 

@@ -25,3 +25,11 @@ func TestImportIsExemptFromRates(t *testing.T) {
 		return []*cobra.Command{ImportCommand(cc)}
 	}}.Run(t, "import", "etcd", "--snapshot", "etcd.db").Fails(t, cli.ExitFailed, "no cluster")
 }
+
+func TestTheCommandThatResumesAnImportNamesTheClusterOfItsContext(t *testing.T) {
+	m := &etcdImport{Context: new(cli.Context), snapshot: "etcd.db"}
+	m.Global.Endpoints, m.Global.EndpointsSaved = []string{"staging:7400"}, true
+	if got := m.resumeCommand(); got != "kiloraft import etcd --snapshot etcd.db --into staging:7400" {
+		t.Error(got)
+	}
+}
