@@ -63,9 +63,13 @@ func (s Store) path(name string) string { return filepath.Join(string(s), name+e
 
 // Load returns a context that has a valid cluster ID and at least one endpoint.
 func (s Store) Load(name string) (c Context, err error) {
-	text, err := os.ReadFile(s.path(name))
-	if err != nil {
+	if _, err := os.Lstat(s.path(name)); err != nil {
 		return c, withName(name, err)
+	}
+	text, err := readFile(s.path(name))
+	if err != nil { // the file may be somebody's data, so the advice is not to delete it
+		return c, fmt.Errorf("%s cannot be read as a context: %w; fix it, or move it out of that directory",
+			s.path(name), err)
 	}
 	if text, err = input.DecodeText(text); err == nil {
 		err = json.Unmarshal(text, &c)
@@ -82,6 +86,28 @@ func (s Store) Load(name string) (c Context, err error) {
 	}
 	c.Name = name
 	return c, nil
+}
+
+// readFile reads a small regular file, or a link to one. It opens nothing else, because a named pipe would block.
+func readFile(path string) ([]byte, error) {
+	switch info, err := os.Stat(path); {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, errors.New("it is a link to a missing file")
+	case err != nil:
+		return nil, err
+	case !info.Mode().IsRegular():
+		return nil, errors.New("it is not a regular file")
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	text, err := input.ReadAll(file)
+	if errors.Is(err, input.ErrTooLarge) {
+		return nil, fmt.Errorf("it is larger than %d MiB", input.FileBytesMax>>20)
+	}
+	return text, err
 }
 
 // Save creates or replaces a context atomically. Only the user can read it.
