@@ -77,3 +77,16 @@ func TestLogLevelSetting(t *testing.T) {
 		}
 	})
 }
+
+func TestLogLevelSettingSaysThatItOverridesTheFlag(t *testing.T) {
+	t.Parallel()
+	c, log := startLogged(t, 1)
+	for _, level := range []string{"error", "warn"} {
+		request := &pb.SetSettingRequest{Name: "log.level", Value: level}
+		if _, err := pb.NewAdminClient(c.Conn()).SetSetting(t.Context(), request); err != nil {
+			t.Fatal(err)
+		}
+		log.await(t, "log.level overrides --log-level; to undo that, run `kiloraft settings set log.level default`\" "+
+			"value="+level, func() {})
+	}
+}

@@ -18,7 +18,11 @@ func TestOverride(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		o.Set(value)
+		lines.Reset()
+		o.Set(value, log)
+		if told := strings.Contains(lines.String(), "overrides --log-level"); told != (value != Default) {
+			t.Errorf("%q: the log has %q", step.text, lines.String())
+		}
 		lines.Reset()
 		log.Debug("a")
 		log.Info("b")

@@ -195,13 +195,17 @@ func checkNodeCount(s *clusterState) *Finding {
 	return nil
 }
 
-// checkLogLevel finds a debug level that was forgotten. Unlike a flag, the setting survives restarts.
+// checkLogLevel finds a level that was forgotten. Unlike a flag, the setting survives restarts.
 func checkLogLevel(s *clusterState) *Finding {
-	if s.setting(catalog.LogLevel) != "debug" {
-		return nil
+	switch s.setting(catalog.LogLevel) {
+	case "debug":
+		return &Finding{Severity: Note, What: "log.level is debug: all nodes log every call, which slows them down",
+			Todo: "when you have finished debugging, run `kiloraft settings set log.level default`"}
+	case "error":
+		return &Finding{Severity: Note, What: "log.level is error: no node logs warnings, whatever its --log-level is",
+			Todo: "to see them again, run `kiloraft settings set log.level default`"}
 	}
-	return &Finding{Severity: Note, What: "log.level is debug: all nodes log every call, which slows them down",
-		Todo: "when you have finished debugging, run `kiloraft settings set log.level default`"}
+	return nil
 }
 
 func checkEncryption(s *clusterState) *Finding {

@@ -109,6 +109,9 @@ func TestChecks(t *testing.T) {
 		{"debug logs", func(f *clusterState) {
 			f.settings = append(f.settings, &pb.Setting{Name: "log.level", Value: "debug"})
 		}, []string{"note cluster|log.level is debug"}},
+		{"logs without warnings", func(f *clusterState) {
+			f.settings = append(f.settings, &pb.Setting{Name: "log.level", Value: "error"})
+		}, []string{"note cluster|log.level is error|log.level default"}},
 		{"an authority that expires", func(f *clusterState) {
 			node(f, 1).ExpiringCertificates = []*pb.ExpiringCertificate{
 				{Name: "root", File: "ca.crt", Authority: true, Critical: true, ExpiryUnix: int64(f.nowUnix) + 2*86400}}

@@ -151,7 +151,7 @@ func newSettings(parts tunables, list func(func([]catalog.SettingValue, error)),
 				trust, _ := rollcall.ParseTrust(cmp.Or(v, rollcall.DefaultTrust.String())) // the catalog has checked it
 				parts.setTrust(trust)
 			},
-			catalog.LogLevel:         parts.logLevel.Set,
+			catalog.LogLevel:         func(v string) { parts.logLevel.Set(v, log) },
 			catalog.PlacementLeaders: func(v string) { s.setLeaders(v) },
 		},
 		applied: make(map[string]settingValue),
