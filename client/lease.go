@@ -76,6 +76,8 @@ func (c *Client) KeepAliveAll(ctx context.Context, ids []LeaseID) ([]Lease, erro
 //
 // Every shard has to answer. If one does not, or if ctx ends, the error is ErrUndetermined. The cluster completes an end
 // that has begun, and Revoke may be called again to wait for it.
+//
+// If a lease has no owner, Revoke deletes only the keys that the user may write. The lease stays alive for any others.
 func (c *Client) Revoke(ctx context.Context, id LeaseID) error {
 	_, err := c.askLessor(ctx, shard.KindRevoke, &shard.LeaseRequest{ID: id})
 	return leaseError("revoke", id, err)
@@ -157,7 +159,8 @@ func (c *Client) TimeToLive(ctx context.Context, id LeaseID) (Lease, error) {
 
 // LeaseKeys returns the keys whose values have a lease, in order. They belong to the caller. They are read in pages, for
 // which every shard has to answer. A key that gets or loses the lease meanwhile may be listed or not. An error ends the
-// sequence: ErrLeaseNotFound if the lease has ended, a DeniedError if the user may not read one of the keys.
+// sequence: ErrLeaseNotFound if the lease has ended, a DeniedError if it is another user's. Keys that the user may not
+// read are omitted.
 func (c *Client) LeaseKeys(ctx context.Context, id LeaseID) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		for page, err := range c.leasePages(ctx, shard.KindLeaseKeys, id) {

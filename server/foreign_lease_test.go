@@ -2,6 +2,8 @@ package server
 
 import (
 	"errors"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -105,8 +107,17 @@ func TestForeignLease(t *testing.T) {
 		ok(nil, errors.Join(errors.Join(keepAlive(alice, id)), errors.Join(keepAlive(root, id)), errors.Join(listKeys(alice, id))))
 
 		ok(root.etcd.Put(ctx, "hidden", "", clientv3.WithLease(id)))
-		etcdErr, nativeErr = listKeys(alice, id)
-		denied(grantedBy+": a key that the owner may not read", etcdErr, nativeErr)
+		listed := succeed(alice.etcd.TimeToLive(ctx, id, clientv3.WithAttachedKeys())).Keys
+		for key, err := range alice.native.LeaseKeys(ctx, client.LeaseID(id)) {
+			ok(nil, err)
+			listed = append(listed, key)
+		}
+		text := fmt.Sprintf("%s", listed)
+		if strings.Contains(text, "hidden") || strings.Count(text, "app/attached") != 2 {
+			t.Errorf("%s: beside a key that the owner may not read, both protocols list %s", grantedBy, text)
+		}
+		ok(alice.etcd.Txn(ctx).Then(clientv3.OpPut("app/further", "", clientv3.WithLease(id))).Commit())
+		ok(nil, errors.Join(keepAlive(alice, id)))
 		ok(alice.etcd.Revoke(ctx, id))
 	}
 
@@ -116,8 +127,15 @@ func TestForeignLease(t *testing.T) {
 	}
 
 	ok(nil, errors.Join(keepAlive(bob, earlierWithSecret)))
+	ok(bob.etcd.Revoke(ctx, earlierWithSecret))
+	ok(bob.etcd.Put(ctx, "app/other", "", clientv3.WithLease(earlierWithSecret)))
+	ok(nil, bob.native.Revoke(ctx, client.LeaseID(earlierWithSecret)))
+	left := succeed(root.etcd.TimeToLive(ctx, earlierWithSecret, clientv3.WithAttachedKeys())).Keys
+	if fmt.Sprintf("%s", left) != "[secret]" {
+		t.Errorf("a revoke without an owner has left the keys %s", left)
+	}
 	etcdErr, nativeErr := revoke(bob, earlierWithSecret)
-	denied("a revoke without an owner, and without the right to a key", etcdErr, nativeErr)
+	denied("a revoke without an owner, and without the right to any key", etcdErr, nativeErr)
 	ok(bob.etcd.Revoke(ctx, earlier))
 	ok(nil, root.native.Revoke(ctx, client.LeaseID(earlierWithSecret)))
 

@@ -52,6 +52,25 @@ func (r *Rights) AllowsKey(access Access, key []byte) bool {
 	return r != nil && (r.root || (access&Read == 0 || r.read.find(key) != nil) && (access&Write == 0 || r.write.find(key) != nil))
 }
 
+// FirstAllowed returns the first key from a key on to which the caller has an access, which is Read or Write. It
+// returns nil if there is none. The caller must not change the result.
+func (r *Rights) FirstAllowed(access Access, from []byte) []byte {
+	switch {
+	case r == nil:
+		return nil
+	case r.AllowsKey(access, from):
+		return from
+	}
+	set := r.read
+	if access == Write {
+		set = r.write
+	}
+	if i := sort.Search(len(set), func(i int) bool { return bytes.Compare(set[i].start, from) > 0 }); i < len(set) {
+		return set[i].start
+	}
+	return nil
+}
+
 // Allows reports whether the caller has all of access to every key in [start, end). A nil end is unbounded. For a span without keys
 // the caller needs access to start.
 func (r *Rights) Allows(access Access, start, end []byte) bool {

@@ -222,7 +222,7 @@ func (t *term) listKeys(q *request) {
 		return
 	}
 	t.readKeys(q, q.From, func(p *page) {
-		if err := t.checkReadable(q, p); err != nil {
+		if err := t.hideUnreadable(q, p); err != nil {
 			t.fail(q, err)
 			return
 		}

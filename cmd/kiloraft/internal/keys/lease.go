@@ -116,7 +116,9 @@ func leaseRevokeCommand(cc *cli.Context) *cobra.Command {
 		Use:   "revoke ID",
 		Short: "Revoke a lease and delete its keys",
 		Long: "Revoke a lease and wait until its keys are deleted. If the command is interrupted or times out, the " +
-			"cluster continues to delete the keys. The exit code is 3 if the lease does not exist.",
+			"cluster continues to delete the keys. The exit code is 3 if the lease does not exist.\n\n" +
+			"If the lease has no owner, only the keys that you can write are deleted. The lease stays alive for " +
+			"any other keys.",
 		Example: `  kiloraft lease revoke 7a
   kiloraft lease revoke 7a -o json`,
 		Args: cli.ArgumentNames(1, "ID"),
