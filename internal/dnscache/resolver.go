@@ -22,17 +22,37 @@ var (
 	})
 )
 
-// lookupHost does not let a partial answer replace the last one. Go reports success if only one of the queries for A
-// and AAAA records fails. Strict errors are not the default, because some name servers always fail one of the two.
+// lookupHost drops an address family of the last answer only if DNS says definitely that it is gone. An ordinary lookup
+// does not prove that. Go reports success if only one of the queries for A and AAAA records fails, and "no such host"
+// if one fails and the other finds nothing. So each family that has vanished gets a strict lookup of its own. Other
+// lookups are not strict, because some name servers always fail one of the two queries.
 func lookupHost(ctx context.Context, host string, last []netip.Addr) ([]netip.Addr, error) {
-	r := newNetResolver()
-	ips, err := r.LookupNetIP(ctx, "ip", host)
+	ips, err := newNetResolver().LookupNetIP(ctx, "ip", host)
 	isNew := func(ip netip.Addr) bool { return !slices.Contains(last, ip) }
-	if err != nil || len(ips) >= len(last) || slices.ContainsFunc(ips, isNew) {
+	if (err != nil && !isNotFound(err)) || slices.ContainsFunc(ips, isNew) {
 		return ips, err
 	}
-	r.StrictErrors = true
-	return r.LookupNetIP(ctx, "ip", host)
+	for _, family := range []string{"ip4", "ip6"} {
+		if !hasFamily(last, family) || hasFamily(ips, family) {
+			continue
+		}
+		found, familyErr := strict(newNetResolver()).LookupNetIP(ctx, family, host)
+		_, notInHostsFile := errors.AsType[*net.AddrError](familyErr)
+		switch {
+		case familyErr != nil && !isNotFound(familyErr) && !notInHostsFile:
+			return nil, familyErr
+		case len(ips) > 0: // a new address would be that of a namesake in a later search domain
+			ips = append(ips, slices.DeleteFunc(found, isNew)...)
+		case familyErr == nil:
+			ips, err = found, nil
+		}
+	}
+	return ips, err
+}
+
+// hasFamily takes "ip4" or "ip6".
+func hasFamily(ips []netip.Addr, family string) bool {
+	return slices.ContainsFunc(ips, func(ip netip.Addr) bool { return ip.Unmap().Is4() == (family == "ip4") })
 }
 
 func isNotFound(err error) bool {
