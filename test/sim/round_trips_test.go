@@ -233,15 +233,14 @@ func TestRoundTripsOfWritesWithFiveReplicas(t *testing.T) {
 	longWithoutRace(t)
 	runDistant(t, usualRoundTrip, func(d *distant) {
 		home, away := d.nodes[0], d.nodes[1]
-		for d.run.raiseReplicas(); countVoters(d.run.cluster.shards()[0].Replicas) < 5; {
-			d.Sleep(time.Second)
-		}
+		d.run.cluster.setReplicas(5)
+		d.untilVoters(5)
 		d.gather(home)
 		d.Fill(shard.UserSpan())
 		d.load()
 		d.expect("an update", home, 2.3, updateOf(d.key(0)))
 		d.expect("an update", away, 3.3, updateOf(d.key(0)))
-	}, func(cfg *Config) { cfg.Nodes, cfg.FiveReplicas = 5, true })
+	}, func(cfg *Config) { cfg.Nodes = 5 })
 }
 
 // A put through the oracle's node is waiting for its roll call when one through another node arrives.

@@ -27,7 +27,7 @@ func (cc *Context) SavedContexts() (savedcontext.Store, error) { return savedcon
 func (cc *Context) setFlagsFromContext(cmd *cobra.Command) error {
 	typed := cmd.Flags().Changed(contextFlag) && !slices.Contains(cc.flagsFromEnv, contextFlag)
 	if reason := cmd.Annotations[noContextAnnotation]; typed && reason != "" {
-		return Usagef("--context does not apply to this command: %s", reason)
+		cc.PrintMessage("kiloraft: warning: --context does not apply to this command: %s", reason)
 	}
 	if !cmd.Flags().Changed(contextFlag) || !connects(cmd) {
 		return nil
@@ -92,12 +92,12 @@ func connects(cmd *cobra.Command) bool {
 	return !slices.Contains(ignored, contextFlag) && !isCobras && cmd.Annotations[groupAnnotation] == ""
 }
 
-// noContextAnnotation is the annotation of a command that rejects --context. Its value is the reason.
+// noContextAnnotation is the annotation of a command that warns of --context. Its value is the reason.
 const noContextAnnotation = "no-context"
 
-// RejectContext makes --context an error for a command that acts on a cluster which no context can select. The command
-// still ignores KILORAFT_CONTEXT, so that it works in any shell. Call it after IgnoreGlobalFlags.
-func RejectContext(cmd *cobra.Command, reason string) { cmd.Annotations[noContextAnnotation] = reason }
+// WarnOfContext marks a command that acts on a cluster which no context can select. --context is no error, because an
+// alias may pass it to every command. Call it after IgnoreGlobalFlags.
+func WarnOfContext(cmd *cobra.Command, reason string) { cmd.Annotations[noContextAnnotation] = reason }
 
 // CheckStoreCluster returns an error if --context is for another cluster than that of a stopped node's store.
 func (cc *Context) CheckStoreCluster(found shard.ClusterID) error {

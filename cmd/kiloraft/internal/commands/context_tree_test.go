@@ -31,8 +31,8 @@ var withoutCluster = []string{"version", "help", "context list", "context delete
 	"cert create-ca", "cert create-node", "cert create-client",
 	"completion bash", "completion zsh", "completion fish", "completion powershell"}
 
-// rejectingContext has the commands that act on a cluster that no context can select.
-var rejectingContext = []string{"start", "etcd", "demo", "debug accept-loss"}
+// ignoringContext has the commands that act on a cluster that no context can select, and say so.
+var ignoringContext = []string{"start", "etcd", "demo", "debug accept-loss"}
 
 // acceptingAnyCluster has the commands that use the endpoints of a context, but not its cluster ID.
 var acceptingAnyCluster = []string{"init", "context save"}
@@ -40,6 +40,7 @@ var acceptingAnyCluster = []string{"init", "context save"}
 // arguments has what a command needs to get as far as its connection. SOURCE is the address of another cluster,
 // and COPY is a store that was set aside.
 var arguments = map[string]string{
+	"demo":   "--nodes 0",
 	"kv put": "k v", "kv get": "k", "kv del": "k", "kv cas": "k v --if-absent", "kv edit": "k", "kv history": "k",
 	"kv del-range": "a b", "kv import": "keys.json", "txn": "script", "watch": "--prefix k",
 	"lease grant": "1m", "lease revoke": "7a", "lease keep-alive": "7a", "lease show": "7a",
@@ -57,7 +58,6 @@ var arguments = map[string]string{
 	"debug key": "k", "debug check": "2", "debug restore": "--store COPY",
 	"debug recover":     "--store store --lost 2",
 	"debug accept-loss": "--store missing", "start": "--insecure --store missing",
-	"demo": "--nodes 0", "etcd": "--version",
 	"backup list": "--from backup", "backup verify": "--from backup", "cert create-node": "h",
 	"cert create-client": "c",
 }
@@ -118,7 +118,7 @@ func fakeClusterID(id byte) string { return shard.ClusterID{1, 15: 1 + id}.Strin
 
 // No server has the ID that the context has saved. So each command stops at its first call, and its error names the
 // cluster that it has reached.
-func TestEveryCommandHonoursOrRejectsAContext(t *testing.T) {
+func TestEveryCommandHonoursAContextOrSaysThatItCannot(t *testing.T) {
 	const savedID, stagingID, productionID, storeID = 1, 2, 3, 4
 	serve := func(id byte) string {
 		return clitest.Serve(t, &clitest.Cluster{ID: id,
@@ -140,7 +140,7 @@ func TestEveryCommandHonoursOrRejectsAContext(t *testing.T) {
 	placeholders := strings.NewReplacer("SOURCE", source, "COPY", copied)
 
 	paths := runnableCommands(t)
-	listed := slices.Concat(withoutCluster, rejectingContext, acceptingAnyCluster, slices.Collect(maps.Keys(arguments)))
+	listed := slices.Concat(withoutCluster, ignoringContext, acceptingAnyCluster, slices.Collect(maps.Keys(arguments)))
 	for _, path := range listed {
 		if !slices.Contains(paths, path) {
 			t.Errorf("%q is not a runnable command", path)
@@ -170,7 +170,7 @@ func TestEveryCommandHonoursOrRejectsAContext(t *testing.T) {
 					strings.Contains(with, "--context: ") {
 					t.Errorf("the command connects: %.500s", with)
 				}
-			case slices.Contains(rejectingContext, path):
+			case slices.Contains(ignoringContext, path):
 				expect(byFlag, "-context")
 			case slices.Contains(acceptingAnyCluster, path):
 				expect(byFlag, fakeClusterID(stagingID))

@@ -39,7 +39,7 @@ func debugAcceptLossCommand(cc *cli.Context) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return acceptLoss(cmd.Context(), cc, store, yes) },
 	}
 	cli.IgnoreGlobalFlags(cmd, "timeout", "endpoints", "certs-dir", "user")
-	cli.RejectContext(cmd, "it changes the directory in --store, whichever cluster that belongs to")
+	cli.WarnOfContext(cmd, "it changes the directory in --store, whichever cluster that belongs to")
 	cmd.Flags().StringVar(&store, "store", "", "store `DIR` of the stopped node, or its --data-dir")
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return cmd

@@ -72,7 +72,7 @@ func demoCommand(cc *cli.Context) *cobra.Command {
 	cmd.Flags().BoolVar(&d.secure, "secure", false, "create certificates, and use mutual TLS on every port")
 	cmd.Flags().StringVar(&d.command, "exec", "", "run the shell command `CMD` on the cluster, then stop")
 	cli.IgnoreGlobalFlags(cmd, "context")
-	cli.RejectContext(cmd, "the demo starts a cluster of its own")
+	cli.WarnOfContext(cmd, "the demo starts a cluster of its own")
 	return cmd
 }
 

@@ -76,7 +76,7 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 		},
 	}
 	cli.IgnoreGlobalFlags(cmd, "endpoints", "client", "user", "output", "timeout")
-	cli.RejectContext(cmd, "a node finds its cluster through --store and --join")
+	cli.WarnOfContext(cmd, "a node finds its cluster through --store and --join")
 	f := cmd.Flags()
 	f.StringVar(&c.Store, "store", "", "store the node's data in `DIR`, which is created if it does not exist")
 	f.Var(&memory, "memory",
