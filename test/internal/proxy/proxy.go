@@ -174,6 +174,11 @@ type chunk struct {
 // forward forwards one direction of a connection. It returns true at the end of the data, and
 // false if the connection breaks.
 func (px *Proxy) forward(ctx context.Context, in, out net.Conn, source, target int) bool {
+	timer, err := newTimer()
+	if err != nil {
+		return false
+	}
+	defer timer.close()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	chunks := make(chan chunk, chunksInFlight)
@@ -203,7 +208,7 @@ func (px *Proxy) forward(ctx context.Context, in, out net.Conn, source, target i
 	})
 	delivered := true
 	for p := range chunks {
-		if delivered = px.deliver(ctx, p, out, source, target); !delivered {
+		if delivered = px.deliver(ctx, timer, p, out, source, target); !delivered {
 			break
 		}
 	}
@@ -225,7 +230,7 @@ func (px *Proxy) forward(ctx context.Context, in, out net.Conn, source, target i
 }
 
 // deliver writes a chunk when it is due.
-func (px *Proxy) deliver(ctx context.Context, p chunk, out net.Conn, source, target int) bool {
+func (px *Proxy) deliver(ctx context.Context, timer *timer, p chunk, out net.Conn, source, target int) bool {
 	pause := time.Until(p.due)
 	for resend := retransmitDelay; ; resend *= 2 {
 		lost, breaks := px.loses(source, target)
@@ -237,14 +242,8 @@ func (px *Proxy) deliver(ctx context.Context, p chunk, out net.Conn, source, tar
 		}
 		pause += resend
 	}
-	if pause > 0 {
-		timer := time.NewTimer(pause)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			return false
-		}
+	if pause > 0 && !timer.sleep(ctx, pause) {
+		return false
 	}
 	if !px.awaitUnblocked(ctx, source, target) {
 		return false

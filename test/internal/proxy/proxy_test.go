@@ -17,7 +17,7 @@ type connection struct {
 }
 
 // dial connects client 1 with node 2.
-func dial(t *testing.T) *connection {
+func dial(t testing.TB) *connection {
 	t.Helper()
 	listen := func() net.Listener {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
