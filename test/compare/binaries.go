@@ -9,19 +9,38 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/test/compare/load"
+	"github.com/kiloraft/kiloraft/test/releases/history"
 )
 
+// namedBinary has no path while it is a release that buildBinaries has yet to build.
 type namedBinary struct{ name, path string }
 
 func (c *config) addBinary(text string) error {
 	name, path, ok := strings.Cut(text, "=")
 	taken := slices.Contains([]string{"", etcdSystem, kiloraftName, lastRelease}, name) ||
 		slices.ContainsFunc(c.binaries, func(b namedBinary) bool { return b.name == name })
-	if !ok || taken {
-		return errors.New("it must be NAME=PATH, with a name that no other store has")
+	isRelease := slices.Contains(history.Releases, text)
+	if (!ok && !isRelease) || taken {
+		return errors.New("it must be NAME=PATH or the commit of a release, with a name that no other store has")
 	}
 	c.binaries = append(c.binaries, namedBinary{name, path})
+	if isRelease {
+		return nil
+	}
 	return errorOf(exec.LookPath(path))
+}
+
+// buildBinaries builds the releases that -binary and -last-release name.
+func (c *config) buildBinaries() (err error) {
+	for i, b := range c.binaries {
+		if b.path != "" {
+			continue
+		}
+		if c.binaries[i].path, err = buildCommit(b.name); err != nil {
+			return err
+		}
+	}
+	return c.buildRelease(false)
 }
 
 // otherBinaries returns those of -binary and -last-release.
@@ -47,6 +66,17 @@ func (c *config) allStores(kiloraft func(*config) system) []system {
 		list = append(list, s)
 	}
 	return list
+}
+
+// regressionStores returns etcd, the other binaries, and the current build. By default it includes the last release.
+func (c *config) regressionStores() []system {
+	own, withRelease := *c, c.withRelease(true)
+	own.release = &withRelease
+	stores := own.allStores((*config).memberSystem)
+	if i := slices.IndexFunc(stores, func(s system) bool { return s.name == kiloraftName }); i >= 0 {
+		stores = slices.Concat(stores[:i], stores[i+1:], stores[i:i+1])
+	}
+	return stores
 }
 
 // allSystems is allStores for each number of -shards. Those that are compared follow one another.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -29,6 +30,7 @@ const (
 type cluster struct {
 	localcluster.Cluster[*node]
 	peakBytes uint64 // see peakMemory
+	etcdOnly  bool   // a node's Address serves only etcd's API
 
 	// Some parts change these before the nodes start.
 	wrapper []string // a command that runs each node; nil: none
@@ -78,6 +80,19 @@ func (c *cluster) processOf(number int) int {
 		return 0
 	}
 	return c.Nodes[number-1].ProcessID()
+}
+
+// addProxy makes the nodes that start later reach one another through a proxy.
+func (c *cluster) addProxy() { c.proxy = proxy.New(c.size, rand.New(rand.NewPCG(0, 0))) }
+
+// links returns all links between nodes.
+func (c *cluster) links() (links []proxy.Link) {
+	for i := 1; i < c.size; i++ {
+		for j := i + 1; j <= c.size; j++ {
+			links = append(links, proxy.Between([]int{i}, []int{j})...)
+		}
+	}
+	return links
 }
 
 // advertise returns the addresses at which the nodes reach one another.

@@ -116,6 +116,8 @@ func TestFlags(t *testing.T) {
 		"-standby nothing", "-standby-nodes 0", "-standby-duration 0s", "-standby-rate-duration 0s", "-standby-mib 0",
 		"-expiry-time 1s", "-faults nothing", "-fault-duration 1s", "-faults-at-once 0",
 		"-conditions nothing", "-conditions-nodes 0", "-conditions-time 1s",
+		"-transactions nothing", "-transactions-round-trips -1", "-transactions-shards 97", "-transactions-clients 0",
+		"-transactions-members 2", "-transactions-time 0s", "-distance-members 4", "-binary " + lastRelease,
 		"-sustained-time 1s", "-calls nothing", "-calls (", "-sustained-nodes 0", "-sustained-pods -1", "-retention 1s", "-round-trip 0s", "-disk-delay 1h"} {
 		if c, err := readFlags(strings.Fields(wrong)); err == nil {
 			t.Errorf("%s: %+v", wrong, c)

@@ -124,12 +124,12 @@ func (r *conditionRun) tryCappedDisk(ctx context.Context) error {
 }
 
 func (r *conditionRun) capLinks(context.Context) error {
-	r.cluster.proxy.Throttle(r.links(), linkBytesPerSecond)
+	r.cluster.proxy.Throttle(r.cluster.links(), linkBytesPerSecond)
 	return nil
 }
 
 func (r *conditionRun) delayLinks(context.Context) error {
-	r.cluster.proxy.Delay(r.links(), conditionRoundTrip/2)
+	r.cluster.proxy.Delay(r.cluster.links(), conditionRoundTrip/2)
 	return nil
 }
 

@@ -67,12 +67,10 @@ func (f *conditionFigures) line() string {
 
 // conditionColumn is a figure that is compared between the stores. A higher value is worse.
 type conditionColumn struct {
-	heading string
-	value   func(*conditionFigures) float64
-	// A value is clearly worse than another if it is at least factor times as high, and also at least margin higher.
-	// The factor hides the noise of large values, and the margin that of small ones.
-	factor, margin float64
-	ofWrites       bool // it has no value unless a write has succeeded
+	heading        string
+	value          func(*conditionFigures) float64
+	factor, margin float64 // see isClearlyHigher
+	ofWrites       bool    // it has no value unless a write has succeeded
 }
 
 var conditionColumns = []conditionColumn{
@@ -104,5 +102,5 @@ func (c conditionColumn) of(f *conditionFigures) float64 {
 
 // isClearlyWorse is false if either value is notMeasured.
 func (c conditionColumn) isClearlyWorse(value, other float64) bool {
-	return value >= c.factor*other && value >= other+c.margin
+	return isClearlyHigher(value, other, c.factor, c.margin)
 }

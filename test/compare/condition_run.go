@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"syscall"
 	"time"
 
@@ -13,7 +12,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
-	"github.com/kiloraft/kiloraft/test/internal/proxy"
 )
 
 const (
@@ -25,14 +23,12 @@ const (
 // conditionRun is one condition in a new cluster of one store.
 type conditionRun struct {
 	*config
+	runningStore
 	condition condition
-	system    system
 	figures   conditionFigures
 
-	cluster *cluster
-	clients []*clientv3.Client // of each node
-	disks   []*localcluster.CappedDisk
-	hung    *node // it has no clients; nil: none
+	disks []*localcluster.CappedDisk
+	hung  *node // it has no clients; nil: none
 }
 
 // measure returns the figures of the run, or why it has failed.
@@ -52,16 +48,14 @@ func (r *conditionRun) createCluster() (err error) {
 	if r.cluster, err = newCluster(); err != nil {
 		return err
 	}
-	r.cluster.proxy = proxy.New(r.cluster.size, rand.New(rand.NewPCG(0, 0)))
+	r.cluster.addProxy()
 	r.cluster.nodeWrappers = map[int][]string{}
 	return nil
 }
 
 // stop kills the nodes, because one that is slow or hung does not stop in time.
 func (r *conditionRun) stop() (err error) {
-	for _, client := range r.clients {
-		_ = client.Close()
-	}
+	r.closeClients()
 	r.cluster.Stop(syscall.SIGKILL)
 	for _, disk := range r.disks {
 		err = errors.Join(err, disk.Remove())
@@ -70,14 +64,14 @@ func (r *conditionRun) stop() (err error) {
 }
 
 func (r *conditionRun) startAndLoad(ctx context.Context) error {
-	for _, step := range []conditionStep{r.condition.prepare, (*conditionRun).start, r.condition.arrange} {
+	for _, step := range []conditionStep{r.condition.prepare, (*conditionRun).startAndConnect, r.condition.arrange} {
 		if err := r.do(ctx, step); err != nil {
 			return fmt.Errorf("starting: %w", err)
 		}
 	}
 	var bystanders []*clientv3.Client
 	for _, i := range r.servingNodes() {
-		bystanders = append(bystanders, r.clients[i])
+		bystanders = append(bystanders, r.nodeClients[i])
 	}
 	lost, err := withBystanders(ctx, bystanders, func() error { return r.load(ctx) })
 	r.figures.LostWatches += uint64(lost.Watches)
@@ -90,20 +84,6 @@ func (r *conditionRun) do(ctx context.Context, step conditionStep) error {
 		return nil
 	}
 	return step(r, ctx)
-}
-
-func (r *conditionRun) start(ctx context.Context) error {
-	if err := r.system.start(ctx, r.cluster, readyTimeout); err != nil {
-		return err
-	}
-	for i := range r.cluster.Nodes {
-		client, err := r.cluster.connect(i, "", "")
-		if err != nil {
-			return err
-		}
-		r.clients = append(r.clients, client)
-	}
-	return nil
 }
 
 // servingNodes returns the indexes of the nodes that have clients.
@@ -163,14 +143,28 @@ func (r *conditionRun) load(ctx context.Context) error {
 	return nil
 }
 
-// links returns all links between nodes.
-func (r *conditionRun) links() (links []proxy.Link) {
-	for i := 1; i < r.cluster.size; i++ {
-		for j := i + 1; j <= r.cluster.size; j++ {
-			links = append(links, proxy.Between([]int{i}, []int{j})...)
+// elections returns a number that grows with each election: etcd's term, or the elections that Kiloraft's nodes have
+// started. It does not ask the node that hangs.
+func (r *conditionRun) elections(ctx context.Context) (count uint64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+	defer cancel()
+	for _, i := range r.servingNodes() {
+		n := r.cluster.Nodes[i]
+		if r.system.name == etcdSystem {
+			s, err := r.nodeClients[i].Status(ctx, n.Address)
+			if err != nil {
+				return 0, err
+			}
+			count = max(count, s.RaftTerm)
+			continue
 		}
+		started, err := n.Metric("kiloraft_elections_total")
+		if err != nil {
+			return 0, err
+		}
+		count += uint64(started)
 	}
-	return links
+	return count, nil
 }
 
 // linkTraffic is how many bytes each link has carried up to a time.
@@ -181,7 +175,7 @@ type linkTraffic struct {
 
 func (r *conditionRun) readTraffic() linkTraffic {
 	t := linkTraffic{at: time.Now()}
-	for _, link := range r.links() {
+	for _, link := range r.cluster.links() {
 		t.bytes = append(t.bytes, r.cluster.proxy.Bytes(link))
 	}
 	return t

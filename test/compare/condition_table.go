@@ -9,9 +9,6 @@ import (
 	"github.com/kiloraft/kiloraft/internal/words"
 )
 
-// The marks of a figure that is clearly worse than that of a store.
-const etcdMark, otherBinaryMark, kiloraftMark = "*", "†", "‡"
-
 // conditionsReport has the results of the part conditions.
 type conditionsReport struct {
 	Runs        []*conditionFigures    `json:"runs"`
@@ -43,16 +40,6 @@ func noteWorse(f, other *conditionFigures) {
 	}
 }
 
-func markOf(system string) string {
-	switch system {
-	case etcdSystem:
-		return etcdMark
-	case kiloraftName:
-		return kiloraftMark
-	}
-	return otherBinaryMark
-}
-
 func (r *conditionsReport) table() table {
 	rows := table{{"condition", "system"}}
 	for _, c := range conditionColumns {
@@ -61,15 +48,11 @@ func (r *conditionsReport) table() table {
 	for _, f := range r.Runs {
 		row := []string{f.Condition, f.System}
 		for _, c := range conditionColumns {
-			var marks []string
-			for _, system := range f.WorseThan[c.heading] {
-				marks = append(marks, markOf(system))
-			}
 			text := numberText(c.of(f))
 			if !c.ofWrites && f.Failure == "" {
 				text = words.Count(uint64(c.of(f)))
 			}
-			row = append(row, strings.TrimSpace(strings.Join(slices.Compact(marks), "")+" "+text))
+			row = append(row, markedText(text, f.WorseThan[c.heading]))
 		}
 		rows = append(rows, row)
 	}
@@ -89,8 +72,7 @@ func (r *conditionsReport) writeNotes(w io.Writer) {
 	if len(r.Runs) == 0 {
 		return
 	}
-	fmt.Fprintf(w, "Clearly worse than: %s etcd, %s the last release or a -binary, %s %s, the current build.\n",
-		etcdMark, otherBinaryMark, kiloraftMark, kiloraftName)
+	fmt.Fprintln(w, marksLegend)
 	for _, f := range r.Runs {
 		if headings := f.regressions(); len(headings) > 0 {
 			fmt.Fprintf(w, "REGRESSION: %s: %s\n", f.Condition, strings.Join(headings, "; "))
@@ -106,7 +88,6 @@ func (r *conditionsReport) writeNotes(w io.Writer) {
 
 // regressions returns the columns in which a run of the current build is clearly worse than another binary's.
 func (f *conditionFigures) regressions() (headings []string) {
-	isOtherBinary := func(system string) bool { return markOf(system) == otherBinaryMark }
 	for _, c := range conditionColumns {
 		if f.System == kiloraftName && slices.ContainsFunc(f.WorseThan[c.heading], isOtherBinary) {
 			headings = append(headings, c.heading)

@@ -27,29 +27,16 @@ func (c *config) addConditionsFlags(f *flags) {
 		"the part conditions measures each system under each condition for `DURATION`")
 }
 
-// conditionStores returns etcd, the other binaries, and the current build.
-func (c *config) conditionStores() []system {
-	own, withRelease := *c, c.withRelease(true)
-	own.release = &withRelease
-	stores := own.allStores((*config).memberSystem)
-	if i := slices.IndexFunc(stores, func(s system) bool { return s.name == kiloraftName }); i >= 0 {
-		stores = slices.Concat(stores[:i], stores[i+1:], stores[i:i+1])
-	}
-	return stores
-}
-
 func (c *config) conditionsTime() time.Duration {
 	const startAndCheck = 10 * time.Second
-	return times(len(c.conditions.chosen)*len(c.conditionStores()), startAndCheck+conditionWarmup+c.conditions.duration)
+	return times(len(c.conditions.chosen)*len(c.regressionStores()), startAndCheck+conditionWarmup+c.conditions.duration)
 }
 
 // measureConditions measures each store under each condition that the machine can provide. A run that fails is a
 // result, and does not stop the others.
-func (c *config) measureConditions(ctx context.Context, r *report) (err error) {
-	if c.withRelease(true) && c.releaseBinary == "" {
-		if c.releaseBinary, err = buildLastRelease(); err != nil {
-			return err
-		}
+func (c *config) measureConditions(ctx context.Context, r *report) error {
+	if err := c.buildRelease(true); err != nil {
+		return err
 	}
 	for _, one := range allConditions {
 		if !slices.Contains(c.conditions.chosen, one.name) {
@@ -60,9 +47,9 @@ func (c *config) measureConditions(ctx context.Context, r *report) (err error) {
 			r.Conditions.Unavailable = append(r.Conditions.Unavailable, unavailableCondition{one.name, err.Error()})
 			continue
 		}
-		for _, s := range c.conditionStores() {
+		for _, s := range c.regressionStores() {
 			began := time.Now()
-			f := (&conditionRun{config: c, condition: one, system: s}).measure(ctx)
+			f := (&conditionRun{config: c, condition: one, runningStore: runningStore{system: s}}).measure(ctx)
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}

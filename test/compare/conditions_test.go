@@ -111,7 +111,7 @@ func TestConditionStores(t *testing.T) {
 			t.Fatal(err)
 		}
 		var got []string
-		for _, s := range c.conditionStores() {
+		for _, s := range c.regressionStores() {
 			got = append(got, s.name)
 		}
 		if !slices.Equal(got, want) {

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
+	"strconv"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -17,7 +17,8 @@ import (
 const (
 	// distanceSettleTime lets a store notice the distance, and move its leaders.
 	distanceSettleTime = 30 * time.Second
-	distanceTurnTime   = 2 * time.Minute
+	// distanceNodeTime is about how much longer each node makes a turn.
+	distanceNodeTime = 45 * time.Second
 	// restTime is how long the keys rest before a quiet cluster is measured.
 	restTime = 3 * time.Second
 	// cutOffTime passes between cutting a node off and reading from it.
@@ -31,6 +32,8 @@ type distanceFigure struct {
 	Busy      bool    `json:"busy"`
 	Home      float64 `json:"home"`      // at the node that leads etcd or the meta shard
 	Elsewhere float64 `json:"elsewhere"` // the mean of the other nodes
+	// Nodes has the figure of each node.
+	Nodes []float64 `json:"nodes"`
 }
 
 // distanceRun is a cluster with a delay between its nodes, and a client next to each.
@@ -72,12 +75,9 @@ func (r *distanceRun) stop() error {
 
 func (r *distanceRun) start(ctx context.Context, s system) error {
 	c := r.cluster
-	c.proxy = proxy.New(c.size, rand.New(rand.NewPCG(0, 0)))
-	for i := 1; i < c.size; i++ {
-		for j := i + 1; j <= c.size; j++ {
-			c.proxy.Delay(proxy.Between([]int{i}, []int{j}), r.roundTrip/2)
-		}
-	}
+	c.size, c.initFlags = r.distanceMembers, []string{"--replicas", strconv.Itoa(r.distanceMembers)}
+	c.addProxy()
+	c.proxy.Delay(c.links(), r.roundTrip/2)
 	if err := s.start(ctx, c, formTimeout); err != nil {
 		return err
 	}
@@ -141,13 +141,16 @@ func (r *distanceRun) measureCalls(ctx context.Context, busy bool) error {
 		}
 		f := distanceFigure{System: r.store, Call: call.name, Busy: busy}
 		for i, latency := range latencies {
-			if trips := float64(latency) / float64(r.roundTrip); i == home {
+			trips := float64(latency) / float64(r.roundTrip)
+			f.Nodes = append(f.Nodes, trips)
+			if i == home {
 				f.Home = trips
 			} else {
 				f.Elsewhere += trips / float64(len(latencies)-1)
 			}
 		}
-		logf("%-10s  busy: %-5v  %-20s %4.1f / %4.1f round trips", r.store, busy, call.name, f.Home, f.Elsewhere)
+		logf("%-10s  busy: %-5v  %-20s %4.1f / %4.1f round trips; at each node: %.1f",
+			r.store, busy, call.name, f.Home, f.Elsewhere, f.Nodes)
 		r.report.Distance = append(r.report.Distance, f)
 	}
 	return nil

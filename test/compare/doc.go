@@ -72,12 +72,16 @@
 // last release and the current build, under each condition of condition.go, such as slow syncs or capped links. It
 // marks each figure that is clearly worse than another store's (condition_figures.go). It has one round.
 //
+// The part `transactions`, not a default one, runs the same three stores side by side, with 0 and 2 ms between their
+// members. They take turns at each load of load/shapes.go, in a closed loop. It marks each figure that is clearly worse
+// than another store's (transactions_table.go).
+//
 // These parts measure etcd beside a Kiloraft as `kiloraft init` creates it. The last four are not among the default
 // ones, and the last three have one round:
 //
 //	kubernetes  the limit that `kiloraft bench kubernetes --find-limit` finds, and the costs at one common size
 //	list        a range of 50,000 small keys without pages
-//	distance    round trips of each call with a delay between the nodes, from a client next to each (site.go)
+//	distance    round trips of each call with a delay between 3, 5 or 7 nodes, from a client next to each (site.go)
 //	slow-disk   updates with slow syncs, and Kiloraft's gets and puts with slow reads; strace delays the system calls
 //	sustained   the latency of Kubernetes' writes at rising rates, until each store falls behind
 //	large       filling 10 GiB, then counts and first pages, also right after restarts; etcd gets small values

@@ -40,6 +40,7 @@ type config struct {
 	calls           callsConfig
 	kubernetesNodes int
 	roundTrip       time.Duration
+	distanceMembers int
 	diskDelay       time.Duration
 	everyday        everydayConfig
 	sustained       sustainedConfig
@@ -51,6 +52,7 @@ type config struct {
 	groups          groupsConfig
 	faults          faultsConfig
 	conditions      conditionsConfig
+	transactions    transactionsConfig
 	deletes         deleteConfig
 	operations      operationsConfig
 	expiryTime      time.Duration
@@ -92,13 +94,14 @@ func (c *config) addCommonFlags(f *flags) {
 	f.choices(&c.stores, "stores", []string{"etcd", "kiloraft"},
 		"measure these `STORES` in the workloads, the parts guarded, groups and expiry, and those that compare etcd with one Kiloraft")
 	f.BoolFunc("last-release", "also measure the last release, built from the git history, where -binary applies "+
-		"and in the part faults (default true only for groups and conditions)", func(text string) error {
+		"and in the part faults (default true only for groups, conditions and transactions)", func(text string) error {
 		wanted, err := strconv.ParseBool(text)
 		c.release = &wanted
 		return err
 	})
 	f.Func("binary", "also measure the Kiloraft `NAME=PATH` in the workloads and the parts guarded, calls, "+
-		"everyday, groups, expiry, overload, conditions and large; may be repeated", c.addBinary)
+		"everyday, groups, expiry, overload, conditions, transactions and large; may be repeated; "+
+		"the commit of an earlier release is built from the git history", c.addBinary)
 	bounded(f, &c.memoryMiB, "memory-mib", 512, 64, 1<<20, "where etcd is compared with one Kiloraft, its --memory is `N` MiB; "+
 		"not in the parts calls, everyday, overload, sustained and standby")
 	bounded(f, &c.rounds, "rounds", 3, 1, 100, "measure each figure `N` times")

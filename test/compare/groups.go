@@ -94,7 +94,7 @@ func (c *config) groupsTime() (total time.Duration) {
 func (c *config) measureGroups(ctx context.Context, r *report) (err error) {
 	var releaseBinary string
 	if c.withRelease(true) {
-		if releaseBinary, err = buildLastRelease(); err != nil {
+		if releaseBinary, err = buildCommit(lastRelease); err != nil {
 			return err
 		}
 	}

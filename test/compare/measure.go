@@ -46,13 +46,23 @@ func (c *config) etcdAnd(shards []int) []system {
 	return list
 }
 
-// inTurns measures each system once in each round. Every other round has the opposite order.
+// inTurns measures each system once in each round.
 func (c *config) inTurns(systems []system, measure func(s system, round int) error) error {
-	order := slices.Clone(systems)
-	for round := range c.rounds {
+	return takeTurns(c.rounds, systems, func(s system, round int) error {
+		if err := measure(s, round); err != nil {
+			return fmt.Errorf("%s: %w", s.name, err)
+		}
+		return nil
+	})
+}
+
+// takeTurns measures each store once in each round. Every other round has the opposite order.
+func takeTurns[Store any](rounds int, stores []Store, measure func(s Store, round int) error) error {
+	order := slices.Clone(stores)
+	for round := range rounds {
 		for _, s := range order {
 			if err := measure(s, round); err != nil {
-				return fmt.Errorf("%s: %w", s.name, err)
+				return err
 			}
 		}
 		slices.Reverse(order)

@@ -41,6 +41,7 @@ func (c *config) startMembers(ctx context.Context, cluster *cluster, timeout tim
 			return err
 		}
 	}
+	cluster.etcdOnly = true
 	cluster.Binary, cluster.Flags = c.kiloraft, []string{"--certs-dir=" + filepath.Join(cluster.store(0), "member")}
 	return cluster.waitUntil(ctx, timeout, func(ctx context.Context) bool { return membersAreReady(ctx, cluster) })
 }

@@ -81,11 +81,9 @@ func (c *config) expectedTime() (total time.Duration) {
 }
 
 // measure fills the report. After an error the report has what was measured before.
-func (c *config) measure(ctx context.Context, r *report) (err error) {
-	if c.withRelease(false) {
-		if c.releaseBinary, err = buildLastRelease(); err != nil {
-			return err
-		}
+func (c *config) measure(ctx context.Context, r *report) error {
+	if err := c.buildBinaries(); err != nil {
+		return err
 	}
 	for _, p := range c.parts {
 		if err := p.measure(c, ctx, r); err != nil {

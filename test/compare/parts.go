@@ -77,8 +77,13 @@ var parts = []part{{
 	flags: func(c *config, f *flags) {
 		bounded(f, &c.roundTrip, "round-trip", 80*time.Millisecond, time.Millisecond, time.Second,
 			"the part distance has this `DURATION` between nodes, and the part standby between clusters")
+		bounded(f, &c.distanceMembers, "distance-members", clusterNodes, clusterNodes, 7,
+			"the part distance has `N` nodes, which are all voters: 3, 5 or 7")
+		f.finish("distance-members", func() error {
+			return checkChoices([]string{strconv.Itoa(c.distanceMembers)}, []string{"3", "5", "7"})
+		})
 	},
-	takes:   func(c *config) time.Duration { return c.pairsTime(distanceTurnTime) },
+	takes:   func(c *config) time.Duration { return c.pairsTime(times(c.distanceMembers, distanceNodeTime)) },
 	measure: inPairs((*config).measureDistance),
 	tables: func(r *report) []table {
 		return []table{r.distanceTable(), r.CutOff.sideBySide("on a node that is cut off")}
@@ -185,6 +190,12 @@ var parts = []part{{
 	takes:   (*config).conditionsTime,
 	measure: (*config).measureConditions,
 	tables:  func(r *report) []table { return []table{r.Conditions.table(), r.Conditions.unavailableTable()} },
+}, {
+	name:    "transactions",
+	flags:   (*config).addTransactionsFlags,
+	takes:   (*config).transactionsTime,
+	measure: (*config).measureTransactions,
+	tables:  func(r *report) []table { return r.Transactions.tables() },
 }, {
 	name: "delete",
 	flags: func(c *config, f *flags) {

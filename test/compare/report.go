@@ -54,6 +54,8 @@ type report struct {
 	Faults         []faultFigures   `json:"faults"`
 	Conditions     conditionsReport `json:"conditions"`
 	KubernetesRuns []kubernetesRun  `json:"kubernetes_runs"` // of the parts kubernetes and survive
+
+	Transactions transactionsReport `json:"transactions"`
 }
 
 // machine is the machine, and the version of Kiloraft.
@@ -168,7 +170,7 @@ func (r *report) errors() (n uint64) {
 			n += result.Errors
 		}
 	}
-	return n + r.Conditions.errors()
+	return n + r.Conditions.errors() + r.Transactions.errors()
 }
 
 func (r *report) write(w io.Writer, asJSON bool) error {
@@ -183,6 +185,7 @@ func (r *report) write(w io.Writer, asJSON bool) error {
 	}
 	r.writeSustainedNotes(b)
 	r.Conditions.writeNotes(b)
+	r.Transactions.writeNotes(b)
 	m := r.Machine
 	fmt.Fprintf(b, "etcd %s, %s; %d cores (%s), %s %s; an fsync of 4 KiB takes %.2f ms; %g s for each figure\n", r.Etcd, m.Kiloraft,
 		m.Cores, cmp.Or(m.Processor, "unknown"), m.OS, m.Kernel, m.FsyncMillis, r.Seconds)

@@ -36,8 +36,12 @@ func (c *cluster) securityFlag() string {
 	return "--certs-dir=" + c.certs
 }
 
-// commandLine returns the arguments of a command of Kiloraft that calls the first node.
+// commandLine returns the arguments of a command of Kiloraft that calls the first node. A cluster of
+// `kiloraft etcd` needs no more, because Command calls its peer addresses.
 func (c *cluster) commandLine(args ...string) []string {
+	if c.etcdOnly {
+		return args
+	}
 	if c.certs != "" {
 		args = append(args, c.securityFlag(), "--client", adminClient)
 	}

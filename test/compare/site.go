@@ -48,7 +48,9 @@ type siteCall struct {
 }
 
 var siteCalls = []siteCall{
+	{name: "put", prepare: (*site).putKey},
 	{name: "guarded update", prepare: guardedPuts(1)},
+	{name: "delete", prepare: (*site).deleteKey},
 	{name: "two shards' update", prepare: guardedPuts(2)},
 	{name: "put to event", prepare: (*site).putToEvent},
 	{name: "keep-alive", prepare: (*site).keepAlive},
@@ -83,6 +85,15 @@ func (call groupCall) within(ctx context.Context, group int) error {
 	ctx, cancel := context.WithTimeout(ctx, siteCallTimeout)
 	defer cancel()
 	return call(ctx, group)
+}
+
+// inAllGroups makes the call for all groups at once.
+func (call groupCall) inAllGroups(ctx context.Context) error {
+	var calls errgroup.Group
+	for group := range keyGroups {
+		calls.Go(func() error { return call.within(ctx, group) })
+	}
+	return calls.Wait()
 }
 
 func (s *site) fill(ctx context.Context) error {
@@ -139,6 +150,27 @@ func expectKeys(least int) func(*clientv3.GetResponse, error) error {
 	}
 }
 
+func (s *site) ownKey(group int) string { return groupKey(group, fmt.Sprint("site", s.number)) }
+
+func (s *site) putKey(context.Context) (groupCall, error) {
+	return func(ctx context.Context, group int) error { return errorOf(s.Put(ctx, s.ownKey(group), "v")) }, nil
+}
+
+// deleteKey writes a key in each group. The call deletes it, so it works once for each group.
+func (s *site) deleteKey(ctx context.Context) (groupCall, error) {
+	put, err := s.putKey(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return func(ctx context.Context, group int) error {
+		answer, err := s.Delete(ctx, s.ownKey(group))
+		if err == nil && answer.Deleted != 1 {
+			err = fmt.Errorf("%d keys were deleted instead of one", answer.Deleted)
+		}
+		return err
+	}, put.inAllGroups(ctx)
+}
+
 // guardedPuts updates a key in each of some neighbouring groups, if their revisions are as expected.
 func guardedPuts(groups int) func(*site, context.Context) (groupCall, error) {
 	return func(s *site, ctx context.Context) (groupCall, error) {
@@ -163,11 +195,7 @@ func guardedPuts(groups int) func(*site, context.Context) (groupCall, error) {
 			revisions[group] = answer.Header.Revision
 			return nil
 		})
-		var creating errgroup.Group
-		for group := range keyGroups {
-			creating.Go(func() error { return call.within(ctx, group) })
-		}
-		return call, creating.Wait()
+		return call, call.inAllGroups(ctx)
 	}
 }
 

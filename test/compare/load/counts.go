@@ -53,3 +53,12 @@ func readCounters(urls []string) (map[string]float64, error) {
 	}
 	return sums, nil
 }
+
+// readCountersSince returns how much each counter has grown since an earlier result of readCounters.
+func readCountersSince(urls []string, before map[string]float64) (map[string]float64, error) {
+	grown, err := readCounters(urls)
+	for name := range grown {
+		grown[name] -= before[name]
+	}
+	return grown, err
+}

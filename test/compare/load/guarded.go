@@ -200,12 +200,7 @@ func (g *guardedLoad) run(ctx context.Context, d time.Duration, rate float64, se
 			return nil, fmt.Errorf("the watches got %d events instead of %d", g.events.Load(), want)
 		}
 	}
-	all := slices.Concat(latencies...)
-	report := &bench.Report{Ops: uint64(len(all)), Seconds: time.Since(began).Seconds()}
-	if slices.Sort(all); len(all) > 0 {
-		report.Latency.P50, report.Latency.P99 = all[len(all)/2].Seconds()*1e3, all[len(all)*99/100].Seconds()*1e3
-	}
-	return report, nil
+	return reportLatencies(slices.Concat(latencies...), time.Since(began)), nil
 }
 
 // schedule says when updates are due.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"runtime/debug"
+	"slices"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
@@ -56,6 +57,8 @@ type Task struct {
 	JSON bool `json:"json"`
 	// TTL is bench.Config.TTL.
 	TTL time.Duration `json:"ttl"`
+	// Shape is the operation of the workload Transactions, one of ShapeNames.
+	Shape string `json:"shape"`
 	// For the workload watch; see bench.Config.
 	Watchers  int  `json:"watchers"`
 	WatchKeys bool `json:"watch_keys"`
@@ -79,6 +82,11 @@ type Result struct {
 	Switches      float64 `json:"switches_per_op,omitempty"`
 	Syscalls      float64 `json:"syscalls_per_op,omitempty"`
 	SyscallsError string  `json:"syscalls_error,omitempty"` // why they could not be counted
+
+	// Of the workload Transactions: results that no correct store returns, and commits that were repeated after a
+	// conflict. Neither counts in Errors.
+	WrongResults uint64 `json:"wrong_results,omitempty"`
+	Retries      uint64 `json:"retries,omitempty"`
 
 	// Counters has how much each counter without labels has grown, on all servers together.
 	Counters map[string]float64 `json:"counters,omitempty"`
@@ -113,6 +121,9 @@ func runTask(ctx context.Context, open Open, in io.Reader, out io.Writer) error 
 func (t *Task) run(ctx context.Context, open Open) (*Result, error) {
 	if t.Workload == Guarded {
 		return t.measureGuarded(ctx)
+	}
+	if t.Workload == Transactions {
+		return t.measureTransactions(ctx)
 	}
 	if t.JSON {
 		open = openJSON
@@ -173,10 +184,7 @@ func (t *Task) measure(ctx context.Context, store Client) (*Result, error) {
 	}
 	result := newResult(report, before, after)
 	result.FillRates = fillRates
-	result.Counters, err = readCounters(t.Metrics)
-	for name := range result.Counters {
-		result.Counters[name] -= counters[name]
-	}
+	result.Counters, err = readCountersSince(t.Metrics, counters)
 	return result, err
 }
 
@@ -206,6 +214,16 @@ func (c Costs) PerOperation(before Costs, operations uint64) (serverMicros, clie
 }
 
 func (t *Task) readCosts() (Costs, error) { return ReadCosts(t.Servers, t.Folder) }
+
+// reportLatencies returns the report of successful operations. It sorts the latencies.
+func reportLatencies(all []time.Duration, elapsed time.Duration) *bench.Report {
+	report := &bench.Report{Ops: uint64(len(all)), Seconds: elapsed.Seconds()}
+	slices.Sort(all)
+	if len(all) > 0 {
+		report.Latency.P50, report.Latency.P99 = all[len(all)/2].Seconds()*1e3, all[len(all)*99/100].Seconds()*1e3
+	}
+	return report
+}
 
 func newResult(r *bench.Report, before, after Costs) *Result {
 	result := &Result{Ops: r.Ops - r.NotFound, Errors: r.Errors + r.NotFound, FirstErrors: r.FirstErrors,
