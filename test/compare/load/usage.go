@@ -43,9 +43,18 @@ func readProcess(id int) (Usage, error) {
 	if err != nil {
 		return Usage{}, err
 	}
-	stat, err := p.Stat()
+	cpu, err := readCPUTime(id)
 	status, statusErr := p.NewStatus()
-	return Usage{time.Duration(stat.CPUTime() * float64(time.Second)), status.VmRSS, status.VmHWM}, cmp.Or(err, statusErr)
+	return Usage{cpu, status.VmRSS, status.VmHWM}, cmp.Or(err, statusErr)
+}
+
+// readCPUTime reads the clock that clock_getcpuclockid(3) returns for a process. /proc counts in ticks of 10 ms, which
+// is too coarse for a short load of one client.
+func readCPUTime(id int) (time.Duration, error) {
+	const typeBits, schedulerClock = 3, 2
+	var t unix.Timespec
+	err := unix.ClockGettime(int32(^id<<typeBits|schedulerClock), &t)
+	return time.Duration(t.Nano()), err
 }
 
 // TemporarySpace returns the folder of temporary files, and the bytes that are free on its disk.
