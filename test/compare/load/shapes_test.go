@@ -99,3 +99,15 @@ func TestClosedLoopCountsOnlySuccesses(t *testing.T) {
 		}
 	})
 }
+
+// A value that is not a balance must count as a wrong result, which fails the run for any store.
+func FuzzParseBalance(f *testing.F) {
+	for _, value := range []string{"1000", "-3", "", "1e3"} {
+		f.Add(value)
+	}
+	f.Fuzz(func(t *testing.T, value string) {
+		_, notANumber := strconv.Atoi(value)
+		_, err := parseBalance(value)
+		expectWrong(t, value, err, notANumber != nil)
+	})
+}
