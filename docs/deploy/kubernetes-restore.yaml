@@ -9,7 +9,7 @@
 #
 # Then start the clients, and apply kubernetes-backup.yaml again.
 #
-# Generated from the chart by `make manifests`. Checksum: 75993ebb1117
+# Generated from the chart by `make manifests`. Checksum: b7f859703f5e
 apiVersion: batch/v1
 kind: Job
 metadata:

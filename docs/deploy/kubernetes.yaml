@@ -18,7 +18,7 @@
 # cluster. Each pod needs a separate Kubernetes node. Before you decrease replicas, decommission the affected nodes
 # (kiloraft node decommission). Afterward, delete their volume claims, because a decommissioned store cannot rejoin.
 #
-# Generated from the chart by `make manifests`. Checksum: 33b918934311
+# Generated from the chart by `make manifests`. Checksum: bbc2b2c19425
 apiVersion: v1
 kind: Service
 metadata:
@@ -45,7 +45,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: kiloraft
-  annotations: {kiloraft/rollout: "de97a0dbc8da70cf"}
+  annotations: {kiloraft/rollout: "72c2289550ab5918"}
 spec:
   serviceName: kiloraft
   replicas: 3
