@@ -9,6 +9,9 @@ import (
 )
 
 // WatchOptions say what a watch delivers. The zero value watches all keys from now on.
+//
+// To keep a copy of some keys, read them first, and watch from the revision after that of the read. A Get that follows
+// the start of a watch may lack a concurrent write whose revision is below that start.
 type WatchOptions struct {
 	// Key is one key to watch. If it is nil, the keys are those in [Start, End); an empty End means no end.
 	Key        []byte

@@ -85,7 +85,7 @@ type Config struct {
 	Closer *replica.Closer
 	// RoundTrip is the time to the farthest node. If it is nil, all are near.
 	RoundTrip *retry.RoundTrip
-	// NewestRevision is a faster Client.Revision that does not recognize a standby. It may be nil.
+	// NewestRevision is a faster Client.Revision, which a standby refuses too. It may be nil.
 	NewestRevision func(context.Context) (client.Revision, error)
 	// PollLeader fails unless the meta shard has a leader that serves. If it is nil, Client is asked for a revision.
 	PollLeader func(context.Context) error

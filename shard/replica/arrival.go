@@ -65,21 +65,7 @@ func isQuorumWith(d *shard.Descriptor, node shard.NodeID, voucher rollcall.Vouch
 	return rollcall.IsQuorum(d, func(n shard.NodeID) bool { return n == node || (n == voucher.Node && voucher.Epoch != 0) })
 }
 
-// awaitCall lets the write enter once a roll call has confirmed its arrival.
-func (w *write) awaitCall() {
-	s := w.r.store
-	w.state, w.needsCall = writeConfirming, false
-	s.cfg.Revisions.Allocate(0, func(_ shard.Revision, err error) {
-		if err != nil {
-			w.finish(shard.Response{Err: err})
-			return
-		}
-		w.confirmedAt = s.slow.now()
-		w.enter()
-	})
-}
-
-// startCall is awaitCall for a write that waits a round trip for something else.
+// startCall spares a write the arrivalQueue, because it waits a round trip for something else anyway.
 func (w *write) startCall() {
 	if w.needsCall {
 		w.needsCall = false

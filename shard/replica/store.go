@@ -29,6 +29,7 @@ type Store struct {
 	written       atomic.Bool   // a replica has had a write
 	takeOvers     takeOvers
 	arrivals      rollcall.Allocator // Config.Revisions; nil if that is none
+	ownArrivals   arrivalQueue       // of the writes that belong to no stream
 	closer        Closer
 	sessions      sessions
 	reads         readQueue

@@ -29,6 +29,8 @@ type Stream struct {
 	watches *feed.Stream
 	recheck policyseq.Caller // the caller, if its rights follow the policy
 
+	arrivals arrivalQueue
+
 	// For backlogs (backlog.go):
 	serial             uint64 // unique in the store
 	peer               overload.Peer

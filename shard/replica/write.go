@@ -182,11 +182,11 @@ func (w *write) enter() {
 	case shard.KindPrepare, shard.KindResolve, shard.KindFence:
 		w.proposeWithoutRevision()
 	default:
-		if w.needsCall {
-			w.awaitCall()
-			return
+		hasWaited := w.state == writeConfirming
+		queued := !hasWaited && w.arrivalQueue().add(w)
+		if !queued {
+			w.r.allocator.add(w)
 		}
-		w.r.allocator.add(w)
 	}
 }
 

@@ -1,7 +1,9 @@
 package sim
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -295,6 +297,36 @@ func vouchersAfterFinalize(u upgrade) {
 	u.Sleep(time.Second)
 	writeThroughAll()
 	u.Require(u.net.vouchers > 0, "no write has a voucher after the finalization")
+}
+
+// A client sends puts to one shard without waiting, as MultiPut does. Meanwhile the oracle leaves the shard's node, so
+// the later puts need no roll call there, and the earlier ones still wait for theirs.
+func TestPutsKeepTheirOrderWhileTheOracleMoves(t *testing.T) {
+	runDistant(t, 2*ms, func(d *distant) {
+		home, w := d.nodes[0], d.run.workload
+		d.gather(home)
+		for range 3 {
+			d.lead(shard.MetaID, home)
+			d.Sleep(3 * time.Second)
+			puts, open := make([]*Op, 60), 0
+			for i := range puts {
+				if i == 10 {
+					_, meta := d.run.cluster.leaderOf(shard.MetaID)
+					successor, _ := meta.Descriptor.ReplicaOn(d.nodes[1].ID)
+					home.node.TransferLeadership(shard.MetaID, successor.ID, func(error) {})
+				}
+				puts[i] = &Op{Kind: shard.KindPut, Value: w.value(w.clients[0].id)}
+				put := shard.Command{Kind: shard.KindPut, Key: w.keys[i%keysPerShard], Value: []byte(puts[i].Value)}
+				open++
+				w.clients[0].write(puts[i], put, patientTimeout, 0, func() { open-- })
+				d.Sleep(ms / 2)
+			}
+			d.Until("the puts return", func() bool { return open == 0 })
+			d.Require(d.Leader(shard.MetaID) != home, "the oracle has not moved")
+			byRevision := func(a, b *Op) int { return cmp.Compare(a.Revision, b.Revision) }
+			d.Require(slices.IsSortedFunc(puts, byRevision), "a put has overtaken an earlier one")
+		}
+	})
 }
 
 // requireVouched requires that the scenario has reached what it aims at.

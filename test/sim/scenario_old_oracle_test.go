@@ -134,12 +134,16 @@ func (o *oldOracle) shardID(index int) shard.ID { return o.cluster.shardOf(o.key
 
 // arrange places the leaders, and lets the old oracle's node learn all that spares it a question later.
 func (o *oldOracle) arrange() {
-	for index, leader := range []*Node{busyShard: o.nodes[1], ownShard: o.old, quietShard: o.nodes[3]} {
-		o.leadBy(o.shardID(index), leader)
+	for arranged := false; !arranged; { // a node that is late too often resigns
+		for index, leader := range []*Node{busyShard: o.nodes[1], ownShard: o.old, quietShard: o.nodes[3]} {
+			o.leadBy(o.shardID(index), leader)
+		}
+		o.leadBy(shard.MetaID, o.old)
+		o.Pause(o.old, 1700*ms) // a node that was late asks for long leases
+		o.Sleep(2500 * ms)
+		leader, _ := o.cluster.leaderOf(shard.MetaID)
+		arranged = leader == o.old
 	}
-	o.leadBy(shard.MetaID, o.old)
-	o.Pause(o.old, 1700*ms) // a node that was late asks for long leases
-	o.Sleep(2500 * ms)
 	wc := o.clientAt(o.old)
 	for o.lease = 0; o.lease == 0; {
 		o.await(func(done func()) {
