@@ -12,7 +12,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -24,6 +26,8 @@ type cluster struct {
 	env   *envtest.Env
 	nodes []*testNode // node i has ID i+1
 	cut   map[[2]shard.NodeID]bool
+	// version is activated in each store when it is opened. A test of an older one sets it before that.
+	version clusterversion.Version
 	// lossPercent is the share of messages that are lost.
 	lossPercent uint64
 	// duplicatePercent is the share of messages that arrive twice.
@@ -61,12 +65,13 @@ type testNode struct {
 	incarnation uint64
 	env         *process // since the store was opened
 	driftPPM    int64    // of its clock
+	requests    uint64   // proposals and reads
 	sources     []ChunkSource
 	wrap        func(vfs.FS) vfs.FS // wraps the disk; may be nil
 }
 
 func newCluster(t testing.TB, seed uint64, nodes int) *cluster {
-	c := &cluster{t: t, env: newLoop(seed), cut: map[[2]shard.NodeID]bool{}}
+	c := &cluster{t: t, env: newLoop(seed), cut: map[[2]shard.NodeID]bool{}, version: clusterversion.Newest}
 	for i := range nodes {
 		c.nodes = append(c.nodes, &testNode{c: c, id: shard.NodeID(i + 1), fs: vfs.NewCrashableMem()})
 	}
@@ -127,6 +132,18 @@ func (n *testNode) open() {
 	if err != nil {
 		n.c.t.Fatal(err)
 	}
+	if !n.engine.Gate().IsActive(n.c.version) {
+		n.activate(n.c.version)
+	}
+}
+
+// activate returns when a cluster version is active in the node's store.
+func (n *testNode) activate(version clusterversion.Version) {
+	n.c.t.Helper()
+	if err := errors.Join(n.engine.RaiseMinimum(version), n.engine.RaiseActive(version, func() {})); err != nil {
+		n.c.t.Fatal(err)
+	}
+	n.sync()
 }
 
 // start opens the store, if it is not open, and loads all groups.
@@ -151,6 +168,14 @@ func (n *testNode) config() Config {
 		Transport: &loopTransport{n: n, incarnation: n.incarnation},
 		Nodes:     n.c.ids,
 		Workers:   1, // or the order of steps would depend on the machine
+		RoundTrip: new(retry.RoundTrip),
+
+		RequestsSeen: func() uint64 { return n.requests },
+		// The machines have no revisions, so a test that needs one sets NewestRevision. Shards count as small, no disk
+		// is full, and no client needs a snapshot to rest.
+		ShardBytes:   func(shard.ID) int64 { return 0 },
+		Spares:       func(shard.ID, shard.NodeID) bool { return false },
+		SnapshotRest: func(int, time.Duration) time.Duration { return 0 },
 		OnForgotten: func(e *ForgottenError) {
 			if !n.c.raftMayPanic {
 				n.c.t.Errorf("node %d: %v", n.id, e)
@@ -355,6 +380,7 @@ func (n *testNode) propose(id shard.ID, op string) *outcome {
 }
 
 func (n *testNode) proposal(id shard.ID, op string) (*Proposal, *outcome) {
+	n.requests++
 	o := &outcome{}
 	p := &Proposal{Header: []byte(op[:len(op)/2]), Body: []byte(op[len(op)/2:]), Term: n.machine(id).leadership.Term,
 		Done: func(res Result, err error) {
@@ -371,6 +397,7 @@ func (n *testNode) proposal(id shard.ID, op string) (*Proposal, *outcome) {
 
 // read reads a key when the group has confirmed the read.
 func (n *testNode) read(id shard.ID, key string) *outcome {
+	n.requests++
 	o := &outcome{}
 	err := n.group(id).Read(&readRequest{done: func(m *testMachine, err error) {
 		if o.calls++; o.calls > 1 {

@@ -94,9 +94,6 @@ func newCrashRun(t testing.TB, seed uint64, sampling crashSampling, shards []sha
 			return &recordingMachine{testMachine: m.(*testMachine), n: n, f: r.facts}, nil
 		}
 	}
-	if r.crowded {
-		r.c.allowJournals()
-	}
 	return r
 }
 

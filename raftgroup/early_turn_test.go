@@ -21,6 +21,7 @@ func TestTurnBeforeTheGroupIsComplete(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	activateNewest(t, engine)
 	b := engine.NewBatch()
 	b.PutInitialReplica(1, &storage.ReplicaState{Applied: 10, AppliedTerm: 1, Descriptor: shard.Descriptor{
 		ID: 5, Span: testSpan(5), Epoch: shard.Epoch{Version: 1, ConfVersion: 1}, NextReplica: 2,

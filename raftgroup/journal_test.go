@@ -5,28 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
-
-// allowJournals activates the journal's cluster version in all stores, before they start.
-func (c *cluster) allowJournals() { c.activate(clusterversion.V9) }
-
-// activate activates a cluster version in all stores, before they start.
-func (c *cluster) activate(version clusterversion.Version) {
-	for _, n := range c.nodes {
-		if n.engine == nil {
-			n.open()
-		}
-		if err := n.engine.RaiseMinimum(version); err != nil {
-			c.t.Fatal(err)
-		}
-		if err := n.engine.RaiseActive(version, func() {}); err != nil {
-			c.t.Fatal(err)
-		}
-		n.sync()
-	}
-}
 
 // newJournalCluster returns three crowded hosts.
 func newJournalCluster(t *testing.T, workers int, budget int64) *cluster {
@@ -34,7 +14,6 @@ func newJournalCluster(t *testing.T, workers int, budget int64) *cluster {
 	c.config = func(cfg *Config) {
 		cfg.CrowdedGroups, cfg.Workers, cfg.journalBytes, cfg.LogBytesMax = -1, workers, budget, 8<<10
 	}
-	c.allowJournals()
 	return c
 }
 

@@ -35,8 +35,8 @@ func leasesAtRandom(t *testing.T, seed uint64) error {
 	for _, n := range c.nodes {
 		n.driftPPM = int64(rnd.IntN(160_001)) - 80_000
 	}
-	if shortLeases {
-		c.activate(clusterversion.V12)
+	if seed%4 == 2 {
+		c.version = clusterversion.V11 // the last one in which all leases are long
 	}
 	for id := low; id <= high; id++ {
 		c.bootstrap(id, 1, 2, 3)

@@ -1,7 +1,6 @@
 package raftgroup
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -26,16 +25,12 @@ type absence struct {
 
 func newAbsence(t *testing.T, version clusterversion.Version, crowdedGroups int) *absence {
 	a := &absence{cluster: newCluster(t, 37, 3), shardBytes: 4 << 20}
+	a.version = version
 	a.config = func(cfg *Config) {
 		cfg.LogBytesMax, cfg.IncomingBytesMax, cfg.CrowdedGroups = usualLogBytes, 256<<10, crowdedGroups
 		cfg.ShardBytes = func(shard.ID) int64 { return a.shardBytes }
 	}
 	leader, follower, far := a.startShard()
-	for _, n := range a.nodes {
-		if err := errors.Join(n.engine.RaiseMinimum(version), n.engine.RaiseActive(version, func() {})); err != nil {
-			t.Fatal(err)
-		}
-	}
 	a.runFor(time.Second)
 	a.near, a.far = []*testNode{leader, follower}, far
 	far.crash()
@@ -81,7 +76,7 @@ func TestLongLogCoversAnAbsence(t *testing.T) {
 	} {
 		for _, crowdedGroups := range []int{0, -1} {
 			t.Run(fmt.Sprint(name, crowdedGroups), func(t *testing.T) {
-				a := newAbsence(t, clusterversion.V10, crowdedGroups)
+				a := newAbsence(t, clusterversion.Newest, crowdedGroups)
 				meanwhile(a)
 				a.far.start()
 				a.mustAgree(5)
@@ -119,7 +114,7 @@ func TestLongLogEnds(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := newAbsence(t, clusterversion.V10, 0)
+			a := newAbsence(t, clusterversion.Newest, 0)
 			cause(a)
 			a.mustHaveShortLogs(a.near...)
 		})
@@ -148,10 +143,10 @@ func (a *absence) catchUp() (most uint64) {
 
 func TestLongLogIsSentToVotersInAWindow(t *testing.T) {
 	const window = (2*catchUpBytesMin + usualLogBytes) >> 11
-	if most := newAbsence(t, clusterversion.V10, 0).catchUp(); most == 0 || most > window {
+	if most := newAbsence(t, clusterversion.Newest, 0).catchUp(); most == 0 || most > window {
 		t.Errorf("%d entries of 2 KiB were in flight", most)
 	}
-	a := newAbsence(t, clusterversion.V10, 0)
+	a := newAbsence(t, clusterversion.Newest, 0)
 	a.mustChange(5, shard.Change{Kind: shard.Demote, Replica: shard.ReplicaID(a.far.id)})
 	a.mustChange(5, shard.Change{Kind: shard.LeaveJoint})
 	a.config = func(*Config) {} // its queue takes a whole message

@@ -1,7 +1,6 @@
 package raftgroup
 
 import (
-	"errors"
 	"testing"
 	"time"
 
@@ -33,15 +32,20 @@ func (c *cluster) resignations(n *testNode, d time.Duration) (count int) {
 	return count
 }
 
-func TestNodeWithBadLinksResigns(t *testing.T) {
+// With the default election timeout the peers suspect the node, and replace its leaders, before it can resign.
+func TestNodeWithBadLinksIsSuspected(t *testing.T) { loseLeaderOverBadLinks(t, 0, 0) }
+
+func TestNodeWithBadLinksResigns(t *testing.T) { loseLeaderOverBadLinks(t, defaultSupportDuration, 1) }
+
+func loseLeaderOverBadLinks(t *testing.T, electionTimeout time.Duration, resignations uint64) {
 	c := newCluster(t, 301, 3)
+	c.config = func(cfg *Config) { cfg.ElectionTimeout = electionTimeout }
 	l, _, _ := c.startShard()
-	c.activateV9()
 	c.stall(func(from, to shard.NodeID) bool { return from == l.id || to == l.id })
 	if !c.within(7*time.Second, func() bool { return c.leader(5) != nil && c.leader(5) != l }) {
 		t.Fatal("the node still leads")
 	}
-	if n := l.host.Stats().Resignations; n != 1 {
+	if n := l.host.Stats().Resignations; n != resignations {
 		t.Errorf("it counts %d resignations", n)
 	}
 	next := c.leader(5)
@@ -73,6 +77,7 @@ func TestOneSilenceMakesNobodyResign(t *testing.T) {
 // Before cluster version 9 no answer says "disturbed".
 func TestResigningGetsRareIfAllLinksAreBad(t *testing.T) {
 	c := newCluster(t, 304, 3)
+	c.version = clusterversion.V8
 	l, _, _ := c.startShard()
 	c.stall(func(_, _ shard.NodeID) bool { return true })
 	early := c.resignations(l, 6*time.Minute)
@@ -82,20 +87,10 @@ func TestResigningGetsRareIfAllLinksAreBad(t *testing.T) {
 	c.put(5, "k=w")
 }
 
-func (c *cluster) activateV9() {
-	for _, n := range c.nodes {
-		e := n.host.engine
-		if err := errors.Join(e.RaiseMinimum(clusterversion.V9), e.RaiseActive(clusterversion.V9, func() {})); err != nil {
-			c.t.Fatal(err)
-		}
-	}
-}
-
 func TestNobodyResignsIfAllLinksAreBad(t *testing.T) {
 	for nodes := 3; nodes <= 5; nodes++ {
 		c := newCluster(t, 305, nodes)
 		l, _, _ := c.startShard()
-		c.activateV9()
 		c.stall(func(_, _ shard.NodeID) bool { return true })
 		c.resignations(l, time.Minute)
 		c.filter = nil // the nodes forget the fault at different times
@@ -112,7 +107,6 @@ func TestNobodyResignsIfAllLinksAreBad(t *testing.T) {
 func TestNodeThatHasStalledSaysDisturbed(t *testing.T) {
 	c := newCluster(t, 306, 3)
 	l, _, _ := c.startShard()
-	c.activateV9()
 	s := &l.host.support
 	c.resignations(l, 15*time.Second)
 	s.resignation.askedAt -= time.Second

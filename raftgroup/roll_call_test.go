@@ -12,7 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// callingCluster is an activeCluster at the newest version. All its nodes know the same newest revision.
+// callingCluster is an activeCluster whose nodes all know the same newest revision.
 type callingCluster struct {
 	*activeCluster
 	newest shard.Revision
@@ -23,7 +23,6 @@ func newCallingCluster(t testing.TB, seed uint64, nodes int) *callingCluster {
 	c.activeCluster = newActiveCluster(t, seed, nodes, func(cfg *Config) {
 		cfg.NewestRevision = func() shard.Revision { return c.newest }
 	})
-	c.activate(clusterversion.Newest)
 	return c
 }
 
@@ -191,6 +190,7 @@ func TestReadsOfARollCallEndWithTheirHost(t *testing.T) {
 
 func TestNoRollCallBeforeVersion13(t *testing.T) {
 	c := newActiveCluster(t, 506, 3, nil)
+	c.version = clusterversion.V12
 	c.onSend = func(_ *testNode, e *envelope) {
 		if e.rollCall.Kind != 0 {
 			t.Errorf("sent %+v", e.rollCall)

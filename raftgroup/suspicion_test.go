@@ -24,7 +24,6 @@ type activeCluster struct {
 // newActiveCluster returns a cluster that is not started. adjust may be nil.
 func newActiveCluster(t testing.TB, seed uint64, nodes int, adjust func(*Config)) *activeCluster {
 	c := &activeCluster{cluster: newCluster(t, seed, nodes), active: true}
-	c.activate(clusterversion.V12)
 	c.config = func(cfg *Config) {
 		cfg.RequestsSeen = func() uint64 {
 			if c.active {
@@ -277,7 +276,7 @@ func TestCostOfRenewalsIsBounded(t *testing.T) {
 // Nodes of earlier releases would end a connection with one of the new messages.
 func TestOldTimingBeforeVersion12(t *testing.T) {
 	c := newCluster(t, 390, 3)
-	c.activate(clusterversion.V11)
+	c.version = clusterversion.V11
 	c.config = func(cfg *Config) {
 		cfg.ElectionTimeout, cfg.RequestsSeen = time.Minute, func() uint64 { return uint64(c.env.Now()) }
 	}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -99,6 +101,7 @@ type trio struct {
 	env      *prod.Env
 	engines  [4]*storage.Engine
 	hosts    [4]*Host
+	requests atomic.Uint64 // counts the puts, and stands in for the newest revision
 	mu       sync.Mutex
 	changed  *sync.Cond // signals changes of leadership
 	machines map[[2]uint64]*trioMachine
@@ -131,6 +134,7 @@ func newTrio(t testing.TB, groups int, fs func() vfs.FS, dir string, tick time.D
 		if err != nil {
 			t.Fatal(err)
 		}
+		activateNewest(t, c.engines[n])
 		b := c.engines[n].NewBatch()
 		for id := shard.ID(1); id <= shard.ID(groups); id++ {
 			b.PutInitialReplica(shard.ReplicaID(n), &storage.ReplicaState{Applied: 10, AppliedTerm: 1, Descriptor: shard.Descriptor{
@@ -142,6 +146,11 @@ func newTrio(t testing.TB, groups int, fs func() vfs.FS, dir string, tick time.D
 		}
 		cfg := Config{Node: shard.NodeID(n), Incarnation: 1, Env: c.env, Engine: c.engines[n],
 			Transport: newDirect(c.env, shard.NodeID(n), &c.hosts), Tick: tick,
+			Nodes:           func() []shard.NodeID { return []shard.NodeID{1, 2, 3} },
+			SupportDuration: 20 * tick, // the ratio of the defaults
+			RequestsSeen:    c.requests.Load,
+			NewestRevision:  func() shard.Revision { return shard.Revision(c.requests.Load()) },
+			ShardBytes:      func(shard.ID) int64 { return 0 },
 			NewMachine: func(g *Group, s *storage.ReplicaState) (Machine, error) {
 				m := &trioMachine{c: c, testMachine: *newTestMachine(t, c.engines[n], g, s)}
 				c.mu.Lock()
@@ -162,6 +171,17 @@ func newTrio(t testing.TB, groups int, fs func() vfs.FS, dir string, tick time.D
 		}
 	}
 	return c
+}
+
+// activateNewest returns when the newest cluster version is active in a store whose environment runs by itself.
+func activateNewest(t testing.TB, e *storage.Engine) {
+	t.Helper()
+	const version = clusterversion.Newest
+	active := make(chan struct{})
+	if err := errors.Join(e.RaiseMinimum(version), e.RaiseActive(version, func() { close(active) })); err != nil {
+		t.Fatal(err)
+	}
+	<-active
 }
 
 func memory() vfs.FS { return vfs.NewMem() }
@@ -194,6 +214,7 @@ func (c *trio) leader(id shard.ID) (*Group, uint64) {
 
 // put proposes an operation until it is applied, and returns the number of attempts.
 func (c *trio) put(id shard.ID, op string) int {
+	c.requests.Add(1)
 	for try := 1; ; try++ {
 		g, term := c.leader(id)
 		done := make(chan error, 1)
@@ -229,10 +250,6 @@ func TestConcurrentUse(t *testing.T) { useConcurrently(t) }
 func TestConcurrentUseOfCrowdedWorkers(t *testing.T) {
 	useConcurrently(t, func(cfg *Config) {
 		cfg.CrowdedGroups, cfg.Workers, cfg.journalBytes = -1, 3, 8<<10
-		e := cfg.Engine
-		if err := errors.Join(e.RaiseMinimum(clusterversion.V9), e.RaiseActive(clusterversion.V9, func() {})); err != nil {
-			t.Fatal(err)
-		}
 	})
 }
 
@@ -263,4 +280,56 @@ func useConcurrently(t *testing.T, adjust ...func(*Config)) {
 		})
 	}
 	all.Wait()
+}
+
+// Readers share roll calls while the revision rises, and while their nodes vouch for each other. This test is for the
+// race detector. Leaders have the promises only a moment after their election, so it reads until enough calls were made.
+func TestConcurrentRollCalls(t *testing.T) {
+	const groups, callsMin = 4, 200
+	c := newTrio(t, groups, memory, "", 20*time.Millisecond, func(cfg *Config) { cfg.Workers = 3 })
+	defer c.close(t)
+	calls := func() (n uint64) {
+		for _, h := range c.hosts[1:] {
+			n += h.RollCalls().Calls()
+		}
+		return n
+	}
+	deadline := time.Now().Add(time.Minute)
+	var all sync.WaitGroup
+	for i := range 2 * groups {
+		all.Go(func() {
+			id, key := shard.ID(i%groups+1), fmt.Sprint("k", i)
+			for k := 0; calls() < callsMin && time.Now().Before(deadline); k++ {
+				value := fmt.Sprint(k)
+				c.put(id, key+"="+value)
+				var need rollcall.Need
+				if k%2 == 1 {
+					need.Revision = shard.Revision(c.requests.Load())
+				}
+				g, term := c.leader(id)
+				leader := g.host.cfg.Node
+				c.hosts[leader%3+1].RollCalls().Vouch(leader)
+				read, settled := make(chan struct{}), make(chan struct{})
+				g.ConfirmSettled(term, shard.Revision(c.requests.Load()), func(shard.Revision) { close(settled) })
+				err := g.Read(&readRequest{need: need, done: func(m *testMachine, err error) {
+					if err == nil && m.get(key) != value {
+						t.Errorf("%s is %q after the put of %q", key, m.get(key), value)
+					}
+					close(read)
+				}})
+				if err == nil {
+					<-read
+				}
+				<-settled
+			}
+		})
+	}
+	all.Wait()
+	var reads, readIndexes uint64
+	for _, h := range c.hosts[1:] {
+		reads, readIndexes = reads+h.Stats().Reads, readIndexes+h.Stats().ReadIndexes
+	}
+	if calls() < callsMin || reads == 0 {
+		t.Errorf("%d roll calls and %d ReadIndexes for %d reads", calls(), readIndexes, reads)
+	}
 }

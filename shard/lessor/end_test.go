@@ -19,21 +19,27 @@ func (w *world) attach(id shard.LeaseID, keys int, letters string) {
 	slices.SortFunc(w.keys, shard.LeasedKey.Compare)
 }
 
-func TestRevokeAnswersWithTheRevisionOfItsDeletes(t *testing.T) {
+func TestRevokeAnswersWithTheRevisionOfItsDeletes(t *testing.T) { inBothForms(t, answersWithRevision) }
+
+func answersWithRevision(t *testing.T, version clusterversion.Version) {
+	lastOfMany := shard.Revision(2)
+	if version < clusterversion.V6 {
+		lastOfMany++ // they take two transactions
+	}
 	for name, c := range map[string]struct {
 		keys     int
 		fault    func(w *world)
 		revision shard.Revision
 		lost     bool
 	}{
-		"no keys":          {},
-		"one transaction":  {keys: 3, revision: 2},
-		"two transactions": {keys: shard.BatchOpsMax + 1, revision: 3},
-		"deletes refused":  {keys: 3, revision: 2, fault: func(w *world) { w.deleteErr = shard.ErrBusy }},
-		"answer lost":      {keys: 3, lost: true, fault: func(w *world) { w.deleteErr, w.deleteAnyway = shard.ErrUndetermined, true }},
-		"leader changed":   {keys: 3, lost: true, fault: func(w *world) { w.onDelete = func() { w.number++ } }},
+		"no keys":         {},
+		"one transaction": {keys: 3, revision: 2},
+		"many keys":       {keys: shard.BatchOpsMax + 1, revision: lastOfMany},
+		"deletes refused": {keys: 3, revision: 2, fault: func(w *world) { w.deleteErr = shard.ErrBusy }},
+		"answer lost":     {keys: 3, lost: true, fault: func(w *world) { w.deleteErr, w.deleteAnyway = shard.ErrUndetermined, true }},
+		"leader changed":  {keys: 3, lost: true, fault: func(w *world) { w.onDelete = func() { w.number++ } }},
 	} {
-		w := newWorld(0)
+		w := worldAt(version)
 		w.attach(1, c.keys, "a")
 		if c.fault != nil {
 			c.fault(w)
@@ -52,13 +58,14 @@ func TestRevokeAnswersWithTheRevisionOfItsDeletes(t *testing.T) {
 // worldAt returns a world with an active cluster version.
 func worldAt(version clusterversion.Version) *world {
 	w := newWorld(0)
-	w.gate.Raise(version, version)
+	w.gate = gateAt(version)
+	w.cfg.Gate = w.gate
 	return w
 }
 
-// inBothForms runs a test before cluster version 6, and with it.
+// inBothForms runs a test before cluster version 6, and at the newest one.
 func inBothForms(t *testing.T, test func(*testing.T, clusterversion.Version)) {
-	for _, version := range []clusterversion.Version{clusterversion.V2, clusterversion.V6} {
+	for _, version := range []clusterversion.Version{clusterversion.V2, clusterversion.Newest} {
 		t.Run(fmt.Sprint(version), func(t *testing.T) { test(t, version) })
 	}
 }
@@ -94,7 +101,7 @@ func TestLeaseWaitsLongerForASlowShard(t *testing.T) {
 		"slow, then an outage":   {all.End, 20 * time.Second, gapWaitMax + time.Second, []int{3, 3}},
 		"slow beside an outage":  {x, gapWaitMax + time.Second, 0, []int{3, 3}},
 	} {
-		w := worldAt(clusterversion.V12)
+		w := newWorld(0)
 		for id := range shard.LeaseID(2) { // the first wait does not count towards the second
 			w.attach(id+1, 6, "az")
 			w.deletes, w.answering.End, w.slow = nil, m, []shard.Span{{Start: m, End: c.slowEnd}}
@@ -122,7 +129,7 @@ func TestLeaseEndsAtOneRevisionAfterALongElection(t *testing.T) {
 		{10 * time.Second, 27 * time.Second, []int{3, 3}},
 		{50 * time.Second, 102 * time.Second, []int{6}}, // two failovers take longer than slowWaitMax
 	} {
-		w := worldAt(clusterversion.V12)
+		w := newWorld(0)
 		w.cfg.ElectionTimeout = func() time.Duration { return c.electionTimeout }
 		w.attach(1, 6, "az")
 		w.answering.End = m
@@ -157,7 +164,7 @@ func endAtOneRevision(t *testing.T, version clusterversion.Version) {
 
 func TestLargeLeaseEndsAtOneRevision(t *testing.T) {
 	for _, answerLost := range []bool{false, true} {
-		w := worldAt(clusterversion.V6)
+		w := newWorld(0)
 		w.pageKeys = 700
 		w.attach(1, 3000, "az")
 		w.attach(2, 1, "m")
@@ -191,7 +198,7 @@ func TestExtentCoversEveryKey(t *testing.T) {
 			e.add(found, keys)
 		}
 		c := e.largeCommand(1)
-		if err := c.Check(); err != nil || e.isLarge(shard.BatchOpsMax, worldAt(clusterversion.V6).gate) != (shards > shard.TransactionShardsMax) ||
+		if err := c.Check(); err != nil || e.isLarge(shard.BatchOpsMax, gateAt(clusterversion.V6)) != (shards > shard.TransactionShardsMax) ||
 			len(c.Then) > extentRangesMax || shards <= extentRangesMax && len(c.Then) != shards {
 			t.Errorf("%d shards: %d ranges, %v", shards, len(c.Then), err)
 		}
@@ -206,7 +213,7 @@ func TestExtentCoversEveryKey(t *testing.T) {
 func TestLockDoesNotWaitForTheDeletesOfOtherLeases(t *testing.T) {
 	const leases, lock = 80, 1 << 40
 	for _, keys := range []int{10, 100} {
-		w := worldAt(clusterversion.V11)
+		w := newWorld(0)
 		w.pageKeys, w.keyDelay = 500, 50*time.Millisecond
 		for id := range shard.LeaseID(leases) {
 			w.attach(id+1, keys, "a")

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -206,7 +205,6 @@ func TestRecoveryGivesEveryLeaseItsWholeTTL(t *testing.T) {
 func TestLockDoesNotWaitBehindAMassExpiryOfTheNextTerm(t *testing.T) {
 	const mass, lock, ttl = 6000, 1 << 40, time.Minute
 	w := newWorld(0)
-	w.gate.Raise(clusterversion.V3, clusterversion.V3)
 	for id := range shard.LeaseID(mass) {
 		if w.grant(id+1, ttl); id == mass/2 {
 			w.Advance(time.Millisecond)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -47,7 +48,7 @@ func TestFormatOfOwnersAndHashedIDs(t *testing.T) {
 }
 
 func TestCheckpointBeforeVersion3IsTheRecordOfALaterGrant(t *testing.T) {
-	w := newWorld(0)
+	w := worldAt(clusterversion.V2)
 	w.grant(1, time.Hour)
 	w.Advance(time.Second)
 	w.ask(shard.KindKeepAlive, 1)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/router/routertest"
@@ -56,10 +57,28 @@ func (w *world) Now() time.Duration { return w.Env.Now() + w.paused }
 func newWorld(leasesMax int) *world {
 	w := &world{Env: routertest.NewEnv(1), number: 1, records: map[string][]byte{}, markedAt: map[shard.LeaseID]time.Duration{},
 		answering: shard.UserSpan(), pageKeys: 4096, revision: 1, onDelete: func() {}}
-	w.gate = clusterversion.NewGate(clusterversion.State{Newest: clusterversion.Newest, Minimum: clusterversion.V2, Active: clusterversion.V2})
-	w.Lessor = New(Config{Env: w, Gate: w.gate, Meta: func() (Meta, bool) { return w, true }, KV: w, Nodes: func() []shard.NodeID { return []shard.NodeID{1} },
-		Logger: slog.Default(), LeasesMax: leasesMax})
+	w.gate = gateAt(clusterversion.Newest)
+	w.Lessor = New(Config{
+		Env: w, Gate: w.gate, KV: w, Logger: slog.Default(), LeasesMax: leasesMax, Allocate: w.allocate,
+		Meta:            func() (Meta, bool) { return w, true },
+		Nodes:           func() []shard.NodeID { return []shard.NodeID{1} },
+		BeforeEnd:       func() {},
+		Restore:         func() (none catalog.RestorePhase) { return none },
+		ElectionTimeout: func() time.Duration { return time.Second }, // a node's default
+		OutageEndedAt:   func() time.Duration { return 0 },
+	})
 	return w
+}
+
+func gateAt(v clusterversion.Version) *clusterversion.Gate {
+	return clusterversion.NewGate(clusterversion.State{Newest: clusterversion.Newest, Minimum: v, Active: v})
+}
+
+// allocate is the node's oracle. The lessor only asks it for the newest revision.
+func (w *world) allocate(_ int, done func(first shard.Revision, err error)) {
+	if err := w.ConfirmLeadership(func(_ uint64, err error) { done(w.revision+1, err) }); err != nil {
+		done(0, err)
+	}
 }
 
 func (w *world) Leadership() raftgroup.Leadership {

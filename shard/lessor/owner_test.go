@@ -30,7 +30,6 @@ func newUserWorld(t *testing.T) *userWorld {
 	if err = errors.Join(err, p.Enable(make([]byte, auth.TokenKeyBytes))); err != nil {
 		t.Fatal(err)
 	}
-	w.gate.Raise(clusterversion.V5, clusterversion.V5)
 	w.cfg.Policy = func() (*auth.View, bool) { return auth.NewView(p.Clone()), !w.stale }
 	return w
 }

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/internal/retry"
@@ -45,7 +44,6 @@ func (h *testStore) checkNoFlights() {
 
 func TestBacklogOfWrites(t *testing.T) {
 	h, _, g := newTestShard(t)
-	h.store.gate.Raise(clusterversion.V12, clusterversion.V12)
 	st, reports := h.stream(1), 0
 	st.SetPeer(overload.Peer{OnCongestion: func() { reports++ }})
 	answers := floodWithWrites(t, st, 70)

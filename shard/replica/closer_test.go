@@ -6,7 +6,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
@@ -37,7 +36,6 @@ func newCloserTest(t *testing.T) *closerTest {
 			return true
 		}
 	})
-	c.store.gate.Raise(clusterversion.V8, clusterversion.V8)
 	return c
 }
 

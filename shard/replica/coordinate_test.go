@@ -228,6 +228,16 @@ func TestTransactionWithAWideRange(t *testing.T) {
 	wide.Then = append([]shard.BatchOp{{Kind: shard.KindDeleteRange, Key: []byte("\x02b"), End: []byte("\x02m")}}, wide.Then...)
 	elsewhere := batchOf("\x02n")
 	elsewhere.Then = append(elsewhere.Then, wide.Then[0])
+	// A part that only deletes a range has a lower limit, beyond which a large delete takes over.
+	for id, c := range map[shard.ID]shard.Command{7: wide, 8: elsewhere} {
+		a := x.send(target(id), c)
+		x.settle()
+		if p := a.response(t); shard.RefusedInput(p.Err) != shard.InputBatch {
+			t.Errorf("shard %d, with a sole delete: %+v", id, p)
+		}
+	}
+	beside := []shard.BatchOp{{Kind: shard.KindGet, Key: []byte("\x02c")}}
+	wide.Then, elsewhere.Then = append(wide.Then, beside...), append(elsewhere.Then, beside...)
 	for id, c := range map[shard.ID]shard.Command{7: wide, 8: elsewhere} {
 		for _, marked := range []bool{false, true} {
 			c.Retry = marked

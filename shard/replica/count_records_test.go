@@ -14,7 +14,6 @@ import (
 // newSavedCountTest has 200 keys, and the records of their index.
 func newSavedCountTest(t *testing.T) *countTest {
 	h := newCountTest(t)
-	h.store.gate.Raise(clusterversion.V10, clusterversion.V10)
 	h.fill(0, 200)
 	h.settle()
 	return h
@@ -109,14 +108,13 @@ func TestRemovalDeletesTheIndex(t *testing.T) {
 }
 
 func TestIndexIsSavedFromVersion10On(t *testing.T) {
-	h := newCountTest(t)
-	h.store.gate.Raise(clusterversion.V9, clusterversion.V9)
+	h := newCountTest(t, atVersion(clusterversion.V9))
 	h.fill(0, 200)
 	h.settle()
 	if n := h.records(); n != 0 {
 		t.Errorf("%d records in version 9", n)
 	}
-	h.store.gate.Raise(clusterversion.V10, clusterversion.V10)
+	h.finalize(clusterversion.V10)
 	h.store.trimCountIndexes()
 	h.settle()
 	h.expectAfterAStart(200, 0)

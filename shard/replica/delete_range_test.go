@@ -25,7 +25,7 @@ func (h *testStore) putOldKeys(n int, removed bool) {
 
 // Deleted keys make a range too wide only while a follower may have to pass them one by one.
 func TestRangesOverManyDeletedKeys(t *testing.T) {
-	h, _, g := newTestShard(t)
+	h, _, g := newTestShard(t, atVersion(clusterversion.V2))
 	h.putOldKeys(shard.DeleteRangeVersionsMax+1, true)
 	h.revisions.next = 5
 	start, end := []byte("\x02b"), []byte("\x02m")
@@ -42,7 +42,7 @@ func TestRangesOverManyDeletedKeys(t *testing.T) {
 			t.Errorf("command %d before version 3: %+v", i, p)
 		}
 	}
-	h.store.gate.Raise(clusterversion.V3, clusterversion.V3)
+	h.finalize(clusterversion.Newest)
 	for i, c := range commands {
 		a := h.send(target(7), c)
 		h.env.Drain()

@@ -22,6 +22,15 @@ func (h *countTest) expectEstimate(when string, wantKeys, wantBytes uint64) {
 	}
 }
 
+// expectEstimateOfBlobs is for an index that was built from blob files. A build does not fetch these values, and takes
+// their headers for the shortest ones. Here that adds a byte to a key.
+func (h *countTest) expectEstimateOfBlobs(when string, wantKeys, wantBytes uint64) {
+	h.t.Helper()
+	if keys, bytes := h.r.Estimate(); keys != wantKeys || bytes < wantBytes || bytes > wantBytes+keys {
+		h.t.Errorf("%s: %d keys with %d bytes, want %d and %d", when, keys, bytes, wantKeys, wantBytes)
+	}
+}
+
 func TestEstimateFollowsEveryWrite(t *testing.T) {
 	h := newCountTest(t)
 	for range 3 {
@@ -31,10 +40,10 @@ func TestEstimateFollowsEveryWrite(t *testing.T) {
 	h.fillLarge(0, 40, 5000)
 	h.expectEstimate("with larger values", 40, 40*5000)
 	h.fillLarge(40, 200, 5000)
-	h.expectEstimate("with more keys", 200, 200*5000)
+	h.expectEstimateOfBlobs("with more keys", 200, 200*5000)
 	h.do(shard.Command{Kind: shard.KindDeleteRange, Op: shard.OpID{Session: 1, Sequence: 3},
 		Start: []byte(countedKey(100)), End: []byte(countedKey(200)), Limit: 1000})
-	h.expectEstimate("after a delete", 100, 100*5000)
+	h.expectEstimateOfBlobs("after a delete", 100, 100*5000)
 
 	if _, err := h.splitAt(h.r, h.g, -1, countedKey(21), countedKey(41), countedKey(61)); err != nil {
 		t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -53,7 +54,8 @@ func TestCommandIsProposedUnchanged(t *testing.T) {
 	if &p.Body[0] != &q.Command[0] || len(p.Body) != len(q.Command) || p.Term != term {
 		t.Errorf("%+v", p)
 	}
-	if want := []byte{4, 1, 2, 1, 0, 0}; !bytes.Equal(p.Header, want) { // format, revision 1, epoch version 2, the key has no value
+	// The header has the format, the cluster version, revision 1, epoch version 2, and that the key has no value.
+	if want := []byte{5, byte(clusterversion.Newest), 1, 2, 1, 0, 0}; !bytes.Equal(p.Header, want) {
 		t.Errorf("header %x, want %x", p.Header, want)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/overload"
 )
 
@@ -68,7 +67,6 @@ func TestWaitForOneMoreSlowFlightIsNoCongestion(t *testing.T) {
 func TestOnlyNodesAreToldOfCongestionOnSlowDisks(t *testing.T) {
 	for _, isNode := range []bool{false, true} {
 		h, _, _ := newTestShard(t)
-		h.store.gate.Raise(clusterversion.V12, clusterversion.V12)
 		h.store.cfg.Overload.SetSyncTime(250 * time.Millisecond)
 		st, _ := h.store.OpenStream(1, 1, isNode)
 		told := false
@@ -83,7 +81,6 @@ func TestOnlyNodesAreToldOfCongestionOnSlowDisks(t *testing.T) {
 
 func TestWriteLimitsCanBeTurnedOff(t *testing.T) {
 	h, _, g := newTestShard(t)
-	h.store.gate.Raise(clusterversion.V12, clusterversion.V12)
 	st, reports := h.stream(1), 0
 	st.SetPeer(overload.Peer{OnCongestion: func() { reports++ }})
 	floodWithWrites(t, st, 70)

@@ -4,21 +4,19 @@ import (
 	"errors"
 	"testing"
 	"time"
-
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 )
 
 // A replica has recorded that it has no garbage, and then gets some.
 func TestGCRecordFollowsWritesAndSnapshots(t *testing.T) {
 	for _, way := range []string{"write", "staged snapshot", "ingested snapshot"} {
 		h, r, g := newTestShard(t, withRetention(time.Second))
-		err := errors.Join(h.engine.RaiseMinimum(clusterversion.V10), h.engine.RaiseActive(clusterversion.V10, func() {}))
 		h.runFor(time.Second, g)
 		h.do(g, put("\x02k", "old"))
 		h.runFor(3*time.Second, g)
-		if runs := h.store.Stats().GCRuns; runs != 0 || err != nil {
-			t.Fatalf("%d runs after a create; %v", runs, err)
+		if runs := h.store.Stats().GCRuns; runs != 0 {
+			t.Fatalf("%d runs after a create", runs)
 		}
+		var err error
 		if way == "write" {
 			h.do(g, put("\x02k", "new"))
 		} else {

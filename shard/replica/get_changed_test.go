@@ -4,13 +4,11 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 func TestGetChanged(t *testing.T) {
 	h := newTestStore(t, func(c *Config) { c.ReadsMax = 1 })
-	h.store.gate = clusterversion.NewGate(clusterversion.State{Newest: clusterversion.V5, Minimum: clusterversion.V5, Active: clusterversion.V5})
 	_, meta := h.addShard(shard.MetaID, "\x01", "\x02")
 	const key = "\x01policy"
 	getChanged := func(known string) shard.Command {

@@ -20,7 +20,6 @@ func guarded(sequence uint64, key, value string, revision shard.Revision) shard.
 
 func newGuardTest(t *testing.T) *transactionTest {
 	h := newTransactionTest(t)
-	h.store.gate.Raise(clusterversion.V4, clusterversion.V4)
 	h.write(h.groups[1], "\x02g", "1")
 	return h
 }
@@ -82,7 +81,7 @@ func TestFailedGuardTakesNoEntryAndNoRevision(t *testing.T) {
 }
 
 func TestFailedGuardNamesNoRevisionBeforeVersion4(t *testing.T) {
-	h := newTransactionTest(t)
+	h := newTransactionTest(t, atVersion(clusterversion.V3))
 	h.write(h.groups[1], "\x02g", "1")
 	if res := h.outcome(guarded(1, "g", "never", 7)); res.Found || res.Count != 0 {
 		t.Errorf("%+v", res)

@@ -6,11 +6,17 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
+	"github.com/kiloraft/kiloraft/internal/ratelimit"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -272,6 +278,7 @@ type testStore struct {
 	changes   []string // by DescriptorChanged
 }
 
+// newTestStore returns a store at the newest cluster version, unless adjust has atVersion.
 func newTestStore(t testing.TB, adjust ...func(*Config)) *testStore {
 	h := &testStore{t: t, env: envtest.New(1), revisions: &fakeRevisions{}}
 	var err error
@@ -289,13 +296,52 @@ func newTestStore(t testing.TB, adjust ...func(*Config)) *testStore {
 		DescriptorChanged: func(d shard.Descriptor, leading bool, term uint64) {
 			h.changes = append(h.changes, fmt.Sprintf("shard %d epoch %v leading %v term %d", d.ID, d.Epoch, leading, term))
 		}}
+	wireAsNode(&cfg)
 	for _, f := range adjust {
 		f(&cfg)
 	}
+	if h.engine.Gate().State().Minimum == clusterversion.V1 {
+		atVersion(clusterversion.Newest)(&cfg)
+	}
+	h.finalize(h.engine.Gate().State().Minimum)
+	h.env.Advance(time.Second - h.env.Now()) // periodic work is due at round times, and tests count from one
 	h.store = NewStore(cfg)
 	h.store.previous.pool = atOnce{} // a write is proposed as soon as it has its revision
 	h.env.Drain()
 	return h
+}
+
+// wireAsNode sets the optional hooks that every node sets, as in a cluster that is near and has no users or limits.
+func wireAsNode(c *Config) {
+	revisions := c.Revisions
+	c.AllocateAbove = func(n int, _ shard.Revision, done func(shard.Revision, error)) { revisions.Allocate(n, done) }
+	c.RoundTrip, c.MayBeStandby = new(retry.RoundTrip), new(atomic.Bool)
+	c.Rates = ratelimit.New(c.Env.Now, nil)
+	c.HeardPolicy = policyseq.NewHeard(c.Engine.Gate(), func() {})
+	c.MetaWritten = func(_, _ []byte) {}
+	c.MetaRecovered = func() bool { return false }
+}
+
+// atVersion makes a test store begin at a cluster version, from 2 on.
+func atVersion(v clusterversion.Version) func(*Config) {
+	return func(c *Config) {
+		if err := c.Engine.RaiseMinimum(v); err != nil {
+			panic(err)
+		}
+	}
+}
+
+// finalize returns when a cluster version is active.
+func (h *testStore) finalize(v clusterversion.Version) {
+	h.t.Helper()
+	if err := errors.Join(h.engine.RaiseMinimum(v), h.engine.RaiseActive(v, func() {})); err != nil {
+		h.t.Fatal(err)
+	}
+	for !h.engine.Gate().IsActive(v) {
+		if !h.env.Step() {
+			h.t.Fatalf("version %d was never synced", v)
+		}
+	}
 }
 
 // newTestShard returns a store that leads shard 7 over the user keys [b, m).
@@ -319,6 +365,7 @@ func (h *testStore) addShard(id shard.ID, start, end string) (*Replica, *fakeGro
 	}
 	r, g := h.addReplica(id, s)
 	g.lead(term)
+	h.store.takeOvers.inform(h.store.takeOvers.last.Load()) // as after the closer's next tick
 	return r, g
 }
 

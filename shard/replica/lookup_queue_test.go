@@ -55,7 +55,10 @@ func TestLookupsWaitForTheDiskTogether(t *testing.T) {
 			n := &node{t: t, fs: fs}
 			n.start()
 			for i := range cold + 3 {
-				n.call(0, put(key(i), strings.Repeat("v", 40<<10))) // a block for each
+				n.call(0, put(key(i), "old"))
+				for k := range 80 { // a block for each key; larger values would go to blob files
+					n.call(0, put(fmt.Sprint(key(i), "/", k), strings.Repeat("v", 440)))
+				}
 			}
 			n.stop()
 			n.start()

@@ -78,6 +78,16 @@ func (h *testStore) putVersion(key []byte, revision shard.Revision, header stora
 	}
 }
 
+// putSnapshotVersion is putVersion for a snapshot of shard 7, which also removes the record of where garbage may be.
+func (h *testStore) putSnapshotVersion(key string, revision shard.Revision, header storage.VersionHeader, value []byte) {
+	b := h.engine.NewBatch()
+	b.PutVersion([]byte(key), revision, header, value)
+	b.PutGCRecord(7, nil)
+	if err := h.engine.Commit(b); err != nil {
+		h.t.Fatal(err)
+	}
+}
+
 // do carries out a write.
 func (h *testStore) do(g *fakeGroup, c shard.Command) {
 	h.t.Helper()
@@ -139,7 +149,7 @@ func TestSnapshotIsInstalledDuringGC(t *testing.T) {
 		if got := h.stored("\x02k"); len(got) != 0 {
 			t.Fatalf("left are %q", got)
 		}
-		h.putVersion([]byte("\x02k"), 2, storage.VersionHeader{Tombstone: true}, nil) // only the tombstone is left
+		h.putSnapshotVersion("\x02k", 2, storage.VersionHeader{Tombstone: true}, nil) // only the tombstone is left
 		r.tracker.SnapshotInstalled()
 		h.env.Advance(200 * time.Millisecond)
 		if len(g.turnRequests) != 1 {
@@ -149,8 +159,8 @@ func TestSnapshotIsInstalledDuringGC(t *testing.T) {
 		if !ended {
 			g.runTurns() // a batch while the snapshot is being installed
 		}
-		h.putVersion([]byte("\x02k"), 1, storage.VersionHeader{}, []byte("old"))
-		h.putVersion([]byte("\x02k"), 2, storage.VersionHeader{Tombstone: true}, nil)
+		h.putSnapshotVersion("\x02k", 1, storage.VersionHeader{}, []byte("old"))
+		h.putSnapshotVersion("\x02k", 2, storage.VersionHeader{Tombstone: true}, nil)
 		state, _ := r.State()
 		state.Applied = g.index + 5
 		g.index += 5
@@ -186,7 +196,7 @@ func TestGCAfterASnapshot(t *testing.T) {
 		t.Fatalf("left are %q", got)
 	}
 	g.machine.InstallBegin()
-	h.putVersion([]byte("\x02k"), 1, storage.VersionHeader{}, []byte("value"))
+	h.putSnapshotVersion("\x02k", 1, storage.VersionHeader{}, []byte("value"))
 	state, _ := r.State()
 	g.machine.InstallEnd(&state)
 	h.runFor(time.Second, g)

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
@@ -31,7 +30,6 @@ func newMergeTest(t *testing.T) *mergeTest {
 		c.Router, c.Counts = h, CountConfig{SegmentKeys: segmentKeys, Mismatch: func(err error) { t.Error(err) }}
 	})
 	h.store.cfg.Shards = localShards{h.testStore}
-	h.store.gate.Raise(clusterversion.V6, clusterversion.V6)
 	add := func(s *storage.ReplicaState) *fakeGroup {
 		d := &s.Descriptor
 		d.Mergeable, d.NextReplica = true, 4

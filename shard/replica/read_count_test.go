@@ -24,10 +24,10 @@ type countTest struct {
 	g *fakeGroup
 }
 
-func newCountTest(t *testing.T) *countTest {
-	h := &countTest{testStore: newTestStore(t, func(c *Config) {
+func newCountTest(t *testing.T, adjust ...func(*Config)) *countTest {
+	h := &countTest{testStore: newTestStore(t, append(adjust, func(c *Config) {
 		c.Counts = CountConfig{SegmentKeys: segmentKeys, Mismatch: func(err error) { t.Error(err) }}
-	})}
+	})...)}
 	h.r, h.g = h.addShard(countedShard, "\x02", "\x03")
 	return h
 }
@@ -72,6 +72,12 @@ func (h *countTest) restart() {
 	h.g.index = state.Applied
 }
 
+// restartWithoutIndex is restart for a store without records of the index, as after a snapshot.
+func (h *countTest) restartWithoutIndex() {
+	h.r.closeCountIndex()
+	h.restart()
+}
+
 func (h *countTest) sendCount(start, end string, at shard.Revision) *answer {
 	a := h.send(h.target(), shard.Command{Kind: shard.KindScan, Start: []byte(start), End: []byte(end), Revision: at, CountOnly: true})
 	h.g.confirm(nil)
@@ -114,7 +120,7 @@ func TestCountsAfterAStartShareOneWalk(t *testing.T) {
 	h := newCountTest(t)
 	filled := h.fill(0, 2000)
 	h.settle()
-	h.restart()
+	h.restartWithoutIndex()
 	h.g.lead(term)
 	before := h.store.Stats()
 	var answers []*answer
@@ -269,7 +275,7 @@ func TestUnindexedKeysLastUntilTheIndexIsComplete(t *testing.T) {
 	h := newCountTest(t)
 	h.fill(0, keys)
 	h.settle()
-	h.restart()
+	h.restartWithoutIndex()
 	h.g.lead(term)
 	before, steps := h.store.Stats().KeysIndexed, 0
 	for ; h.store.Stats().KeysIndexed < before+keys; steps++ {

@@ -4,14 +4,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/usage"
 )
 
 func TestOutlineFollowsWritesWithoutWalking(t *testing.T) {
 	h := &countTest{testStore: newTestStore(t, func(c *Config) {
-		c.Counts.SegmentKeys, c.CommandVersion = segmentKeys, func(shard.Command) clusterversion.Version { return clusterversion.V1 }
+		c.Counts.SegmentKeys = segmentKeys
 	})}
 	h.r, h.g = h.addShard(countedShard, "\x02", "\x03")
 	request := usage.AppendRequest(nil, usage.Request{Read: usage.ReadOutline, Query: usage.Query{Prefix: []byte("\x02"), Separator: []byte("/"), Depth: 1, Top: 1}})

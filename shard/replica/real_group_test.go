@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
@@ -73,6 +74,36 @@ func bounds(i int) shard.Span {
 	return shard.Span{Start: []byte{shard.UserKeyspace, byte('a' + i)}, End: []byte{shard.UserKeyspace, byte('a' + i + 1)}}
 }
 
+// activateNewest returns when the newest cluster version is active in a store whose environment runs by itself.
+func activateNewest(t testing.TB, e *storage.Engine) {
+	t.Helper()
+	const version = clusterversion.Newest
+	active := make(chan struct{})
+	if err := errors.Join(e.RaiseMinimum(version), e.RaiseActive(version, func() { close(active) })); err != nil {
+		t.Fatal(err)
+	}
+	<-active
+}
+
+// hostConfig connects a host to its store as a node does.
+func hostConfig(s *Store, transport raftgroup.Transport, nodes ...shard.NodeID) raftgroup.Config {
+	return raftgroup.Config{
+		Node: s.cfg.Node, Incarnation: 1, Env: s.cfg.Env, Engine: s.cfg.Engine, Transport: transport,
+		NewMachine: s.NewMachine, ReserveSpan: s.ReserveSpan, Pinned: s.Pinned, Covers: s.Covers,
+		Spares: s.Disks().Spares, Withholds: s.cfg.Quarantine.Holds, Quarantine: s.cfg.Quarantine,
+		RequestsSeen: s.RequestsSeen, NewestRevision: s.NewestRevision, RoundTrip: s.cfg.RoundTrip,
+		Nodes: func() []shard.NodeID { return nodes },
+		ShardBytes: func(id shard.ID) int64 {
+			r, ok := s.Replica(id)
+			if !ok {
+				return 0
+			}
+			_, bytes := r.Estimate()
+			return int64(bytes)
+		},
+	}
+}
+
 func (n *node) start() {
 	n.env = prod.New()
 	n.leads = make(chan shard.ID, 1000)
@@ -81,6 +112,7 @@ func (n *node) start() {
 	if err != nil {
 		n.t.Fatal(err)
 	}
+	activateNewest(n.t, n.engine)
 	records, err := n.engine.Replicas()
 	if err != nil {
 		n.t.Fatal(err)
@@ -96,14 +128,18 @@ func (n *node) start() {
 			n.t.Fatal(err)
 		}
 	}
-	n.store = NewStore(Config{Node: 1, Env: n.env, Engine: n.engine, Revisions: &n.revisions, Leases: everyLeaseAlive{}, DiskPool: n.env.NewPool("reads", 128), Retention: n.retention, GCRate: 1 << 30,
+	cfg := Config{Node: 1, Env: n.env, Engine: n.engine, Revisions: &n.revisions, Leases: everyLeaseAlive{},
+		DiskPool: n.env.NewPool("reads", 128), Retention: n.retention, GCRate: 1 << 30,
 		DescriptorChanged: func(d shard.Descriptor, leading bool, _ uint64) {
 			if leading {
 				n.leads <- d.ID
 			}
-		}})
-	n.host, err = raftgroup.NewHost(raftgroup.Config{Node: 1, Incarnation: 1, Env: n.env, Engine: n.engine, Transport: noTransport{}, NewMachine: n.store.NewMachine,
-		Workers: n.workers, ReserveSpan: n.store.ReserveSpan, Covers: n.store.Covers})
+		}}
+	wireAsNode(&cfg)
+	n.store = NewStore(cfg)
+	host := hostConfig(n.store, noTransport{}, 1)
+	host.Workers = n.workers
+	n.host, err = raftgroup.NewHost(host)
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -260,8 +296,14 @@ func TestGCOverRealGroups(t *testing.T) {
 				p := n.call(i, put(key(i, k), value))
 				got := n.call(i, get(key(i, k)))
 				page := n.call(i, shard.Command{Kind: shard.KindScan, Start: bounds(i).Start, End: bounds(i).End})
-				if p.Err != nil || string(got.Result.Value) != value || page.Err != nil || len(page.Result.Rows) != min(k+1, keys) || page.Result.Revision != p.Result.Revision {
+				if p.Err != nil || string(got.Result.Value) != value || page.Err != nil || len(page.Result.Rows) != min(k+1, keys) {
 					t.Errorf("%+v, %+v, %d rows, %v", p, got, len(page.Result.Rows), page.Err)
+					return
+				}
+				// A page may name a later revision of another shard, up to which this one is closed.
+				row, at := page.Result.Rows[k%keys].Revision, page.Result.Revision
+				if row != p.Result.Revision || at < row || at > n.revisions.Newest() {
+					t.Errorf("put at %d, and the page at %d has it at %d", p.Result.Revision, at, row)
 					return
 				}
 			}
@@ -272,6 +314,9 @@ func TestGCOverRealGroups(t *testing.T) {
 		advance(round)
 	}
 	wg.Wait()
+	if t.Failed() {
+		return
+	}
 	// Garbage that is little compared with what stays is left.
 	for ; n.store.Stats().VersionsCollected < shards*(each-2*keys); round++ {
 		advance(round)

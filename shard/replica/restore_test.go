@@ -4,7 +4,6 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
@@ -32,7 +31,6 @@ func newRestoreTest(t *testing.T) *countTest {
 	h := &countTest{testStore: newTestStore(t, func(c *Config) {
 		c.Counts = CountConfig{SegmentKeys: segmentKeys, Mismatch: func(err error) { t.Error(err) }}
 		c.Cutoffs = func() (Cutoffs, bool) { return Cutoffs{}, true }
-		c.CommandVersion = func(shard.Command) clusterversion.Version { return clusterversion.V1 }
 	})}
 	h.r, h.g = h.addShard(countedShard, "\x02", "\x03")
 	h.revisions.next = restoreThreshold + 1

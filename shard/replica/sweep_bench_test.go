@@ -7,7 +7,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -20,7 +19,6 @@ func BenchmarkSweep(b *testing.B) {
 			n := &node{t: b, fs: vfs.NewMem()}
 			n.start()
 			defer n.stop()
-			n.store.gate.Raise(clusterversion.V6, clusterversion.V6)
 			all := shard.BatchOp{Kind: shard.KindDeleteAll, Key: bounds(0).Start, End: bounds(0).End}
 			if closed := n.fill(b.N, lease); lease != 0 {
 				all.Lease, all.Revision = lease, closed

@@ -26,7 +26,6 @@ func sweepInSmallSteps(c *Config) { c.Sweeps.StepKeys, c.Leases = 2, everyLeaseA
 // newSweepTest puts the keys in leased with sweptLease.
 func newSweepTest(t *testing.T, leased string, adjust ...func(*Config)) *sweepTest {
 	h := &sweepTest{transactionTest: newTransactionTest(t, append(adjust, sweepInSmallSteps)...)}
-	h.store.gate.Raise(clusterversion.V6, clusterversion.V6)
 	h.g = h.groups[1]
 	h.r = h.g.machine.(stateMachine).Replica
 	for _, name := range strings.Split("fghij", "") {
@@ -178,7 +177,6 @@ func TestSnapshotCarriesCursor(t *testing.T) {
 	h.begin(put("\x02g", "2"))
 	h.step()
 	other := withLocalShards(newTestStore(t, sweepInSmallSteps))
-	other.store.gate.Raise(clusterversion.V6, clusterversion.V6)
 	_, g := other.addReplica(8, nil)
 	received, state := other.receive(h.testStore, 8)
 	defer received.Close()
@@ -363,8 +361,7 @@ func TestSearchLeavesOutUnsweptKeys(t *testing.T) {
 }
 
 func TestLargeDeletesNeedTheirClusterVersion(t *testing.T) {
-	h := newTransactionTest(t)
-	h.store.gate.Raise(clusterversion.V5, clusterversion.V5)
+	h := newTransactionTest(t, atVersion(clusterversion.V5))
 	for _, c := range []shard.Command{{Kind: shard.KindBatch, Then: []shard.BatchOp{deleteAllOf("f", "k")}}, prepareOf(50, deleteAllOf("f", "k"))} {
 		if err := h.send(target(8), c).response(t).Err; err == nil || !strings.Contains(err.Error(), "upgrade finalize") {
 			t.Errorf("%s: %v", c.Kind.Name(), err)

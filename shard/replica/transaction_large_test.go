@@ -7,16 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
-
-func newLargeDeleteStore(t *testing.T) *transactionStore {
-	x := newTransactionStore(t)
-	x.store.gate = clusterversion.NewGate(clusterversion.State{Newest: clusterversion.V6, Minimum: clusterversion.V6, Active: clusterversion.V6})
-	return x
-}
 
 func rangeBatch(kind shard.Kind, start, end string) shard.Command {
 	return shard.Command{Kind: shard.KindBatch, Op: shard.OpID{Session: 1, Sequence: 1}, Then: []shard.BatchOp{{Kind: kind, Key: []byte(start), End: []byte(end)}}}
@@ -31,7 +24,7 @@ func (silentShards) Do(_ shard.Command, _ time.Duration, done func(shard.Result,
 }
 
 func TestLargeDeleteIsRefusedForASilentShard(t *testing.T) {
-	x := newLargeDeleteStore(t)
+	x := newTransactionStore(t)
 	x.shards.known = append(x.shards.known, shard.Span{Start: []byte("\x02t"), End: []byte("\x02z")})
 	x.store.cfg.Shards = silentShards{&x.shards}
 	a := x.send(target(7), rangeBatch(shard.KindDeleteAll, "\x02b", "\x02x"))
@@ -48,7 +41,7 @@ func TestLargeDeleteIsRefusedForASilentShard(t *testing.T) {
 
 // No group applies anything here.
 func TestSoleDeleteOfTooManyKeysIsNotProposed(t *testing.T) {
-	x := newLargeDeleteStore(t)
+	x := newTransactionStore(t)
 	x.putOldKeys(shard.DeleteRangeMax+1, false)
 	a := x.send(target(7), rangeBatch(shard.KindDeleteRange, "\x02b", "\x02t"))
 	x.env.Advance(100)
@@ -58,7 +51,7 @@ func TestSoleDeleteOfTooManyKeysIsNotProposed(t *testing.T) {
 }
 
 func TestRetryDoesNotWaitForItsOwnSweep(t *testing.T) {
-	x := newLargeDeleteStore(t)
+	x := newTransactionStore(t)
 	c := rangeBatch(shard.KindDeleteAll, "\x02b", "\x02m")
 	r, _ := x.store.replicas.get(7)
 	r.parts.Store(&[]*shard.Part{shard.NewSweep(&shard.Transaction{Op: c.Op}, c.Then, 42)})

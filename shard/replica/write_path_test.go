@@ -104,6 +104,7 @@ func (p *writePath) startNode(b *testing.B, network *transporttest.Network, dir 
 	if n.engine, err = storage.Open(storage.Config{Dir: dir, Logger: slog.New(slog.DiscardHandler)}); err != nil {
 		b.Fatal(err)
 	}
+	activateNewest(b, n.engine)
 	batch := n.engine.NewBatch()
 	for i := range p.shards {
 		d := shard.Descriptor{ID: shard.ID(i + 2), Span: writePathSpan(i), Epoch: shard.Epoch{Version: 1, ConfVersion: 1}, NextReplica: 4}
@@ -115,13 +116,14 @@ func (p *writePath) startNode(b *testing.B, network *transporttest.Network, dir 
 	if err := n.engine.Commit(batch); err != nil {
 		b.Fatal(err)
 	}
-	n.store = NewStore(Config{Node: id, Env: n.env, Engine: n.engine, Revisions: &p.revisions, DiskPool: n.env.NewPool("reads", 2),
-		DescriptorChanged: func(d shard.Descriptor, leading bool, term uint64) { p.leads(n, d.ID, leading, term) }})
+	cfg := Config{Node: id, Env: n.env, Engine: n.engine, Revisions: &p.revisions, DiskPool: n.env.NewPool("reads", 2),
+		DescriptorChanged: func(d shard.Descriptor, leading bool, term uint64) { p.leads(n, d.ID, leading, term) }}
+	wireAsNode(&cfg)
+	n.store = NewStore(cfg)
 	if n.transport, err = network.Join(id, 1); err != nil {
 		b.Fatal(err)
 	}
-	if n.host, err = raftgroup.NewHost(raftgroup.Config{Node: id, Incarnation: 1, Env: n.env, Engine: n.engine, Transport: n.transport,
-		NewMachine: n.store.NewMachine, ReserveSpan: n.store.ReserveSpan, Covers: n.store.Covers}); err != nil {
+	if n.host, err = raftgroup.NewHost(hostConfig(n.store, n.transport, 1, 2, 3)); err != nil {
 		b.Fatal(err)
 	}
 	if err := n.host.Load(); err != nil {
