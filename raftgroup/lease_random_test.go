@@ -23,10 +23,10 @@ func leasesAtRandom(t *testing.T, seed uint64) error {
 	high := low + 2
 	rnd := rand.New(rand.NewPCG(seed, 11))
 	c := newCluster(t, 5000+seed, 3+rnd.IntN(3))
-	shortLeases := seed%2 == 1
+	randomTimeouts := seed%2 == 1
 	c.config = func(cfg *Config) {
 		cfg.SupportDuration = time.Duration(400+rnd.IntN(1600)) * time.Millisecond
-		if shortLeases {
+		if randomTimeouts {
 			cfg.ElectionTimeout = time.Duration(1+rnd.IntN(3000)) * time.Millisecond
 			cfg.RequestsSeen = func() uint64 { return uint64(c.env.Now() / (15 * time.Second)) }
 			cfg.WaitsOnlyForMetaLeader = low == shard.MetaID && cfg.Node != 3
@@ -54,7 +54,7 @@ func leasesAtRandom(t *testing.T, seed uint64) error {
 	}
 	for range 60 {
 		c.injectFault(rnd, low+shard.ID(rnd.IntN(3)))
-		if shortLeases {
+		if randomTimeouts {
 			c.refuseAtRandom(rnd)
 		}
 		for end := c.env.Now() + time.Duration(rnd.IntN(1500))*time.Millisecond; c.env.Now() < end && c.env.Step(); {

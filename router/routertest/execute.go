@@ -134,7 +134,8 @@ func setRevision(res *shard.Result, cmd *shard.Command, r shard.Revision, writes
 		executed = cmd.Else
 	}
 	for i := range res.Results {
-		if executed[i].IsWrite() && (executed[i].Kind != shard.KindDeleteRange || res.Results[i].Count > 0) {
+		wrote := executed[i].IsWrite() && (executed[i].Kind != shard.KindDeleteRange || res.Results[i].Count > 0)
+		if wrote && executed[i].Kind != shard.KindDeleteIfPresent { // that has ownRevision if it has deleted its key
 			res.Results[i].Revision = r
 		}
 		if found := &res.Results[i]; found.Revision == ownRevision {
@@ -273,6 +274,11 @@ func (c *Cluster) runOperation(o *shard.BatchOp, revision shard.Revision) (res s
 	switch o.Kind {
 	case shard.KindPut, shard.KindDelete:
 		return res, []write{{key: string(o.Key), bytes: bytes.Clone(o.Value), lease: o.Lease, tombstone: o.Kind == shard.KindDelete}}
+	case shard.KindDeleteIfPresent:
+		if _, ok := read(string(o.Key)); ok {
+			res.Revision, writes = ownRevision, []write{{key: string(o.Key), tombstone: true}}
+		}
+		return res, writes
 	case shard.KindGet:
 		if v, ok := read(string(o.Key)); ok {
 			res = shard.Result{Found: true, Value: v.bytes, Revision: v.revision}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http/httptest"
 	"strings"
@@ -107,7 +106,7 @@ type largeKV struct {
 }
 
 func newLargeKV() largeKV {
-	s := New(Config{Identify: admitAll, Log: slog.New(slog.DiscardHandler)})
+	s := New(nodeConfig())
 	s.budget = admission.NewBudget(2 << 20).WithSlot(8 << 20)
 	return largeKV{Server: s}
 }

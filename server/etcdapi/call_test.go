@@ -67,7 +67,7 @@ func admitAll(context.Context, string) (authn.Caller, error) { return authn.Trus
 
 func startCallRig(t *testing.T) *callRig {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	r := &callRig{Server: New(Config{Identify: admitAll}), t: t, ctx: ctx}
+	r := &callRig{Server: New(nodeConfig()), t: t, ctx: ctx}
 	r.budget = admission.NewBudget(8 << 20)
 	served := newGRPCServer()
 	pb.RegisterKVServer(r.calls.Registrar(served), r)
@@ -271,7 +271,6 @@ func TestTheMonitorEndsStreams(t *testing.T) {
 func TestAPartitionedNodeEndsStreams(t *testing.T) {
 	r := startCallRig(t)
 	r.cfg.Partitioned, r.cfg.Stopping = func() bool { return true }, t.Context().Done()
-	r.cfg.MetaLeader = func() (shard.NodeID, uint64) { return 1, 1 }
 	r.client = client.FromRouter(router.New(router.Config{Env: routertest.NewEnv(1)})) // it never answers
 	go r.Monitor()
 	stream := r.ask(clientv3.WithRequireLeader(r.ctx), pb.Watch_Watch_FullMethodName, echoRequest(1))

@@ -74,9 +74,8 @@ func (a memoryAddress) Unread() time.Duration   { return 0 }
 
 // dialSlowStore serves a slowStore over the path of all calls, as a node does.
 func dialSlowStore(t *testing.T) *grpc.ClientConn {
-	began := time.Now()
-	monitor := &overload.Monitor{Now: func() time.Duration { return time.Since(began) }}
-	s := New(Config{Identify: admitAll, Overload: monitor})
+	s := New(nodeConfig())
+	monitor := s.cfg.Overload
 	served := grpc.NewServer(append(api.ServerOptions(), rpc.CodecOption(), grpc.InTapHandle(s.Shed))...)
 	pb.RegisterKVServer(s.calls.Registrar(served), &slowStore{monitor: monitor, serving: make(chan struct{}, 1)})
 	port := memoryPort{bufconn.Listen(1 << 20), t.Context()}

@@ -30,7 +30,7 @@ func newServiceWithManyKeys(t *testing.T) *kvService {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	return newKVService(&Server{client: c})
+	return newKVService(New(nodeConfigIn(t, cluster, c)))
 }
 
 func TestPageDoesNotWaitBehindListsOfEverything(t *testing.T) {

@@ -39,7 +39,9 @@ func (s scanningService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.Ran
 func TestPacedListLimitsOnlyTheWindowOfItsPacer(t *testing.T) {
 	var now atomic.Int64
 	monitor := &overload.Monitor{Now: func() time.Duration { return time.Duration(now.Load()) }}
-	s, kv := New(Config{Identify: admitAll, Overload: monitor}), newServiceWithManyKeys(t)
+	cfg := nodeConfig()
+	cfg.Overload = monitor
+	s, kv := New(cfg), newServiceWithManyKeys(t)
 	ctx, giveUp := context.WithCancel(t.Context())
 	kv.pacers[admission.LargePages] = blockingPacer{func() {
 		now.Add(int64(time.Second))

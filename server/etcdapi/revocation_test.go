@@ -66,8 +66,9 @@ func revokedWhilePlanning(t *testing.T, q *pb.TxnRequest) (later int64, err erro
 	must(err)
 	defer c.Close()
 
-	s := New(Config{Client: c, MetaLeader: func() (shard.NodeID, uint64) { return 1, 1 },
-		Identify: func(ctx context.Context, _ string) (authn.Caller, error) { return authenticator.Identify(ctx) }})
+	cfg := nodeConfigIn(t, cluster, c)
+	cfg.Identify = func(ctx context.Context, _ string) (authn.Caller, error) { return authenticator.Identify(ctx) }
+	s := New(cfg)
 	rpc := grpc.NewServer()
 	defer rpc.Stop()
 	pb.RegisterKVServer(s.calls.Registrar(rpc), newKVService(s))

@@ -3,7 +3,6 @@ package etcdapi
 import (
 	"context"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"strings"
@@ -88,7 +87,7 @@ func serveLargeWatchByJSON(t *testing.T, s *Server, l *bufconn.Listener) watchFu
 func TestResponsesOfStreamsWaitForTheBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) })
-		s := New(Config{Identify: admitAll, Log: slog.New(slog.DiscardHandler)})
+		s := New(nodeConfig())
 		s.budget = admission.NewBudget(16 << 20)
 		byGRPC := serveLargeWatchByGRPC(t, s, bufconn.Listen(64<<10))
 		byJSON := serveLargeWatchByJSON(t, s, bufconn.Listen(64<<10))

@@ -79,7 +79,7 @@ func newTripRig(t *testing.T, shards int) *tripRig {
 	if _, err := c.Count(t.Context(), nil, nil, 0); err != nil { // finds all leaders
 		t.Fatal(err)
 	}
-	r.s = newKVService(New(Config{Client: c, MetaLeader: func() (shard.NodeID, uint64) { return 1, 1 }}))
+	r.s = newKVService(New(nodeConfigIn(t, r.Cluster, c)))
 	return r
 }
 

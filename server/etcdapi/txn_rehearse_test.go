@@ -30,10 +30,7 @@ func serviceWithKeys(t *testing.T, cluster *routertest.Cluster, keys, valueBytes
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	s := newKVService(&Server{client: c, cfg: Config{
-		MetaLeader:  func() (shard.NodeID, uint64) { return 1, 1 },
-		SpansShards: func([]byte, []byte, int) bool { return len(cluster.Shards()) > 2 },
-	}})
+	s := newKVService(New(nodeConfigIn(t, cluster, c)))
 	for pacer := range s.pacers {
 		s.pacers[pacer] = &notingPacer{}
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
-	"github.com/kiloraft/kiloraft/shard"
 )
 
 // streamTest plays the goroutine of a stream, its client and its watchers. The newest revision is 10.
@@ -48,8 +47,8 @@ func watchReservation(budgetBytes int) *admission.EvictableReservation {
 
 func newStreamTest(t *testing.T) *streamTest {
 	memory := watchReservation(watchBudgetBytesMax)
-	s, x := &Server{watchBudget: memory.Budget(), joinSlot: make(chan struct{}, 1)}, &streamTest{t: t}
-	s.cfg.MetaLeader = func() (shard.NodeID, uint64) { return 1, 1 }
+	s, x := New(nodeConfig()), &streamTest{t: t}
+	s.watchBudget = memory.Budget()
 	x.watchStream = s.newWatchStream(authn.NewContext(t.Context(), authn.Trusted), memory, x)
 	x.known.Newest = 10
 	t.Cleanup(func() {
