@@ -15,6 +15,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -28,6 +29,8 @@ type cluster struct {
 	cut   map[[2]shard.NodeID]bool
 	// version is activated in each store when it is opened. A test of an older one sets it before that.
 	version clusterversion.Version
+	// trust is the setting kv.trust_clocks, which a node gets when it starts.
+	trust rollcall.Trust
 	// lossPercent is the share of messages that are lost.
 	lossPercent uint64
 	// duplicatePercent is the share of messages that arrive twice.
@@ -155,6 +158,7 @@ func (n *testNode) start() {
 	if n.host, err = NewHost(n.config()); err != nil {
 		n.c.t.Fatal(err)
 	}
+	n.host.RollCalls().SetTrust(n.c.trust)
 	if err := n.host.Load(); err != nil {
 		n.c.t.Fatal(err)
 	}

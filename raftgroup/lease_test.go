@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/internal/testkit/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -128,6 +129,13 @@ func atSomeTime(scenario func(t testing.TB, seed uint64) error) func(testing.TB)
 	}
 }
 
+// withEitherTrust runs a scenario with reads that roll calls confirm, and with reads that rely on the lease.
+func withEitherTrust(scenario func(t testing.TB, trust rollcall.Trust) error) func(testing.TB) error {
+	return func(t testing.TB) error {
+		return errors.Join(scenario(t, rollcall.Never), scenario(t, rollcall.Always))
+	}
+}
+
 // plantedScenario has a test of rules, and the planted bugs that break them. run returns an error if one is on.
 type plantedScenario struct {
 	run  func(testing.TB) error
@@ -136,11 +144,11 @@ type plantedScenario struct {
 
 // leaseScenarios covers the rules of leases and sleep, together with leasesAtRandom.
 var leaseScenarios = []plantedScenario{
-	{atSomeTime(pausedLeaderReads), []planted.Bug{planted.ClockStopsInPause}},
+	{withEitherTrust(pausedLeaderReads), []planted.Bug{planted.ClockStopsInPause}},
 	{atSomeTime(restartedGranter), []planted.Bug{planted.EpochsNumberedAnew}},
 	{clocksApart, []planted.Bug{planted.NoMarginForDrift}},
 	{endedSupport, []planted.Bug{planted.EndedEpochExtended}},
-	{lateRequest, []planted.Bug{planted.EarlierIncarnationHeard}},
+	{atSomeTime(lateRequest), []planted.Bug{planted.EarlierIncarnationHeard}},
 	{atSomeTime(restartedVoter), []planted.Bug{planted.NoSilenceAfterStart}},
 	{promotedLearner, []planted.Bug{planted.LearnerKeepsNoPromise}},
 	{lateAnswer, []planted.Bug{planted.AnswerStampedLate}},
@@ -149,7 +157,7 @@ var leaseScenarios = []plantedScenario{
 	{unappliedEntry, []planted.Bug{planted.SettledWithUnappliedEntries}},
 	{settledUntilSupportEnds, []planted.Bug{planted.SettledWithoutLease}},
 	{leaseByOneHalf, []planted.Bug{planted.LeaseByOneHalf}},
-	{readDuringApply, []planted.Bug{planted.ReadWithoutCommitIndex}},
+	{withEitherTrust(readDuringApply), []planted.Bug{planted.ReadWithoutCommitIndex}},
 	{lateOrder, []planted.Bug{planted.LeaseAfterTransfer}},
 	{failedTransfer, []planted.Bug{planted.NoTermAfterTransfer}},
 	{deafLeader, []planted.Bug{planted.NoRelease, planted.ReleasedOnce}},
@@ -165,9 +173,9 @@ var leaseScenarios = []plantedScenario{
 	{hastyFollowers, []planted.Bug{planted.TimeoutEndsLease}},
 	{shorterRequest, []planted.Bug{planted.LeaseShortened}},
 	{greedyLeader, []planted.Bug{planted.LeaseAboveDuration}},
-	{replacedLeaderReads, []planted.Bug{planted.SupportedLeaderReads}},
+	{withEitherTrust(replacedLeaderReads), []planted.Bug{planted.SupportedLeaderReads}},
 	{replacedLeaderIsSettled, []planted.Bug{planted.SupportedLeaderSettled}},
-	{answerAfterItsLease, []planted.Bug{planted.LeaseCountedFromAnswer}},
+	{withEitherTrust(answerAfterItsLease), []planted.Bug{planted.LeaseCountedFromAnswer}},
 	{cutLink, []planted.Bug{planted.SuspectedAlone}},
 	{networkFails, []planted.Bug{planted.SuspectedInOutage}},
 	{patientLeader, []planted.Bug{planted.ImpatientLeader}},

@@ -3,6 +3,8 @@ package raftgroup
 import (
 	"fmt"
 	"testing"
+
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 )
 
 // pause stops a node's process: none of its steps run until resume. They are not lost, and
@@ -26,8 +28,13 @@ func (p *process) resume() {
 // it goes on it assumes that it leads, and its groups' clocks have not advanced. It finds reads in its
 // mailbox, alone or together with messages of its followers. None of these reads may be answered with the
 // value from before the write.
-func pausedLeaderReads(t testing.TB, seed uint64) error {
+func pausedLeaderReads(t testing.TB, trust rollcall.Trust) error {
+	return atSomeTime(func(t testing.TB, seed uint64) error { return readAfterAPause(t, seed, trust) })(t)
+}
+
+func readAfterAPause(t testing.TB, seed uint64, trust rollcall.Trust) error {
 	c := newCluster(t, 200+seed, 3)
+	c.trust = trust
 	old, _, _ := c.startShard()
 	term := old.machine(5).leadership.Term
 	before := old.read(5, "k") // its round may be running when the process is paused

@@ -42,7 +42,10 @@ func lateAnswer(t testing.TB) error {
 	c.until("the follower is free", func() bool { return voter.group(5).promise.term == 0 })
 	c.filter = func(from, _ shard.NodeID, e *envelope) bool { return from != l.id || !e.isRaft() }
 	delete(c.cut, [2]shard.NodeID{l.id, voter.id})
-	c.until("the leader is supported again", func() bool { _, ok := l.host.support.supportedBy(voter.id); return ok })
+	c.until("the leader is supported in another epoch", func() bool {
+		epoch, ok := l.host.support.supportedBy(voter.id)
+		return ok && epoch == voter.host.support.epochOf(l.id)
+	})
 	voter.env.stuck = ""
 	voter.env.resume()
 	return c.leaseConflict(5, 5*time.Second)

@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -39,8 +40,9 @@ func TestConfirmationsAreAcceptedWhenReadsAreNot(t *testing.T) {
 
 // readDuringApply lets a leader apply entries in several rounds. Its followers have applied all of them when the
 // read arrives. The last one changes the epoch, as a split does, so the key may be served elsewhere already.
-func readDuringApply(t testing.TB) error {
+func readDuringApply(t testing.TB, trust rollcall.Trust) error {
 	c := newCluster(t, 72, 3)
+	c.trust = trust
 	l, follower, other := c.startShard()
 	last := l.machine(5).Applied().Index + 4
 	c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != l.id || e.msg.Type != raftpb.MsgAppResp }

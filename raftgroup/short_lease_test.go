@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -25,8 +26,9 @@ func replaceEarly(t testing.TB) (c *activeCluster, replaced *testNode, term uint
 	return c, l, term
 }
 
-func replacedLeaderReads(t testing.TB) error {
+func replacedLeaderReads(t testing.TB, trust rollcall.Trust) error {
 	c, l, _ := replaceEarly(t)
+	l.host.RollCalls().SetTrust(trust)
 	read := l.read(5, "k")
 	c.runFor(50 * time.Millisecond)
 	if read.done() && read.err == nil {
@@ -65,8 +67,9 @@ func (c *activeCluster) delayAnswer() (leader, follower *testNode, delay time.Du
 }
 
 // answerAfterItsLease must not renew the lease: the follower may end its support from then on.
-func answerAfterItsLease(t testing.TB) error {
+func answerAfterItsLease(t testing.TB, trust rollcall.Trust) error {
 	c := newActiveCluster(t, 401, 3, nil)
+	c.trust = trust
 	l, _, _ := c.delayAnswer()
 	c.isolate(l.id)
 	read := l.read(5, "k")

@@ -38,8 +38,8 @@ func restartedGranter(t testing.TB, seed uint64) error {
 
 // lateRequest delivers a request for support that an earlier incarnation of the leader's node has sent. The
 // support of the later one, and with it a follower's promise, must stay as it is.
-func lateRequest(t testing.TB) error {
-	c := newCluster(t, 64, 3)
+func lateRequest(t testing.TB, seed uint64) error {
+	c := newCluster(t, 64+seed, 3)
 	l, voter, candidate := c.startShard()
 	l.crash()
 	l.start()
@@ -48,6 +48,7 @@ func lateRequest(t testing.TB) error {
 	c.awaitPromises(l, voter, candidate)
 	c.cut[[2]shard.NodeID{l.id, candidate.id}] = true
 	c.until("the candidate is free", func() bool { return candidate.group(5).promise.term == 0 })
+	c.runFor(time.Duration(seed) * 100 * time.Millisecond) // it has to ask for votes within a short lease
 	if err := voter.host.Receive(l.id, appendSupport(nil, supportMessage{incarnation: l.incarnation - 1, sentAt: 1})); err != nil {
 		t.Fatal(err)
 	}
@@ -64,6 +65,7 @@ func clocksApart(t testing.TB) error {
 	c.leadBy(l)
 	c.awaitPromises(l, c.node(2), c.node(3))
 	c.cut[[2]shard.NodeID{l.id, 2}], c.cut[[2]shard.NodeID{l.id, 3}] = true, true
+	c.refuse(l) // so the support ends together with the lease
 	return c.leaseConflict(5, 5*time.Second)
 }
 

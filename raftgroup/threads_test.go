@@ -283,7 +283,7 @@ func useConcurrently(t *testing.T, adjust ...func(*Config)) {
 }
 
 // Readers share roll calls while the revision rises, and while their nodes vouch for each other. This test is for the
-// race detector. Leaders have the promises only a moment after their election, so it reads until enough calls were made.
+// race detector. A new leader has no promises yet, so the test reads until enough calls were made.
 func TestConcurrentRollCalls(t *testing.T) {
 	const groups, callsMin = 4, 200
 	c := newTrio(t, groups, memory, "", 20*time.Millisecond, func(cfg *Config) { cfg.Workers = 3 })

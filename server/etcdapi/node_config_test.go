@@ -27,12 +27,13 @@ import (
 // node's peers are near, it has no users and no limits, and its cluster has never been a standby.
 func nodeConfig() Config {
 	const version = clusterversion.Newest
+	gate := clusterversion.NewGate(clusterversion.State{Newest: version, Minimum: version, Active: version})
 	began, log := time.Now(), slog.New(slog.DiscardHandler)
 	now := func() time.Duration { return time.Since(began) }
 	return Config{
 		Node: 1, Log: log, Identify: admitAll, RoundTrip: new(retry.RoundTrip), MayBeStandby: new(atomic.Bool),
 
-		Gate:            clusterversion.NewGate(clusterversion.State{Newest: version, Minimum: version, Active: version}),
+		Gate:            gate,
 		MetaLeader:      func() (shard.NodeID, uint64) { return 1, 1 },
 		Partitioned:     func() bool { return false },
 		ElectionTimeout: func() time.Duration { return time.Second },

@@ -79,9 +79,9 @@ func (h *testStore) putVersion(key []byte, revision shard.Revision, header stora
 }
 
 // putSnapshotVersion is putVersion for a snapshot of shard 7, which also removes the record of where garbage may be.
-func (h *testStore) putSnapshotVersion(key string, revision shard.Revision, header storage.VersionHeader, value []byte) {
+func (h *testStore) putSnapshotVersion(key string, at shard.Revision, header storage.VersionHeader, value []byte) {
 	b := h.engine.NewBatch()
-	b.PutVersion([]byte(key), revision, header, value)
+	b.PutVersion([]byte(key), at, header, value)
 	b.PutGCRecord(7, nil)
 	if err := h.engine.Commit(b); err != nil {
 		h.t.Fatal(err)

@@ -47,6 +47,9 @@ func TestOutlineFollowsWritesWithoutWalking(t *testing.T) {
 	h.restart()
 	h.g.lead(term)
 	expect(last, usage.Size{Keys: 2999, Bytes: 19_995})
+	h.restartWithoutIndex()
+	h.g.lead(term)
+	expect(last, usage.Size{Keys: 2999, Bytes: 19_995})
 }
 
 func (v brokenView) SizesAt(span shard.Span, at shard.Revision, _ bool, _ func([]byte, int)) ([]byte, error) {

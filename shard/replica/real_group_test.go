@@ -296,7 +296,8 @@ func TestGCOverRealGroups(t *testing.T) {
 				p := n.call(i, put(key(i, k), value))
 				got := n.call(i, get(key(i, k)))
 				page := n.call(i, shard.Command{Kind: shard.KindScan, Start: bounds(i).Start, End: bounds(i).End})
-				if p.Err != nil || string(got.Result.Value) != value || page.Err != nil || len(page.Result.Rows) != min(k+1, keys) {
+				if p.Err != nil || string(got.Result.Value) != value || page.Err != nil ||
+					len(page.Result.Rows) != min(k+1, keys) {
 					t.Errorf("%+v, %+v, %d rows, %v", p, got, len(page.Result.Rows), page.Err)
 					return
 				}
