@@ -47,9 +47,10 @@ func TestOutlineFollowsWritesWithoutWalking(t *testing.T) {
 	h.restart()
 	h.g.lead(term)
 	expect(last, usage.Size{Keys: 2999, Bytes: 19_995})
+	last = h.do(put(countedKey(2900), "v")) // a build has only about the size of a value in a blob file
 	h.restartWithoutIndex()
 	h.g.lead(term)
-	expect(last, usage.Size{Keys: 2999, Bytes: 19_995})
+	expect(last, usage.Size{Keys: 2999, Bytes: 14_995})
 }
 
 func (v brokenView) SizesAt(span shard.Span, at shard.Revision, _ bool, _ func([]byte, int)) ([]byte, error) {
