@@ -604,9 +604,13 @@ func TestStatusAsleep(t *testing.T) {
 	before := g.Status()
 	far := shard.NodeID(uint64(l.id)%3 + 1)
 	c.nodes[far-1].crash()
-	c.until("a silent node is seen", func() bool { return !g.Status().Progress[far-1].Active })
-	if s := g.Status(); !s.Asleep || !before.Progress[far-1].Active {
-		t.Errorf("asleep: %v; the earlier status has changed: %v", s.Asleep, !before.Progress[far-1].Active)
+	// The leader wakes for a moment when its node's support for the other one ends, which may come first.
+	c.until("a sleeping leader sees a silent node", func() bool {
+		s := g.Status()
+		return s.Asleep && !s.Progress[far-1].Active
+	})
+	if !before.Progress[far-1].Active {
+		t.Error("the earlier status has changed")
 	}
 }
 

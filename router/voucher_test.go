@@ -16,7 +16,8 @@ func TestEachWriteHasAVoucherThatIsYoungerThanItself(t *testing.T) {
 	})
 	var got, want rollcall.Voucher
 	w.cluster.Answer = func(node shard.NodeID, q *shard.Request, _ *shard.Command) (shard.Response, bool) {
-		got, want = rollcall.Voucher{Node: q.VoucherNode, Epoch: q.VoucherEpoch}, rollcall.Voucher{Node: node + 10, Epoch: epoch}
+		got = rollcall.Voucher{Node: q.VoucherNode, Epoch: q.VoucherEpoch}
+		want = rollcall.Voucher{Node: node + 10, Epoch: epoch}
 		return shard.Response{}, false
 	}
 	for epoch = 1; epoch <= 3; epoch++ {

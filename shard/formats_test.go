@@ -122,7 +122,8 @@ func TestFormatOfUnreachableNodes(t *testing.T) {
 func TestFormatOfVouchers(t *testing.T) {
 	s := goldentest.NewSamples(t, "v14_voucher", *update)
 	want := Request{ID: 1, Target: Target{Shard: 2, EpochVersion: 3, Replica: 4, Term: 5},
-		VoucherNode: 6, VoucherEpoch: 2<<32 + 1, Command: AppendCommand(nil, &Command{Kind: KindDelete, Key: []byte("\x02a")})}
+		VoucherNode: 6, VoucherEpoch: 2<<32 + 1,
+		Command: AppendCommand(nil, &Command{Kind: KindDelete, Key: []byte("\x02a")})}
 	for _, name := range []string{"write", "write of a user"} {
 		var got Request
 		err := DecodeRequests(s.Bytes(name, AppendRequest(BeginRequests(nil), &want)), func(q Request) { got = q })

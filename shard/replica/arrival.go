@@ -53,16 +53,20 @@ func (w *write) arriveWith(voucher rollcall.Voucher) {
 	if w.arrival.IsZero() || !s.cfg.RoundTrip.CrossesZones() {
 		return
 	}
-	if meta, here := s.replicas.get(shard.MetaID); here && meta.leadership.Load().Leading {
-		if w.needsCall = !isQuorumWith(meta.descriptor.Load(), s.cfg.Node, voucher); w.needsCall {
-			w.arrival = s.arrivals.Arrive(rollcall.Voucher{})
-		}
+	if s.oracleNeedsCall(voucher) {
+		w.arrival, w.needsCall = s.arrivals.Arrive(rollcall.Voucher{}), true
 	}
 }
 
-// isQuorumWith reports whether a node and the sender of a voucher are a quorum of a shard.
-func isQuorumWith(d *shard.Descriptor, node shard.NodeID, voucher rollcall.Voucher) bool {
-	return rollcall.IsQuorum(d, func(n shard.NodeID) bool { return n == node || (n == voucher.Node && voucher.Epoch != 0) })
+// oracleNeedsCall reports whether this node has the oracle, and is no quorum of the meta shard with a voucher's sender.
+func (s *Store) oracleNeedsCall(voucher rollcall.Voucher) bool {
+	meta, here := s.replicas.get(shard.MetaID)
+	if !here || !meta.leadership.Load().Leading {
+		return false
+	}
+	return !rollcall.IsQuorum(meta.descriptor.Load(), func(node shard.NodeID) bool {
+		return node == s.cfg.Node || (node == voucher.Node && voucher.Epoch != 0)
+	})
 }
 
 // startCall spares a write the arrivalQueue, because it waits a round trip for something else anyway.

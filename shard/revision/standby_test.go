@@ -82,7 +82,8 @@ func TestRoleDecidesWhoGetsTheNewestRevision(t *testing.T) {
 		c.env.held = false
 		c.env.Drain()
 		c.meta.runAll()
-		if write.calls != 1 || write.err != want.write || read.calls != 1 || read.err != want.read || *asked != (reply{calls: 1}) {
+		if write.calls != 1 || write.err != want.write || read.calls != 1 || read.err != want.read ||
+			*asked != (reply{calls: 1}) {
 			t.Errorf("in mode %d a write gets %+v, a read %+v, and a question %+v", want.mode, write, read, asked)
 		}
 	}

@@ -192,6 +192,10 @@ func writeDuringChanges(u upgrade) {
 	for _, queue := range slowQueues {
 		leader.env.slowBetween(queue, delayRange{50 * time.Millisecond, 60 * time.Millisecond})
 	}
+	// This write waits for the leader's copy. It goes first, because the slow queue falls further behind with each change.
+	c := g.newCall(leader)
+	c.writeOnStream()
+	u.requireCall(c)
 	for _, action := range []func(*guestCall){
 		(*guestCall).write, (*guestCall).writeAcrossShards, (*guestCall).revokeLease,
 	} {
@@ -199,9 +203,6 @@ func writeDuringChanges(u upgrade) {
 		action(c)
 		u.requireCall(c)
 	}
-	c := g.newCall(leader)
-	c.writeOnStream()
-	u.requireCall(c)
 	changing = false
 	for _, queue := range slowQueues {
 		leader.env.Slow(queue, 0)

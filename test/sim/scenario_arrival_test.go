@@ -13,9 +13,9 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// In these scenarios no clock is trusted. n1 vouches for the oracle on n3 with some writes, which n3 receives only after
-// it has been replaced (scenario_old_oracle_test.go). They may get revisions from the old oracle, because they began
-// before. The checks make no exception for them.
+// In these scenarios no clock is trusted. n1 vouches for the oracle on n3 with some writes, which n3 receives only
+// after it has been replaced (scenario_old_oracle_test.go). They may get revisions from the old oracle, because they
+// began before. The checks make no exception for them.
 var arrivalStories = map[string]func(*oldOracle){
 	"KeepsShard":   (*oldOracle).keepsShard,
 	"RegainsShard": (*oldOracle).regainsShard,
