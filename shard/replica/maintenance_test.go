@@ -69,16 +69,8 @@ func (h *testStore) stored(keys ...string) (all []string) {
 	return all
 }
 
-// putVersion writes to the engine behind the replica's back, as a snapshot does.
-func (h *testStore) putVersion(key []byte, revision shard.Revision, header storage.VersionHeader, value []byte) {
-	b := h.engine.NewBatch()
-	b.PutVersion(key, revision, header, value)
-	if err := h.engine.Commit(b); err != nil {
-		h.t.Fatal(err)
-	}
-}
-
-// putSnapshotVersion is putVersion for a snapshot of shard 7, which also removes the record of where garbage may be.
+// putSnapshotVersion writes to the engine behind the back of shard 7, as a snapshot does. That also removes the record
+// of where garbage may be.
 func (h *testStore) putSnapshotVersion(key string, at shard.Revision, header storage.VersionHeader, value []byte) {
 	b := h.engine.NewBatch()
 	b.PutVersion([]byte(key), at, header, value)
