@@ -437,6 +437,11 @@ func (r *run) completeChanges() error {
 		ok, err = r.runFor(changesTimeout, enough)
 	}
 	if err == nil && !ok {
+		// The network still loses frames and damages snapshots. A quorum that needs a snapshot may never get it.
+		r.cluster.net.faults = NetworkFaults{}
+		ok, err = r.runFor(changesTimeout, enough)
+	}
+	if err == nil && !ok {
 		err = fmt.Errorf("too few %s, even in %v without faults", r.missingChanges(), changesTimeout)
 	}
 	return err
