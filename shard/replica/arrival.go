@@ -53,20 +53,34 @@ func (w *write) arriveWith(voucher rollcall.Voucher) {
 	if w.arrival.IsZero() || !s.cfg.RoundTrip.CrossesZones() {
 		return
 	}
-	if s.oracleNeedsCall(voucher) {
+	meta, here := s.replicas.get(shard.MetaID)
+	if !here || !meta.leadership.Load().Leading {
+		return
+	}
+	d := meta.descriptor.Load()
+	hasVouched := func(node shard.NodeID) bool {
+		return node == s.cfg.Node || (node == voucher.Node && voucher.Epoch != 0)
+	}
+	switch {
+	case rollcall.IsQuorum(d, hasVouched): // the voucher is enough
+	case countVoters(d) > vouchingVotersMax && !s.cfg.RoundTrip.IsLong():
+		w.arrival = rollcall.Arrival{}
+	default:
 		w.arrival, w.needsCall = s.arrivals.Arrive(rollcall.Voucher{}), true
 	}
 }
 
-// oracleNeedsCall reports whether this node has the oracle, and is no quorum of the meta shard with a voucher's sender.
-func (s *Store) oracleNeedsCall(voucher rollcall.Voucher) bool {
-	meta, here := s.replicas.get(shard.MetaID)
-	if !here || !meta.leadership.Load().Leading {
-		return false
+// vouchingVotersMax is the number of voters up to which a voucher makes a quorum. With more, all writes need a call.
+// Then they had better share that of their batch, which takes less CPU, unless the round trip is long.
+const vouchingVotersMax = 3
+
+func countVoters(d *shard.Descriptor) (n int) {
+	for _, r := range d.Replicas {
+		if r.Role != shard.Learner {
+			n++
+		}
 	}
-	return !rollcall.IsQuorum(meta.descriptor.Load(), func(node shard.NodeID) bool {
-		return node == s.cfg.Node || (node == voucher.Node && voucher.Epoch != 0)
-	})
+	return n
 }
 
 // startCall spares a write the arrivalQueue, because it waits a round trip for something else anyway.
