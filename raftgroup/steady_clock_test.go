@@ -166,12 +166,17 @@ func TestSteadyClockSkipsAStall(t *testing.T) {
 	c, l, _ := newSteadyCluster(t, 154)
 	g := l.group(5)
 	l.host.ticks.Add(100) // as if the worker had not run
-	c.until("a read has had a turn", l.read(5, "k").done)
-	for _, n := range c.nodes {
-		if !g.isActive(n.group(5).replica) {
-			t.Errorf("node %d counts as silent", n.id)
+	// The check is in the first turn, because the followers may soon be heard again.
+	checked := false
+	g.RunOnTurn(func() {
+		for _, n := range c.nodes {
+			if !g.isActive(n.group(5).replica) {
+				t.Errorf("node %d counts as silent", n.id)
+			}
 		}
-	}
+		checked = true
+	}, func(err error) { t.Error(err) })
+	c.until("the group has had a turn", func() bool { return checked })
 }
 
 // The heartbeats before sleep must not commit what a member lacks.
