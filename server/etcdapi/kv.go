@@ -25,7 +25,6 @@ type kvService struct {
 	pacers     map[admission.PacerID]pacer
 	largeSpans largeSpans
 	turns      txnTurns
-	claims     txnClaims
 }
 
 // pacer is an admission.Pacer.
@@ -35,7 +34,6 @@ type pacer interface {
 
 func newKVService(s *Server) *kvService {
 	return &kvService{Server: s, counts: newCountCache(), largeSpans: newLargeSpans(), turns: newTxnTurns(),
-		claims: txnClaims{byKey: make(map[string]*txnClaim)},
 		pacers: map[admission.PacerID]pacer{
 			admission.LargePages:   admission.NewPacer(s.cfg.KnownRevision, s.cfg.Overload),
 			admission.LimitedPages: admission.NewPacer(s.cfg.KnownRevision, s.cfg.Overload),
@@ -151,7 +149,7 @@ func (s *kvService) Compact(ctx context.Context, r *pb.CompactionRequest) (_ *pb
 	if r.Revision < 0 {
 		return nil, rpctypes.ErrGRPCCompacted
 	}
-	revisions, err := s.client.Revisions(ctx)
+	revisions, err := s.askRevisions(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -160,6 +158,7 @@ func (s *kvService) Compact(ctx context.Context, r *pb.CompactionRequest) (_ *pb
 		if err := s.client.Compact(ctx, revision); err != nil {
 			return nil, err
 		}
+		s.noteCompacted(revision)
 	}
 	return &pb.CompactionResponse{Header: s.header(max(revisions.Newest, revision))}, nil
 }

@@ -7,6 +7,10 @@ package etcdapi
 //	serializable   the newest one that the node knows, so that its clients read their own writes
 //	               without an answer from the leaders: the newest one that the node's replicas can serve alone,
 //	               if that has those writes (package ownwrites). Otherwise the read waits like a linearizable one
+//
+// A serializable read that names a revision asks the oracle only if the node does not know that revision. The node
+// hears of a compaction within half a second, and before it acknowledges one itself. Until then the read gets the exact
+// old state, or fails in a shard that has removed it. A lagging member of etcd is late in the same way.
 
 import (
 	"context"
@@ -30,6 +34,16 @@ const majorityWait = 500 * time.Millisecond
 // viewFor returns the state that a request reads, and the revision of its header.
 func (s *kvService) viewFor(ctx context.Context, r *pb.RangeRequest) (v kvView, header client.Revision, err error) {
 	keys := spanOf(r.Key, r.RangeEnd)
+	if r.Serializable && r.Revision > 0 {
+		switch known, ok := s.knownRevisions(r.Key); {
+		case client.Revision(r.Revision) < known.Compacted:
+			return v, 0, rpctypes.ErrGRPCCompacted
+		case ok && client.Revision(r.Revision) <= known.Newest:
+			v = kvView{s: s, at: client.Revision(r.Revision), unclosed: keys.kind == manyKeys}
+			v.closeReplicas(ctx, keys)
+			return v, known.Newest, nil
+		}
+	}
 	if r.Serializable {
 		if v, header, err = s.serializableView(ctx, r, keys); err != errNotLocal {
 			return v, header, err
@@ -46,7 +60,13 @@ func (s *kvService) linearizableView(ctx context.Context, r *pb.RangeRequest, ke
 		err := v.fetch(ctx, keys.start, client.ReportRevision(&v.at))
 		return v, v.at, err
 	}
-	revisions, err := s.revisionsFor(ctx, r, keys)
+	var revisions client.Revisions
+	var err error
+	if r.Revision <= 0 {
+		revisions, err = s.newestRevisions(ctx, keys)
+	} else {
+		revisions, err = s.askRevisions(ctx)
+	}
 	if r.Serializable && errors.Is(err, shard.ErrStandby) {
 		revisions, err = s.standby.revisions(ctx)
 	}
@@ -64,10 +84,27 @@ func (s *kvService) linearizableView(ctx context.Context, r *pb.RangeRequest, ke
 	return v, revisions.Newest, nil
 }
 
-// revisionsFor returns the cluster's revisions for a range. One that reads the latest state needs no compacted revision,
-// so the node can ask the oracle directly. If that does not succeed soon, the client's retries and timeout apply.
-func (s *kvService) revisionsFor(ctx context.Context, r *pb.RangeRequest, keys keySpan) (client.Revisions, error) {
-	direct := r.Revision <= 0 && s.cfg.NewestRevision != nil && keys.kind != noKeys && !s.standby.isPossible()
+// knownRevisions returns the revisions that the node has heard of. ok is false if these may lack a compaction that its
+// earlier process has acknowledged, or if the cluster may be a standby.
+func (s *kvService) knownRevisions(key []byte) (known client.Revisions, ok bool) {
+	if s.cfg.Closer == nil {
+		return known, false
+	}
+	own := s.cfg.Closer.OwnWrites()
+	ok = own.HasStart() && !s.standby.isPossible() // before Compacted, which is set first
+	return client.Revisions{Newest: s.local(spanOf(key, nil)).Newest, Compacted: own.Compacted()}, ok
+}
+
+func (s *Server) noteCompacted(revision client.Revision) {
+	if s.cfg.Closer != nil {
+		s.cfg.Closer.OwnWrites().AddCompaction(revision)
+	}
+}
+
+// newestRevisions returns the cluster's revisions for a read of the latest state. That needs no compacted revision, so
+// the node can ask the oracle directly. If that does not succeed soon, the client's retries and timeout apply.
+func (s *kvService) newestRevisions(ctx context.Context, keys keySpan) (client.Revisions, error) {
+	direct := s.cfg.NewestRevision != nil && keys.kind != noKeys && !s.standby.isPossible()
 	// A standby's oracle refuses. One of release 0.13.0 does not, and then only the node's replica can tell.
 	if direct && s.local(keySpan{kind: oneKey, start: keys.start}).Complete {
 		began := calls.Now()

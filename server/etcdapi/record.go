@@ -26,5 +26,7 @@ func keysOf(request proto.Message) (q calls.Request) {
 // askRevisions asks the meta shard for the cluster's revisions.
 func (s *Server) askRevisions(ctx context.Context) (client.Revisions, error) {
 	defer rpc.RecordOf(ctx).Waited(calls.Revision, calls.Now())
-	return s.client.Revisions(ctx)
+	revisions, err := s.client.Revisions(ctx)
+	s.noteCompacted(revisions.Compacted)
+	return revisions, err
 }

@@ -13,15 +13,15 @@ package etcdapi
 // All writes of the cluster are in one order, so the state at R-1 is the one on which the guards held. That is why gets need no
 // guards, hold no keys, and are not bound by the limits of a batch.
 //
-// A transaction that compares and writes one key needs no plan (txn_guarded.go). The reads of a plan run side by
-// side, and so do those of an answer (txn_prefetch.go). Transactions that contend across shards wait for each other
-// before they commit (txn_claims.go).
+// The reads of a plan run side by side, and so do those of an answer (txn_prefetch.go). A transaction that only
+// reads may need no other node (txn_read_only.go).
 //
 // # Planning on the latest state
 //
 // A read at G waits for all writes of its shard up to G. But by the invariant it does not matter where a plan comes from. So the first
 // plan for single keys reads their latest values and does not ask for G. Only its commit counts. If it would answer or refuse without
 // one, it is made again at G. For the same reason, its gets need not confirm their leaders (rollcall.Tentative).
+// If the failure branch writes nothing, that plan does not even read the compares (txn_assumed.go).
 //
 // # Large deletes
 //
@@ -69,19 +69,21 @@ var errPlanAgain = errors.New("the plan of the transaction is out of date")
 // txn is one attempt of a transaction.
 type txn struct {
 	mode      planMode
-	revisions client.Revisions // zero with onLatest
+	revisions client.Revisions // zero up to onLatest
 	view      kvView
-	claimant  *claimant
+	refusal   error // of the writes of an assumed plan; see runAfterRefusal
 
-	steps  []txnStep
-	guards []client.Compare
-	header *pb.ResponseHeader // of the transaction and its nested ones
+	steps     []txnStep
+	guards    []client.Compare
+	otherwise []client.BatchOp   // gets, for the case that a guard fails
+	header    *pb.ResponseHeader // of the transaction and its nested ones
 }
 
 type planMode byte
 
 const (
-	onLatest planMode = iota
+	assumed planMode = iota // like onLatest, and the compares are taken to hold
+	onLatest
 	atNewest
 	keyByKey // like atNewest, and deletes name their keys
 )
@@ -129,20 +131,15 @@ func (s *kvService) attemptTxn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnRe
 		}
 		defer rpc.Release(ctx, bytes)
 	}
-	mode := firstPlanMode(r)
-	if write, ok := s.guardedWrite(r); ok {
-		if response, err := s.runGuarded(ctx, r, write); !errors.Is(err, errPlanAgain) {
-			return response, err
-		}
-		mode = atNewest
+	if get := soleGet(r); get != nil {
+		return s.runSoleGet(ctx, get)
 	}
-	claimant := s.newClaimant(r)
+	mode := firstPlanMode(r)
+	if mode == onLatest && s.mayAssume(r) {
+		mode = assumed
+	}
 	for attempt := 1; attempt <= txnAttemptsMax; attempt++ {
-		waited := claimant.awaitRivals(ctx)
-		if waited { // a compare probably fails now, which a plan on the latest state cannot answer
-			mode = max(mode, atNewest)
-		}
-		t := txn{mode: mode, view: kvView{s: s}, claimant: claimant, header: s.header(0)}
+		t := txn{mode: mode, view: kvView{s: s}, header: s.header(0)}
 		response, err := t.run(ctx, r)
 		t.view.close(ctx)
 		switch {
@@ -211,14 +208,19 @@ func firstPlanMode(r *pb.TxnRequest) planMode {
 	return mode
 }
 
-func (t *txn) run(ctx context.Context, r *pb.TxnRequest) (response *pb.TxnResponse, err error) {
-	planning := ctx
-	if t.mode != onLatest {
-		if t.revisions, err = t.view.s.askRevisions(ctx); err != nil {
+func (t *txn) run(ctx context.Context, r *pb.TxnRequest) (_ *pb.TxnResponse, err error) {
+	if t.mode > onLatest {
+		if t.revisions, err = t.view.s.revisionsForTxn(ctx, r); err != nil {
 			return nil, err
 		}
 		t.view.at = t.revisions.Newest
-	} else if gate := t.view.s.cfg.Gate; gate != nil && gate.IsActive(clusterversion.V13) {
+	}
+	return t.planAndCommit(ctx, r)
+}
+
+func (t *txn) planAndCommit(ctx context.Context, r *pb.TxnRequest) (response *pb.TxnResponse, err error) {
+	planning := ctx
+	if gate := t.view.s.cfg.Gate; t.mode <= onLatest && gate != nil && gate.IsActive(clusterversion.V13) {
 		planning = rollcall.Tentative(ctx)
 	}
 	if response, err = t.planAll(planning, r); err != nil {
@@ -227,19 +229,20 @@ func (t *txn) run(ctx context.Context, r *pb.TxnRequest) (response *pb.TxnRespon
 	switch changes, err := t.changesKeys(planning); {
 	case err != nil:
 		return nil, err
-	case !changes && t.mode == onLatest:
+	case !changes && t.mode <= onLatest:
 		return nil, errPlanAgain
 	case !changes:
 		return response, t.answer(ctx, t.view.at)
+	case t.refusal != nil:
+		return nil, t.refusal
 	}
-	waited := t.claimant.awaitRivals(ctx)
-	if waited {
-		return nil, errPlanAgain
-	}
-	release := t.claim()
 	revision, err := t.commit(ctx)
-	release()
-	if err != nil {
+	switch {
+	case err == errGuardFailed:
+		return t.runAfterFailure(ctx, r)
+	case err != nil && t.mode == assumed:
+		return t.runAfterRefusal(ctx, r, err)
+	case err != nil:
 		return nil, err
 	}
 	response, err = rpc.CollectAnswer(ctx, func() (*pb.TxnResponse, error) { return response, t.answer(ctx, revision) })
@@ -261,6 +264,13 @@ func (t *txn) commit(ctx context.Context) (client.Revision, error) {
 		return 0, errPlanAgain
 	case err != nil:
 		return 0, err
+	case t.mode == assumed && res.FailedAt != 0:
+		t.view.close(ctx)
+		t.view.at = res.FailedAt
+		for i := range res.Results {
+			t.view.remember(res.Results[i].KeyValue)
+		}
+		return 0, errGuardFailed
 	case res.Revision == 0: // a guard has failed, or the keys to delete are gone
 		return 0, errPlanAgain
 	}
@@ -285,7 +295,7 @@ func (t *txn) commit(ctx context.Context) (client.Revision, error) {
 
 // batch returns a batch with one operation for each write of each step. A get may precede them.
 func (t *txn) batch() client.BatchRequest {
-	b := client.BatchRequest{Compares: t.guards, Then: make([]client.BatchOp, 0, len(t.steps))}
+	b := client.BatchRequest{Compares: t.guards, Else: t.otherwise, Then: make([]client.BatchOp, 0, len(t.steps))}
 	// The usual transaction writes one key. Its old value always fits into the batch's result.
 	single := len(t.steps) == 1 && t.steps[0].keys.kind == oneKey
 	var soleDeletes map[string]bool
@@ -301,6 +311,8 @@ func (t *txn) batch() client.BatchRequest {
 			switch {
 			case step.isPut():
 				b.Then = append(b.Then, step.put)
+			case single && t.mode == assumed: // see guardChange
+				b.Then = append(b.Then, client.DeleteOp(keys.start))
 			case single:
 				b.Compares = append(b.Compares, client.Compare{Key: keys.start, If: client.IfPresent()})
 				b.Then = append(b.Then, client.DeleteOp(keys.start))

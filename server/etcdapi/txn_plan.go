@@ -40,6 +40,10 @@ func (t *txn) plan(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, erro
 	if err != nil {
 		return nil, err
 	}
+	return t.planBranch(ctx, r, held)
+}
+
+func (t *txn) planBranch(ctx context.Context, r *pb.TxnRequest, held bool) (_ *pb.TxnResponse, err error) {
 	list := r.Failure
 	if held {
 		list = r.Success
@@ -56,6 +60,9 @@ func (t *txn) plan(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, erro
 
 // planAll is plan for the outermost transaction. It lets the reads of all levels run side by side.
 func (t *txn) planAll(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+	if t.mode == assumed {
+		return t.planAssumed(ctx, r)
+	}
 	spans := make([]keySpan, len(r.Compare))
 	for i, c := range r.Compare {
 		spans[i] = spanOf(c.Key, c.RangeEnd)
@@ -73,13 +80,16 @@ func (t *txn) expectPlan(r *pb.TxnRequest) {
 	for _, c := range r.Compare {
 		t.view.expect(firstPageRead, kvScan{keys: spanOf(c.Key, c.RangeEnd), keysOnly: c.Target != pb.Compare_VALUE})
 	}
-	for _, list := range [...][]*pb.RequestOp{r.Success, r.Failure} {
-		for _, op := range list {
-			if put := op.GetRequestPut(); put.GetIgnoreValue() || put.GetIgnoreLease() {
-				t.view.expect(keyRead, kvScan{keys: spanOf(put.Key, nil)})
-			} else if nested := op.GetRequestTxn(); nested != nil {
-				t.expectPlan(nested)
-			}
+	t.expectOps(r.Success)
+	t.expectOps(r.Failure)
+}
+
+func (t *txn) expectOps(list []*pb.RequestOp) {
+	for _, op := range list {
+		if put := op.GetRequestPut(); put.GetIgnoreValue() || put.GetIgnoreLease() {
+			t.view.expect(keyRead, kvScan{keys: spanOf(put.Key, nil)})
+		} else if nested := op.GetRequestTxn(); nested != nil {
+			t.expectPlan(nested)
 		}
 	}
 }
@@ -110,7 +120,7 @@ func (t *txn) planOp(ctx context.Context, op *pb.RequestOp) (_ *pb.ResponseOp, e
 // refuse returns a refusal that depends on the branch. lease is that of the refused operation, or 0. etcd reports the first refusal,
 // so the leases up to here are checked now. Otherwise only the commit checks them.
 func (t *txn) refuse(ctx context.Context, lease int64, refusal error) error {
-	if t.mode == onLatest {
+	if t.mode <= onLatest {
 		return errPlanAgain
 	}
 	leases := []int64{lease}

@@ -288,10 +288,10 @@ func TestTxnSendsNoNeedlessReads(t *testing.T) {
 			commands int
 		}{
 			{both(compare, get).build(1, false), 2},
-			{both(compare, puts(&pb.PutRequest{PrevKv: true})).build(1, false), 2},
+			{both(compare, puts(&pb.PutRequest{PrevKv: true})).build(1, false), 1},
 			{gets(&pb.RangeRequest{Limit: 5}).build(1, true), 2},
 			{&pb.TxnRequest{Success: slices.Repeat(count, 1000)}, 2},
-			{both(compare, deletes("", true)).build(1, false), 2},
+			{both(compare, deletes("", true)).build(1, false), 1},
 		} {
 			before := r.Cluster.Commands()
 			if _, _, err := r.run(c.q); err != nil || r.Cluster.Commands()-before != c.commands {

@@ -23,6 +23,9 @@ const refusalMarginMax = 500 * time.Millisecond
 
 // changesKeys reports whether the plan puts a key, or deletes one that has a value. It rehearses the deletes of ranges.
 func (t *txn) changesKeys(ctx context.Context) (bool, error) {
+	if t.mode == assumed { // see guardChange
+		return slices.ContainsFunc(t.steps, func(s txnStep) bool { return len(s.writes) > 0 }), nil
+	}
 	changes := slices.ContainsFunc(t.steps, txnStep.isPut)
 	if deadline, ok := ctx.Deadline(); ok && slices.ContainsFunc(t.steps, txnStep.deletesRange) {
 		var cancel context.CancelFunc

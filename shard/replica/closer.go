@@ -152,8 +152,8 @@ func (c *Closer) closeNext(all []*Replica) {
 	c.ticked = newest
 }
 
-// askOracle learns the newest revision. It does not use Config.Revisions, where writes would wait for the answer. The
-// age of stale reads is a matter of clocks anyway, so the question is usually a poll.
+// askOracle learns the cluster's revisions. It does not use Config.Revisions, where writes would wait for the answer.
+// The age of stale reads is a matter of clocks anyway, so the question is usually a poll.
 func (c *Closer) askOracle(ageMax time.Duration) {
 	cfg := &c.store.cfg
 	now := cfg.Env.Now()
@@ -164,10 +164,15 @@ func (c *Closer) askOracle(ageMax time.Duration) {
 	question.Poll = c.store.gate.IsActive(clusterversion.V13) && cfg.OwnWrites.HasStart() &&
 		c.store.takeOvers.informed.Load() >= takeOvers
 	cfg.Router.DoWith(question, options, func(res shard.Result, err error) {
+		var revisions shard.Revisions
+		if err == nil {
+			revisions, err = res.Revisions()
+		}
 		if err != nil {
 			return
 		}
-		newest := max(res.Revision, shard.InitialRevision)
+		newest := max(revisions.Newest, shard.InitialRevision)
+		cfg.OwnWrites.AddCompaction(revisions.Compacted)
 		c.store.learnRevision(newest)
 		cfg.OwnWrites.SetStart(newest)
 		c.freshness.add(newestSample{now, newest})

@@ -124,23 +124,27 @@ func (s *Store) evaluateAtNewest(batch *shard.Command, finish func(shard.Respons
 			finish(shard.Response{Err: err})
 			return
 		}
-		at := first - 1
-		e := &evaluation{store: s, batch: batch, at: at, shardsMax: shardsMax(s.gate, batch)}
-		e.run(func(all []shard.ShareResult, err error) {
-			if err != nil {
-				finish(shard.Response{Err: err})
-				return
-			}
-			res := mergeShares(batch, all, allHeld(all), at)
-			res.Revision = at
-			var size shard.BatchSize
-			size.Add(res.Results)
-			if err := size.Refusal(); err != nil {
-				finish(shard.Response{Err: err})
-				return
-			}
-			finish(shard.Response{Result: res})
-		})
+		s.evaluateAt(batch, first-1, finish)
+	})
+}
+
+// evaluateAt reads a batch that writes nothing at a revision, wherever its keys are.
+func (s *Store) evaluateAt(batch *shard.Command, at shard.Revision, finish func(shard.Response)) {
+	e := &evaluation{store: s, batch: batch, at: at, shardsMax: shardsMax(s.gate, batch)}
+	e.run(func(all []shard.ShareResult, err error) {
+		if err != nil {
+			finish(shard.Response{Err: err})
+			return
+		}
+		res := mergeShares(batch, all, allHeld(all), at)
+		res.Revision = at
+		var size shard.BatchSize
+		size.Add(res.Results)
+		if err := size.Refusal(); err != nil {
+			finish(shard.Response{Err: err})
+			return
+		}
+		finish(shard.Response{Result: res})
 	})
 }
 

@@ -2,10 +2,8 @@ package replica
 
 import (
 	"bytes"
-	"errors"
 	"slices"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -31,10 +29,9 @@ type guard struct {
 	then, otherwise []shard.BatchOp
 	startRevision   shard.Revision
 
-	holds     bool  // on write.previous
-	plain     bool  // the last proposal is the plain write
-	postponed int   // times that the write has left an allocation
-	refusal   error // if the compares hold; nil unless there is no room for the put (updates.go)
+	holds     bool // on write.previous
+	plain     bool // the last proposal is the plain write
+	postponed int  // times that the write has left an allocation
 }
 
 // postponementsMax bounds how often a guarded write leaves an allocation. Then the log decides, so that a key which others keep
@@ -101,47 +98,9 @@ func (a *revisionAllocator) screen() {
 	}
 	for _, w := range failing {
 		w.guard.postponed++
-		w.answerAsRead()
+		w.answerAsRead(w.guard.compares, w.guard.otherwise, w.enter)
 	}
 	a.advance()
-}
-
-// answerAsRead evaluates a guarded write at the newest revision. That is its outcome if a compare fails there.
-func (w *write) answerAsRead() {
-	r, s := w.r, w.r.store
-	s.cfg.Revisions.Allocate(0, func(first shard.Revision, err error) {
-		if err != nil {
-			w.finish(shard.Response{Err: err})
-			return
-		}
-		rd := s.newRead(r, 0, w.readAnswered)
-		if rd == nil {
-			w.finish(shard.Response{Err: shard.ErrBusy})
-			return
-		}
-		rd.epochVersion = w.epochVersion
-		rd.command = shard.Command{Kind: shard.KindBatch, Compares: w.guard.compares, Else: w.guard.otherwise, Revision: first - 1}
-		rd.readAtRevision()
-	})
-}
-
-func (w *write) readAnswered(p shard.Response) {
-	switch {
-	case p.Err == nil && p.Result.Found, errors.Is(p.Err, shard.ErrCompacted):
-		if w.guard.refusal != nil {
-			w.refuse(w.guard.refusal)
-			return
-		}
-		w.enter()
-	case p.Err != nil:
-		w.finish(shard.Response{Err: p.Err})
-	default:
-		res := shard.Result{Results: p.Result.Results}
-		if w.r.store.gate.IsActive(clusterversion.V4) {
-			res.Count = uint64(p.Result.Revision)
-		}
-		w.finish(shard.Response{Result: res})
-	}
 }
 
 // appendPlain appends the plain write of a guarded one to header, up to its value.

@@ -13,8 +13,9 @@ import (
 
 // transactions is what a store knows of the transactions that its leaders coordinate (transaction.go).
 type transactions struct {
-	store *Store
-	queue env.Queue // of resolvers, and of attempts that begin after a pause
+	store  *Store
+	queue  env.Queue // of resolvers, and of attempts that begin after a pause
+	claims claims
 
 	mu          sync.Mutex
 	counter     uint64
@@ -24,6 +25,7 @@ type transactions struct {
 func (x *transactions) init(s *Store) {
 	x.store = s
 	x.queue = s.cfg.Env.NewQueue("transactions")
+	x.claims.byKey = make(map[string]*claim)
 	x.coordinated = make(map[shard.AttemptID]bool)
 }
 

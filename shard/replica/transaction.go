@@ -63,14 +63,16 @@ import (
 // every such part. It notes the parts before it opens its view. Noted later, a part could be gone whose writes
 // the view lacks. A follower passes the reader on to the leader.
 type transaction struct {
-	w         *write // answers the caller, and becomes the decision
-	batch     shard.Command
-	large     bool // transaction_large.go
-	began     time.Duration
-	conflicts int // attempts that had to give way
-	deciding  bool
-	ledHere   bool // the shards of all parts are, and the node knows their closures (revision_floor.go)
-	queued    crossShardBatch
+	w          *write // answers the caller, and becomes the decision
+	batch      shard.Command
+	large      bool // transaction_large.go
+	began      time.Duration
+	conflicts  int    // attempts that had to give way
+	claim      *claim // of the attempt; may be nil
+	claimWaits int
+	deciding   bool
+	ledHere    bool // the shards of all parts are, and the node knows their closures (revision_floor.go)
+	queued     crossShardBatch
 
 	age, attempt shard.AttemptID
 
@@ -301,9 +303,8 @@ var errTooManyShards = shard.InputBatch.Invalidf("has keys in more than %d shard
 
 // refused ends the attempt if a shard has refused its share. Perhaps it ends the transaction, too.
 func (t *transaction) refused() bool {
-	if t.isLost() {
-		t.endParts()
-		t.w.finish(shard.Response{})
+	if share := t.lostShare(); share != nil {
+		t.lose(share)
 		return true
 	}
 	var final, temporary error
@@ -336,16 +337,6 @@ func (t *transaction) refused() bool {
 	}
 	return true
 }
-
-// isLost reports whether the answer is known without a decision: a compare does not hold, and there is nothing to
-// do then. It was so a moment ago, and says nothing about other shards. A marked attempt has to find out whether
-// an earlier one was carried out.
-func (t *transaction) isLost() bool {
-	return t.mayBeLost() &&
-		slices.ContainsFunc(t.answers, func(a shareAnswer) bool { return a.known && a.err == nil && !a.result.Held })
-}
-
-func (t *transaction) mayBeLost() bool { return len(t.batch.Else) == 0 && !t.batch.Retry && !t.large }
 
 // isFinal reports whether the refusal of a share is one of the whole batch, also if it is repeated at once.
 func isFinal(err error) bool {
@@ -419,7 +410,11 @@ func (t *transaction) result(own *shard.Result) shard.Result {
 	for i := range t.answers {
 		all = append(all, t.answers[i].result)
 	}
-	return mergeShares(&t.batch, all, own.Found, own.Revision)
+	res := mergeShares(&t.batch, all, own.Found, own.Revision)
+	if t.w.failsAsRead && !own.Found {
+		return t.w.r.store.failedResult(res.Results, own.Revision)
+	}
+	return res
 }
 
 func mergeShares(batch *shard.Command, all []shard.ShareResult, held bool, revision shard.Revision) shard.Result {
@@ -456,6 +451,7 @@ func (t *transaction) again() {
 // without an answer may have left a part, too.
 func (t *transaction) endParts() {
 	s := t.w.r.store
+	t.releaseKeys()
 	for i := range t.others {
 		if errors.Is(t.answers[i].err, shard.ErrConflict) {
 			continue // only a repeated prepare can have left a part, and then the shard asks for the decision
@@ -471,6 +467,7 @@ func (t *transaction) endParts() {
 func (t *transaction) ended(err error) {
 	t.w.r.store.stats.transactionsRunning.Add(-1)
 	t.queued.leave(err)
+	t.releaseKeys()
 	if err != nil && !errors.Is(err, shard.ErrUndetermined) {
 		t.endParts()
 		return

@@ -30,8 +30,8 @@ func (w *write) checkUpdates(c *shard.Command, fullNode shard.NodeID) {
 		case err == nil:
 			w.begin(&own)
 		case w.isGuarded(): // a caller whose compare fails must learn that, and may not need the put then
-			w.guard.refusal, w.state = err, writeReading
-			w.answerAsRead()
+			w.state = writeReading
+			w.answerAsRead(own.Compares, own.Else, func() { w.refuse(err) })
 		default:
 			w.refuse(err)
 		}

@@ -56,6 +56,7 @@ type writeAttempt struct {
 	measurement measurement
 	previous    previousValue
 	guard       guard
+	failsAsRead bool           // screen.go
 	header      machine.Header // for the next proposal
 
 	transaction  *transaction  // nil for a write within one shard
@@ -114,6 +115,9 @@ func (w *write) begin(c *shard.Command) {
 		w.finish(shard.Response{Err: shard.ErrBusy})
 	case c.Kind == shard.KindResolve && c.Revision != 0:
 		r.blocked.deferResolve(w, c.Transaction.Attempt)
+	case w.failsAsRead && !w.isGuarded() && !c.NoWait:
+		batch := *c
+		w.screen(c.Compares, c.Else, func() { w.enterBatch(&batch) })
 	case c.HasRanges():
 		w.checkWidth(c)
 	case w.leases != nil && isUnconditional(c) && r.allocator.isIdle():
@@ -121,6 +125,15 @@ func (w *write) begin(c *shard.Command) {
 	default:
 		w.enter()
 	}
+}
+
+// enterBatch lets a batch go on that has passed the screen.
+func (w *write) enterBatch(c *shard.Command) {
+	if c.HasRanges() {
+		w.checkWidth(c)
+		return
+	}
+	w.enter()
 }
 
 // acceptWrite takes the budget for a request, counts it, and returns its write. It returns nil if the budget is used up.
@@ -138,6 +151,7 @@ func (s *Store) acceptWrite(r *Replica, q *shard.Request, c *shard.Command, repl
 	if c.Kind == shard.KindPut || c.Kind == shard.KindDelete {
 		w.key = c.Key
 	}
+	w.failsAsRead = failsAsRead(c)
 	w.setGuard(c)
 	w.moveTo(writeArrived, s.slow.now())
 	w.measurement = s.measure(c, w.enteredAt[writeArrived])
@@ -284,6 +298,8 @@ func (w *write) done(res raftgroup.Result, err error) {
 		w.finish(shard.Response{Err: w.redirect(res.Err)})
 	case w.guard.plain:
 		w.finish(shard.Response{Result: heldResult(res.Revision)})
+	case w.failsAsRead && !res.Found: // it has lost a race, and has read the state at its own revision
+		w.finish(shard.Response{Result: w.r.store.failedResult(resultOf(&res).Results, w.revision)})
 	default:
 		w.finish(shard.Response{Result: resultOf(&res)})
 	}

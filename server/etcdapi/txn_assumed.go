@@ -1,0 +1,171 @@
+package etcdapi
+
+// Most transactions are sent before anything is read. If the failure branch writes nothing, the first plan assumes that
+// the compares hold, which makes them its guards. If one fails, the shard's leader takes no revision, and names one at
+// which it fails (shard/replica/screen.go). The failure branch is then read at that revision.
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// errGuardFailed ends the commit of an assumed plan. The view is then at a revision at which a guard fails.
+var errGuardFailed = errors.New("a guard of the transaction has failed")
+
+// mayAssume reports whether a transaction that could be planned on the latest state need not read its compares. An
+// older leader would give a revision to a compare that fails.
+func (s *kvService) mayAssume(r *pb.TxnRequest) bool {
+	writes := func(op *pb.RequestOp) bool { return op.GetRequestRange() == nil }
+	isTooLong := func(c *pb.Compare) bool { return len(c.Key) > client.KeyBytesMax }
+	if s.cfg.Gate == nil || slices.ContainsFunc(r.Failure, writes) || slices.ContainsFunc(r.Compare, isTooLong) {
+		return false
+	}
+	return s.cfg.Gate.IsActive(clusterversion.V14) ||
+		(s.cfg.Gate.IsActive(clusterversion.V4) && len(r.Success) == 1 && spanOfBatch(r).kind == oneKey)
+}
+
+// spanOfBatch returns the smallest span with the keys that an assumed plan compares or writes.
+func spanOfBatch(r *pb.TxnRequest) keySpan {
+	var first, last []byte
+	add := func(key []byte) {
+		if first == nil {
+			first = key
+		}
+		first, last = shard.MinKey(first, key), shard.MaxKey(last, key)
+	}
+	for _, c := range r.Compare {
+		add(c.Key)
+	}
+	for _, op := range r.Success {
+		switch op := op.Request.(type) {
+		case *pb.RequestOp_RequestPut:
+			add(op.RequestPut.Key)
+		case *pb.RequestOp_RequestDeleteRange:
+			add(op.RequestDeleteRange.Key)
+		}
+	}
+	if bytes.Equal(first, last) {
+		return spanOf(first, nil)
+	}
+	return spanBetween(first, keyAfter(last))
+}
+
+// planAssumed plans the success branch, with the compares as guards.
+func (t *txn) planAssumed(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+	t.guards = make([]client.Compare, 0, len(r.Compare)+1)
+	for _, c := range r.Compare {
+		t.guard(c.Key, client.If(predicateOf(c)))
+	}
+	t.expectOps(r.Success)
+	defer t.view.endPrefetch(ctx)
+	response, err := t.planBranch(ctx, r, true)
+	if err != nil {
+		return nil, err
+	}
+	t.guardChange(r)
+	t.planFailure(r)
+	return response, nil
+}
+
+// guardChange makes sure that the commit fails unless it changes a key, because in etcd the delete of a missing key
+// takes no revision. If no compare requires a deleted key to exist, the plan assumes that the first one does.
+func (t *txn) guardChange(r *pb.TxnRequest) {
+	if slices.ContainsFunc(t.steps, txnStep.isPut) {
+		return
+	}
+	required := make(map[string]bool, len(r.Compare))
+	for _, c := range r.Compare {
+		if predicateOf(c).Accepts&shard.Missing == 0 {
+			required[string(c.Key)] = true
+		}
+	}
+	var first []byte
+	for _, step := range t.steps {
+		switch {
+		case len(step.writes) == 0:
+			continue
+		case required[string(step.keys.start)]:
+			return
+		case first == nil:
+			first = step.keys.start
+		}
+	}
+	if first != nil {
+		t.guard(first, client.IfPresent())
+	}
+}
+
+// planFailure lets the batch return the guarded keys that the answer needs if a guard fails. Across shards it does not,
+// because each prepare would read them and pass them on, also when all guards hold.
+func (t *txn) planFailure(r *pb.TxnRequest) {
+	var keys [][]byte
+	if len(r.Compare) > 0 && len(t.guards) > len(r.Compare) { // they tell which guard has failed
+		for _, x := range t.guards {
+			keys = append(keys, x.Key)
+		}
+	}
+	for _, op := range r.Failure {
+		if get := op.GetRequestRange(); len(get.RangeEnd) == 0 && !get.CountOnly && t.isGuarded(get.Key) {
+			keys = append(keys, get.Key)
+		}
+	}
+	slices.SortFunc(keys, bytes.Compare)
+	if keys = slices.CompactFunc(keys, bytes.Equal); len(keys) == 0 || len(keys) > getsAtOnce {
+		return
+	}
+	if all, closer := spanOfBatch(r), t.view.s.cfg.Closer; all.kind == manyKeys && closer != nil && closer.HasSeveral(all.full()) {
+		return
+	}
+	for _, key := range keys {
+		t.otherwise = append(t.otherwise, client.GetOp(key))
+	}
+}
+
+func (t *txn) isGuarded(key []byte) bool {
+	return slices.ContainsFunc(t.guards, func(x client.Compare) bool { return bytes.Equal(x.Key, key) })
+}
+
+// runAfterFailure goes on with a transaction whose assumed plan has failed at the revision of the view.
+func (t *txn) runAfterFailure(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+	compareFailed := len(t.guards) == len(r.Compare)
+	t.discardPlan()
+	t.revisions = client.Revisions{Newest: t.view.at}
+	if !compareFailed { // the plan's own guard may have failed
+		return t.planAndCommit(ctx, r)
+	}
+	response, err := t.planBranch(ctx, r, false)
+	if err != nil {
+		return nil, err
+	}
+	return response, t.answer(ctx, t.view.at)
+}
+
+// runAfterRefusal goes on with a transaction whose assumed plan has ended with an error. A batch may be refused for its
+// size or for lack of space although a guard fails. That counts only if the transaction takes its success branch.
+func (t *txn) runAfterRefusal(ctx context.Context, r *pb.TxnRequest, refusal error) (*pb.TxnResponse, error) {
+	switch {
+	case len(t.guards) == 0 || errors.Is(refusal, client.ErrUndetermined):
+		return nil, refusal
+	case shard.RefusedInput(refusal) != shard.NoInput: // the next batch has fewer gets and guards
+		return nil, errPlanAgain
+	case errors.As(refusal, new(*client.QuotaError)), errors.As(refusal, new(*client.DiskFullError)):
+		t.view.close(ctx)
+		t.discardPlan()
+		t.refusal = refusal
+		return t.run(ctx, r)
+	}
+	return nil, refusal
+}
+
+func (t *txn) discardPlan() {
+	t.mode = atNewest
+	t.steps, t.guards, t.otherwise = nil, nil, nil
+}

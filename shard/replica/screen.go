@@ -1,0 +1,124 @@
+package replica
+
+// A batch that writes nothing when a compare fails should then take no revision and no entry, and hold no keys.
+// guard.go sees to that for a batch about one key. Any other is screened first: the leader evaluates the compares on
+// its node's engine, which has all replicas of the node, and asks nobody.
+//
+// Invariant: the screen is only advice. The log evaluates a batch that passes. A compare that does not pass is
+// evaluated again at the newest revision, and the write goes on if it holds there. So the screen may be out of date, or
+// see a replica in the middle of a split, a merge or a snapshot.
+//
+// However such a batch fails, its result names a revision at which it does (failedResult). Its caller can read at that
+// revision, and need not ask again which branch to take.
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// failsAsRead reports whether a command has compares, and only reads if one of them fails. An attempt with the retry
+// mark has to look for earlier attempts, and the caller of a large delete needs a decision.
+func failsAsRead(c *shard.Command) bool {
+	return c.Kind == shard.KindBatch && len(c.Compares) > 0 && !c.Retry && !c.DeletesAll() &&
+		!slices.ContainsFunc(c.Else, func(o shard.BatchOp) bool { return o.IsWrite() })
+}
+
+// screen answers the caller if a compare of the batch fails, and calls next otherwise.
+func (w *write) screen(compares []shard.Compare, otherwise []shard.BatchOp, next func()) {
+	s := w.r.store
+	s.previous.pool.Submit(func() {
+		v := s.openView()
+		doubted := s.doubtedCompares(v, compares)
+		_ = v.Close() // it repeats the error of the last read
+		if len(doubted) == 0 {
+			next()
+			return
+		}
+		w.answerAsRead(doubted, otherwise, next)
+	})
+}
+
+// doubtedCompares returns the compares that are not likely to hold, by what this node's replicas have.
+func (s *Store) doubtedCompares(v view, compares []shard.Compare) (doubted []shard.Compare) {
+	for i := range compares {
+		x := &compares[i]
+		r := s.replicas.covering(&shard.Command{Kind: shard.KindGet, Key: x.Key})
+		if r != nil && x.Kind != shard.CompareUnchanged && r.doubts(v, x) {
+			doubted = append(doubted, *x)
+		}
+	}
+	return doubted
+}
+
+// doubts reports whether a compare of one of the replica's keys is not likely to hold. It also doubts one that would
+// have to wait, because a read holds no other keys meanwhile.
+func (r *Replica) doubts(v view, x *shard.Compare) bool {
+	l, parts := r.leadership.Load(), r.parts.Load()
+	if l.Node == 0 || (parts != nil && anyMayWrite(*parts, x.Key)) {
+		return true
+	}
+	var row shard.Row
+	var known bool
+	var err error
+	switch row.Revision, row.KeyMeta, known = r.recent.Get(x.Key); {
+	case x.NeedsValue():
+		row, _, err = v.Row(x.Key, shard.MaxRevision)
+	case !known:
+		row, _, err = v.RowWithoutValue(x.Key)
+	}
+	return err == nil && !x.Holds(row) && (l.Leading || !expectsLaterWrite(x, row))
+}
+
+// expectsLaterWrite reports whether a compare names a revision of the key that a follower has yet to apply.
+func expectsLaterWrite(x *shard.Compare, row shard.Row) bool {
+	p := x.Predicate
+	return x.Kind == shard.ComparePredicate && p.Field == shard.FieldRevision && p.Accepts == shard.Equal &&
+		p.Number > int64(row.Revision)
+}
+
+// answerAsRead evaluates some compares of the write's batch at the newest revision. If one fails, it answers the caller
+// with what otherwise reads there. If all hold it calls next.
+func (w *write) answerAsRead(compares []shard.Compare, otherwise []shard.BatchOp, next func()) {
+	s := w.r.store
+	answered := func(p shard.Response) {
+		switch {
+		case p.Err == nil && p.Result.Found, errors.Is(p.Err, shard.ErrCompacted):
+			next()
+		case p.Err != nil:
+			w.finish(shard.Response{Err: p.Err})
+		default:
+			w.finish(shard.Response{Result: s.failedResult(p.Result.Results, p.Result.Revision)})
+		}
+	}
+	s.cfg.Revisions.Allocate(0, func(first shard.Revision, err error) {
+		if err != nil {
+			w.finish(shard.Response{Err: err})
+			return
+		}
+		batch := shard.Command{Kind: shard.KindBatch, Compares: compares, Else: otherwise, Revision: first - 1}
+		if w.transaction != nil {
+			w.transaction.evaluate(&batch, answered)
+			return
+		}
+		rd := s.newRead(w.r, 0, answered)
+		if rd == nil {
+			w.finish(shard.Response{Err: shard.ErrBusy})
+			return
+		}
+		rd.epochVersion, rd.command = w.epochVersion, batch
+		rd.readAtRevision()
+	})
+}
+
+// failedResult returns the result of a batch that has written nothing, because a compare fails at a revision. That is
+// not below any write that was acknowledged before the batch was sent.
+func (s *Store) failedResult(results []shard.Result, at shard.Revision) shard.Result {
+	res := shard.Result{Results: results}
+	if s.gate.IsActive(clusterversion.V4) {
+		res.Count = uint64(at)
+	}
+	return res
+}
