@@ -259,8 +259,35 @@ func (g kvRequests) guarded() *etcdpb.TxnRequest {
 	return r
 }
 
+// optimistic returns a transaction about several single keys whose failure branch only reads, like the commit of an STM.
+func (g kvRequests) optimistic() *etcdpb.TxnRequest {
+	r := &etcdpb.TxnRequest{}
+	for range g.number(3) {
+		c := g.compare()
+		c.Key, c.RangeEnd = g.oneOf(modelKeys...), nil
+		r.Compare = append(r.Compare, c)
+		get := &etcdpb.RangeRequest{Key: c.Key, RangeEnd: g.oneOf("", "", "\x00"), KeysOnly: g.oneIn(4), CountOnly: g.oneIn(4)}
+		r.Failure = append(r.Failure, &etcdpb.RequestOp{Request: &etcdpb.RequestOp_RequestRange{RequestRange: get}})
+	}
+	r.Failure = r.Failure[:g.number(len(r.Failure)+1)]
+	for range 1 + g.number(3) {
+		op := g.op(0)
+		if get := op.GetRequestRange(); get != nil {
+			get.Revision = 0
+		}
+		if del := op.GetRequestDeleteRange(); del != nil {
+			del.RangeEnd = nil
+		}
+		r.Success = append(r.Success, op)
+	}
+	return r
+}
+
 func (g kvRequests) txn(depth int) *etcdpb.TxnRequest {
-	if g.oneIn(3) {
+	switch g.number(4) {
+	case 2:
+		return g.optimistic()
+	case 3:
 		return g.guarded()
 	}
 	r := &etcdpb.TxnRequest{}

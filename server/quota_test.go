@@ -269,6 +269,15 @@ func (x *limitsTest) updatesGoOn(t *testing.T) {
 	if _, err := guarded("full/new", 0); err != rpctypes.ErrNoSpace {
 		t.Errorf("a guarded create: %v", err)
 	}
+	for _, other := range []string{"full/other", "a", "z"} { // only the branch that is taken can be refused
+		for revision, want := range map[int64]error{0: rpctypes.ErrNoSpace, put.Header.Revision: nil} {
+			r, err := c.Txn(x.ctx).If(clientv3.Compare(clientv3.ModRevision(other+"/none"), "=", revision)).
+				Then(clientv3.OpPut(other, "v"), clientv3.OpPut("full/new", "v")).Else(clientv3.OpGet("full/0")).Commit()
+			if err != want || (err == nil && (r.Succeeded || len(r.Responses[0].GetResponseRange().Kvs) != 1)) {
+				t.Errorf("a transaction with %s at revision %d: %v, %v", other, revision, r, err)
+			}
+		}
+	}
 	err = errors.Join(failure(c.Put(x.ctx, "full/0", "", clientv3.WithIgnoreValue())),
 		failure(c.Txn(x.ctx).Then(clientv3.OpPut("b", "v"), clientv3.OpPut("full/0", "v")).Commit()),
 		failure(c.Txn(x.ctx).Then(clientv3.OpPut("full/1", "v"), clientv3.OpPut("z", "v")).Commit()))

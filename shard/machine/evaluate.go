@@ -81,6 +81,11 @@ func (m *Machine) holds(x *shard.Compare, at shard.Revision) (bool, error) {
 		written, err := m.writtenBetween(shard.Span{Start: x.Key, End: x.End}, x.Revision, at)
 		return !written, err
 	}
+	if m.Recent != nil && at == shard.MaxRevision && !x.NeedsValue() {
+		if revision, meta, known := m.Recent.Get(x.Key); known {
+			return x.Holds(shard.Row{Revision: revision, KeyMeta: meta}), nil
+		}
+	}
 	v, err := m.valueVersionAt(x.Key, at)
 	if err != nil {
 		return false, err

@@ -47,7 +47,7 @@ func TestResultsOfBatchesAreBounded(t *testing.T) {
 	}
 	swap := shard.Command{Kind: shard.KindBatch, NoWait: true, // the log evaluates it
 		Compares: []shard.Compare{{Kind: shard.ComparePresent, Key: []byte("\x02l")}},
-		Then: []shard.BatchOp{{Kind: shard.KindPut, Key: []byte("\x02k")}}, Else: []shard.BatchOp{{Kind: shard.KindGet, Key: []byte("\x02k")}}}
+		Then:     []shard.BatchOp{{Kind: shard.KindPut, Key: []byte("\x02k")}}, Else: []shard.BatchOp{{Kind: shard.KindGet, Key: []byte("\x02k")}}}
 	var sent []*answer
 	h.sendTogether(g, func() {
 		for range 200 {

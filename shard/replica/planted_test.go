@@ -81,6 +81,7 @@ func TestPlantedBugsOfReadsAtARevision(t *testing.T) {
 func TestPlantedBugsFailTheirTests(t *testing.T) {
 	plantedtest.AllFail(t, []plantedtest.Case{
 		{Bug: planted.RetryGuardedByLeader, Test: TestRetryOfAGuardedWrite},
+		{Bug: planted.RetryScreened, Test: TestRetryIsNotScreened},
 		{Bug: planted.GuardIgnoresEarlierWrite, Test: TestGuardedWritesThatRace},
 		{Bug: planted.PreviousKeptOverEntries, Test: TestGuardOvertakenByATransaction},
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/internal/standby/role"
@@ -151,7 +152,7 @@ func (s *Store) acceptWrite(r *Replica, q *shard.Request, c *shard.Command, repl
 	if c.Kind == shard.KindPut || c.Kind == shard.KindDelete {
 		w.key = c.Key
 	}
-	w.failsAsRead = failsAsRead(c)
+	w.failsAsRead = failsAsRead(c) && s.gate.IsActive(clusterversion.V4) // an older result cannot name its revision
 	w.setGuard(c)
 	w.moveTo(writeArrived, s.slow.now())
 	w.measurement = s.measure(c, w.enteredAt[writeArrived])
@@ -270,9 +271,21 @@ func (w *write) propose(now time.Duration) {
 	}
 	w.header = machine.Header{} // what the leader has found out holds for this revision only
 	w.proposal.Term = w.term
-	if err := w.r.group.Propose(&w.proposal); err != nil {
-		w.finish(shard.Response{Err: w.r.withAddress(err)})
+	r := w.r // w may end at once
+	if err := r.group.Propose(&w.proposal); err != nil {
+		w.finish(shard.Response{Err: r.withAddress(err)})
 		return
+	}
+	r.proposeDeferred()
+}
+
+// proposeDeferred follows a proposal. The last phases of earlier transactions share its entry, and so need none.
+func (r *Replica) proposeDeferred() {
+	if r.parts.Load() != nil {
+		r.blocked.proposeResolves()
+	}
+	if r.resolver.mayForget.Load() {
+		r.resolver.proposeForgets()
 	}
 }
 

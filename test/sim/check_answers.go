@@ -71,6 +71,8 @@ func (ck *Checker) checkMultiOp(c *MultiOp) {
 		ck.Fail("a write took effect as %v, %v, and its client got another result: %v", e, formatResult(&e.result.Result), c)
 	case e == nil && c.Result.Revision != 0:
 		ck.Fail("a write was acknowledged and is in no log: %v", c)
+	case e == nil && c.failedAt() != 0:
+		ck.checkFailedGuard(c)
 	case e == nil:
 		for _, r := range idle {
 			if c.matches(r) {
@@ -85,8 +87,16 @@ func (ck *Checker) checkMultiOp(c *MultiOp) {
 	}
 }
 
-// checkFailedGuard checks a guarded write that its leader has answered as a read. Before cluster version 4 the result does not
-// name the revision of that read. It is true at the revision of the value that it has found, too.
+// failedAt returns the revision at which a batch says that a compare has failed, or 0.
+func (c *MultiOp) failedAt() shard.Revision {
+	if c.Command.Kind != shard.KindBatch || c.Outcome != done {
+		return 0
+	}
+	return shard.Revision(c.Result.Count)
+}
+
+// checkFailedGuard checks a batch that its leader has answered as a read. Before cluster version 4 the result does not
+// name the revision of that read. That of a guarded write is true at the revision of the value that it has found, too.
 func (ck *Checker) checkFailedGuard(c *MultiOp) {
 	at := shard.Revision(c.Result.Count)
 	if at == 0 && len(c.Result.Results) == 1 {

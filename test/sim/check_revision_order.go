@@ -38,6 +38,22 @@ func (h *History) checkRevisionOrder(ops []*Op) error {
 			return fmt.Errorf("revisions do not follow real time: %d was known by %v before %v was called", newest.revision, newest.by, o)
 		}
 	}
+	return h.checkFailuresAreRecent(learned)
+}
+
+// checkFailuresAreRecent rejects a batch whose compare has failed at an older revision than a client knew before the call.
+func (h *History) checkFailuresAreRecent(learned []knownRevision) error {
+	var newest knownRevision
+	for _, c := range h.multiOps { // in order of their calls
+		for ; len(learned) > 0 && learned[0].at < c.Call; learned = learned[1:] {
+			if learned[0].revision > newest.revision {
+				newest = learned[0]
+			}
+		}
+		if at := c.failedAt(); at != 0 && at < newest.revision && !h.excused[at] {
+			return fmt.Errorf("revisions do not follow real time: %d was known by %v before %v was called", newest.revision, newest.by, c)
+		}
+	}
 	return nil
 }
 

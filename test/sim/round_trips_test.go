@@ -223,6 +223,7 @@ func TestRoundTripsOfWritesUnderLoad(t *testing.T) {
 		d.load()
 		d.expect("an update", home, 2.3, updateOf(d.key(0)))
 		d.expect("an update", away, 2.3, updateOf(d.key(0)))
+		d.expect("a transaction in one shard", away, 2.3, transactionOf(d.key(0)))
 		d.expect("a transaction", home, 2.5, transactionOf(d.key(0), d.key(1)))
 		d.expect("a transaction", away, 3.5, transactionOf(d.key(0), d.key(1)))
 	})

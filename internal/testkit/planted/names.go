@@ -30,6 +30,8 @@ const (
 	NoMarkerForNoOp             Bug = "no marker for an operation that changed nothing"
 	RetryGuardedByLeader        Bug = "guard-retry: the leader evaluates a marked attempt"
 	GuardIgnoresEarlierWrite    Bug = "guard-same-key: earlier write of the entry ignored"
+	RetryScreened               Bug = "screen-retry: the leader screens a marked attempt"
+	FailureAtLastRevision       Bug = "screen-stale: a compare is read at the shard's last revision"
 	PreviousKeptOverEntries     Bug = "guard-stale: key not read again after an entry"
 	PreviousInSpiteOfFlight     Bug = "flight-previous: key read while a batch is in flight"
 	LowestOfNewestFlight        Bug = "flight-lowest: only the newest batch is awaited"
@@ -375,6 +377,7 @@ func Bugs() []Bug {
 		StaleScan, ReadAtRevisionSkipsWrites, ReadAtRevisionNotConfirmed, ReadAtRevisionNotKnown,
 		GCThresholdIgnoredByReads, StaleStreamNotDropped, StaleRevisionApplied, ProposedInLaterTerm, TombstoneCollectedFirst, NoMarkerForNoOp,
 		RetryGuardedByLeader, GuardIgnoresEarlierWrite, PreviousKeptOverEntries, PreviousInSpiteOfFlight, LowestOfNewestFlight,
+		RetryScreened, FailureAtLastRevision,
 		RevisionOfReadBelieved, ClosureBeforeItsEntries, ClosureAboveParts, ClosureDuringWrites,
 		OwnWritesForgotten, StartOfOwnWritesIgnored, StaleOnLaggingReplica,
 		LeaseAtStart, LeaseEndNotNoted, EarlierLeaseEndsForgotten, ForeignRevoke, LeaseKeysUnchecked, BlindDelete, ClosedWithoutConfirming, ClosedDuringAllocation, ClosedDuringWrites, ClosedInSpiteOfParts, ClosedAfterSplit,
