@@ -153,7 +153,7 @@ type BatchResult struct {
 	// Results has one element for each operation of the list that was carried out, in its order.
 	Results []OpResult
 	// FailedAt is a revision at which a compare has failed and Results were read. It is not below any write that
-	// was acknowledged before the call. Only a batch about one key that then writes nothing has it, and not always: else it is 0.
+	// was acknowledged before the call. Only a batch whose Else writes nothing has it, and not always: else it is 0.
 	FailedAt Revision
 }
 

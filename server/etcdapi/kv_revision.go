@@ -9,8 +9,9 @@ package etcdapi
 //	               if that has those writes (package ownwrites). Otherwise the read waits like a linearizable one
 //
 // A serializable read that names a revision asks the oracle only if the node does not know that revision. The node
-// hears of a compaction within half a second, and before it acknowledges one itself. Until then the read gets the exact
-// old state, or fails in a shard that has removed it. A lagging member of etcd is late in the same way.
+// hears of a compaction before it acknowledges one, when its replica of the meta shard applies it, and from the oracle
+// twice a second. Until then the read gets the exact old state, or fails in a shard that has removed it. A lagging
+// member of etcd is late in the same way.
 
 import (
 	"context"

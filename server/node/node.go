@@ -291,7 +291,7 @@ func New(cfg Config) (*Node, error) {
 		SendDatagram: (*datagramSender)(n).SendDatagram, RoutedRevision: n.router.NewestRevision, OwnWrites: ownWrites,
 		Quarantine: n.arbiter.spans, UnixNow: cfg.UnixNow, Overload: &n.overload,
 		AllocateAbove: n.revisions.AllocateAbove, Vouch: func(node shard.NodeID) { n.rollCalls().Vouch(node) },
-		HeardPolicy: heardPolicy, MetaWritten: n.policy.metaWritten,
+		HeardPolicy: heardPolicy, MetaWritten: n.metaWritten,
 	})
 	n.arbiter.store, n.arbiter.askOthers = n.store, n.reportsOfOthers
 	n.disks = newDisks(n)

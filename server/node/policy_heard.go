@@ -40,7 +40,7 @@ func (c *PolicyCopy) connect(transport Transport) {
 	c.metaLoaded()
 }
 
-// metaWritten is replica.Config.MetaWritten.
+// metaWritten is called for each record that the node's replica of the meta shard has changed.
 func (c *PolicyCopy) metaWritten(key, value []byte) {
 	if !bytes.Equal(key, catalog.PolicyKey()) {
 		return

@@ -77,6 +77,9 @@
 // transaction.go explains the protocol. A batch that can only read is read at one revision, without locks
 // (evaluate.go).
 //
+// The leader screens the compares of a batch before it holds a key or takes a revision (screen.go). Transactions that
+// contend for keys across shards wait for each other at their coordinators (claims.go).
+//
 // # A large delete
 //
 // A batch with shard.KindDeleteAll is a transaction that deletes any number of keys at one revision. After the decision each of its

@@ -33,7 +33,6 @@ func (s *Store) serveRevisions(r *Replica, id uint64, c *shard.Command, reply fu
 			s.stats.failed(p.Err)
 		} else {
 			p.Result = revisions.Result(n)
-			s.cfg.OwnWrites.AddCompaction(revisions.Compacted)
 		}
 		reply(p)
 	})

@@ -58,7 +58,7 @@ package replica
 type writeState uint8
 
 const (
-	writeArrived    writeState = iota // is being checked: room, the width of its ranges, perhaps its leases; a resolve waits here for company
+	writeArrived    writeState = iota // is being checked: room, compares, the width of its ranges, perhaps its leases; a resolve waits here for company
 	writePreparing                    // waits for the other shards of its transaction
 	writeBlocked                      // waits for the end of a transaction's part
 	writeConfirming                   // waits for a roll call of the oracle
