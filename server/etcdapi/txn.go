@@ -53,7 +53,7 @@ import (
 )
 
 const (
-	// A compare-and-swap that loses its race is answered by its second plan. It does not wait for a turn.
+	// A compare-and-swap that loses its race is answered by its second plan at the latest. It does not wait for a turn.
 	attemptsBeforeTurn = 2
 	txnAttemptsMax     = 256
 

@@ -20,40 +20,47 @@ import (
 // errGuardFailed ends the commit of an assumed plan. The view is then at a revision at which a guard fails.
 var errGuardFailed = errors.New("a guard of the transaction has failed")
 
-// mayAssume reports whether a transaction that could be planned on the latest state need not read its compares. An
-// older leader would give a revision to a compare that fails.
+// mayAssume reports whether a transaction that could be planned on the latest state need not read its compares.
 func (s *kvService) mayAssume(r *pb.TxnRequest) bool {
 	writes := func(op *pb.RequestOp) bool { return op.GetRequestRange() == nil }
 	isTooLong := func(c *pb.Compare) bool { return len(c.Key) > client.KeyBytesMax }
 	if s.cfg.Gate == nil || slices.ContainsFunc(r.Failure, writes) || slices.ContainsFunc(r.Compare, isTooLong) {
 		return false
 	}
-	return s.cfg.Gate.IsActive(clusterversion.V14) ||
-		(s.cfg.Gate.IsActive(clusterversion.V4) && len(r.Success) == 1 && spanOfBatch(r).kind == oneKey)
+	keys := keysOfBatch(r)
+	switch span := spanAround(keys); {
+	case !s.cfg.Gate.IsActive(clusterversion.V14): // an older leader screens only a guarded write
+		return s.cfg.Gate.IsActive(clusterversion.V4) && len(r.Success) == 1 && span.kind == oneKey
+	case span.kind == oneKey, s.cfg.Closer != nil && s.cfg.Closer.CanScreen(keys):
+		return true
+	default:
+		// Without a screen, the prepares would hold keys to find that a compare fails, or that a shard is unavailable.
+		return span.kind == manyKeys && !s.spansShards(span, 1)
+	}
 }
 
-// spanOfBatch returns the smallest span with the keys that an assumed plan compares or writes.
-func spanOfBatch(r *pb.TxnRequest) keySpan {
-	var first, last []byte
-	add := func(key []byte) {
-		if first == nil {
-			first = key
-		}
-		first, last = shard.MinKey(first, key), shard.MaxKey(last, key)
-	}
+// keysOfBatch returns the keys that an assumed plan compares or writes.
+func keysOfBatch(r *pb.TxnRequest) [][]byte {
+	keys := make([][]byte, 0, len(r.Compare)+len(r.Success))
 	for _, c := range r.Compare {
-		add(c.Key)
+		keys = append(keys, c.Key)
 	}
 	for _, op := range r.Success {
 		switch op := op.Request.(type) {
 		case *pb.RequestOp_RequestPut:
-			add(op.RequestPut.Key)
+			keys = append(keys, op.RequestPut.Key)
 		case *pb.RequestOp_RequestDeleteRange:
-			add(op.RequestDeleteRange.Key)
+			keys = append(keys, op.RequestDeleteRange.Key)
 		}
 	}
+	return keys
+}
+
+// spanAround returns the smallest span with all of some keys. There is at least one.
+func spanAround(keys [][]byte) keySpan {
+	first, last := slices.MinFunc(keys, bytes.Compare), slices.MaxFunc(keys, bytes.Compare)
 	if bytes.Equal(first, last) {
-		return spanOf(first, nil)
+		return keySpan{kind: oneKey, start: first}
 	}
 	return spanBetween(first, keyAfter(last))
 }
@@ -106,14 +113,19 @@ func (t *txn) guardChange(r *pb.TxnRequest) {
 // planFailure lets the batch return the guarded keys that the answer needs if a guard fails. Across shards it does not,
 // because each prepare would read them and pass them on, also when all guards hold.
 func (t *txn) planFailure(r *pb.TxnRequest) {
+	if len(r.Failure) > getsAtOnce {
+		return
+	}
 	var keys [][]byte
-	if len(r.Compare) > 0 && len(t.guards) > len(r.Compare) { // they tell which guard has failed
+	if len(t.guards) > len(r.Compare) { // they tell which guard has failed
 		for _, x := range t.guards {
 			keys = append(keys, x.Key)
 		}
 	}
 	for _, op := range r.Failure {
-		if get := op.GetRequestRange(); len(get.RangeEnd) == 0 && !get.CountOnly && t.isGuarded(get.Key) {
+		get := op.GetRequestRange()
+		hasKey := func(x client.Compare) bool { return bytes.Equal(x.Key, get.Key) }
+		if len(get.RangeEnd) == 0 && slices.ContainsFunc(t.guards, hasKey) {
 			keys = append(keys, get.Key)
 		}
 	}
@@ -121,16 +133,13 @@ func (t *txn) planFailure(r *pb.TxnRequest) {
 	if keys = slices.CompactFunc(keys, bytes.Equal); len(keys) == 0 || len(keys) > getsAtOnce {
 		return
 	}
-	if all, closer := spanOfBatch(r), t.view.s.cfg.Closer; all.kind == manyKeys && closer != nil && closer.HasSeveral(all.full()) {
+	closer := t.view.s.cfg.Closer
+	if span := spanAround(keysOfBatch(r)); span.kind == manyKeys && closer != nil && closer.HasSeveral(span.full()) {
 		return
 	}
 	for _, key := range keys {
 		t.otherwise = append(t.otherwise, client.GetOp(key))
 	}
-}
-
-func (t *txn) isGuarded(key []byte) bool {
-	return slices.ContainsFunc(t.guards, func(x client.Compare) bool { return bytes.Equal(x.Key, key) })
 }
 
 // runAfterFailure goes on with a transaction whose assumed plan has failed at the revision of the view.

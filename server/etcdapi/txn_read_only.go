@@ -26,7 +26,7 @@ func soleGet(r *pb.TxnRequest) *pb.RangeRequest {
 
 // runSoleGet lets the key's leader ask for the newest revision, if that saves a round trip.
 func (s *kvService) runSoleGet(ctx context.Context, r *pb.RangeRequest) (*pb.TxnResponse, error) {
-	v, revision, err := s.linearizableView(ctx, r, spanOf(r.Key, nil))
+	v, revision, err := s.linearizableView(ctx, &pb.RangeRequest{}, spanOf(r.Key, nil)) // even if r is serializable
 	if err != nil {
 		return nil, err
 	}

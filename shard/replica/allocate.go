@@ -226,6 +226,7 @@ func (a *revisionAllocator) proposeBatch() {
 		}
 		w.propose(now)
 	}
+	a.r.proposeDeferred() // afterwards, or the revision of a resolve could make the batch's stale
 	a.endBatch()
 }
 

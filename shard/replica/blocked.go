@@ -21,8 +21,8 @@ import (
 //
 // The command that ends a part waits here in the opposite case: while nobody needs the keys. The transaction's
 // caller has its answer, and an entry for each part would cost each of three nodes a sync. So it shares the
-// shard's next entry. In a quiet shard it is proposed when an operation meets a part, or at a moment that all leaders of
-// the node share.
+// shard's next entry. In a quiet shard it is proposed when an operation meets a part, or at a moment that all leaders
+// of the node share.
 //
 // Invariant: an operation is in the queue only if the published parts have blocked it while mu was held.
 // release is called after other parts are published, and takes mu. So no operation misses the end of the

@@ -42,7 +42,7 @@ func (t *transaction) claimKeys(next func()) {
 	x, now := &s.transactions.claims, s.cfg.Env.Now()
 	x.mu.Lock()
 	if rival := x.rivalLocked(b.Compares, now); rival != nil && t.claimWaits < claimWaitsMax {
-		t.claimWaits++
+		t.claimWaits, t.doubted = t.claimWaits+1, nil // the rival changes other keys
 		rival.waiting = append(rival.waiting, t)
 		if rival.timer == nil {
 			rival.timer = s.cfg.Env.AfterFunc(rival.expiresAt-now, s.timerQueue, func() { s.transactions.wake(rival) })

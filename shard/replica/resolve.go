@@ -67,7 +67,7 @@ func (x *transactions) coordinates(a shard.AttemptID) bool {
 
 // resolver ends the parts of transactions on behalf of a leader: those that its shard has decided, and those
 // that it has had for longer than a transaction takes. It looks at the replicated state, so a new leader goes on
-// where the last one has stopped. The transactions' queue owns its fields.
+// where the last one has stopped.
 type resolver struct {
 	r *Replica
 
@@ -159,6 +159,7 @@ func (x *resolver) look() {
 	x.mu.Lock()
 	if !l.Leading || len(s.Parts)+len(s.Decisions) == 0 {
 		x.seen, x.forget = nil, nil
+		x.mayForget.Store(false)
 		x.mu.Unlock()
 		x.busy = nil
 		return

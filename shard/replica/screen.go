@@ -29,7 +29,11 @@ func failsAsRead(c *shard.Command) bool {
 // screen answers the caller if a compare of the batch fails, and calls next otherwise.
 func (w *write) screen(compares []shard.Compare, otherwise []shard.BatchOp, next func()) {
 	s := w.r.store
-	s.previous.pool.Submit(func() {
+	pool := s.previous.pool
+	if len(compares) > getsPerView { // the writes of single keys should not wait behind it
+		pool = s.cfg.DiskPool
+	}
+	pool.Submit(func() {
 		v := s.openView()
 		doubted := s.doubtedCompares(v, compares)
 		_ = v.Close() // it repeats the error of the last read
@@ -39,6 +43,36 @@ func (w *write) screen(compares []shard.Compare, otherwise []shard.BatchOp, next
 		}
 		w.answerAsRead(doubted, otherwise, next)
 	})
+}
+
+// CanScreen reports whether the shards of some user keys have leaders, and each of these has replicas of them all. Then
+// the coordinator of a batch with these keys can screen all its compares. It returns false if this node cannot tell.
+func (c *Closer) CanScreen(keys [][]byte) bool {
+	var leaders []shard.NodeID
+	var full []byte
+	descriptors := make([]*shard.Descriptor, 0, 8)
+	for _, key := range keys {
+		full = append(append(full[:0], shard.UserKeyspace), key...)
+		if n := len(descriptors); n > 0 && descriptors[n-1].Span.Contains(full) {
+			continue
+		}
+		r := c.store.replicas.covering(&shard.Command{Kind: shard.KindGet, Key: full})
+		if r == nil {
+			return false
+		}
+		descriptors = append(descriptors, r.descriptor.Load())
+		if leader := r.leadership.Load().Node; !slices.Contains(leaders, leader) {
+			leaders = append(leaders, leader)
+		}
+	}
+	for _, d := range descriptors {
+		for _, leader := range leaders {
+			if _, ok := d.ReplicaOn(leader); !ok { // no node has the ID 0
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // doubtedCompares returns the compares that are not likely to hold, by what this node's replicas have.

@@ -121,3 +121,24 @@ func TestCompareWithoutALeaderHoldsNoKeys(t *testing.T) {
 		t.Error("a healthy shard has a part")
 	}
 }
+
+func TestCanScreen(t *testing.T) {
+	h := newTransactionTest(t)
+	expect := func(want bool, keys ...string) {
+		t.Helper()
+		var all [][]byte
+		for _, key := range keys {
+			all = append(all, []byte(key))
+		}
+		if got := h.store.Closer().CanScreen(all); got != want {
+			t.Errorf("%q: %v", keys, got)
+		}
+	}
+	expect(true, "c", "d", "n", "g")
+	expect(false, "c", "zz")                      // no replica here
+	for _, leader := range []shard.NodeID{0, 9} { // none, and one without the other shards
+		h.groups[2].machine.LeaderChanged(raftgroup.Leadership{Term: term + 1, Node: leader})
+		expect(false, "c", "n")
+		expect(true, "c", "g")
+	}
+}

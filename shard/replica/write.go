@@ -242,11 +242,12 @@ func budgetBytes(q *shard.Request, c *shard.Command) int {
 
 // proposeWithoutRevision reads the clock only for a write that was blocked.
 func (w *write) proposeWithoutRevision() {
-	now := w.enteredAt[writeArrived]
+	r, now := w.r, w.enteredAt[writeArrived]
 	if w.enteredAt[writeBlocked] != 0 {
-		now = w.r.store.slow.now()
+		now = r.store.slow.now()
 	}
 	w.propose(now)
+	r.proposeDeferred()
 }
 
 // propose hands the write to its group, in the term that the attempt is meant for and in no
@@ -271,15 +272,13 @@ func (w *write) propose(now time.Duration) {
 	}
 	w.header = machine.Header{} // what the leader has found out holds for this revision only
 	w.proposal.Term = w.term
-	r := w.r // w may end at once
-	if err := r.group.Propose(&w.proposal); err != nil {
-		w.finish(shard.Response{Err: r.withAddress(err)})
+	if err := w.r.group.Propose(&w.proposal); err != nil {
+		w.finish(shard.Response{Err: w.r.withAddress(err)})
 		return
 	}
-	r.proposeDeferred()
 }
 
-// proposeDeferred follows a proposal. The last phases of earlier transactions share its entry, and so need none.
+// proposeDeferred follows a batch of proposals. The last phases of earlier transactions share its entry.
 func (r *Replica) proposeDeferred() {
 	if r.parts.Load() != nil {
 		r.blocked.proposeResolves()

@@ -20,7 +20,7 @@ package replica
 // goes through the stages of revisionAllocator.advance.
 //
 //	Store.write
-//	    v
+//	    v                               the screen (screen.go) and the wait for a claim (claims.go) count as writeArrived
 //	writeArrived ----> writePreparing   a transaction over several shards (transaction.go)
 //	    v                  |
 //	write.enter <----------+
