@@ -74,6 +74,7 @@ var suites = []suite{
 	{name: "common", build: etcdsTests("common", "-tags=e2e"),
 		args: []string{"-test.skip=" + strings.Join(commonLeftOut, "|")}},
 	{name: "e2e", build: etcdsTests("e2e"), args: []string{"-test.skip=" + strings.Join(e2eLeftOut, "|")}},
+	{name: "robustness", build: goTests(".", "./robustness")},
 	{name: "options", build: goTests(".", "./options")},
 	{name: "migration", build: migrationTests},
 	{name: "json", build: jsonTests},
