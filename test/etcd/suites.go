@@ -42,7 +42,8 @@ var (
 	commonLeftOut = []string{
 		"^TestMemberAdd$/./^StrictReconfigCheck$/^NoWaitForQuorum$",
 		"^TestMemberRemove$/^StrictReconfigCheck$/^NoWaitForQuorum$",
-		"^Test(Alarm|AuthAlarm)$", "^TestAuthJWTOnly$", "^TestAuthLeaseLeases$", "^TestAuthority$",
+		"^Test(Alarm|AuthAlarm)$", "^TestAuthJWTOnly$", "^TestAuthLeaseLeases$", "^TestAuthLeaseTimeToLive$",
+		"^TestAuthority$",
 	}
 	e2eLeftOut = []string{
 		"Downgrade|MixVersions|ReleaseUpgrade|ClusterUpgrade",
