@@ -14,7 +14,7 @@ var layers = [][]string{
 	{"internal/standby/role", "internal/loglevel", "internal/policyseq", "internal/linkprobe"},
 	{"shard", "internal/env", "internal/auth", "internal/autocompact"},
 	{"internal/retry", "internal/ordered", "internal/ownwrites", "internal/successor", "internal/quarantine", "internal/clusterid", "internal/sharedlease", "internal/rollcall", "internal/leaserevision"},
-	{"internal/limits", "internal/dialer/links", "internal/limits/refusals", "internal/overload", "internal/incident"},
+	{"internal/limits", "internal/dialer/links", "internal/limits/refusals", "internal/overload", "internal/incident", "internal/crossing"},
 	{"storage/internal/disk", "storage/internal/journal", "storage/internal/sizing", "internal/ratelimit"},
 	{"storage", "placement", "api", "shard/quota", "shard/usage"},
 	{"raftgroup", "router", "internal/describe", "internal/describe/upgrade", "internal/describe/backupstatus", "internal/describe/limitstatus"},
