@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/autocompact"
+	"github.com/kiloraft/kiloraft/internal/crossing"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/internal/maintenance"
@@ -103,6 +104,12 @@ func (r *Replica) CountKeys() (keys uint64, ok bool) { return r.tracker.CountKey
 // processors are the bottleneck of what the replica serves. Key is shared: do not modify it.
 func (r *Replica) SplitSuggestion(byLoad bool) SplitSuggestion {
 	return r.tracker.SplitSuggestion(byLoad)
+}
+
+// Crossings returns what the replica knows of transactions that cross its boundaries or the key of its suggestion.
+// suggestion is the result of SplitSuggestion, and byLoad its argument.
+func (r *Replica) Crossings(suggestion SplitSuggestion, byLoad bool) crossing.Report {
+	return r.tracker.Crossings(suggestion, byLoad)
 }
 
 // LastCheck returns the replica's part in the last consistency check.

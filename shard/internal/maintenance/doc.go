@@ -49,6 +49,9 @@
 //     rate. That finds the key in the middle of its bytes, and corrects the estimate (size.go).
 //     For a shard with many keys the index of counts names that key (size_by_index.go). This suggestion goes first.
 //
+// A leader also samples one in eight writes, once one of them was a transaction. It reports whether transactions cross
+// the key of a split by size, or the shard's boundaries (crossings.go). Placement may then postpone the split, or merge.
+//
 // A suggested key is for one span, and is forgotten with the next split.
 //
 // # Quotas

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/crossing"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/splitkey"
@@ -66,8 +67,11 @@ func (t *Tracker) CountWrite(c *shard.Command, bytes int) {
 	if c.Kind == shard.KindResolve || c.Kind == shard.KindFence {
 		return
 	}
-	t.load.writes.Add(1)
+	serial := t.load.writes.Add(1)
 	t.load.bytesWritten.Add(uint64(bytes))
+	if crossing.IsSampled(serial) {
+		t.sampleWrite(c)
+	}
 	t.countRequest(c, nil)
 }
 
@@ -182,6 +186,7 @@ func (k *loadMonitor) tick() {
 	all := make([]*Tracker, 0, len(k.replicas))
 	for _, w := range k.replicas {
 		w.update(now, float64(k.limit.Load()))
+		w.t.updateCrossings()
 		all = append(all, w.t)
 	}
 	k.m.measurer.startNext(all)

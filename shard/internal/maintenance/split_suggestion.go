@@ -16,8 +16,9 @@ const (
 	SplitByLoad = "load"
 )
 
-// SplitSuggestion returns the leader's suggestion. One by size takes precedence: placement always follows it, while it
-// may refuse one by load for as long as the load lasts. A key that was found before the last split is ignored.
+// SplitSuggestion returns the leader's suggestion. One by size takes precedence: placement may refuse one by load for as
+// long as the load lasts. Where it postpones one by size, Crossings has the other key. A key that was found before the last
+// split is ignored.
 func (t *Tracker) SplitSuggestion(byLoad bool) SplitSuggestion {
 	status := t.replica.Status()
 	if !status.canSuggestSplit() {
@@ -25,8 +26,8 @@ func (t *Tracker) SplitSuggestion(byLoad bool) SplitSuggestion {
 	}
 	var load, size SplitSuggestion
 	version, limit := status.Descriptor.Epoch.Version, uint64(t.m.measurer.limit.Load())
-	if l := t.load.report.Load(); byLoad && l != nil && l.version == version && (l.splitKey != nil || l.refusal != "") {
-		load = SplitSuggestion{Key: l.splitKey, Reason: SplitByLoad, Refusal: l.refusal}
+	if byLoad {
+		load = t.suggestionByLoad(status)
 	}
 	if m := t.measured.Load(); m != nil && m.version == version && limit != 0 && grown(m.bytes) > limit {
 		if _, bytes := t.Estimate(); bytes > limit {
@@ -37,6 +38,14 @@ func (t *Tracker) SplitSuggestion(byLoad bool) SplitSuggestion {
 		return load
 	}
 	return size
+}
+
+func (t *Tracker) suggestionByLoad(status Status) SplitSuggestion {
+	l := t.load.report.Load()
+	if l == nil || l.version != status.Descriptor.Epoch.Version || (l.splitKey == nil && l.refusal == "") {
+		return SplitSuggestion{}
+	}
+	return SplitSuggestion{Key: l.splitKey, Reason: SplitByLoad, Refusal: l.refusal}
 }
 
 // canSuggestSplit reports whether this is the leader of a shard that may be split. The meta shard is never split.

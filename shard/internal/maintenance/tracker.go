@@ -84,6 +84,8 @@ type Tracker struct {
 	load     loadCounters
 	measured atomic.Pointer[measuredSize] // nil until the first measurement
 	pieces   []*piece                     // in order of key; guarded by quotaCounter.mu
+
+	crossings crossings
 }
 
 // NewTracker returns the tracker of a new replica. Work on it begins once Store.Trackers has it.
