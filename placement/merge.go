@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/crossing"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -20,6 +21,7 @@ import (
 //
 // Merges and splits do not undo each other. A merged shard has at most a quarter of the size, and a tenth of the load, at which it
 // would be split. The halves of a split have more together, and must then stay below these bounds for MergePolicy.After.
+// transactions.go has a second reason for a merge, with bounds of its own.
 
 const (
 	// pairsMax bounds the pairs at which ChoosePairs forms no more. Each keeps a shard from serving for a moment.
@@ -43,6 +45,8 @@ type MergePolicy struct {
 	After time.Duration
 	// SplitSize and SplitLoad are the bytes and the requests per second from which on a shard is split; 0: unlimited.
 	SplitSize, SplitLoad uint64
+	// Crossings is the stored record of the rules in transactions.go, which also postpone splits; nil: they are off.
+	Crossings *crossing.Record
 }
 
 func (m *MergePolicy) bytesMax() uint64 {
@@ -61,9 +65,12 @@ func (m *MergePolicy) loadMax() float64 {
 
 // SmallAndCold reports whether two neighbours are candidates for an automatic merge. Shard.ColdFor is how long that has held.
 func (m *MergePolicy) SmallAndCold(left, right *Shard) bool {
-	return m.Supported && !m.Standby && m.Size > 0 && right.Descriptor.Mergeable &&
-		!left.Restoring && !right.Restoring &&
-		bytesTogether(left, right) <= m.bytesMax() && loadTogether(left, right) < m.loadMax()
+	return m.allows(left, right) && bytesTogether(left, right) <= m.bytesMax() && loadTogether(left, right) < m.loadMax()
+}
+
+// allows reports whether two neighbours may be merged automatically for any reason.
+func (m *MergePolicy) allows(left, right *Shard) bool {
+	return m.Supported && !m.Standby && m.Size > 0 && right.Descriptor.Mergeable && !left.Restoring && !right.Restoring
 }
 
 func bytesTogether(left, right *Shard) uint64 { return addSaturated(left.Bytes, right.Bytes) }
@@ -144,7 +151,7 @@ func (p *Plan) ChoosePairs(shards []*Shard, blocked bool) (pairs []*Pair) {
 			break
 		}
 		left := right.Before
-		if left == nil || !p.isColdEnough(left, right) || left.Pair != nil || right.Pair != nil || !p.eligible(left) || !p.eligible(right) {
+		if left == nil || !p.isDue(left, right) || left.Pair != nil || right.Pair != nil || !p.eligible(left) || !p.eligible(right) {
 			continue
 		}
 		if pair := NewPair(left, right); p.WhyNotMerged(pair, blocked) == "" && p.PairWaits(pair) == "" {
@@ -156,8 +163,9 @@ func (p *Plan) ChoosePairs(shards []*Shard, blocked bool) (pairs []*Pair) {
 	return pairs
 }
 
-func (p *Plan) isColdEnough(left, right *Shard) bool {
-	return right.ColdFor >= p.merging.After && p.merging.SmallAndCold(left, right)
+// isDue reports whether two neighbours have been candidates for an automatic merge for long enough.
+func (p *Plan) isDue(left, right *Shard) bool {
+	return right.ColdFor >= p.merging.After && (p.merging.SmallAndCold(left, right) || p.isJoinRecorded(left, right))
 }
 
 // MergeRefusal returns why two shards cannot be merged even if an operator asks for it, or "".
@@ -173,7 +181,8 @@ func (p *Plan) MergeRefusal(pair *Pair) string {
 			return why
 		}
 	}
-	if bytes, limit := bytesTogether(pair.Left, pair.Right), p.merging.SplitSize; limit > 0 && bytes > limit {
+	joined := !pair.Requested && p.areJoined(pair.Left, pair.Right)
+	if bytes, limit := bytesTogether(pair.Left, pair.Right), p.merging.SplitSize; limit > 0 && bytes > limit && !joined {
 		return fmt.Sprintf("together they have about %s, and would be split again above %s (setting split.size); deleted keys count until kv.retention has passed",
 			words.Size(bytes), words.Size(limit))
 	}
@@ -219,8 +228,11 @@ func (p *Plan) WhyNotMerged(pair *Pair, blocked bool) string {
 	if why := p.MergeRefusal(pair); why != "" {
 		return why
 	}
-	switch {
-	case !p.isColdEnough(pair.Left, pair.Right):
+	switch due := p.isDue(pair.Left, pair.Right); {
+	case !due && p.areJoined(pair.Left, pair.Right):
+		return fmt.Sprintf("transactions have crossed their boundary for %s, and they are merged after %s (setting merge.after)",
+			durationText(pair.Right.ColdFor), durationText(p.merging.After))
+	case !due:
 		return fmt.Sprintf("they have been small and cold for %s, and are merged after %s (setting merge.after)", durationText(pair.Right.ColdFor), durationText(p.merging.After))
 	case p.paused:
 		return "not while placement is paused"
@@ -241,6 +253,8 @@ func (p *Plan) whyNoCandidates(left, right *Shard) string {
 			shard.AbbreviateKey(right.Descriptor.Span.Start))
 	case m.Size == 0:
 		return "not while the setting merge.size is 0"
+	case m.areCrossed(left, right) && !m.SmallAndCold(left, right):
+		return p.whyNotJoined(left, right)
 	case bytes > m.bytesMax():
 		return fmt.Sprintf("together they have about %s, and the limit is %s (setting merge.size, and a quarter of split.size)", words.Size(bytes), words.Size(m.bytesMax()))
 	case load >= m.loadMax():

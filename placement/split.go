@@ -18,12 +18,13 @@ const (
 // same nodes. A shard that still has a learner waits: the learner would have to catch up twice.
 func (p *Plan) split(s *Shard) (Step, bool) {
 	d := &s.Descriptor
-	if len(s.SplitKey) == 0 || d.ID == shard.MetaID || p.paused || d.Merge.Phase != shard.NoMerge || voterCount(d) != len(d.Replicas) ||
-		!d.Span.Contains(s.SplitKey) || bytes.Equal(s.SplitKey, d.Span.Start) {
+	key, reason := p.suggestedSplit(s)
+	if len(key) == 0 || d.ID == shard.MetaID || p.paused || d.Merge.Phase != shard.NoMerge || voterCount(d) != len(d.Replicas) ||
+		!d.Span.Contains(key) || bytes.Equal(key, d.Span.Start) {
 		return Step{}, false
 	}
-	st := s.splitStep([][]byte{s.SplitKey}, s.SplitReason)
-	if s.SplitReason == SplitByLoad {
+	st := s.splitStep([][]byte{key}, reason)
+	if reason == SplitByLoad {
 		var whyNot string
 		if st.ChildRelocation, whyNot = p.loadSplit(s); whyNot != "" {
 			return Step{}, false

@@ -2918,20 +2918,25 @@ type ReplicaInfo struct {
 	ExtraReadsPerSecond float64 `protobuf:"fixed64,33,opt,name=extra_reads_per_second,json=extraReadsPerSecond,proto3" json:"extra_reads_per_second,omitempty"`
 	// For a leader whose shard exceeds split.size, or split.load while processors are its bottleneck: the
 	// split suggestion, which is a full key and the reason, or why no key would help.
-	SplitKey       []byte    `protobuf:"bytes,22,opt,name=split_key,json=splitKey,proto3" json:"split_key,omitempty"`
-	SplitReason    string    `protobuf:"bytes,23,opt,name=split_reason,json=splitReason,proto3" json:"split_reason,omitempty"` // "size" or "load"; empty: the shard need not be split
-	SplitRefusal   string    `protobuf:"bytes,24,opt,name=split_refusal,json=splitRefusal,proto3" json:"split_refusal,omitempty"`
-	HotKeys        []*HotKey `protobuf:"bytes,25,rep,name=hot_keys,json=hotKeys,proto3" json:"hot_keys,omitempty"`                         // of a leader: the keys with the most requests, the hottest first
-	Lease          bool      `protobuf:"varint,26,opt,name=lease,proto3" json:"lease,omitempty"`                                           // a leader's
-	Asleep         bool      `protobuf:"varint,27,opt,name=asleep,proto3" json:"asleep,omitempty"`                                         // nothing to do: no ticks, no messages
-	WorkerBusy     float64   `protobuf:"fixed64,28,opt,name=worker_busy,json=workerBusy,proto3" json:"worker_busy,omitempty"`              // of a leader: part of the time for which the worker of its group has worked
-	OldParts       *OldParts `protobuf:"bytes,29,opt,name=old_parts,json=oldParts,proto3" json:"old_parts,omitempty"`                      // of a leader; absent: there are none
-	Restoring      bool      `protobuf:"varint,30,opt,name=restoring,proto3" json:"restoring,omitempty"`                                   // a restore fills it, and it serves nothing
-	Sweeps         []*Sweep  `protobuf:"bytes,31,rep,name=sweeps,proto3" json:"sweeps,omitempty"`                                          // of a leader, the first few
-	Quarantine     uint32    `protobuf:"varint,32,opt,name=quarantine,proto3" json:"quarantine,omitempty"`                                 // its data is 0: trusted, 1: disputed, 2: suspect, 3: outvoted
-	CannotSetAside bool      `protobuf:"varint,60,opt,name=cannot_set_aside,json=cannotSetAside,proto3" json:"cannot_set_aside,omitempty"` // its data is in quarantine and needs a copy, and the store has all the copies that it may
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	SplitKey     []byte `protobuf:"bytes,22,opt,name=split_key,json=splitKey,proto3" json:"split_key,omitempty"`
+	SplitReason  string `protobuf:"bytes,23,opt,name=split_reason,json=splitReason,proto3" json:"split_reason,omitempty"` // "size" or "load"; empty: the shard need not be split
+	SplitRefusal string `protobuf:"bytes,24,opt,name=split_refusal,json=splitRefusal,proto3" json:"split_refusal,omitempty"`
+	// For a leader, from cluster version 14 on: what placement needs to keep transactions in one shard.
+	CrossingVerdict uint32    `protobuf:"varint,34,opt,name=crossing_verdict,json=crossingVerdict,proto3" json:"crossing_verdict,omitempty"` // transactions cross the key of a split by size: 0: undecided, 1: many do, 2: few do
+	CrossingStart   float64   `protobuf:"fixed64,35,opt,name=crossing_start,json=crossingStart,proto3" json:"crossing_start,omitempty"`      // the fractions of the recent writes that cross the shard's start and its end
+	CrossingEnd     float64   `protobuf:"fixed64,36,opt,name=crossing_end,json=crossingEnd,proto3" json:"crossing_end,omitempty"`
+	LoadSplitKey    []byte    `protobuf:"bytes,37,opt,name=load_split_key,json=loadSplitKey,proto3" json:"load_split_key,omitempty"`        // the full key of a split by load, if split_key is that of a split by size
+	HotKeys         []*HotKey `protobuf:"bytes,25,rep,name=hot_keys,json=hotKeys,proto3" json:"hot_keys,omitempty"`                         // of a leader: the keys with the most requests, the hottest first
+	Lease           bool      `protobuf:"varint,26,opt,name=lease,proto3" json:"lease,omitempty"`                                           // a leader's
+	Asleep          bool      `protobuf:"varint,27,opt,name=asleep,proto3" json:"asleep,omitempty"`                                         // nothing to do: no ticks, no messages
+	WorkerBusy      float64   `protobuf:"fixed64,28,opt,name=worker_busy,json=workerBusy,proto3" json:"worker_busy,omitempty"`              // of a leader: part of the time for which the worker of its group has worked
+	OldParts        *OldParts `protobuf:"bytes,29,opt,name=old_parts,json=oldParts,proto3" json:"old_parts,omitempty"`                      // of a leader; absent: there are none
+	Restoring       bool      `protobuf:"varint,30,opt,name=restoring,proto3" json:"restoring,omitempty"`                                   // a restore fills it, and it serves nothing
+	Sweeps          []*Sweep  `protobuf:"bytes,31,rep,name=sweeps,proto3" json:"sweeps,omitempty"`                                          // of a leader, the first few
+	Quarantine      uint32    `protobuf:"varint,32,opt,name=quarantine,proto3" json:"quarantine,omitempty"`                                 // its data is 0: trusted, 1: disputed, 2: suspect, 3: outvoted
+	CannotSetAside  bool      `protobuf:"varint,60,opt,name=cannot_set_aside,json=cannotSetAside,proto3" json:"cannot_set_aside,omitempty"` // its data is in quarantine and needs a copy, and the store has all the copies that it may
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ReplicaInfo) Reset() {
@@ -3137,6 +3142,34 @@ func (x *ReplicaInfo) GetSplitRefusal() string {
 		return x.SplitRefusal
 	}
 	return ""
+}
+
+func (x *ReplicaInfo) GetCrossingVerdict() uint32 {
+	if x != nil {
+		return x.CrossingVerdict
+	}
+	return 0
+}
+
+func (x *ReplicaInfo) GetCrossingStart() float64 {
+	if x != nil {
+		return x.CrossingStart
+	}
+	return 0
+}
+
+func (x *ReplicaInfo) GetCrossingEnd() float64 {
+	if x != nil {
+		return x.CrossingEnd
+	}
+	return 0
+}
+
+func (x *ReplicaInfo) GetLoadSplitKey() []byte {
+	if x != nil {
+		return x.LoadSplitKey
+	}
+	return nil
 }
 
 func (x *ReplicaInfo) GetHotKeys() []*HotKey {
@@ -12515,7 +12548,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x05lease\x18\b \x01(\bR\x05lease\x12\x1c\n" +
 	"\trestoring\x18\t \x01(\bR\trestoring\x12)\n" +
 	"\x10under_replicated\x18\n" +
-	" \x01(\bR\x0funderReplicated\"\x8c\t\n" +
+	" \x01(\bR\x0funderReplicated\"\xa7\n" +
+	"\n" +
 	"\vReplicaInfo\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\x04R\areplica\x12\x12\n" +
@@ -12545,7 +12579,11 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x16extra_reads_per_second\x18! \x01(\x01R\x13extraReadsPerSecond\x12\x1b\n" +
 	"\tsplit_key\x18\x16 \x01(\fR\bsplitKey\x12!\n" +
 	"\fsplit_reason\x18\x17 \x01(\tR\vsplitReason\x12#\n" +
-	"\rsplit_refusal\x18\x18 \x01(\tR\fsplitRefusal\x12.\n" +
+	"\rsplit_refusal\x18\x18 \x01(\tR\fsplitRefusal\x12)\n" +
+	"\x10crossing_verdict\x18\" \x01(\rR\x0fcrossingVerdict\x12%\n" +
+	"\x0ecrossing_start\x18# \x01(\x01R\rcrossingStart\x12!\n" +
+	"\fcrossing_end\x18$ \x01(\x01R\vcrossingEnd\x12$\n" +
+	"\x0eload_split_key\x18% \x01(\fR\floadSplitKey\x12.\n" +
 	"\bhot_keys\x18\x19 \x03(\v2\x13.kiloraft.v1.HotKeyR\ahotKeys\x12\x14\n" +
 	"\x05lease\x18\x1a \x01(\bR\x05lease\x12\x16\n" +
 	"\x06asleep\x18\x1b \x01(\bR\x06asleep\x12\x1f\n" +

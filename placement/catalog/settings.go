@@ -47,6 +47,8 @@ const (
 	SnapshotRate       = "snapshot.rate"
 	SplitLoad          = "split.load"
 	SplitSize          = "split.size"
+
+	SplitTransactionAware = "split.transaction_aware"
 )
 
 // SettingKind is the type of a setting's value.
@@ -177,6 +179,9 @@ var settings = []Setting{
 	// disk.
 	{Name: SplitSize, Kind: SettingBytes, Default: 256 << 20, Min: 64 << 10, Max: 1 << 40, Off: true,
 		Doc: "size of keys and values at which a shard is split; 0 disables size-based splits"},
+	{Name: SplitTransactionAware, Kind: SettingBoolean, Default: 1, Min: 0, Max: 1, Since: clusterversion.V14,
+		Doc: "whether shards may grow to 32 times split.size to keep transactions in one shard, while the cluster has " +
+			"no more nodes than replicas"},
 }
 
 const day = 24 * time.Hour

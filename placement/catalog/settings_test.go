@@ -119,11 +119,11 @@ func TestSettingValues(t *testing.T) {
 		{PlacementLeaders, "", "auto, any"}, {PlacementLeaders, "region=eu,region=us", "with spaces between"},
 		{PlacementLeaders, "auto zone=a", "auto, any"}, {PlacementLeaders, strings.Repeat("zone=a ", 200), "…"},
 		{PlacementPaused, "2", `placement.paused cannot be "2": it is false or true`}, {PlacementPaused, "", "false or true"},
-		{"kv.nope", "1", `setting "kv.nope" does not exist; there are auth.token_ttl, backup.hold, etcd.compaction, etcd.history_size, kv.drop_rate, kv.retention, kv.trust_clocks, log.level, log.slow_requests, merge.after, merge.size, overload.control, placement.dead_after, placement.full_space, placement.leaders, placement.low_space, placement.moves_max, placement.paused, placement.rebalance, placement.replicas, shard.check_interval, snapshot.rate, split.load, split.size`}, {"", "1", "there are auth.token_ttl, backup.hold, etcd.compaction, etcd.history_size, kv.drop_rate"},
+		{"kv.nope", "1", `setting "kv.nope" does not exist; there are auth.token_ttl, backup.hold, etcd.compaction, etcd.history_size, kv.drop_rate, kv.retention, kv.trust_clocks, log.level, log.slow_requests, merge.after, merge.size, overload.control, placement.dead_after, placement.full_space, placement.leaders, placement.low_space, placement.moves_max, placement.paused, placement.rebalance, placement.replicas, shard.check_interval, snapshot.rate, split.load, split.size, split.transaction_aware`}, {"", "1", "there are auth.token_ttl, backup.hold, etcd.compaction, etcd.history_size, kv.drop_rate"},
 	} {
 		h := newFixture(t)
 		var invalid *shard.InvalidError
-		if _, err := h.set(c.name, c.text); !errors.As(err, &invalid) || !strings.Contains(err.Error(), c.says) || len(err.Error()) > 439+len("kv.trust_clocks, log.level, ") || h.kv.Commands != 0 {
+		if _, err := h.set(c.name, c.text); !errors.As(err, &invalid) || !strings.Contains(err.Error(), c.says) || len(err.Error()) > 439+len("kv.trust_clocks, log.level, split.transaction_aware, ") || h.kv.Commands != 0 {
 			t.Errorf("%s %q: %v after %d commands, want an error that says %q", c.name, c.text, err, h.kv.Commands, c.says)
 		}
 	}

@@ -58,6 +58,11 @@
 // A merge that an operator asked for is an operation. Automatic ones are not recorded, and each driver counts from zero how long two
 // shards have been small and cold (merges.go). The driver also removes what an absorbed shard leaves behind (absorbed.go).
 //
+// # Transactions
+//
+// The spans whose splits are postponed because of transactions are a record of the meta shard (crossings.go). A driver reads it
+// before its first decision, and merges shards because of transactions only when it has stored their spans.
+//
 // # Recoveries
 //
 // The recovery of a shard can undo a split. The driver then removes the replicas of the split's child

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/crossing"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"
@@ -31,14 +32,15 @@ const (
 
 // Config configures a Driver.
 type Config struct {
-	Env     env.Env
-	Cluster Cluster
-	Records Records
-	Roster  RosterRecords // nil: the cluster has none
-	Home    HomeRecord    // nil: leaders are balanced over all nodes
-	Polls   PolledRecords // nil: Records and Roster serve
-	Limits  placement.Limits
-	Logger  *slog.Logger // nil: none
+	Env       env.Env
+	Cluster   Cluster
+	Records   Records
+	Roster    RosterRecords  // nil: the cluster has none
+	Home      HomeRecord     // nil: leaders are balanced over all nodes
+	Crossings crossing.Store // nil: splits and merges ignore transactions
+	Polls     PolledRecords  // nil: Records and Roster serve
+	Limits    placement.Limits
+	Logger    *slog.Logger // nil: none
 	// UnixNow returns the Unix time in seconds, for records that operators read. nil: 0.
 	UnixNow func() uint64
 }
@@ -54,8 +56,10 @@ type Tuning struct {
 	Rebalance bool
 	// LowSpace, FullSpace and MovesMax are those of placement.Limits; 0: their defaults.
 	LowSpace, FullSpace, MovesMax int
-	// Merging says which neighbours are merged. The driver sets its field Supported.
+	// Merging says which neighbours are merged. The driver sets its fields Supported and Crossings.
 	Merging placement.MergePolicy
+	// TransactionAware postpones splits that transactions would cross, and merges shards that they join.
+	TransactionAware bool
 	// Replicas is the argument of placement.Limits.WithReplicas.
 	Replicas int
 	// Leaders says where leaders are to be; "": placement.LeadersAuto.
@@ -75,6 +79,7 @@ type Driver struct {
 	rosterRecords RosterRecords
 	polls         PolledRecords
 	homeRecord    HomeRecord
+	crossingStore crossing.Store
 	limits        placement.Limits
 	log           *throttledLog
 	unixNow       func() uint64
@@ -99,6 +104,7 @@ type Driver struct {
 	cleaning    cleaning
 	initial     initialShards
 	home        homeState
+	crossings   crossingsState
 	gatherer    placement.Gatherer
 	poll        poll
 
@@ -159,6 +165,7 @@ func New(cfg Config) *Driver {
 		log:           newThrottledLog(cfg.Logger, cfg.Env),
 		unixNow:       cfg.UnixNow,
 		homeRecord:    cfg.Home,
+		crossingStore: cfg.Crossings,
 	}
 }
 
@@ -243,6 +250,7 @@ func (d *Driver) reset() {
 	d.recordsRead, d.initial = recordsRead{}, initialShards{}
 	d.roster = rosterState{absent: d.roster.absent}
 	d.home, d.gatherer = homeState{}, placement.Gatherer{}
+	d.crossings = crossingsState{}
 	d.summary.Store(nil)
 	d.plan, d.deferred = nil, nil
 	d.merges, d.deciding = nil, false
@@ -283,6 +291,7 @@ func (d *Driver) decide() {
 	}
 	d.gatheredOn = p.GatheredOn(v.Shards)
 	d.findSpareLearners(p, now)
+	d.recordCrossings(p, v.Shards)
 	d.plan = p
 	steps, deferred := p.Decide(v.Shards)
 	d.deferred = d.deferred[:0]

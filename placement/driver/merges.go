@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/crossing"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
@@ -45,14 +46,14 @@ type mergeRequest struct {
 // mergePolicy returns the settings of merges, as far as the cluster's version allows them.
 func (d *Driver) mergePolicy() placement.MergePolicy {
 	policy := d.tuning.Merging
-	policy.Supported = d.cluster.SupportsMerges()
+	policy.Supported, policy.Crossings = d.cluster.SupportsMerges(), d.crossingsInForce()
 	return policy
 }
 
 // countColdTime sets ColdFor of all shards.
 func (d *Driver) countColdTime(policy *placement.MergePolicy, now time.Duration) {
 	for _, s := range d.shards.sorted {
-		if s.Before == nil || !policy.SmallAndCold(s.Before, &s.Shard) {
+		if s.Before == nil || !(policy.SmallAndCold(s.Before, &s.Shard) || policy.Joined(s.Before, &s.Shard)) {
 			s.coldSince, s.ColdFor = 0, 0
 			continue
 		}
@@ -210,6 +211,7 @@ func (d *Driver) merged(left *shardState, st *placement.Step) {
 	d.log.info("merged two shards", "shard", st.Shard, "absorbed", st.Right.ID, "at", shard.AbbreviateKey(st.Right.Span.Start))
 	if right := d.shards.byID[st.Right.ID]; right != nil {
 		left.Bytes += right.Bytes
+		left.Crossings = crossing.Report{Start: left.Crossings.Start, End: right.Crossings.End}
 		left.Load = placement.Load{Reads: left.Load.Reads + right.Load.Reads,
 			Writes: left.Load.Writes + right.Load.Writes, ExtraReads: left.Load.ExtraReads + right.Load.ExtraReads}
 		d.dropAbsorbed([]*shardState{right})

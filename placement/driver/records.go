@@ -90,7 +90,9 @@ func (d *Driver) readRecordsFrom(source PolledRecords) {
 // readOnce reads the records that are read once in a term.
 func (d *Driver) readOnce(run uint64, done func(error)) {
 	d.readInitialShards(run, func(initialErr error) {
-		d.readHome(run, func(err error) { done(cmp.Or(initialErr, err)) })
+		d.readHome(run, func(homeErr error) {
+			d.readCrossings(run, func(err error) { done(cmp.Or(initialErr, homeErr, err)) })
+		})
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/crossing"
 	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"
@@ -76,7 +77,7 @@ func (d *Driver) addChildren(st *placement.Step, children []shard.Descriptor) {
 			s.Leader, s.lastSeen, s.steps.endedSeq = st.Leader, now, d.eventSeq
 			d.shards.sortLast()
 		}
-		s.Load = parent.Load.Divided(1 + len(children))
+		s.Load, s.FromLoadSplit = parent.Load.Divided(1+len(children)), st.SplitReason == placement.SplitByLoad
 		s.loads.leaderAt, s.loads.updatedAt = now, now
 		if st.ChildRelocation != nil {
 			s.Relocation, s.relocating = st.ChildRelocation, relocationProgress{epoch: s.Descriptor.Epoch, changedAt: now}
@@ -137,6 +138,7 @@ func (s *shardState) applyStep(st *placement.Step, after shard.Descriptor) {
 		// addChildren adds the other parts.
 		parts := 1 + len(st.SplitKeys)
 		s.SplitKey, s.Bytes, s.Load = nil, s.Bytes/uint64(parts), s.Load.Divided(parts)
+		s.Crossings = crossing.Report{}
 	}
 	if after.ID != s.Descriptor.ID && (st.Kind == placement.Split || st.Kind == placement.Merge) {
 		return

@@ -144,6 +144,9 @@ func newSettings(parts tunables, list func(func([]catalog.SettingValue, error)),
 				replicas.SetSplitSize(v)
 				placement.Tune(func(t *driver.Tuning) { t.Merging.SplitSize = uint64(v) })
 			},
+			catalog.SplitTransactionAware: func(v int64) {
+				placement.Tune(func(t *driver.Tuning) { t.TransactionAware = v != 0 })
+			},
 		},
 		textSetters: map[string]func(string){
 			catalog.EtcdCompaction: disks.SetCompaction,

@@ -24,7 +24,7 @@ var (
 	labelledFields = strings.Fields(`Limit.user CallerRow.host CallerRow.user CallerRow.certificate CallerRow.prefix`)
 	// fullKeyFields begin with a keyspace, which stays.
 	fullKeyFields = strings.Fields(`
-		Descriptor.start Descriptor.end ReplicaInfo.split_key HotKey.key LargeKey.key
+		Descriptor.start Descriptor.end ReplicaInfo.split_key ReplicaInfo.load_split_key HotKey.key LargeKey.key
 		Sweep.start Sweep.end HeldPart.anchor BlockedKeys.start BlockedKeys.end`)
 )
 
