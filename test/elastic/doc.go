@@ -18,12 +18,14 @@
 //     Nine must take 2.2 times the writes of three. docs/operating/scaling.md explains the figures.
 //   - wide: 24 nodes in three zones grow, fail, are upgraded, backed up and shrunk (wide_steps.go), under the load of
 //     package kubernetes, which checks every write and event. This part starts its nodes itself (zoned_cluster.go).
+//   - large: three nodes with one shard that transactions keep whole go through restarts, a replacement, a check, a backup
+//     and the split (large_steps.go). It also starts its nodes itself, and runs only on request: make large-shard.
 //
 // Each other part has clusters of its own, which `kiloraft demo --exec` runs. The command that the demo
 // executes is this program again: it finds its task in the environment, measures, and prints a
 // report, which the first process reads.
 //
-// Except for scale and wide, package bench generates the load, as an open loop: latency counts from the time an
+// Except for scale, wide and large, package bench generates the load, as an open loop: latency counts from the time an
 // operation was due. gapClient measures the longest time without an answer, for all keys and for those of the
 // shard that is split or moved.
 //

@@ -36,7 +36,7 @@ type scale struct {
 	Spread   time.Duration `json:"spread"` // at most
 	Join     time.Duration `json:"join"`   // at most
 	Keys     uint64        `json:"keys"`   // churn, spread and leases
-	Bytes    uint64        `json:"bytes"`  // join: of values
+	Bytes    uint64        `json:"bytes"`  // join and large: of values
 	Shards   int           `json:"shards"` // death and wide; 0: those of the part
 	Settings settings      `json:"settings"`
 	// ScaleOut is for the part "scale".
@@ -90,7 +90,8 @@ func readFlags(args []string) (config, error) {
 	}
 	f := flag.NewFlagSet("elastic", flag.ContinueOnError)
 	f.StringVar(&c.binary, "kiloraft", "bin/kiloraft", "the `BINARY` under test")
-	part := f.String("part", strings.Join(names, ","), "run these `PARTS`: name,name,...")
+	usual := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == largePart })
+	part := f.String("part", strings.Join(usual, ","), "run these `PARTS`: name,name,...")
 	output := f.String("o", "table", "`FORMAT` of the report: table or json")
 	tiny := f.Bool("quick", false, "only test that everything works: little data, short times, and no limits on latency")
 	duration := f.Duration("duration", 0, "churn: time with splits and moves; leases: time with keep-alives; "+
@@ -99,7 +100,7 @@ func readFlags(args []string) (config, error) {
 	width := f.Int("width", 24, "wide: `N` nodes")
 	f.BoolVar(&c.wide.lastRelease, "last-release", false, "wide: roll each zone back before its upgrade; needs git")
 	steps := f.String("steps", strings.Join(wideStepNames(), ","), "wide: after grow, measure these `STEPS`: name,name,...")
-	size := f.Float64("size", 0, "join: size of all values in `GIB`; 0 is 2")
+	size := f.Float64("size", 0, "join, large: size of all values in `GIB`; 0 is 2")
 	nodes := f.String("nodes", "3,6,9", "scale: `SIZES` of the clusters, ascending: n,n,...")
 	loads := f.String("loads", strings.Join(loadNames(), ","), "scale: measure these `LOADS`: name,name,...")
 	clients := f.Int("clients", clientsPerNode, "scale: `N` writes at a time for each node")

@@ -29,6 +29,7 @@ var parts = []part{
 	{name: "quota", nodes: 3, shards: 1, measure: quota},
 	{name: "scale", measure: scaleOut, run: runScaleOut},
 	{name: "wide", run: runWide},
+	{name: largePart, run: runLarge},
 }
 
 // task is what the process within the demo has to measure.

@@ -28,8 +28,10 @@ type zonedCluster struct {
 	processes   []*subprocess.Process            // also those that have ended
 }
 
+func (c *zonedCluster) certsDir() string { return filepath.Join(c.Dir, "certs") }
+
 func (c *zonedCluster) createCertificates(ctx context.Context) error {
-	dir := filepath.Join(c.Dir, "certs")
+	dir := c.certsDir()
 	c.Flags = []string{"--certs-dir", dir}
 	for _, args := range [][]string{{"create-ca"}, {"create-node", "127.0.0.1"}, {"create-client", "ops", "--admin"}} {
 		if err := c.Command(ctx, nil, append([]string{"cert"}, args...)...); err != nil {
