@@ -63,8 +63,8 @@ func (p *Plan) suggestedSplit(s *Shard) (key []byte, reason string) {
 
 func (p *Plan) postponedSplitText(s *Shard) string {
 	return fmt.Sprintf("it has about %s, but a split would slow down its transactions and move no data; it is split at %s "+
-		"(%d times split.size), when a node is added, or after %s of writes without such transactions "+
-		"(setting split.transaction_aware)", words.Size(s.Bytes), words.Size(postponedSizeFactor*p.merging.SplitSize),
+		"(%d times split.size), when there are more nodes than replicas, or after %s of writes without such "+
+		"transactions (setting split.transaction_aware)", words.Size(s.Bytes), words.Size(postponedSizeFactor*p.merging.SplitSize),
 		postponedSizeFactor, words.Size(p.merging.SplitSize))
 }
 
