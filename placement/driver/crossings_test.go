@@ -149,6 +149,9 @@ func TestWhatTransactionsDoNotMerge(t *testing.T) {
 		if _, why, _ := strings.Cut(w.explain(d, 2), "merge with shard 3 after it: "); w.merges > 0 || !strings.Contains(why, c.says) {
 			t.Errorf("%d merges, and the explanation is %q; want %q", w.merges, why, c.says)
 		}
+		if !d.crossings.stored.Equal(crossing.Record{}) {
+			t.Errorf("%s: the shards are recorded as joined", c.says)
+		}
 	}
 }
 

@@ -51,7 +51,7 @@ func TestVerdictFollowsWritesAndNotTime(t *testing.T) {
 	}
 	r.countWrites(50, 1, "c", "e")
 	expect("after a few transactions", crossing.Undecided)
-	r.countWrites(200, 1, "c", "e")
+	r.countWrites(200, 1000, "c", "e")
 	expect("after many", crossing.Crossed)
 	h.env.Advance(time.Hour)
 	expect("after a quiet hour", crossing.Crossed)
