@@ -154,6 +154,11 @@ func (l *ledger) transactUntilWhole() {
 	l.requireNoChange("transactions after the merges", func() { l.transactFor(6 * time.Second) })
 }
 
+// transactUntilQuartered returns when no shard exceeds split.size. Without writes, a new shard is measured much later.
+func (l *ledger) transactUntilQuartered() {
+	l.whileShardsAre(func(n int) bool { return n < 4 }, func() { l.transactFor(time.Second) })
+}
+
 func postponedSplitSurvives(s *Script) {
 	l := newLedger(s)
 	l.requireWhole()
@@ -212,14 +217,14 @@ func addedNodeEndsPostponing(s *Script) {
 		hasFour := func(d shard.Descriptor) bool { return len(d.Replicas) > 3 }
 		return len(shards) >= 3 && len(holders) == 4 && !slices.ContainsFunc(shards, hasFour)
 	})
-	l.Sleep(5 * time.Second)
+	l.transactUntilQuartered()
 	l.requireNoChange("transactions on four nodes", func() { l.transactFor(6 * time.Second) })
 }
 
 // joinedAfterFinalize splits as the last release does until the upgrade is finalized.
 func joinedAfterFinalize(s *Script) {
 	l := newLedger(s)
-	l.Until("the shard is split", func() bool { return l.userShards() >= 3 })
+	l.transactUntilQuartered()
 	l.roll(newBinary, l.nodes[1:]...)
 	l.Sleep(3 * time.Second)
 	l.requireNoChange("transactions in a mixed cluster", func() { l.transactFor(5 * time.Second) })
