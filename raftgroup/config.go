@@ -149,7 +149,7 @@ const (
 	snapshotsOutMax       = 8192     // waiting or being sent, per node
 	snapshotsInMax        = 32       // incoming, per node
 	largeSnapshotsInMax   = 2        // those of them that are not kept in memory
-	snapshotHoldsTicks    = 3000     // a snapshot that is being sent may hold back truncation
+	snapshotHoldsTicks    = 3000     // a snapshot that makes no progress may hold back truncation
 	catchUpHoldsTicks     = 600      // its receiver may, afterwards
 	snapshotHoldsTimes    = 64       // up to a log this many times LogBytesMax
 	pendingTimeouts       = 8        // election timeouts until a deposed leader's entries end

@@ -78,8 +78,11 @@ func (g *Group) reserveLog() (limit int64) {
 }
 
 // logMayServe reports false if the absent member needs a snapshot anyway. With more than three members a second one may
-// be absent, of which a follower knows nothing.
+// be absent, of which a follower knows nothing. The receiver of a large snapshot may need more than a short log keeps for it.
 func (g *Group) logMayServe() bool {
+	if g.log.Bytes() > snapshotHoldsTimes*g.host.cfg.LogBytesMax && g.outgoingSnapshots.keepsLog() {
+		return true
+	}
 	first, _ := g.log.FirstIndex() // it never fails
 	return g.longLog.heldMax == 0 || g.longLog.heldMax+1 >= first || len(g.members()) > 3
 }

@@ -121,6 +121,24 @@ func TestLongLogEnds(t *testing.T) {
 	}
 }
 
+func TestLongLogCoversASnapshot(t *testing.T) {
+	a := newAbsence(t, clusterversion.Newest, 0)
+	a.write(640 << 10) // the absent node needs a snapshot now
+	a.mustHaveShortLogs(a.near...)
+	a.shardBytes, a.snapshotDelay = 64<<20, time.Minute
+	a.far.start()
+	held := a.beingSent(5)
+	a.write((snapshotHoldsTimes + 8) * usualLogBytes)
+	if first, _ := held.g.log.FirstIndex(); held.deliveredAt > 0 || first > held.index.Load()+1 {
+		t.Fatalf("the log starts at %d, and a snapshot at %d was delivered at %d", first, held.index.Load(), held.deliveredAt)
+	}
+	a.runFor(time.Minute)
+	if a.mustAgree(5); a.snapshotsSent != 1 {
+		t.Errorf("%d snapshots were sent", a.snapshotsSent)
+	}
+	a.mustHaveShortLogs(a.nodes...)
+}
+
 func TestLongLogWaitsForVersion10(t *testing.T) {
 	a := newAbsence(t, clusterversion.V9, 0)
 	a.mustHaveShortLogs(a.near...)

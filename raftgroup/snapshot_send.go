@@ -27,7 +27,8 @@ type outgoingSnapshots struct {
 //  1. It waits in the transport's queue. It has no view of the engine, so it holds back neither
 //     the log nor anything that the engine would delete, and may wait for any time.
 //  2. Its turn comes. It opens a view, and the transport sends what is in that: index, term,
-//     configuration and data. From here on the log is kept behind the view's index.
+//     configuration and data. From here on the log is kept behind the view's index, unless the
+//     transfer stalls. A bound on its whole time would make a large shard need one snapshot after the other.
 //  3. The receiver has it, or it has failed. raft is told in either case, because a follower in
 //     StateSnapshot never times out.
 //  4. The log is still kept for the receiver, which needs what follows the snapshot, until it has
@@ -45,7 +46,8 @@ type snapshotDelivery struct {
 
 	// Owned by the group's turn. Times are the group's clock:
 
-	openedAt    uint64 // when a tick first found an open view; 0 if none has
+	advancedAt  uint64 // when a tick first found an open view, or last found more bytes sent; 0 if none has
+	bytesSeen   uint64 // bytesSent at advancedAt
 	deliveredAt uint64 // when the transport reported success; 0 if it has not
 	reported    bool   // raft was told that the snapshot has arrived
 }
@@ -211,8 +213,8 @@ func (s *outgoingSnapshots) tick() {
 	g := s.g
 	_, leads := g.raft.leads()
 	s.deliveries = slices.DeleteFunc(s.deliveries, func(d *snapshotDelivery) bool {
-		if d.openedAt == 0 && d.index.Load() > 0 {
-			d.openedAt = g.clock
+		if sent := d.bytesSent.Load(); d.index.Load() > 0 && (d.advancedAt == 0 || sent != d.bytesSeen) {
+			d.advancedAt, d.bytesSeen = g.clock, sent
 		}
 		if d.deliveredAt == 0 {
 			return false
@@ -232,6 +234,9 @@ func (d *snapshotDelivery) caughtUp() bool {
 	return pr.State == tracker.StateReplicate && pr.Match >= d.g.applied.Index
 }
 
+// keepsLog reports whether the log is kept for a receiver.
+func (s *outgoingSnapshots) keepsLog() bool { return s.keptAfter() != ^uint64(0) }
+
 // keptAfter returns the index behind which the log must be kept for receivers; the largest index
 // if for none. A receiver needs what follows its snapshot, and then what follows what it has.
 func (s *outgoingSnapshots) keptAfter() uint64 {
@@ -245,7 +250,7 @@ func (s *outgoingSnapshots) keptAfter() uint64 {
 			continue
 		case d.deliveredAt > 0:
 			index = max(index, s.g.raft.progress(d.replica).Match)
-		case d.openedAt > 0 && s.g.clock-d.openedAt > snapshotHoldsTicks:
+		case d.advancedAt > 0 && s.g.clock-d.advancedAt > snapshotHoldsTicks:
 			continue
 		}
 		kept = min(kept, index)

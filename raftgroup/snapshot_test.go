@@ -412,7 +412,7 @@ func TestSnapshotHoldsBackTruncation(t *testing.T) {
 	c.snapshotDelay = (snapshotHoldsTicks + 50) * 100 * time.Millisecond
 	c.heal()
 	held := c.beingSent(5)
-	for held.g.clock <= held.openedAt+snapshotHoldsTicks+2 {
+	for held.g.clock <= held.advancedAt+snapshotHoldsTicks+2 {
 		c.runFor(time.Second)
 	}
 	c.overwrite(5, 80)
@@ -424,13 +424,33 @@ func TestSnapshotHoldsBackTruncation(t *testing.T) {
 	}
 }
 
+// The snapshot of a large shard may take longer than snapshotHoldsTicks. One is enough, as long as it makes progress.
+func TestSlowSnapshotHoldsBackTruncation(t *testing.T) {
+	c, _ := newLaggingCluster(t, 40, 500)
+	c.snapshotDelay = (snapshotHoldsTicks + 500) * 100 * time.Millisecond
+	c.heal()
+	held := c.beingSent(5)
+	sent := c.snapshotsSent
+	for end := held.g.clock + snapshotHoldsTicks + 100; held.g.clock < end; c.runFor(10 * time.Second) {
+		held.bytesSent.Add(1) // as if the transport had read a chunk
+	}
+	c.overwrite(5, 80)
+	if first, _ := held.g.log.FirstIndex(); held.deliveredAt > 0 || first > held.index.Load()+1 {
+		t.Fatalf("the log starts at %d, and a snapshot at %d was delivered at %d", first, held.index.Load(), held.deliveredAt)
+	}
+	c.runFor(time.Minute)
+	if c.mustAgree(5); c.snapshotsSent != sent {
+		t.Errorf("%d further snapshots", c.snapshotsSent-sent)
+	}
+}
+
 // beingSent returns a delivery whose view is open, when there is one.
 func (c *cluster) beingSent(id shard.ID) (sent *snapshotDelivery) {
 	c.t.Helper()
 	c.until("a snapshot is being sent", func() bool {
 		for _, n := range c.nodes {
 			for _, o := range n.group(id).outgoingSnapshots.deliveries {
-				if o.openedAt > 0 && o.deliveredAt == 0 {
+				if o.advancedAt > 0 && o.deliveredAt == 0 {
 					sent = o
 				}
 			}

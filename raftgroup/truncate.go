@@ -23,8 +23,8 @@ import (
 // keep the newest quarter of the entries up to applied. So a follower that is only a little behind needs no
 // snapshot, not even from a new leader. A leader also keeps
 //   - what active followers lack, up to truncationForcedTimes LogBytesMax, or as much above a higher limit;
-//   - what the receivers of snapshots need next, for a bounded time and up to snapshotHoldsTimes
-//     LogBytesMax. Past either bound a receiver needs another snapshot.
+//   - what the receivers of snapshots need next, while they make progress and up to snapshotHoldsTimes
+//     LogBytesMax, or the limit of a long log. Otherwise a receiver needs another snapshot.
 func (g *Group) truncate(b *storage.Batch, applied uint64) error {
 	err := g.log.Truncate(b, g.lastToTruncate(applied))
 	if g.longLog.limit > 0 {

@@ -163,8 +163,8 @@ func (l *largeRun) returnByLog(ctx context.Context) error {
 // returnBySnapshot overwrites more than the logs keep, which is a quarter of the shard, while a node is away.
 func (l *largeRun) returnBySnapshot(ctx context.Context) error {
 	received, err := l.killLeaderDuring(ctx, func() error { return l.writeRows(ctx, l.rows()/3) })
-	if err == nil && received < float64(l.bytes) {
-		err = fmt.Errorf("the node has received only %.0f bytes of snapshots", received)
+	if shards := received / float64(l.bytes); err == nil && (shards < 1 || shards >= 2) {
+		err = fmt.Errorf("the node has received %.1f times the shard's size, instead of one snapshot", shards)
 	}
 	return err
 }
