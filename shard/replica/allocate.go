@@ -226,7 +226,6 @@ func (a *revisionAllocator) proposeBatch() {
 		}
 		w.propose(now)
 	}
-	a.r.proposeDeferred() // afterwards, or the revision of a resolve could make the batch's stale
 	a.endBatch()
 }
 

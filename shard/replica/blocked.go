@@ -20,9 +20,9 @@ import (
 // holds nothing always waits.
 //
 // The command that ends a part waits here in the opposite case: while nobody needs the keys. The transaction's
-// caller has its answer, and an entry for each part would cost each of three nodes a sync. So it shares the
-// shard's next entry. In a quiet shard it is proposed when an operation meets a part, or at a moment that all leaders
-// of the node share.
+// caller has its answer, and an entry for each part would cost each of three nodes a sync. So all leaders of a
+// node propose these commands at the same moments, or as soon as an operation meets a part. Letting them and the forgets
+// share the shard's next entry instead saves a fifth of the entries, but only 5% of the CPU.
 //
 // Invariant: an operation is in the queue only if the published parts have blocked it while mu was held.
 // release is called after other parts are published, and takes mu. So no operation misses the end of the
@@ -45,7 +45,7 @@ type deferredResolve struct {
 }
 
 // resolveDelay is the time between two moments at which deferred resolves are proposed.
-const resolveDelay = 50 * time.Millisecond
+const resolveDelay = 20 * time.Millisecond
 
 // deferResolve delays the command that ends the part of a decided attempt, unless somebody waits for a part.
 // A watch of the shard does.

@@ -3,7 +3,6 @@ package replica
 import (
 	"maps"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
@@ -14,8 +13,9 @@ import (
 
 // transactions is what a store knows of the transactions that its leaders coordinate (transaction.go).
 type transactions struct {
-	store  *Store
-	queue  env.Queue // of resolvers, and of attempts that begin after a pause
+	store *Store
+	queue env.Queue // of resolvers, and of attempts that begin after a pause
+
 	claims claims
 
 	mu          sync.Mutex
@@ -67,7 +67,7 @@ func (x *transactions) coordinates(a shard.AttemptID) bool {
 
 // resolver ends the parts of transactions on behalf of a leader: those that its shard has decided, and those
 // that it has had for longer than a transaction takes. It looks at the replicated state, so a new leader goes on
-// where the last one has stopped.
+// where the last one has stopped. The transactions' queue owns its fields.
 type resolver struct {
 	r *Replica
 
@@ -75,19 +75,15 @@ type resolver struct {
 	decisions []*shard.Decision                 // that were published since the last step
 	armed     bool                              // the next look is scheduled
 	seen      map[shard.AttemptID]time.Duration // when this leader first saw a part; only the transactions' queue writes it
-	forget    []shard.AttemptID                 // decisions whose parts have ended
-	forgetAt  time.Duration                     // when they get an entry of their own
-	mayForget atomic.Bool                       // forget is not empty
 
 	// Owned by the transactions' queue:
-	busy map[shard.AttemptID]bool // a decision whose parts are being ended, or a part whose outcome was asked for
+	forget []shard.AttemptID        // decisions whose parts have ended
+	busy   map[shard.AttemptID]bool // a decision whose parts are being ended, or a part whose outcome was asked for
 }
 
 const (
 	// resolveInterval is the time between two looks at the state, while there is something to do.
 	resolveInterval = 100 * time.Millisecond
-	// forgetDelay is how long the removal of a decision waits for the shard's next entry.
-	forgetDelay = 300 * time.Millisecond
 	// partAgeMin is how long a leader has a part before it asks for the outcome, besides the four round trips
 	// for the answer to the prepare, the revision, the decision and the resolve.
 	partAgeMin = 200 * time.Millisecond
@@ -158,21 +154,20 @@ func (x *resolver) look() {
 	l := r.leadership.Load()
 	x.mu.Lock()
 	if !l.Leading || len(s.Parts)+len(s.Decisions) == 0 {
-		x.seen, x.forget = nil, nil
-		x.mayForget.Store(false)
+		x.seen = nil
 		x.mu.Unlock()
-		x.busy = nil
+		x.busy, x.forget = nil, nil
 		return
 	}
 	now := r.store.cfg.Env.Now()
 	x.seeLocked(s.Parts, now)
 	x.armLocked()
-	isDue := now >= x.forgetAt
 	x.mu.Unlock()
 	x.endAll(s.Decisions)
-	if isDue || r.draining.Load() {
-		x.proposeForgets()
+	for _, a := range x.forget {
+		x.propose(l.Term, &shard.Command{Kind: shard.KindForget, Transaction: &shard.Transaction{Attempt: a}}, a)
 	}
+	x.forget = nil
 	for _, p := range s.Parts {
 		if p.IsSweep() {
 			continue // it has its outcome, and the decision may be forgotten
@@ -214,37 +209,13 @@ func (x *resolver) endParts(d *shard.Decision) {
 			case failed:
 				delete(x.busy, d.Attempt) // the next look repeats it
 			default:
-				x.forgetLater(d.Attempt)
+				x.forget = append(x.forget, d.Attempt) // with the next look: nobody waits for it
 			}
 		})
 	}
 	for _, key := range d.Parts {
 		r.store.do(&shard.Command{Kind: shard.KindResolve, Key: key, Revision: d.Revision, Transaction: &shard.Transaction{Attempt: d.Attempt, Held: d.Held}},
 			resolveTimeout, func(_ shard.Result, err error) { ended(err) })
-	}
-}
-
-// forgetLater lets the removal of a decision wait for the shard's next entry. Only a split or a merge waits for it.
-func (x *resolver) forgetLater(a shard.AttemptID) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if len(x.forget) == 0 {
-		x.forgetAt = x.r.store.cfg.Env.Now() + forgetDelay
-	}
-	x.forget = append(x.forget, a)
-	x.mayForget.Store(true)
-}
-
-// proposeForgets removes the decisions whose parts have ended. It is safe for concurrent use.
-func (x *resolver) proposeForgets() {
-	x.mu.Lock()
-	attempts := x.forget
-	x.forget = nil
-	x.mayForget.Store(false)
-	x.mu.Unlock()
-	term := x.r.leadership.Load().Term
-	for _, a := range attempts {
-		x.propose(term, &shard.Command{Kind: shard.KindForget, Transaction: &shard.Transaction{Attempt: a}}, a)
 	}
 }
 

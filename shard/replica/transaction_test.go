@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
@@ -532,24 +531,5 @@ func TestResolveIsDeferredUntilNeeded(t *testing.T) {
 		if need(h, g); before != 0 || len(g.proposals) != 1 {
 			t.Errorf("%s: %d proposals before, %d afterwards", name, before, len(g.proposals))
 		}
-	}
-}
-
-// In busy shards a transaction takes two entries. Its resolve and its forget share those of later writes.
-func TestLastPhasesShareEntries(t *testing.T) {
-	h := newTransactionTest(t)
-	h.env.Advance(env.UntilNext(h.env, resolveDelay))
-	h.outcome(puts(1, "1", "g", "n"))
-	before := h.entries()
-	for _, write := range []struct {
-		shard shard.ID
-		key   string
-	}{{9, "\x02o"}, {8, "\x02h"}} {
-		h.send(target(write.shard), put(write.key, "2"))
-		h.settleAll(time.Millisecond)
-	}
-	h.expectContent("g=1 h=2 n=1 o=2 ")
-	if entries := h.entries() - before; entries != 2 {
-		t.Errorf("two puts and the end of a transaction took %d entries", entries)
 	}
 }

@@ -242,12 +242,11 @@ func budgetBytes(q *shard.Request, c *shard.Command) int {
 
 // proposeWithoutRevision reads the clock only for a write that was blocked.
 func (w *write) proposeWithoutRevision() {
-	r, now := w.r, w.enteredAt[writeArrived]
+	now := w.enteredAt[writeArrived]
 	if w.enteredAt[writeBlocked] != 0 {
-		now = r.store.slow.now()
+		now = w.r.store.slow.now()
 	}
 	w.propose(now)
-	r.proposeDeferred()
 }
 
 // propose hands the write to its group, in the term that the attempt is meant for and in no
@@ -275,16 +274,6 @@ func (w *write) propose(now time.Duration) {
 	if err := w.r.group.Propose(&w.proposal); err != nil {
 		w.finish(shard.Response{Err: w.r.withAddress(err)})
 		return
-	}
-}
-
-// proposeDeferred follows a batch of proposals. The last phases of earlier transactions share its entry.
-func (r *Replica) proposeDeferred() {
-	if r.parts.Load() != nil {
-		r.blocked.proposeResolves()
-	}
-	if r.resolver.mayForget.Load() {
-		r.resolver.proposeForgets()
 	}
 }
 
