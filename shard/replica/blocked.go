@@ -21,8 +21,8 @@ import (
 //
 // The command that ends a part waits here in the opposite case: while nobody needs the keys. The transaction's
 // caller has its answer, and an entry for each part would cost each of three nodes a sync. So all leaders of a
-// node propose these commands at the same moments, or as soon as an operation meets a part. Letting them and the forgets
-// share the shard's next entry instead saves a fifth of the entries, but only 5% of the CPU.
+// node propose these commands at the same moments, or as soon as an operation meets a part. Letting them and the
+// forgets share the shard's next entry instead saves a fifth of the entries, but only 5% of the CPU.
 //
 // Invariant: an operation is in the queue only if the published parts have blocked it while mu was held.
 // release is called after other parts are published, and takes mu. So no operation misses the end of the

@@ -21,7 +21,8 @@ import (
 // and by the invariant of previousReader that is the value which the write replaces. So a later attempt, which has the retry mark
 // and goes through the log as a batch, finds the version and evaluates to the same result.
 //
-// The first evaluation decides nothing. The read (screen.go) evaluates the compares again, and lets the write go on if they hold there.
+// The first evaluation decides nothing. The read (screen.go) evaluates the compares again, and lets the write go on if
+// they hold there.
 // Wherever the leader does not know the key, the batch enters the log as it is. So it does while an earlier allocation is
 // in flight; if that has the key, the write waits for its outcome first (flights.go).
 type guard struct {

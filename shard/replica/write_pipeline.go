@@ -20,7 +20,7 @@ package replica
 // goes through the stages of revisionAllocator.advance.
 //
 //	Store.write
-//	    v                               the screen (screen.go) and the wait for a claim (claims.go) count as writeArrived
+//	    v                               the screen (screen.go) and claims (claims.go) have no states
 //	writeArrived ----> writePreparing   a transaction over several shards (transaction.go)
 //	    v                  |
 //	write.enter <----------+
@@ -58,7 +58,7 @@ package replica
 type writeState uint8
 
 const (
-	writeArrived    writeState = iota // is being checked: room, compares, the width of its ranges, perhaps its leases; a resolve waits here for company
+	writeArrived    writeState = iota // is being checked: room, the width of its ranges, perhaps its leases; a resolve waits here for company
 	writePreparing                    // waits for the other shards of its transaction
 	writeBlocked                      // waits for the end of a transaction's part
 	writeConfirming                   // waits for a roll call of the oracle
