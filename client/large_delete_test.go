@@ -140,7 +140,7 @@ func largeBatchAnswersLikeASmallOne(t *testing.T, r largeRange) {
 				rename(&res.Results[i].Rows[j])
 			}
 		}
-		res.Revision = names[res.Revision]
+		res.Revision, res.FailedAt = names[res.Revision], 0 // a large batch does not name the revision of a failure
 		return res
 	}
 	for _, condition := range []client.Condition{client.IfPresent(), client.IfAbsent()} {

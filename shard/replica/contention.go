@@ -16,11 +16,11 @@ func (t *transaction) recheck(next func()) {
 		next()
 	case len(t.doubted) > 0:
 		w.answerAsRead(t.doubted, t.batch.Else, claim)
-	case !t.batch.NoWait:
+	case isScreened(&t.batch):
 		w.screen(t.batch.Compares, t.batch.Else, claim)
 	case w.blockedUntil != 0 && len(t.own.Compares) > 0:
 		w.answerAsRead(t.own.Compares, t.batch.Else, next)
-	default: // its caller has just read the keys
+	default:
 		next()
 	}
 }

@@ -26,6 +26,10 @@ func failsAsRead(c *shard.Command) bool {
 		!slices.ContainsFunc(c.Else, func(o shard.BatchOp) bool { return o.IsWrite() })
 }
 
+// isScreened reports whether a batch that fails as a read is screened. The caller of any other has just read the keys.
+// A compare of a range may also be refused, which must not depend on whether another one fails.
+func isScreened(c *shard.Command) bool { return !c.NoWait && c.NewestCompared() == 0 }
+
 // screen answers the caller if a compare of the batch fails, and calls next otherwise.
 func (w *write) screen(compares []shard.Compare, otherwise []shard.BatchOp, next func()) {
 	s := w.r.store
@@ -80,7 +84,7 @@ func (s *Store) doubtedCompares(v view, compares []shard.Compare) (doubted []sha
 	for i := range compares {
 		x := &compares[i]
 		r := s.replicas.covering(&shard.Command{Kind: shard.KindGet, Key: x.Key})
-		if r != nil && x.Kind != shard.CompareUnchanged && r.doubts(v, x) {
+		if r != nil && r.doubts(v, x) {
 			doubted = append(doubted, *x)
 		}
 	}

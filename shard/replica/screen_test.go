@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -140,5 +141,20 @@ func TestCanScreen(t *testing.T) {
 		h.groups[2].machine.LeaderChanged(raftgroup.Leadership{Term: term + 1, Node: leader})
 		expect(false, "c", "n")
 		expect(true, "c", "g")
+	}
+}
+
+func TestFailedCompareDoesNotHideARefusal(t *testing.T) {
+	h := newGuardTest(t)
+	c := putsIfAbsent(1, "g", "h", "i")
+	c.Compares = append(c.Compares,
+		shard.Compare{Kind: shard.CompareUnchanged, Key: []byte("\x02j"), End: []byte("\x02k"), Revision: 1})
+	h.write(h.groups[1], "\x02h", "2")
+	h.groups[1].addToLog(t, 0, shard.Command{Kind: shard.KindSetGCThreshold, Revision: 2})
+	h.settleAll(time.Millisecond)
+	a := h.send(target(8), c)
+	h.settleAll(time.Millisecond)
+	if p := a.response(t); !errors.Is(p.Err, shard.ErrCompacted) {
+		t.Errorf("%+v", p)
 	}
 }

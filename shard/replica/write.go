@@ -116,7 +116,7 @@ func (w *write) begin(c *shard.Command) {
 		w.finish(shard.Response{Err: shard.ErrBusy})
 	case c.Kind == shard.KindResolve && c.Revision != 0:
 		r.blocked.deferResolve(w, c.Transaction.Attempt)
-	case w.failsAsRead && !w.isGuarded() && !c.NoWait:
+	case w.failsAsRead && !w.isGuarded() && isScreened(c):
 		batch := *c
 		w.screen(c.Compares, c.Else, func() { w.enterBatch(&batch) })
 	case c.HasRanges():
