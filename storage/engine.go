@@ -82,6 +82,7 @@ func newEngine(cfg Config) *Engine {
 		e.fs.Reuse.Lingers = true
 	}
 	e.entryCache.budget = memory.Divide(cfg.MemoryBytes).EntryCache
+	e.dead.writes.bytesMax = int(memory.Divide(cfg.MemoryBytes).WriteLog)
 	e.progress.byShard = make(map[shard.ID]journal.Progress)
 	e.blobs.gate, e.blobs.ageMin, e.upkeep.policy = e.gate, cfg.blobAgeMin, &e.blobs
 	e.sim.changed.L = &e.sim.background

@@ -105,6 +105,13 @@ func (b *historyBuilder) add(p shard.EventPosition) {
 	b.Bytes = len(b.entries)*historyEntryBytes + len(b.keys)
 }
 
+// addWithin adds a position before End, and then shortens the list to bytesMax or to one position.
+func (b *historyBuilder) addWithin(p shard.EventPosition, bytesMax int) {
+	for b.add(p); b.Bytes > bytesMax && b.Len() > 1; {
+		b.shorten()
+	}
+}
+
 func (b *historyBuilder) addKey(key []byte) {
 	shared := 0
 	if b.last.key = uint32(len(b.keys)); b.keyCount%keysPerBase == 0 {

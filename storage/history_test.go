@@ -56,6 +56,12 @@ func TestHistoryHasExactlyTheEvents(t *testing.T) {
 	const last = 300
 	e, random := open(t, Config{}), rand.New(rand.NewPCG(1, 0))
 	all := writeRandomHistory(t, e, random, last)
+	t.Run("from the last writes", func(t *testing.T) { checkHistories(t, e, random, all, last) })
+	e.dead.forget(shard.UserSpan(), 0)
+	t.Run("from the span", func(t *testing.T) { checkHistories(t, e, random, all, last) })
+}
+
+func checkHistories(t *testing.T, e *Engine, random *rand.Rand, all []shard.Event, last shard.Revision) {
 	v := e.NewView()
 	defer v.Close()
 	for from := shard.Revision(1); from <= last; from++ {

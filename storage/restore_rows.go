@@ -50,7 +50,11 @@ func (e *Engine) ingestRows(d *shard.Descriptor, rows shard.RestoreRows) bool {
 		_ = e.fs.Remove(path) // or else the next start does
 		return false
 	}
-	e.dead.forget(d.Span)
+	var highest shard.Revision
+	for row := range rows.All() {
+		highest = max(highest, row.Revision)
+	}
+	e.dead.forget(d.Span, highest)
 	if err = e.db.Ingest(context.Background(), []string{path}); err == nil {
 		err = e.live.noteIngest(e.db)
 	}

@@ -37,6 +37,8 @@ type Import struct {
 	closed    bool
 	hasLeases bool // it has added entries to the lease index
 
+	highest shard.Revision // of its versions
+
 	lastKey []byte // the last record's key in the engine
 	key     []byte // buffer
 
@@ -167,6 +169,7 @@ func (i *Import) addData(payload []byte) error {
 
 // addRecord adds the record whose key in the engine is i.key.
 func (i *Import) addRecord(r dataRecord) error {
+	i.highest = max(i.highest, r.revision)
 	if i.ssts != nil {
 		if err := i.space.write(len(i.key) + len(r.value)); err != nil {
 			return err

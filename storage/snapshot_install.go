@@ -97,7 +97,7 @@ func (i *Import) Install(old shard.Span) error {
 	}
 	lower, upper := spanBounds(i.state.Descriptor.Span)
 	end := i.engine.excises.begin(keyBounds{lower, upper})
-	i.engine.dead.forget(i.state.Descriptor.Span)
+	i.engine.dead.forget(i.state.Descriptor.Span, i.highest)
 	_, err := i.engine.db.IngestAndExcise(context.Background(), i.ssts.paths, nil, nil, pebble.KeyRange{Start: lower, End: upper})
 	end()
 	if err == nil {

@@ -3,7 +3,7 @@ package feed
 import "time"
 
 const (
-	// readsMax reads may run at once, for previous values and for history each.
+	// readsMax reads may run at once, for previous values and for each of the two queues of history.
 	readsMax = 32
 	// slowEventWait is the mean wait for an event from which the disk counts as slow.
 	slowEventWait = 100 * time.Microsecond
@@ -26,7 +26,7 @@ func (d *diskLatency) isSlow() bool { return d.mean >= slowEventWait }
 
 func (d *diskLatency) eventsPerStep() int { return min(int(stepWaitMax/(d.mean+1))+1, stepEventsMax) }
 
-// historyReads returns how many reads of history may run at once.
+// historyReads returns how many reads of one queue of history may run at once.
 func (d *diskLatency) historyReads() int {
 	return min(largeReadsMax*int(1+d.mean/slowEventWait), readsMax)
 }

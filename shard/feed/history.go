@@ -20,17 +20,24 @@ import (
 //
 // A read may meet values of any size, so only two run at once. A slow disk needs more. Then reads are small: they
 // refuse a large value before it is in memory, and leave it to one of those two.
+//
+// With one queue, a watch that has missed a few events would wait for a page of each watch that has missed millions.
+// So a subscription begins in a queue for short histories, which has small reads of its own. It moves to the other queue
+// if its history turns out to be long, or to have a large value. Finding that out takes little time.
 type historyReader struct {
-	hub     *Hub
-	pool    env.Queue
-	waiting list.List // of subscriptions
-
-	// Of the pages that are not delivered yet:
-	pages, reads, largeReads int
+	hub         *Hub
+	pool        env.Queue
+	short, long historyQueue
 
 	kept      list.List // of subscriptions with a list, the least recently used first
 	keptBytes int
 	bytesMax  int // of keptBytes
+}
+
+// historyQueue has the subscriptions that wait for a page, and counts the pages that are not delivered yet.
+type historyQueue struct {
+	waiting                  list.List // of subscriptions
+	pages, reads, largeReads int
 }
 
 type keptHistory struct {
@@ -40,7 +47,7 @@ type keptHistory struct {
 
 const (
 	largeReadsMax = 2
-	// A small read ends at smallReadBytes, and its last event has two values. All of them hold at most 16 MiB.
+	// A small read ends at smallReadBytes, and its last event has two values. Those of one queue hold at most 16 MiB.
 	smallReadBytes     = 256 << 10
 	smallValueBytesMax = 128 << 10
 
@@ -53,12 +60,15 @@ const (
 // page is one read of history. It belongs to the pool while it is read.
 type page struct {
 	subscription *subscription
+	queue        *historyQueue
 	from         shard.EventPosition
 	upTo         shard.Revision
 	listBytesMax int
 	history      storage.History
 	pieces       []piece // follow each other, and are read side by side
 	small        bool    // its reads are
+	short        bool    // it is of the queue for short histories
+	tooLong      bool    // for that queue; nothing was read
 	quiet        bool    // it was read from below the GC threshold, where markers may vanish from its list
 	unread       int     // pieces; owned by the hub's queue
 }
@@ -74,29 +84,43 @@ type piece struct {
 	err     error
 }
 
+// enqueue lets a subscription wait for its next page.
+func (r *historyReader) enqueue(s *subscription) {
+	if s.longHistory || s.largeValues {
+		s.waitIn(&r.long.waiting)
+	} else {
+		s.waitIn(&r.short.waiting)
+	}
+}
+
 // begin begins pages while there is room.
 func (r *historyReader) begin() {
-	for r.waiting.Len() > 0 {
-		s := first(&r.waiting)
-		small, room := r.hub.disk.isSlow() && !s.largeValues, r.hub.disk.historyReads()-r.reads
+	r.beginIn(&r.short)
+	r.beginIn(&r.long)
+}
+
+func (r *historyReader) beginIn(q *historyQueue) {
+	for q.waiting.Len() > 0 {
+		s, short := first(&q.waiting), q == &r.short
+		small, room := short || (r.hub.disk.isSlow() && !s.largeValues), r.hub.disk.historyReads()-q.reads
 		if !small {
-			room = min(room, largeReadsMax-r.largeReads)
+			room = min(room, largeReadsMax-q.largeReads)
 		}
 		if room <= 0 {
 			return
 		}
-		p := &page{subscription: s, from: s.next, upTo: s.reach(), history: r.forget(s), small: small}
+		p := &page{subscription: s, queue: q, from: s.next, upTo: s.reach(), history: r.forget(s), small: small, short: short}
 		if s.listReach >= s.next.Revision {
 			p.upTo = min(p.upTo, s.listReach)
 		}
-		p.listBytesMax = min(r.bytesMax/min(r.waiting.Len()+r.pages+r.kept.Len(), listSharesMax), r.hub.cfg.MemoryBytes)
-		if r.pages >= largeReadsMax {
+		p.listBytesMax = min(r.bytesMax/min(q.waiting.Len()+q.pages+r.kept.Len(), listSharesMax), r.hub.cfg.MemoryBytes)
+		if q.pages >= largeReadsMax {
 			p.listBytesMax = min(p.listBytesMax, r.bytesMax/readsMax) // so the further pages together stay within bytesMax
 		}
-		p.divide(min(s.credit, pageSizeMax), max(room/r.waiting.Len(), 1))
+		p.divide(min(s.credit, pageSizeMax), max(room/q.waiting.Len(), 1))
 		s.waitIn(nil)
 		r.hub.diskReads.Add(1)
-		r.count(p, 1)
+		q.count(p, 1)
 		for i := range p.pieces {
 			r.read(p, &p.pieces[i])
 		}
@@ -104,11 +128,11 @@ func (r *historyReader) begin() {
 }
 
 // count adds a page to those that are not delivered, or with a sign of -1 removes it.
-func (r *historyReader) count(p *page, sign int) {
-	r.pages += sign
-	r.reads += sign * len(p.pieces)
+func (q *historyQueue) count(p *page, sign int) {
+	q.pages += sign
+	q.reads += sign * len(p.pieces)
 	if !p.small {
-		r.largeReads += sign * len(p.pieces)
+		q.largeReads += sign * len(p.pieces)
 	}
 }
 
@@ -146,7 +170,7 @@ func (r *historyReader) read(p *page, x *piece) {
 		r.hub.queue.Submit(func() {
 			r.hub.disk.note(x.wait, x.n)
 			if p.unread--; p.unread == 0 {
-				r.count(p, -1)
+				p.queue.count(p, -1)
 				r.deliver(p)
 			}
 			r.hub.finishStep()
@@ -166,7 +190,7 @@ func (p *page) readPiece(x *piece) error {
 
 func (p *page) read(v *storage.View, x *piece) (err error) {
 	if p.history.Len() == 0 { // the only piece
-		if p.history, err = v.ListHistory(p.subscription.span, p.from, p.upTo, p.listBytesMax); err != nil {
+		if err := p.list(v); err != nil || p.tooLong {
 			return err
 		}
 	}
@@ -181,9 +205,25 @@ func (p *page) read(v *storage.View, x *piece) (err error) {
 	return err
 }
 
+func (p *page) list(v *storage.View) (err error) {
+	if !p.short {
+		p.history, err = v.ListHistory(p.subscription.span, p.from, p.upTo, p.listBytesMax)
+		return err
+	}
+	var short bool
+	p.history, short, err = v.ListShortHistory(p.subscription.span, p.from, p.upTo, p.listBytesMax)
+	p.tooLong = !short && err == nil
+	return err
+}
+
 func (r *historyReader) deliver(p *page) {
 	s := p.subscription
 	if s.state == ended {
+		return
+	}
+	if p.tooLong {
+		s.longHistory = true
+		s.catchUp()
 		return
 	}
 	// A page does not show the shard's other keys, and the ring may take over in the middle of any of its revisions.

@@ -74,7 +74,7 @@ func NewHub(cfg Config) *Hub {
 	}
 	h := &Hub{cfg: cfg, queue: cfg.Env.NewQueue("feeds"), feeds: map[shard.Target]*Feed{}, unverified: list.New()}
 	h.turnStep = h.turn
-	h.history = historyReader{hub: h, pool: cfg.Env.NewPool("history", readsMax), bytesMax: cfg.MemoryBytes * 3 / 2}
+	h.history = historyReader{hub: h, pool: cfg.Env.NewPool("history", 2*readsMax), bytesMax: cfg.MemoryBytes * 3 / 2}
 	h.previousPool = cfg.Env.NewPool("watched values", readsMax)
 	return h
 }

@@ -41,6 +41,7 @@ type subscription struct {
 	listReach   shard.Revision // of its last list of history
 	eventSize   int            // the mean of its last page of history
 	largeValues bool           // its next page of history may have a value that no small read admits
+	longHistory bool           // since it was last live, it has found its history too long for the short queue
 	floor       shard.Revision // like ring.floor: up to it the ring may lack previous values
 
 	member  membership
@@ -130,7 +131,7 @@ func (s *subscription) catchUp() {
 		if s.setState(reading); s.member.bundle != nil {
 			s.send() // it leaves
 		}
-		s.waitIn(&f.hub.history.waiting)
+		f.hub.history.enqueue(s)
 		return
 	}
 	f.hub.history.forget(s)
@@ -148,6 +149,7 @@ func (s *subscription) catchUp() {
 		return
 	}
 	s.setState(live)
+	s.longHistory, s.largeValues = false, false
 	s.sendClosed()
 	s.ask()
 }
@@ -210,7 +212,7 @@ func (s *subscription) offer(e *shard.Event) bool {
 		s.floor = s.reach()
 		s.setState(reading)
 		s.send()
-		s.waitIn(&s.feed.hub.history.waiting)
+		s.feed.hub.history.enqueue(s)
 		return false
 	}
 	s.add(e)

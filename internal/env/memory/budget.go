@@ -11,6 +11,7 @@ type Budget struct {
 	Journal    int64 // the journals of all workers; a part of EntryCache
 	RowCache   int64 // values that gets have read
 	CountIndex int64 // the indexes that count keys
+	WriteLog   int64 // the keys of the last writes, for watches that resume
 
 	Calls   int64 // of etcd's API, with their unsent responses
 	Watches int64 // of etcd's API, with their unread events
@@ -33,6 +34,7 @@ func Divide(bytes int64) Budget {
 		Journal:    min(bytes/64*3, 48*mib), // well below a memtable, so most of it is never flushed
 		RowCache:   bytes / 16,
 		CountIndex: bytes / 32,
+		WriteLog:   min(bytes/128, 32*mib),
 		Calls:      max(bytes/2, 256*mib),
 		Watches:    max(bytes/2, 128*mib),
 		Strangers:  min(max(bytes, 48*mib), 2000*mib),
