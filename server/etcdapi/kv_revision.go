@@ -35,7 +35,7 @@ const majorityWait = 500 * time.Millisecond
 // viewFor returns the state that a request reads, and the revision of its header.
 func (s *kvService) viewFor(ctx context.Context, r *pb.RangeRequest) (v kvView, header client.Revision, err error) {
 	keys := spanOf(r.Key, r.RangeEnd)
-	if r.Serializable && r.Revision > 0 {
+	if r.Serializable && r.Revision > 0 && !s.standby.isPossible() { // a standby serves all that it retains
 		switch known, ok := s.knownRevisions(r.Key); {
 		case client.Revision(r.Revision) < known.Compacted:
 			return v, 0, rpctypes.ErrGRPCCompacted
