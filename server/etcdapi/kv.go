@@ -89,40 +89,6 @@ func (s *kvService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 	})
 }
 
-// RangeStream implements pb.KVServer. It holds one page at a time, unless it has to sort.
-func (s *kvService) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServer) error {
-	if err := checkRangeStream(r); err != nil {
-		return err
-	}
-	ctx := stream.Context()
-	if r.SortTarget != pb.RangeRequest_KEY { // etcd accepts a target without an order
-		response, err := s.Range(ctx, r)
-		if err != nil {
-			return err
-		}
-		return stream.Send(&pb.RangeStreamResponse{RangeResponse: response})
-	}
-	v, header, err := s.viewFor(ctx, r)
-	if err != nil {
-		return err
-	}
-	final := &pb.RangeResponse{Header: s.header(header)}
-	final.Count, final.More, err = v.readInKeyOrder(ctx, r, func(rows []client.KeyValue, last bool) error {
-		if last {
-			return s.addRows(ctx, final, rows)
-		}
-		if err := rpc.Reserve(ctx, rowBytes(rows...)); err != nil { // Send waits for a slow reader
-			return err
-		}
-		defer rpc.Release(ctx, rowBytes(rows...))
-		return stream.Send(&pb.RangeStreamResponse{RangeResponse: &pb.RangeResponse{Kvs: toKeyValues(rows)}})
-	})
-	if err != nil {
-		return err
-	}
-	return stream.Send(&pb.RangeStreamResponse{RangeResponse: final})
-}
-
 // Put implements pb.KVServer.
 func (s *kvService) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {
 	if err := checkPut(r); err != nil {

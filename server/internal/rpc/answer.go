@@ -44,6 +44,18 @@ func CollectAnswer[T any](ctx context.Context, collect func() (T, error)) (T, er
 	return collect()
 }
 
+// CollectPages is CollectAnswer for a stream that sends its answer in pages. Each response takes over what was reserved
+// for it. collect goes on after the last page that it has sent, so it may be called many times.
+func CollectPages(ctx context.Context, collect func() (sent bool, err error)) error {
+	for {
+		sent, err := CollectAnswer(ctx, collect)
+		if !sent || err != rpctypes.ErrGRPCRequestTooManyRequests {
+			return err
+		}
+		Release(ctx, AnswerBytes(ctx))
+	}
+}
+
 // HoldsSlot reports whether the call of ctx has the slot. It must not wait for other calls then.
 func HoldsSlot(ctx context.Context) bool {
 	c := CallOf(ctx)

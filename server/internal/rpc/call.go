@@ -41,7 +41,7 @@ type Call struct {
 	Caller authn.Caller
 	Memory admission.Reservation
 	Paid   *ratelimit.Charge // nil unless Config.Admit has charged the request to a rate
-	// Tail is the encoding of more fields of the response, if the handler of a unary call has set it. It is sent
+	// Tail is the encoding of more fields of the response, if a handler that collects has set it. It is sent
 	// without a copy. Its last buffer is not empty.
 	Tail []mem.SliceBuffer
 

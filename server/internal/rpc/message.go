@@ -182,6 +182,10 @@ func (c *Call) send(response proto.Message) error {
 	var err error
 	if c.Method.Unary || c.collects {
 		err = out.takeOver(&c.Memory, bytes)
+		if !c.Method.Unary { // its next page begins anew
+			c.Memory.Release(max(c.answerBytes-bytes, 0))
+			c.answerBytes = 0
+		}
 	} else if hasTail && tailed.TailMemory() != nil {
 		err = out.takeOver(tailed.TailMemory(), bytes)
 		out.memory.MarkSending(c.receiver)

@@ -15,6 +15,8 @@ import (
 const (
 	// spareFraction: large answers leave this fraction of the budget to the requests of their connection.
 	spareFraction = 16
+	// An answer of up to tinyAnswerBytes, such as that of most gets and transactions, may overdraw the budget.
+	tinyAnswerBytes = 32 << 10
 	// stallTime is how long the holder of the slot may make no progress while others wait.
 	stallTime = 10 * time.Second
 )
@@ -54,21 +56,27 @@ func (r *Reservation) ReserveAnswer(bytes int) error {
 	b := r.connection.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	spare := 0
-	if r.bytes+bytes > smallBytes {
+	var spare, overdraft int
+	switch collected := r.collected + bytes; {
+	case collected <= tinyAnswerBytes:
+		overdraft = overdraftBytes
+	case collected > smallBytes:
 		spare = b.bytesMax / spareFraction
+		overdraft = -spare
 	}
-	err := r.reserveLocked(bytes, spare)
-	if err != rpctypes.ErrGRPCRequestTooManyRequests {
-		return err
+	err := r.reserveLocked(bytes, spare, overdraft)
+	if err == rpctypes.ErrGRPCRequestTooManyRequests {
+		select {
+		case b.slot.taken <- struct{}{}:
+			r.takeSlotLocked()
+			err = r.reserveLocked(bytes, 0, 0)
+		default:
+		}
 	}
-	select {
-	case b.slot.taken <- struct{}{}:
-		r.takeSlotLocked()
-		return r.reserveLocked(bytes, 0)
-	default:
-		return err
+	if err == nil {
+		r.collected += bytes
 	}
+	return err
 }
 
 // AwaitSlot returns when r holds the slot. Connections get it in the order of arrival, for one call each.
@@ -99,7 +107,7 @@ func (r *Reservation) AwaitSlot(ctx context.Context) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	r.takeSlotLocked()
-	return r.reserveLocked(0, 0)
+	return r.reserveLocked(0, 0, 0)
 }
 
 // AwaitCopy waits for the slot, in which a finished answer has room for further forms of itself. It fails if the answer

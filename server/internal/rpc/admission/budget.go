@@ -60,6 +60,7 @@ type Connection struct {
 type Reservation struct {
 	connection *Connection
 	bytes      int
+	collected  int // by ReserveAnswer; a part of bytes
 	closed     bool
 	sending    bool // it is a holder of the budget's sendQueue
 }
@@ -121,15 +122,16 @@ func (r *Reservation) Connection() *Connection { return r.connection }
 func (r *Reservation) Reserve(bytes int) error {
 	r.connection.budget.mu.Lock()
 	defer r.connection.budget.mu.Unlock()
-	return r.reserveLocked(bytes, 0)
+	return r.reserveLocked(bytes, 0, overdraftBytes)
 }
 
-// reserveLocked adds bytes if spare bytes more would fit.
-func (r *Reservation) reserveLocked(bytes, spare int) error {
+// reserveLocked adds bytes if spare bytes more would fit. A modest connection may instead overdraw the budget by
+// overdraft. If that is negative, so much stays free.
+func (r *Reservation) reserveLocked(bytes, spare, overdraft int) error {
 	c, b := r.connection, r.connection.budget
 	held, free := c.bytes+bytes, b.bytesMax-b.bytes-bytes
 	modest := held <= modestBytes || (r.bytes+bytes <= smallBytes && held-c.largeBytes <= modestBytes)
-	fits := held+2*spare <= free || (modest && free+overdraftBytes >= 0)
+	fits := held+2*spare <= free || (modest && free+overdraft >= 0)
 	if b.slot.holder == r {
 		if r.bytes+bytes > b.slot.bytesMax {
 			return ErrAnswerTooLarge
@@ -146,6 +148,7 @@ func (r *Reservation) Release(bytes int) {
 	r.connection.budget.mu.Lock()
 	defer r.connection.budget.mu.Unlock()
 	r.addLocked(-min(bytes, r.bytes))
+	r.collected = max(r.collected-bytes, 0)
 }
 
 // Transfer moves up to bytes to an empty reservation of the same connection, and returns how many are missing. The slot
@@ -155,6 +158,7 @@ func (r *Reservation) Transfer(target *Reservation, bytes int) (missing int, wit
 	defer r.connection.budget.mu.Unlock()
 	moved := min(bytes, r.bytes)
 	r.addLocked(-moved)
+	r.collected = 0
 	if slot := &r.connection.budget.slot; slot.holder == r {
 		r.bytes = 0
 		slot.setHolderLocked(target)

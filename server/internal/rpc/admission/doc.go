@@ -18,7 +18,8 @@
 //
 // One greedy client would then have all others refused. So reservations count by Connection, and a connection gets memory only if
 // as much stays free as it then holds. One takes at most half of the budget, the next one half of the rest. Many greedy ones still
-// use it up, so a connection that holds little may overdraw the budget by a fixed amount.
+// use it up, so a connection that holds little may overdraw the budget by a fixed amount. That is for requests and
+// tiny answers. Otherwise a thousand clients that each read a modest list would take it all.
 //
 // # Large answers (answer_slot.go)
 //

@@ -92,6 +92,10 @@ func (p *Place) Enter(ctx context.Context, c *Connection, r Request) (waited tim
 	if c.budget.windows[NoPacer].Window == nil {
 		return 0, nil
 	}
+	if r.Ranges != 0 && r.ReadOnly && !r.Patient && c.budget.isDeeplyOverdrawn() {
+		c.budget.windows[NoPacer].countRejection()
+		return 0, ErrOverloaded
+	}
 	p.request = r
 	waited, err = p.enterWindow(ctx, c, c.expectedPacer(r))
 	if err == nil {
@@ -134,6 +138,14 @@ func (p *Place) enterWindow(ctx context.Context, c *Connection, pacer PacerID) (
 		w.monitor.Dropped.Add(1)
 	}
 	return waited, err
+}
+
+// isDeeplyOverdrawn reports whether half of the overdraft is used. Lists may wait long with the memory of their calls, so
+// they leave the other half to calls for single keys.
+func (b *Budget) isDeeplyOverdrawn() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.bytes > b.bytesMax+overdraftBytes/2
 }
 
 // hasRoomToWait reports whether the connection's waiting calls leave enough memory for those that run.

@@ -348,3 +348,39 @@ func TestFailoverCausesNoRejections(t *testing.T) {
 		}
 	})
 }
+
+// Each client reads a list of its own size on a connection of its own, and keeps what it could reserve.
+func TestBurstOfListsLeavesMemoryForSmallCalls(t *testing.T) {
+	const callBytes = 16 << 10
+	for _, listBytes := range []int{100 << 10, 500 << 10, 5 << 20} {
+		for _, clients := range []int{1000, 10000} {
+			inModel(t, func(n *modelNode) {
+				connections, rejected := n.connect(clients+1), 0
+				for _, c := range connections[1:] {
+					memory, p := c.NewReservation(), Place{}
+					defer memory.Close()
+					err := memory.Reserve(callBytes)
+					if err == nil {
+						_, err = p.Enter(n.t.Context(), c, Request{Cost: 33, Ranges: 1, ReadOnly: true})
+					}
+					if p.Leave(n.t.Context(), nil); err != nil {
+						memory.Close()
+						rejected++
+					} else {
+						_ = memory.ReserveAnswer(listBytes) // or else it waits for the slot
+					}
+				}
+				for range 400 {
+					small := n.budget.Connection(context.WithValue(n.t.Context(), n, new(int))).NewReservation()
+					defer small.Close()
+					if small.Reserve(callBytes) != nil || small.ReserveAnswer(10<<10) != nil {
+						n.t.Fatalf("a small call is refused beside %d lists of %d bytes", clients, listBytes)
+					}
+				}
+				if clients == 1000 && rejected > 0 {
+					n.t.Errorf("%d of 1,000 lists of %d bytes are rejected", rejected, listBytes)
+				}
+			})
+		}
+	}
+}
