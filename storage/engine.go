@@ -94,7 +94,7 @@ func newEngine(cfg Config) *Engine {
 
 func (e *Engine) pebbleOptions() *pebble.Options {
 	var o *pebble.Options
-	checked := &disk.BlobFS{FS: e.fs, Damaged: e.damagedBlobFile}
+	checked := &disk.BlobFS{FS: e.fs, Damaged: e.damagedBlobFile, ReadAheadBytes: e.cfg.MemoryBytes / 2}
 	guarded := &compactionFS{FS: checked, engine: e}
 	if e.cfg.Simulated {
 		o = simulatedOptions()

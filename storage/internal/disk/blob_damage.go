@@ -6,6 +6,7 @@ import (
 	"fmt"
 	iofs "io/fs"
 	"strings"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
@@ -43,11 +44,15 @@ func CheckBlobFiles(db *pebble.DB, fs vfs.FS, dir string) error {
 	})
 }
 
-// BlobFS checks the blob files that are read through it.
+// BlobFS checks the blob files that are read through it, and reads ahead in them (read_ahead.go).
 type BlobFS struct {
 	vfs.FS
 	// Damaged reports damage, and returns an error in which Pebble does not recognize it.
 	Damaged func(path string, cause error) error
+	// ReadAheadBytes is about how much of the page cache a scan may fill in advance, in all files together.
+	ReadAheadBytes int64
+
+	open atomic.Int64 // blob files
 }
 
 // Unwrap implements vfs.FS.
@@ -71,7 +76,8 @@ func (fs *BlobFS) Open(path string, options ...vfs.OpenOption) (vfs.File, error)
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	return &checkedBlobFile{File: f, fs: fs, path: path, size: size}, nil
+	fs.open.Add(1)
+	return &checkedBlobFile{File: f, fs: fs, path: path, size: size, ahead: readAhead{fileBytes: size}}, nil
 }
 
 // checkBlobFooter reads the footer of a blob file, and returns the size of the file. f stays open.
@@ -99,10 +105,22 @@ type checkedBlobFile struct {
 	fs   *BlobFS
 	path string
 	size int64
+
+	ahead readAhead
+}
+
+// Close implements vfs.File.
+func (f *checkedBlobFile) Close() error {
+	f.fs.open.Add(-1)
+	return f.File.Close()
 }
 
 // ReadAt implements vfs.File.
 func (f *checkedBlobFile) ReadAt(p []byte, offset int64) (int, error) {
+	start, length := f.ahead.note(offset, int64(len(p)), readAheadBytes(f.fs.ReadAheadBytes, f.fs.open.Load()))
+	if length > 0 {
+		_ = f.Prefetch(start, length) // only a hint
+	}
 	n, err := f.File.ReadAt(p, offset)
 	if err != nil || offset+int64(n) == f.size {
 		return n, err
