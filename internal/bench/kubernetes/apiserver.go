@@ -32,7 +32,12 @@ type apiserver struct {
 	endpoints []*endpoint // the first one is preferred
 	lease     sharedLease
 	compactor compactor
+	// clients has the client for each collection of run.watchedBy. With Version133, each is the apiserver itself.
+	clients []*apiserver
 }
+
+// client returns the client that reads, writes and watches a resource.
+func (a *apiserver) client(r resource) *apiserver { return a.clients[r] }
 
 type endpoint struct {
 	conn        *grpc.ClientConn

@@ -47,6 +47,8 @@ func (c *checker) event(e *mvccpb.Event) (sentAt time.Duration, ok bool) {
 	seen := c.seen[w.slot]
 	switch {
 	case seen.revision == forgotten:
+	case c.resource == events && w.number == seen.number && revision > seen.revision && e.PrevKv == nil:
+		// The answer to the write was lost, and its key had expired when it was sent again.
 	case w.number <= seen.number:
 		c.findings.add(repeatedEvent, 1, "%s: the event of %q at revision %d came again, or after a later one of its key", c.name, key, revision)
 		return 0, false
@@ -90,7 +92,7 @@ func (c *checker) hasRightPrevKV(e *mvccpb.Event, w write, seen position) bool {
 // progress notes that the store has sent all events up to a revision.
 func (c *checker) progress(revision int64) { c.revision = max(c.revision, revision) }
 
-// skipTo gives up the events up to a compacted revision. The next event of each slot is believed.
+// skipTo gives up the events up to a revision that is compacted or listed. The next event of each slot is believed.
 func (c *checker) skipTo(revision int64) {
 	c.progress(revision)
 	for i := range c.seen {

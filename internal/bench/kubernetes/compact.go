@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -55,9 +56,7 @@ func (s *step) compactTo(ctx context.Context, a *apiserver, revision int64) erro
 			return nil
 		}
 	}
-	for known := s.compacted.Load(); known < revision && !s.compacted.CompareAndSwap(known, revision); {
-		known = s.compacted.Load()
-	}
+	revision = s.raiseCompacted(revision)
 	_, err := call(ctx, a, s.forRead(), func(ctx context.Context, conn *grpc.ClientConn) (*pb.CompactionResponse, error) {
 		return pb.NewKVClient(conn).Compact(ctx, &pb.CompactionRequest{Revision: revision})
 	})
@@ -66,4 +65,44 @@ func (s *step) compactTo(ctx context.Context, a *apiserver, revision int64) erro
 	}
 	s.compactions.Add(1)
 	return nil
+}
+
+// holds keeps the revisions of passes from being compacted for Config.CompactWait. Kubernetes leaves a list at least
+// five minutes. A run compacts far more often, and would otherwise fail every pass over a large store.
+//
+// Invariant: run.compacted is at most the revision of each hold that is younger than CompactWait.
+type holds struct {
+	mu  sync.Mutex // also held while run.compacted rises
+	all map[*hold]struct{}
+}
+
+type hold struct {
+	revision int64
+	until    time.Duration
+}
+
+// hold holds a revision, or the compacted one if that is higher, and returns which. The caller calls release.
+func (r *run) hold(revision int64) (held int64, release func()) {
+	r.holds.mu.Lock()
+	defer r.holds.mu.Unlock()
+	h := &hold{max(revision, r.compacted.Load()), r.now() + r.CompactWait}
+	r.holds.all[h] = struct{}{}
+	return h.revision, func() {
+		r.holds.mu.Lock()
+		defer r.holds.mu.Unlock()
+		delete(r.holds.all, h)
+	}
+}
+
+// raiseCompacted raises run.compacted to a revision, or as far as the holds allow, and returns how far.
+func (r *run) raiseCompacted(revision int64) int64 {
+	r.holds.mu.Lock()
+	defer r.holds.mu.Unlock()
+	for h := range r.holds.all {
+		if r.now() < h.until {
+			revision = min(revision, h.revision)
+		}
+	}
+	r.compacted.Store(max(revision, r.compacted.Load()))
+	return revision
 }

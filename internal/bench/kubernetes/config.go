@@ -3,6 +3,7 @@ package kubernetes
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,6 +20,7 @@ const (
 	maxStandingPods = 1_000_000_000
 	maxAPIServers   = 32
 	maxBulkReaders  = 1000
+	maxQuiet        = 1000
 	maxPrefixBytes  = 256
 	minObjectBytes  = 2 * stampBytes
 )
@@ -33,6 +35,19 @@ const (
 	CompactNever  Compaction = "never"
 )
 
+// Version is the release of Kubernetes whose requests a run sends.
+type Version string
+
+// The values of Version. The package's comment says how their loads differ.
+const (
+	Version133 Version = "1.33"
+	Version134 Version = "1.34"
+	Version137 Version = "1.37"
+)
+
+// Versions returns the values of Version as text.
+func Versions() []string { return []string{string(Version133), string(Version134), string(Version137)} }
+
 // Config describes a run. Its errors name the flags of `kiloraft bench kubernetes`.
 type Config struct {
 	Endpoints   []string // host:port
@@ -41,6 +56,7 @@ type Config struct {
 	// Timeout bounds a request with all its attempts, and the silence of a watch that is behind in the end.
 	Timeout time.Duration
 
+	Version    Version
 	Nodes      int // with FindLimit, of the first step
 	APIServers int
 	// Interval is the time between two updates of a node's lease. The rates of all other writes, of counts and of
@@ -53,12 +69,19 @@ type Config struct {
 	Threshold time.Duration
 
 	Prefix          string // of all keys; ends with a slash
-	PodBytes        int
-	PodsPerNode     int // standing pods: they are loaded before the run, and only counted and listed
-	StandingBytes   int // of a standing pod; 0: PodBytes
+	PodBytes        int    // also of a node
+	PodsPerNode     int    // standing pods: they are loaded before the run, and only counted and listed
+	StandingBytes   int    // of a standing pod; 0: PodBytes
 	Keep            bool
 	Compaction      Compaction
 	CompactInterval time.Duration
+
+	// Version133 ignores these fields.
+	QuietResources int           // nobody writes them, and each apiserver watches each
+	CheckInterval  time.Duration // between an apiserver's consistency checks; 0: there are none
+	RestartAfter   time.Duration // the measured time after which the last apiserver restarts; 0: never
+	CompactWait    time.Duration // for which no compaction passes the revision of a check or a restart
+	EventTTL       time.Duration // 0: CompactInterval, but at least Timeout
 
 	StalledAPIServers int // further ones, which read their watches only after the load has ended
 	CountsAtOnce      int // clients that count the whole prefix without a pause
@@ -81,6 +104,8 @@ func DefaultConfig() Config {
 		Nodes: 5000, APIServers: 3, Interval: 10 * time.Second, Warmup: 2 * time.Second, Duration: 30 * time.Second,
 		Period: time.Minute, Threshold: 250 * time.Millisecond,
 		Prefix: "/kiloraft-bench/", PodBytes: 10_000, Compaction: CompactAuto, CompactInterval: 20 * time.Second,
+		Version: Version134, QuietResources: 100, CheckInterval: 5 * time.Minute, RestartAfter: 15 * time.Second,
+		CompactWait: 5 * time.Minute,
 	}
 }
 
@@ -98,6 +123,7 @@ func (c *Config) Check() error {
 		{"--pod-size", c.PodBytes, minObjectBytes, MaxObjectBytes},
 		{"--standing-size", c.standingBytes(), minObjectBytes, MaxObjectBytes},
 		{"--pods-per-node", c.PodsPerNode, 0, maxStandingPods / max(c.Nodes, 1)},
+		{"--quiet-resources", c.QuietResources, 0, maxQuiet},
 		{"--stalled-apiservers", c.StalledAPIServers, 0, maxAPIServers},
 		{"--counts-at-once", c.CountsAtOnce, 0, maxBulkReaders},
 		{"--lists-at-once", c.ListsAtOnce, 0, maxBulkReaders},
@@ -116,6 +142,10 @@ func (c *Config) Check() error {
 		{"--duration", c.Duration, time.Millisecond, 30 * 24 * time.Hour},
 		{"--threshold", c.Threshold, time.Millisecond, time.Minute},
 		{"--compact-interval", c.CompactInterval, 10 * time.Millisecond, 24 * time.Hour},
+		{"--check-interval", c.CheckInterval, 0, 24 * time.Hour},
+		{"--restart-after", c.RestartAfter, 0, 30 * 24 * time.Hour},
+		{"--compact-wait", c.CompactWait, 0, 24 * time.Hour},
+		{"--event-ttl", c.EventTTL, 0, 24 * time.Hour},
 	} {
 		if d.value < d.least || d.value > d.most {
 			return fmt.Errorf("%s: must be between %v and %v, got %v", d.flag, d.least, d.most, d.value)
@@ -128,13 +158,37 @@ func (c *Config) Check() error {
 		return fmt.Errorf("--prefix: must be a name of at most %d bytes that ends with a slash, got %q", maxPrefixBytes, c.Prefix)
 	case c.Compaction != CompactAuto && c.Compaction != CompactAlways && c.Compaction != CompactNever:
 		return fmt.Errorf("--compact: must be auto, always or never, got %q", c.Compaction)
+	case !slices.Contains(Versions(), string(c.Version)):
+		return fmt.Errorf("--kubernetes-version: must be %s, got %q", words.Join(Versions(), "or"), c.Version)
 	}
 	return nil
 }
 
 // WritesPerSecond returns the rate at which writes are due.
 func (c *Config) WritesPerSecond() float64 {
-	return float64(newSchedule(0, c.Interval, c.Nodes).total) / c.Interval.Seconds()
+	return float64(c.newSchedule(0, c.Nodes).total) / c.Interval.Seconds()
+}
+
+// since134 reports whether the run sends what Version133 lacks.
+func (c *Config) since134() bool { return c.Version != Version133 }
+
+// written returns the number of resources that the run writes. They are the first ones.
+func (c *Config) written() resource {
+	if c.since134() {
+		return resourceCount
+	}
+	return nodeObjects
+}
+
+// eventLifetime returns how long an event lives at least. By default its lease outlasts all attempts to write it.
+func (c *Config) eventLifetime() time.Duration {
+	switch {
+	case !c.since134():
+		return eventTTL
+	case c.EventTTL > 0:
+		return c.EventTTL
+	}
+	return max(c.CompactInterval, c.Timeout)
 }
 
 func (c *Config) standingBytes() int {

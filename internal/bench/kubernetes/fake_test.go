@@ -11,6 +11,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 )
@@ -24,8 +25,10 @@ type fakeStore struct {
 	// onGuarded is called for each transaction that compares a mod_revision, with a function that executes it.
 	onGuarded func(request *pb.TxnRequest, execute func() *pb.TxnResponse) (*pb.TxnResponse, error)
 	// onEvent returns what a watch sends instead of an event, or the error that ends its stream.
-	onEvent         func(watch int, e *mvccpb.Event) ([]*mvccpb.Event, error)
-	onRange         func(*pb.RangeRequest, *pb.RangeResponse)
+	onEvent func(watch int, e *mvccpb.Event) ([]*mvccpb.Event, error)
+	onRange func(*pb.RangeRequest, *pb.RangeResponse)
+	// beforeRange is called without the lock, so it may wait. Its error is the request's.
+	beforeRange     func(context.Context, *pb.RangeRequest) error
 	ignoresProgress bool
 	// awaited, if it is set, keeps a run of testConfig going until it returns true.
 	awaited func() bool
@@ -37,12 +40,15 @@ type fakeStore struct {
 	current   map[string]*mvccpb.KeyValue
 	history   []*mvccpb.Event
 	leases    map[int64]bool
+	ttls      map[int64]int64
 	watches   int // that were created
+	streams   int // calls of RangeStream
 	batchPuts int // in transactions without a compare
 }
 
 func newFakeStore() *fakeStore {
-	return &fakeStore{changed: make(chan struct{}), revision: 1, current: map[string]*mvccpb.KeyValue{}, leases: map[int64]bool{}}
+	return &fakeStore{changed: make(chan struct{}), revision: 1, current: map[string]*mvccpb.KeyValue{},
+		leases: map[int64]bool{}, ttls: map[int64]int64{}}
 }
 
 // serve adds an endpoint.
@@ -102,9 +108,17 @@ func (f *fakeStore) find(start, end []byte, revision int64) (found []*mvccpb.Key
 	return found
 }
 
-func (f *fakeStore) Range(_ context.Context, request *pb.RangeRequest) (*pb.RangeResponse, error) {
+func (f *fakeStore) Range(ctx context.Context, request *pb.RangeRequest) (*pb.RangeResponse, error) {
+	if f.beforeRange != nil {
+		if err := f.beforeRange(ctx, request); err != nil {
+			return nil, err
+		}
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if request.Revision != 0 && request.Revision < f.compacted {
+		return nil, rpctypes.ErrGRPCCompacted
+	}
 	kvs := f.find(request.Key, request.RangeEnd, request.Revision)
 	answer := &pb.RangeResponse{Header: f.header(), Count: int64(len(kvs))}
 	if answer.More = request.Limit > 0 && answer.Count > request.Limit; answer.More {
@@ -117,6 +131,33 @@ func (f *fakeStore) Range(_ context.Context, request *pb.RangeRequest) (*pb.Rang
 		f.onRange(request, answer)
 	}
 	return answer, nil
+}
+
+// RangeStream sends one key in each chunk.
+func (f *fakeStore) RangeStream(request *pb.RangeRequest, stream pb.KV_RangeStreamServer) error {
+	f.mu.Lock()
+	f.streams++
+	f.mu.Unlock()
+	answer, err := f.Range(stream.Context(), request)
+	for ; err == nil && len(answer.Kvs) > 1; answer.Kvs = answer.Kvs[1:] {
+		err = stream.Send(&pb.RangeStreamResponse{RangeResponse: &pb.RangeResponse{Kvs: answer.Kvs[:1]}})
+	}
+	if err != nil {
+		return err
+	}
+	return stream.Send(&pb.RangeStreamResponse{RangeResponse: answer})
+}
+
+// expire deletes all keys that have a lease, at one revision. The caller holds the lock.
+func (f *fakeStore) expire() (deleted int) {
+	txn := &pb.TxnRequest{}
+	for _, kv := range f.current {
+		if kv.Lease != 0 {
+			txn.Success = append(txn.Success, deleteOp(kv.Key))
+		}
+	}
+	f.execute(txn)
+	return len(txn.Success)
 }
 
 func (f *fakeStore) DeleteRange(_ context.Context, request *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
@@ -177,11 +218,11 @@ func (f *fakeStore) Compact(_ context.Context, request *pb.CompactionRequest) (*
 	return &pb.CompactionResponse{Header: f.header()}, nil
 }
 
-func (f *fakeStore) LeaseGrant(context.Context, *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
+func (f *fakeStore) LeaseGrant(_ context.Context, request *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	id := int64(len(f.leases) + 1)
-	f.leases[id] = true
+	f.leases[id], f.ttls[id] = true, request.TTL
 	return &pb.LeaseGrantResponse{ID: id}, nil
 }
 

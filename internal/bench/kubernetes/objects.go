@@ -7,6 +7,7 @@ package kubernetes
 //	leases    create  update  update  update  update    one key
 //	pods      create  update  update  delete  create    a new key for each create
 //	events    create  create  create  create  create    a new key for each create
+//	nodes     create  update  update  update  update    one key, in every 30th interval
 //
 // A value begins with a stamp that names its write. So a watch needs only the last number of each slot to know what must
 // come next, and memory does not grow with the writes or with the standing pods.
@@ -29,6 +30,8 @@ const (
 	// nodesPerPodSlot makes each node start a pod in every 20th interval. There are as many events as writes of pods.
 	nodesPerPodSlot  = 5
 	podsPerNamespace = 1000
+	// intervalsPerStatus makes a node report its status every five minutes.
+	intervalsPerStatus = 30
 )
 
 // resource is a type of Kubernetes' objects.
@@ -38,14 +41,22 @@ const (
 	leases resource = iota
 	pods
 	events
+	nodeObjects
 	resourceCount
+	// quiet stands for each of the resources that nobody writes. Their collections have no slots.
+	quiet
 )
 
-func (r resource) String() string { return [...]string{"leases", "pods", "events"}[r] }
+func (r resource) String() string {
+	return [...]string{leases: "leases", pods: "pods", events: "events", nodeObjects: "nodes", quiet: "quiet"}[r]
+}
+
+// isPerNode reports whether the resource has one key for each node.
+func (r resource) isPerNode() bool { return r == leases || r == nodeObjects }
 
 // slots returns the number of slots that are written for a number of nodes.
 func (r resource) slots(nodes int) int {
-	if r == leases {
+	if r.isPerNode() {
 		return nodes
 	}
 	return (nodes + nodesPerPodSlot - 1) / nodesPerPodSlot
@@ -117,17 +128,20 @@ type collection struct {
 	others int64
 }
 
-// appendPlace appends the key of the standing pod or the lease with an index. Keys have the order of their indexes.
+// appendPlace appends the key of the standing pod, lease or node with an index. Keys have the order of their indexes.
 func (c *collection) appendPlace(b []byte, index uint64) []byte {
 	b = append(b, c.start...)
 	if c.resource == leases {
 		return fmt.Appendf(b, "kube-node-lease/node-%07d", index)
 	}
+	if c.resource == nodeObjects {
+		return fmt.Appendf(b, "node-%07d", index)
+	}
 	return fmt.Appendf(b, "namespace-%07d/pod-%03d", index/podsPerNamespace, index%podsPerNamespace)
 }
 
 func (c *collection) appendKey(b []byte, w write) []byte {
-	if c.resource == leases {
+	if c.isPerNode() {
 		return c.appendPlace(b, uint64(w.slot))
 	}
 	created := w
@@ -162,7 +176,7 @@ func (c *collection) identify(value []byte) (w write, sentAt time.Duration, ok b
 	return w, time.Duration(binary.BigEndian.Uint64(value[8:])), ok
 }
 
-// countBounds returns how many keys the slots of leases or pods can have. No write may be under way.
+// countBounds returns how many keys the slots of leases, pods or nodes can have. No write may be under way.
 func (c *collection) countBounds() (least, most int64) {
 	for i := range c.slots {
 		s := &c.slots[i]

@@ -14,7 +14,7 @@ import (
 
 func TestSchedule(t *testing.T) {
 	for _, nodes := range []int{1, 2, 7, 5000} {
-		s := newSchedule(time.Second, 10*time.Second, nodes)
+		s := (&Config{Version: Version133, Interval: 10 * time.Second}).newSchedule(time.Second, nodes)
 		written := map[dueWrite]int{}
 		for i := range 2 * s.total {
 			w := s.write(i)
@@ -29,7 +29,7 @@ func TestSchedule(t *testing.T) {
 		}
 	}
 	// The largest one does not overflow.
-	s := newSchedule(0, 10*time.Minute, maxNodes)
+	s := (&Config{Version: Version134, Interval: 10 * time.Minute}).newSchedule(0, maxNodes)
 	if w := s.write(s.total - 1); s.dueBefore(w.at) != s.total-1 || w.at < 9*time.Minute {
 		t.Errorf("the last write is %+v", w)
 	}
@@ -155,16 +155,19 @@ func TestContentIsCompressible(t *testing.T) {
 
 func TestConfigIsChecked(t *testing.T) {
 	for flag, spoil := range map[string]func(*Config){
-		"--endpoints":      func(c *Config) { c.Endpoints = nil },
-		"--nodes":          func(c *Config) { c.Nodes = 0 },
-		"--apiservers":     func(c *Config) { c.APIServers = -1 },
-		"--pod-size":       func(c *Config) { c.PodBytes = MaxObjectBytes + 1 },
-		"--standing-size":  func(c *Config) { c.StandingBytes = 1 },
-		"--pods-per-node":  func(c *Config) { c.PodsPerNode = maxStandingPods },
-		"--lease-interval": func(c *Config) { c.Interval = 0 },
-		"--duration":       func(c *Config) { c.Duration = 0 },
-		"--prefix":         func(c *Config) { c.Prefix = "/" },
-		"--compact":        func(c *Config) { c.Compaction = "yes" },
+		"--endpoints":          func(c *Config) { c.Endpoints = nil },
+		"--nodes":              func(c *Config) { c.Nodes = 0 },
+		"--apiservers":         func(c *Config) { c.APIServers = -1 },
+		"--pod-size":           func(c *Config) { c.PodBytes = MaxObjectBytes + 1 },
+		"--standing-size":      func(c *Config) { c.StandingBytes = 1 },
+		"--pods-per-node":      func(c *Config) { c.PodsPerNode = maxStandingPods },
+		"--lease-interval":     func(c *Config) { c.Interval = 0 },
+		"--duration":           func(c *Config) { c.Duration = 0 },
+		"--kubernetes-version": func(c *Config) { c.Version = "1.20" },
+		"--quiet-resources":    func(c *Config) { c.QuietResources = -1 },
+		"--check-interval":     func(c *Config) { c.CheckInterval = -1 },
+		"--prefix":             func(c *Config) { c.Prefix = "/" },
+		"--compact":            func(c *Config) { c.Compaction = "yes" },
 	} {
 		c := DefaultConfig()
 		c.Endpoints = []string{"127.0.0.1:1"}

@@ -98,7 +98,7 @@ func (r *run) removeKeys(ctx context.Context) error {
 	var chunks []keyRange
 	for _, c := range r.collections {
 		places := max(c.spread, standing)
-		if c.resource == leases {
+		if c.isPerNode() {
 			places = uint64(len(c.slots))
 		}
 		rest := c.keyRange
@@ -110,7 +110,7 @@ func (r *run) removeKeys(ctx context.Context) error {
 	}
 	var removed atomic.Uint64
 	progress := func() Progress { return Progress{Phase: Removing, Done: removed.Load()} }
-	err := r.inParallel(ctx, uint64(len(chunks)), progress, func(ctx context.Context, i uint64) error {
+	err := r.inParallel(ctx, uint64(len(chunks)), choreRequests, progress, func(ctx context.Context, i uint64) error {
 		deleted, err := r.deleteRange(ctx, chunks[i])
 		removed.Add(uint64(deleted))
 		return err
@@ -137,7 +137,7 @@ func (r *run) deleteRange(ctx context.Context, keys keyRange) (deleted int64, er
 
 func (r *run) revokeLeases(ctx context.Context) error {
 	for _, a := range r.apiservers {
-		for _, g := range a.lease.mu.granted { // all writers have ended
+		for _, g := range a.client(events).lease.mu.granted { // all writers have ended
 			_, err := call(ctx, a, r.forChore(), func(ctx context.Context, conn *grpc.ClientConn) (*pb.LeaseRevokeResponse, error) {
 				answer, err := pb.NewLeaseClient(conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: g.id})
 				if errors.Is(err, rpctypes.ErrGRPCLeaseNotFound) {

@@ -3,6 +3,7 @@ package kubernetes
 import (
 	"context"
 	"fmt"
+	"math/bits"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +17,8 @@ const (
 	batchBytes = 512 << 10
 	// choreRequests is the number of requests at once before and after the load.
 	choreRequests = 12
+	// singlePuts is that number for a preload in random order.
+	singlePuts = 384
 )
 
 // preload writes what a number of nodes needs and the store lacks. Then every slot is determined, and the number of other
@@ -24,7 +27,7 @@ func (r *run) preload(ctx context.Context, nodes int) error {
 	if err := r.loadStandingPods(ctx, min(uint64(nodes)*uint64(r.PodsPerNode), maxStandingPods)); err != nil {
 		return err
 	}
-	for _, c := range r.collections {
+	for _, c := range r.collections[:r.written()] {
 		if err := r.settleSlots(ctx, c); err != nil {
 			return err
 		}
@@ -32,8 +35,13 @@ func (r *run) preload(ctx context.Context, nodes int) error {
 			return err
 		}
 	}
-	if err := r.countOthers(ctx, r.collections[leases], 0); err != nil {
-		return err
+	for _, c := range r.collections[:r.written()] {
+		if !c.isPerNode() {
+			continue
+		}
+		if err := r.countOthers(ctx, c, 0); err != nil {
+			return err
+		}
 	}
 	return r.countOthers(ctx, r.collections[pods], int64(r.manifest.Pods))
 }
@@ -100,17 +108,24 @@ func (r *run) addSlots(ctx context.Context, c *collection, count int) error {
 	}, func(i uint64, revision int64) { c.slots[i].revision = revision })
 }
 
-// putBatches writes the objects from first to end, without end, by transactions of many puts. put returns nil for one that
-// does not exist. written gets the revision of each.
+// putBatches writes the objects from first to end, without end, by transactions of many puts, or since Version134 one
+// by one in random order. put returns nil for one that does not exist. written gets the revision of each.
 func (r *run) putBatches(ctx context.Context, first, end uint64, size int, put func(uint64) *pb.RequestOp, written func(uint64, int64)) error {
 	perBatch := uint64(min(max(batchBytes/size, 1), batchKeys))
+	requests, object := uint64(choreRequests), func(i uint64) uint64 { return i }
+	if r.since134() {
+		// Transactions of random keys would cross all shards, which Kubernetes' never do. Kiloraft would stop splitting.
+		requests, perBatch = min(requests*perBatch, singlePuts), 1
+		object = func(i uint64) uint64 { return first + shuffled(i-first, end-first) }
+	}
 	var done atomic.Uint64
 	progress := func() Progress { return Progress{Phase: Loading, Done: done.Load(), Total: end - first} }
-	return r.inParallel(ctx, (end-first+perBatch-1)/perBatch, progress, func(ctx context.Context, batch uint64) error {
+	batches := (end - first + perBatch - 1) / perBatch
+	return r.inParallel(ctx, batches, requests, progress, func(ctx context.Context, batch uint64) error {
 		start := first + batch*perBatch
 		stop, txn := min(start+perBatch, end), &pb.TxnRequest{}
 		for i := start; i < stop; i++ {
-			if op := put(i); op != nil {
+			if op := put(object(i)); op != nil {
 				txn.Success = append(txn.Success, op)
 			}
 		}
@@ -120,18 +135,34 @@ func (r *run) putBatches(ctx context.Context, first, end uint64, size int, put f
 			return err
 		}
 		for i := start; i < stop; i++ {
-			written(i, answer.Header.GetRevision())
+			written(object(i), answer.Header.GetRevision())
 		}
 		done.Add(stop - start)
 		return nil
 	})
 }
 
+// shuffled returns the i-th number of a fixed random order of the numbers below count. It needs no memory: it applies a
+// permutation of the numbers with as many bits, until the result is below count again.
+func shuffled(i, count uint64) uint64 {
+	width := bits.Len64(count)
+	for {
+		for range 3 {
+			i = (i*0xbf58476d1ce4e5b9 + 0x9e3779b97f4a7c15) & (1<<width - 1)
+			i ^= i >> (width/2 + 1)
+		}
+		if i < count {
+			return i
+		}
+	}
+}
+
 // inParallel calls do with each number below count, until one call fails. It reports progress meanwhile.
-func (r *run) inParallel(ctx context.Context, count uint64, progress func() Progress, do func(context.Context, uint64) error) error {
+func (r *run) inParallel(ctx context.Context, count, atOnce uint64, progress func() Progress,
+	do func(context.Context, uint64) error) error {
 	group, ctx := errgroup.WithContext(ctx)
 	var next atomic.Uint64
-	for range choreRequests {
+	for range atOnce {
 		group.Go(func() error {
 			for i := next.Add(1) - 1; i < count; i = next.Add(1) - 1 {
 				if err := ctx.Err(); err != nil {

@@ -24,6 +24,10 @@ const (
 // consistentList does what kube-apiserver needs to answer a list from its watch cache: it gets the newest revision, and
 // waits until the watch has reached it.
 func (s *step) consistentList(ctx context.Context, w *watch) error {
+	if !w.serving.TryLock() { // its apiserver is restarting
+		return nil
+	}
+	defer w.serving.Unlock()
 	began, c := s.now(), w.checker.collection
 	revision, err := w.revision(ctx, c)
 	if err != nil {
@@ -47,13 +51,18 @@ func (s *step) countAndList(ctx context.Context, a *apiserver, c *collection) er
 		return fmt.Errorf("a count: %w", err)
 	}
 	s.record(Count, &s.counts, began)
+	s.checkCountUnderLoad(c, count)
+	return s.listPages(ctx, a, c)
+}
+
+// checkCountUnderLoad checks the count of a collection as far as that is possible while it is written.
+func (s *step) checkCountUnderLoad(c *collection, count int64) {
 	switch slots := int64(len(c.slots)); c.resource {
-	case leases:
+	case leases, nodeObjects, quiet:
 		s.checkCount(c, count, slots, slots)
 	case pods:
 		s.checkCount(c, count, 0, slots)
 	}
-	return s.listPages(ctx, a, c)
 }
 
 // checkCount checks the count of a collection whose slots have from least to most keys.

@@ -11,10 +11,11 @@ import (
 // Report is the result of a run. `kiloraft bench kubernetes -o json` prints it. Latencies and the numbers of writes and reads
 // are those of the measured time. What went wrong also counts in the warmup.
 type Report struct {
-	Workload   string `json:"workload"`
-	Nodes      int    `json:"nodes"`
-	APIServers int    `json:"apiservers"`
-	Objects    int64  `json:"objects"` // leases and pods in the store at the end
+	Workload   string  `json:"workload"`
+	Version    Version `json:"kubernetes_version"`
+	Nodes      int     `json:"nodes"`
+	APIServers int     `json:"apiservers"`
+	Objects    int64   `json:"objects"` // leases and pods in the store at the end
 
 	Seconds     float64 `json:"seconds"` // up to the last answer
 	Interrupted bool    `json:"interrupted"`
@@ -29,8 +30,10 @@ type Report struct {
 	LeaseLatency bench.Latency `json:"lease_latency_ms"` // of the updates of leases alone
 	Periods      []Period      `json:"periods"`          // whole ones, of a minute each
 
-	Events           uint64        `json:"events"`       // of all apiservers that are not stalled
-	WatchLag         bench.Latency `json:"watch_lag_ms"` // from when a write was sent until its event has arrived
+	Events           uint64        `json:"events"`         // of all apiservers that are not stalled
+	WatchLag         bench.Latency `json:"watch_lag_ms"`   // from when a write was sent until its event has arrived
+	EventsExpired    uint64        `json:"events_expired"` // Kubernetes' Events that their leases have deleted
+	Watches          int           `json:"watches"`
 	WatchesResumed   uint64        `json:"watches_resumed"`
 	WatchesCompacted uint64        `json:"watches_compacted"` // their events up to the compacted revision are not checked
 
@@ -50,6 +53,9 @@ type Report struct {
 	PageLatency        bench.Latency `json:"page_latency_ms"`
 	Compactions        uint64        `json:"compactions"`
 	CompactionsSkipped uint64        `json:"compactions_skipped"` // because the store has other keys
+
+	Checks  []Pass `json:"checks"`  // the first 1,440 consistency checks, by their ends
+	Restart *Pass  `json:"restart"` // null if no apiserver has restarted
 
 	// Counts and lists of everything. Those that the store has refused are no errors.
 	BulkReads   uint64        `json:"bulk_reads"`
@@ -73,6 +79,8 @@ func (s *step) newReport(ended time.Duration, interrupted bool) *Report {
 		WrongEvents: found[wrongEvent], WrongAnswers: found[wrongAnswer], FirstErrors: s.findings.texts(),
 		ListsFellBack: s.listsFellBack.Load(), Compactions: s.compactions.Load(), CompactionsSkipped: s.compactionsSkipped.Load(),
 		BulkRefused: s.bulkRefused.Load(), Environment: bench.CurrentEnvironment(""),
+		Version: s.Version, Watches: len(s.watches), EventsExpired: s.eventsExpired.Load(),
+		Checks: append([]Pass{}, s.passes.checks...), Restart: s.passes.restart,
 	}
 	if r.endedEarly {
 		ended -= graceTime

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -19,6 +20,7 @@ type run struct {
 	Config
 	began       time.Time
 	collections [resourceCount]*collection
+	quiet       []*collection
 	manifest    manifest
 
 	conns       []*grpc.ClientConn
@@ -28,6 +30,7 @@ type run struct {
 
 	retries   atomic.Uint64
 	compacted atomic.Int64 // the highest revision that the run has asked to compact
+	holds     holds
 }
 
 // Run runs the benchmark, and removes its keys unless Config.Keep is set. It does that also after ctx has ended.
@@ -38,10 +41,15 @@ func Run(ctx context.Context, config Config) (report *Report, err error) {
 	if err := config.Check(); err != nil {
 		return nil, err
 	}
-	r := &run{Config: config, began: time.Now()}
+	r := &run{Config: config, began: time.Now(), holds: holds{all: map[*hold]struct{}{}}}
 	runID := rand.Uint32()
-	for i, size := range [resourceCount]int{leases: LeaseBytes, pods: r.PodBytes, events: eventBytes} {
+	sizes := [resourceCount]int{leases: LeaseBytes, pods: r.PodBytes, events: eventBytes, nodeObjects: r.PodBytes}
+	for i, size := range sizes {
 		r.collections[i] = r.newCollection(resource(i), size, runID)
+	}
+	for i := 0; r.since134() && i < r.QuietResources; i++ {
+		keys := prefixRange(fmt.Sprintf("%s%v-%03d/", r.Prefix, quiet, i))
+		r.quiet = append(r.quiet, &collection{resource: quiet, keyRange: keys, valueBytes: minObjectBytes})
 	}
 	defer r.close()
 	if err := r.connect(); err != nil {
@@ -81,7 +89,29 @@ func (r *run) connect() (err error) {
 		}
 	}
 	r.admin = r.apiservers[0]
+	for i, a := range r.apiservers {
+		for j := range r.watchedBy(i) {
+			client := a
+			if r.since134() {
+				if client, err = r.newAPIServer(i + j); err != nil {
+					return err
+				}
+				for _, e := range client.endpoints { // as etcd's client does
+					e.conn.Connect()
+				}
+			}
+			a.clients = append(a.clients, client)
+		}
+	}
 	return nil
+}
+
+// watchedBy returns the collections that the apiserver with an index watches, in the order of their resources.
+func (r *run) watchedBy(index int) []*collection {
+	if index >= r.APIServers {
+		return r.collections[:r.written()]
+	}
+	return slices.Concat(r.collections[:r.written()], r.quiet)
 }
 
 func (r *run) close() {

@@ -28,6 +28,7 @@ func testConfig(t *testing.T, f *fakeStore, writes int) Config {
 	c := DefaultConfig()
 	c.Endpoints, c.Timeout = []string{address}, time.Minute
 	c.Nodes, c.APIServers, c.PodBytes = 20, 2, 100
+	c.QuietResources, c.RestartAfter = 2, 0
 	c.Interval, c.Warmup, c.Duration, c.CompactInterval = 30*time.Millisecond, 0, time.Minute, 20*time.Millisecond
 	stop, hook := make(chan struct{}), f.onGuarded
 	closeStop := sync.OnceFunc(func() { close(stop) })
@@ -162,9 +163,12 @@ func TestCheckFindsSwappedEvents(t *testing.T) {
 // No later event shows that the last ones are missing.
 func TestCheckFindsAWatchThatSendsOnlyProgress(t *testing.T) {
 	t.Parallel()
-	f, dropped := newFakeStore(), uint64(0)
+	f, dropped, silent := newFakeStore(), uint64(0), 0
 	f.onEvent = func(watch int, e *mvccpb.Event) ([]*mvccpb.Event, error) {
-		if watch == 1 {
+		if silent == 0 {
+			silent = watch
+		}
+		if watch == silent {
 			dropped++
 			return nil, nil
 		}
@@ -209,7 +213,9 @@ func TestCheckFindsWrongAnswers(t *testing.T) {
 			t.Parallel()
 			f := newFakeStore()
 			breakStore(f)
-			if r := mustRun(t, testConfig(t, f, testWrites)); r.WrongAnswers == 0 || r.Err() == nil || !strings.Contains(r.Text(), want) {
+			c := testConfig(t, f, testWrites)
+			c.Version = Version133 // it counts and pages the leases
+			if r := mustRun(t, c); r.WrongAnswers == 0 || r.Err() == nil || !strings.Contains(r.Text(), want) {
 				t.Error(r.Text())
 			}
 		})
@@ -346,7 +352,7 @@ func TestPrefixWithOtherKeysIsRefused(t *testing.T) {
 func TestStandingPodsAreReused(t *testing.T) {
 	t.Parallel()
 	f := newFakeStore()
-	const ownPuts = 20 + 3 + 2 // leases, pods, and the manifest twice
+	const ownPuts = 20 + 20 + 3 + 2 // leases, nodes, pods, and the manifest twice
 	for _, test := range []struct {
 		podsPerNode, size, loads int
 		keep                     bool
@@ -387,7 +393,7 @@ func TestFindLimit(t *testing.T) {
 	want := []int{50, 100, 200, 141, 119, 109, 104, 104}
 	f, ended := newFakeStore(), 0
 	f.onGuarded = func(_ *pb.TxnRequest, execute func() *pb.TxnResponse) (*pb.TxnResponse, error) {
-		if preloading := f.watches == ended*int(resourceCount); !preloading && ended >= 2 {
+		if preloading := f.watches == ended*(int(resourceCount)+2); !preloading && ended >= 2 {
 			return nil, rpctypes.ErrGRPCNoSpace
 		}
 		return execute(), nil

@@ -3,18 +3,23 @@ package kubernetes
 import "time"
 
 // schedule says which write is due when. Each slot is written once in an interval, and the writes are evenly spaced.
+// The exception is nodeObjects, of which each interval writes the next few.
 type schedule struct {
 	start, interval time.Duration
-	slots           [resourceCount]uint64
-	total           uint64 // of all slots
+	nodes           uint64
+	slots           [resourceCount]uint64 // that are written in an interval
+	total           uint64                // of all slots
 	// stride has no common divisor with total. So it leads to every slot, and mixes resources and shards on its way.
 	stride uint64
 }
 
-func newSchedule(start, interval time.Duration, nodes int) schedule {
-	s := schedule{start: start, interval: interval}
-	for r := range resourceCount {
+func (c *Config) newSchedule(start time.Duration, nodes int) schedule {
+	s := schedule{start: start, interval: c.Interval, nodes: uint64(nodes)}
+	for r := range c.written() {
 		s.slots[r] = uint64(r.slots(nodes))
+		if r == nodeObjects {
+			s.slots[r] = (s.nodes + intervalsPerStatus - 1) / intervalsPerStatus
+		}
 		s.total += s.slots[r]
 	}
 	const goldenRatio = 0.6180339887
@@ -45,6 +50,9 @@ func (s *schedule) write(i uint64) dueWrite {
 	index := rest * s.stride % s.total
 	for ; index >= s.slots[w.resource]; w.resource++ {
 		index -= s.slots[w.resource]
+	}
+	if w.resource == nodeObjects {
+		index = (rounds*s.slots[nodeObjects] + index) % s.nodes
 	}
 	w.slot = uint32(index)
 	return w

@@ -27,6 +27,7 @@ type step struct {
 	schedule          schedule
 	measureStart, end time.Duration
 	watches           []*watch
+	watchesOf         [][]*watch    // by apiserver, in the order of run.watchedBy
 	loadEnded         chan struct{} // closed when all writes and reads have ended
 	begun             atomic.Uint64 // writes of the schedule that were handed to a writer
 
@@ -37,6 +38,7 @@ type step struct {
 	listsFellBack             atomic.Uint64
 	lastAnswer                atomic.Int64
 	periods                   periods
+	passes                    passes
 
 	// Of the warmup, too:
 	findings                         findings
@@ -44,6 +46,7 @@ type step struct {
 	watchesResumed, watchesCompacted atomic.Uint64
 	watchError                       atomic.Pointer[error] // the last one
 	compactions, compactionsSkipped  atomic.Uint64
+	eventsExpired                    atomic.Uint64
 	bulkReads                        bench.Histogram
 	bulkRefused                      atomic.Uint64
 }
@@ -75,21 +78,21 @@ func (r *run) runStep(ctx context.Context, nodes int) (*Report, error) {
 
 // openWatches returns when the store has created all watches. The caller calls closeAll, also after an error.
 func (s *step) openWatches(ctx context.Context) (closeAll func(), err error) {
-	ctx, cancel := context.WithCancel(ctx)
-	var following sync.WaitGroup
 	closeAll = func() {
-		cancel()
-		following.Wait()
+		for _, w := range s.watches {
+			w.close()
+		}
 	}
 	revision, err := s.admin.revision(ctx, s.collections[leases])
 	if err != nil {
 		return closeAll, err
 	}
+	s.watchesOf = make([][]*watch, len(s.apiservers))
 	for i, a := range s.apiservers {
-		for _, c := range s.collections {
-			w := s.newWatch(a, i, c, revision)
-			s.watches = append(s.watches, w)
-			following.Go(func() { w.follow(ctx) })
+		for j, c := range s.watchedBy(i) {
+			w := s.newWatch(a.clients[j], i, c, revision)
+			s.watches, s.watchesOf[i] = append(s.watches, w), append(s.watchesOf[i], w)
+			w.open(ctx)
 		}
 	}
 	timeout := time.After(s.Timeout)
@@ -111,7 +114,7 @@ func (s *step) openWatches(ctx context.Context) (closeAll func(), err error) {
 // load writes and reads until the step ends, and returns when that was. It waits for the requests that are under way then.
 func (s *step) load(ctx context.Context) (ended time.Duration) {
 	defer close(s.loadEnded)
-	s.schedule = newSchedule(s.now(), s.Interval, s.nodes)
+	s.schedule = s.newSchedule(s.now(), s.nodes)
 	s.measureStart = s.schedule.start + s.Warmup
 	s.end = s.measureStart + s.Duration
 	s.lastAnswer.Store(int64(s.measureStart))
@@ -209,8 +212,8 @@ func (s *step) write(ctx context.Context, w *writer, due dueWrite) {
 	}
 }
 
-// startReaders starts all that is no write. No request begins after loading has ended, and only reads of everything are
-// cancelled then.
+// startReaders starts all that is no write. No request begins after loading has ended, and only reads of everything and
+// passes are cancelled then.
 func (s *step) startReaders(ctx, loading context.Context, working *sync.WaitGroup) {
 	every := func(first, period time.Duration, do func() error) {
 		working.Go(func() {
@@ -221,10 +224,26 @@ func (s *step) startReaders(ctx, loading context.Context, working *sync.WaitGrou
 			}
 		})
 	}
-	watches := s.watches[:s.APIServers*int(resourceCount)]
+	var watches []*watch // the busy ones
+	for i, own := range s.watchesOf[:s.APIServers] {
+		watches = append(watches, own[:s.written()]...)
+		if quiet, next := own[s.written():], 0; len(quiet) > 0 {
+			period := s.Interval / listsPerInterval
+			every(s.schedule.start+period*time.Duration(i)/time.Duration(s.APIServers), period, func() error {
+				next++
+				return s.consistentList(ctx, quiet[next%len(quiet)])
+			})
+		}
+		if s.since134() {
+			working.Go(func() { s.makePasses(ctx, loading, i) })
+		}
+	}
 	for i, w := range watches {
 		offset := s.Interval * time.Duration(i) / time.Duration(len(watches))
 		every(s.schedule.start+offset/listsPerInterval, s.Interval/listsPerInterval, func() error { return s.consistentList(ctx, w) })
+		if s.since134() && w.checker.resource != events { // the watch cache counts and pages all others
+			continue
+		}
 		every(s.schedule.start+offset, s.Interval, func() error { return s.countAndList(ctx, w.apiserver, w.checker.collection) })
 	}
 	if s.Compaction != CompactNever {
@@ -289,7 +308,10 @@ func (s *step) check(ctx context.Context, closeWatches func()) {
 			w.checker.finish()
 		}
 	}
-	for _, c := range s.collections[:events] {
+	for _, c := range s.collections[:s.written()] {
+		if c.resource == events {
+			continue
+		}
 		count, err := s.admin.count(ctx, s.forChore(), c.keyRange)
 		if err != nil {
 			failed(err)

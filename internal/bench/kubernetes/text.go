@@ -10,9 +10,12 @@ import (
 	"github.com/kiloraft/kiloraft/internal/words"
 )
 
+// checksInText bounds the lines about consistency checks.
+const checksInText = 24
+
 // Intro returns two lines that say what will run, and what becomes of the keys.
 func (c *Config) Intro() string {
-	writes := newSchedule(0, c.Interval, c.Nodes).total
+	writes := c.newSchedule(0, c.Nodes).total
 	load := fmt.Sprintf("%s nodes, %s writes/s", words.Count(uint64(c.Nodes)), words.Count(uint64(float64(writes)/c.Interval.Seconds())))
 	if c.FindLimit {
 		load = fmt.Sprintf("finding the most nodes with both p99s below %v, in steps of %v starting at %s", c.Threshold, c.Warmup+c.Duration, words.Count(uint64(c.Nodes)))
@@ -86,6 +89,19 @@ func (r *Report) Text() string {
 	line("lists", "%s   p99 %.1f ms   %s fell back to the store", n(r.Lists), r.ListLatency.P99, n(r.ListsFellBack))
 	line("counts", "%s   p99 %.1f ms", n(r.Counts), r.CountLatency.P99)
 	line("pages", "%s   p99 %.1f ms", n(r.Pages), r.PageLatency.P99)
+	if r.Version != Version133 {
+		line("watches", "%s, as of Kubernetes %s", n(uint64(r.Watches)), r.Version)
+		line("expired", "%s Event objects", n(r.EventsExpired))
+	}
+	for _, p := range r.Checks[:min(len(r.Checks), checksInText)] {
+		line("full list", "%s", p.text())
+	}
+	if more := len(r.Checks) - checksInText; more > 0 {
+		line("", "and %s more; see -o json", n(uint64(more)))
+	}
+	if r.Restart != nil {
+		line("restart", "%s", r.Restart.text())
+	}
 	if r.BulkReads+r.BulkRefused > 0 {
 		line("bulk", "%s counts and lists of everything   p99 %.1f ms   %s rejected", n(r.BulkReads), r.BulkLatency.P99, n(r.BulkRefused))
 	}
@@ -103,6 +119,18 @@ func (r *Report) Text() string {
 		line("note", "the run was interrupted; its last events were not checked")
 	}
 	return b.String()
+}
+
+func (p *Pass) text() string {
+	text := fmt.Sprintf("apiserver %d at %.0f s: %.1f s   %s objects   %.1f MB/s",
+		p.APIServer, p.StartSeconds, p.Seconds, words.Count(p.Objects), p.MBPerSec)
+	if p.StartedOver > 0 {
+		text += "   started over: " + words.Count(p.StartedOver)
+	}
+	if p.Outcome != PassDone {
+		text += "   " + string(p.Outcome)
+	}
+	return text
 }
 
 func (r *Report) checkText() string {

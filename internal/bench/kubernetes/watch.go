@@ -26,6 +26,13 @@ type watch struct {
 	checker *checker // belongs to follow while that runs
 	// stalled makes it read no event until step.loadEnded is closed.
 	stalled bool
+	// first says that the watch is the first apiserver's, which counts the events that expire.
+	first bool
+	// serving is held by a consistent list, and by a restart until the watch has caught up.
+	serving sync.Mutex
+	// close ends follow, which has run since openedAt, and waits for it.
+	close    func()
+	openedAt time.Duration
 
 	created chan struct{} // closed when the store has created it for the first time
 	once    sync.Once
@@ -36,11 +43,25 @@ type watch struct {
 }
 
 func (s *step) newWatch(a *apiserver, index int, c *collection, revision int64) *watch {
-	name := fmt.Sprintf("apiserver %d, watch of %v", index+1, c.resource)
+	name := fmt.Sprintf("apiserver %d, watch of %s", index+1, s.nameOf(c))
 	w := &watch{apiserver: a, step: s, checker: newChecker(c, name, revision, &s.findings), stalled: index >= s.APIServers,
-		created: make(chan struct{}), advanced: make(chan struct{}, 1)}
+		first: index == 0, created: make(chan struct{}), advanced: make(chan struct{}, 1)}
 	w.reached.Store(revision)
 	return w
+}
+
+// nameOf returns the name of a collection, which tells the quiet ones apart.
+func (r *run) nameOf(c *collection) []byte { return c.start[len(r.Prefix) : len(c.start)-1] }
+
+// open runs follow until close is called.
+func (w *watch) open(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
+	var following sync.WaitGroup
+	w.openedAt, w.close = w.run.now(), func() {
+		cancel()
+		following.Wait()
+	}
+	following.Go(func() { w.follow(ctx) })
 }
 
 // follow reads events until ctx ends. If its stream breaks, it resumes after the last event, at another endpoint.
@@ -54,7 +75,8 @@ func (w *watch) follow(ctx context.Context) {
 			return
 		case errors.Is(err, errCompacted):
 			w.step.watchesCompacted.Add(1)
-			if !w.stalled {
+			// A quiet watch is only as recent as its last progress notification, which etcd sends every ten minutes.
+			if !w.stalled && w.checker.resource != quiet {
 				w.step.failed("%s: it fell behind the compacted revision; raise --compact-interval", w.checker.name)
 			}
 		default:
@@ -112,14 +134,18 @@ func (w *watch) stall(ctx context.Context) {
 	}
 }
 
-func (w *watch) deliver(events []*mvccpb.Event) error {
+func (w *watch) deliver(batch []*mvccpb.Event) error {
 	now := w.run.now()
-	for _, e := range events {
+	for _, e := range batch {
 		// etcd leaves out a prev_kv that is compacted. kube-apiserver then ends the watch.
 		if compacted := w.run.compacted.Load(); e.PrevKv == nil && e.GetKv().GetVersion() != 1 && e.GetKv().GetModRevision() <= compacted {
 			return w.skipTo(compacted)
 		}
-		if sentAt, ok := w.checker.event(e); ok && !w.stalled {
+		if w.first && w.checker.resource == events && e.Type == mvccpb.Event_DELETE {
+			w.step.eventsExpired.Add(1)
+		}
+		// What a watch catches up on after a restart has no lag.
+		if sentAt, ok := w.checker.event(e); ok && !w.stalled && sentAt >= w.openedAt {
 			w.step.recordEvent(sentAt, now)
 		}
 	}

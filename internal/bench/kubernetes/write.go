@@ -45,12 +45,20 @@ func (e *conflictError) Error() string {
 func (w *writer) writeNext(ctx context.Context, c *collection, index uint32) error {
 	s := &c.slots[index]
 	next := write{index, s.number + 1}
+	client := w.client(c.resource)
+	if c.action(next.number) == remove && w.run.since134() {
+		w.key = c.appendKey(w.key[:0], next)
+		if _, err := client.read(ctx, w.run.forWrite(), &pb.RangeRequest{Key: w.key}); err != nil {
+			return fmt.Errorf("the get before a delete: %w", err)
+		}
+	}
 	txn, err := w.transaction(ctx, c, next)
 	if err != nil {
 		return err
 	}
 	repeated := false
-	answer, err := call(ctx, w.apiserver, w.run.forWrite(), func(ctx context.Context, conn *grpc.ClientConn) (*pb.TxnResponse, error) {
+	p := w.run.forWrite()
+	answer, err := call(ctx, client, p, func(ctx context.Context, conn *grpc.ClientConn) (*pb.TxnResponse, error) {
 		repeated, s.undetermined = s.undetermined, true
 		request := txn
 		if c.action(next.number) == create && !repeated { // kube-apiserver creates without a get
@@ -89,7 +97,7 @@ func (w *writer) transaction(ctx context.Context, c *collection, next write) (*p
 	case c.action(next.number) == update:
 		return GuardedPut(w.key, w.value, s.revision), nil
 	case c.resource == events:
-		lease, err := w.eventLease(ctx)
+		lease, err := w.client(events).eventLease(ctx)
 		return guarded(w.key, 0, putOp(w.key, w.value, lease)), err
 	}
 	return GuardedPut(w.key, w.value, 0), nil
@@ -114,11 +122,12 @@ func (a *apiserver) eventLease(ctx context.Context) (int64, error) {
 	now, mu := a.run.now(), &a.lease.mu
 	mu.Lock()
 	defer mu.Unlock()
-	if n := len(mu.granted); n > 0 && now-mu.granted[n-1].at < leaseReuseTime && mu.objects < leaseReuseObjects {
+	reuseTime := min(leaseReuseTime, a.run.eventLifetime()/4)
+	if n := len(mu.granted); n > 0 && now-mu.granted[n-1].at < reuseTime && mu.objects < leaseReuseObjects {
 		mu.objects++
 		return mu.granted[n-1].id, nil
 	}
-	const ttl = eventTTL + leaseReuseTime
+	ttl := (a.run.eventLifetime() + reuseTime + time.Second - 1).Truncate(time.Second)
 	p := a.run.forWrite()
 	p.total -= a.run.now() - now // the wait for the lock counts
 	answer, err := call(ctx, a, p, func(ctx context.Context, conn *grpc.ClientConn) (*pb.LeaseGrantResponse, error) {

@@ -25,6 +25,8 @@ func benchKubernetesCommand(cc *cli.Context) *cobra.Command {
 	c := kubernetes.DefaultConfig()
 	var files etcdTLS
 	podSize, standingSize, compaction := cli.BytesFlag(c.PodBytes), cli.BytesFlag(0), string(c.Compaction)
+	version := string(c.Version)
+	since134 := []string{"quiet-resources", "check-interval", "restart-after", "compact-wait", "event-ttl"}
 	cmd := &cobra.Command{
 		Use:   "kubernetes",
 		Short: "Benchmark Kiloraft or etcd with a simulated Kubernetes workload",
@@ -35,8 +37,12 @@ func benchKubernetesCommand(cc *cli.Context) *cobra.Command {
 			"simulated API server watches every resource type with prev_kv, and issues consistent lists, counts, " +
 			"paginated reads and compactions. If an endpoint fails, its requests and watches fail over to another " +
 			"endpoint.\n\n" +
-			"The exit code is 1 if an event is lost, duplicated, reordered or incorrect, or if a request still " +
-			"fails after all retries.\n\n" +
+			"As in Kubernetes 1.34, each API server also watches many quiet resources, and periodically lists all " +
+			"objects to check its cache. One API server restarts, nodes report their status every 5 minutes, events " +
+			"expire and are the only resource that is counted, and objects are preloaded in random order. " +
+			"--kubernetes-version 1.33 omits all of this, and 1.37 lists with RangeStream instead of pages.\n\n" +
+			"The exit code is 1 if an event is lost, duplicated, reordered or incorrect, if a request still " +
+			"fails after all retries, or if the revision of a check is compacted.\n\n" +
 			"All keys are written under --prefix, which must not contain other keys. They are deleted after the " +
 			"run unless you pass --keep. Because compaction discards the history of all keys, a store that " +
 			"contains other keys is compacted only if you pass --compact always.\n\n" +
@@ -48,6 +54,12 @@ func benchKubernetesCommand(cc *cli.Context) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c.PodBytes, c.StandingBytes = int(podSize), int(standingSize)
 			c.Compaction, c.Timeout = kubernetes.Compaction(compaction), cc.Global.Timeout
+			c.Version = kubernetes.Version(version)
+			for _, name := range since134 {
+				if c.Version == kubernetes.Version133 && cmd.Flags().Changed(name) {
+					return cli.Usagef("--%s conflicts with --kubernetes-version %s", name, version)
+				}
+			}
 			if c.FindLimit && !cmd.Flags().Changed("duration") {
 				c.Duration = kubernetes.StepDuration
 			}
@@ -82,9 +94,23 @@ func benchKubernetesCommand(cc *cli.Context) *cobra.Command {
 			"p99 watch lag stay below --threshold")
 	f.DurationVar(&c.Threshold, "threshold", c.Threshold,
 		"with --find-limit, require p99 write latency and watch lag below `DURATION`")
-	cli.GroupFlags(cmd, "Load", "nodes", "apiservers", "duration", "warmup", "lease-interval", "find-limit", "threshold")
+	f.Var(&cli.ChoiceFlag{Value: &version, Choices: kubernetes.Versions()}, "kubernetes-version",
+		"send the requests of this `VERSION` of Kubernetes: 1.33, 1.34 or 1.37")
+	cli.GroupFlags(cmd, "Load", "nodes", "apiservers", "duration", "warmup", "lease-interval", "find-limit",
+		"threshold", "kubernetes-version")
+	f.IntVar(&c.QuietResources, "quiet-resources", c.QuietResources,
+		"have each API server watch `N` more resources that never change, each with its own connections")
+	f.DurationVar(&c.CheckInterval, "check-interval", c.CheckInterval,
+		"have each API server list all objects at a past revision every `DURATION` (0 for never)")
+	f.DurationVar(&c.RestartAfter, "restart-after", c.RestartAfter,
+		"restart one API server `DURATION` after the warmup (0 for never)")
+	f.DurationVar(&c.CompactWait, "compact-wait", c.CompactWait,
+		"give the lists of a check or restart `DURATION` before their revision may be compacted")
+	f.DurationVar(&c.EventTTL, "event-ttl", 0,
+		"expire events after `DURATION` (0 to use the longer of --compact-interval and --timeout)")
+	cli.GroupFlags(cmd, "Kubernetes 1.34 and later", since134...)
 	f.StringVar(&c.Prefix, "prefix", c.Prefix, "`PREFIX` for all benchmark keys; must end with a slash")
-	f.Var(&podSize, "pod-size", "size of each pod in `BYTES`")
+	f.Var(&podSize, "pod-size", "size of each pod and Node object in `BYTES`")
 	f.IntVar(&c.PodsPerNode, "pods-per-node", 0,
 		"preload `N` long-running pods per node, unless they were kept from an earlier run")
 	f.Var(&standingSize, "standing-size",

@@ -166,6 +166,8 @@ func TestWrongUsage(t *testing.T) {
 		{"bench kubernetes --prefix /registry", "ends with a slash"},
 		{"bench kubernetes --pod-size 2MiB", "--pod-size"},
 		{"bench kubernetes --compact yes", "auto, always or never"},
+		{"bench kubernetes --kubernetes-version 1.20", "1.33, 1.34 or 1.37"},
+		{"bench kubernetes --kubernetes-version 1.33 --restart-after 1s", "--restart-after conflicts with"},
 		{"bench kubernetes --etcd-cert a", "must be set together"},
 		{"bench kubernetes --etcd-cacert a --certs-dir b", "--certs-dir conflicts with"},
 		{"bench kubernetes more", "more"},
