@@ -97,7 +97,7 @@ func (r *conditionRun) servingNodes() (indexes []int) {
 }
 
 func (r *conditionRun) kubernetesLoad() kubernetes.Config {
-	k := kubernetes.DefaultConfig()
+	k := kubernetesDefaults(r.kubernetesVersion)
 	for _, i := range r.servingNodes() {
 		k.Endpoints = append(k.Endpoints, r.cluster.Nodes[i].Address)
 	}

@@ -166,10 +166,10 @@ func (e *everydayRun) noteSize(when string) error {
 	return nil
 }
 
-// measureNodes runs `kiloraft bench kubernetes` with its defaults.
+// measureNodes runs `kiloraft bench kubernetes` with kubernetesDefaults.
 func (e *everydayRun) measureNodes(ctx context.Context) error {
 	samples := e.everyday.samples
-	k := kubernetes.DefaultConfig()
+	k := kubernetesDefaults(e.kubernetesVersion)
 	k.Endpoints, k.Nodes, k.Keep, k.Duration = e.cluster.endpoints(), everydayNodes, true, slices.Max(samples)
 	var sampleErr error
 	k.Progress = func(p kubernetes.Progress) {

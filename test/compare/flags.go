@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
 )
 
 // workloadClients is the default of -clients.
@@ -34,6 +35,8 @@ type config struct {
 	keys           uint64
 	json           bool
 	charts         string // their folder; "": none
+
+	kubernetesVersion kubernetes.Version // "": each part has its default
 
 	// The flags of single parts; see their table.
 	guarded         guardedConfig
@@ -110,6 +113,11 @@ func (c *config) addCommonFlags(f *flags) {
 	f.finish("seconds", func() error {
 		c.duration = time.Duration(*seconds * float64(time.Second))
 		return checkBounds(c.duration, 100*time.Millisecond, time.Hour)
+	})
+	f.Func("kubernetes-version", "all parts send the load of this `VERSION` of Kubernetes: 1.33, 1.34 or 1.37 "+
+		"(default 1.34 for the part kubernetes, and 1.33 for the others)", func(text string) error {
+		c.kubernetesVersion = kubernetes.Version(text)
+		return checkChoices([]string{text}, kubernetes.Versions())
 	})
 	f.StringVar(&c.charts, "charts", "", "draw charts of the results into this `FOLDER`")
 	f.text("o", "table", "`FORMAT` of the report: table or json", func(text string) error {

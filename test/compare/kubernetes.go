@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,11 +21,26 @@ type kubernetesRun struct {
 	Report *kubernetes.Report `json:"report"`
 }
 
+// kubernetesDefaults returns the defaults of `kiloraft bench kubernetes`, with the version that a run has chosen. If it
+// has none, that is 1.33, with which the published figures were measured and the thresholds tuned.
+func kubernetesDefaults(chosen kubernetes.Version) kubernetes.Config {
+	k := kubernetes.DefaultConfig()
+	k.Version = cmp.Or(chosen, kubernetes.Version133)
+	return k
+}
+
 // kubernetesConfig returns the defaults of `kiloraft bench kubernetes --find-limit` if -seconds has its default.
 func (c *config) kubernetesConfig(cluster *cluster) kubernetes.Config {
-	k := kubernetes.DefaultConfig()
+	k := kubernetesDefaults(c.kubernetesVersion)
 	k.Endpoints, k.Nodes, k.Keep = cluster.endpoints(), c.kubernetesNodes, true
 	k.Warmup, k.Duration = c.duration/2, c.kubernetesStep()
+	return k
+}
+
+// kubernetesPartConfig is for the part kubernetes, whose default is the command's version.
+func (c *config) kubernetesPartConfig(cluster *cluster) kubernetes.Config {
+	k := c.kubernetesConfig(cluster)
+	k.Version = cmp.Or(c.kubernetesVersion, kubernetes.DefaultConfig().Version)
 	return k
 }
 
@@ -39,7 +55,7 @@ func (c *config) measureKubernetes(ctx context.Context, r *report, s system) err
 }
 
 func (c *config) findLimit(ctx context.Context, r *report, s system, cluster *cluster) error {
-	k := c.kubernetesConfig(cluster)
+	k := c.kubernetesPartConfig(cluster)
 	k.FindLimit = true
 	k.Progress = func(p kubernetes.Progress) {
 		if p.Phase == kubernetes.StepEnded {
@@ -60,7 +76,7 @@ func (c *config) findLimit(ctx context.Context, r *report, s system, cluster *cl
 }
 
 func (c *config) measureKubernetesCosts(ctx context.Context, r *report, s system, cluster *cluster) error {
-	k := c.kubernetesConfig(cluster)
+	k := c.kubernetesPartConfig(cluster)
 	k.Duration *= 2                            // so that it has a compaction
 	costs := map[kubernetes.Phase]load.Costs{} // at the start of each phase
 	var costsErr error
@@ -87,6 +103,12 @@ func (c *config) measureKubernetesCosts(ctx context.Context, r *report, s system
 	note("watch lag p99, ms", result.WatchLag.P99)
 	note("consistent list p99, ms", result.ListLatency.P99)
 	note("lists that fell back", float64(result.ListsFellBack))
+	if len(result.Checks) > 0 && result.Checks[0].Outcome == kubernetes.PassDone {
+		note("consistency check, MB/s", result.Checks[0].MBPerSec)
+	}
+	if result.Restart != nil && result.Restart.Outcome == kubernetes.PassDone {
+		note("an apiserver's restart, s", result.Restart.Seconds)
+	}
 	note("failed requests", float64(result.Errors))
 	note("servers' CPU per write, µs", serverMicros)
 	note("generator's CPU per write, µs", clientMicros)

@@ -67,7 +67,7 @@ func (r *standbyRun) measureRate(ctx context.Context, nodes int) error {
 func (r *standbyRun) runKubernetes(ctx context.Context, nodes int, d time.Duration) ([]standbySample, error) {
 	var samples []standbySample
 	sampling, ctx := errgroup.WithContext(ctx)
-	k := kubernetes.DefaultConfig()
+	k := kubernetesDefaults(r.kubernetesVersion)
 	k.Endpoints, k.Nodes, k.Duration, k.Keep = r.source.endpoints(), nodes, d, true
 	k.Ready = func() {
 		err := r.follow(ctx)

@@ -53,6 +53,8 @@ type sustainedRun struct {
 	Retention   time.Duration `json:"retention"` // half of the run
 	Round       int           `json:"round"`     // from 1
 
+	Version kubernetes.Version `json:"kubernetes_version,omitempty"` // of -kubernetes-version
+
 	Result  *kubernetes.Report `json:"result"`  // nil: the load could not begin
 	Failure string             `json:"failure"` // of the processes; Result has the failed requests
 
@@ -63,7 +65,7 @@ type sustainedRun struct {
 }
 
 func (run *sustainedRun) config() *kubernetes.Config {
-	k := kubernetes.DefaultConfig()
+	k := kubernetesDefaults(run.Version)
 	k.Nodes, k.PodsPerNode, k.StandingBytes, k.Keep = run.Nodes, run.PodsPerNode, standingPodBytes, true
 	k.Duration, k.CompactInterval = 2*run.Retention, run.Retention/2
 	k.Period = k.Duration / sustainedPeriods
@@ -93,7 +95,7 @@ func (c *config) measureSustained(ctx context.Context, r *report) error {
 
 func (c *config) runSustained(ctx context.Context, s system, nodes, round int) sustainedRun {
 	run := sustainedRun{System: s.name, Nodes: nodes, PodsPerNode: c.sustained.podsPerNode,
-		Retention: c.sustained.duration / 2, Round: round + 1}
+		Retention: c.sustained.duration / 2, Round: round + 1, Version: c.kubernetesVersion}
 	syscall.Sync() // or this store's syncs wait while the disk frees the files of the last one
 	err := withCluster(ctx, s, func(cluster *cluster) error {
 		defer cluster.Stop(syscall.SIGKILL) // a store that is behind takes long to stop

@@ -176,6 +176,7 @@ func readSustained(files []string) (*report, error) {
 		for _, run := range one.Sustained {
 			own := fmt.Sprintf("%s, etcd %s, %d cores (%s), -sustained-time %v, -sustained-pods %d", one.Machine.Kiloraft, one.Etcd,
 				one.Machine.Cores, one.Machine.Processor, 2*run.Retention, run.PodsPerNode)
+			own += ", -kubernetes-version " + string(run.config().Version)
 			setup = cmp.Or(setup, own)
 			if own != setup {
 				return nil, fmt.Errorf("%s is of %s, and %s of %s; measure one again", file, own, files[0], setup)

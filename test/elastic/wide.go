@@ -147,6 +147,7 @@ func (w *wideRun) measureStep(ctx context.Context, step wideStep) (f wideFigures
 // loadConfig returns a load whose apiservers call the first node of each zone. Those nodes stay to the end.
 func (w *wideRun) loadConfig() kubernetes.Config {
 	c := kubernetes.DefaultConfig()
+	c.Version = kubernetes.Version133 // the goals of the steps are tuned to this light load
 	c.Endpoints, c.Credentials = w.Endpoints()[:zoneCount], w.credentials
 	c.Nodes, c.Compaction = wideKubernetesNodes, kubernetes.CompactAlways
 	c.Duration, c.Keep = wideStepTimeout, true
