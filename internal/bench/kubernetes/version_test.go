@@ -325,6 +325,24 @@ func TestEachNodeReportsItsStatus(t *testing.T) {
 	}
 }
 
+// Concurrent puts alone would mix only neighbors.
+func TestPreloadHasARandomOrder(t *testing.T) {
+	t.Parallel()
+	f := newFakeStore()
+	c := testConfig(t, f, 1)
+	c.PodsPerNode, c.Keep = 2*podsPerNamespace/c.Nodes, true
+	mustPass(t, c)
+	early := 0 // puts of the second namespace
+	for _, e := range f.history[:podsPerNamespace/2] {
+		if bytes.Contains(e.Kv.Key, []byte("namespace-0000001")) {
+			early++
+		}
+	}
+	if early < podsPerNamespace/8 {
+		t.Errorf("%d of the first puts are in the second half of the keys", early)
+	}
+}
+
 func TestShuffled(t *testing.T) {
 	for _, count := range []uint64{1, 2, 3, 64, 1000, 100_000} {
 		position := make([]int, count)
