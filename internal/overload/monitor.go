@@ -13,6 +13,10 @@ const (
 
 	// syncTimeMax bounds what the targets allow for a sync. A disk that is slower counts as congested.
 	syncTimeMax = time.Second
+
+	// CallDelay is the mean over about delayCalls calls, and counts for delayMemory after the last one.
+	delayCalls  = 16
+	delayMemory = time.Second
 )
 
 // Monitor collects a node's evidence of congestion, and what operators see of it. It is safe for concurrent use.
@@ -30,6 +34,8 @@ type Monitor struct {
 
 	congestedAt atomic.Int64 // a time of Now; 0: never
 	syncTime    atomic.Int64
+	// The result of CallDelay, and when it was last changed:
+	callDelay, callDelayAt atomic.Int64
 
 	mu sync.Mutex
 	// The first and the last delayed request of a series without a long gap, and when that series ends:
@@ -43,6 +49,26 @@ func (m *Monitor) NoteCongestion() { m.congestedAt.Store(int64(max(m.Now(), 1)))
 func (m *Monitor) WasCongested(within time.Duration) bool {
 	at := time.Duration(m.congestedAt.Load())
 	return at != 0 && m.Now()-at < within
+}
+
+// NoteCall records by how much a small call has exceeded the time of its round trips and syncs. The mean is an
+// estimate, so a lost update does not matter.
+func (m *Monitor) NoteCall(delay time.Duration) {
+	if delay < delayCalls*time.Millisecond && m.callDelay.Load() == 0 { // spares a healthy node the stores
+		return
+	}
+	mean := m.CallDelay()
+	mean += (min(max(delay, 0), SlowRequest) - mean) / delayCalls
+	m.callDelay.Store(int64(mean.Truncate(time.Millisecond)))
+	m.callDelayAt.Store(int64(m.Now()))
+}
+
+// CallDelay returns the mean delay of the last small calls, or 0 if there were none lately.
+func (m *Monitor) CallDelay() time.Duration {
+	if m.Now()-time.Duration(m.callDelayAt.Load()) > delayMemory {
+		return 0
+	}
+	return time.Duration(m.callDelay.Load())
 }
 
 // SetSyncTime records how long a sync currently takes on the disks that a commit waits for.

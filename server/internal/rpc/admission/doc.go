@@ -49,7 +49,7 @@
 // 1,000 pages before every range of another client.
 // A scan therefore reserves one of its connection's slots, and waits if none is free.
 // A slot expires, because a scan that waits for a shard without a majority must not stop the others.
-// Reads that are known to be large also wait for the node's Pacer, which leaves the CPUs to writes.
+// Reads that are known to be large also wait for the node's Pacer, which leaves other calls the CPU that they need.
 //
 // # Overload (window.go, target.go, paced_calls.go, shed.go)
 //

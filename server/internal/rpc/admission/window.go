@@ -183,6 +183,9 @@ func (p *Place) leaveWindow(ctx context.Context, err error) {
 	// A write waits for the flight before its own, and each of them for up to two syncs. A read may wait for both.
 	fixed := w.roundTrip.Times(4) + w.monitor.Syncs(4)
 	o := overload.Outcome{Took: w.monitor.Now() - p.beganAt, Target: w.target.get() + fixed}
+	if p.request.Ranges == 0 && err == nil {
+		w.monitor.NoteCall(o.Took - fixed)
+	}
 	if o.Took < quickCall {
 		w.Leave(p.ticket, o)
 		return
