@@ -81,9 +81,10 @@ type Watcher struct {
 	watch    *router.Watch
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
+	stop     func() bool // keeps the end of the caller's context from canceling watch
 	interval time.Duration
 	from     Revision
-	answers  chan watchAnswer
+	answers  chan watchAnswer                     // nil until Next waits
 	answer   func([]shard.Event, Revision, error) // sends to answers
 }
 
@@ -103,17 +104,24 @@ func (c *Client) Watch(ctx context.Context, o WatchOptions) (*Watcher, error) {
 	if err == nil && o.From == 0 {
 		options.After, err = c.newestRevision(ctx)
 	}
-	w := &Watcher{client: c, interval: o.ProgressInterval, from: options.After + 1, answers: make(chan watchAnswer, 1)}
+	w := &Watcher{client: c, interval: o.ProgressInterval, from: options.After + 1}
 	if err == nil {
 		w.watch, err = c.router.Watch(options)
 	}
 	if err != nil {
 		return nil, &OpError{Op: "watch", Key: o.Key, Err: err}
 	}
-	w.answer = func(events []shard.Event, closed Revision, err error) { w.answers <- watchAnswer{events, closed, err} }
 	w.ctx, w.cancel = context.WithCancelCause(ctx)
-	context.AfterFunc(w.ctx, func() { w.watch.Cancel(context.Cause(w.ctx)) })
+	// A function after w.ctx would give that context a map and a channel, which are a tenth of a watch's memory.
+	w.stop = context.AfterFunc(ctx, func() { w.watch.Cancel(context.Cause(ctx)) })
 	return w, nil
+}
+
+func (w *Watcher) end(cause error) {
+	w.cancel(cause)
+	if stopped := w.stop(); stopped {
+		w.watch.Cancel(cause)
+	}
 }
 
 func (o *WatchOptions) routerOptions() (router.WatchOptions, error) {
@@ -167,7 +175,7 @@ func (w *Watcher) NextFunc(done func(WatchResponse, error)) {
 
 func (w *Watcher) responseOf(a watchAnswer) (WatchResponse, error) {
 	if a.err != nil {
-		w.cancel(a.err)
+		w.end(a.err)
 		return WatchResponse{}, &OpError{Op: "watch", Err: context.Cause(w.ctx)}
 	}
 	res := WatchResponse{Revision: a.closed, Events: make([]Event, len(a.events))}
@@ -179,6 +187,12 @@ func (w *Watcher) responseOf(a watchAnswer) (WatchResponse, error) {
 }
 
 func (w *Watcher) await() watchAnswer {
+	if w.answers == nil {
+		w.answers = make(chan watchAnswer, 1)
+		w.answer = func(events []shard.Event, closed Revision, err error) {
+			w.answers <- watchAnswer{events, closed, err}
+		}
+	}
 	w.watch.Next(w.answer)
 	if w.interval <= 0 {
 		return <-w.answers
@@ -220,4 +234,4 @@ func (w *Watcher) RequestProgress(ctx context.Context) (Revision, error) {
 func (w *Watcher) RequestProgressTo(r Revision) { w.watch.RequestProgress(r) }
 
 // Close ends the watch, and releases what it holds in the client and on the nodes. Closing twice is harmless.
-func (w *Watcher) Close() { w.cancel(ErrClosed) }
+func (w *Watcher) Close() { w.end(ErrClosed) }
