@@ -155,7 +155,8 @@ func (w *Watcher) From() Revision { return w.from }
 //   - a CompactedError if the watch began before the retention, or has fallen behind it;
 //   - a DeniedError if the user may not read all its keys, or has lost that right;
 //   - the cause of the watch's context, or ErrClosed if the watcher or the client was closed;
-//   - an InvalidError if the client has more than about 120,000 watches on one node. A watch counts once for each shard.
+//   - an InvalidError if the client has too many watches on one node: about 240,000 for each GiB of its --memory,
+//     and at least that many. A watch counts once for each shard.
 func (w *Watcher) Next() (WatchResponse, error) {
 	a := watchAnswer{err: w.ctx.Err()}
 	if a.err == nil {

@@ -219,6 +219,7 @@ func (s *server) startNode(ctx context.Context) error {
 		Join:  s.cfg.Join, UnixNow: unixNow, RowCacheBytes: budget.RowCache, WriteBytesMax: budget.Writes, RaftQueueBytesMax: budget.RaftQueue,
 		SettingChanged: s.journal.SettingChanged, LogLevel: s.logLevel, ExpiringCertificates: s.expiringCertificates,
 		Counts: replica.CountConfig{Bytes: budget.CountIndex}, Sweeps: replica.SweepConfig{StepsMax: sweepStepsMax(), RestFactor: sweepRestFactor},
+		SubscriptionBytes: budget.Subscriptions,
 	})
 	if errors.Is(err, raftgroup.ErrRaftPanicked) || errors.Is(err, shard.ErrMalformed) {
 		err = withReplaceAdvice(fmt.Errorf("%w: %w", storage.ErrDamaged, err), s.cfg.replaceAdvice())

@@ -90,6 +90,8 @@ type Config struct {
 	AdvanceBoundBy uint64
 	// FeedBytes is feed.Config.MemoryBytes.
 	FeedBytes int
+	// SubscriptionBytes is feed.Config.SubscriptionBytes. It is optional.
+	SubscriptionBytes int64
 	// NamedLeaseKeysMax is lessor.Config.NamedKeysMax.
 	NamedLeaseKeysMax int
 	// RowCacheBytes is replica.Config.RowCacheBytes.
@@ -292,7 +294,7 @@ func New(cfg Config) (*Node, error) {
 		SendDatagram: (*datagramSender)(n).SendDatagram, RoutedRevision: n.router.NewestRevision, OwnWrites: ownWrites,
 		Quarantine: n.arbiter.spans, UnixNow: cfg.UnixNow, Overload: &n.overload,
 		AllocateAbove: n.revisions.AllocateAbove, Vouch: func(node shard.NodeID) { n.rollCalls().Vouch(node) },
-		HeardPolicy: heardPolicy, MetaWritten: n.metaWritten,
+		HeardPolicy: heardPolicy, MetaWritten: n.metaWritten, SubscriptionBytes: cfg.SubscriptionBytes,
 	})
 	n.arbiter.store, n.arbiter.askOthers = n.store, n.reportsOfOthers
 	n.disks = newDisks(n)

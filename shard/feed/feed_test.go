@@ -3,9 +3,11 @@ package feed
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -156,14 +158,19 @@ func TestSubscribeRefuses(t *testing.T) {
 	if !errors.As(subscribe(0), &invalid) || !errors.As(subscribe(c.id), &invalid) {
 		t.Error("an ID is accepted that is 0 or in use")
 	}
-	h.hub.subscriptionBytes += nodeBytesMax
+	var log strings.Builder
+	h.hub.cfg.Logger, h.hub.cfg.SubscriptionBytes = slog.New(slog.NewTextHandler(&log, nil)), 1<<20
+	h.hub.subscriptionBytes += 1 << 20
 	if err := subscribe(2); err != shard.ErrBusy {
 		t.Errorf("on a full node: %v", err)
 	}
-	h.hub.subscriptionBytes -= nodeBytesMax
-	h.stream.bytes += streamBytesMax
+	h.hub.subscriptionBytes -= 1 << 20
+	h.stream.bytes += 1 << 19
 	if err := subscribe(2); !errors.As(err, &invalid) {
 		t.Errorf("on a full stream: %v", err)
+	}
+	if strings.Count(log.String(), "raise --memory") != 1 {
+		t.Errorf("two refusals have logged %q", &log)
 	}
 	h.stream.Close()
 	if err := subscribe(2); err != shard.ErrDropped {

@@ -3,6 +3,7 @@ package feed
 import (
 	"cmp"
 	"container/list"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -26,6 +27,10 @@ type Config struct {
 	// are read for those, and one list of history. All kept lists together get half as much again. Default 8 MiB.
 	// Less makes subscriptions read more from the disk.
 	MemoryBytes int
+	// SubscriptionBytes bounds the subscriptions of the node. One stream may have half of it. Default 256 MiB.
+	SubscriptionBytes int
+	// Logger, unless it is nil, is told at most once a minute that subscriptions are refused.
+	Logger *slog.Logger
 }
 
 // Hub serves the subscriptions of a node. Its methods are safe for concurrent use and never block.
@@ -43,6 +48,7 @@ type Hub struct {
 	timerSet          bool // a turn follows within batchDelay
 	mailBytes         int  // of events that feeds have not applied
 	subscriptionBytes int
+	nextWarning       time.Duration
 
 	// Owned by the queue:
 	feeds      map[shard.Target]*Feed
@@ -69,6 +75,7 @@ type inbox struct {
 // NewHub returns a hub without subscriptions. It need not be closed.
 func NewHub(cfg Config) *Hub {
 	cfg.MemoryBytes = cmp.Or(cfg.MemoryBytes, 8<<20)
+	cfg.SubscriptionBytes = cmp.Or(cfg.SubscriptionBytes, 256<<20)
 	if cfg.Replace == nil {
 		cfg.Replace = func(*shard.Event) *shard.Event { return nil }
 	}

@@ -6,16 +6,13 @@ import (
 	"maps"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// A subscription counts as its two keys and subscriptionOverhead. A stream may have about 120,000.
-const (
-	subscriptionOverhead = 512
-	streamBytesMax       = 64 << 20
-	nodeBytesMax         = 256 << 20
-)
+// A subscription counts as its two keys and subscriptionOverhead.
+const subscriptionOverhead = 512
 
 // Stream holds the subscriptions of one client stream. Its methods are safe for concurrent use and never block.
 type Stream struct {
@@ -55,9 +52,11 @@ func (st *Stream) Subscribe(id uint64, c *shard.Command, source Source, reply fu
 		return shard.ErrDropped
 	case id == 0 || st.subscriptions[id] != nil:
 		return &shard.InvalidError{Field: "request", Reason: "of a watch has no ID of its own"}
-	case st.bytes+s.bytes() > streamBytesMax:
+	case st.bytes+s.bytes() > h.cfg.SubscriptionBytes/2:
+		h.warnLocked("refusing watches of a client that has too many on this node's shards")
 		return &shard.InvalidError{Field: "watch", Reason: "is one too many for this client and node; watch a range instead of its keys"}
-	case h.subscriptionBytes+s.bytes() > nodeBytesMax:
+	case h.subscriptionBytes+s.bytes() > h.cfg.SubscriptionBytes:
+		h.warnLocked("watches wait, because this node's shards have too many")
 		return shard.ErrBusy
 	}
 	st.subscriptions[id] = s
@@ -65,6 +64,13 @@ func (st *Stream) Subscribe(id uint64, c *shard.Command, source Source, reply fu
 	h.subscriptionBytes += s.bytes()
 	s.postLocked(&shard.Command{Bytes: c.Bytes, Watch: c.Watch})
 	return nil
+}
+
+func (h *Hub) warnLocked(problem string) {
+	if now := h.cfg.Env.Now(); now >= h.nextWarning && h.cfg.Logger != nil {
+		h.nextWarning = now + time.Minute
+		h.cfg.Logger.Warn(problem + "; raise --memory, or watch ranges instead of single keys")
+	}
 }
 
 // Control serves a command of shard.KindWatchControl. It does nothing if the subscription has ended.

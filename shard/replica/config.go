@@ -118,6 +118,8 @@ type Config struct {
 	Counts        CountConfig
 	Sweeps        SweepConfig
 
+	SubscriptionBytes int64 // see feed.Config.SubscriptionBytes
+
 	// Initial values of settings; see SetRetention, SetGCRate and SetCheckInterval.
 	Retention     time.Duration // default 10 minutes
 	GCRate        int64         // versions per second; default 50,000; below 0: no GC

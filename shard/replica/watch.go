@@ -68,6 +68,7 @@ var _ feed.QuietSource = (*feedSource)(nil)
 
 func (s *Store) newHub() *feed.Hub {
 	return feed.NewHub(feed.Config{Env: s.cfg.Env, MemoryBytes: s.cfg.FeedBytes, Newest: s.NewestRevision, Replace: s.rows.replace,
+		SubscriptionBytes: int(s.cfg.SubscriptionBytes), Logger: s.cfg.Logger,
 		AskNewest: func(done func(shard.Revision, error)) {
 			s.cfg.Revisions.Allocate(0, func(first shard.Revision, err error) {
 				if err == nil {

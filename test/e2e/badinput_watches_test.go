@@ -69,7 +69,7 @@ func manyWatchesOnOneStream(c *watchTest) {
 	c.awaitTotal("watches", watches)
 	c.expect(last, c.put(fmt.Sprint(watches), ""))
 	c.checkHeap(before, watches*4<<10)
-	for range 2000 { // long keys use up the rest of the stream's budget
+	for range 5000 { // long keys use up the rest of the stream's budget
 		last = c.watch(client.WatchOptions{Key: make([]byte, client.KeyBytesMax), From: next})
 	}
 	c.must(wantErrorType[*client.InvalidError](errorOf(last.Next()), "too many"))

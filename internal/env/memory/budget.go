@@ -16,6 +16,8 @@ type Budget struct {
 	Calls   int64 // of etcd's API, with their unsent responses
 	Watches int64 // of etcd's API, with their unread events
 
+	Subscriptions int64 // that leaders hold for the watches of all nodes and native clients
+
 	Strangers int64 // connections that have not authenticated; each of: the etcd port, and the other ports
 
 	Writes    int64 // that leaders have admitted and not answered
@@ -36,10 +38,14 @@ func Divide(bytes int64) Budget {
 		CountIndex: bytes / 32,
 		WriteLog:   min(bytes/128, 32*mib),
 		Calls:      max(bytes/2, 256*mib),
-		Watches:    max(bytes/2, 128*mib),
+		Watches:    max(min(bytes/2, 256*mib), bytes/8*3, 128*mib),
 		Strangers:  min(max(bytes, 48*mib), 2000*mib),
 		Writes:     min(max(bytes/4, 64*mib), 128*mib),
 		RaftQueue:  min(max(bytes/8, 32*mib), 64*mib),
+
+		// One client may have half. That holds all watches of a node with the same --memory, because a subscription
+		// counts four times as much in Watches.
+		Subscriptions: max(bytes/4, 256*mib),
 	}
 }
 
