@@ -39,7 +39,7 @@ type WatchOptions struct {
 	// the client's event loop and must not block. An error ends the watch.
 	Meter func(bytes int) error
 	// IdleMeter, if not nil, replaces Meter for the memory that the watch takes for its shards. Meter then counts only
-	// events, whose memory a reader can free.
+	// events, whose memory a reader can free. Watch itself makes the first call, and fails with its error.
 	IdleMeter func(bytes int) error
 }
 

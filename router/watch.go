@@ -27,7 +27,8 @@ type WatchOptions struct {
 	// Meter, if not nil, is told by how many bytes the memory of the watch has grown or shrunk. It is called from
 	// steps. An error ends the watch. The sum is 0 after the end.
 	Meter func(bytes int) error
-	// IdleMeter, if not nil, replaces Meter for the memory that the watch takes without any events.
+	// IdleMeter, if not nil, replaces Meter for the memory that the watch takes without any events. Router.Watch
+	// makes the first call, so that a watch can be refused before it begins.
 	IdleMeter func(bytes int) error
 }
 
@@ -85,7 +86,7 @@ type nextFunc = func(events []shard.Event, closed shard.Revision, err error)
 const defaultWatchBufferBytes = 8 << 20
 
 // Watch begins a watch, and keeps none of the options' slices. The caller cancels the watch unless Next has failed. The
-// error is an InvalidError or ErrClosed.
+// error is an InvalidError, that of IdleMeter, or ErrClosed.
 func (r *Router) Watch(o WatchOptions) (*Watch, error) {
 	if o.Flags&shard.WatchOmitValues != 0 {
 		return nil, &shard.InvalidError{Field: "watch", Reason: "has options that watches do not have"}
@@ -100,10 +101,21 @@ func (r *Router) Watch(o WatchOptions) (*Watch, error) {
 	if err := c.Check(); err != nil {
 		return nil, err
 	}
+	w.meterIdle()
+	if w.err != nil {
+		return nil, w.abandon(w.err)
+	}
 	if !w.post(func() {}) {
-		return nil, ErrClosed
+		return nil, w.abandon(ErrClosed)
 	}
 	return w, nil
+}
+
+// abandon releases the memory of a watch that no turn has seen, and returns err.
+func (w *Watch) abandon(err error) error {
+	w.idleBytes = 0
+	w.meterIdle()
+	return err
 }
 
 // Next calls done once, when there are events or requested progress. The events are in order of revision and key, and
@@ -286,11 +298,15 @@ func (w *Watch) deliver() {
 	}
 }
 
-func (w *Watch) meter() {
+func (w *Watch) meterIdle() {
 	if growth := w.idleBytes - w.idleMetered; w.options.IdleMeter != nil && growth != 0 {
 		w.idleMetered += growth
 		w.err = cmp.Or(w.err, w.options.IdleMeter(growth))
 	}
+}
+
+func (w *Watch) meter() {
+	w.meterIdle()
 	if growth := w.idleBytes - w.idleMetered + w.eventBytes - w.metered; w.options.Meter != nil && growth != 0 {
 		w.metered += growth
 		w.err = cmp.Or(w.err, w.options.Meter(growth))

@@ -46,7 +46,7 @@ func TestEtcdWatchesLeasesAndLocks(t *testing.T) {
 	native := succeed(client.Open(t.Context(), client.Options{Endpoints: endpoints}))
 	defer native.Close()
 	for name, test := range map[string]func(*streamsTest){
-		"TooManyWatches": tooManyWatches, "UnreadEvents": unreadEvents, "SharedWatches": sharedWatches, "ProgressUnderWrites": progressUnderWrites,
+		"UnreadEvents": unreadEvents, "SharedWatches": sharedWatches, "ProgressUnderWrites": progressUnderWrites,
 		"KeepAlives": keepAlivesInOrder, "RevokeUnderWrites": revokeUnderWrites, "LockWaiters": lockWaiters, "LockOfTwoCalls": lockOfTwoCalls, "Election": electionTerms,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -65,27 +65,6 @@ func (t *streamsTest) watch(n int, keys ...string) etcdserverpb.Watch_WatchClien
 		succeed(0, s.Send(&etcdserverpb.WatchRequest{RequestUnion: &etcdserverpb.WatchRequest_CreateRequest{CreateRequest: create}}))
 	}
 	return s
-}
-
-func tooManyWatches(t *streamsTest) {
-	greedy, other := *t, *t
-	ctx, cancel := context.WithCancel(t.ctx)
-	greedy.ctx, other.etcd = ctx, etcdClient(t.T, t.etcd.Endpoints()...)
-	s := greedy.watch(17_000, "many")
-	res := succeed(s.Recv())
-	for !res.Canceled {
-		res = succeed(s.Recv())
-	}
-	if res.CancelReason != rpctypes.ErrTooManyRequests.Error() {
-		t.Errorf("the refusal is %v", res)
-	}
-	refused := func(t *streamsTest) bool { return succeed(t.watch(1, "one").Recv()).Canceled }
-	if !refused(t) || refused(&other) {
-		t.Error("the limit is not that of one connection")
-	}
-	for cancel(); refused(t); {
-		time.Sleep(10 * time.Millisecond)
-	}
 }
 
 // The bulk client is closed, so a watch that uses it fails.

@@ -13,8 +13,6 @@ import (
 const (
 	// crampedBytesMin lets one connection make the largest request.
 	crampedBytesMin = 48 << 20
-	// watchBudgetBytesMax keeps the node's router within the subscriptions that package feed allows one client.
-	watchBudgetBytesMax = 256 << 20
 	// answerBytesMax keeps a response below the 2 GiB of a message of gRPC.
 	answerBytesMax = 2000 << 20
 )

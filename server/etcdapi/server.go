@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/client"
@@ -34,7 +35,7 @@ type Config struct {
 	Cluster shard.ClusterID
 	Node    shard.NodeID
 	Member  Member
-	Log     *slog.Logger // for the progress of snapshots, and for connections that it closes
+	Log     *slog.Logger // for the progress of snapshots, refused watches, and connections that it closes
 	// Members, if it is not nil, serves etcd's calls that list and change members.
 	Members Members
 	// MemberLimits, if it is not nil, has the limits of etcd's flags.
@@ -47,8 +48,8 @@ type Config struct {
 	// WatchClient is like BulkClient, for all other watches. Their events then delay no call. nil: they use Client.
 	WatchClient func() *client.Client
 	// MemoryBytes is the node's --memory. The budget of calls and their responses is half of it, and at least 256 MiB. Watches get
-	// the other half, from 128 to 256 MiB, and a quarter of that again for what they share. One answer at a time may have
-	// twice the budget of calls, beside it.
+	// three eighths, or more on a small node. A quarter of that again is for what they share, and another for the
+	// events of a full budget. One answer at a time may have twice the budget of calls, beside it.
 	MemoryBytes int64
 	// BytesMax, unless it is 0, lowers that budget to what a container can hold, but not below 48 MiB.
 	BytesMax int64
@@ -117,6 +118,7 @@ type Server struct {
 	pageBytesMax  int
 	watchBudget   *admission.EvictingBudget
 	watchGroups   watchGroups
+	watchWarnings rate.Sometimes
 	joinSlot      chan struct{} // has an element while a large revision is joined
 	monitor       monitor
 	durations     *prometheus.HistogramVec
@@ -134,7 +136,7 @@ func New(cfg Config) *Server {
 	s := &Server{
 		cfg: cfg, client: cfg.Client, pageBytesMax: page,
 		budget:      admission.NewBudget(calls).WithSlot(answer),
-		watchBudget: admission.NewEvictingBudget(min(watches, watchBudgetBytesMax)),
+		watchBudget: admission.NewEvictingBudget(watches),
 		watchGroups: watchGroups{groups: map[watchGroupKey]*watchGroup{}},
 		joinSlot:    make(chan struct{}, 1),
 		monitor: monitor{overload: cfg.Overload, electionTimeout: cfg.ElectionTimeout,
@@ -142,6 +144,7 @@ func New(cfg Config) *Server {
 		durations: newDurations(),
 		standby:   standbyGate{cfg.MayBeStandby, cfg.ReadStandby},
 	}
+	s.watchWarnings.Interval = time.Minute
 	if cfg.Overload != nil {
 		s.budget.WithWindow(cfg.Overload, cfg.RoundTrip)
 	}

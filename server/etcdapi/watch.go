@@ -9,12 +9,14 @@ package etcdapi
 //   - A watch has one delivery in the stream at a time. If the client does not read, the watch's buffer fills, and later
 //     events wait on the disks.
 //   - Requests, watches and their events count in the stream's reservation.
+//   - A limit of watches ends only the watch that exceeds it. Clients would open all watches of a failed stream again.
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -24,6 +26,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
@@ -33,12 +36,10 @@ const (
 	noWatchID = -1 // in a refusal, and in progress for all watches
 
 	// About what each takes in memory, without keys and values:
-	watchBytes        = 1 << 10
+	watchBytes        = 896
 	watchRequestBytes = 256
 	eventBytes        = 128
 
-	// budgetBytesPerWatch gives the limit of a connection's watches. Those of single keys then fill less than half the budget.
-	budgetBytesPerWatch = 8 << 10
 	// modestWatches of a connection share a client with those of all other connections.
 	modestWatches = 16
 	// The nth watch of a stream has a buffer of watchBufferBytesMax/n. So a stream with many is slowed, not evicted.
@@ -229,7 +230,13 @@ func (s *watchStream) create(q *pb.WatchCreateRequest) {
 	if err != nil {
 		s.connection.Watches.Add(-1)
 	}
+	if errors.Is(err, admission.ErrTooManyWatches) {
+		s.noteTooManyWatches()
+		err = admission.ErrTooManyWatches
+	}
 	switch {
+	case err != nil && s.memory.Err() != nil: // after an eviction the client resumes, and after a refusal it does not
+		s.fail(s.memory.Err())
 	case errors.Is(err, client.ErrClosed):
 		s.fail(err)
 	case err != nil:
@@ -239,7 +246,18 @@ func (s *watchStream) create(q *pb.WatchCreateRequest) {
 	}
 }
 
-// open opens the nth watch of the connection.
+// noteTooManyWatches tells the operator of a refusal.
+func (s *watchStream) noteTooManyWatches() {
+	rpc.NoteRefusal(s.ctx, refusals.TooManyWatches)
+	s.watchWarnings.Do(func() {
+		cmp.Or(s.cfg.Log, slog.Default()).Warn("refusing new watches, because their memory is used up; "+
+			"raise --memory, spread clients over more nodes, or find leaked watches with `kiloraft top`",
+			"client", rpc.DescribeCaller(s.ctx, new(authn.FromContext(s.ctx))).Address,
+			"client_watches", s.connection.Watches.Load(), "budget", words.Size(uint64(s.watchBudget.BytesMax())))
+	})
+}
+
+// open opens the nth watch of the connection, and reserves its watchBytes.
 func (s *watchStream) open(q *pb.WatchCreateRequest, n int64) (watcher, error) {
 	keys := spanOf(watchKey(q), q.RangeEnd)
 	switch {
@@ -251,10 +269,18 @@ func (s *watchStream) open(q *pb.WatchCreateRequest, n int64) (watcher, error) {
 		return nil, errWatchRangeEmpty
 	case q.WatchId == noWatchID, q.WatchId != 0 && s.watches[q.WatchId] != nil:
 		return nil, errWatchIDTaken
-	case n > int64(s.watchBudget.BytesMax()/budgetBytesPerWatch):
-		rpc.NoteRefusal(s.ctx, refusals.TooManyWatches)
-		return nil, rpctypes.ErrTooManyRequests
 	}
+	if err := s.memory.AdmitIdle(watchBytes); err != nil {
+		return nil, err
+	}
+	opened, err := s.openWatcher(q, keys, n)
+	if err != nil {
+		_ = s.memory.ReserveIdle(-watchBytes) // fails only if the stream is ending
+	}
+	return opened, err
+}
+
+func (s *watchStream) openWatcher(q *pb.WatchCreateRequest, keys keySpan, n int64) (watcher, error) {
 	start, end := keys.bounds()
 	o := client.WatchOptions{Start: start, End: end, From: client.Revision(q.StartRevision), Previous: q.PrevKv,
 		NoPuts: slices.Contains(q.Filters, pb.WatchCreateRequest_NOPUT), NoDeletes: slices.Contains(q.Filters, pb.WatchCreateRequest_NODELETE),
@@ -265,7 +291,7 @@ func (s *watchStream) open(q *pb.WatchCreateRequest, n int64) (watcher, error) {
 	if o.Previous && s.isBelowCompacted(q.StartRevision) {
 		o.Meter, o.IdleMeter = s.memory.WatchMeter(), s.memory.ReserveIdle
 		o.BufferBytes = fitBuffer(o.BufferBytes, s.watchBudget)
-		return openResumed(s.ctx, s.clientForWatch(n), o)
+		return openResumed(s.ctx, s.clientForWatch(n), o, s.memory.NewWatchMeter())
 	}
 	return s.watchGroups.join(watchGroupKey{string(start), string(end), o.Previous, o.NoPuts, o.NoDeletes}, o.From-1, s.known.Newest,
 		memberConfig{ctx: s.ctx, memory: s.memory, open: openerOf(s.clientForWatch(n)), bufferBytes: o.BufferBytes,
@@ -296,7 +322,7 @@ func (s *Server) openBulkWatcher(ctx context.Context, o client.WatchOptions) (cl
 	return s.cfg.BulkClient().Watch(ctx, o)
 }
 
-// add makes an open watcher a watch of the stream. The connection counts it already.
+// add makes an open watcher a watch of the stream. The connection and the reservation count it already.
 func (s *watchStream) add(q *pb.WatchCreateRequest, opened watcher) {
 	w := &watch{watcher: opened, id: q.WatchId, start: client.Revision(q.StartRevision), fragment: q.Fragment,
 		prevKV: q.PrevKv, compacted: s.known.Compacted}
@@ -305,9 +331,6 @@ func (s *watchStream) add(q *pb.WatchCreateRequest, opened watcher) {
 	}
 	for taken := w.id == 0; taken; s.nextID++ {
 		w.id, taken = s.nextID, s.watches[s.nextID] != nil
-	}
-	if err := s.memory.ReserveIdle(watchBytes); err != nil {
-		s.fail(err)
 	}
 	s.watches[w.id] = w
 	rpc.RecordOf(s.ctx).OpenWatch(w.id, q.Key)
@@ -372,11 +395,17 @@ func (s *watchStream) deliver(d delivery) {
 	}
 	compacted, isCompacted := errors.AsType[*client.CompactedError](d.err)
 	tooLarge, isTooLarge := errors.AsType[*tooLargeError](d.err)
+	refused, isRefused := errors.AsType[*client.InvalidError](d.err)
 	switch {
 	case s.watches[w.id] != w:
 	case isTooLarge:
 		rpc.NoteRefusal(s.ctx, refusals.AnswerTooLarge)
 		s.cancelBecause(w, tooLarge.revision+1, tooLarge.Error())
+	case errors.Is(d.err, admission.ErrTooManyWatches): // a new watch has found more shards than fit
+		s.noteTooManyWatches()
+		s.cancelBecause(w, 0, admission.ErrTooManyWatches.Error())
+	case isRefused: // by a leader with less memory than this node, which logs that
+		s.cancelBecause(w, 0, refused.Error())
 	case isCompacted:
 		if s.refresh() {
 			s.cancel(w, max(s.known.Compacted, compacted.Threshold+1))

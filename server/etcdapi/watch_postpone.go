@@ -93,7 +93,7 @@ func (m *groupMember) mayPostponeLocked() bool { return m.state != readWithSlot 
 
 // budgetHasRoom reports whether a member that holds some events may add more.
 func (m *groupMember) budgetHasRoom(heldBytes, bytes int) bool {
-	return heldBytes+bytes <= admission.ModestEventBytes || m.memory.HasRoom(bytes)
+	return bytes == 0 || m.memory.IsModest(heldBytes, bytes) || m.memory.HasRoom(bytes)
 }
 
 // fitBuffer shrinks the buffer of a watcher if idle watches take most of the budget. A buffer for which there is never

@@ -57,9 +57,10 @@ type resumedWatcher struct {
 	wanted   client.Revision
 }
 
-func openResumed(ctx context.Context, c *client.Client, o client.WatchOptions) (watcher, error) {
+// openResumed opens a watch. admit is the IdleMeter of its first watcher.
+func openResumed(ctx context.Context, c *client.Client, o client.WatchOptions, admit func(int) error) (watcher, error) {
 	first, rest := o, o
-	first.Previous, rest.From = false, o.From+1
+	first.Previous, first.IdleMeter, rest.From = false, admit, o.From+1
 	w, err := c.Watch(ctx, first)
 	if err != nil {
 		return nil, err

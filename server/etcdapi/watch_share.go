@@ -101,6 +101,7 @@ type groupMember struct {
 	own      clientWatcher   // nil: there is none
 	divided  bool            // the last response of own was a fragment
 	waiting  deliverFunc     // for the queue
+	admitted bool            // it has joined, so no further watcher of its own is refused
 
 	// See watch_postpone.go.
 	state     readState
@@ -141,15 +142,17 @@ func (all *watchGroups) add(key watchGroupKey, after, newest client.Revision, cf
 	g.members[m] = struct{}{}
 	if g.source == nil && len(g.members) > 1 {
 		options := all.sourceOptions(key, newest, cfg.memory.Budget())
-		if source, err = cfg.open(context.Background(), options); err != nil {
-			return m, nil, err
-		}
-		g.source, g.closed, g.asked = source, newest, 0
-		for other := range g.members { //order-free: members are independent
-			other.attachLocked()
+		// Without a source each member reads its own watcher, and meets its own error.
+		if opened, err := cfg.open(context.Background(), options); err == nil {
+			source, g.source, g.closed, g.asked = opened, opened, newest, 0
+			for other := range g.members { //order-free: members are independent
+				other.attachLocked()
+			}
 		}
 	}
-	return m, source, m.chooseLocked()
+	err = m.chooseLocked()
+	m.admitted = true
+	return m, source, err
 }
 
 // sourceOptions stops new sources before the bound of all sources, so that idle ones leave room for events.
@@ -203,7 +206,7 @@ func (g *watchGroup) distribute(list eventList, closed client.Revision) {
 			if m.waiting != nil { // the position of quiet keys may be compacted
 				m.position = max(m.position, list.events[0].Revision-1)
 			}
-			if m.own == nil && m.queuedBytes+bytes > admission.ModestEventBytes {
+			if m.own == nil && !m.memory.IsModest(m.queuedBytes, bytes) {
 				m.postponeLocked()
 			}
 			detached.addLocked(m)
@@ -316,6 +319,9 @@ func (m *groupMember) chooseLocked() error {
 	}
 	options := m.group.key.options(m.position, fitBuffer(m.bufferBytes, m.memory.Budget()), m.ownMeter())
 	options.IdleMeter = m.memory.ReserveIdle
+	if !m.admitted {
+		options.IdleMeter = m.memory.NewWatchMeter()
+	}
 	own, err := open(m.ctx, options)
 	if err != nil {
 		return err

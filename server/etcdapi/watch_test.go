@@ -40,6 +40,8 @@ func (w *fakeWatcher) next(done deliverFunc) {
 func (w *fakeWatcher) RequestProgressTo(r client.Revision) { w.wanted = r }
 func (w *fakeWatcher) Close()                              {}
 
+const watchBudgetBytesMax = 256 << 20
+
 func watchReservation(budgetBytes int) *admission.EvictableReservation {
 	connection := admission.NewBudget(0).WithSlot(12 * watchResponseBytes).Connection(context.Background())
 	return admission.NewEvictingBudget(budgetBytes).NewReservation(connection, func(error) {})
@@ -78,6 +80,7 @@ func (x *streamTest) SendMsg(message any) error {
 func (x *streamTest) watch(q *pb.WatchCreateRequest) *fakeWatcher {
 	w := new(fakeWatcher)
 	x.connection.Watches.Add(1)
+	_ = x.memory.AdmitIdle(watchBytes)
 	x.add(q, w)
 	return w
 }
@@ -205,6 +208,19 @@ func TestNoEventAfterTheStartLosesItsPreviousValue(t *testing.T) {
 		x.known.Compacted = 5
 		x.watch(&pb.WatchCreateRequest{StartRevision: c.start, PrevKv: c.prevKV}).deliver(c.event, c.event)
 		x.expect(c.want)
+	}
+}
+
+func TestALimitThatAWatchMeetsLaterCancelsOnlyThatWatch(t *testing.T) {
+	for _, refusal := range []error{admission.ErrTooManyWatches, &client.InvalidError{Field: "watch"}} {
+		x := newStreamTest(t)
+		kept, refused := x.watch(&pb.WatchCreateRequest{}), x.watch(&pb.WatchCreateRequest{})
+		refused.done(eventList{}, 0, &client.OpError{Op: "watch", Err: refusal})
+		kept.deliver(11, 11)
+		x.expect("0[11]@11")
+		if len(x.watches) != 1 {
+			t.Errorf("%d watches are left after %v", len(x.watches), refusal)
+		}
 	}
 }
 

@@ -35,9 +35,12 @@
 //
 // # Evicting (evicting_budget.go, refetch.go)
 //
-// Refusing fails for watches. An event has arrived before it can be counted, and a watch holds its memory as long as its client
-// wants. A refusal would hit whoever asks next, not the client that does not read. So an EvictingBudget grants first, and then
-// makes room: it ends the largest call of the connection that holds the most. A Queue keeps its items in such a reservation.
+// A watch takes some memory without any events, its idle bytes. An EvictingBudget refuses a new watch whose idle bytes
+// do not fit, or whose connection would leave too little to the others. Events always have room beside the idle bytes.
+//
+// Refusing fails for events. An event has arrived before it can be counted, and a refusal would hit whoever asks next,
+// not the client that does not read. So the budget grants first, and then makes room: it ends the largest call of the
+// connection that holds the most events. A Queue keeps its items in such a reservation.
 //
 // That is the last resort, because the largest call may be read, too. A watch can read its events again, so it drops
 // those for which it has no room, and a few watches at a time refetch theirs. Meanwhile the calls whose clients have

@@ -2,6 +2,7 @@ package admission
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,8 +18,23 @@ var ErrUnread = status.Error(codes.Unavailable, "the node has no memory for the 
 // ErrRevisionTooLarge is the one refusal after which etcd's clients give up their watches. They would meet it again.
 var ErrRevisionTooLarge = status.Error(codes.ResourceExhausted, "the events of one revision are too large for the node's memory; read the keys again and watch from there, or raise --memory")
 
-// EvictingBudget bounds the memory of watches, their events, and requests that a stream collects. Its open reservations hold at
-// most its size. Only Refetch blocks.
+// ErrTooManyWatches refuses one new watch. It begins like etcd's error, which earlier releases sent.
+var ErrTooManyWatches = errors.New("etcdserver: too many requests: the node has no memory for more watches of this " +
+	"connection; cancel unused watches, use another node, or raise --memory")
+
+const (
+	// Events may always take 1/eventFraction of a budget's size, however much the watches themselves take.
+	eventFraction = 4
+	// A connection gets a new watch only if 1/othersFraction of what its watches take stays free for other connections.
+	othersFraction = 8
+	// Admitted watches may grow beyond a budget's size by 1/growthFraction, for example when their shards split.
+	growthFraction = 8
+	// newWatchTime is how long a watch may take to find its shards, and counts as new.
+	newWatchTime = 10 * time.Second
+)
+
+// EvictingBudget bounds the memory of watches, their events, and requests that a stream collects. New watches may fill
+// its size. Events get what the watches leave, or a quarter of the size if that is more. Only Refetch blocks.
 type EvictingBudget struct {
 	bytesMax  int
 	refetches chan struct{} // has an element for each slot that is taken
@@ -27,6 +43,7 @@ type EvictingBudget struct {
 	mu           sync.Mutex
 	bytes        int
 	idleBytes    int                                // a part of bytes; see ReserveIdle
+	idleBytesOf  map[*Connection]int                // divides idleBytes; it has no zeros
 	reservations map[*EvictableReservation]struct{} // the open ones
 	checkedAt    time.Time                          // for clients that do not read
 }
@@ -48,17 +65,22 @@ type EvictableReservation struct {
 // NewEvictingBudget returns a budget of which nothing is reserved.
 func NewEvictingBudget(bytesMax int) *EvictingBudget {
 	return &EvictingBudget{bytesMax: bytesMax, reservations: map[*EvictableReservation]struct{}{},
-		refetches: make(chan struct{}, min(max(bytesMax/refetchSlotBytes, 1), refetchSlotsMax))}
+		idleBytesOf: map[*Connection]int{},
+		refetches:   make(chan struct{}, min(max(bytesMax/refetchSlotBytes, 1), refetchSlotsMax))}
 }
 
 // BytesMax returns the size of the budget.
 func (b *EvictingBudget) BytesMax() int { return b.bytesMax }
 
-// EventBytesMax returns how much of the budget is left for events, beside what ReserveIdle has reserved.
+// EventBytesMax returns how much events may take, beside what ReserveIdle has reserved.
 func (b *EvictingBudget) EventBytesMax() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.bytesMax - b.idleBytes
+	return b.eventBytesMaxLocked()
+}
+
+func (b *EvictingBudget) eventBytesMaxLocked() int {
+	return max(b.bytesMax-b.idleBytes, b.bytesMax/eventFraction)
 }
 
 // NewReservation returns an empty reservation for a call, which an eviction ends by cancel. The caller closes it.
@@ -90,20 +112,68 @@ func (r *EvictableReservation) Reserve(bytes int) error { return r.reserve(bytes
 // subtracted from the budget before the rest is divided among events. It can be a client.WatchOptions.IdleMeter.
 func (r *EvictableReservation) ReserveIdle(bytes int) error { return r.reserve(bytes, bytes) }
 
-func (r *EvictableReservation) reserve(bytes, idleBytes int) error {
+// AdmitIdle is ReserveIdle for a new watch. If there is no room, it reserves nothing and returns ErrTooManyWatches.
+func (r *EvictableReservation) AdmitIdle(bytes int) error {
 	b := r.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if r.err == nil {
-		r.bytes += bytes
-		b.bytes += bytes
-		r.idleBytes += idleBytes
-		b.idleBytes += idleBytes
+	if r.err == nil && b.idleBytes+bytes+b.idleBytesOf[r.connection]/othersFraction > b.bytesMax {
+		return ErrTooManyWatches
 	}
-	for b.bytes > b.bytesMax {
-		b.largestLocked().evictLocked()
+	return r.reserveLocked(bytes, bytes)
+}
+
+// NewWatchMeter returns the client.WatchOptions.IdleMeter of a new watch. The watch grows while it finds its shards, and
+// needs AdmitIdle for that. Later it is not refused any more.
+func (r *EvictableReservation) NewWatchMeter() func(bytes int) error {
+	began, refused := time.Now(), 0
+	return func(bytes int) error {
+		if bytes < 0 || time.Since(began) > newWatchTime {
+			bytes, refused = bytes+refused, 0
+			return r.ReserveIdle(bytes)
+		}
+		err := r.AdmitIdle(bytes)
+		if err != nil {
+			refused += bytes // the watch releases these too
+		}
+		return err
+	}
+}
+
+func (r *EvictableReservation) reserve(bytes, idleBytes int) error {
+	r.budget.mu.Lock()
+	defer r.budget.mu.Unlock()
+	return r.reserveLocked(bytes, idleBytes)
+}
+
+// reserveLocked evicts by the kind of memory that is exceeded. So unread events end no stream for its idle watches.
+func (r *EvictableReservation) reserveLocked(bytes, idleBytes int) error {
+	b := r.budget
+	if r.err == nil {
+		r.addLocked(bytes, idleBytes)
+	}
+	for b.idleBytes > b.bytesMax+b.bytesMax/growthFraction {
+		b.largestLocked(func(r *EvictableReservation) int { return r.idleBytes }).evictLocked()
+	}
+	for b.bytes-b.idleBytes > b.eventBytesMaxLocked() {
+		b.largestLocked(func(r *EvictableReservation) int { return r.bytes - r.idleBytes }).evictLocked()
 	}
 	return r.err
+}
+
+func (r *EvictableReservation) addLocked(bytes, idleBytes int) {
+	b := r.budget
+	r.bytes += bytes
+	b.bytes += bytes
+	if idleBytes == 0 {
+		return
+	}
+	r.idleBytes += idleBytes
+	b.idleBytes += idleBytes
+	b.idleBytesOf[r.connection] += idleBytes
+	if b.idleBytesOf[r.connection] == 0 {
+		delete(b.idleBytesOf, r.connection)
+	}
 }
 
 // Release returns bytes to the budget.
@@ -120,6 +190,13 @@ func (r *EvictableReservation) WatchMeter() func(bytes int) error {
 		bytes, reserved = held-reserved, held
 		return r.Reserve(bytes)
 	}
+}
+
+// Err returns why r was evicted or closed, or nil if it is open.
+func (r *EvictableReservation) Err() error {
+	r.budget.mu.Lock()
+	defer r.budget.mu.Unlock()
+	return r.err
 }
 
 // Bytes returns what r holds.
@@ -155,21 +232,20 @@ func (r *EvictableReservation) evictLocked() {
 func (r *EvictableReservation) closeLocked(cause error) {
 	if r.err == nil {
 		r.err = cause
-		r.budget.bytes -= r.bytes
-		r.budget.idleBytes -= r.idleBytes
+		r.addLocked(-r.bytes, -r.idleBytes)
 		delete(r.budget.reservations, r)
 	}
 }
 
 // largestLocked returns the largest reservation of the connection that holds the most.
-func (b *EvictingBudget) largestLocked() (largest *EvictableReservation) {
+func (b *EvictingBudget) largestLocked(size func(*EvictableReservation) int) (largest *EvictableReservation) {
 	sums := map[*Connection]int{}
 	for r := range b.reservations { //order-free: sums
-		sums[r.connection] += r.bytes
+		sums[r.connection] += size(r)
 	}
 	most := -1
 	for r := range b.reservations { //order-free: any of equals will do
-		if sum := sums[r.connection]; sum > most || sum == most && r.bytes > largest.bytes {
+		if sum := sums[r.connection]; sum > most || (sum == most && size(r) > size(largest)) {
 			largest, most = r, sum
 		}
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	// ModestEventBytes is what a watch may always hold in events, so that small ones never wait for large ones.
+	// ModestEventBytes is what a watch may hold in events without room, so that small ones do not wait for large ones.
 	ModestEventBytes = 16 << 10
 
 	// An EvictingBudget has a slot for a refetch for every refetchSlotBytes. What their holders fetch then fits into
@@ -34,9 +34,21 @@ func (r *EvictableReservation) HasRoom(bytes int) bool {
 	return r.bytes-r.idleBytes+bytes <= b.roomLocked(2, 3)-bytes
 }
 
+// IsModest reports whether a watch of r that holds some events may add more, although HasRoom says no. Small events of
+// many watches add up, so near an eviction the watches of a call count as one.
+func (r *EvictableReservation) IsModest(heldBytes, bytes int) bool {
+	b := r.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if bytes > b.roomLocked(7, 8) {
+		heldBytes = r.bytes - r.idleBytes
+	}
+	return heldBytes+bytes <= ModestEventBytes
+}
+
 // roomLocked returns the bytes that can be added until events fill a fraction of EventBytesMax. It may be negative.
 func (b *EvictingBudget) roomLocked(numerator, denominator int) int {
-	return (b.bytesMax-b.idleBytes)/denominator*numerator - (b.bytes - b.idleBytes)
+	return b.eventBytesMaxLocked()/denominator*numerator - (b.bytes - b.idleBytes)
 }
 
 // IsNearlyFull reports whether bytes more would bring the budget close to an eviction.

@@ -30,15 +30,15 @@ func TestARefetchEvictsOnlyCallsThatAreNotRead(t *testing.T) {
 }
 
 func TestIdleWatchesLeaveTheirSharesToEvents(t *testing.T) {
-	b := NewEvictingBudget(120 << 20)
+	b := NewEvictingBudget(40 << 20)
 	idle, active := b.NewReservation(new(Connection), nil), b.NewReservation(new(Connection), nil)
-	_, _ = idle.ReserveIdle(98<<20), active.ReserveIdle(10<<20)
+	_, _ = idle.ReserveIdle(18<<20), active.ReserveIdle(10<<20)
 	if !active.HasRoom(4<<20) || active.HasRoom(5<<20) || b.IsNearlyFull(10<<20) || !b.IsNearlyFull(11<<20) {
 		t.Error("the shares are not those of the remaining 12 MiB")
 	}
 	idle.Close()
-	_ = idle.ReserveIdle(-98 << 20)
-	if got := b.EventBytesMax(); got != 110<<20 {
+	_ = idle.ReserveIdle(-18 << 20)
+	if got := b.EventBytesMax(); got != 30<<20 {
 		t.Errorf("events may take %d bytes", got)
 	}
 }
