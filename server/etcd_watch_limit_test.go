@@ -32,7 +32,8 @@ func watchUntilRefused(t *testing.T, stream etcdpb.Watch_WatchClient, key func(i
 	for sent, refused := 0, false; !refused; {
 		const batch = 500
 		for range batch {
-			create := &etcdpb.WatchRequest_CreateRequest{CreateRequest: &etcdpb.WatchCreateRequest{Key: []byte(key(sent))}}
+			q := &etcdpb.WatchCreateRequest{Key: []byte(key(sent))}
+			create := &etcdpb.WatchRequest_CreateRequest{CreateRequest: q}
 			succeed(0, stream.Send(&etcdpb.WatchRequest{RequestUnion: create}))
 			sent++
 		}

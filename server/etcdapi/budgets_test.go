@@ -4,7 +4,8 @@ import "testing"
 
 func TestBudgetFollowsTheContainer(t *testing.T) {
 	for _, c := range []struct{ memory, most, calls, watches int }{
-		{64, 0, 256, 128}, {512, 0, 256, 256}, {512, 4096, 256, 256}, {2048, 0, 1024, 768}, {64, 100, 100, 50}, {64, 1, 48, 24},
+		{64, 0, 256, 128}, {512, 0, 256, 256}, {512, 4096, 256, 256}, {3072, 0, 1536, 1024},
+		{64, 100, 100, 50}, {64, 1, 48, 24},
 	} {
 		cfg := Config{MemoryBytes: int64(c.memory) << 20, BytesMax: int64(c.most) << 20}
 		if calls, watches := cfg.budgetBytes(); calls>>20 != c.calls || watches>>20 != c.watches {

@@ -48,7 +48,7 @@ type Config struct {
 	// WatchClient is like BulkClient, for all other watches. Their events then delay no call. nil: they use Client.
 	WatchClient func() *client.Client
 	// MemoryBytes is the node's --memory. The budget of calls and their responses is half of it, and at least 256 MiB. Watches get
-	// three eighths, or more on a small node. A quarter of that again is for what they share, and another for the
+	// a third, or more on a small node. A quarter of that again is for what they share, and another for the
 	// events of a full budget. One answer at a time may have twice the budget of calls, beside it.
 	MemoryBytes int64
 	// BytesMax, unless it is 0, lowers that budget to what a container can hold, but not below 48 MiB.

@@ -27,7 +27,8 @@ type Budget struct {
 // Divide returns the budget of a node with a --memory of so many bytes.
 //
 // The upper bounds of queues keep them from adding latency under overload. The lower bounds hold a few of the largest requests,
-// and let a connection list 10,000 objects of 10 KiB.
+// and let a connection list 10,000 objects of 10 KiB. Watches consist of pointers, so Go's collector needs as much
+// again for garbage. A third of a large --memory is what then fits beside full caches.
 func Divide(bytes int64) Budget {
 	return Budget{
 		Pebble:     bytes / 4 * 3,
@@ -38,7 +39,7 @@ func Divide(bytes int64) Budget {
 		CountIndex: bytes / 32,
 		WriteLog:   min(bytes/128, 32*mib),
 		Calls:      max(bytes/2, 256*mib),
-		Watches:    max(min(bytes/2, 256*mib), bytes/8*3, 128*mib),
+		Watches:    max(min(bytes/2, 256*mib), bytes/3, 128*mib),
 		Strangers:  min(max(bytes, 48*mib), 2000*mib),
 		Writes:     min(max(bytes/4, 64*mib), 128*mib),
 		RaftQueue:  min(max(bytes/8, 32*mib), 64*mib),

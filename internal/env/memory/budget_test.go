@@ -3,7 +3,9 @@ package memory
 import "testing"
 
 func TestWatchesGrowWithMemoryAndFitIntoOneLeader(t *testing.T) {
-	for _, c := range []struct{ memory, watches int64 }{{64, 128}, {512, 256}, {640, 256}, {4096, 1536}, {40960, 15360}} {
+	for _, c := range []struct{ memory, watches int64 }{
+		{64, 128}, {512, 256}, {640, 256}, {3072, 1024}, {30720, 10240},
+	} {
 		b := Divide(c.memory * mib)
 		if b.Watches != c.watches*mib {
 			t.Errorf("with %d MiB, watches get %d", c.memory, b.Watches/mib)

@@ -123,8 +123,8 @@ func (r *EvictableReservation) AdmitIdle(bytes int) error {
 	return r.reserveLocked(bytes, bytes)
 }
 
-// NewWatchMeter returns the client.WatchOptions.IdleMeter of a new watch. The watch grows while it finds its shards, and
-// needs AdmitIdle for that. Later it is not refused any more.
+// NewWatchMeter returns the client.WatchOptions.IdleMeter of a new watch. The watch grows while it finds its shards,
+// and needs AdmitIdle for that. Later it is not refused any more.
 func (r *EvictableReservation) NewWatchMeter() func(bytes int) error {
 	began, refused := time.Now(), 0
 	return func(bytes int) error {

@@ -66,7 +66,7 @@ func TestAFullBudgetRefusesNewWatchesAndHasRoomForEvents(t *testing.T) {
 		greedy, other := b.NewReservation(connection, nil), b.NewReservation(new(Connection), nil)
 		first, second, third := fill(greedy), fill(b.NewReservation(connection, nil)), fill(other)
 		if first != watches/9*8 || second != 0 || third < watches/11 {
-			t.Errorf("of %d watches two streams of a connection get %d and %d, and another %d", watches, first, second, third)
+			t.Errorf("of %d watches a connection gets %d and %d, and another %d", watches, first, second, third)
 		}
 		if err := other.Reserve(watches * 250); err != nil || greedy.Err() != nil {
 			t.Errorf("events end the streams with %v and %v", err, greedy.Err())
