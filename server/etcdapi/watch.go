@@ -137,7 +137,9 @@ func (s *Server) newWatchStream(ctx context.Context, memory *admission.Evictable
 func (s *watchStream) run() error {
 	defer s.closeWatches()
 	go s.receive()
-	ticks := time.Tick(cmp.Or(s.cfg.ProgressInterval, notifyInterval))
+	interval := cmp.Or(s.cfg.ProgressInterval, notifyInterval)
+	timer := time.NewTimer(untilIntervalEnds(time.Now(), interval))
+	defer timer.Stop()
 	for s.ctx.Err() == nil && (!s.halfClosed || len(s.watches) > 0) {
 		select {
 		case <-s.ctx.Done():
@@ -145,7 +147,8 @@ func (s *watchStream) run() error {
 			s.serveRequests()
 		case <-s.deliveries.Ready():
 			s.serveDeliveries()
-		case <-ticks:
+		case <-timer.C:
+			timer.Reset(untilIntervalEnds(time.Now(), interval))
 			s.endNotifyInterval()
 		case newest := <-s.newest.answer:
 			s.newestAnswered(newest)

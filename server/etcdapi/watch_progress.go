@@ -31,6 +31,8 @@ const (
 	roundsMax = 100
 	// notifyInterval is what kubeadm configures for etcd.
 	notifyInterval = 5 * time.Second
+	// notifyPhases is the number of moments in an interval at which streams may end theirs.
+	notifyPhases = 10
 )
 
 // newestQuestion asks the cluster for its newest revision while the stream goes on. One is in flight at a time.
@@ -164,6 +166,13 @@ const (
 	notifyQuiet                     // it had none in the last interval, and the stream asks for the newest revision
 	notifyDue                       // it was asked for progress up to that
 )
+
+// untilIntervalEnds returns the length of a stream's next notify interval. Streams whose intervals end together share
+// their round trips to the oracle and to the leaders, which are most of a notification's cost. With a single phase,
+// thousands of notifications at once would delay events.
+func untilIntervalEnds(now time.Time, interval time.Duration) time.Duration {
+	return now.Add(interval).Round(interval / notifyPhases).Sub(now)
+}
 
 // endNotifyInterval finds the watches that are owed progress.
 func (s *watchStream) endNotifyInterval() {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
@@ -177,6 +178,24 @@ func TestNoProgressBeforeTheStartOfAWatch(t *testing.T) {
 		w.deliver(w.wanted)
 		x.expect(want)
 		x.known.Newest++
+	}
+}
+
+func TestMoreStreamsEndTheirIntervalsAtNoMoreMoments(t *testing.T) {
+	for _, streams := range []time.Duration{100, 1000} {
+		moments := map[int64]bool{}
+		for i := range streams {
+			now := time.Unix(0, 0).Add(i * notifyInterval / streams)
+			end := now.Add(untilIntervalEnds(now, notifyInterval))
+			moments[end.UnixNano()%int64(notifyInterval)] = true
+			late := end.Add(time.Millisecond)
+			if next := late.Add(untilIntervalEnds(late, notifyInterval)); next.Sub(end) != notifyInterval {
+				t.Fatalf("the second interval lasts %v", next.Sub(end))
+			}
+		}
+		if len(moments) != notifyPhases {
+			t.Errorf("%d streams ask at %d moments", streams, len(moments))
+		}
 	}
 }
 
