@@ -18,9 +18,8 @@ var ErrUnread = status.Error(codes.Unavailable, "the node has no memory for the 
 // ErrRevisionTooLarge is the one refusal after which etcd's clients give up their watches. They would meet it again.
 var ErrRevisionTooLarge = status.Error(codes.ResourceExhausted, "the events of one revision are too large for the node's memory; read the keys again and watch from there, or raise --memory")
 
-// ErrTooManyWatches refuses one new watch. It begins like etcd's error, which earlier releases sent.
-var ErrTooManyWatches = errors.New("etcdserver: too many requests: the node has no memory for more watches of this " +
-	"connection; cancel unused watches, use another node, or raise --memory")
+// ErrTooManyWatches refuses one new watch. It has exactly the text of etcd's error, by which clients recognize that.
+var ErrTooManyWatches = errors.New(rpctypes.ErrTooManyRequests.Error())
 
 const (
 	// Events may always take 1/eventFraction of a budget's size, however much the watches themselves take.
