@@ -45,11 +45,13 @@ type GarbageOptions struct {
 type Garbage struct {
 	keys []byte // the versions' keys in the engine, one after the other
 	ends []int  // of each key in keys
+	long []bool // for each key: the version may have a header copy
 
 	tombstones []collectedRange // that were the newest versions of their keys at the threshold
 
 	oldest         keyBounds // of the oldest versions of one key
 	oldestVersions int
+	oldestLong     bool // one of them may have a header copy
 
 	// Resume is the Start of the next part, or nil if the end of the span was reached.
 	Resume  []byte
@@ -86,11 +88,16 @@ func (g *Garbage) HasTombstones() bool { return len(g.tombstones) > 0 }
 // which are not in g: without their tombstone they could be read.
 func (b *Batch) DeleteGarbage(g *Garbage) {
 	start := 0
-	for _, end := range g.ends {
+	for i, end := range g.ends {
 		b.delete(g.keys[start:end])
+		if g.long[i] && b.engine.hasHeaderCopies() {
+			b.delete(appendHeaderCopyKey(nil, g.keys[start:end]))
+		}
 		start = end
 	}
-	if g.oldestVersions > 0 {
+	if g.oldestLong {
+		b.deleteData(g.oldest.lower, g.oldest.upper)
+	} else if g.oldestVersions > 0 {
 		b.deleteRange(g.oldest.lower, g.oldest.upper)
 	}
 }
@@ -323,6 +330,7 @@ func (s *gcScan) collectOldest(upper []byte, live shard.Revision) error {
 			return err
 		}
 		g.oldest.lower = append(g.oldest.lower[:0], it.Key()...)
+		g.oldestLong = g.oldestLong || s.view.mayHaveHeaderCopy()
 		g.oldestVersions++
 		g.Visited++
 	}
@@ -333,11 +341,12 @@ func (s *gcScan) collectOldest(upper []byte, live shard.Revision) error {
 func (s *gcScan) add() {
 	s.garbage.keys = append(s.garbage.keys, s.view.it.Key()...)
 	s.garbage.ends = append(s.garbage.ends, len(s.garbage.keys))
+	s.garbage.long = append(s.garbage.long, s.view.mayHaveHeaderCopy())
 }
 
 // truncate keeps the first n versions of the garbage.
 func (s *gcScan) truncate(n int) {
-	s.garbage.ends = s.garbage.ends[:n]
+	s.garbage.ends, s.garbage.long = s.garbage.ends[:n], s.garbage.long[:n]
 	end := 0
 	if n > 0 {
 		end = s.garbage.ends[n-1]

@@ -141,11 +141,8 @@ func (v *View) readLeaseEntries(p *leasePage, lower []byte, last shard.LeaseID, 
 // LeaseOf returns the lease that the newest value of a user's key names, and the revision of that value. The lease is 0
 // if there is none, or no value.
 func (v *View) LeaseOf(key []byte) (shard.LeaseID, shard.Revision, error) {
-	h, _, rev, _, err := v.VersionAt(key, shard.MaxRevision)
-	if err == nil && h.ValueRevision != 0 {
-		h, _, rev, _, err = v.VersionAt(key, h.ValueRevision)
-	}
-	return h.Lease, rev, err
+	row, _, err := v.RowWithoutValue(key)
+	return row.Lease, row.Revision, err
 }
 
 // LeasedKeys returns a page of the wanted keys whose newest value names one of some leases, which are in order. The

@@ -49,8 +49,7 @@ func (e *Engine) StageRemoval(b *Batch, id shard.ID, next shard.ReplicaID) error
 	}
 	b.deleteRange(recordKey(id, logRecords), recordKey(id, afterLogRecords))
 	if initialized && !old.absorbs(&state.Descriptor) {
-		lower, upper := spanBounds(state.Descriptor.Span)
-		b.deleteRange(lower, upper)
+		b.deleteData(spanBounds(state.Descriptor.Span))
 	}
 	// A higher tombstone is not a merged one: the merge proves nothing about the replicas of a later recovery.
 	if next > old.NextReplica {

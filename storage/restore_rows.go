@@ -24,7 +24,7 @@ func (b *Batch) PutRows(rows shard.RestoreRows) {
 }
 
 // IngestRows is PutRows for a shard that nobody reads. Many rows skip the WAL and the memtable: they go into a table, which Pebble
-// links into its last level. Only their entries in the lease index are staged in b.
+// links into its last level. Only their header copies and their entries in the lease index are staged in b.
 //
 // Such rows are visible and durable when the call returns, whatever becomes of b. They are durable only after all earlier commits.
 // Views that were opened before do not have them. The call blocks on the disk. If it fails the engine, the commit of b reports that.
@@ -34,6 +34,7 @@ func (b *Batch) IngestRows(d *shard.Descriptor, rows shard.RestoreRows) {
 		return
 	}
 	for row := range rows.All() {
+		b.putHeaderCopy(b.engine.headerCopy(row.Key, row.Revision, VersionHeader{KeyMeta: row.KeyMeta}, len(row.Value)))
 		if row.Lease != 0 {
 			b.putLeaseEntry(row.Lease, row.Key, row.Revision)
 		}

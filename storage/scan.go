@@ -343,7 +343,7 @@ func (s *scan) resolve(h *VersionHeader, key, value []byte, rev shard.Revision) 
 	if h.ValueRevision == 0 {
 		return value, rev, nil
 	}
-	marked, value, err := s.view.markedValue(key, h.ValueRevision)
+	marked, value, err := s.view.markedValue(key, h.ValueRevision, s.options.KeysOnly)
 	if err != nil {
 		return nil, 0, fmt.Errorf("key %x at revision %d: %w", key, rev, err)
 	}

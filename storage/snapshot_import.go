@@ -174,7 +174,7 @@ func (i *Import) addRecord(r dataRecord) error {
 		if err := i.space.write(len(i.key) + len(r.value)); err != nil {
 			return err
 		}
-		return i.ssts.add(i.key, r.value)
+		return i.ssts.add(i.key, r)
 	}
 	i.buffered = append(i.buffered, dataRecord{bytes.Clone(r.key), r.revision, bytes.Clone(r.value)})
 	i.bufferedBytes += len(i.key) + len(r.value)
@@ -197,7 +197,7 @@ func (i *Import) spill() error {
 	var key []byte
 	for _, r := range i.buffered {
 		key = r.appendKey(key[:0])
-		if err := w.add(key, r.value); err != nil {
+		if err := w.add(key, r); err != nil {
 			return err
 		}
 	}

@@ -23,15 +23,15 @@ func (i *Import) StageInstall(b *Batch, old shard.Span) error {
 		return fmt.Errorf("import into shard %d: its content is not small", i.shard)
 	}
 	for _, bounds := range boundsOutside(i.replacedSpan(old), i.state.Descriptor.Span) {
-		b.deleteRange(bounds.lower, bounds.upper)
+		b.deleteData(bounds.lower, bounds.upper)
 	}
-	lower, upper := spanBounds(i.state.Descriptor.Span)
-	b.deleteRange(lower, upper)
+	b.deleteData(spanBounds(i.state.Descriptor.Span))
 	b.deleteRange(recordKey(i.shard, logRecords), recordKey(i.shard, afterLogRecords))
 	var key []byte
 	for _, r := range i.buffered {
 		key = r.appendKey(key[:0])
 		b.set(key, r.value)
+		b.putHeaderCopy(i.engine.headerCopyOf(r))
 	}
 	b.deleteRange(transactionBounds(i.shard))
 	for _, r := range i.state.transactionRecords() {
@@ -71,10 +71,14 @@ func (i *Import) Install(old shard.Span) error {
 			return i.failInstall(err)
 		}
 	}
-	for _, bounds := range boundsOutside(i.replacedSpan(old), i.state.Descriptor.Span) {
+	outside := boundsOutside(i.replacedSpan(old), i.state.Descriptor.Span)
+	for _, bounds := range outside {
 		if err := i.ssts.deleteRange(bounds.lower, bounds.upper); err != nil {
 			return i.failInstall(err)
 		}
+	}
+	if err := i.ssts.endHeaderCopies(i.state.Descriptor.Span, outside); err != nil {
+		return i.failInstall(err)
 	}
 	// The replica has deleted these already. But a store whose WAL was cut may keep the ingest without that.
 	if len(old.End) > 0 && i.engine.Gate().IsActive(clusterversion.V10) {

@@ -36,6 +36,9 @@ type sstWriter struct {
 
 	writer  *sstable.Writer // of the current file; nil between two files
 	written int             // bytes in the current file
+
+	// copies writes the one file with all header copies, which stays open until the installation. It may be nil.
+	copies *sstable.Writer
 }
 
 func (e *Engine) newSSTWriter(id shard.ID) (*sstWriter, error) {
@@ -55,8 +58,16 @@ func (e *Engine) newIncomingPath(id shard.ID) (string, error) {
 	return e.fs.PathJoin(dir, fmt.Sprintf("%d-%d", id, e.imports.Add(1))), nil
 }
 
-// add writes the next data record.
-func (w *sstWriter) add(key, value []byte) error {
+// add writes the next data record, whose key in the engine is key, and its header copy.
+func (w *sstWriter) add(key []byte, r dataRecord) error {
+	if copyKey, header := w.engine.headerCopyOf(r); copyKey != nil {
+		if err := w.create(&w.copies); err != nil {
+			return err
+		}
+		if err := w.copies.Set(copyKey, header); err != nil {
+			return err
+		}
+	}
 	if w.written >= sstBytes {
 		if err := w.close(); err != nil {
 			return err
@@ -65,12 +76,34 @@ func (w *sstWriter) add(key, value []byte) error {
 	if err := w.open(); err != nil {
 		return err
 	}
-	w.written += len(key) + len(value)
-	return w.writer.Set(key, value)
+	w.written += len(key) + len(r.value)
+	return w.writer.Set(key, r.value)
 }
 
-func (w *sstWriter) open() error {
-	if w.writer != nil {
+// endHeaderCopies deletes the old header copies of a span, and those of the data outside of it. A range tombstone
+// does not cover the records of its own file.
+func (w *sstWriter) endHeaderCopies(span shard.Span, outside []keyBounds) error {
+	if !w.engine.hasHeaderCopies() {
+		return nil
+	}
+	for _, bounds := range outside {
+		if err := w.deleteRange(headerCopyBounds(bounds.lower, bounds.upper)); err != nil {
+			return err
+		}
+	}
+	if err := w.create(&w.copies); err != nil {
+		return err
+	}
+	copies := w.copies
+	w.copies = nil
+	return errors.Join(copies.DeleteRange(headerCopyBounds(spanBounds(span))), copies.Close())
+}
+
+func (w *sstWriter) open() error { return w.create(&w.writer) }
+
+// create begins a file for a writer that is nil.
+func (w *sstWriter) create(writer **sstable.Writer) error {
+	if *writer != nil {
 		return nil
 	}
 	path := fmt.Sprintf("%s-%d.sst", w.pathPrefix, len(w.paths))
@@ -81,7 +114,7 @@ func (w *sstWriter) open() error {
 	w.paths = append(w.paths, path)
 	f = &newTableFile{File: f, engine: w.engine, path: path}
 	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: incomingBytesPerSync})
-	w.writer = sstable.NewWriter(objstorageprovider.NewFileWritable(f), w.engine.writerOptions())
+	*writer = sstable.NewWriter(objstorageprovider.NewFileWritable(f), w.engine.writerOptions())
 	return nil
 }
 
@@ -139,6 +172,9 @@ func (w *sstWriter) writeTombstone(id shard.ID, t Tombstone) error {
 // removeFiles removes all files that the engine has not ingested.
 func (w *sstWriter) removeFiles() error {
 	err := w.close()
+	if w.copies != nil {
+		err, w.copies = errors.Join(err, w.copies.Close()), nil
+	}
 	for _, path := range w.paths {
 		if e := w.engine.fs.Remove(path); e != nil && !errors.Is(e, iofs.ErrNotExist) {
 			err = errors.Join(err, e)

@@ -77,6 +77,7 @@ func (b *Batch) PutVersion(key []byte, rev shard.Revision, h VersionHeader, valu
 	appendVersionKey(op.Key[:0], key, rev)
 	copy(op.Value[putVersionHeader(op.Value, h):], value)
 	must(op.Finish())
+	b.putHeaderCopy(b.engine.headerCopy(key, rev, h, len(value)))
 	if h.Lease != 0 {
 		b.putLeaseEntry(h.Lease, key, rev)
 	}

@@ -38,7 +38,7 @@ func (v *View) KeyMeta(key []byte) (shard.KeyMeta, error) {
 	return row.KeyMeta, err
 }
 
-// RowWithoutValue is Row at the newest revision, but the row has no value. That saves the read of a blob file if the key was written once.
+// RowWithoutValue is Row at the newest revision, but the row has no value, which it rarely fetches (readRow).
 func (v *View) RowWithoutValue(key []byte) (row shard.Row, found bool, err error) {
 	row, found, err = v.row(key, shard.MaxRevision, true)
 	row.Value = nil

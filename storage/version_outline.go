@@ -39,13 +39,18 @@ func (v *View) outline(key []byte, rev shard.Revision) (versionOutline, error) {
 	return versionOutline{tombstone: h.Tombstone, marker: h.Marker, valueRevision: h.ValueRevision, valueBytes: len(value), fetched: true}, nil
 }
 
-// readRow is read for a row of key, whose record at the iterator's position has revision rev. With keyOnly it fetches no record with
-// attributeCreates: it then returns no value, and a header without the operation.
+// readRow is read for a row of key, whose record at the iterator's position has revision rev. With keyOnly it fetches
+// no record that has attributeCreates or a header copy: it then returns no value, and perhaps no operation.
 func (v *View) readRow(key []byte, rev shard.Revision, keyOnly bool) (h VersionHeader, value []byte, err error) {
 	if keyOnly {
 		record := v.it.LazyValue()
 		if attribute, _ := record.TryGetShortAttribute(); attribute == attributeCreates {
 			return VersionHeader{KeyMeta: createdAt(rev)}, nil, nil
+		}
+		if record.Fetcher != nil && v.mayHaveHeaderCopy() {
+			if h, found, err := v.headers.read(v.it, rev); found || err != nil {
+				return h, nil, err
+			}
 		}
 	}
 	return v.read(versioned(key))

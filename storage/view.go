@@ -32,6 +32,7 @@ type View struct {
 	filters filterUse
 	key     []byte
 	keyEnd  []byte // memory for seekKey
+	headers headerReader
 
 	otherWait time.Duration        // the DiskWait of its clones, or that of a simulated disk
 	admit     func(bytes int) bool // see AdmitValues; may be nil
@@ -83,7 +84,11 @@ func (v *View) DiskWait() time.Duration {
 	if !v.timed || v.it == nil {
 		return v.otherWait
 	}
-	return v.otherWait + v.it.Stats().InternalStats.BlockReadDuration
+	wait := v.otherWait + v.it.Stats().InternalStats.BlockReadDuration
+	if v.headers.it != nil {
+		wait += v.headers.it.Stats().InternalStats.BlockReadDuration
+	}
+	return wait
 }
 
 // ErrValueRefused says that the function of View.AdmitValues has refused a value. The view stays usable.
@@ -100,7 +105,7 @@ func (v *View) Close() error {
 	if it == nil {
 		return nil
 	}
-	return it.Close()
+	return errors.Join(v.headers.close(), it.Close())
 }
 
 // Get returns the value of key at a revision, and the revision that wrote it; MaxRevision:
@@ -137,7 +142,7 @@ func (v *View) row(key []byte, at shard.Revision, keyOnly bool) (row shard.Row, 
 	h, value, err := v.readRow(key, rev, keyOnly)
 	if err == nil && h.ValueRevision != 0 {
 		rev = h.ValueRevision
-		h, value, err = v.markedValue(key, rev)
+		h, value, err = v.markedValue(key, rev, keyOnly)
 	}
 	if err != nil {
 		return row, false, fmt.Errorf("key %x at revision %d: %w", key, rev, err)
@@ -163,12 +168,12 @@ func (v *View) read(versioned bool) (h VersionHeader, value []byte, err error) {
 }
 
 // markedValue returns the version that a marker of key refers to, and leaves the iterator
-// there. value aliases the iterator's record.
-func (v *View) markedValue(key []byte, rev shard.Revision) (h VersionHeader, value []byte, err error) {
+// there. value aliases the iterator's record. keyOnly is that of readRow.
+func (v *View) markedValue(key []byte, rev shard.Revision, keyOnly bool) (h VersionHeader, value []byte, err error) {
 	if _, err := v.seekMarked(key, rev); err != nil {
 		return h, nil, err
 	}
-	return v.read(true)
+	return v.readRow(key, rev, keyOnly)
 }
 
 // seekMarked moves the iterator to the version that a marker of key refers to.
