@@ -125,3 +125,33 @@ func (v *kvView) countRest(ctx context.Context, start []byte, rows int64, rest k
 	}
 	return keys, err
 }
+
+// countBehindLimit counts all keys of a range whose first page has not reached its end.
+func (v *kvView) countBehindLimit(ctx context.Context, o kvScan) (int64, error) {
+	if res, ok := v.readExpected(ctx, firstPageRead, o); ok && o.counted && res.more {
+		return res.count, res.err
+	}
+	return v.count(ctx, o.keys, false)
+}
+
+// countAdded returns what the overlay adds to the number of keys in a span: its puts, less the keys that it replaces or
+// deletes. It counts each written span once for all ranges of the transaction.
+func (v *kvView) countAdded(ctx context.Context, keys keySpan) (added int64, err error) {
+	o := &v.overlay
+	if o.counted == nil {
+		o.counted = make(map[kvRead]int64)
+	}
+	for _, span := range o.written.within(keys) {
+		id := v.readOf(countOnlyRead, kvScan{keys: span})
+		if _, ok := o.counted[id]; !ok {
+			if o.counted[id], err = v.countOnly(ctx, span); err != nil {
+				return 0, err // answer discards the overlay
+			}
+		}
+		added -= o.counted[id]
+	}
+	for range o.putsIn(keys) {
+		added++
+	}
+	return added, nil
+}

@@ -24,13 +24,16 @@ func (v *kvView) readRange(ctx context.Context, r *pb.RangeRequest) (response *p
 	return response, err
 }
 
-// expectRange announces the reads of readRange. overlaid says whether the overlay will touch the range.
+// expectRange announces the reads of readRange, except for those of countAdded. overlaid says whether the overlay will
+// touch the range.
 func (v *kvView) expectRange(r *pb.RangeRequest, overlaid bool) {
 	switch keys := spanOf(r.Key, r.RangeEnd); {
-	case needsSorting(r) || overlaid:
+	case needsSorting(r):
 		v.expect(firstPageRead, scanToSort(r))
 	case r.CountOnly:
 		v.expect(countOnlyRead, kvScan{keys: keys})
+	case overlaid:
+		v.expect(firstPageRead, v.scanWithOverlay(r))
 	default:
 		v.expect(firstPageRead, scanInKeyOrder(r))
 		if r.Limit > 0 && keys.kind == manyKeys && !v.s.spansShards(keys, largeCountShards) {
@@ -44,8 +47,21 @@ func scanInKeyOrder(r *pb.RangeRequest) kvScan {
 	return kvScan{keys: spanOf(r.Key, r.RangeEnd), limit: r.Limit, reverse: reverse, keysOnly: r.KeysOnly}
 }
 
+// scanWithOverlay reads a few rows beyond the limit. They replace deleted ones, and spare a short range its count.
+func (v *kvView) scanWithOverlay(r *pb.RangeRequest) kvScan {
+	const extraRows = 8
+	if needsSorting(r) {
+		return scanToSort(r)
+	}
+	o := scanInKeyOrder(r)
+	if o.limit > 0 && o.keys.kind == manyKeys {
+		o.limit, o.counted = max(o.limit, o.limit+extraRows), !v.s.spansShards(o.keys, largeCountShards)
+	}
+	return o
+}
+
 func scanToSort(r *pb.RangeRequest) kvScan {
-	keysOnly := r.CountOnly || (r.KeysOnly && r.SortTarget != pb.RangeRequest_VALUE)
+	keysOnly := r.KeysOnly && r.SortTarget != pb.RangeRequest_VALUE
 	return kvScan{keys: spanOf(r.Key, r.RangeEnd), keysOnly: keysOnly}
 }
 
@@ -89,36 +105,81 @@ func (v *kvView) readInKeyOrder(ctx context.Context, r *pb.RangeRequest, visit p
 	return count + left, left > 0, err
 }
 
-// readSorted reads the whole range with the overlay, and selects from it.
-func (v *kvView) readSorted(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	o := scanToSort(r)
+// readSorted selects from a range with the overlay. Unless it needs sorting, it reads only up to the limit.
+func (v *kvView) readSorted(ctx context.Context, r *pb.RangeRequest) (_ *pb.RangeResponse, err error) {
 	selected := selection{s: v.s, request: r, limit: r.Limit}
-	replaced := make(map[string]client.KeyMeta) // only of the puts: a deleted range may have any size
-	_, err := v.scan(ctx, o, func(rows []client.KeyValue, _ bool) error {
-		for _, kv := range rows {
-			if _, put := v.overlay.puts.Get(kv.Key); put {
-				replaced[string(kv.Key)] = kv.KeyMeta
-			}
-			if v.overlay.touches(spanOf(kv.Key, nil)) {
-				continue
-			}
-			if err := selected.add(ctx, kv); err != nil {
-				return err
-			}
+	keys := spanOf(r.Key, r.RangeEnd)
+	rest := keys
+	if !r.CountOnly {
+		if rest, err = v.selectRows(ctx, &selected); err != nil {
+			return nil, err
 		}
-		return nil
-	})
-	for kv := range v.overlay.puts.Range(o.keys.start, nil) {
-		if err != nil || !o.keys.contains(kv.Key) {
-			break
-		}
-		kv.KeyMeta = replaced[string(kv.Key)].AfterPut(kv.Revision, kv.Lease)
-		err = selected.add(ctx, kv)
+	}
+	response := selected.response(ctx)
+	if !mayCount(r) {
+		return response, nil
+	}
+	var before int64
+	if r.CountOnly {
+		before, err = v.countOnly(ctx, keys)
+	} else if rest.kind != noKeys {
+		before, err = v.countBehindLimit(ctx, v.scanWithOverlay(r))
 	}
 	if err != nil {
 		return nil, err
 	}
-	return selected.response(ctx), nil
+	added, err := v.countAdded(ctx, keys) // even if all was read: its reads are not announced for a later range again
+	if rest.kind != noKeys {
+		response.Count = before + added
+		response.More = !r.CountOnly && response.Count > int64(len(response.Kvs))
+	}
+	return response, err
+}
+
+// selectRows passes the rows of a range with the overlay to a selection, and returns the keys that the limit has cut
+// off. It reads on while deleted keys take the places of rows, and jumps over deleted ranges.
+func (v *kvView) selectRows(ctx context.Context, selected *selection) (rest keySpan, err error) {
+	o := v.scanWithOverlay(selected.request)
+	keys, limit := o.keys, min(o.limit, selected.request.Limit)
+	replaced := make(map[string]client.KeyMeta) // only of the puts: a deleted range may have any size
+	var kept, deleted int64
+	endsDeleted := false // the last page
+	hasEnough := func() bool { return limit > 0 && (kept >= limit || (kept > 0 && v.s.isPageFull(ctx))) }
+	o.isFull = func() bool { return endsDeleted || hasEnough() }
+	for o.keys.kind != noKeys && !hasEnough() {
+		rest, err = v.scan(ctx, o, func(rows []client.KeyValue, _ bool) error {
+			for _, kv := range rows {
+				if endsDeleted = v.overlay.deleted.overlaps(spanOf(kv.Key, nil)); endsDeleted {
+					deleted++
+					continue
+				}
+				kept++
+				if _, put := v.overlay.puts.Get(kv.Key); put {
+					replaced[string(kv.Key)] = kv.KeyMeta
+				} else if err := selected.add(ctx, kv); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return rest, err
+		}
+		o.keys = v.overlay.deleted.trim(rest)
+		if limit > 0 {
+			o.limit = limit - kept + deleted // it doubles in a run of deleted keys
+		}
+	}
+	for kv := range v.overlay.putsIn(keys) {
+		if o.keys.contains(kv.Key) {
+			continue
+		}
+		kv.KeyMeta = replaced[string(kv.Key)].AfterPut(kv.Revision, kv.Lease)
+		if err := selected.add(ctx, kv); err != nil {
+			return rest, err
+		}
+	}
+	return o.keys, nil
 }
 
 // selection filters, sorts and limits rows that come in any order. It holds at most twice the limit.
@@ -134,7 +195,7 @@ type selection struct {
 func (s *selection) add(ctx context.Context, kv client.KeyValue) error {
 	r := s.request
 	s.count++
-	if r.CountOnly || !passes(kv.Revision, r.MinModRevision, r.MaxModRevision) || !passes(kv.CreateRevision, r.MinCreateRevision, r.MaxCreateRevision) {
+	if !passes(kv.Revision, r.MinModRevision, r.MaxModRevision) || !passes(kv.CreateRevision, r.MinCreateRevision, r.MaxCreateRevision) {
 		return nil
 	}
 	if err := rpc.Reserve(ctx, rowBytes(kv)); err != nil {
@@ -194,6 +255,9 @@ func (s *selection) response(ctx context.Context) *pb.RangeResponse {
 func needsSorting(r *pb.RangeRequest) bool {
 	return !r.CountOnly && (r.SortTarget != pb.RangeRequest_KEY || hasFilters(r))
 }
+
+// mayCount reports whether the shards may have to count keys of r that it does not read.
+func mayCount(r *pb.RangeRequest) bool { return r.CountOnly || (r.Limit > 0 && !needsSorting(r)) }
 
 func hasFilters(r *pb.RangeRequest) bool {
 	return r.MinModRevision != 0 || r.MaxModRevision != 0 || r.MinCreateRevision != 0 || r.MaxCreateRevision != 0

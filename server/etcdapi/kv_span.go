@@ -95,5 +95,40 @@ func (s *keySet) overlaps(keys keySpan) bool {
 	return !s.spans.IsEmpty() && keys.kind != noKeys && s.spans.Overlaps(shard.KeyRange(keys.full()))
 }
 
+// within returns the spans of the set, cut to keys, which is not empty.
+func (s *keySet) within(keys keySpan) (spans []keySpan) {
+	rest := keys.full()
+	for _, gap := range append(s.spans.Gaps(rest), shard.Span{Start: rest.End}) {
+		if bytes.Compare(rest.Start, gap.Start) < 0 {
+			spans = append(spans, spanOfFull(rest.Start, gap.Start))
+		}
+		rest.Start = gap.End
+	}
+	return spans
+}
+
+// trim returns a span without the keys of the set at its two ends.
+func (s *keySet) trim(keys keySpan) keySpan {
+	if !s.overlaps(keys) {
+		return keys
+	}
+	gaps := s.spans.Gaps(keys.full())
+	if len(gaps) == 0 {
+		return keySpan{}
+	}
+	return spanOfFull(gaps[0].Start, gaps[len(gaps)-1].End)
+}
+
+// spanOfFull is the inverse of keySpan.full.
+func spanOfFull(start, end []byte) keySpan {
+	switch {
+	case end[0] != shard.UserKeyspace:
+		return spanBetween(start[1:], nil)
+	case len(end) == len(start)+1 && end[len(start)] == 0 && bytes.HasPrefix(end, start):
+		return spanOf(start[1:], nil)
+	}
+	return spanBetween(start[1:], end[1:])
+}
+
 // keyAfter returns the smallest key above key, in a new slice.
 func keyAfter(key []byte) []byte { return append(key[:len(key):len(key)], 0) }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"iter"
 	"slices"
 
 	"github.com/kiloraft/kiloraft/client"
@@ -46,6 +47,15 @@ type kvView struct {
 type kvOverlay struct {
 	written keySet                       // by puts and deletes
 	puts    ordered.Map[client.KeyValue] // of KeyMeta they have only the lease
+	deleted keySet                       // it has no key of puts (checkWrites)
+	counted map[kvRead]int64             // the keys that written spans had before
+}
+
+func (o *kvOverlay) putsIn(keys keySpan) iter.Seq[client.KeyValue] {
+	if keys.kind == noKeys {
+		return func(func(client.KeyValue) bool) {}
+	}
+	return o.puts.Range(keys.bounds())
 }
 
 func (o *kvOverlay) touches(keys keySpan) bool { return o.written.overlaps(keys) }
@@ -56,6 +66,8 @@ func (o *kvOverlay) add(step *txnStep, revision client.Revision) {
 	if put := &step.put; step.isPut() {
 		meta := client.KeyMeta{Lease: put.Lease}
 		o.puts.Set(put.Key, client.KeyValue{Key: put.Key, Value: put.Value, Revision: revision, KeyMeta: meta})
+	} else {
+		o.deleted.add(step.writes...)
 	}
 }
 
@@ -195,6 +207,7 @@ type kvScan struct {
 	keys              keySpan
 	limit             int64 // rows; 0 or less: all
 	reverse, keysOnly bool
+	counted           bool        // if the first page is read ahead and more follow, all keys are counted with it
 	isFull            func() bool // ends the scan before its limit; may be nil
 }
 

@@ -60,7 +60,7 @@ func (t *txn) keysToAnswer() (spans []keySpan) {
 // expectAnswer announces what the responses read beyond the keys that are loaded.
 func (t *txn) expectAnswer() {
 	var written keySet // by the first overlaid steps
-	overlaid := 0
+	overlaid, announced := 0, map[kvRead]bool{}
 	for i := range t.steps {
 		step := &t.steps[i]
 		switch r := step.request.GetRequestRange(); {
@@ -73,10 +73,23 @@ func (t *txn) expectAnswer() {
 				written.add(t.steps[overlaid].writes...)
 			}
 			t.view.expectRange(r, written.overlaps(step.keys))
+			if mayCount(r) && written.overlaps(step.keys) {
+				t.view.expectOnce(written.within(step.keys), announced)
+			}
 		case step.wantsPrevious() && (step.isPut() || step.deleted > 0):
 			for _, keys := range step.writes {
 				t.view.expect(firstPageRead, kvScan{keys: keys})
 			}
+		}
+	}
+}
+
+// expectOnce announces the reads of countAdded for those written spans that no earlier range has announced.
+func (v *kvView) expectOnce(written []keySpan, announced map[kvRead]bool) {
+	for _, span := range written {
+		if r := v.readOf(countOnlyRead, kvScan{keys: span}); !announced[r] {
+			announced[r] = true
+			v.expect(countOnlyRead, kvScan{keys: span})
 		}
 	}
 }

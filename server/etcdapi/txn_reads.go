@@ -25,6 +25,7 @@ type kvRead struct {
 	limit             int64
 	kind              readKind
 	reverse, keysOnly bool
+	counted           bool
 }
 
 // readOf returns a read of a span that is not empty. A get serves all reads of a single key.
@@ -32,7 +33,7 @@ func (v *kvView) readOf(kind readKind, o kvScan) kvRead {
 	if o.keys.kind == oneKey {
 		return kvRead{at: v.at, start: string(o.keys.start)}
 	}
-	return kvRead{v.at, string(o.keys.start), string(o.keys.end), o.limit, kind, o.reverse, o.keysOnly}
+	return kvRead{v.at, string(o.keys.start), string(o.keys.end), o.limit, kind, o.reverse, o.keysOnly, o.counted}
 }
 
 func (r kvRead) keys() keySpan {
@@ -61,6 +62,9 @@ func (r kvRead) execute(ctx context.Context, s *kvService) *readResult {
 		o := kvScan{keys: r.keys(), limit: r.limit, reverse: r.reverse, keysOnly: r.keysOnly}
 		res.rows, res.more, res.err = v.readPage(ctx, o, firstPageBytes)
 		res.count = int64(len(res.rows))
+		if r.counted && res.more && res.err == nil {
+			res.count, res.err = v.countUnpaced(ctx, o.keys)
+		}
 	}
 	return res
 }
