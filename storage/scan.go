@@ -104,11 +104,19 @@ func (v *View) Scan(o ScanOptions) (rows []shard.Row, resume []byte, err error) 
 // Count returns how many keys of a span have a value at a revision. It copies no key and fetches no value. It visits as
 // many versions as a page of Scan. resume is the start of what it has not counted, or nil. The caller owns it.
 func (v *View) Count(span shard.Span, at shard.Revision) (keys uint64, resume []byte, err error) {
+	return v.CountEach(span, at, nil)
+}
+
+// CountEach is Count, and calls each with the keys that it counts, unless each is nil. key is valid during the call.
+func (v *View) CountEach(span shard.Span, at shard.Revision, each func(key []byte)) (
+	keys uint64, resume []byte, err error,
+) {
 	w, err := v.newWalk(span, at, false)
 	if err != nil {
 		return 0, nil, err
 	}
 	s := scan{view: v, walk: w, options: ScanOptions{At: at, RowsMax: shard.PageRowsMax}, versioned: versioned(span.Start), visits: visitsMax, countOnly: true}
+	s.eachKey = each
 	if err := s.forward(); err != nil {
 		return 0, nil, err
 	}
@@ -122,6 +130,7 @@ type scan struct {
 	options   ScanOptions
 	versioned bool
 	countOnly bool
+	eachKey   func([]byte)                 // with countOnly; may be nil
 	eachSize  func([]byte, versionOutline) // of sizes, instead of rows
 
 	count      uint64 // with countOnly, instead of rows
@@ -322,6 +331,9 @@ func (s *scan) countKey(key []byte, rev shard.Revision) (err error) {
 	}
 	if !tombstone {
 		s.count++
+		if s.eachKey != nil {
+			s.eachKey(key)
+		}
 	}
 	return err
 }

@@ -7,18 +7,19 @@ import "sync/atomic"
 // Lists of changes may take three quarters of it. The rest is left to segments, which exceed it if they must: without
 // changes a segment still counts recent revisions, and without a segment every count walks.
 //
-// Samples of sizes may take as much again, so that they never make a count slower.
+// Samples of sizes may take as much again, so that they never make a count slower. Censuses may take another
+// quarter.
 type Budget struct {
 	bytesMax int64
 	bytes    atomic.Int64 // of changes
 
-	segmentBytes, sampleBytes atomic.Int64
+	segmentBytes, sampleBytes, censusBytes atomic.Int64
 }
 
 // NewBudget returns a budget of bytesMax.
 func NewBudget(bytesMax int64) *Budget { return &Budget{bytesMax: bytesMax} }
 
-// Bytes returns the memory that indexes hold, without their samples.
+// Bytes returns the memory that indexes hold, without their samples and censuses.
 func (b *Budget) Bytes() int64 { return b.bytes.Load() + b.segmentBytes.Load() }
 
 // Crowded reports whether indexes should drop changes that are still retained, to make room for new ones.
@@ -27,7 +28,12 @@ func (b *Budget) Crowded() bool { return b.bytes.Load() > b.bytesMax/2 }
 func (b *Budget) takeForChanges(bytes int) bool {
 	return take(&b.bytes, bytes, b.bytesMax-b.bytesMax/4)
 }
-func (b *Budget) takeForSamples(bytes int) bool { return take(&b.sampleBytes, bytes, b.bytesMax) }
+func (b *Budget) takeForSamples(bytes int) bool  { return take(&b.sampleBytes, bytes, b.bytesMax) }
+func (b *Budget) takeForCensuses(bytes int) bool { return take(&b.censusBytes, bytes, b.bytesMax/4) }
+
+func (b *Budget) censusesCrowded() bool { return b.censusBytes.Load() > b.bytesMax/8 }
+
+func (b *Budget) releaseCensus(t *Census) { b.censusBytes.Add(-int64(t.bytes)) }
 
 func take(account *atomic.Int64, bytes int, limit int64) bool {
 	for {

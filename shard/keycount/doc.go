@@ -26,6 +26,15 @@
 // Old changes are dropped: those up to the GC threshold, and more if memory is short. That raises the segment's floor. A count
 // below the floor walks the segment.
 //
+// # Censuses
+//
+// The pages of a list count the same gap again and again, and old versions make each key of a walk many times more
+// expensive. So the index keeps a [Census] of a walk: it divides the gap into intervals of 16 keys, which follow the
+// creates and deletes like small segments. A later count adds up whole intervals, and walks only the two that its
+// bounds cut. A census lists only its last changes, so it serves recent revisions. It is dropped when an interval has
+// grown large, and the next walk makes a new one. Censuses have no records, so the first count after a start walks in
+// full.
+//
 // # Builds
 //
 // A new index has one segment, which is not built. A build reads a bounded number of keys from a view, with their retained

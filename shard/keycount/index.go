@@ -23,6 +23,9 @@ type Index struct {
 	stalled  bool      // a build has failed, and none begins until Trim
 	recorded int       // the place of the last change; only a hint
 
+	censuses      []*Census // in order, and without overlaps
+	pendingCensus *Census   // nil while none is under way
+
 	saved   *saveState // nil while the index has no records
 	summary summary
 	trimDue shard.Revision // the GC threshold from which on Trim has work
@@ -41,6 +44,7 @@ func (x *Index) Close() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.truncate(0)
+	x.dropAllCensuses()
 	x.segments, x.build, x.saved = nil, nil, nil
 }
 
@@ -93,6 +97,7 @@ func (x *Index) Record(key []byte, rev shard.Revision, created bool) (needsBuild
 	if x.build != nil && !x.build.remember(key, c) {
 		x.build, x.stalled = nil, true
 	}
+	x.recordInCensuses(key, c)
 	i := x.findChanged(key)
 	if i < 0 || !x.segments[i].built {
 		return false
@@ -125,15 +130,23 @@ func (x *Index) Count(span shard.Span, at shard.Revision) (keys uint64, gap *Gap
 	if !bytes.Equal(span.End, x.end) {
 		covered = x.find(span.End)
 	}
-	if bytes.Equal(x.segments[i].start, span.Start) {
-		for ; i < covered && x.segments[i].serves(at); i++ {
+	for bytes.Compare(span.Start, span.End) < 0 {
+		if i < covered && bytes.Equal(x.segments[i].start, span.Start) && x.segments[i].serves(at) {
 			keys, span.Start = keys+uint64(x.segments[i].keysAt(at)), x.endOf(i)
+			i++
+			continue
 		}
+		t := x.censusAt(span.Start, at)
+		if t == nil {
+			return keys, x.gapAt(i, span, at)
+		}
+		n, end, counted := t.count(span, at)
+		if !counted {
+			return keys, &Gap{Span: shard.Span{Start: span.Start, End: end}}
+		}
+		keys, span.Start, i = keys+uint64(n), end, x.find(end)
 	}
-	if bytes.Compare(span.Start, span.End) < 0 {
-		gap = x.gapAt(i, span, at)
-	}
-	return keys, gap
+	return keys, nil
 }
 
 // gapAt returns the gap at the start of a span, which lies in segment i. It extends over the next segments that the revision is too
@@ -155,6 +168,7 @@ func (x *Index) Narrow(end []byte) {
 		return
 	}
 	x.end, x.build = end, nil
+	x.dropAllCensuses()
 	if bytes.Equal(x.segments[i].start, end) {
 		x.truncate(i)
 		return
@@ -169,6 +183,7 @@ func (x *Index) Trim(gcThreshold shard.Revision, shed bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.stalled = false
+	x.trimCensuses()
 	if gcThreshold < x.trimDue && !shed {
 		return
 	}

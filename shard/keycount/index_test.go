@@ -63,6 +63,9 @@ type model struct {
 
 	build *Build
 	view  flips // of the build
+
+	censuses  bool   // count makes them
+	endCensus func() // nil unless a walk is under way
 }
 
 func newModel(keys, segmentKeys int, bytesMax int64) *model {
@@ -84,6 +87,25 @@ func (m *model) buildAll() {
 	}
 }
 
+// beginCensus walks up to keysMax keys of a gap.
+func (m *model) beginCensus(gap shard.Span, at shard.Revision, keysMax int) (end func()) {
+	x := m.index
+	t := x.BeginCensus(gap, at)
+	if t == nil {
+		return func() {}
+	}
+	for i := range m.data {
+		if upTo, _ := slices.BinarySearch(m.data[i], at+1); upTo%2 == 0 || !gap.Contains(key(i)) {
+			continue
+		}
+		if keysMax--; keysMax < 0 {
+			return func() { x.EndCensus(t, key(i)) }
+		}
+		t.Add(key(i))
+	}
+	return func() { x.EndCensus(t, nil) }
+}
+
 // count counts as a replica does, and also returns how many keys it had to walk.
 func (m *model) count(t rapid.TB, s shard.Span, at shard.Revision) (keys, walked uint64) {
 	for bytes.Compare(s.Start, s.End) < 0 {
@@ -95,6 +117,9 @@ func (m *model) count(t rapid.TB, s shard.Span, at shard.Revision) (keys, walked
 			t.Fatalf("a count of %v has the gap %v", s, gap.Span)
 		}
 		walked, s.Start = walked+m.data.count(gap.Span, at), gap.End
+		if m.censuses {
+			m.beginCensus(gap.Span, at, len(m.data))()
+		}
 	}
 	return keys + walked, walked
 }
@@ -132,7 +157,8 @@ func (m *model) check(t *rapid.T) {
 
 func TestIndexAgreesWithModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		m := newModel(24, rapid.IntRange(1, 8).Draw(t, "segment keys"), rapid.SampledFrom([]int64{1 << 20, 1500, 500, 200}).Draw(t, "budget"))
+		segmentKeys := rapid.IntRange(1, 24).Draw(t, "segment keys")
+		m := newModel(24, segmentKeys, rapid.SampledFrom([]int64{1 << 20, 1500, 500, 200}).Draw(t, "budget"))
 		someKey := func(t *rapid.T) int { return rapid.IntRange(0, m.end-1).Draw(t, "key") }
 		t.Repeat(map[string]func(*rapid.T){
 			"": m.check,
@@ -160,6 +186,20 @@ func TestIndexAgreesWithModel(t *testing.T) {
 					m.index.EndBuild(b, m.view.walk(b, rapid.IntRange(1, 24).Draw(t, "keys read"), rapid.IntRange(0, 9).Draw(t, "flips read")))
 				}
 			},
+			"begin or end a census": func(t *rapid.T) {
+				if end := m.endCensus; end != nil {
+					m.endCensus = nil
+					end()
+					return
+				}
+				age := shard.Revision(rapid.IntRange(0, int(min(m.last, 1))).Draw(t, "age"))
+				start, at := someKey(t), max(m.last-age, m.threshold)
+				s := span(start, rapid.IntRange(start+1, m.end).Draw(t, "end"))
+				if _, gap := m.index.Count(s, at); gap != nil {
+					m.endCensus = m.beginCensus(gap.Span, at, rapid.IntRange(4, 24).Draw(t, "keys read"))
+				}
+			},
+			"switch censuses": func(*rapid.T) { m.censuses = !m.censuses },
 			"crash": func(t *rapid.T) {
 				if err := m.restart(); err != nil {
 					t.Fatal(err)
@@ -176,7 +216,7 @@ func TestIndexAgreesWithModel(t *testing.T) {
 				m.index.Narrow(key(m.end))
 			},
 		})
-		if m.index.Close(); m.budget.Bytes() != 0 {
+		if m.index.Close(); m.budget.Bytes() != 0 || m.budget.censusBytes.Load() != 0 {
 			t.Fatalf("a closed index holds %d bytes", m.budget.Bytes())
 		}
 	})

@@ -229,6 +229,7 @@ type view interface {
 	Row(key []byte, at shard.Revision) (row shard.Row, found bool, err error)
 	RowWithoutValue(key []byte) (row shard.Row, found bool, err error)
 	Count(span shard.Span, at shard.Revision) (keys uint64, resume []byte, err error)
+	CountEach(span shard.Span, at shard.Revision, each func(key []byte)) (keys uint64, resume []byte, err error)
 	SizesAt(span shard.Span, at shard.Revision, exact bool, each func(key []byte, bytes int)) (resume []byte, err error)
 	KeyHistories(o storage.KeyHistoryOptions, each func(*storage.KeyHistory)) (resume []byte, err error)
 	Versions(key []byte, max int) ([]storage.Version, error)

@@ -28,7 +28,7 @@ func (rd *read) count(v view, span shard.Span, at shard.Revision) (keys uint64, 
 		if rd.mayLeaveToLeader() && r.tracker.KeysMax() > pageWalkedKeysMax {
 			return 0, nil, errIndexNotBuilt
 		}
-		keys, resume, err = rd.walkKeys(v, span, at)
+		keys, resume, err = rd.walkKeys(v, span, at, nil)
 		// The child of a split has only an estimate of what was written to it.
 		if least := r.store.cfg.Counts.indexedKeysMin(); keys > least && r.shardID != shard.MetaID {
 			r.group.RunOnTurn(r.openCountIndex, func(error) {})
@@ -80,7 +80,7 @@ func (rd *read) countWithIndex(x *keycount.Index, v view, span shard.Span, at sh
 		case gap.Unbuilt && rd.buildWait == notWaited:
 			return 0, nil, errIndexNotBuilt
 		}
-		n, resume, err := rd.walkKeys(v, gap.Span, at)
+		n, resume, err := rd.walkGap(x, v, gap.Span, at)
 		if err != nil || resume != nil {
 			return keys + n, resume, err
 		}
@@ -89,9 +89,26 @@ func (rd *read) countWithIndex(x *keycount.Index, v view, span shard.Span, at sh
 	return keys, nil, nil
 }
 
-// walkKeys counts one page of keys by reading them.
-func (rd *read) walkKeys(v view, span shard.Span, at shard.Revision) (keys uint64, resume []byte, err error) {
-	keys, resume, err = v.Count(span, at)
+// walkGap is walkKeys, and lets the index keep a census of the keys.
+func (rd *read) walkGap(x *keycount.Index, v view, gap shard.Span, at shard.Revision) (uint64, []byte, error) {
+	t := x.BeginCensus(gap, at)
+	if t == nil {
+		return rd.walkKeys(v, gap, at, nil)
+	}
+	keys, resume, err := rd.walkKeys(v, gap, at, t.Add)
+	if err != nil || rd.r.seq.changed(rd.sequence) { // the view may lack data; see serve
+		x.AbandonCensus(t)
+	} else {
+		x.EndCensus(t, resume)
+	}
+	return keys, resume, err
+}
+
+// walkKeys counts one page of keys by reading them. each may be nil.
+func (rd *read) walkKeys(v view, span shard.Span, at shard.Revision, each func(key []byte)) (
+	keys uint64, resume []byte, err error,
+) {
+	keys, resume, err = v.CountEach(span, at, each)
 	addTo(&rd.r.store.stats.KeysWalked, keys)
 	rd.walked += keys
 	return keys, resume, err

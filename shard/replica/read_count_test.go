@@ -316,3 +316,20 @@ func TestBuilderCompletesOneIndexBeforeTheNext(t *testing.T) {
 		t.Errorf("%d keys were indexed", n)
 	}
 }
+
+// Each key that a count walks makes it pass that key's old versions.
+func TestCountOfAPageWalksFewRewrittenKeys(t *testing.T) {
+	for _, keys := range []int{200, 2000} {
+		h := &countTest{testStore: newTestStore(t)}
+		h.r, h.g = h.addShard(countedShard, "\x02", "\x03")
+		h.fill(0, keys)
+		h.fill(0, keys)
+		h.settle()
+		h.expect(countedKey(10), "\x02z", 0, uint64(keys-10), uint64(keys))
+		for round := range 3 {
+			h.fill(0, keys+round+1)
+			h.expect(countedKey(11+round), "\x02z", 0, uint64(keys-10), 16)
+			h.expect(countedKey(10), countedKey(150), 0, 140, 16)
+		}
+	}
+}
