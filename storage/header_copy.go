@@ -105,7 +105,11 @@ func (r *headerReader) read(data *pebble.Iterator, rev shard.Revision) (h Versio
 	// Without a limit the search for a missing copy would pass all deleted ones that follow.
 	r.limit = append(r.limit[:0], r.key...)
 	binary.BigEndian.PutUint64(r.limit[len(r.limit)-versionSuffixLen:], uint64(rev-1))
-	if r.it.SeekGEWithLimit(r.key, r.limit) != pebble.IterValid || !bytes.Equal(r.it.Key(), r.key) {
+	found = r.stepToKey()
+	if !found && r.it.Error() == nil {
+		found = r.it.SeekGEWithLimit(r.key, r.limit) == pebble.IterValid && bytes.Equal(r.it.Key(), r.key)
+	}
+	if !found {
 		return h, false, r.it.Error()
 	}
 	header, err := r.it.ValueAndErr()
@@ -113,6 +117,17 @@ func (r *headerReader) read(data *pebble.Iterator, rev shard.Revision) (h Versio
 		h, _, err = decodeVersion(header)
 	}
 	return h, err == nil, err
+}
+
+// stepToKey reports whether a few steps have reached the key. In a scan they mostly do, and cost less than a seek.
+func (r *headerReader) stepToKey() bool {
+	for steps := 0; r.it.Valid(); steps++ {
+		if order := comparer.Compare(r.it.Key(), r.key); order >= 0 || steps == versionsSkipped {
+			return order == 0
+		}
+		r.it.NextWithLimit(r.limit)
+	}
+	return false
 }
 
 func (r *headerReader) close() error {
