@@ -13,8 +13,11 @@ import (
 func (c *Client) get(ctx context.Context, key []byte, o callOptions) (shard.Result, error) {
 	x, at := newCall(key), o.readRevision()
 	cmd := shard.Command{Kind: shard.KindGet, Key: x.key, Revision: at, AnyReplica: o.anyReplica || o.stale,
-		Stale: o.stale, AtNewest: o.at != nil && at == 0 && !o.stale}
+		Stale: o.stale, AtNewest: o.at != nil && at == 0 && !o.stale, KeysOnly: o.keysOnly}
 	res, err := c.do(ctx, x, &cmd, &router.Options{})
+	if o.keysOnly {
+		res.Value = nil // an older node sends it
+	}
 	seen := cmp.Or(at, Revision(res.Count))
 	switch {
 	case o.stale && at == 0 && lacksStaleReads(err):
@@ -26,7 +29,7 @@ func (c *Client) get(ctx context.Context, key []byte, o callOptions) (shard.Resu
 		if err != nil {
 			return shard.Result{}, err
 		}
-		return c.get(ctx, key, callOptions{revision: new(newest), at: o.at})
+		return c.get(ctx, key, callOptions{revision: new(newest), at: o.at, keysOnly: o.keysOnly})
 	default:
 		*o.at = seen
 	}

@@ -19,6 +19,7 @@ type callOptions struct {
 	revision    *Revision
 	anyReplica  bool
 	stale       bool
+	keysOnly    bool
 	at          *Revision
 	progress    func(DeleteRangeResult)
 	hasProgress bool
@@ -90,6 +91,12 @@ func ReportRevision(at *Revision) CallOption {
 	return func(o *callOptions) { o.at = at }
 }
 
+// WithoutValue makes Get and MultiGet return the revision and the KeyMeta of a key, but not its value. That is faster
+// for large values.
+func WithoutValue() CallOption {
+	return func(o *callOptions) { o.keysOnly = true }
+}
+
 // WithProgress makes DeleteRange call f with what it has done so far, on the goroutine that called DeleteRange. That is
 // once, at the end, unless the cluster's version is so old that it deletes in pieces.
 func WithProgress(f func(DeleteRangeResult)) CallOption {
@@ -117,6 +124,7 @@ const (
 	takesLease
 	takesTTL
 	takesStale // and ReportRevision
+	takesKeysOnly
 
 	takesWrite = takesRetries | takesOperation | takesLease
 )
@@ -140,6 +148,7 @@ func applyOptions(taken int, opts []CallOption) (o callOptions, err error) {
 	}{{o.retries != nil, takesRetries, "retries"}, {o.operation != nil, takesOperation, "operation"}, {o.revision != nil, takesRevision, "revision"},
 		{o.anyReplica, takesAnyReplica, "any replica"}, {o.hasProgress, takesProgress, "progress"}, {o.lease != 0, takesLease, "lease"},
 		{o.stale, takesStale, "stale"}, {o.at != nil, takesStale, "reported revision"},
+		{o.keysOnly, takesKeysOnly, "without value"},
 		{o.ttl != nil, takesTTL, "time to live"}} {
 		if x.given && taken&x.option == 0 {
 			return o, &shard.InvalidError{Field: x.name, Reason: "is not an option of this call"}

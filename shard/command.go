@@ -18,7 +18,7 @@ const (
 	KindDelete        Kind = 2 // Key
 	KindIncrement     Kind = 3 // Key, Delta; system keyspace only
 	KindCompareAndPut Kind = 4 // Key, Expect or ExpectAbsent, Value or Remove; system keyspace only
-	KindGet           Kind = 5 // Key, Revision
+	KindGet           Kind = 5 // Key, Revision, KeysOnly (which a node before release 0.14.0 ignores)
 	KindScan          Kind = 6 // Start, End, Limit, Bytes, Reverse, KeysOnly, CountOnly, Revision
 	KindBatch         Kind = 7 // Compares, Then, Else; user keyspace only
 	// KindDeleteRange deletes the first Limit keys in [Start, End) that have a value, at one

@@ -40,7 +40,12 @@ func (v *View) KeyMeta(key []byte) (shard.KeyMeta, error) {
 
 // RowWithoutValue is Row at the newest revision, but the row has no value, which it rarely fetches (readRow).
 func (v *View) RowWithoutValue(key []byte) (row shard.Row, found bool, err error) {
-	row, found, err = v.row(key, shard.MaxRevision, true)
+	return v.RowWithoutValueAt(key, shard.MaxRevision)
+}
+
+// RowWithoutValueAt is RowWithoutValue at a revision.
+func (v *View) RowWithoutValueAt(key []byte, at shard.Revision) (row shard.Row, found bool, err error) {
+	row, found, err = v.row(key, at, true)
 	row.Value = nil
 	return row, found, err
 }

@@ -326,6 +326,9 @@ func (c *Cluster) executeRead(cmd *shard.Command) shard.Result {
 		if v, ok := c.read(string(cmd.Key), revision); ok {
 			res = shard.Result{Found: true, Value: v.bytes, Revision: v.revision}
 		}
+		if cmd.KeysOnly {
+			res.Value = nil
+		}
 		if cmd.Stale || cmd.AtNewest {
 			res.Count = uint64(revision)
 		}

@@ -61,8 +61,11 @@ func (v *kvView) scanWithOverlay(r *pb.RangeRequest) kvScan {
 }
 
 func scanToSort(r *pb.RangeRequest) kvScan {
-	keysOnly := r.KeysOnly && r.SortTarget != pb.RangeRequest_VALUE
-	return kvScan{keys: spanOf(r.Key, r.RangeEnd), keysOnly: keysOnly}
+	return kvScan{keys: spanOf(r.Key, r.RangeEnd), keysOnly: !readsValues(r)}
+}
+
+func readsValues(r *pb.RangeRequest) bool {
+	return !r.CountOnly && (!r.KeysOnly || r.SortTarget == pb.RangeRequest_VALUE)
 }
 
 // addRows appends rows to a response, and reserves their memory.

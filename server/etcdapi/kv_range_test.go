@@ -195,3 +195,41 @@ func (m rangeModel) apply(op *pb.RequestOp, res *pb.ResponseOp, revision int64) 
 	}
 	return got, want
 }
+
+func TestSingleKeysAreReadWithoutValues(t *testing.T) {
+	many := func(add txnBuilder) *pb.TxnRequest {
+		q := &pb.TxnRequest{}
+		for i := range 20 {
+			add(q, i, jobKey(i), nil)
+		}
+		return q
+	}
+	keysOnly, put := &pb.RangeRequest{Key: jobKey(1), KeysOnly: true}, opOf(&pb.PutRequest{Key: jobKey(1)})
+	for name, q := range map[string]proto.Message{
+		"get":               keysOnly,
+		"get at a revision": &pb.RangeRequest{Key: jobKey(1), KeysOnly: true, Revision: 20},
+		"sole get":          &pb.TxnRequest{Success: []*pb.RequestOp{opOf(keysOnly)}},
+		"put and get":       &pb.TxnRequest{Success: []*pb.RequestOp{put, opOf(keysOnly)}},
+		"gets":              many(gets(keysOnly)),
+		"counts":            many(gets(&pb.RangeRequest{CountOnly: true})),
+		"compares":          many(compares(pb.Compare_VERSION)),
+		"nested compares":   many(siblings(compares(pb.Compare_MOD))),
+	} {
+		var received [2]int64
+		for i, valueBytes := range []int{1000, 10_000} {
+			s, m := newJobs(t, 20, valueBytes)
+			var err error
+			if r, ok := q.(*pb.RangeRequest); ok {
+				_, err = s.Range(t.Context(), r)
+			} else {
+				_, err = s.Txn(t.Context(), q.(*pb.TxnRequest))
+			}
+			if received[i] = m.received.Load(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if received[1] > received[0]+1000 {
+			t.Errorf("%s: the shards have sent %v bytes", name, received)
+		}
+	}
+}

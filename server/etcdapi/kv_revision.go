@@ -41,6 +41,7 @@ func (s *kvService) viewFor(ctx context.Context, r *pb.RangeRequest) (v kvView, 
 			return v, 0, rpctypes.ErrGRPCCompacted
 		case ok && client.Revision(r.Revision) <= known.Newest:
 			v = kvView{s: s, at: client.Revision(r.Revision), unclosed: keys.kind == manyKeys}
+			v.keysOnly = !readsValues(r)
 			v.closeReplicas(ctx, keys)
 			return v, known.Newest, nil
 		}
@@ -56,7 +57,7 @@ func (s *kvService) viewFor(ctx context.Context, r *pb.RangeRequest) (v kvView, 
 func (s *kvService) linearizableView(ctx context.Context, r *pb.RangeRequest, keys keySpan) (
 	kvView, client.Revision, error,
 ) {
-	v := kvView{s: s}
+	v := kvView{s: s, keysOnly: !readsValues(r)}
 	if r.Revision <= 0 && !s.standby.isPossible() && s.leaderAsksForRevision(keys) {
 		err := v.fetch(ctx, keys.start, client.ReportRevision(&v.at))
 		return v, v.at, err
@@ -179,7 +180,7 @@ func (s *kvService) serializableView(ctx context.Context, r *pb.RangeRequest, ke
 	case local.Closed == 0 || r.Revision > int64(local.Closed):
 		return v, 0, errNotLocal
 	case r.Revision > 0:
-		return kvView{s: s, at: client.Revision(r.Revision)}, local.Closed, nil
+		return kvView{s: s, at: client.Revision(r.Revision), keysOnly: !readsValues(r)}, local.Closed, nil
 	}
 	if !current && s.cfg.Closer != nil && !s.cfg.Closer.OwnWrites().Covers(keys.full(), v.at) {
 		return kvView{}, 0, errNotLocal
@@ -192,14 +193,14 @@ func (s *kvService) serializableView(ctx context.Context, r *pb.RangeRequest, ke
 func (s *kvService) recentView(ctx context.Context, r *pb.RangeRequest, keys keySpan, local replica.LocalState) (
 	v kvView, header client.Revision, err error,
 ) {
-	v, header = kvView{s: s, at: local.Newest, unclosed: true}, local.Newest
+	v, header = kvView{s: s, at: local.Newest, unclosed: true, keysOnly: !readsValues(r)}, local.Newest
 	if r.Revision > 0 || local.Behind {
 		if v, header, err = s.linearizableView(ctx, r, keys); err != nil {
 			return v, 0, err
 		}
 	}
 	if keys.kind == oneKey {
-		return v, header, v.fetch(ctx, keys.start, v.getOptions()...)
+		return v, header, v.fetch(ctx, keys.start)
 	}
 	if v.closeReplicas(ctx, keys); s.local(keys).Closed < v.at {
 		_, err = s.client.Count(ctx, keys.start, keys.end, v.at) // the cheapest read of all its leaders

@@ -100,7 +100,11 @@ func (s *keySet) within(keys keySpan) (spans []keySpan) {
 	rest := keys.full()
 	for _, gap := range append(s.spans.Gaps(rest), shard.Span{Start: rest.End}) {
 		if bytes.Compare(rest.Start, gap.Start) < 0 {
-			spans = append(spans, spanOfFull(rest.Start, gap.Start))
+			span := spanOfFull(rest.Start, gap.Start)
+			if bytes.Equal(span.end, keyAfter(span.start)) {
+				span = spanOf(span.start, nil)
+			}
+			spans = append(spans, span)
 		}
 		rest.Start = gap.End
 	}
@@ -119,13 +123,10 @@ func (s *keySet) trim(keys keySpan) keySpan {
 	return spanOfFull(gaps[0].Start, gaps[len(gaps)-1].End)
 }
 
-// spanOfFull is the inverse of keySpan.full.
+// spanOfFull returns the range between two full keys.
 func spanOfFull(start, end []byte) keySpan {
-	switch {
-	case end[0] != shard.UserKeyspace:
+	if end[0] != shard.UserKeyspace {
 		return spanBetween(start[1:], nil)
-	case len(end) == len(start)+1 && end[len(start)] == 0 && bytes.HasPrefix(end, start):
-		return spanOf(start[1:], nil)
 	}
 	return spanBetween(start[1:], end[1:])
 }

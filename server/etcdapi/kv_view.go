@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/ordered"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
@@ -35,6 +36,8 @@ type kvView struct {
 	at client.Revision
 	// unclosed says that closeReplicas has yet to be called.
 	unclosed bool
+	// keysOnly says that the request needs no value of a single key, so gets may omit them.
+	keysOnly bool
 	loaded   map[string]client.KeyValue // Revision is 0 if the key has no value
 
 	// In a transaction:
@@ -95,11 +98,14 @@ func (v *kvView) close(ctx context.Context) {
 	v.loaded, v.reserved = nil, 0
 }
 
-func (v *kvView) getOptions() []client.CallOption {
-	if v.at == 0 {
-		return nil
+func (v *kvView) getOptions() (options []client.CallOption) {
+	if v.at != 0 {
+		options = append(options, client.AtRevision(v.at))
 	}
-	return []client.CallOption{client.AtRevision(v.at)}
+	if gate := v.s.cfg.Gate; v.keysOnly && gate != nil && gate.IsActive(clusterversion.V14) {
+		options = append(options, client.WithoutValue())
+	}
+	return options
 }
 
 // load reads those spans that are single keys side by side, and keeps them for get. It leaves them to expect if
@@ -175,7 +181,7 @@ func (v *kvView) fetch(ctx context.Context, key []byte, options ...client.CallOp
 	if _, ok := v.loaded[string(key)]; ok {
 		return nil
 	}
-	kv, err := v.s.client.Get(ctx, key, options...)
+	kv, err := v.s.client.Get(ctx, key, append(v.getOptions(), options...)...)
 	if err != nil && !errors.Is(err, client.ErrNotFound) {
 		return err
 	}

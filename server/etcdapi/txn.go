@@ -134,12 +134,12 @@ func (s *kvService) attemptTxn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnRe
 	if get := soleGet(r); get != nil {
 		return s.runSoleGet(ctx, get)
 	}
-	mode := firstPlanMode(r)
+	mode, keysOnly := firstPlanMode(r), !needsSingleValue(r)
 	if mode == onLatest && s.mayAssume(r) {
 		mode = assumed
 	}
 	for attempt := 1; attempt <= txnAttemptsMax; attempt++ {
-		t := txn{mode: mode, view: kvView{s: s}, header: s.header(0)}
+		t := txn{mode: mode, view: kvView{s: s, keysOnly: keysOnly}, header: s.header(0)}
 		response, err := t.run(ctx, r)
 		t.view.close(ctx)
 		switch {

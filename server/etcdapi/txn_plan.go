@@ -34,6 +34,21 @@ func (s txnStep) readsOverlay() bool {
 	return s.request.GetRequestRange() != nil || s.request.GetRequestDeleteRange().GetPrevKv()
 }
 
+// needsSingleValue reports whether a branch of r, which may be nil, may need the value of a key that a get reads.
+func needsSingleValue(r *pb.TxnRequest) bool {
+	compares := func(c *pb.Compare) bool { return c.Target == pb.Compare_VALUE && len(c.RangeEnd) == 0 }
+	needs := func(op *pb.RequestOp) bool {
+		if get := op.GetRequestRange(); get != nil {
+			return readsValues(get) && len(get.RangeEnd) == 0
+		}
+		put := op.GetRequestPut()
+		return put.GetPrevKv() || put.GetIgnoreValue() || op.GetRequestDeleteRange().GetPrevKv() ||
+			needsSingleValue(op.GetRequestTxn())
+	}
+	return slices.ContainsFunc(r.GetCompare(), compares) || slices.ContainsFunc(r.GetSuccess(), needs) ||
+		slices.ContainsFunc(r.GetFailure(), needs)
+}
+
 // plan chooses a branch of r, and adds its steps and guards. The response has an empty element for each step.
 func (t *txn) plan(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
 	held, err := t.compareAll(ctx, r.Compare)

@@ -26,7 +26,8 @@ func soleGet(r *pb.TxnRequest) *pb.RangeRequest {
 
 // runSoleGet lets the key's leader ask for the newest revision, if that saves a round trip.
 func (s *kvService) runSoleGet(ctx context.Context, r *pb.RangeRequest) (*pb.TxnResponse, error) {
-	v, revision, err := s.linearizableView(ctx, &pb.RangeRequest{}, spanOf(r.Key, nil)) // even if r is serializable
+	plain := &pb.RangeRequest{KeysOnly: !readsValues(r)} // even if r is serializable
+	v, revision, err := s.linearizableView(ctx, plain, spanOf(r.Key, nil))
 	if err != nil {
 		return nil, err
 	}

@@ -31,7 +31,7 @@ type kvRead struct {
 // readOf returns a read of a span that is not empty. A get serves all reads of a single key.
 func (v *kvView) readOf(kind readKind, o kvScan) kvRead {
 	if o.keys.kind == oneKey {
-		return kvRead{at: v.at, start: string(o.keys.start)}
+		return kvRead{at: v.at, start: string(o.keys.start), keysOnly: v.keysOnly}
 	}
 	return kvRead{v.at, string(o.keys.start), string(o.keys.end), o.limit, kind, o.reverse, o.keysOnly, o.counted}
 }
@@ -52,7 +52,7 @@ type readResult struct {
 
 // execute reserves no memory, so it may run on any goroutine.
 func (r kvRead) execute(ctx context.Context, s *kvService) *readResult {
-	v, res := kvView{s: s, at: r.at}, &readResult{}
+	v, res := kvView{s: s, at: r.at, keysOnly: r.keysOnly}, &readResult{}
 	switch r.kind {
 	case countOnlyRead:
 		res.count, res.err = v.countOnly(ctx, r.keys())
@@ -98,7 +98,7 @@ func (s *kvService) executeGroup(ctx context.Context, group []kvRead) []*readRes
 	for i, r := range group {
 		keys[i] = []byte(r.start)
 	}
-	v := kvView{at: group[0].at}
+	v := kvView{s: s, at: group[0].at, keysOnly: group[0].keysOnly} // the same in all gets of a transaction
 	rows, err := s.client.MultiGet(ctx, keys, v.getOptions()...)
 	for i := range results {
 		results[i] = &readResult{err: err}

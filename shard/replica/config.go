@@ -228,6 +228,7 @@ type view interface {
 	DiskWait() time.Duration
 	Row(key []byte, at shard.Revision) (row shard.Row, found bool, err error)
 	RowWithoutValue(key []byte) (row shard.Row, found bool, err error)
+	RowWithoutValueAt(key []byte, at shard.Revision) (row shard.Row, found bool, err error)
 	Count(span shard.Span, at shard.Revision) (keys uint64, resume []byte, err error)
 	CountEach(span shard.Span, at shard.Revision, each func(key []byte)) (keys uint64, resume []byte, err error)
 	SizesAt(span shard.Span, at shard.Revision, exact bool, each func(key []byte, bytes int)) (resume []byte, err error)

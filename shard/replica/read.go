@@ -317,17 +317,26 @@ func (rd *read) evaluate(v view, d *shard.Descriptor) (shard.Result, error) {
 }
 
 func (rd *read) get(v view, at shard.Revision) (shard.Result, error) {
-	row := rd.cached.row
+	row, keyOnly := rd.cached.row, rd.command.KeysOnly && rd.command.Kind == shard.KindGet
 	if row.Revision == 0 {
 		var found bool
 		var err error
-		if row, found, err = v.Row(rd.command.Key, at); err != nil {
+		if keyOnly {
+			row, found, err = v.RowWithoutValueAt(rd.command.Key, at)
+		} else {
+			row, found, err = v.Row(rd.command.Key, at)
+		}
+		if err != nil {
 			return shard.Result{}, &shard.InternalError{Reason: "reading the store: " + err.Error()}
 		}
 		if !found {
 			return shard.Result{}, nil
 		}
-		rd.r.store.rows.add(&rd.cached, row)
+		if !keyOnly {
+			rd.r.store.rows.add(&rd.cached, row)
+		}
+	} else if keyOnly {
+		row.Value = nil
 	}
 	return shard.Result{Revision: row.Revision, Found: true, Value: row.Value, KeyMeta: row.KeyMeta}, nil
 }

@@ -342,6 +342,10 @@ func (brokenView) Row([]byte, shard.Revision) (shard.Row, bool, error) {
 func (brokenView) RowWithoutValue([]byte) (shard.Row, bool, error) {
 	return shard.Row{}, false, errBroken
 }
+func (brokenView) RowWithoutValueAt([]byte, shard.Revision) (shard.Row, bool, error) {
+	return shard.Row{}, false, errBroken
+}
+
 func (v brokenView) CountEach(span shard.Span, at shard.Revision, _ func([]byte)) (uint64, []byte, error) {
 	return v.Count(span, at)
 }

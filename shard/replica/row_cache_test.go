@@ -97,3 +97,16 @@ func TestRowCacheIsBounded(t *testing.T) {
 	h.expectGet("\x02f", 0, large, 1)
 	h.expectGet("\x02d", 0, "2", 0)
 }
+
+func TestGetWithoutValueLeavesTheCacheWhole(t *testing.T) {
+	const key = "\x02k"
+	h := newRowCacheTest(t)
+	written := h.write(h.group, key, "1").Result.Revision
+	for _, views := range []int{1, 0} {
+		p := h.read(h.group, shard.Command{Kind: shard.KindGet, Key: []byte(key), KeysOnly: true})
+		if res := p.Result; !res.Found || res.Revision != written || res.Version != 1 || len(res.Value) > 0 {
+			t.Errorf("a get without the value: %+v", p)
+		}
+		h.expectGet(key, 0, "1", views)
+	}
+}
