@@ -156,7 +156,8 @@ func TestSnapshotReplacesHeaderCopies(t *testing.T) {
 			}
 			putUpdates(t, e, min(c.keys, 1), 0, 3, 0) // so that the compaction separates the values
 			mustCompact(t, e)
-			if copies, fetched := countHeaderCopies(t, e), readKeysOnly(t, e, 2, c.keys); copies != c.keys || fetched != 0 {
+			copies, fetched := countHeaderCopies(t, e), readKeysOnly(t, e, 2, c.keys)
+			if copies != c.keys || fetched != 0 {
 				t.Errorf("%d copies, and %d bytes are fetched", copies, fetched)
 			}
 		})

@@ -198,7 +198,8 @@ type selection struct {
 func (s *selection) add(ctx context.Context, kv client.KeyValue) error {
 	r := s.request
 	s.count++
-	if !passes(kv.Revision, r.MinModRevision, r.MaxModRevision) || !passes(kv.CreateRevision, r.MinCreateRevision, r.MaxCreateRevision) {
+	if !passes(kv.Revision, r.MinModRevision, r.MaxModRevision) ||
+		!passes(kv.CreateRevision, r.MinCreateRevision, r.MaxCreateRevision) {
 		return nil
 	}
 	if err := rpc.Reserve(ctx, rowBytes(kv)); err != nil {

@@ -49,7 +49,8 @@ func newJobs(t *testing.T, keys, valueBytes int) (*kvService, *meteredCluster) {
 	m.Cluster.Split(shard.UserKey(jobKey(keys / 2)))
 	m.Cluster.Publish()
 	for i := range keys {
-		m.Cluster.Apply(&shard.Command{Kind: shard.KindPut, Key: shard.UserKey(jobKey(i)), Value: make([]byte, valueBytes)})
+		key := shard.UserKey(jobKey(i))
+		m.Cluster.Apply(&shard.Command{Kind: shard.KindPut, Key: key, Value: make([]byte, valueBytes)})
 	}
 	c, err := client.Open(t.Context(), client.Options{Endpoints: []string{m.Cluster.AddressOf(1)}, Dialer: m})
 	if err != nil {
@@ -64,19 +65,23 @@ func TestRangeAfterWriteCostsWhatItReturns(t *testing.T) {
 		"first": {Limit: 1}, "last": {Limit: 1, SortOrder: pb.RangeRequest_DESCEND},
 		"keys": {Limit: 3, KeysOnly: true}, "count": {CountOnly: true},
 	}
+	deleteOf := func(start, end int) proto.Message {
+		return &pb.DeleteRangeRequest{Key: jobKey(start), RangeEnd: jobKey(end)}
+	}
 	for name, write := range map[string]func(keys int) proto.Message{
 		"put":         func(int) proto.Message { return &pb.PutRequest{Key: []byte("jnew")} },
 		"update":      func(int) proto.Message { return &pb.PutRequest{Key: jobKey(0)} },
 		"delete":      func(int) proto.Message { return &pb.DeleteRangeRequest{Key: jobKey(0)} },
-		"delete head": func(n int) proto.Message { return &pb.DeleteRangeRequest{Key: jobKey(0), RangeEnd: jobKey(n / 4)} },
-		"delete tail": func(n int) proto.Message { return &pb.DeleteRangeRequest{Key: jobKey(n - n/4), RangeEnd: jobKey(n)} },
+		"delete head": func(n int) proto.Message { return deleteOf(0, n/4) },
+		"delete tail": func(n int) proto.Message { return deleteOf(n-n/4, n) },
 	} {
 		for read, r := range reads {
 			r.Key, r.RangeEnd = []byte("j"), []byte("k")
 			var received [2]int64
 			for i, keys := range []int{200, 2000} {
 				s, m := newJobs(t, keys, 100)
-				if _, err := s.Txn(t.Context(), &pb.TxnRequest{Success: []*pb.RequestOp{opOf(write(keys)), opOf(r)}}); err != nil {
+				q := &pb.TxnRequest{Success: []*pb.RequestOp{opOf(write(keys)), opOf(r)}}
+				if _, err := s.Txn(t.Context(), q); err != nil {
 					t.Fatal(err)
 				}
 				received[i] = m.received.Load()
@@ -138,9 +143,10 @@ func randomOp(random *rand.Rand, keys int) *pb.RequestOp {
 	if random.IntN(2) == 0 {
 		start, end = []byte{0}, []byte{0}
 	}
-	return opOf(&pb.RangeRequest{Key: start, RangeEnd: end, Limit: pick[int64](random, -1, 0, 1, 1, 2, 5, 30, math.MaxInt64),
-		SortOrder: pb.RangeRequest_SortOrder(random.IntN(3)), KeysOnly: random.IntN(3) == 0, CountOnly: random.IntN(5) == 0,
-		MinModRevision: pick[int64](random, 0, 0, 0, 0, 30)})
+	return opOf(&pb.RangeRequest{Key: start, RangeEnd: end,
+		Limit:     pick[int64](random, -1, 0, 1, 1, 2, 5, 30, math.MaxInt64),
+		SortOrder: pb.RangeRequest_SortOrder(random.IntN(3)), KeysOnly: random.IntN(3) == 0,
+		CountOnly: random.IntN(5) == 0, MinModRevision: pick[int64](random, 0, 0, 0, 0, 30)})
 }
 
 func TestRangesAfterWritesAgreeWithModel(t *testing.T) {
