@@ -112,7 +112,7 @@ func (e *Engine) storedRevisionBound() (bound shard.Revision) {
 	}
 	for _, r := range replicas {
 		state, _, err := e.ReplicaState(r.Shard)
-		if err != nil {
+		if err != nil || state.Role.Mode.Replays() { // a standby has replayed rows above its last revision
 			return shard.MaxRevision
 		}
 		bound = max(bound, state.LastRevision, state.Restore.Threshold)

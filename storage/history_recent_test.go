@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -144,6 +145,28 @@ func TestRecentHistoryAfterARestart(t *testing.T) {
 		}
 		if _, _, complete := v.recentWrites(new(queryFrom(shard.UserSpan(), 6))); complete != withState {
 			t.Errorf("the state is known: %v; the log serves new writes: %v", withState, complete)
+		}
+		must(v.Close())
+	}
+}
+
+// A standby replays rows above its last revision, and raises that only when all shards have theirs.
+func TestRecentHistoryAfterARestartOfAStandby(t *testing.T) {
+	for _, mode := range []role.Mode{role.Following, role.Copying} {
+		cfg := Config{FS: vfs.NewMem()}
+		e := open(t, cfg)
+		putKeys(t, e, "k", 3, 6)
+		commitSync(t, e, func(b *Batch) {
+			state := testState(7, shard.UserSpan())
+			state.LastRevision, state.Role = 5, role.Role{Number: 1, Mode: mode}
+			b.PutInitialReplica(1, state)
+		})
+		closeEngine(t, e)
+		e = open(t, cfg)
+		putKeys(t, e, "k", 2, 7)
+		v := e.NewView()
+		if h, err := v.listHistory(queryFrom(shard.UserSpan(), 6)); err != nil || h.Len() != 5 {
+			t.Errorf("mode %d: %d of 5 events: %v", mode, h.Len(), err)
 		}
 		must(v.Close())
 	}
