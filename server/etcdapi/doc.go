@@ -41,10 +41,10 @@
 //
 // kv_revision.go chooses the revision of a range, and lets the node's own replicas serve it.
 // A range is read in pages (kv_view.go), and the shards count what its limit cuts off (kv_count.go). The scans of a connection wait
-// for slots (package admission). Large pages and large counts also wait for a pacer of the whole node, and yield to writes.
+// for slots (package admission). Large pages and large counts also wait for a pacer of the whole node, and yield to other calls.
 // Most transactions are sent before anything is read (txn_assumed.go).
 // A transaction reads its keys, first pages and counts side by side (txn_prefetch.go).
-// A plain range holds its rows in memory once (kv_encode.go).
+// A plain range holds its rows in memory once (kv_encode.go), and RangeStream one page at a time (kv_stream.go).
 // An answer for which the budget has no room waits for the node's one slot (rpc.CollectAnswer).
 //
 // # Time

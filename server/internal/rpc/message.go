@@ -185,6 +185,7 @@ func (c *Call) send(response proto.Message) error {
 		if !c.Method.Unary { // its next page begins anew
 			c.Memory.Release(max(c.answerBytes-bytes, 0))
 			c.answerBytes = 0
+			out.memory.MarkSending(c.receiver)
 		}
 	} else if hasTail && tailed.TailMemory() != nil {
 		err = out.takeOver(tailed.TailMemory(), bytes)

@@ -71,6 +71,7 @@ func (r *Reservation) ReserveAnswer(bytes int) error {
 			r.takeSlotLocked()
 			err = r.reserveLocked(bytes, 0, 0)
 		default:
+			b.sends.giveUpStalledLocked()
 		}
 	}
 	if err == nil {

@@ -75,3 +75,25 @@ func TestListsLeaveRoomForTheRequestsOfTheirConnection(t *testing.T) {
 		t.Errorf("a get beside the lists of two connections: %v", err)
 	}
 }
+
+func TestStreamThatIsNotReadIsGivenUpWhenAnswersWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, givenUp := NewBudget(16<<20).WithSlot(16<<20), false
+		reservation := func() *Reservation {
+			return new(b.Connection(context.WithValue(t.Context(), t, new(int))).NewReservation())
+		}
+		page, receiver := reservation(), &Receiver{GiveUp: func() { givenUp = true }}
+		if err := page.ReserveAnswer(6 << 20); err != nil {
+			t.Fatal(err)
+		}
+		page.MarkSending(receiver)
+		receiver.BeginResponse()
+		time.Sleep(unreadTime)
+		for i, wantsWait := range []bool{false, true} { // the first one gets the slot
+			err := reservation().ReserveAnswer(6 << 20)
+			if synctest.Wait(); (err != nil) != wantsWait || givenUp != wantsWait {
+				t.Errorf("answer %d: %v; the stream is given up: %v", i, err, givenUp)
+			}
+		}
+	})
+}

@@ -30,8 +30,8 @@
 // # Responses of streams (send_queue.go, receiver.go)
 //
 // A refusal would end a stream whose client has done nothing wrong. So its response waits. That is safe, because it
-// asks for all its memory at once. These responses leave half of the budget to other calls. While one waits, the
-// streams whose clients have stopped reading are given up.
+// asks for all its memory at once. These responses leave half of the budget to other calls. While one waits, or an
+// answer waits for the slot, the streams whose clients have stopped reading are given up.
 //
 // # Evicting (evicting_budget.go, refetch.go)
 //

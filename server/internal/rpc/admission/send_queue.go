@@ -76,15 +76,22 @@ func (r *Reservation) reserveSend(receiver *Receiver, bytes int) (ok bool, err e
 		q.holders[r], r.sending = receiver, true
 		r.addLocked(bytes)
 		return true, nil
-	case time.Since(q.checkedAt) >= recheckInterval:
-		q.checkedAt = time.Now()
-		for _, other := range q.holders { //order-free: clients are independent
-			if other.isStalled() {
-				other.givenUp.Do(func() { go other.GiveUp() })
-			}
+	}
+	q.giveUpStalledLocked()
+	return false, nil
+}
+
+// giveUpStalledLocked is called when others lack memory. It gives up the holders whose clients do not read.
+func (q *sendQueue) giveUpStalledLocked() {
+	if time.Since(q.checkedAt) < recheckInterval {
+		return
+	}
+	q.checkedAt = time.Now()
+	for _, other := range q.holders { //order-free: clients are independent
+		if other.isStalled() {
+			other.givenUp.Do(func() { go other.GiveUp() })
 		}
 	}
-	return false, nil
 }
 
 func (q *sendQueue) addLocked(bytes int) {
