@@ -136,6 +136,15 @@ func TestHeaderCopiesGoWithTheirVersions(t *testing.T) {
 	}
 }
 
+func TestDiscardedSpanLeavesNoHeaderCopies(t *testing.T) {
+	e := openWithCopies(t)
+	putUpdates(t, e, 20, copiedRecordBytesMin, 2, 100)
+	commit(t, e, func(b *Batch) { b.DeleteSpan(shard.Span{Start: numberedKey(5), End: shard.UserSpan().End}) })
+	if copies, fetched := countHeaderCopies(t, e), readKeysOnly(t, e, 2, 5); copies != 5 || fetched != 0 {
+		t.Errorf("%d copies, and %d bytes are fetched", copies, fetched)
+	}
+}
+
 // The receiver has more keys, a wider span and another history. The sender has no copies.
 func TestSnapshotReplacesHeaderCopies(t *testing.T) {
 	for _, c := range []struct {

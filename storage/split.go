@@ -31,8 +31,7 @@ func (b *Batch) PutChildReplica(replica shard.ReplicaID, s *ReplicaState) {
 // DeleteSpan stages the deletion of all data of a span. No replica of this node covers it
 // any more.
 func (b *Batch) DeleteSpan(span shard.Span) {
-	lower, upper := spanBounds(span)
-	b.deleteRange(lower, upper)
+	b.deleteData(spanBounds(span))
 }
 
 // ChildRecords returns what the store contains of a shard that a split is about to create: the
