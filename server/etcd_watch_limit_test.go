@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
@@ -70,7 +72,7 @@ func TestAtTheLimitOnlyNewWatchesAreRefused(t *testing.T) {
 				t.Errorf("%d watches are open, and the log has %d warnings", watches, warnings.Load())
 			}
 			refusal := <-greedy.Watch(ctx, "refused")
-			if err := refusal.Err(); err == nil || !strings.Contains(err.Error(), "raise --memory") {
+			if err := refusal.Err(); !errors.Is(err, rpctypes.ErrTooManyRequests) {
 				t.Errorf("etcd's client reports %v", err)
 			}
 			if res := <-other.Watch(ctx, "other", clientv3.WithCreatedNotify()); !res.Created || res.Canceled {
