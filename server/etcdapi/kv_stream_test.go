@@ -21,6 +21,7 @@ import (
 func TestRangeStreamsWaitForMemory(t *testing.T) {
 	const keys, streams = 400, 12
 	s, _ := serviceWithKeys(t, routertest.NewCluster(1, 1, 1), keys, 10<<10)
+	s = newKVService(s.Server) // with real pacers
 	s.budget = admission.NewBudget(3 << 20).WithSlot(3 << 20)
 	served, l := newGRPCServer(), bufconn.Listen(64<<10)
 	pb.RegisterKVServer(s.calls.Registrar(served), s)
