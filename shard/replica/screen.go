@@ -98,16 +98,22 @@ func (r *Replica) doubts(v view, x *shard.Compare) bool {
 	if l.Node == 0 || (parts != nil && anyMayWrite(*parts, x.Key)) {
 		return true
 	}
-	var row shard.Row
-	var known bool
-	var err error
-	switch row.Revision, row.KeyMeta, known = r.recent.Get(x.Key); {
-	case x.NeedsValue():
-		row, _, err = v.Row(x.Key, shard.MaxRevision)
-	case !known:
-		row, _, err = v.RowWithoutValue(x.Key)
-	}
+	row, err := r.comparedRow(v, x)
 	return err == nil && !x.Holds(row) && (l.Leading || !expectsLaterWrite(x, row))
+}
+
+// comparedRow returns what a compare needs of its key's newest value. A deleted key has revision 0, like any missing one.
+func (r *Replica) comparedRow(v view, x *shard.Compare) (row shard.Row, err error) {
+	var found bool
+	if x.NeedsValue() {
+		row, found, err = v.Row(x.Key, shard.MaxRevision)
+	} else if row.Revision, row.KeyMeta, found = r.recent.Get(x.Key); !found {
+		row, found, err = v.RowWithoutValue(x.Key)
+	}
+	if !found {
+		return shard.Row{}, err
+	}
+	return row, err
 }
 
 // expectsLaterWrite reports whether a compare names a revision of the key that a follower has yet to apply.

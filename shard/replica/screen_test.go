@@ -56,6 +56,26 @@ func TestFailedCompareTakesNoEntryAndNoRevision(t *testing.T) {
 	}
 }
 
+// The engine has a revision for a deleted key, that of its tombstone.
+func TestScreenTakesADeletedKeyAsMissing(t *testing.T) {
+	for _, kind := range []shard.CompareKind{shard.ComparePresent, shard.CompareValue} {
+		for _, cached := range []bool{true, false} {
+			h := newTransactionTest(t)
+			h.write(h.groups[1], "\x02g", "old")
+			h.send(target(8), shard.Command{Kind: shard.KindDelete, Key: []byte("\x02g")})
+			h.settleAll(time.Second)
+			if !cached {
+				h.groups[1].replica().recent.Clear()
+			}
+			c := putsIfAbsent(1, "g", "h", "i")
+			c.Compares[0].Kind = kind
+			a := h.send(target(8), c)
+			h.settleAll(time.Second)
+			h.expectFailure(a, 2, "")
+		}
+	}
+}
+
 // The compared key is written after the screen, and before the batch.
 func TestLoserOfARaceLearnsARevision(t *testing.T) {
 	for name, x := range map[string]struct {
