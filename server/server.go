@@ -17,6 +17,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
+	"github.com/kiloraft/kiloraft/internal/incident"
 	"github.com/kiloraft/kiloraft/internal/loglevel"
 	"github.com/kiloraft/kiloraft/internal/tracing"
 	"github.com/kiloraft/kiloraft/placement/catalog"
@@ -244,7 +245,7 @@ func (s *server) newTransport(addresses *node.AddressBook) (*transport.TCP, erro
 		},
 		OnRefused: s.refused,
 		Dial:      s.links.dialMessages, DialOptions: s.links.dialOptions(),
-		Logger: s.log, QueueBytesMax: int(s.cfg.budget().RaftQueue),
+		Logger: incident.WithPeerAddresses(s.log, addresses.Lookup), QueueBytesMax: int(s.cfg.budget().RaftQueue),
 	})
 }
 

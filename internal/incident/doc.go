@@ -7,4 +7,6 @@
 // A warning marks the start of an outage and gives its cause. An info line marks its end and gives its duration. Both
 // have the same "since", by which a reader pairs them. One line covers all nodes or shards that a condition affects, and
 // a healthy cluster causes no warning.
+//
+// WithPeerAddresses adds addresses to the lines that other packages log about peers.
 package incident

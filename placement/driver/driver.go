@@ -286,7 +286,11 @@ func (d *Driver) decide() {
 	}
 	if d.gatherer.Update(p, v.Shards, now) {
 		v.Gather = d.gatherer.Active()
-		d.log.info("gathering of busy leaders on this node", "active", v.Gather)
+		if v.Gather {
+			d.log.info("moving the leaders of write-heavy shards to this node", "active", true)
+		} else {
+			d.log.info("spreading the leaders of write-heavy shards over all nodes", "active", false)
+		}
 		p = placement.NewPlan(v, limits)
 	}
 	d.gatheredOn = p.GatheredOn(v.Shards)

@@ -424,6 +424,9 @@ func decideInitialization(self string, token uint64, addresses []string, answers
 	case len(silent) > 0:
 		d.waitsFor = "a response from " + strings.Join(silent, ", ")
 		d.initRefusal = "it waits for " + d.waitsFor + ", which may have a cluster; start this node without --join to bootstrap another one"
+	case len(different) > 0 && len(addresses) < foundingNodesMin: // as usual, if a node joins one that waits for init
+		d.waitsFor = "a cluster at an address of --join; if there is none yet, run `kiloraft init` against one of those addresses"
+		d.initRefusal = "it waits for " + d.waitsFor
 	case len(different) > 0:
 		d.waitsFor = "a cluster at an address of --join. It cannot bootstrap one because the --join lists differ: this node has " +
 			strings.Join(addresses, ",") + ", " + strings.Join(different, ", ")

@@ -40,7 +40,7 @@ func TestDecideInitialization(t *testing.T) {
 		{"two have the same cluster", three, map[string]introduced{"b:1": member(1), "c:1": member(1)}, "join b:1,c:1", "belongs to cluster"},
 		{"two have different clusters", three, map[string]introduced{"b:1": member(1), "c:1": member(2)}, "two clusters", "two clusters"},
 		{"two nodes", three[:2], map[string]introduced{"b:1": empty(8, three[:2]...)}, "kiloraft init", ""},
-		{"the other of two nodes does not know this one", three[:2], map[string]introduced{"b:1": empty(8, "b:1")}, "lists differ", "lists differ"},
+		{"the other of two nodes does not know this one", three[:2], map[string]introduced{"b:1": empty(8, "b:1")}, "if there is none yet", "against one of those addresses"},
 		{"the other of two nodes is silent", three[:2], map[string]introduced{"b:1": silent}, "b:1", "may have a cluster"},
 		{"another name of this node", []string{self, "localhost:1"}, map[string]introduced{"localhost:1": empty(token, self, "localhost:1")}, "kiloraft init", ""},
 		{"three names of this node", []string{self, "b:1", "c:1"}, map[string]introduced{"b:1": empty(token, three...), "c:1": empty(token, three...)}, "lead to the same node", ""},

@@ -308,7 +308,8 @@ func New(cfg Config) (*Node, error) {
 	n.maintenance.settings.onChange = cfg.SettingChanged
 	host, err := raftgroup.NewHost(raftgroup.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Transport: cfg.Transport,
-		Logger: cfg.Logger, NewMachine: n.newMachine, ReserveSpan: n.store.ReserveSpan, Pinned: n.store.Pinned, Covers: n.store.Covers, OnDatagram: n.receiveDatagram, Nodes: n.addresses.Nodes,
+		Logger:     incident.WithPeerAddresses(cfg.Logger, n.addresses.Lookup),
+		NewMachine: n.newMachine, ReserveSpan: n.store.ReserveSpan, Pinned: n.store.Pinned, Covers: n.store.Covers, OnDatagram: n.receiveDatagram, Nodes: n.addresses.Nodes,
 		Spares:      n.store.Disks().Spares,
 		Withholds:   n.arbiter.spans.Holds,
 		Quarantine:  n.arbiter.spans,

@@ -39,6 +39,7 @@ func (s *suite) preparedAnswers(t *testing.T) {
 		"PlainShard":        plainShardIsToldPlainly,
 		"SmallPrefixes":     smallPrefixesAreExact,
 		"ShardInTrouble":    shardInTroubleIsShown,
+		"RepeatedTexts":     repeatedTextsAreToldOnce,
 		"RunningOperations": runningOperationsAreShown,
 		"Limits":            limitsAreShown,
 	} {
@@ -293,6 +294,19 @@ func plainShardIsToldPlainly(b *tab) {
 		b.awaitText(text)
 		b.expectNoText("`")
 	}
+}
+
+// repeatedTextsAreToldOnce has two shards that wait for the same thing, and a problem that ends with a command.
+func repeatedTextsAreToldOnce(b *tab) {
+	b.prepare("ExplainPlacement", &pb.ExplainPlacementResponse{
+		Lines: []string{"shard 7: waiting for node 3", "shard 8: splitting", "shard 9: waiting for node 3"}})
+	b.visit("operations")
+	b.awaitText("Shard 7, 9: Waiting for node 3.")
+	b.prepare("Doctor", message{})
+	b.prepare("Status", message{"nodes": 3, "nodes_live": 3, "shards": 2,
+		"problems": []string{"2 shards have fewer than 3 caught-up voters; run `kiloraft doctor` to see why"}})
+	b.visit("overview")
+	b.awaitText("run kiloraft doctor to see why")
 }
 
 // smallPrefixesAreExact lets the node count all but the estimate of all keys.

@@ -17,8 +17,8 @@ type CPU struct {
 // restFactor is that of package server.
 const restFactor = 2
 
-// gatheringMessage is what placement logs when it begins or ends to gather leaders.
-const gatheringMessage = "gathering of busy leaders on this node"
+// gatheringMessage is part of what placement logs when it begins or ends to gather leaders.
+const gatheringMessage = "the leaders of write-heavy shards"
 
 var (
 	ampleCPU  = CPU{Processors: 4, Step: 20 * time.Microsecond}

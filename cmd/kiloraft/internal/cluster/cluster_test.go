@@ -25,6 +25,12 @@ func TestStatus(t *testing.T) {
 	}
 }
 
+func TestNodeThatHasJustFailedIsNotServing(t *testing.T) {
+	if text := (&nodeRecord{State: "serving"}).stateText(); text != "unreachable" {
+		t.Error(text)
+	}
+}
+
 func TestStatusDegraded(t *testing.T) {
 	s := clitest.HealthyStatus()
 	s.Healthy, s.NodesLive, s.UnderReplicated, s.Problems = false, 1, 9, []string{"node 2 is not answering since 2m 10s"}

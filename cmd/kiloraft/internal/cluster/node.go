@@ -58,6 +58,8 @@ func (n *nodeRecord) stateText() string {
 		text = "dead for " + words.Elapsed(float64(n.SilentSeconds))
 	case n.SilentSeconds > 0:
 		text = "unreachable for " + words.Elapsed(float64(n.SilentSeconds))
+	case n.State == "serving":
+		text = "unreachable"
 	}
 	if !n.Live && (n.State == "draining" || n.State == "decommissioning") {
 		text = n.State + ", " + text

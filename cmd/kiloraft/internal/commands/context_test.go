@@ -54,6 +54,22 @@ func TestContextSelectsACluster(t *testing.T) {
 	}
 }
 
+func TestContextHasOneCluster(t *testing.T) {
+	prod, other, test := serveCluster(t, 1, "prod-1"), serveCluster(t, 1, "prod-2"), serveCluster(t, 2, "test-node")
+	c := clitest.Command{Env: map[string]string{"HOME": t.TempDir()}}
+	c.Run(t, "context", "save", "prod", "--endpoints", prod+","+test).Fails(t, cli.ExitFailed, "two clusters", test)
+	c.Run(t, "context", "list", "-o", "json").IsJSON(t, cli.ExitDone, `[]`)
+	c.Run(t, "context", "save", "prod", "--endpoints", prod+","+other).Succeeds(t, "saved")
+}
+
+func TestContextExplainsKubectlsCommands(t *testing.T) {
+	var c clitest.Command
+	c.Run(t, "context", "use", "prod").Fails(t, cli.ExitUsage, "KILORAFT_CONTEXT")
+	c.Run(t, "context", "current").Fails(t, cli.ExitUsage, "KILORAFT_CONTEXT")
+	c.Run(t, "context", "show", "prod").Fails(t, cli.ExitUsage, "kiloraft context list")
+	c.Run(t, "context", "rm", "prod").Fails(t, cli.ExitUsage, "did you mean delete")
+}
+
 func TestContextFiles(t *testing.T) {
 	config, address := t.TempDir(), serveCluster(t, 1, "prod-node")
 	c := clitest.Command{Env: map[string]string{"XDG_CONFIG_HOME": config}}

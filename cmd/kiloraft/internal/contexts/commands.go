@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -20,7 +23,22 @@ import (
 
 // Command returns `context`.
 func Command(cc *cli.Context) *cobra.Command {
-	return cli.Group("context", "Manage saved connections", saveCommand(cc), listCommand(cc), deleteCommand(cc))
+	group := cli.Group("context", "Manage saved connections", saveCommand(cc), listCommand(cc), deleteCommand(cc))
+	refuseUnknown := group.Args
+	group.Args = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 && kubectlHints[args[0]] != "" {
+			return cli.Usagef("there is no command %q; %s", args[0], kubectlHints[args[0]])
+		}
+		return refuseUnknown(cmd, args)
+	}
+	return group
+}
+
+const selectionHint = "no context is current, so pass --context NAME or set KILORAFT_CONTEXT"
+
+// kubectlHints has commands that users type out of habit, and what to do in their place.
+var kubectlHints = map[string]string{
+	"use": selectionHint, "current": selectionHint, "show": "run `kiloraft context list` to see what each context has",
 }
 
 func saveCommand(cc *cli.Context) *cobra.Command {
@@ -50,6 +68,9 @@ func saveCommand(cc *cli.Context) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				if err := checkOneCluster(ctx, c.Target, cluster); err != nil {
+					return err
+				}
 				saved.Name, saved.Cluster = name, cluster.String()
 				return save(cc, store, saved)
 			})
@@ -66,6 +87,32 @@ func clusterOf(ctx context.Context, c *connection.Conn) (shard.ClusterID, error)
 		return shard.ClusterID{}, errors.New("the node belongs to no cluster yet; save the context once it does")
 	}
 	return api.ToClusterID(info.GetClusterId())
+}
+
+// endpointTimeout bounds how long an endpoint that is down delays `context save`.
+const endpointTimeout = 2 * time.Second
+
+// checkOneCluster fails if an endpoint belongs to another cluster. One that does not respond passes, because every
+// command checks the cluster that it reaches.
+func checkOneCluster(ctx context.Context, target connection.Target, cluster shard.ClusterID) error {
+	var checks errgroup.Group
+	for _, address := range target.Endpoints {
+		one := target
+		one.Endpoints, one.Timeout = []string{address}, endpointTimeout
+		checks.Go(func() error {
+			c, err := connection.Dial(one)
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+			if found, err := clusterOf(ctx, c); err == nil && found != cluster {
+				return fmt.Errorf("the endpoints lead to two clusters: %s belongs to %v, and another to %v; "+
+					"save one context for each cluster", address, found, cluster)
+			}
+			return nil
+		})
+	}
+	return checks.Wait()
 }
 
 func save(cc *cli.Context, store savedcontext.Store, saved savedcontext.Context) error {

@@ -15,6 +15,7 @@ import (
 	"regexp"
 	"strings"
 	"syscall"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -23,6 +24,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -60,6 +62,12 @@ func kvEditCommand(cc *cli.Context) *cobra.Command {
 	}
 }
 
+const (
+	editedBytesMax = 2 * shard.ValueBytesMax // leaves room for what an editor adds
+	// editingTimeMin is less than a person needs. An editor that exits sooner has probably opened a window elsewhere.
+	editingTimeMin = 2 * time.Second
+)
+
 // editRecord is the JSON output of an edit. Revision is that of the key's value afterward.
 type editRecord struct {
 	Key      string         `json:"key"`
@@ -77,11 +85,17 @@ func editValue(ctx context.Context, cc *cli.Context, c *client.Client, kv client
 	if err := os.WriteFile(file, kv.Value, 0o600); err != nil {
 		return errors.Join(err, os.RemoveAll(dir))
 	}
+	began := time.Now()
 	editorErr := runEditor(cc, file)
+	returnedAtOnce := time.Since(began) < editingTimeMin
 	if ctx.Err() != nil { // the interrupt was meant for the editor; --timeout still applies
 		ctx = context.WithoutCancel(ctx)
 	}
-	saved, err := readInput(context.WithoutCancel(ctx), cc, file, 2*shard.ValueBytesMax)
+	if info, err := os.Stat(file); err == nil && info.Size() > editedBytesMax {
+		return fmt.Errorf("the edited file has %s bytes, but a value can have at most %s, so nothing was written; "+
+			"your text is in %s", words.Count(info.Size()), words.Count(shard.ValueBytesMax), file)
+	}
+	saved, err := readInput(context.WithoutCancel(ctx), cc, file, editedBytesMax)
 	if err != nil {
 		return fmt.Errorf("cannot read the edited file, so nothing was written: %w", errors.Join(editorErr, err))
 	}
@@ -110,6 +124,9 @@ func editValue(ctx context.Context, cc *cli.Context, c *client.Client, kv client
 		return cc.PrintLine(record, "revision %d", record.Revision)
 	case len(value) == 0 && len(kv.Value) > 0:
 		cc.PrintMessage("kiloraft: the file is empty, so nothing was written; use `kiloraft kv put` for an empty value")
+	case returnedAtOnce:
+		cc.PrintMessage("kiloraft: the editor exited at once and the value was not changed, so nothing was written; " +
+			"a graphical editor needs a flag that makes it wait, as in EDITOR='code --wait'")
 	default:
 		cc.PrintMessage("kiloraft: the value was not changed, so nothing was written")
 	}

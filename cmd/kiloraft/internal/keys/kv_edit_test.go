@@ -75,6 +75,15 @@ func TestKVEditKeepsTheText(t *testing.T) {
 	}
 }
 
+func TestKVEditExplains(t *testing.T) {
+	c, _ := editing(t, "old", strings.Repeat("x", 9_000_000))
+	c.Run(t, "kv", "edit", "k").Fails(t, cli.ExitFailed, "9,000,000 bytes", "your text is in")
+	c.Env["EDITOR"] = "true"
+	if r := c.Run(t, "kv", "edit", "k"); r.Code != cli.ExitDone || !strings.Contains(r.Stderr, "--wait") {
+		t.Errorf("%+v", r)
+	}
+}
+
 func TestKVEditRejects(t *testing.T) {
 	for _, binary := range []string{"k8s\x00\n", "\xff\xfe", "\x08\x01"} {
 		c, _ := editing(t, binary, "new")

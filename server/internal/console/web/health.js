@@ -69,7 +69,7 @@ export function findings(status, examination) {
   const [problems, notes] = [all.filter((f) => f.severity !== 'note'), all.filter((f) => f.severity === 'note')];
   const early = problems.length === 0 && status && !status.healthy ? (status.problems ?? []) : [];
   return [
-    h('ul.findings', early.slice(0, 10).map((problem) => h('li', h('p', sentence(problem)))), problems.map(finding)),
+    h('ul.findings', early.slice(0, 10).map((problem) => h('li', h('p', problemText(problem)))), problems.map(finding)),
     problems.length > 0 && h('p.muted.small', 'Last checked at ', h('time', { datetime: examination.at.toISOString() }, clock(examination.at)), '.'),
     examination?.omitted > 0 && h('p.muted', prose(`${plural(examination.omitted, 'more finding')}: see \`kiloraft doctor\``)),
     notes.length > 0 && h('details.notes',
@@ -79,10 +79,15 @@ export function findings(status, examination) {
   ];
 }
 
+// problemText sets commands as code only in the problems that name no key.
+function problemText(problem) {
+  return /^(node \d|[\d,]+ shards? ha|placement is paused)/.test(problem) ? prose(problem) : sentence(problem);
+}
+
 function finding(f) {
   const since = number(f.since_seconds) > 0 && (f.event ? `${elapsed(f.since_seconds)} ago` : `for ${elapsed(f.since_seconds)}`);
   const [, kind, id] = f.about.match(/^(shard|node) (\d+)$/) ?? [];
-  const doing = f.doing && (f.about.startsWith('node ') ? placementText(sentence(f.doing)) : sentence(f.doing)); // that of a node has no keys
+  const doing = f.doing && (/^(node |cluster$)/.test(f.about) ? placementText(sentence(f.doing)) : sentence(f.doing)); // these have no keys
   return h('li',
     h('h3', badge(f.severity, f.severity === 'note' ? 'info' : f.severity), ' ',
       id ? h('a', { href: href(`${kind === 'node' ? 'node' : 'shards'}/${id}`) }, f.about) : f.about, since && h('span.muted', ` · ${since}`)),

@@ -32,7 +32,7 @@ export function show(page) {
     load: (signal) => call('ExplainPlacement', {}, { signal }),
     render: ({ lines = [] }) => update(placement,
       h('p.muted.lead', 'Placement repairs, rebalances, splits and merges shards automatically. These changes are not listed as operations.'),
-      h('ul.lines', lines.slice(0, rowsMax).map((line) => h('li', placementLine(line)))), more(lines, 'kiloraft placement explain')),
+      h('ul.lines', placementLines(lines.slice(0, rowsMax))), more(lines, 'kiloraft placement explain')),
   });
 }
 
@@ -106,7 +106,13 @@ function progress(op) {
   ];
 }
 
-function placementLine(line) {
-  const [, id, text] = line.match(/^shard (\d+): (.*)$/s) ?? [];
-  return id ? [shardLink(id, `Shard ${id}`), ': ', placementText(sentence(text))] : placementText(sentence(line));
+// placementLines returns each text once, with all shards that it is about.
+function placementLines(lines) {
+  const shardsByText = new Map();
+  for (const line of lines) {
+    const [, id, text = line] = line.match(/^shard (\d+): (.*)$/s) ?? [];
+    shardsByText.set(text, [...(shardsByText.get(text) ?? []), ...(id ? [id] : [])]);
+  }
+  return Array.from(shardsByText, ([text, ids]) => h('li',
+    ids.map((id, i) => [shardLink(id, i === 0 ? `Shard ${id}` : id), i === ids.length - 1 ? ': ' : ', ']), placementText(sentence(text))));
 }
