@@ -50,7 +50,7 @@ var table = []row{
 	{honoured, "max-learners#=1", ""},
 	{honoured, "election-timeout#=1000",
 		"A silent leader [is kept](../operating/failover.md#setting-the-election-timeout) for at least this long. " +
-			"Other members lose their shards after at most 2 seconds. Members can use different values."},
+			"Other members lose their shards sooner. Members can use different values."},
 	{honoured, "force-new-cluster?",
 		"The flag [takes effect once](../operating/recovering.md#members-of-kiloraft-etcd), even if you leave " +
 			"it set across restarts."},
