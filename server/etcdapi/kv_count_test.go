@@ -3,6 +3,7 @@ package etcdapi
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -14,10 +15,10 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-type notingPacer struct{ used bool }
+type notingPacer struct{ used atomic.Bool }
 
 func (p *notingPacer) Reserve(context.Context, time.Time) (func(), error) {
-	return func() { p.used = true }, nil
+	return func() { p.used.Store(true) }, nil
 }
 
 func newServiceWithManyKeys(t *testing.T) *kvService {
@@ -40,8 +41,8 @@ func TestPageDoesNotWaitBehindListsOfEverything(t *testing.T) {
 		s.pacers[admission.LargePages], s.pacers[admission.LimitedPages] = lists, pages
 		o := kvScan{keys: spanOf([]byte("k"), []byte("l")), limit: limit}
 		_, err := (&kvView{s: s}).scan(t.Context(), o, func([]client.KeyValue, bool) error { return nil })
-		if err != nil || lists.used != behindLists || pages.used == behindLists {
-			t.Errorf("limit %d: paced with lists %v, with pages %v: %v", limit, lists.used, pages.used, err)
+		if err != nil || lists.used.Load() != behindLists || pages.used.Load() == behindLists {
+			t.Errorf("limit %d: paced with lists %v, with pages %v: %v", limit, lists.used.Load(), pages.used.Load(), err)
 		}
 	}
 }
@@ -53,8 +54,8 @@ func TestOnlyRepeatedLargeCountsArePaced(t *testing.T) {
 		p, r := &notingPacer{}, &pb.RangeRequest{Key: []byte(start), RangeEnd: []byte(end), CountOnly: countOnly, Limit: 1}
 		s.pacers[admission.LargeCounts] = p
 		count, _, err := (&kvView{s: s}).readInKeyOrder(t.Context(), r, func([]client.KeyValue, bool) error { return nil })
-		if err != nil || count < 100 || p.used != paced {
-			t.Errorf("%v: %d keys, paced %v: %v", r, count, p.used, err)
+		if err != nil || count < 100 || p.used.Load() != paced {
+			t.Errorf("%v: %d keys, paced %v: %v", r, count, p.used.Load(), err)
 		}
 	}
 	for _, repeated := range []bool{false, true} {
