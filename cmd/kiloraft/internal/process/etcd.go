@@ -110,6 +110,7 @@ func runAsEtcd(ctx context.Context, cc *cli.Context, flags *dropin.Flags,
 		supervisor.ready()
 	}
 	planMemory(ctx, cc, c, flags.Given("memory"), afterCollections)
+	relaxTimers()
 	switch err = runServer(ctx, *c); {
 	case errors.Is(err, catalog.ErrRemoved):
 		// Bitnami's image takes this sentence as its order to erase the data, and to join again.

@@ -68,6 +68,7 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 				c.StartProgress = supervisor.startProgress
 			}
 			planMemory(cmd.Context(), cc, &c, cmd.Flags().Changed("memory"), afterCollections)
+			relaxTimers()
 			err = runServer(cmd.Context(), c)
 			if cmd.Context().Err() != nil && (err == nil || err == context.Canceled) {
 				return nil // a signal has stopped the node
