@@ -10,11 +10,15 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// On a crowded host entries and applied positions go to the worker's storage.Journal. The workers have equal quotas of
-// one budget, as they have equal numbers of groups. So no worker waits for another one to free memory.
+// While many groups are awake, entries and applied positions go to the worker's storage.Journal. The workers have equal
+// quotas of one budget, as they have equal numbers of groups. So no worker waits for another one to free memory.
 //
 // A retirement runs in steps of its own between the worker's rounds. It truncates logs outside their groups' turns, but
 // only up to an index that a turn has applied.
+
+// The journal saves CPU time long before fewer ticks do. So it is used when more than Config.CrowdedGroups /
+// journalGroupsDivisor groups are awake, which by default is from 17 on.
+const journalGroupsDivisor = 8
 
 // journalIdleInterval is how often a journal that is not empty is checked for new entries. Without any it is drained.
 const journalIdleInterval = 10 * time.Second
@@ -34,7 +38,7 @@ func newWorkerJournal(cfg *Config, lane int) workerJournal {
 // appendEntries stages entries, at least one, in the round's append batch, and deletes every entry above the last one.
 // The group's later responses wait for the batch's sync.
 func (g *Group) appendEntries(r *round, entries []raftpb.Entry) {
-	if g.host.sleepers.crowded.Load() {
+	if g.host.sleepers.journaling.Load() {
 		g.worker.journal.Append(r.appendBatch(), g.log, entries)
 	} else {
 		g.log.Append(r.appendBatch(), entries)

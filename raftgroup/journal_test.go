@@ -42,6 +42,23 @@ func TestJournalsShareABudgetAndDrain(t *testing.T) {
 	c.untilAll("the journals are empty", func(n *testNode) bool { return n.host.Stats().JournalBytes == 0 })
 }
 
+func TestJournalBeginsBeforeTheHostIsCrowded(t *testing.T) {
+	for groups, want := range map[shard.ID]bool{16: false, 17: true} {
+		c := newCluster(t, 2, 3)
+		for i := range groups {
+			c.bootstrap(5+i, 1, 2, 3)
+		}
+		c.start()
+		for i := range 20 * groups {
+			c.put(5+i%groups, "k=v")
+		}
+		h := c.node(1).host
+		if used := h.bytesInJournals() > 0; used != want || h.sleepers.crowded.Load() {
+			t.Errorf("%d busy groups: the journal is used: %t; crowded: %t", groups, used, h.sleepers.crowded.Load())
+		}
+	}
+}
+
 func TestJournalIsEmptyWhenIdleOrClosed(t *testing.T) {
 	c := newJournalCluster(t, 1, 1<<20)
 	c.startAndPut()

@@ -195,7 +195,8 @@ func (g *Group) sleepIfRoundComplete() {
 type sleepers struct {
 	h *Host
 
-	crowded atomic.Bool // at the last tick (steady.go)
+	crowded    atomic.Bool // at the last tick (steady.go)
+	journaling atomic.Bool // at the last tick, enough groups were awake for the journal (journal.go)
 
 	mu      sync.Mutex
 	awake   []*Group       // those that get ticks, and some that have fallen asleep since the last one
@@ -289,6 +290,7 @@ func (s *sleepers) tick() {
 	limit := s.wakeLimit()
 	crowded := len(awake) > s.h.cfg.CrowdedGroups
 	s.crowded.Store(crowded)
+	s.journaling.Store(len(awake)*journalGroupsDivisor > s.h.cfg.CrowdedGroups)
 	number := s.h.ticks.Load()
 	for _, g := range awake {
 		if !crowded || g.wantsTick(number) {
