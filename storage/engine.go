@@ -102,6 +102,7 @@ func (e *Engine) pebbleOptions() *pebble.Options {
 	} else {
 		capacity, _ := e.DiskSpace()
 		o = serverOptions(e.cfg.MemoryBytes, capacity)
+		varyMemtableSize(o)
 		o.FS = guarded
 		e.compactions.DiskHasRoom, e.compactions.RewritesAreBehind = e.diskHasRoomForBacklog, e.blobs.observe
 		o.Experimental.CompactionScheduler = &e.compactions

@@ -1,6 +1,8 @@
 package storage
 
 import (
+	"context"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -13,11 +15,20 @@ import (
 // footprintIntervalMin is the least time between two samples.
 const footprintIntervalMin = 900 * time.Millisecond
 
+// Replicas write the same bytes, and all nodes take their samples at the same moments. A quorum hides the pause of one
+// node's flush only if the others do not flush at that time. So a planned flush waits for a random time of up to
+// flushDelayMax. It still begins before the next sample, until which the memtable has room.
+const flushDelayMax = 750 * time.Millisecond
+
 // footprint is the state of AdjustFootprint.
 type footprint struct {
 	mu           sync.Mutex
 	blocks       *pebble.Cache      // nil if the engine is simulated or closed
 	memtableSize *disk.MemtableSize // nil: memtables are left to Pebble
+
+	flushDelay func() time.Duration
+	closing    context.Context // ends the delay of a flush
+	close      context.CancelFunc
 
 	memtables sizing.Memtables
 	cache     sizing.Cache
@@ -49,7 +60,7 @@ func AdjustFootprint(e *Engine, now time.Duration) {
 	}()
 }
 
-// adjustLocked may wait for a few syncs.
+// adjustLocked may wait for the delay of a flush, and for a few syncs.
 func (f *footprint) adjustLocked(e *Engine, now time.Duration) {
 	m := e.db.Metrics()
 	if err := f.files.run(e, m, now); err != nil {
@@ -66,6 +77,11 @@ func (f *footprint) adjustLocked(e *Engine, now time.Duration) {
 	e.fs.Reuse.BytesMax.Store(plan.WALBytesMax)
 	f.memtableSize.SetNext(plan.MemtableBytes)
 	if plan.Action == sizing.Leave {
+		return
+	}
+	select {
+	case <-time.After(f.flushDelay()):
+	case <-f.closing.Done():
 		return
 	}
 	// Pebble syncs the old WAL of a flush while all commits wait. If the disk hangs, this sync hangs in its place, and
@@ -116,11 +132,16 @@ func (f *footprint) trimCache(m *pebble.Metrics, keptBytes int64) {
 
 func (f *footprint) start(db *pebble.DB, o *pebble.Options) {
 	f.blocks, f.memtableSize = o.Cache, disk.NewMemtableSize(db)
+	f.flushDelay = func() time.Duration { return rand.N(flushDelayMax) }
+	f.closing, f.close = context.WithCancel(context.Background())
 	f.memtables.Ceiling = int64(o.MemTableSize)
 	f.filters.update(db, db.Metrics(), f.blocks.MaxSize())
 }
 
 func (f *footprint) stop() {
+	if f.close != nil { // it is nil if the engine is simulated
+		f.close()
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.blocks = nil

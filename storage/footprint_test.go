@@ -29,8 +29,9 @@ func footprintMiB(e *Engine) (memtables, cache, wals int64) {
 	return int64(m.MemTable.Size+m.MemTable.ZombieSize) >> 20, m.BlockCache.Size >> 20, wals >> 20
 }
 
-// adjustFootprint is AdjustFootprint, and waits for its work.
+// adjustFootprint is AdjustFootprint without the delay of a flush, and waits for its work.
 func adjustFootprint(e *Engine, now time.Duration) {
+	e.footprint.flushDelay = func() time.Duration { return 0 }
 	AdjustFootprint(e, now)
 	e.footprint.mu.Lock()
 	defer e.footprint.mu.Unlock()
@@ -91,6 +92,52 @@ func TestFlushThatMeetsAHangingDiskHoldsUpNoCommit(t *testing.T) {
 	case <-time.After(20 * time.Second):
 		t.Error("a commit without a sync waits for the disk")
 	}
+}
+
+// Replicas that write the same bytes, and take their samples at the same moments, do not flush together.
+func TestReplicasFlushAtDifferentTimes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var replicas []*Engine
+		ceilings, moments := map[uint64]bool{}, map[time.Time]bool{}
+		for range 5 {
+			e := open(t, Config{MemoryBytes: 192 << 20})
+			for key := range 8 {
+				putKey(t, e, key, 512<<10)
+			}
+			replicas, ceilings[e.memtableBytes] = append(replicas, e), true
+		}
+		synctest.Wait()
+		flushes := map[*Engine]int64{}
+		for _, e := range replicas {
+			flushes[e] = e.db.Metrics().Flush.Count
+			AdjustFootprint(e, time.Hour)
+		}
+		for range footprintIntervalMin / time.Millisecond {
+			time.Sleep(time.Millisecond)
+			for e, before := range flushes {
+				if e.db.Metrics().Flush.Count > before {
+					moments[time.Now()] = true
+					delete(flushes, e)
+				}
+			}
+		}
+		if len(flushes) > 0 || len(moments) == 1 || len(ceilings) == 1 {
+			t.Errorf("%d have not flushed before the next sample; %d moments, and the ceilings %v",
+				len(flushes), len(moments), ceilings)
+		}
+	})
+}
+
+func TestCloseDoesNotWaitForADelayedFlush(t *testing.T) {
+	e, delayed := open(t, Config{}), make(chan struct{})
+	putKey(t, e, 0, 5<<20)
+	for e.db.Metrics().Flush.NumInProgress > 0 {
+		time.Sleep(time.Millisecond)
+	}
+	e.footprint.flushDelay = func() time.Duration { close(delayed); return time.Hour }
+	AdjustFootprint(e, time.Hour)
+	<-delayed
+	closeEngine(t, e)
 }
 
 func TestFootprintFollowsTheLoad(t *testing.T) {

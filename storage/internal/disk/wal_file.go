@@ -27,7 +27,9 @@ import (
 //
 // After a crash the log may end in zeros. Pebble expects that, as it expects the remains of an older
 // log in a reused file.
-const walAheadBytes = 1 << 20
+//
+// The next sync has to write the zeros, so a larger portion would show in the tail latency of writes.
+const walAheadBytes = 128 << 10
 
 // walLargeSyncBytes: a log whose syncs write as much on average is not written ahead. To write it twice would cost
 // more than the commits to the journal.
