@@ -31,6 +31,8 @@ type revisionAllocator struct {
 	lowest shard.Revision
 	reads  []*read // at a revision that is not below lowest
 
+	flightTime time.Duration // of recent flights; only noted if the round trip is long
+
 	// Owned by the step that runs the current stage:
 	batch     []*write
 	counted   countedBatch // until the flight of batch takes it over

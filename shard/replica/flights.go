@@ -13,6 +13,7 @@ type flight struct {
 	first, end shard.Revision // end is the one after its last
 	left       int            // writes without an outcome
 	counted    countedBatch
+	beganAt    time.Duration // 0 on a fast network
 
 	keys   map[string]struct{} // of its writes of single keys; nil on a fast network
 	behind []*write            // guarded writes of these keys, which wait for the outcomes
@@ -35,7 +36,10 @@ func (a *revisionAllocator) mayBeginLocked() bool {
 	case len(a.flights) >= flightsMax || !cfg.RoundTrip.IsLong():
 		return false
 	}
-	wait := a.beganAt + max(paceMin, cfg.RoundTrip.Times(1)/flightsMax) - cfg.Env.Now()
+	// A flight may take several round trips, and the round trip is a minimum over up to a minute. If the pace followed
+	// only that, all flights could leave in a bunch, and the next writes would wait until the first one has landed.
+	pace := max(paceMin, max(cfg.RoundTrip.Times(1), a.flightTime)/flightsMax)
+	wait := a.beganAt + pace - cfg.Env.Now()
 	if wait > 0 && !a.pacing {
 		a.pacing = true
 		cfg.Env.AfterFunc(wait, a.r.store.timerQueue, a.paced)
@@ -57,6 +61,7 @@ func (a *revisionAllocator) paced() {
 func (a *revisionAllocator) newFlight(first shard.Revision) flight {
 	f := flight{first: first, end: first + shard.Revision(len(a.batch)), left: len(a.batch), counted: a.counted}
 	if a.r.store.cfg.RoundTrip.IsLong() {
+		f.beganAt = a.r.store.cfg.Env.Now()
 		f.keys = make(map[string]struct{}, len(a.batch))
 		for _, w := range a.batch {
 			f.keys[string(w.key)] = struct{}{}
@@ -105,12 +110,21 @@ func (a *revisionAllocator) landLocked(revision shard.Revision) bool {
 		if f.left > 0 {
 			return false
 		}
+		a.noteFlightTimeLocked(f)
 		a.releaseLocked(f)
 		a.r.store.flightLimit.end(f.counted, true)
 		a.flights = slices.Delete(a.flights, i, i+1)
 		return true
 	}
 	panic(fmt.Sprintf("shard %d: revision %d has an outcome, and is not in flight", a.r.shardID, revision))
+}
+
+// noteFlightTimeLocked adjusts flightTime to a flight that has landed. It falls at once, but rises slowly, because one
+// stall must not delay the next flights.
+func (a *revisionAllocator) noteFlightTimeLocked(f *flight) {
+	if f.beganAt != 0 {
+		a.flightTime = min(a.r.store.cfg.Env.Now()-f.beganAt, a.flightTime+a.flightTime/8+paceMin)
+	}
 }
 
 // lowestLocked returns what lowest has to be.
