@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/kiloraft/kiloraft/internal/entrycompression"
 )
 
 // A leader applies an entry as soon as it is committed, because callers wait for the outcome. Nobody
@@ -38,9 +40,9 @@ const (
 // committedEntries are the entries that raft has handed out to apply, and that were not applied yet.
 type committedEntries struct {
 	msg    raftpb.Message // MsgStorageApply; it has no entries if none wait
-	bytes  int64
-	urgent bool // one of the entries must not wait
-	listed bool // the group is on the worker's list
+	bytes  int64          // once they are decoded
+	urgent bool           // one of the entries must not wait
+	listed bool           // the group is on the worker's list
 
 	awaited  Position // by a reader; see ApplyUpTo
 	supplied uint64   // the index of commitAwaited's append, until the next Ready
@@ -62,7 +64,7 @@ func (g *Group) addCommitted(m *raftpb.Message) {
 	bytes := int64(0)
 	for i := range m.Entries {
 		e := &m.Entries[i]
-		bytes += int64(len(e.Data)) + proposalOverhead
+		bytes += int64(entrycompression.DecodedLen(e.Data)) + proposalOverhead
 		c.urgent = c.urgent || !g.mayWait(e)
 	}
 	c.bytes += bytes
@@ -74,7 +76,12 @@ func (g *Group) mayWait(e *raftpb.Entry) bool {
 	if e.Type != raftpb.EntryNormal || len(e.Data) == 0 {
 		return false
 	}
-	ops, err := openEntry(e.Data)
+	return entrycompression.IsCompressed(e.Data) || g.operationsMayWait(e.Data)
+}
+
+// operationsMayWait reports whether the data of a normal entry has no urgent operation.
+func (g *Group) operationsMayWait(data []byte) bool {
+	ops, err := openEntry(data)
 	for err == nil && ops.more() {
 		var op []byte
 		if op, err = ops.next(); err == nil && !g.machine.MayWait(op) {

@@ -43,14 +43,14 @@
 //
 //   - Proposals (propose.go): all operations that wait in a group share the next entry, or
 //     the next few if they exceed 1 MiB. These are proposed together, and the next ones only
-//     when they are committed.
+//     when they are committed. Large entries are compressed (entry.go).
 //   - Leases: nodes support each other (support.go), so replicas can promise to vote for nobody
 //     but their leader (promise.go), and a leader knows when no other can be elected (lease.go).
 //     The lease is much shorter than the support (renewal.go). So a node that is gone loses its support early
 //     (suspicion.go), and its followers elect at once (succession.go). A long election timeout delays that,
 //     for all nodes or only for the meta shard's leader (patience.go).
 //     A node whose answers keep coming late gives up its leaders, unless those of all nodes do (resign.go).
-//   - The journal (journal.go): on a crowded host the entries of an append batch share one record,
+//   - The journal (journal.go): while many groups are awake, the entries of an append batch share one record,
 //     and so do the applied indexes of an apply batch.
 //   - Reads (read.go): the reads of all groups share one roll call, which asks whether the promises are in force
 //     (roll_call.go). If it fails, all reads that wait in a group share one ReadIndex.

@@ -5,13 +5,16 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/entrycompression"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
 // A normal entry's data is a format byte and then operations, each preceded by its length. An
-// entry without data is the first one of a new leader.
+// entry without data is the first one of a new leader. From cluster version 14 on, the data may be
+// compressed as a whole (package entrycompression).
 const entryFormat = 1
 
 func operationBytes(p *Proposal) int {
@@ -25,10 +28,29 @@ func appendOperation(b []byte, p *Proposal) []byte {
 	return append(b, p.Body...)
 }
 
+// compressEntry returns the data of an entry in the form in which it is proposed. Urgent entries are never compressed.
+// So a follower knows that a compressed one may wait (defer_apply.go), and decodes it only once.
+func (g *Group) compressEntry(c *entrycompression.Compressor, data []byte) []byte {
+	if !g.host.engine.Gate().IsActive(clusterversion.V14) {
+		return data
+	}
+	compressed, ok := c.Compress(data)
+	if !ok || !g.operationsMayWait(data) {
+		return data
+	}
+	return compressed
+}
+
 // entryReader reads the operations of an entry.
 type entryReader struct{ r codec.Reader }
 
 func openEntry(data []byte) (entryReader, error) {
+	if entrycompression.IsCompressed(data) {
+		var err error
+		if data, err = entrycompression.Decompress(data); err != nil {
+			return entryReader{}, fmt.Errorf("%w: compressed entry: %w", shard.ErrMalformed, err)
+		}
+	}
 	r := codec.NewReader(data)
 	r.Format(entryFormat)
 	return entryReader{r}, r.Err()

@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/entrycompression"
 	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -470,6 +471,12 @@ func (r *messageReader) entries(m *raftpb.Message) int64 {
 		e.Data = r.Bytes()
 		if e.Type != raftpb.EntryNormal && e.Type != raftpb.EntryConfChangeV2 || e.Term < term || e.Term > m.Term {
 			r.Fail("entry of type %d and term %d", e.Type, e.Term)
+		}
+		if e.Type == raftpb.EntryNormal && entrycompression.IsCompressed(e.Data) {
+			// The leader sends it again, whereas a damaged entry in the log would stop the replica.
+			if err := entrycompression.Check(e.Data); err != nil {
+				r.Fail("compressed entry: %v", err)
+			}
 		}
 		if r.Err() != nil {
 			return 0

@@ -261,7 +261,7 @@ func TestAppendsOfAFrameShareAnArray(t *testing.T) {
 	var frame []byte
 	decoded := make([]envelope, 2*sharedEntriesMax)
 	for i := range uint64(len(decoded)) {
-		m := raftpb.Message{Type: raftpb.MsgApp, From: 1, To: 2, Term: 3, Index: i, Entries: []raftpb.Entry{{Term: 3, Data: []byte{byte(i)}}}}
+		m := raftpb.Message{Type: raftpb.MsgApp, From: 1, To: 2, Term: 3, Index: i, Entries: []raftpb.Entry{{Term: 3, Data: []byte{entryFormat, byte(i)}}}}
 		frame = appendMessage(frame, 5, nil, &m, 0, messageBytes(5, nil, &m, 0))
 	}
 	var r messageReader
@@ -275,7 +275,7 @@ func TestAppendsOfAFrameShareAnArray(t *testing.T) {
 		}
 	}
 	for i := range decoded {
-		if e := decoded[i].msg.Entries; cap(e) != 1 || e[0].Index != uint64(i+1) || e[0].Data[0] != byte(i) {
+		if e := decoded[i].msg.Entries; cap(e) != 1 || e[0].Index != uint64(i+1) || e[0].Data[1] != byte(i) {
 			t.Errorf("message %d has the entries %v, and room for %d", i, e, cap(e))
 		}
 	}

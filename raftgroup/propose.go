@@ -154,7 +154,7 @@ func (q *proposals) propose(r *round) {
 		for _, p := range q.waiting[start : start+n] {
 			data = appendOperation(data, p)
 		}
-		entries = append(entries, raftpb.Entry{Data: data})
+		entries = append(entries, raftpb.Entry{Data: g.compressEntry(&r.compressor, data)})
 		q.pending = append(q.pending, pendingEntry{proposedAt: g.clock, proposals: append(q.unused, q.waiting[start:start+n]...)})
 		q.unused = nil
 		start += n

@@ -3,6 +3,7 @@ package raftgroup
 import (
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kiloraft/kiloraft/internal/entrycompression"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -65,6 +66,8 @@ type round struct {
 	applies  []applyWork
 	applied  []appliedProposal
 	proposed []raftpb.Entry // scratch memory of proposals.propose
+
+	compressor entrycompression.Compressor
 }
 
 func (r *round) run() {

@@ -36,7 +36,7 @@ func (l *Log) extend(b *Batch, entries []raftpb.Entry) {
 	for i := range entries {
 		e := &entries[i]
 		putEntry(shared.record.AddEntry(l.shard, e.Index, entryLen(e)), e)
-		l.sizes.add(e.Index, entrySize(len(e.Data)))
+		l.sizes.add(e.Index, entrySize(e.Data))
 		l.last, l.lastTerm = e.Index, e.Term
 	}
 	shared.entries += int64(len(entries))

@@ -135,7 +135,7 @@ func (l *Log) readBoundsFrom(it *pebble.Iterator) error {
 			l.last, l.lastTerm = index, record.term
 		}
 		n++
-		sampled += entrySize(len(record.data))
+		sampled += entrySize(record.data)
 		if sampled >= sampledBytes {
 			break
 		}
@@ -211,9 +211,9 @@ func (l *Log) Term(i uint64) (uint64, error) {
 }
 
 // Entries returns the entries in [lo, hi) whose raftpb sizes add up to at most maxSize, but
-// at least one. It returns raft.ErrCompacted if lo is not above the anchor, and
-// raft.ErrUnavailable if hi is beyond the last entry. The caller must not modify the
-// entries. They stay valid.
+// at least one. A compressed entry counts as if it were not. It returns raft.ErrCompacted if lo is
+// not above the anchor, and raft.ErrUnavailable if hi is beyond the last entry. The caller must
+// not modify the entries. They stay valid.
 func (l *Log) Entries(lo, hi, maxSize uint64) ([]raftpb.Entry, error) {
 	switch {
 	case lo <= l.anchor:
@@ -238,7 +238,7 @@ func (l *Log) Entries(lo, hi, maxSize uint64) ([]raftpb.Entry, error) {
 		return entries, nil // maxSize was reached
 	}
 	for i := range cached {
-		if size += uint64(cached[i].Size()); size > maxSize {
+		if size += decodedSize(&cached[i]); size > maxSize {
 			break
 		}
 		entries = append(entries, cached[i])
@@ -268,7 +268,7 @@ func (l *Log) readEntries(lo, hi, maxSize uint64) (entries []raftpb.Entry, size 
 			return nil, 0, malformed("entry %d is missing, found is %d", i, index)
 		}
 		entry := record.entry(index)
-		if size += uint64(entry.Size()); size > maxSize && i > lo {
+		if size += decodedSize(&entry); size > maxSize && i > lo {
 			return entries, size, nil
 		}
 		if len(entry.Data) > 0 {
@@ -298,7 +298,7 @@ func readEntry(it *pebble.Iterator) (uint64, entryRecord, error) {
 func limitSize(entries []raftpb.Entry, maxSize uint64) []raftpb.Entry {
 	var size uint64
 	for i := range entries {
-		if size += uint64(entries[i].Size()); size > maxSize && i > 0 {
+		if size += decodedSize(&entries[i]); size > maxSize && i > 0 {
 			return entries[:i:i]
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/entrycompression"
 )
 
 // An entry's record is
@@ -49,8 +50,14 @@ func (r *entryRecord) entry(index uint64) raftpb.Entry {
 	return e
 }
 
-// entrySize is an entry's share of Log.Bytes.
-func entrySize(dataLen int) int64 { return int64(logKeyLen + 4 + dataLen) }
+// entrySize is an entry's share of Log.Bytes. It counts decoded bytes, because the limits of a log also bound the work
+// of a replica that catches up.
+func entrySize(data []byte) int64 { return int64(logKeyLen + 4 + entrycompression.DecodedLen(data)) }
+
+// decodedSize is the raftpb size of an entry, plus what compression has saved.
+func decodedSize(e *raftpb.Entry) uint64 {
+	return uint64(e.Size() + entrycompression.DecodedLen(e.Data) - len(e.Data))
+}
 
 func entryLen(e *raftpb.Entry) int { return 1 + codec.UvarintLen(e.Term) + 1 + len(e.Data) }
 

@@ -46,7 +46,7 @@ func (l *Log) Append(b *Batch, entries []raftpb.Entry) {
 	}
 	for i := range entries {
 		b.setEntry(l.shard, &entries[i])
-		l.sizes.add(entries[i].Index, entrySize(len(entries[i].Data)))
+		l.sizes.add(entries[i].Index, entrySize(entries[i].Data))
 	}
 	if last < l.last {
 		b.deleteEntries(l.shard, last+1, l.last)
