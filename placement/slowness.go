@@ -7,13 +7,13 @@ import (
 )
 
 // A node may answer, and yet be too slow to lead: its process is stopped for most of each second,
-// its machine swaps, its network loses packets, its disk is failing. No election replaces its leaders,
-// because it always returns in time. So nodes measure one another, and leaders
+// its machine swaps, its network loses packets or is too thin, its disk is failing. No election replaces
+// its leaders, because it always returns in time. So nodes measure one another, and leaders
 // leave a node that the others find slow.
 //
 // One measurement proves little: a slow node finds all others slow, and a bad link makes two nodes
 // find each other slow. So a node is slow if more than half of the other live nodes find it slow. It
-// has no say itself.
+// has no say itself. For a link that is too thin, half of them are enough (linkprobe.Backlog).
 //
 // A fault of the whole network, or an overload of all nodes, delays the answers of all. So only those late answers
 // count that a node has beyond usualFactor times those of the median peer.

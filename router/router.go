@@ -406,8 +406,11 @@ func (r *Router) release(requests, bytes int) {
 
 // MetaLeaderChanged tells the router who leads the meta shard in a term. Nodes learn that from their
 // own replica, before any request does.
-func (r *Router) MetaLeaderChanged(l Leader, term uint64) {
-	r.post(func() { r.setLeader(shard.MetaID, l, term) })
+func (r *Router) MetaLeaderChanged(l Leader, term uint64) { r.LeaderChanged(shard.MetaID, l, term) }
+
+// LeaderChanged is MetaLeaderChanged for any shard. It does nothing unless the shard's route is cached.
+func (r *Router) LeaderChanged(id shard.ID, l Leader, term uint64) {
+	r.post(func() { r.setLeader(id, l, term) })
 }
 
 // AddNodeAddresses makes addresses of nodes known to the router.

@@ -101,6 +101,22 @@ func TestALeaderHintIsFollowedAtOnce(t *testing.T) {
 	}
 }
 
+// The old leader answers too late for any request to learn of the new one.
+func TestANodeTellsItsRouterOfANewLeader(t *testing.T) {
+	w := newWarmHarness(t, 2)
+	s := w.shardOf("a")
+	w.net.Stall(w.leaderOf("a"))
+	w.cluster.Change(func() { s.Lead(s.Leader%3 + 1) })
+	leader, _ := s.Descriptor.Replica(s.Leader)
+	w.router.LeaderChanged(s.Descriptor.ID, router.Leader{Replica: s.Leader, Node: leader.Node}, s.Term)
+	w.env.Advance(time.Millisecond)
+	p := w.do(put("a", "v"), 0)
+	p.ok()
+	if p.took > 3*w.net.Latency {
+		t.Errorf("took %v, and a round trip takes %v", p.took, 2*w.net.Latency)
+	}
+}
+
 func TestWithoutAHintTheNextReplicaIsTried(t *testing.T) {
 	w := newWarmHarness(t, 2)
 	w.cluster.Change(func() { w.cluster.NoHints = true; w.shardOf("a").Leader = 3 })

@@ -8357,7 +8357,8 @@ func (x *PeerRoundTrip) GetNanoseconds() uint64 {
 type SlowPeer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          uint64                 `protobuf:"varint,1,opt,name=node,proto3" json:"node,omitempty"`
-	Seconds       float64                `protobuf:"fixed64,2,opt,name=seconds,proto3" json:"seconds,omitempty"`
+	Seconds       float64                `protobuf:"fixed64,2,opt,name=seconds,proto3" json:"seconds,omitempty"`                  // for how long
+	ThinLink      bool                   `protobuf:"varint,3,opt,name=thin_link,json=thinLink,proto3" json:"thin_link,omitempty"` // messages to it queue up, whereas the links to other nodes carry more without a queue
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8404,6 +8405,13 @@ func (x *SlowPeer) GetSeconds() float64 {
 		return x.Seconds
 	}
 	return 0
+}
+
+func (x *SlowPeer) GetThinLink() bool {
+	if x != nil {
+		return x.ThinLink
+	}
+	return false
 }
 
 // PlacementReport is what the driver of placement knows and does.
@@ -13049,10 +13057,11 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"roundTrips\"E\n" +
 	"\rPeerRoundTrip\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x04R\x04node\x12 \n" +
-	"\vnanoseconds\x18\x02 \x01(\x04R\vnanoseconds\"8\n" +
+	"\vnanoseconds\x18\x02 \x01(\x04R\vnanoseconds\"U\n" +
 	"\bSlowPeer\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x04R\x04node\x12\x18\n" +
-	"\aseconds\x18\x02 \x01(\x01R\aseconds\"\xe1\x03\n" +
+	"\aseconds\x18\x02 \x01(\x01R\aseconds\x12\x1b\n" +
+	"\tthin_link\x18\x03 \x01(\bR\bthinLink\"\xe1\x03\n" +
 	"\x0fPlacementReport\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x12\x1c\n" +

@@ -21,6 +21,7 @@ type frameQueue struct {
 	frames []*messageFrame
 	head   int // frames[:head] were taken
 	bytes  int
+	taken  uint64        // the bytes of all frames that were taken, except urgent ones
 	urgent *messageFrame // nil if no urgent message waits
 }
 
@@ -128,6 +129,7 @@ func (q *frameQueue) take() *messageFrame {
 	q.frames[q.head] = nil
 	q.head++
 	q.bytes -= len(f.bytes)
+	q.taken += uint64(len(f.bytes))
 	if q.head == len(q.frames) {
 		q.frames, q.head = q.frames[:0], 0
 	}

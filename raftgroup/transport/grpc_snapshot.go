@@ -287,6 +287,7 @@ func (o *snapshotStream) send(frame []byte) error {
 		return api.Error(err)
 	}
 	o.peer.transport.counters.snapshotBytesSent.Add(uint64(size))
+	o.peer.snapshotBytesSent.Add(uint64(size))
 	o.progress()
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/linkprobe"
 	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/pace"
@@ -321,6 +322,18 @@ func (t *TCP) Stats() Stats {
 	s.SendingSnapshots += int64(active)
 	t.largeMu.Unlock()
 	return s
+}
+
+// TrafficTo returns what this transport has had for one node.
+func (t *TCP) TrafficTo(node shard.NodeID) linkprobe.Traffic {
+	p := (*t.peers.Load())[node]
+	if p == nil {
+		return linkprobe.Traffic{}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return linkprobe.Traffic{Queued: p.queue.taken + uint64(p.queue.bytes), Dequeued: p.queue.taken,
+		Snapshots: p.snapshotBytesSent.Load()}
 }
 
 // peer returns the peer for a node, and creates it if necessary. It returns nil if the

@@ -37,6 +37,8 @@ type peer struct {
 	endBackoff chan struct{} // ends a backoff early
 	raised     atomic.Bool   // the node has refused a handshake without versions
 
+	snapshotBytesSent atomic.Uint64
+
 	mu    sync.Mutex
 	queue frameQueue
 	// unreachable: the last attempt or connection failed, and no handshake has succeeded

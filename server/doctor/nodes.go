@@ -93,7 +93,7 @@ func checkSlowNodes(s *clusterState, n *pb.NodeInfo) *Finding {
 	}
 	f := &Finding{Severity: Warning, What: fmt.Sprintf("slow: other nodes often wait more than %s for its responses, or its disk is far slower than theirs", words.Duration(placement.SlowDelay)), SinceSeconds: n.GetSlowSeconds(),
 		Doing: "all its leaders have moved to faster nodes; it can lead again once it has been healthy for a minute",
-		Todo:  "check its machine and network for a paused process, swapping, a busy CPU or disk, or packet loss"}
+		Todo:  "check its machine and network for a paused process, swapping, a busy CPU or disk, packet loss, or too little bandwidth"}
 	if n.GetLeaders() > 0 {
 		f.Doing = fmt.Sprintf("it still leads %s; leadership is moving to voters on faster nodes", words.Plural(n.GetLeaders(), "shard"))
 	}

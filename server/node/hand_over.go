@@ -160,15 +160,20 @@ func rankNodes(own *pb.NodeReportResponse, others []*pb.NodeReportResponse) node
 	return ranks
 }
 
-// foundSlow reports whether more than half of the others find a node slow, as in package placement.
+// foundSlow reports whether more than half of the others find a node slow, or half of them its link thin, as in
+// package placement.
 func foundSlow(id uint64, all []*pb.NodeReportResponse) bool {
-	votes := 0
+	slow, thin := 0, 0
 	for _, r := range all {
-		if slices.ContainsFunc(r.SlowPeers, func(p *pb.SlowPeer) bool { return p.Node == id }) {
-			votes++
+		if i := slices.IndexFunc(r.SlowPeers, func(p *pb.SlowPeer) bool { return p.Node == id }); i >= 0 {
+			slow++
+			if r.SlowPeers[i].ThinLink {
+				thin++
+			}
 		}
 	}
-	return 2*votes > len(all)-1 // the node has no say itself
+	others := len(all) - 1 // the node has no say itself
+	return 2*slow > others || (thin > 0 && 2*thin >= others)
 }
 
 // handOverTransfer is one transfer of a round.

@@ -55,6 +55,7 @@ func TestHandOverRanksNodesAsPlacementDoes(t *testing.T) {
 		"well":             {func(_, _, _ *report) {}, 3},
 		"slow":             {func(own, busy, _ *report) { own.SlowPeers, busy.SlowPeers = slow, slow }, 2},
 		"slow for one":     {func(own, _, _ *report) { own.SlowPeers = slow }, 3},
+		"on a thin link":   {func(own, _, _ *report) { own.SlowPeers = []*pb.SlowPeer{{Node: 3, Seconds: 1, ThinLink: true}} }, 2},
 		"indexing":         {func(_, _, idle *report) { idle.Indexing = true }, 2},
 		"stopping":         {func(_, _, idle *report) { idle.Stopping = true }, 2},
 		"far":              {func(own, _, _ *report) { own.RoundTrips = []*pb.PeerRoundTrip{{Node: 3, Nanoseconds: 1e8}} }, 2},

@@ -227,6 +227,8 @@ func New(cfg Config) (*Node, error) {
 	versions := cfg.Engine.Gate().State()
 	n.versions.reported.Store(&versions)
 	n.prober.observer = cfg.Probes
+	n.prober.traffic, _ = cfg.Transport.(trafficSource)
+	n.prober.reportsThinLinks = func() bool { return cfg.Engine.Gate().IsActive(clusterversion.V14) }
 	n.prober.now, n.prober.send = cfg.Env.Now, (*datagramSender)(n).SendDatagram
 	n.paths.init(&cfg, n.queue)
 	ownWrites := new(ownwrites.Log)
@@ -290,7 +292,8 @@ func New(cfg Config) (*Node, error) {
 		MaintenancePool: cfg.Env.NewPool("maintenance", maintenanceWorkers),
 		ScanPool:        cfg.Env.NewPool("scans", cores), Counts: cfg.Counts, Sweeps: cfg.Sweeps, Rates: n.rates, WriteBytesMax: cfg.WriteBytesMax,
 		Lessor: n.lessor, Leases: n.leases, LeasesKnownAlive: n.leases.KnownAlive, MetaRecovered: n.metaRecovered, CommandVersion: cfg.CommandVersion,
-		DescriptorChanged: n.descriptorChanged, MetaLeaderChanged: n.metaLeaderChanged, RoundTrip: &n.roundTrip, Logger: cfg.Logger,
+		DescriptorChanged: n.descriptorChanged, MetaLeaderChanged: n.metaLeaderChanged, LeaderChanged: n.leaderChanged,
+		RoundTrip: &n.roundTrip, Logger: cfg.Logger,
 		SendDatagram: (*datagramSender)(n).SendDatagram, RoutedRevision: n.router.NewestRevision, OwnWrites: ownWrites,
 		Quarantine: n.arbiter.spans, UnixNow: cfg.UnixNow, Overload: &n.overload,
 		AllocateAbove: n.revisions.AllocateAbove, Vouch: func(node shard.NodeID) { n.rollCalls().Vouch(node) },
@@ -338,9 +341,15 @@ func New(cfg Config) (*Node, error) {
 	return n, nil
 }
 
+// leaderChanged keeps the node's own requests from a shard's old leader. If that node is slow, each request may time out
+// before its answer names the new leader.
+func (n *Node) leaderChanged(id shard.ID, l raftgroup.Leadership) {
+	n.routers.each(func(r *router.Router) { r.LeaderChanged(id, router.Leader{Replica: l.Leader, Node: l.Node}, l.Term) })
+}
+
 // metaLeaderChanged spares the node's own requests to the meta shard the wait for its old leader.
 func (n *Node) metaLeaderChanged(l raftgroup.Leadership) {
-	n.routers.each(func(r *router.Router) { r.MetaLeaderChanged(router.Leader{Replica: l.Leader, Node: l.Node}, l.Term) })
+	n.leaderChanged(shard.MetaID, l)
 	n.revisions.MetaLeaderChanged(l.Leader)
 	n.lessor.MetaLeaderChanged()
 	n.incidents.MetaLeader(l.Node, l.Term)

@@ -14,13 +14,14 @@ import (
 	"github.com/kiloraft/kiloraft/internal/successor"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/driver"
+	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // Each node sends probes to all others and measures how long the answers take. Probes are datagrams
 // on the connection of the raft messages. They wait for the network and the process, but not for queued
-// messages. For the disk, an answer says how long the node's last syncs took. Placement judges what all
-// nodes have measured.
+// messages. A link that is too thin shows in its queue instead (linkprobe.Backlog). For the disk, an answer says how
+// long the node's last syncs took. Placement judges what all nodes have measured.
 //
 // A datagram of a probe is its kind, the probe's number and the sender's sync time in nanoseconds, each
 // 8 bytes in big endian.
@@ -36,12 +37,21 @@ type ProbeObserver interface {
 	ProbeAnswered(target shard.NodeID, roundTrip time.Duration)
 }
 
+// trafficSource is a Transport that counts the traffic to each node.
+type trafficSource interface {
+	TrafficTo(node shard.NodeID) linkprobe.Traffic
+}
+
+var _ trafficSource = (*transport.TCP)(nil)
+
 // prober measures how fast other nodes answer.
 type prober struct {
 	now  func() time.Duration
 	send func(node shard.NodeID, datagram []byte) bool
 
-	observer ProbeObserver // may be nil
+	observer         ProbeObserver // may be nil
+	traffic          trafficSource // nil if the transport is not one
+	reportsThinLinks func() bool   // the cluster version allows that; set with traffic
 
 	mu     sync.Mutex
 	number uint64                       // of the last probe
@@ -87,6 +97,8 @@ func (p *prober) datagram(kind byte, number uint64) []byte {
 type probedPeer struct {
 	answers   []placement.Answer // since the last probe
 	delays    placement.Delays
+	backlog   linkprobe.Backlog
+	thinLink  placement.Delays // of the messages that wait because the link is too thin
 	distance  distance
 	unloaded  unloadedDistance
 	syncs     successor.SyncHistory
@@ -181,7 +193,7 @@ func (p *prober) judge(now time.Duration) {
 	if stalled {
 		p.valid = p.number + 1
 	}
-	usuallyLate := p.usuallyLate()
+	usuallyLate, backlogs := p.usuallyLate(), p.sampleBacklogs()
 	for _, peer := range p.peers { //order-free: each is judged alone
 		for _, answer := range peer.answers {
 			if !stalled {
@@ -189,6 +201,8 @@ func (p *prober) judge(now time.Duration) {
 				peer.delays.Add(answer, now)
 				peer.distance.add(answer.Delay)
 				peer.unloaded.add(peer.distance.roundTrip(), p.idle)
+				peer.backlog.NoteProbe(answer.Delay - peer.distance.roundTrip())
+				peer.thinLink.Add(placement.Answer{Delay: peer.backlog.ThinLinkDelay(backlogs)}, now)
 			}
 		}
 		peer.missed++
@@ -198,6 +212,19 @@ func (p *prober) judge(now time.Duration) {
 		peer.answers, peer.heard = peer.answers[:0], false
 		peer.syncs.Advance(placement.ProbeInterval)
 	}
+}
+
+// sampleBacklogs samples the queues to all peers, and returns them. It is called under mu.
+func (p *prober) sampleBacklogs() []*linkprobe.Backlog {
+	if p.traffic == nil || !p.reportsThinLinks() {
+		return nil
+	}
+	backlogs := make([]*linkprobe.Backlog, 0, len(p.peers))
+	for id, peer := range p.peers { //order-free: they are only counted
+		peer.backlog.Sample(p.traffic.TrafficTo(id), placement.ProbeInterval, peer.missed)
+		backlogs = append(backlogs, &peer.backlog)
+	}
+	return backlogs
 }
 
 // usuallyLate returns placement.Answer.UsuallyLate. It is called under mu.
@@ -292,8 +319,9 @@ func (p *prober) slowPeers() (slow []*pb.SlowPeer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, id := range sortedNodes(p.peers) {
-		if d := p.peers[id].delays.SlowFor(now); d > 0 {
-			slow = append(slow, &pb.SlowPeer{Node: uint64(id), Seconds: d.Seconds()})
+		thin := p.peers[id].thinLink.SlowFor(now)
+		if d := max(p.peers[id].delays.SlowFor(now), thin); d > 0 {
+			slow = append(slow, &pb.SlowPeer{Node: uint64(id), Seconds: d.Seconds(), ThinLink: thin > 0})
 		}
 	}
 	return slow

@@ -89,6 +89,39 @@ func TestProber(t *testing.T) {
 	}
 }
 
+// queues is a trafficSource. Each sample offers 100 bytes to each node, and sends what its link carries.
+type queues struct {
+	traffic  [4]linkprobe.Traffic
+	capacity [4]uint64
+}
+
+func (q *queues) TrafficTo(node shard.NodeID) linkprobe.Traffic {
+	t := &q.traffic[node]
+	t.Queued += 100
+	t.Dequeued = min(t.Dequeued+q.capacity[node], t.Queued)
+	return *t
+}
+
+func TestProberFindsThinLink(t *testing.T) {
+	c, q, active := newProbedNodes(), &queues{capacity: [4]uint64{2: 1000, 3: 1000}}, false
+	c.probers[1].traffic, c.probers[1].reportsThinLinks = q, func() bool { return active }
+	c.run(10*time.Second, func() bool { return false })
+	probesWait := func() bool { return c.now%placement.ProbeInterval < 100*time.Millisecond }
+	q.capacity[3] = 50
+	if c.run(time.Minute, probesWait); c.found(1) != nil {
+		t.Errorf("%v are slow before all nodes know of thin links", c.found(1))
+	}
+	active = true
+	c.run(15*time.Second, probesWait)
+	if slow := c.probers[1].slowPeers(); len(slow) != 1 || slow[0].Node != 3 || !slow[0].ThinLink {
+		t.Errorf("the slow peers are %v", slow)
+	}
+	q.capacity[3] = 1000
+	if c.run(90*time.Second, func() bool { return false }); c.found(1) != nil {
+		t.Errorf("%v are still slow", c.found(1))
+	}
+}
+
 // TestProberIgnoresFalseAnswers receives malformed datagrams, and answers to probes that were never
 // sent.
 func TestProberIgnoresFalseAnswers(t *testing.T) {

@@ -84,7 +84,9 @@ type Config struct {
 	// MetaLeaderChanged is called when this node's replica of the meta shard follows another leader,
 	// or is ready to lead. It must not block.
 	MetaLeaderChanged func(raftgroup.Leadership)
-	Logger            *slog.Logger
+	// LeaderChanged is MetaLeaderChanged for the replicas of all other shards.
+	LeaderChanged func(shard.ID, raftgroup.Leadership)
+	Logger        *slog.Logger
 	// RoundTrip extends timeouts, and lets batches of writes overlap if it is long. nil: all nodes are near.
 	RoundTrip *retry.RoundTrip
 	// SendDatagram reaches Closer.ReceiveDatagram on another node, and does not keep the datagram. nil: all are lost.
@@ -201,6 +203,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.DescriptorChanged == nil {
 		c.DescriptorChanged = func(shard.Descriptor, bool, uint64) {}
+	}
+	if c.LeaderChanged == nil {
+		c.LeaderChanged = func(shard.ID, raftgroup.Leadership) {}
 	}
 	if c.MetaLeaderChanged == nil {
 		c.MetaLeaderChanged = func(raftgroup.Leadership) {}

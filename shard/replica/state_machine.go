@@ -217,8 +217,12 @@ func (m stateMachine) LeaderChanged(l raftgroup.Leadership) {
 		m.store.sweeper.request(m.Replica)
 	}
 	m.mergeMayNeedLeader()
-	if m.shardID == shard.MetaID && l.Node != 0 && (l.Leading || l.Leader != m.replicaID) {
-		m.store.cfg.MetaLeaderChanged(l)
+	if l.Node != 0 && (l.Leading || l.Leader != m.replicaID) {
+		if m.shardID == shard.MetaID {
+			m.store.cfg.MetaLeaderChanged(l)
+		} else {
+			m.store.cfg.LeaderChanged(m.shardID, l)
+		}
 	}
 	if d := m.descriptor.Load(); d != nil && (gained || newTerm) {
 		m.store.cfg.DescriptorChanged(*d, true, l.Term)
