@@ -94,6 +94,7 @@ type Config struct {
 	HeartbeatTicks int           // default 3
 	// CrowdedGroups is the number of groups that may be awake before steady ones get fewer ticks (steady.go).
 	// Default 128; negative: none, and followers apply as late as among thousands of groups.
+	// The journal is used above an eighth of this number (journal.go).
 	CrowdedGroups int
 	// SupportDuration is how long a node supports another one after it has heard it (support.go), unless it
 	// finds that the node is gone. No lease is longer. Default 2 s.

@@ -20,6 +20,13 @@ const footprintIntervalMin = 900 * time.Millisecond
 // flushDelayMax. It still begins before the next sample, until which the memtable has room.
 const flushDelayMax = 750 * time.Millisecond
 
+// varyMemtableSize makes the largest memtable up to a sixteenth smaller. Under a heavy load, Pebble flushes whenever a
+// memtable of that size is full. If all replicas had the same size, they would flush at the same time, and no quorum
+// would hide the pause.
+func varyMemtableSize(o *pebble.Options) {
+	o.MemTableSize = max(o.MemTableSize-rand.N(o.MemTableSize/16), sizing.MemtableBytesMin)
+}
+
 // footprint is the state of AdjustFootprint.
 type footprint struct {
 	mu           sync.Mutex

@@ -238,7 +238,7 @@ func (l *Log) Entries(lo, hi, maxSize uint64) ([]raftpb.Entry, error) {
 		return entries, nil // maxSize was reached
 	}
 	for i := range cached {
-		if size += decodedSize(&cached[i]); size > maxSize {
+		if size += expandedSize(&cached[i]); size > maxSize {
 			break
 		}
 		entries = append(entries, cached[i])
@@ -268,7 +268,7 @@ func (l *Log) readEntries(lo, hi, maxSize uint64) (entries []raftpb.Entry, size 
 			return nil, 0, malformed("entry %d is missing, found is %d", i, index)
 		}
 		entry := record.entry(index)
-		if size += decodedSize(&entry); size > maxSize && i > lo {
+		if size += expandedSize(&entry); size > maxSize && i > lo {
 			return entries, size, nil
 		}
 		if len(entry.Data) > 0 {
@@ -298,7 +298,7 @@ func readEntry(it *pebble.Iterator) (uint64, entryRecord, error) {
 func limitSize(entries []raftpb.Entry, maxSize uint64) []raftpb.Entry {
 	var size uint64
 	for i := range entries {
-		if size += decodedSize(&entries[i]); size > maxSize && i > 0 {
+		if size += expandedSize(&entries[i]); size > maxSize && i > 0 {
 			return entries[:i:i]
 		}
 	}

@@ -54,8 +54,8 @@ func (r *entryRecord) entry(index uint64) raftpb.Entry {
 // of a replica that catches up.
 func entrySize(data []byte) int64 { return int64(logKeyLen + 4 + entrycompression.DecodedLen(data)) }
 
-// decodedSize is the raftpb size of an entry, plus what compression has saved.
-func decodedSize(e *raftpb.Entry) uint64 {
+// expandedSize is the raftpb size of an entry, plus what compression has saved.
+func expandedSize(e *raftpb.Entry) uint64 {
 	return uint64(e.Size() + entrycompression.DecodedLen(e.Data) - len(e.Data))
 }
 

@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"math/rand/v2"
 	"runtime"
 	"time"
 
@@ -85,13 +84,6 @@ func serverOptions(memoryBytes int64, diskBytes uint64) *pebble.Options {
 	// the memtables of busy stores long before they are full.
 	o.FlushDelayDeleteRange = 30 * time.Second
 	return o
-}
-
-// varyMemtableSize makes the largest memtable up to a sixteenth smaller. Under a heavy load, Pebble flushes whenever a
-// memtable of that size is full. If all replicas had the same size, they would flush at the same time, and no quorum
-// would hide the pause.
-func varyMemtableSize(o *pebble.Options) {
-	o.MemTableSize = max(o.MemTableSize-rand.N(o.MemTableSize/16), sizing.MemtableBytesMin)
 }
 
 // simulatedOptions returns options that leave Pebble nothing to do by itself. Commit

@@ -1916,7 +1916,7 @@ type NodeInfo struct {
 	Gauges            map[string]float64     `protobuf:"bytes,19,rep,name=gauges,proto3" json:"gauges,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"` // current values, named like the metrics
 	Locality          string                 `protobuf:"bytes,18,opt,name=locality,proto3" json:"locality,omitempty"`                                                                         // "region=eu,zone=a"
 	Outlook           string                 `protobuf:"bytes,20,opt,name=outlook,proto3" json:"outlook,omitempty"`                                                                           // what happens to its replicas, if it is not live; empty: not known
-	SlowSeconds       uint64                 `protobuf:"varint,21,opt,name=slow_seconds,json=slowSeconds,proto3" json:"slow_seconds,omitempty"`                                               // for how long most other nodes have found it slow; 0: it is not
+	SlowSeconds       uint64                 `protobuf:"varint,21,opt,name=slow_seconds,json=slowSeconds,proto3" json:"slow_seconds,omitempty"`                                               // for how long the other nodes have found it slow; 0: it is not
 	LargeKeys         []*LargeKey            `protobuf:"bytes,22,rep,name=large_keys,json=largeKeys,proto3" json:"large_keys,omitempty"`                                                      // the keys whose versions fill most of its store's tables, the largest first
 	Processors        *Processors            `protobuf:"bytes,23,opt,name=processors,proto3" json:"processors,omitempty"`                                                                     // absent: not known
 	ClusterVersions   *ClusterVersions       `protobuf:"bytes,24,opt,name=cluster_versions,json=clusterVersions,proto3" json:"cluster_versions,omitempty"`                                    // absent if it is live: all are 1
@@ -8160,7 +8160,7 @@ type NodeReportResponse struct {
 	Node            *NodeInfo              `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
 	Replicas        []*ReplicaInfo         `protobuf:"bytes,3,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	Placement       *PlacementReport       `protobuf:"bytes,4,opt,name=placement,proto3" json:"placement,omitempty"`                                      // of the node that runs placement, if requested
-	SlowPeers       []*SlowPeer            `protobuf:"bytes,5,rep,name=slow_peers,json=slowPeers,proto3" json:"slow_peers,omitempty"`                     // nodes whose answers to this one are slow
+	SlowPeers       []*SlowPeer            `protobuf:"bytes,5,rep,name=slow_peers,json=slowPeers,proto3" json:"slow_peers,omitempty"`                     // nodes that this one finds slow
 	Stopping        bool                   `protobuf:"varint,6,opt,name=stopping,proto3" json:"stopping,omitempty"`                                       // the node hands its leaders over and takes none
 	IdleSince       uint64                 `protobuf:"varint,7,opt,name=idle_since,json=idleSince,proto3" json:"idle_since,omitempty"`                    // while all replicas sleep: a number that changes when one wakes; else 0
 	Indexing        bool                   `protobuf:"varint,8,opt,name=indexing,proto3" json:"indexing,omitempty"`                                       // the node's counts would wait for its index, so other nodes are better leaders
@@ -8565,7 +8565,7 @@ type PlacementNode struct {
 	Leaders       uint64                 `protobuf:"varint,6,opt,name=leaders,proto3" json:"leaders,omitempty"`
 	Replicas      uint64                 `protobuf:"varint,7,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	Unplaceable   uint64                 `protobuf:"varint,8,opt,name=unplaceable,proto3" json:"unplaceable,omitempty"`                     // its replicas that no other node can take
-	SlowSeconds   float64                `protobuf:"fixed64,9,opt,name=slow_seconds,json=slowSeconds,proto3" json:"slow_seconds,omitempty"` // for how long most other nodes have found it slow; 0: it is not
+	SlowSeconds   float64                `protobuf:"fixed64,9,opt,name=slow_seconds,json=slowSeconds,proto3" json:"slow_seconds,omitempty"` // for how long the other nodes have found it slow; 0: it is not
 	Waiting       string                 `protobuf:"bytes,10,opt,name=waiting,proto3" json:"waiting,omitempty"`                             // what keeps it from being drained, decommissioned or, if it is dead, replaced
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -10,9 +10,9 @@ import "time"
 //   - If all links are equally full, the queues to the other peers are long too. Or else the waiting clients have all
 //     piled up behind one link, and the others are only just not full.
 //
-// So a link is thin only if its queue is long, and the links to at least half of the other peers are better. A better
-// link has room: its queue is short, and its probes hardly wait. It also carries about as much or more, and has carried
-// more since its queue was last long. A peer that has been absent is left out until it has kept up for a while.
+// So a link is thin only if its queue is long, and the links to most other peers are better. A better link has room:
+// its queue is short, and its probes hardly wait. It also carries about as much or more, and has carried more
+// since its queue was last long. A peer that has been absent is left out until it has kept up for a while.
 //
 // The counts below are of samples. A node takes one with each probe, twice a second.
 const (
@@ -47,7 +47,6 @@ type Backlog struct {
 	probeWait time.Duration // the moving average of what probes take beyond the round trip
 	short     int           // samples in a row with a short queue, up to shortSamples
 	catchUp   int           // samples for which the peer is not judged
-	answered  bool          // the peer has answered a probe, at any time
 }
 
 // Sample notes the traffic, an interval after the last sample. unanswered is the number of probes in a row that the
@@ -68,8 +67,7 @@ func (b *Backlog) Sample(t Traffic, interval time.Duration, unanswered int) {
 		b.catchUp = max(b.catchUp-catchUpMax/keptUpSamples, 0)
 	}
 	b.last = t
-	b.answered = b.answered || unanswered == 0
-	if b.answered && unanswered >= absentSamples {
+	if unanswered >= absentSamples {
 		b.catchUp = catchUpMax
 	}
 }
@@ -89,7 +87,7 @@ func (b *Backlog) ThinLinkDelay(peers []*Backlog) time.Duration {
 			better++
 		}
 	}
-	if better == 0 || 2*better < len(peers)-1 {
+	if 2*better <= len(peers)-1 {
 		return 0
 	}
 	return b.waited

@@ -78,11 +78,12 @@ func TestThinLink(t *testing.T) {
 		"it leads the busiest shard": {
 			[]phase{healthy, {30, []link{well, {offered: 10, capacity: fast}}}, {60, []link{thin, {offered: 10, capacity: fast}}}},
 			false},
-		"it receives snapshots":       {[]phase{healthy, {60, []link{{offered: 100, capacity: 50, snapshots: 100}, well}}}, false},
-		"the only other peer is dead": {[]phase{healthy, {10, []link{well, absent}}, {60, []link{thin, absent}}}, false},
-		"it is the only peer":         {[]phase{{60, []link{thin}}}, false},
-		"most links are as thin":      {[]phase{{60, []link{thin, thin, thin, well}}}, false},
-		"two of five links are thin":  {[]phase{{60, []link{thin, thin, well, well, well}}}, true},
+		"it receives snapshots":                             {[]phase{healthy, {60, []link{{offered: 100, capacity: 50, snapshots: 100}, well}}}, false},
+		"the only other peer is dead":                       {[]phase{healthy, {10, []link{well, absent}}, {60, []link{thin, absent}}}, false},
+		"it is the only peer":                               {[]phase{{60, []link{thin}}}, false},
+		"most links are as thin":                            {[]phase{{60, []link{thin, thin, thin, well}}}, false},
+		"the link between two sites of three nodes is full": {[]phase{{60, []link{thin, thin, thin, well, well}}}, false},
+		"two of five links are thin":                        {[]phase{{60, []link{thin, thin, well, well, well}}}, true},
 		"it catches up after a restart": {
 			[]phase{healthy, {5, []link{absent, well}}, {2, []link{idle, well}}, {200, []link{bursting, well}}}, false},
 		"it never catches up": {[]phase{healthy, {5, []link{absent, well}}, {320, []link{thin, well}}}, true},

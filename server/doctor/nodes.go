@@ -91,7 +91,8 @@ func checkSlowNodes(s *clusterState, n *pb.NodeInfo) *Finding {
 	if n.GetSlowSeconds() == 0 {
 		return nil
 	}
-	f := &Finding{Severity: Warning, What: fmt.Sprintf("slow: other nodes often wait more than %s for its responses, or its disk is far slower than theirs", words.Duration(placement.SlowDelay)), SinceSeconds: n.GetSlowSeconds(),
+	f := &Finding{Severity: Warning, What: fmt.Sprintf("slow: other nodes often wait more than %s for its responses, or its disk or its link is far slower than theirs",
+		words.Duration(placement.SlowDelay)), SinceSeconds: n.GetSlowSeconds(),
 		Doing: "all its leaders have moved to faster nodes; it can lead again once it has been healthy for a minute",
 		Todo:  "check its machine and network for a paused process, swapping, a busy CPU or disk, packet loss, or too little bandwidth"}
 	if n.GetLeaders() > 0 {

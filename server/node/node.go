@@ -349,7 +349,7 @@ func (n *Node) leaderChanged(id shard.ID, l raftgroup.Leadership) {
 
 // metaLeaderChanged spares the node's own requests to the meta shard the wait for its old leader.
 func (n *Node) metaLeaderChanged(l raftgroup.Leadership) {
-	n.leaderChanged(shard.MetaID, l)
+	n.routers.each(func(r *router.Router) { r.MetaLeaderChanged(router.Leader{Replica: l.Leader, Node: l.Node}, l.Term) })
 	n.revisions.MetaLeaderChanged(l.Leader)
 	n.lessor.MetaLeaderChanged()
 	n.incidents.MetaLeader(l.Node, l.Term)

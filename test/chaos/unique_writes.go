@@ -31,13 +31,21 @@ type writeResult struct {
 func uniqueKey(k, n int) string { return fmt.Sprintf("%sl/%d/%06d", rangePrefix(n%keyRanges), k, n) }
 
 // uniqueValue returns the value of a key. It has some hundred to some thousand bytes, so that
-// moving a replica takes some work. A few are larger than a block of the WAL.
+// moving a replica takes some work. A few are larger than a block of the WAL. Half of the values are random, so
+// that their log entries are not compressed.
 func uniqueValue(key string, k, n int) []byte {
-	size := 256 + rand.New(rand.NewPCG(uint64(k), uint64(n))).IntN(4<<10)
+	random := rand.New(rand.NewPCG(uint64(k), uint64(n)))
+	size := 256 + random.IntN(4<<10)
 	if n%64 == 63 {
 		size = 32<<10 + 16*size
 	}
-	return bytes.Repeat([]byte(key+"|"), 1+size/len(key))
+	value := bytes.Repeat([]byte(key+"|"), 1+size/len(key))
+	if random.IntN(2) == 0 {
+		for i := len(key) + 1; i < len(value); i++ {
+			value[i] = 'a' + byte(random.IntN(26))
+		}
+	}
+	return value
 }
 
 // writeUniqueKeys writes one key after the other.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -227,12 +228,19 @@ func (wc *workloadClient) runRandomWrite(key []byte, timeout, cancelAt time.Dura
 	}
 }
 
-// value returns a new value: unique, and of random length.
+// value returns a new value: unique, and of random length. Every second one does not compress.
 func (w *Workload) value(id int) string {
 	w.valuesMade++
 	v := fmt.Sprintf("c%d.%d|", id, w.valuesMade)
 	n := w.cluster.loop.rand.IntN(w.cfg.ValueBytes + 1)
-	return v + strings.Repeat("v", max(0, n-len(v)))
+	padding := []byte(strings.Repeat("v", max(0, n-len(v))))
+	if w.valuesMade%2 == 0 {
+		random := rand.NewPCG(uint64(id), uint64(w.valuesMade))
+		for i := range padding {
+			padding[i] = 'a' + byte(random.Uint64()%26)
+		}
+	}
+	return v + string(padding)
 }
 
 func (wc *workloadClient) write(o *Op, cmd shard.Command, timeout, cancelAt time.Duration, then func()) {

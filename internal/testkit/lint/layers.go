@@ -11,7 +11,7 @@ import (
 var layers = [][]string{
 	{"internal/words", "internal/listing", "internal/keyhistory"},
 	{"internal/codec", "internal/clusterversion", "internal/input", "internal/env/memory"},
-	{"internal/standby/role", "internal/loglevel", "internal/policyseq", "internal/linkprobe"},
+	{"internal/standby/role", "internal/loglevel", "internal/policyseq", "internal/linkprobe", "internal/entrycompression"},
 	{"shard", "internal/env", "internal/auth", "internal/autocompact"},
 	{"internal/retry", "internal/ordered", "internal/ownwrites", "internal/successor", "internal/quarantine", "internal/clusterid", "internal/sharedlease", "internal/rollcall", "internal/leaserevision"},
 	{"internal/limits", "internal/dialer/links", "internal/limits/refusals", "internal/overload", "internal/incident", "internal/crossing"},
