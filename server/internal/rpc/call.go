@@ -111,6 +111,9 @@ func (c *Call) checkCaller() error {
 // serveCall serves a call, and returns its status.
 func (s *Server) serveCall(c *Call) error {
 	ctx, m := c.Context, c.Method
+	if m.Unary {
+		growStack(0)
+	}
 	caller, err := s.cfg.Identify(ctx, m.Name)
 	c.record.Identified(DescribeCaller(ctx, &caller))
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 // not delay messages or syncs, which end their waits at once. Leases read the clock, so none relies on a punctual timer.
 const (
 	linuxTimerSlack = 50 * time.Microsecond
-	nodeTimerSlack  = 500 * time.Microsecond
+	nodeTimerSlack  = time.Millisecond
 )
 
 // relaxTimers sets the timer slack of all threads, and new threads inherit it. It leaves the slack alone in three cases:
