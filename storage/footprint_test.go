@@ -163,7 +163,7 @@ func TestFootprintFollowsTheLoad(t *testing.T) {
 		}
 		run(4, 300)
 		dump(t, e, userSpan("", "k00500"))
-		if memtables, cache, wals := footprintMiB(e); memtables < 48 || cache < 24 || wals < 40 {
+		if memtables, cache, wals := footprintMiB(e); memtables < int64(2*e.memtableBytes>>20) || cache < 24 || wals < 40 {
 			t.Fatalf("in a burst memtables take %d MiB, the cache %d, and WALs %d", memtables, cache, wals)
 		}
 		run(180, 0)

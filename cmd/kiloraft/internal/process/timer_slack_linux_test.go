@@ -1,7 +1,8 @@
+//go:build !cgo
+
 package process
 
 import (
-	"errors"
 	"runtime"
 	"sync"
 	"syscall"
@@ -13,9 +14,7 @@ import (
 
 func setTimerSlack(t *testing.T, slack time.Duration) {
 	_, _, errno := syscall.AllThreadsSyscall(syscall.SYS_PRCTL, unix.PR_SET_TIMERSLACK, uintptr(slack), 0)
-	if errors.Is(errno, syscall.ENOTSUP) {
-		t.Skip("a build with cgo keeps the timer slack")
-	} else if errno != 0 {
+	if errno != 0 {
 		t.Fatal(errno)
 	}
 }
