@@ -344,7 +344,8 @@ func New(cfg Config) (*Node, error) {
 // leaderChanged keeps the node's own requests from a shard's old leader. If that node is slow, each request may time out
 // before its answer names the new leader.
 func (n *Node) leaderChanged(id shard.ID, l raftgroup.Leadership) {
-	n.routers.each(func(r *router.Router) { r.LeaderChanged(id, router.Leader{Replica: l.Leader, Node: l.Node}, l.Term) })
+	leader := router.Leader{Replica: l.Leader, Node: l.Node}
+	n.routers.each(func(r *router.Router) { r.LeaderChanged(id, leader, l.Term) })
 }
 
 // metaLeaderChanged spares the node's own requests to the meta shard the wait for its old leader.
