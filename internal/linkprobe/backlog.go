@@ -93,6 +93,10 @@ func (b *Backlog) ThinLinkDelay(peers []*Backlog) time.Duration {
 	return b.waited
 }
 
+// IsThinByVote reports whether enough of a node's peers have found its link thin. Several connections share a thin link,
+// and often only the busiest one has a queue. So half of the peers are enough, which is one in a cluster of three.
+func IsThinByVote(votes, peers int) bool { return votes > 0 && 2*votes >= peers }
+
 func (b *Backlog) isBetterThan(other *Backlog) bool {
 	hasRoom := b.short == shortSamples && b.catchUp == 0 && probeWaitFactor*b.probeWait < other.probeWait
 	carriesMore := other.rate < unevenFactor*b.rate && b.peak > peakFactor*other.rate

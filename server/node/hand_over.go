@@ -8,6 +8,7 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/linkprobe"
 	"github.com/kiloraft/kiloraft/internal/successor"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/raftgroup"
@@ -173,7 +174,7 @@ func foundSlow(id uint64, all []*pb.NodeReportResponse) bool {
 		}
 	}
 	others := len(all) - 1 // the node has no say itself
-	return 2*slow > others || (thin > 0 && 2*thin >= others)
+	return 2*slow > others || linkprobe.IsThinByVote(thin, others)
 }
 
 // handOverTransfer is one transfer of a round.
