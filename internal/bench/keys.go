@@ -140,15 +140,15 @@ type values struct {
 	size int
 }
 
-// valueStarts is the number of different values.
-const valueStarts = 64 << 10
+// valueStarts is the number of different values. It is so large that the values of one log entry rarely overlap, which
+// would let the entry compress.
+const valueStarts = 8 << 20
 
 func newValues(size int, seed uint64) values {
 	v := values{buf: make([]byte, size+valueStarts), size: size}
-	r := rand.New(rand.NewPCG(seed, 1))
-	for i := range v.buf {
-		v.buf[i] = byte(r.Uint32())
-	}
+	var key [32]byte
+	binary.BigEndian.PutUint64(key[:], seed)
+	_, _ = rand.NewChaCha8(key).Read(v.buf) // it never fails
 	return v
 }
 
