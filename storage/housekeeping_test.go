@@ -226,6 +226,7 @@ func TestWorkWaitsForARenamedDirectory(t *testing.T) {
 		closeEngine(t, s.Engine)
 		s.config.FS = fs
 		s.Engine = open(t, s.config)
+		awaitTableStats(t, s.Engine) // or else their reader may miss the directory before the work does
 		dir := s.config.Dir
 		must(os.Rename(dir, dir+".moved"))
 		adjustFootprint(s.Engine, time.Second)
@@ -241,6 +242,43 @@ func TestWorkWaitsForARenamedDirectory(t *testing.T) {
 		}
 		closeEngine(t, s.Engine)
 		s.reopen(5)
+	}
+}
+
+// renamingFS renames the store's directory just before each of the next attempts to open a file. The directory stays
+// away until the engine has missed it, and then returns.
+type renamingFS struct {
+	missedFS
+	renames atomic.Int32
+}
+
+func (fs *renamingFS) Open(path string, options ...vfs.OpenOption) (vfs.File, error) {
+	if dir := filepath.Dir(path); fs.renames.Add(-1) >= 0 {
+		must(os.Rename(dir, dir+".moved"))
+		fs.missed.Store(new(func() { must(os.Rename(dir+".moved", dir)) }))
+	}
+	return fs.FS.Open(path, options...)
+}
+
+// Pebble takes a table that it cannot find for corrupt, and the engine then condemns the store.
+func TestFileIsMissingOnlyWhileTheDirectoryIsInPlace(t *testing.T) {
+	s, fs := newCleanedStore(t, false), &renamingFS{missedFS: missedFS{FS: vfs.Default}}
+	closeEngine(t, s.Engine)
+	s.config.FS = fs
+	s.Engine = open(t, s.config)
+	awaitTableStats(t, s.Engine)
+	table := s.glob("*.sst")[0]
+	for renames := range int32(4) {
+		fs.renames.Store(renames)
+		f, err := s.fs.Open(table)
+		if err != nil {
+			t.Fatalf("after %d renames: %v", renames, err)
+		}
+		must(f.Close())
+		fs.renames.Store(renames)
+		if _, err := s.fs.Open(table + ".other"); !errors.Is(err, os.ErrNotExist) {
+			t.Fatalf("a file that does not exist, after %d renames: %v", renames, err)
+		}
 	}
 }
 
@@ -264,13 +302,13 @@ func TestStopEndsTheWaitForTheDirectory(t *testing.T) {
 	s.Engine = open(t, s.config)
 	defer s.kill()
 	close(stopping)
-	if err := s.awaitDirectory(); err != nil {
+	if _, err := s.awaitDirectory(); err != nil {
 		t.Fatalf("with the directory in place: %v", err)
 	}
 	s.each("", func(dir string) error { return os.Rename(dir, dir+".gone") }) // a removal would race with new files
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		if err := s.awaitDirectory(); !errors.Is(err, errDirectoryAbsent) || time.Since(began) > 0 {
+		if _, err := s.awaitDirectory(); !errors.Is(err, errDirectoryAbsent) || time.Since(began) > 0 {
 			t.Errorf("got %v after %v", err, time.Since(began))
 		}
 	})

@@ -78,16 +78,17 @@ func (c *fileChecks) run(e *Engine, m *pebble.Metrics, now time.Duration) error 
 
 // awaitDirectory is disk.DirectoryFS.Await. It looks for the manifest, because a copy of the directory must not be
 // written. It needs its own limit: the caller may hold a lock of Pebble for which fileChecks waits.
-func (e *Engine) awaitDirectory() error {
+func (e *Engine) awaitDirectory() (wasAbsent bool, err error) {
 	for began := time.Now(); e.fs.MissingManifest() != ""; time.Sleep(directoryPause) {
+		wasAbsent = true
 		if time.Since(began) >= directoryAbsenceMax || e.isStopping() {
 			e.fail(errDirectoryAbsent)
 		}
 		if err := e.failure(); err != nil {
-			return err
+			return true, err
 		}
 	}
-	return nil
+	return wasAbsent, nil
 }
 
 func (e *Engine) isStopping() bool {
@@ -159,7 +160,7 @@ func (f *newTableFile) Write(p []byte) (int, error) {
 // Close implements vfs.File. It recreates the file if that was deleted, before the manifest names it.
 func (f *newTableFile) Close() error {
 	e, fs := f.engine, f.engine.cfg.FS
-	err := e.awaitDirectory()
+	_, err := e.awaitDirectory()
 	if _, statErr := fs.Stat(f.path); err == nil && !f.failed && errors.Is(statErr, iofs.ErrNotExist) {
 		content := io.NewSectionReader(f.File, 0, math.MaxInt64)
 		err = errors.Join(writeSyncedFile(fs, f.path, content), syncDirectory(fs, fs.PathDir(f.path)))

@@ -41,6 +41,7 @@ func newCleanedStore(t *testing.T, liveCopies bool) *cleanedStore {
 		}
 	}
 	putKey(t, s.Engine, 4, 10)
+	awaitTableStats(t, s.Engine) // their reader would race with a test that removes files
 	return s
 }
 
@@ -175,9 +176,9 @@ func TestNoWriteToAnAbsentDirectoryIsAcknowledged(t *testing.T) {
 	must(os.Rename(s.config.Dir, s.config.Dir+".old"))
 	adjustFootprint(s.Engine, time.Second)
 	var waited atomic.Bool
-	s.directory.Await = func() error {
+	s.directory.Await = func() (bool, error) {
 		waited.Store(true)
-		return nil
+		return true, nil
 	}
 	if err := s.syncWAL(); err != nil || !waited.Load() {
 		t.Errorf("a sync has ended without waiting for the directory: %v", err)

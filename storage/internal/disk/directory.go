@@ -14,8 +14,9 @@ import (
 // table that cannot be opened would count as corrupt.
 type DirectoryFS struct {
 	vfs.FS
-	// Await returns nil once the directory is in place, or an error if it does not return.
-	Await func() error
+	// Await blocks until the directory is in place, and reports whether it was absent. It fails if the directory does
+	// not return.
+	Await func() (wasAbsent bool, err error)
 	// Absent makes the syncs of WALs wait too. The directory may be deleted, or a copy may be about to replace it, so
 	// no write must be acknowledged.
 	Absent atomic.Bool
@@ -24,15 +25,22 @@ type DirectoryFS struct {
 // Unwrap implements vfs.FS.
 func (fs *DirectoryFS) Unwrap() vfs.FS { return fs.FS }
 
-// retry repeats an operation that has not found its path, once the directory is in place.
+// retry repeats an operation that has not found its path, once the directory is in place. The directory may be renamed
+// again at any time, so the path counts as missing only if the directory was in place both before and after an attempt.
 func (fs *DirectoryFS) retry(operation func() error) error {
-	if err := operation(); !errors.Is(err, iofs.ErrNotExist) {
-		return err
+	for attempt := 0; ; attempt++ {
+		err := operation()
+		if !errors.Is(err, iofs.ErrNotExist) {
+			return err
+		}
+		wasAbsent, awaitErr := fs.Await()
+		if awaitErr != nil {
+			return awaitErr
+		}
+		if attempt > 0 && !wasAbsent {
+			return err
+		}
 	}
-	if err := fs.Await(); err != nil {
-		return err
-	}
-	return operation()
 }
 
 func (fs *DirectoryFS) retryOpen(open func() (vfs.File, error)) (f vfs.File, err error) {
@@ -77,7 +85,7 @@ type directoryFile struct {
 // SyncData implements vfs.File. Pebble syncs its WALs with this method.
 func (f directoryFile) SyncData() error {
 	if f.fs.Absent.Load() {
-		if err := f.fs.Await(); err != nil {
+		if _, err := f.fs.Await(); err != nil {
 			return err
 		}
 	}
@@ -96,7 +104,7 @@ func (fs *DirectoryFS) Link(oldPath, newPath string) error {
 
 // MkdirAll implements vfs.FS. It waits first, or it would put a new directory in the way of the renamed one.
 func (fs *DirectoryFS) MkdirAll(path string, mode iofs.FileMode) error {
-	if err := fs.Await(); err != nil {
+	if _, err := fs.Await(); err != nil {
 		return err
 	}
 	return fs.FS.MkdirAll(path, mode)
