@@ -213,6 +213,15 @@ func (fs *missedFS) Stat(path string) (vfs.FileInfo, error) {
 	return info, err
 }
 
+// restartOn opens the store again on fs. It waits for Pebble's reader of table statistics, which could otherwise miss
+// the directory before the test does.
+func (s *cleanedStore) restartOn(fs vfs.FS) {
+	closeEngine(s.t, s.Engine)
+	s.config.FS = fs
+	s.Engine = open(s.t, s.config)
+	awaitTableStats(s.t, s.Engine)
+}
+
 func TestWorkWaitsForARenamedDirectory(t *testing.T) {
 	for name, work := range map[string]func(e *Engine) error{
 		"flush":      func(e *Engine) error { return e.flush() },
@@ -223,10 +232,7 @@ func TestWorkWaitsForARenamedDirectory(t *testing.T) {
 		"check":      func(e *Engine) error { adjustFootprint(e, 2*time.Hour); return nil },
 	} {
 		s, fs := newCleanedStore(t, false), &missedFS{FS: vfs.Default}
-		closeEngine(t, s.Engine)
-		s.config.FS = fs
-		s.Engine = open(t, s.config)
-		awaitTableStats(t, s.Engine) // or else their reader may miss the directory before the work does
+		s.restartOn(fs)
 		dir := s.config.Dir
 		must(os.Rename(dir, dir+".moved"))
 		adjustFootprint(s.Engine, time.Second)
@@ -263,10 +269,7 @@ func (fs *renamingFS) Open(path string, options ...vfs.OpenOption) (vfs.File, er
 // Pebble takes a table that it cannot find for corrupt, and the engine then condemns the store.
 func TestFileIsMissingOnlyWhileTheDirectoryIsInPlace(t *testing.T) {
 	s, fs := newCleanedStore(t, false), &renamingFS{missedFS: missedFS{FS: vfs.Default}}
-	closeEngine(t, s.Engine)
-	s.config.FS = fs
-	s.Engine = open(t, s.config)
-	awaitTableStats(t, s.Engine)
+	s.restartOn(fs)
 	table := s.glob("*.sst")[0]
 	for renames := range int32(4) {
 		fs.renames.Store(renames)
