@@ -13,7 +13,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90 # for a run without a cache
     container:
-      image: golang:1.26.8-bookworm # the tests install Debian's packages
+      image: golang:1.27.5-bookworm # the tests install Debian's packages
       options: --privileged --init # they make namespaces and mounts, and wait for killed orphans
     steps:
       - uses: actions/checkout@v5

@@ -38,7 +38,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container: # ci.yml gives the reasons for this and for the steps
-      image: golang:1.26.8-bookworm
+      image: golang:1.27.5-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5

@@ -25,7 +25,7 @@ func main() {
 }
 
 // arguments returns the command line without the program's name. Under the name etcd, also with a suffix like that of
-// etcd-v3.7.4, the program is `kiloraft etcd`.
+// etcd-v3.7.5, the program is `kiloraft etcd`.
 func arguments(args []string) []string {
 	if name := filepath.Base(args[0]); name == "etcd" || strings.HasPrefix(name, "etcd-") {
 		return append([]string{"etcd"}, args[1:]...)

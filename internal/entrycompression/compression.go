@@ -30,6 +30,7 @@ func (c *Compressor) Compress(data []byte) (compressed []byte, ok bool) {
 	if len(data) < decodedBytesMin || len(data) > DecodedBytesMax {
 		return nil, false
 	}
+	//lint:ignore SA1019 S2 is the format of stored log entries, and the only one that nodes of 0.14.0 can read.
 	c.block = s2.Encode(c.block[:cap(c.block)], data)
 	size := headerBytes + len(c.block)
 	if size > len(data)/4*3 {

@@ -14,7 +14,7 @@ import (
 
 const (
 	// Version is the version of etcd whose API is served. Kubernetes chooses features by it.
-	Version = MinorVersion + ".4"
+	Version = MinorVersion + ".5"
 	// MinorVersion is the beginning of Version.
 	MinorVersion = "3.7"
 	// statusTimeout is how long Status waits for the meta shard. etcdctl waits for 5 s.

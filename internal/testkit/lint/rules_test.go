@@ -130,7 +130,7 @@ func TestOwnerOf(t *testing.T) {
 func TestLoadReportsWhatDoesNotCompile(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{
-		"go.mod":       "module " + ModulePath + "\n\ngo 1.26\n",
+		"go.mod":       "module " + ModulePath + "\n\ngo 1.27\n",
 		"shard/bad.go": "package shard\n\nvar x int = \"text\"\n",
 	} {
 		path := filepath.Join(dir, name)

@@ -20,7 +20,7 @@ func TestExits(t *testing.T)  { println("last words"); os.Exit(3) }
 
 func TestReport(t *testing.T) {
 	t.Chdir(t.TempDir())
-	for name, content := range map[string]string{"go.mod": "module p\ngo 1.26\n", "p_test.go": sampleTests} {
+	for name, content := range map[string]string{"go.mod": "module p\ngo 1.27\n", "p_test.go": sampleTests} {
 		if err := os.WriteFile(name, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}

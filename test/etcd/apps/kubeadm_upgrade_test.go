@@ -19,7 +19,7 @@ timeouts: {upgradeManifests: 20s, etcdAPICall: 1s}
 
 // beginUpgrade runs kubeadm until it has copied the data and replaced etcd's manifest, and stops the old pod.
 func (c *controlPlane) beginUpgrade(build int, flags string) *subprocess.Process {
-	tag := fmt.Sprint("3.7.4-kiloraft.", build)
+	tag := fmt.Sprint("3.7.5-kiloraft.", build)
 	c.awaitOutput("kube-apiserver", c.expand(`KUBECTL get configmap -n kube-system kubeadm-config -o yaml |
 		sed 's/imageTag: .*/imageTag: `+tag+`/' | KUBECTL replace -f -`))
 	c.run(c.expand("rm -rf NAME/etc/kubernetes/tmp; ETCDCTL put before " + tag))

@@ -41,7 +41,7 @@ controlPlaneEndpoint: 192.0.2.1:6443
 encryptionAlgorithm: ECDSA-P256
 etcd:
   local:
-    imageTag: 3.7.4-kiloraft.1
+    imageTag: 3.7.5-kiloraft.1
     peerCertSANs: [192.0.2.1, 192.0.2.2, 192.0.2.3] # on one host, a call comes from the address that it goes to
 apiServer:
   extraArgs:

@@ -80,7 +80,7 @@ func TestRecoveryShowsRefusedShards(t *testing.T) {
 	for want, records := range map[string][]recoveryRecord{
 		`(?s)only voter of 1 shard\..*3\.7.*CANNOT RECOVER FROM THIS STORE: a split`: records,
 		`(?s)^SHARD.*CANNOT RECOVER FROM THIS STORE: a split`:                        records[:1],
-		`only voter of 1 shard\.`: records[1:],
+		`only voter of 1 shard\.`:                                                    records[1:],
 	} {
 		var out bytes.Buffer
 		if writeRecovery(&out, 3, records); !regexp.MustCompile(want).Match(out.Bytes()) {
