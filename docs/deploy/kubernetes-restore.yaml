@@ -49,7 +49,7 @@ spec:
           emptyDir: {}
       containers:
         - name: restore
-          image: "kiloraft:0.14.0"
+          image: "kiloraft:0.15.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

@@ -25,4 +25,5 @@ var EarlierVersions = []EarlierVersion{
 	{clusterversion.V11, Release67effad8},
 	{clusterversion.V12, Release22996a1b},
 	{clusterversion.V13, Release6104a0b4},
+	{clusterversion.V14, Release85b0b914},
 }
