@@ -1,26 +1,24 @@
 package keyfile
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"unicode/utf8"
 )
 
 // jsonReader walks the arrays and objects of a file token by token, because one of them may be the whole file.
 type jsonReader struct {
 	*source
-	decoder *json.Decoder
+	decoder *jsontext.Decoder
 	pages   *pages
 }
 
 // object is a record as JSON.
 type object struct {
-	fields map[string]json.RawMessage // those that count
+	fields map[string]jsontext.Value // those that count
 	origin origin
 	line   int
 	page   page // if it is an answer of etcdctl
@@ -29,23 +27,23 @@ type object struct {
 var errNoRecord = errors.New(`expected an object like {"key": "a", "value": "b"}`)
 
 func readJSON(s *source) error {
-	r := jsonReader{s, json.NewDecoder(s), new(pages)}
+	// Only the fields that count must be unique and valid text, which readField and object.text check.
+	decoder := jsontext.NewDecoder(s, jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	r := jsonReader{s, decoder, new(pages)}
 	for {
-		first, err := r.decoder.Token()
+		first, err := r.decoder.ReadToken()
 		switch {
 		case err == io.EOF:
 			s.partial = r.pages.lack()
 			return nil
 		case err != nil:
-		case first == json.Delim('['):
+			err = causeOf(err)
+		case first.Kind() == '[':
 			err = r.readElements(r.takeRecord)
-		case first == json.Delim('{'):
+		case first.Kind() == '{':
 			err = r.readObject(r.takeRecord, true)
 		default:
 			err = errNoRecord
-		}
-		if err == io.EOF || err == io.ErrUnexpectedEOF {
-			return errors.New("the file ends in the middle of its JSON")
 		}
 		if err != nil {
 			return err
@@ -53,9 +51,17 @@ func readJSON(s *source) error {
 	}
 }
 
+// causeOf returns an error of the decoder without its byte offset, because Read adds the line.
+func causeOf(err error) error {
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		return errors.New("the file ends in the middle of its JSON")
+	}
+	return cmp.Or(errors.Unwrap(err), err)
+}
+
 // readElements reads the records of an array, after its opening bracket.
 func (r jsonReader) readElements(take func(object) error) error {
-	for r.decoder.More() {
+	for r.decoder.PeekKind() != ']' {
 		if err := r.expect('{'); err != nil {
 			return err
 		}
@@ -68,13 +74,13 @@ func (r jsonReader) readElements(take func(object) error) error {
 
 // readObject reads a record, after its opening brace. An outermost object may also be an answer of etcdctl.
 func (r jsonReader) readObject(take func(object) error, outermost bool) error {
-	o, isAnswer := object{fields: map[string]json.RawMessage{}, line: r.line}, false
-	for r.decoder.More() {
-		token, err := r.decoder.Token()
+	o, isAnswer := object{fields: map[string]jsontext.Value{}, line: r.line}, false
+	for r.decoder.PeekKind() != '}' {
+		token, err := r.decoder.ReadToken()
 		if err != nil {
-			return err
+			return causeOf(err)
 		}
-		name, _ := token.(string) // the decoder has checked that
+		name := token.String()
 		isAnswer = isAnswer || (outermost && (name == "header" || name == "kvs"))
 		if outermost && name == "kvs" {
 			err = r.readAnswer(&o.page)
@@ -96,9 +102,9 @@ func (r jsonReader) readObject(take func(object) error, outermost bool) error {
 }
 
 func (r jsonReader) readField(o *object, name string) error {
-	var raw json.RawMessage
-	if err := r.decoder.Decode(&raw); err != nil {
-		return err
+	raw, err := r.decoder.ReadValue()
+	if err != nil {
+		return causeOf(err)
 	}
 	switch name {
 	case "revision":
@@ -107,7 +113,7 @@ func (r jsonReader) readField(o *object, name string) error {
 		if o.fields[name] != nil {
 			return fmt.Errorf("an object has %q twice", name)
 		}
-		o.fields[name] = raw
+		o.fields[name] = raw.Clone()
 	default:
 		o.page.readField(name, raw)
 		o.origin = max(o.origin, originOf(name))
@@ -115,35 +121,37 @@ func (r jsonReader) readField(o *object, name string) error {
 	return nil
 }
 
-func (r jsonReader) expect(delimiter json.Delim) error {
-	token, err := r.decoder.Token()
-	if err == nil && token != delimiter {
+func (r jsonReader) expect(delimiter jsontext.Kind) error {
+	token, err := r.decoder.ReadToken()
+	if err != nil {
+		return causeOf(err)
+	}
+	if token.Kind() != delimiter {
 		return errNoRecord
 	}
-	return err
+	return nil
 }
 
 func (o object) has(name string) bool {
 	return o.fields[name] != nil && string(o.fields[name]) != "null"
 }
 
-// text returns a string, or "" for a missing one. Package json would replace what is no character.
-func (o object) text(name string) (text string, err error) {
+// text returns a string, or "" for a missing one.
+func (o object) text(name string) (string, error) {
 	raw := o.fields[name]
 	switch {
 	case !o.has(name):
 		return "", nil
 	case !utf8.Valid(raw):
 		return "", errNotUTF8
-	case json.Unmarshal(raw, &text) != nil:
+	case raw.Kind() != '"':
 		return "", fmt.Errorf("the %s is not a string; put it in quotes, as jq's tojson does", name)
 	}
-	const replacement = string(utf8.RuneError)
-	n := strings.Count(text, replacement)
-	if n > 0 && n > bytes.Count(raw, []byte(replacement))+bytes.Count(bytes.ToLower(raw), []byte(`\ufffd`)) {
+	text, err := jsontext.AppendUnquote(nil, raw)
+	if err != nil { // the decoder has checked everything else
 		return "", fmt.Errorf("the %s has half of a surrogate pair; bytes that are no text need base64", name)
 	}
-	return text, nil
+	return string(text), nil
 }
 
 // takeRecord passes on an object that is no part of an answer of etcdctl.

@@ -71,6 +71,10 @@ func TestNamesTheBadLine(t *testing.T) {
 		{good + "\n{key: 1}\n" + good, "1:a=1", "line 3: invalid character 'k'"},
 		{good + `{"key":"b","value":"2`, "1:a=1", "line 2: the file ends in the middle"},
 		{"[\n" + good, "2:a=1", "line 2: the file ends in the middle"},
+		{"[\n" + good + ",\n", "2:a=1", "line 3: the file ends in the middle"},
+		{good + `{"key":"b"`, "1:a=1", "line 2: the file ends in the middle"},
+		{"[\n" + good + good + "]", "2:a=1", "line 3: invalid character '{' after array element"},
+		{good + `{"key":"b","value":"\ud83dx"}`, "1:a=1", "line 2: the value has half of a surrogate pair"},
 		{good + "7\n", "1:a=1", "line 2: expected an object"},
 		{"a,1\nb,2\n", "", "line 1: the file is neither JSON nor CSV with a header"},
 		{"key,value,Value\n", "", "line 1: the header has the column value twice"},
@@ -102,7 +106,7 @@ func TestEndsWithAnEndlessOrBrokenFile(t *testing.T) {
 			err := Read(io.MultiReader(strings.NewReader(start), rest), Options{}, func(r Record) error {
 				return fmt.Errorf("a record of %d bytes", len(r.Value))
 			})
-			if !errors.Is(err, want) {
+			if !errors.Is(err, want) || strings.Contains(err.Error(), "jsontext") {
 				t.Errorf("%q: %v, want %v", start, err, want)
 			}
 		}

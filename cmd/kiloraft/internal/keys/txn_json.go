@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/base64"
-	"encoding/json"
+	jsonv1 "encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
+	"io"
 	"reflect"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/kiloraft/kiloraft/client"
@@ -24,7 +26,7 @@ type txnDocument struct {
 }
 
 // txnList has room for one element too many. Package json skips further ones, which would fill the memory.
-type txnList [shard.BatchListMax + 1]json.RawMessage
+type txnList [shard.BatchListMax + 1]jsontext.Value
 
 // txnValueInput is the value in an element.
 type txnValueInput struct {
@@ -39,20 +41,23 @@ type txnRangeInput struct {
 	End   *string `json:"end"`
 }
 
+// txnJSONOptions accept the names of fields in any case, and lists of any length. A repeated name and half of a
+// surrogate pair remain errors, because one would drop a condition, and the other would change a key or a value.
+var txnJSONOptions = json.JoinOptions(json.MatchCaseInsensitiveNames(true),
+	jsonv1.MatchCaseSensitiveDelimiter(true), jsonv1.UnmarshalArrayFromAnyLength(true))
+
 func parseTxnJSON(text []byte) (client.BatchRequest, error) {
 	if !utf8.Valid(text) {
 		return client.BatchRequest{}, errors.New("the JSON is not UTF-8; put other bytes in value_base64")
 	}
-	var whole json.RawMessage
-	if err := json.Unmarshal(text, &whole); err != nil {
-		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
-			err = fmt.Errorf("line %d: %w", 1+bytes.Count(text[:syntax.Offset], []byte("\n")), err)
-		}
-		return client.BatchRequest{}, err
-	}
 	var document txnDocument
-	if err := unmarshalStrictly(text, &document); err != nil {
-		return client.BatchRequest{}, err
+	err := json.Unmarshal(text, &document, txnJSONOptions, json.RejectUnknownMembers(true))
+	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
+		line := 1 + bytes.Count(text[:syntax.ByteOffset], []byte("\n"))
+		return client.BatchRequest{}, fmt.Errorf("line %d: %w", line, plainJSONError(err))
+	}
+	if err != nil {
+		return client.BatchRequest{}, plainJSONError(err)
 	}
 	var p txnParser
 	for section, list := range []*txnList{&document.If, &document.Then, &document.Else} {
@@ -70,11 +75,11 @@ func parseTxnJSON(text []byte) (client.BatchRequest, error) {
 }
 
 // addElement adds a condition or an operation.
-func (p *txnParser) addElement(element json.RawMessage) error {
+func (p *txnParser) addElement(element jsontext.Value) error {
 	var head struct {
 		Kind string `json:"kind"`
 	}
-	if err := json.Unmarshal(element, &head); err != nil {
+	if err := json.Unmarshal(element, &head, txnJSONOptions); err != nil {
 		return plainJSONError(err)
 	}
 	return p.add(
@@ -83,7 +88,7 @@ func (p *txnParser) addElement(element json.RawMessage) error {
 }
 
 // txnCompareOf returns the condition of a kind that an element says.
-func txnCompareOf(kind string, element json.RawMessage) (c client.Compare, err error) {
+func txnCompareOf(kind string, element jsontext.Value) (c client.Compare, err error) {
 	var on txnKeyRecord
 	switch kind {
 	case "value":
@@ -132,7 +137,7 @@ func txnCompareOf(kind string, element json.RawMessage) (c client.Compare, err e
 }
 
 // txnOperationOf returns the operation of a kind that an element says.
-func txnOperationOf(kind string, element json.RawMessage) (client.BatchOp, error) {
+func txnOperationOf(kind string, element jsontext.Value) (client.BatchOp, error) {
 	switch kind {
 	case "put":
 		key, value, err := txnKeyAndValue(element)
@@ -176,7 +181,7 @@ func txnOperationOf(kind string, element json.RawMessage) (client.BatchOp, error
 }
 
 // txnKeyAndValue returns the key and the value of an element that has nothing else.
-func txnKeyAndValue(element json.RawMessage) (key, value []byte, err error) {
+func txnKeyAndValue(element jsontext.Value) (key, value []byte, err error) {
 	var x struct {
 		txnKeyRecord
 		txnValueInput
@@ -209,32 +214,38 @@ func (x *txnValueInput) bytes() (value []byte, err error) {
 
 // unmarshalStrictly refuses fields that record does not have.
 func unmarshalStrictly(text []byte, record any) error {
-	d := json.NewDecoder(bytes.NewReader(text))
-	d.DisallowUnknownFields()
-	return plainJSONError(d.Decode(record))
+	return plainJSONError(json.Unmarshal(text, record, txnJSONOptions, json.RejectUnknownMembers(true)))
 }
 
-// plainJSONError returns an error of valid JSON without Go's words.
+// plainJSONError returns an error of package json without Go's words.
 func plainJSONError(err error) error {
-	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		want := "a whole number"
-		switch wrong.Type.Kind() {
-		case reflect.String:
-			want = "a string"
-		case reflect.Bool:
-			want = "true or false"
-		case reflect.Array:
-			want = "a list"
-		case reflect.Struct:
-			want = "an object"
+	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
+		switch syntax.Err {
+		case io.ErrUnexpectedEOF:
+			return errors.New("unexpected end of JSON input")
+		case jsontext.ErrDuplicateName:
+			return fmt.Errorf("an object has %q twice", syntax.JSONPointer.LastToken())
 		}
-		field := wrong.Field[strings.LastIndexByte(wrong.Field, '.')+1:] // without embedded types
-		return fmt.Errorf("%s must be %s", cmp.Or(field, "it"), want)
+		return syntax.Err
 	}
-	if err != nil {
-		if field, ok := strings.CutPrefix(err.Error(), "json: unknown field "); ok {
-			return fmt.Errorf("there is no field %s here", field)
-		}
+	wrong, ok := errors.AsType[*json.SemanticError](err)
+	if !ok {
+		return err
 	}
-	return err
+	field := wrong.JSONPointer.LastToken()
+	if wrong.Err == json.ErrUnknownName {
+		return fmt.Errorf("there is no field %q here", field)
+	}
+	want := "a whole number"
+	switch wrong.GoType.Kind() {
+	case reflect.String:
+		want = "a string"
+	case reflect.Bool:
+		want = "true or false"
+	case reflect.Array:
+		want = "a list"
+	case reflect.Struct:
+		want = "an object"
+	}
+	return fmt.Errorf("%s must be %s", cmp.Or(field, "it"), want)
 }
