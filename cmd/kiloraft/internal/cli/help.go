@@ -132,7 +132,11 @@ func flagsByHeading(cmd *cobra.Command) []flagGroup {
 			set.SortFlags = false
 			groups = append(groups, flagGroup{heading, set})
 		}
-		groups[i].flags.AddFlag(f)
+		shown := *f
+		if f.Value.Type() == "bool" {
+			shown.Value = struct{ pflag.Value }{f.Value} // hides IsBoolFlag, or pflag would append [=true|false]
+		}
+		groups[i].flags.AddFlag(&shown)
 	}
 	cmd.Flags().SortFlags = false
 	local := cmd.LocalNonPersistentFlags()
