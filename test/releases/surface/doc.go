@@ -1,8 +1,8 @@
-// Package surface tests that nothing is gone that a release has offered to programs.
+// Package surface tests that programs lose nothing of the last release without an entry in the changelog.
 //
 // A surface is a sorted list with one line for each thing that a program can name:
 //
-//	package, go       import paths; the names, types and signatures of package client, and what its users need of package shard
+//	package, go       import paths; the names, types and signatures of client and embedded, and what their users need of shard
 //	proto, rpc        fields of protobuf messages; the messages of each method
 //	grpc              methods that a node serves, with the role that they need
 //	command, flag     the command line, as --help shows it
@@ -11,13 +11,10 @@
 //	http              routes of a running node
 //	json              names of fields that commands print
 //
-// testdata/releases has the surface of each release. The test fails if one of its lines is missing from today's surface, unless
-// testdata/exceptions.txt lists the line with a reason. It also fails if an exception is not missing, or if
-// docs/using/deprecations.md does not name it. A surface shows names and types. The tests beside each deprecated.go show behaviour.
+// testdata has the surface of the last release. The test fails if one of its lines is missing from today's surface,
+// unless the newest section of CHANGELOG.md names it. A surface shows names and types, but no behaviour.
 //
-// To add a release, run this in its checkout, and commit the new file:
+// After adding a release to history.Releases, record it from a checkout of that release, and delete the former file:
 //
-//	go test ./test/releases/surface -run TestSurface -record NAME
-//
-// With -source DIR the surface is that of another tree. When this package learns a new kind of line, that records the old releases again.
+//	go test ./test/releases/surface -run TestSurface -record DIR
 package surface

@@ -20,7 +20,9 @@ type goAPI struct {
 
 func (t *tree) addGoAPI() {
 	exports := map[string]string{}
-	for line := range strings.Lines(t.run("go", "list", "-trimpath", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}", "./client")) {
+	list := t.run("go", "list", "-trimpath", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}",
+		"./client", "./server/embedded")
+	for line := range strings.Lines(list) {
 		path, file, _ := strings.Cut(strings.TrimSpace(line), " ")
 		exports[path] = file
 	}
@@ -41,6 +43,7 @@ func (t *tree) addGoAPI() {
 		}
 	}
 	g.addPackage(client, regexp.MustCompile(``))
+	g.addPackage(load("server/embedded"), regexp.MustCompile(``))
 	// Errors, limits, revisions and IDs.
 	g.addPackage(load("shard"), regexp.MustCompile(`^Err|Error$|Max$|^(Revision|OpID|ClusterID|Kind(Put|Get|Delete))$`))
 }

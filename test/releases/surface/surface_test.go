@@ -2,8 +2,6 @@ package surface
 
 import (
 	"flag"
-	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,38 +9,26 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/releases/history"
 )
 
-var (
-	record = flag.String("record", "", "write the surface to testdata/releases/`NAME`.txt")
-	source = flag.String("source", root, "with -record: `DIR` of the source tree")
-)
+var record = flag.String("record", "", "record the surface of the last release, whose source is in `DIR`")
 
-const (
-	root           = "../../.."
-	exceptionsFile = "testdata/exceptions.txt"
-	pageFile       = "docs/using/deprecations.md"
-)
+const root = "../../.."
 
 func TestSurface(t *testing.T) {
 	cputest.Long(t)
+	file := filepath.Join("testdata", history.Releases[len(history.Releases)-1]+".txt")
 	if *record != "" {
-		text := strings.Join(surfaceOf(t, *source), "\n") + "\n"
-		if err := os.WriteFile(filepath.Join("testdata/releases", *record+".txt"), []byte(text), 0o644); err != nil {
+		if err := os.WriteFile(file, []byte(strings.Join(surfaceOf(t, *record), "\n")+"\n"), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		return
 	}
-	files, err := filepath.Glob("testdata/releases/*.txt")
-	if err != nil || len(files) == 0 {
-		t.Fatalf("there are no releases in testdata: %v", err)
-	}
-	releases := map[string][]string{}
-	for _, file := range files {
-		releases[strings.TrimSuffix(filepath.Base(file), ".txt")] = strings.Split(strings.TrimSpace(read(t, file)), "\n")
-	}
-	for _, problem := range compare(surfaceOf(t, root), releases, read(t, exceptionsFile), read(t, filepath.Join(root, pageFile))) {
-		t.Error(problem)
+	release := strings.Split(strings.TrimSpace(read(t, file)), "\n")
+	for _, line := range unnamedBreaks(release, surfaceOf(t, root), read(t, filepath.Join(root, "CHANGELOG.md"))) {
+		t.Errorf("%q is gone or has changed; keep it, or name `%s` in CHANGELOG.md, with the upgrade step",
+			line, nameIn(line))
 	}
 }
 
@@ -54,44 +40,17 @@ func read(t *testing.T, path string) string {
 	return string(text)
 }
 
-// compare returns what breaks the promise. exceptions has paragraphs: comments that give a reason, then the lines that it is for.
-func compare(today []string, releases map[string][]string, exceptions, page string) (problems []string) {
-	report := func(format string, args ...any) { problems = append(problems, fmt.Sprintf(format, args...)) }
-	offeredBy := map[string][]string{}
-	for _, name := range slices.Sorted(maps.Keys(releases)) {
-		for _, line := range releases[name] {
-			offeredBy[line] = append(offeredBy[line], name)
-		}
-	}
-	excepted := map[string]bool{}
-	for paragraph := range strings.SplitSeq(strings.TrimSpace(exceptions), "\n\n") {
-		for line := range strings.Lines(paragraph) {
-			if line = strings.TrimSpace(line); strings.HasPrefix(line, "#") {
-				continue
-			}
-			excepted[line] = true
-			switch {
-			case !strings.HasPrefix(paragraph, "# "):
-				report("the exception %q has no reason; begin its paragraph in %s with a comment", line, exceptionsFile)
-			case offeredBy[line] == nil:
-				report("no release has offered %q; remove it from %s", line, exceptionsFile)
-			case slices.Contains(today, line):
-				report("%q is not gone; remove it from %s and from %s", line, exceptionsFile, pageFile)
-			case !strings.Contains(page, "`"+nameIn(line)+"`"):
-				report("%s does not name `%s`; say there what to do instead", pageFile, nameIn(line))
-			}
-		}
-	}
-	for _, line := range slices.Sorted(maps.Keys(offeredBy)) {
-		if !excepted[line] && !slices.Contains(today, line) {
-			report("%q of release %s is gone or has changed; programs rely on it, so keep it, deprecated, beside what replaces it",
-				line, strings.Join(offeredBy[line], " and "))
-		}
-	}
-	return problems
+// unnamedBreaks returns the lines of a release that today's surface lacks, and that the newest section of the
+// changelog does not name.
+func unnamedBreaks(release, today []string, changelog string) []string {
+	_, newest, _ := strings.Cut(changelog, "\n## ")
+	newest, _, _ = strings.Cut(newest, "\n## ")
+	return slices.DeleteFunc(slices.Clone(release), func(line string) bool {
+		return slices.Contains(today, line) || strings.Contains(newest, "`"+nameIn(line)+"`")
+	})
 }
 
-// nameIn returns the name by which the page must mention a line.
+// nameIn returns the name by which the changelog must mention a line.
 func nameIn(line string) string {
 	kind, rest, _ := strings.Cut(line, " ")
 	if kind == "command" || kind == "flag" || kind == "http" {
@@ -104,22 +63,21 @@ func nameIn(line string) string {
 	return name
 }
 
-func TestCompareFindsEachBreach(t *testing.T) {
-	releases := map[string][]string{"one": {"json kept", "json lost"}, "two": {"flag start --join", "json kept"}}
-	const today, exceptions, page = "flag start --join,json kept,json new", "# Why.\njson lost\n", "Of `lost` and `kept`."
-	for _, test := range []struct{ today, exceptions, page, want string }{
-		{today, exceptions, page, ""},
-		{"json kept", exceptions, page, `"flag start --join" of release two is gone`},
-		{"flag start --join", exceptions, page, `"json kept" of release one and two is gone`},
-		{today, "", page, `"json lost" of release one is gone`},
-		{today, "json lost\n", page, "has no reason"},
-		{today, exceptions + "json kept\n", page, `"json kept" is not gone`},
-		{today, exceptions + "\n# Why.\njson never\n", page, `no release has offered "json never"`},
-		{today, exceptions, "Nothing is lost.", "does not name `lost`"},
+func TestABreakMustBeInTheChangelog(t *testing.T) {
+	const field, join = "json lost", "flag start --join"
+	release := []string{join, "json kept", field}
+	for _, test := range []struct {
+		today     []string
+		changelog string
+		want      []string
+	}{
+		{append(release, "json new"), "", nil},
+		{[]string{"json kept"}, "\n## 2\nNothing is lost.", []string{join, field}},
+		{[]string{"json kept"}, "\n## 2\n`lost` and `start --join` are gone.", nil},
+		{[]string{"json kept"}, "\n## 2\n`lost` is gone.\n## 1\n`start --join` is new.", []string{join}},
 	} {
-		problems := compare(strings.Split(test.today, ","), releases, test.exceptions, test.page)
-		if len(problems) != min(len(test.want), 1) || !strings.Contains(strings.Join(problems, ""), test.want) {
-			t.Errorf("%+v: %q", test, problems)
+		if got := unnamedBreaks(release, test.today, test.changelog); !slices.Equal(got, test.want) {
+			t.Errorf("%+v: %q", test, got)
 		}
 	}
 }
