@@ -30,12 +30,12 @@ func (d *debugService) Capture(ctx context.Context, q *pb.CaptureRequest) (*pb.C
 	switch q.Kind {
 	case "metrics":
 		err = d.writeMetrics(&content)
-	case "goroutine", "heap":
+	case "goroutine", "goroutineleak", "heap":
 		err = pprof.Lookup(q.Kind).WriteTo(&content, 0)
 	case "cpu":
 		err = d.profileCPU(ctx, &content, q.Seconds)
 	default:
-		err = &shard.InvalidError{Field: "kind", Reason: "must be metrics, goroutine, heap or cpu"}
+		err = &shard.InvalidError{Field: "kind", Reason: "must be metrics, goroutine, goroutineleak, heap or cpu"}
 	}
 	if err != nil {
 		return nil, err

@@ -27,7 +27,7 @@ const (
 
 type CaptureRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`         // "metrics", "goroutine", "heap" or "cpu"
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`         // "metrics", "goroutine", "goroutineleak", "heap" or "cpu"
 	Seconds       float64                `protobuf:"fixed64,2,opt,name=seconds,proto3" json:"seconds,omitempty"` // of "cpu"; at most 60
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -82,6 +82,11 @@ func TestTimeLapse(t *testing.T) {
 			break
 		}
 	}
+	for _, p := range c.survivors() {
+		if stacks := ownStacks(string(c.page(p, "/debug/pprof/goroutineleak?debug=1"))); len(stacks) > 0 {
+			t.Errorf("%s has goroutines that can never run again:\n%s", p.name, strings.Join(stacks, "\n\n"))
+		}
+	}
 	c.measureRestart(after)
 	for _, p := range c.survivors() {
 		t.Logf("%s, before and after %d laps:\n%s", p.name, *timeLapseLaps, after[p].comparison(before[p]))
@@ -93,6 +98,12 @@ func TestTimeLapse(t *testing.T) {
 	if !t.Failed() {
 		fmt.Printf("time-lapse: laps=%d ok\n", *timeLapseLaps)
 	}
+}
+
+// ownStacks returns the stacks of a goroutine profile, in its text form, that have a function of Kiloraft.
+func ownStacks(profile string) []string {
+	foreign := func(stack string) bool { return !strings.Contains(stack, "github.com/kiloraft/kiloraft/") }
+	return slices.DeleteFunc(strings.Split(profile, "\n\n"), foreign)
 }
 
 // excess returns the resources that have grown by more than their slack.

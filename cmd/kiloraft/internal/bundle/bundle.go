@@ -101,6 +101,8 @@ func (b *Bundle) addNode(ctx context.Context, c *connection.Conn, n *pb.NodeAddr
 	if b.cfg.CPUProfile > 0 {
 		kinds = append(kinds, "cpu")
 	}
+	// This one comes last, because it forces a garbage collection, and a node of an earlier release rejects it.
+	kinds = append(kinds, "goroutineleak")
 	left := folder
 	err := c.WithNode(ctx, &pb.NodeInfo{Id: n.NodeId, Address: n.Address}, func(node *connection.Conn) error {
 		node.Timeout += b.cfg.CPUProfile

@@ -92,7 +92,8 @@ func TestBundleHasNoValueSecretOrKey(t *testing.T) {
 		}
 		for name, part := range map[string]string{"status.json": c.Endpoints[0], "settings.json": "kv.retention",
 			"findings.txt": `prefix "`, "node-1/metrics.txt": "\nkiloraft_leaders ", "node-1/heap.pprof": "inuse_space",
-			"node-1/goroutine.pprof": "kiloraft/server", "node-1/cpu.pprof": "nanoseconds"} {
+			"node-1/goroutine.pprof": "kiloraft/server", "node-1/cpu.pprof": "nanoseconds",
+			"node-1/goroutineleak.pprof": "goroutineleak"} {
 			if !strings.Contains(files[name], part) {
 				t.Errorf("%s lacks %q:\n%.2000s", name, part, files[name])
 			}
