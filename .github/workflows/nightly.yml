@@ -52,4 +52,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2 # for the suites that install real applications
         with:
           init-shell: none
+      - uses: actions/setup-node@v6 # for the etcd3 library
+        with:
+          node-version: 26
       - run: make ${{ matrix.make }}

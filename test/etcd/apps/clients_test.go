@@ -29,6 +29,7 @@ func TestPythonEtcd3(t *testing.T) {
 }
 
 func TestNodeEtcd3(t *testing.T) {
+	newShell(t).run(`node -e 'assert(parseInt(process.versions.node) >= 26, "install Node.js 26 or later")'`)
 	reportVersion(t, `node -p 'require("etcd3/package.json").version'`)
 	onBothClusters(t, func(c cluster) {
 		c.shortenTokens()
