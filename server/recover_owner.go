@@ -3,7 +3,10 @@ package server
 import (
 	"io/fs"
 	"os"
+	"strings"
 	"syscall"
+
+	"github.com/kiloraft/kiloraft/storage"
 )
 
 // returnToOwner gives the files that root has made in a store to the owner of its folder. Operators repair a store with
@@ -26,7 +29,13 @@ func returnToOwner(dir string) {
 	if owner.Uid == 0 {
 		return
 	}
-	_ = fs.WalkDir(store.FS(), ".", func(name string, _ fs.DirEntry, _ error) error {
+	_ = fs.WalkDir(store.FS(), ".", func(name string, entry fs.DirEntry, _ error) error {
+		if first, _, _ := strings.Cut(name, "/"); name != "." && !storage.OwnsName(first) {
+			if entry.IsDir() {
+				return fs.SkipDir
+			}
+			return nil
+		}
 		if info, err := store.Lstat(name); err == nil && info.Sys().(*syscall.Stat_t).Uid == 0 {
 			_ = store.Lchown(name, int(owner.Uid), int(owner.Gid))
 		}

@@ -31,6 +31,14 @@ func TestRepairByRootKeepsTheOwner(t *testing.T) {
 		t.Errorf("%v; root owns:\n%s", err, filesOfRoot(store))
 	}
 
+	notes := filepath.Join(store, "notes.txt")
+	if err := os.WriteFile(notes, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := server.AcceptLoss(t.Context(), store); err != nil || filesOfRoot(store) != notes+"\n" {
+		t.Errorf("with a file that is not the store's: %v; root owns:\n%s", err, filesOfRoot(store))
+	}
+
 	// A mistyped folder is no store, and its files keep their owners.
 	if err := os.WriteFile(filepath.Join(other, "secret"), nil, 0o600); err != nil {
 		t.Fatal(err)

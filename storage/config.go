@@ -8,6 +8,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
 // DefaultMemoryBytes is the memory budget if Config.MemoryBytes is 0. It suits a laptop. An
@@ -26,8 +27,8 @@ const (
 
 // Config configures an Engine.
 type Config struct {
-	// Dir is the store's directory. Open creates it with mode 0700 if it is missing. An
-	// existing directory must be empty or hold a Kiloraft store.
+	// Dir is the store's directory. Open creates it if it is missing. An existing directory must be empty or hold a
+	// Kiloraft store. The store's files get mode 0600 and its directories 0700 (own_files.go).
 	Dir string
 	// FS is the file system of Dir; default: the operating system's.
 	FS vfs.FS
@@ -81,6 +82,7 @@ func (c *Config) setDefaults() {
 	if c.FS == nil {
 		c.FS = vfs.Default
 	}
+	c.FS = disk.Private(c.FS)
 	if c.MemoryBytes == 0 {
 		c.MemoryBytes = DefaultMemoryBytes
 	}

@@ -10,5 +10,8 @@ func allocatedBytes(iofs.FileInfo) (bytes int64, known bool) { return 0, false }
 // hasOneName reports whether a file is known to have no further hard link.
 func hasOneName(iofs.FileInfo) bool { return false }
 
+// belongsToProcess reports whether a file is known to be owned by the user of this process.
+func belongsToProcess(iofs.FileInfo) bool { return false }
+
 // inode returns the number of a file, or 0 if the file system does not tell.
 func inode(iofs.FileInfo) uint64 { return 0 }

@@ -21,6 +21,12 @@ func hasOneName(info iofs.FileInfo) bool {
 	return ok && stat.Nlink == 1
 }
 
+// belongsToProcess reports whether a file is known to be owned by the user of this process.
+func belongsToProcess(info iofs.FileInfo) bool {
+	stat, ok := info.Sys().(*syscall.Stat_t)
+	return ok && int(stat.Uid) == syscall.Geteuid()
+}
+
 // inode returns the number of a file, or 0 if the file system does not tell.
 func inode(info iofs.FileInfo) uint64 {
 	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
