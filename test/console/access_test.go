@@ -103,6 +103,24 @@ func (c *cluster) browseOnePrefix(t *testing.T, b *tab, role string) {
 	b.awaitText("00007")
 }
 
+// goBack presses the browser's Back button, and waits until the page has handled that.
+func (b *tab) goBack() {
+	evaluate[bool](b, `window.wentBack = false, addEventListener('hashchange', () => (window.wentBack = true), { once: true }),
+		history.back(), true`)
+	b.await(`window.wentBack`)
+}
+
+// expectNoTraceOf fails if the address, the title or the heading has one of the texts.
+func (b *tab) expectNoTraceOf(texts ...string) {
+	b.t.Helper()
+	shown := evaluate[string](b, `[location.hash, document.title, document.querySelector('h1')?.textContent].join(' ')`)
+	for _, text := range texts {
+		if strings.Contains(shown, text) {
+			b.t.Errorf("the last user's %q is still shown: %s", text, shown)
+		}
+	}
+}
+
 // users logs in on the port for etcd's clients.
 func (s *suite) users(t *testing.T) {
 	address := "http://" + s.Nodes[0].etcd
@@ -149,9 +167,16 @@ func (s *suite) users(t *testing.T) {
 		t.Errorf("the browser keeps %s", kept)
 	}
 
+	b.visit(keysRoute("key", "users/00007"))
+	b.visit(keysRoute("key", "users/00008"))
 	b.click("Log out")
+	b.expectNoTraceOf("0000")
+	b.goBack()
+	b.expectNoTraceOf("0000")
 	b.logIn("root", "secret")
 	b.await(`document.querySelector('#navigation a[href="#/overview"]')`)
+	b.goBack()
+	b.expectNoTraceOf("00007", "catalog")
 	b.visit("overview")
 	b.awaitText(s.Nodes[2].Address)
 	if !testing.Short() {

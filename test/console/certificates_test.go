@@ -61,7 +61,7 @@ func TestCertificates(t *testing.T) {
 		b.awaitText("(meta shard)", "Log out")
 		b.inspectBoth("certificate-and-password")
 		b.click("Log out")
-		b.awaitText("Only users with the root role")
+		b.await(`document.title.startsWith('Keys') && location.hash === '#/'`)
 		b.expectTexts(".user-name", "alice")
 
 		b.click("Log in")

@@ -5,7 +5,7 @@ import { fill, h, update } from './dom.js';
 import { clock, sentence } from './format.js';
 import { loginForm, userControls } from './login.js';
 import { refreshAll } from './poll.js';
-import { href, leave, pages, route } from './router.js';
+import { forgetAddress, forgetAddressOfOthers, href, leave, pages, route } from './router.js';
 import { isDark, onThemeChange, toggleTheme } from './theme.js';
 import { heading, notice } from './widgets.js';
 
@@ -82,6 +82,7 @@ function showSession() {
   fill(document.getElementById('navigation'), visible.map((page) => h('a', { href: href(page.name) }, page.title)));
   fill(document.getElementById('user'), session.admitted && userControls(session, { onLogin: logIn, onLogout: logOut }));
   fill(main);
+  document.title = 'Kiloraft';
   if (session.admitted) return Promise.all([route(main, session), findOtherNodes()]);
   if (!session.auth_enabled) return fill(main, h('.page', heading('No access'), notice('warning', sentence(session.refusal))));
   const reason = hasToken() ? 'Your login has expired, or the password has changed. Log in again.' : '';
@@ -106,6 +107,7 @@ function logIn() {
 
 function logOut() {
   setToken('');
+  forgetAddress();
   session = { ...session, admitted: false, user: '', root: false, readable: [] }; // as the node will answer, so the form stays
   showSession();
   heartbeat();
@@ -119,7 +121,7 @@ function labelThemeButton() {
 document.getElementById('theme').addEventListener('click', toggleTheme);
 document.getElementById('skip').addEventListener('click', () => main.focus());
 document.addEventListener('visibilitychange', heartbeat);
-addEventListener('hashchange', () => session?.admitted && route(main, session, { focus: true }));
+addEventListener('hashchange', () => (session?.admitted ? route(main, session, { focus: true }) : forgetAddressOfOthers('')));
 events.addEventListener('trouble', () => condition !== 'unreachable' && !waiting && heartbeat());
 onThemeChange(labelThemeButton);
 labelThemeButton();

@@ -6,6 +6,7 @@
 //     return (page) => {}; // optional: it is called, instead of show, when only the path or the query changes
 //   }
 
+import { hasToken } from './api.js';
 import { formatName } from './bytes.js';
 import { fill, h, loadStylesheet } from './dom.js';
 import { poll } from './poll.js';
@@ -53,7 +54,7 @@ class Page {
 
   /** setQuery changes the address without a step in the browser's history, and without calling the module. */
   setQuery(parameters) {
-    history.replaceState(null, '', href([this.name, ...this.path].join('/'), parameters));
+    history.replaceState(history.state, '', href([this.name, ...this.path].join('/'), parameters));
     this.query = readAddress().query;
   }
 
@@ -80,8 +81,23 @@ export function leave() {
   current = undefined;
 }
 
+/** forgetAddress replaces the address, which may name a key, with that of the home page. */
+export function forgetAddress() {
+  history.replaceState(null, '', '#/');
+}
+
+/**
+ * forgetAddressOfOthers calls forgetAddress if another user than this one has logged in and visited the address. A page cannot delete
+ * the browser's history, so route notes that user in each entry. An address that nobody has visited stays, so links survive a login.
+ */
+export function forgetAddressOfOthers(user) {
+  if (history.state?.user !== undefined && history.state.user !== user) forgetAddress();
+}
+
 /** route shows the page of the address in main. With focus, it then moves the keyboard's focus there. */
 export async function route(main, session, { focus = false } = {}) {
+  forgetAddressOfOthers(session.user);
+  if (hasToken()) history.replaceState({ user: session.user }, '');
   const { name = session.root ? 'overview' : 'keys', path, query } = readAddress();
   if (current?.page.name === name && current.navigate) return current.navigate(Object.assign(current.page, { path, query }));
 
