@@ -145,10 +145,14 @@ func checkSample(t *testing.T, cluster *clustertest.Cluster, result Result) {
 	}
 }
 
-// shardAt returns the shard that begins at a key of the sample, or nil.
+// shardAt returns the shard that begins at a key of the sample, or nil. For the start of a span, that is its separator.
 func shardAt(status *pb.StatusResponse, key int) *pb.ShardInfo {
+	start := sampleKey(key)
+	if key%100 == 0 {
+		start = bytes.TrimSuffix(start, []byte("00"))
+	}
 	for _, s := range status.ShardInfos {
-		if bytes.Equal(s.Descriptor_.Start, shard.UserKey(sampleKey(key))) {
+		if bytes.Equal(s.Descriptor_.Start, shard.UserKey(start)) {
 			return s
 		}
 	}

@@ -140,7 +140,7 @@ func TestKilledBetweenEnds(t *testing.T) {
 	for i := 1; i < sampleKeys; i += 6 { // more shards than a node tells at once
 		source.Borders = append(source.Borders, append(sampleKey(i), 'x'))
 	}
-	source.Borders = append(source.Borders, sampleKey(200), sampleKey(500))
+	source.Borders = append(source.Borders, []byte("key/02"), []byte("key/05"))
 	if result, err := Load(ctx, target, source, Options{}); !errors.Is(err, errKilled) || !result.TargetChanged {
 		t.Fatalf("%+v, %v", result, err)
 	}

@@ -46,6 +46,15 @@ func TestSplitKeys(t *testing.T) {
 	}
 }
 
+func TestSplitKeysAreNoStoredKeys(t *testing.T) {
+	spans := spansAt(keysOf("u/3secret u/71secret u/72secret v/secret"), 10)
+	for borders, want := range map[string]string{"": "u/3 u/7 u/72 v", "u/5x": "u/3 u/5x u/7 u/72 v"} {
+		if got := splitKeys(keysOf(borders), spans, 10); !slices.EqualFunc(got, keysOf(want), bytes.Equal) {
+			t.Errorf("borders %q: %q, want %q", borders, got, want)
+		}
+	}
+}
+
 func TestSpansFrom(t *testing.T) {
 	for key, want := range map[string]string{"": "-b b-d d- ", "b": "b-d d- ", "c": "c-d d- ", "z": "z- "} {
 		got := ""

@@ -10,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/splitkey"
 )
 
 const (
@@ -18,27 +19,39 @@ const (
 	placementWait = 15 * time.Second
 )
 
-// splitKeys returns the user keys at which shards begin, in order: the source's borders, and starts of spans. A shard ends before
-// the span with which it would exceed shardBytes; 0: no limit. A span that has a border inside counts for the shards at both ends.
+// splitKeys returns the user keys at which shards begin, in order: the source's borders, and separators before
+// starts of spans. A shard ends before the span with which it would exceed shardBytes; 0: no limit. A span that has a
+// border inside counts for the shards at both ends.
 func splitKeys(borders [][]byte, spans []Span, shardBytes int64) [][]byte {
 	unfit := func(key []byte) bool { return len(key) == 0 || len(shard.UserKey(key)) > shard.StartKeyBytesMax }
 	borders = slices.DeleteFunc(slices.SortedFunc(slices.Values(borders), bytes.Compare), unfit)
 	keys := slices.Clone(borders)
 	var filled int64
+	var lower []byte // the last start or border before the span
 	for _, s := range spans {
 		for ; len(borders) > 0 && bytes.Compare(borders[0], s.Start) <= 0; borders = borders[1:] {
 			filled = 0
 		}
-		if shardBytes > 0 && filled > 0 && filled+s.Bytes > shardBytes && !unfit(s.Start) {
-			keys, filled = append(keys, s.Start), 0
+		if key := separatorBefore(s, lower); shardBytes > 0 && filled > 0 && filled+s.Bytes > shardBytes && !unfit(key) {
+			keys, filled = append(keys, key), 0
 		}
+		lower = s.Start
 		for ; len(borders) > 0 && (len(s.End) == 0 || bytes.Compare(borders[0], s.End) < 0); borders = borders[1:] {
-			filled = 0
+			filled, lower = 0, borders[0]
 		}
 		filled += s.Bytes
 	}
 	slices.SortFunc(keys, bytes.Compare)
 	return slices.CompactFunc(keys, bytes.Equal)
+}
+
+// separatorBefore returns a short key above lower, at or before the start of a span. That start is a stored key, which
+// clients must not learn from a boundary. The shard may so get some keys of the span before.
+func separatorBefore(s Span, lower []byte) []byte {
+	if len(lower) == 0 { // the first span has no start, so the end tells how many bytes the keys have in common
+		lower = s.End
+	}
+	return splitkey.Separator(lower, s.Start)
 }
 
 // split creates the shards while they are empty.

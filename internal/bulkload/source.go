@@ -23,7 +23,7 @@ type Source struct {
 
 	Borders [][]byte // user keys at which shards begin, in any order; placement never merges across them
 	// Spans are in order, and do not overlap. Keys outside them are not read. Several are read at the same time, and further
-	// shards, which placement may merge, begin at their starts.
+	// shards, which placement may merge, begin at or shortly before their starts.
 	Spans []Span
 	// Keys returns the keys of [start, end) in order, each with its revisions, version and lease. The range is a span, or the
 	// rest of one. The slices of a row may be reused for the next.

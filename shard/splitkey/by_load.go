@@ -22,7 +22,7 @@ const (
 	sampledRequestsMin = 64
 )
 
-// ByLoad returns the key that divides the load of a shard best, judged by a sample of its
+// ByLoad returns the separator that divides the load of a shard best, judged by a sample of its
 // requests. key is nil if no key is good enough, and refusal explains why.
 //
 // A key is judged by the load that the busier side of the split would have. A scan or batch that
@@ -70,14 +70,15 @@ func (l *loadByHalf) add(s *Request) {
 
 func (l *loadByHalf) sum() float64 { return l[0] + l[1] }
 
-// splitKeySearch visits the start keys of a sample in order, and knows the load on both sides
-// of the current key.
+// splitKeySearch visits a separator before each start key of a sample in order, and knows the load on both sides
+// of the current one.
 type splitKeySearch struct {
 	starts []*Request // in order of start
 	ends   []*Request // those with an end, in order of end
 	total  loadByHalf
 
-	key                    []byte
+	start                  []byte     // the current start key
+	key                    []byte     // the separator before it
 	startsBelow, endsBelow int        // numbers of starts below key, and of ends at or below it
 	startedLoad, endedLoad loadByHalf // of requests that start below key, and of those that end there
 }
@@ -105,19 +106,32 @@ func newSplitKeySearch(sample []Request, span shard.Span) *splitKeySearch {
 	return search
 }
 
-// next moves to the next start key, and reports whether there is one. The first may be the
-// span's own start, which is never chosen, because all load is on one side of it.
+// next moves to the next start key, and reports whether there is one. The separator before the first
+// one is never chosen, because all load is on one side of it.
 func (s *splitKeySearch) next() bool {
 	for s.startsBelow < len(s.starts) {
 		request := s.starts[s.startsBelow]
-		if !bytes.Equal(request.Start, s.key) {
-			s.key = request.Start
+		if !bytes.Equal(request.Start, s.start) {
+			s.key, s.start = Separator(s.boundBelow(request.Start), request.Start), request.Start
 			s.passEnds()
 			return true
 		}
 		s.passStart(request)
 	}
 	return false
+}
+
+// boundBelow returns the highest start or end in the sample that is below the next start key. A separator above it cuts
+// no range that ends earlier.
+func (s *splitKeySearch) boundBelow(next []byte) []byte {
+	bound := s.start
+	for _, request := range s.ends[s.endsBelow:] {
+		if bytes.Compare(request.End, next) >= 0 {
+			break
+		}
+		bound = shard.MaxKey(bound, request.End)
+	}
+	return bound
 }
 
 // passStart counts a request whose start is below all later keys.

@@ -2,6 +2,7 @@ package splitkey
 
 import (
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 
@@ -41,11 +42,12 @@ func TestBySizeFindsTheMiddle(t *testing.T) {
 				t.Fatalf("%d marks", len(k.marks))
 			}
 		}
-		at, key := k.middle()
-		if at != below[string(key)] || k.Bytes != total || k.Keys != uint64(n) {
-			t.Fatalf("%d bytes below %s, counted %d; of %d bytes", at, key, below[string(key)], total)
+		key, about, _ := k.SplitKey()
+		at := below[(string(key) + "00000000")[:8]] // the first key that begins with it
+		if math.Abs(float64(about)-float64(at)) > sizeShareSlack*float64(total) || k.Bytes != total || k.Keys != uint64(n) {
+			t.Fatalf("%d bytes below %s, counted %d; of %d bytes", about, key, at, total)
 		}
-		if share := float64(min(at, total-at)) / float64(total); share < sizeShareMin && largest <= total/3 {
+		if share := float64(min(at, total-at)) / float64(total); share < sizeShareMin && (key != nil || largest <= total/3) {
 			t.Fatalf("%.3f at %s", share, key)
 		}
 		if refusal := k.refusal(); strings.HasSuffix(refusal, "% of the bytes") != (largest > total/3) {

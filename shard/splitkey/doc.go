@@ -5,5 +5,8 @@
 //     them best. [HotKeys] finds the keys with the most requests in the same sample.
 //   - By size: [BySize] gets every key of a shard in order, and finds the one in the middle of the bytes.
 //
-// Every finder explains why it finds no key, in words that follow "the shard is not split: ".
+// Both return a [Separator] of two keys, because all clients can read where shards begin.
+//
+// Every finder explains why it finds no key, in words that follow "the shard is not split: ". The explanation may quote
+// a key, so it is for operators and not for the log.
 package splitkey

@@ -359,8 +359,7 @@ func (w *monitoredReplica) evaluate(limit float64) {
 		w.splitKey, w.refusal = bytes.Clone(key), refusal // the windows' memory is reused
 		if !before {
 			w.t.m.cfg.Logger.Info("a shard is busy enough to be split if CPU is its bottleneck", "shard", uint64(w.t.shardID), "requests_per_second", int(w.load.requests()),
-				"extra_reads_per_second", int(w.load.ExtraReads),
-				"split_at", shard.AbbreviateKey(w.splitKey), "refusal", refusal)
+				"extra_reads_per_second", int(w.load.ExtraReads), "splittable", key != nil)
 		}
 	}
 }

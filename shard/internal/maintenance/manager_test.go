@@ -111,6 +111,7 @@ type fakeReplica struct {
 	state        storage.ReplicaState
 	indexedBytes uint64 // what IndexedSize returns; 0: there is no index
 	busy         bool   // proposals are refused
+	outline      []usage.Piece
 	proposals    []func()
 	turnRequests []turnRequest
 }
@@ -142,7 +143,7 @@ func (r *fakeReplica) IndexedSize() (keys, bytes uint64, ok bool) {
 	return 1, r.indexedBytes, r.indexedBytes > 0
 }
 
-func (r *fakeReplica) IndexedOutline() []usage.Piece { return nil }
+func (r *fakeReplica) IndexedOutline() []usage.Piece { return r.outline }
 
 func (r *fakeReplica) CheckCounts() (add func([]byte), end func()) { return nil, func() {} }
 

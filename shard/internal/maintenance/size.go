@@ -203,5 +203,6 @@ func (run *measurement) finish() {
 	m := &measuredSize{version: run.version, bytes: k.Bytes, outgrownAt: grown(max(k.Bytes, indexed))}
 	m.splitKey, m.bytesBelow, m.refusal = k.SplitKey()
 	t.measured.Store(m)
-	t.m.cfg.Logger.Info("measured the size of a shard", "shard", uint64(t.shardID), "keys", k.Keys, "bytes", k.Bytes, "split_at", shard.AbbreviateKey(m.splitKey), "refusal", m.refusal)
+	t.m.cfg.Logger.Info("measured the size of a shard", "shard", uint64(t.shardID), "keys", k.Keys, "bytes", k.Bytes,
+		"splittable", m.splitKey != nil)
 }

@@ -1,9 +1,12 @@
 package maintenance
 
 import (
+	"bytes"
 	"math"
+	"slices"
 
 	"github.com/kiloraft/kiloraft/shard/splitkey"
+	"github.com/kiloraft/kiloraft/shard/usage"
 )
 
 // A node can be filled with small keys faster than sizeMeasurer reads them, and its shards would grow without a bound.
@@ -12,6 +15,8 @@ const (
 	middleSegmentsMin = 16
 	// middleErrorMax bounds both the standard error of the bytes and the distance from their middle, as a fraction.
 	middleErrorMax = 0.05
+	// cutSegmentShareMax bounds the share of the bytes in the segment that the split divides.
+	cutSegmentShareMax = 2.0 / middleSegmentsMin
 )
 
 // measureByIndex measures the replica without reading it, unless its index is incomplete or too coarse.
@@ -30,6 +35,11 @@ func (t *Tracker) measureByIndex() {
 	key, below, _ := sketch.SplitKey()
 	total := float64(sketch.Bytes)
 	if key == nil || max(math.Sqrt(variance), math.Abs(float64(below)-total/2)) > middleErrorMax*total {
+		return
+	}
+	// The key separates the starts of two segments, so it may lie anywhere in the lower one.
+	next := slices.IndexFunc(segments, func(s usage.Piece) bool { return bytes.Compare(s.Start, key) >= 0 })
+	if float64(segments[next-1].Bytes) > cutSegmentShareMax*total {
 		return
 	}
 	t.measured.Store(&measuredSize{version: status.Descriptor.Epoch.Version, bytes: sketch.Bytes, bytesBelow: below,
