@@ -90,6 +90,14 @@ func (st *Step) Membership() shard.MembershipChange {
 	return m
 }
 
+// LogText is String without the key of a split.
+func (st *Step) LogText() string {
+	if st.Kind == Split {
+		return "split"
+	}
+	return st.String()
+}
+
 func (st *Step) String() string {
 	return fmt.Sprintf("shard %d epoch %v on node %d: %s", st.Shard, st.Epoch, st.Leader, st.Describe())
 }

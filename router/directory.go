@@ -185,7 +185,7 @@ func (r *Router) sendDetour(q *Request, e *DirectoryRecord) {
 func (r *Router) cacheRecord(row *shard.Row) (DirectoryRecord, error) {
 	e, err := DecodeDirectoryRecord(row.Value)
 	if err != nil {
-		r.log.Error("cannot decode a record of the shard directory", "key", shard.FormatKey(row.Key), "error", err)
+		r.log.Error("cannot decode a record of the shard directory", "revision", uint64(row.Revision), "error", err)
 		return e, err
 	}
 	r.routes.RemoveGivenUp(&e.Descriptor)

@@ -9,7 +9,7 @@ import (
 // memberSlowCall is etcd's default of --warning-unary-request-duration.
 const memberSlowCall = 300 * time.Millisecond
 
-// newCallRecorder lets only a member log keys, as etcd does. The log of `kiloraft start` is promised to have none.
+// newCallRecorder lets only a member log keys, and only at the debug level. The log of `kiloraft start` has none.
 func (s *server) newCallRecorder() *calls.Recorder {
 	member := s.cfg.Member
 	slow := func() time.Duration {
@@ -22,5 +22,5 @@ func (s *server) newCallRecorder() *calls.Recorder {
 			return setting
 		}
 	}
-	return calls.NewRecorder(calls.Config{Log: s.log, Slow: slow, ShowKeys: member != nil, Spans: s.spans})
+	return calls.NewRecorder(calls.Config{Log: s.log, Slow: slow, DebugKeys: member != nil, Spans: s.spans})
 }

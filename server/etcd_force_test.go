@@ -115,7 +115,7 @@ func TestForceBesideARunningCluster(t *testing.T) {
 		}
 	}
 	for refusal, change := range map[string]func(*storage.Engine, *storage.Batch) error{
-		"lacks the shard": func(e *storage.Engine, batch *storage.Batch) error { return e.StageRemoval(batch, 2, 100) },
+		"lacks a shard": func(e *storage.Engine, batch *storage.Batch) error { return e.StageRemoval(batch, 2, 100) },
 		"may be corrupt": func(_ *storage.Engine, batch *storage.Batch) error {
 			var spans quarantine.Set
 			spans.Put(shard.UserSpan(), quarantine.Outvoted)

@@ -151,7 +151,7 @@ func TestNativeUsers(t *testing.T) {
 		succeed(lost.Next())
 		admin.revoke("app", "/news", "")
 		succeed(root.Put(ctx, []byte("/news"), nil))
-		expectDenied(t, "the watch", errorOf(lost.Next()), `read all keys in ["/news", "/news\x00")`)
+		expectDenied(t, "the watch", errorOf(lost.Next()), "read all keys in the range")
 		if revision := succeed(root.Put(ctx, []byte("b"), nil)); succeed(kept.Next()).Events[0].Revision != revision {
 			t.Error("the other watch has missed its event")
 		}

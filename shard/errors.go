@@ -14,6 +14,8 @@ import (
 // The closed set of errors. Each tells the caller what to do next. Errors without data are
 // variables, errors with data are types. They cross the wire unchanged (AppendError,
 // DecodeError), and package api maps them to gRPC statuses.
+//
+// Their texts reach every user and the log. So a text quotes no stored key and no boundary of a shard.
 var (
 	// ErrMalformed: bytes cannot be decoded. The sender has a bug or is not Kiloraft. The
 	// receiver closes the connection or refuses the command.
@@ -156,9 +158,8 @@ func (e *WrongShardError) Leader(i int) LeaderHint {
 func (e *WrongShardError) Error() string {
 	var s strings.Builder
 	fmt.Fprintf(&s, "shard %d does not serve this key in this epoch here", e.Shard)
-	for i := range e.Descriptors {
-		d := &e.Descriptors[i]
-		fmt.Fprintf(&s, "; shard %d at epoch %v covers [%s, %s)", d.ID, d.Epoch, FormatKey(d.Span.Start), FormatKey(d.Span.End))
+	for i := range e.Descriptors { // without their spans, whose bounds may be other users' keys
+		fmt.Fprintf(&s, "; shard %d is at epoch %v", e.Descriptors[i].ID, e.Descriptors[i].Epoch)
 	}
 	return s.String()
 }

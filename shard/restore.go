@@ -128,7 +128,7 @@ func checkRestoreRow(row *Row, before []byte) error {
 	default:
 		return nil
 	}
-	return &InvalidError{Field: "restored key", Reason: FormatKey(row.Key) + " " + reason}
+	return &InvalidError{Field: "restored key", Reason: fmt.Sprintf("of revision %d %s", row.Revision, reason)}
 }
 
 func (c *Command) checkRestore() error {

@@ -98,7 +98,7 @@ func (d *Descriptor) CheckSplit(key []byte) error {
 	case bytes.Equal(key, d.Span.Start):
 		return refuse("is where shard %d starts already", d.ID)
 	case !d.Span.Contains(key):
-		return refuse("lies outside shard %d, which covers [%s, %s)", d.ID, FormatKey(d.Span.Start), FormatKey(d.Span.End))
+		return refuse("lies outside shard %d", d.ID)
 	case d.IsJoint():
 		return &NotReadyError{Shard: d.ID, Reason: "its configuration is joint; it can be split when that is left"}
 	case d.Merge.Phase != NoMerge:

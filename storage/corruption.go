@@ -24,7 +24,7 @@ import (
 // dataCorruption is Pebble's DataCorruption event. It comes before the read returns its error.
 func (e *Engine) dataCorruption(info pebble.DataCorruptionInfo) {
 	if e.cfg.SetAside { // the rest of a copy is still of use
-		e.cfg.Logger.Error("storage: corrupt data", slog.String("what", info.String()))
+		e.cfg.Logger.Error("storage: corrupt data", slog.String("file", info.Path), slog.Any("error", info.Details))
 		return
 	}
 	e.failCorrupt(fmt.Errorf("%s is corrupt: %w", e.fs.PathBase(info.Path), info.Details))

@@ -120,7 +120,7 @@ func (s *keyHistoryScan) readBytes() error {
 	}
 	marked, err := v.seekMarked(h.Key, s.valueRevision)
 	if err != nil {
-		return fmt.Errorf("key %x at revision %d: %w", h.Key, s.rev, err)
+		return fmt.Errorf("a key at revision %d: %w", s.rev, err)
 	}
 	h.Bytes += marked.valueBytes
 	v.key = appendVersionKey(v.key[:0], h.Key, s.rev)
@@ -151,7 +151,7 @@ func (s *keyHistoryScan) readState() (live bool, since shard.Revision, err error
 	s.visits -= record.Len() / bytesPerVisit
 	h, value, err := s.view.read(true)
 	if err != nil {
-		return false, 0, fmt.Errorf("key %x at revision %d: %w", s.key, s.rev, err)
+		return false, 0, fmt.Errorf("a key at revision %d: %w", s.rev, err)
 	}
 	s.valueBytes, s.valueRevision = len(value), h.ValueRevision
 	if h.CreateRevision != 0 {

@@ -205,7 +205,7 @@ func spanBounds(span shard.Span) (lower, upper []byte) {
 // revision of an unversioned key is 0.
 func parseDataKey(k []byte) (key []byte, rev shard.Revision, err error) {
 	if len(k) < 3 || k[0] != dataPrefix {
-		return nil, 0, malformed("key %x is not of data", k)
+		return nil, 0, malformed("a key of %d bytes is not of data", len(k))
 	}
 	suffix := int(k[len(k)-1])
 	end := len(k) - suffix - 1
@@ -219,7 +219,7 @@ func parseDataKey(k []byte) (key []byte, rev shard.Revision, err error) {
 		}
 		return k[1:end], rev, nil
 	}
-	return nil, 0, malformed("data key %x has a suffix of %d bytes", k, suffix)
+	return nil, 0, malformed("a data key has a suffix of %d bytes", suffix)
 }
 
 // versioned reports whether the records of a full key are versioned.

@@ -65,7 +65,7 @@ func (x leaseEntry) key() []byte {
 func parseLeaseEntry(k []byte) (leaseEntry, error) {
 	end := len(k) - versionSuffixLen - 1
 	if end <= leasePrefixLen || k[len(k)-1] != versionSuffixLen || k[leasePrefixLen] != shard.UserKeyspace {
-		return leaseEntry{}, malformed("key %x is not of the lease index", k)
+		return leaseEntry{}, malformed("a key of %d bytes is not of the lease index", len(k))
 	}
 	key := shard.LeasedKey{Lease: shard.LeaseID(binary.BigEndian.Uint64(k[2:])), Key: bytes.Clone(k[leasePrefixLen:end])}
 	return leaseEntry{key, shard.Revision(binary.BigEndian.Uint64(k[end+1:]))}, nil

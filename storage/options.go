@@ -33,7 +33,7 @@ func baseOptions() *pebble.Options {
 		FormatMajorVersion: pebbleFormat(clusterversion.V1),
 		// These belong together: blocks that were written with one key schema cannot be
 		// read with another, and the collectors parse the keys.
-		Comparer:                &cockroachkvs.Comparer,
+		Comparer:                comparer,
 		KeySchema:               cockroachkvs.KeySchema.Name,
 		KeySchemas:              sstable.MakeKeySchemas(&cockroachkvs.KeySchema),
 		BlockPropertyCollectors: cockroachkvs.BlockPropertyCollectors,

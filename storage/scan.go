@@ -260,7 +260,7 @@ func (s *scan) takeNewest(rev shard.Revision) (fits, ok bool, err error) {
 		}
 	}
 	if h.ValueRevision != 0 {
-		return false, false, fmt.Errorf("key %x at revision %d: %w", s.current, rev, malformed("a marker refers to a missing version"))
+		return false, false, fmt.Errorf("a key at revision %d: %w", rev, malformed("a marker refers to a missing version"))
 	}
 	if h.Tombstone {
 		s.walk.passDead(s.current, rev)
@@ -341,7 +341,7 @@ func (s *scan) countKey(key []byte, rev shard.Revision) (err error) {
 func (s *scan) read(key []byte, rev shard.Revision) (h VersionHeader, value []byte, err error) {
 	h, value, err = s.view.readRow(key, rev, s.options.KeysOnly)
 	if err != nil {
-		return h, nil, fmt.Errorf("key %x at revision %d: %w", key, rev, err)
+		return h, nil, fmt.Errorf("a key at revision %d: %w", rev, err)
 	}
 	if s.options.KeysOnly {
 		value = nil
@@ -357,7 +357,7 @@ func (s *scan) resolve(h *VersionHeader, key, value []byte, rev shard.Revision) 
 	}
 	marked, value, err := s.view.markedValue(key, h.ValueRevision, s.options.KeysOnly)
 	if err != nil {
-		return nil, 0, fmt.Errorf("key %x at revision %d: %w", key, rev, err)
+		return nil, 0, fmt.Errorf("a key at revision %d: %w", rev, err)
 	}
 	if s.options.KeysOnly {
 		value = nil

@@ -96,7 +96,7 @@ func (s *scan) sizeKey(key []byte, rev shard.Revision) error {
 		o.valueBytes, o.fetched = len(value), true
 	}
 	if err != nil {
-		return fmt.Errorf("key %x at revision %d: %w", key, rev, err)
+		return fmt.Errorf("a key at revision %d: %w", rev, err)
 	}
 	s.eachSize(key, o)
 	return nil

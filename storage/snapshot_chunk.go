@@ -127,10 +127,10 @@ func (r *reader) dataRecord() dataRecord {
 // is noticed before its bytes are in the store.
 func (r *dataRecord) check(span shard.Span) error {
 	if !span.Contains(r.key) {
-		return malformed("key %x is outside the snapshot's span", r.key)
+		return malformed("a key is outside the snapshot's span")
 	}
 	if versioned(r.key) != (r.revision > 0) {
-		return malformed("key %x has revision %d", r.key, r.revision)
+		return malformed("a key has revision %d", r.revision)
 	}
 	var err error
 	if r.revision > 0 {

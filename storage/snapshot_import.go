@@ -150,7 +150,7 @@ func (i *Import) addData(payload []byte) error {
 		}
 		i.key = r.appendKey(i.key[:0])
 		if len(i.lastKey) > 0 && comparer.Compare(i.lastKey, i.key) >= 0 {
-			return malformed("key %x is not in order", r.key)
+			return malformed("a key at revision %d is not in order", r.revision)
 		}
 		if err := i.addRecord(r); err != nil {
 			return err

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	iofs "io/fs"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/cockroachkvs"
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
 	"github.com/cockroachdb/pebble/v2/sstable"
@@ -13,7 +14,17 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-var comparer = &cockroachkvs.Comparer
+// comparer is CockroachDB's, except that it prints no key.
+var comparer = func() *pebble.Comparer {
+	c := cockroachkvs.Comparer
+	c.FormatKey = func(key []byte) fmt.Formatter { return hiddenKey(len(key)) }
+	return &c
+}()
+
+// hiddenKey is the length of a key, which stands for the key in Pebble's errors and events. These end up in the log.
+type hiddenKey int
+
+func (n hiddenKey) Format(s fmt.State, _ rune) { fmt.Fprintf(s, "(a key of %d bytes)", int(n)) }
 
 // incomingDir is the subfolder of the store's folder for the SST files of imports and of restored rows.
 const incomingDir = "incoming"

@@ -71,7 +71,7 @@ func (h *VersionHeader) keyMetaFits() bool {
 func (b *Batch) PutVersion(key []byte, rev shard.Revision, h VersionHeader, value []byte) {
 	if !versioned(key) || rev == 0 || rev > shard.MaxRevision || (h.Tombstone || h.Marker) && len(value) > 0 ||
 		(h.ValueRevision != 0) != (h.Marker && !h.Tombstone) || h.ValueRevision >= rev || !h.keyMetaFits() {
-		panic(fmt.Sprintf("storage: version %d of key %x, header %+v, with %d bytes", rev, key, h, len(value)))
+		panic(fmt.Sprintf("storage: version %d of a key, header %+v, with %d bytes", rev, h, len(value)))
 	}
 	op := b.setDeferred(dataKeyLen(key)+versionSuffixLen, versionHeaderLen(h)+len(value))
 	appendVersionKey(op.Key[:0], key, rev)
@@ -86,7 +86,7 @@ func (b *Batch) PutVersion(key []byte, rev shard.Revision, h VersionHeader, valu
 // PutUnversioned stages the value of a full key in the system keyspace.
 func (b *Batch) PutUnversioned(key, value []byte) {
 	if versioned(key) || len(key) == 0 {
-		panic(fmt.Sprintf("storage: unversioned key %x", key))
+		panic("storage: a key of an unversioned keyspace")
 	}
 	op := b.setDeferred(dataKeyLen(key), 1+len(value))
 	appendDataKey(op.Key[:0], key)

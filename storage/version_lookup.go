@@ -227,7 +227,7 @@ func (v *View) version(key []byte) (h VersionHeader, value []byte, rev shard.Rev
 		return h, nil, 0, err
 	}
 	if h, value, err = v.read(true); err != nil {
-		return h, nil, 0, fmt.Errorf("key %x at revision %d: %w", key, rev, err)
+		return h, nil, 0, fmt.Errorf("a key at revision %d: %w", rev, err)
 	}
 	return h, value, rev, nil
 }

@@ -34,7 +34,7 @@ func (v *View) outline(key []byte, rev shard.Revision) (versionOutline, error) {
 	}
 	h, value, err := v.read(true)
 	if err != nil {
-		return versionOutline{}, fmt.Errorf("key %x at revision %d: %w", key, rev, err)
+		return versionOutline{}, fmt.Errorf("a key at revision %d: %w", rev, err)
 	}
 	return versionOutline{tombstone: h.Tombstone, marker: h.Marker, valueRevision: h.ValueRevision, valueBytes: len(value), fetched: true}, nil
 }

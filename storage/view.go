@@ -145,7 +145,7 @@ func (v *View) row(key []byte, at shard.Revision, keyOnly bool) (row shard.Row, 
 		h, value, err = v.markedValue(key, rev, keyOnly)
 	}
 	if err != nil {
-		return row, false, fmt.Errorf("key %x at revision %d: %w", key, rev, err)
+		return row, false, fmt.Errorf("a key at revision %d: %w", rev, err)
 	}
 	if h.Tombstone {
 		return shard.Row{Key: key, Revision: rev}, false, nil

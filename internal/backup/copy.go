@@ -224,6 +224,9 @@ func (f *fullCopy) readPage(ctx context.Context, options *client.ScanOptions) (p
 		if gone = !isFirst && errors.Is(err, client.ErrCompacted); gone {
 			return nil
 		}
+		if named, ok := errors.AsType[*client.OpError](err); ok {
+			return named.Err // it is logged, and the scan starts at a stored key
+		}
 		return err
 	})
 	if err == nil && gone {

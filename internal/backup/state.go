@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/shard"
@@ -133,8 +132,8 @@ func (c *chain) listShards(ctx context.Context) (repository.Section, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s, found := findRecovered(c.state.lastShards(), shards); found {
-		return nil, c.broken(`the shard that begins at "%s" was recovered, and may have lost writes`, client.FormatKey(s.Start))
+	if _, found := findRecovered(c.state.lastShards(), shards); found {
+		return nil, c.broken("a shard was recovered, and may have lost writes")
 	}
 	c.state.mu.Lock()
 	defer c.state.mu.Unlock()

@@ -71,7 +71,7 @@ func rewrite(db pebble.Reader, emit emitter) error {
 			return err
 		}
 		if err := w.add(it.Key(), value); errors.Is(err, shard.ErrMalformed) {
-			return fmt.Errorf("record %.64x: %w", it.Key(), err)
+			return fmt.Errorf("record %.2x: %w", it.Key(), err) // the rest may be a user's key
 		} else if err != nil {
 			return err
 		}

@@ -116,7 +116,7 @@ func Decode(record []byte) (*Set, error) {
 	for r.Err() == nil && r.Len() > 0 {
 		span, level := shard.Span{Start: r.Bytes(), End: r.Bytes()}, Level(r.Byte())
 		if !span.Valid() || level > Outvoted {
-			r.Fail("a quarantine of level %d from %q to %q", level, span.Start, span.End)
+			r.Fail("a quarantine of level %d, or its span", level)
 			break
 		}
 		s.Put(span, level)

@@ -166,7 +166,7 @@ func (d *difference) addPage(ctx context.Context, standby *cursor, p page) error
 		switch {
 		case sameRow(theirs, ours):
 		case !canFollow(ours, theirs, known, p.at):
-			return differedAt(theirs, ours, known)
+			return differedAt(known)
 		case theirs.Key == nil:
 			d.add(shard.Row{Key: ours.Key, Revision: p.at})
 		default:

@@ -225,7 +225,7 @@ func TestCopyDoesNotResumeFromASourceThatWentBack(t *testing.T) {
 	goBack()
 	b.refuses(b.attempt(newHistory(b.from(a), a)), "different keys at revision")
 	b.session(compacted{a, a.put("later", "")}) // it records the new processes, and then dies
-	b.refuses(b.attempt(newHistory(b.from(a), a)), "deleted differed at revision")
+	b.refuses(b.attempt(newHistory(b.from(a), a)), "a key differed at revision")
 }
 
 func TestComparisonsOutlastHistory(t *testing.T) {

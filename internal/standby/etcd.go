@@ -176,7 +176,7 @@ func (e *etcd) watch(ctx context.Context, after shard.Revision, deliver func(eve
 				return err
 			}
 			if written[string(row.Key)] == row.Revision { // a shard has one version for each key and revision
-				unfit = fmt.Errorf("%w: revision %d writes %s twice", errNoEvents, row.Revision, shard.FormatKey(row.Key))
+				unfit = fmt.Errorf("%w: revision %d writes a key twice", errNoEvents, row.Revision)
 			}
 			rows, written[string(row.Key)] = append(rows, row), row.Revision
 		}

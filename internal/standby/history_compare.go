@@ -65,17 +65,18 @@ func (h *history) compareWithNewest(ctx context.Context, status *pb.Status, susp
 			case sameRow(theirs, ours):
 				shared = max(shared, ours.Revision)
 			case !canFollow(ours, theirs, position, p.at):
-				return differedAt(theirs, ours, position)
+				return differedAt(position)
 			case theirs.CreateRevision == ours.CreateRevision:
 				shared = max(shared, ours.CreateRevision)
 			case theirs.Key == nil && ours.CreateRevision > lacked.CreateRevision && !leases.isExpendable(ours, away):
-				lacked = shard.Row{Key: bytes.Clone(ours.Key), KeyMeta: ours.KeyMeta}
+				lacked = shard.Row{KeyMeta: ours.KeyMeta}
 			}
 			return nil
 		})
 	})
 	if suspicion == "" && lacked.CreateRevision > shared {
-		suspicion = "there is no evidence that it ever had the key " + shard.AbbreviateKey(lacked.Key)
+		suspicion = fmt.Sprintf("there is no evidence that it ever had the key that was created at revision %d",
+			lacked.CreateRevision)
 	}
 	if err != nil || suspicion == "" {
 		return err
@@ -124,6 +125,6 @@ func (h *history) compareAccess(ctx context.Context, status *pb.Status) error {
 	return h.doubtf(position, "its users and roles are older than the standby's, or have diverged from them")
 }
 
-func differedAt(theirs, ours shard.Row, at shard.Revision) error {
-	return otherHistoryf("%s differed at revision %d", shard.AbbreviateKey(shard.MaxKey(theirs.Key, ours.Key)), at)
+func differedAt(at shard.Revision) error {
+	return otherHistoryf("a key differed at revision %d", at)
 }

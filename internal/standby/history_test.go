@@ -84,7 +84,7 @@ func TestStopsBeforeItDeletesAKeyThatTheSourceMayNeverHaveHad(t *testing.T) {
 	cfg, status := b.from(source), must(b.Status(b.ctx))
 	cfg.TrustedPosition = positionOf(status) - 1
 	_, err := newSession(b.ctx, newHistory(cfg, source), status)
-	b.refuses(err, "ever had the key today")
+	b.refuses(err, "ever had the key that was created at revision")
 	cfg.TrustedPosition++
 	must(newSession(b.ctx, newHistory(cfg, source), status))
 	b.catchUp(source)
@@ -106,7 +106,7 @@ func TestStopsBeforeItDeletesAKeyWithTimeToLive(t *testing.T) {
 	source := compacted{a, a.put("later", "")}
 	status := must(b.Status(b.ctx))
 	_, refusal := newHistory(b.from(source), source).establish(b.ctx, status)
-	b.refuses(refusal, "ever had the key order")
+	b.refuses(refusal, "ever had the key that was created at revision")
 	advice := regexp.MustCompile("standby verify.*--trust-source-at.*stop the source.*--accept-loss")
 	b.check(recordRefusal(b.ctx, b.Cluster, refusal))
 	if stopped := must(b.Status(b.ctx)).Record.Stopped; !advice.MatchString(stopped) {

@@ -176,7 +176,7 @@ func (c *cursor) join(ctx context.Context, p page, visit func(theirs, ours shard
 func (c *cursor) expect(ctx context.Context, p page) error {
 	return c.join(ctx, p, func(theirs, ours shard.Row) error {
 		if !sameRow(theirs, ours) {
-			return differedAt(theirs, ours, p.at)
+			return differedAt(p.at)
 		}
 		return nil
 	})

@@ -40,7 +40,7 @@ func list[T any](c *Catalog, what string, span shard.Span, decode func(shard.Row
 			for _, row := range res.Rows {
 				decoded, err := decode(row)
 				if err != nil {
-					fail(fmt.Errorf("%s: record %s: %w", what, shard.FormatKey(row.Key), err))
+					fail(fmt.Errorf("%s: the record of revision %d: %w", what, row.Revision, err))
 					return
 				}
 				all = append(all, decoded)

@@ -83,7 +83,7 @@ func (d *Driver) overlappedShards(now time.Duration) (suspects []*shard.Descript
 // giveUp removes a shard's replicas, and its record if it has one.
 func (d *Driver) giveUp(s *shard.Descriptor, rows []catalog.DirectoryRow) {
 	d.log.warn("a recovery abandoned a shard that still has replicas; removing them after each node saves a copy of its store",
-		"shard", s.ID, "keys from", shard.FormatKey(s.Span.Start))
+		"shard", s.ID)
 	for _, r := range s.Replicas {
 		d.cluster.GiveUp(s.ID, r)
 	}

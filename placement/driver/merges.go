@@ -208,7 +208,7 @@ func (d *Driver) relocationOfPairFailed(m *runningMerge, why string) {
 // shards on its sides stay small and cold. So a row of empty shards does not wait again for each of them.
 func (d *Driver) merged(left *shardState, st *placement.Step) {
 	d.mergesDone.Add(1)
-	d.log.info("merged two shards", "shard", st.Shard, "absorbed", st.Right.ID, "at", shard.AbbreviateKey(st.Right.Span.Start))
+	d.log.info("merged two shards", "shard", st.Shard, "absorbed", st.Right.ID)
 	if right := d.shards.byID[st.Right.ID]; right != nil {
 		left.Bytes += right.Bytes
 		left.Crossings = crossing.Report{Start: left.Crossings.Start, End: right.Crossings.End}

@@ -176,7 +176,7 @@ func (d *Driver) stepFailed(s *shardState, st *placement.Step, err error) {
 			}
 		}
 	}
-	d.log.warn("a placement step failed; replanning after a backoff", "step", st.String(), "failures", s.steps.failures, "err", err)
+	d.log.warn("a placement step failed; replanning after a backoff", "step", st.LogText(), "failures", s.steps.failures, "err", err)
 }
 
 // abandonStep gives up on a step whose answer never arrived. The caller makes a new plan, without

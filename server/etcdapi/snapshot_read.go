@@ -8,6 +8,7 @@ package etcdapi
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -102,6 +103,9 @@ func (r *snapshotReader) readLeasesAndUsers(ctx context.Context) error {
 // scan reads from the cursor on while the revision is young, and one key at least. It reports whether it has reached the end.
 func (r *snapshotReader) scan(ctx context.Context) (complete bool, err error) {
 	for kv, err := range r.client.Scan(ctx, client.ScanOptions{Start: r.cursor, Revision: r.revision}) {
+		if named, ok := errors.AsType[*client.OpError](err); ok {
+			return false, named.Err // it is logged, and the cursor is a stored key
+		}
 		if err == nil {
 			err = r.addKey(&kv)
 		}

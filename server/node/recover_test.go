@@ -318,7 +318,7 @@ func TestRecoveryRefusesAnUnappliedSplit(t *testing.T) {
 		{name: "a split after a membership change", write: func(w *unappliedLog) {
 			w.Membership(learner(1))
 			w.appendCommands(split(2, "m", 9))
-		}, index: 12, says: "splits it at m"},
+		}, index: 12, says: "splits it and creates shard"},
 		{name: "a split with a stale epoch after a membership change", write: func(w *unappliedLog) {
 			w.Membership(learner(1))
 			w.appendCommands(split(1, "m", 9))

@@ -103,7 +103,7 @@ func (u *unappliedChanges) followMembership(_ uint64, change []byte) error {
 func (p *Recovery) Refusal() error {
 	switch s, m := p.UnappliedSplit, p.UnappliedMerge; {
 	case s != nil:
-		return p.unappliedRefusal(s.Index, "split", fmt.Sprintf("splits it at %s and creates shard %d", shard.FormatKey(s.Key), s.Child))
+		return p.unappliedRefusal(s.Index, "split", fmt.Sprintf("splits it and creates shard %d", s.Child))
 	case m != nil:
 		return p.unappliedRefusal(m.Index, "merge", fmt.Sprintf("merges shard %d into it", m.Right))
 	case p.Restoring:

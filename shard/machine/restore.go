@@ -66,7 +66,7 @@ func (m *Machine) restore(b *storage.Batch, c *shard.Command) raftgroup.Result {
 	}
 	for row := range rows.All() {
 		if row.Revision >= s.Restore.Threshold {
-			return m.refuseRestore(fmt.Sprintf("takes rows below revision %d, and key %s has revision %d", s.Restore.Threshold, shard.FormatKey(row.Key), row.Revision))
+			return m.refuseRestore(fmt.Sprintf("takes rows below revision %d, and a key has revision %d", s.Restore.Threshold, row.Revision))
 		}
 	}
 	for row := range rows.All() {

@@ -42,7 +42,7 @@ func (m *Machine) sweep(b *storage.Batch, c *shard.Command) (raftgroup.Result, e
 	end, last := spans[len(spans)-1].End, len(c.End) == 0
 	if !last {
 		if bytes.Compare(c.End, c.Start) <= 0 || bytes.Compare(c.End, end) >= 0 {
-			return raftgroup.Result{}, fmt.Errorf("%w: a step moves the cursor from %x to %x", shard.ErrMalformed, c.Start, c.End)
+			return raftgroup.Result{}, fmt.Errorf("%w: a step moves the cursor to a wrong place", shard.ErrMalformed)
 		}
 		end = c.End
 	}
@@ -73,7 +73,7 @@ func (m *Machine) writeTombstones(b *storage.Batch, p *shard.Part, keys shard.Sw
 		if bytes.Compare(bound, key) <= 0 {
 			i := slices.IndexFunc(spans, func(s shard.Span) bool { return s.Contains(key) })
 			if i < 0 || bytes.Compare(end, key) <= 0 {
-				return fmt.Errorf("%w: a step deletes key %x, which it does not pass", shard.ErrMalformed, key)
+				return fmt.Errorf("%w: a step deletes a key that it does not pass", shard.ErrMalformed)
 			}
 			spans, bound = spans[i:], shard.MinKey(spans[i].End, end)
 		}

@@ -117,7 +117,7 @@ func (m *Machine) valueVersionAt(key []byte, at shard.Revision) (version, error)
 			return version{}, err
 		}
 		if !found || v.rev != origin {
-			return version{}, fmt.Errorf("%w: key %x has a marker that names revision %d, which does not exist", shard.ErrMalformed, key, origin)
+			return version{}, fmt.Errorf("%w: a key has a marker that names revision %d, which does not exist", shard.ErrMalformed, origin)
 		}
 	}
 	return v, nil

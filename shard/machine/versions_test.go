@@ -139,7 +139,7 @@ func TestCompareOfACompactedRange(t *testing.T) {
 	b.end()
 }
 
-const wrongShard = "shard 7 does not serve this key in this epoch here; shard 7 at epoch 2.1 covers [b, y)"
+const wrongShard = "shard 7 does not serve this key in this epoch here; shard 7 is at epoch 2.1"
 
 // A batch whose gets exceed what an answer can hold is refused as a whole.
 func TestBatchGetsAreBounded(t *testing.T) {

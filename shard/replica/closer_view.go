@@ -83,7 +83,7 @@ func (c *Closer) covering(span shard.Span) (all []stableReplica, err error) {
 	case shard.SystemSpan().Covers(span):
 		return nil, errors.New("it lacks the meta shard, which has the leases")
 	}
-	return nil, fmt.Errorf("it lacks the shard that begins at %s", shard.FormatKey(reached))
+	return nil, errors.New("it lacks a shard")
 }
 
 // commonRevision returns the newest revision up to which all replicas are closed. One without a closure, as just after a

@@ -16,10 +16,14 @@ func (s *Store) permit(st *Stream, c *shard.Command) error {
 	if err == nil {
 		err = s.permitSession(c.Op.Session)
 	}
-	if err == nil {
+	permitted := err == nil
+	if permitted {
 		err = authorize(st.rights(), c)
 	}
 	if denied, ok := err.(*shard.DeniedError); ok && st != nil && st.caller != nil {
+		if permitted {
+			denied = withBounds(st.rights(), c, denied)
+		}
 		st.caller.Refused(c.Kind, denied)
 	}
 	return err

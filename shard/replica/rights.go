@@ -47,13 +47,37 @@ func (st *Stream) reportCompaction(c *shard.Command, reply func(shard.Response))
 
 // authorize returns a DeniedError unless the rights allow a command, which has passed its Check and permitClient.
 func authorize(rights *auth.Rights, c *shard.Command) error {
+	return requireAll(rights, c, requirePiece)
+}
+
+// withBounds returns the refusal of a command with the bounds of its range, for the audit log.
+func withBounds(rights *auth.Rights, c *shard.Command, denied *shard.DeniedError) *shard.DeniedError {
+	if bounded, ok := requireAll(rights, c, Require).(*shard.DeniedError); ok {
+		return bounded
+	}
+	return denied
+}
+
+// requirePiece is Require for an operation that a router may have cut at the boundaries of shards. The bounds of its
+// range may be other users' keys, so the error leaves them out.
+func requirePiece(rights *auth.Rights, o auth.Operation) error {
+	switch {
+	case !o.IsRange:
+		return Require(rights, o)
+	case rights.Permits(o):
+		return nil
+	}
+	return lacks(rights, o.Access, "all keys in the range")
+}
+
+func requireAll(rights *auth.Rights, c *shard.Command, require func(*auth.Rights, auth.Operation) error) error {
 	if rights.IsRoot() {
 		return nil
 	}
 	var err error
 	forUsers := walk(c, func(o auth.Operation) {
 		if err == nil {
-			err = Require(rights, o)
+			err = require(rights, o)
 		}
 	})
 	if !forUsers {
@@ -62,7 +86,7 @@ func authorize(rights *auth.Rights, c *shard.Command) error {
 	return err
 }
 
-// Require returns a DeniedError unless the rights permit an operation.
+// Require returns a DeniedError unless the rights permit an operation. The error quotes the operation's keys.
 func Require(rights *auth.Rights, o auth.Operation) error {
 	switch {
 	case rights.Permits(o):

@@ -311,3 +311,21 @@ func TestWhoSupersedesAStream(t *testing.T) {
 		}
 	}
 }
+
+// A router cuts a range at the boundaries of shards, which earlier releases made of whole keys.
+func TestRefusalQuotesNoBound(t *testing.T) {
+	rights := rightsOf("app", permission(auth.ReadWrite, "own", ""))
+	for _, path := range keyPaths() {
+		if !path.ranged {
+			continue
+		}
+		c := path.command(shard.UserKey([]byte("secret-1")), shard.UserKey([]byte("secret-2")))
+		denied, ok := errors.AsType[*shard.DeniedError](authorize(rights, &c))
+		if !ok || strings.Contains(denied.Reason, "secret") {
+			t.Fatalf("%s: %v", path.name, denied)
+		}
+		if audited := withBounds(rights, &c, denied); !strings.Contains(audited.Reason, `["secret-1", "secret-2")`) {
+			t.Errorf("%s: the audit log gets %v", path.name, audited)
+		}
+	}
+}

@@ -96,6 +96,9 @@ func errorText(r *Replica, err error) string {
 	if e, ok := errors.AsType[*shard.NotLeaderError](err); ok && e.Leader.Node == r.store.cfg.Node {
 		return "this node was the leader, but could not confirm that with a quorum"
 	}
+	if e, ok := errors.AsType[*shard.InvalidError](err); ok {
+		return "invalid " + e.Field // the reason may quote a key
+	}
 	return err.Error()
 }
 

@@ -319,7 +319,7 @@ func (t *transaction) refused() bool {
 		case isFinal(err):
 			final = err
 		case t.large && isSilence(err):
-			final = silentShardError(t.keyOf(&t.others[i]))
+			final = errSilentShard
 		case errors.Is(err, shard.ErrConflict):
 			t.contended, t.doubted = t.keyOf(&t.others[i]), t.others[i].Compares
 			fallthrough

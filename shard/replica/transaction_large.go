@@ -61,12 +61,10 @@ func isSilence(err error) bool {
 	return ok && !errors.Is(gaveUp.Last, shard.ErrBusy)
 }
 
-// silentShardError refuses a large batch for good. A caller that tried again by itself would block the ranges in all other shards for
+// errSilentShard refuses a large batch for good. A caller that tried again by itself would block the ranges in all other shards for
 // as long as the outage lasts.
-func silentShardError(key []byte) error {
-	return &shard.NotReadyError{Reason: fmt.Sprintf("the delete is refused whole: the shard of key \"%s\" has not answered for %v, and needs a majority of its replicas (see `kiloraft doctor`)",
-		shard.FormatKey(key), transactionTimeout)}
-}
+var errSilentShard error = &shard.NotReadyError{Reason: fmt.Sprintf("the delete is refused whole: one of its shards "+
+	"has not answered for %v, and needs a majority of its replicas (see `kiloraft doctor`)", transactionTimeout)}
 
 // largeResult returns the result of a large batch that was decided at a revision.
 func largeResult(batch *shard.Command, held bool, revision shard.Revision) shard.Result {

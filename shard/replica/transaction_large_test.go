@@ -29,7 +29,7 @@ func TestLargeDeleteIsRefusedForASilentShard(t *testing.T) {
 	x.store.cfg.Shards = silentShards{&x.shards}
 	a := x.send(target(7), rangeBatch(shard.KindDeleteAll, "\x02b", "\x02x"))
 	x.settle()
-	if err, ok := errors.AsType[*shard.NotReadyError](a.response(t).Err); !ok || !strings.Contains(err.Reason, `the shard of key "t"`) {
+	if err, ok := errors.AsType[*shard.NotReadyError](a.response(t).Err); !ok || !strings.Contains(err.Reason, "one of its shards has not answered") {
 		t.Errorf("%+v", a.response(t))
 	}
 	for _, r := range x.store.Replicas() {

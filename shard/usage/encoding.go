@@ -139,7 +139,7 @@ func (r *treeReader) node(prefix []byte, depth int) *Node {
 		case depth == r.query.Depth || r.nodes > pageNodesMax || r.prefixBytes > pagePrefixBytesMax || len(child) > shard.KeyBytesMax+1:
 			r.Fail("a tree is too large")
 		case len(r.query.childOf(prefix, child)) != len(child) || k > 0 && bytes.Compare(n.Children[k-1].Prefix, child) >= 0:
-			r.Fail("a child %x of %x", child, prefix)
+			r.Fail("a child outside its prefix")
 		default:
 			n.Children = append(n.Children, r.node(child, depth+1))
 			take(n.Children[k].Size)
@@ -172,7 +172,7 @@ func DecodeContinuation(b []byte, q Query) (Walk, error) {
 	}
 	w := Walk{Revision: shard.Revision(r.Uvarint()), Resume: r.Bytes()}
 	if w.Revision == 0 || w.Revision >= shard.MaxRevision || !q.Span().Contains(w.Resume) {
-		r.Fail("a walk at revision %d and key %x", w.Revision, w.Resume)
+		r.Fail("a walk at revision %d and a key of %d bytes", w.Revision, len(w.Resume))
 	}
 	w.Tree = &Tree{query: q, root: r.node(q.Prefix, 0)}
 	return w, r.Done()

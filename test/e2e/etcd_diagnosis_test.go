@@ -45,7 +45,7 @@ func TestMemberTellsOnlyRootWhoCalls(t *testing.T) {
 	}
 	logs("ready to serve")
 	call(http.StatusOK, "", "/v3/kv/put", `{"key":"am9icy83","value":"Y2xhc3NpZmllZA=="}`)
-	logs("request took too long", "KV/Put", "jobs/7", "127.0.0.1:")
+	logs("request took too long", "KV/Put", "127.0.0.1:")
 
 	login := func(name string) string { return `{"name":"` + name + `","password":"classified"}` }
 	call(http.StatusOK, "", "/v3/auth/user/add", login("root"))
@@ -61,7 +61,8 @@ func TestMemberTellsOnlyRootWhoCalls(t *testing.T) {
 		_ = json.Unmarshal([]byte(call(http.StatusOK, "", "/v3/auth/authenticate", login(user))), &answer)
 		call(want, answer.Token, "/debug/pprof/heap", "")
 		call(want, answer.Token, "/console/api/Callers", "{}")
-		if log := member.Log(); strings.Contains(log, "classified") || strings.Contains(log, answer.Token) {
+		if log := member.Log(); strings.Contains(log, "classified") || strings.Contains(log, answer.Token) ||
+			strings.Contains(log, "jobs/7") {
 			t.Errorf("the log has a secret:\n%s", log)
 		}
 	}

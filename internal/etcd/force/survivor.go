@@ -131,5 +131,5 @@ func (s *Survivor) firstGap() string {
 	if bytes.Equal(rest.Start, rest.End) {
 		return ""
 	}
-	return fmt.Sprintf(`the shard that begins at "%s"`, shard.FormatUserKey(rest.Start[1:]))
+	return "a shard"
 }

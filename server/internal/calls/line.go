@@ -32,7 +32,7 @@ func (r *Recorder) report(ctx context.Context, record *Record, code codes.Code, 
 	if !sampled && level == slog.LevelDebug && !r.logsAll.Load() {
 		return
 	}
-	fields := append(r.describeRequest(record), describeOutcome(record, code, took)...)
+	fields := append(describeRequest(record), describeOutcome(record, code, took)...)
 	if sampled {
 		r.cfg.Spans.Export(parent, record.method, took, code, fields)
 		fields = append(fields, slog.String("trace_id", fmt.Sprintf("%x", parent.Trace)))
@@ -40,24 +40,30 @@ func (r *Recorder) report(ctx context.Context, record *Record, code codes.Code, 
 	if omitted > 0 {
 		fields = append(fields, slog.Uint64("omitted", omitted))
 	}
-	r.cfg.Log.LogAttrs(ctx, level, message, fields...)
+	r.cfg.Log.LogAttrs(ctx, level, message, r.appendKeys(ctx, fields, record)...)
 }
 
 // logReceived logs a request of a call that may never end.
 func (r *Recorder) logReceived(record *Record) {
 	if r.logsAll.Load() {
-		r.cfg.Log.LogAttrs(context.Background(), slog.LevelDebug, "request received", r.describeRequest(record)...)
+		ctx := context.Background()
+		r.cfg.Log.LogAttrs(ctx, slog.LevelDebug, "request received", r.appendKeys(ctx, describeRequest(record), record)...)
 	}
 }
 
-func (r *Recorder) describeRequest(record *Record) []slog.Attr {
+// appendKeys asks the log for its level, because logsAll follows a change only with a delay.
+func (r *Recorder) appendKeys(ctx context.Context, fields []slog.Attr, record *Record) []slog.Attr {
+	if !r.cfg.DebugKeys || !r.cfg.Log.Enabled(ctx, slog.LevelDebug) {
+		return fields
+	}
+	return append(fields, slog.String("key", text(record.request.Key)), slog.String("range_end", text(record.request.End)))
+}
+
+func describeRequest(record *Record) []slog.Attr {
 	caller, q := &record.caller, &record.request
 	fields := []slog.Attr{
 		slog.String("method", shortMethod(record.method)), slog.String("remote", text(fmt.Sprint(caller.Address))),
 		slog.String("user", text(caller.User)), slog.String("certificate", text(caller.Certificate)),
-	}
-	if r.cfg.ShowKeys {
-		fields = append(fields, slog.String("key", text(q.Key)), slog.String("range_end", text(q.End)))
 	}
 	if q.Calls > 1 {
 		fields = append(fields, slog.Int("calls", q.Calls))

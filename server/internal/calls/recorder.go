@@ -29,9 +29,9 @@ type Config struct {
 	Log *slog.Logger
 	// Slow returns the time from which a call is logged; 0: none is. Rotate calls it.
 	Slow func() time.Duration
-	// ShowKeys lets lines and spans have keys.
-	ShowKeys bool
-	Spans    *tracing.Exporter // nil: none are made
+	// DebugKeys lets lines have keys while the log is at the debug level. Spans never have any.
+	DebugKeys bool
+	Spans     *tracing.Exporter // nil: none are made
 }
 
 // Recorder takes the records of one node. It is safe for concurrent use.
