@@ -73,29 +73,46 @@ func TestLargeAnswersWaitForEachOther(t *testing.T) {
 	}
 }
 
-func TestOnlyARangeWithALimitIsCutShort(t *testing.T) {
-	const keys = 400 // more than the slot has
+func TestRangeHasAllKeysUpToItsLimitOrFails(t *testing.T) {
+	const keys, fitting = 400, 170 // the slot has room for about 300, so not for twice the limit
 	s, first := serviceWithKeys(t, routertest.NewCluster(1, 1, 1), keys, 10<<10)
-	for _, r := range []*pb.RangeRequest{
-		{}, {SortOrder: pb.RangeRequest_DESCEND}, {SortTarget: pb.RangeRequest_MOD, SortOrder: pb.RangeRequest_DESCEND},
+	put := opOf(&pb.PutRequest{Key: []byte("k0399")})
+	for name, read := range map[string]func(*rpc.Call, *pb.RangeRequest) (*pb.RangeResponse, error){
+		"alone": func(c *rpc.Call, r *pb.RangeRequest) (*pb.RangeResponse, error) { return s.Range(c, r) },
+		"after a put": func(c *rpc.Call, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+			res, err := s.Txn(c, &pb.TxnRequest{Success: []*pb.RequestOp{put, opOf(r)}})
+			if err != nil {
+				return nil, err
+			}
+			return res.Responses[1].GetResponseRange(), nil
+		},
 	} {
-		r.Key, r.RangeEnd, r.Limit = []byte("k"), []byte("l"), 10_000
-		c := newCall(first)
-		res, err := s.Range(c, r)
-		if c.Memory.Close(); err != nil || !res.More || res.Count != keys || len(res.Kvs) < 40 {
-			t.Fatalf("%v: %d of %d keys: %v", r, len(res.GetKvs()), res.GetCount(), err)
-		}
-		for i, kv := range res.Kvs {
-			if r.SortOrder == pb.RangeRequest_DESCEND {
-				i = keys - 1 - i
+		for _, r := range []*pb.RangeRequest{
+			{}, {SortOrder: pb.RangeRequest_DESCEND},
+			{SortTarget: pb.RangeRequest_MOD, SortOrder: pb.RangeRequest_DESCEND},
+		} {
+			r.Key, r.RangeEnd, r.Limit = []byte("k"), []byte("l"), fitting
+			c := newCall(first)
+			res, err := read(c, r)
+			if c.Memory.Close(); err != nil || !res.More || res.Count != keys || len(res.Kvs) != fitting {
+				t.Fatalf("%s, %v: %d of %d keys: %v", name, r, len(res.GetKvs()), res.GetCount(), err)
 			}
-			if !bytes.Equal(kv.Key, fmt.Appendf(nil, "k%04d", i)) {
-				t.Fatalf("%v: %s in place of key %d", r, kv.Key, i)
+			for i, kv := range res.Kvs {
+				if r.SortOrder == pb.RangeRequest_DESCEND {
+					i = keys - 1 - i
+				}
+				if !bytes.Equal(kv.Key, fmt.Appendf(nil, "k%04d", i)) {
+					t.Fatalf("%s, %v: %s in place of key %d", name, r, kv.Key, i)
+				}
+			}
+			for _, r.Limit = range []int64{0, keys - 1, 10_000} {
+				c := newCall(first)
+				res, err := read(c, r)
+				if c.Memory.Close(); err == nil || !strings.Contains(err.Error(), "too large for the node's memory") {
+					t.Errorf("%s, %v: %d keys: %v", name, r, len(res.GetKvs()), err)
+				}
 			}
 		}
-	}
-	if _, err := s.Range(first, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}); err != admission.ErrAnswerTooLarge {
-		t.Errorf("without a limit: %v", err)
 	}
 }
 

@@ -27,15 +27,13 @@ func (c *Config) budgetBytes() (calls, watches int) {
 	return int(b.Calls), int(b.Watches)
 }
 
-// answerBytes returns the bound of an answer, and the size at which a range with a limit ends early. An answer may take twice
-// its size while it is encoded. A page leaves room for its JSON.
-func (c *Config) answerBytes() (answer, page int) {
-	answer = int(min(2*memory.Divide(c.MemoryBytes).Calls, answerBytesMax))
-	page = answer / 2
+// answerBytes returns the bound of an answer. An answer may take twice its size while it is encoded.
+func (c *Config) answerBytes() int {
+	answer := int(min(2*memory.Divide(c.MemoryBytes).Calls, answerBytesMax))
 	if calls, _ := c.budgetBytes(); c.BytesMax > 0 {
 		answer = min(answer, int(max(c.BytesMax, crampedBytesMin))-calls/2)
 	}
-	return answer, min(page, answer/4*3)
+	return answer
 }
 
 // Connections returns the number of open connections that have called etcd's API.

@@ -15,12 +15,12 @@ func TestBudgetFollowsTheContainer(t *testing.T) {
 }
 
 func TestAnswersFollowTheContainer(t *testing.T) {
-	for _, c := range []struct{ memory, most, answer, page int }{
-		{64, 0, 512, 256}, {512, 4096, 512, 256}, {1024, 0, 1024, 512}, {8192, 0, 2000, 1000}, {224, 368, 240, 180}, {64, 1, 24, 18},
+	for _, c := range []struct{ memory, most, answer int }{
+		{64, 0, 512}, {512, 4096, 512}, {1024, 0, 1024}, {8192, 0, 2000}, {224, 368, 240}, {64, 1, 24},
 	} {
 		cfg := Config{MemoryBytes: int64(c.memory) << 20, BytesMax: int64(c.most) << 20}
-		if answer, page := cfg.answerBytes(); answer>>20 != c.answer || page>>20 != c.page {
-			t.Errorf("%+v: an answer gets %d MiB, a page %d", c, answer>>20, page>>20)
+		if answer := cfg.answerBytes(); answer>>20 != c.answer {
+			t.Errorf("%+v: an answer gets %d MiB", c, answer>>20)
 		}
 	}
 }

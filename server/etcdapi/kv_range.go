@@ -78,16 +78,13 @@ func (s *kvService) addRows(ctx context.Context, response *pb.RangeResponse, row
 	return rpc.Reserve(ctx, rowBytes(rows...))
 }
 
-// readInKeyOrder reads up to the limit, and lets the shards count the rest. A range without a limit is never cut short,
-// because its client does not look at "more".
+// readInKeyOrder reads up to the limit, and lets the shards count the rest. It fails if the rows do not fit the memory.
+// It never returns fewer, because many clients take that for the end of the range, and do not look at "more".
 func (v *kvView) readInKeyOrder(ctx context.Context, r *pb.RangeRequest, visit pageVisitor) (count int64, more bool, err error) {
 	o := scanInKeyOrder(r)
 	if r.CountOnly {
 		count, err = v.countOnly(ctx, o.keys)
 		return count, false, err
-	}
-	if r.Limit > 0 {
-		o.isFull = func() bool { return v.s.isPageFull(ctx) }
 	}
 	rest, err := v.scan(ctx, o, func(rows []client.KeyValue, last bool) error {
 		count += int64(len(rows))
@@ -110,7 +107,7 @@ func (v *kvView) readInKeyOrder(ctx context.Context, r *pb.RangeRequest, visit p
 
 // readSorted selects from a range with the overlay. Unless it needs sorting, it reads only up to the limit.
 func (v *kvView) readSorted(ctx context.Context, r *pb.RangeRequest) (_ *pb.RangeResponse, err error) {
-	selected := selection{s: v.s, request: r, limit: r.Limit}
+	selected := selection{s: v.s, request: r}
 	keys := spanOf(r.Key, r.RangeEnd)
 	rest := keys
 	if !r.CountOnly {
@@ -147,7 +144,7 @@ func (v *kvView) selectRows(ctx context.Context, selected *selection) (rest keyS
 	replaced := make(map[string]client.KeyMeta) // only of the puts: a deleted range may have any size
 	var kept, deleted int64
 	endsDeleted := false // the last page
-	hasEnough := func() bool { return limit > 0 && (kept >= limit || (kept > 0 && v.s.isPageFull(ctx))) }
+	hasEnough := func() bool { return limit > 0 && kept >= limit }
 	o.isFull = func() bool { return endsDeleted || hasEnough() }
 	for o.keys.kind != noKeys && !hasEnough() {
 		rest, err = v.scan(ctx, o, func(rows []client.KeyValue, _ bool) error {
@@ -185,11 +182,11 @@ func (v *kvView) selectRows(ctx context.Context, selected *selection) (rest keyS
 	return o.keys, nil
 }
 
-// selection filters, sorts and limits rows that come in any order. It holds at most twice the limit.
+// selection filters, sorts and limits rows that come in any order. It holds at most twice the limit, and little
+// more than the limit if the rows are large.
 type selection struct {
 	s       *kvService
 	request *pb.RangeRequest
-	limit   int64 // that of the request, or less if the page is full
 	rows    []client.KeyValue
 	count   int64
 	more    bool
@@ -207,10 +204,8 @@ func (s *selection) add(ctx context.Context, kv client.KeyValue) error {
 	}
 	kv.Key, kv.Value = bytes.Clone(kv.Key), bytes.Clone(kv.Value) // or the row would keep its whole page in memory
 	s.rows = append(s.rows, kv)
-	if s.limit > 1 && s.s.isPageFull(ctx) {
-		s.limit = max(min(s.limit, int64(len(s.rows)/2)), 1)
-	}
-	if s.limit > 0 && int64(len(s.rows)/2) >= s.limit {
+	surplus := int64(len(s.rows)) - r.Limit
+	if r.Limit > 0 && (surplus >= r.Limit || (surplus > r.Limit/32 && rpc.AnswerBytes(ctx) > s.s.answerBytesMax/2)) {
 		s.sortAndCut(ctx)
 	}
 	return nil
@@ -218,7 +213,7 @@ func (s *selection) add(ctx context.Context, kv client.KeyValue) error {
 
 func (s *selection) sortAndCut(ctx context.Context) {
 	slices.SortFunc(s.rows, s.compare)
-	if limit := s.limit; limit > 0 && int64(len(s.rows)) > limit {
+	if limit := s.request.Limit; limit > 0 && int64(len(s.rows)) > limit {
 		rpc.Release(ctx, rowBytes(s.rows[limit:]...))
 		s.rows, s.more = slices.Delete(s.rows, int(limit), len(s.rows)), true
 	}
@@ -271,6 +266,3 @@ func hasFilters(r *pb.RangeRequest) bool {
 func passes(r client.Revision, lowest, highest int64) bool {
 	return int64(r) >= lowest && (highest == 0 || int64(r) <= highest)
 }
-
-// isPageFull reports whether the answer of a call is so large that a range with a limit ends early, with "more".
-func (s *Server) isPageFull(ctx context.Context) bool { return rpc.AnswerBytes(ctx) > s.pageBytesMax }

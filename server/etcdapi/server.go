@@ -113,17 +113,17 @@ type Server struct {
 	cfg    Config
 	client *client.Client
 
-	calls, guests *rpc.Server
-	budget        *admission.Budget
-	pageBytesMax  int
-	watchBudget   *admission.EvictingBudget
-	watchGroups   watchGroups
-	watchWarnings rate.Sometimes
-	joinSlot      chan struct{} // has an element while a large revision is joined
-	monitor       monitor
-	durations     *prometheus.HistogramVec
-	leaders       leaderChanges
-	standby       standbyGate
+	calls, guests  *rpc.Server
+	budget         *admission.Budget
+	answerBytesMax int
+	watchBudget    *admission.EvictingBudget
+	watchGroups    watchGroups
+	watchWarnings  rate.Sometimes
+	joinSlot       chan struct{} // has an element while a large revision is joined
+	monitor        monitor
+	durations      *prometheus.HistogramVec
+	leaders        leaderChanges
+	standby        standbyGate
 }
 
 // New returns the services of a node.
@@ -132,9 +132,9 @@ func New(cfg Config) *Server {
 		cfg.Identify = identifyBy(cfg.Admit)
 	}
 	calls, watches := cfg.budgetBytes()
-	answer, page := cfg.answerBytes()
+	answer := cfg.answerBytes()
 	s := &Server{
-		cfg: cfg, client: cfg.Client, pageBytesMax: page,
+		cfg: cfg, client: cfg.Client, answerBytesMax: answer,
 		budget:      admission.NewBudget(calls).WithSlot(answer),
 		watchBudget: admission.NewEvictingBudget(watches),
 		watchGroups: watchGroups{groups: map[watchGroupKey]*watchGroup{}},

@@ -175,7 +175,7 @@ func countElements(r *pb.TxnRequest) int {
 }
 
 // scratchBytesMax bounds a reservation for temporary data, so that a small node still has room for the response.
-func (s *kvService) scratchBytesMax() int { return s.pageBytesMax / 8 }
+func (s *kvService) scratchBytesMax() int { return s.answerBytesMax / 16 }
 
 func awaitTurn(ctx context.Context, turn chan<- struct{}) error {
 	defer rpc.RecordOf(ctx).Waited(calls.Throttle, calls.Now())

@@ -365,7 +365,7 @@ func TestLongTxnReservesMemoryForItsOperations(t *testing.T) {
 			}
 		}
 		// A small node serves a response that takes half of its slot.
-		r.s.pageBytesMax = 3 << 20
+		r.s.answerBytesMax = 4 << 20
 		for i := getsAtOnce; i < tripKeys; i++ {
 			r.put(tripKey(i), 5<<10)
 		}

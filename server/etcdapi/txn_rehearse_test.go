@@ -34,7 +34,7 @@ func serviceWithKeys(t *testing.T, cluster *routertest.Cluster, keys, valueBytes
 	for pacer := range s.pacers {
 		s.pacers[pacer] = &notingPacer{}
 	}
-	s.pageBytesMax = 1 << 20
+	s.answerBytesMax = 3 << 20
 	budget := admission.NewBudget(1 << 20).WithSlot(3 << 20)
 	return s, &rpc.Call{Context: t.Context(), Method: &rpc.Method{}, Caller: authn.Trusted, Memory: budget.Connection(t.Context()).NewReservation()}
 }

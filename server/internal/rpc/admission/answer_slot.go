@@ -23,7 +23,7 @@ const (
 
 // ErrAnswerTooLarge refuses an answer for which no wait makes room.
 var ErrAnswerTooLarge = status.Error(codes.ResourceExhausted,
-	"the answer is too large for the node's memory; read in pages with a limit, use RangeStream, or raise --memory")
+	"the answer is too large for the node's memory; read in smaller pages, use RangeStream, or raise --memory")
 
 // answerSlot is memory beside the budget, for one answer at a time.
 type answerSlot struct {
