@@ -14,7 +14,7 @@ import (
 // that results have for them.
 func FuzzTxn(f *testing.F) {
 	for _, text := range []string{"", txnForm, txnJSONForm, "then\nput a", `then
-		put "a \"b\" \\" "\x00\xff" # comment`, "if\n.. unchanged since 1\nthen\ndel-range ..", `{"then": [{"kind": "scan", "limit": -1}]}`, `{"then": [{"kind": 1}]} {`, `{"if": {}}`} {
+		put "a \"b\" \\" "\x00\xff" # comment`, "if\n.. unchanged since 1\nthen\ndel-range --all", `{"then": [{"kind": "scan", "limit": -1}]}`, `{"then": [{"kind": 1}]} {`, `{"if": {}}`} {
 		f.Add([]byte(text))
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
@@ -31,8 +31,8 @@ func FuzzTxn(f *testing.F) {
 		for _, o := range slices.Concat(batch.Then, batch.Else) {
 			line := "delete " + txnKeyText(o.Key)
 			want := client.DeleteOp(o.Key)
-			if o.Kind == shard.KindScan || o.Kind == shard.KindDeleteRange {
-				line, want = "del-range "+txnRangeText(&o), client.DeleteRangeOp(o.Key, o.End)
+			if o.Kind == shard.KindDeleteRange || (o.Kind == shard.KindScan && len(o.Key) > 0) {
+				line, want = "del-range "+txnDeletedRangeText(&o), client.DeleteRangeOp(o.Key, o.End)
 			}
 			again, err := parseTxn([]byte("then\n" + line))
 			if err != nil || again.Then[0].Kind != want.Kind || !bytes.Equal(again.Then[0].Key, want.Key) || !bytes.Equal(again.Then[0].End, want.End) {

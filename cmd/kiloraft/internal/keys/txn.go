@@ -61,7 +61,9 @@ func txnCommand(cc *cli.Context) *cobra.Command {
 			"The \"if\" and \"else\" sections are optional. Each operation sees the effects of the operations " +
 			"before it, and all writes share one revision.\n\n" +
 			"A range includes START and excludes END. Use \"START ..\" for a range with no upper bound, \".. " +
-			"END\" for a range with no lower bound, and \"..\" for all keys, each without the quotes.\n\n" +
+			"END\" for a range with no lower bound, and \"..\" for all keys, each without the quotes. " +
+			"Because a missing bound usually results from an unset shell variable, del-range rejects these " +
+			"forms. Write \"START --to-end\", \"\\x00 .. END\" or \"--all\" instead.\n\n" +
 			"Enclose a key or value in double quotes if it contains spaces, starts with #, or is a keyword " +
 			"such as limit. Inside quotes, use \\\" for a double quote. In any key or value, use \\xNN for an " +
 			"arbitrary byte and \\\\ for a backslash.\n\n" +
@@ -219,7 +221,7 @@ func writeTxnResult(cc *cli.Context, w io.Writer, o *client.BatchOp, r *client.O
 			line = "get " + txnKeyText(o.Key) + " = " + valueText(cc, r.Value)
 		}
 	case shard.KindDeleteRange:
-		line = fmt.Sprintf("del-range %s: deleted %s", txnRangeText(o), words.Plural(uint64(r.Deleted), "key"))
+		line = fmt.Sprintf("del-range %s: deleted %s", txnDeletedRangeText(o), words.Plural(uint64(r.Deleted), "key"))
 	case shard.KindScan:
 		line = fmt.Sprintf("scan %s: %s", txnRangeText(o), words.Plural(len(r.Rows), "key"))
 		if r.More {
@@ -243,7 +245,8 @@ func writeTxnResult(cc *cli.Context, w io.Writer, o *client.BatchOp, r *client.O
 // txnKeyText returns a key as it is written in a batch.
 func txnKeyText(key []byte) string {
 	text := shard.FormatUserKey(key)
-	if text == "" || text == txnDots || text[0] == '#' || strings.ContainsAny(text, txnBlanks+`"`) {
+	isKeyword := text == txnDots || text == txnToEnd || text == txnAll
+	if text == "" || isKeyword || text[0] == '#' || strings.ContainsAny(text, txnBlanks+`"`) {
 		return `"` + strings.ReplaceAll(text, `"`, `\"`) + `"`
 	}
 	return text
@@ -258,4 +261,15 @@ func txnRangeText(o *client.BatchOp) string {
 		text += " " + txnKeyText(o.End)
 	}
 	return text
+}
+
+// txnDeletedRangeText is txnRangeText in the form that del-range takes.
+func txnDeletedRangeText(o *client.BatchOp) string {
+	switch {
+	case len(o.Key) == 0 && len(o.End) == 0:
+		return txnAll
+	case len(o.End) == 0:
+		return txnKeyText(o.Key) + " " + txnToEnd
+	}
+	return txnRangeText(o)
 }

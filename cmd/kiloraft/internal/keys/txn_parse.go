@@ -16,9 +16,11 @@ import (
 )
 
 const (
-	txnBlanks   = " \t\r\n" // between words
-	txnDots     = ".."      // between the bounds of a range
-	txnWordsMax = 10        // no line of a batch has as many
+	txnBlanks   = " \t\r\n"  // between words
+	txnDots     = ".."       // between the bounds of a range
+	txnToEnd    = "--to-end" // for the END of a deleted range that has none
+	txnAll      = "--all"    // for a deleted range without bounds
+	txnWordsMax = 10         // no line of a batch has as many
 
 	// txnBytesMax is the size of the largest batch if each byte is written \xNN.
 	txnBytesMax = 4 * shard.RequestBytesMax
@@ -214,7 +216,7 @@ func newTxnOperation(line []txnWord) (client.BatchOp, error) {
 	case name == "scan":
 		return newTxnScan(arguments)
 	case name == "del-range":
-		r, err := newTxnRange(arguments)
+		r, err := newTxnDeletedRange(arguments)
 		return client.DeleteRangeOp(r.start, r.end), err
 	case len(arguments) != len(strings.Fields(txnOperationForms[form]))-1:
 		return client.BatchOp{}, fmt.Errorf("%s has %s; write %s, with double quotes around what has spaces", name, words.Plural(len(arguments), "argument"), txnOperationForms[form])
@@ -289,6 +291,27 @@ func newTxnRange(words []txnWord) (keyRange, error) {
 		return &words[0].text
 	}
 	return txnRange(bound(start), bound(end))
+}
+
+// newTxnDeletedRange returns the range of a del-range. Each open bound takes a word, as in `kv del-range`: a variable
+// that is not set leaves nothing in a line, and must not widen the range.
+func newTxnDeletedRange(words []txnWord) (keyRange, error) {
+	if len(words) == 1 && words[0].is(txnAll) {
+		return keyRange{}, nil
+	}
+	if len(words) == 3 && words[1].is(txnDots) {
+		words = []txnWord{words[0], words[2]}
+	}
+	isKey := func(w txnWord) bool { return w.text != "" && !w.is(txnDots) && !w.is(txnToEnd) && !w.is(txnAll) }
+	switch {
+	case len(words) != 2 || !isKey(words[0]):
+	case words[1].is(txnToEnd):
+		return txnRange(&words[0].text, nil)
+	case isKey(words[1]):
+		return txnRange(&words[0].text, &words[1].text)
+	}
+	return keyRange{}, errors.New(`del-range needs START .. END; is a variable not set? To delete up to the last key, ` +
+		`write START --to-end; from the first key, \x00 .. END; and to delete all keys, --all`)
 }
 
 // txnRange returns the range between two bounds; nil is none. An empty bound is refused, because it

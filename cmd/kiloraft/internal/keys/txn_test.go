@@ -55,21 +55,22 @@ func TestParseTxn(t *testing.T) {
 		return o
 	}
 	for text, want := range map[string]client.BatchOp{
-		`put "a b" "say \"hi\" \\ \x0a"`:    client.PutOp([]byte("a b"), []byte("say \"hi\" \\ \n")),
-		`put größe a#b=c # comment`:         client.PutOp([]byte("größe"), []byte("a#b=c")),
-		`put "#" ""`:                        client.PutOp([]byte("#"), []byte("")),
-		`put "if" then`:                     client.PutOp([]byte("if"), []byte("then")),
-		`get \x00\xff`:                      client.GetOp([]byte("\x00\xff")),
-		`scan a b`:                          scan("a", "b", 0, false, false),
-		`scan ..`:                           scan("", "", 0, false, false),
-		`scan .. keys-only reverse limit 3`: scan("", "", 3, true, true),
-		`scan "limit" .. "reverse"`:         scan("limit", "reverse", 0, false, false),
-		`scan ".." ..`:                      scan("..", "", 0, false, false),
-		`del-range a ..`:                    client.DeleteRangeOp([]byte("a"), nil),
-		`del-range .. b`:                    client.DeleteRangeOp(nil, []byte("b")),
-		`{"kind": "put", "key": "a b", "value": ""}`:                          client.PutOp([]byte("a b"), []byte("")),
-		`{"kind":"put","key":"k","value_base64":"AP8="}`:                      client.PutOp([]byte("k"), []byte("\x00\xff")),
-		`{"kind": "get", "key": "\\x00\\xff"}`:                                client.GetOp([]byte("\x00\xff")),
+		`put "a b" "say \"hi\" \\ \x0a"`:                 client.PutOp([]byte("a b"), []byte("say \"hi\" \\ \n")),
+		`put größe a#b=c # comment`:                      client.PutOp([]byte("größe"), []byte("a#b=c")),
+		`put "#" ""`:                                     client.PutOp([]byte("#"), []byte("")),
+		`put "if" then`:                                  client.PutOp([]byte("if"), []byte("then")),
+		`get \x00\xff`:                                   client.GetOp([]byte("\x00\xff")),
+		`scan a b`:                                       scan("a", "b", 0, false, false),
+		`scan ..`:                                        scan("", "", 0, false, false),
+		`scan .. keys-only reverse limit 3`:              scan("", "", 3, true, true),
+		`scan "limit" .. "reverse"`:                      scan("limit", "reverse", 0, false, false),
+		`scan ".." ..`:                                   scan("..", "", 0, false, false),
+		`del-range a --to-end`:                           client.DeleteRangeOp([]byte("a"), nil),
+		`del-range \x00 .. b`:                            client.DeleteRangeOp([]byte{0}, []byte("b")),
+		`del-range --all`:                                client.DeleteRangeOp(nil, nil),
+		`{"kind": "put", "key": "a b", "value": ""}`:     client.PutOp([]byte("a b"), []byte("")),
+		`{"kind":"put","key":"k","value_base64":"AP8="}`: client.PutOp([]byte("k"), []byte("\x00\xff")),
+		`{"kind": "get", "key": "\\x00\\xff"}`:           client.GetOp([]byte("\x00\xff")),
 		`{"kind":"scan","end":"b","limit":3,"reverse":true,"keys_only":true}`: scan("", "b", 3, true, true),
 		`{"kind": "del-range", "start": "a"}`:                                 client.DeleteRangeOp([]byte("a"), nil),
 	} {
@@ -128,9 +129,9 @@ func TestParseTxnRefusals(t *testing.T) {
 		{"then\nscan a .. limit x", `line 2: limit "x" is not a number`},
 		{"then\nscan a .. limit 10001", "line 2: limit is 10001 and must be from 1 to 10,000"},
 		{"then\nscan a .. reverse x", `line 2: "x" is not possible here`},
-		{"then\ndel-range tmp/", "line 2: a range is START .. END"},
-		{"then\ndel-range \"\" .. b", "line 2: the start of the range is empty; leave it out"},
-		{"then\ndel-range a \"\"", "line 2: the end of the range is empty; leave it out"},
+		{"then\nscan tmp/", "line 2: a range is START .. END"},
+		{"then\nscan \"\" .. b", "line 2: the start of the range is empty; leave it out"},
+		{"then\nscan a \"\"", "line 2: the end of the range is empty; leave it out"},
 		{"then\nput a " + strings.Repeat("x ", 1000), "line 2: it has more words"},
 		{"then" + strings.Repeat("\nget a", shard.BatchListMax+1), `line 10002: a batch has at most 10,000 entries in "then"`},
 		{strings.Repeat("#", txnBytesMax+1), "the input has more than 33,554,432 bytes"},
@@ -182,9 +183,9 @@ func TestTxn(t *testing.T) {
 	r := run("then\nput q/1 one\nput \"q/2 b\" \"\\x00\"\nput q/3 three\nget q/1")
 	r.Prints(t, "\"then\" ran at revision "+revision(r)+"\n  put q/1\n  put \"q/2 b\"\n  put q/3\n  get q/1 = one\n")
 	first := revision(r)
-	const more = "if\nq/ .. q0 unchanged since REVISION\nthen\ndelete q/1\nscan q/ .. q0 limit 1\ndel-range q/3 ..\nelse\nget q/1\nget q/3\nscan .. keys-only"
+	const more = "if\nq/ .. q0 unchanged since REVISION\nthen\ndelete q/1\nscan q/ .. q0 limit 1\ndel-range q/3 --to-end\nelse\nget q/1\nget q/3\nscan .. keys-only"
 	r = run(strings.Replace(more, "REVISION", first, 1))
-	r.Prints(t, "\"then\" ran at revision "+revision(r)+"\n  delete q/1\n  scan q/ .. q0: 1 key, and there are more\n    q/2 b\t\\x00\n  del-range q/3 ..: deleted 1 key\n")
+	r.Prints(t, "\"then\" ran at revision "+revision(r)+"\n  delete q/1\n  scan q/ .. q0: 1 key, and there are more\n    q/2 b\t\\x00\n  del-range q/3 --to-end: deleted 1 key\n")
 	r = run(strings.Replace(more, "REVISION", first, 1))
 	r.Prints(t, "\"else\" ran and wrote nothing\n  get q/1 absent\n  get q/3 absent\n  scan ..: 1 key\n    q/2 b\n")
 }
