@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -67,7 +68,7 @@ func TestLargeDeletes(t *testing.T) {
 		"batch":              largeBatchAnswersLikeASmallOne,
 		"operation":          largeDeleteAsOperation,
 		"transact":           largeDeleteInTransact,
-		"transact beyond":    largeDeleteThatIsNoRead,
+		"transact beyond":    largeDeleteIsARead,
 		"transact replaces":  transactReplacesARange,
 		"lease":              largeLease,
 	} {
@@ -210,17 +211,87 @@ func transactReplacesARange(t *testing.T, r largeRange) {
 	})), 700, 600)
 }
 
-// A commit could not compare so many keys.
-func largeDeleteThatIsNoRead(t *testing.T, r largeRange) {
-	const keys = shard.DeleteRangeVersionsMax/2 + 1
-	r.fill(keys)
-	r.expect(must(r.Transact(t.Context(), func(tx *client.Tx) error {
-		if deleted := must(tx.DeleteRange(r.start, r.end)); deleted != keys {
-			t.Fatalf("%d keys are deleted", deleted)
+// Up to its limit the commit compares the deleted range. Beyond that only ClearRange removes it.
+func largeDeleteIsARead(t *testing.T, r largeRange) {
+	const keys = shard.DeleteRangeVersionsMax
+	deleted := 0
+	deleteBesidePut := func(tx *client.Tx) (err error) {
+		if deleted, err = tx.DeleteRange(r.start, r.end); tx.Attempt() == 1 {
+			must(r.Put(t.Context(), r.key(keys), nil))
 		}
-		_, err := r.Put(t.Context(), r.key(keys), nil)
 		return err
-	})), keys+1, 0)
+	}
+	r.fill(keys/2 + 1)
+	if r.expect(must(r.Transact(t.Context(), deleteBesidePut)), keys/2+2, 0); deleted != keys/2+2 {
+		t.Errorf("%d keys are counted", deleted)
+	}
+
+	r.fill(keys + 1)
+	_, err := r.Transact(t.Context(), func(tx *client.Tx) error {
+		_, err := tx.DeleteRange(r.start, r.end)
+		return err
+	})
+	if !errors.Is(err, client.ErrRangeTooWide) || !strings.Contains(err.Error(), "ClearRange") {
+		t.Errorf("beyond the limit: %v", err)
+	}
+	r.expect(must(r.Transact(t.Context(), func(tx *client.Tx) error {
+		check(tx.ClearRange(r.start, r.end))
+		for kv, err := range tx.Scan(client.ScanOptions{Start: r.start, End: r.end}) {
+			t.Fatalf("%+v, %v", kv, err)
+		}
+		return tx.Put(r.key(7), nil)
+	})), keys+1, 1)
+}
+
+func TestClearRange(t *testing.T) {
+	t.Parallel()
+	r, ctx := allKeys(t, 2), t.Context()
+	r.fill(10)
+	r.expect(must(r.Transact(ctx, func(tx *client.Tx) error {
+		if tx.Attempt() > 1 {
+			t.Fatal("a write to the cleared range is a conflict")
+		}
+		check(tx.Put(r.key(20), nil))
+		must(tx.DeleteRange(r.key(0), r.key(2)))
+		check(tx.ClearRange(r.key(5), nil))
+		check(tx.Put(r.key(6), nil))
+		rows := 0
+		for _, err := range tx.Scan(client.ScanOptions{}) {
+			check(err)
+			rows++
+		}
+		if _, err := tx.Get(r.key(7)); rows != 4 || !errors.Is(err, client.ErrNotFound) {
+			t.Errorf("%d rows are left, and a cleared key has %v", rows, err)
+		}
+		must(r.Put(ctx, r.key(30), nil))
+		return nil
+	})), 11, 4)
+
+	attempts := 0
+	must(r.Transact(ctx, func(tx *client.Tx) error {
+		for range tx.Scan(client.ScanOptions{}) {
+		}
+		if attempts++; attempts == 1 {
+			must(r.Put(ctx, r.key(30), nil))
+		}
+		return tx.ClearRange(nil, nil)
+	}))
+	if attempts != 2 {
+		t.Errorf("%d attempts after a write to a range that was scanned before it was cleared", attempts)
+	}
+
+	revision := must(r.Transact(ctx, func(tx *client.Tx) error { return tx.ClearRange(r.key(1), r.key(1)) }))
+	if revision != 0 {
+		t.Errorf("an empty range is cleared at revision %d", revision)
+	}
+	for name, f := range map[string]func(*client.Tx) error{
+		"inverted":  func(tx *client.Tx) error { return tx.ClearRange(r.key(2), r.key(1)) },
+		"read-only": func(tx *client.Tx) error { tx.ReadOnly(); return tx.ClearRange(nil, nil) },
+	} {
+		if _, err := r.Transact(ctx, f); !errors.As(err, new(*client.InvalidError)) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
 }
 
 func largeLease(t *testing.T, r largeRange) {

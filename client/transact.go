@@ -22,8 +22,8 @@ import (
 // had written between its first read and its last write. It returns the revision of the commit, or 0 if
 // f wrote nothing.
 //
-// If another write has changed what f has read, or if f took longer than the retention, nothing is
-// written, and f is called again after a pause, until ctx ends. So f should have no effects but those
+// If another write has changed what f has read, or if that is compacted or older than the retention by now, nothing
+// is written, and f is called again after a pause, until ctx ends. So f should have no effects but those
 // through tx, or look at Tx.Attempt. Conflicts are found when f returns: keep f short, and read no more
 // than it needs.
 //
@@ -31,8 +31,8 @@ import (
 // exception is ErrUndetermined from the commit itself: it may have taken effect, and f is not called again.
 //
 // What f has read and written becomes one Batch, whose limits apply: at most 10,000 written keys, 30,000 read keys
-// and scanned ranges, and about 50,000 keys in these ranges. Tx.DeleteRange removes any number of keys.
-// A transaction that only reads has no such limits.
+// and scanned ranges, and about 50,000 keys in these ranges, which include those of Tx.DeleteRange. Tx.ClearRange
+// removes any number of keys. A transaction that only reads has no such limits.
 func (c *Client) Transact(ctx context.Context, f func(tx *Tx) error) (Revision, error) {
 	var turn chan struct{}
 	priority := false
@@ -149,14 +149,14 @@ type Tx struct {
 	// What was read, without snapshot reads: keys with the revisions of their values, 0 if they had
 	// none, and the parts of scanned ranges that the function has seen.
 	gets  map[string]Revision
-	scans []*shard.Span
+	scans []*scannedRange
 
 	writes     ordered.Map[BatchOp] // puts and deletes by their keys
 	valueBytes int                  // of writes
 	shared     []*sharedLease       // of the puts with a TTL
 
-	deleted     ordered.Spans // that are deleted whole; writes within them came later
-	deletedKeys int           // in those of them that count as read
+	deleted ordered.Spans // that are deleted whole; writes within them came later
+	cleared bool          // ClearRange has added one, whose keys are not known
 	// namedDeletes are the keys of those spans. If there are more than shard.BatchListMax, some may be missing.
 	namedDeletes map[string]bool
 }
@@ -248,6 +248,9 @@ func (tx *Tx) commit() (Revision, error) {
 			l.discard()
 		}
 		tx.conflict, tx.refusals = err, tx.refusals+1
+	case errors.Is(err, ErrRangeTooWide) && len(tx.namedDeletes) > 0:
+		err = fmt.Errorf("%w, or delete with Tx.ClearRange, which does not read the range", err)
+		return 0, &OpError{Op: "transact", Err: err}
 	case err != nil:
 		return 0, &OpError{Op: "transact", Key: b.Then[0].Key, Err: err}
 	}
@@ -257,7 +260,7 @@ func (tx *Tx) commit() (Revision, error) {
 // compares returns the conditions under which nothing that was read has changed since the snapshot.
 // Scanned ranges that touch become one. Keys within them need no condition of their own.
 func (tx *Tx) compares() (all []Compare) {
-	ranges := mergeSpans(tx.scans)
+	ranges := mergeSpans(tx.readSpans())
 	for _, r := range ranges {
 		all = append(all, Unchanged(r.Start[1:], r.End[1:], tx.snapshot))
 	}
@@ -278,14 +281,14 @@ func (tx *Tx) compares() (all []Compare) {
 }
 
 // mergeSpans returns the union of spans, in order. It sorts them.
-func mergeSpans(spans []*shard.Span) (merged []shard.Span) {
-	slices.SortFunc(spans, func(a, b *shard.Span) int { return bytes.Compare(a.Start, b.Start) })
+func mergeSpans(spans []shard.Span) (merged []shard.Span) {
+	slices.SortFunc(spans, func(a, b shard.Span) int { return bytes.Compare(a.Start, b.Start) })
 	for _, s := range spans {
 		last := len(merged) - 1
 		switch {
-		case isEmpty(*s):
+		case isEmpty(s):
 		case last < 0 || bytes.Compare(merged[last].End, s.Start) < 0:
-			merged = append(merged, *s)
+			merged = append(merged, s)
 		case bytes.Compare(merged[last].End, s.End) < 0:
 			merged[last].End = s.End
 		}
@@ -397,12 +400,13 @@ func (tx *Tx) scan(o ScanOptions, conflicts bool) iter.Seq2[KeyValue, error] {
 			yield(KeyValue{}, err)
 			return
 		}
-		seen := &shard.Span{Start: span.Start, End: span.Start}
+		scanned := &scannedRange{seen: shard.Span{Start: span.Start, End: span.Start}, stored: tx.deleted.Gaps(span)}
+		seen := &scanned.seen
 		if o.Reverse {
 			seen.Start, seen.End = span.End, span.End
 		}
 		if conflicts && !tx.readOnly {
-			tx.scans = append(tx.scans, seen)
+			tx.scans = append(tx.scans, scanned)
 		}
 		rows := 0
 		for kv, err := range tx.rows(o) {

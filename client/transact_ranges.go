@@ -10,17 +10,11 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// comparedDeletesMax bounds the keys in the deleted ranges that count as read. A commit reads all keys that it compares, and
-// the rest of its limit is left to scans.
-const comparedDeletesMax = shard.DeleteRangeVersionsMax / 2
-
-// DeleteRange removes the keys of [start, end) that have a value, however many they are, and returns their number. Empty bounds
-// are unbounded.
+// DeleteRange removes the keys of [start, end) that have a value, and returns their number. Empty bounds are unbounded.
 //
-// The range counts as read, as long as all such ranges of the transaction have up to 25,000 keys. Beyond that the number is a snapshot
-// read: a key that others write before the commit is no conflict, and is removed with the rest.
+// The range counts as read, like that of Scan. So the number is exact, and the commit fails with ErrRangeTooWide if the
+// ranges that the transaction has read have more than about 50,000 keys. ClearRange has no such limit.
 func (tx *Tx) DeleteRange(start, end []byte) (deleted int, err error) {
-	scans := len(tx.scans)
 	for kv, err := range tx.Scan(ScanOptions{Start: start, End: end, KeysOnly: true}) {
 		if err != nil {
 			return 0, err
@@ -33,10 +27,6 @@ func (tx *Tx) DeleteRange(start, end []byte) (deleted int, err error) {
 		return 0, nil
 	case tx.readOnly:
 		return 0, tx.fail(&OpError{Op: "delete range", Key: start, Err: errReadOnly})
-	case tx.deletedKeys+deleted > comparedDeletesMax:
-		tx.scans = tx.scans[:scans]
-	default:
-		tx.deletedKeys += deleted
 	}
 	for _, w := range tx.writesIn(start, end) { // the scan has left out the deletes among them
 		tx.nameDelete(w.Key)
@@ -44,6 +34,45 @@ func (tx *Tx) DeleteRange(start, end []byte) (deleted int, err error) {
 	span, _ := userSpan(start, end) // the scan has checked it
 	tx.deleteSpan(span)
 	return deleted, nil
+}
+
+// ClearRange removes all keys that [start, end) has when the transaction commits, however many they are. Empty bounds
+// are unbounded. It keeps neither slice.
+//
+// It reads nothing, like Delete: a key that others write before the commit is no conflict, and is removed too.
+func (tx *Tx) ClearRange(start, end []byte) error {
+	if err := tx.check("clear range", start); err != nil {
+		return err
+	}
+	span, err := userSpan(start, end)
+	if tx.readOnly {
+		err = errReadOnly
+	}
+	if err != nil {
+		return tx.fail(&OpError{Op: "clear range", Key: start, Err: err})
+	}
+	if !isEmpty(span) {
+		tx.cleared = true
+		tx.deleteSpan(span)
+	}
+	return nil
+}
+
+// scannedRange is what a transaction has read of one scan.
+type scannedRange struct {
+	seen   shard.Span   // by the function
+	stored []shard.Span // of the scan's range: what the transaction had not deleted before, so that others can change it
+}
+
+// readSpans returns the spans whose stored keys the transaction's scans have read.
+func (tx *Tx) readSpans() (spans []shard.Span) {
+	for _, r := range tx.scans {
+		for _, s := range r.stored {
+			s.Start, s.End = shard.MaxKey(s.Start, r.seen.Start), shard.MinKey(s.End, r.seen.End)
+			spans = append(spans, s)
+		}
+	}
+	return spans
 }
 
 // nameDelete notes a key of a deleted span.
@@ -67,7 +96,7 @@ func (tx *Tx) send(b *BatchRequest) (BatchResult, error) {
 	named := *b
 	named.Then = tx.withNamedDeletes(slices.Clone(b.Then))
 	b.Then = tx.withDeletedSpans(b.Then)
-	if len(tx.namedDeletes) <= shard.BatchListMax && (!named.isLong() || b.isLong()) {
+	if !tx.cleared && len(tx.namedDeletes) <= shard.BatchListMax && (!named.isLong() || b.isLong()) {
 		if res, err := tx.c.batch(tx.ctx, &named, callOptions{}); shard.RefusedInput(err) != shard.InputBatch {
 			return res, err
 		}
