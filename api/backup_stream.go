@@ -12,6 +12,7 @@ const backupKey = "kiloraft-backup"
 
 // ForBackup returns an option by which a client's streams say that they back up or restore. If the client is an admin or root, nodes
 // charge its requests to no rate. A backup reads every tenant's keys, and must neither use up their rates nor wait for them.
+// It may also read the versions that a client has compacted, as long as the cluster retains them.
 func ForBackup() grpc.DialOption {
 	return grpc.WithChainStreamInterceptor(func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
 		return open(metadata.AppendToOutgoingContext(ctx, backupKey, "1"), desc, conn, method, options...)

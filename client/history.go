@@ -28,8 +28,8 @@ type HistoryPage struct {
 // A page ends at the limit, or after 16 MiB of values. Its keys are the caller's slice; its values belong to the caller.
 //
 // It takes about one request for each version, and needs the permission to read the key. It fails with
-// ErrFutureRevision if the revision was not allocated yet. One that is older than the retention gives an empty page
-// with Compacted.
+// ErrFutureRevision if the revision was not allocated yet. One that is compacted or older than the retention
+// gives an empty page with Compacted.
 func (c *Client) History(ctx context.Context, key []byte, o HistoryOptions) (HistoryPage, error) {
 	page, err := c.history(ctx, key, o)
 	if err != nil {

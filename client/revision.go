@@ -10,7 +10,7 @@ import (
 
 // Revision returns the newest revision of the cluster. No write that was acknowledged before the call
 // has a larger one, and all that begin after it returns have. It can be read at (AtRevision,
-// ScanOptions.Revision) until it is older than the retention.
+// ScanOptions.Revision) until it is compacted or older than the retention.
 func (c *Client) Revision(ctx context.Context) (Revision, error) {
 	r, err := c.Revisions(ctx)
 	return r.Newest, err
@@ -29,9 +29,10 @@ func (c *Client) Revisions(ctx context.Context) (Revisions, error) {
 	return r, nil
 }
 
-// Compact makes r the compacted revision, and returns when that is durable. etcd's API refuses older
-// revisions from then on. This package reads them until they are older than the retention. Then their
-// space is freed, unless a watch or the continuous backup still needs them.
+// Compact makes r the compacted revision, and returns when that is durable. Reads, History and new watches no longer
+// get the versions that were replaced up to r: at once through etcd's API, and through this package as soon as the node
+// has heard of it, normally within two seconds. Their space is freed when they are older than the retention, unless a
+// watch or the continuous backup still needs them.
 //
 // The error is ErrCompacted if r is not above the compacted revision, and ErrFutureRevision if it is
 // above the newest one. After a lost answer the request is repeated, and succeeds if r is compacted

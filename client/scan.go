@@ -37,8 +37,8 @@ const defaultPageRows = 1000
 
 // Scan returns the rows of a range in order of their keys, or in reverse. All rows are of one
 // revision, which includes every write that was acknowledged before the scan began, unless it is Stale.
-// An error ends the scan; one that takes longer than the retention ends with ErrCompacted. Rows belong to the
-// caller. Pages are prefetched, from several shards at the same time.
+// An error ends the scan; one that takes longer than the retention, or is overtaken by Compact, ends with
+// ErrCompacted. Rows belong to the caller. Pages are prefetched, from several shards at the same time.
 func (c *Client) Scan(ctx context.Context, o ScanOptions) iter.Seq2[KeyValue, error] {
 	return func(yield func(KeyValue, error) bool) {
 		s, err := c.newScan(&o)

@@ -10,16 +10,18 @@ import (
 
 // WatchOptions say what a watch delivers. The zero value watches all keys from now on.
 //
-// To keep a copy of some keys, read them first, and watch from the revision after that of the read. A Get that follows
-// the start of a watch may lack a concurrent write whose revision is below that start.
+// To keep a copy of some keys, watch them from now and then read them. Or read them first, and watch from the revision
+// after that of the read. A Stale read needs the second order.
 type WatchOptions struct {
 	// Key is one key to watch. If it is nil, the keys are those in [Start, End); an empty End means no end.
 	Key        []byte
 	Start, End []byte
 	// From is the first revision whose events are delivered. It must be within the retention, or in the future.
-	// An older one works if the keys are known not to have changed since, and nobody has called Compact above it. To
-	// follow a scan or an earlier watch, pass its revision plus one. 0: the writes that begin after Watch has returned,
-	// and none that was acknowledged before it was called.
+	// An older one works if the keys are known not to have changed since, and nobody has called Compact above it. No
+	// event below a revision of Compact is delivered. To follow a scan or an earlier watch, pass its revision plus one.
+	//
+	// 0 means from now: every write that a read after Watch has returned can lack, whichever client reads, and none that
+	// was acknowledged before Watch was called.
 	From Revision
 
 	Previous  bool // events have the value that they replace
@@ -59,8 +61,8 @@ type Event struct {
 //	Lease           LeaseID   the key is deleted when this lease ends; 0: none
 type KeyMeta = shard.KeyMeta
 
-// CompactedError ends a watch whose next events are older than the retention. It wraps ErrCompacted. Scan the range
-// again, and watch from the scan's revision plus one.
+// CompactedError ends a watch whose next events are compacted or older than the retention. It wraps ErrCompacted.
+// Scan the range again, and watch from the scan's revision plus one.
 type CompactedError = shard.CompactedError
 
 // WatchResponse is the next part of a watch. It belongs to the caller.
@@ -99,6 +101,9 @@ type watchAnswer struct {
 //
 // The watcher delivers every event once, in the one order of all writes, whichever shards hold the keys. It goes on by
 // itself after splits, merges, moves, elections and lost connections. While a shard of the range has no majority, it waits.
+//
+// With a From of 0, Watch returns when the writes that precede the watch are visible to reads. It waits at most three
+// seconds for a shard that is unavailable, and does not fail because of one.
 func (c *Client) Watch(ctx context.Context, o WatchOptions) (*Watcher, error) {
 	options, err := o.routerOptions()
 	if err == nil && o.From == 0 {
@@ -108,6 +113,9 @@ func (c *Client) Watch(ctx context.Context, o WatchOptions) (*Watcher, error) {
 	if err == nil {
 		w.watch, err = c.router.Watch(options)
 	}
+	if err == nil && o.From == 0 {
+		err = c.awaitStart(ctx, w.watch, &options)
+	}
 	if err != nil {
 		return nil, &OpError{Op: "watch", Key: o.Key, Err: err}
 	}
@@ -115,6 +123,31 @@ func (c *Client) Watch(ctx context.Context, o WatchOptions) (*Watcher, error) {
 	// A function after w.ctx would give that context a map and a channel, which are a tenth of a watch's memory.
 	w.stop = context.AfterFunc(ctx, func() { w.watch.Cancel(context.Cause(ctx)) })
 	return w, nil
+}
+
+// watchStartWaitMax bounds the wait of a watch from now for its shards, so that one without a majority does not stop a
+// program that also uses others. A new leader serves no read before the earlier writes have their outcome, and a slow
+// one lets reads wait from the moment when it has the subscription (shard/replica/watch_start.go). So a write can be
+// missed only if it is stuck for this long, at a leader that serves reads and that the watch cannot reach meanwhile.
+const watchStartWaitMax = 3 * time.Second
+
+// awaitStart waits until no read can lack a write that precedes a new watch. After an error the watch has ended.
+func (c *Client) awaitStart(ctx context.Context, watch *router.Watch, o *router.WatchOptions) error {
+	closed := make(chan error, 1)
+	cancel := c.router.AwaitClosed(o.Span, o.After, func(err error) { closed <- err })
+	select {
+	case err := <-closed:
+		if err != nil {
+			watch.Cancel(err) // Next reports it, as for any other From
+		}
+	case <-time.After(watchStartWaitMax):
+		cancel(context.DeadlineExceeded)
+	case <-ctx.Done():
+		cancel(ctx.Err())
+		watch.Cancel(ctx.Err())
+		return &GaveUpError{Cause: ctx.Err()}
+	}
+	return nil
 }
 
 func (w *Watcher) end(cause error) {
@@ -152,7 +185,7 @@ func (o *WatchOptions) routerOptions() (router.WatchOptions, error) {
 func (w *Watcher) From() Revision { return w.from }
 
 // Next waits for events, or for progress that was requested. An error ends the watch, and later calls return it again:
-//   - a CompactedError if the watch began before the retention, or has fallen behind it;
+//   - a CompactedError if the watch began before the retention or a compaction, or has fallen behind them;
 //   - a DeniedError if the user may not read all its keys, or has lost that right;
 //   - the cause of the watch's context, or ErrClosed if the watcher or the client was closed;
 //   - an InvalidError if the client has too many watches on one node: about 240,000 for each GiB of its --memory,

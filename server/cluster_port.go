@@ -43,7 +43,8 @@ func (s *server) newClusterRPC() *grpc.Server {
 	pb.RegisterPeerServer(s.control,
 		&peerService{node: s.node, peers: s.peers, ofMembers: s.cfg.Peers != nil, history: s.history})
 	s.etcd.Register(registrars{s.etcdPort.sharing(rpc), s.gateway})
-	legacy.NewKV(client.FromRouter(s.node.Router()), s.etcd, s.node.Rates()).Register(rpc)
+	own := client.FromRouter(s.node.Router())
+	legacy.NewKV(own, s.etcd, s.node.Rates(), s.node.Store().OldestReadable).Register(rpc)
 	api.RegisterOperations(rpc, &clientStreams{node: s.node, authenticator: s.security.authenticator, log: s.log,
 		stop: s.signals, calls: s.callers})
 	api.RegisterRelay(rpc, s.newRelayService())

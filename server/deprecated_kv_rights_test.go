@@ -124,7 +124,7 @@ func TestDeprecatedDeleteRangeEndsWithItsRights(t *testing.T) {
 	succeed(0, p.SetPassword(auth.Root, []byte("another hash")))
 	policy.view = auth.NewView(p)
 
-	kv := legacy.NewKV(c, etcdapi.New(etcdapi.Config{}), nil)
+	kv := legacy.NewKV(c, etcdapi.New(etcdapi.Config{}), nil, func() client.Revision { return 0 })
 	if r, err := kv.DeleteRange(authn.NewContext(t.Context(), caller), &pb.DeleteRangeRequest{}); err == nil || r.GetDeleted() > 0 {
 		t.Errorf("after a change of the password: %v, %v", r, err)
 	}

@@ -57,8 +57,8 @@ var (
 	// ErrLeaseNotFound: the lease was never granted, has expired or was revoked. Nothing was done. Grant a
 	// new one.
 	ErrLeaseNotFound = errors.New("lease not found: it has expired, was revoked or was never granted; grant a new one")
-	// ErrCompacted: a read at a revision below the GC threshold. Its versions may be gone.
-	ErrCompacted = errors.New("the revision is compacted: it is older than the retention, and its versions may be gone")
+	// ErrCompacted: a read at a revision below the GC threshold, or below a compaction that a client has asked for.
+	ErrCompacted = errors.New("the revision is compacted: a client has compacted it, or it is older than the retention")
 	// ErrRestoring: a restore is filling the shard, which serves nothing until that has ended. Nothing was done. Try
 	// again after a backoff. Clients before cluster version 6 get ErrBusy instead (ErrorFor).
 	ErrRestoring = errors.New("a restore is filling the cluster, and keys are served when it has ended; `kiloraft status` shows its progress")
@@ -79,7 +79,8 @@ func (e *InvalidError) Error() string { return e.Field + " " + e.Reason }
 type CompactedError struct{ Threshold Revision }
 
 func (e *CompactedError) Error() string {
-	return fmt.Sprintf("the revision is compacted: events up to revision %d are older than the retention, and may be gone", e.Threshold)
+	return fmt.Sprintf("the revision is compacted: events up to revision %d were compacted by a client, "+
+		"or are older than the retention", e.Threshold)
 }
 
 // Unwrap returns ErrCompacted.

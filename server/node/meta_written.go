@@ -10,6 +10,9 @@ import (
 // as a member of etcd does, and the oracle's node before it acknowledges one.
 func (n *Node) metaWritten(key, value []byte) {
 	n.policy.metaWritten(key, value)
+	if bytes.Equal(key, revision.CutoffsKey()) {
+		n.cutoffs.Applied(value)
+	}
 	if !bytes.Equal(key, revision.RecordKey()) {
 		return
 	}

@@ -22,7 +22,7 @@ func newBundleClient(t *testing.T, keys int) *bundleClient {
 		if n == keys-1 {
 			command.Bytes = 1
 		}
-		if err := c.h.stream.Subscribe(uint64(n+1), &command, c.h, c.receive); err != nil {
+		if err := c.h.stream.Subscribe(uint64(n+1), &command, 0, c.h, c.receive); err != nil {
 			t.Fatal(err)
 		}
 	}

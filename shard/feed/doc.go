@@ -38,7 +38,8 @@
 // A subscription has no buffer. It has a position, and a credit that its client renews. Without credit it
 // stops at its position. Later it goes on from the ring, or from the disk if the ring does not reach back
 // that far (history.go). Short histories have a queue of their own there. A watch that begins in the past is the same case. Below the GC threshold it is
-// served only if its span has not changed there ([QuietSource]).
+// served only if its span has not changed there ([QuietSource]). The same holds below a compaction that a client has
+// asked for ([Stream.Subscribe]).
 //
 // # The disk
 //

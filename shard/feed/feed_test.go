@@ -70,7 +70,7 @@ func TestLargeRevisionIsClosedForOneSubscriptionAfterTheOther(t *testing.T) {
 	open, most, events := map[uint64]bool{}, 0, 0
 	for id := range uint64(10) {
 		c := shard.Command{Start: key(0), End: key(2), Bytes: shard.WatchCreditMax}
-		err := h.stream.Subscribe(id+1, &c, h, func(p shard.Response) {
+		err := h.stream.Subscribe(id+1, &c, 0, h, func(p shard.Response) {
 			if events += len(p.Result.Value) / unsentSizeMax; p.Result.Revision > 0 {
 				delete(open, p.ID)
 			} else if len(p.Result.Value) > 0 {
@@ -154,7 +154,7 @@ func TestSubscribeRefuses(t *testing.T) {
 	h := newHarness(t, 0)
 	var invalid *shard.InvalidError
 	c := h.subscribe(shard.UserSpan(), 0, 0, 0)
-	subscribe := func(id uint64) error { return h.stream.Subscribe(id, &c.command, h, nil) }
+	subscribe := func(id uint64) error { return h.stream.Subscribe(id, &c.command, 0, h, nil) }
 	if !errors.As(subscribe(0), &invalid) || !errors.As(subscribe(c.id), &invalid) {
 		t.Error("an ID is accepted that is 0 or in use")
 	}

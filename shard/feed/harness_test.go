@@ -174,7 +174,7 @@ func (h *harness) subscribe(span shard.Span, after shard.Revision, flags shard.W
 	h.lastID++
 	c := &client{h: h, id: h.lastID, credit: credit, closed: after,
 		command: shard.Command{Start: span.Start, End: span.End, Revision: after, Watch: flags, Bytes: uint64(credit)}}
-	c.err = h.stream.Subscribe(c.id, &c.command, h, c.receive)
+	c.err = h.stream.Subscribe(c.id, &c.command, 0, h, c.receive)
 	return c
 }
 

@@ -238,6 +238,10 @@ func (r *historyReader) deliver(p *page) {
 			break
 		}
 		for i := range x.events {
+			if e := &x.events[i]; s.isCompacted(e) {
+				s.end(&shard.CompactedError{Threshold: max(s.oldest-1, e.Revision)})
+				return
+			}
 			s.add(&x.events[i])
 		}
 		sent += x.n

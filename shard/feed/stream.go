@@ -36,11 +36,16 @@ func (h *Hub) NewStream() *Stream {
 // Subscribe serves a checked command of shard.KindWatch that lies in the source's span. It keeps nothing of c. reply
 // is called from steps, one at a time; a response's slices are valid only during the call.
 //
+// oldest is the oldest revision whose state the client may see. The subscription may begin below it. It ends with a
+// shard.CompactedError when it comes to an event that would show an older state.
+//
 // After an error reply is never called. It is an InvalidError if the ID is in use or the stream has too many
 // subscriptions, ErrBusy if the node has, and ErrDropped if the stream is closed.
-func (st *Stream) Subscribe(id uint64, c *shard.Command, source Source, reply func(shard.Response)) error {
+func (st *Stream) Subscribe(
+	id uint64, c *shard.Command, oldest shard.Revision, source Source, reply func(shard.Response),
+) error {
 	s := &subscription{stream: st, id: id, watch: c.Op.Sequence, reply: reply, source: source, flags: c.Watch, next: after(c.Revision),
-		span: shard.Span{Start: bytes.Clone(c.Start), End: bytes.Clone(c.End)}}
+		span: shard.Span{Start: bytes.Clone(c.Start), End: bytes.Clone(c.End)}, oldest: oldest}
 	if isOneKey(s.span) {
 		s.span.Start = s.span.End[:len(c.Start)] // the second copy is the one in spanIndex
 	}

@@ -17,6 +17,7 @@ type subscription struct {
 	source Source // until it has a feed
 	span   shard.Span
 	flags  shard.WatchFlags
+	oldest shard.Revision // see Stream.Subscribe
 
 	// Guarded by the hub's lock:
 	mail subscriptionMail
@@ -123,6 +124,9 @@ func (s *subscription) takeMail() {
 // catchUp goes on from the subscription's position, as far as its credit and the ring allow.
 func (s *subscription) catchUp() {
 	f := s.feed
+	if none := shard.WatchNoPuts | shard.WatchNoDeletes; s.flags&none == none { // it has missed nothing
+		s.skipTo(after(s.reach()))
+	}
 	if s.next.Revision <= min(max(f.ring.floor, s.floor), s.reach()) {
 		if !s.maySend() {
 			s.stall()
@@ -207,7 +211,8 @@ func (s *subscription) offer(e *shard.Event) bool {
 		s.stall()
 		return false
 	}
-	if s.flags&shard.WatchPrevious != 0 && e.Previous == nil && !e.Created() {
+	// A subscription must not end while the ring's events are distributed, so the reader of history refuses the event.
+	if (s.needsPrevious(e) && e.Previous == nil) || s.isCompacted(e) {
 		s.next = shard.EventPosition{Revision: e.Revision, Key: bytes.Clone(e.Key)}
 		s.floor = s.reach()
 		s.setState(reading)
@@ -217,6 +222,15 @@ func (s *subscription) offer(e *shard.Event) bool {
 	}
 	s.add(e)
 	return true
+}
+
+func (s *subscription) needsPrevious(e *shard.Event) bool {
+	return s.flags&shard.WatchPrevious != 0 && !e.Created()
+}
+
+// isCompacted reports whether an event would show the client a state from before the oldest revision.
+func (s *subscription) isCompacted(e *shard.Event) bool {
+	return e.Revision < s.oldest || (e.Revision == s.oldest && s.needsPrevious(e))
 }
 
 // maySend reports whether the client has room for an event. If not, the subscription gets mail when that changes.

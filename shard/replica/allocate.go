@@ -3,6 +3,7 @@ package replica
 import (
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kiloraft/kiloraft/raftgroup"
@@ -30,6 +31,9 @@ type revisionAllocator struct {
 	// allocation in flight gets revisions above all that were known when it was sent.
 	lowest shard.Revision
 	reads  []*read // at a revision that is not below lowest
+
+	// watchStart is nil unless a subscription has begun after a write that is on its way. It is loaded without mu.
+	watchStart atomic.Pointer[watchStart]
 
 	flightTime time.Duration // of recent flights; only noted if the round trip is long
 
@@ -311,7 +315,7 @@ func (a *revisionAllocator) leaderChanged(l *raftgroup.Leadership) {
 func (a *revisionAllocator) awaitWrites(rd *read) {
 	a.mu.Lock()
 	leading := a.r.leadership.Load().Leading
-	wait := leading && a.lowest <= rd.command.Revision
+	wait := leading && a.lowest <= rd.awaitedRevision()
 	if wait {
 		a.reads = append(a.reads, rd)
 	}
@@ -334,12 +338,13 @@ func (a *revisionAllocator) newestWithoutWait() shard.Revision {
 // advanceLowest sets lowest, and returns the reads that need not wait any longer. mu is held.
 func (a *revisionAllocator) advanceLowest(lowest shard.Revision) (ready []*read) {
 	a.lowest = lowest
+	a.endWatchStartLocked()
 	if len(a.reads) == 0 {
 		return nil
 	}
 	kept := a.reads[:0]
 	for _, rd := range a.reads {
-		if rd.command.Revision < lowest {
+		if rd.awaitedRevision() < lowest {
 			ready = append(ready, rd)
 		} else {
 			kept = append(kept, rd)

@@ -15,6 +15,7 @@ import (
 // Cutoffs are the compactions that somebody has asked for. Neither ever decreases.
 type Cutoffs struct {
 	// Requested is the newest compaction by a client, an import or a recovery. No watch resumes below both it and a GC threshold.
+	// See also Store.OldestReadable.
 	Requested shard.Revision
 	// Restored is where the history of an imported cluster begins. Earlier revisions are those of another cluster, and are refused.
 	Restored shard.Revision
@@ -40,6 +41,30 @@ func (s *Store) checkCutoff(r *Replica, c *shard.Command) error {
 		return &shard.CompactedError{Threshold: cutoffs.Restored - 1}
 	}
 	return shard.ErrCompacted
+}
+
+// OldestReadable returns the newest compaction that somebody is known to have asked for, or 0. Clients get no version
+// that was replaced up to it, although the retention may keep that for minutes: a compaction is how a secret is erased.
+func (s *Store) OldestReadable() shard.Revision {
+	if cutoffs, _ := s.cfg.Cutoffs(); cutoffs.Requested != shard.MaxRevision {
+		return cutoffs.Requested
+	}
+	return 0 // before cluster version 3 nothing tells it from the retention's
+}
+
+// oldestFor is OldestReadable for the caller of a stream, which may be nil. Nodes check their own callers. Backups and
+// standbys must not lose their position to a compaction.
+func (s *Store) oldestFor(st *Stream) shard.Revision {
+	if st == nil || st.trusted || st.exempt {
+		return 0
+	}
+	return s.OldestReadable()
+}
+
+// hides reports whether a requested compaction keeps the caller of a stream from reading at a revision. A shard that
+// was not written since has nothing to hide, and a scan of its latest state may go on at such a revision.
+func (r *Replica) hides(st *Stream, at shard.Revision) bool {
+	return uint64(at) < r.lastRevision.Load() && at < r.store.oldestFor(st)
 }
 
 // checkHistory returns nil if a view has all events of a span from a revision on, although that may be below the GC threshold.

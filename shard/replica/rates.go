@@ -12,7 +12,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// ExemptFromRates frees the stream's commands from all rates. It is called before the first Execute.
+// ExemptFromRates frees the stream's commands from all rates, and lets them read what a client has compacted
+// (Store.oldestFor). It is for backups and standbys, and is called before the first Execute.
 func (st *Stream) ExemptFromRates() { st.exempt = true }
 
 // chargeRates admits a command to a shard with the given span, or returns its refusal. The reply that it returns also charges the

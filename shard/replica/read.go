@@ -25,6 +25,7 @@ type read struct {
 	memory       *storage.PageMemory // of a scan's rows, until the reply
 	confirmed    bool                // the leadership, and the commit index of then is applied
 	closed       shard.Revision      // of a scan of the latest state: allocated before it was confirmed, and no write up to it is on its way
+	watchedAfter shard.Revision      // of a read of the latest state; see confirmLatest
 	buildWait    buildWait           // of a count; see countBuilder
 	walked       uint64              // keys that a count has read because no index has them
 	blockedUntil time.Duration       // see blockedQueue
@@ -57,6 +58,9 @@ func (s *Store) read(r *Replica, q *shard.Request, c *shard.Command, st *Stream,
 	rd.stream = st
 	rd.id, rd.epochVersion, rd.command = q.ID, q.Target.EpochVersion, *c
 	switch {
+	case c.Revision != 0 && r.hides(st, c.Revision):
+		rd.fail(shard.ErrCompacted)
+		return
 	case c.Revision != 0:
 		rd.readAtRevision()
 		return
@@ -70,7 +74,7 @@ func (s *Store) read(r *Replica, q *shard.Request, c *shard.Command, st *Stream,
 	if c.Kind == shard.KindScan && s.gate.IsActive(clusterversion.V6) {
 		rd.closed = r.allocator.newestWithoutWait()
 	}
-	rd.confirm()
+	rd.confirmLatest()
 }
 
 // newRead returns nil if the budget is used up.

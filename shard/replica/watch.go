@@ -112,9 +112,10 @@ func (s *Store) subscribe(q *shard.Request, c *shard.Command, st *Stream, reply 
 		c.Op = shard.OpID{} // its responses say nothing of bundles and exclusive events
 	}
 	r.noteWatch(c.Revision)
+	r.allocator.noteWatchStart(shard.Span{Start: c.Start, End: c.End}, c.Revision)
 	source := &feedSource{r: r, target: q.Target}
 	source.target.Term = r.leadership.Load().Term
-	return st.watches.Subscribe(q.ID, c, source, reply)
+	return st.watches.Subscribe(q.ID, c, s.oldestFor(st), source, reply)
 }
 
 // WatchStats returns figures of the watches that this node serves.

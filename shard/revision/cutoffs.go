@@ -61,6 +61,8 @@ type CutoffKeeper struct {
 	// presumed stands for Restored until the record is read. MaxRevision lets all reads at revisions wait for the first
 	// attempt to read it, and for no further one: they must go on while the meta shard has no leader.
 	presumed atomic.Uint64
+	// applied is Requested in the node's replica of the meta shard, which is usually ahead of known; 0 without one.
+	applied atomic.Uint64
 }
 
 var _ replica.RevisionOracle = (*CutoffKeeper)(nil)
@@ -86,9 +88,17 @@ func (k *CutoffKeeper) Presume(e *storage.Engine) {
 		var c replica.Cutoffs
 		c, err = DecodeCutoffs(value)
 		k.presumed.Store(uint64(c.Restored))
+		k.applied.Store(uint64(c.Requested))
 	}
 	if errors.Join(err, v.Close()) != nil {
 		k.presumed.Store(uint64(shard.MaxRevision))
+	}
+}
+
+// Applied takes a value of the record that the node's replica of the meta shard has applied.
+func (k *CutoffKeeper) Applied(value []byte) {
+	if c, err := DecodeCutoffs(value); err == nil { // the next read of the record reports the error
+		k.applied.Store(uint64(c.Requested))
 	}
 }
 
@@ -96,12 +106,18 @@ func (k *CutoffKeeper) Presume(e *storage.Engine) {
 var allRequested = replica.Cutoffs{Requested: shard.MaxRevision}
 
 // Known returns the newest cutoffs that this node has read, or false if it has not read any yet. Then Restored is the
-// revision below which it cannot rule out an import (Presume).
+// revision below which it cannot rule out an import (Presume), and Requested is what its replica of the meta shard
+// says, or MaxRevision.
 func (k *CutoffKeeper) Known() (replica.Cutoffs, bool) {
+	requested := shard.Revision(k.applied.Load())
 	if c := k.known.Load(); c != nil {
-		return *c, true
+		return higherCutoffs(*c, replica.Cutoffs{Requested: requested}), true
 	}
-	return replica.Cutoffs{Requested: shard.MaxRevision, Restored: shard.Revision(k.presumed.Load())}, !k.gate.IsActive(clusterversion.V3)
+	recorded := k.gate.IsActive(clusterversion.V3)
+	if requested == 0 {
+		requested = shard.MaxRevision
+	}
+	return replica.Cutoffs{Requested: requested, Restored: shard.Revision(k.presumed.Load())}, !recorded
 }
 
 // Read calls done once, with cutoffs that include all that were answered before the call.

@@ -13,6 +13,8 @@ type compactionLog struct {
 	index    uint64          // of its entry
 	answered shard.Revisions // the largest that any client knows
 	advanced shard.Revision  // the largest advance that was sent; revisions below it may be refused at once
+	// requested is the largest compaction that a client has sent. Clients may be refused below it at once.
+	requested shard.Revision
 }
 
 // checkRevisionRecord checks a record that a replica has stored: nothing in it decreases along the log.

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"context"
 	"slices"
 	"testing"
 	"time"
@@ -15,6 +16,7 @@ var watchScripts = addScripts(map[string]scripted{
 		cfg.GC, cfg.Workload.BasicOpsOnly = &GCConfig{Retention: time.Second}, true
 	}},
 	"WatchesAcrossMerges": {script: watchesAcrossMerges, adjust: func(cfg *Config) { cfg.Workload.Transactions = 30 }},
+	"WatchThenRead":       {script: watchThenRead},
 	"WatchLoans": {script: watchLoans, adjust: func(cfg *Config) {
 		noLoad(cfg)
 		cfg.UserShards, cfg.Workload.Keys = 8, 240
@@ -80,6 +82,67 @@ func watchesAcrossMerges(s *Script) {
 	o := s.DeleteAll(shard.UserSpan())
 	s.Until("the delete returns", func() bool { return o.Outcome != pending })
 	s.UntilSwept()
+}
+
+// One client begins a watch from now, as client.Client.Watch does, and then another one reads a busy key of it.
+// Meanwhile the key's shard splits, merges and gets other leaders.
+func watchThenRead(s *Script) {
+	c, w := s.run.cluster, s.run.workload
+	key, patient := w.keys[3], router.Options{Timeout: patientTimeout}
+	var write func()
+	writing := true
+	write = func() {
+		if writing {
+			value := w.value(w.clients[0].id)
+			put := shard.Command{Kind: shard.KindPut, Key: key, Value: []byte(value)}
+			w.clients[0].write(&Op{Kind: shard.KindPut, Value: value}, put, patientTimeout, 0, write)
+		}
+	}
+	write()
+	write()
+	type pair struct{ read, after shard.Revision }
+	var pairs []pair
+	watchAndRead := func(s *Script) {
+		over := false
+		w.clients[0].do(shard.Command{Kind: shard.KindAllocate}, patient, 0, func(newest shard.Result, err error) {
+			if over = err != nil; over {
+				return
+			}
+			x := w.clients[0].watch(router.WatchOptions{Span: shard.UserSpan(), After: newest.Revision}, func() {})
+			w.clients[0].core.AwaitClosed(shard.UserSpan(), newest.Revision, func(err error) {
+				c.checker.check(err)
+				get := shard.Command{Kind: shard.KindGet, Key: key}
+				w.clients[1].do(get, patient, 0, func(res shard.Result, err error) {
+					if over = true; err == nil && res.Found {
+						pairs = append(pairs, pair{res.Revision, newest.Revision})
+					}
+					x.watch.Cancel(context.Canceled)
+				})
+			})
+		})
+		s.Until("a read has followed a watch", func() bool { return over })
+	}
+	stop := s.Go(func(s *Script) {
+		for {
+			watchAndRead(s)
+		}
+	})
+	border := append(slices.Clone(key), 's')
+	for _, node := range c.nodes {
+		s.Split(border)
+		s.TransferLeader(c.descriptorOf(key).ID, node)
+		s.Merge(border)
+	}
+	s.Until("enough reads have followed a watch", func() bool { return len(pairs) >= 50 })
+	stop()
+	writing = false
+	s.Sleep(time.Second) // the logs have all earlier writes
+	onKey := router.WatchOptions{Span: shard.Span{Start: key, End: append(slices.Clone(key), 0)}}
+	for _, p := range pairs {
+		if lost := c.checker.writes.model.events(&onKey, min(p.read, p.after), p.after); len(lost) > 0 {
+			s.Require(false, "%s is in neither a watch after %d nor a later read", formatEvent(&lost[0]), p.after)
+		}
+	}
 }
 
 // One part of the keys after the other is busy. Then its shard splits, merges, gets another leader or falls quiet.

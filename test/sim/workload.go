@@ -387,6 +387,9 @@ func (wc *workloadClient) do(cmd shard.Command, options router.Options, cancelAt
 	wc.running++
 	options.MaxRetries = wc.retries
 	ck := wc.workload.cluster.checker
+	if cmd.Kind == shard.KindCompact {
+		ck.compaction.requested = max(ck.compaction.requested, cmd.Revision)
+	}
 	before, began := ck.compaction.answered, ck.loop.fastestNow()
 	cancel := wc.core.DoWith(cmd, options, func(res shard.Result, err error) {
 		if returned {

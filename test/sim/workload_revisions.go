@@ -195,7 +195,7 @@ func (w *Workload) checkRefusedRead(rev shard.Revision, err error) {
 		checker.Fail("allocated revision %d was refused as a future one", rev)
 	case errors.Is(err, shard.ErrCompacted):
 		w.Compacted++
-		if rev >= checker.gcThresholdMax && rev >= checker.compaction.advanced {
+		if rev >= max(checker.gcThresholdMax, checker.compaction.advanced, checker.compaction.requested) {
 			checker.Fail("a read at revision %d was refused as compacted, and no GC threshold is above %d", rev, checker.gcThresholdMax)
 		}
 	}

@@ -107,7 +107,8 @@ func (x *watcher) checkEnd(err error) {
 		ck.Fail("an allocated revision was refused as a future one: %v", x)
 	case !errors.As(err, &compacted):
 		ck.Fail("an error reaches a caller: %w, of %v", err, x)
-	case compacted.Threshold <= x.closed || compacted.Threshold > ck.gcThresholdMax && compacted.Threshold >= ck.compaction.advanced:
+	case compacted.Threshold <= x.closed, compacted.Threshold >= ck.compaction.advanced &&
+		compacted.Threshold > max(ck.gcThresholdMax, ck.compaction.requested):
 		ck.Fail("%v is closed up to %d, no GC threshold is above %d, and it ends with: %w", x, x.closed, ck.gcThresholdMax, err)
 	}
 }

@@ -34,11 +34,18 @@ type KV struct {
 	client *client.Client
 	host   *etcdapi.Server
 	rates  *ratelimit.Limiter
+	oldest func() shard.Revision
 }
 
-// NewKV returns the service. rates may be nil.
-func NewKV(own *client.Client, host *etcdapi.Server, rates *ratelimit.Limiter) *KV {
-	return &KV{client: own, host: host, rates: rates}
+// NewKV returns the service. rates may be nil. oldest is replica.Store.OldestReadable, which does not bind a node's
+// own client.
+func NewKV(own *client.Client, host *etcdapi.Server, rates *ratelimit.Limiter, oldest func() shard.Revision) *KV {
+	return &KV{client: own, host: host, rates: rates, oldest: oldest}
+}
+
+// isCompacted reports whether a client has compacted the revision of a request, which is 0 if there is none.
+func (s *KV) isCompacted(revision uint64) bool {
+	return revision != 0 && shard.Revision(revision) < s.oldest()
 }
 
 // Register adds the service to a gRPC server.
@@ -48,6 +55,9 @@ func (s *KV) Get(ctx context.Context, q *pb.GetRequest) (*pb.GetResponse, error)
 	paid, err := s.admit(ctx, q)
 	if err != nil {
 		return nil, err
+	}
+	if s.isCompacted(q.GetRevision()) {
+		return nil, shard.ErrCompacted
 	}
 	var options []client.CallOption
 	if q.Revision != nil {
@@ -114,6 +124,8 @@ func (s *KV) Scan(ctx context.Context, q *pb.ScanRequest) (*pb.ScanResponse, err
 	switch {
 	case q.Revision != nil && *q.Revision == 0: // for the client that is the latest state
 		return nil, &shard.InvalidError{Field: "revision", Reason: "is 0; revisions begin with 1, and without one the latest state is read"}
+	case s.isCompacted(q.GetRevision()):
+		return nil, shard.ErrCompacted
 	case q.Revision == nil && q.AnyReplica:
 		return nil, &shard.InvalidError{Field: "any_replica", Reason: "is for reads at a revision; name one"}
 	}

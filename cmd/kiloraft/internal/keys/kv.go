@@ -361,7 +361,8 @@ func (f *revisionFlag) reportSeen(cc *cli.Context) {
 func (f *revisionFlag) explain(err error) error {
 	switch {
 	case f.revision == 0 && errors.Is(err, shard.ErrCompacted):
-		return fmt.Errorf("%w: it took longer than old versions are kept (the setting kv.retention); read it faster, or in parts", err)
+		return fmt.Errorf("%w; that happened during the read: repeat it, or read in parts "+
+			"(the setting kv.retention says how long old versions are kept)", err)
 	case f.revision == 0:
 	case errors.Is(err, shard.ErrFutureRevision):
 		return fmt.Errorf("--revision %d: %w; `kiloraft status` shows the newest", f.revision, err)

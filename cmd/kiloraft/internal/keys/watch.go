@@ -30,8 +30,10 @@ func watchCommand(cc *cli.Context) *cobra.Command {
 			"press Ctrl-C. If you do not specify START, --prefix or --key, all keys are watched.\n\n" +
 			"Each event is printed once, in revision order. Each line contains the revision, the event type (put " +
 			"or del), the key and the value, separated by tabs. With -o json, each line is a JSON object.\n\n" +
-			"The --timeout flag applies only to starting the watch. If a shard in the range becomes unavailable " +
-			"later, the watch waits for it to recover." + cli.KeyHelp,
+			"Without --from, a key that you read after the watch has started misses no write: each write is " +
+			"either visible to the read or printed by the watch.\n\n" +
+			"The --timeout flag applies only to starting the watch. If a shard in the range is unavailable, " +
+			"the watch waits for it to recover." + cli.KeyHelp,
 		Example: `  kiloraft watch --prefix user/
   kiloraft watch --key hello --from 1 --prev -o json`,
 		Args: cli.ArgumentNames(0, "START", "END"),

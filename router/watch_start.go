@@ -1,0 +1,27 @@
+package router
+
+import "github.com/kiloraft/kiloraft/shard"
+
+// AwaitClosed calls done once, when all writes of a span up to an allocated revision have been applied or have failed.
+// No linearizable read that begins afterwards lacks one of them. A watch from now needs that: it begins after the
+// newest revision that was allocated, and the write of such a revision may still be on its way.
+//
+// The watch cannot tell by itself, because its subscriptions count as closed up to their start. So a second watch
+// begins one revision earlier, and asks for progress. It selects no events, or an exclusive one would take its frontier
+// past a shard that is behind (watch_merge.go).
+//
+// done must not block. Its error is one of Router.Watch or Watch.Next, or the cause that cancel was given. The wait has
+// no bound while a shard is unavailable.
+func (r *Router) AwaitClosed(span shard.Span, revision shard.Revision, done func(error)) (cancel func(cause error)) {
+	w, err := r.Watch(WatchOptions{Span: span, After: revision - 1, Flags: shard.WatchNoPuts | shard.WatchNoDeletes})
+	if err != nil {
+		done(err)
+		return func(error) {}
+	}
+	w.RequestProgress(revision)
+	w.Next(func(_ []shard.Event, _ shard.Revision, err error) {
+		w.Cancel(ErrClosed)
+		done(err)
+	})
+	return w.Cancel
+}
