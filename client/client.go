@@ -175,6 +175,9 @@ func (c *Client) GetAt(ctx context.Context, key []byte, r Revision, opts ...Call
 // Put writes a value and returns the revision of the write. It keeps neither slice.
 func (c *Client) Put(ctx context.Context, key, value []byte, opts ...CallOption) (Revision, error) {
 	o, err := collectOptions(takesWrite|takesTTL, opts)
+	if err == nil {
+		err = c.checkKeepsLease(ctx, key, o.lease)
+	}
 	if err != nil {
 		return 0, &OpError{Op: "put", Key: key, Err: err}
 	}

@@ -11,6 +11,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/sharedlease"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
@@ -38,7 +39,9 @@ func TestTTLAndListWithUsersASplitAndARestart(t *testing.T) {
 		must(c.Put(ctx, []byte(key), nil, client.WithTTL(100*year))) // its lease changes a few times a year
 		return must(c.Get(ctx, []byte(key))).Lease
 	}
-	check(alice.Revoke(ctx, leaseOf(alice, "app/a/2"))) // bob must not get the ID, which her client remembers
+	if err := alice.Revoke(ctx, leaseOf(alice, "app/a/2")); !errors.Is(err, sharedlease.ErrControl) {
+		t.Errorf("the revoke of a shared lease returns %v", err)
+	}
 	bobs, own := leaseOf(cluster.ClientAs("bob", "secret"), "app/a/1"), leaseOf(alice, "app/a/2")
 	if shared := leaseOf(writer, "app/a/3"); own == bobs || own != shared {
 		t.Errorf("bob has the lease %v, and alice's clients have %v and %v", bobs, own, shared)

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/leaserevision"
+	"github.com/kiloraft/kiloraft/internal/sharedlease"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -40,8 +42,8 @@ const (
 // Grant fails with ErrLeaseExists if that is in use, and with ErrTooManyLeases. After
 // ErrUndetermined a lease may exist, and expires by itself.
 //
-// With authentication on, the lease belongs to the client's user. To other users than root, KeepAlive reports that it
-// has ended, and Revoke and LeaseKeys fail with a DeniedError.
+// With authentication on, KeepAlive, Revoke and a put with the lease fail with a DeniedError unless the user may write
+// all keys that the lease has, as in etcd.
 func (c *Client) Grant(ctx context.Context, ttl time.Duration, opts ...CallOption) (Lease, error) {
 	o, err := collectOptions(takesLease, opts)
 	if err != nil {
@@ -51,8 +53,8 @@ func (c *Client) Grant(ctx context.Context, ttl time.Duration, opts ...CallOptio
 	return l, leaseError("grant", o.lease, err)
 }
 
-// KeepAlive gives a lease its whole time to live again, once. It fails with ErrLeaseNotFound if the lease has ended. For
-// many leases use KeepAliveAll, or sessions.
+// KeepAlive gives a lease its whole time to live again, once. It fails with ErrLeaseNotFound if the lease has ended,
+// and with an InvalidError for the lease of a key that was put WithTTL. For many leases use KeepAliveAll, or sessions.
 func (c *Client) KeepAlive(ctx context.Context, id LeaseID) (Lease, error) {
 	l, err := c.oneLease(ctx, shard.KindKeepAlive, &shard.LeaseRequest{IDs: []LeaseID{id}})
 	if err == nil && l.TTL == 0 {
@@ -62,7 +64,7 @@ func (c *Client) KeepAlive(ctx context.Context, id LeaseID) (Lease, error) {
 }
 
 // KeepAliveAll is KeepAlive for up to 10,000 leases in one command. It returns them in the order of ids. One
-// that has ended has TTL 0.
+// that has ended has TTL 0. If one is refused the call fails, although others may have been renewed.
 func (c *Client) KeepAliveAll(ctx context.Context, ids []LeaseID) ([]Lease, error) {
 	res, err := c.askLessor(ctx, shard.KindKeepAlive, &shard.LeaseRequest{IDs: ids})
 	if err == nil && len(res.Leases) != len(ids) {
@@ -77,7 +79,7 @@ func (c *Client) KeepAliveAll(ctx context.Context, ids []LeaseID) ([]Lease, erro
 // Every shard has to answer. If one does not, or if ctx ends, the error is ErrUndetermined. The cluster completes an end
 // that has begun, and Revoke may be called again to wait for it.
 //
-// If a lease has no owner, Revoke deletes only the keys that the user may write. The lease stays alive for any others.
+// The lease of a key that was put WithTTL is refused with an InvalidError. Delete the key instead.
 func (c *Client) Revoke(ctx context.Context, id LeaseID) error {
 	_, err := c.askLessor(ctx, shard.KindRevoke, &shard.LeaseRequest{ID: id})
 	return leaseError("revoke", id, err)
@@ -88,6 +90,9 @@ func (c *Client) Revoke(ctx context.Context, id LeaseID) error {
 // none of the keys. It costs one or two more questions to the meta shard. After a change of leader during the call it
 // is the newest revision, unless the user may read all keys.
 func (c *Client) RevokeWithRevision(ctx context.Context, id LeaseID) (Revision, error) {
+	if sharedlease.IsID(id) {
+		return 0, leaseError("revoke", id, sharedlease.ErrControl)
+	}
 	before, err := c.newestRevision(ctx)
 	if err != nil {
 		return 0, leaseError("revoke", id, err)
@@ -159,8 +164,7 @@ func (c *Client) TimeToLive(ctx context.Context, id LeaseID) (Lease, error) {
 
 // LeaseKeys returns the keys whose values have a lease, in order. They belong to the caller. They are read in pages, for
 // which every shard has to answer. A key that gets or loses the lease meanwhile may be listed or not. An error ends the
-// sequence: ErrLeaseNotFound if the lease has ended, a DeniedError if it is another user's. Keys that the user may not
-// read are omitted.
+// sequence: ErrLeaseNotFound if the lease has ended, a DeniedError if it has a key that the user may not read.
 func (c *Client) LeaseKeys(ctx context.Context, id LeaseID) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		for page, err := range c.leasePages(ctx, shard.KindLeaseKeys, id) {
@@ -178,7 +182,8 @@ func (c *Client) LeaseKeys(ctx context.Context, id LeaseID) iter.Seq2[[]byte, er
 }
 
 // Leases returns all leases in order of ID, also those that are ending. They are read in pages. A lease that begins or
-// ends meanwhile may be listed or not. An error ends the sequence. With authentication on it needs root.
+// ends meanwhile may be listed or not. An error ends the sequence: a DeniedError if a lease has a key that the
+// user may not read.
 func (c *Client) Leases(ctx context.Context) iter.Seq2[Lease, error] {
 	return func(yield func(Lease, error) bool) {
 		for page, err := range c.leasePages(ctx, shard.KindListLeases, 0) {
@@ -208,7 +213,15 @@ func (c *Client) leasePages(ctx context.Context, kind shard.Kind, first LeaseID)
 
 func (c *Client) askLessor(ctx context.Context, kind shard.Kind, q *shard.LeaseRequest) (shard.LeaseResult, error) {
 	q.User = auth.UserOf(ctx)
+	shared := (kind == shard.KindRevoke && sharedlease.IsID(q.ID)) || slices.ContainsFunc(q.IDs, sharedlease.IsID)
+	if shared && !auth.IsOwnerless(ctx) { // the lessor refuses only from cluster version 15 on
+		return shard.LeaseResult{}, sharedlease.ErrControl
+	}
 	res, err := c.do(ctx, newCall(nil), &shard.Command{Kind: kind, Leases: q}, &router.Options{})
+	if _, refused := errors.AsType[*InvalidError](err); refused && shared { // so the cluster knows the mark
+		q.Ownerless = true
+		res, err = c.do(ctx, newCall(nil), &shard.Command{Kind: kind, Leases: q}, &router.Options{})
+	}
 	leaserevision.Report(ctx, shard.Revision(res.Count))
 	return leaseResultOf(res, err)
 }

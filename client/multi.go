@@ -56,6 +56,9 @@ func (c *Client) MultiGet(ctx context.Context, keys [][]byte, opts ...CallOption
 // If an option is refused, no pair is written.
 func (c *Client) MultiPut(ctx context.Context, pairs []KeyValue, opts ...CallOption) (revisions []Revision, errs []error) {
 	o, err := collectOptions(takesRetries|takesLease|takesTTL, opts)
+	for i := 0; err == nil && i < len(pairs); i++ {
+		err = c.checkKeepsLease(ctx, pairs[i].Key, o.lease)
+	}
 	if err != nil {
 		for i := range pairs {
 			errs = append(errs, &OpError{Op: "put", Key: pairs[i].Key, Err: err})

@@ -59,6 +59,8 @@ func WithOperation(op Operation) CallOption {
 // a Batch it applies to the puts that name no lease themselves. A later put with another lease, or with none, detaches
 // the key. If the lease has ended, the write fails with ErrLeaseNotFound and writes nothing. 0 is no lease.
 //
+// Put and MultiPut refuse the lease of a key that was put WithTTL for any key that does not have it already.
+//
 // For Grant it is the ID of the new lease.
 func WithLease(id LeaseID) CallOption {
 	return func(o *callOptions) { o.lease = id }

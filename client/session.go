@@ -203,19 +203,28 @@ func (c *Client) sendKeepAlives(slot *keepAliveSlot) {
 	}
 	all.mu.Unlock()
 	for batch := range slices.Chunk(due, shard.LeaseIDsMax) {
-		q := &shard.LeaseRequest{IDs: make([]LeaseID, len(batch))}
-		for i, s := range batch {
-			q.IDs[i] = s.id
-		}
-		sent := all.now()
-		c.router.Do(shard.Command{Kind: shard.KindKeepAlive, Leases: q}, keepAliveTimeout, func(encoded shard.Result, err error) {
-			var res shard.LeaseResult
-			if err == nil {
-				res, err = shard.DecodeLeaseResult(encoded.Value)
-			}
-			all.keepAliveEnded(batch, sent, res.Leases, err)
-		})
+		c.sendKeepAlive(batch)
 	}
+}
+
+// sendKeepAlive renews sessions by one command. A lease that is denied fails the command, and must not end the other
+// sessions, so it is found by bisection.
+func (c *Client) sendKeepAlive(batch []*Session) {
+	q := &shard.LeaseRequest{IDs: make([]LeaseID, len(batch))}
+	for i, s := range batch {
+		q.IDs[i] = s.id
+	}
+	sent := c.sessions.now()
+	cmd := shard.Command{Kind: shard.KindKeepAlive, Leases: q}
+	c.router.Do(cmd, keepAliveTimeout, func(encoded shard.Result, err error) {
+		if half := len(batch) / 2; half > 0 && errors.Is(err, ErrDenied) {
+			c.sendKeepAlive(batch[:half])
+			c.sendKeepAlive(batch[half:])
+			return
+		}
+		res, err := leaseResultOf(encoded, err)
+		c.sessions.keepAliveEnded(batch, sent, res.Leases, err)
+	})
 }
 
 func (all *sessions) keepAliveEnded(batch []*Session, sent time.Duration, leases []Lease, err error) {

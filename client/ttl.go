@@ -19,6 +19,7 @@ import (
 	"errors"
 	"fmt"
 	"math/bits"
+	"math/rand/v2"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -37,8 +38,8 @@ import (
 // promotion of a standby, the whole ttl begins anew.
 //
 // The keys share leases with those that the same user puts at about the same time, in any process. One ttl needs at
-// most about 400 leases at a time, if the clocks of these processes agree. So do not revoke such a key's lease, or
-// keep it alive: delete the key, or put it again.
+// most about 400 leases at a time, if the clocks of these processes agree. So Revoke and KeepAlive refuse such a
+// key's lease: delete the key, or put it again.
 //
 // The call fails with an InvalidError if ttl is below LeaseTTLMin or above 250 years, and with WithLease or
 // WithOperation.
@@ -51,7 +52,7 @@ const (
 	// A step is a power of two of seconds, and a TTL has at least ttlSteps unless it is short. So there are fewer than
 	// 3,000 classes.
 	ttlSteps = 100
-	// sharedUseMax bounds the use of one answer. After a revoke anybody may grant a lease with the same ID.
+	// sharedUseMax bounds the use of one answer. A restore may replace the lease by one with the same ID.
 	sharedUseMax = time.Second
 )
 
@@ -140,9 +141,12 @@ func (t *ttlClass) leaseAt(began time.Duration) *sharedLease {
 // grantShared finds or grants the lease of the current half step.
 func (c *Client) grantShared(ctx context.Context, class *ttlClass) (*sharedLease, error) {
 	sent, ttl := c.sessions.now(), class.rounded+class.step
-	shared := Operation{ID: sharedlease.Operation(ttl, time.Now().UnixNano()/int64(class.step/2))}
-	grant := shard.Command{Kind: shard.KindGrant, Leases: &shard.LeaseRequest{TTL: ttl}}
-	l, err := onlyLease(leaseResultOf(c.do(ctx, newCall(nil), &grant, &router.Options{Operation: shared})))
+	grant := func(period int64) (Lease, error) {
+		cmd := shard.Command{Kind: shard.KindGrant, Leases: &shard.LeaseRequest{TTL: ttl}}
+		options := router.Options{Operation: Operation{ID: sharedlease.Operation(ttl, period)}}
+		return onlyLease(leaseResultOf(c.do(ctx, newCall(nil), &cmd, &options)))
+	}
+	l, err := grant(time.Now().UnixNano() / int64(class.step/2))
 	if err != nil {
 		return nil, err
 	}
@@ -151,17 +155,36 @@ func (c *Client) grantShared(ctx context.Context, class *ttlClass) (*sharedLease
 	if sharedlease.IsID(l.ID) && l.TTL == ttl && surplus >= class.step/4 {
 		return &sharedLease{id: l.ID, usableUntil: sent + min(surplus/2, sharedUseMax), class: class}, nil
 	}
-	// The granter's clock is ahead of this one, or the lessor shares no leases.
+	// The granter's clock is ahead of this one, or the lessor shares no leases. A random period yields a new
+	// lease, which is still marked as shared: it gets the unrelated keys of this client.
 	sent = c.sessions.now()
-	if l, err = c.oneLease(ctx, shard.KindGrant, &shard.LeaseRequest{TTL: ttl}); err != nil {
+	if l, err = grant(rand.Int64()); err != nil {
 		return nil, err
 	}
 	return &sharedLease{id: l.ID, usableUntil: sent + class.step/2, class: class}, nil
 }
 
-// sharedLeaseAttempts bounds the leases that a write tries after ErrLeaseNotFound: somebody may have revoked the
+// sharedLeaseAttempts bounds the leases that a write tries after ErrLeaseNotFound: a restore may have revoked the
 // shared one, or the write has waited for longer than its TTL. But a batch may also name other leases.
 const sharedLeaseAttempts = 3
+
+// checkKeepsLease refuses a put that names a shared lease by its ID, unless the key has that lease already.
+func (c *Client) checkKeepsLease(ctx context.Context, key []byte, id LeaseID) error {
+	if !sharedlease.IsID(id) {
+		return nil
+	}
+	kv, err := c.Get(ctx, key)
+	if err != nil && !errors.Is(err, ErrNotFound) {
+		return err
+	}
+	if kv.Lease == id {
+		return nil
+	}
+	if _, err := c.TimeToLive(ctx, id); err != nil {
+		return err
+	}
+	return sharedlease.ErrAttach
+}
 
 // discard makes the next call ask for a lease.
 func (l *sharedLease) discard() { l.class.current.CompareAndSwap(l, nil) }

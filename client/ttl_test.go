@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/sharedlease"
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/router"
@@ -91,7 +92,7 @@ func TestRevokedSharedLeaseIsReplaced(t *testing.T) {
 			if err := put([]byte(name), ttl); err != nil {
 				t.Fatalf("%s: %v", name, err)
 			}
-			check(c.Revoke(ctx, must(c.Get(ctx, []byte(name))).Lease))
+			check(c.Revoke(auth.Ownerless(ctx), must(c.Get(ctx, []byte(name))).Lease)) // as a restore does
 		}
 	}
 	_, err := c.Transact(ctx, func(tx *client.Tx) error {
@@ -120,8 +121,8 @@ func TestLeaseOfAWrongClockIsNotShared(t *testing.T) {
 	}
 	time.Sleep(time.Second)
 	must(c.Put(ctx, []byte("k"), nil, client.WithTTL(100*time.Second)))
-	if early[must(c.Get(ctx, []byte("k"))).Lease] {
-		t.Error("the key has a lease that ends too soon")
+	if id := must(c.Get(ctx, []byte("k"))).Lease; early[id] || !sharedlease.IsID(id) {
+		t.Errorf("the key has the lease %v, which ends too soon or can be revoked", id)
 	}
 }
 

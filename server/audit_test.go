@@ -116,7 +116,9 @@ func TestAuditLogHasEveryKindOfEventAndNoSecret(t *testing.T) {
 	succeed(0, watch.Send(&etcdpb.WatchRequest{RequestUnion: &etcdpb.WatchRequest_CreateRequest{CreateRequest: &etcdpb.WatchCreateRequest{Key: []byte("k")}}}))
 	expect(`refusal Watch.Watch refused alice/client/client {"key":"k"}`)
 	leases := etcdpb.NewLeaseClient(app)
-	_, _ = leases.LeaseRevoke(alice, &etcdpb.LeaseRevokeRequest{ID: succeed(leases.LeaseGrant(root, &etcdpb.LeaseGrantRequest{TTL: 600})).ID})
+	lease := succeed(leases.LeaseGrant(root, &etcdpb.LeaseGrantRequest{TTL: 600})).ID
+	succeed(kv.Put(root, &etcdpb.PutRequest{Key: put.Key, Lease: lease}))
+	_, _ = leases.LeaseRevoke(alice, &etcdpb.LeaseRevokeRequest{ID: lease})
 	expect(`refusal Lease.LeaseRevoke refused alice/client/client`)
 	//lint:ignore SA1019 Refusals of the deprecated service are recorded, too.
 	_, _ = pb.NewKVClient(app).Put(alice, &pb.PutRequest{Key: put.Key, Value: put.Value})

@@ -36,7 +36,6 @@ var (
 	}
 	openToUsers = []string{"/etcdserverpb.Cluster/MemberList", "/etcdserverpb.Maintenance/Status", "/etcdserverpb.Maintenance/Alarm",
 		"/etcdserverpb.Lease/LeaseGrant", "/kiloraft.v1.Cluster/Info", api.RelayMethod,
-		"/etcdserverpb.Lease/LeaseKeepAlive", // TestForeignLease finds that it renews nothing
 	}
 )
 

@@ -2,8 +2,6 @@ package server
 
 import (
 	"errors"
-	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -47,8 +45,10 @@ func TestForeignLease(t *testing.T) {
 	earlier, earlierWithSecret := grant(open, "app/earlier"), grant(open, "app/other", "secret")
 	ok(open.RoleAdd(ctx, "app"))
 	ok(open.RoleGrantPermission(ctx, "app", "app/", "app0", clientv3.PermissionType(clientv3.PermReadWrite)))
+	ok(open.RoleAdd(ctx, "other"))
+	ok(open.RoleGrantPermission(ctx, "other", "other/", "other0", clientv3.PermissionType(clientv3.PermReadWrite)))
 	users := map[string]leaseUser{}
-	for name, role := range map[string]string{"root": "root", "alice": "app", "bob": "app"} {
+	for name, role := range map[string]string{"root": "root", "alice": "app", "bob": "app", "eve": "other"} {
 		ok(open.UserAdd(ctx, name, "password"))
 		ok(open.UserGrantRole(ctx, name, role))
 		users[name] = leaseUser{}
@@ -62,7 +62,7 @@ func TestForeignLease(t *testing.T) {
 		t.Cleanup(func() { _, _ = u.etcd.Close(), u.native.Close() })
 		users[name] = u
 	}
-	root, alice, bob := users["root"], users["alice"], users["bob"]
+	root, alice, bob, eve := users["root"], users["alice"], users["bob"], users["eve"]
 
 	denied := func(what string, etcdErr, nativeErr error) {
 		t.Helper()
@@ -86,58 +86,73 @@ func TestForeignLease(t *testing.T) {
 		return etcdErr, nativeErr
 	}
 
-	lock := succeed(concurrencypb.NewLockClient(alice.etcd.ActiveConnection()).Lock(ctx, &concurrencypb.LockRequest{Name: []byte("app/lock")}))
-	for grantedBy, id := range map[string]clientv3.LeaseID{
-		"etcd's API":          grant(alice.etcd, "app/key"),
-		"the native protocol": clientv3.LeaseID(succeed(alice.native.Grant(ctx, time.Hour)).ID),
-		"the service Lock":    clientv3.LeaseID(succeed(alice.etcd.Get(ctx, string(lock.Key))).Kvs[0].Lease),
-	} {
-		etcdErr, nativeErr := revoke(bob, id)
-		denied(grantedBy+": a foreign revoke", etcdErr, nativeErr)
-		etcdErr, nativeErr = listKeys(bob, id)
-		denied(grantedBy+": the keys of a foreign lease", etcdErr, nativeErr)
-		if etcdErr, nativeErr = keepAlive(bob, id); !errors.Is(etcdErr, rpctypes.ErrLeaseNotFound) || !errors.Is(nativeErr, client.ErrLeaseNotFound) {
-			t.Errorf("%s: a foreign keep-alive: %v, %v", grantedBy, etcdErr, nativeErr)
+	attach := func(u leaseUser, id clientv3.LeaseID, key string) (etcdErr, nativeErr error) {
+		_, etcdErr = u.etcd.Put(ctx, key, "", clientv3.WithLease(id))
+		_, nativeErr = u.native.Put(ctx, []byte(key), nil, client.WithLease(client.LeaseID(id)))
+		return etcdErr, nativeErr
+	}
+	expectLockedOut := func(what string, u leaseUser, id clientv3.LeaseID, key string) {
+		t.Helper()
+		for name, use := range map[string]func(leaseUser, clientv3.LeaseID) (error, error){
+			"revoke": revoke, "keys": listKeys, "keep-alive": keepAlive,
+			"put": func(u leaseUser, id clientv3.LeaseID) (error, error) { return attach(u, id, key) },
+			"transaction": func(u leaseUser, id clientv3.LeaseID) (etcdErr, nativeErr error) {
+				inner := clientv3.OpTxn(nil, nil, []clientv3.Op{clientv3.OpPut(key, "", clientv3.WithLease(id))})
+				_, etcdErr = u.etcd.Txn(ctx).Then(inner).Commit()
+				lease := client.WithLease(client.LeaseID(id))
+				_, nativeErr = u.native.CompareAndSwap(ctx, []byte(key), client.IfAbsent(), nil, lease)
+				return etcdErr, nativeErr
+			},
+		} {
+			etcdErr, nativeErr := use(u, id)
+			denied(what+": "+name, etcdErr, nativeErr)
 		}
-		if err := bob.native.Revoke(auth.OnBehalfOf(ctx, auth.NewView(&auth.Policy{Users: []auth.User{{Name: "alice"}}}).Rights("alice")), client.LeaseID(id)); err == nil {
-			t.Errorf("%s: a client has named a user", grantedBy)
+		locks := concurrencypb.NewLockClient(u.etcd.ActiveConnection())
+		_, err := locks.Lock(ctx, &concurrencypb.LockRequest{Name: []byte(key), Lease: int64(id)})
+		if rpctypes.Error(err) != rpctypes.ErrPermissionDenied || succeed(u.etcd.TimeToLive(ctx, id)).TTL <= 0 {
+			t.Errorf("%s: a lock returns %v, or the lease seems to have ended", what, err)
 		}
-		ok(bob.etcd.TimeToLive(ctx, id))
-		ok(bob.etcd.Put(ctx, "app/attached", "", clientv3.WithLease(id)))
-		ok(nil, errors.Join(errors.Join(keepAlive(alice, id)), errors.Join(keepAlive(root, id)), errors.Join(listKeys(alice, id))))
-
-		ok(root.etcd.Put(ctx, "hidden", "", clientv3.WithLease(id)))
-		listed := succeed(alice.etcd.TimeToLive(ctx, id, clientv3.WithAttachedKeys())).Keys
-		for key, err := range alice.native.LeaseKeys(ctx, client.LeaseID(id)) {
-			ok(nil, err)
-			listed = append(listed, key)
-		}
-		text := fmt.Sprintf("%s", listed)
-		if strings.Contains(text, "hidden") || strings.Count(text, "app/attached") != 2 {
-			t.Errorf("%s: beside a key that the owner may not read, both protocols list %s", grantedBy, text)
-		}
-		ok(alice.etcd.Txn(ctx).Then(clientv3.OpPut("app/further", "", clientv3.WithLease(id))).Commit())
-		ok(nil, errors.Join(keepAlive(alice, id)))
-		ok(alice.etcd.Revoke(ctx, id))
 	}
 
+	expectLockedOut("a lease with a key of nobody", alice, earlierWithSecret, "app/other")
 	_, etcdErr := bob.etcd.Leases(ctx)
 	for _, nativeErr := range bob.native.Leases(ctx) {
 		denied("the list of leases", etcdErr, nativeErr)
 	}
-
-	ok(nil, errors.Join(keepAlive(bob, earlierWithSecret)))
-	ok(bob.etcd.Revoke(ctx, earlierWithSecret))
-	ok(bob.etcd.Put(ctx, "app/other", "", clientv3.WithLease(earlierWithSecret)))
-	ok(nil, bob.native.Revoke(ctx, client.LeaseID(earlierWithSecret)))
-	left := succeed(root.etcd.TimeToLive(ctx, earlierWithSecret, clientv3.WithAttachedKeys())).Keys
-	if fmt.Sprintf("%s", left) != "[secret]" {
-		t.Errorf("a revoke without an owner has left the keys %s", left)
-	}
-	etcdErr, nativeErr := revoke(bob, earlierWithSecret)
-	denied("a revoke without an owner, and without the right to any key", etcdErr, nativeErr)
-	ok(bob.etcd.Revoke(ctx, earlier))
 	ok(nil, root.native.Revoke(ctx, client.LeaseID(earlierWithSecret)))
+	ok(bob.etcd.Leases(ctx))
+
+	lock := succeed(concurrencypb.NewLockClient(alice.etcd.ActiveConnection()).Lock(ctx, &concurrencypb.LockRequest{Name: []byte("app/lock")}))
+	native := succeed(alice.native.Grant(ctx, time.Hour)).ID
+	ok(alice.native.Put(ctx, []byte("app/native"), nil, client.WithLease(native)))
+	for grantedBy, id := range map[string]clientv3.LeaseID{
+		"nobody":              earlier,
+		"etcd's API":          grant(alice.etcd, "app/key"),
+		"the native protocol": clientv3.LeaseID(native),
+		"the service Lock":    clientv3.LeaseID(succeed(alice.etcd.Get(ctx, string(lock.Key))).Kvs[0].Lease),
+	} {
+		expectLockedOut(grantedBy+", another tenant", eve, id, "other/key")
+		if err := eve.native.Revoke(auth.OnBehalfOf(ctx, auth.NewView(&auth.Policy{Users: []auth.User{{Name: "alice"}}}).Rights("alice")), client.LeaseID(id)); err == nil {
+			t.Errorf("%s: a client has named a user", grantedBy)
+		}
+		for _, u := range []leaseUser{alice, bob, root} {
+			ok(nil, errors.Join(attach(u, id, "app/attached")))
+			ok(nil, errors.Join(errors.Join(keepAlive(u, id)), errors.Join(listKeys(u, id))))
+		}
+		ok(root.etcd.Put(ctx, "hidden", "", clientv3.WithLease(id)))
+		expectLockedOut(grantedBy+", beside root's key", alice, id, "app/further")
+		ok(root.etcd.Delete(ctx, "hidden"))
+		ok(bob.etcd.Revoke(ctx, id))
+	}
+
+	// A session that is denied ends alone, although its keep-alives share a command with those of others.
+	lost, kept := succeed(bob.native.NewSession(ctx, 3*time.Second)), succeed(bob.native.NewSession(ctx, 3*time.Second))
+	ok(root.native.Put(ctx, []byte("hidden"), nil, client.WithLease(lost.Lease())))
+	if <-lost.Done(); !errors.Is(lost.Err(), client.ErrDenied) {
+		t.Errorf("the session has ended with %v", lost.Err())
+	}
+	ok(nil, root.native.Revoke(ctx, lost.Lease()))
+	ok(nil, errors.Join(kept.Err(), kept.Close(ctx)))
 
 	session := succeed(concurrency.NewSession(bob.etcd))
 	ok(nil, errors.Join(concurrency.NewMutex(session, "app/lock").Lock(ctx), concurrency.NewElection(session, "app/leader").Campaign(ctx, "bob"), session.Close()))

@@ -71,6 +71,9 @@ const (
 // ClusterVersion returns the cluster version that introduced the command: its kind, and every flag and
 // field that it uses. A leader refuses the command until that version is active. A golden file has them all.
 func (c *Command) ClusterVersion() clusterversion.Version {
+	if c.Kind == KindAttaching || c.Kind == KindMayAttach {
+		return clusterversion.V15
+	}
 	if c.Watch&WatchOmitValues != 0 {
 		return clusterversion.V13
 	}
@@ -313,8 +316,11 @@ func AppendCommand(b []byte, c *Command) []byte {
 		b = appendTransaction(b, c)
 	case KindSweep:
 		b = appendSweep(b, c)
-	case KindGrant, KindRevoke, KindKeepAlive, KindTimeToLive, KindLeaseKeys, KindListLeases, KindDeadLeases, KindEndOrphans, KindFindLeased:
+	case KindGrant, KindRevoke, KindKeepAlive, KindTimeToLive, KindLeaseKeys, KindListLeases, KindDeadLeases, KindEndOrphans, KindFindLeased,
+		KindMayAttach:
 		b = appendLeaseRequest(b, c.Leases)
+	case KindAttaching:
+		b = appendAttaching(b, c.Leases)
 	case KindBeginRestore, KindRestore, KindEndRestore:
 		b = appendRestore(b, c)
 	case KindMerge, KindBeginMerge, KindFreeze, KindCommitMerge, KindAbortMerge, KindThaw, KindEndMerge, KindKeep, KindMergeReady:
@@ -409,8 +415,11 @@ func DecodeCommand(b []byte, c *Command) error {
 		r.transaction(c)
 	case KindSweep:
 		r.sweep(c)
-	case KindGrant, KindRevoke, KindKeepAlive, KindTimeToLive, KindLeaseKeys, KindListLeases, KindDeadLeases, KindEndOrphans, KindFindLeased:
+	case KindGrant, KindRevoke, KindKeepAlive, KindTimeToLive, KindLeaseKeys, KindListLeases, KindDeadLeases, KindEndOrphans, KindFindLeased,
+		KindMayAttach:
 		c.Leases = r.leaseRequest()
+	case KindAttaching:
+		c.Leases = r.attaching()
 	case KindBeginRestore, KindRestore, KindEndRestore:
 		r.restore(c)
 	case KindMerge, KindBeginMerge, KindFreeze, KindCommitMerge, KindAbortMerge, KindThaw, KindEndMerge, KindKeep, KindMergeReady:

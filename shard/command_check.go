@@ -35,7 +35,8 @@ func (c *Command) Check() error {
 		if key := c.RoutingKey(); len(key) == 0 || key[0] != UserKeyspace {
 			return &InvalidError{Field: "transaction", Reason: "is outside the user keyspace"}
 		}
-	case KindGrant, KindRevoke, KindKeepAlive, KindTimeToLive, KindLeaseKeys, KindListLeases, KindDeadLeases, KindEndOrphans, KindFindLeased:
+	case KindGrant, KindRevoke, KindKeepAlive, KindTimeToLive, KindLeaseKeys, KindListLeases, KindDeadLeases, KindEndOrphans, KindFindLeased,
+		KindAttaching, KindMayAttach:
 		if err := c.checkLeases(); err != nil {
 			return err
 		}
@@ -152,7 +153,8 @@ func (c *Command) RoutingKey() []byte {
 		return c.Start
 	case KindBatch, KindEvaluate, KindPrepare, KindDecide:
 		return c.anchor()
-	case KindGrant, KindRevoke, KindKeepAlive, KindTimeToLive, KindLeaseKeys, KindListLeases, KindDeadLeases, KindEndOrphans:
+	case KindGrant, KindRevoke, KindKeepAlive, KindTimeToLive, KindLeaseKeys, KindListLeases, KindDeadLeases, KindEndOrphans,
+		KindAttaching, KindMayAttach:
 		return SystemSpan().Start
 	case KindRestore:
 		return RestoreRows(c.Value).FirstKey()

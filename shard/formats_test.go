@@ -109,6 +109,24 @@ func TestFormatOfLeaseRequestsWithAUser(t *testing.T) {
 	}
 }
 
+func TestFormatOfLeaseRights(t *testing.T) {
+	s := goldentest.NewSamples(t, "v15_lease_rights", *update)
+	for _, c := range []Command{
+		{Kind: KindAttaching, Leases: &LeaseRequest{Keys: []LeasedKey{{Lease: 300, Key: []byte("\x02a")}}}},
+		{Kind: KindMayAttach, Leases: &LeaseRequest{IDs: []LeaseID{300}, User: "alice"}},
+		{Kind: KindRevoke, Leases: &LeaseRequest{ID: 300, Ownerless: true}},
+		{Kind: KindKeepAlive, Leases: &LeaseRequest{IDs: []LeaseID{300}, Ownerless: true}},
+	} {
+		var got Command
+		err := DecodeCommand(s.Bytes(c.Kind.Name(), AppendCommand(nil, &c)), &got)
+		if err != nil || !reflect.DeepEqual(got.Leases.Keys, c.Leases.Keys) ||
+			!sameCommand(&got, &c) || got.Check() != nil {
+			t.Errorf("%s: decoded %+v, %v", c.Kind.Name(), got.Leases, err)
+		}
+	}
+	s.Check()
+}
+
 func TestFormatOfUnreachableNodes(t *testing.T) {
 	s := goldentest.NewSamples(t, "v12_notice", *update)
 	notice := Notice{Nodes: map[NodeID]string{1: "a:7400", 300: "b:7400"}, Unreachable: []NodeID{2, 300}}

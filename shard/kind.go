@@ -78,6 +78,9 @@ var kinds = [256]struct {
 	KindEndOrphans: {"end-orphans", SenderNode, clusterversion.V1, aboutLeases},
 	KindFindLeased: {"find-leased", SenderNode, clusterversion.V1, aboutLeases},
 
+	KindAttaching: {"attaching", SenderNode, clusterversion.V15, aboutLeases},
+	KindMayAttach: {"may-attach", SenderNode, clusterversion.V15, aboutLeases},
+
 	KindAllocate:        {"allocate", SenderClient, clusterversion.V1, 0},
 	KindCompact:         {"compact", SenderClient, clusterversion.V1, compacts},
 	KindAdvanceRevision: {"advance-revision", SenderNode, clusterversion.V1, compacts},

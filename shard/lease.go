@@ -14,7 +14,7 @@ import (
 )
 
 // Kinds of commands about leases on keys. Their arguments are in Command.Leases, and Result.Value is an
-// encoded LeaseResult. None of them enters a log. The meta shard's leader serves all but the last
+// encoded LeaseResult. None of them enters a log. The meta shard's leader serves all but KindFindLeased
 // (package shard/lessor).
 const (
 	KindGrant      Kind = 26 // ID or 0, TTL; returns the lease
@@ -28,6 +28,10 @@ const (
 	// KindFindLeased is for a node, not for a shard: IDs in order, From, Start, Closed. It returns the spans of the
 	// shards that the node leads from Start on, and a page of the keys in them that have one of the leases.
 	KindFindLeased Kind = 34
+	// KindAttaching is KindDeadLeases for the Keys of puts. It returns the leases that are not alive, with TTL 0, and
+	// with their TTL those for which every put has to ask.
+	KindAttaching Kind = 35
+	KindMayAttach Kind = 36 // IDs, User; fails unless the user may attach keys to the leases
 )
 
 // Limits of leases. Those of the time to live are etcd's.
@@ -77,7 +81,8 @@ func (k LeasedKey) Compare(o LeasedKey) int {
 // LeaseRequest has the arguments of a command about leases. Each kind names those that it uses.
 type LeaseRequest struct {
 	ID     LeaseID
-	IDs    []LeaseID // at most LeaseIDsMax
+	IDs    []LeaseID   // at most LeaseIDsMax
+	Keys   []LeasedKey // at most LeaseIDsMax
 	TTL    time.Duration
 	From   LeasedKey // where the page begins
 	Start  []byte    // full key
@@ -85,7 +90,9 @@ type LeaseRequest struct {
 	// User is on whose behalf a node asks, from cluster version 5 on. A client leaves it empty, and the server takes it from the
 	// client's stream. A request without a user may do everything.
 	User string
-	// Ownerless makes a grant give its lease no owner, from cluster version 5 on. It needs root, and is encoded as an empty User.
+	// Ownerless marks a request of a restore or an import. It needs root, and is encoded as an empty User. A grant gives
+	// its lease no owner, from cluster version 5 on. From version 15 on, a grant, revoke or keep-alive may name a shared
+	// lease only with this mark.
 	Ownerless bool
 
 	// The following are for KindFindLeased, from cluster version 11 on. They follow an empty User.
@@ -135,8 +142,10 @@ func (c *Command) checkLeases() error {
 		return &InvalidError{Field: "page", Reason: "begins at a position that is longer than any key"}
 	case len(q.User) > leaseUserBytesMax:
 		return &InvalidError{Field: "user", Reason: "is longer than any name"}
-	case q.Ownerless && (c.Kind != KindGrant || q.User != ""):
-		return &InvalidError{Field: "command", Reason: "asks for a lease without an owner, and is no grant or names a user"}
+	case q.Ownerless && ((!c.Kind.ChangesLease() && c.Kind != KindKeepAlive) || q.User != ""):
+		return &InvalidError{Field: "command", Reason: "is marked as a restore's, and changes no lease or names a user"}
+	case len(q.Keys) > LeaseIDsMax || (len(q.Keys) > 0 && c.Kind != KindAttaching):
+		return &InvalidError{Field: "command", Reason: "names more leased keys than its kind allows"}
 	case q.hasSearchOptions() && c.Kind != KindFindLeased:
 		return &InvalidError{Field: "command", Reason: "has the options of a search for leased keys, and is none"}
 	case c.Kind == KindFindLeased && q.Closed == 0:
@@ -145,6 +154,12 @@ func (c *Command) checkLeases() error {
 	largest := max(q.ID, q.From.Lease)
 	for _, id := range q.IDs {
 		largest = max(largest, id)
+	}
+	for _, k := range q.Keys {
+		if err := CheckKey(k.Key); err != nil {
+			return err
+		}
+		largest = max(largest, k.Lease)
 	}
 	if largest > MaxLeaseID {
 		return &InvalidError{Field: "lease", Reason: fmt.Sprintf("has the ID %v, the limit is %v", largest, MaxLeaseID)}
@@ -169,6 +184,21 @@ func appendLeaseRequest(b []byte, q *LeaseRequest) []byte {
 		b = appendBool(b, true)
 	}
 	return b
+}
+
+func appendAttaching(b []byte, q *LeaseRequest) []byte {
+	b = codec.AppendUvarints(b, uint64(len(q.Keys)))
+	for _, k := range q.Keys {
+		b = appendLeasedKey(b, k)
+	}
+	return appendLeaseRequest(b, q)
+}
+
+func (r *reader) attaching() *LeaseRequest {
+	keys := readList(r, 9, r.leasedKey)
+	q := r.leaseRequest()
+	q.Keys = keys
+	return q
 }
 
 func (r *reader) leaseRequest() *LeaseRequest {

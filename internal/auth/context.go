@@ -22,7 +22,8 @@ func UserOf(ctx context.Context) string {
 	return r.User()
 }
 
-// Ownerless returns a context under which a client grants leases without an owner. That needs root, and cluster version 5.
+// Ownerless returns the context of a restore or an import. Under it a client may renew and revoke shared leases, and
+// it grants leases without an owner. That needs root, and a grant needs cluster version 5.
 func Ownerless(ctx context.Context) context.Context {
 	return context.WithValue(ctx, ownerlessKey{}, true)
 }

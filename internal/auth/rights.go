@@ -52,23 +52,23 @@ func (r *Rights) AllowsKey(access Access, key []byte) bool {
 	return r != nil && (r.root || (access&Read == 0 || r.read.find(key) != nil) && (access&Write == 0 || r.write.find(key) != nil))
 }
 
-// FirstAllowed returns the first key from a key on to which the caller has an access, which is Read or Write. It
+// FirstDenied returns the first key from a key on to which the caller lacks an access, which is Read or Write. It
 // returns nil if there is none. The caller must not change the result.
-func (r *Rights) FirstAllowed(access Access, from []byte) []byte {
+func (r *Rights) FirstDenied(access Access, from []byte) []byte {
 	switch {
-	case r == nil:
-		return nil
-	case r.AllowsKey(access, from):
+	case !r.AllowsKey(access, from):
 		return from
+	case r.root:
+		return nil
+	case access == Write:
+		return r.write.find(from).end
 	}
-	set := r.read
-	if access == Write {
-		set = r.write
-	}
-	if i := sort.Search(len(set), func(i int) bool { return bytes.Compare(set[i].start, from) > 0 }); i < len(set) {
-		return set[i].start
-	}
-	return nil
+	return r.read.find(from).end
+}
+
+// IncludesWrites reports whether r may write every key that other may. Neither is nil.
+func (r *Rights) IncludesWrites(other *Rights) bool {
+	return r.root || (!other.root && r.write.includes(other.write))
 }
 
 // Allows reports whether the caller has all of access to every key in [start, end). A nil end is unbounded. For a span without keys

@@ -9,10 +9,21 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// Sessions and IDs have tag above their lowBits. Others are random, and it does no harm if one has it by chance.
+// Sessions and IDs have tag above their lowBits. Such IDs are reserved: the lessor chooses them for
+// no other lease, and only restores and imports may ask for them.
 const (
 	tag     = 0x74746c // "ttl"
 	lowBits = 40
+)
+
+// The refusals of what would let one caller control the keys of others.
+var (
+	ErrControl = &shard.InvalidError{Field: "lease", Reason: "is shared by unrelated keys that were put with a TTL, " +
+		"so it cannot be revoked or renewed; delete your key to remove it, or put it again to extend its TTL"}
+	ErrAttach = &shard.InvalidError{Field: "lease", Reason: "is shared by unrelated keys that were put with a TTL, " +
+		"so it takes no further key; put the key with a TTL of its own, or grant a lease for it"}
+	ErrReserved = &shard.InvalidError{Field: "lease", Reason: "has an ID that is reserved for keys that are put with " +
+		"a TTL; choose another ID, or let the cluster choose"}
 )
 
 // Operation returns the grant of the lease with a TTL, in whole seconds, for a period of the wall clock.

@@ -94,7 +94,7 @@ func (s *kvService) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse,
 	if err := checkPut(r); err != nil {
 		return nil, err
 	}
-	if r.PrevKv || r.IgnoreValue || r.IgnoreLease || r.Lease < 0 {
+	if r.PrevKv || r.IgnoreValue || r.IgnoreLease || r.Lease < 0 || isShared(r.Lease) {
 		response, err := s.runOp(ctx, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: r}})
 		return response.GetResponsePut(), err
 	}

@@ -3,7 +3,8 @@ package etcdapi
 // Invariant: a keep-alive is answered by a command that was sent after it arrived. The answers of a stream are in the order
 // of its requests.
 //
-// The node's client may do everything. So each command that depends on an owner names the caller's user, whose rights the lessor checks.
+// The node's client may do everything. So each command that depends on rights names the caller's user, whose
+// rights the lessor checks.
 
 import (
 	"context"
@@ -20,6 +21,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/leaserevision"
+	"github.com/kiloraft/kiloraft/internal/sharedlease"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
@@ -36,6 +38,9 @@ type leaseService struct {
 
 // existingLease converts the ID of a lease to look up. No lease has a negative ID, and none has 0.
 func existingLease(id int64) client.LeaseID { return client.LeaseID(max(id, 0)) }
+
+// isShared reports whether an ID is that of a lease which puts share for their TTL.
+func isShared(id int64) bool { return sharedlease.IsID(existingLease(id)) }
 
 // forCaller returns the context for commands about leases.
 func forCaller(ctx context.Context) context.Context {
@@ -137,13 +142,16 @@ func (s leaseService) keysOf(ctx context.Context, id client.LeaseID) (keys [][]b
 	return keys, nil
 }
 
-// LeaseLeases implements pb.LeaseServer. Only root is admitted to it.
+// LeaseLeases implements pb.LeaseServer.
 func (s leaseService) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
 	return rpc.CollectAnswer(ctx, func() (*pb.LeaseLeasesResponse, error) { return s.listLeases(ctx) })
 }
 
 func (s leaseService) listLeases(ctx context.Context) (*pb.LeaseLeasesResponse, error) {
 	newest, alone, err := s.askRevision(ctx)
+	if alone && !authn.FromContext(ctx).Rights().Allows(auth.Read, nil, nil) {
+		return nil, shard.ErrUnavailable // only the lessor can check the keys
+	}
 	if alone {
 		return s.listLocalLeases(ctx)
 	}
@@ -151,12 +159,12 @@ func (s leaseService) listLeases(ctx context.Context) (*pb.LeaseLeasesResponse, 
 		return nil, err
 	}
 	res := &pb.LeaseLeasesResponse{Header: s.header(newest)}
-	for l, err := range s.client.Leases(ctx) {
+	for l, err := range s.client.Leases(forCaller(ctx)) {
 		if err == nil {
 			err = rpc.Reserve(ctx, leaseItemBytes)
 		}
 		if err != nil {
-			return nil, err
+			return nil, leaseRefusal(ctx, pb.Lease_LeaseLeases_FullMethodName, &pb.LeaseLeasesRequest{}, err)
 		}
 		res.Leases = append(res.Leases, &pb.LeaseStatus{ID: int64(l.ID)})
 	}
@@ -207,15 +215,28 @@ func (s leaseService) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 func (s leaseService) answerKeepAlives(ctx context.Context, stream pb.Lease_LeaseKeepAliveServer, requests *admission.Queue[int64], memory *admission.EvictableReservation) error {
 	all, bytes := requests.Take()
 	for ids := range slices.Chunk(all, shard.LeaseIDsMax) {
-		leases, header, err := s.keepAlive(ctx, ids)
-		for i := 0; err == nil && i < len(ids); i++ {
-			err = stream.Send(&pb.LeaseKeepAliveResponse{Header: header, ID: ids[i], TTL: seconds(leases[i].TTL)})
-		}
-		if err != nil {
+		if err := s.answerUntilRefused(ctx, stream, ids); err != nil {
 			return err
 		}
 	}
 	return memory.Reserve(-bytes) // releases them, and tells of an eviction
+}
+
+// answerUntilRefused answers the keep-alives before the first one that is refused, which ends the stream as in etcd.
+// A refusal fails the whole command, so that one is found by bisection.
+func (s leaseService) answerUntilRefused(ctx context.Context, stream pb.Lease_LeaseKeepAliveServer, ids []int64) error {
+	leases, header, err := s.keepAlive(ctx, ids)
+	_, invalid := errors.AsType[*client.InvalidError](err)
+	if half := len(ids) / 2; half > 0 && (invalid || errors.Is(err, client.ErrDenied)) {
+		if err := s.answerUntilRefused(ctx, stream, ids[:half]); err != nil {
+			return err
+		}
+		return s.answerUntilRefused(ctx, stream, ids[half:])
+	}
+	for i := 0; err == nil && i < len(ids); i++ {
+		err = stream.Send(&pb.LeaseKeepAliveResponse{Header: header, ID: ids[i], TTL: seconds(leases[i].TTL)})
+	}
+	return leaseRefusal(ctx, pb.Lease_LeaseKeepAlive_FullMethodName, &pb.LeaseKeepAliveRequest{ID: ids[0]}, err)
 }
 
 func (s leaseService) keepAlive(ctx context.Context, requested []int64) ([]client.Lease, *pb.ResponseHeader, error) {

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/sharedlease"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
@@ -91,6 +92,8 @@ func (s *Server) enqueue(ctx context.Context, prefix []byte, lease int64, value 
 	switch {
 	case lease < 0:
 		return client.KeyValue{}, client.ErrLeaseNotFound
+	case isShared(lease):
+		return client.KeyValue{}, sharedlease.ErrAttach
 	case lease == 0:
 		l, err := s.client.Grant(forCaller(ctx), defaultLockTTL)
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/sharedlease"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -101,7 +102,7 @@ func (t *txn) expectPlan(r *pb.TxnRequest) {
 
 func (t *txn) expectOps(list []*pb.RequestOp) {
 	for _, op := range list {
-		if put := op.GetRequestPut(); put.GetIgnoreValue() || put.GetIgnoreLease() {
+		if put := op.GetRequestPut(); put.GetIgnoreValue() || put.GetIgnoreLease() || isShared(put.GetLease()) {
 			t.view.expect(keyRead, kvScan{keys: spanOf(put.Key, nil)})
 		} else if nested := op.GetRequestTxn(); nested != nil {
 			t.expectPlan(nested)
@@ -165,12 +166,15 @@ func (t *txn) planPut(ctx context.Context, r *pb.PutRequest) (client.BatchOp, er
 	if put.Lease = client.LeaseID(r.Lease); r.Lease < 0 {
 		return put, t.refuse(ctx, 0, rpctypes.ErrGRPCLeaseNotFound)
 	}
-	if !r.IgnoreValue && !r.IgnoreLease {
+	if !r.IgnoreValue && !r.IgnoreLease && !isShared(r.Lease) {
 		return put, nil
 	}
 	old, err := t.view.get(ctx, r.Key)
 	if err != nil {
 		return put, err
+	}
+	if isShared(r.Lease) && old.Lease != put.Lease { // a key may keep such a lease, but not get it
+		return put, t.refuse(ctx, r.Lease, sharedlease.ErrAttach)
 	}
 	if old.Revision == 0 {
 		return put, t.refuse(ctx, r.Lease, rpctypes.ErrGRPCKeyNotFound)

@@ -36,11 +36,8 @@ func walk(request proto.Message, branch auth.Branch, visit func(auth.Operation))
 	case *concurrencypb.ResignRequest:
 		visit(auth.OnKey(auth.ReadWrite, q.Leader.GetKey(), 0))
 
-	case *pb.LeaseGrantRequest, *pb.LeaseTimeToLiveRequest: // the lessor knows the owner
+	case *pb.LeaseGrantRequest, *pb.LeaseTimeToLiveRequest, *pb.LeaseLeasesRequest: // the lessor checks their keys
 		visit(auth.Operation{})
-	case *pb.LeaseLeasesRequest:
-		visit(auth.Operation{})
-		return false
 	case *pb.LeaseRevokeRequest, *pb.LeaseKeepAliveRequest: // these are free of rates
 	case *pb.AlarmRequest:
 		return q.Action == pb.AlarmRequest_GET

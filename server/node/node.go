@@ -277,7 +277,7 @@ func New(cfg Config) (*Node, error) {
 	n.cutoffs.ElectionTimeout = cfg.Raft.electionTimeout()
 	n.cutoffs.Presume(cfg.Engine)
 	n.lessor = lessor.New(lessor.Config{Env: cfg.Env, Gate: n.gate(), Meta: func() (lessor.Meta, bool) { return lessor.MetaIn(n.store) }, KV: n.router, Nodes: n.addresses.Nodes, Logger: cfg.Logger,
-		BeforeEnd: n.oracle.NoteLeaseEnd, Policy: n.policy.View, Restore: n.appliedRestorePhase, NamedKeysMax: cfg.NamedLeaseKeysMax,
+		BeforeEnd: n.oracle.NoteLeaseEnd, Policy: n.policy.viewOfMetaLeader, Restore: n.appliedRestorePhase, NamedKeysMax: cfg.NamedLeaseKeysMax,
 		Standby: func() bool { return isStandby(cfg.Engine) }, RoleChanges: roleChanges,
 		ElectionTimeout: func() time.Duration { return n.host.ElectionTimeout() }, OutageEndedAt: n.metaOutageEndedAt,
 		Allocate: n.oracle.Allocate})
@@ -291,6 +291,7 @@ func New(cfg Config) (*Node, error) {
 		DiskWorkers: diskWorkers, ReadConcurrency: cores, MayBeStandby: cfg.MayBeStandby,
 		MaintenancePool: cfg.Env.NewPool("maintenance", maintenanceWorkers),
 		ScanPool:        cfg.Env.NewPool("scans", cores), Counts: cfg.Counts, Sweeps: cfg.Sweeps, Rates: n.rates, WriteBytesMax: cfg.WriteBytesMax,
+		ChecksLeaseRights: n.checksLeaseRights, LeaseRights: n.leases,
 		Lessor: n.lessor, Leases: n.leases, LeasesKnownAlive: n.leases.KnownAlive, MetaRecovered: n.metaRecovered, CommandVersion: cfg.CommandVersion,
 		DescriptorChanged: n.descriptorChanged, MetaLeaderChanged: n.metaLeaderChanged, LeaderChanged: n.leaderChanged,
 		RoundTrip: &n.roundTrip, Logger: cfg.Logger,

@@ -1,12 +1,14 @@
 package lessor
 
 import (
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/internal/sharedlease"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -45,6 +47,7 @@ const rememberedMax = 4096
 
 type caller struct {
 	ids  []shard.LeaseID
+	keys []shard.LeasedKey // of its puts; nil if it does not name them
 	done func(dead []shard.LeaseID, err error)
 }
 
@@ -75,11 +78,11 @@ func (c *Client) KnownAlive(ids []shard.LeaseID, allocated shard.Revision) bool 
 }
 
 // remember notes the answer to a question that was sent after a revision was allocated.
-func (c *Client) remember(ids []shard.LeaseID, dead map[shard.LeaseID]bool, after shard.Revision) {
+func (c *Client) remember(ids []shard.LeaseID, listed listedLeases, after shard.Revision) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, id := range ids {
-		if dead[id] {
+		if _, ok := listed[id]; ok {
 			delete(c.aliveAfter, id)
 			continue
 		}
@@ -93,8 +96,13 @@ func (c *Client) remember(ids []shard.LeaseID, dead map[shard.LeaseID]bool, afte
 // Dead passes to done those of some leases that are not alive, in the caller's order. Every other one was alive at a
 // moment after the call. ids is kept until then. The only error is ErrNoRevision: the meta shard does not answer.
 func (c *Client) Dead(ids []shard.LeaseID, done func(dead []shard.LeaseID, err error)) {
+	c.Attaching(ids, nil, done)
+}
+
+// Attaching is Dead for puts that name all their keys, from cluster version 15 on. That spares the lessor searches.
+func (c *Client) Attaching(ids []shard.LeaseID, keys []shard.LeasedKey, done func(dead []shard.LeaseID, err error)) {
 	c.mu.Lock()
-	c.waiting = append(c.waiting, caller{ids, done})
+	c.waiting = append(c.waiting, caller{ids, keys, done})
 	wasAsking := c.asking
 	c.asking = true
 	c.mu.Unlock()
@@ -112,24 +120,29 @@ func (c *Client) serveWaiting() {
 		return
 	}
 	var ids []shard.LeaseID
+	var keys []shard.LeasedKey
 	for _, x := range callers {
-		ids = append(ids, x.ids...)
+		ids, keys = append(ids, x.ids...), append(keys, x.keys...)
 	}
 	slices.Sort(ids)
 	ids = slices.Compact(ids)
-	dead := map[shard.LeaseID]bool{}
+	questions := questionsByKey(keys)
+	if slices.ContainsFunc(callers, func(x caller) bool { return len(x.keys) == 0 }) {
+		questions = questionsByID(shard.KindDeadLeases, ids, "")
+	}
+	listed := listedLeases{}
 	var after shard.Revision
 	if c.revisions != nil {
 		after = c.revisions.Newest()
 	}
-	c.ask(ids, dead, func(err error) {
+	c.ask(questions, listed, func(err error) {
 		if err == nil && after != 0 {
-			c.remember(ids, dead, after)
+			c.remember(ids, listed, after)
 		}
 		for _, x := range callers {
 			var own []shard.LeaseID
 			for _, id := range x.ids {
-				if dead[id] {
+				if dead := listed[id]; dead {
 					own = append(own, id)
 				}
 			}
@@ -139,25 +152,62 @@ func (c *Client) serveWaiting() {
 	})
 }
 
-// ask adds the dead ones of some leases to a set, by as many commands as that takes.
-func (c *Client) ask(ids []shard.LeaseID, dead map[shard.LeaseID]bool, done func(error)) {
-	n := min(len(ids), shard.LeaseIDsMax)
+// MayAttach passes a DeniedError to done unless a user may attach keys to some leases, from cluster version 15 on. The
+// only other error is ErrNoRevision. The lessor may have to search, so the caller must not hold a revision.
+//
+// It does not ask for the leases of client.WithTTL. Nobody can renew or revoke these, so no key locks anybody out.
+func (c *Client) MayAttach(user string, ids []shard.LeaseID, done func(error)) {
+	ids = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(ids))), sharedlease.IsID)
+	c.ask(questionsByID(shard.KindMayAttach, ids, user), nil, done)
+}
+
+// listedLeases has the leases that a node must not remember. The value is true for those that are dead.
+type listedLeases map[shard.LeaseID]bool
+
+func questionsByID(kind shard.Kind, ids []shard.LeaseID, user string) (questions []shard.Command) {
+	for chunk := range slices.Chunk(ids, shard.LeaseIDsMax) {
+		questions = append(questions, shard.Command{Kind: kind, Leases: &shard.LeaseRequest{IDs: chunk, User: user}})
+	}
+	return questions
+}
+
+// questionBytesMax bounds the keys in one question.
+const questionBytesMax = 256 << 10
+
+func questionsByKey(keys []shard.LeasedKey) (questions []shard.Command) {
+	for len(keys) > 0 {
+		n := 0
+		for size := 0; n < len(keys) && size < questionBytesMax; n++ {
+			size += leasedKeyBytes + len(keys[n].Key)
+		}
+		q := &shard.LeaseRequest{Keys: keys[:n]}
+		questions = append(questions, shard.Command{Kind: shard.KindAttaching, Leases: q})
+		keys = keys[n:]
+	}
+	return questions
+}
+
+// ask sends questions one after the other, and adds the leases of their answers to a set.
+func (c *Client) ask(questions []shard.Command, listed listedLeases, done func(error)) {
+	if len(questions) == 0 {
+		done(nil)
+		return
+	}
 	c.questions.Add(1)
-	question := shard.Command{Kind: shard.KindDeadLeases, Leases: &shard.LeaseRequest{IDs: ids[:n]}}
 	options := router.Options{Timeout: c.ElectionTimeout.Extend(questionTimeout)}
-	c.kv.DoWith(question, options, func(encoded shard.Result, err error) {
+	c.kv.DoWith(questions[0], options, func(encoded shard.Result, err error) {
 		res, err := decodeResult(encoded, err)
+		if denied, ok := errors.AsType[*shard.DeniedError](err); ok && questions[0].Kind == shard.KindMayAttach {
+			done(denied)
+			return
+		}
 		if err != nil {
 			done(shard.ErrNoRevision)
 			return
 		}
 		for _, l := range res.Leases {
-			dead[l.ID] = true
+			listed[l.ID] = listed[l.ID] || l.TTL == 0
 		}
-		if n < len(ids) {
-			c.ask(ids[n:], dead, done)
-			return
-		}
-		done(nil)
+		c.ask(questions[1:], listed, done)
 	})
 }

@@ -72,10 +72,13 @@
 // A first search asks for only a few keys of each lease. Those that have no more, as a lock's, end at once. The others
 // continue in lanes of their own (end.go), and each lane bounds its deletes in flight (delete_window.go).
 //
-// # Owners
+// # Rights
 //
-// A record names the user who granted the lease. The lessor checks the rights for all commands about leases, whichever
-// protocol has brought them (owner.go). Puts attach keys to any lease.
+// As in etcd, a user may renew a lease, revoke it, or attach keys to it if the user may write all of its keys. The
+// lessor decides that for all protocols (rights.go), and rarely has to search for the keys (check.go). Nodes ask before
+// a user's put gets its revision (Client.MayAttach). So two users who attach keys at the same time may both succeed.
+//
+// Only restores and imports may renew or revoke the leases of client.WithTTL, whose keys belong to unrelated callers.
 //
 // # Restores
 //
@@ -103,7 +106,7 @@
 //   - If the applied record of a lease does not say "renewed", every answered keep-alive was sent before the lease clock
 //     passed record.clock.
 //   - A lease that was reported dead is not alive again without a grant.
-//   - A lease is renewed, revoked or listed for its owner and for root only, unless it has no owner. Its owner never changes.
+//   - A refusal is an error. No answer says that a living lease has ended, and a revoke succeeds only if it is gone.
 //   - Without leases and without a restore there is no timer.
 //
 // # Terms

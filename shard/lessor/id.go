@@ -41,6 +41,9 @@ func (t *term) probeID(q *request, owner string, candidate uint64) shard.LeaseID
 	const stride = 0x9e3779b97f4a7c15 // odd, and far from the next operations of the session
 	for ; ; candidate += stride {
 		id := shard.LeaseID(candidate) & shard.MaxLeaseID
+		if sharedlease.IsID(id) && !sharedlease.IsOperation(q.op) {
+			continue
+		}
 		if l := t.leases[id]; id != 0 && (l == nil || l.grantedBy(q, owner)) {
 			return id
 		}

@@ -20,6 +20,8 @@ type lease struct {
 	checkpoint alarm         // set while the record says "renewed"
 	inherited  bool          // renewedAt is the beginning of the term
 
+	verdicts verdicts // check.go
+
 	deletedAt shard.Revision // of the last deletes of its keys; 0: none
 
 	waiting []*request // are served again when the write of the record is applied

@@ -34,7 +34,8 @@ type Config struct {
 	LeasesMax int // 0: shard.LeasesMax
 	// NamedKeysMax is the most keys that the batch which ends a lease names. More are deleted by KindDeleteAll. 0: shard.BatchOpsMax.
 	NamedKeysMax int
-	// BeforeEnd is called before a lease counts as dead; revision.Oracle.NoteLeaseEnd. It may be nil only if no Client has Revisions.
+	// BeforeEnd is called before a lease counts as dead, and before a check of keys; revision.Oracle.NoteLeaseEnd. It
+	// may be nil only if no Client has Revisions.
 	BeforeEnd func()
 	// Restore returns the phase of the restore that this node's replica of the meta shard has applied. If it is nil, there is none.
 	Restore func() catalog.RestorePhase
@@ -81,8 +82,11 @@ type request struct {
 	place   *list.Element  // in term.requests
 	newest  shard.Revision // of its confirmation
 	changed bool           // it may have changed a lease
-	checked *lease         // of a revoke: the lease whose keys the user may write
 	renewed []shard.Lease  // of a keep-alive: its answer so far
+
+	checks   map[*lease]*check // on which it depends
+	awaiting *list.Element     // in checker.waiting
+	overdue  bool              // it has waited for checkWait
 }
 
 var _ replica.Lessor = (*Lessor)(nil)
@@ -114,10 +118,13 @@ func (l *Lessor) MetaLeaderChanged() { l.queue.Submit(func() { l.currentTerm() }
 // Serve implements replica.Lessor. The command was checked. The only error that it returns is ErrBusy.
 func (l *Lessor) Serve(term uint64, c shard.Command, done func(shard.LeaseResult, error)) error {
 	budget, size := &l.otherBytes, int64(requestBytes+8*len(c.Leases.IDs)+len(c.Leases.From.Key)+len(c.Leases.Start)+len(c.Leases.User))
+	for _, k := range c.Leases.Keys {
+		size += int64(leasedKeyBytes + len(k.Key))
+	}
 	switch c.Kind {
 	case shard.KindKeepAlive:
 		budget = &l.keepAliveBytes
-	case shard.KindDeadLeases:
+	case shard.KindDeadLeases, shard.KindAttaching:
 		budget = &l.deadBytes
 	}
 	if budget.Add(size) > requestBytesMax {
@@ -186,6 +193,7 @@ type term struct {
 
 	clock       leaseClock
 	checkpoints checkpoints
+	checker     checker
 	expiry
 	ends
 }

@@ -58,45 +58,6 @@ func (w *userWorld) await(c shard.Command) *answer {
 	return a
 }
 
-func TestWhoMayUseALease(t *testing.T) {
-	for _, c := range []struct {
-		owner, user  string
-		keys         []string
-		renews       bool
-		list, revoke error
-	}{
-		{"alice", "alice", []string{"a", "b"}, true, nil, nil},
-		{"alice", "alice", []string{"a", "d"}, true, nil, nil},
-		{"alice", "bob", []string{"a"}, false, errForeignLease, errForeignLease},
-		{"alice", "bob", nil, false, errForeignLease, errForeignLease},
-		{"alice", "unknown", nil, false, errForeignLease, errForeignLease},
-		{"alice", "carol", []string{"z"}, true, nil, nil},
-		{"alice", "", []string{"z"}, true, nil, nil},
-		{"carol", "alice", []string{"a"}, false, errForeignLease, errForeignLease},
-		{"", "bob", nil, true, nil, nil},
-		{"", "bob", []string{"a", "b", "b\xff"}, true, nil, nil},
-		{"", "bob", []string{"c"}, true, nil, errUnwritableKey},
-		{"", "bob", []string{"d"}, true, nil, errUnwritableKey},
-		{"", "carol", []string{"d"}, true, nil, nil},
-	} {
-		w := newUserWorld(t).withLease(c.owner, c.keys...)
-		w.pageKeys = 2
-		w.nextTerm() // the owner is in the record
-		w.Advance(time.Minute)
-		keepAlive, left := w.as(c.user, shard.KindKeepAlive), w.as(c.user, shard.KindTimeToLive)
-		if keepAlive.err != nil || left.err != nil || (keepAlive.Leases[0].TTL != 0) != c.renews || (left.Leases[0].Remaining > 59*time.Minute) != c.renews {
-			t.Errorf("%+v: keep-alive %+v, then %+v", c, keepAlive, left)
-		}
-		if a := w.as(c.user, shard.KindLeaseKeys); a.err != c.list {
-			t.Errorf("%+v: keys %+v", c, a)
-		}
-		revoke := w.as(c.user, shard.KindRevoke)
-		if alive := w.as("", shard.KindTimeToLive).err == nil; revoke.err != c.revoke || alive != (c.revoke != nil) || alive && len(w.keys) != len(c.keys) {
-			t.Errorf("%+v: revoke: %v; alive: %v, with %d keys", c, revoke.err, alive, len(w.keys))
-		}
-	}
-}
-
 func TestEveryListedKeyNeedsRead(t *testing.T) {
 	for name, c := range map[string]struct {
 		keys []string
@@ -116,41 +77,13 @@ func TestEveryListedKeyNeedsRead(t *testing.T) {
 	}
 }
 
-func TestOnlyRootListsLeases(t *testing.T) {
-	w := newUserWorld(t).withLease("alice")
-	for user, want := range map[string]error{"alice": errListNeedsRoot, "unknown": errListNeedsRoot, "carol": nil, "": nil} {
-		if a := w.as(user, shard.KindListLeases); a.err != want {
-			t.Errorf("%q: %+v", user, a)
-		}
-	}
-	if w.policy.Disable(); w.as("alice", shard.KindListLeases).err != nil {
-		t.Error("refused after authentication was switched off")
-	}
-}
-
-func TestStalePolicyServesOwnersOnly(t *testing.T) {
+func TestStalePolicyServesNoUser(t *testing.T) {
 	w := newUserWorld(t).withLease("alice")
 	w.stale = true
 	for _, kind := range []shard.Kind{shard.KindKeepAlive, shard.KindLeaseKeys, shard.KindListLeases, shard.KindRevoke} {
-		if a := w.as("carol", kind); a.err != shard.ErrBusy {
+		if a := w.as("alice", kind); a.err != shard.ErrBusy {
 			t.Errorf("%s: %+v", kind.Name(), a)
 		}
-	}
-	if keepAlive, revoke := w.as("alice", shard.KindKeepAlive), w.as("alice", shard.KindRevoke); keepAlive.err != nil || keepAlive.Leases[0].TTL == 0 || revoke.err != nil {
-		t.Errorf("keep-alive %+v, revoke %+v", keepAlive, revoke)
-	}
-}
-
-func TestCheckedKeysHoldForOneLease(t *testing.T) {
-	w := newUserWorld(t).withLease("", "a", "b")
-	w.pageKeys, w.holdLaterPages = 1, true
-	revoke := w.as("bob", shard.KindRevoke)
-	w.keys = nil
-	w.as("", shard.KindRevoke)
-	w.withLease("alice")
-	w.holdLaterPages = false
-	if w.Advance(time.Second); revoke.err != errForeignLease {
-		t.Errorf("the revoke of an earlier lease with the ID: %v", revoke.err)
 	}
 }
 

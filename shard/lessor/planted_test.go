@@ -13,6 +13,6 @@ func TestPlantedBugs(t *testing.T) {
 	plantedtest.AllFail(t, []plantedtest.Case{
 		{Bug: planted.ForeignRevoke, Test: TestWhoMayUseALease},
 		{Bug: planted.LeaseEndsInRestore, Test: TestNoLeaseEndsInARestore},
-		{Bug: planted.LeaseKeysUnchecked, Test: TestAListOmitsForeignKeys},
+		{Bug: planted.LeaseKeysUnchecked, Test: TestEveryListedKeyNeedsRead},
 	})
 }

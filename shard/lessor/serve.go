@@ -1,6 +1,7 @@
 package lessor
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/sharedlease"
@@ -33,6 +34,10 @@ func (t *term) serve(q *request) {
 		t.listLeases(q)
 	case shard.KindDeadLeases:
 		t.listDead(q)
+	case shard.KindAttaching:
+		t.listAttaching(q)
+	case shard.KindMayAttach:
+		t.mayAttach(q)
 	case shard.KindEndOrphans:
 		t.endOrphans(q)
 	default:
@@ -42,7 +47,7 @@ func (t *term) serve(q *request) {
 
 func (t *term) grant(q *request) {
 	owner, err := t.ownerOfGrant(q)
-	if err != nil {
+	if err = cmp.Or(err, t.protectShared(q, q.ID)); err != nil {
 		t.fail(q, err)
 		return
 	}
@@ -57,6 +62,9 @@ func (t *term) grant(q *request) {
 			return
 		}
 		l = t.add(record{id: id, ttl: t.grantedTTL(q), clock: t.clock.at(t.cfg.Env.Now()), op: q.op, owner: owner})
+		if rights, _ := t.rights(q); rights != nil && !rights.IsRoot() && !sharedlease.IsID(id) {
+			l.verdicts.add(verdict{rights, findingAllowed})
+		}
 		t.save(l, stateGranting)
 		t.stats.granted.Add(1)
 		q.changed = true
@@ -88,10 +96,15 @@ func (t *term) grantedTTL(q *request) time.Duration {
 
 func (t *term) revoke(q *request) {
 	l := t.leases[q.ID]
-	if l != nil && !t.mayRevoke(q, l) {
-		return
+	var err error
+	if l != nil && l.state != stateEnding { // else the revoke only waits
+		err = t.authorize(q, l)
 	}
 	switch {
+	case err == errChecking:
+		t.awaitChecks(q)
+	case err != nil:
+		t.fail(q, err)
 	case l == nil && q.retry:
 		t.answer(q, revoked(revisionLost))
 	case l == nil:
@@ -109,24 +122,27 @@ func (t *term) revoke(q *request) {
 }
 
 // keepAlive renews each lease once, however often the request waits. Otherwise, on a slow disk, checkpoints of the leases
-// that were renewed first could let it wait forever.
+// that were renewed first could let it wait forever. If a lease is refused the request fails, after the others
+// were renewed.
 func (t *term) keepAlive(q *request) {
 	now := t.cfg.Env.Now()
 	if q.renewed == nil {
 		q.renewed = make([]shard.Lease, len(q.IDs))
 	}
 	var saving *lease // the last one whose record is being written
+	var refusal error
+	checking := false
 	for i, id := range q.IDs {
 		q.renewed[i].ID = id
 		l := t.leases[id]
 		if q.renewed[i].TTL != 0 || !l.alive() {
 			continue
 		}
-		switch err := t.checkOwner(q, l); {
-		case err == errForeignLease: // answered like a lease that has ended
+		switch err := t.authorize(q, l); {
+		case err == errChecking:
+			checking = true
 		case err != nil:
-			t.fail(q, err)
-			return
+			refusal = cmp.Or(refusal, err)
 		case l.state != stateAlive:
 			saving = l
 		case !l.renewed:
@@ -137,12 +153,17 @@ func (t *term) keepAlive(q *request) {
 			q.renewed[i] = l.describe(now)
 		}
 	}
-	if saving != nil {
+	switch {
+	case saving != nil:
 		saving.waiting = append(saving.waiting, q)
-		return
+	case checking:
+		t.awaitChecks(q)
+	case refusal != nil:
+		t.fail(q, refusal)
+	default:
+		t.stats.keepAlives.Add(uint64(len(q.IDs)))
+		t.answer(q, shard.LeaseResult{Leases: q.renewed})
 	}
-	t.stats.keepAlives.Add(uint64(len(q.IDs)))
-	t.answer(q, shard.LeaseResult{Leases: q.renewed})
 }
 
 func (t *term) timeToLive(q *request) {
@@ -157,8 +178,28 @@ func (t *term) timeToLive(q *request) {
 func (t *term) listDead(q *request) {
 	var res shard.LeaseResult
 	for _, id := range q.IDs {
-		if !t.leases[id].alive() {
+		if l := t.leases[id]; l.alive() {
+			t.noteAttaching(l, nil)
+		} else {
 			res.Leases = append(res.Leases, shard.Lease{ID: id})
+		}
+	}
+	t.answer(q, res)
+}
+
+// listAttaching is listDead for puts that name their keys. It also lists the living leases that must not be remembered.
+func (t *term) listAttaching(q *request) {
+	var res shard.LeaseResult
+	for _, k := range q.Keys {
+		listed := shard.Lease{ID: k.Lease}
+		if l := t.leases[k.Lease]; l.alive() {
+			if watched := t.noteAttaching(l, k.Key); !watched {
+				continue
+			}
+			listed.TTL = l.ttl
+		}
+		if n := len(res.Leases); n == 0 || res.Leases[n-1] != listed {
+			res.Leases = append(res.Leases, listed)
 		}
 	}
 	t.answer(q, res)
@@ -189,15 +230,12 @@ func (t *term) beginPage(q *request) bool {
 
 // listLeases takes the order of the IDs from the records.
 func (t *term) listLeases(q *request) {
-	if err := t.requireRoot(q, errListNeedsRoot); err != nil {
-		t.fail(q, err)
-		return
-	}
 	if !t.beginPage(q) {
 		return
 	}
 	t.readRecords(q.From.Lease, func(page []record, next shard.LeaseID, err error) {
-		if t.pages--; err != nil {
+		if err != nil {
+			t.pages--
 			t.fail(q, err)
 			return
 		}
@@ -207,7 +245,13 @@ func (t *term) listLeases(q *request) {
 				res.Leases = append(res.Leases, l.describe(now))
 			}
 		}
-		t.answer(q, res)
+		t.checkReadable(q, res.Leases, func(err error) {
+			if t.pages--; err != nil {
+				t.fail(q, err)
+				return
+			}
+			t.answer(q, res)
+		})
 	})
 }
 
@@ -217,12 +261,8 @@ func (t *term) listKeys(q *request) {
 		t.fail(q, shard.ErrLeaseNotFound)
 		return
 	}
-	if err := t.checkOwner(q, l); err != nil {
-		t.fail(q, err)
-		return
-	}
 	t.readKeys(q, q.From, func(p *page) {
-		if err := t.hideUnreadable(q, p); err != nil {
+		if err := t.requireReadable(q, p); err != nil {
 			t.fail(q, err)
 			return
 		}

@@ -37,6 +37,12 @@ type RevisionClient interface {
 	Newest() shard.Revision
 }
 
+// LeaseRights is what the lessor needs to check the rights of users; lessor.Client is one, and describes the methods.
+type LeaseRights interface {
+	MayAttach(user string, ids []shard.LeaseID, done func(error))
+	Attaching(ids []shard.LeaseID, keys []shard.LeasedKey, done func(dead []shard.LeaseID, err error))
+}
+
 // Leases knows which leases on keys are alive. It is safe for concurrent use.
 type Leases interface {
 	// Dead calls done once, perhaps before it returns. Every lease of ids that is not in dead was alive at
@@ -69,6 +75,9 @@ type Config struct {
 	// LeasesKnownAlive reports whether all of some leases are known to have been alive at or after the allocation of a
 	// revision. Then Leases is not asked. nil: none is known.
 	LeasesKnownAlive func(ids []shard.LeaseID, allocated shard.Revision) bool
+	// ChecksLeaseRights reports whether puts with leases have to ask LeaseRights. nil: they never do.
+	ChecksLeaseRights func() bool
+	LeaseRights       LeaseRights
 	// Address returns the address at which clients reach a node, "" if unknown. It must be
 	// safe for concurrent use.
 	Address func(shard.NodeID) string
@@ -182,6 +191,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.LeasesKnownAlive == nil {
 		c.LeasesKnownAlive = func([]shard.LeaseID, shard.Revision) bool { return false }
+	}
+	if c.ChecksLeaseRights == nil {
+		c.ChecksLeaseRights = func() bool { return false }
 	}
 	if c.SendDatagram == nil {
 		c.SendDatagram = func(shard.NodeID, []byte) bool { return false }

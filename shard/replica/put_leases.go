@@ -19,15 +19,65 @@ import (
 // All writes of a transaction have the revision of its decision. So its coordinator checks the leases of all shares.
 
 // putLeases are the leases that the puts of one write name.
-type putLeases struct{ then, otherwise []shard.LeaseID }
+type putLeases struct {
+	then, otherwise []shard.LeaseID
+	keys            []shard.LeasedKey // of these puts, in the command; nil unless the lessor checks rights
+}
 
 // newPutLeases returns nil if the command has no lease to check.
-func newPutLeases(c *shard.Command) *putLeases {
+func (s *Store) newPutLeases(c *shard.Command) *putLeases {
 	then, otherwise := c.PutLeases()
 	if len(then)+len(otherwise) == 0 {
 		return nil
 	}
-	return &putLeases{then: then, otherwise: otherwise}
+	l := &putLeases{then: then, otherwise: otherwise}
+	if !s.cfg.ChecksLeaseRights() {
+		return l
+	}
+	if c.Kind == shard.KindPut {
+		l.keys = []shard.LeasedKey{{Lease: c.Lease, Key: c.Key}}
+	}
+	for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
+		for i := range ops {
+			if o := &ops[i]; o.Kind == shard.KindPut && o.Lease != 0 {
+				l.keys = append(l.keys, shard.LeasedKey{Lease: o.Lease, Key: o.Key})
+			}
+		}
+	}
+	return l
+}
+
+// askDead asks for the leases of some writes, and names their keys if all of them have these.
+func (s *Store) askDead(ids []shard.LeaseID, writes []*write, done func(dead []shard.LeaseID, err error)) {
+	var keys []shard.LeasedKey
+	for _, w := range writes {
+		if w.leases == nil {
+			continue
+		}
+		if w.leases.keys == nil {
+			s.cfg.Leases.Dead(ids, done)
+			return
+		}
+		keys = append(keys, w.leases.keys...)
+	}
+	s.cfg.LeaseRights.Attaching(ids, keys, done)
+}
+
+// checkAttach lets a user's write go on if the user may write all keys that its leases have. As in etcd, that holds for
+// both lists of a batch.
+func (w *write) checkAttach(c *shard.Command, fullNode shard.NodeID) {
+	own, st := *c, w.stream
+	ids := slices.Concat(w.leases.then, w.leases.otherwise)
+	w.r.store.cfg.LeaseRights.MayAttach(st.rights().User(), ids, func(err error) {
+		if denied, ok := err.(*shard.DeniedError); ok {
+			st.caller.Refused(own.Kind, denied)
+		}
+		if err != nil {
+			w.finish(shard.Response{Err: err})
+			return
+		}
+		w.checkRoom(&own, fullNode)
+	})
 }
 
 // checkLeases asks once for all leases of batch, unless they are known to be alive. It notes the dead ones in the
@@ -49,7 +99,7 @@ func (a *revisionAllocator) checkLeases() {
 		a.leasesChecked(nil, nil)
 		return
 	}
-	a.r.store.cfg.Leases.Dead(ids, a.leasesChecked)
+	a.r.store.askDead(ids, a.batch, a.leasesChecked)
 }
 
 func (a *revisionAllocator) leasesChecked(dead []shard.LeaseID, err error) {
@@ -77,7 +127,7 @@ func isUnconditional(c *shard.Command) bool {
 func (w *write) checkLeasesEarly() {
 	ids := slices.Compact(slices.Sorted(slices.Values(w.leases.then)))
 	w.startCall()
-	w.r.store.cfg.Leases.Dead(ids, func(dead []shard.LeaseID, err error) {
+	w.r.store.askDead(ids, []*write{w}, func(dead []shard.LeaseID, err error) {
 		switch {
 		case err != nil:
 			w.finish(shard.Response{Err: shard.ErrNoRevision})

@@ -94,7 +94,16 @@ func (s *Store) write(r *Replica, q *shard.Request, c *shard.Command, st *Stream
 		w.finish(shard.Response{Err: shard.ErrDropped})
 		return
 	}
-	if fullNode != 0 || s.quotaGuard.Load().Check(c) != nil {
+	if w.leases != nil && w.leases.keys != nil && !st.rights().IsRoot() {
+		w.checkAttach(c, fullNode)
+		return
+	}
+	w.checkRoom(c, fullNode)
+}
+
+// checkRoom begins a write, unless a full disk or a quota refuses its puts.
+func (w *write) checkRoom(c *shard.Command, fullNode shard.NodeID) {
+	if fullNode != 0 || w.r.store.quotaGuard.Load().Check(c) != nil {
 		w.checkUpdates(c, fullNode)
 		return
 	}
@@ -146,7 +155,7 @@ func (s *Store) acceptWrite(r *Replica, q *shard.Request, c *shard.Command, repl
 	s.stats.write(c)
 	r.tracker.CountWrite(c, len(q.Command))
 	w := s.writePool.Get().(*write)
-	w.writeAttempt = writeAttempt{r: r, id: q.ID, reply: reply, command: q.Command, op: c.Op, leases: newPutLeases(c),
+	w.writeAttempt = writeAttempt{r: r, id: q.ID, reply: reply, command: q.Command, op: c.Op, leases: s.newPutLeases(c),
 		seen: c.StartRevision, budgetBytes: bytes, cost: overload.CommandCost(c, len(q.Command)),
 		epochVersion: q.Target.EpochVersion, term: q.Target.Term}
 	if c.Kind == shard.KindPut || c.Kind == shard.KindDelete {

@@ -42,8 +42,7 @@ var (
 	commonLeftOut = []string{
 		"^TestMemberAdd$/./^StrictReconfigCheck$/^NoWaitForQuorum$",
 		"^TestMemberRemove$/^StrictReconfigCheck$/^NoWaitForQuorum$",
-		"^Test(Alarm|AuthAlarm)$", "^TestAuthJWTOnly$", "^TestAuthLeaseLeases$", "^TestAuthLeaseTimeToLive$",
-		"^TestAuthority$",
+		"^Test(Alarm|AuthAlarm)$", "^TestAuthJWTOnly$", "^TestAuthority$",
 	}
 	e2eLeftOut = []string{
 		"Downgrade|MixVersions|ReleaseUpgrade|ClusterUpgrade",

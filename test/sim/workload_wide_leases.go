@@ -53,7 +53,8 @@ func (wc *workloadClient) runsWideLease() bool {
 	return w.wide.extraShards > 0 && wc == w.clients[0]
 }
 
-// runWideLease grants a lease, attaches all keys to it and revokes it. Every third is shared, as for puts with a TTL.
+// runWideLease grants a lease, attaches all keys to it and revokes it. Every third is shared, as for puts with a TTL,
+// and expires instead.
 func (wc *workloadClient) runWideLease(slot int) {
 	const ttl = 4 * time.Second
 	w, o := wc.workload, router.Options{Timeout: ttl}
@@ -82,7 +83,11 @@ func (wc *workloadClient) runWideLease(slot int) {
 			}
 			wc.runMultiOp(c, ttl, 0, func() {
 				waiting--
-				if waiting == 0 {
+				switch {
+				case waiting > 0: // the last batch goes on
+				case sharedlease.IsID(lease.ID):
+					wc.env.after(ttl, "await expiry", wc.scheduleLeaseOp)
+				default:
 					wc.revoke(slot, lease.ID)
 				}
 			})

@@ -82,7 +82,7 @@ func (s *leaseSet) grantMissing(ctx context.Context) ([]client.LeaseID, error) {
 }
 
 func (s *leaseSet) revoke(ctx context.Context, ids []client.LeaseID) error {
-	return forEach(ctx, s.target, ids, client.ErrLeaseNotFound, s.target.Client.Revoke)
+	return forEach(auth.Ownerless(ctx), s.target, ids, client.ErrLeaseNotFound, s.target.Client.Revoke)
 }
 
 // keepAlive renews the backup's leases until stop is called, once or more often.
@@ -111,7 +111,7 @@ func (s *leaseSet) renew(ctx context.Context, round int64) error {
 	}
 	chunks := slices.Collect(slices.Chunk(due, shard.LeaseIDsMax))
 	return forEach(ctx, s.target, chunks, nil, func(ctx context.Context, ids []client.LeaseID) error {
-		_, err := s.target.Client.KeepAliveAll(ctx, ids)
+		_, err := s.target.Client.KeepAliveAll(auth.Ownerless(ctx), ids)
 		return err
 	})
 }

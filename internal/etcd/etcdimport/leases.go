@@ -171,7 +171,7 @@ func (ls *leases) adopt(ctx context.Context, p *leasePlan) error {
 
 func (ls *leases) renew(ctx context.Context, id int64) error {
 	l, sent := ls.find(id), time.Now()
-	_, err := ls.target.Client.KeepAlive(ctx, client.LeaseID(id))
+	_, err := ls.target.Client.KeepAlive(auth.Ownerless(ctx), client.LeaseID(id))
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	switch {
@@ -191,7 +191,7 @@ func (ls *leases) revoke(ctx context.Context, id int64) error {
 	delete(ls.granted, id)
 	ls.mu.Unlock()
 	revoke := func(ctx context.Context) error { return ls.target.Client.Revoke(ctx, client.LeaseID(id)) }
-	if err := ls.target.Repeat(ctx, revoke); !errors.Is(err, client.ErrLeaseNotFound) {
+	if err := ls.target.Repeat(auth.Ownerless(ctx), revoke); !errors.Is(err, client.ErrLeaseNotFound) {
 		return err
 	}
 	return nil

@@ -45,7 +45,7 @@ const (
 	LeaseAtStart                Bug = "lease-at-start: checked before the allocation"
 	LeaseEndNotNoted            Bug = "lease-end: not told to the oracle"
 	EarlierLeaseEndsForgotten   Bug = "lease-end: those of earlier terms forgotten"
-	ForeignRevoke               Bug = "foreign-revoke: the owner is not checked"
+	ForeignRevoke               Bug = "foreign-revoke: the keys are not checked"
 	LeaseKeysUnchecked          Bug = "lease-keys: listed without the right to read them"
 	BlindDelete                 Bug = "blind-delete: whatever lease the key has now"
 	ClosedWithoutConfirming     Bug = "lease-first: closed by an earlier confirmation"

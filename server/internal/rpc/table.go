@@ -106,7 +106,7 @@ var Table = map[string]Rule{
 	etcdpb.Lease_LeaseRevoke_FullMethodName:     Clients | AnyUser,
 	etcdpb.Lease_LeaseKeepAlive_FullMethodName:  Clients | AnyUser | Lasting,
 	etcdpb.Lease_LeaseTimeToLive_FullMethodName: Clients | AnyUser,
-	etcdpb.Lease_LeaseLeases_FullMethodName:     Clients | RootUser,
+	etcdpb.Lease_LeaseLeases_FullMethodName:     Clients | AnyUser,
 
 	concurrencypb.Lock_Lock_FullMethodName:         Clients | AnyUser | Waits,
 	concurrencypb.Lock_Unlock_FullMethodName:       Clients | AnyUser,

@@ -16,6 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/internal/sharedlease"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -40,7 +41,8 @@ func (f *leaseFlag) Set(s string) (err error) {
 // leaseRecord is a lease as JSON. The ID is text: many readers of JSON round numbers of 63 bits.
 type leaseRecord struct {
 	ID        string   `json:"id"`
-	State     string   `json:"state"` // alive, ending or revoked
+	State     string   `json:"state"`           // alive, ending or revoked
+	Shared    bool     `json:"shared,omitzero"` // by keys that were put with a TTL
 	TTL       float64  `json:"ttl_seconds,omitzero"`
 	Remaining float64  `json:"remaining_seconds"`
 	Keys      []string `json:"keys,omitzero"`
@@ -49,6 +51,7 @@ type leaseRecord struct {
 
 func newLeaseRecord(l client.Lease) leaseRecord {
 	r := leaseRecord{ID: l.ID.String(), State: "alive", TTL: l.TTL.Seconds(), Remaining: l.Remaining.Seconds()}
+	r.Shared = sharedlease.IsID(l.ID)
 	if l.Ending {
 		r.State = "ending"
 	}
@@ -117,8 +120,8 @@ func leaseRevokeCommand(cc *cli.Context) *cobra.Command {
 		Short: "Revoke a lease and delete its keys",
 		Long: "Revoke a lease and wait until its keys are deleted. If the command is interrupted or times out, the " +
 			"cluster continues to delete the keys. The exit code is 3 if the lease does not exist.\n\n" +
-			"If the lease has no owner, only the keys that you can write are deleted. The lease stays alive for " +
-			"any other keys.",
+			"You need write permission on all of the lease's keys. Keys that were put with --ttl share a lease, " +
+			"which cannot be revoked. To remove such a key, use `kiloraft kv del`.",
 		Example: `  kiloraft lease revoke 7a
   kiloraft lease revoke 7a -o json`,
 		Args: cli.ArgumentNames(1, "ID"),
@@ -138,7 +141,9 @@ func leaseKeepAliveCommand(cc *cli.Context) *cobra.Command {
 		Short: "Renew a lease periodically to keep it alive",
 		Long: "Keep a lease alive until you press Ctrl-C. The command renews the lease three times per TTL and " +
 			"prints one line for each renewal, even with -o json. The exit code is 3 if the lease has expired or " +
-			"been revoked, and 1 if the cluster does not respond within --timeout.",
+			"been revoked, and 1 if the cluster does not respond within --timeout.\n\n" +
+			"You need write permission on all of the lease's keys. Keys that were put with --ttl share a lease, " +
+			"which cannot be renewed. To extend the TTL of such a key, put it again.",
 		Example: `  kiloraft lease keep-alive 7a
   kiloraft lease keep-alive 7a --once`,
 		Args: cli.ArgumentNames(1, "ID"),
@@ -169,7 +174,8 @@ func leaseListCommand(cc *cli.Context) *cobra.Command {
 		Use:   "list",
 		Short: "List all leases",
 		Long: "List all leases, ordered by ID. A lease shown as \"ending\" has expired or been revoked, and its " +
-			"keys are being deleted. Such a lease remains in the list for as long as any shard is unavailable.",
+			"keys are being deleted. Such a lease remains in the list for as long as any shard is unavailable. " +
+			"A shared lease holds unrelated keys that were put with --ttl, and cannot be revoked or renewed.",
 		Example: `  kiloraft lease list
   kiloraft lease list -o json`,
 		Args: cli.NoArguments,
@@ -183,8 +189,13 @@ func leaseListCommand(cc *cli.Context) *cobra.Command {
 					records = append(records, newLeaseRecord(l))
 				}
 				return cc.Print(records, func(w io.Writer) error {
-					return output.WriteTable(w, []string{"LEASE", "STATE", "TTL", "REMAINING"}, output.ConvertAll(records, func(r leaseRecord) []string {
-						return []string{r.ID, r.State, words.Elapsed(r.TTL), words.Elapsed(r.Remaining)}
+					columns := []string{"LEASE", "STATE", "TTL", "REMAINING", "SHARED"}
+					return output.WriteTable(w, columns, output.ConvertAll(records, func(r leaseRecord) []string {
+						shared := "no"
+						if r.Shared {
+							shared = "yes"
+						}
+						return []string{r.ID, r.State, words.Elapsed(r.TTL), words.Elapsed(r.Remaining), shared}
 					}))
 				})
 			})
@@ -232,5 +243,8 @@ func (r *leaseRecord) writeDetails(w io.Writer) error {
 	}
 	keys := strings.Join(append([]string{count}, r.Keys...), "\n  ")
 	_, err := fmt.Fprintf(w, "lease      %s\nremaining  %s of %s\nkeys       %s\n", r.ID, words.Elapsed(r.Remaining), words.Elapsed(r.TTL), keys)
+	if err == nil && r.Shared {
+		_, err = fmt.Fprintln(w, "shared     by unrelated keys with a --ttl; it cannot be revoked or renewed")
+	}
 	return err
 }
