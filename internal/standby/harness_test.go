@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
@@ -36,7 +37,7 @@ func newSite(t *testing.T, cfg clustertest.Config) *site {
 
 func dialSite(t *testing.T, c *clustertest.Cluster) *site {
 	dialed := new(Connections)
-	dialer := router.NewGRPCDialer(nil, dialed.DialOption())
+	dialer := router.NewGRPCDialer(nil, dialed.DialOption(), api.ForBackup()) // as the commands do
 	keys := must(client.Open(t.Context(), client.Options{Endpoints: c.Endpoints, Dialer: dialer, DialTimeout: time.Minute,
 		Logger: slog.New(slog.DiscardHandler)}))
 	t.Cleanup(func() { _ = keys.Close() })
