@@ -68,7 +68,7 @@ func WithLease(id LeaseID) CallOption {
 
 // AtRevision makes Get and MultiGet read the values as they were at a revision: that of a write,
 // one from a result, or one from Client.Revision. The call fails with ErrFutureRevision if the
-// revision was not allocated yet, and with ErrCompacted if it is older than the retention.
+// revision was not allocated yet, and with ErrCompacted if it is compacted or older than the retention.
 func AtRevision(r Revision) CallOption {
 	return func(o *callOptions) { o.revision = &r }
 }

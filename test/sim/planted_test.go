@@ -122,6 +122,7 @@ var plantedBugs = []struct {
 	{planted.ClosedWithoutConfirming, 3, "a watch misses nothing", wrongEvents, "", "DeposedLeaderClosesNothing"},
 	{planted.ClosedDuringWrites, 10, "a watch misses nothing", wrongEvents, "", "WatchesResumeUnderLoad"},
 	{planted.ClosedInSpiteOfParts, 10, "a watch misses nothing", wrongEvents, "", "WatchesResumeUnderLoad"},
+	{planted.WatchStartNotAwaited, 3, "a watch and a later read miss nothing", "is in neither", "", "WatchThenRead"},
 	{planted.QuietWatchCompacted, 1, "no watch notices a merge", "a quiet watch has ended", "", "QuietWatchAcrossMerge"},
 	{planted.ClosedAfterSplit, 10, "a watch misses nothing", wrongEvents + "|it lacks", "", "WatchesResumeUnderLoad"},
 	{planted.SettledWithoutLease, 5, "a watch misses nothing", wrongEvents, "", "UnsupportedLeaderClosesNothing"},

@@ -229,6 +229,7 @@ const (
 	SecondShareDropped          Bug = "second-share-dropped: taken for a repetition"
 	SpansOverlap                Bug = "spans-overlap: keys are located twice"
 	QuietWatchCompacted         Bug = "quiet-watch-compacted: it resumes below the threshold"
+	WatchStartNotAwaited        Bug = "watch-start-not-awaited: a watch from now begins at once"
 	RecentKept                  Bug = "recent-kept: left remembers keys from before a split"
 	SessionTaken                Bug = "session-taken: a client supersedes a node"
 	SessionOfUserTaken          Bug = "session-taken: a user supersedes another"
@@ -412,6 +413,7 @@ func Bugs() []Bug {
 		CommitAfterAbort, FrozenWrites, FrozenReads, MoveWhileOpen, MoveWhileFrozen, MajorityReady, ReadyUnsynced, ReadyAnyFreeze, ReadyWithoutLeft, ReadyDuringSnapshot,
 		ThawByTimeout, ThawAnyMerge, ThawNoFence, VersionNotMax, LastNotMax, AbsorbedBySpan, SecondShareDropped, SpansOverlap, QuietWatchCompacted, RecentKept,
 		LeaseEndsInRestore, HoldUnbounded,
+		WatchStartNotAwaited,
 		DamageServed, DamageLeads, DamageForgotten, DamageCopied, LeaderAlwaysRight,
 		GatewayAsNode, CrossSitePut, ReboundHost, KeyAsHTML,
 		SystemScan, DeleteRangeUnread, ElseUnchecked, SessionTaken, SessionOfUserTaken,
