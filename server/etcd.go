@@ -35,6 +35,7 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 			cutoffs, err := await.Result(ctx, s.node.ReadCutoffs)
 			return cutoffs.Requested, err
 		},
+		CompactionSpread: s.node.CompactionSpread,
 
 		NewestRevision: func(ctx context.Context) (client.Revision, error) {
 			return await.Result(ctx, s.node.AskNewestRevision)

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
@@ -109,7 +110,8 @@ func (s *kvService) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse,
 	return &pb.PutResponse{Header: s.header(revision)}, nil
 }
 
-// Compact implements pb.KVServer. It answers when the compacted revision is durable, also with r.Physical.
+// Compact implements pb.KVServer. It answers when the compacted revision is durable. With r.Physical it also waits
+// until the other nodes have heard of it, but not until the versions have left the disks.
 func (s *kvService) Compact(ctx context.Context, r *pb.CompactionRequest) (_ *pb.CompactionResponse, err error) {
 	defer func() { recordCall(ctx, audit.Compaction, r, err) }()
 	if r.Revision < 0 {
@@ -125,6 +127,9 @@ func (s *kvService) Compact(ctx context.Context, r *pb.CompactionRequest) (_ *pb
 			return nil, err
 		}
 		s.noteCompacted(revision)
+		if r.Physical && s.cfg.CompactionSpread != nil {
+			_ = retry.Sleep(ctx, s.cfg.CompactionSpread()) // the compaction holds, also if its caller has left
+		}
 	}
 	return &pb.CompactionResponse{Header: s.header(max(revisions.Newest, revision))}, nil
 }

@@ -74,6 +74,9 @@ type Config struct {
 	// RequestedCompaction returns the newest revision up to which a client or an import has asked to compact. If it is nil, they have
 	// asked for every compaction.
 	RequestedCompaction func(ctx context.Context) (client.Revision, error)
+	// CompactionSpread returns the time after which all nodes refuse native reads of a compacted revision.
+	// It may be nil.
+	CompactionSpread func() time.Duration
 	// Gate is the node's cluster version. If it is nil, no version above 1 is active.
 	Gate *clusterversion.Gate
 	// MetaLeader returns the node that leads the meta shard (0: unknown), and its term. It does not block.

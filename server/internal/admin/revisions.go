@@ -7,11 +7,9 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/server/internal/await"
+	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 )
-
-// cutoffsSpread is the time in which nodes read the cutoffs after a change of the meta shard.
-const cutoffsSpread = 1500 * time.Millisecond
 
 // AdvanceRevision makes the newest and the compacted revision at least the given one. When it returns, nodes that hear from the meta
 // shard refuse native reads and watches below it, too.
@@ -25,7 +23,7 @@ func (s *Service) AdvanceRevision(ctx context.Context, q *pb.AdvanceRevisionRequ
 	}
 	if len(s.cfg.Node.Addresses()) > 1 {
 		select {
-		case <-time.After(cutoffsSpread):
+		case <-time.After(node.CutoffsSpread):
 		case <-ctx.Done():
 		}
 	}
