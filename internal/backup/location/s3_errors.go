@@ -54,6 +54,10 @@ func (b *bucket) explain(err error) (transient bool, _ error) {
 // answerRunesMax bounds what an error quotes of a server's text.
 const answerRunesMax = 200
 
+// statusClientClosedRequest is nginx's status for a request whose connection broke.
+const statusClientClosedRequest = 499
+
+// explainResponse calls all transient that minio-go would repeat (its retry.go), because its own retries are off.
 func (b *bucket) explainResponse(response minio.ErrorResponse) (transient bool, _ error) {
 	answer := fmt.Sprintf("the server returned %d %.*q",
 		response.StatusCode, answerRunesMax, response.Code+": "+response.Error())
@@ -69,8 +73,10 @@ func (b *bucket) explainResponse(response minio.ErrorResponse) (transient bool, 
 		return false, ErrNotFound
 	case minio.NoSuchBucket:
 		return false, fmt.Errorf("the bucket %s does not exist; create it, or check its name and the endpoint", b.address.bucket)
-	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "InvalidTokenId", "ExpiredToken":
+	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "InvalidTokenId":
 		return false, advise("check the credentials from %s", b.credentials.name)
+	case "ExpiredToken", "ExpiredTokenException": // their source may be about to renew them
+		return true, advise("check the credentials from %s", b.credentials.name)
 	case minio.AccessDenied, "AllAccessDisabled":
 		return false, deniedError{advise("the credentials from %s lack that permission; "+
 			"a backup puts, gets, lists and deletes objects", b.credentials.name)}
@@ -80,7 +86,9 @@ func (b *bucket) explainResponse(response minio.ErrorResponse) (transient bool, 
 		return false, advise("the bucket is full; make room in it")
 	case "InvalidObjectState":
 		return false, advise("the file is archived; bring it back to a storage class that can be read")
-	case "BadDigest", "IncompleteBody", "RequestTimeout", "OperationAborted", "SlowDown", "Throttling":
+	case "BadDigest", "IncompleteBody", "OperationAborted", "RequestError", "RequestTimeout", "InternalError",
+		"SlowDown", "SlowDownRead", "SlowDownWrite", "Throttling", "ThrottlingException", "RequestLimitExceeded",
+		"RequestThrottled":
 		return true, errors.New(answer)
 	}
 	switch status := response.StatusCode; status {
@@ -89,7 +97,7 @@ func (b *bucket) explainResponse(response minio.ErrorResponse) (transient bool, 
 			answerRunesMax, response.Error())
 	case http.StatusInsufficientStorage:
 		return false, advise("the bucket is full; make room in it")
-	case http.StatusRequestTimeout, http.StatusTooManyRequests:
+	case http.StatusRequestTimeout, http.StatusTooManyRequests, statusClientClosedRequest:
 		return true, errors.New(answer)
 	case http.StatusBadRequest, http.StatusForbidden, http.StatusMethodNotAllowed, http.StatusConflict,
 		http.StatusPreconditionFailed: // servers do not agree on how they refuse to change a locked object

@@ -92,6 +92,16 @@ func TestS3NamesTheCause(t *testing.T) {
 		{http.StatusNotFound, "NoSuchBucket", "the bucket backups does not exist", 1},
 		{http.StatusInsufficientStorage, "Full", "the bucket is full", 1},
 		{http.StatusServiceUnavailable, "Two\nLines", "(3 attempts in ", 3},
+		{http.StatusBadRequest, "ThrottlingException", "(3 attempts in ", 3},
+		{http.StatusBadRequest, "RequestLimitExceeded", "(3 attempts in ", 3},
+		{http.StatusForbidden, "RequestThrottled", "(3 attempts in ", 3},
+		{http.StatusBadRequest, "RequestError", "(3 attempts in ", 3},
+		{http.StatusBadRequest, "InternalError", "(3 attempts in ", 3},
+		{http.StatusBadRequest, "SlowDownRead", "(3 attempts in ", 3},
+		{http.StatusBadRequest, "SlowDownWrite", "(3 attempts in ", 3},
+		{http.StatusBadRequest, "ExpiredToken", "check the credentials", 3},
+		{http.StatusBadRequest, "ExpiredTokenException", "check the credentials", 3},
+		{499, "Closed", "(3 attempts in ", 3},
 	} {
 		t.Run(c.code, func(t *testing.T) {
 			t.Parallel()
