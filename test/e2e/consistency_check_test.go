@@ -171,6 +171,7 @@ func TestOutvotedReplicaWasRight(t *testing.T) {
 	restore(`app/k "right" "another value" no`, "--dry-run")
 	restore(`app/k "right" "another value" no`)
 	c.mustRun(nil, "kv", "del", "app/deleted")
+	expectFailure(t, c.run("debug", "restore", "--store", copied), 1, "--yes")
 	restore(`app/k "right" "another value" yes`, "--key", "app/k")
 	c.mustGet("app/k", "right")
 	expectFailure(t, c.run("kv", "get", "app/deleted"), 3)

@@ -72,12 +72,12 @@ func TestTheCommandsAroundAForcedCluster(t *testing.T) {
 
 	expect("debug restore --store=b.etcd"+atA, "4 keys compared, 0 newer")
 	expect("kv del k"+atA, "")
-	expect("debug restore --store=b.etcd"+atA, "1 restored")
+	expect("debug restore --store=b.etcd --yes"+atA, "1 restored")
 	for _, line := range []string{"kv del order", "lease revoke 7b", "kv del lock/7c"} {
 		expect(line+atA, "")
 	}
 	expect("debug restore --store=b.etcd --dry-run"+atA, "no: a lock")
-	expect("debug restore --store=b.etcd"+atA, "3 newer in the copy, 2 restored")
+	expect("debug restore --store=b.etcd --yes"+atA, "3 newer in the copy, 2 restored")
 	expect("lease show 7a"+atA, "order")
 	expect("kv get token -o json"+atA, `"lease"`)
 	expect("debug restore --store=b.etcd --key=lock/7c"+atA, "1 restored")

@@ -139,7 +139,8 @@ func TestRecoverLostMajority(t *testing.T) {
 				Restored bool
 			}
 		}
-		c.mustRun(&restored, "debug", "restore", "--store", filepath.Join(copies, "1"), fmt.Sprintf("--dry-run=%v", dryRun))
+		c.mustRun(&restored, "debug", "restore", "--store", filepath.Join(copies, "1"), "--yes",
+			fmt.Sprintf("--dry-run=%v", dryRun))
 		if restored.Compared != keys+1 || len(restored.Newer) != 1 || restored.Newer[0].Key != "newer" || restored.Newer[0].Restored == dryRun {
 			t.Errorf("%+v", restored)
 		}

@@ -99,6 +99,9 @@ const noContextAnnotation = "no-context"
 // alias may pass it to every command. Call it after IgnoreGlobalFlags.
 func WarnOfContext(cmd *cobra.Command, reason string) { cmd.Annotations[noContextAnnotation] = reason }
 
+// ExpectsCluster reports whether a context has selected a cluster.
+func (cc *Context) ExpectsCluster() bool { return cc.expected != nil }
+
 // CheckStoreCluster returns an error if --context is for another cluster than that of a stopped node's store.
 func (cc *Context) CheckStoreCluster(found shard.ClusterID) error {
 	if cc.expected == nil || cc.expected.ID == found {

@@ -32,7 +32,7 @@ var withoutCluster = []string{"version", "help", "context list", "context delete
 	"completion bash", "completion zsh", "completion fish", "completion powershell"}
 
 // ignoringContext has the commands that act on a cluster that no context can select, and say so.
-var ignoringContext = []string{"start", "etcd", "demo", "debug accept-loss"}
+var ignoringContext = []string{"start", "etcd", "demo"}
 
 // acceptingAnyCluster has the commands that use the endpoints of a context, but not its cluster ID.
 var acceptingAnyCluster = []string{"init", "context save"}
@@ -57,7 +57,7 @@ var arguments = map[string]string{
 	"bench": "put", "context save": "other", "context delete": "other",
 	"debug key": "k", "debug check": "2", "debug restore": "--store COPY",
 	"debug recover":     "--store store --lost 2",
-	"debug accept-loss": "--store missing", "start": "--insecure --store missing",
+	"debug accept-loss": "--store store", "start": "--insecure --store missing",
 	"backup list": "--from backup", "backup verify": "--from backup", "cert create-node": "h",
 	"cert create-client": "c",
 }
@@ -174,7 +174,7 @@ func TestEveryCommandHonoursAContextOrSaysThatItCannot(t *testing.T) {
 				expect(byFlag, "-context")
 			case slices.Contains(acceptingAnyCluster, path):
 				expect(byFlag, fakeClusterID(stagingID))
-			case path == "debug recover":
+			case path == "debug recover", path == "debug accept-loss":
 				expect(byFlag, "the store belongs to cluster "+fakeClusterID(storeID))
 				expect(run("staging"), "the store belongs to cluster "+fakeClusterID(storeID))
 			default:

@@ -32,14 +32,14 @@ func debugAcceptLossCommand(cc *cli.Context) *cobra.Command {
 			"first, and start them together afterward. Any node that is left running will detect the loss " +
 			"again.\n\n" +
 			"If the other nodes still have quorum, replace the node instead, which loses no data. Start it " +
-			"with an empty store and --join, and then decommission its old node ID.",
+			"with an empty store and --join, and then decommission its old node ID.\n\n" +
+			"The command contacts no cluster. With --context, it rejects a store that belongs to another cluster.",
 		Example: `  kiloraft debug accept-loss --store ./n1
   kiloraft debug accept-loss --store ./n2 --yes`,
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return acceptLoss(cmd.Context(), cc, store, yes) },
 	}
-	cli.IgnoreGlobalFlags(cmd, "timeout", "endpoints", "certs-dir", "user")
-	cli.WarnOfContext(cmd, "it changes the directory in --store, whichever cluster that belongs to")
+	cli.IgnoreGlobalFlags(cmd, "timeout", "certs-dir", "user")
 	cmd.Flags().StringVar(&store, "store", "", "store `DIR` of the stopped node, or its --data-dir")
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return cmd
@@ -52,6 +52,16 @@ func acceptLoss(ctx context.Context, cc *cli.Context, store string, yes bool) er
 	}
 	if store == "" {
 		return cli.Usagef("--store is missing: set it to the data directory of the stopped node")
+	}
+	if cc.ExpectsCluster() {
+		id, err := server.PeekIdentity(store)
+		if err != nil {
+			return fmt.Errorf("cannot check the store against --context: %w; to skip the check, omit --context and "+
+				"unset KILORAFT_CONTEXT", err)
+		}
+		if err := cc.CheckStoreCluster(id.Cluster); err != nil {
+			return err
+		}
 	}
 	fmt.Fprintf(cc.Stderr, "%s\n\n", output.Wrap("WARNING: "+acceptLossWarning, cli.HelpWidth))
 	if !yes && !cc.Confirmed(ctx, "accept", "to continue") {

@@ -51,6 +51,7 @@ func debugRestoreCommand(cc *cli.Context) *cobra.Command {
 	var store string
 	var keys []string
 	var dryRun *bool
+	var yes bool
 	cmd := &cobra.Command{
 		Use:   "restore --store DIR",
 		Short: "Write back keys lost in a recovery or replica rebuild (not for backups)",
@@ -60,7 +61,7 @@ func debugRestoreCommand(cc *cli.Context) *cobra.Command {
 			"This command compares each key in the copy with the cluster, and writes the key if the copy's value " +
 			"is newer. It never overwrites a value written after the recovery. However, keys deleted after the " +
 			"recovery reappear, and deletions recorded only in the copy are not applied, so review the output of " +
-			"--dry-run first.\n\n" +
+			"--dry-run first. Unless you select keys with --key, the command asks for confirmation.\n\n" +
 			"Restored keys keep their leases. If a lease no longer exists in the cluster, the key's full TTL " +
 			"starts again. Lock and session keys are written only if you select them with --key. If neither the " +
 			"copy nor the cluster contains a key's lease, the key can be written only after you run `kiloraft " +
@@ -82,7 +83,7 @@ func debugRestoreCommand(cc *cli.Context) *cobra.Command {
 			if store == "" {
 				return cli.Usagef("--store is missing: set it to the set-aside/N directory in a node's store")
 			}
-			return restore(cmd.Context(), cc, store, keys, *dryRun)
+			return restore(cmd.Context(), cc, store, keys, *dryRun, yes)
 		},
 	}
 	cmd.Flags().Var(cc.PathFlag(&store), "store",
@@ -90,10 +91,11 @@ func debugRestoreCommand(cc *cli.Context) *cobra.Command {
 	cmd.Flags().StringArrayVar(&keys, "key", nil,
 		"write back only this `KEY`, even if the cluster holds a different value at the same revision; can be repeated")
 	dryRun = cli.AddDryRunFlag(cmd)
+	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return cmd
 }
 
-func restore(ctx context.Context, cc *cli.Context, dir string, keys []string, dryRun bool) (err error) {
+func restore(ctx context.Context, cc *cli.Context, dir string, keys []string, dryRun, yes bool) (err error) {
 	only := make([][]byte, len(keys))
 	for i, text := range keys {
 		if only[i], err = cli.ParseKey(text); err != nil {
@@ -129,16 +131,48 @@ func restore(ctx context.Context, cc *cli.Context, dir string, keys []string, dr
 		return &cli.OperationError{Operation: "restore", Err: err}
 	}
 	defer c.Close()
-	if err := job.Run(ctx, c, cc.Global.Timeout, dryRun); err != nil {
-		return fmt.Errorf("%w; compared %s before the failure; it is safe to run the command again",
-			err, words.Plural(job.Compared, "key"))
+	asks := !dryRun && !yes && len(only) == 0
+	r, err := runRestore(ctx, cc, job, c, dryRun || asks)
+	if err == nil && asks && len(r.Newer) > 0 {
+		if err = confirmRestore(ctx, cc, &r); err == nil {
+			r, err = runRestore(ctx, cc, job, c, false)
+		}
 	}
-	r := restoreRecord{Compared: job.Compared, DryRun: dryRun, Newer: output.ConvertAll(job.Newer, func(k recovery.NewerKey) restoredKey { return restoredKey(k) })}
-	r.Differing = output.ConvertAll(job.Differing, newDifferingKey)
+	if err != nil {
+		return err
+	}
+	r.DryRun = dryRun
 	if job.Compared < uint64(len(only)) {
 		cc.PrintMessage("warning: the copy contains only %d of the %d keys passed to --key", job.Compared, len(only))
 	}
 	return cc.Print(r, func(w io.Writer) error { return writeRestored(w, &r) })
+}
+
+func runRestore(
+	ctx context.Context, cc *cli.Context, job *recovery.Restore, c recovery.Client, dryRun bool,
+) (restoreRecord, error) {
+	if err := job.Run(ctx, c, cc.Global.Timeout, dryRun); err != nil {
+		return restoreRecord{}, fmt.Errorf("%w; compared %s before the failure; it is safe to run the command again",
+			err, words.Plural(job.Compared, "key"))
+	}
+	return restoreRecord{
+		Compared:  job.Compared,
+		Newer:     output.ConvertAll(job.Newer, func(k recovery.NewerKey) restoredKey { return restoredKey(k) }),
+		Differing: output.ConvertAll(job.Differing, newDifferingKey),
+	}, nil
+}
+
+// confirmRestore shows the result of a dry run, and fails unless the user wants its keys.
+func confirmRestore(ctx context.Context, cc *cli.Context, found *restoreRecord) error {
+	if err := writeRestored(cc.Stderr, found); err != nil {
+		return err
+	}
+	fmt.Fprintf(cc.Stderr, "\n%s\n\n", output.Wrap("WARNING: A key that is missing from the cluster may have been "+
+		"deleted on purpose since the copy was made. It will reappear.", cli.HelpWidth))
+	if !cc.Confirmed(ctx, "restore", "to write the keys that are newer in the copy") {
+		return errors.New("nothing was done: it was not confirmed; select keys with --key, or pass --yes to write all")
+	}
+	return nil
 }
 
 // findMembersCopy returns the folder of the copy that a member's store stands for.
