@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/kiloraft/kiloraft/internal/leasedkey"
+	"github.com/kiloraft/kiloraft/internal/sharedlease"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -40,12 +42,20 @@ func (r *Reader) UnseenLeases() (ids []shard.LeaseID) {
 	return ids
 }
 
+// HoldsLock reports whether a lease of UnseenLeases has a key that is named like that of a lock or an election.
+func (r *Reader) HoldsLock(id shard.LeaseID) bool {
+	r.leases.mu.Lock()
+	defer r.leases.mu.Unlock()
+	return r.leases.locks[id]
+}
+
 // A leaseCollector notes the leases of the keys that are read. These existed at one revision, so there are
 // about shard.LeasesMax at most. The leases in all events of a day could be many more.
 type leaseCollector struct {
 	mu     sync.Mutex
 	leases map[shard.LeaseID]leaseAt
-	read   []Span // in order; they do not touch
+	locks  map[shard.LeaseID]bool // see HoldsLock
+	read   []Span                 // in order; they do not touch
 }
 
 // leaseAt is a lease as it was known at a revision or later. An ID may be granted again with another TTL.
@@ -61,6 +71,12 @@ func (c *leaseCollector) add(e entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.note(leaseAt{e.lease, e.Revision})
+	if e.lease.TTL == 0 && !sharedlease.IsID(e.Lease) && leasedkey.LockOf(e.Key, e.Lease) != nil {
+		if c.locks == nil {
+			c.locks = map[shard.LeaseID]bool{}
+		}
+		c.locks[e.Lease] = true
+	}
 }
 
 func (c *leaseCollector) note(l leaseAt) {

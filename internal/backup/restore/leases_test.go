@@ -2,6 +2,8 @@ package restore
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -13,7 +15,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
-func TestKeysOfAnUnseenLeaseStay(t *testing.T) {
+func TestKeysOfAnUnseenLeaseStayUnlessTheyAreLocks(t *testing.T) {
 	cputest.Long(t)
 	t.Parallel()
 	ctx, source, target := t.Context(), newSite(t, clustertest.Config{}), newSite(t, clustertest.Config{})
@@ -31,8 +33,11 @@ func TestKeysOfAnUnseenLeaseStay(t *testing.T) {
 	})
 	<-hangs
 	lease := must(source.root.Grant(ctx, 24*time.Hour)).ID
+	session := must(source.root.Grant(ctx, 5*time.Second)).ID
+	source.put(fmt.Sprintf("lock/%x", int64(session)), "", client.WithLease(session))
 	revision := source.put("key", "value", client.WithLease(lease))
 	must(source.root.RevokeWithRevision(ctx, lease))
+	must(source.root.RevokeWithRevision(ctx, session))
 	close(goOn)
 	source.awaitBackup()
 
@@ -41,5 +46,11 @@ func TestKeysOfAnUnseenLeaseStay(t *testing.T) {
 	must(Everything(ctx, c, EverythingOptions{}))
 	if ttl := must(target.root.TimeToLive(ctx, lease)).TTL; ttl != unseenTTL || !strings.Contains(warned, lease.String()) {
 		t.Errorf("the lease has a TTL of %v, and the warning is %q", ttl, warned)
+	}
+	switch l, err := target.root.TimeToLive(ctx, session); {
+	case err != nil && !errors.Is(err, client.ErrLeaseNotFound): // it may have expired already
+		t.Error(err)
+	case l.TTL > client.LeaseTTLMin, !strings.Contains(warned, session.String()):
+		t.Errorf("the lock has a TTL of %v, and the warning is %q", l.TTL, warned)
 	}
 }
