@@ -1,6 +1,7 @@
 # Restores the backup from kubernetes-backup.yaml into a new cluster created by kubernetes.yaml, using the same two
 # secrets as the backup. By default, the latest revision is restored. For an earlier point, add an absolute time such as
 # --time=2026-03-01T14:05:00Z. A relative time such as "10m ago" would change each time the Job retries.
+# If several clusters have backed up to the location, the Job fails and lists their chains. Add one as --chain=CHAIN.
 #
 #   kubectl delete deployment kiloraft-backup    # it belongs to the lost cluster
 #   kubectl apply -f kubernetes.yaml             # with empty volumes; do not start any clients yet
@@ -9,7 +10,7 @@
 #
 # Then start the clients, and apply kubernetes-backup.yaml again.
 #
-# Generated from the chart by `make manifests`. Checksum: b7f859703f5e
+# Generated from the chart by `make manifests`. Checksum: b656e1453486
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -18,7 +18,7 @@
 # cluster. Each pod needs a separate Kubernetes node. Before you decrease replicas, decommission the affected nodes
 # (kiloraft node decommission). Afterward, delete their volume claims, because a decommissioned store cannot rejoin.
 #
-# Generated from the chart by `make manifests`. Checksum: bbc2b2c19425
+# Generated from the chart by `make manifests`. Checksum: c6f27dc4f4f1
 apiVersion: v1
 kind: Service
 metadata:
@@ -45,7 +45,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: kiloraft
-  annotations: {kiloraft/rollout: "72c2289550ab5918"}
+  annotations: {kiloraft/rollout: "41b5e586ee235c53"}
 spec:
   serviceName: kiloraft
   replicas: 3

@@ -38,6 +38,9 @@ type chain struct {
 	state      state
 	timestamps timestampQueue
 	ticking    sync.Mutex // held while a timestamp is taken, so that they stay in order
+	// Guarded by ticking:
+	policyCovers      client.Revision // the durable users and roles were read after it was written
+	policyAwaitsStamp bool            // they were written after the last timestamp
 
 	// Owned by the function that run is given:
 	copy      *fullCopy // nil: no full backup is under way

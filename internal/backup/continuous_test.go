@@ -136,10 +136,12 @@ func TestFailingLocationIsReportedAndOutlasted(t *testing.T) {
 func TestRestorableWaitsForTheUsers(t *testing.T) {
 	t.Parallel()
 	h := newHarness(t, clustertest.Config{})
+	var refusals atomic.Int64
 	var failing atomic.Bool
 	h.start(func(cfg *Config) {
 		connect(cfg, interceptedConn{h.conn, func(method string) error {
 			if method == "ExportPolicy" && failing.Load() {
+				refusals.Add(1)
 				return errors.New("not now")
 			}
 			return nil
@@ -149,8 +151,9 @@ func TestRestorableWaitsForTheUsers(t *testing.T) {
 	failing.Store(true)
 	h.awaitRecord("the cause is recorded", func(b *pb.Backup) bool { return strings.Contains(b.Trouble, "users and roles: not now") })
 	written := uint64(h.write(10))
-	b := h.awaitRecord("the events go on", func(b *pb.Backup) bool { h.write(1); return b.Position >= written })
-	if b.RestorableRevision >= written {
+	later := refusals.Load() + 3
+	b := h.awaitRecord("the backup has tried again", func(*pb.Backup) bool { return refusals.Load() >= later })
+	if b.Position >= written || b.RestorableRevision >= written {
 		t.Errorf("the record is {%v}", b)
 	}
 	failing.Store(false)

@@ -49,4 +49,5 @@
 //  4. A manifest is written after its events and the state, and a chain enters the record after its first files.
 //  5. Memory is bounded in bytes: two files of events, eight of ranges, and the buffer of the watch. A larger revision arrives in fragments
 //     and goes into overflow files. A location that fails blocks the writers (retry.go).
+//  6. Each file of events follows users and roles that were read after its last revision was written.
 package backup

@@ -257,6 +257,9 @@ func (c *chain) writeEvents(ctx context.Context, b eventBatch) error {
 	if err != nil {
 		return err
 	}
+	if err := c.coverWithPolicy(ctx, b.upTo); err != nil {
+		return err
+	}
 	events, size := repository.Events{After: b.after, UpTo: b.upTo}, b.rows.Size()
 	for _, s := range b.stamps {
 		events.Timestamps = append(events.Timestamps, s.Timestamp)

@@ -159,6 +159,7 @@ func (c *chain) askForTimestamp(ctx context.Context) (t repository.Timestamp, er
 func (c *chain) tick(ctx context.Context, u urgency) (serial uint64, err error) {
 	c.ticking.Lock()
 	defer c.ticking.Unlock()
+	before := c.timestamps.reached(0)
 	var contents []repository.Section
 	for _, s := range c.state.frequent() {
 		content, _, err := c.readSection(ctx, s)
@@ -177,10 +178,27 @@ func (c *chain) tick(ctx context.Context, u urgency) (serial uint64, err error) 
 			return 0, err
 		}
 	}
-	if c.writer.StateWrites() != writes { // it has no revision, so only this timestamp can restore it
-		u = urgent
+	if c.writer.StateWrites() != writes || c.policyAwaitsStamp {
+		u = urgent // the state has no revision, so only this timestamp can restore it
 	}
+	c.policyCovers, c.policyAwaitsStamp = max(c.policyCovers, before), false
 	return c.timestamps.add(at, u), nil
+}
+
+// coverWithPolicy returns when users and roles are durable that were read after a revision was written. Otherwise a
+// backup could end with a secret, and lack the revocation that preceded it.
+func (c *chain) coverWithPolicy(ctx context.Context, r client.Revision) error {
+	c.ticking.Lock()
+	defer c.ticking.Unlock()
+	if c.policyCovers >= r {
+		return nil
+	}
+	writes := c.writer.StateWrites()
+	if err := c.poll(ctx, &c.state.policy); err != nil {
+		return err
+	}
+	c.policyCovers, c.policyAwaitsStamp = r, c.policyAwaitsStamp || c.writer.StateWrites() != writes
+	return nil
 }
 
 func (c *chain) keepTicking(ctx context.Context) error {

@@ -15,6 +15,9 @@ spec:
             {{- with .Values.restore.time }}
             - {{ include "kiloraft.arg" (print "--time=" .) }}
             {{- end }}
+            {{- with .Values.restore.chain }}
+            - {{ include "kiloraft.arg" (print "--chain=" .) }}
+            {{- end }}
           resources:
             requests: {cpu: "1", memory: 512Mi}
             limits: {memory: 512Mi}

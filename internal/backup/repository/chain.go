@@ -55,6 +55,7 @@ type FullBackup struct {
 // A Window is a series of revisions that are all restorable.
 type Window struct {
 	Chain       ChainID
+	Cluster     shard.ClusterID // that has written it
 	First, Last shard.Revision
 	// FirstTime and LastTime are those of its first and last timestamp, or zero if it has none. Whoever prints
 	// them rounds the first up and the last down.

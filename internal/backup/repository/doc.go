@@ -43,9 +43,12 @@
 //     events from S to R without a gap, and every section of state at or below R; only the limits may be
 //     missing, which means that there were none. Events may overlap.
 //  4. A repository belongs to one cluster, and to those that were restored from it. Otherwise, after a disaster,
-//     an empty cluster would back itself up and expire the real backups. None expires the chains of another.
+//     an empty cluster would back itself up and expire the real backups. None expires the chains of another,
+//     and a restore never guesses between them (heirs_plan.go).
 //  5. Verify reports every damage that would fail the restore of a revision in a Window. It cannot know
 //     of files at the very end of a chain that are lost without a trace: the window then ends earlier.
+//  6. Plan.StrictPolicy allows nothing that was forbidden at the plan's revision, except that an administrator can
+//     log in (plan_policy.go).
 //
 // # Changing the format
 //

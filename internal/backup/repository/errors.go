@@ -23,8 +23,8 @@ var (
 	ErrNothingRestorable = errors.New("nothing is restorable")
 	// ErrOutsideWindows refuses a revision or a time. The text has the nearest windows.
 	ErrOutsideWindows = errors.New("the goal is not restorable")
-	// ErrRivals refuses a goal without a chain, because two clusters have it. The text has a chain of each.
-	ErrRivals = errors.New("several clusters have backed up side by side")
+	// ErrUncertainUsers says that no users and roles are both safe and usable. Plan.Policy has the last that were saved.
+	ErrUncertainUsers = errors.New("the users and roles of the revision are not known")
 	// ErrUncertainTime refuses a goal that only a clock would decide. The text has the revisions to choose from.
 	ErrUncertainTime = errors.New("the times of the backup do not name one revision")
 	// ErrTailLost refuses a restore without a goal, because there are newer events than it can reach. The
@@ -63,6 +63,11 @@ type refusal struct {
 
 func refuse(kind error, format string, args ...any) error {
 	return &refusal{kind, fmt.Sprintf(format, args...)}
+}
+
+func isRefusal(err error) bool {
+	_, ok := errors.AsType[*refusal](err)
+	return ok
 }
 
 func (e *refusal) Error() string { return e.text }

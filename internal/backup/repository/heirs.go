@@ -6,8 +6,8 @@ package repository
 // of its own, and a writer sees no other: it cannot continue or expire another cluster's chains. An heir's chains have
 // the beginning of its cluster ID in their names. All others are the founder's.
 //
-// An heir first writes down where the other histories end. One that still ends there is succeeded. One that has gone on
-// is a rival, and the user has to choose. No clock is compared with that of another machine.
+// Nor does a history that has stopped growing tell that its cluster is lost, so the user chooses between histories
+// (heirs_plan.go). An heir first writes down where the others end. An earlier time cannot mean the heir.
 
 import (
 	"context"
@@ -44,6 +44,7 @@ func (r *Repository) tag(id ChainID) ChainID {
 type history struct {
 	historyEnd
 	windows []Window
+	newest  ChainID // restorable or not; "": it has no chain
 	// found has the other histories as an heir found them. It is empty for the founder, and if the file is damaged.
 	found []historyEnd
 }
@@ -151,6 +152,10 @@ func (s *Survey) divide() {
 		h := s.historyOf(c.ID)
 		h.highest, h.last = max(h.highest, c.highest), max(h.last, c.lastActive)
 		h.windows = append(h.windows, c.Windows...)
+		h.newest = c.ID
+		for i := range c.Windows {
+			c.Windows[i].Cluster = h.cluster
+		}
 	}
 	switch r := s.repository; {
 	case r.writer == r.header.cluster:

@@ -3,7 +3,6 @@ package repository
 import (
 	"errors"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -26,13 +25,14 @@ func (w *world) restored(cluster shard.ClusterID) *world {
 	return heir
 }
 
-// expectChoice fails the test unless a restore into a cluster takes the chain of want. nil: it is refused for rivals.
+// expectChoice fails the test unless a restore into a cluster takes the chain of want. nil: it asks which one.
 func (w *world) expectChoice(what string, goal Goal, target shard.ClusterID, want *world) {
 	w.t.Helper()
 	ctx := w.t.Context()
 	plan, err := must(Open(ctx, w.skimmed(), w.repository.key)).Plan(ctx, goal, target)
+	_, asks := errors.AsType[*HistoriesError](err)
 	switch {
-	case want == nil && errors.Is(err, ErrRivals):
+	case want == nil && asks:
 	case want == nil, err != nil, plan.Chain != want.writer.Chain():
 		w.t.Errorf("%s: %+v, %v", what, plan, err)
 	}
@@ -81,25 +81,30 @@ func TestNoClusterExpiresTheChainsOfAnother(t *testing.T) {
 func TestChoiceOfAHistory(t *testing.T) {
 	original := newWorld(t, testKey)
 	original.fullBackup("a=1")
+	original.newChain()
+	original.fullBackup("a=2")
+	original.expectChoice("one cluster with several chains", Goal{}, newCluster, original)
+
 	early := Goal{Time: original.now}
 	heir := original.restored(heirCluster)
-	original.expectChoice("after a disaster", Goal{}, newCluster, heir)
-	original.expectChoice("a time of the heir", Goal{Time: heir.now}, newCluster, heir)
-	original.expectChoice("a time before the loss", early, newCluster, original)
+	original.expectChoice("after a disaster or a drill", Goal{}, newCluster, nil)
+	original.expectChoice("a time that only the heir has", Goal{Time: heir.now}, newCluster, nil)
+	original.expectChoice("a time before the heir", early, newCluster, original)
 	original.expectChoice("that time into the heir", early, heirCluster, original)
+	original.expectChoice("a revision of the original", Goal{Revision: original.revision}, heirCluster, original)
+	original.expectChoice("a revision of the heir", Goal{Revision: heir.revision}, newCluster, heir)
 	original.expectChoice("into the original", Goal{}, testCluster, original)
 
 	note := original.files.Names(heirsFolder)[0]
 	original.files.Flip(note, 30)
-	original.expectChoice("with a damaged file of the heir", Goal{}, newCluster, nil)
+	original.expectChoice("with a damaged file of the heir", early, newCluster, nil)
 	original.files.Flip(note, 30)
 
-	drill := heir.restored(drillCluster)
-	heir.flush() // it is idle, and its clock is behind the drill's
-	original.expectChoice("beside a drill", Goal{}, newCluster, nil)
-	original.expectChoice("a time that only the drill has", Goal{Time: drill.now}, newCluster, nil)
-	original.expectChoice("a time before the drill", early, newCluster, original)
-	original.expectChoice("into the cluster that lives", Goal{}, heirCluster, heir)
+	drill := original.restored(drillCluster) // it has the heir's revisions
+	original.expectChoice("a revision of two", Goal{Revision: heir.revision}, newCluster, nil)
+	original.expectChoice("that revision into one of them", Goal{Revision: heir.revision}, heirCluster, heir)
+	drill.step("a=test")
+	original.expectChoice("into the heir", Goal{}, heirCluster, heir)
 	original.expectChoice("into the drill", Goal{}, drillCluster, drill)
 	original.expectChoice("by its chain", Goal{Chain: heir.writer.Chain()}, newCluster, heir)
 	survey := must(must(Open(t.Context(), original.files, testKey)).Survey(t.Context()))
@@ -108,11 +113,26 @@ func TestChoiceOfAHistory(t *testing.T) {
 	if plan := must(survey.PlanFor(t.Context(), Goal{}, heirCluster)); plan.HighestRevision != drill.revision {
 		t.Errorf("the highest revision is %d, and the drill has reached %d", plan.HighestRevision, drill.revision)
 	}
+	_, err = survey.PlanFor(t.Context(), Goal{}, newCluster)
+	ambiguous, _ := errors.AsType[*HistoriesError](err)
+	if ambiguous == nil || !slices.EqualFunc(ambiguous.Choices, []*world{original, heir, drill},
+		func(c HistoryChoice, w *world) bool { return c.Chain == w.writer.Chain() }) {
+		t.Errorf("the choices are %#v", err)
+	}
 
-	for _, name := range original.files.Names("") {
-		if strings.HasPrefix(name, string(drill.writer.Chain())) {
-			original.files.Remove(name)
+	for _, w := range []*world{heir, drill} {
+		for _, name := range w.names(string(w.writer.Chain())) {
+			w.files.Remove(name)
 		}
 	}
-	original.expectChoice("without the drill's chain", Goal{}, newCluster, heir)
+	original.expectChoice("without the other chains", Goal{}, newCluster, original)
+}
+
+func TestADamagedHistoryDoesNotYieldToADrill(t *testing.T) {
+	original := newWorld(t, nil)
+	original.fullBackup("a=1")
+	manifest := original.names("manifest")[0]
+	original.restored(drillCluster)
+	original.files.Remove(manifest)
+	original.expectChoice("without production's manifest", Goal{}, newCluster, nil)
 }

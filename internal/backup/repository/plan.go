@@ -35,6 +35,7 @@ type Plan struct {
 	Notes []string
 
 	chain      *Chain
+	firstChain *Chain       // of the same history that has a goal's revision, or nil
 	bases      []FullBackup // the newest is first
 	stateFiles stateFiles
 	stateTime  instant // no later state is restored
@@ -194,7 +195,7 @@ func (c *Chain) gapBefore(stretch int) *DamageError {
 func (p *Plan) chooseRevision(ctx context.Context, s *Survey, windows []Window, r shard.Revision) (err error) {
 	for _, w := range slices.Backward(windows) {
 		if w.First <= r && r <= w.Last {
-			p.chain, p.Revision = s.Chain(w.Chain), r
+			p.chain, p.Revision, p.firstChain = s.Chain(w.Chain), r, s.firstChainWith(r, w.Chain)
 			events, _ := p.chain.stretchAt(r)
 			p.Time, err = p.chain.timeOf(ctx, events, r)
 			return err

@@ -35,13 +35,13 @@ func (r *Repository) Plan(ctx context.Context, goal Goal, target shard.ClusterID
 			p, err = s.PlanFor(ctx, goal, target)
 		}
 	}
-	_, isRefusal := errors.AsType[*refusal](err)
+	_, isAmbiguous := errors.AsType[*HistoriesError](err)
 	switch {
 	case err == nil && p.Revision >= p.chain.stateFrom && !p.isInPause:
 		return p, nil
-	case err != nil && !isRefusal && !isUnreadable(err):
+	case err != nil && !isRefusal(err) && !isAmbiguous && !isUnreadable(err):
 		return nil, err
-	case (errors.Is(err, ErrOutsideWindows) || errors.Is(err, ErrRivals)) && s.endsBefore(goal):
+	case (errors.Is(err, ErrOutsideWindows) || isAmbiguous) && s.endsBefore(goal):
 		return nil, err
 	}
 	if s, err = r.Survey(ctx); err != nil {
@@ -102,10 +102,12 @@ func (r *Repository) skim(ctx context.Context, goal Goal) (*Survey, error) {
 
 // mayHave reports whether a window of the chain has a goal, as far as its ends tell.
 func (c *Chain) mayHave(goal Goal) bool {
-	return slices.ContainsFunc(c.Windows, func(w Window) bool {
-		return (goal.Revision == 0 || (w.First <= goal.Revision && goal.Revision <= w.Last)) &&
-			(goal.Time.IsZero() || (!goal.Time.Before(w.FirstTime) && !goal.Time.After(w.LastTime)))
-	})
+	return slices.ContainsFunc(c.Windows, func(w Window) bool { return w.has(goal) })
+}
+
+func (w Window) has(goal Goal) bool {
+	return (goal.Revision == 0 || (w.First <= goal.Revision && goal.Revision <= w.Last)) &&
+		(goal.Time.IsZero() || (!goal.Time.Before(w.FirstTime) && !goal.Time.After(w.LastTime)))
 }
 
 // chainIDs checks the repository, and returns its chains in the order of their numbers. Some may have no files.

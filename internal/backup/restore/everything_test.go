@@ -314,6 +314,7 @@ func TestBackUpAgainAfterARestore(t *testing.T) {
 	ctx, s := t.Context(), newSite(t, clustertest.Config{})
 	files, first := s.files, repository.Goal{Revision: s.put("k", "old")}
 	s.backUpOnce()
+	var newest repository.Goal // the first restore needs no chain
 	for _, value := range []string{"new", "newer"} {
 		keys := s.scan("", 0)
 		s = newSite(t, clustertest.Config{})
@@ -321,10 +322,12 @@ func TestBackUpAgainAfterARestore(t *testing.T) {
 		if _, err := backup.Run(ctx, s.backupConfig()); !errors.Is(err, repository.ErrForeign) {
 			t.Fatalf("the backup of an empty cluster: %v", err)
 		}
-		must(Everything(ctx, s.from(files, repository.Goal{}), EverythingOptions{}))
+		must(Everything(ctx, s.from(files, newest), EverythingOptions{}))
 		s.expectKeys(keys)
 		s.put("k", value)
 		s.backUpOnce()
+		chains := must(must(repository.Open(ctx, files, nil)).Survey(ctx)).Chains
+		newest.Chain = chains[len(chains)-1].ID
 	}
 	must(Prefix(ctx, s.from(files, first), PrefixOptions{Prefix: []byte("k"), As: []byte("was")}))
 	if got := s.text(""); got != "k=newer was=old" {

@@ -22,6 +22,8 @@ type Point struct {
 	Time     time.Time // see repository.Plan
 	Resumed  bool      // an earlier restore has chosen it
 	Command  string    // that continues the restore
+
+	byRevision bool // the goal has named the revision
 }
 
 // identity is what the cluster's record says about a restore, so that another process can make the same plan. Records keep its
@@ -114,6 +116,7 @@ func (c *Config) plan(ctx context.Context, earlier *identity) (*repository.Plan,
 		}
 	}
 	id := *earlier
+	id.byRevision = !id.newest && id.goalTime.IsZero()
 	if c.Ago == 0 { // or else the command has the time that the distance leads to now
 		id.Command = c.Command
 	}
@@ -126,8 +129,11 @@ func (c *Config) plan(ctx context.Context, earlier *identity) (*repository.Plan,
 
 func (c *Config) identityOf(plan *repository.Plan) identity {
 	return identity{
-		cluster:  c.Repository.ClusterID().String(),
-		Point:    Point{Chain: plan.Chain, Revision: plan.Revision, Time: plan.Time, Command: c.Command},
+		cluster: c.Repository.ClusterID().String(),
+		Point: Point{
+			Chain: plan.Chain, Revision: plan.Revision, Time: plan.Time, Command: c.Command,
+			byRevision: c.Goal.Revision != 0,
+		},
 		goalTime: c.Goal.Time, newest: c.Goal.Revision == 0 && c.Goal.Time.IsZero(), ago: c.Ago,
 	}
 }
@@ -142,6 +148,22 @@ func (id *identity) planAgain(ctx context.Context, r *repository.Repository) (*r
 		}
 	}
 	return r.Plan(ctx, repository.Goal{Chain: id.Chain, Revision: id.Revision}, shard.ClusterID{})
+}
+
+// restrictUsers gives a plan the users and roles that are safe to restore.
+func (c *Config) restrictUsers(ctx context.Context, plan *repository.Plan, p Point, o EverythingOptions) error {
+	if o.LastSavedUsers {
+		return nil
+	}
+	policy, note, err := plan.StrictPolicy(ctx, p.byRevision)
+	if err != nil {
+		return err
+	}
+	if plan.Policy = policy; note != "" {
+		plan.Notes = append(plan.Notes, note+"; to get the users and roles that were last saved, which may allow "+
+			"access that had been revoked, restore with --replace --last-saved-users")
+	}
+	return nil
 }
 
 // announce tells the caller what will be restored.

@@ -62,7 +62,7 @@ func TestHelmValues(t *testing.T) {
 		"tolerations":    []any{map[string]any{"key": text}},
 		"certificates":   map[string]any{"issuer": text, "extraDnsNames": []string{text}},
 		"monitoring":     map[string]any{"enabled": true, "labels": map[string]any{"a": text}},
-		"restore":        map[string]any{"enabled": true, "time": "2026-03-01T14:05:00Z"},
+		"restore":        map[string]any{"enabled": true, "time": "2026-03-01T14:05:00Z", "chain": text},
 		"backup":         map[string]any{"to": "s3://a/b", "region": text, "serviceAccount": text},
 	})
 	check(t, err)
@@ -70,7 +70,7 @@ func TestHelmValues(t *testing.T) {
 	s.run("helm lint --strict docs/deploy")
 	podName := map[string]string{"POD_NAME": "kiloraft-0"}
 	for template, want := range map[string]string{
-		"statefulset": "--audit-log=", "backup": "--s3-region=", "restore": "--s3-region=",
+		"statefulset": "--audit-log=", "backup": "--s3-region=", "restore": "--chain=",
 	} {
 		var object struct {
 			Spec struct {

@@ -33,8 +33,8 @@ func (l *locationFlags) nextStep(err error) string {
 		return "set --to to an empty directory or prefix"
 	case is(repository.ErrForeign):
 		return "pass a different --to; another cluster can write here only if it was restored from this backup"
-	case is(repository.ErrRivals):
-		return "choose one with --chain"
+	case is(repository.ErrUncertainUsers):
+		return "choose another --time or --revision, or pass --last-saved-users to restore with authentication off"
 	case is(repository.ErrKeyMissing):
 		return "pass --key-file"
 	case is(repository.ErrWrongKey):

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -27,6 +29,7 @@ type listRecord struct {
 }
 
 type windowRecord struct {
+	ClusterID     string             `json:"cluster_id"` // that has written it
 	Chain         repository.ChainID `json:"chain"`
 	FirstRevision shard.Revision     `json:"first_revision"`
 	FirstTime     time.Time          `json:"first_time,omitzero"`
@@ -35,7 +38,7 @@ type windowRecord struct {
 }
 
 func windowRecordOf(w repository.Window) windowRecord {
-	return windowRecord{w.Chain, w.First, w.FirstTime.UTC(), w.Last, w.LastTime.UTC()}
+	return windowRecord{w.Cluster.String(), w.Chain, w.First, w.FirstTime.UTC(), w.Last, w.LastTime.UTC()}
 }
 
 type fullBackupRecord struct {
@@ -139,12 +142,22 @@ func writeList(w io.Writer, r listRecord, windows []repository.Window) error {
 	return err
 }
 
+// restorableText has a line for the history of each cluster. The newest window's is last.
 func restorableText(windows []repository.Window) string {
 	if len(windows) == 0 {
 		return "nothing is restorable: no full backup is complete"
 	}
-	newest := windows[len(windows)-1]
-	return fmt.Sprintf("restorable up to revision %d (%s)", newest.Last, formatAge(newest.LastTime))
+	var ends []repository.Window
+	for _, w := range windows {
+		ends = append(slices.DeleteFunc(ends, func(end repository.Window) bool { return end.Cluster == w.Cluster }), w)
+	}
+	return strings.Join(output.ConvertAll(ends, func(w repository.Window) string {
+		text := fmt.Sprintf("restorable up to revision %d (%s)", w.Last, formatAge(w.LastTime))
+		if len(ends) > 1 {
+			text += fmt.Sprintf(" for cluster %v, with --chain %s", w.Cluster, w.Chain)
+		}
+		return text
+	}), "\n")
 }
 
 // writeWindows writes an empty line and a table, or nothing.

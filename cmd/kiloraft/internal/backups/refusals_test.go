@@ -51,13 +51,20 @@ func TestNoRefusalIsADeadEnd(t *testing.T) {
 	runOn(t, used, backUp).Succeeds(t)
 	runOn(t, used, "backup list --from "+dir).Succeeds(t, "to the restored cluster")
 
-	putKey(t, original, "a/2")
-	runOn(t, original, backUp).Succeeds(t)
 	fresh := clustertest.Start(t, clustertest.Config{})
-	rivals := runOn(t, fresh, restore)
-	rivals.Fails(t, cli.ExitFailed, "side by side", "--chain")
-	chain := regexp.MustCompile(`chain (\S+) has [^,]* of the original`).FindStringSubmatch(rivals.Stderr)[1]
-	runOn(t, fresh, restore+" -o json --chain "+chain).HasJSON(t, `{"keys": 2}`)
+	for _, flags := range []string{" --prefix a/ --as b/ --dry-run", " --replace --yes --dry-run", " --dry-run", ""} {
+		refusal := runOn(t, fresh, restore+flags)
+		refusal.Fails(t, cli.ExitFailed, "2 clusters", "the original cluster", "the restored cluster")
+		commands := regexp.MustCompile(`(?m)^  kiloraft (.* --chain \S+)$`).FindAllStringSubmatch(refusal.Stderr, -1)
+		if len(commands) != 2 {
+			t.Fatalf("%q has the commands %q", flags, commands)
+		}
+		runOn(t, fresh, commands[0][1]+" -o json").
+			HasJSON(t, fmt.Sprintf(`{"revision": 2, "keys": 1, "dry_run": %t}`, flags != ""))
+	}
+	runOn(t, fresh, restore).Succeeds(t, "already restored") // a job that is started again
+	runOn(t, original, restore+" --prefix a/").Succeeds(t, "from revision 2")
+	runOn(t, fresh, "backup verify --from "+dir).Succeeds(t, "--chain 000001-", "--chain 000002-")
 
 	half := &pb.PutPrefixRestoreRequest{Restore: &pb.PrefixRestore{Identity: "of a lost backup"}}
 	for _, c := range []struct{ target, flags string }{

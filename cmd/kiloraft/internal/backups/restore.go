@@ -2,6 +2,7 @@ package backups
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -47,6 +48,7 @@ type restoreRun struct {
 	prefix                restore.PrefixOptions // without a Prefix everything is restored
 	cancel, replaces, yes bool
 	strictOrder           bool
+	lastSavedUsers        bool
 	dryRun                *bool
 }
 
@@ -68,6 +70,8 @@ func restoreCommand(cc *cli.Context) *cobra.Command {
 			"With --prefix, the command writes the backed-up keys under a prefix into a live cluster as ordinary " +
 			"puts, which lets you undo a deletion. No keys are deleted, and existing keys are changed only if you " +
 			"pass --overwrite.\n\n" +
+			"If several clusters have backed up to the location, such as an original and a restored one, the command " +
+			"does not guess which history you mean. It lists them, and you select one with --chain.\n\n" +
 			"This command requires an admin certificate or the root user. It is unrelated to `kiloraft debug " +
 			"restore`, which reads a node's store after a recovery." + cli.KeyHelp,
 		Example: `  kiloraft restore --from ./backups --time "10m ago" --prefix user/
@@ -77,7 +81,7 @@ func restoreCommand(cc *cli.Context) *cobra.Command {
 			if err := r.checkFlags(); err != nil {
 				return err
 			}
-			return r.run(cmd.Context())
+			return r.explainHistories(r.run(cmd.Context()))
 		},
 	}
 	r.from = addLocationFlags(cc, r.cmd, "from")
@@ -92,14 +96,18 @@ func restoreCommand(cc *cli.Context) *cobra.Command {
 		"restore the last revision before time `T`, either a timestamp with a time zone (2026-03-01T14:05:00Z) or "+
 			"a relative time (\"10m ago\")")
 	f.Var(cli.WordFlag(&r.chain), "chain",
-		"restore from backup chain `C` (default: the newest chain that covers the requested revision or time)")
+		"restore from backup chain `C`; required to choose between the histories of several clusters (default: the "+
+			"newest chain that covers the requested revision or time)")
 	cli.GroupFlags(r.cmd, "Restore point", "revision", "time", "chain")
 	f.Var(&r.minRevision, "min-revision",
 		"start new revisions at or above `REVISION`, such as the highest revision that clients have seen")
 	f.BoolVar(&r.replaces, "replace", false,
 		"replace the contents of a cluster that has already been used, deleting keys that are not in the backup")
 	f.BoolVar(&r.yes, "yes", false, "skip the confirmation prompt")
-	cli.GroupFlags(r.cmd, "Full restore", "min-revision", "replace", "yes")
+	f.BoolVar(&r.lastSavedUsers, "last-saved-users", false,
+		"if users or roles changed around the restore point, restore them as they were last saved before it, even "+
+			"though that may allow access that had been revoked")
+	cli.GroupFlags(r.cmd, "Full restore", "min-revision", "replace", "yes", "last-saved-users")
 	f.StringVar(&r.prefixText, "prefix", "", "restore only the keys with prefix `P`")
 	f.StringVar(&r.asText, "as", "", "write the restored keys under prefix `Q` instead of under --prefix")
 	f.BoolVar(&r.prefix.Overwrite, "overwrite", false,
@@ -135,6 +143,8 @@ func (r *restoreRun) checkFlags() (err error) {
 		return cli.Usagef("--drop-ended-leases needs --prefix; a full restore re-creates the leases")
 	case given("prefix") && given("min-revision"):
 		return cli.Usagef("--min-revision applies only to a full restore and cannot be combined with --prefix")
+	case given("prefix") && r.lastSavedUsers:
+		return cli.Usagef("--last-saved-users applies only to a full restore and cannot be combined with --prefix")
 	case shard.Revision(r.minRevision) > shard.AdvanceRevisionMax:
 		return cli.Usagef("--min-revision is %d, the limit is %d", r.minRevision, shard.AdvanceRevisionMax)
 	case r.cancel && *r.dryRun:
@@ -187,7 +197,22 @@ func (r *restoreRun) commandLine() cli.CommandLine {
 		With("prefix", r.prefixText).With("as", r.asText).WithSwitch("overwrite", r.prefix.Overwrite).
 		WithSwitch("drop-ended-leases", r.prefix.DropEndedLeases).
 		WithSwitch("replace", r.replaces).WithSwitch("yes", r.yes).WithSwitch("strict-order", r.strictOrder).
+		WithSwitch("last-saved-users", r.lastSavedUsers).
 		With("min-revision", r.minRevision.String()).With("temp-dir", absolute(r.tempDir)))
+}
+
+// explainHistories prints a command for each history, if the error asks for a choice. --chain comes last, so that a
+// command which was copied only in part is refused again.
+func (r *restoreRun) explainHistories(err error) error {
+	ambiguous, ok := errors.AsType[*repository.HistoriesError](err)
+	if !ok {
+		return err
+	}
+	line := r.commandLine().WithSwitch("dry-run", *r.dryRun)
+	for _, c := range ambiguous.Choices {
+		fmt.Fprintf(r.Stderr, "%s\n  %v\n\n", c.Description, line.With("chain", string(c.Chain)))
+	}
+	return fmt.Errorf("%w; nothing was changed; choose one with --chain, as shown above", err)
 }
 
 // replacing returns the command that restores a point into the cluster, whatever that has by then.

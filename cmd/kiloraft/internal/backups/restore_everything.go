@@ -35,7 +35,7 @@ func (r *restoreRun) restoreEverything(ctx context.Context, config restore.Confi
 }
 
 func (r *restoreRun) everythingOptions() restore.EverythingOptions {
-	return restore.EverythingOptions{MinRevision: shard.Revision(r.minRevision)}
+	return restore.EverythingOptions{MinRevision: shard.Revision(r.minRevision), LastSavedUsers: r.lastSavedUsers}
 }
 
 func (r *restoreRun) printEverything(result restore.Result, err error) error {

@@ -102,7 +102,8 @@ func writeReport(cc *cli.Context, w io.Writer, r verifyRecord, windows []reposit
 		if r.Compared > 0 {
 			compared = "compared " + words.Plural(r.Compared, "full backup") + " with the one before"
 		}
-		fmt.Fprintf(w, "read the %s of that revision; %s\n", words.Plural(r.Keys, "key"), compared)
+		fmt.Fprintf(w, "read the %s of revision %d; %s\n",
+			words.Plural(r.Keys, "key"), windows[len(windows)-1].Last, compared)
 	}
 	for _, p := range r.Problems {
 		fmt.Fprintf(w, "  %s: %s\n", p.File, p.Problem)
