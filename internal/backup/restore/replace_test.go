@@ -82,7 +82,7 @@ func TestReplaceInTheOwnCluster(t *testing.T) {
 	s.fill("gone/", 1200)
 	kept, ended := must(s.root.Grant(ctx, time.Hour)).ID, must(s.root.Grant(ctx, time.Minute)).ID
 	same := s.put("same", "1", client.WithLease(kept))
-	s.put("ended", "1", client.WithLease(ended))
+	s.put("alice/ended", "1", client.WithLease(ended))
 	s.put("differs", "1")
 	s.put("unleased", "1")
 	must(s.admin.SetSetting(ctx, &pb.SetSettingRequest{Name: "kv.retention", Value: "3h"}))
