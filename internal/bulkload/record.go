@@ -118,7 +118,24 @@ func (l *loader) begin(ctx context.Context) error {
 	r := begun.Restore
 	l.id, l.phase, l.mark = shard.RestoreID(r.Id), phaseOf(r), markOf(r)
 	l.result.Resumed, l.result.FirstRevision = begun.Resumed, client.Revision(r.Revision)
+	if l.phase == Ending {
+		return l.rewriteUsers(ctx)
+	}
 	return nil
+}
+
+// rewriteUsers is for a load that resumes after its users. The source's identity does not cover them, so they may have
+// changed. The cluster takes them until the end has begun.
+func (l *loader) rewriteUsers(ctx context.Context) error {
+	err := l.writeUsers(ctx)
+	if err == nil {
+		return nil
+	}
+	got, readErr := Call(ctx, l.target, l.target.Admin.GetRestore, &pb.GetRestoreRequest{})
+	if readErr == nil && got.Restore.GetPhase() != catalog.RestoreLoading.String() {
+		return nil
+	}
+	return err
 }
 
 // explainRefusal returns nil if the cluster has refused because this very load is finished.

@@ -107,6 +107,13 @@ func (t Target) CheckVersion(ctx context.Context) error {
 	return err
 }
 
-// StrictOrderKeysMax bounds the keys to which puts give create revisions of their own without being asked, where a
-// cluster cannot be loaded. Each takes a round trip.
-const StrictOrderKeysMax = 10_000
+// slowOrderKeys is the number of keys from which creating them one by one takes long enough to say so.
+const slowOrderKeys = 10_000
+
+// NoteCostOfOrder names the fast way if puts are about to create many keys, each in a round trip of its own.
+func NoteCostOfOrder(keys int64, note func(string)) {
+	if keys >= slowOrderKeys {
+		note(fmt.Sprintf("creating %s one revision at a time to preserve their order; if no queue depends on that "+
+			"order, --strict-order=false is much faster", words.Plural(keys, "key")))
+	}
+}

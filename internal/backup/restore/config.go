@@ -19,8 +19,8 @@ type Config struct {
 	Command string // that repeats the restore, without secrets; status shows it
 	TempDir string // for the events since the full backup, and the keys that puts create; "": os.TempDir
 	DryRun  bool   // read and check everything, and change nothing
-	// StrictOrder gives keys that had different create revisions different ones, however many there are.
-	StrictOrder bool
+	// AllowTies lets puts create many keys at one revision, which is much faster. The waiters of a lock still differ.
+	AllowTies bool
 
 	Planned  func(Point) // is called once, before the work
 	Progress func(Progress)

@@ -63,13 +63,12 @@ func (c *creations) each(visit func(entry) error) error {
 }
 
 // eachBatch passes the entries to write, in batches whose keys may share a create revision.
-func (c *creations) eachBatch(strict bool, write func([]entry) error) error {
-	strict = strict || c.keys <= bulkload.StrictOrderKeysMax
+func (c *creations) eachBatch(allowTies bool, write func([]entry) error) error {
 	var batch []entry
 	var size int
 	err := c.each(func(e entry) error {
 		full := len(batch) == batchKeysMax || size+len(e.key)+len(e.value) > batchBytesMax
-		if len(batch) > 0 && (full || mustFollow(e, batch, strict)) {
+		if len(batch) > 0 && (full || mustFollow(e, batch, allowTies)) {
 			if err := write(batch); err != nil {
 				return err
 			}
@@ -86,9 +85,9 @@ func (c *creations) eachBatch(strict bool, write func([]entry) error) error {
 
 // mustFollow reports whether an entry needs a later revision than a batch. Two waiters of a lock that tie would both
 // find nobody before them.
-func mustFollow(e entry, batch []entry, strict bool) bool {
-	if strict || e.lease == 0 {
-		return strict && e.created != batch[0].created
+func mustFollow(e entry, batch []entry, allowTies bool) bool {
+	if !allowTies || e.lease == 0 {
+		return !allowTies && e.created != batch[0].created
 	}
 	waits := lockOf(e) != nil
 	return slices.ContainsFunc(batch, func(other entry) bool {
@@ -96,10 +95,9 @@ func mustFollow(e entry, batch []entry, strict bool) bool {
 	})
 }
 
-// warnOfTies says if keys will share create revisions.
-func (c *Config) warnOfTies(absent int64) {
-	if !c.StrictOrder && absent > bulkload.StrictOrderKeysMax {
-		c.Warn("warning: so many keys are missing that consecutive keys will share a create revision; locks and " +
-			"elections keep their order, but to preserve the order of a queue, pass --strict-order")
+// noteCostOfOrder names the fast way if many keys are absent.
+func (c *Config) noteCostOfOrder(absent int64) {
+	if !c.AllowTies {
+		bulkload.NoteCostOfOrder(absent, c.Warn)
 	}
 }

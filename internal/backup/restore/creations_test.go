@@ -9,7 +9,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
-	"github.com/kiloraft/kiloraft/internal/bulkload"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
 )
 
@@ -66,10 +65,10 @@ func TestPutsKeepTheOrderOfCreation(t *testing.T) {
 	}
 }
 
-func TestManyCreationsShareRevisionsButForWaiters(t *testing.T) {
+func TestCreationsShareRevisionsOnlyOnRequestAndNeverWaiters(t *testing.T) {
 	c := creations{dir: t.TempDir()}
 	defer c.close()
-	const keys = bulkload.StrictOrderKeysMax + 1
+	const keys = 10_050
 	leased := map[int]entry{
 		5: {key: []byte("a"), lease: 1}, 6: {key: []byte("b"), lease: 2},
 		8: {key: []byte("l/ABCDEFGHIJKLMNOPQRSTUVWXYZ"), lease: 2},
@@ -82,7 +81,7 @@ func TestManyCreationsShareRevisionsButForWaiters(t *testing.T) {
 	}
 	for strict, want := range map[bool]int{true: keys, false: 3 + (keys-9)/batchKeysMax + 1} {
 		batches, next := 0, client.Revision(1)
-		must(0, c.eachBatch(strict, func(batch []entry) error {
+		must(0, c.eachBatch(!strict, func(batch []entry) error {
 			batches++
 			leases := 0
 			for _, e := range batch {

@@ -25,8 +25,8 @@
 //
 //   - An interrupted restore resumes at the revision that it began with, however the repository has grown, and whatever
 //     time "10m ago" is by then (point.go). Another request is refused, and leaves the record alone.
-//   - Puts create keys in the backup's order of create revisions. Keys come to share one only among more than
-//     bulkload.StrictOrderKeysMax, and the waiters of a lock never do (creations.go).
+//   - Puts create keys in the backup's order of create revisions. Keys come to share one only with
+//     Config.AllowTies, and the waiters of a lock never do (creations.go).
 //   - The restored users and roles allow nothing that was forbidden at the revision, unless LastSavedUsers is set.
 //   - Prefix deletes nothing. It replaces only a value that it has seen, and only with Overwrite (prefix_batch.go).
 //   - Prefix grants no lease, and writes a key without its lease only on request.

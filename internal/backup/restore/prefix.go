@@ -121,9 +121,9 @@ func (p *prefixRestore) write(ctx context.Context, plan *repository.Plan, foreig
 	if err := p.writeAll(ctx, reader.Keys); err != nil {
 		return err
 	}
-	p.warnOfTies(p.absent.keys)
+	p.noteCostOfOrder(p.absent.keys)
 	create := func(batch []entry) error { return p.writeBatch(ctx, batch, Counts{}, p.sizeOf(batch...)) }
-	if err := p.absent.eachBatch(p.StrictOrder, create); err != nil {
+	if err := p.absent.eachBatch(p.AllowTies, create); err != nil {
 		return err
 	}
 	p.warnOfEnded(p.result.LeaseEnded, foreignLeases)

@@ -198,7 +198,7 @@ func (r *replacement) compare(ctx context.Context) (err error) {
 	if r.result.KeyChanges, err = pass.run(ctx); err != nil {
 		return err
 	}
-	r.warnOfTies(pass.absent.keys)
+	r.noteCostOfOrder(pass.absent.keys)
 	if pass.requeued > 0 {
 		r.Warn(fmt.Sprintf("warning: to restore the order of locks and elections, %s will be deleted and re-created; "+
 			"stop their clients first", words.Plural(pass.requeued, "key")))

@@ -78,7 +78,7 @@ func (p *keyPass) run(ctx context.Context) (KeyChanges, error) {
 		err = p.writeConcurrently(ctx, p.requeueWaiters)
 	}
 	if err == nil && !p.dryRun {
-		err = p.absent.eachBatch(p.StrictOrder, func(batch []entry) error { return p.create(ctx, batch) })
+		err = p.absent.eachBatch(p.AllowTies, func(batch []entry) error { return p.create(ctx, batch) })
 	}
 	return p.found, err
 }

@@ -41,6 +41,9 @@ type Login struct {
 // New returns a Login, which has not asked the cluster yet.
 func New(user, password string) *Login { return &Login{user: user, password: password} }
 
+// Credentials returns the arguments of New.
+func (l *Login) Credentials() (user, password string) { return l.user, l.password }
+
 // DialOptions returns the options with which a connection calls as the user. A nil Login has none. If the cluster refuses the
 // password, calls fail with an error that is router.ErrLoginFailed and a shard.DeniedError.
 func (l *Login) DialOptions() []grpc.DialOption {

@@ -3,7 +3,9 @@ package etcdimport
 // Batches are written one after the other, so the order of the source is never inverted. One batch for each revision of the source
 // would be too slow to catch up. So groups share a batch, and thereby a revision, unless that hides something:
 //
-//   - Keys that are created with different leases must not tie. Two waiters of a lock would both find nobody before them.
+//   - Keys that were created at different revisions must not tie. Queues and locks order their keys that way.
+//   - With Config.AllowTies that holds only for keys with different leases. Two waiters of a lock would both find
+//     nobody before them.
 //   - A put must not replace the delete of its key. The key would keep its old create revision.
 
 import (
@@ -24,11 +26,14 @@ const batchBytes = 1 << 20
 // write is a put or a delete.
 type write struct {
 	op      client.BatchOp
-	creates bool // its key
+	created int64 // the source's create revision, if the put creates its key; else 0
 }
 
 func putOf(kv *mvccpb.KeyValue, creates bool) write {
-	w := write{op: client.PutOp(kv.Key, kv.Value), creates: creates}
+	w := write{op: client.PutOp(kv.Key, kv.Value)}
+	if creates {
+		w.created = kv.CreateRevision
+	}
 	w.op.Lease = client.LeaseID(kv.Lease)
 	return w
 }
@@ -41,18 +46,19 @@ type batch struct {
 	groups        []group
 	writes, bytes int
 	deleted       map[string]bool
-	creates       bool                    // some key
+	created       int64                   // of the last write that creates a key
 	leases        map[client.LeaseID]bool // of the keys that it creates
 }
 
 // accepts reports whether a group may share the batch.
-func (b *batch) accepts(g group, strictOrder bool) bool {
+func (b *batch) accepts(g group, allowTies bool) bool {
 	size := b.bytes
 	for _, w := range g {
 		size += len(w.op.Key) + len(w.op.Value)
 		otherLease := len(b.leases) > 1 || len(b.leases) == 1 && !b.leases[w.op.Lease]
-		ties := strictOrder && b.creates || w.op.Lease != 0 && otherLease
-		if w.creates && ties || b.deleted[string(w.op.Key)] {
+		later := w.created != 0 && b.created != 0 && w.created != b.created
+		mustFollow := !allowTies || (w.op.Lease != 0 && otherLease)
+		if (later && mustFollow) || b.deleted[string(w.op.Key)] {
 			return false
 		}
 	}
@@ -73,11 +79,11 @@ func (b *batch) add(g group) {
 	b.groups, b.writes = append(b.groups, g), b.writes+len(g)
 	for _, w := range g {
 		b.bytes += len(w.op.Key) + len(w.op.Value)
-		b.creates = b.creates || w.creates
+		b.created = max(b.created, w.created)
 		switch {
 		case w.op.Kind == shard.KindDelete:
 			b.deleted[string(w.op.Key)] = true
-		case w.creates && w.op.Lease != 0:
+		case w.created != 0 && w.op.Lease != 0:
 			b.leases[w.op.Lease] = true
 		}
 	}
@@ -90,7 +96,7 @@ func (m *importer) add(ctx context.Context, g group) error {
 			return err
 		}
 	}
-	if !m.batch.accepts(g, m.StrictOrder || m.copiesFew) {
+	if !m.batch.accepts(g, m.AllowTies) {
 		if err := m.flush(ctx); err != nil {
 			return err
 		}

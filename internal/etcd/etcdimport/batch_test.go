@@ -12,8 +12,8 @@ import (
 )
 
 func TestWhatSharesABatch(t *testing.T) {
-	create := func(key string, lease int64) write {
-		return putOf(&mvccpb.KeyValue{Key: []byte(key), Lease: lease}, true)
+	create := func(key string, lease int64) write { // at a revision that the key's first letter gives
+		return putOf(&mvccpb.KeyValue{Key: []byte(key), Lease: lease, CreateRevision: int64(key[0])}, true)
 	}
 	update := func(key string, lease int64) write {
 		return putOf(&mvccpb.KeyValue{Key: []byte(key), Lease: lease}, false)
@@ -25,6 +25,7 @@ func TestWhatSharesABatch(t *testing.T) {
 	}{
 		"no leases":           {first: group{create("a", 0)}, next: create("b", 0), shares: true},
 		"strict order":        {first: group{create("a", 0)}, next: create("b", 0), strict: true},
+		"one revision":        {first: group{create("a1", 0)}, next: create("a2", 0), strict: true, shares: true},
 		"one lease":           {first: group{create("a", 1)}, next: create("b", 1), shares: true},
 		"two leases":          {first: group{create("a", 1)}, next: create("b", 2)},
 		"one of two leases":   {first: group{create("a", 1), create("b", 2)}, next: create("c", 2)},
@@ -35,7 +36,7 @@ func TestWhatSharesABatch(t *testing.T) {
 	} {
 		var b batch
 		b.add(c.first)
-		if got := b.accepts(group{c.next}, c.strict); got != c.shares {
+		if got := b.accepts(group{c.next}, !c.strict); got != c.shares {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

@@ -85,6 +85,11 @@ func (m *importer) read(ctx context.Context, p *plan) (int64, error) {
 		}
 		return p.add(kv)
 	})
+	if err == nil && m.prepared {
+		err = m.syncUsers(ctx)
+	} else if err == nil {
+		err = m.rereadUsers(ctx)
+	}
 	if err == nil {
 		err = m.abandonLoad(ctx) // P is 0, so the target has not been read yet
 	}
@@ -145,8 +150,10 @@ func (m *importer) prepareTarget(ctx context.Context, revision int64) error {
 }
 
 func (m *importer) writePlan(ctx context.Context, p *plan) error {
-	m.batch, m.copiesFew = batch{}, m.result.Keys <= bulkload.StrictOrderKeysMax
-	defer func() { m.copiesFew = false }()
+	m.batch = batch{}
+	if !m.AllowTies && m.result.SourceRevision == 0 {
+		bulkload.NoteCostOfOrder(m.result.Keys, m.Warn)
+	}
 	var done int64
 	err := p.Visit(func(r *spool.Record) error {
 		data, err := r.Data()

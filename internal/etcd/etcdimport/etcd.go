@@ -68,7 +68,10 @@ type running struct {
 	timeout time.Duration
 	cluster atomic.Uint64 // that has answered first; 0: none yet
 
-	downloaded etcdsnapshot.Auth // of the last snapshot
+	anonymous bool // it shows neither a user nor a certificate
+
+	downloaded   etcdsnapshot.Auth // of the last snapshot
+	downloadedAt time.Time
 }
 
 // connect returns a source whose client the caller closes.
@@ -83,7 +86,8 @@ func connect(ctx context.Context, e Etcd) (*running, error) {
 	if err != nil {
 		return nil, fmt.Errorf("log in to etcd: %w", err)
 	}
-	return &running{client: c, conn: c.ActiveConnection(), timeout: e.Timeout}, nil
+	return &running{client: c, conn: c.ActiveConnection(), timeout: e.Timeout,
+		anonymous: e.User == "" && e.TLS == nil}, nil
 }
 
 // probe checks that a server answers, and that it is not Kiloraft.
@@ -264,5 +268,7 @@ func (s *running) watch(ctx context.Context, start int64, deliver func(*pb.Watch
 		}
 	}
 }
+
+func (*running) isLive() bool { return true }
 
 func (*running) savedAt() time.Time { return time.Time{} }

@@ -21,6 +21,9 @@ import (
 // downloadsMax bounds the snapshots in a row that are outdated: users change meanwhile, or the member that sends them lags.
 const downloadsMax = 3
 
+// usersAgeMax is how often an import reads the users of an etcd before 3.5, which does not tell when they change.
+const usersAgeMax = 10 * time.Minute
+
 var errNotRoot = errors.New("only a user with the role root may read them from etcd")
 
 func (s *running) auth(ctx context.Context, progress func(Progress)) (etcdsnapshot.Auth, error) {
@@ -31,6 +34,7 @@ func (s *running) auth(ctx context.Context, progress func(Progress)) (etcdsnapsh
 		state, err := call(ctx, s.timeout, pb.NewAuthClient(s.conn).AuthStatus, &pb.AuthStatusRequest{})
 		switch {
 		case refusedWith(err, codes.Unimplemented): // before etcd 3.5
+			s.downloadedAt = time.Now()
 			return s.downloadAuth(ctx, progress)
 		case err != nil:
 			return etcdsnapshot.Auth{}, err
@@ -45,11 +49,40 @@ func (s *running) auth(ctx context.Context, progress func(Progress)) (etcdsnapsh
 	}
 }
 
+func (s *running) accessChanged(ctx context.Context, wasOn bool) (bool, error) {
+	changed, err := s.compareAccess(ctx, wasOn)
+	switch {
+	case IsDenied(err): // only an etcd with authentication denies anything
+		return true, nil
+	case refusedWith(err, codes.FailedPrecondition), refusedWith(err, codes.Unimplemented): // it has none
+		return false, nil
+	}
+	return changed, err
+}
+
+func (s *running) compareAccess(ctx context.Context, wasOn bool) (changed bool, err error) {
+	if s.anonymous { // a read is cheaper than AuthStatus, which takes an entry of etcd's log
+		_, err := s.revision(ctx)
+		return false, err
+	}
+	service := pb.NewAuthClient(s.conn)
+	state, err := call(ctx, s.timeout, service.AuthStatus, &pb.AuthStatusRequest{})
+	switch {
+	case !refusedWith(err, codes.Unimplemented):
+		return state.GetEnabled() != wasOn || (wasOn && state.GetAuthRevision() > s.downloaded.Revision), err
+	case wasOn:
+		return time.Since(s.downloadedAt) >= usersAgeMax, nil
+	}
+	// Before 3.5 only the error of a login tells whether authentication is on.
+	_, err = call(ctx, s.timeout, service.Authenticate, &pb.AuthenticateRequest{})
+	return false, err
+}
+
 // hasUsers reports whether there is a user or a role.
 func (s *running) hasUsers(ctx context.Context) (bool, error) {
 	users, err := call(ctx, s.timeout, pb.NewAuthClient(s.conn).UserList, &pb.AuthUserListRequest{})
 	switch {
-	case refusedWith(err, codes.PermissionDenied):
+	case IsDenied(err):
 		return false, errNotRoot
 	case refusedWith(err, codes.Unimplemented): // a server with a part of etcd's API
 		return false, nil

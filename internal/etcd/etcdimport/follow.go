@@ -46,6 +46,9 @@ func FromEtcd(ctx context.Context, cfg Config, e Etcd, finish <-chan struct{}) (
 		return Result{}, err
 	}
 	defer s.client.Close()
+	if !cfg.SkipV2Keys && servesV2Keys(ctx, e) {
+		return Result{}, ErrV2Keys
+	}
 	result, err := run(ctx, cfg, s, func(m *importer, ctx context.Context) error {
 		return (&follower{importer: m, etcd: s, finish: finish}).run(ctx)
 	})
@@ -120,6 +123,9 @@ func (f *follower) follow(ctx context.Context) error {
 	defer events.stop()
 	for {
 		last := f.finishing()
+		if err := f.syncUsers(ctx); err != nil {
+			return err
+		}
 		if err := f.catchUp(ctx, events); err != nil || last {
 			return err
 		}
@@ -194,7 +200,10 @@ func (f *follower) apply(ctx context.Context, events *feed, r *pb.WatchResponse)
 	if len(all) == 0 {
 		return nil
 	}
-	// Leases come first. After that only the target can fail, and no event is ever applied twice.
+	// Users and leases come first. After that only the target can fail, and no event is ever applied twice.
+	if err := f.syncUsers(ctx); err != nil {
+		return err
+	}
 	var ids []int64
 	for _, e := range all {
 		ids = append(ids, e.Kv.Lease)

@@ -30,6 +30,7 @@ var (
 type Config struct {
 	Target bulkload.Target
 	Auth   pb.AuthClient // of the target
+	Login  Login         // with which Target and Auth call
 	// ClusterVersion returns the version that is active in the target.
 	ClusterVersion func(context.Context) (clusterversion.Version, error)
 	// AdvanceRevision makes the target's newest and compacted revision at least the given one.
@@ -43,8 +44,9 @@ type Config struct {
 
 	Replace         bool // delete all keys and leases of the target; if the source has users or roles, those too
 	SkipUsers       bool // copy no users and roles, and leave authentication as it is
+	SkipV2Keys      bool // import a source that has keys of the API v2, without these
 	SkipUnsupported bool // warn of an ErrUnsupported, and leave the key out
-	StrictOrder     bool // keys with different create revisions never get the same one; each costs a round trip
+	AllowTies       bool // keys that are created one after the other may share a batch, and thereby a create revision
 
 	Chosen   func(Way)      // is called before the first copy is written
 	Progress func(Progress) // is called often, and must be fast
@@ -59,8 +61,8 @@ const (
 	Writing                   // them to the target
 	CatchingUp                // with the writes since
 	CaughtUp                  // and following
-	ReadingUsers              // before Reading, and perhaps at the end
-	WritingUsers              // before Writing, and perhaps at the end
+	ReadingUsers              // before Reading, and when they have changed
+	WritingUsers              // before Writing, and when they have changed
 	Loading                   // in bulk, before and after Writing
 )
 
@@ -88,7 +90,7 @@ type Result struct {
 	Missed         int64           // revisions that the source wrote while the import finished
 
 	Users, Roles int
-	UsersSkipped bool // by Config.SkipUsers, or because the source does not let the import read them
+	UsersSkipped bool // by Config.SkipUsers
 	AuthEnabled  bool // by the import
 }
 
@@ -103,6 +105,11 @@ type source interface {
 	leaseTTL(ctx context.Context, id int64) (int64, error)
 	// auth returns the current users and roles. It may fail with errNotRoot.
 	auth(ctx context.Context, progress func(Progress)) (etcdsnapshot.Auth, error)
+	// accessChanged reports whether authentication may have been switched on or, if it was on, whether auth may return
+	// something new. Its answer is not older than the call.
+	accessChanged(ctx context.Context, wasOn bool) (bool, error)
+	// isLive reports whether the source may change.
+	isLive() bool
 	// voters returns the number of members that vote.
 	voters(ctx context.Context) (int, error)
 	// savedAt returns the time of the keys, or of an earlier state; zero: unknown.
@@ -119,7 +126,6 @@ type importer struct {
 	result Result
 
 	interrupted *interrupted // nil: the target serves
-	copiesFew   bool         // a copy by puts is under way that can afford the strict order
 	prepared    bool         // for puts: its revision is advanced, and it has no leases of its own
 }
 
@@ -142,13 +148,10 @@ func run(ctx context.Context, cfg Config, s source, transfer func(*importer, con
 	}
 	m.leases = startLeases(ctx, cfg.Target, version, s)
 	defer m.leases.stop()
-	err = transfer(m, ctx)
-	if err == nil {
+	if err = transfer(m, ctx); err == nil && !m.endsWithLoad() {
 		err = m.finish(ctx)
 	}
-	if err == nil {
-		err = m.enableAuth(ctx)
-	}
+	err = m.explainDenial(ctx, err)
 	return m.result, err
 }
 

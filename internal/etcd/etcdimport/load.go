@@ -4,6 +4,7 @@ package etcdimport
 // later revision it would serve keys that the source has deleted meanwhile, beside values that were written after that.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,7 +30,7 @@ func (m *importer) firstCopy(ctx context.Context) error {
 		return err
 	}
 	m.result.Way, m.result.Skipped = PutsIntoUsed, 0 // it was written while the source was read
-	if err := m.checkEmpty(ctx); err != nil {
+	if err := cmp.Or(m.checkEmpty(ctx), m.checkLogin()); err != nil {
 		return err
 	}
 	return m.copy(ctx)
@@ -63,6 +64,9 @@ func (m *importer) load(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := m.rereadUsers(ctx); err != nil {
+		return err
+	}
 	m.Chosen(InBulk)
 	if r := m.interrupted; r != nil {
 		m.Warn(fmt.Sprintf("resuming the import of %s, after %s", r.Description, words.Plural(r.Keys, "key")))
@@ -79,16 +83,16 @@ func (m *importer) load(ctx context.Context) error {
 	case loaded.AlreadyDone:
 		return fmt.Errorf("%w: another import has filled it meanwhile", ErrNotEmpty)
 	}
-	m.usersWritten()
-	if m.interrupted != nil && m.interrupted.KeysWritten && m.users.written != nil {
-		m.users.written = &policy{} // perhaps those that the source had then, so the finish writes them again
-	}
 	m.interrupted, m.prepared = nil, true
 	m.result.Unserved, m.result.SourceRevision = false, revision
-	if err := m.leases.adopt(ctx, leases); err != nil || loaded.FirstRevision >= m.MinRevision {
+	m.result.Revision, m.result.Leases = loaded.FirstRevision, len(leases.all)
+	if err = m.checkLoadedUsers(ctx); err == nil && !m.endsWithLoad() {
+		err = m.leases.adopt(ctx, leases)
+	}
+	if err != nil || loaded.FirstRevision >= m.MinRevision {
 		return err
 	}
-	_, err = m.advance(ctx, revision) // the load began without Config.MinRevision
+	m.result.Revision, err = m.advance(ctx, revision) // the load began without Config.MinRevision
 	return err
 }
 
@@ -131,13 +135,32 @@ func (m *importer) reportLoad(p bulkload.Progress) {
 	}
 }
 
-// abandonLoad ends an interrupted load with the keys that it has, so that puts can replace them.
+// abandonLoad ends an interrupted load with the keys that it has, so that puts can replace them. They are served
+// until then, so the load gets the users of the source.
 func (m *importer) abandonLoad(ctx context.Context) error {
 	if m.interrupted == nil {
 		return nil
 	}
 	m.result.Unserved, m.result.TargetChanged = false, true // the end may take effect even if the call fails
-	record := m.interrupted.Record
+	r := m.interrupted
 	m.interrupted = nil
-	return bulkload.Abandon(ctx, m.Target, &record)
+	onlyUsers := bulkload.Source{Identity: r.Identity, Description: r.Description, FirstRevision: r.FirstRevision,
+		Policy: m.users.toLoad()}
+	if _, err := bulkload.Load(ctx, m.Target, onlyUsers, bulkload.Options{}); err != nil {
+		return err
+	}
+	return m.checkLoadedUsers(ctx)
+}
+
+// checkLoadedUsers follows a load. One whose end had begun before it was resumed has kept the users that it had.
+func (m *importer) checkLoadedUsers(ctx context.Context) error {
+	if m.users.wanted == nil {
+		return nil
+	}
+	if m.isShutOut(ctx) {
+		m.usersWritten()
+		return nil
+	}
+	m.users.written = &policy{} // the target's users are the import's own
+	return m.writeUsers(ctx)
 }

@@ -28,6 +28,8 @@ type fixedSource struct {
 	rows      []*mvccpb.KeyValue
 	leases    map[int64]int64
 	user      string
+	protected bool // authentication is on, and there is a user root
+	live      bool
 	afterRead func()
 }
 
@@ -69,27 +71,47 @@ func (s *fixedSource) leaseIDs(context.Context) ([]int64, error) {
 func (s *fixedSource) leaseTTL(_ context.Context, id int64) (int64, error) { return s.leases[id], nil }
 
 func (s *fixedSource) auth(context.Context, func(Progress)) (etcdsnapshot.Auth, error) {
-	return etcdsnapshot.Auth{Users: []*authpb.User{{Name: []byte(s.user), Options: &authpb.UserAddOptions{NoPassword: true}}}}, nil
+	a := etcdsnapshot.Auth{Enabled: s.protected,
+		Users: []*authpb.User{{Name: []byte(s.user), Options: &authpb.UserAddOptions{NoPassword: true}}}}
+	if s.protected {
+		a.Users = append(a.Users, &authpb.User{Name: []byte("root"), Password: rootHash(), Roles: []string{"root"}})
+	}
+	return a, nil
 }
+
+func (s *fixedSource) accessChanged(_ context.Context, wasOn bool) (bool, error) {
+	return s.protected != wasOn, nil
+}
+
+func (s *fixedSource) isLive() bool { return s.live }
 
 // importTest is a new cluster, and the configuration of imports into it.
 type importTest struct {
 	*testing.T
 	Config
+	cluster *clustertest.Cluster
 }
 
 func newImportTest(t *testing.T) *importTest {
 	t.Parallel()
 	cluster := clustertest.Start(t, clustertest.Config{Shards: 2})
-	conn := cluster.Conn()
-	target := bulkload.Target{Client: cluster.Client(), Admin: pb.NewAdminClient(conn), Cluster: pb.NewClusterClient(conn)}
-	return &importTest{t, Config{Target: target, Auth: etcdpb.NewAuthClient(conn), SourceName: "the source", Command: "the command",
+	test := &importTest{T: t, cluster: cluster, Config: Config{SourceName: "the source", Command: "the command",
 		ClusterVersion: func(context.Context) (clusterversion.Version, error) { return BulkVersion, nil },
-		AdvanceRevision: func(ctx context.Context, r client.Revision) error {
-			_, err := target.Admin.AdvanceRevision(ctx, &pb.AdvanceRevisionRequest{Revision: uint64(r)})
-			return err
-		},
-		Chosen: func(Way) {}, Progress: func(Progress) {}, Warn: func(string) {}}}
+		Chosen:         func(Way) {}, Progress: func(Progress) {}, Warn: func(string) {}}}
+	test.logIn("", "")
+	return test
+}
+
+// logIn makes later imports call as a user, or as nobody.
+func (t *importTest) logIn(user, password string) {
+	conn := t.cluster.ConnAs(user, password)
+	t.Login, t.Auth = Login{Anonymous: user == "", User: user, Password: password}, etcdpb.NewAuthClient(conn)
+	t.Target = bulkload.Target{Client: t.cluster.ClientAs(user, password), Admin: pb.NewAdminClient(conn),
+		Cluster: pb.NewClusterClient(conn)}
+	t.AdvanceRevision = func(ctx context.Context, r client.Revision) error {
+		_, err := t.Target.Admin.AdvanceRevision(ctx, &pb.AdvanceRevisionRequest{Revision: uint64(r)})
+		return err
+	}
 }
 
 func (t *importTest) run(s source) (Result, error) {

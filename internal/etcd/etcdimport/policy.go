@@ -65,10 +65,10 @@ func reason(err error) string {
 
 func (p *policy) isEmpty() bool { return len(p.Users)+len(p.Roles) == 0 }
 
-// hasAll reports whether there are users and roles of all these names.
-func (p *policy) hasAll(users, roles []string) bool {
-	return !slices.ContainsFunc(users, func(name string) bool { return p.User(name) == nil }) &&
-		!slices.ContainsFunc(roles, func(name string) bool { return p.Role(name) == nil })
+// hasAll reports whether there are users and roles of all the names that another policy has.
+func (p *policy) hasAll(other *auth.Policy) bool {
+	return !slices.ContainsFunc(other.Users, func(u auth.User) bool { return p.User(u.Name) == nil }) &&
+		!slices.ContainsFunc(other.Roles, func(r auth.Role) bool { return p.Role(r.Name) == nil })
 }
 
 var errNameNotText = errors.New("the name is not UTF-8")

@@ -4,40 +4,62 @@ package etcdimport
 //
 // Invariants:
 //
-//   - They are written only while authentication is off in the target. So the import neither locks itself out, nor gives anybody a
-//     part of a policy.
-//   - Switching it on is the last call of an import. An import never switches it off.
+//   - What was read from a source with authentication is served only with authentication. So syncUsers runs after each
+//     read of keys or events, and before they are written. A load switches authentication on before it ends.
+//   - Authentication is switched off only after the source has done so during the import.
+//   - The import's own login is checked against the source's users before they are written.
 //   - If the source has no users and no roles, those of the target stay.
 
 import (
 	"bytes"
+	"cmp"
 	"context"
-	"encoding/base64"
 	"errors"
 	"fmt"
 
-	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/status"
+	"golang.org/x/crypto/bcrypt"
 
 	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/bulkload"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 )
 
 var (
-	// ErrUsers is wrapped by the errors that Config.SkipUsers avoids, also by the next three.
+	// ErrUsers is wrapped by the errors that Config.SkipUsers avoids, also by the next four.
 	ErrUsers = errors.New("the users and roles cannot be copied")
 	// ErrNotFinalized: the target's cluster version has no users.
 	ErrNotFinalized = fmt.Errorf("%w: the target is below cluster version %d", ErrUsers, clusterversion.V5)
 	// ErrTargetAuthOn: switch it off for the import.
-	ErrTargetAuthOn = fmt.Errorf("%w: authentication is on in the target", ErrUsers)
+	ErrTargetAuthOn = fmt.Errorf("%w: authentication is on in the target, and off in the source", ErrUsers)
 	// ErrTargetHasUsers: use Config.Replace.
 	ErrTargetHasUsers = fmt.Errorf("%w: the target has its own", ErrUsers)
-	// ErrNotEnabled: the import is complete otherwise. Switch authentication on.
-	ErrNotEnabled = errors.New("authentication may still be off in the target")
+	// ErrNotRoot: log in to the source as a user with the role root.
+	ErrNotRoot = fmt.Errorf("%w: %w", ErrUsers, errNotRoot)
+	// ErrNoLogin: the import would lock itself out of the target. Log in there as one of the source's root users.
+	ErrNoLogin = errors.New("the target will require authentication as etcd does, also from this import")
 )
+
+// Login is how an import identifies itself to the target. The zero value is an admin's certificate without a user.
+type Login struct {
+	Anonymous      bool // it has neither
+	User, Password string
+}
+
+// check returns an ErrNoLogin unless the login has all rights under a policy.
+func (l Login) check(p *policy) error {
+	switch u := p.User(l.User); {
+	case !p.Enabled, l == Login{}:
+		return nil
+	case l.Anonymous:
+		return ErrNoLogin
+	case u == nil || !u.HasRole(auth.Root):
+		return fmt.Errorf("%w, and etcd has no user %s with the root role", ErrNoLogin, quoted([]byte(l.User)))
+	case bcrypt.CompareHashAndPassword(u.PasswordHash, []byte(l.Password)) != nil:
+		return fmt.Errorf("%w, and the user %s has another password in etcd", ErrNoLogin, quoted([]byte(l.User)))
+	}
+	return nil
+}
 
 // users is how far an import is with the users and roles.
 type users struct {
@@ -45,25 +67,44 @@ type users struct {
 	written *policy
 }
 
-// toLoad returns the users and roles for a load, with authentication off, or nil if those of the target stay.
+// protects reports whether the source had authentication when its users were read last.
+func (u *users) protects() bool { return u.wanted != nil && u.wanted.Enabled }
+
+// toLoad returns the users and roles for a load, or nil if those of the target stay.
 func (u *users) toLoad() *auth.Policy {
 	if u.wanted == nil {
 		return nil
 	}
-	return &auth.Policy{Users: u.wanted.Users, Roles: u.wanted.Roles}
+	return &auth.Policy{Users: u.wanted.Users, Roles: u.wanted.Roles, Enabled: u.wanted.Enabled}
+}
+
+// endsWithLoad reports whether the import has no access to the target after its load. A snapshot can do without.
+func (m *importer) endsWithLoad() bool {
+	return m.Login.Anonymous && m.users.protects() && m.result.Way == InBulk && !m.source.isLive()
+}
+
+// isShutOut reports whether a load has switched authentication on for an import that has no login.
+func (m *importer) isShutOut(ctx context.Context) bool {
+	if !m.endsWithLoad() {
+		return false
+	}
+	state, err := bulkload.Call(ctx, m.Target, m.Auth.AuthStatus, &pb.AuthStatusRequest{})
+	return err == nil && state.Enabled
+}
+
+func (m *importer) checkLogin() error {
+	if m.users.wanted == nil || m.endsWithLoad() {
+		return nil
+	}
+	return m.Login.check(m.users.wanted)
 }
 
 // readUsers reads the source's users and roles, and checks that the target can take them. It changes nothing.
 func (m *importer) readUsers(ctx context.Context) error {
-	if m.result.UsersSkipped {
+	if m.SkipUsers {
 		return nil
 	}
 	a, err := m.source.auth(ctx, m.Progress)
-	if errors.Is(err, errNotRoot) && m.users.wanted == nil {
-		m.result.UsersSkipped = true
-		m.Warn("warning: users and roles are not copied, and authentication is not switched on: " + err.Error())
-		return nil
-	}
 	var p *policy
 	if err == nil {
 		p, err = newPolicy(a)
@@ -71,6 +112,8 @@ func (m *importer) readUsers(ctx context.Context) error {
 	switch old := m.users.wanted; {
 	case ctx.Err() != nil:
 		return ctx.Err()
+	case errors.Is(err, errNotRoot):
+		return ErrNotRoot
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrUsers, err)
 	case old == nil && p.isEmpty(), old != nil && bytes.Equal(old.record, p.record):
@@ -80,120 +123,117 @@ func (m *importer) readUsers(ctx context.Context) error {
 		m.Warn(text)
 	}
 	m.users.wanted = p
-	_, _, err = m.targetUsers(ctx)
-	return err
-}
-
-// targetUsers returns the users and roles of the target, if the import may replace them.
-func (m *importer) targetUsers(ctx context.Context) (users, roles []string, err error) {
-	switch version, err := m.ClusterVersion(ctx); {
-	case err != nil:
-		return nil, nil, err
-	case version < clusterversion.V5:
-		return nil, nil, ErrNotFinalized
-	}
-	switch state, err := m.Auth.AuthStatus(ctx, &pb.AuthStatusRequest{}); {
-	case err != nil:
-		return nil, nil, err
-	case state.Enabled:
-		return nil, nil, ErrTargetAuthOn
-	}
-	userList, err := m.Auth.UserList(ctx, &pb.AuthUserListRequest{})
-	if err != nil {
-		return nil, nil, err
-	}
-	roleList, err := m.Auth.RoleList(ctx, &pb.AuthRoleListRequest{})
-	switch {
-	case err != nil:
-		return nil, nil, err
-	case m.Replace || m.users.written != nil:
-	case m.interrupted != nil && m.users.wanted.hasAll(userList.Users, roleList.Roles): // its load has written them
-	case len(userList.Users) > 0:
-		return nil, nil, fmt.Errorf("%w, such as the user %s", ErrTargetHasUsers, quoted([]byte(userList.Users[0])))
-	case len(roleList.Roles) > 0:
-		return nil, nil, fmt.Errorf("%w, such as the role %s", ErrTargetHasUsers, quoted([]byte(roleList.Roles[0])))
-	}
-	return userList.Users, roleList.Roles, nil
-}
-
-// writeUsers replaces the target's users and roles by those that were read last, unless that is done.
-func (m *importer) writeUsers(ctx context.Context) error {
-	p := m.users.wanted
-	if p == m.users.written {
-		return nil
-	}
-	users, roles, err := m.targetUsers(ctx)
-	if err != nil {
+	if err := m.checkTargetUsers(ctx); err != nil {
 		return err
 	}
-	changes := append(deletions(m.Auth, users, roles), additions(m.Auth, &p.Policy)...)
-	for i, change := range changes {
-		m.Progress(Progress{Phase: WritingUsers, Done: int64(i), Total: int64(len(changes))})
-		if err := change(ctx); err != nil {
-			return fmt.Errorf("write users and roles: %w", err)
-		}
+	return m.checkLogin()
+}
+
+// rereadUsers is readUsers if the source may protect its keys differently by now.
+func (m *importer) rereadUsers(ctx context.Context) error {
+	if m.SkipUsers {
+		return nil
+	}
+	if changed, err := m.source.accessChanged(ctx, m.users.protects()); err != nil || !changed {
+		return err
+	}
+	return m.readUsers(ctx)
+}
+
+// syncUsers makes a target that has keys protect them as the source does.
+func (m *importer) syncUsers(ctx context.Context) error {
+	err := m.rereadUsers(ctx)
+	if err != nil && !errors.Is(err, ErrNoLogin) { // the keys matter more than the import's own access
+		return err
+	}
+	return cmp.Or(err, m.writeUsers(ctx))
+}
+
+// explainDenial is for an error by which the source may have shut the import out. The target then gets authentication
+// with the users that it has, if root is among them.
+func (m *importer) explainDenial(ctx context.Context, err error) error {
+	if m.SkipUsers || (!IsDenied(err) && !errors.Is(err, ErrNotRoot)) {
+		return err
+	}
+	if m.users.written != nil && !m.result.AuthEnabled {
+		_, failure := m.Auth.AuthEnable(ctx, &pb.AuthEnableRequest{})
+		m.result.AuthEnabled = failure == nil
+	}
+	if errors.Is(err, ErrNotRoot) {
+		return err
+	}
+	return fmt.Errorf("%w (%w)", ErrNotRoot, err)
+}
+
+// checkTargetUsers fails unless the import may replace the users and roles of the target.
+func (m *importer) checkTargetUsers(ctx context.Context) error {
+	switch version, err := m.ClusterVersion(ctx); {
+	case err != nil:
+		return err
+	case version < clusterversion.V5:
+		return ErrNotFinalized
+	case m.users.written != nil, m.interrupted != nil && m.interrupted.KeysWritten && m.isShutOut(ctx):
+		return nil
+	}
+	has, err := m.Target.ReadPolicy(ctx)
+	switch {
+	case err != nil:
+		return err
+	case has.Enabled && !m.users.protects():
+		return ErrTargetAuthOn
+	case m.Replace, m.interrupted != nil && m.users.wanted.hasAll(has): // its load has written them
+		return nil
+	case len(has.Users) > 0:
+		return fmt.Errorf("%w, such as the user %s", ErrTargetHasUsers, quoted([]byte(has.Users[0].Name)))
+	case len(has.Roles) > 0:
+		return fmt.Errorf("%w, such as the role %s", ErrTargetHasUsers, quoted([]byte(has.Roles[0].Name)))
+	}
+	return nil
+}
+
+// writeUsers gives the target the users, roles and state of authentication that were read last, unless that is done.
+// It compares anew after a failure, which may be that of a change whose first answer was lost.
+func (m *importer) writeUsers(ctx context.Context) error {
+	if m.users.wanted == m.users.written {
+		return nil
+	}
+	if err := m.checkTargetUsers(ctx); err != nil {
+		return err
+	}
+	m.result.TargetChanged = true
+	if err := m.Target.Repeat(ctx, m.changeUsers); err != nil {
+		return fmt.Errorf("write users and roles: %w", err)
 	}
 	m.usersWritten()
 	return nil
 }
 
+func (m *importer) changeUsers(ctx context.Context) error {
+	wanted := &m.users.wanted.Policy
+	has, err := m.Target.ReadPolicy(ctx)
+	if err == nil && has.Enabled && !wanted.Enabled {
+		_, err = m.Auth.AuthDisable(ctx, &pb.AuthDisableRequest{})
+	}
+	if err != nil {
+		return err
+	}
+	changes := bulkload.PolicyChanges(m.Auth, has, wanted)
+	for i, change := range changes {
+		m.Progress(Progress{Phase: WritingUsers, Done: int64(i), Total: int64(len(changes))})
+		if err := change(ctx); err != nil {
+			return err
+		}
+	}
+	if wanted.Enabled && !has.Enabled {
+		_, err = m.Auth.AuthEnable(ctx, &pb.AuthEnableRequest{})
+	}
+	return err
+}
+
 // usersWritten notes that the target has the users and roles that were read last.
 func (m *importer) usersWritten() {
 	if p := m.users.wanted; p != nil {
-		m.users.written, m.result.Users, m.result.Roles = p, len(p.Users), len(p.Roles)
+		m.users.written = p
+		m.result.Users, m.result.Roles, m.result.AuthEnabled = len(p.Users), len(p.Roles), p.Enabled
 	}
-}
-
-// enableAuth switches authentication on, if it is on in the source.
-func (m *importer) enableAuth(ctx context.Context) error {
-	if p := m.users.written; p == nil || !p.Enabled {
-		return nil
-	}
-	if _, err := m.Auth.AuthEnable(ctx, &pb.AuthEnableRequest{}); err != nil {
-		return fmt.Errorf("%w: %w", ErrNotEnabled, err)
-	}
-	m.result.AuthEnabled = true
-	return nil
-}
-
-// change is one call of the target's Auth service.
-type change func(context.Context) error
-
-// changeOf returns a change. repeated is the error of an attempt that follows a successful one whose answer was lost, or nil.
-func changeOf[Q, R any](method func(context.Context, *Q, ...grpc.CallOption) (*R, error), q *Q, repeated error) change {
-	return func(ctx context.Context) error {
-		_, err := method(ctx, q)
-		if repeated != nil && status.Convert(err).Message() == rpctypes.ErrorDesc(repeated) {
-			return nil
-		}
-		return err
-	}
-}
-
-func deletions(target pb.AuthClient, users, roles []string) (changes []change) {
-	for _, name := range users {
-		changes = append(changes, changeOf(target.UserDelete, &pb.AuthUserDeleteRequest{Name: name}, rpctypes.ErrGRPCUserNotFound))
-	}
-	for _, name := range roles {
-		changes = append(changes, changeOf(target.RoleDelete, &pb.AuthRoleDeleteRequest{Role: name}, rpctypes.ErrGRPCRoleNotFound))
-	}
-	return changes
-}
-
-func additions(target pb.AuthClient, p *auth.Policy) (changes []change) {
-	for _, r := range p.Roles {
-		changes = append(changes, changeOf(target.RoleAdd, &pb.AuthRoleAddRequest{Name: r.Name}, rpctypes.ErrGRPCRoleAlreadyExist))
-		for _, permission := range r.Permissions {
-			changes = append(changes, changeOf(target.RoleGrantPermission, &pb.AuthRoleGrantPermissionRequest{Name: r.Name, Perm: permission.Proto()}, nil))
-		}
-	}
-	for _, u := range p.Users {
-		add := &pb.AuthUserAddRequest{Name: u.Name, HashedPassword: base64.StdEncoding.EncodeToString(u.PasswordHash),
-			Options: &authpb.UserAddOptions{NoPassword: u.NoPassword}}
-		changes = append(changes, changeOf(target.UserAdd, add, rpctypes.ErrGRPCUserAlreadyExist))
-		for _, role := range u.Roles {
-			changes = append(changes, changeOf(target.UserGrantRole, &pb.AuthUserGrantRoleRequest{User: u.Name, Role: role}, nil))
-		}
-	}
-	return changes
 }

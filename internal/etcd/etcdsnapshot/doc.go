@@ -25,4 +25,5 @@
 //	write.go, pages_write.go       sort the records in a spool, and stream the database from there
 //	read.go, pages_read.go         walk the buckets, and sort the places of the records by key
 //	find.go, compression.go        find the database in what a backup tool has left, by its content
+//	find_log.go                    find the log that belongs to a member's database
 package etcdsnapshot

@@ -42,7 +42,9 @@ type Options struct {
 	Stdin io.Reader // is read for the path "-"
 	// SkipHashCheck takes a database that may be a snapshot which has lost its checksum. A wrong checksum still fails.
 	SkipHashCheck bool
-	Warn          func(text string) // may be nil
+	// UnpackLogTo is a directory for the log and the v2 store of a member that is in an archive; "": they stay there.
+	UnpackLogTo string
+	Warn        func(text string) // may be nil
 }
 
 // Open finds the database of an etcd in a file, a folder or a pipe, checks it, and opens it. It may be a snapshot or a
@@ -51,7 +53,7 @@ func Open(ctx context.Context, input string, o Options) (*Reader, error) {
 	if o.Warn == nil {
 		o.Warn = func(string) {}
 	}
-	s := &search{ctx: ctx}
+	s := &search{ctx: ctx, logs: unpackedLogs{dir: o.UnpackLogTo}}
 	err := s.run(input, o.Stdin)
 	if err == nil || err == errEnough {
 		err = s.checkOnlyOne()
@@ -74,6 +76,7 @@ func Open(ctx context.Context, input string, o Options) (*Reader, error) {
 		r.Close()
 		return nil, err
 	}
+	r.MemberDir = s.logs.memberDir(input, name)
 	return r, nil
 }
 
@@ -84,6 +87,7 @@ type search struct {
 	file       *os.File // of the first candidate
 	unreadable error    // why that is nil
 	deltasEnd  int64    // the highest revision of a delta
+	logs       unpackedLogs
 }
 
 func (s *search) run(input string, stdin io.Reader) error {
@@ -127,6 +131,8 @@ func (s *search) visit(name string, content io.Reader, depth int) error {
 	switch {
 	case depth > nestingMax:
 		return errors.New("its archives are nested too deeply; unpack it")
+	case depth > 0 && s.logs.wants(name):
+		return s.logs.unpack(name, buffered)
 	case isDatabase(head):
 		return s.addCandidate(name, func() (err error) {
 			s.file, err = asFile(content, buffered)
@@ -289,11 +295,6 @@ func (s *search) report(r *Reader, input string, warn func(string)) error {
 	}
 	if s.deltasEnd > r.Revision {
 		warn(fmt.Sprintf("warning: "+deltas, r.Revision, "beside it", s.deltasEnd))
-	}
-	if r.unchecked {
-		warn(fmt.Sprintf("warning: this is a member's database at revision %d, without a checksum; the member's WAL, "+
-			"which is not read, and other members may hold more writes; for those, start etcd on its data directory "+
-			"with --force-new-cluster, and import from its --endpoints", r.Revision))
 	}
 	return nil
 }

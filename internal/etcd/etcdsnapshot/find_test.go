@@ -78,6 +78,9 @@ func find(t *testing.T, input string, o Options) (warnings string, _ error) {
 		return warnings, err
 	}
 	defer r.Close()
+	if r.Unchecked {
+		warnings += "unchecked\n"
+	}
 	keys := 0
 	if err = r.Keys(t.Context(), func(*mvccpb.KeyValue) error { keys++; return nil }); err == nil && keys != foundKeys {
 		t.Errorf("%s has %d keys", input, keys)
@@ -123,7 +126,7 @@ func TestOpenFindsTheDatabase(t *testing.T) {
 		"member's directory":   files{"member/snap/db": member[:len(member)-pageBytes], "member/wal/0.wal": nil}.tar(),
 	} {
 		findEverywhere(t, content, Options{}, func(warnings string, err error) {
-			if err != nil || strings.Contains(warnings, "WAL") != strings.HasPrefix(name, "member") {
+			if err != nil || strings.Contains(warnings, "unchecked") != strings.HasPrefix(name, "member") {
 				t.Errorf("%s: %q, %v", name, warnings, err)
 			}
 		})
@@ -201,10 +204,24 @@ func TestASnapshotWithoutItsChecksumNeedsTheFlag(t *testing.T) {
 	for _, content := range [][]byte{snapshot[:len(snapshot)-32], slices.Concat(snapshot, make([]byte, 512-32))} {
 		for _, skip := range []bool{false, true} {
 			findEverywhere(t, content, Options{SkipHashCheck: skip}, func(warnings string, err error) {
-				if errors.Is(err, ErrDamaged) == skip || strings.Contains(warnings, "WAL") != skip {
+				if errors.Is(err, ErrDamaged) == skip || strings.Contains(warnings, "unchecked") != skip {
 					t.Errorf("with the flag: %v, %q, %v", skip, warnings, err)
 				}
 			})
+		}
+	}
+}
+
+func TestOpenFindsTheLogOfAMember(t *testing.T) {
+	_, member := samples(t)
+	data := files{"a/member/snap/db": member, "a/member/wal/0-0.wal": []byte("own"), "b/wal/0-0.wal": []byte("other")}
+	folder, packed := data.folder(t), files{"x.tar.gz": gzipped(data.tar()), "x.zip": data.zip()}.folder(t)
+	for _, input := range []string{folder, folder + "/a/member/snap", folder + "/a/member/snap/db",
+		packed + "/x.tar.gz", packed + "/x.zip", "-"} {
+		r := must(Open(t.Context(), input, Options{Stdin: bytes.NewReader(data.tar()), UnpackLogTo: t.TempDir()}))
+		r.Close()
+		if log, err := os.ReadFile(filepath.Join(r.MemberDir, "wal/0-0.wal")); string(log) != "own" {
+			t.Errorf("%s: %q, %v", input, log, err)
 		}
 	}
 }

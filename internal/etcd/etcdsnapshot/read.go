@@ -31,11 +31,14 @@ type Reader struct {
 	Saved time.Time
 	// HasStorageVersion says that etcd 3.6 or later has written the database. Otherwise Members may be stale.
 	HasStorageVersion bool
+	// Unchecked says that the file has no checksum, as a member's database.
+	Unchecked bool
+	// MemberDir is where Open expects the directories snap and wal that belong to the database; "": nowhere.
+	MemberDir string
 
-	file      *os.File
-	db        *database
-	buckets   map[string]*tree
-	unchecked bool // the file has no checksum
+	file    *os.File
+	db      *database
+	buckets map[string]*tree
 }
 
 // OpenFile verifies the checksum of a snapshot, and opens it. The Reader closes the file, and so does a failure.
@@ -50,7 +53,7 @@ func openFile(ctx context.Context, f *os.File, checkBare func(*Reader, int64) er
 	if err == nil {
 		err = r.readSummary(f, size)
 	}
-	if err == nil && r.unchecked {
+	if err == nil && r.Unchecked {
 		err = checkBare(r, size)
 	}
 	if err != nil {
@@ -83,14 +86,14 @@ func (r *Reader) checkIsMembers(size int64) error {
 // Close closes the file.
 func (r *Reader) Close() { _ = r.file.Close() }
 
-// verifyChecksum returns the size of the database. It sets unchecked if the file has only whole pages.
+// verifyChecksum returns the size of the database. It sets Unchecked if the file has only whole pages.
 func (r *Reader) verifyChecksum(ctx context.Context) (int64, error) {
 	info, err := r.file.Stat()
 	if err != nil {
 		return 0, err
 	}
 	const sectorBytes, chunkBytes = 512, 16 << 20
-	if r.unchecked = info.Size()%sectorBytes == 0; r.unchecked {
+	if r.Unchecked = info.Size()%sectorBytes == 0; r.Unchecked {
 		return info.Size(), nil
 	}
 	size := info.Size() - sha256.Size

@@ -8,7 +8,8 @@
 //
 // The roster (catalog.Member) records the ends of 3 and 4, and server/etcd_takeover.go runs them. Each step may be
 // repeated, so a member may be killed anywhere. members.go finds the members as etcd does, and tail.go tells which
-// entries of the log the database lacks.
+// entries of the log the database lacks. v2_keys.go tells whether keys of the API v2 would be left behind.
+// An import of a member's directory asks the same questions (import.go).
 //
 // # Invariants
 //

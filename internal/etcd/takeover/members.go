@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/kiloraft/kiloraft/internal/etcd/etcdsnapshot"
 )
@@ -23,13 +24,14 @@ type v2Store struct {
 	index   uint64 // of the snapshot; 0: there is none
 	members []etcdsnapshot.Member
 	removed []string // by nameOf
-	hasKeys bool     // of clients
+	keys    v2Node   // of clients
 }
 
 // v2Node is a key or a folder.
 type v2Node struct {
-	Value    string
-	Children map[string]v2Node
+	Value      string
+	ExpireTime time.Time
+	Children   map[string]v2Node // nil for a key
 }
 
 // readV2Store returns the newest snapshot in a folder. Like etcd, it passes over a damaged one.
@@ -72,7 +74,7 @@ func parseV2Store(content []byte) (s v2Store, ok bool) {
 	for name := range cluster["removed_members"].Children {
 		s.removed = append(s.removed, name)
 	}
-	s.hasKeys = len(store.Root.Children["1"].Children) > 0
+	s.keys = store.Root.Children["1"]
 	return s, len(s.members) > 0
 }
 

@@ -27,7 +27,7 @@ func TestTheMembersAreThoseOfTheV2Store(t *testing.T) {
 	err := errors.Join(os.WriteFile("1-5.snap", snapshotFile(), 0o600),
 		os.WriteFile("1-7.snap", snapshotFile()[:40], 0o600))
 	s, readErr := readV2Store(".")
-	if err != nil || readErr != nil || s.index != 5 || !s.hasKeys {
+	if err != nil || readErr != nil || s.index != 5 || !s.hasKeys(&wal{}) {
 		t.Fatal(s, err, readErr)
 	}
 	w := &wal{last: 4}

@@ -35,7 +35,7 @@ type Files struct {
 	// Cluster is etcd's ID of the cluster.
 	Cluster uint64
 	member.EtcdData
-	// HasV2Keys says that clients have written keys by the API v2. These are not loaded.
+	// HasV2Keys says that clients have left keys of the API v2. These are not loaded.
 	HasV2Keys bool
 	// Running says that etcd has the database open. The Files then serve only for Check.
 	Running bool
@@ -72,7 +72,10 @@ func Open(ctx context.Context, cfg Config) (_ *Files, err error) {
 	if cfg.WALDir == "" || len(datadir.Logs(cfg.WALDir)) == 0 { // a restore may not have been told of it
 		cfg.WALDir = f.dir.WAL()
 	}
-	members, err := f.readLog(cfg.WALDir)
+	members, err := f.readLog(filepath.Dir(path), cfg.WALDir)
+	if errors.Is(err, errTorn) {
+		err = fmt.Errorf("%w; %s", err, member.FlushAdvice)
+	}
 	if err == nil {
 		err = f.setMembers(members)
 	}
@@ -93,10 +96,10 @@ func Open(ctx context.Context, cfg Config) (_ *Files, err error) {
 func (f *Files) Close() { f.db.Close() }
 
 // readLog returns the members that etcd itself would find. A later change of them counts as a write.
-func (f *Files) readLog(walDir string) (members []etcdsnapshot.Member, err error) {
+func (f *Files) readLog(snapDir, walDir string) (members []etcdsnapshot.Member, err error) {
 	store := v2Store{index: f.db.Applied}
 	if !f.db.HasStorageVersion {
-		if store, err = readV2Store(filepath.Dir(f.dir.Database())); err != nil {
+		if store, err = readV2Store(snapDir); err != nil {
 			return nil, err
 		}
 	}
@@ -104,7 +107,7 @@ func (f *Files) readLog(walDir string) (members []etcdsnapshot.Member, err error
 	if err := w.read(walDir, f.Running); err != nil {
 		return nil, err
 	}
-	f.wal, f.Cluster, f.Self, f.HasV2Keys = w, w.cluster, nameOf(w.member), store.hasKeys || w.writesV2
+	f.wal, f.Cluster, f.Self, f.HasV2Keys = w, w.cluster, nameOf(w.member), store.hasKeys(w)
 	members, err = f.db.Members()
 	listedAt := w.applied
 	if !f.db.HasStorageVersion {
@@ -236,7 +239,7 @@ func (f *Files) load(ctx context.Context, c *client.Client, conn grpc.ClientConn
 	if err != nil {
 		return err
 	}
-	if record != nil && record.Finished { // an import switches authentication on after the end of its load
+	if record != nil && record.Finished { // 0.14.0 switches authentication on after the end of its load
 		users, err := f.db.Auth()
 		if err == nil && users.Enabled {
 			_, err = bulkload.Call(ctx, target, auth.AuthEnable, &etcdpb.AuthEnableRequest{})

@@ -6,7 +6,6 @@ package takeover
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"encoding/binary"
 	"errors"
@@ -20,7 +19,6 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
-	"github.com/kiloraft/kiloraft/internal/etcd/member"
 )
 
 // The types of records, and their data.
@@ -60,7 +58,7 @@ type wal struct {
 	requests        []logEntry // after applied, those that may change keys, leases or users
 	requestBytes    int
 	changes         []logEntry // of the members
-	writesV2        bool       // a client has written a key of the API v2
+	v2Writes        []logEntry // after snapshot, those of clients of the API v2
 }
 
 // read reads the files that have entries after either index. A running etcd may be writing the last record.
@@ -86,7 +84,7 @@ func (w *wal) read(dir string, running bool) error {
 		err = errors.Join(w.parseLog(bufio.NewReader(f)), f.Close())
 		isBeingWritten := running && name == names[len(names)-1] && errors.Is(err, errTorn)
 		if err != nil && !isBeingWritten {
-			return fmt.Errorf("%s: %w; %s", f.Name(), err, member.FlushAdvice)
+			return fmt.Errorf("%s: %w", f.Name(), err)
 		}
 	}
 	w.committed = max(w.committed, w.applied, w.snapshot)
@@ -142,11 +140,12 @@ func (w *wal) noteEntry(e logEntry, changesMembers bool) {
 	}
 	// A new leader's entry replaces all from its index on.
 	w.last, w.requests, w.changes = e.index, before(w.requests, e.index), before(w.changes, e.index)
-	switch {
+	w.v2Writes = before(w.v2Writes, e.index)
+	switch v2 := v2WriteOf(e.data); {
 	case changesMembers:
 		w.changes = append(w.changes, e)
-	case isV2Write(e.data):
-		w.writesV2 = true
+	case v2 != nil && e.index > w.snapshot:
+		w.v2Writes = append(w.v2Writes, logEntry{e.index, v2})
 	case e.index > w.applied && decodeWrite(e.data) != nil:
 		w.requestBytes += len(e.data)
 		if w.requestBytes > requestBytesMax {
@@ -161,14 +160,8 @@ func before(entries []logEntry, index uint64) []logEntry {
 	return entries[:n]
 }
 
-// isV2Write reads a request of the API v2, which is {2: method, 3: path}. The keys of clients are below /1.
-func isV2Write(request []byte) bool {
-	_, fields, _ := fieldsOf(request)
-	return (string(fields[2]) == "PUT" || string(fields[2]) == "POST") && bytes.HasPrefix(fields[3], []byte("/1/"))
-}
-
 // fieldsOf returns the integers and the bytes of a message, by their field numbers.
-func fieldsOf(b []byte) (numbers [5]uint64, data [5][]byte, ok bool) {
+func fieldsOf(b []byte) (numbers [13]uint64, data [13][]byte, ok bool) {
 	for len(b) > 0 {
 		field, kind, length := protowire.ConsumeField(b)
 		if length < 0 {

@@ -255,7 +255,7 @@ func TestSourceWithTLSAndUser(t *testing.T) {
 	must(source.AuthEnable(ctx))
 	target.importEtcd("--endpoints", "https://"+address, "--timeout=2s").exits(1, "certificate")
 	flags := []string{"--endpoints", address, "--etcd-cacert", files.TrustedCAFile, "--etcd-cert", files.CertFile, "--etcd-key", files.KeyFile}
-	target.importEtcd(flags...).exits(1, "user name is empty")
+	target.importEtcd(flags...).exits(1, "--etcd-user root")
 	target.importEtcd(append(flags, "--etcd-user=root:wrong")...).exits(1, "authentication failed")
 	p := target.importEtcd(append(flags, "--etcd-user=root:secret")...)
 	p.says("To switch")

@@ -106,12 +106,13 @@ func TestUsersTravelBothWays(t *testing.T) {
 	if kiloraft.revision() > 1e9 {
 		t.Error("a refused import has advanced the revision")
 	}
-	kiloraft.importEtcd("--snapshot", file, "--replace").exits(0, "imported 3 users and 3 roles; authentication is on")
+	kiloraft.importEtcd("--snapshot", file, "--replace").exits(1, "--user root", "no key was changed")
+	again := []string{"--snapshot", file, "--replace", "--user", "root:" + passwordOf("root")}
+	kiloraft.importEtcd(again...).exits(0, "imported 3 users and 3 roles; authentication is on")
 	checkSame(t, etcd.as("root").users(), kiloraft.as("root").users())
 	checkEnforces(t, kiloraft)
 
-	again := []string{"--snapshot", file, "--replace", "--user", "root:" + passwordOf("root")}
-	kiloraft.importEtcd(again...).exits(1, "authentication is on in the target", "auth disable", "no key was changed")
+	kiloraft.importEtcd(again...).exits(0, "authentication is on")
 	kiloraft.importEtcd(append(again, "--skip-users")...).exits(0, "users and roles were not copied")
 	alice := kiloraft.as("alice")
 	must(alice.KeepAliveOnce(t.Context(), lease))
@@ -135,13 +136,13 @@ func TestUsersOfARunningEtcd(t *testing.T) {
 	must(root.RoleAdd(t.Context(), "all"))
 	must(root.RoleGrantPermission(t.Context(), "all", "\x00", "\x00", clientv3.PermissionType(clientv3.PermRead)))
 	root.addUser("backup", "all")
-	target.importEtcd("--endpoints", source.address, "--once", "--etcd-user", "backup:"+passwordOf("backup")).exits(0, "role root", "were not copied")
+	asBackup := []string{"--endpoints", source.address, "--once", "--etcd-user", "backup:" + passwordOf("backup")}
+	target.importEtcd(asBackup...).exits(1, "role root", "--skip-users", "no key was changed")
+	target.importEtcd(append(asBackup, "--skip-users")...).exits(0, "were not copied")
 
 	p := target.importEtcd("--endpoints", source.address, "--etcd-user", "root:"+passwordOf("root"), "-o", "json")
 	p.says("To switch")
-	if must(target.AuthStatus(t.Context())).Enabled {
-		t.Error("authentication is on before the end")
-	}
+	checkEnforces(t, target)
 	must(root.UserDelete(t.Context(), "backup"))
 	root.addUser("late", "app")
 	p.signal(os.Interrupt)
@@ -149,6 +150,32 @@ func TestUsersOfARunningEtcd(t *testing.T) {
 	checkSame(t, root.users(), target.as("root").users())
 	checkEnforces(t, target)
 	target.as("late").put("app/1", "")
+}
+
+func TestEtcdEnablesAuthenticationDuringAnImport(t *testing.T) {
+	t.Parallel()
+	source, target, unprotected := startEtcd(t, "--bcrypt-cost=4"), startKiloraft(t, 1), startKiloraft(t, 1)
+	p := target.importEtcd("--endpoints", source.address, "--etcd-user", "root:"+passwordOf("root"))
+	anonymous := unprotected.importEtcd("--endpoints", source.address)
+	p.says("To switch")
+	anonymous.says("To switch")
+	source.addUsers()
+	source.as("root").put("secret", "")
+	for {
+		r, err := target.Get(t.Context(), "secret")
+		if errors.Is(err, rpctypes.ErrUserEmpty) {
+			break
+		}
+		if err == nil && r.Count > 0 {
+			t.Fatal("the secret is served without a login")
+		}
+	}
+	if p.finish(); !target.as("root").has("secret") {
+		t.Error("the secret is missing")
+	}
+	if anonymous.exits(1, "--etcd-user root", "NOT protected"); unprotected.has("secret") {
+		t.Error("an import without a user has copied the secret")
+	}
 }
 
 func TestUsersNeedAFinalizedCluster(t *testing.T) {

@@ -87,9 +87,9 @@ func restoreCommand(cc *cli.Context) *cobra.Command {
 	r.from = addLocationFlags(cc, r.cmd, "from")
 	f := r.cmd.Flags()
 	addTempDirFlag(cc, r.cmd, &r.tempDir)
-	f.BoolVar(&r.strictOrder, "strict-order", false,
-		"preserve the exact creation order of keys instead of letting successive keys share a create revision; "+
-			"much slower unless the cluster is new")
+	f.BoolVar(&r.strictOrder, "strict-order", true,
+		"preserve the creation order of keys with --prefix and --replace; --strict-order=false is much faster, but "+
+			"lets successive keys share a create revision")
 	r.dryRun = cli.AddDryRunFlag(r.cmd)
 	f.Var(&r.revision, "revision", "restore revision `R` (default: the latest)")
 	f.Var(&r.time, "time",
@@ -171,8 +171,8 @@ func (r *restoreRun) run(ctx context.Context) error {
 	}
 	return r.withTarget(ctx, func(t bulkload.Target) error {
 		config := restore.Config{Target: t, Repository: source, Command: r.commandLine().String(), TempDir: r.tempDir, DryRun: *r.dryRun,
-			StrictOrder: r.strictOrder,
-			Goal:        repository.Goal{Chain: repository.ChainID(r.chain), Revision: shard.Revision(r.revision), Time: r.time.Time}, Ago: r.time.ago}
+			AllowTies: !r.strictOrder,
+			Goal:      repository.Goal{Chain: repository.ChainID(r.chain), Revision: shard.Revision(r.revision), Time: r.time.Time}, Ago: r.time.ago}
 		switch {
 		case r.prefix.Prefix != nil:
 			return r.restorePrefix(ctx, config)
@@ -196,7 +196,7 @@ func (r *restoreRun) commandLine() cli.CommandLine {
 	return r.connecting(r.from.reading("restore").With("chain", r.chain).With("revision", r.revision.String()).With("time", r.time.String()).
 		With("prefix", r.prefixText).With("as", r.asText).WithSwitch("overwrite", r.prefix.Overwrite).
 		WithSwitch("drop-ended-leases", r.prefix.DropEndedLeases).
-		WithSwitch("replace", r.replaces).WithSwitch("yes", r.yes).WithSwitch("strict-order", r.strictOrder).
+		WithSwitch("replace", r.replaces).WithSwitch("yes", r.yes).WithSwitch("strict-order=false", !r.strictOrder).
 		WithSwitch("last-saved-users", r.lastSavedUsers).
 		With("min-revision", r.minRevision.String()).With("temp-dir", absolute(r.tempDir)))
 }

@@ -52,7 +52,9 @@ func Parse(args, environment []string) (*Flags, error) {
 	} else {
 		err = f.readVariables(variables)
 	}
-	if err = cmp.Or(err, f.readStandbyVariables(variables)); err != nil {
+	err = cmp.Or(err, f.readSwitch("standby", variables, cli.EnvName("standby"), etcdStandbyVariable),
+		f.readSwitch("skip-v2-keys", variables, cli.EnvName("skip-v2-keys")))
+	if err != nil {
 		return nil, err
 	}
 	locality := input.Clean(cmp.Or(variables[cli.EnvName("locality")], variables[etcdLocalityVariable]))
@@ -68,6 +70,18 @@ func Parse(args, environment []string) (*Flags, error) {
 		return f, nil
 	}
 	return f, f.refuse(refused)
+}
+
+// readSwitch sets one of Kiloraft's own boolean flags from variables, unless the command line or the file has.
+func (f *Flags) readSwitch(flag string, variables map[string]string, names ...string) error {
+	for _, name := range names {
+		if value, ok := variables[name]; ok && !f.Given(flag) {
+			if err := f.set(f.known[flag], value); err != nil {
+				return fmt.Errorf("%s: %w", name, err)
+			}
+		}
+	}
+	return nil
 }
 
 func (f *Flags) readArguments(args []string) error {

@@ -3,25 +3,12 @@ package dropin
 import (
 	"fmt"
 
-	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
 )
 
 // etcdStandbyVariable is what people write among etcd's variables. It also counts beside --config-file: a member that
 // ignored it would serve an empty store.
 const etcdStandbyVariable = "ETCD_STANDBY"
-
-// readStandbyVariables sets --standby, unless the command line or the file has.
-func (f *Flags) readStandbyVariables(variables map[string]string) error {
-	for _, name := range []string{cli.EnvName("standby"), etcdStandbyVariable} {
-		if value, ok := variables[name]; ok && !f.Given("standby") {
-			if err := f.set(f.known["standby"], value); err != nil {
-				return fmt.Errorf("%s: %w", name, err)
-			}
-		}
-	}
-	return nil
-}
 
 // standby configures --standby. It refuses etcd's data, because a takeover would serve that beside the source.
 func (f *Flags) standby(n *Node) error {

@@ -97,6 +97,9 @@ var table = []row{
 	{own, "standby?",
 		"This flag bootstraps a new cluster as a [standby](#members-of-a-standby). You can also set " +
 			"`KILORAFT_STANDBY` or `ETCD_STANDBY`."},
+	{own, "skip-v2-keys?",
+		"This flag lets a takeover leave behind the keys that were written through the v2 API. You can also set " +
+			"`KILORAFT_SKIP_V2_KEYS`."},
 
 	{ignored, "heartbeat-interval initial-election-tick-advance? pre-vote? snapshot-count " +
 		"snapshot-catchup-entries max-snapshots max-wals raft-read-timeout raft-write-timeout " +

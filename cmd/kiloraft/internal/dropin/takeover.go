@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"strings"
 
+	"github.com/kiloraft/kiloraft/internal/etcd/etcdimport"
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/etcd/takeover"
 )
@@ -33,8 +34,9 @@ func (f *Flags) takeOver(ctx context.Context, n *Node, log *slog.Logger) (err er
 		return err
 	}
 	files, own := n.etcd, n.etcd.OwnURLs()
-	if files.HasV2Keys {
-		n.warnf("etcd has keys written through the v2 API; Kiloraft does not take over these keys or serve that API")
+	if files.HasV2Keys && !f.On("skip-v2-keys") {
+		return fmt.Errorf("%w; migrate or delete them with etcd, or pass --skip-v2-keys to leave them behind",
+			etcdimport.ErrV2Keys)
 	}
 	if !f.Given("initial-advertise-peer-urls") {
 		n.intent.PeerURLs = strings.Join(own, ",")

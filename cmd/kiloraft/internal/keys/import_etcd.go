@@ -18,7 +18,9 @@ import (
 	"github.com/kiloraft/kiloraft/internal/bulkload"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/describe/upgrade"
+	"github.com/kiloraft/kiloraft/internal/dialer/login"
 	"github.com/kiloraft/kiloraft/internal/etcd/etcdimport"
+	"github.com/kiloraft/kiloraft/internal/etcd/takeover"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -33,10 +35,12 @@ type etcdImport struct {
 	into     []string
 	once     bool
 
-	skipHashCheck bool
+	walDir                              string
+	skipHashCheck, skipWAL, strictOrder bool
 
-	meter    *cli.Meter
-	caughtUp atomic.Bool // at some time
+	meter     *cli.Meter
+	caughtUp  atomic.Bool // at some time
+	wasBehind bool
 }
 
 func importEtcdCommand(cc *cli.Context) *cobra.Command {
@@ -62,8 +66,10 @@ func importEtcdCommand(cc *cli.Context) *cobra.Command {
 			"Leases keep their IDs and TTLs. TMPDIR must have space for all keys and values, and also for the " +
 			"snapshot if it is compressed or read from a pipe.\n\n" +
 			"Users keep their passwords. If authentication is enabled in etcd, the import enables it in Kiloraft " +
-			"as its last step. To read the users of a running etcd cluster, the command takes a snapshot, which " +
-			"requires root permissions in etcd and additional space in TMPDIR.",
+			"before any key is served, and then needs an admin certificate or --user, which defaults to " +
+			"--etcd-user. Loading a snapshot into a new cluster needs neither. To read the users of a running etcd " +
+			"cluster, the command takes a snapshot, which requires the root role in etcd and additional space in " +
+			"TMPDIR.",
 		Example: `  kiloraft import etcd --endpoints 127.0.0.1:2379 --into 127.0.0.1:7400
   kiloraft import etcd --snapshot etcd.db`,
 		Args: cli.NoArguments,
@@ -74,6 +80,7 @@ func importEtcdCommand(cc *cli.Context) *cobra.Command {
 			if m.config.MinRevision > shard.AdvanceRevisionMax {
 				return cli.Usagef("--min-revision is %d, the limit is %d", m.config.MinRevision, shard.AdvanceRevisionMax)
 			}
+			m.config.AllowTies = !m.strictOrder
 			return m.run(cmd.Context())
 		},
 	}
@@ -82,14 +89,18 @@ func importEtcdCommand(cc *cli.Context) *cobra.Command {
 	f.Var(cc.PathFlag(&m.snapshot), "snapshot",
 		"import from a snapshot or member/snap/db instead of a running cluster; accepts a `FILE`, archive or "+
 			"directory (- for standard input)")
-	f.BoolVar(&m.skipHashCheck, "skip-hash-check", false, "accept a --snapshot file whose trailing checksum is missing")
+	f.BoolVar(&m.skipHashCheck, "skip-hash-check", false,
+		"accept a --snapshot file whose trailing checksum is missing, such as member/snap/db without its WAL")
+	f.Var(cc.PathFlag(&m.walDir), "wal-dir",
+		"`DIR` with the WAL of the member in --snapshot, if etcd ran with --wal-dir")
+	f.BoolVar(&m.skipWAL, "skip-wal", false, "import a member's database even if it lacks writes that are in its WAL")
 	f.Var(cc.PathFlag(&m.tls.CA), "etcd-cacert", "verify etcd's certificates using this CA `FILE`")
 	f.Var(cc.PathFlag(&m.tls.Cert), "etcd-cert", "client certificate `FILE` for connecting to etcd")
 	f.Var(cc.PathFlag(&m.tls.Key), "etcd-key", "private key `FILE` for --etcd-cert")
 	f.StringVar(&m.etcd.User, "etcd-user", "",
-		"etcd user as `NAME` or NAME:PASSWORD; must be root or able to read all keys; the password can also be set "+
-			"in ETCDCTL_PASSWORD")
-	cli.GroupFlags(cmd, "Source", "endpoints", "snapshot", "skip-hash-check",
+		"etcd user as `NAME` or NAME:PASSWORD; needs the root role or, with --skip-users, read access to all keys; "+
+			"the password can also be set in ETCDCTL_PASSWORD")
+	cli.GroupFlags(cmd, "Source", "endpoints", "snapshot", "skip-hash-check", "wal-dir", "skip-wal",
 		"etcd-cacert", "etcd-cert", "etcd-key", "etcd-user")
 	f.StringSliceVar(&m.into, "into", nil,
 		"`ADDRESSES` of the Kiloraft cluster to import into (default: KILORAFT_ENDPOINTS or "+cli.DefaultEndpoint+")")
@@ -102,11 +113,13 @@ func importEtcdCommand(cc *cli.Context) *cobra.Command {
 	f.BoolVar(&m.once, "once", false, "exit after the initial copy instead of replicating until Ctrl-C")
 	f.BoolVar(&m.config.SkipUnsupported, "skip-unsupported", false,
 		"report and skip keys that exceed Kiloraft's limits instead of failing")
+	f.BoolVar(&m.config.SkipV2Keys, "skip-v2-keys", false,
+		"leave behind the keys that were written through etcd's v2 API instead of failing")
 	f.BoolVar(&m.config.SkipUsers, "skip-users", false,
 		"do not import users and roles; Kiloraft's users, roles and authentication status remain unchanged")
-	f.BoolVar(&m.config.StrictOrder, "strict-order", false,
-		"preserve the exact creation order of keys instead of letting successive keys share a create revision; "+
-			"much slower unless the cluster is new")
+	f.BoolVar(&m.strictOrder, "strict-order", true,
+		"preserve the creation order of keys that are written by puts; --strict-order=false is much faster, but lets "+
+			"successive keys share a create revision")
 	return cmd
 }
 
@@ -138,7 +151,9 @@ func (m *etcdImport) resumeCommand() string {
 	return cli.CommandLine{"import", "etcd"}.With("endpoints", strings.Join(m.etcd.Endpoints, ",")).With("snapshot", m.snapshot).
 		With("etcd-cacert", m.tls.CA).With("etcd-cert", m.tls.Cert).With("etcd-key", m.tls.Key).With("etcd-user", m.etcd.User).
 		With("into", strings.Join(into, ",")).WithSwitch("once", m.once).WithSwitch("skip-hash-check", m.skipHashCheck).
-		WithSwitch("skip-unsupported", m.config.SkipUnsupported).WithSwitch("skip-users", m.config.SkipUsers).String()
+		WithSwitch("skip-unsupported", m.config.SkipUnsupported).WithSwitch("skip-users", m.config.SkipUsers).
+		With("wal-dir", m.walDir).WithSwitch("skip-wal", m.skipWAL).WithSwitch("skip-v2-keys", m.config.SkipV2Keys).
+		WithSwitch("strict-order=false", m.config.AllowTies).String()
 }
 
 func (m *etcdImport) destination() (connection.Target, error) {
@@ -157,6 +172,17 @@ func (m *etcdImport) destination() (connection.Target, error) {
 	return m.TargetAt("--into", []string{cli.DefaultEndpoint})
 }
 
+// chooseLogin falls back on etcd's user, who is copied with the same password.
+func (m *etcdImport) chooseLogin(t *connection.Target) {
+	if t.User == nil && t.CertsDir == "" && m.etcd.User != "" && !m.config.SkipUsers {
+		t.User = login.New(m.etcd.User, m.etcd.Password)
+	}
+	m.config.Login.Anonymous = t.User == nil && t.CertsDir == ""
+	if t.User != nil {
+		m.config.Login.User, m.config.Login.Password = t.User.Credentials()
+	}
+}
+
 func (m *etcdImport) run(ctx context.Context) error {
 	t, err := m.destination()
 	if err != nil {
@@ -165,6 +191,7 @@ func (m *etcdImport) run(ctx context.Context) error {
 	source := m.snapshot + strings.Join(m.etcd.Endpoints, ",")
 	m.PrintMessage("source  etcd      %s\ntarget  Kiloraft  %s", source, strings.Join(t.Endpoints, ","))
 	t.ForBackup = true
+	m.chooseLogin(&t)
 	c, err := m.OpenClient(ctx, t)
 	if err != nil {
 		return fmt.Errorf("the Kiloraft cluster to write (--into): %w", err)
@@ -201,10 +228,7 @@ func (m *etcdImport) run(ctx context.Context) error {
 	m.config.Chosen, m.config.Progress, m.config.Warn = m.sayWay, m.show, m.meter.Say
 	result, err := m.transfer(ctx)
 	m.meter.Stop()
-	switch {
-	case errors.Is(err, etcdimport.ErrNotEnabled):
-		return fmt.Errorf("%w; all else is imported: run `kiloraft auth enable` before you start the clients", err)
-	case err != nil:
+	if err != nil {
 		return explainImportError(err, &result)
 	}
 	return m.printResult(result)
@@ -213,8 +237,8 @@ func (m *etcdImport) run(ctx context.Context) error {
 // transfer imports. A signal, which ends signalled, finishes an import that has caught up. It abandons any other.
 func (m *etcdImport) transfer(signalled context.Context) (etcdimport.Result, error) {
 	if m.snapshot != "" {
-		return etcdimport.FromSnapshot(signalled, m.config,
-			etcdimport.Snapshot{Path: m.snapshot, Stdin: m.Stdin, SkipHashCheck: m.skipHashCheck})
+		return etcdimport.FromSnapshot(signalled, m.config, etcdimport.Snapshot{Path: m.snapshot, Stdin: m.Stdin,
+			SkipHashCheck: m.skipHashCheck, WALDir: m.walDir, SkipWAL: m.skipWAL, ReadLog: takeover.ReadLog})
 	}
 	finish := make(chan struct{})
 	if m.once {
@@ -266,6 +290,11 @@ func (m *etcdImport) show(p etcdimport.Progress) {
 	case p.Phase == etcdimport.WritingUsers:
 		m.meter.Show(output.ProgressUpdate{Text: "writing users and roles", Done: done, Total: total, Unit: "changes"})
 	case p.Phase == etcdimport.CatchingUp:
+		if m.strictOrder && !m.wasBehind {
+			m.meter.Say("etcd's writes are ahead; if the import does not catch up, and no queue depends on the order " +
+				"in which keys were created, start over with --strict-order=false")
+		}
+		m.wasBehind = true
 		m.meter.Show(output.ProgressUpdate{Text: "catching up; " + words.Plural(total-done, "revision") + " behind"})
 	case !m.once && !m.caughtUp.Swap(true):
 		m.meter.Say("caught up with etcd at revision " + words.Count(done) + ", and following it")
@@ -280,6 +309,7 @@ func explainImportError(err error, r *etcdimport.Result) error {
 	if _, ok := errors.AsType[*bulkload.OtherLoadError](err); ok {
 		return err
 	}
+	const skipUsers = "--skip-users to import the keys without etcd's access control"
 	switch {
 	case errors.Is(err, etcdimport.ErrCannotResume):
 		return fmt.Errorf("%w; the cluster serves nothing: import into a new one, with empty stores, "+
@@ -288,6 +318,14 @@ func explainImportError(err error, r *etcdimport.Result) error {
 		err = fmt.Errorf("%w; --replace deletes all its keys and leases", err)
 	case errors.Is(err, etcdimport.ErrUnsupported):
 		err = fmt.Errorf("%w; --skip-unsupported leaves such keys out", err)
+	case errors.Is(err, etcdimport.ErrV2Keys):
+		err = fmt.Errorf("%w; migrate or delete them with etcd, or pass --skip-v2-keys to leave them behind", err)
+	case errors.Is(err, etcdimport.ErrNoLog):
+		err = fmt.Errorf("%w; import the whole data directory, set --wal-dir, or pass --skip-hash-check to "+
+			"accept that", err)
+	case errors.Is(err, etcdimport.ErrBehindLog):
+		err = fmt.Errorf("%w; start etcd on that directory and import from its --endpoints, or pass --skip-wal to "+
+			"accept the loss", err)
 	case errors.Is(err, bulkload.ErrClock):
 		err = fmt.Errorf("%w; correct the clock, or pass a --min-revision above any that clients have seen", err)
 	case errors.Is(err, etcdimport.ErrSourceIsKiloraft):
@@ -298,8 +336,15 @@ func explainImportError(err error, r *etcdimport.Result) error {
 		err = fmt.Errorf("%w; --skip-users keeps its users, and after `kiloraft auth disable` --replace replaces them", err)
 	case errors.Is(err, etcdimport.ErrTargetHasUsers):
 		err = fmt.Errorf("%w; --skip-users keeps them, --replace deletes them", err)
+	case errors.Is(err, etcdimport.ErrNotRoot):
+		err = fmt.Errorf("%w; pass --etcd-user root, or %s", err, skipUsers)
+	case errors.Is(err, etcdimport.ErrNoLogin):
+		err = fmt.Errorf("%w; pass --user root with its password in etcd, or %s", err, skipUsers)
 	case errors.Is(err, etcdimport.ErrUsers):
-		err = fmt.Errorf("%w; --skip-users leaves them out", err)
+		err = fmt.Errorf("%w; pass %s", err, skipUsers)
+	}
+	if errors.Is(err, etcdimport.ErrNotRoot) && r.TargetChanged && !r.AuthEnabled {
+		err = fmt.Errorf("%w; the keys that were copied before etcd enabled authentication are NOT protected", err)
 	}
 	switch {
 	case r.Unserved:
