@@ -2,6 +2,7 @@ package keyfile
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/base64"
 	"encoding/csv"
 	"errors"
@@ -22,23 +23,40 @@ const titleLinesMax = 20
 // formulaSigns are the characters with which a formula begins.
 const formulaSigns = "=+-@＝＋－＠"
 
-// exportedHeader is the first line of an export.
-const exportedHeader = keyField + "," + valueField + "," + base64Field + "\n"
+// exportedHeader is the first line of an export. One without keys, or of a release up to 0.14.0, has shortHeader.
+const (
+	valueColumns   = keyField + "," + valueField + "," + base64Field
+	exportedHeader = valueColumns + "," + leaseField + "," + markField + "\n"
+	shortHeader    = valueColumns + "\n"
+)
 
 var errNoHeader = errors.New("the file is neither JSON nor CSV with a header; begin it with the line key,value")
 
 // CSVWriter writes a header, and then records. The caller flushes it.
-type CSVWriter struct{ out *csv.Writer }
-
-// NewCSVWriter begins a file.
-func NewCSVWriter(w io.Writer) CSVWriter {
-	out := csv.NewWriter(w)
-	_ = out.Write([]string{keyField, valueField, base64Field}) // Flush reports it
-	return CSVWriter{out}
+type CSVWriter struct {
+	out   *csv.Writer
+	begun bool
 }
 
-// Write adds a record.
-func (w CSVWriter) Write(key, value []byte) error {
+// NewCSVWriter begins a file.
+func NewCSVWriter(w io.Writer) *CSVWriter { return &CSVWriter{out: csv.NewWriter(w)} }
+
+func (w *CSVWriter) begin(header string) {
+	if !w.begun {
+		w.begun = true
+		_ = w.out.Write(columnsOf(header)) // Flush reports it
+	}
+}
+
+func columnsOf(header string) []string { return strings.Split(strings.TrimSpace(header), ",") }
+
+// Write adds a record. lease is "" for a key without one.
+func (w *CSVWriter) Write(key, value []byte, lease string, last bool) error {
+	w.begin(exportedHeader)
+	mark := ""
+	if last {
+		mark = lastMark
+	}
 	text, encoded := string(value), ""
 	isControl := func(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\t' }
 	if !utf8.ValidString(text) || strings.ContainsFunc(text, isControl) || hidesFormula(text) {
@@ -48,11 +66,12 @@ func (w CSVWriter) Write(key, value []byte) error {
 	if hidesFormula(name) {
 		name = strings.ReplaceAll(name, ";", `\x3b`)
 	}
-	return w.out.Write([]string{protect(name), protect(text), protect(encoded)})
+	return w.out.Write([]string{protect(name), protect(text), protect(encoded), lease, mark})
 }
 
 // Flush writes what is buffered.
-func (w CSVWriter) Flush() error {
+func (w *CSVWriter) Flush() error {
+	w.begin(shortHeader) // no row could mark the end
 	w.out.Flush()
 	return w.out.Error()
 }
@@ -103,6 +122,8 @@ type header struct {
 	origin    origin
 	separator rune
 	spaced    bool // a blank follows each separator, and is no part of the cell
+	// isExport says that the columns begin with those of exportedHeader, however the file was saved since.
+	isExport bool
 }
 
 func readCSV(s *source) error {
@@ -112,14 +133,15 @@ func readCSV(s *source) error {
 		return err
 	}
 	rows, above := h.newReader(text), s.line
+	whole := h.isExport || h.origin == exported // all rows so far have all their cells, as those of an export
+	if h.isExport {
+		s.unfinished++
+	}
 	for {
 		row, err := rows.Read()
 		var malformed *csv.ParseError
 		switch {
 		case err == io.EOF:
-			if h.origin == exported && !s.atLineStart {
-				s.partial = "its last line has no end, unlike that of an export, so that value may be cut, too"
-			}
 			return nil
 		case errors.As(err, &malformed):
 			const rule = `a cell with " stands in quotes, and has "" in its place`
@@ -127,11 +149,22 @@ func readCSV(s *source) error {
 		case err != nil:
 			return err
 		case h.isFiller(row):
+			if h.isExport && h.isRepeated(row) {
+				s.unfinished++
+			}
 			continue
 		}
 		record, err := h.convert(row, s)
+		if whole && !s.atLineStart {
+			err = cmp.Or(h.checkUnendedRow(row), err)
+		}
+		whole = whole && len(row) >= len(h.names)
 		line, _ := rows.FieldPos(0)
 		record.Line = above + line
+		if h.isExport {
+			record.Leased = isLease(h.cell(row, leaseField))
+			s.noteMark(h.cell(row, markField))
+		}
 		if err := s.yield(record, err); err != nil {
 			return err
 		}
@@ -171,9 +204,11 @@ func headerOf(line string, separator rune) *header {
 		h.names = append(h.names, nameOf(cell))
 		h.origin = max(h.origin, originOf(nameOf(cell)))
 	}
-	if line == exportedHeader {
+	if line == exportedHeader || line == shortHeader {
 		h.origin = exported
 	}
+	columns := columnsOf(exportedHeader)
+	h.isExport = len(h.names) >= len(columns) && slices.Equal(h.names[:len(columns)], columns)
 	hasValues := slices.Contains(h.names, valueField) || slices.Contains(h.names, base64Field)
 	if !hasValues || !slices.Contains(h.names, keyField) {
 		return nil
@@ -205,34 +240,38 @@ func (h *header) newReader(text io.ByteScanner) *csv.Reader {
 	return r
 }
 
-// isFiller reports whether a row is empty, is the end mark of DOS, or repeats the header, as in files that were joined.
-// With two columns that could be a record.
+// isFiller reports whether a row is empty, is the end mark of DOS, or repeats the header.
 func (h *header) isFiller(row []string) bool {
 	if len(row) == 1 {
 		return strings.Trim(row[0], " \t\x1a") == ""
 	}
+	return h.isRepeated(row) || !slices.ContainsFunc(row, isFilled)
+}
+
+// isRepeated reports whether a row is the header, as in files that were joined. With two columns it could be a record.
+func (h *header) isRepeated(row []string) bool {
 	isName := func(cell, name string) bool { return nameOf(cell) == name }
-	isHeader := len(row) > 2 && slices.EqualFunc(row, h.names, isName)
-	return isHeader || !slices.ContainsFunc(row, isFilled)
+	return len(row) > 2 && slices.EqualFunc(row, h.names, isName)
+}
+
+// cell returns "" for a cell that a row lacks.
+func (h *header) cell(row []string, name string) string {
+	if i := slices.Index(h.names, name); i >= 0 && i < len(row) {
+		return row[i]
+	}
+	return ""
 }
 
 func isFilled(cell string) bool { return cell != "" }
 
 func (h *header) convert(row []string, s *source) (r Record, err error) {
-	cell := func(name string) (text string, present bool) {
-		if i := slices.Index(h.names, name); i >= 0 && i < len(row) {
-			return row[i], true
-		}
-		return "", false
-	}
-	key, _ := cell(keyField)
-	value, hasValue := cell(valueField)
-	encoded, hasEncoded := cell(base64Field)
+	key, value, encoded := h.cell(row, keyField), h.cell(row, valueField), h.cell(row, base64Field)
+	present := h.names[:min(len(row), len(h.names))]
 	switch {
 	case len(row) > len(h.names) && slices.ContainsFunc(row[len(h.names):], isFilled):
 		return r, fmt.Errorf("the row has %d cells, and the header %d; put a cell with %q in quotes",
 			len(row), len(h.names), h.separator)
-	case !hasValue && !hasEncoded:
+	case !slices.Contains(present, valueField) && !slices.Contains(present, base64Field):
 		return r, fmt.Errorf("the row ends before its value; the separator is %q", h.separator)
 	case !utf8.ValidString(key) || !utf8.ValidString(value):
 		return r, errNotUTF8

@@ -1,8 +1,9 @@
 // Package keyfile reads and writes the files of `kv export` and `kv import`, one record at a time.
 //
 // Invariant: Read returns every byte that was exported, by Kiloraft or by another program. A text that could mean two
-// things is an error that names its line, and the flag that decides (Options). A file that shows itself to be a part
-// is read, with a warning (Options.Partial).
+// things is an error that names its line, and the flag that decides (Options). An export that is cut is an error,
+// and its cut record is not passed on (cut.go). Answers of etcdctl that count more keys than they have are read, with a
+// warning (Options.Partial).
 //
 // # JSON
 //
@@ -17,6 +18,7 @@
 // spreadsheet would run as a formula gets a ' in front. If a formula follows a semicolon, a tab or a line end, a value
 // is in value_base64, and a key has \x3b for its semicolons.
 //
-// In both formats an export writes keys as on the command line (shard.FormatUserKey). Read undoes that and the ' by
+// In both formats an export names the lease of a key, and writes keys
+// as on the command line (shard.FormatUserKey). Read undoes that and the ' by
 // itself only in an export, which it knows by its fields or by its exact header.
 package keyfile

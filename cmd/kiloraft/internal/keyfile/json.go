@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -114,6 +115,8 @@ func (r jsonReader) readField(o *object, name string) error {
 			return fmt.Errorf("an object has %q twice", name)
 		}
 		o.fields[name] = raw.Clone()
+	case markField:
+		r.noteMark(strings.Trim(string(raw), `"`))
 	default:
 		o.page.readField(name, raw)
 		o.origin = max(o.origin, originOf(name))
@@ -184,6 +187,6 @@ func (o object) record(c *converter) (Record, error) {
 
 // annotate gives a record the object's line and lease.
 func (o object) annotate(r Record) Record {
-	r.Line, r.Leased = o.line, o.has(leaseField) && string(o.fields[leaseField]) != "0"
+	r.Line, r.Leased = o.line, o.has(leaseField) && isLease(string(o.fields[leaseField]))
 	return r
 }

@@ -38,16 +38,18 @@ func TestReadsFilesAsTheyAreSaved(t *testing.T) {
 		`{"header":{"revision":7},"kvs":[{"key":"YQ==","value":"MQ=="},{"key":"Yg=="}],"count":2}`:     "1:a=1 1:b=",
 		`{"header":{"revision":7}}`: "",
 
-		"key,value\r\na,1\r\nb,\"2\n\"\"3\"\"\"\r\nc,\r\n":                                "2:a=1 3:b=2\n\"3\" 5:c=",
-		"Key,Value,Value Base64\na,,MQ==":                                                 "2:a=1",
-		"key,value\ra,1\rb,2":                                                             "2:a=1 3:b=2",
-		"\ufeffsep=;\nUsers;;\n\nID;\"Value\"; KEY \n7;1,5;a;\n;;\n":                      "5:a=1,5",
-		"key\tvalue\na\t 1\nb\t\n\x1a":                                                    "2:a= 1 3:b=",
-		"key, value\na, \"1, 2\"\n":                                                       "2:a=1, 2",
-		"key,value\n a, 1 \nkey,value\n":                                                  "2: a= 1  3:key=value",
-		"key,value,value_base64\na,1\nkey,value,value_base64\nb,,Mg==":                    "2:a=1 4:b=2",
-		"key,value,value_base64\n'=a,''-1\n'b,-2":                                         "2:=a='-1 3:'b=-2",
-		"\xff\xfek\x00e\x00y\x00\t\x00v\x00a\x00l\x00u\x00e\x00\n\x00a\x00\t\x00\xe4\x00": "2:a=ä",
+		"key,value\r\na,1\r\nb,\"2\n\"\"3\"\"\"\r\nc,\r\n":                                 "2:a=1 3:b=2\n\"3\" 5:c=",
+		"Key,Value,Value Base64\na,,MQ==":                                                  "2:a=1",
+		"key,value\ra,1\rb,2":                                                              "2:a=1 3:b=2",
+		"\ufeffsep=;\nUsers;;\n\nID;\"Value\"; KEY \n7;1,5;a;\n;;\n":                       "5:a=1,5",
+		"key\tvalue\na\t 1\nb\t\n\x1a":                                                     "2:a= 1 3:b=",
+		"key, value\na, \"1, 2\"\n":                                                        "2:a=1, 2",
+		"key,value\n a, 1 \nkey,value\n":                                                   "2: a= 1  3:key=value",
+		"key,value,value_base64\na,1,\nb,2,":                                               "2:a=1 3:b=2",
+		exportedHeader + "b,2,,,last\na,1,,,\n" + exportedHeader + "c,,MzMz,,last\nd,4,,,": "2:b=2 3:a=1 5:c=333 6:d=4",
+		"key,value,value_base64\na,1\nkey,value,value_base64\nb,,Mg==":                     "2:a=1 4:b=2",
+		"key,value,value_base64\n'=a,''-1\n'b,-2":                                          "2:=a='-1 3:'b=-2",
+		"\xff\xfek\x00e\x00y\x00\t\x00v\x00a\x00l\x00u\x00e\x00\n\x00a\x00\t\x00\xe4\x00":  "2:a=ä",
 	} {
 		if got, err := readText(text); got != want || err != nil {
 			t.Errorf("%q has %q, %v; want %q", text, got, err, want)
@@ -85,6 +87,11 @@ func TestNamesTheBadLine(t *testing.T) {
 		{"key,value\n" + strings.Repeat("k", shard.KeyBytesMax+1) + ",\n", "", "line 2: the key has 8,193 bytes"},
 		{"key,value\na," + strings.Repeat("v", shard.ValueBytesMax+1), "", "line 2: the value has 4,194,305 bytes"},
 		{exportedHeader + strings.Repeat(`\q`, 3*shard.KeyBytesMax) + ",\n", "", "line 2: the key has more than"},
+		{shortHeader + "a,1,\nb,cu", "2:a=1", "line 3: the export is truncated"},
+		{shortHeader + "a,1,\nb,,AAAA", "2:a=1", "line 3: the export may be truncated"},
+		{shortHeader + "a,1,\nb,,", "2:a=1", "line 3: the export may be truncated"},
+		{exportedHeader + "a,1,,,\n" + exportedHeader + "b,2,,,last\n", "2:a=1 4:b=2", "the export is truncated"},
+		{"Key;Value;Value_base64;Lease;Export\r\na;1;;;\r\n", "2:a=1", "the export is truncated"},
 		{"PK\x03\x04", "", "line 1: this is a workbook"},
 		{"\x1f\x8b\x08", "", "line 1: the file is compressed"},
 	} {
@@ -125,7 +132,7 @@ func FuzzCSVKeepsEveryByte(f *testing.F) {
 		}
 		var file bytes.Buffer
 		w := NewCSVWriter(&file)
-		if err := errors.Join(w.Write(key, value), w.Flush()); err != nil {
+		if err := errors.Join(w.Write(key, value, "", true), w.Flush()); err != nil {
 			t.Fatal(err)
 		}
 		rows, err := csv.NewReader(bytes.NewReader(file.Bytes())).ReadAll()

@@ -19,8 +19,9 @@ type Options struct {
 	Base64      string // which of the fields key and value are base64: None, Values or All
 	Escapes     string // Kiloraft or None
 	EmptyValues bool   // an object without a value has an empty one
+	AcceptPart  bool   // an export may lack its last record
 
-	// Partial, unless it is nil, is set to why the file looks like a part of what was exported, or to "".
+	// Partial, unless it is nil, is set to why the answers of etcdctl look like a part of their range, or to "".
 	Partial *string
 }
 
@@ -43,7 +44,7 @@ const (
 // originOf returns what the name of a field or a column shows.
 func originOf(name string) origin {
 	switch strings.ToLower(name) {
-	case keyField, valueField, base64Field, leaseField, "create_revision", "version", "":
+	case keyField, valueField, base64Field, leaseField, markField, "create_revision", "version", "":
 		return plain
 	case "flags", "mod_revision", "modrevision", "base64", "encoding":
 		return encoder

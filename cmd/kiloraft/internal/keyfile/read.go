@@ -35,6 +35,9 @@ func Read(file io.Reader, options Options, take func(Record) error) error {
 	default:
 		err = readCSV(s)
 	}
+	if err == nil {
+		err = s.checkEnd()
+	}
 	if options.Partial != nil {
 		*options.Partial = s.partial
 	}
@@ -57,6 +60,7 @@ type source struct {
 	recordBytes int    // read since the last record
 	endsInCR    bool   // each CR has become LF
 	partial     string // for Options.Partial
+	unfinished  int    // exports that have begun, less those whose last record was read
 
 	converter
 	take    func(Record) error

@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
@@ -18,6 +19,9 @@ type Record struct {
 	Leased     bool // it had a lease when it was exported
 	Line       int  // on which it begins
 }
+
+// isLease reports whether the text of a field or cell names a lease.
+func isLease(text string) bool { return strings.Trim(text, `"0 `) != "" }
 
 // LineError is what is wrong with a line of a file.
 type LineError struct {

@@ -50,8 +50,10 @@ func kvExportCommand(cc *cli.Context) *cobra.Command {
 		Short: "Export keys and values to a file",
 		Long: "Export all keys, or the keys with a prefix, to FILE or standard output. The export is a snapshot at " +
 			"a single revision, and `kiloraft kv import` restores its keys and values byte for byte. FILE appears " +
-			"only after the export completes.\n\n" +
-			"Exports do not include leases, users or history. To preserve those as well, use `kiloraft backup`." +
+			"only after the export completes. The last record is marked, so that an import detects a truncated " +
+			"copy.\n\n" +
+			"Exports name the lease of each key, but do not include leases, users or history. To preserve those as " +
+			"well, use `kiloraft backup`." +
 			cli.KeyHelp,
 		Example: `  kiloraft kv export --prefix user/ users.csv
   kiloraft kv export | gzip >all.jsonl.gz`,
@@ -109,31 +111,53 @@ func (e *kvExport) write(ctx context.Context, c *client.Client, w io.Writer) err
 	}
 	write, flush := e.newEncoder(w)
 	o := client.ScanOptions{Start: e.keys.start, End: e.keys.end, Revision: e.at.revision, At: &e.done.Revision}
+	var held client.KeyValue // until it is known whether it is the last
 	for kv, err := range c.Scan(ctx, o) {
 		if err != nil {
 			return e.at.explain(cli.WithoutOperation(err))
 		}
-		if err := write(kv); err != nil {
-			return err
+		if e.done.Keys > 0 {
+			if err := write(held, false); err != nil {
+				return err
+			}
 		}
+		held = kv
 		e.done.Keys++
 		e.done.Bytes += uint64(len(kv.Key) + len(kv.Value))
 		if meter != nil && e.done.Keys%100 == 0 {
 			meter.Show(output.ProgressUpdate{Text: "exported " + amountText(e.done.Keys, e.done.Bytes)})
 		}
 	}
+	if e.done.Keys > 0 {
+		if err := write(held, true); err != nil {
+			return err
+		}
+	}
 	return flush()
 }
 
-func (e *kvExport) newEncoder(w io.Writer) (write func(client.KeyValue) error, flush func() error) {
+func (e *kvExport) newEncoder(w io.Writer) (write func(kv client.KeyValue, last bool) error, flush func() error) {
 	if e.format == csvFormat {
 		rows := keyfile.NewCSVWriter(w)
-		return func(kv client.KeyValue) error { return rows.Write(kv.Key, kv.Value) }, rows.Flush
+		return func(kv client.KeyValue, last bool) error {
+			lease := ""
+			if kv.Lease != 0 {
+				lease = kv.Lease.String()
+			}
+			return rows.Write(kv.Key, kv.Value, lease, last)
+		}, rows.Flush
 	}
-	buffer := bufio.NewWriter(w)
+	buffer, first := bufio.NewWriter(w), true
 	lines := json.NewEncoder(buffer)
 	lines.SetEscapeHTML(false)
-	return func(kv client.KeyValue) error { return lines.Encode(newKeyValueRecord(kv)) }, buffer.Flush
+	return func(kv client.KeyValue, last bool) error {
+		record := struct {
+			keyValueRecord
+			Mark string `json:"export,omitzero"`
+		}{newKeyValueRecord(kv), keyfile.Mark(first, last)}
+		first = false
+		return lines.Encode(record)
+	}, buffer.Flush
 }
 
 func amountText(keys, bytes uint64) string {

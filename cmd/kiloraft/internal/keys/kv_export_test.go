@@ -53,7 +53,8 @@ func TestExportToStandardOutput(t *testing.T) {
 	c.Run(t, "kv", "put", "a", "-1").Succeeds(t)
 	c.Run(t, "kv", "put", "a", "2").Succeeds(t)
 	c.Run(t, "kv", "export", "--format", "csv", "--revision", "4").
-		Is(t, cli.ExitDone, "key,value,value_base64\na,'-1,\n", "exported 1 key (3 B), at revision 4\n")
+		Is(t, cli.ExitDone, "key,value,value_base64,lease,export\na,'-1,,,last\n",
+			"exported 1 key (3 B), at revision 4\n")
 	c.Run(t, "kv", "export", "--dry-run").Prints(t, "would export 1 key (2 B), at revision 5\n")
 }
 
@@ -143,7 +144,7 @@ func TestImportOfAnotherEncodingAndOfLeases(t *testing.T) {
 	c.Run(t, "kv", "import", "-").Fails(t, cli.ExitFailed, "--encoding windows-1252")
 	c.Run(t, "kv", "import", "-", "--encoding", "utf8").Fails(t, cli.ExitFailed, "not UTF-8")
 	c.Run(t, "kv", "import", "-", "--encoding", "runes").Fails(t, cli.ExitUsage, "--encoding")
-	c.Run(t, "kv", "import", "-", "--encoding", "CP1252").
+	c.Run(t, "kv", "import", "-", "--encoding", "CP1252", "--leased-keys", "permanent").
 		Is(t, cli.ExitDone, "imported 1 key (4 B)\n", "keys that had a lease have none, and do not expire: 1\n")
 	if c.Value("a") != "€" {
 		t.Errorf("the value is %q", c.Value("a"))
@@ -177,7 +178,6 @@ func TestImportWarnsOfAPart(t *testing.T) {
 		{one + `"more":true,"count":2}` + one + `"count":1}`, ""},
 		{one + `"more":true,"count":3}` + one + `"count":1}`, "lacks 2 keys"},
 		{`{"key":"a b","value":"c d","more":true,"count":3}`, ""},
-		{"key,value,value_base64\na,,AAAA", "last line has no end"},
 		{"key,value,value_base64\na,,AAAA\n", ""},
 		{"key,value\na,b", ""},
 	} {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"slices"
 	"strings"
@@ -26,6 +27,12 @@ import (
 // A portion is written while the next one is read.
 const portionKeysMax, portionBytesMax = 4096, 4 << 20
 
+// The choices of --leased-keys.
+const skipLeased, permanentLeased = "skip", "permanent"
+
+var errLeased = errors.New("the key had a lease, and would never expire; pass --leased-keys skip to leave such keys " +
+	"out, or --leased-keys permanent to store them without a lease")
+
 // kvImport is one run of `kv import`.
 type kvImport struct {
 	*cli.Context
@@ -34,8 +41,9 @@ type kvImport struct {
 	done importedKeys
 
 	options   keyfile.Options
-	converted bool // from an encoding, whose decoder replaces the bytes that it does not know
-	window    int  // puts that are sent at once
+	leased    string // --leased-keys
+	converted bool   // from an encoding, whose decoder replaces the bytes that it does not know
+	window    int    // puts that are sent at once
 }
 
 // importedKeys is the JSON output of `kv import`. A key counts as often as the file has it.
@@ -43,12 +51,13 @@ type importedKeys struct {
 	Keys    uint64 `json:"keys"`
 	Bytes   uint64 `json:"bytes"`            // of keys and values
 	Leased  uint64 `json:"leased"`           // keys that had a lease, and have none now
+	Skipped uint64 `json:"skipped,omitzero"` // keys that had a lease, and are not among Keys
 	Partial string `json:"partial,omitzero"` // why the file looks like a part of an export
 	DryRun  bool   `json:"dry_run,omitzero"`
 }
 
 func kvImportCommand(cc *cli.Context) *cobra.Command {
-	var encoding string
+	var encoding, leased string
 	var options keyfile.Options
 	var dryRun *bool
 	cmd := &cobra.Command{
@@ -57,8 +66,10 @@ func kvImportCommand(cc *cli.Context) *cobra.Command {
 		Long: "Import keys and values from FILE, or from standard input if FILE is -. The input can be JSON Lines, " +
 			"CSV with key and value columns, or the output of `kv scan -o json` or `etcdctl get -w json`. Existing " +
 			"keys are overwritten. If a key appears more than once, the last value wins.\n\n" +
-			"The import is not atomic. It stops at the first invalid line, and you can safely run it again. To " +
-			"validate the entire file without connecting to a cluster, pass --dry-run." + cli.KeyHelp,
+			"A file is validated before its first key is written. From a pipe, the import writes keys until it " +
+			"reaches an invalid line. A truncated export is an error, and so is a key that had a lease, unless you " +
+			"pass --leased-keys. The import is not atomic, and you can safely run it again. To validate the input " +
+			"without connecting to a cluster, pass --dry-run." + cli.KeyHelp,
 		Example: `  kiloraft kv import users.csv --dry-run
   etcdctl get --prefix /config/ -w json | kiloraft kv import -`,
 		Args: cli.ArgumentNames(1, "FILE"),
@@ -66,21 +77,25 @@ func kvImportCommand(cc *cli.Context) *cobra.Command {
 			if err := checkImportOptions(options); err != nil {
 				return err
 			}
-			m := &kvImport{Context: cc, name: "standard input", in: cc.Stdin, options: options, window: 1}
+			m := &kvImport{Context: cc, name: "standard input", options: options, leased: leased, window: 1}
 			m.done.DryRun = *dryRun
+			in := cc.Stdin
 			if args[0] != "-" {
 				f, err := os.Open(cc.Path(args[0]))
 				if err != nil {
 					return err
 				}
 				defer f.Close()
-				m.name, m.in = f.Name(), f
+				m.name, in = f.Name(), f
 			}
-			if err := m.decodeFrom(encoding); err != nil {
+			if err := m.decode(in, encoding); err != nil {
 				return err
 			}
 			if *dryRun {
 				return m.run(cmd.Context(), nil)
+			}
+			if err := m.validate(cmd.Context(), in, encoding); err != nil {
+				return err
 			}
 			return withClient(cmd.Context(), cc, "import", m.run)
 		},
@@ -95,6 +110,9 @@ func kvImportCommand(cc *cli.Context) *cobra.Command {
 			"ambiguous")
 	cmd.Flags().BoolVar(&options.EmptyValues, "empty-values", false,
 		"store an empty value for each JSON object that contains no value")
+	cmd.Flags().Var(&cli.ChoiceFlag{Value: &leased, Choices: []string{skipLeased, permanentLeased}}, "leased-keys",
+		"`ACTION` for keys that had a lease: skip, or permanent to store them without one; required if there are any")
+	cmd.Flags().BoolVar(&options.AcceptPart, "partial", false, "import an export whose last record was removed")
 	dryRun = cli.AddDryRunFlag(cmd)
 	return cmd
 }
@@ -109,8 +127,31 @@ func checkImportOptions(o keyfile.Options) error {
 	return nil
 }
 
-// decodeFrom converts the input from an encoding. Unicode is left to package keyfile, which replaces nothing.
-func (m *kvImport) decodeFrom(name string) error {
+// validate makes a dry run of an input that can be read twice. It does not move the position in that.
+func (m *kvImport) validate(ctx context.Context, in io.Reader, encoding string) error {
+	f, ok := in.(*os.File)
+	if !ok {
+		return nil
+	}
+	info, statErr := f.Stat()
+	start, err := f.Seek(0, io.SeekCurrent)
+	if statErr != nil || err != nil || !info.Mode().IsRegular() {
+		return nil
+	}
+	trial := *m
+	trial.done.DryRun = true
+	if err = trial.decode(io.NewSectionReader(f, start, math.MaxInt64-start), encoding); err == nil {
+		err = trial.copy(ctx, nil)
+	}
+	if err != nil {
+		return fmt.Errorf("%w; no key was written", err)
+	}
+	return nil
+}
+
+// decode sets the input, converted from an encoding. Unicode is left to package keyfile, which replaces nothing.
+func (m *kvImport) decode(in io.Reader, name string) error {
+	m.in = in
 	if name == "" {
 		return nil
 	}
@@ -139,6 +180,9 @@ func (m *kvImport) run(ctx context.Context, c *client.Client) error {
 	if m.done.Leased > 0 {
 		m.PrintMessage("keys that had a lease %s none, and do not expire: %s", become, words.Count(m.done.Leased))
 	}
+	if m.done.Skipped > 0 {
+		m.PrintMessage("keys that had a lease are left out: %s", words.Count(m.done.Skipped))
+	}
 	return m.PrintLine(m.done, "%s %s", verb, amountText(m.done.Keys, m.done.Bytes))
 }
 
@@ -161,6 +205,7 @@ func (m *kvImport) copy(ctx context.Context, c *client.Client) error {
 			return fmt.Errorf("%w, and perhaps some later ones", err)
 		}
 		m.done.Keys, m.done.Bytes, m.done.Leased = m.done.Keys+p.keys, m.done.Bytes+p.bytes, m.done.Leased+p.leased
+		m.done.Skipped += p.skipped
 		meter.Show(output.ProgressUpdate{Text: m.name + ": " + amountText(m.done.Keys, m.done.Bytes)})
 		switch {
 		case p.end == io.EOF:
@@ -198,6 +243,13 @@ func (m *kvImport) read(ctx context.Context, portions chan<- *portion) {
 		if m.converted && (hasReplacement(r.Key) || hasReplacement(r.Value)) {
 			return &keyfile.LineError{Line: r.Line, Err: errors.New("the text is not in the encoding of --encoding")}
 		}
+		switch {
+		case r.Leased && m.leased == "":
+			return &keyfile.LineError{Line: r.Line, Err: errLeased}
+		case r.Leased && m.leased == skipLeased:
+			p.skipped++
+			return nil
+		}
 		p.add(r)
 		if p.keys < portionKeysMax && p.bytes < portionBytesMax {
 			return nil
@@ -221,6 +273,7 @@ type portion struct {
 
 	firstLine           int
 	keys, bytes, leased uint64 // of all records
+	skipped             uint64 // records beside those
 	end                 error  // io.EOF, or what is wrong with the next record; nil: more portions follow
 	partial             string // with io.EOF: see keyfile.Options.Partial
 }
