@@ -3,6 +3,7 @@ package certs
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -66,6 +67,11 @@ func (d *clientCredentials) configFor(address string) (*tls.Config, *bundle) {
 
 func (d *clientCredentials) ClientHandshake(ctx context.Context, address string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	config, b := d.configFor(address)
+	var rechecked *recheckedConn // nil for a program's own configuration
+	if d.source != nil {
+		rechecked = &recheckedConn{Conn: raw, source: d.source}
+		raw = rechecked
+	}
 	conn := tls.Client(raw, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = raw.Close()
@@ -76,7 +82,10 @@ func (d *clientCredentials) ClientHandshake(ctx context.Context, address string,
 		_ = raw.Close()
 		return nil, nil, errOtherProtocol(address, d.protocol)
 	}
-	return &clientConn{Conn: conn, address: address, bundle: b}, infoOf(&state), nil
+	if rechecked != nil {
+		rechecked.verified(state, b, x509.ExtKeyUsageServerAuth)
+	}
+	return &clientConn{Conn: conn, raw: rechecked, address: address, bundle: b}, infoOf(&state), nil
 }
 
 // errOtherProtocol: the other side does not know the protocol.
@@ -197,6 +206,7 @@ var alerts = map[string]string{
 // TLS 1.3 that happens after the handshake.
 type clientConn struct {
 	net.Conn
+	raw     *recheckedConn // below TLS; nil without a Source
 	address string
 	bundle  *bundle
 }

@@ -51,7 +51,7 @@
 // may leave its certificate out, and the handler has to check that. A handshake has
 // HandshakeTimeout. If more than handshakesMax are under way the oldest is closed, so that idle
 // connections do not keep others out. Sessions are not resumed: each connection begins with
-// certificates that are valid then. It stays open when they expire or are replaced.
+// certificates that are valid then.
 //
 // A node's ports replace handshakesMax with a limit that follows their memory (HandshakeLimiter). A burst of TLS
 // handshakes waits for the CPU in a queue, so that the node's other work continues, and gets a longer timeout
@@ -61,11 +61,15 @@
 //
 // # Reloading
 //
-// A Source checks its files when a handshake begins, at most every checkEvery, and reloads them if
-// they have changed. If the new files are not valid, that is logged, and the old certificates stay
+// A Source checks its files when a handshake begins and while it has connections, at most every checkEvery,
+// and reloads them if they have changed.
+// If the new files are not valid, that is logged, and the old certificates stay
 // in use. To replace the authority, append the new certificate to every ca.crt, then replace the
 // certificates, then remove the old authority. A Source has no revocation lists: a certificate is
 // valid until it expires, or until its authority is removed from ca.crt.
+//
+// Both sides close a connection when the other side's certificate has expired, or no longer verifies after a reload
+// (recheck.go). A port first asks the caller to leave, so that one with a renewed certificate loses no request.
 //
 // # Foreign certificates
 //

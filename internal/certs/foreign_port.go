@@ -111,8 +111,8 @@ func (p *ForeignPort) ListenHTTP(l net.Listener, log *slog.Logger) *Listener {
 }
 
 // serverConfig returns the configuration of one accepted connection.
-func (p *ForeignPort) serverConfig() *tls.Config {
-	b, clients := p.source.bundle(), tls.NoClientCert
+func (p *ForeignPort) serverConfig(b *bundle) *tls.Config {
+	clients := tls.NoClientCert
 	if b.roots != nil {
 		clients = tls.RequireAndVerifyClientCert
 	}
@@ -136,11 +136,12 @@ type foreignHandshaker struct {
 }
 
 func (h foreignHandshaker) handshake(ctx context.Context, raw net.Conn) (net.Conn, string, error) {
-	config := h.port.serverConfig()
+	b := h.port.source.bundle()
+	config := h.port.serverConfig(b)
 	if h.onlyHTTP {
 		config.NextProtos = []string{HTTP}
 	}
-	conn, protocol, err := acceptTLS(ctx, raw, config)
+	conn, protocol, err := acceptTLS(ctx, &recheckedConn{Conn: raw, source: h.port.source}, b, config)
 	if errors.As(err, new(tls.RecordHeaderError)) {
 		err = &wordedError{err, "it does not speak TLS; it needs an https:// URL"}
 	}
@@ -184,7 +185,7 @@ func (foreignServerCredentials) ServerHandshake(conn net.Conn) (net.Conn, creden
 	if !ok {
 		return conn, nil, nil
 	}
-	return conn, ForeignInfo(new(secure.ConnectionState())), nil
+	return forGRPC(secure), ForeignInfo(new(secure.ConnectionState())), nil
 }
 
 // ForeignInfo returns what ForeignServerCredentials tell of a connection with TLS.

@@ -46,7 +46,7 @@ func TestAHandshakeDoesNotTimeOutInTheQueue(t *testing.T) {
 		defer raw.Close()
 		time.AfterFunc(time.Second, func() { _ = tls.Client(caller, &tls.Config{ServerName: "node"}).Handshake() })
 		time.AfterFunc(time.Second+time.Minute, q.release)
-		_, _, _ = acceptTLS(ctx, raw, &tls.Config{}) // fails after the queue, for lack of a certificate
+		_, _, _ = sniffTLS(ctx, raw, &tls.Config{}) // fails after the queue, for lack of a certificate
 		<-ctx.Done()
 		if took := time.Since(began); took != time.Minute+HandshakeTimeout || context.Cause(ctx) != errTooSlow {
 			t.Errorf("the context ends after %v with %v", took, context.Cause(ctx))

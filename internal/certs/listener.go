@@ -192,7 +192,8 @@ func (l *Listener) begin(ctx context.Context, raw net.Conn) {
 		if serve := l.others[protocol]; serve != nil {
 			serve(conn)
 		} else if !l.deliver(accepted{conn: conn}) {
-			_ = raw.Close()
+			_ = raw.Close() // first, so that TLS sends no alert
+			_ = conn.Close()
 		}
 		return
 	case ctx.Err() != nil:
@@ -241,9 +242,10 @@ func (h tlsHandshaker) handshake(ctx context.Context, raw net.Conn) (net.Conn, s
 	if b.peers != nil {
 		b.restrictToMembers(ctx, dnscache.System(h.source.log), config, raw.RemoteAddr())
 	}
-	conn, protocol, err := acceptTLS(ctx, raw, config)
+	rechecked := &recheckedConn{Conn: raw, source: h.source, ownUntil: b.cert.Leaf.NotAfter}
+	conn, protocol, err := acceptTLS(ctx, rechecked, b, config)
 	if protocol == vouchedProtocol {
-		return h.acceptVouched(ctx, b, vouchedConn{conn, raw})
+		return h.acceptVouched(ctx, b, vouchedConn{conn, rechecked})
 	}
 	return conn, protocol, err
 }
@@ -328,7 +330,7 @@ func (c serverCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials
 		return nil, nil, errors.New("the connection is not for gRPC")
 	}
 	if caller, shown := c.source.Caller(&state); shown {
-		return conn, caller, nil
+		return forGRPC(t), caller, nil
 	}
 	if c.source == nil || c.source.peers == nil {
 		return nil, nil, errors.New("the connection has no certificate")

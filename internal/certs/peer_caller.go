@@ -35,9 +35,14 @@ func (s *Source) Caller(state *tls.ConnectionState) (Info, bool) {
 		b := s.bundle()
 		info.Doubt = &Doubt{Serving: infoOfCert(b.cert.Leaf), Calling: infoOfCert(b.peerCert.Leaf),
 			HasAllowedHost:  len(p.AllowedHosts) > 0,
-			RefusedAsClient: p.clients != nil && p.clients.serverConfig().VerifyConnection(*state) != nil}
+			RefusedAsClient: p.clients.refuses(*state)}
 	}
 	return info, true
+}
+
+// refuses reports whether the port, which may be nil, would refuse a verified certificate.
+func (p *ForeignPort) refuses(s tls.ConnectionState) bool {
+	return p != nil && p.serverConfig(p.source.bundle()).VerifyConnection(s) != nil
 }
 
 // hasOtherAuthority reports whether the port, which may be nil, asks for certificates, and not for this caller's.

@@ -9,6 +9,7 @@ package certs
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"net"
 	"slices"
 )
@@ -73,8 +74,17 @@ func (f *firstBytes) readFrom(conn net.Conn, p []byte) (int, error) {
 	return n, nil
 }
 
-// acceptTLS completes the handshake of a connection with TLS, so that SpeaksHTTP knows it. It changes config.
-func acceptTLS(ctx context.Context, raw net.Conn, config *tls.Config) (net.Conn, string, error) {
+// acceptTLS completes the handshake of a connection with TLS, so that SpeaksHTTP knows it. config is of b, and
+// is changed. The caller closes raw after an error, and else the result.
+func acceptTLS(ctx context.Context, raw *recheckedConn, b *bundle, config *tls.Config) (net.Conn, string, error) {
+	conn, protocol, err := sniffTLS(ctx, raw, config)
+	if err == nil {
+		raw.verified(conn.ConnectionState(), b, x509.ExtKeyUsageClientAuth)
+	}
+	return conn, protocol, err
+}
+
+func sniffTLS(ctx context.Context, raw net.Conn, config *tls.Config) (TLSConn, string, error) {
 	offersHTTP := false
 	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		offersHTTP = slices.Contains(hello.SupportedProtos, HTTP)

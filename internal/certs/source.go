@@ -24,6 +24,7 @@ type Source struct {
 	log   *slog.Logger
 	now   func() time.Time
 	peers *PeerConfig // nil unless it is of OpenPeer
+	open  openConns
 
 	mu       sync.Mutex
 	checked  time.Time   // when the files were checked

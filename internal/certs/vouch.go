@@ -37,13 +37,13 @@ func (s *Source) DialVouching(ctx context.Context, address string, dial func() (
 	if err != nil {
 		return nil, err
 	}
-	return vouchedConn{conn, raw}, nil
+	return vouchedConn{conn, conn.(*clientConn).raw}, nil
 }
 
 // vouchedConn is closed without TLS's alert, which would wait for a node that does not read.
 type vouchedConn struct {
 	net.Conn
-	raw net.Conn
+	raw *recheckedConn
 }
 
 // Close implements net.Conn.
@@ -54,5 +54,10 @@ func (h tlsHandshaker) acceptVouched(ctx context.Context, b *bundle, relay vouch
 	protocols := slices.DeleteFunc(slices.Clone(h.protocols), func(p string) bool { return p == vouchedProtocol })
 	config := b.serverConfig(tls.RequireAndVerifyClientCert, protocols)
 	config.VerifyConnection = b.checkMember
-	return acceptTLS(ctx, relay, config)
+	rechecked := &recheckedConn{Conn: relay, source: h.source, ownUntil: b.cert.Leaf.NotAfter}
+	conn, protocol, err := acceptTLS(ctx, rechecked, b, config)
+	if err != nil {
+		h.source.open.remove(relay.raw) // the Listener closes only the socket
+	}
+	return conn, protocol, err
 }

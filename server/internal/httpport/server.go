@@ -53,7 +53,8 @@ func New(cfg Config) *Server {
 	s.bridged = make(chan net.Conn)
 	s.closed, s.markClosed = context.WithCancel(context.Background())
 	s.http = &http.Server{
-		Handler: s.byProtocol(), ConnContext: s.connContext, ErrorLog: slog.NewLogLogger(cfg.Log.Handler(), slog.LevelWarn),
+		Handler: dismissLeaving(s.byProtocol()), ConnContext: s.connContext,
+		ErrorLog:    slog.NewLogLogger(cfg.Log.Handler(), slog.LevelWarn),
 		ReadTimeout: RequestTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: headerBytesMax, HTTP2: &http2Config,
 	}
 	s.Serve(s.diverted, func(error) {}) // a queue has no error but its end
@@ -94,7 +95,7 @@ func (s *Server) connContext(ctx context.Context, conn net.Conn) context.Context
 	if secure, ok := conn.(interface{ ConnectionState() tls.ConnectionState }); ok {
 		p.AuthInfo = s.cfg.AuthInfo(new(secure.ConnectionState()))
 	}
-	ctx = peer.NewContext(ctx, p)
+	ctx = context.WithValue(peer.NewContext(ctx, p), connKey{}, conn)
 	// net/http notices the end of a connection only while somebody reads it.
 	if local, ok := p.LocalAddr.(authn.Connection); ok {
 		bound, cancel := context.WithCancel(ctx)

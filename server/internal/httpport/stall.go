@@ -85,3 +85,6 @@ type tlsStallConn struct {
 
 // ConnectionState becomes Request.TLS.
 func (c tlsStallConn) ConnectionState() tls.ConnectionState { return c.secure.ConnectionState() }
+
+// NetConn implements certs.TLSConn.
+func (c tlsStallConn) NetConn() net.Conn { return c.secure.NetConn() }

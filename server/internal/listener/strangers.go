@@ -75,16 +75,13 @@ func (a *admission) servedByGRPC(conn io.Writer) {
 	a.http2 = conn
 }
 
-// goAwayFrame is HTTP/2's GOAWAY with the highest stream ID and no error: calls on their way are served, and new ones need another connection.
-const goAwayFrame = "\x00\x00\x08\x07\x00\x00\x00\x00\x00" + "\x7f\xff\xff\xff\x00\x00\x00\x00"
-
 // askToLeave sends the frame itself, because gRPC can only drain all connections of a server. Writes to a connection do not interleave.
 // A server ends a write inside a frame only if its buffer is full, and a stranger's responses are small.
 func (a *admission) askToLeave() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.http2 != nil && !a.admitted.Load() {
-		_, _ = io.WriteString(a.http2, goAwayFrame) // if the caller does not read, the timeout ends this
+		_, _ = io.WriteString(a.http2, certs.GoAwayFrame) // if the caller does not read, the timeout ends this
 	}
 }
 

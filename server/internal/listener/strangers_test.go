@@ -101,7 +101,8 @@ func TestStrangersGetNotice(t *testing.T) {
 		caller, a := pipeStranger(t, NewStrangers())
 		reader, writer := io.Pipe()
 		a.servedByGRPC(writer)
-		if _, err := io.ReadFull(reader, make([]byte, len(goAwayFrame))); err != nil || time.Since(began) != strangerTimeout-strangerNotice {
+		_, err := io.ReadFull(reader, make([]byte, len(certs.GoAwayFrame)))
+		if err != nil || time.Since(began) != strangerTimeout-strangerNotice {
 			t.Errorf("the notice comes after %v: %v", time.Since(began), err)
 		}
 		if _, err := caller.Read(make([]byte, 1)); err != io.EOF || time.Since(began) != strangerTimeout {
