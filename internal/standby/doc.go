@@ -45,6 +45,7 @@
 //   - Nothing that a source has sent reaches a whole standby before that source is known to have its history.
 //   - A difference has every key below its cursor as the source has it at the difference's revision.
 //   - Each lease that a key of a whole standby names has a record there.
-//   - A fence is lifted only after the standby has recorded that its attempt is over.
+//   - A fence is lifted only after the standby has recorded that its attempt is over, or that it is not drained.
+//   - Users that anybody could have changed under a fence are copied only on the operator's word (frozen_users.go).
 //   - Lag is the age of a question whose answer the position has reached. A process that hangs cannot keep it low.
 package standby

@@ -28,11 +28,16 @@ const (
 	confirmationAgeMax = 30 * time.Second
 )
 
+var errUnconfirmedStop = errors.New("cannot ask whether etcd has stopped, because there is no terminal. The fence " +
+	"fails etcd's /health check, and if a supervisor then restarts etcd, both clusters could serve clients. Pass " +
+	"--await-confirmation, and run the command with --source-stopped after you stop etcd. If nothing restarts " +
+	"etcd, pass --yes to promote as soon as all members refuse connections")
+
 // warnOfUnconfirmedStop says before the fence where this command's own judgement may fail.
 func (e *etcd) warnOfUnconfirmedStop(say func(string)) {
 	say("warning: etcd's /health check fails while etcd is fenced. If a liveness probe then restarts etcd, " +
 		"this command mistakes the restart for a shutdown, and both clusters will serve clients. " +
-		"Disable the probe, or pass --await-confirmation.")
+		"Disable the probe, or pass --await-confirmation instead of --yes.")
 	for _, m := range e.members {
 		if m.advertised == nil {
 			say("warning: this command cannot see whether " + m.endpoint + " has stopped, because none of its " +

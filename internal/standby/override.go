@@ -17,7 +17,9 @@ import (
 // This file has the operator's decisions, which a planned promotion cannot make by itself.
 
 // Cancel takes a planned promotion back, and lifts the standby's fences. It changes nothing unless the source answers.
-func Cancel(ctx context.Context, cfg Config) error {
+func Cancel(ctx context.Context, cfg Config) error { return cancelAttempt(ctx, cfg, true) }
+
+func cancelAttempt(ctx context.Context, cfg Config, mayHaveFenced bool) error {
 	status, err := cfg.Standby.asStandby(cfg.Standby.Status(ctx))
 	if err != nil {
 		return err
@@ -31,7 +33,18 @@ func Cancel(ctx context.Context, cfg Config) error {
 		return p.advise(err)
 	}
 	defer source.Close()
-	err = p.step(ctx, pb.Step_CANCEL, nil)
+	p.source = source
+	if mayHaveFenced && status.Record.Attempt != 0 {
+		err = p.liftAndCheckUsers(ctx)
+	}
+	if errors.Is(err, errUsersChanged) {
+		return fmt.Errorf("%w. The fence is lifted, and replication is paused so that the standby keeps the earlier "+
+			"users. Undo the changes in etcd, or review them and pass --accept-user-changes. Then run "+
+			"`kiloraft standby promote` again, or with --cancel to resume replication", err)
+	}
+	if err == nil {
+		err = p.step(ctx, pb.Step_CANCEL, nil)
+	}
 	if err == nil { // an attempt is the sequence number at its beginning
 		err = source.lift(ctx, &pb.Fence{Standby: status.Id, Attempt: p.status.Record.Sequence})
 	}
@@ -39,6 +52,24 @@ func Cancel(ctx context.Context, cfg Config) error {
 		return fmt.Errorf("%w; the source may still be fenced: run `kiloraft standby promote --cancel` again", err)
 	}
 	return nil
+}
+
+// liftAndCheckUsers precedes the end of an attempt, and does nothing unless its users are frozen. Anybody can change
+// them until the fence is lifted, so they are compared afterwards.
+func (p *promotion) liftAndCheckUsers(ctx context.Context) error {
+	if frozen, err := p.freezesUsers(ctx); err != nil || !frozen {
+		return err
+	}
+	fence := &pb.Fence{Standby: p.status.Id, Attempt: p.status.Record.Attempt}
+	if p.status.Record.State == pb.State_DRAINED { // or else --source-stopped would lose the writes that follow
+		if err := p.step(ctx, pb.Step_DRAIN, fence); err != nil {
+			return err
+		}
+	}
+	if err := p.source.lift(ctx, fence); err != nil {
+		return err
+	}
+	return p.checkFrozenUsers(ctx)
 }
 
 // PromoteStopped ends a planned promotion on the operator's word that the source has stopped.

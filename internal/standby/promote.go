@@ -31,6 +31,8 @@ type promotion struct {
 	source Source
 	status *pb.Status // of the standby, after this command's last request
 	fence  *pb.Fence
+	// mayHaveFenced is false only while this command knows that the attempt has never fenced the source.
+	mayHaveFenced bool
 
 	history    *history
 	continuity *pb.Continuity // of the standby, for a source that follows it in turn
@@ -44,6 +46,9 @@ func Promote(ctx context.Context, cfg Config) error {
 		return err
 	}
 	defer p.source.Close()
+	if _, isEtcd := p.source.(*etcd); isEtcd && cfg.AwaitConfirmation == nil && !cfg.AssumeStopped {
+		return p.advise(errUnconfirmedStop)
+	}
 	if err := p.run(ctx); err != nil {
 		return p.abandon(ctx, err)
 	}
@@ -52,7 +57,7 @@ func Promote(ctx context.Context, cfg Config) error {
 
 func (p *promotion) run(ctx context.Context) error {
 	if attempt := p.status.Record.Attempt; attempt != 0 {
-		p.fence = &pb.Fence{Standby: p.status.Id, Attempt: attempt}
+		p.fence, p.mayHaveFenced = &pb.Fence{Standby: p.status.Id, Attempt: attempt}, true
 	}
 	for drained := p.status.Record.State == pb.State_DRAINED; ; drained = false {
 		if !drained {
@@ -100,23 +105,32 @@ func (p *promotion) drain(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	frozen, err := p.settleUsers(ctx, s)
+	if err != nil {
+		return err
+	}
 	if err := s.approach(ctx); err != nil {
 		return err
 	}
 	deadline.Reset(drainTimeout)
+	p.mayHaveFenced = true
 	last, err := p.source.fence(ctx, p.fence)
 	if err != nil {
 		return err
 	}
 	p.cfg.Say(fmt.Sprintf("the source is fenced at revision %d", last))
-	err = s.finish(ctx, last)
+	finishUsers := func(ctx context.Context) error { return s.syncAccess(ctx, 0) }
+	if frozen {
+		finishUsers = p.checkFrozenUsers
+	}
+	err = s.finish(ctx, last, finishUsers)
 	p.status = s.status()
 	return err
 }
 
 // approach leaves as little as it can for the time of the fence.
 func (s *session) approach(ctx context.Context) error {
-	if err := cmp.Or(s.syncAccess(ctx, accessAgeMax), s.leases.sync(ctx, rereadAll)); err != nil {
+	if err := s.leases.sync(ctx, rereadAll); err != nil {
 		return err
 	}
 	began := s.now()
@@ -127,7 +141,7 @@ func (s *session) approach(ctx context.Context) error {
 }
 
 // finish brings the standby to the last revision of a fenced source.
-func (s *session) finish(ctx context.Context, last shard.Revision) error {
+func (s *session) finish(ctx context.Context, last shard.Revision, finishUsers func(context.Context) error) error {
 	if reached := func() bool { return s.position() >= last }; !reached() {
 		if err := s.follow(ctx, reached); err != nil {
 			return err
@@ -135,7 +149,7 @@ func (s *session) finish(ctx context.Context, last shard.Revision) error {
 	}
 	var tasks errgroup.Group
 	tasks.Go(func() error { return s.leases.sync(ctx, rereadNamed) })
-	tasks.Go(func() error { return s.syncAccess(ctx, 0) })
+	tasks.Go(func() error { return finishUsers(ctx) })
 	tasks.Go(func() error {
 		_, err := checkSource(ctx, s.cfg.Standby, s.source, s.status())
 		return err
@@ -205,7 +219,10 @@ func (p *promotion) abandon(ctx context.Context, cause error) error {
 	case status.Record.State == pb.State_DRAINED && !interrupted: // the operator may be stopping etcd
 		return p.advise(cause)
 	}
-	if err := Cancel(ctx, p.cfg); err != nil {
+	switch err := cancelAttempt(ctx, p.cfg, p.mayHaveFenced); {
+	case errors.Is(err, errUsersChanged):
+		return err
+	case err != nil:
 		return fmt.Errorf("%v; failed to cancel the promotion: %w", cause, err)
 	}
 	return fmt.Errorf("%v; cancelled the promotion and lifted the fence on the source", cause)

@@ -18,6 +18,9 @@ func CheckPromotion(ctx context.Context, cfg Config) error {
 		return err
 	}
 	p.source.Close()
+	if _, isEtcd := p.source.(*etcd); isEtcd && cfg.AwaitConfirmation == nil && !cfg.AssumeStopped {
+		cfg.Say("note: without a terminal, the promotion itself requires --await-confirmation or --yes")
+	}
 	if lag, _ := keeper.Lag(p.status); lag >= lagMax {
 		cfg.Say("warning: the lag is above 5s; a promotion waits up to one minute for the standby to catch up")
 	}
@@ -47,7 +50,7 @@ func (p *promotion) check(ctx context.Context) (err error) {
 	if err := cmp.Or(p.cfg.Standby.checkHandover(ctx), p.source.checkHandover(ctx)); err != nil {
 		return err
 	}
-	if e, ok := p.source.(*etcd); ok && p.cfg.AwaitConfirmation == nil {
+	if e, ok := p.source.(*etcd); ok && p.cfg.AssumeStopped {
 		e.warnOfUnconfirmedStop(p.cfg.Say)
 	}
 	if p.status.Record.State != pb.State_DRAINED {

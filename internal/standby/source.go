@@ -29,8 +29,12 @@ type Config struct {
 	// SkipClientCheck promotes a standby even if it refuses the credentials for the source.
 	SkipClientCheck bool
 	// AwaitConfirmation returns true when the operator has confirmed that etcd stays stopped, and false when its context
-	// ends. If it is nil, a promotion goes on as soon as all members are down.
+	// ends. If it is nil, a promotion from etcd needs AssumeStopped.
 	AwaitConfirmation func(context.Context) bool
+	// AssumeStopped lets a promotion without AwaitConfirmation go on as soon as all members of etcd are down.
+	AssumeStopped bool
+	// AcceptUserChanges trusts the users of a source whose fence lets anybody change them.
+	AcceptUserChanges bool
 }
 
 // ErrOtherHistory: the standby keeps its position, and can still be promoted with a loss.
@@ -99,6 +103,8 @@ type Source interface {
 	checkHandover(context.Context) error
 	// checkClients fails if the standby's nodes are known to refuse the source's clients.
 	checkClients(ctx context.Context, standby []*kiloraftpb.NodeInfo, say func(string)) error
+	// fenceExposesUsers reports whether anybody can change the users and roles while the source is fenced.
+	fenceExposesUsers(context.Context) (bool, error)
 	// fence stops the writes, and returns the last revision. From then on listLeases is not stale.
 	fence(context.Context, *pb.Fence) (shard.Revision, error)
 	// silence returns when the source serves no client any more. It may fail with errFenceLifted.

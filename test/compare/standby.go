@@ -162,9 +162,10 @@ func (r *standbyRun) stop() (err error) {
 }
 
 // spawn starts a command of `kiloraft standby` that calls both clusters.
-func (r *standbyRun) spawn(ctx context.Context, verb string) (*subprocess.Process, error) {
+func (r *standbyRun) spawn(ctx context.Context, verb string, flags ...string) (*subprocess.Process, error) {
 	cmd := subprocess.Command(ctx, r.kiloraft, "standby", verb, "--from", strings.Join(r.from, ","),
 		"--endpoints", strings.Join(r.target.endpoints(), ","))
+	cmd.Args = append(cmd.Args, flags...)
 	return subprocess.Start(cmd, filepath.Join(r.target.Dir, verb+".log"))
 }
 

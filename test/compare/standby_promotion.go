@@ -78,7 +78,7 @@ func (r *standbyRun) measurePause(ctx context.Context) error {
 
 // promote runs `standby promote`, and returns how long it took to stop etcd.
 func (r *standbyRun) promote(ctx context.Context) (stopping time.Duration, err error) {
-	promotion, err := r.spawn(ctx, "promote")
+	promotion, err := r.spawn(ctx, "promote", "--yes")
 	if err != nil {
 		return 0, err
 	}

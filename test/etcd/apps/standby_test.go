@@ -82,7 +82,7 @@ func startKubeadmEtcd(s shell) (members []*subprocess.Process) {
 
 // promoteFromEtcd stops the members when the promotion waits for that. It returns etcd's last revision.
 func promoteFromEtcd(s shell, members []*subprocess.Process) int64 {
-	promotion := s.start("promote.log", onPageNodes+"standby promote"+fromSource)
+	promotion := s.start("promote.log", onPageNodes+"standby promote --yes"+fromSource)
 	last, drained := s.awaitStandby("drained"), time.Now()
 	for _, member := range members {
 		check(s.T, member.Signal(syscall.SIGTERM))

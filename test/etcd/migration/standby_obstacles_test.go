@@ -67,7 +67,7 @@ func TestStandbyIsNotTakenForEtcd(t *testing.T) {
 	target := startStandby(t)
 	source := startEtcd(t, "--advertise-client-urls", "http://"+strings.Replace(target.address, "127.0.0.1", "0.0.0.0", 1))
 	target.standby("run", source).says("following")
-	target.standby("promote", source, "--dry-run").exits(0, "whether "+source.address, "liveness probe")
+	target.standby("promote", source, "--dry-run", "--yes").exits(0, "whether "+source.address, "liveness probe")
 	p, terminal := target.promoteAtATerminal(source)
 	must(terminal.WriteString("stopped\n"))
 	target.staysAStandby()
@@ -95,6 +95,8 @@ func (s *store) promoteAtATerminal(source *store) (*process, *os.File) {
 
 func TestStandbyTakesNoRestartForAStop(t *testing.T) {
 	r := newRewindable(t, "etcd")
+	r.standby("promote").exits(1, "no terminal", "--await-confirmation", "--yes", "nothing was changed")
+	r.source.put("not fenced", "")
 	p, terminal := r.target.promoteAtATerminal(r.source)
 	must(terminal.WriteString("no\n"))
 	r.restart(r.target.staysAStandby)

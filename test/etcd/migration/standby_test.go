@@ -79,7 +79,7 @@ func TestStandbyAnswersLikeALearner(t *testing.T) {
 
 func TestStandbyNoticesALiftedFence(t *testing.T) {
 	source, target, run := standbyOfEtcd(t)
-	p := target.standby("promote", source)
+	p := target.standby("promote", source, "--yes")
 	p.says(stopEtcd)
 	p.signal(syscall.SIGSTOP)
 	must(source.AlarmDisarm(t.Context(), &clientv3.AlarmMember{}))
@@ -103,7 +103,7 @@ func TestStandbyWaitsWhileEtcdRenews(t *testing.T) {
 	source, target, _ := standbyOfEtcd(t)
 	lease := source.grant(60)
 	stream := must(etcdpb.NewLeaseClient(source.ActiveConnection()).LeaseKeepAlive(t.Context()))
-	p := target.standby("promote", source)
+	p := target.standby("promote", source, "--yes")
 	p.says(stopEtcd)
 	source.signal(syscall.SIGTERM)
 	for ; ; time.Sleep(20 * time.Millisecond) {
@@ -123,7 +123,7 @@ func TestStandbyWaitsWhileEtcdRenews(t *testing.T) {
 func TestStandbyPromotionIsInterrupted(t *testing.T) {
 	source, target, _ := standbyOfEtcd(t)
 	drained := func() *process {
-		p := target.standby("promote", source)
+		p := target.standby("promote", source, "--yes")
 		p.says(stopEtcd)
 		return p
 	}
@@ -203,7 +203,7 @@ func TestStandbyWithUsers(t *testing.T) {
 	}
 	write()
 	first.standby("verify", source, root...).exits(0, "are the same")
-	p := first.standby("promote", source, root...)
+	p := first.standby("promote", source, append(root, "--yes")...)
 	p.says(stopEtcd)
 	first.standby("promote", source, "--source-stopped", "--from-user=root:wrong",
 		root[1]).exits(1, "may still be running")
@@ -253,7 +253,7 @@ func TestStandbyOfAMemberAndBack(t *testing.T) {
 
 func TestStandbyNoticesWritesAfterItsPromotionDied(t *testing.T) {
 	source, target, _ := standbyOfEtcd(t)
-	p := target.standby("promote", source)
+	p := target.standby("promote", source, "--yes")
 	p.says(stopEtcd)
 	p.Kill()
 	must(source.AlarmDisarm(t.Context(), &clientv3.AlarmMember{}))
@@ -271,7 +271,7 @@ func TestStandbyTakesNoDeadTunnelForAStoppedEtcd(t *testing.T) {
 	source, target, _ := standbyOfEtcd(t)
 	tunnel := &store{address: porttest.Reserve(t)}
 	tunnel.process = start(t, "etcd", "gateway", "start", "--endpoints", source.address, "--listen-addr", tunnel.address)
-	p := target.standby("promote", tunnel)
+	p := target.standby("promote", tunnel, "--yes")
 	p.says(stopEtcd)
 	tunnel.Kill()
 	time.Sleep(time.Second)

@@ -24,6 +24,7 @@ type promote struct {
 	*cli.Context
 	cancel, sourceStopped, acceptLoss, yes     bool
 	dryRun, skipClientCheck, awaitConfirmation bool
+	acceptUserChanges                          bool
 	minRevision                                uint64
 
 	typed chan string // the lines of the terminal; nil before the first question
@@ -38,8 +39,8 @@ func promoteCommand(cc *cli.Context) *cobra.Command {
 			"copies the remaining changes, and promotes the standby. A Kiloraft source then becomes a standby " +
 			"itself. For an etcd source, list all members in --from and stop them when prompted. Because the " +
 			"command cannot tell a restart from a shutdown, on a terminal it asks you to confirm that the members " +
-			"are stopped. To resume an interrupted promotion, run the same command again. To cancel the promotion, " +
-			"press Ctrl-C.\n\n" +
+			"are stopped, and a script must pass --await-confirmation or --yes. To resume an interrupted promotion, " +
+			"run the same command again. To cancel the promotion, press Ctrl-C.\n\n" +
 			"To fail over without contacting the source, pass --accept-loss. Writes after the standby's " +
 			"replication position are lost, revisions jump ahead, and all watchers must list their keys again. " +
 			"Make sure that no client can still reach the source.",
@@ -53,7 +54,10 @@ func promoteCommand(cc *cli.Context) *cobra.Command {
 			"last writes")
 	f.BoolVar(&p.acceptLoss, "accept-loss", false,
 		"promote without contacting the source, losing any writes that have not been replicated")
-	f.BoolVar(&p.yes, "yes", false, "skip the prompts that confirm --accept-loss and that etcd is stopped")
+	f.BoolVar(&p.yes, "yes", false,
+		"skip the prompt that confirms --accept-loss, and assume that etcd is stopped once it refuses connections")
+	f.BoolVar(&p.acceptUserChanges, "accept-user-changes", false,
+		"copy changes to users and roles that anybody could have made while etcd 3.4 or 3.5 was fenced")
 	f.BoolVar(&p.dryRun, "dry-run", false, "run the checks for a planned promotion without making changes")
 	f.BoolVar(&p.skipClientCheck, "skip-client-check", false,
 		"promote even if the standby rejects clients that use the --from-* credentials")
@@ -67,6 +71,9 @@ func promoteCommand(cc *cli.Context) *cobra.Command {
 		case (p.dryRun || p.awaitConfirmation) && (p.cancel || p.sourceStopped || p.acceptLoss):
 			return cli.Usagef("--dry-run and --await-confirmation apply only to a planned promotion, " +
 				"and cannot be combined with --cancel, --source-stopped and --accept-loss")
+		case p.acceptUserChanges && (p.sourceStopped || p.acceptLoss):
+			return cli.Usagef("--accept-user-changes reads the source, " +
+				"and cannot be combined with --source-stopped and --accept-loss")
 		case p.acceptLoss:
 			from = nil
 		case p.minRevision != 0:
@@ -78,10 +85,13 @@ func promoteCommand(cc *cli.Context) *cobra.Command {
 }
 
 func (p *promote) run(ctx context.Context, cfg standby.Config) (err error) {
-	cfg.SkipClientCheck = p.skipClientCheck
-	if p.awaitConfirmation {
+	cfg.SkipClientCheck, cfg.AcceptUserChanges = p.skipClientCheck, p.acceptUserChanges
+	switch {
+	case p.awaitConfirmation:
 		cfg.AwaitConfirmation = p.awaitSecondCommand
-	} else if p.CanAsk() && !p.yes {
+	case p.yes:
+		cfg.AssumeStopped = true
+	case p.CanAsk():
 		cfg.AwaitConfirmation = p.askWhetherStopped
 	}
 	switch {
