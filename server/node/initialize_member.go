@@ -50,7 +50,8 @@ type memberStart struct {
 	peers   []string                        // the addresses of the list's other members
 	states  map[string]etcdmember.EtcdState // by name, from the last round in which all agreed
 	callers []string
-	listens int // rounds that are left before it may found
+	refusal error // from a call whose token it lacks
+	listens int   // rounds that are left before it may found
 }
 
 func newMemberStart(cfg *etcdmember.Config, standby bool) *memberStart {
@@ -87,12 +88,16 @@ func newMemberStart(cfg *etcdmember.Config, standby bool) *memberStart {
 // knows its cluster, and follows no caller.
 func (i *Initializer) Called(call MemberCall) {
 	i.queue.Submit(func() {
+		lacksToken := call.lacksToken(i.cfg.Member, i.cfg.Advertise)
 		switch {
-		case !call.isFor(i.cfg.Member, i.cfg.Advertise): // it is for an earlier owner of the address
+		case !lacksToken && !call.isFor(i.cfg.Member, i.cfg.Advertise): // it is for an earlier owner of the address
 		case i.member != nil && i.member.cfg.Etcd != nil && !call.Majority: // a restore is the way out of a lost quorum
 		case i.lone != nil:
 			i.lone.callers = withCaller(i.lone.callers, call.Address)
-		case i.member != nil && len(i.member.peers) == 0:
+		case i.member == nil || len(i.member.peers) > 0: // it has a list to follow
+		case lacksToken:
+			i.member.refusal = call.tokenError()
+		default:
 			i.member.callers = withCaller(i.member.callers, call.Address)
 		}
 	})
@@ -143,6 +148,8 @@ func (m *memberStart) decide(token uint64, answers map[string]introduced) initia
 	}
 	founder, refusal := m.chooseFounder(answers)
 	switch {
+	case m.refusal != nil:
+		d.err = m.refusal
 	case d.err != nil || len(d.members) > 0:
 	case m.cfg.Existing:
 		d.waitsFor = "a cluster at a URL of --initial-cluster. It does not bootstrap one because " +

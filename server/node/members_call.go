@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -20,7 +21,10 @@ import (
 //
 // Addresses are reused, so a call may reach an unrelated server. Invariant: a call has an effect only on a process with
 // the flags of the member that is called (MemberCall.isFor), and ends only a cluster that such flags have founded from
-// an empty store (mayBeSecondCluster).
+// an empty store (mayBeSecondCluster). The token is one of those flags, and its default is a value like any other.
+//
+// A process that lacks only the token may be a stranger, or the member after an operator has removed that flag. It must
+// neither join nor serve a second cluster, so it ends, and its operator decides (MemberCall.lacksToken).
 
 const (
 	// callTimeout is short, because the next call waits for the end of the last.
@@ -36,6 +40,9 @@ const (
 // ErrSecondCluster means that the node is a cluster of its own, at the address of another cluster's member.
 var ErrSecondCluster = errors.New("this member has founded a second cluster")
 
+// ErrNoToken means that a member has the default token, at the address of a member of a cluster that has another one.
+var ErrNoToken = errors.New("--initial-cluster-token is required")
+
 // MemberCall says that the caller's cluster has a member at the address that it calls.
 type MemberCall struct {
 	Cluster  shard.ClusterID
@@ -50,14 +57,23 @@ type MemberCall struct {
 	Callee struct {
 		Address     string // as the caller lists it
 		Name        string // "": it has none, as under `kiloraft start`
-		TokenDigest uint64 // of its --initial-cluster-token; 0: not known
+		TokenDigest uint64 // see expectedToken
 	}
 }
 
 // isFor reports whether the call is meant for the process with these flags. cfg is nil under `kiloraft start`.
-//
-// A process without a token of its own may be any member, because operators remove the flag after the bootstrap.
 func (c *MemberCall) isFor(cfg *etcdmember.Config, advertise string) bool {
+	return c.names(cfg, advertise) &&
+		(cfg == nil || c.Callee.TokenDigest == 0 || c.Callee.TokenDigest == latestTokenDigest(cfg))
+}
+
+// lacksToken reports whether the call would be for the process, if that did not have the default token.
+func (c *MemberCall) lacksToken(cfg *etcdmember.Config, advertise string) bool {
+	return c.names(cfg, advertise) && !c.isFor(cfg, advertise) && !isChosenToken(latestTokenDigest(cfg))
+}
+
+// names reports whether the callee has the address and the name of the process.
+func (c *MemberCall) names(cfg *etcdmember.Config, advertise string) bool {
 	switch callee := c.Callee; {
 	case callee.Address == "":
 		return true
@@ -65,13 +81,44 @@ func (c *MemberCall) isFor(cfg *etcdmember.Config, advertise string) bool {
 		return false
 	case cfg == nil:
 		return callee.Name == ""
-	case callee.Name != cfg.Name:
-		return false
 	default:
-		token := cmp.Or(cfg.LatestToken, etcdmember.DefaultToken)
-		return token == etcdmember.DefaultToken || callee.TokenDigest == 0 ||
-			callee.TokenDigest == etcdmember.TokenDigest(token)
+		return callee.Name == cfg.Name
 	}
+}
+
+// tokenError is the error of a process for which lacksToken is true.
+func (c *MemberCall) tokenError() error {
+	return fmt.Errorf("%w: cluster %v at %s has a member with this name and peer address. To rejoin it, pass that "+
+		"cluster's token. To start a separate cluster, pass a new token", ErrNoToken, c.Cluster, c.Address)
+}
+
+func latestTokenDigest(cfg *etcdmember.Config) uint64 {
+	return etcdmember.TokenDigest(cmp.Or(cfg.LatestToken, etcdmember.DefaultToken))
+}
+
+// isChosenToken reports whether a digest is known, and is not that of the default or of an empty flag.
+func isChosenToken(digest uint64) bool {
+	return digest != 0 && digest != etcdmember.TokenDigest(etcdmember.DefaultToken) &&
+		digest != etcdmember.TokenDigest("")
+}
+
+// expectedToken returns the digest of the token that a process needs to take a member's place; 0: it is not known.
+//
+// The flags that `etcdctl member add` prints have no token, and a roster has none before cluster version 13. Such a
+// member's place is protected by the token of the oldest member that has one, or else by that of the caller.
+func expectedToken(listed *catalog.Member, r catalog.Roster, caller *etcdmember.Config) uint64 {
+	for _, m := range slices.Concat(catalog.Roster{*listed}, r) {
+		if isChosenToken(m.ClusterTokenDigest) {
+			return m.ClusterTokenDigest
+		}
+	}
+	switch {
+	case listed.ClusterTokenDigest != 0:
+		return etcdmember.TokenDigest(etcdmember.DefaultToken)
+	case caller != nil && isChosenToken(latestTokenDigest(caller)):
+		return latestTokenDigest(caller)
+	}
+	return 0
 }
 
 // MemberCaller calls a member. The call returns at once. done is called exactly once, from any goroutine.
@@ -118,8 +165,9 @@ func (m *Members) callFor(id shard.NodeID) MemberCall {
 		Majority:      !n.CutOff() && n.maintenance.nodeRecords.Load() != nil,
 		OnlyIfChecked: n.cfg.Engine.Gate().IsActive(clusterversion.V13)}
 	call.Callee.Address = n.Address(id)
-	if listed := m.Known().Find(id); listed != nil {
-		call.Callee.Name, call.Callee.TokenDigest = listed.Name, listed.ClusterTokenDigest
+	r := m.Known()
+	if listed := r.Find(id); listed != nil {
+		call.Callee.Name, call.Callee.TokenDigest = listed.Name, expectedToken(listed, r, m.cfg)
 	}
 	return call
 }
@@ -182,7 +230,7 @@ func (m *Members) mayBeSecondCluster() bool {
 func (m *Members) Called(call MemberCall) {
 	n := m.node
 	if !m.mayBeSecondCluster() || call.Cluster == n.cfg.Identity.Cluster || !call.Majority ||
-		!call.isFor(m.cfg, n.cfg.Advertise) {
+		(!call.isFor(m.cfg, n.cfg.Advertise) && !call.lacksToken(m.cfg, n.cfg.Advertise)) {
 		return
 	}
 	if own := n.cfg.Identity.Cluster; clusterid.IsFork(own) || clusterid.Succeeds(call.Cluster, own) {
