@@ -19,6 +19,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/autocompact"
+	"github.com/kiloraft/kiloraft/internal/clusterid"
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
@@ -37,7 +38,8 @@ type etcdNode struct {
 	t     *testing.T
 	cfg   server.Config
 	conn  *grpc.ClientConn
-	id    uint64 // once it is ready
+	node  shard.NodeID // once it is ready
+	id    uint64       // its member ID, likewise
 	ready chan struct{}
 	ended chan struct{}
 	err   error // of Run, once it has ended
@@ -73,7 +75,10 @@ func (n *etcdNode) start() {
 	ctx, cancel := context.WithCancel(n.t.Context())
 	ready, ended, cfg := make(chan struct{}), make(chan struct{}), n.cfg
 	n.ready, n.ended, n.stop = ready, ended, func() { cancel(); <-ended }
-	cfg.Ready = func(id storage.Identity) { n.id = uint64(id.Node); close(ready) }
+	cfg.Ready = func(id storage.Identity) {
+		n.node, n.id = id.Node, clusterid.MemberID(id.Cluster, id.Node)
+		close(ready)
+	}
 	go func() { n.err = server.Run(ctx, cfg); close(ended) }()
 	n.t.Cleanup(n.stop)
 }
@@ -381,7 +386,7 @@ func TestMoveLeaderGivesTheTargetAVote(t *testing.T) {
 	clustertest.Eventually(t, "a member has lost its replica of the meta shard", func() error {
 		meta := must(pb.NewClusterClient(a.conn).ListShards(ctx, &pb.ListShardsRequest{})).Shards[0].Descriptor_
 		for _, target = range nodes {
-			if !slices.ContainsFunc(meta.Replicas, func(r *pb.Replica) bool { return r.Node == target.id }) {
+			if !slices.ContainsFunc(meta.Replicas, func(r *pb.Replica) bool { return r.Node == uint64(target.node) }) {
 				return nil
 			}
 		}
@@ -389,7 +394,8 @@ func TestMoveLeaderGivesTheTargetAVote(t *testing.T) {
 	})
 	move := &etcdpb.MoveLeaderRequest{TargetID: target.id}
 	target.expect(rpctypes.ErrGRPCNotLeader)(target.MoveLeader(ctx, move))
-	must(nodes[a.status().Leader-1].MoveLeader(ctx, move))
+	leading := a.status().Leader
+	must(nodes[slices.IndexFunc(nodes, func(n *etcdNode) bool { return n.id == leading })].MoveLeader(ctx, move))
 	if leader := target.status().Leader; leader != target.id {
 		t.Errorf("member %d leads, want %d", leader, target.id)
 	}

@@ -12,6 +12,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kiloraft/kiloraft/internal/clusterid"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -26,8 +27,10 @@ var etcdNames = map[string]string{
 	"peer_received_bytes_total": "etcd_network_peer_received_bytes_total",
 }
 
-// memberLabel returns a node's ID as etcd writes a member's.
-func memberLabel(id shard.NodeID) string { return strconv.FormatUint(uint64(id), 16) }
+// memberLabel returns a node's member ID as etcd writes it.
+func memberLabel(cluster shard.ClusterID, id shard.NodeID) string {
+	return strconv.FormatUint(clusterid.MemberID(cluster, id), 16)
+}
 
 // collectLeader sends its series from the start of the process. A node that waits for its cluster can be scraped, so only
 // the alert on a missing leader can tell that it serves nothing. As in Status, the leader is that of the meta shard.
@@ -47,8 +50,8 @@ func (h *health) collectLeader(out scrape) {
 
 // collectEtcd sends the other metrics that only etcd's names have.
 func (s *server) collectEtcd(out scrape, storeBytes float64) {
-	out.gauge("etcd_server_id", prometheus.Labels{"server_id": memberLabel(s.identity.Node)}, 1,
-		"Always 1. The server_id label holds this node's ID in hexadecimal.")
+	out.gauge("etcd_server_id", prometheus.Labels{"server_id": memberLabel(s.identity.Cluster, s.identity.Node)}, 1,
+		"Always 1. The server_id label holds this node's member ID in hexadecimal.")
 	self := s.node.Members().Known().Find(s.identity.Node)
 	out.gauge("etcd_server_is_learner", nil, map[bool]float64{true: 1}[self != nil && self.IsLearner()],
 		"Whether this member is listed as a learner (1) or not (0).")
@@ -90,6 +93,7 @@ func (out scrape) seconds(name string, nanoseconds *dto.Histogram, help string) 
 
 // probeMetrics implements node.ProbeObserver. It has two series for each other node of the cluster.
 type probeMetrics struct {
+	cluster    shard.ClusterID
 	roundTrips *prometheus.HistogramVec
 	failures   *prometheus.CounterVec
 
@@ -97,9 +101,10 @@ type probeMetrics struct {
 	nodes map[shard.NodeID]bool // that have series
 }
 
-func newProbeMetrics() *probeMetrics {
+func newProbeMetrics(cluster shard.ClusterID) *probeMetrics {
 	return &probeMetrics{
-		nodes: map[shard.NodeID]bool{},
+		cluster: cluster,
+		nodes:   map[shard.NodeID]bool{},
 		roundTrips: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "etcd_network_peer_round_trip_time_seconds", Buckets: prometheus.ExponentialBuckets(0.0001, 2, 16),
 			Help: "Round-trip time of probes to a peer. Probes are sent along with raft messages.",
@@ -115,7 +120,7 @@ func (m *probeMetrics) ProbeSent(target shard.NodeID, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.nodes[target] = true
-	failures := m.failures.WithLabelValues(memberLabel(target))
+	failures := m.failures.WithLabelValues(memberLabel(m.cluster, target))
 	if !ok {
 		failures.Inc()
 	}
@@ -125,7 +130,7 @@ func (m *probeMetrics) ProbeAnswered(target shard.NodeID, roundTrip time.Duratio
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.nodes[target] = true
-	m.roundTrips.WithLabelValues(memberLabel(target)).Observe(roundTrip.Seconds())
+	m.roundTrips.WithLabelValues(memberLabel(m.cluster, target)).Observe(roundTrip.Seconds())
 }
 
 // collect forgets the nodes that have left the cluster, and sends the series of the others.
@@ -134,8 +139,8 @@ func (m *probeMetrics) collect(out scrape, cluster map[shard.NodeID]string) {
 	for id := range m.nodes {
 		if _, ok := cluster[id]; !ok {
 			delete(m.nodes, id)
-			m.roundTrips.DeleteLabelValues(memberLabel(id))
-			m.failures.DeleteLabelValues(memberLabel(id))
+			m.roundTrips.DeleteLabelValues(memberLabel(m.cluster, id))
+			m.failures.DeleteLabelValues(memberLabel(m.cluster, id))
 		}
 	}
 	m.mu.Unlock()

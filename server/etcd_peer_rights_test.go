@@ -33,7 +33,6 @@ import (
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/console"
-	"github.com/kiloraft/kiloraft/shard"
 )
 
 // bothUsages is the profile of members and clients. It names the host of all of them.
@@ -125,7 +124,7 @@ func (m certifiedMember) rangeThrough(relay certifiedMember, c *certstest.Certif
 	first, ctx := relay.peerPort(c), m.t.Context()
 	defer first.Close()
 	cluster := must(api.ToClusterID(must(pb.NewClusterClient(first).Info(ctx, &pb.InfoRequest{})).ClusterId))
-	target := api.RelayTarget{Cluster: cluster, Node: shard.NodeID(m.id)}
+	target := api.RelayTarget{Cluster: cluster, Node: m.node}
 	conn := must(grpc.NewClient("passthrough:///"+m.cfg.Listen,
 		grpc.WithTransportCredentials(credentials.NewTLS(m.ca.ClientConfig(c))),
 		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) {

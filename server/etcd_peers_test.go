@@ -3,6 +3,7 @@ package server_test
 import (
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
@@ -98,7 +99,7 @@ func TestNobodyReplacesAMemberFromItsSecondURL(t *testing.T) {
 	case <-other.ready:
 		t.Error("it has joined")
 	case <-other.ended:
-		if other.err == nil || !strings.Contains(other.err.Error(), "member 1 runs at "+a.cfg.Listen) {
+		if other.err == nil || !strings.Contains(other.err.Error(), fmt.Sprintf("member %x runs at %s", a.id, a.cfg.Listen)) {
 			t.Errorf("it ends with %v", other.err)
 		}
 	}

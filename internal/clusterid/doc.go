@@ -1,12 +1,20 @@
-// Package clusterid derives the ID of a forced cluster (package internal/etcd/force) from that of the cluster it has
-// left.
+// Package clusterid makes the IDs of new clusters and of forced ones (package internal/etcd/force), and derives the
+// member IDs of etcd's API from them.
 //
-// A founded cluster has a random UUID of version 4. A fork has one of version 8:
+// A cluster ID is a UUID of version 8:
 //
-//	bytes 0 to 5     random
-//	byte 6           0x80, the version
+//	bytes 0 to 5     random, and drawn again at each fork
+//	byte 6           0x81, or 0x80 in the fork of a cluster that was founded below cluster version 15
 //	byte 7           the number of forks since the founding, up to 255
-//	bytes 8 to 15    those of the founded cluster
+//	bytes 8 to 15    random, and kept by forks
 //
-// Nodes and clients compare whole IDs, so a fork is another cluster to every release.
+// A cluster that is founded below cluster version 15 has a random UUID of version 4 instead. Nodes and clients compare
+// whole IDs, so a fork is another cluster to every release.
+//
+// # Member IDs
+//
+// If byte 6 is 0x81, a member ID has bytes 0 to 3 of the cluster ID in its high half, and the node ID in its low half.
+// In any other cluster it is the node ID. The choice is part of the cluster ID, so every node knows it before it has
+// read a record, and neither an upgrade nor a finalization changes it. A fork may run beside the cluster from whose
+// copy it was forced, so it gets member IDs of its own.
 package clusterid

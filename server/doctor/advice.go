@@ -4,7 +4,10 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterid"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // advice has the steps that depend on the command with which the nodes were started.
@@ -13,7 +16,7 @@ type advice struct {
 	recoverQuorum    string
 	renewCertificate string
 	compactSooner    string
-	// These are formats for a node's ID.
+	// These are formats for a node's ID. removeLost also gets its member ID.
 	replaceStore, removeLost string
 }
 
@@ -26,7 +29,7 @@ var startAdvice = advice{
 	// The node gets a new ID, and the old one keeps its replicas until it is decommissioned.
 	replaceStore: "stop node %[1]d, empty its store, start it with --join, then run `kiloraft node decommission %[1]d`; " +
 		"replace only one node at a time",
-	removeLost: "run `kiloraft node decommission %d`, which cannot be undone",
+	removeLost: "run `kiloraft node decommission %[1]d`, which cannot be undone",
 }
 
 var memberAdvice = advice{
@@ -39,7 +42,7 @@ var memberAdvice = advice{
 	replaceStore: "stop node %d, empty its --data-dir, and start it with --initial-cluster-state existing, " +
 		"after which it rejoins with a new ID; replace only one member at a time",
 	removeLost: "rebuild it by starting it with an empty --data-dir and --initial-cluster-state existing, " +
-		"or run `etcdctl member remove %x`",
+		"or run `etcdctl member remove %[2]x`",
 }
 
 // advice returns that for `kiloraft etcd` if any node has a gauge that only its members have.
@@ -56,4 +59,10 @@ func (s *clusterState) advice() *advice {
 // replaceNodeText returns the steps that replace all replicas of a node.
 func (s *clusterState) replaceNodeText(id uint64) string {
 	return fmt.Sprintf(s.advice().replaceStore, id)
+}
+
+// removeLostText returns the steps that remove a node which is permanently lost.
+func (s *clusterState) removeLostText(id uint64) string {
+	cluster, _ := api.ToClusterID(s.now.GetClusterId()) // every status has one
+	return fmt.Sprintf(s.advice().removeLost, id, clusterid.MemberID(cluster, shard.NodeID(id)))
 }

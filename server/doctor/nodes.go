@@ -37,7 +37,7 @@ func checkNodesAnswer(s *clusterState, n *pb.NodeInfo) *Finding {
 	case s.paused():
 		f.Doing, f.Todo = "its replicas will not be replaced while placement is paused", "restart it with its existing store, or run `kiloraft placement resume`"
 	case n.GetDead():
-		f.Todo += ". Only if it is permanently lost, " + fmt.Sprintf(s.advice().removeLost, n.GetId())
+		f.Todo += ". Only if it is permanently lost, " + s.removeLostText(n.GetId())
 	}
 	if r := s.refusedStore(n.GetId()); r != nil {
 		f.What += fmt.Sprintf("; a process at %s was rejected, because its store is a copy or was rolled back", r.GetAddress())

@@ -93,6 +93,10 @@ func TestChecks(t *testing.T) {
 			silent(f, true)
 			node(f, 3).Name, node(f, 1).Gauges["member_founds_if_wiped"] = "infra\n3", 0
 		}, []string{`warning node 3|unreachable at n3:1 (infra\x0a3)|etcdctl member remove 3`}},
+		{"a dead member of a newer cluster", func(f *clusterState) {
+			silent(f, true)
+			node(f, 1).Gauges["member_founds_if_wiped"], f.now.ClusterId = 0, []byte{0: 0x5f, 6: 0x81, 15: 0}
+		}, []string{`warning node 3|etcdctl member remove 5f00000000000003`}},
 		{"a store that is being replaced", func(f *clusterState) { silent(f, true); node(f, 2).Address = "n3:1" },
 			[]string{"warning node 3|restart it with its existing store"}},
 		{"a replaced store", func(f *clusterState) {

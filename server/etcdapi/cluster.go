@@ -39,7 +39,7 @@ type MemberURLs struct {
 	Clients []string // its port of the kind that was called; none: it has no such port, or that is not known
 }
 
-// clusterService shows each node as a member with the node's ID.
+// clusterService shows each node as a member that is named after the node's ID.
 type clusterService struct {
 	*Server
 	pb.UnimplementedClusterServer
@@ -55,7 +55,8 @@ func (s *clusterService) MemberList(ctx context.Context, q *pb.MemberListRequest
 	}
 	r := &pb.MemberListResponse{Header: s.header(0)}
 	for _, id := range slices.Sorted(maps.Keys(urls)) {
-		r.Members = append(r.Members, &pb.Member{ID: uint64(id), Name: fmt.Sprintf("node-%d", id), PeerURLs: []string{urls[id].Peer}, ClientURLs: urls[id].Clients})
+		r.Members = append(r.Members, &pb.Member{ID: s.memberID(id), Name: fmt.Sprintf("node-%d", id),
+			PeerURLs: []string{urls[id].Peer}, ClientURLs: urls[id].Clients})
 	}
 	return r, nil
 }
@@ -65,7 +66,7 @@ func (*clusterService) MemberAdd(context.Context, *pb.MemberAddRequest) (*pb.Mem
 }
 
 func (*clusterService) MemberRemove(context.Context, *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error) {
-	return nil, notOffered("to remove a node, run `kiloraft node decommission ID`")
+	return nil, notOffered("to remove a node, run `kiloraft node decommission N` for the member node-N")
 }
 
 func (*clusterService) MemberUpdate(context.Context, *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error) {

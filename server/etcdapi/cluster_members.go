@@ -5,6 +5,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kiloraft/kiloraft/internal/clusterid"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/shard"
@@ -21,6 +22,12 @@ type Members interface {
 	Update(ctx context.Context, id shard.NodeID, peerURLs []string) (catalog.Roster, error)
 	MoveLeader(ctx context.Context, target shard.NodeID) error
 }
+
+// memberID returns the ID under which clients know a node.
+func (s *Server) memberID(id shard.NodeID) uint64 { return clusterid.MemberID(s.cfg.Cluster, id) }
+
+// nodeOf is the inverse of memberID. No node has the result for another cluster's member.
+func (s *Server) nodeOf(member uint64) shard.NodeID { return clusterid.NodeOf(s.cfg.Cluster, member) }
 
 // membersService replaces clusterService if there is a Config.Members.
 type membersService struct {
@@ -42,41 +49,41 @@ func (s *membersService) MemberList(ctx context.Context, q *pb.MemberListRequest
 	if r == nil && err == nil { // it has not been read yet, or `kiloraft start` has founded the cluster
 		return (&clusterService{Server: s.Server}).MemberList(ctx, q)
 	}
-	return &pb.MemberListResponse{Header: s.header(0), Members: fromRoster(r)}, err
+	return &pb.MemberListResponse{Header: s.header(0), Members: s.fromRoster(r)}, err
 }
 
 func (s *membersService) MemberAdd(ctx context.Context, q *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
 	id, r, err := s.cfg.Members.Add(ctx, q.PeerURLs, q.IsLearner)
 	recordCall(ctx, audit.Change, q, err)
-	added := &pb.Member{ID: uint64(id), PeerURLs: q.PeerURLs, IsLearner: q.IsLearner}
-	return &pb.MemberAddResponse{Header: s.header(0), Member: added, Members: fromRoster(r)}, err
+	added := &pb.Member{ID: s.memberID(id), PeerURLs: q.PeerURLs, IsLearner: q.IsLearner}
+	return &pb.MemberAddResponse{Header: s.header(0), Member: added, Members: s.fromRoster(r)}, err
 }
 
 func (s *membersService) MemberPromote(ctx context.Context,
 	q *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error) {
-	r, err := s.cfg.Members.Promote(ctx, shard.NodeID(q.ID))
+	r, err := s.cfg.Members.Promote(ctx, s.nodeOf(q.ID))
 	recordCall(ctx, audit.Change, q, err)
-	return &pb.MemberPromoteResponse{Header: s.header(0), Members: fromRoster(r)}, err
+	return &pb.MemberPromoteResponse{Header: s.header(0), Members: s.fromRoster(r)}, err
 }
 
 func (s *membersService) MemberRemove(ctx context.Context,
 	q *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error) {
-	r, err := s.cfg.Members.Remove(ctx, shard.NodeID(q.ID))
+	r, err := s.cfg.Members.Remove(ctx, s.nodeOf(q.ID))
 	recordCall(ctx, audit.Change, q, err)
-	return &pb.MemberRemoveResponse{Header: s.header(0), Members: fromRoster(r)}, err
+	return &pb.MemberRemoveResponse{Header: s.header(0), Members: s.fromRoster(r)}, err
 }
 
 func (s *membersService) MemberUpdate(ctx context.Context,
 	q *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error) {
-	r, err := s.cfg.Members.Update(ctx, shard.NodeID(q.ID), q.PeerURLs)
+	r, err := s.cfg.Members.Update(ctx, s.nodeOf(q.ID), q.PeerURLs)
 	recordCall(ctx, audit.Change, q, err)
-	return &pb.MemberUpdateResponse{Header: s.header(0), Members: fromRoster(r)}, err
+	return &pb.MemberUpdateResponse{Header: s.header(0), Members: s.fromRoster(r)}, err
 }
 
 // fromRoster lists a member without a name and client URLs while it waits for its votes. Tools take it for not started.
-func fromRoster(r catalog.Roster) (members []*pb.Member) {
+func (s *Server) fromRoster(r catalog.Roster) (members []*pb.Member) {
 	for _, m := range r {
-		listed := &pb.Member{ID: uint64(m.ID), PeerURLs: m.PeerURLs, IsLearner: m.IsLearner()}
+		listed := &pb.Member{ID: s.memberID(m.ID), PeerURLs: m.PeerURLs, IsLearner: m.IsLearner()}
 		if m.Role != catalog.Joining {
 			listed.Name, listed.ClientURLs = m.Name, m.ClientURLs
 		}

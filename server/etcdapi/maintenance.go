@@ -60,7 +60,7 @@ func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*
 	}
 	leader, _ := s.cfg.MetaLeader()
 	header, size := s.header(newest), s.cfg.Member.StoreBytes()
-	r := &pb.StatusResponse{Header: header, Version: Version, DbSize: size, DbSizeInUse: size, Leader: uint64(leader),
+	r := &pb.StatusResponse{Header: header, Version: Version, DbSize: size, DbSizeInUse: size, Leader: s.memberID(leader),
 		RaftTerm: header.RaftTerm, RaftIndex: uint64(newest), RaftAppliedIndex: uint64(newest), DowngradeInfo: &pb.DowngradeInfo{}}
 	r.StorageVersion, r.IsLearner = MinorVersion+".0", standby || s.isLearner(ctx)
 	if s.cfg.QuotaBytes != nil {
@@ -97,7 +97,7 @@ func (s *maintenanceService) alarms(wanted pb.AlarmType) (alarms []*pb.AlarmMemb
 			return
 		}
 		for _, id := range nodes() {
-			alarms = append(alarms, &pb.AlarmMember{MemberID: uint64(id), Alarm: alarm})
+			alarms = append(alarms, &pb.AlarmMember{MemberID: s.memberID(id), Alarm: alarm})
 		}
 	}
 	add(pb.AlarmType_NOSPACE, s.cfg.NoSpace)
@@ -119,7 +119,7 @@ func (s *maintenanceService) MoveLeader(ctx context.Context, q *pb.MoveLeaderReq
 	if s.cfg.Members == nil {
 		return nil, notOffered("each shard has its own leader: run `kiloraft shard transfer-leader` or `kiloraft node drain`")
 	}
-	err := s.cfg.Members.MoveLeader(ctx, shard.NodeID(q.TargetID))
+	err := s.cfg.Members.MoveLeader(ctx, s.nodeOf(q.TargetID))
 	recordCall(ctx, audit.Change, q, err)
 	return &pb.MoveLeaderResponse{Header: s.header(0)}, err
 }

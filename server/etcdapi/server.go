@@ -172,5 +172,6 @@ func (s *Server) Register(target grpc.ServiceRegistrar) {
 // header returns the header of a response.
 func (s *Server) header(revision client.Revision) *pb.ResponseHeader {
 	_, term := s.cfg.MetaLeader()
-	return &pb.ResponseHeader{ClusterId: binary.BigEndian.Uint64(s.cfg.Cluster[:]), MemberId: uint64(s.cfg.Node), Revision: int64(revision), RaftTerm: max(term, 1)}
+	return &pb.ResponseHeader{ClusterId: binary.BigEndian.Uint64(s.cfg.Cluster[:]), MemberId: s.memberID(s.cfg.Node),
+		Revision: int64(revision), RaftTerm: max(term, 1)}
 }

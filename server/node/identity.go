@@ -2,9 +2,10 @@ package node
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 
+	"github.com/kiloraft/kiloraft/internal/clusterid"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/standby/keeper"
 	"github.com/kiloraft/kiloraft/placement/catalog"
@@ -26,10 +27,11 @@ const firstNode shard.NodeID = 1
 // initialShards, placement splits them when other nodes have replicas. A crash leaves either nothing or a
 // whole cluster. done is called once the batch is durable.
 func Bootstrap(e *storage.Engine, environment env.Env, advertise string, initialShards int, done func(storage.Identity)) error {
-	return bootstrap(e, environment, advertise, InitOptions{Shards: initialShards}, done)
+	return bootstrap(e, environment, advertise, InitOptions{Shards: initialShards}, clusterversion.V1, done)
 }
 
-func bootstrap(e *storage.Engine, environment env.Env, advertise string, o InitOptions, done func(storage.Identity)) error {
+func bootstrap(e *storage.Engine, environment env.Env, advertise string, o InitOptions, version clusterversion.Version,
+	done func(storage.Identity)) error {
 	descriptors, err := catalog.FoundingDescriptors(firstNode, o.Shards)
 	if err != nil {
 		return err
@@ -38,7 +40,8 @@ func bootstrap(e *storage.Engine, environment env.Env, advertise string, o InitO
 	if err != nil {
 		return err
 	}
-	id := storage.Identity{Cluster: randomClusterID(environment), Node: firstNode, Incarnation: 1}
+	cluster := clusterid.New(environment.Uint64(), environment.Uint64(), version >= clusterversion.V15)
+	id := storage.Identity{Cluster: cluster, Node: firstNode, Incarnation: 1}
 	b := e.NewBatch()
 	b.PutIdentity(id)
 	revisions := revision.InitialRecord()
@@ -130,14 +133,4 @@ func stageAcceptLoss(e *storage.Engine, b *storage.Batch) (storage.Identity, err
 	b.PutIdentity(id)
 	b.DeleteLineage()
 	return id, stagePolicyLoss(e, b)
-}
-
-// randomClusterID returns a random UUID (version 4).
-func randomClusterID(environment env.Env) shard.ClusterID {
-	var id shard.ClusterID
-	binary.BigEndian.PutUint64(id[:8], environment.Uint64())
-	binary.BigEndian.PutUint64(id[8:], environment.Uint64())
-	id[6] = id[6]&0x0f | 0x40
-	id[8] = id[8]&0x3f | 0x80
-	return id
 }

@@ -282,7 +282,7 @@ func (i *Initializer) bootstrap(r initRequest) {
 		err = r.checkAt(version)
 	}
 	if err == nil {
-		err = bootstrap(i.cfg.Engine, i.cfg.Env, i.cfg.Advertise, r.InitOptions, func(id storage.Identity) {
+		err = bootstrap(i.cfg.Engine, i.cfg.Env, i.cfg.Advertise, r.InitOptions, version, func(id storage.Identity) {
 			i.raise(version, version, func(err error) {
 				if err == nil {
 					i.cfg.Logger.Info("bootstrapped a new cluster", "cluster", id.Cluster, "shards", r.Shards, "version", version)

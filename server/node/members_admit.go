@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/kiloraft/kiloraft/internal/clusterid"
 	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
@@ -36,8 +37,8 @@ func (m *Members) admit(before catalog.Roster, process catalog.Member, done func
 		process.ID = seen.ID
 		m.assign(*seen, process, done)
 	case isAtSpareURL(seen, process.Address):
-		done(0, &shard.DeniedError{Reason: fmt.Sprintf("member %d runs at %s; advertise that peer URL first, or remove "+
-			"the member and add it again", seen.ID, seen.Address)})
+		done(0, &shard.DeniedError{Reason: fmt.Sprintf("member %x runs at %s; advertise that peer URL first, or remove "+
+			"the member and add it again", m.memberID(seen.ID), seen.Address)})
 	default:
 		m.catalog.AllocateNode(func(id shard.NodeID, err error) {
 			if err != nil {
@@ -48,6 +49,10 @@ func (m *Members) admit(before catalog.Roster, process catalog.Member, done func
 			m.assign(*seen, process, done)
 		})
 	}
+}
+
+func (m *Members) memberID(id shard.NodeID) uint64 {
+	return clusterid.MemberID(m.node.cfg.Identity.Cluster, id)
 }
 
 // isAtSpareURL reports whether a member is still listed where it runs, and the address is another of its peer URLs. A
@@ -100,7 +105,8 @@ func (m *Members) stopRemoved() {
 		case err != nil:
 			n.after(registerBackoff, m.stopRemoved)
 		case replaces(successor, id, m.cfg.Name):
-			n.cfg.Stop(fmt.Errorf("%w: member %d is now member %d", etcdmember.ErrReplaced, id, successor.ID))
+			n.cfg.Stop(fmt.Errorf("%w: member %x is now member %x", etcdmember.ErrReplaced, m.memberID(id),
+				m.memberID(successor.ID)))
 		default:
 			n.cfg.Stop(removed)
 		}
