@@ -57,6 +57,7 @@ func FromEtcd(ctx context.Context, cfg Config, e Etcd, finish <-chan struct{}) (
 	}
 	if newest, err := s.revision(ctx); err == nil { // the import is complete without it
 		result.Missed = max(newest-result.SourceRevision, 0)
+		result.ClientsWrote = result.Missed > 0 && !s.onlyExpiries(ctx, result.SourceRevision, newest)
 	}
 	return result, nil
 }

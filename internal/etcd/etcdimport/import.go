@@ -88,6 +88,7 @@ type Result struct {
 	Leases         int             // at the end
 	Skipped        int64           // writes of keys
 	Missed         int64           // revisions that the source wrote while the import finished
+	ClientsWrote   bool            // those revisions may hold more than the expiry of leases
 
 	Users, Roles int
 	UsersSkipped bool // by Config.SkipUsers

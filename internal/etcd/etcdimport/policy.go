@@ -89,8 +89,8 @@ func (p *policy) addRole(role *authpb.Role) error {
 			permission.Access |= last.Access
 		}
 		if last = permission; p.GrantPermission(name, permission) != nil {
-			p.warnings = append(p.warnings, fmt.Sprintf("left out: the permission of role %s for [%s, %s), which allows nothing",
-				quoted(role.Name), quoted(given.Key), quoted(given.RangeEnd)))
+			p.warnings = append(p.warnings, fmt.Sprintf("left out: a permission of role %s that allows nothing",
+				quoted(role.Name)))
 		}
 	}
 	return nil

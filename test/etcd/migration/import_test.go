@@ -1,12 +1,14 @@
 package migration
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -78,6 +80,23 @@ func TestImportFollowsAndDrains(t *testing.T) {
 			t.Fatalf("half a transaction at revision %d: %q", r, pair)
 		}
 	}
+}
+
+func TestNoSwitchWhileClientsWrite(t *testing.T) {
+	source, _, p := following(t, 1)
+	ctx, stop := context.WithCancel(t.Context())
+	var writers sync.WaitGroup
+	defer writers.Wait()
+	defer stop()
+	for i := range 8 {
+		writers.Go(func() {
+			for ctx.Err() == nil {
+				_, _ = source.Put(ctx, fmt.Sprint("forgotten", i), "")
+			}
+		})
+	}
+	p.signal(os.Interrupt)
+	p.exits(1, "clients are still writing", "import again with --replace")
 }
 
 func TestFollowedKeysGoOnCounting(t *testing.T) {

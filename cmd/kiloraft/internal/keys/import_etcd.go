@@ -228,6 +228,10 @@ func (m *etcdImport) run(ctx context.Context) error {
 	m.config.Chosen, m.config.Progress, m.config.Warn = m.sayWay, m.show, m.meter.Say
 	result, err := m.transfer(ctx)
 	m.meter.Stop()
+	if err == nil && result.ClientsWrote && !m.once { // a switch would lose their writes
+		err = fmt.Errorf("etcd's clients are still writing, and the target lacks %s; stop them, or pass --once to "+
+			"accept a copy without their later writes", words.Plural(uint64(result.Missed), "revision"))
+	}
 	if err != nil {
 		return explainImportError(err, &result)
 	}
