@@ -68,7 +68,8 @@ func txnCommand(cc *cli.Context) *cobra.Command {
 			"such as limit. Inside quotes, use \\\" for a double quote. In any key or value, use \\xNN for an " +
 			"arbitrary byte and \\\\ for a backslash.\n\n" +
 			"You can also write the batch in JSON. Use value_base64 for binary values. Scans also accept the " +
-			"reverse and keys_only fields. For example:\n\n" +
+			"reverse and keys_only fields. For an open bound of del-range, set to_end or all to true. " +
+			"For example:\n\n" +
 			txnJSONForm + "\n\n" +
 			"If a condition is not met and there are no \"else\" operations, nothing is written and the exit " +
 			"code is 1.",

@@ -41,6 +41,27 @@ type txnRangeInput struct {
 	End   *string `json:"end"`
 }
 
+// txnDeletedRangeInput is a del-range. Each open bound takes a field, because jq and its like turn a missing value
+// into null.
+type txnDeletedRangeInput struct {
+	txnRangeInput
+	ToEnd bool `json:"to_end"`
+	All   bool `json:"all"`
+}
+
+func (x *txnDeletedRangeInput) keyRange() (keyRange, error) {
+	hasStart, hasEnd := x.Start != nil && *x.Start != "", x.End != nil && *x.End != ""
+	switch {
+	case x.All && x.Start == nil && x.End == nil && !x.ToEnd:
+		return keyRange{}, nil
+	case !x.All && hasStart && ((hasEnd && !x.ToEnd) || (x.End == nil && x.ToEnd)):
+		return txnRange(x.Start, x.End)
+	}
+	return keyRange{}, errors.New(`del-range needs start and end; is a variable not set? To delete up to the last ` +
+		`key, set "to_end": true instead of end; from the first key, "start": "\\x00"; and to delete all keys, ` +
+		`only "all": true`)
+}
+
 // txnJSONOptions accept the names of fields in any case, and lists of any length. A repeated name and half of a
 // surrogate pair remain errors, because one would drop a condition, and the other would change a key or a value.
 var txnJSONOptions = json.JoinOptions(json.MatchCaseInsensitiveNames(true),
@@ -170,11 +191,11 @@ func txnOperationOf(kind string, element jsontext.Value) (client.BatchOp, error)
 		o.Limit, o.Reverse, o.KeysOnly = x.Limit, x.Reverse, x.KeysOnly
 		return o, checkTxnLimit(o.Limit)
 	case "del-range":
-		var x txnRangeInput
+		var x txnDeletedRangeInput
 		if err := unmarshalStrictly(element, &x); err != nil {
 			return client.BatchOp{}, err
 		}
-		r, err := txnRange(x.Start, x.End)
+		r, err := x.keyRange()
 		return client.DeleteRangeOp(r.start, r.end), err
 	}
 	return client.BatchOp{}, fmt.Errorf("kind is %q and must be put, get, delete, scan or del-range", kind)

@@ -72,7 +72,8 @@ func TestParseTxn(t *testing.T) {
 		`{"kind":"put","key":"k","value_base64":"AP8="}`: client.PutOp([]byte("k"), []byte("\x00\xff")),
 		`{"kind": "get", "key": "\\x00\\xff"}`:           client.GetOp([]byte("\x00\xff")),
 		`{"kind":"scan","end":"b","limit":3,"reverse":true,"keys_only":true}`: scan("", "b", 3, true, true),
-		`{"kind": "del-range", "start": "a"}`:                                 client.DeleteRangeOp([]byte("a"), nil),
+		`{"kind": "del-range", "all": true}`:                                  client.DeleteRangeOp(nil, nil),
+		`{"kind": "del-range", "start": "a", "to_end": true}`:                 client.DeleteRangeOp([]byte("a"), nil),
 	} {
 		batch := "then\n" + text
 		if text[0] == '{' {
@@ -160,7 +161,10 @@ func TestParseTxnRefusals(t *testing.T) {
 		{`{"then": [{"kind": "put", "key": "a", "value": "` + "\xff" + `"}]}`, "the JSON is not UTF-8"},
 		{`{"then": [{"kind": "scan", "limit": -1}]}`, ".then[0]: limit is -1"},
 		{`{"then": [{"kind": "scan", "limit": 1.5}]}`, ".then[0]: limit must be a whole number"},
-		{`{"else": [{"kind": "del-range", "start": "a", "end": ""}]}`, ".else[0]: the end of the range is empty; leave it out"},
+		{`{"else": [{"kind": "del-range", "start": "a", "end": ""}]}`, ".else[0]: del-range needs start and end"},
+		{`{"then": [{"kind": "del-range", "start": "a", "end": null}]}`, ".then[0]: del-range needs start and end"},
+		{`{"then": [{"kind": "del-range", "to_end": true}]}`, ".then[0]: del-range needs start and end"},
+		{`{"then": [{"kind": "del-range"}]}`, ".then[0]: del-range needs start and end"},
 		{`{"if": [{"kind": "revision", "key": "a"}]}`, `.if[0]: revision "0" must be a number from 1`},
 		{`{"if": [{"kind": "unchanged", "since": -1}]}`, ".if[0]: since must be a whole number"},
 	} {
