@@ -166,6 +166,15 @@ func (c *Client) awaitChange(ctx context.Context, row KeyValue, at Revision) err
 
 // readQueue returns a snapshot of a queue, beginning with the holder.
 func (c *Client) readQueue(ctx context.Context, prefix []byte) (queue []KeyValue, at Revision, err error) {
+	for {
+		// Another client may compact the snapshot's revision between two pages.
+		if queue, at, err = c.scanQueue(ctx, prefix); !errors.Is(err, ErrCompacted) {
+			return queue, at, err
+		}
+	}
+}
+
+func (c *Client) scanQueue(ctx context.Context, prefix []byte) (queue []KeyValue, at Revision, err error) {
 	for kv, err := range c.Scan(ctx, ScanOptions{Start: prefix, End: PrefixEnd(prefix), At: &at}) {
 		if err != nil {
 			return nil, 0, err

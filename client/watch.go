@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/kiloraft/kiloraft/router"
@@ -137,7 +138,8 @@ func (c *Client) awaitStart(ctx context.Context, watch *router.Watch, o *router.
 	cancel := c.router.AwaitClosed(o.Span, o.After, func(err error) { closed <- err })
 	select {
 	case err := <-closed:
-		if err != nil {
+		// A node of 0.14.0 refuses the wait if the revision is older than the retention. Its write is then long over.
+		if err != nil && !errors.Is(err, ErrCompacted) {
 			watch.Cancel(err) // Next reports it, as for any other From
 		}
 	case <-time.After(watchStartWaitMax):

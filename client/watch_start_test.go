@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -56,4 +57,54 @@ func TestWatchFromNowBeginsWithoutAnUnavailableShard(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 	})
+}
+
+// openAnswering returns a client of a fake cluster that asks answer first.
+func openAnswering(t *testing.T, answer func(*shard.Command) error) *Client {
+	cluster := routertest.NewCluster(1, 3, 1)
+	cluster.Answer = func(_ shard.NodeID, q *shard.Request, cmd *shard.Command) (shard.Response, bool) {
+		err := answer(cmd)
+		return shard.Response{ID: q.ID, Err: err}, err != nil
+	}
+	o := Options{Endpoints: []string{cluster.AddressOf(1)}, Dialer: &routertest.Direct{Cluster: cluster}}
+	c, err := Open(t.Context(), o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+// A node of 0.14.0 refuses a watch of the newest revision if that is a delete, and older than the retention.
+func TestWatchFromNowOutlivesACompactedStart(t *testing.T) {
+	c := openAnswering(t, func(cmd *shard.Command) error {
+		switch {
+		case cmd.Kind != shard.KindWatch:
+			return nil
+		case cmd.Watch&shard.WatchNoPuts != 0:
+			return &shard.CompactedError{Threshold: cmd.Revision + 1}
+		}
+		return shard.ErrBusy
+	})
+	w, err := c.Watch(t.Context(), WatchOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	time.AfterFunc(50*time.Millisecond, w.Close)
+	if _, err := w.Next(); !errors.Is(err, ErrClosed) {
+		t.Errorf("the watch has ended with %v", err)
+	}
+}
+
+func TestQueueIsReadAgainAfterACompaction(t *testing.T) {
+	var compacted atomic.Bool
+	c := openAnswering(t, func(cmd *shard.Command) error {
+		if cmd.Kind == shard.KindScan && !cmd.System() && !compacted.Swap(true) {
+			return shard.ErrCompacted
+		}
+		return nil
+	})
+	if _, err := c.Leader(t.Context(), "election"); !errors.Is(err, ErrNotFound) || !compacted.Load() {
+		t.Errorf("compacted: %v, and the error is %v", compacted.Load(), err)
+	}
 }
