@@ -16,6 +16,7 @@ package lessor
 //   - A put that asks later drops the verdict, or keeps the check from becoming one.
 //   - No put skips the question (Client.KnownAlive). The beginning of a check counts as the end of a lease, which voids
 //     what the nodes remember. And a node does not remember a lease that has a verdict or a check.
+//   - A put may name its key before it gets its revision. It asks again if a check has begun in between.
 //
 // Verdicts are in no record. A new leader checks each lease of a user once, and one search serves many leases.
 

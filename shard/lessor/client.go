@@ -74,7 +74,12 @@ func (c *Client) KnownAlive(ids []shard.LeaseID, allocated shard.Revision) bool 
 		oldest = min(oldest, c.aliveAfter[id])
 	}
 	c.mu.Unlock()
-	return c.revisions != nil && oldest != 0 && c.revisions.NoLeaseEnded(oldest, allocated)
+	return oldest != 0 && c.NoLeaseEnded(oldest, allocated)
+}
+
+// NoLeaseEnded is that of Revisions. It is false for a client that remembers no answer.
+func (c *Client) NoLeaseEnded(first, last shard.Revision) bool {
+	return c.revisions != nil && c.revisions.NoLeaseEnded(first, last)
 }
 
 // remember notes the answer to a question that was sent after a revision was allocated.

@@ -41,6 +41,7 @@ type RevisionClient interface {
 type LeaseRights interface {
 	MayAttach(user string, ids []shard.LeaseID, done func(error))
 	Attaching(ids []shard.LeaseID, keys []shard.LeasedKey, done func(dead []shard.LeaseID, err error))
+	NoLeaseEnded(first, last shard.Revision) bool
 }
 
 // Leases knows which leases on keys are alive. It is safe for concurrent use.

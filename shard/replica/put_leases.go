@@ -22,6 +22,8 @@ import (
 type putLeases struct {
 	then, otherwise []shard.LeaseID
 	keys            []shard.LeasedKey // of these puts, in the command; nil unless the lessor checks rights
+	// namedAfter was allocated before checkLeasesEarly named the keys, and found the leases alive. 0: it has not.
+	namedAfter shard.Revision
 }
 
 // newPutLeases returns nil if the command has no lease to check.
@@ -95,11 +97,24 @@ func (a *revisionAllocator) checkLeases() {
 	}
 	slices.Sort(ids)
 	ids = slices.Compact(ids)
-	if a.r.store.cfg.LeasesKnownAlive(ids, a.first+shard.Revision(len(a.batch))-1) {
+	last := a.first + shard.Revision(len(a.batch)) - 1
+	if a.r.store.cfg.LeasesKnownAlive(ids, last) || a.earlyChecksHold(last) {
 		a.leasesChecked(nil, nil)
 		return
 	}
 	a.r.store.askDead(ids, a.batch, a.leasesChecked)
+}
+
+// earlyChecksHold reports whether all puts of batch have named their keys, and no lease has ended from then until a
+// revision was allocated. A node does not remember a user's lease, so such a put would otherwise ask twice.
+func (a *revisionAllocator) earlyChecksHold(last shard.Revision) bool {
+	oldest := shard.MaxRevision
+	for _, w := range a.batch {
+		if w.leases != nil {
+			oldest = min(oldest, w.leases.namedAfter)
+		}
+	}
+	return oldest != 0 && a.r.store.cfg.LeaseRights.NoLeaseEnded(oldest, last)
 }
 
 func (a *revisionAllocator) leasesChecked(dead []shard.LeaseID, err error) {
@@ -123,9 +138,11 @@ func isUnconditional(c *shard.Command) bool {
 }
 
 // checkLeasesEarly refuses an unconditional write with a dead lease before it takes a revision, so that a quiet
-// cluster counts without gaps. It does not replace checkLeases. A busy shard spares itself the round trip.
+// cluster counts without gaps. checkLeases still runs, and asks again unless it knows that no lease has ended since. A
+// busy shard spares itself the round trip.
 func (w *write) checkLeasesEarly() {
 	ids := slices.Compact(slices.Sorted(slices.Values(w.leases.then)))
+	newest := w.r.store.cfg.Revisions.Newest()
 	w.startCall()
 	w.r.store.askDead(ids, []*write{w}, func(dead []shard.LeaseID, err error) {
 		switch {
@@ -134,6 +151,9 @@ func (w *write) checkLeasesEarly() {
 		case len(dead) > 0:
 			w.finish(shard.Response{Err: shard.ErrLeaseNotFound})
 		default:
+			if w.leases.keys != nil {
+				w.leases.namedAfter = newest
+			}
 			w.enter()
 		}
 	})

@@ -166,3 +166,40 @@ func TestKnownLeasesTakeNoQuestion(t *testing.T) {
 	c.Key, c.Op.Sequence = []byte("\x02d"), c.Op.Sequence+1
 	h.expect(c, shard.ErrLeaseNotFound)
 }
+
+// watchedLeases is the LeaseRights of a putLeasesTest whose leases have verdicts, so that no answer is remembered.
+type watchedLeases struct {
+	*putLeasesTest
+	ended bool // some lease, or a check has begun
+}
+
+func (watchedLeases) MayAttach(_ string, _ []shard.LeaseID, done func(error)) { done(nil) }
+
+func (l watchedLeases) Attaching(ids []shard.LeaseID, _ []shard.LeasedKey, done func([]shard.LeaseID, error)) {
+	l.Dead(ids, done)
+}
+
+// knowingRevisions has got a revision before the test's first put.
+type knowingRevisions struct{ RevisionClient }
+
+func (knowingRevisions) Newest() shard.Revision { return 4 }
+
+func (l watchedLeases) NoLeaseEnded(first, last shard.Revision) bool {
+	return !l.ended && first == 4 && last == 5
+}
+
+func TestPutNamesItsKeyOnce(t *testing.T) {
+	for _, x := range []struct {
+		retry, ended bool
+		questions    int
+	}{{false, false, 1}, {false, true, 2}, {true, false, 1}} { // a retry has no early check
+		h := newPutLeasesTest(t)
+		h.revisions.next, h.store.cfg.Revisions = 4, knowingRevisions{h.revisions}
+		h.store.cfg.ChecksLeaseRights, h.store.cfg.LeaseRights = func() bool { return true }, watchedLeases{h, x.ended}
+		c := writesWithLease()["c"]
+		c.Retry = x.retry
+		if h.expect(c, nil); h.calls != x.questions {
+			t.Errorf("%+v: %d questions", x, h.calls)
+		}
+	}
+}
