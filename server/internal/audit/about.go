@@ -32,6 +32,7 @@ type about struct {
 	Node       uint64 `json:"node,omitempty"`
 	SourceNode uint64 `json:"source_node,omitempty"`
 	TargetNode uint64 `json:"target_node,omitempty"`
+	Member     string `json:"member,omitempty"` // as etcdctl prints it, unless it is the node's ID
 	Operation  uint64 `json:"operation,omitempty"`
 	Revision   uint64 `json:"revision,omitempty"`
 	Setting    string `json:"setting,omitempty"`
@@ -94,14 +95,22 @@ func (a *about) takeMember(request any) {
 	case *etcdpb.MemberAddRequest:
 		a.SetTo = text(strings.Join(q.PeerURLs, ","))
 	case *etcdpb.MemberUpdateRequest:
-		a.Node, a.SetTo = q.ID, text(strings.Join(q.PeerURLs, ","))
+		a.Node, a.SetTo = a.takeMemberID(q.ID), text(strings.Join(q.PeerURLs, ","))
 	case *etcdpb.MemberPromoteRequest:
-		a.Node = q.ID
+		a.Node = a.takeMemberID(q.ID)
 	case *etcdpb.MemberRemoveRequest:
-		a.Node = q.ID
+		a.Node = a.takeMemberID(q.ID)
 	case *etcdpb.MoveLeaderRequest:
-		a.TargetNode = q.TargetID
+		a.TargetNode = a.takeMemberID(q.TargetID)
 	}
+}
+
+// takeMemberID returns the node ID, which is the low half of a member ID (package clusterid).
+func (a *about) takeMemberID(id uint64) (node uint64) {
+	if node = uint64(uint32(id)); node != id {
+		a.Member = fmt.Sprintf("%x", id)
+	}
+	return node
 }
 
 // takeLimit takes the target of a request about a limit, and the bounds that it names.
