@@ -124,13 +124,19 @@ type header struct {
 	spaced    bool // a blank follows each separator, and is no part of the cell
 	// isExport says that the columns begin with those of exportedHeader, however the file was saved since.
 	isExport bool
+	isCut    bool // see isCutHeader
 }
 
 func readCSV(s *source) error {
 	text := bufio.NewReader(s)
 	h, err := findHeader(text)
-	if h == nil || err != nil {
+	switch {
+	case err != nil:
 		return err
+	case h == nil && s.IsCSV && !s.AcceptPart, h != nil && h.isCut && !s.AcceptPart:
+		return errCutHeader
+	case h == nil:
+		return nil
 	}
 	rows, above := h.newReader(text), s.line
 	whole := h.isExport || h.origin == exported // all rows so far have all their cells, as those of an export
@@ -160,9 +166,8 @@ func readCSV(s *source) error {
 		}
 		whole = whole && len(row) >= len(h.names)
 		line, _ := rows.FieldPos(0)
-		record.Line = above + line
+		record.Line, record.Leased = above+line, isLease(h.cell(row, leaseField))
 		if h.isExport {
-			record.Leased = isLease(h.cell(row, leaseField))
 			s.noteMark(h.cell(row, markField))
 		}
 		if err := s.yield(record, err); err != nil {
@@ -207,6 +212,7 @@ func headerOf(line string, separator rune) *header {
 	if line == exportedHeader || line == shortHeader {
 		h.origin = exported
 	}
+	h.isCut = isCutHeader(line)
 	columns := columnsOf(exportedHeader)
 	h.isExport = len(h.names) >= len(columns) && slices.Equal(h.names[:len(columns)], columns)
 	hasValues := slices.Contains(h.names, valueField) || slices.Contains(h.names, base64Field)

@@ -20,7 +20,10 @@ const markField, firstMark, lastMark = "export", "first", "last"
 var (
 	errNoLast = errors.New(`the export is truncated: its last record, which is marked "last", is missing; copy the ` +
 		"file again or, if you removed that record, pass --partial")
-	errCutRow   = errors.New("the export is truncated in the middle of this row; copy the file again")
+	errCutHeader = errors.New("the export is truncated before the end of its header; copy the file again or, if it " +
+		"is meant to have no keys, pass --partial")
+	errCutRow = errors.New("the export is truncated in the middle of this row; copy the file again or, if you " +
+		"wrote that row, end it with a newline")
 	errMaybeCut = errors.New("the export may be truncated in the middle of this row; if the row is complete, end it " +
 		"with a newline")
 )
@@ -51,6 +54,13 @@ func (s *source) checkEnd() error {
 		return errNoLast
 	}
 	return nil
+}
+
+// isCutHeader reports whether a line is only the beginning of an export's header. Two such beginnings are also whole
+// files without keys and without their line end.
+func isCutHeader(line string) bool {
+	return line != exportedHeader && strings.HasPrefix(exportedHeader, line) &&
+		line != keyField+","+valueField && line != valueColumns
 }
 
 // checkUnendedRow fails if the last row of an export, which has no line end, may have lost a part of its value.

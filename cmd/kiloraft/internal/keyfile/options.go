@@ -20,6 +20,7 @@ type Options struct {
 	Escapes     string // Kiloraft or None
 	EmptyValues bool   // an object without a value has an empty one
 	AcceptPart  bool   // an export may lack its last record
+	IsCSV       bool   // by its name, so an empty file has lost its header
 
 	// Partial, unless it is nil, is set to why the answers of etcdctl look like a part of their range, or to "".
 	Partial *string

@@ -65,7 +65,7 @@ func kvExportCommand(cc *cli.Context) *cobra.Command {
 			if len(args) > 0 {
 				e.file = cc.Path(args[0])
 			}
-			if e.format == "" && strings.EqualFold(filepath.Ext(e.file), "."+csvFormat) {
+			if e.format == "" && isNamedCSV(e.file) {
 				e.format = csvFormat
 			}
 			return withClient(cmd.Context(), cc, "export", e.run)
@@ -159,6 +159,8 @@ func (e *kvExport) newEncoder(w io.Writer) (write func(kv client.KeyValue, last 
 		return lines.Encode(record)
 	}, buffer.Flush
 }
+
+func isNamedCSV(file string) bool { return strings.EqualFold(filepath.Ext(file), "."+csvFormat) }
 
 func amountText(keys, bytes uint64) string {
 	return fmt.Sprintf("%s (%s)", words.Plural(keys, "key"), words.Size(bytes))

@@ -86,7 +86,7 @@ func kvImportCommand(cc *cli.Context) *cobra.Command {
 					return err
 				}
 				defer f.Close()
-				m.name, in = f.Name(), f
+				m.name, in, m.options.IsCSV = f.Name(), f, isNamedCSV(f.Name())
 			}
 			if err := m.decode(in, encoding); err != nil {
 				return err

@@ -17,11 +17,15 @@ func TestAnExportThatIsCutAnywhereIsAnError(t *testing.T) {
 		source.Stdin = value
 		source.Run(t, "kv", "put", key, "--value-file", "-").Succeeds(t)
 	}
-	for format, start := range map[string]int{"csv": len("key,value,value_base64,lease,export"), "jsonl": 1} {
+	for _, format := range []string{"csv", "jsonl"} {
 		whole := source.Run(t, "kv", "export", "--format", format).Stdout
 		target := clitest.Command{Store: clitest.NewStore()}
-		for end := start; end < len(whole)-1; end++ {
+		for end := 1; end < len(whole)-1; end++ {
 			target.Stdin = whole[:end]
+			if target.Stdin == "key,value" || target.Stdin == "key,value,value_base64" { // whole files without keys
+				target.Run(t, "kv", "import", "-").Succeeds(t, "imported 0 keys")
+				continue
+			}
 			for _, flags := range [][]string{{"--dry-run"}, nil} {
 				if r := target.Run(t, append([]string{"kv", "import", "-"}, flags...)...); r.Code != cli.ExitFailed {
 					t.Fatalf("%q: %+v", target.Stdin, r)
@@ -46,8 +50,23 @@ func TestAnExportThatIsCutAnywhereIsAnError(t *testing.T) {
 	}
 }
 
+// An export of no keys is empty in JSON Lines, but has a header in CSV.
+func TestAnEmptyFileIsNoCSV(t *testing.T) {
+	c, file := clitest.Command{Store: clitest.NewStore()}, filepath.Join(t.TempDir(), "keys")
+	for _, name := range []string{file + ".csv", file + ".jsonl"} {
+		c.Run(t, "kv", "export", name).Succeeds(t)
+		c.Run(t, "kv", "import", name).Succeeds(t, "imported 0 keys")
+	}
+	if err := os.Truncate(file+".csv", 0); err != nil {
+		t.Fatal(err)
+	}
+	c.Run(t, "kv", "import", file+".csv").Fails(t, cli.ExitFailed, "truncated", "--partial")
+	c.Run(t, "kv", "import", file+".csv", "--partial").Succeeds(t, "imported 0 keys")
+}
+
 func TestKeysWithALeaseNeedAFlag(t *testing.T) {
 	for _, text := range []string{
+		"Key;Lease;Value\r\nconf;0;v\r\nlogin;00ff;v\r\n", // a spreadsheet has moved and deleted columns
 		"key,value,value_base64,lease,export\nconf,v,,,\nlogin,v,,00ff,last\n",
 		`{"key":"conf","value":"v","lease":"0"}` + "\n" + `{"key":"login","value":"v","lease":"00ff"}`,
 	} {
