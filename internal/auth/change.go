@@ -159,7 +159,8 @@ func (p *Policy) DeleteRole(name string) error {
 	return nil
 }
 
-// GrantPermission adds a permission to a role. It replaces one for the same range.
+// GrantPermission adds a permission to a role. It replaces one for the same range. Unlike in etcd, a permission that the
+// role has already is no change: a restore distrusts users whose Revision has grown without a difference.
 func (p *Policy) GrantPermission(role string, permission Permission) error {
 	r := p.Role(role)
 	switch {
@@ -168,10 +169,13 @@ func (p *Policy) GrantPermission(role string, permission Permission) error {
 	case r == nil:
 		return rpctypes.ErrGRPCRoleNotFound
 	}
-	if i, found := slices.BinarySearchFunc(r.Permissions, permission, compareRanges); found {
-		r.Permissions[i] = permission
-	} else {
+	switch i, found := slices.BinarySearchFunc(r.Permissions, permission, compareRanges); {
+	case !found:
 		r.Permissions = slices.Insert(r.Permissions, i, permission)
+	case r.Permissions[i].Access == permission.Access:
+		return nil
+	default:
+		r.Permissions[i] = permission
 	}
 	p.Revision++
 	return nil

@@ -257,3 +257,14 @@ func TestPolicyThatCannotBeKnown(t *testing.T) {
 	_, _, err = w.strictPolicy(goal)
 	wantError(t, err, ErrDamaged, files[len(files)-1])
 }
+
+// A provisioning job grants the same permissions on each run. That must not look like changes that undid each other.
+func TestRepeatedGrantsTakeNoRightsAway(t *testing.T) {
+	before := changed(tenants, "enable")
+	var common commonPolicy
+	common.addNext(before)
+	common.addNext(changed(before, "both a 1", "both a 2", "grant ann a", "both b 2"))
+	if got := readers(must(common.result())); got != "ann bob root" {
+		t.Errorf("the readers are %s", got)
+	}
+}
