@@ -29,6 +29,8 @@ const (
 	endedLeaseTTL = 60
 )
 
+var errLeaseTooShort = errors.New("its keys could expire early in the target")
+
 // leases are the copies of the source's leases in the target. A goroutine keeps them alive.
 type leases struct {
 	target bulkload.Target
@@ -256,7 +258,11 @@ func (ls *leases) handOver(ctx context.Context, warn func(string)) (int, error) 
 		}
 		ls.mu.Lock()
 		defer ls.mu.Unlock()
-		if has := ls.granted[id].ttl; has != ttl {
+		switch has := ls.granted[id].ttl; {
+		case has < ttl && ttl > int64(client.LeaseTTLMin/time.Second): // to grant it anew would delete its keys
+			return fmt.Errorf("lease %x was granted anew with %d s instead of %d s during the import, so %w; stop "+
+				"its client first", id, ttl, has, errLeaseTooShort)
+		case has != ttl:
 			warnings = append(warnings, fmt.Sprintf("lease %x was granted anew with %d s during the import; it has %d s in the target", id, ttl, has))
 		}
 		return nil

@@ -1,6 +1,7 @@
 package etcdimport
 
 import (
+	"errors"
 	"slices"
 	"testing"
 
@@ -20,5 +21,13 @@ func TestALeaseEndsOneSyncLater(t *testing.T) {
 		if got, err := ls.ended(t.Context(), listed); err != nil || !slices.Equal(got, step.want) {
 			t.Errorf("sync %d revokes %v, %v; want %v", i, got, err, step.want)
 		}
+	}
+}
+
+func TestALeaseThatWouldExpireEarlyFailsTheImport(t *testing.T) {
+	file := &etcdsnapshot.Reader{Leases: map[int64]int64{1: 60}}
+	ls := &leases{source: snapshot{file}, granted: map[int64]*lease{1: {ttl: 5}}}
+	if _, err := ls.handOver(t.Context(), func(text string) { t.Fatal(text) }); !errors.Is(err, errLeaseTooShort) {
+		t.Error(err)
 	}
 }
