@@ -55,8 +55,8 @@ func importEtcdCommand(cc *cli.Context) *cobra.Command {
 			"must have the admin role, and the user must have the root role.\n\n" +
 			"When importing from a running cluster, the command continues to replicate new writes after the " +
 			"initial copy. Once it reports that it has caught up, stop the etcd clients, and then press Ctrl-C or " +
-			"send SIGTERM. The command applies the remaining writes and exits with code 0. You can then start the " +
-			"clients against Kiloraft.\n\n" +
+			"send SIGTERM. The command applies the remaining writes and exits with code 0, or with 1 if a client is " +
+			"still writing. You can then start the clients against Kiloraft.\n\n" +
 			"A new cluster is bulk loaded. Keys keep their revisions and versions, and the cluster serves no " +
 			"requests until all keys are loaded. To resume an interrupted load, run the same command again. If you " +
 			"pass --replace or the cluster has been written to before, keys receive new revisions in the order in " +
@@ -328,8 +328,8 @@ func explainImportError(err error, r *etcdimport.Result) error {
 		err = fmt.Errorf("%w; import the whole data directory, set --wal-dir, or pass --skip-hash-check to "+
 			"accept that", err)
 	case errors.Is(err, etcdimport.ErrBehindLog):
-		err = fmt.Errorf("%w; start etcd on that directory and import from its --endpoints, or pass --skip-wal to "+
-			"accept the loss", err)
+		err = fmt.Errorf("%w; start etcd on that directory, together with the other members if it has any, and "+
+			"import from its --endpoints, or pass --skip-wal to accept the loss", err)
 	case errors.Is(err, bulkload.ErrClock):
 		err = fmt.Errorf("%w; correct the clock, or pass a --min-revision above any that clients have seen", err)
 	case errors.Is(err, etcdimport.ErrSourceIsKiloraft):
