@@ -357,17 +357,18 @@ func (f *revisionFlag) reportSeen(cc *cli.Context) {
 	}
 }
 
+const retentionHint = "(the setting kv.retention says how long old versions are kept, unless a client compacts them)"
+
 // explain adds the flag and the next step to an error about the revision.
 func (f *revisionFlag) explain(err error) error {
 	switch {
 	case f.revision == 0 && errors.Is(err, shard.ErrCompacted):
-		return fmt.Errorf("%w; that happened during the read: repeat it, or read in parts "+
-			"(the setting kv.retention says how long old versions are kept)", err)
+		return fmt.Errorf("%w; that happened during the read: repeat it, or read in parts %s", err, retentionHint)
 	case f.revision == 0:
 	case errors.Is(err, shard.ErrFutureRevision):
 		return fmt.Errorf("--revision %d: %w; `kiloraft status` shows the newest", f.revision, err)
 	case errors.Is(err, shard.ErrCompacted):
-		return fmt.Errorf("--revision %d: %w; read at a newer one (the setting kv.retention says how long old versions are kept)", f.revision, err)
+		return fmt.Errorf("--revision %d: %w; read at a newer one %s", f.revision, err, retentionHint)
 	}
 	return err
 }

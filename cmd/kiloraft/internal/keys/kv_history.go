@@ -95,6 +95,5 @@ func printEndOfHistory(cc *cli.Context, at client.Revision, last client.HistoryP
 }
 
 func cutOffText(compacted client.Revision) string {
-	return fmt.Sprintf("the history is cut off: revisions below %d are compacted "+
-		"(the setting kv.retention says how long old versions are kept)", compacted)
+	return fmt.Sprintf("the history is cut off: revisions below %d are compacted %s", compacted, retentionHint)
 }
