@@ -33,6 +33,7 @@ var Adapters = map[string]string{
 	"storage/internal/disk/directory.go":            "recognizes a lack of inodes by the system's error",
 	"storage/internal/disk/links.go":                "translates the system's error for a hard link",
 	"storage/internal/disk/linger.go":               "delays deletions; a simulated engine does not",
+	"storage/internal/disk/private.go":              "sets the modes of real files; a simulated engine has none",
 	"storage/internal/disk/copy_point.go":           "spaces copy points; a simulated engine has none",
 	"storage/internal/disk/wal_reuse.go":            "delays the reuse of WALs; a simulated engine does not",
 	"storage/footprint.go":                          "resizes memtables beside the steps; a simulated engine does not",
