@@ -22,7 +22,8 @@
 //	kv.go, txn.go, watch.go, lease.go, lock.go, election.go, cluster.go, maintenance.go, auth*.go
 //	                handle it; watch_resume.go lets quiet watches start below the compacted revision, and
 //	                watch_share.go lets watches of the same keys share their work; watch_refused.go answers
-//	                those of a caller who is no user; watch_postpone.go leaves events without room on the disks
+//	                those of a caller who is no user; watch_postpone.go leaves events without room on the disks;
+//	                watch_start.go holds a watch from now back until reads see the writes before it
 //	errors.go       gives an error etcd's code and text
 //	refusals.go     notes the calls that a limit has refused, for `kiloraft doctor`
 //	metrics.go      reports the calls by method and code

@@ -5,6 +5,7 @@ package etcdapi
 //
 // Invariants:
 //   - A watch gets "created", then its events in order, and nothing after "canceled".
+//   - A watch from now gets "created" when reads see the writes that precede it (watch_start.go).
 //   - A revision is divided only into fragments. Nothing is sent between them (watch_large.go).
 //   - A watch has one delivery in the stream at a time. If the client does not read, the watch's buffer fills, and later
 //     events wait on the disks.
@@ -71,6 +72,7 @@ type watchStream struct {
 	requests   *admission.Queue[*pb.WatchRequest] // nil follows the last one
 	deliveries *admission.Queue[delivery]
 	postponed  postponedWatches
+	held       heldAnswers
 
 	watches    map[int64]*watch
 	nextID     int64
@@ -226,6 +228,7 @@ func (s *watchStream) serveRequests() {
 			s.askNewest(forRequest)
 		}
 	}
+	s.releaseAnswers()
 }
 
 func (s *watchStream) create(q *pb.WatchCreateRequest) {
@@ -243,7 +246,8 @@ func (s *watchStream) create(q *pb.WatchCreateRequest) {
 	case errors.Is(err, client.ErrClosed):
 		s.fail(err)
 	case err != nil:
-		s.send(s.known.Newest, &pb.WatchResponse{WatchId: noWatchID, Created: true, Canceled: true, CancelReason: err.Error()})
+		s.answer(s.known.Newest,
+			&pb.WatchResponse{WatchId: noWatchID, Created: true, Canceled: true, CancelReason: err.Error()})
 	default:
 		s.add(q, opened)
 	}
@@ -296,9 +300,17 @@ func (s *watchStream) openWatcher(q *pb.WatchCreateRequest, keys keySpan, n int6
 		o.BufferBytes = fitBuffer(o.BufferBytes, s.watchBudget)
 		return openResumed(s.ctx, s.clientForWatch(n), o, s.memory.NewWatchMeter())
 	}
-	return s.watchGroups.join(watchGroupKey{string(start), string(end), o.Previous, o.NoPuts, o.NoDeletes}, o.From-1, s.known.Newest,
+	key := watchGroupKey{string(start), string(end), o.Previous, o.NoPuts, o.NoDeletes}
+	m, err := s.watchGroups.join(key, o.From-1, s.known.Newest,
 		memberConfig{ctx: s.ctx, memory: s.memory, open: openerOf(s.clientForWatch(n)), bufferBytes: o.BufferBytes,
 			backlog: &s.postponed})
+	if err != nil {
+		return nil, err
+	}
+	if q.StartRevision == 0 {
+		s.held.barriers = append(s.held.barriers, m.barrier(s.known.Newest, openerOf(s.client)))
+	}
+	return m, nil
 }
 
 // watchKey returns the first key of a watch.
@@ -337,7 +349,7 @@ func (s *watchStream) add(q *pb.WatchCreateRequest, opened watcher) {
 	}
 	s.watches[w.id] = w
 	rpc.RecordOf(s.ctx).OpenWatch(w.id, q.Key)
-	s.send(s.known.Newest, &pb.WatchResponse{WatchId: w.id, Created: true})
+	s.answer(s.known.Newest, &pb.WatchResponse{WatchId: w.id, Created: true})
 	switch {
 	case w.start == 0:
 		w.closed = s.known.Newest
@@ -347,7 +359,7 @@ func (s *watchStream) add(q *pb.WatchCreateRequest, opened watcher) {
 		return
 	}
 	s.progress.include(w)
-	s.next(w)
+	s.begin(w)
 }
 
 // cancel ends a watch. compacted is 0 if its client has asked for that.
@@ -360,7 +372,8 @@ func (s *watchStream) cancelBecause(w *watch, compacted client.Revision, reason 
 	s.connection.Watches.Add(-1)
 	delete(s.progress.behind, w)
 	_ = s.memory.ReserveIdle(-watchBytes) // fails only if the stream is ending
-	s.send(max(s.known.Newest, s.progress.told), &pb.WatchResponse{WatchId: w.id, Canceled: true, CompactRevision: int64(compacted), CancelReason: reason})
+	s.answer(max(s.known.Newest, s.progress.told),
+		&pb.WatchResponse{WatchId: w.id, Canceled: true, CompactRevision: int64(compacted), CancelReason: reason})
 }
 
 // next asks for the next delivery of a watch.

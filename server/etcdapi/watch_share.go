@@ -80,6 +80,7 @@ type watchGroup struct {
 	source  clientWatcher   // nil: there is none
 	closed  client.Revision // of the source, or the revision whose fragments it drops
 	asked   client.Revision // the source reports when it is closed up to this
+	start   startBarrier    // of the member that has begun last, of those from now
 }
 
 // memberConfig is what a watch brings to its group.
@@ -115,7 +116,7 @@ type groupMember struct {
 }
 
 // join begins a watch of the events above a revision. newest is a revision that was allocated lately. The caller closes the watch.
-func (all *watchGroups) join(key watchGroupKey, after, newest client.Revision, cfg memberConfig) (watcher, error) {
+func (all *watchGroups) join(key watchGroupKey, after, newest client.Revision, cfg memberConfig) (*groupMember, error) {
 	m, source, err := all.add(key, after, newest, cfg)
 	if source != nil {
 		m.group.read(source)

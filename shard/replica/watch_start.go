@@ -4,8 +4,8 @@ package replica
 // revision of such a write. Whoever opens the watch and then reads would get the write from neither.
 //
 // So while a write is on its way that a new subscription leaves out, reads of the subscription's keys wait for it. No
-// other read waits. The Go client also waits before it returns a watch (router.AwaitClosed). This rule serves those who
-// read sooner, such as a script that has started `kiloraft watch` in the background.
+// other read waits. The Go client and the etcd API also wait before they confirm a watch (router.AwaitClosed). This
+// rule serves those who read sooner, such as a script that has started `kiloraft watch` in the background.
 
 import (
 	"bytes"
