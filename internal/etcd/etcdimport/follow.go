@@ -46,7 +46,7 @@ func FromEtcd(ctx context.Context, cfg Config, e Etcd, finish <-chan struct{}) (
 		return Result{}, err
 	}
 	defer s.client.Close()
-	if !cfg.SkipV2Keys && servesV2Keys(ctx, e) {
+	if !cfg.SkipV2Keys && ServesV2Keys(ctx, e) {
 		return Result{}, ErrV2Keys
 	}
 	result, err := run(ctx, cfg, s, func(m *importer, ctx context.Context) error {

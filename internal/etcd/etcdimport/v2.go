@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// ErrV2Keys: nothing was changed. Delete or migrate these keys, or use Config.SkipV2Keys.
+// ErrV2Keys: nothing was changed. Delete or migrate these keys, or leave them behind with SkipV2Keys.
 var ErrV2Keys = errors.New("etcd has keys that were written through the v2 API, which Kiloraft does not serve")
 
 // v2BytesMax bounds the listing that is read. A longer one has keys.
@@ -26,8 +26,8 @@ func (n v2Node) hasKeys() bool {
 	return slices.ContainsFunc(n.Nodes, func(child v2Node) bool { return !child.Dir || child.hasKeys() })
 }
 
-// servesV2Keys reports whether a member lists keys of the API v2. That is enabled for each member, so all are asked.
-func servesV2Keys(ctx context.Context, e Etcd) bool {
+// ServesV2Keys reports whether a member lists keys of the API v2. That is enabled for each member, so all are asked.
+func ServesV2Keys(ctx context.Context, e Etcd) bool {
 	c := &http.Client{Timeout: e.Timeout, Transport: &http.Transport{TLSClientConfig: e.TLS, DisableKeepAlives: true},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	return slices.ContainsFunc(e.Endpoints, func(url string) bool {

@@ -19,7 +19,7 @@ func TestKeysOfTheV2APIAreFound(t *testing.T) {
 			_, _ = io.WriteString(w, listing)
 		}))
 		e := Etcd{Endpoints: []string{etcd.Listener.Addr().String()}, Timeout: time.Minute}
-		if got := servesV2Keys(t.Context(), e); got != want {
+		if got := ServesV2Keys(t.Context(), e); got != want {
 			t.Errorf("%s: %v", listing, got)
 		}
 		etcd.Close()

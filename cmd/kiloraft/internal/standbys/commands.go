@@ -2,6 +2,7 @@ package standbys
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/internal/describe/backupstatus"
+	"github.com/kiloraft/kiloraft/internal/etcd/etcdimport"
 	"github.com/kiloraft/kiloraft/internal/standby"
 	"github.com/kiloraft/kiloraft/internal/standby/keeper"
 	"github.com/kiloraft/kiloraft/internal/words"
@@ -39,16 +41,18 @@ func runCommand(cc *cli.Context) *cobra.Command {
 	trusted := cmd.Flags().Uint64("trust-source-at", 0,
 		"follow a source that may have lost writes, discarding those writes from the standby too; applies only if "+
 			"the standby is at this `POSITION`")
+	skipV2Keys := cmd.Flags().Bool("skip-v2-keys", false,
+		"start replicating an etcd that has keys written through the v2 API, and leave those keys behind")
 	cli.AddLogLevelFlag(cmd, &level)
 	cc.AddLogFormatFlag(cmd)
-	cli.GiveVariables(cmd, "log-level", "log-format")
+	cli.GiveVariables(cmd, "log-level", "log-format", "skip-v2-keys")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		ctx := cmd.Context()
 		return withStandby(ctx, cc, from, func(cfg standby.Config) error {
 			log, flush := cc.ServiceLogger(level)
 			defer flush()
 			cfg.Log, cfg.TrustedPosition = log, shard.Revision(*trusted)
-			err := standby.Run(ctx, cfg)
+			err := replicate(ctx, cfg, *skipV2Keys)
 			if err == nil {
 				cfg.Log.Info(standby.ErrPromoted.Error())
 			}
@@ -59,6 +63,18 @@ func runCommand(cc *cli.Context) *cobra.Command {
 		})
 	}
 	return cmd
+}
+
+func replicate(ctx context.Context, cfg standby.Config, skipV2Keys bool) error {
+	if !skipV2Keys {
+		switch err := standby.CheckV2Keys(ctx, cfg); {
+		case errors.Is(err, etcdimport.ErrV2Keys):
+			return fmt.Errorf("%w; migrate or delete them with etcd, or pass --skip-v2-keys to leave them behind", err)
+		case err != nil:
+			return err
+		}
+	}
+	return standby.Run(ctx, cfg)
 }
 
 func statusCommand(cc *cli.Context) *cobra.Command {
