@@ -69,9 +69,10 @@ func Load(ctx context.Context, target Target, source Source, options Options) (R
 	return l.result, err
 }
 
-// Abandon ends an interrupted load with the keys that it has, so that puts can replace them.
-func Abandon(ctx context.Context, target Target, r *Record) error {
-	nothing := Source{Identity: r.Identity, Description: r.Description, FirstRevision: r.FirstRevision}
+// Abandon ends an interrupted load with the keys that it has, so that puts can replace them. The cluster has the
+// policy before it serves them, unless the load was interrupted in its end, when it had written its own.
+func Abandon(ctx context.Context, target Target, r *Record, policy *auth.Policy) error {
+	nothing := Source{Identity: r.Identity, Description: r.Description, FirstRevision: r.FirstRevision, Policy: policy}
 	_, err := Load(ctx, target, nothing, Options{})
 	return err
 }

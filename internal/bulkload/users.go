@@ -7,15 +7,42 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"fmt"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/crypto/bcrypt"
 	"google.golang.org/grpc"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/auth"
 )
+
+// ErrNoLogin: the process would lock itself out of the target. Log in there as one of the source's root users.
+var ErrNoLogin = errors.New("authentication will be enabled before the first key is written, " +
+	"and would lock this command out")
+
+// Login is how a process identifies itself to the target. The zero value is an admin's certificate without a user.
+type Login struct {
+	Anonymous      bool // it has neither
+	User, Password string
+}
+
+// Check returns an ErrNoLogin unless the login has all rights under a policy. source names where that comes from.
+func (l Login) Check(p *auth.Policy, source string) error {
+	switch u := p.User(l.User); {
+	case !p.Enabled, l == Login{}:
+		return nil
+	case l.Anonymous:
+		return ErrNoLogin
+	case u == nil || !u.HasRole(auth.Root):
+		return fmt.Errorf("%w: %s has no user %q with the root role", ErrNoLogin, source, l.User)
+	case bcrypt.CompareHashAndPassword(u.PasswordHash, []byte(l.Password)) != nil:
+		return fmt.Errorf("%w: the user %q has another password in %s", ErrNoLogin, l.User, source)
+	}
+	return nil
+}
 
 // ReadPolicy returns the users and roles of a cluster that has cluster version 5.
 func (t Target) ReadPolicy(ctx context.Context) (*auth.Policy, error) {
@@ -39,8 +66,12 @@ func changeOf[Q, R any](method func(context.Context, *Q, ...grpc.CallOption) (*R
 	}
 }
 
-// PolicyChanges returns the calls that lead from one policy to another. What both allow is allowed throughout.
+// PolicyChanges returns the calls that lead from one policy to another, which includes the state of authentication.
+// What both allow is allowed throughout.
 func PolicyChanges(a etcdpb.AuthClient, present, wanted *auth.Policy) (changes []Change) {
+	if present.Enabled && !wanted.Enabled { // or else root could not be deleted
+		changes = append(changes, changeOf(a.AuthDisable, &etcdpb.AuthDisableRequest{}))
+	}
 	for _, role := range wanted.Roles {
 		changes = append(changes, roleChanges(a, present.Role(role.Name), role)...)
 	}
@@ -56,6 +87,9 @@ func PolicyChanges(a etcdpb.AuthClient, present, wanted *auth.Policy) (changes [
 		if wanted.Role(role.Name) == nil && role.Name != auth.Root { // users have that one also without an entry
 			changes = append(changes, changeOf(a.RoleDelete, &etcdpb.AuthRoleDeleteRequest{Role: role.Name}))
 		}
+	}
+	if wanted.Enabled && !present.Enabled {
+		changes = append(changes, changeOf(a.AuthEnable, &etcdpb.AuthEnableRequest{}))
 	}
 	return changes
 }

@@ -21,6 +21,8 @@ type Config struct {
 	DryRun  bool   // read and check everything, and change nothing
 	// AllowTies lets puts create many keys at one revision, which is much faster. The waiters of a lock still differ.
 	AllowTies bool
+	// AllowUnprotected accepts what ErrUnprotected refuses.
+	AllowUnprotected bool
 
 	Planned  func(Point) // is called once, before the work
 	Progress func(Progress)

@@ -28,6 +28,8 @@
 //   - Puts create keys in the backup's order of create revisions. Keys come to share one only with
 //     Config.AllowTies, and the waiters of a lock never do (creations.go).
 //   - The restored users and roles allow nothing that was forbidden at the revision, unless LastSavedUsers is set.
+//   - Everything and Replace serve no key of a backup with authentication before that is on (replace_users.go). Prefix
+//     changes no user, so it refuses such keys for another cluster that is open and in use (unprotected.go).
 //   - Prefix deletes nothing. It replaces only a value that it has seen, and only with Overwrite (prefix_batch.go).
 //   - Prefix grants no lease, and writes a key without its lease only on request.
 package restore

@@ -70,8 +70,8 @@ type prefixRestore struct {
 }
 
 // Prefix puts the keys of a prefix back into a cluster, which need not be the backup's. A repetition finishes one that was
-// interrupted. Its errors are ErrKeyLength, ErrCannotResume, an UnfinishedError, a bulkload.OtherLoadError, those of
-// bulkload.Target.Repeat, and those of package repository.
+// interrupted. Its errors are ErrKeyLength, ErrCannotResume, ErrUnprotected, an UnfinishedError, a
+// bulkload.OtherLoadError, those of bulkload.Target.Repeat, and those of package repository.
 func Prefix(ctx context.Context, c Config, o PrefixOptions) (PrefixResult, error) {
 	p := &prefixRestore{Config: c.withDefaults(), options: o}
 	err := p.run(ctx)
@@ -79,7 +79,7 @@ func Prefix(ctx context.Context, c Config, o PrefixOptions) (PrefixResult, error
 }
 
 func (p *prefixRestore) run(ctx context.Context) error {
-	foreignLeases, err := p.inspect(ctx)
+	foreign, err := p.inspect(ctx)
 	if err != nil {
 		return err
 	}
@@ -91,13 +91,16 @@ func (p *prefixRestore) run(ctx context.Context) error {
 		return err
 	}
 	p.result.Point = point
+	if err := p.checkProtection(ctx, plan, foreign); err != nil {
+		return err
+	}
 	if !p.DryRun {
 		if err := p.record.begin(ctx); err != nil {
 			return err
 		}
 	}
 	p.announce(plan, point)
-	err = p.write(ctx, plan, foreignLeases)
+	err = p.write(ctx, plan, foreign)
 	if p.DryRun {
 		return err
 	}
@@ -130,8 +133,8 @@ func (p *prefixRestore) write(ctx context.Context, plan *repository.Plan, foreig
 	return nil
 }
 
-// inspect refuses a cluster that does not serve. It reports whether the IDs of the backup's leases are foreign to it.
-func (p *prefixRestore) inspect(ctx context.Context) (foreignLeases bool, err error) {
+// inspect refuses a cluster that does not serve. It reports whether the backup and its leases are foreign to it.
+func (p *prefixRestore) inspect(ctx context.Context) (foreign bool, err error) {
 	load, err := bulkload.ReadRecord(ctx, p.Target)
 	if load != nil && !load.Finished {
 		return false, &bulkload.OtherLoadError{Record: *load}

@@ -5,11 +5,10 @@ package restore
 //
 //	1  compare all keys, which also finds damage; ask for confirmation
 //	2  wait until a continuous backup has the present state                      the point of no return
-//	3  advance the revision, if the backup's clients may have seen higher ones
-//	4  users and roles, which may cut off a writer                               replace_users.go
+//	3  users, roles and authentication, which may cut off a writer               replace_users.go
+//	4  advance the revision, if the backup's clients may have seen higher ones
 //	5  leases and keys, until the keys are found right                           replace_leases.go, replace_keys.go
 //	6  settings and limits, which might have obstructed the keys                 replace_limits.go
-//	7  switch authentication on, after which this process may be unable to write
 
 import (
 	"context"
@@ -44,8 +43,8 @@ var ErrClientsWrite = errors.New("clients keep changing restored keys")
 // ReplaceOptions are what Replace takes.
 type ReplaceOptions struct {
 	EverythingOptions
-	Auth etcdpb.AuthClient
-	User string // as whom this process logs in; may be empty
+	Auth  etcdpb.AuthClient
+	Login bulkload.Login // with which Config.Target and Auth call
 	// Confirm is told what will change, before anything does. Its error ends the restore. It may be nil.
 	Confirm func(ReplaceResult) error
 	// IfEmpty fills a cluster below version 6, which Everything cannot. One that has keys, leases or users is refused
@@ -84,7 +83,7 @@ type replacement struct {
 
 // Replace gives a cluster the state of a backup, whatever it has, or resumes doing that. When it returns nil there was
 // a moment at which the cluster had all keys of the backup, and no other key from before the call. Its errors are
-// ErrClientsWrite, and those of Everything and Prefix.
+// ErrClientsWrite, bulkload.ErrNoLogin, and those of Everything and Prefix.
 func Replace(ctx context.Context, c Config, o ReplaceOptions) (ReplaceResult, error) {
 	r := &replacement{Config: c.withDefaults(), options: o, began: time.Now()}
 	if err := r.inspect(ctx); err != nil {
@@ -191,6 +190,9 @@ func (r *replacement) compare(ctx context.Context) (err error) {
 		return err
 	}
 	if r.isLoading() {
+		if err := r.checkLoadedKeys(ctx); err != nil {
+			return err
+		}
 		r.Warn("warning: the cluster is partly loaded from " + r.load.Description +
 			"; those keys will be deleted, and are not included in the counts")
 	}
@@ -247,18 +249,18 @@ func (r *replacement) change(ctx context.Context) error {
 	}
 	r.result.TargetChanged = true
 	if r.isLoading() {
-		if err := bulkload.Abandon(ctx, r.Target, r.load); err != nil {
+		if err := r.abandonLoad(ctx); err != nil {
 			return err
 		}
+	}
+	if err := r.replaceUsers(ctx); err != nil {
+		return err
 	}
 	if r.advance != 0 {
 		request := &pb.AdvanceRevisionRequest{Revision: uint64(r.advance)}
 		if _, err := bulkload.Call(ctx, r.Target, r.Target.Admin.AdvanceRevision, request); err != nil {
 			return err
 		}
-	}
-	if err := r.replaceUsers(ctx); err != nil {
-		return err
 	}
 	stop := r.leases.keepAlive(ctx)
 	defer stop()
@@ -270,10 +272,7 @@ func (r *replacement) change(ctx context.Context) error {
 		return err
 	}
 	stop()
-	if err := r.leases.renew(ctx, 0); err != nil {
-		return err
-	}
-	return r.enableAuth(ctx)
+	return r.leases.renew(ctx, 0)
 }
 
 // awaitBackup lets a continuous backup save the state that is about to be replaced, and tells how to get that back. A

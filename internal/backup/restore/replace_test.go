@@ -24,6 +24,8 @@ import (
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
+var rootLogin = bulkload.Login{User: auth.Root, Password: password}
+
 // asRoot returns the configuration of a restore by the user root.
 func (s *site) asRoot(files *locationtest.Memory, goal repository.Goal) Config {
 	c := s.from(files, goal)
@@ -32,7 +34,7 @@ func (s *site) asRoot(files *locationtest.Memory, goal repository.Goal) Config {
 }
 
 func (s *site) replace(c Config) (ReplaceResult, error) {
-	return Replace(s.t.Context(), c, ReplaceOptions{Auth: s.auth, User: auth.Root})
+	return Replace(s.t.Context(), c, ReplaceOptions{Auth: s.auth, Login: rootLogin})
 }
 
 func (s *site) policy() *auth.Policy {
@@ -215,7 +217,7 @@ func TestReplaceFromAnotherCluster(t *testing.T) {
 		}
 		return nil
 	})
-	must(Replace(ctx, target.from(source.files, repository.Goal{}), ReplaceOptions{Auth: etcdpb.NewAuthClient(target.Conn())}))
+	must(target.replace(target.asRoot(source.files, repository.Goal{})))
 	target.expectContent(want)
 	if revision := target.scan("leased", 0)[0].Revision; revision <= seen || len(target.unfinished()) > 0 {
 		t.Errorf("a key has revision %d, and clients have seen %d; %v", revision, seen, target.unfinished())

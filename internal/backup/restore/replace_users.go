@@ -2,15 +2,18 @@ package restore
 
 // Users and roles are changed by etcd's Auth service, one right at a time.
 //
-// Invariant: a restore locks out neither itself nor root, and never opens a cluster. So it does not switch
-// authentication off, and while that is on, root and its own user keep their passwords.
+// Invariants:
+//
+//   - The keys of a backup with authentication are served only with authentication. That comes on before the first
+//     of them is written, and before an interrupted load is ended.
+//   - A restore locks out neither itself nor root. Its login is checked before anything changes, and while
+//     authentication is on, root and its own user keep their passwords.
+//   - A restore never switches authentication off.
 
 import (
 	"bytes"
 	"context"
 	"fmt"
-
-	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/bulkload"
@@ -37,7 +40,7 @@ func (r *replacement) wantedPolicy(present *auth.Policy) (wanted *auth.Policy, w
 			"users and roles; to restore those in the backup, run `kiloraft auth disable` first"}
 	}
 	wanted = r.plan.Policy.Clone()
-	for _, name := range []string{auth.Root, r.options.User} {
+	for _, name := range []string{auth.Root, r.options.Login.User} {
 		today := present.User(name)
 		if !present.Enabled || today == nil || !today.HasRole(auth.Root) {
 			continue
@@ -53,7 +56,7 @@ func (r *replacement) wantedPolicy(present *auth.Policy) (wanted *auth.Policy, w
 	return wanted, warnings
 }
 
-// compareUsers returns the number of changes.
+// compareUsers returns the number of changes. It fails if this process could not go on after them.
 func (r *replacement) compareUsers(ctx context.Context) (int, error) {
 	present, err := r.readPolicy(ctx)
 	if err != nil {
@@ -62,6 +65,11 @@ func (r *replacement) compareUsers(ctx context.Context) (int, error) {
 	wanted, warnings := r.wantedPolicy(present)
 	if r.version < clusterversion.V5 && len(wanted.Users)+len(wanted.Roles) > 0 {
 		return 0, ErrNoUsers
+	}
+	if !present.Enabled { // otherwise the cluster has accepted the login, and wanted keeps it
+		if err := r.options.Login.Check(wanted, "the backup"); err != nil {
+			return 0, err
+		}
 	}
 	for _, text := range warnings {
 		r.Warn("warning: " + text)
@@ -88,15 +96,12 @@ func (r *replacement) replaceUsers(ctx context.Context) error {
 	})
 }
 
-func (r *replacement) enableAuth(ctx context.Context) error {
-	if !r.plan.Policy.Enabled {
-		return nil
-	}
-	return r.Target.Repeat(ctx, func(ctx context.Context) error {
-		present, err := r.readPolicy(ctx) // after a lost answer this process may no longer be allowed to switch it on
-		if err == nil && !present.Enabled {
-			_, err = r.options.Auth.AuthEnable(ctx, &etcdpb.AuthEnableRequest{})
-		}
+// abandonLoad lets the cluster serve the keys of an interrupted load, under the backup's users and roles.
+func (r *replacement) abandonLoad(ctx context.Context) error {
+	present, err := r.readPolicy(ctx)
+	if err != nil {
 		return err
-	})
+	}
+	wanted, _ := r.wantedPolicy(present)
+	return bulkload.Abandon(ctx, r.Target, r.load, wanted)
 }

@@ -29,8 +29,8 @@ var (
 // Config configures an import. Its functions are required, and are never called concurrently.
 type Config struct {
 	Target bulkload.Target
-	Auth   pb.AuthClient // of the target
-	Login  Login         // with which Target and Auth call
+	Auth   pb.AuthClient  // of the target
+	Login  bulkload.Login // with which Target and Auth call
 	// ClusterVersion returns the version that is active in the target.
 	ClusterVersion func(context.Context) (clusterversion.Version, error)
 	// AdvanceRevision makes the target's newest and compacted revision at least the given one.

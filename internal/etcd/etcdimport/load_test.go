@@ -105,7 +105,8 @@ func newImportTest(t *testing.T) *importTest {
 // logIn makes later imports call as a user, or as nobody.
 func (t *importTest) logIn(user, password string) {
 	conn := t.cluster.ConnAs(user, password)
-	t.Login, t.Auth = Login{Anonymous: user == "", User: user, Password: password}, etcdpb.NewAuthClient(conn)
+	t.Login = bulkload.Login{Anonymous: user == "", User: user, Password: password}
+	t.Auth = etcdpb.NewAuthClient(conn)
 	t.Target = bulkload.Target{Client: t.cluster.ClientAs(user, password), Admin: pb.NewAdminClient(conn),
 		Cluster: pb.NewClusterClient(conn)}
 	t.AdvanceRevision = func(ctx context.Context, r client.Revision) error {

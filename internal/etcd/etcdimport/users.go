@@ -18,7 +18,6 @@ import (
 	"fmt"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"golang.org/x/crypto/bcrypt"
 
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/bulkload"
@@ -36,30 +35,7 @@ var (
 	ErrTargetHasUsers = fmt.Errorf("%w: the target has its own", ErrUsers)
 	// ErrNotRoot: log in to the source as a user with the role root.
 	ErrNotRoot = fmt.Errorf("%w: %w", ErrUsers, errNotRoot)
-	// ErrNoLogin: the import would lock itself out of the target. Log in there as one of the source's root users.
-	ErrNoLogin = errors.New("the target will require authentication as etcd does, also from this import")
 )
-
-// Login is how an import identifies itself to the target. The zero value is an admin's certificate without a user.
-type Login struct {
-	Anonymous      bool // it has neither
-	User, Password string
-}
-
-// check returns an ErrNoLogin unless the login has all rights under a policy.
-func (l Login) check(p *policy) error {
-	switch u := p.User(l.User); {
-	case !p.Enabled, l == Login{}:
-		return nil
-	case l.Anonymous:
-		return ErrNoLogin
-	case u == nil || !u.HasRole(auth.Root):
-		return fmt.Errorf("%w, and etcd has no user %s with the root role", ErrNoLogin, quoted([]byte(l.User)))
-	case bcrypt.CompareHashAndPassword(u.PasswordHash, []byte(l.Password)) != nil:
-		return fmt.Errorf("%w, and the user %s has another password in etcd", ErrNoLogin, quoted([]byte(l.User)))
-	}
-	return nil
-}
 
 // users is how far an import is with the users and roles.
 type users struct {
@@ -96,7 +72,7 @@ func (m *importer) checkLogin() error {
 	if m.users.wanted == nil || m.endsWithLoad() {
 		return nil
 	}
-	return m.Login.check(m.users.wanted)
+	return m.Login.Check(&m.users.wanted.Policy, "etcd")
 }
 
 // readUsers reads the source's users and roles, and checks that the target can take them. It changes nothing.
@@ -143,7 +119,7 @@ func (m *importer) rereadUsers(ctx context.Context) error {
 // syncUsers makes a target that has keys protect them as the source does.
 func (m *importer) syncUsers(ctx context.Context) error {
 	err := m.rereadUsers(ctx)
-	if err != nil && !errors.Is(err, ErrNoLogin) { // the keys matter more than the import's own access
+	if err != nil && !errors.Is(err, bulkload.ErrNoLogin) { // the keys matter more than the import's own access
 		return err
 	}
 	return cmp.Or(err, m.writeUsers(ctx))
@@ -209,25 +185,18 @@ func (m *importer) writeUsers(ctx context.Context) error {
 }
 
 func (m *importer) changeUsers(ctx context.Context) error {
-	wanted := &m.users.wanted.Policy
 	has, err := m.Target.ReadPolicy(ctx)
-	if err == nil && has.Enabled && !wanted.Enabled {
-		_, err = m.Auth.AuthDisable(ctx, &pb.AuthDisableRequest{})
-	}
 	if err != nil {
 		return err
 	}
-	changes := bulkload.PolicyChanges(m.Auth, has, wanted)
+	changes := bulkload.PolicyChanges(m.Auth, has, &m.users.wanted.Policy)
 	for i, change := range changes {
 		m.Progress(Progress{Phase: WritingUsers, Done: int64(i), Total: int64(len(changes))})
 		if err := change(ctx); err != nil {
 			return err
 		}
 	}
-	if wanted.Enabled && !has.Enabled {
-		_, err = m.Auth.AuthEnable(ctx, &pb.AuthEnableRequest{})
-	}
-	return err
+	return nil
 }
 
 // usersWritten notes that the target has the users and roles that were read last.

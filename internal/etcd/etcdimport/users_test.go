@@ -118,7 +118,7 @@ func TestAnImportThatCannotProtectTheKeysChangesNothing(test *testing.T) {
 	t.Replace = true
 	for user, password := range map[string]string{"": "", "root": "wrong", "alice": rootPassword, "bob": rootPassword} {
 		t.logIn(user, password)
-		if r, err := t.run(s); !errors.Is(err, ErrNoLogin) || r.TargetChanged {
+		if r, err := t.run(s); !errors.Is(err, bulkload.ErrNoLogin) || r.TargetChanged {
 			t.Errorf("as %q: %+v, %v", user, r, err)
 		}
 	}

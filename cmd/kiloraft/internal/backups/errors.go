@@ -68,6 +68,10 @@ func (l *locationFlags) nextStep(err error) string {
 		return "pass --replace to overwrite the entire cluster, or --prefix to restore only some keys"
 	case is(restore.ErrClientsWrite):
 		return "stop the clients"
+	case is(bulkload.ErrNoLogin):
+		return "pass --user root with the password that it has in the backup"
+	case is(restore.ErrUnprotected):
+		return "to accept that every client can read them, pass --allow-unprotected"
 	case is(restore.ErrNoUsers):
 		return "run `kiloraft upgrade finalize`, or bootstrap the cluster with the backup's --cluster-version"
 	case is(bulkload.ErrOldCluster):

@@ -39,6 +39,7 @@ type restoreRun struct {
 	cmd     *cobra.Command
 	started time.Time
 	auth    etcdpb.AuthClient
+	login   bulkload.Login
 
 	from                  *locationFlags
 	chain, tempDir        string
@@ -49,6 +50,7 @@ type restoreRun struct {
 	cancel, replaces, yes bool
 	strictOrder           bool
 	lastSavedUsers        bool
+	allowUnprotected      bool
 	dryRun                *bool
 }
 
@@ -66,7 +68,9 @@ func restoreCommand(cc *cli.Context) *cobra.Command {
 			"With --replace, the command asks for confirmation and then restores the entire backup into a cluster " +
 			"that has already been used. It writes the keys that differ and deletes the keys that are not in the " +
 			"backup. Leases, users, roles, settings and limits are replaced in the same way. Stop all clients that " +
-			"write before you begin.\n\n" +
+			"write before you begin. If the backup has authentication enabled, the command enables it before it " +
+			"writes the first key, so it needs an admin certificate, or --user with the password from the " +
+			"backup.\n\n" +
 			"With --prefix, the command writes the backed-up keys under a prefix into a live cluster as ordinary " +
 			"puts, which lets you undo a deletion. No keys are deleted, and existing keys are changed only if you " +
 			"pass --overwrite.\n\n" +
@@ -90,6 +94,8 @@ func restoreCommand(cc *cli.Context) *cobra.Command {
 	f.BoolVar(&r.strictOrder, "strict-order", true,
 		"preserve the creation order of keys with --prefix and --replace; --strict-order=false is much faster, but "+
 			"lets successive keys share a create revision")
+	f.BoolVar(&r.allowUnprotected, "allow-unprotected", false,
+		"with --prefix or --replace, let a cluster without authentication serve keys that were protected by it")
 	r.dryRun = cli.AddDryRunFlag(r.cmd)
 	f.Var(&r.revision, "revision", "restore revision `R` (default: the latest)")
 	f.Var(&r.time, "time",
@@ -170,9 +176,12 @@ func (r *restoreRun) run(ctx context.Context) error {
 		return r.from.explain(err)
 	}
 	return r.withTarget(ctx, func(t bulkload.Target) error {
+		goal := repository.Goal{
+			Chain: repository.ChainID(r.chain), Revision: shard.Revision(r.revision), Time: r.time.Time,
+		}
 		config := restore.Config{Target: t, Repository: source, Command: r.commandLine().String(), TempDir: r.tempDir, DryRun: *r.dryRun,
-			AllowTies: !r.strictOrder,
-			Goal:      repository.Goal{Chain: repository.ChainID(r.chain), Revision: shard.Revision(r.revision), Time: r.time.Time}, Ago: r.time.ago}
+			AllowTies: !r.strictOrder, AllowUnprotected: r.allowUnprotected,
+			Goal: goal, Ago: r.time.ago}
 		switch {
 		case r.prefix.Prefix != nil:
 			return r.restorePrefix(ctx, config)
@@ -185,7 +194,11 @@ func (r *restoreRun) run(ctx context.Context) error {
 
 func (r *restoreRun) withTarget(ctx context.Context, do func(bulkload.Target) error) error {
 	return withCluster(ctx, r.Context, func(c *client.Client, conn *connection.Conn) error {
-		r.auth = etcdpb.NewAuthClient(conn.Repeating())
+		user, err := r.Login()
+		if err != nil {
+			return err
+		}
+		r.auth, r.login = etcdpb.NewAuthClient(conn.Repeating()), cli.LoginOf(user, r.Global.CertsDir)
 		return do(bulkload.Target{Client: c, Admin: kiloraftpb.NewAdminClient(conn.Repeating()), Cluster: kiloraftpb.NewClusterClient(conn.Repeating())})
 	})
 }
@@ -197,7 +210,7 @@ func (r *restoreRun) commandLine() cli.CommandLine {
 		With("prefix", r.prefixText).With("as", r.asText).WithSwitch("overwrite", r.prefix.Overwrite).
 		WithSwitch("drop-ended-leases", r.prefix.DropEndedLeases).
 		WithSwitch("replace", r.replaces).WithSwitch("yes", r.yes).WithSwitch("strict-order=false", !r.strictOrder).
-		WithSwitch("last-saved-users", r.lastSavedUsers).
+		WithSwitch("last-saved-users", r.lastSavedUsers).WithSwitch("allow-unprotected", r.allowUnprotected).
 		With("min-revision", r.minRevision.String()).With("temp-dir", absolute(r.tempDir)))
 }
 

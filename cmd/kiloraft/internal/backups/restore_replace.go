@@ -28,7 +28,7 @@ type replaceRecord struct {
 func (r *restoreRun) replace(ctx context.Context, config restore.Config) error {
 	m := r.showProgress(&config)
 	options := restore.ReplaceOptions{
-		EverythingOptions: r.everythingOptions(), Auth: r.auth, User: r.UserName(), IfEmpty: !r.replaces,
+		EverythingOptions: r.everythingOptions(), Auth: r.auth, Login: r.login, IfEmpty: !r.replaces,
 	}
 	if r.replaces && !r.yes {
 		options.Confirm = func(found restore.ReplaceResult) error { return r.confirm(ctx, m, found) }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/kiloraft/kiloraft/internal/bulkload"
 	"github.com/kiloraft/kiloraft/internal/dialer/login"
 	"github.com/kiloraft/kiloraft/internal/input"
 )
@@ -187,4 +188,13 @@ func (cc *Context) ReadPassword(path string) (string, error) {
 	// A script that was written for a prompt gives the password twice.
 	lines := strings.FieldsFunc(string(content), func(r rune) bool { return r == '\r' || r == '\n' })
 	return CheckPassword(strings.Join(slices.Compact(lines), "\n"))
+}
+
+// LoginOf returns how calls with a user and a directory of certificates identify themselves. Both are optional.
+func LoginOf(user *login.Login, certsDir string) bulkload.Login {
+	l := bulkload.Login{Anonymous: user == nil && certsDir == ""}
+	if user != nil {
+		l.User, l.Password = user.Credentials()
+	}
+	return l
 }

@@ -177,10 +177,7 @@ func (m *etcdImport) chooseLogin(t *connection.Target) {
 	if t.User == nil && t.CertsDir == "" && m.etcd.User != "" && !m.config.SkipUsers {
 		t.User = login.New(m.etcd.User, m.etcd.Password)
 	}
-	m.config.Login.Anonymous = t.User == nil && t.CertsDir == ""
-	if t.User != nil {
-		m.config.Login.User, m.config.Login.Password = t.User.Credentials()
-	}
+	m.config.Login = cli.LoginOf(t.User, t.CertsDir)
 }
 
 func (m *etcdImport) run(ctx context.Context) error {
@@ -342,7 +339,7 @@ func explainImportError(err error, r *etcdimport.Result) error {
 		err = fmt.Errorf("%w; --skip-users keeps them, --replace deletes them", err)
 	case errors.Is(err, etcdimport.ErrNotRoot):
 		err = fmt.Errorf("%w; pass --etcd-user root, or %s", err, skipUsers)
-	case errors.Is(err, etcdimport.ErrNoLogin):
+	case errors.Is(err, bulkload.ErrNoLogin):
 		err = fmt.Errorf("%w; pass --user root with its password in etcd, or %s", err, skipUsers)
 	case errors.Is(err, etcdimport.ErrUsers):
 		err = fmt.Errorf("%w; pass %s", err, skipUsers)
