@@ -45,7 +45,7 @@ func runCommand(cc *cli.Context) *cobra.Command {
 		"start replicating an etcd that has keys written through the v2 API, and leave those keys behind")
 	cli.AddLogLevelFlag(cmd, &level)
 	cc.AddLogFormatFlag(cmd)
-	cli.GiveVariables(cmd, "log-level", "log-format", "skip-v2-keys")
+	cli.GiveVariables(cmd, "log-level", "log-format")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		ctx := cmd.Context()
 		return withStandby(ctx, cc, from, func(cfg standby.Config) error {
