@@ -1,5 +1,7 @@
 package client_test
 
+//lint:file-ignore SA1019 The deprecated KV service must hide compacted versions too.
+
 import (
 	"errors"
 	"testing"

@@ -1,5 +1,7 @@
 package entrycompression
 
+//lint:file-ignore SA1019 S2 is the format under test.
+
 import (
 	"bytes"
 	"encoding/binary"
