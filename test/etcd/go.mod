@@ -116,3 +116,6 @@ require (
 )
 
 replace github.com/kiloraft/kiloraft => ../..
+
+// The etcd of these tests must behave like etcd's release, which has this version. Later ones drop Grpc-Metadata headers.
+replace github.com/grpc-ecosystem/grpc-gateway/v2 => github.com/grpc-ecosystem/grpc-gateway/v2 v2.29.0
