@@ -137,8 +137,8 @@ func TestStandbyOfAnEtcdThatWentBackAndCompacted(t *testing.T) {
 	r.run.Kill()
 	r.goBack()
 	r.workAndCompact()
-	r.standby("promote").exits(1, "ever had the key today", "nothing was changed")
-	r.standby("run").exits(1, "ever had the key today")
+	r.standby("promote").exits(1, "ever had the key that was created at revision", "nothing was changed")
+	r.standby("run").exits(1, "ever had the key that was created at revision")
 	r.keeps("today", "1")
 }
 
