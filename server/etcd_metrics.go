@@ -4,6 +4,7 @@ package server
 // exist stays silent. Package etcdapi has those about calls and the leader's changes.
 
 import (
+	"maps"
 	"strconv"
 	"sync"
 	"time"
@@ -74,7 +75,7 @@ func (s *server) collectEtcd(out scrape, storeBytes float64) {
 		"Number of etcd API watches on this node whose client has not read for at least a second.")
 	out.counter("etcd_server_slow_apply_total", nil, float64(s.callers.SlowCalls()),
 		"Total number of calls that exceeded the slow request threshold.")
-	s.probes.collect(out, s.node.Addresses())
+	s.probes.collect(out, s.identity.Node, s.node.Addresses())
 }
 
 // seconds sends a histogram of nanoseconds in seconds. It keeps a bucket if its bound is half as much again as the last
@@ -91,20 +92,24 @@ func (out scrape) seconds(name string, nanoseconds *dto.Histogram, help string) 
 		nanoseconds.GetSampleCount(), nanoseconds.GetSampleSum()/second, buckets)
 }
 
-// probeMetrics implements node.ProbeObserver. It has two series for each other node of the cluster.
+// inactiveAfterProbes is how many unanswered probes make a peer inactive. They take 5 seconds, as etcd's timeout does.
+const inactiveAfterProbes = 10
+
+// probeMetrics implements node.ProbeObserver. It has three series for each other node of the cluster.
 type probeMetrics struct {
 	cluster    shard.ClusterID
 	roundTrips *prometheus.HistogramVec
 	failures   *prometheus.CounterVec
 
-	mu    sync.Mutex
-	nodes map[shard.NodeID]bool // that have series
+	mu sync.Mutex
+	// nodes has those with series, and for each the number of probes that it may still miss before it is inactive.
+	nodes map[shard.NodeID]int
 }
 
 func newProbeMetrics(cluster shard.ClusterID) *probeMetrics {
 	return &probeMetrics{
 		cluster: cluster,
-		nodes:   map[shard.NodeID]bool{},
+		nodes:   map[shard.NodeID]int{},
 		roundTrips: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "etcd_network_peer_round_trip_time_seconds", Buckets: prometheus.ExponentialBuckets(0.0001, 2, 16),
 			Help: "Round-trip time of probes to a peer. Probes are sent along with raft messages.",
@@ -119,7 +124,7 @@ func newProbeMetrics(cluster shard.ClusterID) *probeMetrics {
 func (m *probeMetrics) ProbeSent(target shard.NodeID, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.nodes[target] = true
+	m.nodes[target] = max(m.nodes[target]-1, 0)
 	failures := m.failures.WithLabelValues(memberLabel(m.cluster, target))
 	if !ok {
 		failures.Inc()
@@ -129,12 +134,12 @@ func (m *probeMetrics) ProbeSent(target shard.NodeID, ok bool) {
 func (m *probeMetrics) ProbeAnswered(target shard.NodeID, roundTrip time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.nodes[target] = true
+	m.nodes[target] = inactiveAfterProbes
 	m.roundTrips.WithLabelValues(memberLabel(m.cluster, target)).Observe(roundTrip.Seconds())
 }
 
 // collect forgets the nodes that have left the cluster, and sends the series of the others.
-func (m *probeMetrics) collect(out scrape, cluster map[shard.NodeID]string) {
+func (m *probeMetrics) collect(out scrape, self shard.NodeID, cluster map[shard.NodeID]string) {
 	m.mu.Lock()
 	for id := range m.nodes {
 		if _, ok := cluster[id]; !ok {
@@ -143,7 +148,13 @@ func (m *probeMetrics) collect(out scrape, cluster map[shard.NodeID]string) {
 			m.failures.DeleteLabelValues(memberLabel(m.cluster, id))
 		}
 	}
+	nodes := maps.Clone(m.nodes) // a scrape may block
 	m.mu.Unlock()
+	for id, left := range nodes {
+		labels := prometheus.Labels{"Local": memberLabel(m.cluster, self), "Remote": memberLabel(m.cluster, id)}
+		out.gauge("etcd_network_active_peers", labels, float64(min(left, 1)),
+			"Whether a peer has answered a probe in the last 5 seconds (1) or not (0).")
+	}
 	m.roundTrips.Collect(out)
 	m.failures.Collect(out)
 }

@@ -111,6 +111,7 @@ func TestMetricsOfEtcdsMixin(t *testing.T) {
 	for _, query := range mixinReads {
 		await(query, 0)
 	}
+	await("etcd_network_active_peers Local= Remote=", 2)
 	await("etcd_server_leader_changes_seen_total", 1)
 	await(`grpc_server_handling_seconds_count grpc_method="Range"`, 1)
 	await(`grpc_server_started_total grpc_method="Watch"`, 1)
@@ -139,6 +140,9 @@ func TestMetricsOfEtcdsMixin(t *testing.T) {
 	c.StopNode(1)
 	c.StopNode(2)
 	await("etcd_network_peer_sent_failures_total", failures+2)
+	waittest.Until(t, "no active peer", func() bool {
+		return scrapeNode(t, c.Endpoints[0]).sum("etcd_network_active_peers") == 0
+	})
 	waittest.Until(t, "a failed proposal", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
