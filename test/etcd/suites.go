@@ -34,7 +34,8 @@ const (
 const storageTests = "k8s.io/apiserver/pkg/storage/"
 
 // needNewStore matches the tests of etcd3 that name absolute revisions. They fail on a used etcd, too.
-const needNewStore = "TestTooLargeResourceVersionErrorForWatchList|TestWatch/RangeStream/WatchSemantics/sendInitialEvents=false,_RV=1"
+const needNewStore = "TestCorrectness|TestTooLargeResourceVersionErrorForWatchList|" +
+	"TestWatch/RangeStream/WatchSemantics/sendInitialEvents=false,_RV=1"
 
 // commonLeftOut and e2eLeftOut match the tests of etcd that need what Kiloraft does differently.
 // test/etcd/README.md has the reasons, in the same order.
