@@ -207,9 +207,10 @@ func (b *bucket) Tail(ctx context.Context, prefix string, border Border) (Tail, 
 func (b *bucket) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[File, error] {
 	return func(yield func(File, error) bool) {
 		l := listing{bucket: b, prefix: b.address.prefix + prefix, yield: yield}
-		if after != "" {
+		// SeaweedFS lists other keys if it is to start outside the prefix.
+		if after != "" && after >= prefix {
 			l.last = b.address.prefix + after
-			l.done = after > prefix && !strings.HasPrefix(after, prefix) // SeaweedFS would list beyond the prefix
+			l.done = !strings.HasPrefix(after, prefix)
 		}
 		for !l.done {
 			// An attempt that has made progress counts as a success, so the patience begins anew. A lasting error comes again.
@@ -244,8 +245,8 @@ func (l *listing) resume(ctx context.Context) error {
 		if object.Err != nil {
 			return object.Err
 		}
-		name, inside := strings.CutPrefix(object.Key, l.address.prefix)
-		if !inside || CheckName(name) != nil {
+		name := strings.TrimPrefix(object.Key, l.address.prefix)
+		if !strings.HasPrefix(object.Key, l.prefix) || CheckName(name) != nil {
 			continue // hidden, or the empty object with which a console marks a folder
 		}
 		if !isInOrder(l.last, object.Key) {

@@ -181,6 +181,24 @@ func TestS3Listings(t *testing.T) {
 	for file, err := range openBucket(t, careless).ListAfter(t.Context(), "a/", "b") {
 		t.Errorf("beyond the prefix: %v, %v", file, err)
 	}
+	// SeaweedFS lists other keys if it is to start after one that is outside the prefix.
+	misled := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		key := "prod/b/1"
+		if r.URL.Query().Get("start-after") != "" {
+			key = "prod/other"
+		}
+		fmt.Fprintf(w, "<ListBucketResult><Contents><Key>%s</Key></Contents></ListBucketResult>", key)
+	})
+	var listed []string
+	for file, err := range openBucket(t, misled).ListAfter(t.Context(), "b/", "a") {
+		listed = append(listed, fmt.Sprint(file.Name, " ", err))
+	}
+	if len(listed) != 1 || listed[0] != "b/1 <nil>" {
+		t.Errorf("from before the prefix: %q", listed)
+	}
+	for file, err := range openBucket(t, careless).ListAfter(t.Context(), "a/", "a/1") {
+		t.Errorf("outside the prefix: %v, %v", file, err)
+	}
 	_, err := names(t, openBucket(t, listOnly("prod/b", "prod/a")))
 	expectError(t, err, "in order")
 }
