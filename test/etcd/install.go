@@ -151,14 +151,23 @@ func (c conda) install(ctx context.Context, dir string) error {
 // npm installs a library for Node.js.
 type npm struct{ spec string }
 
-func (n npm) folder() string { return "npm-" + strings.ReplaceAll(n.spec, "@", "-") }
+func (n npm) folder() string { return "node-" + strings.ReplaceAll(n.spec, "@", "-") }
 
 func (n npm) install(ctx context.Context, dir string) error {
 	if err := needInstaller("npm", "the library "+n.spec+" for Node.js", ""); err != nil {
 		return err
 	}
 	_, err := output(ctx, "npm", "install", "--prefix", dir, "--ignore-scripts", "--no-audit", "--no-fund", n.spec)
-	return err
+	if err != nil {
+		return err
+	}
+	// The link makes the tests run the user's Node.js, although Debian's older one would precede it.
+	node, err := exec.LookPath("node")
+	if err != nil {
+		return err
+	}
+	bin := filepath.Join(dir, "bin")
+	return errors.Join(os.MkdirAll(bin, 0o755), os.Symlink(node, filepath.Join(bin, "node")))
 }
 
 // goPrograms builds commands of a Go module, which are in its folder cmd.
