@@ -95,8 +95,8 @@ func (s Snapshot) checkMember(ctx context.Context, cfg Config, r *etcdsnapshot.R
 	}
 	voters, err := r.Voters()
 	if voters > 1 {
-		cfg.Warn(fmt.Sprintf("warning: this is one of %d members, at revision %s; a member that was stopped later "+
-			"may have more writes", voters, words.Count(r.Revision)))
+		return fmt.Errorf("%w: it is one of %d members, and the others may have writes after revision %s",
+			ErrBehindLog, voters, words.Count(r.Revision))
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"go.etcd.io/bbolt"
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -40,6 +41,23 @@ func TestAnImportComparesAMemberWithItsLog(t *testing.T) {
 	clean, ahead, v2 := logWith(miss), logWith(put), logWith(v2Request("PUT", "/1/k"))
 	f := openFiles(t, clean, "storageVersion", false)
 	f.Close()
+	oneOfTwo := etcdimport.Snapshot{Path: string(f.dir), ReadLog: ReadLog}
+	_, err := etcdimport.FromSnapshot(t.Context(), etcdimport.Config{}, oneOfTwo)
+	if !errors.Is(err, etcdimport.ErrBehindLog) {
+		t.Errorf("one of two members: %v", err)
+	}
+	db, err := bbolt.Open(f.dir.Database(), 0o600, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = db.Update(func(tx *bbolt.Tx) error { // leaves one member
+		members := tx.Bucket([]byte("members"))
+		last, _ := members.Cursor().Last()
+		return members.Delete(last)
+	})
+	if err = errors.Join(err, db.Close()); err != nil {
+		t.Fatal(err)
+	}
 	for name, c := range map[string]struct {
 		log   []byte
 		flags []string

@@ -93,7 +93,8 @@ func importEtcdCommand(cc *cli.Context) *cobra.Command {
 		"accept a --snapshot file whose trailing checksum is missing, such as member/snap/db without its WAL")
 	f.Var(cc.PathFlag(&m.walDir), "wal-dir",
 		"`DIR` with the WAL of the member in --snapshot, if etcd ran with --wal-dir")
-	f.BoolVar(&m.skipWAL, "skip-wal", false, "import a member's database even if it lacks writes that are in its WAL")
+	f.BoolVar(&m.skipWAL, "skip-wal", false,
+		"import a member's database even if it may lack writes that its WAL or other members have")
 	f.Var(cc.PathFlag(&m.tls.CA), "etcd-cacert", "verify etcd's certificates using this CA `FILE`")
 	f.Var(cc.PathFlag(&m.tls.Cert), "etcd-cert", "client certificate `FILE` for connecting to etcd")
 	f.Var(cc.PathFlag(&m.tls.Key), "etcd-key", "private key `FILE` for --etcd-cert")
