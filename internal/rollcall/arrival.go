@@ -68,13 +68,3 @@ func (c *Caller) HasConfirmed(promises []Promise, a Arrival) bool {
 	defer c.mu.Unlock()
 	return c.holdsLocked(promises, moment{number: a.Call})
 }
-
-// Allocator allocates the revisions of writes for which the oracle was confirmed on arrival. *revision.Client is one.
-type Allocator interface {
-	// Arrive returns the arrival of a write that has begun. The voucher may be zero. So is the result if the oracle's
-	// lease may confirm the write.
-	Arrive(v Voucher) Arrival
-	// AllocateArrived allocates n revisions above floor. They are also above all that were allocated before the writes
-	// began, but unlike those of Allocate, they may be below one that was allocated before this call.
-	AllocateArrived(n int, floor shard.Revision, a Arrival, done func(first shard.Revision, err error))
-}

@@ -297,7 +297,7 @@ func New(cfg Config) (*Node, error) {
 		RoundTrip: &n.roundTrip, Logger: cfg.Logger,
 		SendDatagram: (*datagramSender)(n).SendDatagram, RoutedRevision: n.router.NewestRevision, OwnWrites: ownWrites,
 		Quarantine: n.arbiter.spans, UnixNow: cfg.UnixNow, Overload: &n.overload,
-		AllocateAbove: n.revisions.AllocateAbove, Vouch: func(node shard.NodeID) { n.rollCalls().Vouch(node) },
+		Vouch:       func(node shard.NodeID) { n.rollCalls().Vouch(node) },
 		HeardPolicy: heardPolicy, MetaWritten: n.metaWritten, SubscriptionBytes: cfg.SubscriptionBytes,
 	})
 	n.arbiter.store, n.arbiter.askOthers = n.store, n.reportsOfOthers

@@ -192,9 +192,9 @@ func (a *revisionAllocator) allocate() {
 	s, floor := a.r.store, max(known, a.newestSeen())
 	switch arrival := a.arrival(); {
 	case !arrival.IsZero():
-		s.arrivals.AllocateArrived(len(a.batch), floor, arrival, a.onAllocated)
-	case knowsClosures && s.cfg.AllocateAbove != nil:
-		s.cfg.AllocateAbove(len(a.batch), max(floor, shard.Revision(a.r.watchedAfter.Load())), a.onAllocated)
+		s.cfg.Revisions.AllocateArrived(len(a.batch), floor, arrival, a.onAllocated)
+	case knowsClosures:
+		s.cfg.Revisions.AllocateAbove(len(a.batch), max(floor, shard.Revision(a.r.watchedAfter.Load())), a.onAllocated)
 	default:
 		s.cfg.Revisions.Allocate(len(a.batch), a.onAllocated)
 	}

@@ -46,10 +46,7 @@ func (w *write) arrive(q *shard.Request, st *Stream) {
 // arriveWith lets the write arrive now. The voucher may be zero.
 func (w *write) arriveWith(voucher rollcall.Voucher) {
 	s := w.r.store
-	if s.arrivals == nil {
-		return
-	}
-	w.arrival, w.needsCall = s.arrivals.Arrive(voucher), false
+	w.arrival, w.needsCall = s.cfg.Revisions.Arrive(voucher), false
 	if w.arrival.IsZero() || !s.cfg.RoundTrip.CrossesZones() {
 		return
 	}
@@ -66,7 +63,7 @@ func (w *write) arriveWith(voucher rollcall.Voucher) {
 	case countVoters(d) > vouchingVotersMax && !s.cfg.RoundTrip.IsLong():
 		w.arrival = rollcall.Arrival{}
 	default:
-		w.arrival, w.needsCall = s.arrivals.Arrive(rollcall.Voucher{}), true
+		w.arrival, w.needsCall = s.cfg.Revisions.Arrive(rollcall.Voucher{}), true
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/quarantine"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
@@ -27,6 +28,15 @@ type RevisionClient interface {
 	// that was allocated in the cluster before the call. The error is ErrNoRevision or
 	// ErrStandby. If n is 0, first-1 is the newest revision, at which a read is linearizable.
 	Allocate(n int, done func(first shard.Revision, err error))
+	// Arrive returns the arrival of a write that has begun (arrival.go). The voucher may be zero. So is the result if
+	// the oracle's lease may confirm the write.
+	Arrive(v rollcall.Voucher) rollcall.Arrival
+	// AllocateArrived allocates n revisions above floor. They are also above all that were allocated before the writes
+	// began, but unlike those of Allocate, they may be below one that was allocated before this call.
+	AllocateArrived(n int, floor shard.Revision, a rollcall.Arrival, done func(first shard.Revision, err error))
+	// AllocateAbove is Allocate for writes without an arrival whose closures the node knows. It may promise no more
+	// than that the revisions are above floor (revision_floor.go).
+	AllocateAbove(n int, floor shard.Revision, done func(first shard.Revision, err error))
 	// IsAllocated reports whether r was allocated before done is called, by any node and for
 	// any shard. With ErrNoRevision it is not known.
 	IsAllocated(r shard.Revision, done func(allocated bool, err error))
@@ -68,9 +78,6 @@ type Config struct {
 	ScanPool    env.Queue      // another one, for pages of scans and counts; nil: DiskPool
 	// MaintenancePool is a third one, for garbage collection, digests and other background work; nil: DiskPool.
 	MaintenancePool env.Queue
-	// AllocateAbove is Revisions.Allocate for writes whose closures the node knows. It may promise no more than that the revisions are
-	// above floor (revision_floor.go). nil: Revisions is asked.
-	AllocateAbove func(n int, floor shard.Revision, done func(first shard.Revision, err error))
 	// Vouch is called before a leader on another node is asked for a closure (rollcall.Caller.Vouch). It may be nil.
 	Vouch func(node shard.NodeID)
 	// LeasesKnownAlive reports whether all of some leases are known to have been alive at or after the allocation of a

@@ -20,14 +20,13 @@ type distantStore struct {
 func newDistantStore(t *testing.T) *distantStore {
 	h, roundTrip := &distantStore{}, new(retry.RoundTrip)
 	roundTrip.Set(80 * time.Millisecond)
-	h.transactionTest = newTransactionTest(t, func(c *Config) {
-		c.RoundTrip = roundTrip
-		c.AllocateAbove = func(n int, floor shard.Revision, done func(shard.Revision, error)) {
-			h.floors = append(h.floors, floor)
-			h.revisions.Allocate(n, done)
+	h.transactionTest = newTransactionTest(t, func(c *Config) { c.RoundTrip = roundTrip })
+	h.revisions.next, h.revisions.usesLease = 100, true
+	h.revisions.observe = func(a allocation) {
+		if a.acceptsLease {
+			h.floors = append(h.floors, a.floor)
 		}
-	})
-	h.revisions.next = 100
+	}
 	h.store.takeOvers.inform(h.store.takeOvers.last.Load())
 	return h
 }

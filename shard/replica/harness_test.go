@@ -17,6 +17,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -35,6 +36,10 @@ type fakeRevisions struct {
 	fail        error
 	allocations []allocation
 
+	usesLease bool               // the oracle's lease confirms writes, so they have no arrival
+	rollCalls uint64             // that were sent; each Allocate sends one
+	observe   func(a allocation) // sees each allocation when it is asked for; may be nil
+
 	highest    shard.Revision // allocated by others, if above next
 	holdChecks bool
 	checks     []func()
@@ -45,6 +50,10 @@ type fakeRevisions struct {
 type allocation struct {
 	n    int
 	done func(shard.Revision, error)
+
+	floor        shard.Revision
+	arrival      rollcall.Arrival
+	acceptsLease bool
 }
 
 // Compact answers as if other nodes kept the compacted revision above all writes of this one.
@@ -56,7 +65,37 @@ func (x *fakeRevisions) Newest() shard.Revision { return 0 }
 
 func (x *fakeRevisions) Allocate(n int, done func(shard.Revision, error)) {
 	x.mu.Lock()
-	d := allocation{n, done}
+	x.rollCalls++
+	x.mu.Unlock()
+	x.ask(allocation{n: n, done: done})
+}
+
+func (x *fakeRevisions) Arrive(v rollcall.Voucher) rollcall.Arrival {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	switch {
+	case x.usesLease:
+		return rollcall.Arrival{}
+	case v.Epoch != 0:
+		return rollcall.Vouched(v)
+	}
+	return rollcall.Arrival{Call: x.rollCalls + 1}
+}
+
+func (x *fakeRevisions) AllocateArrived(n int, floor shard.Revision, a rollcall.Arrival,
+	done func(shard.Revision, error)) {
+	x.ask(allocation{n: n, done: done, floor: floor, arrival: a})
+}
+
+func (x *fakeRevisions) AllocateAbove(n int, floor shard.Revision, done func(shard.Revision, error)) {
+	x.ask(allocation{n: n, done: done, floor: floor, acceptsLease: x.usesLease})
+}
+
+func (x *fakeRevisions) ask(d allocation) {
+	if x.observe != nil {
+		x.observe(d)
+	}
+	x.mu.Lock()
 	if x.held {
 		x.allocations = append(x.allocations, d)
 		x.mu.Unlock()
@@ -313,8 +352,6 @@ func newTestStore(t testing.TB, adjust ...func(*Config)) *testStore {
 
 // wireAsNode sets the optional hooks that every node sets, as in a cluster that is near and has no users or limits.
 func wireAsNode(c *Config) {
-	revisions := c.Revisions
-	c.AllocateAbove = func(n int, _ shard.Revision, done func(shard.Revision, error)) { revisions.Allocate(n, done) }
 	c.RoundTrip, c.MayBeStandby = new(retry.RoundTrip), new(atomic.Bool)
 	c.Rates = ratelimit.New(c.Env.Now, nil)
 	c.HeardPolicy = policyseq.NewHeard(c.Engine.Gate(), func() {})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
+	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -30,6 +31,17 @@ func (c *countingClient) Allocate(n int, done func(shard.Revision, error)) {
 	c.last += shard.Revision(n)
 	c.mu.Unlock()
 	done(first, nil)
+}
+
+func (c *countingClient) Arrive(rollcall.Voucher) rollcall.Arrival { return rollcall.Arrival{Call: 1} }
+
+func (c *countingClient) AllocateArrived(n int, _ shard.Revision, _ rollcall.Arrival,
+	done func(shard.Revision, error)) {
+	c.Allocate(n, done)
+}
+
+func (c *countingClient) AllocateAbove(n int, _ shard.Revision, done func(shard.Revision, error)) {
+	c.Allocate(n, done)
 }
 
 func (c *countingClient) Newest() shard.Revision {

@@ -8,7 +8,6 @@ import (
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/localvalues"
 	"github.com/kiloraft/kiloraft/internal/overload"
-	"github.com/kiloraft/kiloraft/internal/rollcall"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/feed"
@@ -28,8 +27,7 @@ type Store struct {
 	newestLearned atomic.Uint64 // see learnRevision
 	written       atomic.Bool   // a replica has had a write
 	takeOvers     takeOvers
-	arrivals      rollcall.Allocator // Config.Revisions; nil if that is none
-	ownArrivals   arrivalQueue       // of the writes that belong to no stream
+	ownArrivals   arrivalQueue // of the writes that belong to no stream
 	closer        Closer
 	sessions      sessions
 	reads         readQueue
@@ -73,7 +71,6 @@ type Store struct {
 func NewStore(cfg Config) *Store {
 	cfg.setDefaults()
 	s := &Store{cfg: cfg, gate: cfg.Engine.Gate()}
-	s.arrivals, _ = cfg.Revisions.(rollcall.Allocator)
 	s.readBudget = budget{countMax: cfg.ReadsMax, bytesMax: cfg.ReadBytesMax}
 	s.writeBudget = budget{countMax: cfg.WritesMax, bytesMax: cfg.WriteBytesMax}
 	s.readPool.New = func() any { return new(read) }

@@ -26,8 +26,6 @@ type localRequest struct {
 	arrival rollcall.Arrival
 }
 
-var _ rollcall.Allocator = (*Client)(nil)
-
 // hasOracle reports whether requests go straight to this node's oracle.
 func (c *Client) hasOracle() bool {
 	if c.cfg.RollCalls == nil {
@@ -37,7 +35,7 @@ func (c *Client) hasOracle() bool {
 	return term != 0
 }
 
-// AllocateAbove implements replica.Config.AllocateAbove. It relies on the lease of this node's oracle if the operator
+// AllocateAbove implements replica.RevisionClient. It relies on the lease of this node's oracle if the operator
 // allows that, and if the quorum is distant.
 func (c *Client) AllocateAbove(n int, floor shard.Revision, done func(first shard.Revision, err error)) {
 	if c.hasOracle() && c.cfg.RollCalls().LeasesWrites() {
@@ -47,7 +45,7 @@ func (c *Client) AllocateAbove(n int, floor shard.Revision, done func(first shar
 	c.Allocate(n, done)
 }
 
-// Arrive implements rollcall.Allocator.
+// Arrive implements replica.RevisionClient.
 func (c *Client) Arrive(v rollcall.Voucher) rollcall.Arrival {
 	if c.cfg.RollCalls == nil {
 		return rollcall.Arrival{}
@@ -62,7 +60,7 @@ func (c *Client) Arrive(v rollcall.Voucher) rollcall.Arrival {
 	}
 }
 
-// AllocateArrived implements rollcall.Allocator. An arrival says nothing about the oracle of another node.
+// AllocateArrived implements replica.RevisionClient. An arrival says nothing about the oracle of another node.
 func (c *Client) AllocateArrived(n int, floor shard.Revision, a rollcall.Arrival, done func(shard.Revision, error)) {
 	if c.hasOracle() {
 		c.addLocal(arrivedRequest, floor, a, caller{n: n, done: done})
