@@ -181,10 +181,10 @@ func otherPortHint(id Identity) string {
 }
 
 // refused returns a shard.DeniedError if err is an alert by which the other side refuses this
-// one's certificate, else nil.
+// one's certificate, else nil. An internal error is the other side's own, and may pass.
 func (b *bundle) refused(address string, err error) error {
 	var alert *net.OpError
-	if !errors.As(err, &alert) || alert.Op != "remote error" {
+	if !errors.As(err, &alert) || alert.Op != "remote error" || alert.Err.Error() == "tls: internal error" {
 		return nil
 	}
 	reason, ok := alerts[alert.Err.Error()]

@@ -85,10 +85,21 @@ func acceptTLS(ctx context.Context, raw *recheckedConn, b *bundle, config *tls.C
 }
 
 func sniffTLS(ctx context.Context, raw net.Conn, config *tls.Config) (TLSConn, string, error) {
+	// TLS answers a callback's error with an alert, and races that against its Close when ctx ends. The caller of an
+	// abandoned handshake should connect again, and would take the alert for a refusal.
+	closeIfAbandoned := func(err error) error {
+		if ctx.Err() != nil {
+			_ = raw.Close()
+		}
+		return err
+	}
+	if verify := config.VerifyConnection; verify != nil {
+		config.VerifyConnection = func(s tls.ConnectionState) error { return closeIfAbandoned(verify(s)) }
+	}
 	offersHTTP := false
 	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		offersHTTP = slices.Contains(hello.SupportedProtos, HTTP)
-		return nil, awaitCPU(ctx)
+		return nil, closeIfAbandoned(awaitCPU(ctx))
 	}
 	conn := tls.Server(raw, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
