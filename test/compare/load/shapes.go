@@ -27,6 +27,8 @@ var shapes = []shape{
 	{name: "commit-40", operate: commit(40, 10), check: checkLastWrites},
 	{name: "transfer", operate: transfer(accounts), check: checkSum},
 	{name: "hot-transfer", operate: transfer(hotAccounts), check: checkSum},
+	{name: "reads-10", operate: readThenWrite(10), check: checkLastWrites},
+	{name: "reads-100", operate: readThenWrite(100), check: checkLastWrites},
 	{name: "read-only", operate: (*shapeClient).readSnapshot},
 	{name: "mutex", prepare: (*shapeClient).openSession, operate: (*shapeClient).lockAndUnlock},
 	{name: "create-file", operate: (*shapeClient).createFile},
@@ -149,16 +151,15 @@ func (c *shapeClient) expectWrite(ctx context.Context, w write) error {
 }
 
 // runSTM runs a transaction of clientv3's software transactional memory until it commits.
-func (c *shapeClient) runSTM(ctx context.Context, apply func(concurrency.STM) error) error {
+func (c *shapeClient) runSTM(ctx context.Context, apply func(concurrency.STM) error) (*clientv3.TxnResponse, error) {
 	attempted := false
-	_, err := concurrency.NewSTM(c.store, func(stm concurrency.STM) error {
+	return concurrency.NewSTM(c.store, func(stm concurrency.STM) error {
 		if attempted {
 			c.retries++
 		}
 		attempted = true
 		return apply(stm)
 	}, concurrency.WithAbortContext(ctx))
-	return err
 }
 
 // transfer returns an operation that moves money between two of some accounts, which are spread over the buckets.
@@ -167,26 +168,45 @@ func transfer(among int) func(*shapeClient, context.Context) error {
 		i := rand.N(among)
 		j := (i + 1 + rand.N(among-1)) % among
 		source, target := accountKey(i*accounts/among), accountKey(j*accounts/among)
-		return c.runSTM(ctx, func(stm concurrency.STM) error {
+		_, err := c.runSTM(ctx, func(stm concurrency.STM) error {
 			sourceBalance, sourceErr := parseBalance(stm.Get(source))
 			targetBalance, targetErr := parseBalance(stm.Get(target))
 			stm.Put(source, strconv.Itoa(sourceBalance-1))
 			stm.Put(target, strconv.Itoa(targetBalance+1))
 			return errors.Join(sourceErr, targetErr)
 		})
+		return err
 	}
 }
 
 // readSnapshot reads accounts one after the other. All reads but the first are serializable reads at a revision.
 func (c *shapeClient) readSnapshot(ctx context.Context) error {
-	return c.runSTM(ctx, func(stm concurrency.STM) error {
-		for range snapshotReads {
-			if _, err := parseBalance(stm.Get(accountKey(rand.N(accounts)))); err != nil {
-				return err
-			}
+	_, err := c.runSTM(ctx, func(stm concurrency.STM) error { return readAccounts(stm, snapshotReads) })
+	return err
+}
+
+// readThenWrite returns an operation that reads accounts as readSnapshot does, and writes a key beside another one.
+func readThenWrite(reads int) func(*shapeClient, context.Context) error {
+	return func(c *shapeClient, ctx context.Context) error {
+		key, value := keyBeside(rand.N(accounts), "value"), newValue()
+		answer, err := c.runSTM(ctx, func(stm concurrency.STM) error {
+			stm.Put(key, value)
+			return readAccounts(stm, reads)
+		})
+		if err != nil {
+			return err
 		}
-		return nil
-	})
+		return c.acknowledged(write{[]string{key}, value, answer.Header.Revision})
+	}
+}
+
+func readAccounts(stm concurrency.STM, count int) error {
+	for range count {
+		if _, err := parseBalance(stm.Get(accountKey(rand.N(accounts)))); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (c *shapeClient) openSession(ctx context.Context) (err error) {
