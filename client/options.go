@@ -79,10 +79,12 @@ func AnyReplica() CallOption {
 	return func(o *callOptions) { o.anyReplica = true }
 }
 
-// Stale lets the nearest replica serve a Get, at the newest revision that it can serve without asking other nodes. So
-// the call needs no majority, and may miss any write, also one of this client. The state is usually less than a second
-// old; on a node that is cut off there is no bound. A later call may see an older one. With AtRevision it only chooses
-// the replica.
+// Stale lets the nearest replica serve a Get or a MultiGet, at the newest revision that it can serve without asking
+// other nodes. So the call needs no majority, and may miss any write, also one of this client. The state is usually less
+// than a second old; on a node that is cut off there is no bound. A later call may see an older one.
+//
+// With AtRevision the result is exact, and Stale only chooses the replica. If that does not have the revision yet, it
+// asks its leader once, so further reads of the shard at the revision ask no other node.
 func Stale() CallOption {
 	return func(o *callOptions) { o.stale = true }
 }
@@ -125,7 +127,8 @@ const (
 	takesProgress
 	takesLease
 	takesTTL
-	takesStale // and ReportRevision
+	takesStale
+	takesReport
 	takesKeysOnly
 
 	takesWrite = takesRetries | takesOperation | takesLease
@@ -149,7 +152,7 @@ func applyOptions(taken int, opts []CallOption) (o callOptions, err error) {
 		name   string
 	}{{o.retries != nil, takesRetries, "retries"}, {o.operation != nil, takesOperation, "operation"}, {o.revision != nil, takesRevision, "revision"},
 		{o.anyReplica, takesAnyReplica, "any replica"}, {o.hasProgress, takesProgress, "progress"}, {o.lease != 0, takesLease, "lease"},
-		{o.stale, takesStale, "stale"}, {o.at != nil, takesStale, "reported revision"},
+		{o.stale, takesStale, "stale"}, {o.at != nil, takesReport, "reported revision"},
 		{o.keysOnly, takesKeysOnly, "without value"},
 		{o.ttl != nil, takesTTL, "time to live"}} {
 		if x.given && taken&x.option == 0 {

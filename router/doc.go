@@ -33,7 +33,7 @@
 // events there. One turn processes all of them, and each node gets one frame.
 //
 // A node's router sends a read at a revision to the node's own replica, if that can serve it. A stale read goes to the
-// nearest replica, and needs no directory either (nearest.go).
+// nearest replica, and needs no directory either (nearest.go). With a revision it waits there until the replica has that.
 //
 // # How a write takes effect once
 //

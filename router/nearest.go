@@ -11,12 +11,20 @@ import (
 
 // dispatchLocally sends a read at a revision to the replica on the router's own node, if that can serve it. It needs no
 // route, so it works on a node that is cut off from the directory. After a refusal the leader serves the read.
+//
+// A read for the nearest replica goes there even if the replica has to ask its leader first. Without a replica here it
+// goes to the leader, which is no farther than another follower.
 func (r *Router) dispatchLocally(q *Request) bool {
 	if q.revision == 0 || r.cfg.LocalReplica == nil || (q.lastError != nil && !errors.Is(q.lastError, shard.ErrBusy)) {
 		return false
 	}
-	replica, d := r.cfg.LocalReplica(q.key, q.reverse(), q.revision)
+	needed := q.revision
+	if q.stale {
+		needed = shard.InitialRevision
+	}
+	replica, d := r.cfg.LocalReplica(q.key, q.reverse(), needed)
 	if d == nil {
+		q.anyReplica = q.anyReplica && !q.stale
 		return false
 	}
 	m, _ := d.Replica(replica)

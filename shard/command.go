@@ -184,7 +184,8 @@ type Command struct {
 	// below that. Otherwise it returns a NotLeaderError.
 	AnyReplica bool
 	// Stale sends a get or a scan with AnyReplica to the nearest replica. Without a Revision that replica chooses one
-	// which it can serve. The End of such a scan is not cut to the shard.
+	// which it can serve. The End of such a scan is not cut to the shard. With a Revision that is too new for a
+	// follower, that asks its leader for a closure, which also serves later reads.
 	Stale bool
 	// AtNewest lets the leader of a get without a Revision ask for the cluster's newest one, and read at it.
 	AtNewest bool

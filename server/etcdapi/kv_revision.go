@@ -1,7 +1,8 @@
 package etcdapi
 
 // This file chooses the revision that a range reads. The node's router sends a read at a revision to the node's own
-// replica if that is closed up to there (replica.Closer), and otherwise to the leader.
+// replica if that is closed up to there (replica.Closer), and otherwise to the leader. If the client names the revision
+// of a get, the replica is closed first, because the other gets of a transaction will follow.
 //
 //	linearizable   the cluster's newest revision
 //	serializable   the newest one that the node knows, so that its clients read their own writes
@@ -41,7 +42,7 @@ func (s *kvService) viewFor(ctx context.Context, r *pb.RangeRequest) (v kvView, 
 			return v, 0, rpctypes.ErrGRPCCompacted
 		case ok && client.Revision(r.Revision) <= known.Newest:
 			v = kvView{s: s, at: client.Revision(r.Revision), unclosed: keys.kind == manyKeys}
-			v.keysOnly = !readsValues(r)
+			v.keysOnly, v.nearby = !readsValues(r), keys.kind == oneKey
 			v.closeReplicas(ctx, keys)
 			return v, known.Newest, nil
 		}
@@ -57,7 +58,7 @@ func (s *kvService) viewFor(ctx context.Context, r *pb.RangeRequest) (v kvView, 
 func (s *kvService) linearizableView(ctx context.Context, r *pb.RangeRequest, keys keySpan) (
 	kvView, client.Revision, error,
 ) {
-	v := kvView{s: s, keysOnly: !readsValues(r)}
+	v := kvView{s: s, keysOnly: !readsValues(r), nearby: r.Revision > 0 && keys.kind == oneKey}
 	if r.Revision <= 0 && !s.standby.isPossible() && s.leaderAsksForRevision(keys) {
 		err := v.fetch(ctx, keys.start, client.ReportRevision(&v.at))
 		return v, v.at, err

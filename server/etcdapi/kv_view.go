@@ -34,6 +34,9 @@ type kvView struct {
 	s *kvService
 	// at is 0 for the latest state. That may change between two reads.
 	at client.Revision
+	// nearby says that the client has named the revision, and will probably read at it again. So the node's own
+	// replicas serve the reads, even if they have to ask their leaders first.
+	nearby bool
 	// unclosed says that closeReplicas has yet to be called.
 	unclosed bool
 	// keysOnly says that the request needs no value of a single key, so gets may omit them.
@@ -101,6 +104,9 @@ func (v *kvView) close(ctx context.Context) {
 func (v *kvView) getOptions() (options []client.CallOption) {
 	if v.at != 0 {
 		options = append(options, client.AtRevision(v.at))
+	}
+	if v.nearby {
+		options = append(options, client.Stale())
 	}
 	if gate := v.s.cfg.Gate; v.keysOnly && gate != nil && gate.IsActive(clusterversion.V14) {
 		options = append(options, client.WithoutValue())
@@ -271,7 +277,8 @@ func (v *kvView) readPage(ctx context.Context, o kvScan, pageBytes int) (rows []
 		defer rpc.Release(ctx, pageBytes)
 	}
 	rows, resume, err := v.s.client.ScanPage(ctx, client.ScanOptions{Start: o.keys.start, End: o.keys.end, Revision: v.at, Reverse: o.reverse, KeysOnly: o.keysOnly,
-		Limit: int(min(max(o.limit, 0), shard.PageRowsMax)), PageRows: pageBytes / rowOverheadBytes, PageBytes: pageBytes})
+		Limit: int(min(max(o.limit, 0), shard.PageRowsMax)), PageRows: pageBytes / rowOverheadBytes, PageBytes: pageBytes,
+		Stale: v.nearby})
 	return rows, resume != nil, err
 }
 

@@ -96,7 +96,7 @@ func (v *kvView) expectOnce(written []keySpan, announced map[kvRead]bool) {
 
 // atRevision returns a view of another revision, which shares only the expected reads.
 func (v *kvView) atRevision(revision int64) *kvView {
-	return &kvView{s: v.s, at: client.Revision(revision), keysOnly: v.keysOnly, ahead: v.ahead}
+	return &kvView{s: v.s, at: client.Revision(revision), nearby: true, keysOnly: v.keysOnly, ahead: v.ahead}
 }
 
 func (t *txn) answerRange(ctx context.Context, step *txnStep, header *pb.ResponseHeader, r *pb.RangeRequest) error {

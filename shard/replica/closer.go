@@ -35,23 +35,31 @@ type Closer struct {
 	ticks    int
 	record   closureRecord
 	busy     busyReplicas
+
+	waitCounts waitCounts
 }
 
 // closing is a replica's way to a closure. It belongs to the closer's queue.
 type closing struct {
 	asked      shard.Revision // the highest
 	askedAt    time.Duration
-	progressAt time.Duration  // of the first question, or the last closure
+	progressAt time.Duration  // of the first question, or of the answer with the last applied closure
 	refused    shard.Revision // the highest question that has got no closure up to it
-	unapplied  []closeMessage
+	unapplied  []receivedClosure
 }
 
-// closeWait is one call of Close.
+type receivedClosure struct {
+	closeMessage
+	receivedAt time.Duration
+}
+
+// closeWait is one call of Close, or a read that waits for its replica (closer_read.go).
 type closeWait struct {
-	revision shard.Revision
-	replicas []*Replica
-	timer    env.Timer
-	done     func()
+	revision  shard.Revision
+	replicas  []*Replica
+	isPending func(*Replica, shard.Revision) bool
+	timer     env.Timer
+	done      func()
 }
 
 const (
@@ -95,14 +103,23 @@ func (c *Closer) Close(span shard.Span, revision shard.Revision, done func()) {
 	}
 	c.queue.Submit(func() {
 		open = slices.DeleteFunc(open, func(r *Replica) bool { return !c.ask(r, revision) })
-		w := &closeWait{revision: revision, replicas: open, done: done}
-		w.timer = c.store.cfg.Env.AfterFunc(c.patience(), c.queue, func() {
-			w.replicas = nil
-			c.settleLater()
-		})
-		c.waits = append(c.waits, w)
+		c.wait(&closeWait{revision: revision, replicas: open, done: done, isPending: (*Replica).mayCloseSoon})
+	})
+}
+
+// wait calls w.done when none of its replicas is pending, or when they are late.
+func (c *Closer) wait(w *closeWait) {
+	w.timer = c.store.cfg.Env.AfterFunc(c.patience(), c.queue, func() {
+		w.replicas = nil
 		c.settleLater()
 	})
+	c.waits = append(c.waits, w)
+	c.settleLater()
+}
+
+// mayCloseSoon reports whether the replica is not closed up to a revision that it has asked for, and has not been refused.
+func (r *Replica) mayCloseSoon(revision shard.Revision) bool {
+	return r.closing != nil && r.closing.refused < revision && r.closedUpTo(r.descriptor.Load()) < revision
 }
 
 // Tick keeps the node's replicas closed up to a recent revision, which stale reads get, and all reads of a node that is
@@ -243,7 +260,7 @@ func (c *Closer) answered(r *Replica, m closeMessage) {
 	}
 	if m.revision != 0 {
 		c.store.learnRevision(m.revision)
-		x.unapplied = append(x.unapplied[:min(len(x.unapplied), unappliedMax-1)], m)
+		x.unapplied = append(x.unapplied[:min(len(x.unapplied), unappliedMax-1)], receivedClosure{m, c.store.cfg.Env.Now()})
 	}
 	if c.adopt(r); r.awaitsApply.Load() {
 		r.group.ApplyUpTo(m.position)
@@ -263,11 +280,12 @@ func (c *Closer) adopt(r *Replica) {
 	if x == nil {
 		return
 	}
-	r.awaitsApply.Store(true) // before the state is loaded, or a later one could go unnoticed
+	r.awaitsApply.Store(true)   // before the state is loaded, or a later one could go unnoticed
+	applied := r.applied.Load() // unlike the state, it is published after the parts
 	s, _ := r.State()
 	version := s.Descriptor.Epoch.Version
-	x.unapplied = slices.DeleteFunc(x.unapplied, func(next closeMessage) bool {
-		if next.position.Index > s.Applied {
+	x.unapplied = slices.DeleteFunc(x.unapplied, func(next receivedClosure) bool {
+		if next.position.Index > applied {
 			return false
 		}
 		if next.epochVersion != version {
@@ -275,7 +293,7 @@ func (c *Closer) adopt(r *Replica) {
 		} else {
 			c.keep(r, next.closure, next.asked)
 		}
-		x.progressAt = c.store.cfg.Env.Now()
+		x.progressAt = max(x.progressAt, next.receivedAt)
 		return true
 	})
 	r.awaitsApply.Store(len(x.unapplied) > 0)
@@ -290,6 +308,9 @@ func (c *Closer) adopt(r *Replica) {
 func (c *Closer) keep(r *Replica, next closure, asked shard.Revision) {
 	if next.revision > r.closureRevision(next.epochVersion) {
 		r.closure.Store(&next)
+	}
+	if next.revision > shard.InitialRevision && asked > r.knownUpTo(next.epochVersion) { // only parts have lowered it
+		r.closureButParts.Store(&closure{asked, next.epochVersion, next.position})
 	}
 	now := c.store.cfg.Env.Now()
 	if next.revision != r.lastClosed {
@@ -309,14 +330,13 @@ func (c *Closer) settleLater() {
 	}
 }
 
-// settle sends the datagrams, and ends the calls of Close that have nothing left to wait for.
+// settle sends the datagrams, and ends the waits that have nothing left to wait for.
 func (c *Closer) settle() {
 	c.settling = false
 	c.flush()
 	c.waits = slices.DeleteFunc(c.waits, func(w *closeWait) bool {
 		for ; len(w.replicas) > 0; w.replicas = w.replicas[1:] {
-			r := w.replicas[0]
-			if x := r.closing; x != nil && x.refused < w.revision && r.closedUpTo(r.descriptor.Load()) < w.revision {
+			if w.isPending(w.replicas[0], w.revision) {
 				return false
 			}
 		}

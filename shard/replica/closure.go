@@ -12,6 +12,8 @@ package replica
 //
 //   - A part of a transaction may still write below X. The leader then names the revision of the part's prepare
 //     instead. A part that is prepared after I is decided later still, above X. So closed reads look at no parts.
+//     For all other keys the closure holds up to X. The replica has those parts itself once it has applied I, so it
+//     serves the reads up to X that none of them blocks, as if X were its last revision.
 //   - A merge adds keys that nobody has closed. So a closure counts only for its version of the epoch.
 //   - A frozen shard does not know what its left neighbour writes, and is not closed.
 //   - A restore writes rows at old revisions. It needs a cluster that was never written. So an unwritten shard is
@@ -64,6 +66,16 @@ func (r *Replica) closureRevision(epochVersion uint64) shard.Revision {
 		return c.revision
 	}
 	return 0
+}
+
+// knownUpTo returns the newest revision up to which the replica has all versions, except those that its parts may still
+// write. The caller loads the parts afterwards; see publishParts.
+func (r *Replica) knownUpTo(epochVersion uint64) shard.Revision {
+	known := max(shard.Revision(r.lastRevision.Load()), r.closureRevision(epochVersion))
+	if c := r.closureButParts.Load(); c != nil && c.epochVersion == epochVersion {
+		return max(known, c.revision)
+	}
+	return known
 }
 
 // wasClosed reports whether the replica has a closure that tells more than its log does.

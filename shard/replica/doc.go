@@ -54,7 +54,8 @@
 // it leads or not. If its last revision is below R, the leader waits for its own writes that may
 // have a revision up to R, and then serves the read like one of the latest state
 // (read_at_revision.go). A follower serves it if its leader has closed it up to R (closure.go),
-// which the node's [Closer] asks for. Otherwise it returns a NotLeaderError. No read writes to the log.
+// which the node's [Closer] asks for. A read for the nearest replica waits for that (closer_read.go), and any other
+// gets a NotLeaderError. No read writes to the log.
 // A stale read takes the newest revision that is closed, if that is recent (read_stale.go).
 //
 // The first page of a scan of the latest state returns a revision that has its state, and the

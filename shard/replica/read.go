@@ -31,6 +31,8 @@ type read struct {
 	blockedUntil time.Duration       // see blockedQueue
 	holder       shard.AttemptID     // of the last part that deletes a value which the read has found
 
+	awaitedClosure bool // see awaitClosure
+
 	// When the read came to each stage, for slowRequests.
 	arrivedAt, waitedAt, queuedAt, servedAt time.Duration
 
@@ -142,6 +144,9 @@ func (rd *read) begin() bool {
 		rd.sequence, ok = r.seq.begin()
 		// A view that is opened from now on has all versions up to the last published revision.
 		rd.lastRevision = shard.Revision(r.lastRevision.Load())
+		if rd.command.Revision != 0 {
+			rd.lastRevision = r.knownUpTo(rd.epochVersion)
+		}
 		rd.parts = r.parts.Load()
 		if rd.isClosed() {
 			rd.lastRevision, rd.parts = rd.command.Revision, nil

@@ -51,14 +51,16 @@ import (
 // The leader could propose an entry that makes R the shard's last revision. Writes with smaller
 // revisions that follow it in the log are then refused. But every read would cost a write in every
 // shard that it touches. Instead the leader tells its followers what it has found out (closure.go). A follower
-// that has not been told passes the reader on to the leader.
+// that has not been told asks for it (closer_read.go), or passes the reader on to the leader.
 
 // readAtRevision carries out a read at a given revision.
 func (rd *read) readAtRevision() {
 	r := rd.r
 	switch rev := rd.command.Revision; {
-	case rd.coveredBy(shard.Revision(r.lastRevision.Load())) || rd.isClosed():
+	case rd.coveredBy(r.knownUpTo(rd.epochVersion)):
 		r.store.reads.add(rd)
+	case !r.leadership.Load().Leading && rd.command.Stale && !rd.awaitedClosure:
+		rd.awaitClosure()
 	case !r.leadership.Load().Leading:
 		rd.fail(r.notLeader())
 	case rev <= r.store.NewestRevision():

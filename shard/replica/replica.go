@@ -48,10 +48,12 @@ type Replica struct {
 	roleMode     atomic.Uint32                 // a role.Mode
 	parts        atomic.Pointer[[]*shard.Part] // nil if there are none
 
-	applied     atomic.Uint64           // index of the published state
-	closure     atomic.Pointer[closure] // nil if it has never had one
-	closing     *closing                // nil unless it has asked for one; owned by the closer's queue
-	awaitsApply atomic.Bool             // closing has closures that are not applied yet
+	applied atomic.Uint64           // index of the published state
+	closure atomic.Pointer[closure] // nil if it has never had one
+	// closureButParts is like closure, but holds only for the keys that no part of the replica holds.
+	closureButParts atomic.Pointer[closure]
+	closing         *closing    // nil unless it has asked for one; owned by the closer's queue
+	awaitsApply     atomic.Bool // closing has closures that are not applied yet
 	// See Closer.keep. The closer's queue owns the last two.
 	excusedUpTo  atomic.Uint64  // a revision up to which the leader would not close it
 	lastClosed   shard.Revision // by the leader's last answer

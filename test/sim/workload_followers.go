@@ -14,7 +14,7 @@ func (wc *workloadClient) readAtFollower(key []byte, timeout time.Duration, then
 	c := wc.workload.cluster
 	rest := shard.Span{Start: key, End: shard.UserSpan().End}
 	n := c.nodes[c.loop.rand.IntN(len(c.nodes))]
-	switch kind := c.loop.rand.IntN(8); {
+	switch kind := c.loop.rand.IntN(10); {
 	case kind == 0:
 		wc.getAtChosenRevision(shard.Command{Kind: shard.KindGet, Key: key, AtNewest: true}, timeout, then)
 		return
@@ -25,7 +25,12 @@ func (wc *workloadClient) readAtFollower(key []byte, timeout time.Duration, then
 	case kind == 2:
 		wc.scanStale(rest, timeout, then)
 		return
+	case kind == 8:
+		wc.getNearby(key, wc.workload.observed.newestRevision(), timeout, then)
+		return
 	case !n.Serving():
+	case kind == 9:
+		wc.workload.clientAt(n).getNearby(key, n.store().Closer().Local(rest).Newest, timeout, func() {})
 	case kind == 3:
 		future := shard.Command{Kind: shard.KindGet, Key: key, Revision: shard.MaxRevision}
 		n.node.Router().Do(future, timeout, func(_ shard.Result, err error) {
@@ -50,6 +55,13 @@ func (wc *workloadClient) readAtFollower(key []byte, timeout time.Duration, then
 		wc.closeAndScan(n, rest, n.store().Closer().Local(rest).Newest, func(error) {})
 	}
 	then() // the node may crash before it has the answer
+}
+
+// getNearby runs a later read of a transaction, for which the nearest replica asks for a closure.
+func (wc *workloadClient) getNearby(key []byte, rev shard.Revision, timeout time.Duration, then func()) {
+	get := shard.Command{Kind: shard.KindGet, Key: key, Revision: max(rev, shard.InitialRevision), AnyReplica: true,
+		Stale: true}
+	wc.getAndCheck(get, timeout, then)
 }
 
 // clientAt returns a client that calls through a node's own router, as one of etcd does.

@@ -123,9 +123,14 @@ func (wc *workloadClient) scanAllPages(cmd shard.Command, timeout time.Duration,
 }
 
 func (wc *workloadClient) getAtRevision(key []byte, rev shard.Revision, anyReplica bool, timeout time.Duration, then func()) {
+	wc.getAndCheck(shard.Command{Kind: shard.KindGet, Key: key, Revision: rev, AnyReplica: anyReplica}, timeout, then)
+}
+
+// getAndCheck runs a get at a revision.
+func (wc *workloadClient) getAndCheck(cmd shard.Command, timeout time.Duration, then func()) {
 	cluster, call := wc.workload.cluster, wc.workload.history.tick()
-	began := cluster.loop.now
-	wc.do(shard.Command{Kind: shard.KindGet, Key: key, Revision: rev, AnyReplica: anyReplica}, router.Options{Timeout: timeout}, 0, func(res shard.Result, err error) {
+	began, key, rev := cluster.loop.now, cmd.Key, cmd.Revision
+	wc.do(cmd, router.Options{Timeout: timeout}, 0, func(res shard.Result, err error) {
 		s := &RevisionRead{Revision: rev, Shard: cluster.shardOf(key), Key: string(key), Found: res.Found, Value: string(res.Value), FoundRevision: res.Revision, RevisionChosen: true, Client: wc.id, Call: call, Time: began}
 		if !s.Found {
 			s.Value, s.FoundRevision = "", 0
