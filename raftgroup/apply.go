@@ -20,6 +20,8 @@ type applyWork struct {
 	advanced bool              // the applied position has moved
 	err      error
 
+	postponed []raftpb.Entry // wait for a dry run, and are no longer in msg
+
 	// The last membership change that this replica had proposed, if one was applied.
 	membershipDone func(error)
 	membershipErr  error
@@ -74,7 +76,12 @@ func (g *Group) apply(r *round, b *storage.Batch, w *applyWork) error {
 			panic(fmt.Sprintf("raftgroup: shard %d applies entry %d after %d", g.shard, e.Index, g.applied.Index))
 		}
 		proposals, children, absorbed, mark := len(r.applied), len(w.children), w.absorbed, b.Savepoint()
-		if err = g.applyEntry(r, b, w, e); err != nil {
+		if err = g.applyEntry(r, b, w, e); err == errNeedsDryRun {
+			w.postpone(i)
+			err = nil
+			break
+		}
+		if err != nil {
 			// The batch is still committed, for the entries and groups before this entry. What
 			// this entry has staged must not be part of it: the applied position stays before
 			// the entry, and a restart would evaluate it on top of its own outcome.
@@ -112,6 +119,9 @@ func (g *Group) applyEntry(r *round, b *storage.Batch, w *applyWork, e *raftpb.E
 	ops, err := openEntry(e.Data)
 	if err != nil {
 		return err
+	}
+	if g.needsDryRun(e.Index, ops) {
+		return errNeedsDryRun
 	}
 	for i := 0; ops.more(); i++ {
 		op, err := ops.next()
@@ -166,6 +176,9 @@ func (r *round) finishApply(w *applyWork) {
 	g.proposals.resolve()
 	if !g.stopIfBroken() && w.err != nil {
 		g.fail(w.err)
+	}
+	if len(w.postponed) > 0 && g.stopped == nil {
+		g.startDryRun(w)
 	}
 }
 

@@ -30,7 +30,7 @@ import (
 //   - Many bytes wait, in this group or in all groups of the worker.
 //
 // Invariant: while entries wait, their group is on the worker's list and its timer is running, or it is
-// steady and awake (steady.go). An installed snapshot replaces them.
+// steady and awake (steady.go), or a dry run is under way (dry_run.go). An installed snapshot replaces them.
 const (
 	applyDelay            = 50 * time.Millisecond
 	waitingBytesMax       = 64 << 10 // of one group
@@ -46,6 +46,9 @@ type committedEntries struct {
 
 	awaited  Position // by a reader; see ApplyUpTo
 	supplied uint64   // the index of commitAwaited's append, until the next Ready
+
+	inDryRun   bool   // all entries wait for its end, however urgent they are
+	dryRunUpTo uint64 // the index of the last entry that a dry run has covered
 }
 
 // addCommitted adds the entries of a MsgStorageApply to those that wait. A replica that sleeps wakes: others are to
@@ -95,7 +98,7 @@ func (g *Group) operationsMayWait(data []byte) bool {
 // wait.
 func (g *Group) stageApply(r *round) {
 	c := &g.committed
-	if len(c.msg.Entries) == 0 {
+	if len(c.msg.Entries) == 0 || c.inDryRun {
 		return
 	}
 	c.urgent = c.urgent || g.steadiness.mustApply || c.msg.Entries[0].Index <= c.awaited.Index

@@ -44,6 +44,8 @@
 //   - Proposals (propose.go): all operations that wait in a group share the next entry, or
 //     the next few if they exceed 1 MiB. These are proposed together, and the next ones only
 //     when they are committed. Large entries are compressed (entry.go).
+//   - Dry runs (dry_run.go): an entry that reads a range is first applied to a copy of the machine, on a pool. Later
+//     entries wait for that, but the group takes its turns.
 //   - Leases: nodes support each other (support.go), so replicas can promise to vote for nobody
 //     but their leader (promise.go), and a leader knows when no other can be elected (lease.go).
 //     The lease is much shorter than the support (renewal.go). So a node that is gone loses its support early
@@ -75,6 +77,7 @@
 //     earlier writes of its group had been committed (sync.go).
 //   - An entry's append is in the WAL before its apply. Data and applied index are applied in
 //     one batch (apply.go).
+//   - A worker applies an entry that may take long only after a dry run has done its long reads (dry_run.go).
 //   - A replica's records are written on its own group's turn only. The exceptions hold neither term nor vote: the
 //     first state of a split's child (apply_split.go), the tombstone of an absorbed replica (merge.go), and what its
 //     worker moves out of the journal between rounds (journal.go).

@@ -32,6 +32,7 @@ type Host struct {
 
 	workers     []*worker
 	ingestQueue env.Queue // installs large snapshots
+	dryRunQueue env.Queue
 	tickQueue   env.Queue
 
 	// createMu serializes the creation and the removal of groups. It guards reservedChildren:
@@ -41,6 +42,8 @@ type Host struct {
 	// ingesting is held for reading while a large snapshot is ingested, so that Close can
 	// wait for it.
 	ingesting sync.RWMutex
+	// dryRunning is the same for dry runs.
+	dryRunning sync.RWMutex
 
 	mu            sync.RWMutex // guards what follows
 	groups        map[shard.ID]*Group
@@ -84,6 +87,7 @@ func NewHost(cfg Config) (*Host, error) {
 		h.workers = append(h.workers, newWorker(h, i, h.env.NewQueue(fmt.Sprintf("raft/%d", i))))
 	}
 	h.ingestQueue = h.env.NewPool("raft/ingest", 2)
+	h.dryRunQueue = h.env.NewPool("raft/dry-runs", dryRunsPerWorker*len(h.workers))
 	h.tickQueue = h.env.NewQueue("raft/clock")
 	h.rollCalls = newRollCalls(h)
 	return h, nil
@@ -133,6 +137,8 @@ func (h *Host) Close() {
 	defer h.createMu.Unlock()
 	h.ingesting.Lock()
 	defer h.ingesting.Unlock()
+	h.dryRunning.Lock() // a dry run has a view of the engine
+	defer h.dryRunning.Unlock()
 	for _, g := range h.Groups() {
 		g.shutDown()
 	}

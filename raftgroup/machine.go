@@ -58,6 +58,13 @@ type Machine interface {
 	// together with later ones.
 	MayWait(op []byte) bool
 
+	// Walks reports whether applying an operation next may take long, because it reads a range or the history of a
+	// key. The group makes a dry run of its entry first (dry_run.go).
+	Walks(op []byte) bool
+
+	// NewDryRun returns a dry run that begins with the published state.
+	NewDryRun() DryRun
+
 	// ApplyMembership applies an encoded shard.MembershipChange. It returns accepted if the
 	// descriptor has changed. An error means corruption, and stops the replica.
 	ApplyMembership(b *storage.Batch, at Position, change []byte) (accepted bool, res Result, err error)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"slices"
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/rollcall"
@@ -29,6 +30,8 @@ type testMachine struct {
 	applies    int                // applied operations
 	corrupt    bool               // this replica takes every operation for corruption
 	ended      func(*testMachine) // called by EndApply; may be nil
+
+	dryRun []Position // the entries of the last one that was adopted
 
 	raftMayPanic bool
 }
@@ -69,6 +72,9 @@ func (m *testMachine) Applied() Position {
 func (m *testMachine) Apply(b *storage.Batch, at Position, op []byte) (Result, error) {
 	if m.staged || m.installing || m.stopped != nil {
 		m.t.Errorf("shard %d: Apply at a time when it must not be", m.g.Shard())
+	}
+	if m.Walks(op) && !slices.Contains(m.dryRun, at) {
+		m.t.Errorf("shard %d: entry %d walks without a dry run", m.g.Shard(), at.Index)
 	}
 	switch {
 	case m.corrupt, string(op) == "corrupt":
@@ -116,6 +122,32 @@ func (m *testMachine) split(op string) Result {
 
 func (m *testMachine) MayWait(op []byte) bool {
 	return !bytes.HasPrefix(op, []byte("split ")) && string(op) != "version"
+}
+
+func (m *testMachine) Walks(op []byte) bool { return bytes.HasPrefix(op, []byte("walk")) }
+
+func (m *testMachine) NewDryRun() DryRun { return &testDryRun{m: m, from: m.Applied()} }
+
+// testDryRun notes the entries that it has seen. It ends at the operation "walk=last".
+type testDryRun struct {
+	m    *testMachine
+	from Position
+	seen []Position
+}
+
+func (d *testDryRun) Apply(_ *storage.Batch, at Position, op []byte) bool {
+	d.seen = append(d.seen, at)
+	return string(op) != "walk=last"
+}
+
+func (d *testDryRun) Close() {}
+
+func (d *testDryRun) Adopt() bool {
+	if d.m.Applied() != d.from {
+		return false
+	}
+	d.m.dryRun = d.seen
+	return true
 }
 
 // base returns the shard of the test's bootstrap that this one is a part of.

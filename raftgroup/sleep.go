@@ -144,6 +144,7 @@ func (g *Group) mayRest() bool {
 // hasWork reports whether anything is under way that counts time by the group's clock.
 func (g *Group) hasWork() bool {
 	return len(g.proposals.pending)+len(g.proposals.waiting) > 0 || g.reads.any() || g.transfer != nil || g.joint.active ||
+		g.committed.inDryRun ||
 		g.incomingSnapshot.parked() || g.outgoingSnapshots.any() || g.removal.nextAllowedReplica() != 0 || g.standAt != 0 || g.isFrozen()
 }
 

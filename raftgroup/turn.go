@@ -199,7 +199,7 @@ func (g *Group) release() {
 	if g.incomingSnapshot.parked() {
 		return // it stays marked as queued, so only the end of the ingest wakes it
 	}
-	more := !g.mailbox.taken.empty() || g.committed.urgent
+	more := !g.mailbox.taken.empty() || (g.committed.urgent && !g.committed.inDryRun)
 	if g.stopped == nil && (more || g.raft.HasReady() || g.proposals.canPropose() || g.takeOverIsDue()) {
 		g.worker.enqueue(g)
 		return

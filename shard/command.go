@@ -244,6 +244,9 @@ func (k Kind) mayPoll() bool {
 // MarkRetry sets the retry mark of an encoded command.
 func MarkRetry(command []byte) { command[1] |= flagRetry }
 
+// IsRetry reports whether an encoded command has the retry mark.
+func IsRetry(command []byte) bool { return len(command) > 1 && command[1]&flagRetry != 0 }
+
 // MarkAnyReplica sets AnyReplica in an encoded command.
 func MarkAnyReplica(command []byte) { command[1] |= flagAny }
 

@@ -33,6 +33,33 @@ type fixture struct {
 	index  uint64 // of the last entry
 	batch  *storage.Batch
 	entry  storage.Savepoint // where the last entry began in the batch
+	walks  int               // in the machine's views
+}
+
+// countingView counts the walks in a view.
+type countingView struct {
+	*storage.View
+	walks *int
+}
+
+func (v countingView) Scan(o storage.ScanOptions) ([]shard.Row, []byte, error) {
+	*v.walks++
+	return v.View.Scan(o)
+}
+
+func (v countingView) FindOp(key []byte, op shard.OpID, above shard.Revision) (shard.Revision, bool, error) {
+	*v.walks++
+	return v.View.FindOp(key, op, above)
+}
+
+func (v countingView) FindOpInSpan(span shard.Span, op shard.OpID, above shard.Revision) (shard.Revision, int, error) {
+	*v.walks++
+	return v.View.FindOpInSpan(span, op, above)
+}
+
+func (v countingView) WrittenBetween(span shard.Span, above, upTo shard.Revision) (bool, error) {
+	*v.walks++
+	return v.View.WrittenBetween(span, above, upTo)
 }
 
 // userState returns the state of a shard's first replica, systemState that of the meta
@@ -66,7 +93,7 @@ func (b *fixture) load() {
 	if err != nil || !ok {
 		b.t.Fatalf("state: %v, %v", ok, err)
 	}
-	b.m = New(&s, func() Reader { return b.engine.NewView() })
+	b.m = New(&s, func() Reader { return countingView{b.engine.NewView(), &b.walks} })
 	b.index = s.Applied
 }
 
@@ -99,9 +126,13 @@ func (b *fixture) turn() {
 	}
 }
 
-// more applies op as another operation of the last entry.
+// more applies op as another operation of the last entry. Every test so checks that Walks announces each walk.
 func (b *fixture) more(op []byte) (raftgroup.Result, error) {
+	announced, walks := b.m.Walks(op), b.walks
 	res, err := b.m.Apply(b.batch, raftgroup.Position{Index: b.index, Term: 1}, op)
+	if b.walks > walks && !announced {
+		b.t.Fatalf("entry %d walks, and would have no dry run", b.index)
+	}
 	if err != nil {
 		b.batch.RollBack(b.entry)
 	}

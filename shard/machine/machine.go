@@ -48,6 +48,7 @@ type Machine struct {
 	Recent KeyCache
 
 	openView func() Reader
+	dryRun   *DryRun // whose copy this is; nil for the machine of a replica
 
 	initialized bool
 	// state includes what this turn has applied. It may be ahead of the disk until

@@ -114,6 +114,16 @@ func KindOf(op []byte) shard.Kind {
 	return shard.Kind(r.Byte())
 }
 
+// commandOf returns the encoded command of a logged operation. It is empty if the header is malformed.
+func commandOf(op []byte) []byte {
+	r := codec.NewReader(op)
+	readHeader(&r)
+	if r.Err() != nil {
+		return nil
+	}
+	return r.Rest()
+}
+
 // DecodeOperation decodes a logged operation into h and c. c's slices alias op. Errors wrap
 // shard.ErrMalformed.
 func DecodeOperation(op []byte, h *Header, c *shard.Command) error {

@@ -49,3 +49,13 @@ func TestPlantedBugs(t *testing.T) {
 	}
 	b.end()
 }
+
+func TestPlantedBugsOfDryRuns(t *testing.T) {
+	defer planted.Choose("")
+	for bug, adoptFirst := range map[planted.Bug]bool{planted.DryRunOfOldState: false, planted.DryRunKept: true} {
+		planted.Choose(bug)
+		if scanAfterStaleDryRun(t, adoptFirst) == scanAfterDelete {
+			t.Errorf("%s: the scan lacks the deleted key", bug)
+		}
+	}
+}

@@ -16,6 +16,7 @@ type turn struct {
 	versions batchIndex                  // of versioned keys
 	values   map[string]unversionedValue // of unversioned keys
 	undo     []undoRecord                // what the current entry has replaced in values
+	recorded []walkResult                // by a dry run of the turn; those that it has yet to ask for
 
 	beganRestore bool
 }
@@ -73,6 +74,7 @@ func (t *turn) closeView() {
 func (t *turn) reset() {
 	t.closeView()
 	t.versions, t.beganRestore = batchIndex{}, false
+	t.recorded = nil
 	clear(t.values)
 	t.beginEntry()
 }
@@ -139,8 +141,8 @@ func (m *Machine) findOp(key []byte, op shard.OpID, above shard.Revision) (shard
 	if rev := m.turn.versions.findOp(key, op, above); rev != 0 {
 		return rev, nil
 	}
-	rev, _, err := m.committed().FindOp(key, op, above)
-	return rev, err
+	r, err := m.walk(walkQuery{method: methodFindOp, start: key, op: op, above: above})
+	return r.revision, err
 }
 
 // findOpInSpan returns the newest revision above another at which op wrote keys of a span,
@@ -150,7 +152,8 @@ func (m *Machine) findOpInSpan(span shard.Span, op shard.OpID, above shard.Revis
 	if rev, keys = m.turn.versions.findOpInSpan(span, op, above); keys > 0 {
 		return rev, keys, nil
 	}
-	return m.committed().FindOpInSpan(span, op, above)
+	r, err := m.walk(walkQuery{method: methodFindOpInSpan, start: span.Start, end: span.End, op: op, above: above})
+	return r.revision, r.keys, err
 }
 
 // writtenBetween reports whether a key of a span was written or deleted above one revision and not above
@@ -159,7 +162,8 @@ func (m *Machine) writtenBetween(span shard.Span, above, upTo shard.Revision) (b
 	if m.turn.versions.writtenBetween(span, above, upTo) {
 		return true, nil
 	}
-	return m.committed().WrittenBetween(span, above, upTo)
+	r, err := m.walk(walkQuery{method: methodWrittenBetween, start: span.Start, end: span.End, above: above, upTo: upTo})
+	return r.found, err
 }
 
 // version is a version that the turn has written, or that was read. It does not own its

@@ -54,8 +54,7 @@ func TestRangesOverManyDeletedKeys(t *testing.T) {
 	h.checkIdle()
 }
 
-// A delete-range over too many keys is not proposed: each replica would walk them on its
-// group's turn.
+// A delete-range over too many keys is not proposed: each replica would have to walk them.
 func TestDeleteRangeOverManyKeysIsNotProposed(t *testing.T) {
 	const keys = shard.DeleteRangeVersionsMax
 	h, _, g := newTestShard(t)
@@ -200,6 +199,50 @@ func TestStreamIsSupersededWhileDeleteRangeIsChecked(t *testing.T) {
 	g.apply(t)
 	if p := a.response(t); !errors.Is(p.Err, shard.ErrDropped) {
 		t.Errorf("%+v", p)
+	}
+	h.checkIdle()
+}
+
+// pageCountingView counts the pages that end before their span does.
+type pageCountingView struct {
+	*storage.View
+	unfinished *int
+}
+
+func (v pageCountingView) Count(span shard.Span, at shard.Revision) (uint64, []byte, error) {
+	keys, resume, err := v.View.Count(span, at)
+	if resume != nil {
+		*v.unfinished++
+	}
+	return keys, resume, err
+}
+
+// The checks of a replica pass its deleted keys once between them, and a narrow range does not wait for all of that.
+func TestWidthChecksShareTheirWalk(t *testing.T) {
+	const pages = 3 // that deleted keys fill
+	h, _, g := newTestShard(t)
+	h.putOldKeys(pages*20_000+1, true)
+	h.revisions.next = 5
+	unfinished := 0
+	h.store.openView = func() view { return pageCountingView{h.engine.NewView(), &unfinished} }
+	wide := []*answer{h.send(target(7), deleteRange("\x02b", "\x02m", 9)), h.send(target(7), deleteRange("\x02b", "\x02m", 9))}
+	narrow := deleteRange("\x02k", "\x02l", 9)
+	answers := append(wide, h.send(target(7), narrow))
+	h.env.Drain()
+	if first := g.proposals[0].Body; !bytes.HasSuffix(first, narrow.End) {
+		t.Errorf("the first proposal is %q", first)
+	}
+	if unfinished == 0 || unfinished > pages {
+		t.Errorf("%d full pages, want at most %d", unfinished, pages)
+	}
+	for range answers {
+		g.apply(t)
+		h.env.Drain()
+	}
+	for i, a := range answers {
+		if p := a.response(t); p.Err != nil {
+			t.Errorf("command %d: %v", i, p.Err)
+		}
 	}
 	h.checkIdle()
 }

@@ -1,9 +1,12 @@
 package replica
 
 import (
+	"cmp"
 	"slices"
+	"sync"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/ordered"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -12,10 +15,10 @@ import (
 // checkWidth bounds what the ranges of a delete-range or of a batch cost when it is applied, before it is
 // proposed.
 //
-// The state machine walks the ranges on the group's turn, and every replica must find the same keys.
+// The state machine walks the ranges in a dry run (raftgroup/dry_run.go), and every replica must find the same keys.
 // It cannot stop after a fixed number of versions: the keys' tombstones below the GC threshold
 // differ between replicas, because each replica collects garbage for itself. So the leader walks
-// the ranges first, from a view and on a step of its own.
+// the ranges first, in pages and on steps of their own.
 //
 // Invariant: before a write with ranges is proposed, the leader has found at most DeleteRangeVersionsMax
 // keys with values in them. A later attempt also counts the versions since its start revision.
@@ -28,47 +31,20 @@ import (
 // looks in all of it for what earlier ones wrote. And the leader refuses a wide range instead of
 // narrowing it: with the unchanged range a later attempt finds exactly what an earlier one did.
 func (w *write) checkWidth(c *shard.Command) {
-	own, s := *c, w.r.store
+	own, gate := *c, w.r.store.gate
 	if t := c.Transaction; t != nil {
 		own.Retry, own.StartRevision = t.Retry, t.StartRevision // the command's are those of its sender
 	}
-	s.cfg.DiskPool.Submit(func() {
-		err := s.checkWidth(&own)
-		switch {
-		case err == nil:
-			w.enter()
-			return
-		case own.Retry && err == shard.ErrRangeTooWide:
-			// An earlier attempt may have been applied before the range became too wide.
-			err = &shard.OutcomeLostError{Reason: "its range has become too wide to look for it"}
-		}
-		w.finish(shard.Response{Err: err})
-	})
-}
-
-func (s *Store) checkWidth(c *shard.Command) error {
-	v := s.openView()
-	k := widthCheck{view: v, left: shard.DeleteRangeVersionsMax, tombstones: !s.gate.IsActive(clusterversion.V3)}
-	if isSoleDelete(c) && s.gate.IsActive(clusterversion.V6) {
-		k.left = shard.DeleteRangeMax
-		k.command(c)
-		k.tooManyDeletes = k.left < 0
-	} else {
-		k.command(c)
-	}
-	if err := v.Close(); k.err == nil {
-		k.err = err
-	}
+	k := &widthCheck{w: w, left: shard.DeleteRangeVersionsMax, tombstones: !gate.IsActive(clusterversion.V3)}
+	k.refusal = shard.ErrRangeTooWide
 	switch {
-	case k.err != nil:
-		s.cfg.Logger.Error("failed to read the key ranges of a write", "error", k.err)
-		return shard.ErrUnavailable
-	case k.tooManyDeletes:
-		return (&shard.BatchSize{Deleted: shard.DeleteRangeMax + 1}).Refusal()
-	case k.left < 0:
-		return shard.ErrRangeTooWide
+	case isSoleDelete(&own) && gate.IsActive(clusterversion.V6):
+		k.left, k.refusal = shard.DeleteRangeMax, (&shard.BatchSize{Deleted: shard.DeleteRangeMax + 1}).Refusal()
+	case own.Retry: // an earlier attempt may have been applied before the range became too wide
+		k.refusal = &shard.OutcomeLostError{Reason: "its range has become too wide to look for it"}
 	}
-	return nil
+	k.plan(&own)
+	w.r.widthChecks.add(k, w.r.store.cfg.DiskPool)
 }
 
 // isSoleDelete reports whether a first attempt does nothing but delete a range. The state machine would refuse it beyond
@@ -77,32 +53,102 @@ func isSoleDelete(c *shard.Command) bool {
 	return !c.Retry && len(c.Compares)+len(c.Else) == 0 && len(c.Then) == 1 && c.Then[0].Kind == shard.KindDeleteRange
 }
 
-// widthCheck walks the ranges of one write.
-type widthCheck struct {
-	view view
-	left int // steps; below 0: the ranges are too wide
-	err  error
-
-	tombstones     bool // count, too
-	tooManyDeletes bool // for one batch
+// widthQueue runs the checks of one replica, one step at a time and in rotation. A step has a new view, so it jumps over
+// the deleted keys that the steps before it have passed. Checks that ran side by side would each pass them all.
+type widthQueue struct {
+	mu      sync.Mutex
+	waiting fifo[*widthCheck]
+	running bool // a step is submitted
 }
 
-func (k *widthCheck) command(c *shard.Command) {
+func (q *widthQueue) add(k *widthCheck, pool env.Queue) {
+	q.mu.Lock()
+	q.waiting.push(k)
+	idle := !q.running
+	q.running = true
+	q.mu.Unlock()
+	if idle {
+		pool.Submit(func() { q.step(pool) })
+	}
+}
+
+func (q *widthQueue) step(pool env.Queue) {
+	q.mu.Lock()
+	k := q.waiting.take(nil, 1)[0]
+	q.mu.Unlock()
+	done := k.step()
+	q.mu.Lock()
+	if !done {
+		q.waiting.push(k)
+	}
+	more := q.waiting.len() > 0
+	q.running = more
+	q.mu.Unlock()
+	if more {
+		pool.Submit(func() { q.step(pool) })
+	}
+	if done {
+		k.finish()
+	}
+}
+
+// widthCheck walks the ranges of one write.
+type widthCheck struct {
+	w          *write
+	tombstones bool  // count, too
+	refusal    error // of ranges that are too wide
+
+	tasks []func() (done bool) // what is left to do, in order; a call reads one page at most
+	view  view                 // of the current step
+	left  int                  // versions; below 0: the ranges are too wide
+	err   error
+}
+
+// step reads until a range needs another page, and reports whether the check is over.
+func (k *widthCheck) step() (done bool) {
+	k.view = k.w.r.store.openView()
+	for !k.isOver() {
+		taskDone := k.tasks[0]()
+		if !taskDone {
+			break
+		}
+		k.tasks = k.tasks[1:]
+	}
+	k.err = cmp.Or(k.err, k.view.Close())
+	return k.isOver()
+}
+
+func (k *widthCheck) isOver() bool { return len(k.tasks) == 0 || k.err != nil || k.left < 0 }
+
+func (k *widthCheck) finish() {
+	switch w := k.w; {
+	case k.err != nil:
+		w.r.store.cfg.Logger.Error("failed to read the key ranges of a write", "error", k.err)
+		w.finish(shard.Response{Err: shard.ErrUnavailable})
+	case k.left < 0:
+		w.finish(shard.Response{Err: k.refusal})
+	default:
+		w.enter()
+	}
+}
+
+// plan lists the tasks for a command.
+func (k *widthCheck) plan(c *shard.Command) {
 	written := shard.MaxRevision
 	if c.Retry {
 		written = c.StartRevision // a later attempt looks at all versions since
 	}
 	if c.Kind == shard.KindDeleteRange {
-		k.walk(shard.Span{Start: c.Start, End: c.End}, written)
+		k.planWalk(shard.Span{Start: c.Start, End: c.End}, written)
 		return
 	}
 	for i := range c.Compares {
 		switch x := &c.Compares[i]; {
 		case x.End == nil:
 		case k.tombstones:
-			k.walk(shard.Span{Start: x.Key, End: x.End}, x.Revision)
+			k.planWalk(shard.Span{Start: x.Key, End: x.End}, x.Revision)
 		default:
-			k.walk(shard.Span{Start: x.Key, End: x.End}, shard.MaxRevision) // it ends at the first change
+			k.planWalk(shard.Span{Start: x.Key, End: x.End}, shard.MaxRevision) // it ends at the first change
 		}
 	}
 	for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
@@ -111,38 +157,59 @@ func (k *widthCheck) command(c *shard.Command) {
 		countsDeleted := len(ops) > shard.BatchOpsMax
 		for i := range ops {
 			if o := &ops[i]; countsDeleted && o.IsWrite() && o.Kind != shard.KindPut {
-				deleted.Add(shard.Span{Start: o.Key, End: shard.MaxKey(o.End, append(slices.Clip(o.Key), 0))})
+				k.tasks = append(k.tasks, func() bool {
+					deleted.Add(shard.Span{Start: o.Key, End: shard.MaxKey(o.End, append(slices.Clip(o.Key), 0))})
+					return true
+				})
 			}
 			switch o := &ops[i]; {
 			case o.End == nil || o.Kind == shard.KindDeleteAll:
 			case o.IsWrite():
-				k.walk(shard.Span{Start: o.Key, End: o.End}, written)
+				k.planWalk(shard.Span{Start: o.Key, End: o.End}, written)
 			case o.Limit == 0:
-				k.walk(shard.Span{Start: o.Key, End: o.End}, shard.MaxRevision)
+				k.planWalk(shard.Span{Start: o.Key, End: o.End}, shard.MaxRevision)
 			default:
-				k.scan(o, &deleted)
+				k.planScan(o, &deleted)
 			}
 		}
 	}
 }
 
-// walk counts the keys in span that have a value, and all versions above a revision.
-func (k *widthCheck) walk(span shard.Span, above shard.Revision) {
-	if k.err != nil || k.left < 0 {
+// planWalk counts the keys in span that have a value, and all versions above a revision.
+func (k *widthCheck) planWalk(span shard.Span, above shard.Revision) {
+	k.tasks = append(k.tasks, func() (done bool) {
+		page := span
+		var keys uint64
+		if keys, span.Start, k.err = k.view.Count(page, shard.MaxRevision); span.Start != nil {
+			page.End = span.Start
+		}
+		if above == shard.MaxRevision && !k.tombstones {
+			k.left -= int(keys)
+		} else {
+			k.countVersions(page, above)
+		}
+		return span.Start == nil
+	})
+}
+
+// countVersions counts what View.RangeCost does, in the span of one page.
+func (k *widthCheck) countVersions(page shard.Span, above shard.Revision) {
+	if k.err != nil {
 		return
 	}
 	cost, steps := k.view.RangeCost, 0
 	if k.tombstones {
 		cost = k.view.RangeCostWithTombstones
 	}
-	steps, k.err = cost(span, above, k.left+1)
+	steps, k.err = cost(page, above, k.left+1)
 	k.left -= steps
 }
 
-// scan counts only as far as a scan with a limit gets. It passes the keys that its list has deleted.
-func (k *widthCheck) scan(o *shard.BatchOp, deleted *ordered.Spans) {
-	page := storage.ScanOptions{Span: shard.Span{Start: o.Key, End: o.End}, At: shard.MaxRevision, Reverse: o.Reverse, KeysOnly: true, RowsMax: int(o.Limit)}
-	for k.err == nil && k.left >= 0 && page.RowsMax > 0 {
+// planScan counts only as far as a scan with a limit gets. It passes the keys that its list has deleted.
+func (k *widthCheck) planScan(o *shard.BatchOp, deleted *ordered.Spans) {
+	page := storage.ScanOptions{Span: shard.Span{Start: o.Key, End: o.End}, At: shard.MaxRevision, Reverse: o.Reverse,
+		KeysOnly: true, RowsMax: int(o.Limit)}
+	k.tasks = append(k.tasks, func() (done bool) {
 		rows, resume, err := k.view.Scan(page)
 		k.err, page.RowsMax = err, page.RowsMax-len(rows)
 		for i := range rows {
@@ -151,19 +218,17 @@ func (k *widthCheck) scan(o *shard.BatchOp, deleted *ordered.Spans) {
 			}
 		}
 		if k.tombstones {
-			k.walk(passedBy(&page, rows, resume), shard.MaxRevision)
+			k.countVersions(passedBy(&page, rows, resume), shard.MaxRevision)
 		} else {
 			k.left -= len(rows)
 		}
-		switch {
-		case resume == nil:
-			return
-		case o.Reverse:
+		if o.Reverse {
 			page.Span.End = resume
-		default:
+		} else {
 			page.Span.Start = resume
 		}
-	}
+		return resume == nil || page.RowsMax == 0
+	})
 }
 
 // passedBy returns the span in which a page has found its rows. page.RowsMax is what remains of the limit.

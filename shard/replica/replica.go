@@ -18,8 +18,8 @@ import (
 //
 // Lock order: spanReservations.mu and registry.mu before the locks of the registry's parts.
 // countBuilder.mu before that of a keycount.Index.
-// All others are leaves (those of revisionAllocator, blockedQueue, resolver, sweeper, seqlock and readQueue,
-// and publishedMu). None is held while a callback runs.
+// All others are leaves (those of revisionAllocator, blockedQueue, resolver, sweeper, seqlock, readQueue and
+// widthQueue, and publishedMu). None is held while a callback runs.
 type Replica struct {
 	store     *Store
 	group     group            // what the replica uses of its raft group; tests have their own
@@ -67,6 +67,7 @@ type Replica struct {
 	watchedAfter   atomic.Uint64 // the highest revision after which a watch has begun
 	allocator      revisionAllocator
 	blocked        blockedQueue
+	widthChecks    widthQueue
 	resolver       resolver
 	merge          *mergeRun // nil if none is under way; owned by the transactions' queue
 	sweeping       sweepState

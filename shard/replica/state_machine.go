@@ -74,6 +74,12 @@ func (m stateMachine) MayWait(op []byte) bool {
 	return kind != shard.KindSplit && kind != shard.KindSweep && !kind.IsAboutMerge()
 }
 
+// Walks reports whether an operation needs a dry run.
+func (m stateMachine) Walks(op []byte) bool { return m.machine.Walks(op) }
+
+// NewDryRun copies the machine. Nothing else of the replica takes part in a dry run.
+func (m stateMachine) NewDryRun() raftgroup.DryRun { return m.machine.NewDryRun() }
+
 // beginDescriptorChange begins a write of the seqlock before the batch that changes the
 // descriptor can be committed. Published ends it.
 func (m stateMachine) beginDescriptorChange() {

@@ -268,6 +268,8 @@ var pendingBugs = map[planted.Bug]string{
 	planted.LastNotMax:                  "likewise",
 	planted.SecondShareDropped:          "likewise",
 	planted.RecentKept:                  "likewise",
+	planted.DryRunOfOldState:            "likewise",
+	planted.DryRunKept:                  "likewise",
 	planted.FrozenReads:                 "it needs an exact order of steps; shard/replica's tests cover it",
 	planted.MajorityReady:               "likewise",
 	planted.ReadyUnsynced:               "likewise",

@@ -231,6 +231,8 @@ const (
 	QuietWatchCompacted         Bug = "quiet-watch-compacted: it resumes below the threshold"
 	WatchStartNotAwaited        Bug = "watch-start-not-awaited: a watch from now begins at once"
 	RecentKept                  Bug = "recent-kept: left remembers keys from before a split"
+	DryRunOfOldState            Bug = "dry-run-of-old-state: its results outlast a snapshot"
+	DryRunKept                  Bug = "dry-run-kept: its results outlast their turn"
 	SessionTaken                Bug = "session-taken: a client supersedes a node"
 	SessionOfUserTaken          Bug = "session-taken: a user supersedes another"
 	SentBeforeGate              Bug = "sent-before-gate: the newest version in headers"
@@ -414,6 +416,7 @@ func Bugs() []Bug {
 		ThawByTimeout, ThawAnyMerge, ThawNoFence, VersionNotMax, LastNotMax, AbsorbedBySpan, SecondShareDropped, SpansOverlap, QuietWatchCompacted, RecentKept,
 		LeaseEndsInRestore, HoldUnbounded,
 		WatchStartNotAwaited,
+		DryRunOfOldState, DryRunKept,
 		DamageServed, DamageLeads, DamageForgotten, DamageCopied, LeaderAlwaysRight,
 		GatewayAsNode, CrossSitePut, ReboundHost, KeyAsHTML,
 		SystemScan, DeleteRangeUnread, ElseUnchecked, SessionTaken, SessionOfUserTaken,

@@ -1,0 +1,117 @@
+package raftgroup
+
+import (
+	"errors"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+// Most operations read a few keys, so a worker applies them in microseconds. One that walks a range may have to pass
+// millions of deleted keys. Its leader cannot bound that: each replica collects garbage for itself, and remembers other
+// runs of deleted keys. Nor can a replica give up, because all must reach the same result. So the walks are made
+// beforehand, in a dry run:
+//
+//	worker                                     pool
+//	apply up to an entry that walks
+//	let the others wait, start a dry run  ->   apply them to a copy of the machine, and to a batch
+//	step raft, and run other groups            that is thrown away; keep what the walks have found
+//	apply them with these results         <-
+//
+// The group takes its turns meanwhile. It appends, acknowledges, votes and sends heartbeats, so its shard keeps its
+// leader, and a slow follower delays no commit.
+//
+// Invariants:
+//   - A worker applies an entry that walks only after a dry run of that entry.
+//   - A group applies no entry during its dry run. So the dry run reads the state that the next turn begins with,
+//     unless a snapshot is installed. The machine refuses the results then.
+
+// DryRun applies operations to a copy of a Machine. It changes neither the machine nor the store.
+type DryRun interface {
+	// Apply is like Machine.Apply, but is called outside the group's turn and may take long. b is never committed.
+	// If it returns false, the dry run ends with the present entry.
+	Apply(b *storage.Batch, at Position, op []byte) (more bool)
+	// Close follows the last Apply, on the same step.
+	Close()
+	// Adopt passes the results to the machine, for the next turn that applies entries. It is called on the group's
+	// turn, after Close. It returns false if the machine no longer has the state that was copied.
+	Adopt() bool
+}
+
+// dryRunsPerWorker sizes the pool. A few long dry runs leave room for the short ones of other groups.
+const dryRunsPerWorker = 4
+
+// errNeedsDryRun ends the entries of a turn before one of which nothing is applied yet.
+var errNeedsDryRun = errors.New("the entry needs a dry run")
+
+// needsDryRun reports whether an entry has an operation that walks, and no dry run has covered it.
+func (g *Group) needsDryRun(index uint64, ops entryReader) bool {
+	if index <= g.committed.dryRunUpTo {
+		return false
+	}
+	for ops.more() {
+		op, err := ops.next()
+		if err != nil {
+			return false // applyEntry reports it
+		}
+		if g.machine.Walks(op) {
+			return true
+		}
+	}
+	return false
+}
+
+// postpone takes the entries from the i-th on out of the work.
+func (w *applyWork) postpone(i int) {
+	w.postponed = w.msg.Entries[i:]
+	w.msg.Entries = w.msg.Entries[:i]
+	w.msg.Responses[0].Entries = w.msg.Entries
+}
+
+// startDryRun lets the postponed entries wait again, until their dry run has ended. All entries before them are published.
+func (g *Group) startDryRun(w *applyWork) {
+	m, entries := w.msg, w.postponed
+	m.Entries, m.Responses[0].Entries = entries, entries
+	g.addCommitted(&m)
+	g.committed.inDryRun = true
+	run, h := g.machine.NewDryRun(), g.host
+	h.dryRunQueue.Submit(func() {
+		h.dryRunning.RLock()
+		defer h.dryRunning.RUnlock()
+		if h.closed.Load() {
+			return
+		}
+		upTo := h.executeDryRun(run, entries)
+		g.RunOnTurn(func() { g.finishDryRun(run, upTo) }, func(error) {})
+	})
+}
+
+// executeDryRun returns the index of the last entry that it has covered, which is at least the first. It leaves errors
+// to the turn, which meets them again.
+func (h *Host) executeDryRun(run DryRun, entries []raftpb.Entry) (upTo uint64) {
+	b := h.engine.NewBatch()
+	defer b.Close()
+	defer run.Close()
+	more := true
+	for i := 0; i < len(entries) && more && entries[i].Type == raftpb.EntryNormal; i++ {
+		e := &entries[i]
+		upTo = e.Index
+		_ = walkEntry(e, func(_ uint64, op []byte) error {
+			if h.closed.Load() || !run.Apply(b, Position{Index: e.Index, Term: e.Term}, op) {
+				more = false
+			}
+			return nil
+		}, nil)
+	}
+	return upTo
+}
+
+func (g *Group) finishDryRun(run DryRun, upTo uint64) {
+	g.committed.inDryRun = false
+	adopted := run.Adopt()
+	if adopted {
+		g.committed.dryRunUpTo = upTo
+	}
+	g.stopWaiting()
+}

@@ -1,0 +1,124 @@
+package machine
+
+import (
+	"testing"
+
+	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// dryRun makes a dry run of the next entries, which have one operation each. No turn is open.
+func (b *fixture) dryRun(ops ...[]byte) (d *DryRun, covered int) {
+	d, scratch := b.m.NewDryRun(), b.engine.NewBatch()
+	defer scratch.Close()
+	defer d.Close()
+	for more := true; more && covered < len(ops); covered++ {
+		more = d.Apply(scratch, raftgroup.Position{Index: b.index + 1 + uint64(covered), Term: 1}, ops[covered])
+	}
+	return d, covered
+}
+
+func newFixtureWithKeys(t *testing.T) *fixture {
+	b := newFixture(t, userState())
+	t.Cleanup(b.close)
+	b.must(versioned(5, 1, batch("", "c=1 d=1 e=1 f=1 g=1 m=1", "")))
+	b.must(versioned(6, 2, deleteRange("c", "e", 9)))
+	b.end()
+	return b
+}
+
+func TestTurnAfterADryRunDoesNotWalk(t *testing.T) {
+	ops := [][]byte{
+		versioned(7, 3, batch("c..h@6", "?c..h/1 ee=2", "")),
+		versioned(8, 4, batch("c..h@6", "k=no", "<c..h")), // sees the put before it
+		versioned(9, 5, batch("c..e@5", "k=no", "-e..g ?c..z")),
+		versioned(10, 2, retry(deleteRange("c", "e", 9), 5)),
+		versioned(11, 6, retry(put("m", "2"), 5)),
+		versioned(12, 7, deleteRange("c", "x", 1)),
+	}
+	plain, b := newFixtureWithKeys(t), newFixtureWithKeys(t)
+	before := b.dump()
+	d, covered := b.dryRun(ops...)
+	if covered != len(ops) || b.dump() != before || !d.Adopt() {
+		t.Fatalf("a dry run of %d operations has left\n%s", covered, b.dump())
+	}
+	b.walks = 0
+	for i, op := range ops {
+		if got, want := describe(b.must(op)), describe(plain.must(op)); got != want {
+			t.Errorf("operation %d: %s, want %s", i, got, want)
+		}
+	}
+	b.end()
+	plain.end()
+	if b.walks != 0 || b.dump(7, 9) != plain.dump(7, 9) {
+		t.Errorf("%d walks in the turn, which has left\n%s", b.walks, b.dump(7, 9))
+	}
+}
+
+// scanAfterStaleDryRun returns the result of a scan that follows a delete. Its dry run has not seen the delete.
+func scanAfterStaleDryRun(t *testing.T, adoptFirst bool) string {
+	b, scan := newFixtureWithKeys(t), versioned(8, 4, batch("", "?e..g", ""))
+	d, _ := b.dryRun(scan)
+	if adoptFirst {
+		d.Adopt()
+	}
+	b.must(versioned(7, 3, remove("e")))
+	b.end()
+	if !adoptFirst {
+		d.Adopt()
+	}
+	defer b.end()
+	return describe(b.must(scan))
+}
+
+const scanAfterDelete = "at 0 holds [ @0 f=1@5]"
+
+func TestDryRunServesOnlyTheStateThatItHasRead(t *testing.T) {
+	for _, adoptFirst := range []bool{false, true} {
+		if got := scanAfterStaleDryRun(t, adoptFirst); got != scanAfterDelete {
+			t.Errorf("adopted before the delete: %t: %s", adoptFirst, got)
+		}
+	}
+}
+
+func TestDryRunServesOnlyTheWalksThatItHasMade(t *testing.T) {
+	b := newFixtureWithKeys(t)
+	d, _ := b.dryRun(versioned(7, 3, batch("c..h@5", "k=yes", "")))
+	d.Adopt()
+	if res := b.must(versioned(7, 3, batch("c..h@6", "k=yes", ""))); !res.Found {
+		t.Errorf("the compare has the result of another revision: %s", describe(res))
+	}
+	b.end()
+}
+
+func TestDryRunHaltsBeforeARestore(t *testing.T) {
+	b := newFixture(t, userState())
+	defer b.close()
+	begin := operation(0, 2, shard.Command{Kind: shard.KindBeginRestore, Restore: 1, Revision: 9})
+	if _, covered := b.dryRun(begin, versioned(11, 1, put("k", "v"))); covered != 1 {
+		t.Errorf("it has covered %d entries", covered)
+	}
+}
+
+func TestDryRunIsBounded(t *testing.T) {
+	b := newFixture(t, userState())
+	defer b.close()
+	b.must(versioned(5, 1, put("k", string(make([]byte, dryRunBytes/8)))))
+	b.end()
+	var ops [][]byte
+	for i := range 2 * recordedBytesMax / (dryRunBytes / 8) {
+		ops = append(ops, versioned(shard.Revision(6+i), 2, batch("", "?c..x", "")))
+	}
+	if _, covered := b.dryRun(ops...); covered != 8 {
+		t.Errorf("it has covered %d entries", covered)
+	}
+	d, scratch := b.m.NewDryRun(), b.engine.NewBatch()
+	defer scratch.Close()
+	defer d.Close()
+	for _, op := range ops {
+		d.Apply(scratch, raftgroup.Position{Index: b.index + 1, Term: 1}, op)
+	}
+	if len(d.results) > len(ops)/2 {
+		t.Errorf("it has kept %d of %d results of one entry", len(d.results), len(ops))
+	}
+}
