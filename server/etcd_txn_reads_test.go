@@ -115,3 +115,53 @@ func TestSerializableReadsAtARevisionAskNobody(t *testing.T) {
 		cancel()
 	}
 }
+
+// A follower learns of a write's commit only later, so it would send all these reads to the leader if it did not ask.
+func TestFollowersServeReadsAtTheNewestRevision(t *testing.T) {
+	cputest.Long(t)
+	c, growth := startCounted(t)
+	kvs := kvOfNodes(t, c)
+	const rounds, followers = 20, 2
+	for _, form := range []struct {
+		name                   string
+		ranges                 int // of a transaction; 0: a plain range
+		serializable, manyKeys bool
+	}{
+		{"a serializable get", 0, true, false},
+		{"a linearizable get", 0, false, false},
+		{"a read of the STM", 1, true, false},
+		{"a transaction of gets", 5, true, false},
+		{"a transaction of a range", 1, true, true},
+	} {
+		served := growth("kiloraft_follower_reads_total", func() {
+			for i := range rounds * len(kvs) {
+				kv, want := kvs[i%len(kvs)], fmt.Sprint(i)
+				revision := putThrough(t, kv, "k0", want)
+				var ranges []*etcdpb.RangeRequest
+				for j := range max(form.ranges, 1) {
+					r := &etcdpb.RangeRequest{Key: fmt.Append(nil, "k", j), Revision: revision, Serializable: form.serializable}
+					if form.manyKeys {
+						r.RangeEnd = []byte("l")
+					}
+					ranges = append(ranges, r)
+				}
+				var got *etcdpb.RangeResponse
+				var err error
+				if form.ranges == 0 {
+					got, err = kv.Range(t.Context(), ranges[0])
+				} else if txn, txnErr := kv.Txn(t.Context(), txnOfRanges(ranges...)); txnErr == nil {
+					got = txn.Responses[0].GetResponseRange()
+				} else {
+					err = txnErr
+				}
+				if len(got.GetKvs()) != 1 || string(got.Kvs[0].Value) != want {
+					t.Fatalf("%s: %v, %v", form.name, got, err)
+				}
+			}
+		})
+		// On a busy machine a closure may be late, and then the leader serves the read.
+		if reads := rounds * followers * max(form.ranges, 1); served < float64(reads)/2 {
+			t.Errorf("%s: followers have served %v of their %d reads", form.name, served, reads)
+		}
+	}
+}
