@@ -17,6 +17,8 @@ const (
 	// CallDelay is the mean over about delayCalls calls, and counts for delayMemory after the last one.
 	delayCalls  = 16
 	delayMemory = time.Second
+	// Below delayMin the mean is not kept up to date, which spares a healthy node a store for each call.
+	delayMin = 16 * time.Millisecond
 )
 
 // Monitor collects a node's evidence of congestion, and what operators see of it. It is safe for concurrent use.
@@ -54,12 +56,12 @@ func (m *Monitor) WasCongested(within time.Duration) bool {
 // NoteCall records by how much a small call has exceeded the time of its round trips and syncs. The mean is an
 // estimate, so a lost update does not matter.
 func (m *Monitor) NoteCall(delay time.Duration) {
-	if delay < delayCalls*time.Millisecond && m.callDelay.Load() == 0 { // spares a healthy node the stores
+	if max(delay, time.Duration(m.callDelay.Load())) < delayMin {
 		return
 	}
 	mean := m.CallDelay()
 	mean += (min(max(delay, 0), SlowRequest) - mean) / delayCalls
-	m.callDelay.Store(int64(mean.Truncate(time.Millisecond)))
+	m.callDelay.Store(int64(mean))
 	m.callDelayAt.Store(int64(m.Now()))
 }
 
