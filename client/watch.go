@@ -44,6 +44,10 @@ type WatchOptions struct {
 	// IdleMeter, if not nil, replaces Meter for the memory that the watch takes for its shards. Meter then counts only
 	// events, whose memory a reader can free. Watch itself makes the first call, and fails with its error.
 	IdleMeter func(bytes int) error
+	// Admit, if not nil, replaces IdleMeter for the growth of a new watch, so that a bound can refuse new watches and
+	// spare older ones whose shards split. A watch is new until each of its shards has answered once. Bytes that Admit
+	// refuses are not released later. It needs an IdleMeter.
+	Admit func(bytes int) error
 }
 
 // Event is a put, or the delete of a key that had a value. A delete has only Key, Revision and Previous.
@@ -126,12 +130,6 @@ func (c *Client) Watch(ctx context.Context, o WatchOptions) (*Watcher, error) {
 	return w, nil
 }
 
-// watchStartWaitMax bounds the wait of a watch from now for its shards, so that one without a majority does not stop a
-// program that also uses others. A new leader serves no read before the earlier writes have their outcome, and a slow
-// one lets reads wait from the moment when it has the subscription (shard/replica/watch_start.go). So a write can be
-// missed only if it is stuck for this long, at a leader that serves reads and that the watch cannot reach meanwhile.
-const watchStartWaitMax = 3 * time.Second
-
 // awaitStart waits until no read can lack a write that precedes a new watch. After an error the watch has ended.
 func (c *Client) awaitStart(ctx context.Context, watch *router.Watch, o *router.WatchOptions) error {
 	closed := make(chan error, 1)
@@ -142,7 +140,7 @@ func (c *Client) awaitStart(ctx context.Context, watch *router.Watch, o *router.
 		if err != nil && !errors.Is(err, ErrCompacted) {
 			watch.Cancel(err) // Next reports it, as for any other From
 		}
-	case <-time.After(watchStartWaitMax):
+	case <-time.After(router.WatchStartWaitMax):
 		cancel(context.DeadlineExceeded)
 	case <-ctx.Done():
 		cancel(ctx.Err())
@@ -161,7 +159,7 @@ func (w *Watcher) end(cause error) {
 
 func (o *WatchOptions) routerOptions() (router.WatchOptions, error) {
 	r := router.WatchOptions{Span: shard.Span{Start: shard.UserKey(o.Start), End: shard.UserSpan().End}, After: o.From - 1, BufferBytes: o.BufferBytes,
-		Fragments: o.Fragments, Meter: o.Meter, IdleMeter: o.IdleMeter}
+		Fragments: o.Fragments, Meter: o.Meter, IdleMeter: o.IdleMeter, Admit: o.Admit}
 	if o.Previous {
 		r.Flags |= shard.WatchPrevious
 	}
@@ -185,6 +183,17 @@ func (o *WatchOptions) routerOptions() (router.WatchOptions, error) {
 
 // From returns the first revision whose events the watcher delivers.
 func (w *Watcher) From() Revision { return w.from }
+
+// Check returns the error that has ended the watch, or nil. It waits until the meters were told of all shards whose
+// bounds the client has cached, but not for the network. One goroutine at a time may call it.
+func (w *Watcher) Check() error {
+	result := make(chan error, 1)
+	w.watch.Check(func(err error) { result <- err })
+	if err := <-result; err != nil {
+		return &OpError{Op: "watch", Err: err}
+	}
+	return nil
+}
 
 // Next waits for events, or for progress that was requested. An error ends the watch, and later calls return it again:
 //   - a CompactedError if the watch began before the retention or a compaction, or has fallen behind them;

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -36,7 +37,7 @@ func TestWatchFromNowBeginsWithoutAnUnavailableShard(t *testing.T) {
 		began := time.Now()
 		w, err := c.Watch(t.Context(), WatchOptions{})
 		waited := time.Since(began)
-		if err != nil || waited < watchStartWaitMax || waited > watchStartWaitMax+time.Second {
+		if err != nil || waited < router.WatchStartWaitMax || waited > router.WatchStartWaitMax+time.Second {
 			t.Fatalf("after %v: %v", waited, err)
 		}
 		w.NextFunc(func(_ WatchResponse, err error) {

@@ -39,6 +39,7 @@ type subscription struct {
 	bundle     *bundle // nil: it is loose
 	looseIndex int     // in Watch.loose
 	renewing   bool    // in Watch.renewals
+	located    bool    // a node has answered one of its attempts
 
 	loanBytes int           // what it has beyond an equal share (watch_loan.go)
 	starved   bool          // it has fallen behind for lack of credit since the watch was last served
@@ -62,6 +63,7 @@ func (w *Watch) subscribe(span shard.Span, closed shard.Revision) *subscription 
 	q.backoff.owner, q.startRevision = q, shard.MaxRevision
 	w.subscriptions, w.loose = append(w.subscriptions, s), append(w.loose, s)
 	w.idleBytes += s.idleBytes()
+	w.unlocated++
 	return s
 }
 
@@ -148,6 +150,10 @@ func (s *subscription) received(conn *connection, res *shard.Result) {
 	}
 	if res.Revision > s.closed { // the attempt works, so the next failure is the first one
 		q.backoffs, q.immediateRetries, q.readFaults, q.askedDirectory = 0, 0, 0, false
+	}
+	if !s.located {
+		s.located = true
+		w.unlocated--
 	}
 	s.answered, s.closed = true, max(s.closed, res.Revision)
 	if res.Count == 0 { // the node does not say which events are exclusive

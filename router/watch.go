@@ -30,6 +30,9 @@ type WatchOptions struct {
 	// IdleMeter, if not nil, replaces Meter for the memory that the watch takes without any events. Router.Watch
 	// makes the first call, so that a watch can be refused before it begins.
 	IdleMeter func(bytes int) error
+	// Admit, if not nil, replaces IdleMeter for the growth of a new watch. A watch is new until each of its shards has
+	// answered once, however long that takes. Bytes that Admit refuses are not released later. It needs an IdleMeter.
+	Admit func(bytes int) error
 }
 
 // Watch delivers the events of a span in order of revision, each of them once. Its methods are safe for concurrent use
@@ -72,13 +75,17 @@ type Watch struct {
 	wanted   shard.Revision   // the newest event or request for progress
 	progress []shard.Revision // requests without an answer: the oldest and the newest
 	next     nextFunc
+	checked  func(error) // see Check
 	err      error
 	due      bool // in Router.watchesDue
 
 	idleBytes   int // estimates the memory of all subscriptions without events
 	eventBytes  int // of their events that were not delivered
 	metered     int // the sum of what Meter was told
-	idleMetered int // the same for IdleMeter
+	idleMetered int // the same for IdleMeter and Admit
+
+	unlocated   int  // subscriptions that no node has answered yet; each may still turn out to span several shards
+	established bool // unlocated has been 0, so the watch is not new
 }
 
 type nextFunc = func(events []shard.Event, closed shard.Revision, err error)
@@ -86,10 +93,10 @@ type nextFunc = func(events []shard.Event, closed shard.Revision, err error)
 const defaultWatchBufferBytes = 8 << 20
 
 // Watch begins a watch, and keeps none of the options' slices. The caller cancels the watch unless Next has failed. The
-// error is an InvalidError, that of IdleMeter, or ErrClosed.
+// error is an InvalidError, that of IdleMeter or Admit, or ErrClosed.
 func (r *Router) Watch(o WatchOptions) (*Watch, error) {
 	if o.Flags&shard.WatchOmitValues != 0 {
-		return nil, &shard.InvalidError{Field: "watch", Reason: "has options that watches do not have"}
+		return nil, &shard.InvalidError{Field: "options", Reason: "are not those of a watch"}
 	}
 	o.Span = shard.Span{Start: bytes.Clone(o.Span.Start), End: bytes.Clone(o.Span.End)}
 	if o.BufferBytes <= 0 {
@@ -116,6 +123,15 @@ func (w *Watch) abandon(err error) error {
 	w.idleBytes = 0
 	w.meterIdle()
 	return err
+}
+
+// Check calls done with the error that has ended the watch, or nil. By then the watch was metered for all shards that
+// the router has cached. That takes a turn, and no round trip. done must not block. Check must not be called again
+// before done.
+func (w *Watch) Check(done func(error)) {
+	if !w.post(func() { w.checked = done }) {
+		done(ErrClosed)
+	}
 }
 
 // Next calls done once, when there are events or requested progress. The events are in order of revision and key, and
@@ -210,6 +226,10 @@ func (w *Watch) serve() {
 		w.meter()
 		w.answer(nil, 0)
 	}
+	if done := w.checked; done != nil {
+		w.checked = nil
+		done(w.err)
+	}
 }
 
 func (w *Watch) startSubscriptions() {
@@ -299,15 +319,27 @@ func (w *Watch) deliver() {
 }
 
 func (w *Watch) meterIdle() {
-	if growth := w.idleBytes - w.idleMetered; w.options.IdleMeter != nil && growth != 0 {
+	switch growth := w.idleBytes - w.idleMetered; {
+	case w.options.IdleMeter == nil || growth == 0:
+	case growth > 0 && !w.established && w.options.Admit != nil:
+		err := w.options.Admit(growth)
+		if w.err = cmp.Or(w.err, err); err == nil {
+			w.idleMetered += growth
+		}
+	default:
 		w.idleMetered += growth
 		w.err = cmp.Or(w.err, w.options.IdleMeter(growth))
 	}
+	w.established = w.established || w.unlocated == 0
 }
 
 func (w *Watch) meter() {
 	w.meterIdle()
-	if growth := w.idleBytes - w.idleMetered + w.eventBytes - w.metered; w.options.Meter != nil && growth != 0 {
+	bytes := w.eventBytes
+	if w.options.IdleMeter == nil {
+		bytes += w.idleBytes
+	}
+	if growth := bytes - w.metered; w.options.Meter != nil && growth != 0 {
 		w.metered += growth
 		w.err = cmp.Or(w.err, w.options.Meter(growth))
 	}

@@ -1,6 +1,16 @@
 package router
 
-import "github.com/kiloraft/kiloraft/shard"
+import (
+	"time"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// WatchStartWaitMax bounds the wait of a watch from now for its shards, so that one without a majority does not stop a
+// program that also uses others. A new leader serves no read before the earlier writes have their outcome, and a slow
+// one lets reads wait from the moment when it has the subscription (shard/replica/watch_start.go). So a write can be
+// missed only if it is stuck for this long, at a leader that serves reads and that the watch cannot reach meanwhile.
+const WatchStartWaitMax = 3 * time.Second
 
 // AwaitClosed calls done once, when all writes of a span up to an allocated revision have been applied or have failed.
 // No linearizable read that begins afterwards lacks one of them. A watch from now needs that: it begins after the

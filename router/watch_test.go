@@ -301,6 +301,50 @@ func TestWatchMetersItsIdleMemorySeparately(t *testing.T) {
 	}
 }
 
+func TestAWatchIsNewUntilItsShardsHaveAnswered(t *testing.T) {
+	h := newWatchHarness(t, 2, 0)
+	answer, admitted, grown := h.cluster.Answer, 0, 0
+	h.cluster.Answer = func(n shard.NodeID, q *shard.Request, c *shard.Command) (shard.Response, bool) {
+		return shard.Response{Err: shard.ErrBusy}, c.Kind == shard.KindWatch
+	}
+	_, err := h.router.Watch(router.WatchOptions{Span: shard.UserSpan(), After: 1,
+		Admit:     func(bytes int) error { admitted += bytes; return nil },
+		IdleMeter: func(bytes int) error { grown += bytes; return nil }})
+	h.env.Advance(time.Minute)
+	h.cluster.Split(shard.UserKey([]byte("x")))
+	h.cluster.Publish()
+	h.cluster.Answer = answer
+	if h.env.Advance(time.Minute); err != nil || admitted/2048 != 3 || grown != 0 {
+		t.Fatalf("a slow watch was admitted with %d bytes, and has grown by %d: %v", admitted, grown, err)
+	}
+	h.cluster.Split(shard.UserKey([]byte("y")))
+	h.cluster.Publish()
+	h.attemptFor("y").fail(shard.ErrDropped)
+	if h.env.Advance(time.Second); admitted/2048 != 3 || grown/2048 != 1 {
+		t.Errorf("after a split it was admitted with %d bytes, and has grown by %d", admitted, grown)
+	}
+}
+
+func TestCheckReportsTheRefusalOfCachedShards(t *testing.T) {
+	h, refusal, held := newWatchHarness(t, 3, 0), errors.New("enough"), 0
+	meter := func(bytes int) error { held += bytes; return nil }
+	w, err := h.router.Watch(router.WatchOptions{Span: shard.UserSpan(), After: 1, IdleMeter: meter,
+		Meter: func(bytes int) error { t.Errorf("%d bytes count as events", bytes); return nil },
+		Admit: func(bytes int) error {
+			if held > 0 {
+				return refusal
+			}
+			return meter(bytes)
+		}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.Check(func(result error) { err = result })
+	if h.env.Advance(time.Second); err != refusal || held != 0 {
+		t.Errorf("error %v, and %d bytes are left", err, held)
+	}
+}
+
 // After lost packets TCP can hold up one stream for long, while its node answers on every new connection.
 func TestWatchLeavesAStalledStream(t *testing.T) {
 	w := newWatchHarness(t, 1, 50)

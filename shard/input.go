@@ -19,6 +19,7 @@ const (
 	InputSourceNode              // that is to lose a replica
 	InputTargetNode              // that is to get a replica, or to lead
 	InputSplitKeys               // whatever the state of the cluster is
+	InputWatch                   // as a whole; from a node, it is one too many for the client's stream
 	InputDoneDrain               // as an operation to cancel
 	InputArgument                // a flag or an argument of the process, which the Field spells as its usage does
 	InputOther
@@ -26,6 +27,7 @@ const (
 
 var inputFields = [...]string{
 	InputValue: "value", InputBatch: "batch", InputSourceNode: "source", InputTargetNode: "target", InputSplitKeys: "field keys", InputDoneDrain: "drain",
+	InputWatch: "watch",
 }
 
 // Invalidf returns the InvalidError that refuses an input from InputValue to InputDoneDrain.

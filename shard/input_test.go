@@ -9,7 +9,7 @@ import (
 // The fields are spelled out, because nodes of other releases send them.
 func TestRefusedInput(t *testing.T) {
 	for err, want := range map[error]Input{
-		nil: NoInput, ErrBusy: NoInput, ErrRangeTooWide: InputBatch,
+		nil: NoInput, ErrBusy: NoInput, ErrRangeTooWide: InputBatch, &InvalidError{Field: "watch"}: InputWatch,
 		&InvalidError{Field: "value"}: InputValue, &InvalidError{Field: "batch"}: InputBatch, &InvalidError{Field: "drain"}: InputDoneDrain,
 		&InvalidError{Field: "source"}: InputSourceNode, &InvalidError{Field: "target"}: InputTargetNode,
 		&InvalidError{Field: "--at"}: InputArgument, &InvalidError{Field: "key"}: InputOther, &InvalidError{}: InputOther,

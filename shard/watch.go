@@ -144,7 +144,7 @@ func (r *reader) event(key []byte) Event {
 func (c *Command) checkWatch() error {
 	switch {
 	case c.Watch&^watchFlagsKnown != 0 || c.Reverse || c.KeysOnly || c.AnyReplica:
-		return &InvalidError{Field: "watch", Reason: "has options that watches do not have"}
+		return &InvalidError{Field: "options", Reason: "are not those of a watch"}
 	case c.Revision >= MaxRevision:
 		return &InvalidError{Field: "revision", Reason: "of a watch is not one that a write can have"}
 	case c.System():

@@ -83,7 +83,7 @@ func (s *Store) newHub() *feed.Hub {
 func (s *Store) watch(q *shard.Request, c *shard.Command, st *Stream, reply func(shard.Response)) error {
 	switch {
 	case st == nil:
-		return &shard.InvalidError{Field: "watch", Reason: "needs a stream"}
+		return &shard.InvalidError{Field: "request", Reason: "of a watch needs a stream"}
 	case c.Kind == shard.KindWatch:
 		return s.subscribe(q, c, st, reply)
 	case st.trusted:
