@@ -57,6 +57,11 @@
 // Clients subscribe again from the revision that they were last told to be closed. After a merge a watch may have several
 // subscriptions in one shard.
 //
+// # Too many subscriptions
+//
+// On a full node new subscriptions wait, except those of a stream that holds far less than the largest one
+// (overdraft.go).
+//
 // # Invariants
 //
 //   - A subscription was sent exactly the selected events before its position, in order. None of them is above

@@ -66,6 +66,9 @@ func (h *harness) end() {
 	if s := hub.Stats(); s.Subscriptions|s.Behind|s.RingBytes != 0 || hub.mailBytes|hub.subscriptionBytes|hub.history.keptBytes|len(hub.feeds) != 0 || h.feed != nil {
 		h.t.Errorf("left over: %+v", hub)
 	}
+	if len(hub.streams) != 0 || hub.displaced != 0 {
+		h.t.Errorf("streams are left over: %+v", hub)
+	}
 	if r := &hub.history; hub.prefetchedBytes.Load() != 0 || r.short != (historyQueue{waiting: r.short.waiting}) || r.long != (historyQueue{waiting: r.long.waiting}) {
 		h.t.Errorf("reads are left over: %+v", hub)
 	}

@@ -27,7 +27,8 @@ type Config struct {
 	// are read for those, and one list of history. All kept lists together get half as much again. Default 8 MiB.
 	// Less makes subscriptions read more from the disk.
 	MemoryBytes int
-	// SubscriptionBytes bounds the subscriptions of the node. One stream may have half of it. Default 256 MiB.
+	// SubscriptionBytes bounds the subscriptions of the node. One stream may have half of it. Modest streams may
+	// exceed it by an eighth. Default 256 MiB.
 	SubscriptionBytes int
 	// Logger, unless it is nil, is told at most once a minute that subscriptions are refused.
 	Logger *slog.Logger
@@ -39,6 +40,8 @@ type Hub struct {
 	queue    env.Queue
 	turnStep func() // turn
 
+	lastStream atomic.Uint64 // its number
+
 	previousPool    env.Queue
 	prefetchedBytes atomic.Int64 // of the previous values that were read for mail
 
@@ -48,6 +51,8 @@ type Hub struct {
 	timerSet          bool // a turn follows within batchDelay
 	mailBytes         int  // of events that feeds have not applied
 	subscriptionBytes int
+	streams           map[*Stream]struct{} // those with subscriptions
+	displaced         int                  // subscriptions that have not ended yet
 	nextWarning       time.Duration
 
 	// Owned by the queue:
@@ -79,7 +84,8 @@ func NewHub(cfg Config) *Hub {
 	if cfg.Replace == nil {
 		cfg.Replace = func(*shard.Event) *shard.Event { return nil }
 	}
-	h := &Hub{cfg: cfg, queue: cfg.Env.NewQueue("feeds"), feeds: map[shard.Target]*Feed{}, unverified: list.New()}
+	h := &Hub{cfg: cfg, queue: cfg.Env.NewQueue("feeds"), feeds: map[shard.Target]*Feed{}, unverified: list.New(),
+		streams: map[*Stream]struct{}{}}
 	h.turnStep = h.turn
 	h.history = historyReader{hub: h, pool: cfg.Env.NewPool("history", 2*readsMax), bytesMax: cfg.MemoryBytes * 3 / 2}
 	h.previousPool = cfg.Env.NewPool("watched values", readsMax)

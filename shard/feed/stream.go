@@ -17,6 +17,7 @@ const subscriptionOverhead = 512
 // Stream holds the subscriptions of one client stream. Its methods are safe for concurrent use and never block.
 type Stream struct {
 	hub        *Hub
+	number     uint64
 	unsentSize int // of all subscriptions; owned by the hub's queue
 
 	// Guarded by the hub's lock:
@@ -30,7 +31,8 @@ type Stream struct {
 
 // NewStream returns a stream, which the caller closes.
 func (h *Hub) NewStream() *Stream {
-	return &Stream{hub: h, subscriptions: map[uint64]*subscription{}, bundles: map[uint64]*bundle{}}
+	return &Stream{hub: h, number: h.lastStream.Add(1),
+		subscriptions: map[uint64]*subscription{}, bundles: map[uint64]*bundle{}}
 }
 
 // Subscribe serves a checked command of shard.KindWatch that lies in the source's span. It keeps nothing of c. reply
@@ -40,7 +42,8 @@ func (h *Hub) NewStream() *Stream {
 // shard.CompactedError when it comes to an event that would show an older state.
 //
 // After an error reply is never called. It is an InvalidError if the ID is in use or the stream has too many
-// subscriptions, ErrBusy if the node has, and ErrDropped if the stream is closed.
+// subscriptions, ErrBusy if the node has, and ErrDropped if the stream is closed. A subscription may also end with
+// ErrBusy later (overdraft.go).
 func (st *Stream) Subscribe(
 	id uint64, c *shard.Command, oldest shard.Revision, source Source, reply func(shard.Response),
 ) error {
@@ -59,12 +62,12 @@ func (st *Stream) Subscribe(
 		return &shard.InvalidError{Field: "request", Reason: "of a watch has no ID of its own"}
 	case st.bytes+s.bytes() > h.cfg.SubscriptionBytes/2:
 		h.warnLocked("refusing watches of a client that has too many on this node's shards")
-		return &shard.InvalidError{Field: "watch", Reason: "is one too many for this client and node; watch a range instead of its keys"}
-	case h.subscriptionBytes+s.bytes() > h.cfg.SubscriptionBytes:
+		return shard.InputWatch.Invalidf("is one too many for this client and node; watch a range instead of its keys")
+	case h.subscriptionBytes+s.bytes() > h.cfg.SubscriptionBytes && !st.overdrawLocked(s.bytes()):
 		h.warnLocked("watches wait, because this node's shards have too many")
 		return shard.ErrBusy
 	}
-	st.subscriptions[id] = s
+	st.subscriptions[id], h.streams[st] = s, struct{}{}
 	st.bytes += s.bytes()
 	h.subscriptionBytes += s.bytes()
 	s.postLocked(&shard.Command{Bytes: c.Bytes, Watch: c.Watch})
@@ -131,7 +134,12 @@ func (st *Stream) remove(s *subscription) {
 	if s.held != nil {
 		st.held.Remove(s.held)
 	}
-	delete(st.subscriptions, s.id)
+	if delete(st.subscriptions, s.id); len(st.subscriptions) == 0 {
+		delete(st.hub.streams, st)
+	}
+	if s.displaced {
+		st.hub.displaced--
+	}
 	st.bytes -= s.bytes()
 	st.hub.subscriptionBytes -= s.bytes()
 }

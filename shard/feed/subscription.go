@@ -20,8 +20,9 @@ type subscription struct {
 	oldest shard.Revision // see Stream.Subscribe
 
 	// Guarded by the hub's lock:
-	mail subscriptionMail
-	held *list.Element // of Stream.held
+	mail      subscriptionMail
+	held      *list.Element // of Stream.held
+	displaced bool          // it ends when its mail is taken
 
 	// Owned by the hub's queue:
 	feed  *Feed
@@ -99,7 +100,7 @@ const creditGrantMax = shard.WatchCreditMax + shard.FrameBytesMax
 func (s *subscription) takeMail() {
 	h := s.stream.hub
 	h.mu.Lock()
-	m := s.mail
+	m, displaced := s.mail, s.displaced
 	s.mail = subscriptionMail{}
 	h.mu.Unlock()
 	asks := m.wanted > s.wanted
@@ -109,6 +110,8 @@ func (s *subscription) takeMail() {
 	case s.state == ended:
 	case m.cancelled:
 		s.end(nil)
+	case displaced:
+		s.end(shard.ErrBusy)
 	case s.state == arriving:
 		s.feed, s.source = h.feedOf(s.source), nil
 		s.feed.add(s)
