@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
@@ -96,5 +97,52 @@ func TestAtTheLimitOnlyNewWatchesAreRefused(t *testing.T) {
 				served[res.WatchId] = true
 			}
 		})
+	}
+}
+
+// A watch of 40 shards takes 80 KiB, so the smallest budget holds about 300 that share nothing.
+func TestWideWatchesAtTheLimit(t *testing.T) {
+	cputest.Long(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	conn := startServerWith(t, 1, func(c *Config) { c.CallBytesMax = 1 })
+	split := new(pb.SplitShardRequest)
+	for i := range 39 {
+		split.Keys = append(split.Keys, fmt.Appendf(nil, "k/%02d", i))
+	}
+	succeed(pb.NewAdminClient(conn).SplitShard(ctx, split))
+	greedy, agents := etcdClient(t, addressOf(conn)), etcdClient(t, addressOf(conn))
+	first := succeed(greedy.Put(ctx, "k/00", "first")).Header.Revision
+
+	// The agents resume on one stream, without waiting for each other.
+	const resumed = 1000
+	stream := succeed(etcdpb.NewWatchClient(agents.ActiveConnection()).Watch(ctx))
+	for range resumed {
+		q := &etcdpb.WatchCreateRequest{Key: []byte("k/"), RangeEnd: []byte("k0"), StartRevision: first}
+		succeed(0, stream.Send(&etcdpb.WatchRequest{RequestUnion: &etcdpb.WatchRequest_CreateRequest{CreateRequest: q}}))
+	}
+	for served := map[int64]bool{}; len(served) < resumed; {
+		res, err := stream.Recv()
+		if err != nil || res.Canceled || served[res.WatchId] {
+			t.Fatalf("after %d events: %v, %v", len(served), res, err)
+		}
+		if len(res.Events) > 0 {
+			served[res.WatchId] = true
+		}
+	}
+
+	// The node knows the shards by then, so a refusal has its true reason.
+	for i := 0; ; i++ {
+		events := greedy.Watch(ctx, "k/", clientv3.WithRange(fmt.Sprint("k0", i)), clientv3.WithRev(first))
+		if res := <-events; len(res.Events) == 0 {
+			if i < 200 || !errors.Is(res.Err(), rpctypes.ErrTooManyRequests) {
+				t.Fatalf("watch %d ends with %v", i, res.Err())
+			}
+			break
+		}
+	}
+	newcomer := etcdClient(t, addressOf(conn))
+	if res := <-newcomer.Watch(ctx, "k", clientv3.WithPrefix(), clientv3.WithRev(first)); len(res.Events) != 1 {
+		t.Errorf("another connection gets %v", res.Err())
 	}
 }

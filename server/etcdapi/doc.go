@@ -23,7 +23,9 @@
 //	                handle it; watch_resume.go lets quiet watches start below the compacted revision, and
 //	                watch_share.go lets watches of the same keys share their work; watch_refused.go answers
 //	                those of a caller who is no user; watch_postpone.go leaves events without room on the disks;
-//	                watch_start.go holds a watch from now back until reads see the writes before it
+//	                watch_start.go holds a watch from now back until reads see the writes before it;
+//	                watch_create.go admits or refuses a watch; watch_source.go reads for all watches of the same keys,
+//	                and watch_catch_up.go for those that are behind
 //	errors.go       gives an error etcd's code and text
 //	refusals.go     notes the calls that a limit has refused, for `kiloraft doctor`
 //	metrics.go      reports the calls by method and code

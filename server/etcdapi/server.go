@@ -120,7 +120,7 @@ type Server struct {
 	budget         *admission.Budget
 	answerBytesMax int
 	watchBudget    *admission.EvictingBudget
-	watchGroups    watchGroups
+	watchGroups    *watchGroups
 	watchWarnings  rate.Sometimes
 	joinSlot       chan struct{} // has an element while a large revision is joined
 	monitor        monitor
@@ -140,7 +140,7 @@ func New(cfg Config) *Server {
 		cfg: cfg, client: cfg.Client, answerBytesMax: answer,
 		budget:      admission.NewBudget(calls).WithSlot(answer),
 		watchBudget: admission.NewEvictingBudget(watches),
-		watchGroups: watchGroups{groups: map[watchGroupKey]*watchGroup{}},
+		watchGroups: newWatchGroups(),
 		joinSlot:    make(chan struct{}, 1),
 		monitor: monitor{overload: cfg.Overload, electionTimeout: cfg.ElectionTimeout,
 			calls: map[*rpc.Call]monitored{}},

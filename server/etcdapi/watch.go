@@ -11,26 +11,28 @@ package etcdapi
 //     events wait on the disks.
 //   - Requests, watches and their events count in the stream's reservation.
 //   - A limit of watches ends only the watch that exceeds it. Clients would open all watches of a failed stream again.
+//     The exception is the stream that a modest connection displaces (package admission).
+//   - "canceled" without "created" has a compacted revision, unless the client has asked for it.
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"io"
-	"log/slog"
 	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
-	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 const (
@@ -41,19 +43,8 @@ const (
 	watchRequestBytes = 256
 	eventBytes        = 128
 
-	// modestWatches of a connection share a client with those of all other connections.
-	modestWatches = 16
-	// The nth watch of a stream has a buffer of watchBufferBytesMax/n. So a stream with many is slowed, not evicted.
-	watchBufferBytesMax = 4 << 20
-	watchBufferBytesMin = 16 << 10
 	// watchResponseBytes bounds a response of several revisions, and a fragment of several events.
 	watchResponseBytes = 128 << 10
-)
-
-// Reasons for refusing a watch, in etcd's words.
-var (
-	errWatchIDTaken    = errors.New("mvcc: duplicate watch ID provided on the WatchStream")
-	errWatchRangeEmpty = errors.New("mvcc: watcher range is empty")
 )
 
 type watchService struct {
@@ -231,139 +222,15 @@ func (s *watchStream) serveRequests() {
 	s.releaseAnswers()
 }
 
-func (s *watchStream) create(q *pb.WatchCreateRequest) {
-	opened, err := s.open(q, s.connection.Watches.Add(1))
-	if err != nil {
-		s.connection.Watches.Add(-1)
-	}
-	if errors.Is(err, admission.ErrTooManyWatches) {
-		s.noteTooManyWatches()
-		err = admission.ErrTooManyWatches
-	}
-	switch {
-	case err != nil && s.memory.Err() != nil: // after an eviction the client resumes, and after a refusal it does not
-		s.fail(s.memory.Err())
-	case errors.Is(err, client.ErrClosed):
-		s.fail(err)
-	case err != nil:
-		s.answer(s.known.Newest,
-			&pb.WatchResponse{WatchId: noWatchID, Created: true, Canceled: true, CancelReason: err.Error()})
-	default:
-		s.add(q, opened)
-	}
-}
-
-// noteTooManyWatches tells the operator of a refusal.
-func (s *watchStream) noteTooManyWatches() {
-	rpc.NoteRefusal(s.ctx, refusals.TooManyWatches)
-	s.watchWarnings.Do(func() {
-		cmp.Or(s.cfg.Log, slog.Default()).Warn("refusing new watches, because their memory is used up; "+
-			"raise --memory, spread clients over more nodes, or find leaked watches with `kiloraft top`",
-			"client", rpc.DescribeCaller(s.ctx, new(authn.FromContext(s.ctx))).Address,
-			"client_watches", s.connection.Watches.Load(), "budget", words.Size(uint64(s.watchBudget.BytesMax())))
-	})
-}
-
-// open opens the nth watch of the connection, and reserves its watchBytes.
-func (s *watchStream) open(q *pb.WatchCreateRequest, n int64) (watcher, error) {
-	keys := spanOf(watchKey(q), q.RangeEnd)
-	switch {
-	case !permitsWatch(authn.FromContext(s.ctx).Rights(), q):
-		return nil, deny(s.ctx, pb.Watch_Watch_FullMethodName, q)
-	case q.StartRevision < 0:
-		return nil, rpctypes.ErrCompacted
-	case keys.kind == noKeys:
-		return nil, errWatchRangeEmpty
-	case q.WatchId == noWatchID, q.WatchId != 0 && s.watches[q.WatchId] != nil:
-		return nil, errWatchIDTaken
-	}
-	if err := s.memory.AdmitIdle(watchBytes); err != nil {
-		return nil, err
-	}
-	opened, err := s.openWatcher(q, keys, n)
-	if err != nil {
-		_ = s.memory.ReserveIdle(-watchBytes) // fails only if the stream is ending
-	}
-	return opened, err
-}
-
-func (s *watchStream) openWatcher(q *pb.WatchCreateRequest, keys keySpan, n int64) (watcher, error) {
-	start, end := keys.bounds()
-	o := client.WatchOptions{Start: start, End: end, From: client.Revision(q.StartRevision), Previous: q.PrevKv,
-		NoPuts: slices.Contains(q.Filters, pb.WatchCreateRequest_NOPUT), NoDeletes: slices.Contains(q.Filters, pb.WatchCreateRequest_NODELETE),
-		BufferBytes: max(watchBufferBytesMax/(len(s.watches)+1), watchBufferBytesMin), Fragments: true}
-	if o.From == 0 {
-		o.From = s.known.Newest + 1
-	}
-	if o.Previous && s.isBelowCompacted(q.StartRevision) {
-		o.Meter, o.IdleMeter = s.memory.WatchMeter(), s.memory.ReserveIdle
-		o.BufferBytes = fitBuffer(o.BufferBytes, s.watchBudget)
-		return openResumed(s.ctx, s.clientForWatch(n), o, s.memory.NewWatchMeter())
-	}
-	key := watchGroupKey{string(start), string(end), o.Previous, o.NoPuts, o.NoDeletes}
-	m, err := s.watchGroups.join(key, o.From-1, s.known.Newest,
-		memberConfig{ctx: s.ctx, memory: s.memory, open: openerOf(s.clientForWatch(n)), bufferBytes: o.BufferBytes,
-			backlog: &s.postponed})
-	if err != nil {
-		return nil, err
-	}
-	if q.StartRevision == 0 {
-		s.held.barriers = append(s.held.barriers, m.barrier(s.known.Newest, openerOf(s.client)))
-	}
-	return m, nil
-}
-
-// watchKey returns the first key of a watch.
-func watchKey(q *pb.WatchCreateRequest) []byte {
-	if len(q.Key) == 0 {
-		return []byte{0} // the smallest
-	}
-	return q.Key
-}
-
-// clientForWatch returns the client for the nth watch of a connection. Watches of other keys get their own copies of an event, and a node answers
-// a client in order. So a thousand copies would delay the events of all others.
-func (s *Server) clientForWatch(n int64) *client.Client {
-	if n > modestWatches {
-		return s.cfg.BulkClient()
-	}
-	if s.cfg.WatchClient != nil {
-		return s.cfg.WatchClient()
-	}
-	return s.client
-}
-
-func (s *Server) openBulkWatcher(ctx context.Context, o client.WatchOptions) (clientWatcher, error) {
-	return s.cfg.BulkClient().Watch(ctx, o)
-}
-
-// add makes an open watcher a watch of the stream. The connection and the reservation count it already.
-func (s *watchStream) add(q *pb.WatchCreateRequest, opened watcher) {
-	w := &watch{watcher: opened, id: q.WatchId, start: client.Revision(q.StartRevision), fragment: q.Fragment,
-		prevKV: q.PrevKv, compacted: s.known.Compacted}
-	if q.ProgressNotify {
-		w.notify = notifyIdle
-	}
-	for taken := w.id == 0; taken; s.nextID++ {
-		w.id, taken = s.nextID, s.watches[s.nextID] != nil
-	}
-	s.watches[w.id] = w
-	rpc.RecordOf(s.ctx).OpenWatch(w.id, q.Key)
-	s.answer(s.known.Newest, &pb.WatchResponse{WatchId: w.id, Created: true})
-	switch {
-	case w.start == 0:
-		w.closed = s.known.Newest
-		s.progress.told = max(s.progress.told, w.closed)
-	case w.start < s.requested:
-		s.cancel(w, s.known.Compacted)
-		return
-	}
-	s.progress.include(w)
-	s.begin(w)
-}
-
 // cancel ends a watch. compacted is 0 if its client has asked for that.
 func (s *watchStream) cancel(w *watch, compacted client.Revision) { s.cancelBecause(w, compacted, "") }
+
+// refuse ends a watch that meets a limit after "created". clientv3 takes "canceled" without a compacted revision for
+// the answer to its own request, and closes the watch's channel without an error. The revision is the first one that
+// the client lacks, so a client that watches again from there misses nothing.
+func (s *watchStream) refuse(w *watch, reason error) {
+	s.cancelBecause(w, max(w.start, w.closed+1), reason.Error())
+}
 
 func (s *watchStream) cancelBecause(w *watch, compacted client.Revision, reason string) {
 	w.Close()
@@ -411,7 +278,7 @@ func (s *watchStream) deliver(d delivery) {
 	}
 	compacted, isCompacted := errors.AsType[*client.CompactedError](d.err)
 	tooLarge, isTooLarge := errors.AsType[*tooLargeError](d.err)
-	refused, isRefused := errors.AsType[*client.InvalidError](d.err)
+	invalid, isInvalid := errors.AsType[*client.InvalidError](d.err)
 	switch {
 	case s.watches[w.id] != w:
 	case isTooLarge:
@@ -419,9 +286,12 @@ func (s *watchStream) deliver(d delivery) {
 		s.cancelBecause(w, tooLarge.revision+1, tooLarge.Error())
 	case errors.Is(d.err, admission.ErrTooManyWatches): // a new watch has found more shards than fit
 		s.noteTooManyWatches()
-		s.cancelBecause(w, 0, admission.ErrTooManyWatches.Error())
-	case isRefused: // by a leader with less memory than this node, which logs that
-		s.cancelBecause(w, 0, refused.Error())
+		s.refuse(w, admission.ErrTooManyWatches)
+	case shard.RefusedInput(d.err) == shard.InputWatch: // by a leader with less memory than this node, which logs that
+		s.refuse(w, invalid)
+	case isInvalid: // the watch was checked when it began, so the fault is not its client's
+		s.fail(status.Errorf(codes.Unavailable, "a shard has refused this node's request%s; watch again after the "+
+			"last revision received", becauseOf(s.ctx, invalid)))
 	case isCompacted:
 		if s.refresh() {
 			s.cancel(w, max(s.known.Compacted, compacted.Threshold+1))

@@ -9,7 +9,6 @@ package etcdapi
 // The events at the start itself are sent, as etcd sends them.
 
 import (
-	"context"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -46,54 +45,56 @@ func (w *watch) meetsCompacted(events []client.Event) bool {
 	})
 }
 
-// resumedWatcher is a watch with previous values whose first revision is compacted. What the events of that revision replace may be
-// gone. So one watcher reads that revision without previous values, and another one the rest with them. It joins no group.
+// resumedWatcher is a watch with previous values whose first revision is compacted. What the events of that revision
+// replace may be gone. So it reads that revision in the group without previous values, and then joins the one with
+// them.
 type resumedWatcher struct {
-	*client.Watcher
-	start client.Revision
-	// openRest is nil once it was called.
-	openRest func() (*client.Watcher, error)
-	passed   bool // the first revision was delivered
-	wanted   client.Revision
+	*groupMember
+	start, newest client.Revision
+	passed        bool // the first revision was delivered
+	wanted        client.Revision
 }
 
-// openResumed opens a watch. admit is the IdleMeter of its first watcher.
-func openResumed(ctx context.Context, c *client.Client, o client.WatchOptions, admit func(int) error) (watcher, error) {
-	first, rest := o, o
-	first.Previous, first.IdleMeter, rest.From = false, admit, o.From+1
-	w, err := c.Watch(ctx, first)
-	if err != nil {
-		return nil, err
-	}
-	w.RequestProgressTo(o.From)
-	return &resumedWatcher{Watcher: w, start: o.From, openRest: func() (*client.Watcher, error) { return c.Watch(ctx, rest) }}, nil
+// newResumedWatcher takes over a member without previous values. newest is a revision that was allocated lately.
+func newResumedWatcher(first *groupMember, start, newest client.Revision) *resumedWatcher {
+	first.RequestProgressTo(start)
+	return &resumedWatcher{groupMember: first, start: start, newest: newest}
 }
 
 func (w *resumedWatcher) next(done deliverFunc) {
 	if !w.passed {
-		w.Watcher.NextFunc(func(res client.WatchResponse, err error) {
-			res.Events = slices.DeleteFunc(res.Events, func(e client.Event) bool { return e.Revision > w.start })
-			w.passed, res.Revision = res.Revision >= w.start, min(res.Revision, w.start)
-			done(eventList{events: res.Events}, res.Revision, err)
+		w.groupMember.next(func(list eventList, closed client.Revision, err error) {
+			list, _ = list.cutAbove(w.start)
+			w.passed = closed >= w.start
+			done(list, min(closed, w.start), err)
 		})
 		return
 	}
-	if w.openRest != nil {
-		w.Watcher.Close()
-		rest, err := w.openRest()
-		if err != nil {
+	if !w.group.key.previous {
+		if err := w.joinRest(); err != nil {
 			done(eventList{}, 0, err)
 			return
 		}
-		if w.Watcher, w.openRest = rest, nil; w.wanted > w.start {
-			rest.RequestProgressTo(w.wanted)
-		}
 	}
-	w.Watcher.NextFunc(func(res client.WatchResponse, err error) { done(eventList{events: res.Events}, res.Revision, err) })
+	w.groupMember.next(done)
+}
+
+func (w *resumedWatcher) joinRest() error {
+	first, key := w.groupMember, w.group.key
+	first.Close() // nothing changes it afterwards
+	key.previous = true
+	rest, err := first.group.all.join(key, w.start, w.newest, first.memberConfig)
+	if err != nil {
+		return err
+	}
+	if w.groupMember = rest; w.wanted > w.start {
+		rest.RequestProgressTo(w.wanted)
+	}
+	return nil
 }
 
 func (w *resumedWatcher) RequestProgressTo(r client.Revision) {
-	if w.wanted = max(w.wanted, r); w.openRest == nil {
-		w.Watcher.RequestProgressTo(r)
+	if w.wanted = max(w.wanted, r); w.group.key.previous {
+		w.groupMember.RequestProgressTo(r)
 	}
 }

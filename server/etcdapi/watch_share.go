@@ -12,6 +12,7 @@ package etcdapi
 //
 // The source waits for nobody. A member whose queue is full is detached and loses the queue. When its stream asks for more, it
 // opens a watcher after its position, and attaches anew. If the source fails, all members do that, and each meets its own error.
+// Only some members catch up at a time (watch_catch_up.go). watch_source.go opens and reads the source.
 //
 // A revision that the source delivers in fragments is not shared, because a member cannot change its watcher within one. All members
 // are detached, and attach again above it.
@@ -22,13 +23,14 @@ package etcdapi
 //   - A queue counts in its stream's reservation, as if it were not shared. It holds at most the watch's buffer, or one delivery.
 //     A delivery of several revisions exceeds the buffer only while the stream holds little. So a burst slows a stream with many
 //     watches, and does not evict it.
-//   - All sources together hold at most a quarter of the budget of watches.
 
 import (
+	"container/list"
 	"context"
 	"errors"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
@@ -37,10 +39,9 @@ import (
 // burstFraction: a stream may fill this fraction of the budget with deliveries that exceed the buffers of their watches.
 const burstFraction = 8
 
-var errNoRoomToShare = errors.New("the shared watches of the node hold too much memory")
-
 // clientWatcher is what a group needs of a *client.Watcher.
 type clientWatcher interface {
+	Check() error
 	NextFunc(done func(client.WatchResponse, error))
 	RequestProgressTo(client.Revision)
 	Close()
@@ -55,10 +56,19 @@ func openerOf(c *client.Client) watchOpener {
 
 // watchGroups has the groups of a node. It is safe for concurrent use. Lock order: its mu, that of a group, that of the budget.
 type watchGroups struct {
-	sourceBytes atomic.Int64
+	later func(time.Duration, func()) // like time.AfterFunc
+
+	sourceBytes     atomic.Int64
+	sourceIdleBytes atomic.Int64 // a part of sourceBytes
+	catchUpBytes    atomic.Int64 // of the watchers that catch up without an overdraft
 
 	mu     sync.Mutex
 	groups map[watchGroupKey]*watchGroup
+}
+
+func newWatchGroups() *watchGroups {
+	return &watchGroups{groups: map[watchGroupKey]*watchGroup{},
+		later: func(d time.Duration, f func()) { time.AfterFunc(d, f) }}
 }
 
 type watchGroupKey struct {
@@ -74,19 +84,25 @@ func (k *watchGroupKey) options(after client.Revision, bufferBytes int, meter fu
 type watchGroup struct {
 	all *watchGroups
 	key watchGroupKey
+	// watcherBytes is the most idle memory that one of its watchers has needed.
+	watcherBytes atomic.Int64
 
 	mu      sync.Mutex // also guards the members
 	members map[*groupMember]struct{}
 	source  clientWatcher   // nil: there is none
-	closed  client.Revision // of the source, or the revision whose fragments it drops
+	reopens bool            // the source has failed, and another one will be tried
+	closed  client.Revision // of the source, or the revision whose fragments it drops; without one, of any member
 	asked   client.Revision // the source reports when it is closed up to this
 	start   startBarrier    // of the member that has begun last, of those from now
+	behind  *catchUpQueue   // nil until a member has had no room to catch up
 }
 
 // memberConfig is what a watch brings to its group.
 type memberConfig struct {
 	ctx         context.Context // of its stream
 	memory      *admission.EvictableReservation
+	admit       func(bytes int) error // the client.WatchOptions.Admit of a watcher that it needs for good
+	admitted    bool                  // it has had such a watcher, and only postponed it; the next one is not refused
 	open        watchOpener
 	bufferBytes int
 	backlog     *postponedWatches // of its stream
@@ -102,7 +118,11 @@ type groupMember struct {
 	own      clientWatcher   // nil: there is none
 	divided  bool            // the last response of own was a fragment
 	waiting  deliverFunc     // for the queue
-	admitted bool            // it has joined, so no further watcher of its own is refused
+
+	// See watch_catch_up.go.
+	catchesUp bool          // own was opened only to reach the source
+	overdraft *overdraft    // nil: it has none
+	place     *list.Element // among the waiters of the group's catchUpQueue; nil: it is none
 
 	// See watch_postpone.go.
 	state     readState
@@ -142,109 +162,14 @@ func (all *watchGroups) add(key watchGroupKey, after, newest client.Revision, cf
 	m = &groupMember{memberConfig: cfg, group: g, position: after}
 	g.members[m] = struct{}{}
 	if g.source == nil && len(g.members) > 1 {
-		options := all.sourceOptions(key, newest, cfg.memory.Budget())
-		// Without a source each member reads its own watcher, and meets its own error.
-		if opened, err := cfg.open(context.Background(), options); err == nil {
-			source, g.source, g.closed, g.asked = opened, opened, newest, 0
-			for other := range g.members { //order-free: members are independent
-				other.attachLocked()
-			}
-		}
+		source = g.openSourceLocked(newest, &m.memberConfig)
 	}
-	err = m.chooseLocked()
-	m.admitted = true
-	return m, source, err
-}
-
-// sourceOptions stops new sources before the bound of all sources, so that idle ones leave room for events.
-func (all *watchGroups) sourceOptions(
-	key watchGroupKey, newest client.Revision, budget *admission.EvictingBudget,
-) client.WatchOptions {
-	bytesMax := budget.BytesMax() / 4
-	o := key.options(newest, watchBufferBytesMax, all.meter(bytesMax))
-	o.IdleMeter = all.meter(bytesMax - bytesMax/burstFraction)
-	return o
-}
-
-// meter returns the client.WatchOptions.Meter of a source.
-func (all *watchGroups) meter(bytesMax int) func(int) error {
-	return func(bytes int) error {
-		if all.sourceBytes.Add(int64(bytes)) > int64(bytesMax) && bytes > 0 {
-			return errNoRoomToShare
-		}
-		return nil
+	if g.sharesLocked() { // it catches up when its stream asks for events
+		m.admitted = false
+		m.attachLocked()
+		return m, source, nil
 	}
-}
-
-// read distributes what a source delivers, until it ends.
-func (g *watchGroup) read(source clientWatcher) {
-	source.NextFunc(func(res client.WatchResponse, err error) {
-		if err != nil {
-			g.detachAll(func() { g.source = nil })
-			return
-		}
-		g.take(res)
-		g.read(source)
-	})
-}
-
-// take distributes the whole revisions of the source's response. Only the source changes g.closed.
-func (g *watchGroup) take(res client.WatchResponse) {
-	_, fresh := eventList{events: res.Events}.cutAbove(g.closed)
-	whole, fragment := fresh.cutAbove(res.Revision)
-	g.distribute(encodeEvents(whole.events), res.Revision)
-	if len(fragment.events) > 0 {
-		g.detachAll(func() { g.closed = res.Revision + 1 })
-	}
-}
-
-func (g *watchGroup) distribute(list eventList, closed client.Revision) {
-	bytes, detached := sizeOfEvents(list.events), detachedMembers{}
-	g.mu.Lock()
-	g.closed = max(g.closed, closed)
-	for m := range g.members { //order-free: members are independent
-		if m.attached && bytes > 0 && !m.enqueueLocked(list, bytes) {
-			if m.waiting != nil { // the position of quiet keys may be compacted
-				m.position = max(m.position, list.events[0].Revision-1)
-			}
-			if m.own == nil && !m.memory.IsModest(m.queuedBytes, bytes) {
-				m.postponeLocked()
-			}
-			detached.addLocked(m)
-		}
-		m.flushLocked()
-	}
-	g.mu.Unlock()
-	detached.resume()
-}
-
-// detachAll changes the group and detaches its members, under one lock.
-func (g *watchGroup) detachAll(change func()) {
-	detached := detachedMembers{}
-	g.mu.Lock()
-	change()
-	for m := range g.members { //order-free: members are independent
-		detached.addLocked(m)
-	}
-	g.mu.Unlock()
-	detached.resume()
-}
-
-// detachedMembers has the callbacks of members that were detached while they waited for their queues.
-type detachedMembers map[*groupMember]deliverFunc
-
-// addLocked detaches a member.
-func (d detachedMembers) addLocked(m *groupMember) {
-	if m.detachLocked(); m.waiting != nil {
-		d[m], m.waiting = m.waiting, nil
-	}
-}
-
-// resume lets the members wait for their own watchers. The group is not locked.
-func (d detachedMembers) resume() {
-	for m, done := range d { //order-free: members are independent
-		m.next(done)
-	}
+	return m, source, m.openOwnLocked()
 }
 
 func (m *groupMember) next(done deliverFunc) { m.read(readAwaited, done) }
@@ -265,8 +190,13 @@ func (m *groupMember) read(state readState, done deliverFunc) {
 	own := m.own
 	if own == nil {
 		m.releaseSlotLocked()
+		m.endOverdraftLocked()
 	}
-	if err == nil && own == nil {
+	switch {
+	case err == errNoRoomToCatchUp:
+		err = nil
+		m.awaitOverdraftLocked(done)
+	case err == nil && own == nil:
 		m.waiting = done
 		m.flushLocked()
 	}
@@ -295,9 +225,16 @@ func (m *groupMember) accept(res client.WatchResponse, err error) (ok bool) {
 	case m.mayPostponeLocked() && !m.budgetHasRoom(0, m.roomNeeded(res)):
 		m.position = max(m.position, res.Events[0].Revision-1) // the position of quiet keys may be compacted
 		m.postponeLocked()
+	case err != nil:
+		m.endOverdraftLocked() // its stream may take long to close it
 	default:
+		m.shareLocked(res)
 		m.advanceLocked(res.Revision)
 		m.divided, m.state = res.Fragment, readAhead
+		if g := m.group; g.source == nil {
+			g.closed = max(g.closed, res.Revision)
+		}
+		m.ageOverdraftLocked()
 	}
 	return !m.postponed
 }
@@ -309,24 +246,40 @@ func (m *groupMember) chooseLocked() error {
 	}
 	if m.attachLocked(); m.attached && m.position >= m.attachedAt && !m.divided {
 		m.closeOwnLocked()
+		m.admitted = false
 		return nil
+	}
+	if m.own != nil && m.catchesUp && !m.group.sharesLocked() && !m.divided {
+		m.closeOwnLocked()
 	}
 	if m.own != nil {
 		return nil
 	}
+	return m.openOwnLocked()
+}
+
+func (m *groupMember) openOwnLocked() (err error) {
 	open := m.open
 	if m.state == readWithSlot {
 		open = m.backlog.open
 	}
 	options := m.group.key.options(m.position, fitBuffer(m.bufferBytes, m.memory.Budget()), m.ownMeter())
-	options.IdleMeter = m.memory.ReserveIdle
-	if !m.admitted {
-		options.IdleMeter = m.memory.NewWatchMeter()
+	if m.catchesUp = m.group.sharesLocked(); m.catchesUp {
+		if options.IdleMeter, err = m.catchUpMeterLocked(); err != nil {
+			return err
+		}
+	} else {
+		m.endOverdraftLocked()
+		if options.IdleMeter = m.memory.ReserveIdle; !m.admitted {
+			options.Admit = m.admit
+		}
 	}
+	m.group.measure(&options)
 	own, err := open(m.ctx, options)
 	if err != nil {
 		return err
 	}
+	m.admitted = !m.catchesUp
 	if m.own = own; m.attached {
 		own.RequestProgressTo(m.attachedAt)
 	}
@@ -341,6 +294,7 @@ func (m *groupMember) closeOwnLocked() {
 		m.own.Close()
 		m.own = nil
 	}
+	m.endOverdraftLocked()
 }
 
 // attachLocked attaches the member if there is a source. Its own watcher may have no events, so it is asked to report when it is there.
@@ -409,16 +363,21 @@ func (m *groupMember) flushLocked() {
 }
 
 // takeQueueLocked empties the queue, and returns its events above the member's position.
-func (m *groupMember) takeQueueLocked() (all eventList) {
+func (m *groupMember) takeQueueLocked() eventList {
+	defer m.clearQueueLocked()
+	return m.appendQueueLocked(eventList{}, m.position)
+}
+
+// appendQueueLocked appends the queue's events above a revision to an encoded list without spare capacity.
+func (m *groupMember) appendQueueLocked(all eventList, after client.Revision) eventList {
 	for _, l := range m.queue {
-		_, l = l.cutAbove(m.position)
+		_, l = l.cutAbove(after)
 		if len(all.events) == 0 {
 			all = l // it has no spare capacity, so the next append copies it
 		} else {
 			all = eventList{append(all.events, l.events...), append(all.encoded, l.encoded...)}
 		}
 	}
-	m.clearQueueLocked()
 	return all
 }
 
@@ -444,6 +403,7 @@ func (m *groupMember) Close() {
 	defer g.all.mu.Unlock()
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	m.leaveQueueLocked()
 	m.closeOwnLocked()
 	m.detachLocked()
 	m.releaseSlotLocked()

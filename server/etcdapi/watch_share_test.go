@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
@@ -22,6 +23,10 @@ type shareTest struct {
 	watchers []*clusterWatcher // the open ones
 	opened   int
 	divides  func() bool // whether the next revision comes as a fragment first; nil: never
+
+	watcherBytes int      // the idle memory of each watcher
+	timers       []func() // of the groups; they run when the test lets them
+	soon         []func() // likewise, of those without a delay
 }
 
 // clusterWatcher delivers when the test lets it.
@@ -30,26 +35,61 @@ type clusterWatcher struct {
 	position, wanted client.Revision
 	done             func(client.WatchResponse, error)
 	err              error
-	divided          bool // it has delivered the first event of the next revision
+	divided          bool            // it has delivered the first event of the next revision
+	lag              client.Revision // it stays so far below the newest revision
+	release          func()
 }
 
 func newShareTest(t *testing.T) *shareTest {
-	return &shareTest{t: t, all: &watchGroups{groups: map[watchGroupKey]*watchGroup{}}, memory: watchReservation(watchBudgetBytesMax), newest: 10, reach: 3}
+	x := &shareTest{t: t, all: newWatchGroups(), memory: watchReservation(watchBudgetBytesMax), newest: 10, reach: 3}
+	x.all.later = func(d time.Duration, f func()) {
+		if d == 0 {
+			x.soon = append(x.soon, f)
+		} else {
+			x.timers = append(x.timers, f)
+		}
+	}
+	return x
+}
+
+// fire runs the functions that are due, and reports whether there were any.
+func fire(due *[]func()) bool {
+	functions := *due
+	*due = nil
+	for _, f := range functions {
+		f()
+	}
+	return len(functions) > 0
 }
 
 func (x *shareTest) open(_ context.Context, o client.WatchOptions) (clientWatcher, error) {
-	w := &clusterWatcher{x: x, position: o.From - 1}
+	meter := o.IdleMeter
+	if o.Admit != nil {
+		meter = o.Admit
+	}
+	if err := meter(x.watcherBytes); err != nil {
+		return nil, err
+	}
+	w := &clusterWatcher{x: x, position: o.From - 1, release: func() { _ = o.IdleMeter(-x.watcherBytes) }}
 	x.watchers, x.opened = append(x.watchers, w), x.opened+1
 	return w, nil
 }
 
 func (w *clusterWatcher) NextFunc(done func(client.WatchResponse, error)) { w.done = done }
 func (w *clusterWatcher) RequestProgressTo(r client.Revision)             { w.wanted = max(w.wanted, r) }
-func (w *clusterWatcher) Close()                                          { w.err = client.ErrClosed }
+func (w *clusterWatcher) Check() error                                    { return w.err }
+func (w *clusterWatcher) Close()                                          { w.fail(client.ErrClosed) }
+
+func (w *clusterWatcher) fail(err error) {
+	if w.err == nil {
+		w.release()
+	}
+	w.err = err
+}
 
 // step delivers the next revisions, and reports whether it has delivered.
 func (w *clusterWatcher) step() bool {
-	res := client.WatchResponse{Revision: min(w.position+w.x.reach, w.x.newest)}
+	res := client.WatchResponse{Revision: min(w.position+w.x.reach, w.x.newest-w.lag)}
 	for r := w.position + 1; r <= res.Revision; r++ {
 		res.Events = append(res.Events, eventsAt(r)...)
 	}
@@ -97,8 +137,18 @@ type memberReader struct {
 	held           int            // in the reservation, like a delivery in a stream's queue
 }
 
+func (x *shareTest) config() memberConfig {
+	return memberConfig{ctx: x.t.Context(), memory: x.memory, admit: x.memory.ReadmitIdle, open: x.open,
+		bufferBytes: 5 * eventBytes}
+}
+
+func (x *shareTest) source() *clusterWatcher {
+	source, _ := x.all.groups[watchGroupKey{}].source.(*clusterWatcher)
+	return source
+}
+
 func (x *shareTest) join(after client.Revision) *memberReader {
-	w, err := x.all.join(watchGroupKey{}, after, x.newest, memberConfig{ctx: x.t.Context(), memory: x.memory, open: x.open, bufferBytes: 5 * eventBytes})
+	w, err := x.all.join(watchGroupKey{}, after, x.newest, x.config())
 	if err != nil {
 		x.t.Fatal(err)
 	}
@@ -145,7 +195,7 @@ func (r *memberReader) end() {
 // run lets the readers read until nothing is left.
 func (x *shareTest) run(readers ...*memberReader) {
 	for busy := true; busy; {
-		busy = false
+		busy = fire(&x.soon)
 		for _, r := range readers {
 			r.read()
 			busy = busy || !r.waiting
@@ -153,6 +203,7 @@ func (x *shareTest) run(readers ...*memberReader) {
 		for _, w := range slices.Clone(x.watchers) {
 			busy = w.step() || busy
 		}
+		busy = busy || len(x.soon) > 0
 	}
 }
 
@@ -214,21 +265,25 @@ func TestBurstSlowsAStreamWithManyWatchesAndDoesNotEvictIt(t *testing.T) {
 }
 
 func TestMembersGetExactlyTheirEvents(t *testing.T) {
-	for seed := range uint64(100) {
+	for seed := range uint64(300) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			x, random := newShareTest(t), rand.New(rand.NewPCG(seed, 0))
 			x.divides = func() bool { return random.IntN(2) == 0 }
+			// All members have room to catch up, or two, or none.
+			x.watcherBytes = []int{0, catchUpBytesMax / 2, catchUpBytesMax + 1}[seed%3]
 			var readers []*memberReader
 			for range 1000 {
 				switch n := random.IntN(100); {
-				case n < 2 || len(readers) == 0:
+				case n < 3 && len(readers) < 12 || len(readers) == 0:
 					readers = append(readers, x.join(x.newest-10+client.Revision(random.IntN(15))))
 				case n < 4:
 					readers[0].end()
 					readers = readers[1:]
-				case n < 5 && x.all.groups[watchGroupKey{}].source != nil:
-					x.all.groups[watchGroupKey{}].source.(*clusterWatcher).err = errors.New("the source fails")
-				case n < 10:
+				case n < 5 && x.source() != nil:
+					x.source().fail(errors.New("the source fails"))
+				case n < 7:
+					fire(&x.timers)
+				case n < 12:
 					r := readers[random.IntN(len(readers))]
 					r.wanted = x.newest
 					r.RequestProgressTo(r.wanted)
@@ -236,18 +291,22 @@ func TestMembersGetExactlyTheirEvents(t *testing.T) {
 					x.newest++
 				case n < 55:
 					readers[random.IntN(len(readers))].read()
+				case n < 65:
+					fire(&x.soon)
 				case len(x.watchers) > 0:
 					x.watchers[random.IntN(len(x.watchers))].step()
 				}
 			}
-			x.run(readers...)
+			for x.run(readers...); fire(&x.timers); {
+				x.run(readers...)
+			}
 			for _, r := range readers {
 				if r.closed < max(r.wanted, x.newest-1) {
 					t.Errorf("closed up to %d of %d, and has asked for %d", r.closed, x.newest, r.wanted)
 				}
 				r.end()
 			}
-			if x.run(); len(x.watchers)+len(x.all.groups)+x.memory.Bytes() > 0 {
+			if x.run(); len(x.watchers)+len(x.all.groups)+x.memory.Bytes()+int(x.all.catchUpBytes.Load()) != 0 {
 				t.Errorf("left over: %d watchers, %d groups, %d bytes", len(x.watchers), len(x.all.groups), x.memory.Bytes())
 			}
 		})

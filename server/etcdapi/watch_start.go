@@ -12,17 +12,17 @@ package etcdapi
 
 import (
 	"context"
-	"time"
+	"errors"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 
-// startWaitMax bounds the wait for a shard that is unavailable, like that of client.Client.Watch and for its reasons.
-const startWaitMax = 3 * time.Second
-
-// startBarrier opens when no read can lack a write of a group's keys up to a revision, or after startWaitMax.
+// startBarrier opens when no read can lack a write of a group's keys up to a revision, or after
+// router.WatchStartWaitMax.
 type startBarrier struct {
 	revision client.Revision
 	opened   <-chan struct{}
@@ -34,9 +34,28 @@ func (m *groupMember) barrier(after client.Revision, open watchOpener) <-chan st
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.start.revision < after {
+		if m.own == nil { // it was admitted without its shards, and thousands like it may begin at once
+			open = meteredOpener(open, m.memory)
+		}
 		g.start = startBarrier{after, g.key.awaitClosed(after, m.own == nil, open)}
 	}
 	return g.start.opened
+}
+
+// meteredOpener opens watchers that count as events of a stream, and fail rather than evict one.
+func meteredOpener(open watchOpener, memory *admission.EvictableReservation) watchOpener {
+	return func(ctx context.Context, o client.WatchOptions) (clientWatcher, error) {
+		unreserved := 0
+		o.IdleMeter = func(bytes int) error {
+			if unreserved += bytes; bytes > 0 && memory.Budget().IsNearlyFull(bytes) {
+				return errNoRoomToShare
+			}
+			_ = memory.Reserve(unreserved) // the barrier outlasts the stream, for the other members
+			unreserved = 0
+			return nil
+		}
+		return open(ctx, o)
+	}
 }
 
 // awaitClosed asks for progress with a watcher that selects no events and begins one revision earlier
@@ -46,23 +65,24 @@ func (m *groupMember) barrier(after client.Revision, open watchOpener) <-chan st
 // let those wait, but only if a subscription tells them of the watch's start (shard/replica/watch_start.go). A member
 // that reads the group's source has none, so a second watcher stands in for it.
 func (k watchGroupKey) awaitClosed(revision client.Revision, standIn bool, open watchOpener) <-chan struct{} {
-	ctx, cancel := context.WithTimeout(context.Background(), startWaitMax) // its end closes the watchers
+	ctx, cancel := context.WithTimeout(context.Background(), router.WatchStartWaitMax) // its end closes the watchers
 	k.previous, k.noPuts, k.noDeletes = false, true, true
 	if standIn {
 		_, _ = open(ctx, k.options(revision, watchBufferBytesMin, nil)) // it fails only if the next one does
 	}
 	w, err := open(ctx, k.options(revision-1, watchBufferBytesMin, nil))
-	if err != nil { // the node is stopping
-		cancel()
+	finish := func(_ client.WatchResponse, err error) {
+		// After a refusal, only time protects a member that would not notice it.
+		if err == nil || !standIn || errors.Is(err, client.ErrClosed) {
+			cancel()
+		}
+	}
+	if err != nil {
+		finish(client.WatchResponse{}, err)
 		return ctx.Done()
 	}
 	w.RequestProgressTo(revision)
-	w.NextFunc(func(_ client.WatchResponse, err error) {
-		// After a leader's refusal, only time protects a member that would not notice it.
-		if err == nil || !standIn {
-			cancel()
-		}
-	})
+	w.NextFunc(finish)
 	return ctx.Done()
 }
 

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/router"
 )
 
 func isOpen(barrier <-chan struct{}) bool {
@@ -54,8 +55,28 @@ func TestMembersShareABarrier(t *testing.T) {
 			t.Fatalf("no watcher tells the leaders of the start: %d", len(opened))
 		}
 		opened[2].done(client.WatchResponse{}, &client.InvalidError{})
-		if <-later; time.Since(began) != startWaitMax {
+		if <-later; time.Since(began) != router.WatchStartWaitMax {
 			t.Errorf("after a refusal the barrier opens in %v", time.Since(began))
+		}
+	})
+}
+
+func TestBarriersStayWithinTheBudget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newShareTest(t)
+		x.watcherBytes = 1 << 20
+		x.join(x.newest)
+		var last <-chan struct{}
+		for range 1000 {
+			x.newest++
+			last = x.join(x.newest).watcher.(*groupMember).barrier(x.newest, x.open)
+		}
+		if len(x.watchers)*x.watcherBytes > watchBudgetBytesMax || x.memory.Err() != nil {
+			t.Errorf("%d watchers are open; the stream's error is %v", len(x.watchers), x.memory.Err())
+		}
+		began := time.Now()
+		if <-last; time.Since(began) != router.WatchStartWaitMax {
+			t.Errorf("without a watcher the barrier opens in %v", time.Since(began))
 		}
 	})
 }

@@ -9,11 +9,14 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // streamTest plays the goroutine of a stream, its client and its watchers. The newest revision is 10.
@@ -231,15 +234,25 @@ func TestNoEventAfterTheStartLosesItsPreviousValue(t *testing.T) {
 }
 
 func TestALimitThatAWatchMeetsLaterCancelsOnlyThatWatch(t *testing.T) {
-	for _, refusal := range []error{admission.ErrTooManyWatches, &client.InvalidError{Field: "watch"}} {
+	for _, refusal := range []error{admission.ErrTooManyWatches, shard.InputWatch.Invalidf("is one too many")} {
 		x := newStreamTest(t)
 		kept, refused := x.watch(&pb.WatchCreateRequest{}), x.watch(&pb.WatchCreateRequest{})
+		resumed := x.watch(&pb.WatchCreateRequest{StartRevision: 4})
 		refused.done(eventList{}, 0, &client.OpError{Op: "watch", Err: refusal})
+		resumed.done(eventList{}, 0, &client.OpError{Op: "watch", Err: refusal})
 		kept.deliver(11, 11)
-		x.expect("0[11]@11")
+		x.expect("1 compacted at 11 2 compacted at 4 0[11]@11")
 		if len(x.watches) != 1 {
 			t.Errorf("%d watches are left after %v", len(x.watches), refusal)
 		}
+	}
+}
+
+func TestClientsResumeAfterAnInvalidRequestOfTheNode(t *testing.T) {
+	x := newStreamTest(t)
+	x.watch(&pb.WatchCreateRequest{}).done(eventList{}, 0, &client.InvalidError{Field: "stream"})
+	if x.expect(""); status.Code(context.Cause(x.ctx)) != codes.Unavailable {
+		t.Errorf("the stream ends with %v", context.Cause(x.ctx))
 	}
 }
 
@@ -251,7 +264,7 @@ func TestIdleWatchesAreNotCountedAsEvents(t *testing.T) {
 		opened = o
 		return new(clusterWatcher), nil
 	}
-	groups := watchGroups{groups: map[watchGroupKey]*watchGroup{}}
+	groups := newWatchGroups()
 	cfg := memberConfig{memory: x.memory, open: open, bufferBytes: watchBufferBytesMax}
 	if _, err := groups.join(watchGroupKey{start: "idle"}, 1, 1, cfg); err != nil {
 		t.Fatal(err)

@@ -33,10 +33,11 @@
 // asks for all its memory at once. These responses leave half of the budget to other calls. While one waits, or an
 // answer waits for the slot, the streams whose clients have stopped reading are given up.
 //
-// # Evicting (evicting_budget.go, refetch.go)
+// # Evicting (evicting_budget.go, admit_watch.go, refetch.go)
 //
 // A watch takes some memory without any events, its idle bytes. An EvictingBudget refuses a new watch whose idle bytes
-// do not fit, or whose connection would leave too little to the others. Events always have room beside the idle bytes.
+// do not fit, or whose connection would leave too little to the others. A connection with few watches may overdraw, and
+// at last displaces the one that holds the most. Events always have room beside the idle bytes.
 //
 // Refusing fails for events. An event has arrived before it can be counted, and a refusal would hit whoever asks next,
 // not the client that does not read. So the budget grants first, and then makes room: it ends the largest call of the

@@ -2,7 +2,6 @@ package admission
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,22 +17,20 @@ var ErrUnread = status.Error(codes.Unavailable, "the node has no memory for the 
 // ErrRevisionTooLarge is the one refusal after which etcd's clients give up their watches. They would meet it again.
 var ErrRevisionTooLarge = status.Error(codes.ResourceExhausted, "the events of one revision are too large for the node's memory; read the keys again and watch from there, or raise --memory")
 
-// ErrTooManyWatches refuses one new watch. It has exactly the text of etcd's error, by which clients recognize that.
-var ErrTooManyWatches = errors.New(rpctypes.ErrTooManyRequests.Error())
+// errDisplaced lets etcd's clients resume their watches. They get back those that fit, and the others are refused.
+var errDisplaced = status.Error(codes.Unavailable, "the node's memory for watches is used up, and this connection "+
+	"has the most; watch again after the last revision received")
 
 const (
 	// Events may always take 1/eventFraction of a budget's size, however much the watches themselves take.
 	eventFraction = 4
-	// A connection gets a new watch only if 1/othersFraction of what its watches take stays free for other connections.
-	othersFraction = 8
-	// Admitted watches may grow beyond a budget's size by 1/growthFraction, for example when their shards split.
+	// Watches may exceed a budget's size by 1/growthFraction, for example when their shards split.
 	growthFraction = 8
-	// newWatchTime is how long a watch may take to find its shards, and counts as new.
-	newWatchTime = 10 * time.Second
 )
 
 // EvictingBudget bounds the memory of watches, their events, and requests that a stream collects. New watches may fill
-// its size. Events get what the watches leave, or a quarter of the size if that is more. Only Refetch blocks.
+// its size (admit_watch.go). Events get what the watches leave, or a quarter of the size if that is more. Only Refetch
+// blocks.
 type EvictingBudget struct {
 	bytesMax  int
 	refetches chan struct{} // has an element for each slot that is taken
@@ -65,7 +62,7 @@ type EvictableReservation struct {
 func NewEvictingBudget(bytesMax int) *EvictingBudget {
 	return &EvictingBudget{bytesMax: bytesMax, reservations: map[*EvictableReservation]struct{}{},
 		idleBytesOf: map[*Connection]int{},
-		refetches:   make(chan struct{}, min(max(bytesMax/refetchSlotBytes, 1), refetchSlotsMax))}
+		refetches:   make(chan struct{}, min(max(bytesMax/refetchSlotBytes, 1), RefetchSlotsMax))}
 }
 
 // BytesMax returns the size of the budget.
@@ -111,34 +108,6 @@ func (r *EvictableReservation) Reserve(bytes int) error { return r.reserve(bytes
 // subtracted from the budget before the rest is divided among events. It can be a client.WatchOptions.IdleMeter.
 func (r *EvictableReservation) ReserveIdle(bytes int) error { return r.reserve(bytes, bytes) }
 
-// AdmitIdle is ReserveIdle for a new watch. If there is no room, it reserves nothing and returns ErrTooManyWatches.
-func (r *EvictableReservation) AdmitIdle(bytes int) error {
-	b := r.budget
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if r.err == nil && b.idleBytes+bytes+b.idleBytesOf[r.connection]/othersFraction > b.bytesMax {
-		return ErrTooManyWatches
-	}
-	return r.reserveLocked(bytes, bytes)
-}
-
-// NewWatchMeter returns the client.WatchOptions.IdleMeter of a new watch. The watch grows while it finds its shards,
-// and needs AdmitIdle for that. Later it is not refused any more.
-func (r *EvictableReservation) NewWatchMeter() func(bytes int) error {
-	began, refused := time.Now(), 0
-	return func(bytes int) error {
-		if bytes < 0 || time.Since(began) > newWatchTime {
-			bytes, refused = bytes+refused, 0
-			return r.ReserveIdle(bytes)
-		}
-		err := r.AdmitIdle(bytes)
-		if err != nil {
-			refused += bytes // the watch releases these too
-		}
-		return err
-	}
-}
-
 func (r *EvictableReservation) reserve(bytes, idleBytes int) error {
 	r.budget.mu.Lock()
 	defer r.budget.mu.Unlock()
@@ -152,10 +121,10 @@ func (r *EvictableReservation) reserveLocked(bytes, idleBytes int) error {
 		r.addLocked(bytes, idleBytes)
 	}
 	for b.idleBytes > b.bytesMax+b.bytesMax/growthFraction {
-		b.largestLocked(func(r *EvictableReservation) int { return r.idleBytes }).evictLocked()
+		b.largestLocked(func(r *EvictableReservation) int { return r.idleBytes }).evictLocked(errDisplaced)
 	}
 	for b.bytes-b.idleBytes > b.eventBytesMaxLocked() {
-		b.largestLocked(func(r *EvictableReservation) int { return r.bytes - r.idleBytes }).evictLocked()
+		b.largestLocked(func(r *EvictableReservation) int { return r.bytes - r.idleBytes }).evictUnreadLocked()
 	}
 	return r.err
 }
@@ -219,11 +188,15 @@ func (r *EvictableReservation) Close() {
 	r.closeLocked(context.Canceled)
 }
 
-func (r *EvictableReservation) evictLocked() {
+func (r *EvictableReservation) evictUnreadLocked() {
 	cause := rpctypes.ErrGRPCRequestTooManyRequests
 	if r.resumable.Load() {
 		cause = ErrUnread
 	}
+	r.evictLocked(cause)
+}
+
+func (r *EvictableReservation) evictLocked(cause error) {
 	r.closeLocked(cause)
 	go r.cancel(cause) // takes long with many watches, and the caller may be the router
 }

@@ -2,9 +2,8 @@ package admission
 
 import (
 	"context"
+	"math"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
@@ -54,14 +53,11 @@ func TestOnlyARevisionThatNeverFitsEndsAWatchForGood(t *testing.T) {
 
 // fill admits watches of 1,000 bytes until one is refused, and returns their number.
 func fill(r *EvictableReservation) (watches int) {
-	for r.AdmitIdle(1000) == nil {
-		watches++
-	}
-	return watches
+	return admitUpTo(r, r.AdmitIdle, math.MaxInt)
 }
 
 func TestAFullBudgetRefusesNewWatchesAndHasRoomForEvents(t *testing.T) {
-	for _, watches := range []int{900, 9000} {
+	for _, watches := range []int{9000, 90_000} {
 		b, connection := NewEvictingBudget(watches*1000), new(Connection)
 		greedy, other := b.NewReservation(connection, nil), b.NewReservation(new(Connection), nil)
 		first, second, third := fill(greedy), fill(b.NewReservation(connection, nil)), fill(other)
@@ -80,33 +76,18 @@ func TestAFullBudgetRefusesNewWatchesAndHasRoomForEvents(t *testing.T) {
 }
 
 func TestEachKindOfMemoryEvictsItsOwnHolder(t *testing.T) {
-	b := NewEvictingBudget(80_000)
+	b := NewEvictingBudget(8_000_000)
 	open := func() *EvictableReservation { return b.NewReservation(new(Connection), func(error) {}) }
 	idle, unread, read := open(), open(), open()
 	fill(idle)
-	_, _ = unread.Reserve(20_000), read.Reserve(1)
+	_, _ = unread.Reserve(2_000_000), read.Reserve(1)
 	if idle.Err() != nil || unread.Err() == nil || read.Err() != nil {
 		t.Errorf("after too many events: %v, %v, %v", idle.Err(), unread.Err(), read.Err())
 	}
-	if err := idle.ReserveIdle(90_000 - idle.Bytes()); err != nil {
+	if err := idle.ReserveIdle(9_000_000 - idle.Bytes()); err != nil {
 		t.Errorf("admitted watches cannot grow: %v", err)
 	}
 	if err := read.ReserveIdle(1); err != nil || idle.Err() == nil {
 		t.Errorf("after too much growth: %v, %v", idle.Err(), err)
 	}
-}
-
-func TestOnlyANewWatchIsRefusedMoreShards(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := NewEvictingBudget(80_000).NewReservation(new(Connection), nil)
-		old := r.NewWatchMeter()
-		time.Sleep(newWatchTime + 1)
-		young := r.NewWatchMeter()
-		if young(1000) != nil || young(85_000) != ErrTooManyWatches || young(-86_000) != nil || r.Bytes() != 0 {
-			t.Errorf("a new watch is not refused, or leaves %d bytes", r.Bytes())
-		}
-		if err := old(85_000); err != nil {
-			t.Error(err)
-		}
-	})
 }

@@ -12,7 +12,8 @@ const (
 	// An EvictingBudget has a slot for a refetch for every refetchSlotBytes. What their holders fetch then fits into
 	// the third that HasRoom leaves.
 	refetchSlotBytes = 32 << 20
-	refetchSlotsMax  = 4
+	// RefetchSlotsMax bounds the slots of a large budget.
+	RefetchSlotsMax = 4
 	// refetchTime ends a slot whose events do not arrive, because their shard may have no majority.
 	refetchTime = time.Second
 )
@@ -111,8 +112,7 @@ func (b *EvictingBudget) evictStalled(refetching *EvictableReservation) {
 	b.checkedAt = time.Now()
 	for r := range b.reservations { //order-free: calls are independent
 		if r.bytes-r.idleBytes > ModestEventBytes && r.receiver.isStalled() {
-			r.SetResumable()
-			r.evictLocked()
+			r.evictLocked(ErrUnread)
 		}
 	}
 }
