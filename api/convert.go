@@ -114,3 +114,12 @@ func LeaderReplica(s *kiloraftpb.ShardInfo) *kiloraftpb.ReplicaInfo {
 	}
 	return nil
 }
+
+// SnapshotBytes returns the disk space that a snapshot of a leader's shard takes. Below cluster version 15 the leader
+// does not report it. Its newest values stand in for it then, as far as the store of its node is that large.
+func SnapshotBytes(leader *kiloraftpb.ReplicaInfo, node *kiloraftpb.NodeInfo) uint64 {
+	if size := leader.GetSnapshotSize(); size != nil {
+		return size.GetBytes()
+	}
+	return min(leader.GetBytes(), node.GetBytes())
+}

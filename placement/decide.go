@@ -113,6 +113,11 @@ func (p *Plan) Next(s *Shard) (Step, bool) {
 	if s.Relocation != nil {
 		return p.relocate(s)
 	}
+	if s.Pair == nil && p.isStuck(s) {
+		if st, ok := p.split(s); ok {
+			return st, true
+		}
+	}
 	need := p.voterNeed(s)
 	if member, ok := p.toRebuild(s, &need); ok {
 		return p.rebuild(s, member)

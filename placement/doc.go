@@ -32,7 +32,8 @@
 //     a replica to a node that may not vote yet (learner_nodes.go);
 //  6. absorb its right neighbour, if the two are a Pair and on the same nodes (merge.go);
 //  7. split the shard where its leader suggests it, by load only if that helps (split_by_load.go), and by size
-//     unless that would only slow down transactions (transactions.go);
+//     unless that would only slow down transactions (transactions.go). A shard that is too large for a member's
+//     disk is split in any case, and before step 4 if that member waits for a snapshot (split_by_space.go);
 //  8. after an up-replication, transfer leadership to the voter's node with the least load.
 //
 // A new cluster of thousands of shards begins with a few dozen. They are split into the others once all are
@@ -40,6 +41,7 @@
 //
 // Neighbours that have been small and cold for long become a Pair, unless an operator chose their border or some shard
 // needs repair. So do those that transactions keep joining, while the cluster has no more nodes than replicas.
+// No merge makes a shard too large for a disk.
 // A shard whose merge is open or frozen only gets step 2.
 //
 // # Rebalancing

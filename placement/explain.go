@@ -30,6 +30,8 @@ func (p *Plan) Explain(s *Shard) string {
 		return fmt.Sprintf("waiting until the leader of shard %d has ended the merge with shard %d", d.Merge.ID.Left, d.Merge.Right)
 	case s.Relocation != nil:
 		return p.explainRelocation(s)
+	case p.spaceLack(s).waiting:
+		return p.spaceLackText(s)
 	}
 	if n := p.node(s.Leader); n != nil && n.state != shard.Serving {
 		if target, _ := p.transferTarget(s, nil); target == nil {
@@ -51,6 +53,9 @@ func (p *Plan) Explain(s *Shard) string {
 			}
 			return text + " and will be removed"
 		}
+	}
+	if p.spaceLack(s).needsSplit() {
+		return p.spaceLackText(s)
 	}
 	return ""
 }

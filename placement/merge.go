@@ -21,7 +21,7 @@ import (
 //
 // Merges and splits do not undo each other. A merged shard has at most a quarter of the size, and a tenth of the load, at which it
 // would be split. The halves of a split have more together, and must then stay below these bounds for MergePolicy.After.
-// transactions.go has a second reason for a merge, with bounds of its own.
+// transactions.go has a second reason for a merge, with bounds of its own. split_by_space.go bounds both by the disks.
 
 const (
 	// pairsMax bounds the pairs at which ChoosePairs forms no more. Each keeps a shard from serving for a moment.
@@ -186,6 +186,9 @@ func (p *Plan) MergeRefusal(pair *Pair) string {
 		return fmt.Sprintf("together they have about %s, and would be split again above %s (setting split.size); deleted keys count until kv.retention has passed",
 			words.Size(bytes), words.Size(limit))
 	}
+	if why := p.whyTooLargeTogether(pair); why != "" {
+		return why
+	}
 	for _, r := range pair.Relocations() {
 		n := p.node(r.Target)
 		if _, begun := pair.Mover.Descriptor.ReplicaOn(r.Target); n == nil || begun {
@@ -305,6 +308,8 @@ func (p *Plan) PairWaits(pair *Pair) string {
 			return fmt.Sprintf("waiting until the replicas of shard %d have moved", d.ID)
 		case s.InFlight != nil:
 			return fmt.Sprintf("waiting until shard %d has ended its step: %s", d.ID, s.InFlight.Describe())
+		case s.Snapshot.Measuring:
+			return fmt.Sprintf("waiting until the leader of shard %d has measured it", d.ID)
 		}
 	}
 	return ""

@@ -23,6 +23,7 @@ import (
 //	after crossing.Clear    a merge needs several times as many crossing transactions
 //	by load                 the boundary is recorded, and stays until the load is a tenth of split.load
 //	on a further node       a split counts only live nodes, and a merge also those that are away or dead
+//	for a disk              the halves have twice as much together as that disk allows a merge (split_by_space.go)
 //	by an operator          the boundary is kept
 const (
 	// postponedSizeFactor bounds a shard, in multiples of split.size. By default that is 8 GiB, the most that etcd advises.
@@ -50,11 +51,16 @@ func (p *Plan) hasCrossedSplit(s *Shard) bool {
 }
 
 func (p *Plan) postponesSplit(s *Shard) bool {
-	return p.hasCrossedSplit(s) && p.isOnAllNodes(s) && s.Bytes < postponedSizeFactor*p.merging.SplitSize
+	return p.hasCrossedSplit(s) && p.isOnAllNodes(s) && s.Bytes < postponedSizeFactor*p.merging.SplitSize &&
+		len(p.spaceSplitKey(s)) == 0
 }
 
-// suggestedSplit returns the leader's suggestion. A postponed split by size gives way to one by load, or to none.
+// suggestedSplit returns the leader's suggestion. One for a disk goes first. A postponed split by size gives way to one
+// by load, or to none.
 func (p *Plan) suggestedSplit(s *Shard) (key []byte, reason string) {
+	if key := p.spaceSplitKey(s); len(key) > 0 {
+		return key, SplitBySpace
+	}
 	if p.postponesSplit(s) {
 		return s.Crossings.LoadSplitKey, SplitByLoad
 	}
@@ -63,9 +69,9 @@ func (p *Plan) suggestedSplit(s *Shard) (key []byte, reason string) {
 
 func (p *Plan) postponedSplitText(s *Shard) string {
 	return fmt.Sprintf("it has about %s, but a split would slow down its transactions and move no data; it is split at %s "+
-		"(%d times split.size), when there are more nodes than replicas, or after %s of writes without such "+
-		"transactions (setting split.transaction_aware)", words.Size(s.Bytes), words.Size(postponedSizeFactor*p.merging.SplitSize),
-		postponedSizeFactor, words.Size(p.merging.SplitSize))
+		"(%d times split.size), when it gets too large for a disk, when there are more nodes than replicas, or after "+
+		"%s of writes without such transactions (setting split.transaction_aware)", words.Size(s.Bytes),
+		words.Size(postponedSizeFactor*p.merging.SplitSize), postponedSizeFactor, words.Size(p.merging.SplitSize))
 }
 
 // Joined reports whether two neighbours are candidates for an automatic merge because transactions cross their boundary.

@@ -49,6 +49,8 @@ type cluster struct {
 	// queueDelay is the time that a snapshot waits to be sent, snapshotDelay the time until it
 	// arrives.
 	queueDelay, snapshotDelay time.Duration
+	// snapshotRate is the bytes per second at which a snapshot is read before it arrives; 0: it is read on arrival.
+	snapshotRate int
 	// breakStream returns an error if a snapshot's stream is to break before chunk i; nil if
 	// none does.
 	breakStream func(i int) error
@@ -604,8 +606,40 @@ func (t *loopTransport) SendSnapshot(to shard.NodeID, open func() (OutgoingSnaps
 			return
 		}
 		t.n.sources = append(t.n.sources, s.Chunks)
+		if c.snapshotRate > 0 {
+			paced := &pacedChunks{ChunkSource: s.Chunks}
+			s.Chunks = paced
+			paced.readAhead(c, func() { done(t.stream(to, s)) })
+			return
+		}
 		c.env.AfterFunc(time.Millisecond+c.snapshotDelay, c.env.NewQueue(""), func() { done(t.stream(to, s)) })
 	})
+}
+
+// pacedChunks are read at cluster.snapshotRate, and handed out afterwards.
+type pacedChunks struct {
+	ChunkSource
+	read [][]byte
+	end  error
+}
+
+func (p *pacedChunks) readAhead(c *cluster, done func()) {
+	chunk, err := p.ChunkSource.Next()
+	if p.end = err; err != nil {
+		done()
+		return
+	}
+	p.read = append(p.read, bytes.Clone(chunk))
+	took := time.Duration(len(chunk)) * time.Second / time.Duration(c.snapshotRate)
+	c.env.AfterFunc(took, c.env.NewQueue(""), func() { p.readAhead(c, done) })
+}
+
+func (p *pacedChunks) Next() (chunk []byte, err error) {
+	if len(p.read) == 0 {
+		return nil, p.end
+	}
+	chunk, p.read = p.read[0], p.read[1:]
+	return chunk, nil
 }
 
 func (t *loopTransport) stream(to shard.NodeID, s OutgoingSnapshot) error {

@@ -50,6 +50,10 @@ type Config struct {
 	// on the group's turn, and must not block. Default: LogBytesMax bounds all logs.
 	ShardBytes func(id shard.ID) int64
 
+	// SnapshotBytes returns the disk space that a snapshot of a shard takes at least, or 0 if that is not known. It is
+	// announced to the receiver (snapshot_space.go). It must not block. Default: it is not known.
+	SnapshotBytes func(id shard.ID) uint64
+
 	// SnapshotRest returns the pause after a chunk of a large snapshot to a learner, from the chunk's size and the time
 	// that it took to read. It is called outside the group's turn, also concurrently. Default: none.
 	SnapshotRest func(bytes int, took time.Duration) time.Duration
@@ -151,12 +155,14 @@ const (
 	snapshotsInMax        = 32       // incoming, per node
 	largeSnapshotsInMax   = 2        // those of them that are not kept in memory
 	snapshotHoldsTicks    = 3000     // a snapshot that makes no progress may hold back truncation
-	catchUpHoldsTicks     = 600      // its receiver may, afterwards
+	catchUpHoldsTicks     = 600      // a receiver that makes no progress may, afterwards
 	snapshotHoldsTimes    = 64       // up to a log this many times LogBytesMax
+	snapshotHoldsPerByte  = 2        // and this many bytes more for each one that was sent
 	pendingTimeouts       = 8        // election timeouts until a deposed leader's entries end
 	truncationForcedTimes = 4        // a log this many times LogBytesMax waits for no follower
 
-	diskFullPause = 10 * time.Second // without large snapshots after one found the disk full
+	diskFullPause    = 10 * time.Second // without large snapshots after one found the disk full
+	diskFullPauseMax = 10 * time.Minute // for the group of that snapshot, if it happens again and again
 )
 
 func (c *Config) setDefaults() {
@@ -205,6 +211,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.ReserveSpan == nil {
 		c.ReserveSpan = func(*storage.ReplicaState) (func(), error) { return func() {}, nil }
+	}
+	if c.SnapshotBytes == nil {
+		c.SnapshotBytes = func(shard.ID) uint64 { return 0 }
 	}
 	if c.Pinned == nil {
 		c.Pinned = func(shard.ID) bool { return false }

@@ -68,6 +68,8 @@
 //   - Snapshots (snapshot_send.go, snapshot_receive.go, snapshot_install.go): the content is
 //     read when the transport is ready to send it. Large ones are ingested on a queue of
 //     their own while the group is parked. Those to learners may yield to clients (snapshot_yield.go).
+//     One that cannot fit on the receiver's disk is refused before it is sent (snapshot_space.go). The leader keeps
+//     the log for a receiver up to 256 MiB plus twice the bytes sent, as far as its disk allows (truncate.go).
 //   - Long logs (long_log.go, catch_up.go): all replicas keep what an absent member lacks, up to a quarter of the
 //     shard's size and within a budget of the host. The member gets it in a bounded window.
 //
@@ -131,7 +133,8 @@
 //
 // An append uses raft's RejectHint field to carry the index up to which all replicas have the log. Since cluster
 // version 10, heartbeats carry the index too, and 0 means unknown. This tells the followers of an idle shard when they
-// may truncate a long log (long_log.go).
+// may truncate a long log (long_log.go). Since cluster version 15, the header of a large snapshot has its size in that
+// field, and 0 means unknown (snapshot_space.go).
 //
 // # Terms
 //

@@ -82,6 +82,7 @@ func NewHost(cfg Config) (*Host, error) {
 	h.setAside.h, h.sleepers.h = h, h
 	h.support.init(h)
 	h.longLogs.budget.Store(math.MaxInt64)
+	h.longLogs.room.Store(math.MaxInt64)
 	h.sleepers.ticking = true // Load makes the first tick
 	for i := range cfg.Workers {
 		h.workers = append(h.workers, newWorker(h, i, h.env.NewQueue(fmt.Sprintf("raft/%d", i))))

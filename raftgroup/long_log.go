@@ -26,6 +26,7 @@ type longLog struct {
 // longLogs is what the long logs of a host share.
 type longLogs struct {
 	budget, bytes atomic.Int64
+	room          atomic.Int64 // see SetLogRoom
 	count         atomic.Int64 // of those that are charged
 }
 
@@ -42,6 +43,10 @@ func (h *Host) SetLogBudget(bytes int64) {
 		}
 	}
 }
+
+// SetLogRoom sets how many more bytes the disk takes. A log that is kept for the receiver of a snapshot does not grow
+// beyond that, so it leaves half of the space that it found. Until the first call only the snapshot's size bounds it.
+func (h *Host) SetLogRoom(bytes int64) { h.longLogs.room.Store(bytes) }
 
 // keepsLongLogs reports whether heartbeats carry heldByAll. Without that an idle follower's long log would stay.
 func (h *Host) keepsLongLogs() bool {

@@ -34,7 +34,8 @@ import (
 //	fields    byte: which of the optional fields follow; reject
 //	term, log term, index, commit, reject hint   uvarints; votes have the sender's applied index
 //	          and its term in the last two (commit_by_vote.go), and appends have in the last one
-//	          the index up to which all replicas have the log (truncate.go)
+//	          the index up to which all replicas have the log (truncate.go); from cluster version 15 on,
+//	          snapshots have their size there, or 0 (snapshot_space.go)
 //	context   length and bytes
 //	promise   epoch (promise.go)
 //	entries   count, then type byte, term, data length and data of each;

@@ -18,6 +18,7 @@ type incomingSnapshot struct {
 	// receiving is set from the first byte of a snapshot until it is installed or discarded. It
 	// may be used by any goroutine.
 	receiving atomic.Bool
+	space     snapshotSpace
 
 	// Owned by the group's turn:
 
@@ -42,7 +43,7 @@ type receivedSnapshot struct {
 
 // ReceiveSnapshot opens a sink for a snapshot, or refuses it. A group receives one snapshot at a
 // time, and a node a few large ones. After the disk was found to be full the node refuses large
-// ones for a while.
+// ones for a while, and it refuses those that cannot fit (snapshot_space.go).
 func (h *Host) ReceiveSnapshot(node shard.NodeID, header []byte, large bool) (SnapshotSink, error) {
 	e, rest, err := nextMessage(header)
 	if err != nil {
@@ -69,12 +70,21 @@ func (h *Host) ReceiveSnapshot(node shard.NodeID, header []byte, large bool) (Sn
 	if err := g.incomingSnapshot.reserve(large); err != nil {
 		return nil, err
 	}
+	var room uint64
+	if large {
+		room = h.engine.SnapshotRoom()
+		if err := g.incomingSnapshot.space.check(e.msg.RejectHint, room, h.env.Now()); err != nil {
+			g.incomingSnapshot.release(large)
+			return nil, err
+		}
+	}
 	data, err := h.engine.NewImport(e.shard, e.to)
 	if err != nil {
 		g.incomingSnapshot.release(large)
 		return nil, err
 	}
-	return &snapshotSink{g: g, snapshot: &receivedSnapshot{node: node, msg: e.msg, large: large, data: data}}, nil
+	snapshot := &receivedSnapshot{node: node, msg: e.msg, large: large, data: data}
+	return &snapshotSink{g: g, snapshot: snapshot, room: room}, nil
 }
 
 // refuseOlderSnapshot refuses a snapshot that holds nothing new, before its data is sent. In its
@@ -130,6 +140,7 @@ func (s *incomingSnapshot) release(large bool) {
 type snapshotSink struct {
 	g        *Group
 	snapshot *receivedSnapshot
+	room     uint64 // of the disk, when a large snapshot began
 	ended    sync.Once
 }
 
@@ -145,6 +156,7 @@ func (k *snapshotSink) Add(chunk []byte) error {
 		return err
 	}
 	h.diskFullUntil.Store(int64(h.env.Now() + diskFullPause))
+	k.g.incomingSnapshot.space.failed(k.room, h.env.Now())
 	h.log.Error("cannot write a snapshot to disk; rejecting it", "shard", uint64(k.g.shard), "error", err)
 	return fmt.Errorf("the disk of node %d: %w: %w", h.cfg.Node, err, shard.ErrBusy)
 }
@@ -162,6 +174,7 @@ func (k *snapshotSink) Finish() error {
 		return err
 	}
 	s.state = state
+	k.g.incomingSnapshot.space.stored()
 	err = shard.ErrUnavailable // if it was aborted meanwhile
 	k.ended.Do(func() { err = k.passToGroup() })
 	return err

@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -32,7 +33,7 @@ type outgoingSnapshots struct {
 //  3. The receiver has it, or it has failed. raft is told in either case, because a follower in
 //     StateSnapshot never times out.
 //  4. The log is still kept for the receiver, which needs what follows the snapshot, until it has
-//     caught up, and for a bounded time.
+//     caught up or makes no progress for a bounded time.
 type snapshotDelivery struct {
 	g       *Group
 	replica shard.ReplicaID // the receiver
@@ -46,7 +47,8 @@ type snapshotDelivery struct {
 
 	// Owned by the group's turn. Times are the group's clock:
 
-	advancedAt  uint64 // when a tick first found an open view, or last found more bytes sent; 0 if none has
+	advancedAt  uint64 // when a tick first found an open view, or last found progress; 0 if none has
+	matchSeen   uint64 // the receiver's match index at advancedAt, once it has the snapshot
 	bytesSeen   uint64 // bytesSent at advancedAt
 	deliveredAt uint64 // when the transport reported success; 0 if it has not
 	reported    bool   // raft was told that the snapshot has arrived
@@ -163,6 +165,9 @@ func (d *snapshotDelivery) read(view *storage.Snapshot) (OutgoingSnapshot, error
 	m := d.msg
 	m.Snapshot = &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{
 		Index: state.Applied, Term: state.AppliedTerm, ConfState: confState(state.Descriptor.Replicas)}}
+	if !small && g.host.engine.Gate().IsActive(clusterversion.V15) {
+		m.RejectHint = g.host.cfg.SnapshotBytes(g.shard) // raft does not use the field there
+	}
 	d.index.Store(state.Applied)
 	startKey := state.Descriptor.Span.Start
 	var chunks ChunkSource = &viewChunks{shard: g.shard, view: view, bytesSent: &d.bytesSent}
@@ -188,7 +193,7 @@ func (d *snapshotDelivery) finish(err error) {
 	g.pushRequest(request{
 		run: func() {
 			if err == nil {
-				d.deliveredAt = max(g.clock, 1)
+				d.deliveredAt, d.advancedAt = max(g.clock, 1), g.clock
 				return
 			}
 			g.host.log.Info("failed to send a snapshot", "shard", uint64(g.shard), "to", uint64(d.replica),
@@ -219,12 +224,15 @@ func (s *outgoingSnapshots) tick() {
 		if d.deliveredAt == 0 {
 			return false
 		}
+		if match := g.raft.progress(d.replica).Match; match > d.matchSeen {
+			d.advancedAt, d.matchSeen = g.clock, match
+		}
 		if !d.reported && (g.raft.progress(d.replica).State != tracker.StateSnapshot ||
 			g.clock-d.deliveredAt >= uint64(g.host.cfg.ElectionTicks)) {
 			d.reported = true
 			g.raft.ReportSnapshot(uint64(d.replica), raft.SnapshotFinish)
 		}
-		return d.reported && (!leads || d.caughtUp() || g.clock-d.deliveredAt > catchUpHoldsTicks)
+		return d.reported && (!leads || d.caughtUp() || g.clock-d.advancedAt > catchUpHoldsTicks)
 	})
 }
 
@@ -232,6 +240,25 @@ func (s *outgoingSnapshots) tick() {
 func (d *snapshotDelivery) caughtUp() bool {
 	pr := d.g.raft.progress(d.replica)
 	return pr.State == tracker.StateReplicate && pr.Match >= d.g.applied.Index
+}
+
+// isReachable reports whether the receiver answers, or at least its node does. A replica is silent during the ingest.
+func (d *snapshotDelivery) isReachable() bool {
+	_, supported := d.g.host.support.supportedBy(d.node)
+	return supported || d.g.isActive(d.replica)
+}
+
+// logBytesMax returns the size up to which the log is kept for receivers. The log grows by the writes during a
+// transfer, so a fixed bound would give a large shard one snapshot after the other. This one lets a shard be written
+// twice as fast as its snapshot is sent, unless the disk lacks the space.
+func (s *outgoingSnapshots) logBytesMax() int64 {
+	h := s.g.host
+	var sent uint64
+	for _, d := range s.deliveries {
+		sent = max(sent, d.bytesSent.Load())
+	}
+	least := snapshotHoldsTimes * h.cfg.LogBytesMax
+	return max(least, min(least+snapshotHoldsPerByte*int64(sent), h.longLogs.room.Load()))
 }
 
 // keepsLog reports whether the log is kept for a receiver.
@@ -246,7 +273,7 @@ func (s *outgoingSnapshots) keptAfter() uint64 {
 		switch {
 		case index == 0:
 			continue
-		case d.deliveredAt > 0 && !s.g.isActive(d.replica):
+		case d.deliveredAt > 0 && !d.isReachable():
 			continue
 		case d.deliveredAt > 0:
 			index = max(index, s.g.raft.progress(d.replica).Match)

@@ -23,8 +23,8 @@ import (
 // keep the newest quarter of the entries up to applied. So a follower that is only a little behind needs no
 // snapshot, not even from a new leader. A leader also keeps
 //   - what active followers lack, up to truncationForcedTimes LogBytesMax, or as much above a higher limit;
-//   - what the receivers of snapshots need next, while they make progress and up to snapshotHoldsTimes
-//     LogBytesMax, or the limit of a long log. Otherwise a receiver needs another snapshot.
+//   - what the receivers of snapshots need next, while they make progress, up to outgoingSnapshots.logBytesMax or
+//     the limit of a long log. Otherwise a receiver needs another snapshot.
 func (g *Group) truncate(b *storage.Batch, applied uint64) error {
 	err := g.log.Truncate(b, g.lastToTruncate(applied))
 	if g.longLog.limit > 0 {
@@ -49,7 +49,7 @@ func (g *Group) lastToTruncate(applied uint64) uint64 {
 			last = min(last, g.slowestActive())
 		}
 	}
-	if size <= max(limit, snapshotHoldsTimes*usual) {
+	if size <= max(limit, g.outgoingSnapshots.logBytesMax()) {
 		last = min(last, g.outgoingSnapshots.keptAfter())
 	}
 	switch {

@@ -2922,19 +2922,20 @@ type ReplicaInfo struct {
 	SplitReason  string `protobuf:"bytes,23,opt,name=split_reason,json=splitReason,proto3" json:"split_reason,omitempty"` // "size" or "load"; empty: the shard need not be split
 	SplitRefusal string `protobuf:"bytes,24,opt,name=split_refusal,json=splitRefusal,proto3" json:"split_refusal,omitempty"`
 	// For a leader, from cluster version 14 on: what placement needs to keep transactions in one shard.
-	CrossingVerdict uint32    `protobuf:"varint,34,opt,name=crossing_verdict,json=crossingVerdict,proto3" json:"crossing_verdict,omitempty"` // transactions cross the key of a split by size: 0: undecided, 1: many do, 2: few do
-	CrossingStart   float64   `protobuf:"fixed64,35,opt,name=crossing_start,json=crossingStart,proto3" json:"crossing_start,omitempty"`      // the fractions of the recent writes that cross the shard's start and its end
-	CrossingEnd     float64   `protobuf:"fixed64,36,opt,name=crossing_end,json=crossingEnd,proto3" json:"crossing_end,omitempty"`
-	LoadSplitKey    []byte    `protobuf:"bytes,37,opt,name=load_split_key,json=loadSplitKey,proto3" json:"load_split_key,omitempty"`        // the full key of a split by load, if split_key is that of a split by size
-	HotKeys         []*HotKey `protobuf:"bytes,25,rep,name=hot_keys,json=hotKeys,proto3" json:"hot_keys,omitempty"`                         // of a leader: the keys with the most requests, the hottest first
-	Lease           bool      `protobuf:"varint,26,opt,name=lease,proto3" json:"lease,omitempty"`                                           // a leader's
-	Asleep          bool      `protobuf:"varint,27,opt,name=asleep,proto3" json:"asleep,omitempty"`                                         // nothing to do: no ticks, no messages
-	WorkerBusy      float64   `protobuf:"fixed64,28,opt,name=worker_busy,json=workerBusy,proto3" json:"worker_busy,omitempty"`              // of a leader: part of the time for which the worker of its group has worked
-	OldParts        *OldParts `protobuf:"bytes,29,opt,name=old_parts,json=oldParts,proto3" json:"old_parts,omitempty"`                      // of a leader; absent: there are none
-	Restoring       bool      `protobuf:"varint,30,opt,name=restoring,proto3" json:"restoring,omitempty"`                                   // a restore fills it, and it serves nothing
-	Sweeps          []*Sweep  `protobuf:"bytes,31,rep,name=sweeps,proto3" json:"sweeps,omitempty"`                                          // of a leader, the first few
-	Quarantine      uint32    `protobuf:"varint,32,opt,name=quarantine,proto3" json:"quarantine,omitempty"`                                 // its data is 0: trusted, 1: disputed, 2: suspect, 3: outvoted
-	CannotSetAside  bool      `protobuf:"varint,60,opt,name=cannot_set_aside,json=cannotSetAside,proto3" json:"cannot_set_aside,omitempty"` // its data is in quarantine and needs a copy, and the store has all the copies that it may
+	CrossingVerdict uint32        `protobuf:"varint,34,opt,name=crossing_verdict,json=crossingVerdict,proto3" json:"crossing_verdict,omitempty"` // transactions cross the key of a split by size: 0: undecided, 1: many do, 2: few do
+	CrossingStart   float64       `protobuf:"fixed64,35,opt,name=crossing_start,json=crossingStart,proto3" json:"crossing_start,omitempty"`      // the fractions of the recent writes that cross the shard's start and its end
+	CrossingEnd     float64       `protobuf:"fixed64,36,opt,name=crossing_end,json=crossingEnd,proto3" json:"crossing_end,omitempty"`
+	LoadSplitKey    []byte        `protobuf:"bytes,37,opt,name=load_split_key,json=loadSplitKey,proto3" json:"load_split_key,omitempty"`        // the full key of a split by load, if split_key is that of a split by size
+	SnapshotSize    *SnapshotSize `protobuf:"bytes,38,opt,name=snapshot_size,json=snapshotSize,proto3" json:"snapshot_size,omitempty"`          // of a leader, from cluster version 15 on
+	HotKeys         []*HotKey     `protobuf:"bytes,25,rep,name=hot_keys,json=hotKeys,proto3" json:"hot_keys,omitempty"`                         // of a leader: the keys with the most requests, the hottest first
+	Lease           bool          `protobuf:"varint,26,opt,name=lease,proto3" json:"lease,omitempty"`                                           // a leader's
+	Asleep          bool          `protobuf:"varint,27,opt,name=asleep,proto3" json:"asleep,omitempty"`                                         // nothing to do: no ticks, no messages
+	WorkerBusy      float64       `protobuf:"fixed64,28,opt,name=worker_busy,json=workerBusy,proto3" json:"worker_busy,omitempty"`              // of a leader: part of the time for which the worker of its group has worked
+	OldParts        *OldParts     `protobuf:"bytes,29,opt,name=old_parts,json=oldParts,proto3" json:"old_parts,omitempty"`                      // of a leader; absent: there are none
+	Restoring       bool          `protobuf:"varint,30,opt,name=restoring,proto3" json:"restoring,omitempty"`                                   // a restore fills it, and it serves nothing
+	Sweeps          []*Sweep      `protobuf:"bytes,31,rep,name=sweeps,proto3" json:"sweeps,omitempty"`                                          // of a leader, the first few
+	Quarantine      uint32        `protobuf:"varint,32,opt,name=quarantine,proto3" json:"quarantine,omitempty"`                                 // its data is 0: trusted, 1: disputed, 2: suspect, 3: outvoted
+	CannotSetAside  bool          `protobuf:"varint,60,opt,name=cannot_set_aside,json=cannotSetAside,proto3" json:"cannot_set_aside,omitempty"` // its data is in quarantine and needs a copy, and the store has all the copies that it may
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -3168,6 +3169,13 @@ func (x *ReplicaInfo) GetCrossingEnd() float64 {
 func (x *ReplicaInfo) GetLoadSplitKey() []byte {
 	if x != nil {
 		return x.LoadSplitKey
+	}
+	return nil
+}
+
+func (x *ReplicaInfo) GetSnapshotSize() *SnapshotSize {
+	if x != nil {
+		return x.SnapshotSize
 	}
 	return nil
 }
@@ -3666,6 +3674,75 @@ func (x *ReplicaCheck) GetDiffers() bool {
 	return false
 }
 
+// SnapshotSize is the disk space that a snapshot of a shard takes at its receiver.
+type SnapshotSize struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Bytes         uint64                 `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`                                  // with old versions; may be 0 far below NodeReportRequest.snapshot_limits
+	SplitKey      []byte                 `protobuf:"bytes,2,opt,name=split_key,json=splitKey,proto3" json:"split_key,omitempty"`             // the full key that divides these bytes, if they may exceed the limit of a member
+	SplitRefusal  string                 `protobuf:"bytes,3,opt,name=split_refusal,json=splitRefusal,proto3" json:"split_refusal,omitempty"` // why there is no such key
+	Measuring     bool                   `protobuf:"varint,4,opt,name=measuring,proto3" json:"measuring,omitempty"`                          // the figures are being renewed
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotSize) Reset() {
+	*x = SnapshotSize{}
+	mi := &file_api_kiloraft_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotSize) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotSize) ProtoMessage() {}
+
+func (x *SnapshotSize) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotSize.ProtoReflect.Descriptor instead.
+func (*SnapshotSize) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *SnapshotSize) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *SnapshotSize) GetSplitKey() []byte {
+	if x != nil {
+		return x.SplitKey
+	}
+	return nil
+}
+
+func (x *SnapshotSize) GetSplitRefusal() string {
+	if x != nil {
+		return x.SplitRefusal
+	}
+	return ""
+}
+
+func (x *SnapshotSize) GetMeasuring() bool {
+	if x != nil {
+		return x.Measuring
+	}
+	return false
+}
+
 type MemberProgress struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Replica       uint64                 `protobuf:"varint,1,opt,name=replica,proto3" json:"replica,omitempty"`
@@ -3680,7 +3757,7 @@ type MemberProgress struct {
 
 func (x *MemberProgress) Reset() {
 	*x = MemberProgress{}
-	mi := &file_api_kiloraft_proto_msgTypes[45]
+	mi := &file_api_kiloraft_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3692,7 +3769,7 @@ func (x *MemberProgress) String() string {
 func (*MemberProgress) ProtoMessage() {}
 
 func (x *MemberProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[45]
+	mi := &file_api_kiloraft_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3705,7 +3782,7 @@ func (x *MemberProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberProgress.ProtoReflect.Descriptor instead.
 func (*MemberProgress) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{45}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *MemberProgress) GetReplica() uint64 {
@@ -3761,7 +3838,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[46]
+	mi := &file_api_kiloraft_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3773,7 +3850,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[46]
+	mi := &file_api_kiloraft_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3786,7 +3863,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{46}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *HistoryRequest) GetSeconds() uint32 {
@@ -3821,7 +3898,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[47]
+	mi := &file_api_kiloraft_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3833,7 +3910,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[47]
+	mi := &file_api_kiloraft_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3846,7 +3923,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{47}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *HistoryResponse) GetTimeline() *Timeline {
@@ -3889,7 +3966,7 @@ type ClusterEvent struct {
 
 func (x *ClusterEvent) Reset() {
 	*x = ClusterEvent{}
-	mi := &file_api_kiloraft_proto_msgTypes[48]
+	mi := &file_api_kiloraft_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3901,7 +3978,7 @@ func (x *ClusterEvent) String() string {
 func (*ClusterEvent) ProtoMessage() {}
 
 func (x *ClusterEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[48]
+	mi := &file_api_kiloraft_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3914,7 +3991,7 @@ func (x *ClusterEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterEvent.ProtoReflect.Descriptor instead.
 func (*ClusterEvent) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{48}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ClusterEvent) GetKind() string {
@@ -4001,7 +4078,7 @@ type Timeline struct {
 
 func (x *Timeline) Reset() {
 	*x = Timeline{}
-	mi := &file_api_kiloraft_proto_msgTypes[49]
+	mi := &file_api_kiloraft_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4013,7 +4090,7 @@ func (x *Timeline) String() string {
 func (*Timeline) ProtoMessage() {}
 
 func (x *Timeline) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[49]
+	mi := &file_api_kiloraft_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4026,7 +4103,7 @@ func (x *Timeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timeline.ProtoReflect.Descriptor instead.
 func (*Timeline) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{49}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Timeline) GetStartUnix() float64 {
@@ -4077,7 +4154,7 @@ type HistoryNode struct {
 
 func (x *HistoryNode) Reset() {
 	*x = HistoryNode{}
-	mi := &file_api_kiloraft_proto_msgTypes[50]
+	mi := &file_api_kiloraft_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4089,7 +4166,7 @@ func (x *HistoryNode) String() string {
 func (*HistoryNode) ProtoMessage() {}
 
 func (x *HistoryNode) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[50]
+	mi := &file_api_kiloraft_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4102,7 +4179,7 @@ func (x *HistoryNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryNode.ProtoReflect.Descriptor instead.
 func (*HistoryNode) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{50}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *HistoryNode) GetId() uint64 {
@@ -4163,7 +4240,7 @@ type Series struct {
 
 func (x *Series) Reset() {
 	*x = Series{}
-	mi := &file_api_kiloraft_proto_msgTypes[51]
+	mi := &file_api_kiloraft_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4175,7 +4252,7 @@ func (x *Series) String() string {
 func (*Series) ProtoMessage() {}
 
 func (x *Series) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[51]
+	mi := &file_api_kiloraft_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4188,7 +4265,7 @@ func (x *Series) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Series.ProtoReflect.Descriptor instead.
 func (*Series) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{51}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Series) GetReadsPerSecond() []float32 {
@@ -4320,7 +4397,7 @@ type CallersRequest struct {
 
 func (x *CallersRequest) Reset() {
 	*x = CallersRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[52]
+	mi := &file_api_kiloraft_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4332,7 +4409,7 @@ func (x *CallersRequest) String() string {
 func (*CallersRequest) ProtoMessage() {}
 
 func (x *CallersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[52]
+	mi := &file_api_kiloraft_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4345,7 +4422,7 @@ func (x *CallersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallersRequest.ProtoReflect.Descriptor instead.
 func (*CallersRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{52}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CallersRequest) GetSeconds() uint32 {
@@ -4373,7 +4450,7 @@ type CallersResponse struct {
 
 func (x *CallersResponse) Reset() {
 	*x = CallersResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[53]
+	mi := &file_api_kiloraft_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4385,7 +4462,7 @@ func (x *CallersResponse) String() string {
 func (*CallersResponse) ProtoMessage() {}
 
 func (x *CallersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[53]
+	mi := &file_api_kiloraft_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4398,7 +4475,7 @@ func (x *CallersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallersResponse.ProtoReflect.Descriptor instead.
 func (*CallersResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{53}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CallersResponse) GetWindowSeconds() uint32 {
@@ -4448,7 +4525,7 @@ type CallerRow struct {
 
 func (x *CallerRow) Reset() {
 	*x = CallerRow{}
-	mi := &file_api_kiloraft_proto_msgTypes[54]
+	mi := &file_api_kiloraft_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4460,7 +4537,7 @@ func (x *CallerRow) String() string {
 func (*CallerRow) ProtoMessage() {}
 
 func (x *CallerRow) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[54]
+	mi := &file_api_kiloraft_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4473,7 +4550,7 @@ func (x *CallerRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallerRow.ProtoReflect.Descriptor instead.
 func (*CallerRow) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{54}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CallerRow) GetNode() uint64 {
@@ -4599,7 +4676,7 @@ type HeatMapRequest struct {
 
 func (x *HeatMapRequest) Reset() {
 	*x = HeatMapRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[55]
+	mi := &file_api_kiloraft_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4611,7 +4688,7 @@ func (x *HeatMapRequest) String() string {
 func (*HeatMapRequest) ProtoMessage() {}
 
 func (x *HeatMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[55]
+	mi := &file_api_kiloraft_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4624,7 +4701,7 @@ func (x *HeatMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatMapRequest.ProtoReflect.Descriptor instead.
 func (*HeatMapRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{55}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *HeatMapRequest) GetSeconds() uint32 {
@@ -4660,7 +4737,7 @@ type HeatMapResponse struct {
 
 func (x *HeatMapResponse) Reset() {
 	*x = HeatMapResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[56]
+	mi := &file_api_kiloraft_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4672,7 +4749,7 @@ func (x *HeatMapResponse) String() string {
 func (*HeatMapResponse) ProtoMessage() {}
 
 func (x *HeatMapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[56]
+	mi := &file_api_kiloraft_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4685,7 +4762,7 @@ func (x *HeatMapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatMapResponse.ProtoReflect.Descriptor instead.
 func (*HeatMapResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{56}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *HeatMapResponse) GetTimeline() *Timeline {
@@ -4733,7 +4810,7 @@ type HeatRow struct {
 
 func (x *HeatRow) Reset() {
 	*x = HeatRow{}
-	mi := &file_api_kiloraft_proto_msgTypes[57]
+	mi := &file_api_kiloraft_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4745,7 +4822,7 @@ func (x *HeatRow) String() string {
 func (*HeatRow) ProtoMessage() {}
 
 func (x *HeatRow) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[57]
+	mi := &file_api_kiloraft_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4758,7 +4835,7 @@ func (x *HeatRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatRow.ProtoReflect.Descriptor instead.
 func (*HeatRow) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{57}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *HeatRow) GetStart() []byte {
@@ -4824,7 +4901,7 @@ type HeatEvent struct {
 
 func (x *HeatEvent) Reset() {
 	*x = HeatEvent{}
-	mi := &file_api_kiloraft_proto_msgTypes[58]
+	mi := &file_api_kiloraft_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4836,7 +4913,7 @@ func (x *HeatEvent) String() string {
 func (*HeatEvent) ProtoMessage() {}
 
 func (x *HeatEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[58]
+	mi := &file_api_kiloraft_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4849,7 +4926,7 @@ func (x *HeatEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatEvent.ProtoReflect.Descriptor instead.
 func (*HeatEvent) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{58}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *HeatEvent) GetEvent() *ShardEvent {
@@ -4905,7 +4982,7 @@ type ShardEvent struct {
 
 func (x *ShardEvent) Reset() {
 	*x = ShardEvent{}
-	mi := &file_api_kiloraft_proto_msgTypes[59]
+	mi := &file_api_kiloraft_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4917,7 +4994,7 @@ func (x *ShardEvent) String() string {
 func (*ShardEvent) ProtoMessage() {}
 
 func (x *ShardEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[59]
+	mi := &file_api_kiloraft_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4930,7 +5007,7 @@ func (x *ShardEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardEvent.ProtoReflect.Descriptor instead.
 func (*ShardEvent) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{59}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ShardEvent) GetKind() string {
@@ -5018,7 +5095,7 @@ type NodeHistoryRequest struct {
 
 func (x *NodeHistoryRequest) Reset() {
 	*x = NodeHistoryRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[60]
+	mi := &file_api_kiloraft_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5030,7 +5107,7 @@ func (x *NodeHistoryRequest) String() string {
 func (*NodeHistoryRequest) ProtoMessage() {}
 
 func (x *NodeHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[60]
+	mi := &file_api_kiloraft_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5043,7 +5120,7 @@ func (x *NodeHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHistoryRequest.ProtoReflect.Descriptor instead.
 func (*NodeHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{60}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *NodeHistoryRequest) GetStartAgeSeconds() float64 {
@@ -5150,7 +5227,7 @@ type NodeHistoryResponse struct {
 
 func (x *NodeHistoryResponse) Reset() {
 	*x = NodeHistoryResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[61]
+	mi := &file_api_kiloraft_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5162,7 +5239,7 @@ func (x *NodeHistoryResponse) String() string {
 func (*NodeHistoryResponse) ProtoMessage() {}
 
 func (x *NodeHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[61]
+	mi := &file_api_kiloraft_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5175,7 +5252,7 @@ func (x *NodeHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHistoryResponse.ProtoReflect.Descriptor instead.
 func (*NodeHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{61}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *NodeHistoryResponse) GetClusterId() []byte {
@@ -5280,7 +5357,7 @@ type NodeStep struct {
 
 func (x *NodeStep) Reset() {
 	*x = NodeStep{}
-	mi := &file_api_kiloraft_proto_msgTypes[62]
+	mi := &file_api_kiloraft_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5292,7 +5369,7 @@ func (x *NodeStep) String() string {
 func (*NodeStep) ProtoMessage() {}
 
 func (x *NodeStep) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[62]
+	mi := &file_api_kiloraft_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5305,7 +5382,7 @@ func (x *NodeStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStep.ProtoReflect.Descriptor instead.
 func (*NodeStep) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{62}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *NodeStep) GetRecorded() bool {
@@ -5433,7 +5510,7 @@ type StepKeys struct {
 
 func (x *StepKeys) Reset() {
 	*x = StepKeys{}
-	mi := &file_api_kiloraft_proto_msgTypes[63]
+	mi := &file_api_kiloraft_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5445,7 +5522,7 @@ func (x *StepKeys) String() string {
 func (*StepKeys) ProtoMessage() {}
 
 func (x *StepKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[63]
+	mi := &file_api_kiloraft_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5458,7 +5535,7 @@ func (x *StepKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepKeys.ProtoReflect.Descriptor instead.
 func (*StepKeys) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{63}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *StepKeys) GetReads() []byte {
@@ -5500,7 +5577,7 @@ type Latencies struct {
 
 func (x *Latencies) Reset() {
 	*x = Latencies{}
-	mi := &file_api_kiloraft_proto_msgTypes[64]
+	mi := &file_api_kiloraft_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5512,7 +5589,7 @@ func (x *Latencies) String() string {
 func (*Latencies) ProtoMessage() {}
 
 func (x *Latencies) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[64]
+	mi := &file_api_kiloraft_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5525,7 +5602,7 @@ func (x *Latencies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Latencies.ProtoReflect.Descriptor instead.
 func (*Latencies) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{64}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Latencies) GetFirstBucket() uint32 {
@@ -5556,7 +5633,7 @@ type Limit struct {
 
 func (x *Limit) Reset() {
 	*x = Limit{}
-	mi := &file_api_kiloraft_proto_msgTypes[65]
+	mi := &file_api_kiloraft_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5568,7 +5645,7 @@ func (x *Limit) String() string {
 func (*Limit) ProtoMessage() {}
 
 func (x *Limit) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[65]
+	mi := &file_api_kiloraft_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5581,7 +5658,7 @@ func (x *Limit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limit.ProtoReflect.Descriptor instead.
 func (*Limit) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{65}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Limit) GetPrefix() []byte {
@@ -5630,7 +5707,7 @@ type LimitInfo struct {
 
 func (x *LimitInfo) Reset() {
 	*x = LimitInfo{}
-	mi := &file_api_kiloraft_proto_msgTypes[66]
+	mi := &file_api_kiloraft_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5642,7 +5719,7 @@ func (x *LimitInfo) String() string {
 func (*LimitInfo) ProtoMessage() {}
 
 func (x *LimitInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[66]
+	mi := &file_api_kiloraft_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5655,7 +5732,7 @@ func (x *LimitInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitInfo.ProtoReflect.Descriptor instead.
 func (*LimitInfo) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{66}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *LimitInfo) GetLimit() *Limit {
@@ -5692,7 +5769,7 @@ type QuotaUse struct {
 
 func (x *QuotaUse) Reset() {
 	*x = QuotaUse{}
-	mi := &file_api_kiloraft_proto_msgTypes[67]
+	mi := &file_api_kiloraft_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5704,7 +5781,7 @@ func (x *QuotaUse) String() string {
 func (*QuotaUse) ProtoMessage() {}
 
 func (x *QuotaUse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[67]
+	mi := &file_api_kiloraft_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5717,7 +5794,7 @@ func (x *QuotaUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaUse.ProtoReflect.Descriptor instead.
 func (*QuotaUse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{67}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *QuotaUse) GetKeys() uint64 {
@@ -5764,7 +5841,7 @@ type ListLimitsRequest struct {
 
 func (x *ListLimitsRequest) Reset() {
 	*x = ListLimitsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[68]
+	mi := &file_api_kiloraft_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5776,7 +5853,7 @@ func (x *ListLimitsRequest) String() string {
 func (*ListLimitsRequest) ProtoMessage() {}
 
 func (x *ListLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[68]
+	mi := &file_api_kiloraft_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5789,7 +5866,7 @@ func (x *ListLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLimitsRequest.ProtoReflect.Descriptor instead.
 func (*ListLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{68}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ListLimitsRequest) GetWithoutUse() bool {
@@ -5808,7 +5885,7 @@ type ListLimitsResponse struct {
 
 func (x *ListLimitsResponse) Reset() {
 	*x = ListLimitsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[69]
+	mi := &file_api_kiloraft_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5820,7 +5897,7 @@ func (x *ListLimitsResponse) String() string {
 func (*ListLimitsResponse) ProtoMessage() {}
 
 func (x *ListLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[69]
+	mi := &file_api_kiloraft_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5833,7 +5910,7 @@ func (x *ListLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLimitsResponse.ProtoReflect.Descriptor instead.
 func (*ListLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{69}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ListLimitsResponse) GetLimits() []*LimitInfo {
@@ -5854,7 +5931,7 @@ type RateUse struct {
 
 func (x *RateUse) Reset() {
 	*x = RateUse{}
-	mi := &file_api_kiloraft_proto_msgTypes[70]
+	mi := &file_api_kiloraft_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5866,7 +5943,7 @@ func (x *RateUse) String() string {
 func (*RateUse) ProtoMessage() {}
 
 func (x *RateUse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[70]
+	mi := &file_api_kiloraft_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5879,7 +5956,7 @@ func (x *RateUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateUse.ProtoReflect.Descriptor instead.
 func (*RateUse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{70}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RateUse) GetAdmittedPerSecond() float64 {
@@ -5918,7 +5995,7 @@ type SetLimitRequest struct {
 
 func (x *SetLimitRequest) Reset() {
 	*x = SetLimitRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[71]
+	mi := &file_api_kiloraft_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5930,7 +6007,7 @@ func (x *SetLimitRequest) String() string {
 func (*SetLimitRequest) ProtoMessage() {}
 
 func (x *SetLimitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[71]
+	mi := &file_api_kiloraft_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5943,7 +6020,7 @@ func (x *SetLimitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLimitRequest.ProtoReflect.Descriptor instead.
 func (*SetLimitRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{71}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *SetLimitRequest) GetPrefix() []byte {
@@ -6000,7 +6077,7 @@ type SetLimitResponse struct {
 
 func (x *SetLimitResponse) Reset() {
 	*x = SetLimitResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[72]
+	mi := &file_api_kiloraft_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6012,7 +6089,7 @@ func (x *SetLimitResponse) String() string {
 func (*SetLimitResponse) ProtoMessage() {}
 
 func (x *SetLimitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[72]
+	mi := &file_api_kiloraft_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6025,7 +6102,7 @@ func (x *SetLimitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLimitResponse.ProtoReflect.Descriptor instead.
 func (*SetLimitResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{72}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *SetLimitResponse) GetLimit() *Limit {
@@ -6068,7 +6145,7 @@ type RemoveLimitRequest struct {
 
 func (x *RemoveLimitRequest) Reset() {
 	*x = RemoveLimitRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[73]
+	mi := &file_api_kiloraft_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6080,7 +6157,7 @@ func (x *RemoveLimitRequest) String() string {
 func (*RemoveLimitRequest) ProtoMessage() {}
 
 func (x *RemoveLimitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[73]
+	mi := &file_api_kiloraft_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6093,7 +6170,7 @@ func (x *RemoveLimitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveLimitRequest.ProtoReflect.Descriptor instead.
 func (*RemoveLimitRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{73}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *RemoveLimitRequest) GetPrefix() []byte {
@@ -6135,7 +6212,7 @@ type RemoveLimitResponse struct {
 
 func (x *RemoveLimitResponse) Reset() {
 	*x = RemoveLimitResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[74]
+	mi := &file_api_kiloraft_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6147,7 +6224,7 @@ func (x *RemoveLimitResponse) String() string {
 func (*RemoveLimitResponse) ProtoMessage() {}
 
 func (x *RemoveLimitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[74]
+	mi := &file_api_kiloraft_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6160,7 +6237,7 @@ func (x *RemoveLimitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveLimitResponse.ProtoReflect.Descriptor instead.
 func (*RemoveLimitResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{74}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *RemoveLimitResponse) GetRemoved() *Limit {
@@ -6194,7 +6271,7 @@ type ImportLimitsRequest struct {
 
 func (x *ImportLimitsRequest) Reset() {
 	*x = ImportLimitsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[75]
+	mi := &file_api_kiloraft_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6206,7 +6283,7 @@ func (x *ImportLimitsRequest) String() string {
 func (*ImportLimitsRequest) ProtoMessage() {}
 
 func (x *ImportLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[75]
+	mi := &file_api_kiloraft_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6219,7 +6296,7 @@ func (x *ImportLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLimitsRequest.ProtoReflect.Descriptor instead.
 func (*ImportLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{75}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ImportLimitsRequest) GetRestoreId() uint64 {
@@ -6245,7 +6322,7 @@ type ImportLimitsResponse struct {
 
 func (x *ImportLimitsResponse) Reset() {
 	*x = ImportLimitsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[76]
+	mi := &file_api_kiloraft_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6257,7 +6334,7 @@ func (x *ImportLimitsResponse) String() string {
 func (*ImportLimitsResponse) ProtoMessage() {}
 
 func (x *ImportLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[76]
+	mi := &file_api_kiloraft_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6270,7 +6347,7 @@ func (x *ImportLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLimitsResponse.ProtoReflect.Descriptor instead.
 func (*ImportLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{76}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ImportLimitsResponse) GetLeftOut() []*Limit {
@@ -6288,7 +6365,7 @@ type ListSettingsRequest struct {
 
 func (x *ListSettingsRequest) Reset() {
 	*x = ListSettingsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[77]
+	mi := &file_api_kiloraft_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6300,7 +6377,7 @@ func (x *ListSettingsRequest) String() string {
 func (*ListSettingsRequest) ProtoMessage() {}
 
 func (x *ListSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[77]
+	mi := &file_api_kiloraft_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6313,7 +6390,7 @@ func (x *ListSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSettingsRequest.ProtoReflect.Descriptor instead.
 func (*ListSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{77}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{78}
 }
 
 type ListSettingsResponse struct {
@@ -6325,7 +6402,7 @@ type ListSettingsResponse struct {
 
 func (x *ListSettingsResponse) Reset() {
 	*x = ListSettingsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[78]
+	mi := &file_api_kiloraft_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6337,7 +6414,7 @@ func (x *ListSettingsResponse) String() string {
 func (*ListSettingsResponse) ProtoMessage() {}
 
 func (x *ListSettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[78]
+	mi := &file_api_kiloraft_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6350,7 +6427,7 @@ func (x *ListSettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSettingsResponse.ProtoReflect.Descriptor instead.
 func (*ListSettingsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{78}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ListSettingsResponse) GetSettings() []*Setting {
@@ -6380,7 +6457,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_api_kiloraft_proto_msgTypes[79]
+	mi := &file_api_kiloraft_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6392,7 +6469,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[79]
+	mi := &file_api_kiloraft_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6405,7 +6482,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{79}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Setting) GetName() string {
@@ -6488,7 +6565,7 @@ type SetSettingRequest struct {
 
 func (x *SetSettingRequest) Reset() {
 	*x = SetSettingRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[80]
+	mi := &file_api_kiloraft_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6500,7 +6577,7 @@ func (x *SetSettingRequest) String() string {
 func (*SetSettingRequest) ProtoMessage() {}
 
 func (x *SetSettingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[80]
+	mi := &file_api_kiloraft_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6513,7 +6590,7 @@ func (x *SetSettingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSettingRequest.ProtoReflect.Descriptor instead.
 func (*SetSettingRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{80}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SetSettingRequest) GetName() string {
@@ -6539,7 +6616,7 @@ type SetSettingResponse struct {
 
 func (x *SetSettingResponse) Reset() {
 	*x = SetSettingResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[81]
+	mi := &file_api_kiloraft_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6551,7 +6628,7 @@ func (x *SetSettingResponse) String() string {
 func (*SetSettingResponse) ProtoMessage() {}
 
 func (x *SetSettingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[81]
+	mi := &file_api_kiloraft_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6564,7 +6641,7 @@ func (x *SetSettingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSettingResponse.ProtoReflect.Descriptor instead.
 func (*SetSettingResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{81}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SetSettingResponse) GetSetting() *Setting {
@@ -6583,7 +6660,7 @@ type CheckShardRequest struct {
 
 func (x *CheckShardRequest) Reset() {
 	*x = CheckShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[82]
+	mi := &file_api_kiloraft_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6595,7 +6672,7 @@ func (x *CheckShardRequest) String() string {
 func (*CheckShardRequest) ProtoMessage() {}
 
 func (x *CheckShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[82]
+	mi := &file_api_kiloraft_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6608,7 +6685,7 @@ func (x *CheckShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckShardRequest.ProtoReflect.Descriptor instead.
 func (*CheckShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{82}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *CheckShardRequest) GetShard() uint64 {
@@ -6627,7 +6704,7 @@ type CheckShardResponse struct {
 
 func (x *CheckShardResponse) Reset() {
 	*x = CheckShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[83]
+	mi := &file_api_kiloraft_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6639,7 +6716,7 @@ func (x *CheckShardResponse) String() string {
 func (*CheckShardResponse) ProtoMessage() {}
 
 func (x *CheckShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[83]
+	mi := &file_api_kiloraft_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6652,7 +6729,7 @@ func (x *CheckShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckShardResponse.ProtoReflect.Descriptor instead.
 func (*CheckShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{83}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *CheckShardResponse) GetIndex() uint64 {
@@ -6676,7 +6753,7 @@ type UsageRequest struct {
 
 func (x *UsageRequest) Reset() {
 	*x = UsageRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[84]
+	mi := &file_api_kiloraft_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6688,7 +6765,7 @@ func (x *UsageRequest) String() string {
 func (*UsageRequest) ProtoMessage() {}
 
 func (x *UsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[84]
+	mi := &file_api_kiloraft_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6701,7 +6778,7 @@ func (x *UsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageRequest.ProtoReflect.Descriptor instead.
 func (*UsageRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{84}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *UsageRequest) GetPrefix() []byte {
@@ -6761,7 +6838,7 @@ type UsageResponse struct {
 
 func (x *UsageResponse) Reset() {
 	*x = UsageResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[85]
+	mi := &file_api_kiloraft_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6773,7 +6850,7 @@ func (x *UsageResponse) String() string {
 func (*UsageResponse) ProtoMessage() {}
 
 func (x *UsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[85]
+	mi := &file_api_kiloraft_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6786,7 +6863,7 @@ func (x *UsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageResponse.ProtoReflect.Descriptor instead.
 func (*UsageResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{85}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *UsageResponse) GetUsage() *PrefixUsage {
@@ -6836,7 +6913,7 @@ type PrefixUsage struct {
 
 func (x *PrefixUsage) Reset() {
 	*x = PrefixUsage{}
-	mi := &file_api_kiloraft_proto_msgTypes[86]
+	mi := &file_api_kiloraft_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6848,7 +6925,7 @@ func (x *PrefixUsage) String() string {
 func (*PrefixUsage) ProtoMessage() {}
 
 func (x *PrefixUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[86]
+	mi := &file_api_kiloraft_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6861,7 +6938,7 @@ func (x *PrefixUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrefixUsage.ProtoReflect.Descriptor instead.
 func (*PrefixUsage) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{86}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *PrefixUsage) GetPrefix() []byte {
@@ -6929,7 +7006,7 @@ type InspectKeyRequest struct {
 
 func (x *InspectKeyRequest) Reset() {
 	*x = InspectKeyRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[87]
+	mi := &file_api_kiloraft_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6941,7 +7018,7 @@ func (x *InspectKeyRequest) String() string {
 func (*InspectKeyRequest) ProtoMessage() {}
 
 func (x *InspectKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[87]
+	mi := &file_api_kiloraft_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6954,7 +7031,7 @@ func (x *InspectKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectKeyRequest.ProtoReflect.Descriptor instead.
 func (*InspectKeyRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{87}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *InspectKeyRequest) GetKey() []byte {
@@ -6983,7 +7060,7 @@ type InspectKeyResponse struct {
 
 func (x *InspectKeyResponse) Reset() {
 	*x = InspectKeyResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[88]
+	mi := &file_api_kiloraft_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6995,7 +7072,7 @@ func (x *InspectKeyResponse) String() string {
 func (*InspectKeyResponse) ProtoMessage() {}
 
 func (x *InspectKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[88]
+	mi := &file_api_kiloraft_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7008,7 +7085,7 @@ func (x *InspectKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectKeyResponse.ProtoReflect.Descriptor instead.
 func (*InspectKeyResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{88}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *InspectKeyResponse) GetNode() uint64 {
@@ -7101,7 +7178,7 @@ type KeyDecision struct {
 
 func (x *KeyDecision) Reset() {
 	*x = KeyDecision{}
-	mi := &file_api_kiloraft_proto_msgTypes[89]
+	mi := &file_api_kiloraft_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7113,7 +7190,7 @@ func (x *KeyDecision) String() string {
 func (*KeyDecision) ProtoMessage() {}
 
 func (x *KeyDecision) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[89]
+	mi := &file_api_kiloraft_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7126,7 +7203,7 @@ func (x *KeyDecision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyDecision.ProtoReflect.Descriptor instead.
 func (*KeyDecision) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{89}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *KeyDecision) GetAttempt() string {
@@ -7175,7 +7252,7 @@ type KeyVersion struct {
 
 func (x *KeyVersion) Reset() {
 	*x = KeyVersion{}
-	mi := &file_api_kiloraft_proto_msgTypes[90]
+	mi := &file_api_kiloraft_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7187,7 +7264,7 @@ func (x *KeyVersion) String() string {
 func (*KeyVersion) ProtoMessage() {}
 
 func (x *KeyVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[90]
+	mi := &file_api_kiloraft_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7200,7 +7277,7 @@ func (x *KeyVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyVersion.ProtoReflect.Descriptor instead.
 func (*KeyVersion) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{90}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *KeyVersion) GetRevision() uint64 {
@@ -7279,7 +7356,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[91]
+	mi := &file_api_kiloraft_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7291,7 +7368,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[91]
+	mi := &file_api_kiloraft_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7304,7 +7381,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{91}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *TransferLeaderRequest) GetShard() uint64 {
@@ -7339,7 +7416,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[92]
+	mi := &file_api_kiloraft_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7351,7 +7428,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[92]
+	mi := &file_api_kiloraft_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7364,7 +7441,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{92}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *TransferLeaderResponse) GetLeaderNode() uint64 {
@@ -7399,7 +7476,7 @@ type Forecast struct {
 
 func (x *Forecast) Reset() {
 	*x = Forecast{}
-	mi := &file_api_kiloraft_proto_msgTypes[93]
+	mi := &file_api_kiloraft_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7411,7 +7488,7 @@ func (x *Forecast) String() string {
 func (*Forecast) ProtoMessage() {}
 
 func (x *Forecast) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[93]
+	mi := &file_api_kiloraft_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7424,7 +7501,7 @@ func (x *Forecast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Forecast.ProtoReflect.Descriptor instead.
 func (*Forecast) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{93}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Forecast) GetChanges() []*ForecastChange {
@@ -7454,7 +7531,7 @@ type ForecastChange struct {
 
 func (x *ForecastChange) Reset() {
 	*x = ForecastChange{}
-	mi := &file_api_kiloraft_proto_msgTypes[94]
+	mi := &file_api_kiloraft_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7466,7 +7543,7 @@ func (x *ForecastChange) String() string {
 func (*ForecastChange) ProtoMessage() {}
 
 func (x *ForecastChange) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[94]
+	mi := &file_api_kiloraft_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7479,7 +7556,7 @@ func (x *ForecastChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForecastChange.ProtoReflect.Descriptor instead.
 func (*ForecastChange) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{94}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ForecastChange) GetKind() string {
@@ -7527,7 +7604,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[95]
+	mi := &file_api_kiloraft_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7539,7 +7616,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[95]
+	mi := &file_api_kiloraft_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7552,7 +7629,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{95}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *JoinRequest) GetAddress() string {
@@ -7584,7 +7661,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[96]
+	mi := &file_api_kiloraft_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7596,7 +7673,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[96]
+	mi := &file_api_kiloraft_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7609,7 +7686,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{96}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *JoinResponse) GetClusterId() []byte {
@@ -7678,13 +7755,16 @@ type NodeReportRequest struct {
 	Revisions     bool         `protobuf:"varint,12,opt,name=revisions,proto3" json:"revisions,omitempty"`                              // a node with leaders tries whether it gets a revision
 	Differences   *Differences `protobuf:"bytes,13,opt,name=differences,proto3" json:"differences,omitempty"`                           // of the node that asks; the answer has no totals and no metrics
 	Filter        *ShardFilter `protobuf:"bytes,14,opt,name=filter,proto3" json:"filter,omitempty"`                                     // with replicas; a node before 0.11.0 ignores it, and reports more
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// By node, the size above which a shard may be split for that node's disk. They hold until a request has others.
+	// From cluster version 15 on.
+	SnapshotLimits map[uint64]uint64 `protobuf:"bytes,15,rep,name=snapshot_limits,json=snapshotLimits,proto3" json:"snapshot_limits,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *NodeReportRequest) Reset() {
 	*x = NodeReportRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[97]
+	mi := &file_api_kiloraft_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7696,7 +7776,7 @@ func (x *NodeReportRequest) String() string {
 func (*NodeReportRequest) ProtoMessage() {}
 
 func (x *NodeReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[97]
+	mi := &file_api_kiloraft_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7709,7 +7789,7 @@ func (x *NodeReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReportRequest.ProtoReflect.Descriptor instead.
 func (*NodeReportRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{97}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *NodeReportRequest) GetReplicas() bool {
@@ -7810,6 +7890,13 @@ func (x *NodeReportRequest) GetFilter() *ShardFilter {
 	return nil
 }
 
+func (x *NodeReportRequest) GetSnapshotLimits() map[uint64]uint64 {
+	if x != nil {
+		return x.SnapshotLimits
+	}
+	return nil
+}
+
 // ShardFilter selects the shards that have a member on one of the nodes, and also those that it lists.
 type ShardFilter struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -7821,7 +7908,7 @@ type ShardFilter struct {
 
 func (x *ShardFilter) Reset() {
 	*x = ShardFilter{}
-	mi := &file_api_kiloraft_proto_msgTypes[98]
+	mi := &file_api_kiloraft_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7833,7 +7920,7 @@ func (x *ShardFilter) String() string {
 func (*ShardFilter) ProtoMessage() {}
 
 func (x *ShardFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[98]
+	mi := &file_api_kiloraft_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7846,7 +7933,7 @@ func (x *ShardFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardFilter.ProtoReflect.Descriptor instead.
 func (*ShardFilter) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{98}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ShardFilter) GetNodes() []uint64 {
@@ -7875,7 +7962,7 @@ type Differences struct {
 
 func (x *Differences) Reset() {
 	*x = Differences{}
-	mi := &file_api_kiloraft_proto_msgTypes[99]
+	mi := &file_api_kiloraft_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7887,7 +7974,7 @@ func (x *Differences) String() string {
 func (*Differences) ProtoMessage() {}
 
 func (x *Differences) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[99]
+	mi := &file_api_kiloraft_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7900,7 +7987,7 @@ func (x *Differences) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Differences.ProtoReflect.Descriptor instead.
 func (*Differences) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{99}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Differences) GetNode() uint64 {
@@ -7935,7 +8022,7 @@ type QuotaPoll struct {
 
 func (x *QuotaPoll) Reset() {
 	*x = QuotaPoll{}
-	mi := &file_api_kiloraft_proto_msgTypes[100]
+	mi := &file_api_kiloraft_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7947,7 +8034,7 @@ func (x *QuotaPoll) String() string {
 func (*QuotaPoll) ProtoMessage() {}
 
 func (x *QuotaPoll) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[100]
+	mi := &file_api_kiloraft_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7960,7 +8047,7 @@ func (x *QuotaPoll) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaPoll.ProtoReflect.Descriptor instead.
 func (*QuotaPoll) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{100}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *QuotaPoll) GetSegments() []*QuotaSegment {
@@ -7988,7 +8075,7 @@ type QuotaSegment struct {
 
 func (x *QuotaSegment) Reset() {
 	*x = QuotaSegment{}
-	mi := &file_api_kiloraft_proto_msgTypes[101]
+	mi := &file_api_kiloraft_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8000,7 +8087,7 @@ func (x *QuotaSegment) String() string {
 func (*QuotaSegment) ProtoMessage() {}
 
 func (x *QuotaSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[101]
+	mi := &file_api_kiloraft_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8013,7 +8100,7 @@ func (x *QuotaSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaSegment.ProtoReflect.Descriptor instead.
 func (*QuotaSegment) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{101}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *QuotaSegment) GetStart() []byte {
@@ -8056,7 +8143,7 @@ type QuotaTally struct {
 
 func (x *QuotaTally) Reset() {
 	*x = QuotaTally{}
-	mi := &file_api_kiloraft_proto_msgTypes[102]
+	mi := &file_api_kiloraft_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8068,7 +8155,7 @@ func (x *QuotaTally) String() string {
 func (*QuotaTally) ProtoMessage() {}
 
 func (x *QuotaTally) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[102]
+	mi := &file_api_kiloraft_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8081,7 +8168,7 @@ func (x *QuotaTally) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaTally.ProtoReflect.Descriptor instead.
 func (*QuotaTally) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{102}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *QuotaTally) GetStart() []byte {
@@ -8176,7 +8263,7 @@ type NodeReportResponse struct {
 
 func (x *NodeReportResponse) Reset() {
 	*x = NodeReportResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[103]
+	mi := &file_api_kiloraft_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8188,7 +8275,7 @@ func (x *NodeReportResponse) String() string {
 func (*NodeReportResponse) ProtoMessage() {}
 
 func (x *NodeReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[103]
+	mi := &file_api_kiloraft_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8201,7 +8288,7 @@ func (x *NodeReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReportResponse.ProtoReflect.Descriptor instead.
 func (*NodeReportResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{103}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *NodeReportResponse) GetClusterId() []byte {
@@ -8312,7 +8399,7 @@ type PeerRoundTrip struct {
 
 func (x *PeerRoundTrip) Reset() {
 	*x = PeerRoundTrip{}
-	mi := &file_api_kiloraft_proto_msgTypes[104]
+	mi := &file_api_kiloraft_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8324,7 +8411,7 @@ func (x *PeerRoundTrip) String() string {
 func (*PeerRoundTrip) ProtoMessage() {}
 
 func (x *PeerRoundTrip) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[104]
+	mi := &file_api_kiloraft_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8337,7 +8424,7 @@ func (x *PeerRoundTrip) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerRoundTrip.ProtoReflect.Descriptor instead.
 func (*PeerRoundTrip) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{104}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *PeerRoundTrip) GetNode() uint64 {
@@ -8365,7 +8452,7 @@ type SlowPeer struct {
 
 func (x *SlowPeer) Reset() {
 	*x = SlowPeer{}
-	mi := &file_api_kiloraft_proto_msgTypes[105]
+	mi := &file_api_kiloraft_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8377,7 +8464,7 @@ func (x *SlowPeer) String() string {
 func (*SlowPeer) ProtoMessage() {}
 
 func (x *SlowPeer) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[105]
+	mi := &file_api_kiloraft_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8390,7 +8477,7 @@ func (x *SlowPeer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlowPeer.ProtoReflect.Descriptor instead.
 func (*SlowPeer) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{105}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *SlowPeer) GetNode() uint64 {
@@ -8436,7 +8523,7 @@ type PlacementReport struct {
 
 func (x *PlacementReport) Reset() {
 	*x = PlacementReport{}
-	mi := &file_api_kiloraft_proto_msgTypes[106]
+	mi := &file_api_kiloraft_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8448,7 +8535,7 @@ func (x *PlacementReport) String() string {
 func (*PlacementReport) ProtoMessage() {}
 
 func (x *PlacementReport) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[106]
+	mi := &file_api_kiloraft_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8461,7 +8548,7 @@ func (x *PlacementReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementReport.ProtoReflect.Descriptor instead.
 func (*PlacementReport) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{106}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *PlacementReport) GetTerm() uint64 {
@@ -8573,7 +8660,7 @@ type PlacementNode struct {
 
 func (x *PlacementNode) Reset() {
 	*x = PlacementNode{}
-	mi := &file_api_kiloraft_proto_msgTypes[107]
+	mi := &file_api_kiloraft_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8585,7 +8672,7 @@ func (x *PlacementNode) String() string {
 func (*PlacementNode) ProtoMessage() {}
 
 func (x *PlacementNode) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[107]
+	mi := &file_api_kiloraft_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8598,7 +8685,7 @@ func (x *PlacementNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementNode.ProtoReflect.Descriptor instead.
 func (*PlacementNode) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{107}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *PlacementNode) GetId() uint64 {
@@ -8681,7 +8768,7 @@ type PlacementNote struct {
 
 func (x *PlacementNote) Reset() {
 	*x = PlacementNote{}
-	mi := &file_api_kiloraft_proto_msgTypes[108]
+	mi := &file_api_kiloraft_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8693,7 +8780,7 @@ func (x *PlacementNote) String() string {
 func (*PlacementNote) ProtoMessage() {}
 
 func (x *PlacementNote) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[108]
+	mi := &file_api_kiloraft_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8706,7 +8793,7 @@ func (x *PlacementNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementNote.ProtoReflect.Descriptor instead.
 func (*PlacementNote) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{108}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *PlacementNote) GetId() uint64 {
@@ -8737,7 +8824,7 @@ type ChangeReplicasRequest struct {
 
 func (x *ChangeReplicasRequest) Reset() {
 	*x = ChangeReplicasRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[109]
+	mi := &file_api_kiloraft_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8749,7 +8836,7 @@ func (x *ChangeReplicasRequest) String() string {
 func (*ChangeReplicasRequest) ProtoMessage() {}
 
 func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[109]
+	mi := &file_api_kiloraft_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8762,7 +8849,7 @@ func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasRequest.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{109}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ChangeReplicasRequest) GetShard() uint64 {
@@ -8804,7 +8891,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[110]
+	mi := &file_api_kiloraft_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8816,7 +8903,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[110]
+	mi := &file_api_kiloraft_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8829,7 +8916,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{110}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *DrainNodeRequest) GetNode() uint64 {
@@ -8864,7 +8951,7 @@ type DecommissionNodeRequest struct {
 
 func (x *DecommissionNodeRequest) Reset() {
 	*x = DecommissionNodeRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[111]
+	mi := &file_api_kiloraft_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8876,7 +8963,7 @@ func (x *DecommissionNodeRequest) String() string {
 func (*DecommissionNodeRequest) ProtoMessage() {}
 
 func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[111]
+	mi := &file_api_kiloraft_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8889,7 +8976,7 @@ func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecommissionNodeRequest.ProtoReflect.Descriptor instead.
 func (*DecommissionNodeRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{111}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *DecommissionNodeRequest) GetNode() uint64 {
@@ -8922,7 +9009,7 @@ type CancelOperationRequest struct {
 
 func (x *CancelOperationRequest) Reset() {
 	*x = CancelOperationRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[112]
+	mi := &file_api_kiloraft_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8934,7 +9021,7 @@ func (x *CancelOperationRequest) String() string {
 func (*CancelOperationRequest) ProtoMessage() {}
 
 func (x *CancelOperationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[112]
+	mi := &file_api_kiloraft_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8947,7 +9034,7 @@ func (x *CancelOperationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelOperationRequest.ProtoReflect.Descriptor instead.
 func (*CancelOperationRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{112}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *CancelOperationRequest) GetId() uint64 {
@@ -8967,7 +9054,7 @@ type OperationResponse struct {
 
 func (x *OperationResponse) Reset() {
 	*x = OperationResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[113]
+	mi := &file_api_kiloraft_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8979,7 +9066,7 @@ func (x *OperationResponse) String() string {
 func (*OperationResponse) ProtoMessage() {}
 
 func (x *OperationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[113]
+	mi := &file_api_kiloraft_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8992,7 +9079,7 @@ func (x *OperationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationResponse.ProtoReflect.Descriptor instead.
 func (*OperationResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{113}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *OperationResponse) GetOperation() *Operation {
@@ -9018,7 +9105,7 @@ type ListOperationsRequest struct {
 
 func (x *ListOperationsRequest) Reset() {
 	*x = ListOperationsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[114]
+	mi := &file_api_kiloraft_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9030,7 +9117,7 @@ func (x *ListOperationsRequest) String() string {
 func (*ListOperationsRequest) ProtoMessage() {}
 
 func (x *ListOperationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[114]
+	mi := &file_api_kiloraft_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9043,7 +9130,7 @@ func (x *ListOperationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperationsRequest.ProtoReflect.Descriptor instead.
 func (*ListOperationsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{114}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ListOperationsRequest) GetId() uint64 {
@@ -9062,7 +9149,7 @@ type ListOperationsResponse struct {
 
 func (x *ListOperationsResponse) Reset() {
 	*x = ListOperationsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[115]
+	mi := &file_api_kiloraft_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9074,7 +9161,7 @@ func (x *ListOperationsResponse) String() string {
 func (*ListOperationsResponse) ProtoMessage() {}
 
 func (x *ListOperationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[115]
+	mi := &file_api_kiloraft_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9087,7 +9174,7 @@ func (x *ListOperationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperationsResponse.ProtoReflect.Descriptor instead.
 func (*ListOperationsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{115}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ListOperationsResponse) GetOperations() []*Operation {
@@ -9126,7 +9213,7 @@ type Operation struct {
 
 func (x *Operation) Reset() {
 	*x = Operation{}
-	mi := &file_api_kiloraft_proto_msgTypes[116]
+	mi := &file_api_kiloraft_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9138,7 +9225,7 @@ func (x *Operation) String() string {
 func (*Operation) ProtoMessage() {}
 
 func (x *Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[116]
+	mi := &file_api_kiloraft_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9151,7 +9238,7 @@ func (x *Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operation.ProtoReflect.Descriptor instead.
 func (*Operation) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{116}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *Operation) GetId() uint64 {
@@ -9292,7 +9379,7 @@ type ScatterShardsRequest struct {
 
 func (x *ScatterShardsRequest) Reset() {
 	*x = ScatterShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[117]
+	mi := &file_api_kiloraft_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9304,7 +9391,7 @@ func (x *ScatterShardsRequest) String() string {
 func (*ScatterShardsRequest) ProtoMessage() {}
 
 func (x *ScatterShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[117]
+	mi := &file_api_kiloraft_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9317,7 +9404,7 @@ func (x *ScatterShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScatterShardsRequest.ProtoReflect.Descriptor instead.
 func (*ScatterShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{117}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ScatterShardsRequest) GetShard() uint64 {
@@ -9344,7 +9431,7 @@ type ScatterShardsResponse struct {
 
 func (x *ScatterShardsResponse) Reset() {
 	*x = ScatterShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[118]
+	mi := &file_api_kiloraft_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9356,7 +9443,7 @@ func (x *ScatterShardsResponse) String() string {
 func (*ScatterShardsResponse) ProtoMessage() {}
 
 func (x *ScatterShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[118]
+	mi := &file_api_kiloraft_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9369,7 +9456,7 @@ func (x *ScatterShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScatterShardsResponse.ProtoReflect.Descriptor instead.
 func (*ScatterShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{118}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ScatterShardsResponse) GetOperations() []*Operation {
@@ -9396,7 +9483,7 @@ type ExplainPlacementRequest struct {
 
 func (x *ExplainPlacementRequest) Reset() {
 	*x = ExplainPlacementRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[119]
+	mi := &file_api_kiloraft_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9408,7 +9495,7 @@ func (x *ExplainPlacementRequest) String() string {
 func (*ExplainPlacementRequest) ProtoMessage() {}
 
 func (x *ExplainPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[119]
+	mi := &file_api_kiloraft_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9421,7 +9508,7 @@ func (x *ExplainPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPlacementRequest.ProtoReflect.Descriptor instead.
 func (*ExplainPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{119}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ExplainPlacementRequest) GetShard() uint64 {
@@ -9449,7 +9536,7 @@ type ExplainPlacementResponse struct {
 
 func (x *ExplainPlacementResponse) Reset() {
 	*x = ExplainPlacementResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[120]
+	mi := &file_api_kiloraft_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9461,7 +9548,7 @@ func (x *ExplainPlacementResponse) String() string {
 func (*ExplainPlacementResponse) ProtoMessage() {}
 
 func (x *ExplainPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[120]
+	mi := &file_api_kiloraft_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9474,7 +9561,7 @@ func (x *ExplainPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPlacementResponse.ProtoReflect.Descriptor instead.
 func (*ExplainPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{120}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ExplainPlacementResponse) GetLines() []string {
@@ -9508,7 +9595,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[121]
+	mi := &file_api_kiloraft_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9520,7 +9607,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[121]
+	mi := &file_api_kiloraft_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9533,7 +9620,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{121}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ChangeMembershipRequest) GetShard() uint64 {
@@ -9559,7 +9646,7 @@ type ChangeMembershipResponse struct {
 
 func (x *ChangeMembershipResponse) Reset() {
 	*x = ChangeMembershipResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[122]
+	mi := &file_api_kiloraft_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9571,7 +9658,7 @@ func (x *ChangeMembershipResponse) String() string {
 func (*ChangeMembershipResponse) ProtoMessage() {}
 
 func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[122]
+	mi := &file_api_kiloraft_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9584,7 +9671,7 @@ func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{122}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ChangeMembershipResponse) GetDescriptor_() *Descriptor {
@@ -9607,7 +9694,7 @@ type SplitShardRequest struct {
 
 func (x *SplitShardRequest) Reset() {
 	*x = SplitShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[123]
+	mi := &file_api_kiloraft_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9619,7 +9706,7 @@ func (x *SplitShardRequest) String() string {
 func (*SplitShardRequest) ProtoMessage() {}
 
 func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[123]
+	mi := &file_api_kiloraft_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9632,7 +9719,7 @@ func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardRequest.ProtoReflect.Descriptor instead.
 func (*SplitShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{123}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *SplitShardRequest) GetShard() uint64 {
@@ -9672,7 +9759,7 @@ type SplitShardResponse struct {
 
 func (x *SplitShardResponse) Reset() {
 	*x = SplitShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[124]
+	mi := &file_api_kiloraft_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9684,7 +9771,7 @@ func (x *SplitShardResponse) String() string {
 func (*SplitShardResponse) ProtoMessage() {}
 
 func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[124]
+	mi := &file_api_kiloraft_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9697,7 +9784,7 @@ func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardResponse.ProtoReflect.Descriptor instead.
 func (*SplitShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{124}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *SplitShardResponse) GetSplits() []*ShardSplit {
@@ -9719,7 +9806,7 @@ type ShardSplit struct {
 
 func (x *ShardSplit) Reset() {
 	*x = ShardSplit{}
-	mi := &file_api_kiloraft_proto_msgTypes[125]
+	mi := &file_api_kiloraft_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9731,7 +9818,7 @@ func (x *ShardSplit) String() string {
 func (*ShardSplit) ProtoMessage() {}
 
 func (x *ShardSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[125]
+	mi := &file_api_kiloraft_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9744,7 +9831,7 @@ func (x *ShardSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardSplit.ProtoReflect.Descriptor instead.
 func (*ShardSplit) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{125}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ShardSplit) GetKey() []byte {
@@ -9778,7 +9865,7 @@ type MergeShardsRequest struct {
 
 func (x *MergeShardsRequest) Reset() {
 	*x = MergeShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[126]
+	mi := &file_api_kiloraft_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9790,7 +9877,7 @@ func (x *MergeShardsRequest) String() string {
 func (*MergeShardsRequest) ProtoMessage() {}
 
 func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[126]
+	mi := &file_api_kiloraft_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9803,7 +9890,7 @@ func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsRequest.ProtoReflect.Descriptor instead.
 func (*MergeShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{126}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *MergeShardsRequest) GetKey() []byte {
@@ -9833,7 +9920,7 @@ type MergeShardsResponse struct {
 
 func (x *MergeShardsResponse) Reset() {
 	*x = MergeShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[127]
+	mi := &file_api_kiloraft_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9845,7 +9932,7 @@ func (x *MergeShardsResponse) String() string {
 func (*MergeShardsResponse) ProtoMessage() {}
 
 func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[127]
+	mi := &file_api_kiloraft_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9858,7 +9945,7 @@ func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsResponse.ProtoReflect.Descriptor instead.
 func (*MergeShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{127}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *MergeShardsResponse) GetOperation() *Operation {
@@ -9907,7 +9994,7 @@ type UnsplitShardsRequest struct {
 
 func (x *UnsplitShardsRequest) Reset() {
 	*x = UnsplitShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[128]
+	mi := &file_api_kiloraft_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9919,7 +10006,7 @@ func (x *UnsplitShardsRequest) String() string {
 func (*UnsplitShardsRequest) ProtoMessage() {}
 
 func (x *UnsplitShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[128]
+	mi := &file_api_kiloraft_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9932,7 +10019,7 @@ func (x *UnsplitShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsplitShardsRequest.ProtoReflect.Descriptor instead.
 func (*UnsplitShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{128}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *UnsplitShardsRequest) GetKeys() [][]byte {
@@ -9965,7 +10052,7 @@ type UnsplitShardsResponse struct {
 
 func (x *UnsplitShardsResponse) Reset() {
 	*x = UnsplitShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[129]
+	mi := &file_api_kiloraft_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9977,7 +10064,7 @@ func (x *UnsplitShardsResponse) String() string {
 func (*UnsplitShardsResponse) ProtoMessage() {}
 
 func (x *UnsplitShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[129]
+	mi := &file_api_kiloraft_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9990,7 +10077,7 @@ func (x *UnsplitShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsplitShardsResponse.ProtoReflect.Descriptor instead.
 func (*UnsplitShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{129}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *UnsplitShardsResponse) GetBorders() []*Border {
@@ -10011,7 +10098,7 @@ type Border struct {
 
 func (x *Border) Reset() {
 	*x = Border{}
-	mi := &file_api_kiloraft_proto_msgTypes[130]
+	mi := &file_api_kiloraft_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10023,7 +10110,7 @@ func (x *Border) String() string {
 func (*Border) ProtoMessage() {}
 
 func (x *Border) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[130]
+	mi := &file_api_kiloraft_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10036,7 +10123,7 @@ func (x *Border) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Border.ProtoReflect.Descriptor instead.
 func (*Border) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{130}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *Border) GetKey() []byte {
@@ -10074,7 +10161,7 @@ type PeerSplitShardRequest struct {
 
 func (x *PeerSplitShardRequest) Reset() {
 	*x = PeerSplitShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[131]
+	mi := &file_api_kiloraft_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10086,7 +10173,7 @@ func (x *PeerSplitShardRequest) String() string {
 func (*PeerSplitShardRequest) ProtoMessage() {}
 
 func (x *PeerSplitShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[131]
+	mi := &file_api_kiloraft_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10099,7 +10186,7 @@ func (x *PeerSplitShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerSplitShardRequest.ProtoReflect.Descriptor instead.
 func (*PeerSplitShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{131}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *PeerSplitShardRequest) GetShard() uint64 {
@@ -10147,7 +10234,7 @@ type PeerSplitShardResponse struct {
 
 func (x *PeerSplitShardResponse) Reset() {
 	*x = PeerSplitShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[132]
+	mi := &file_api_kiloraft_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10159,7 +10246,7 @@ func (x *PeerSplitShardResponse) String() string {
 func (*PeerSplitShardResponse) ProtoMessage() {}
 
 func (x *PeerSplitShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[132]
+	mi := &file_api_kiloraft_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10172,7 +10259,7 @@ func (x *PeerSplitShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerSplitShardResponse.ProtoReflect.Descriptor instead.
 func (*PeerSplitShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{132}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *PeerSplitShardResponse) GetParent() *Descriptor {
@@ -10199,7 +10286,7 @@ type TransferShardRequest struct {
 
 func (x *TransferShardRequest) Reset() {
 	*x = TransferShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[133]
+	mi := &file_api_kiloraft_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10211,7 +10298,7 @@ func (x *TransferShardRequest) String() string {
 func (*TransferShardRequest) ProtoMessage() {}
 
 func (x *TransferShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[133]
+	mi := &file_api_kiloraft_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10224,7 +10311,7 @@ func (x *TransferShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferShardRequest.ProtoReflect.Descriptor instead.
 func (*TransferShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{133}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *TransferShardRequest) GetShard() uint64 {
@@ -10249,7 +10336,7 @@ type TransferShardResponse struct {
 
 func (x *TransferShardResponse) Reset() {
 	*x = TransferShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[134]
+	mi := &file_api_kiloraft_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10261,7 +10348,7 @@ func (x *TransferShardResponse) String() string {
 func (*TransferShardResponse) ProtoMessage() {}
 
 func (x *TransferShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[134]
+	mi := &file_api_kiloraft_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10274,7 +10361,7 @@ func (x *TransferShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferShardResponse.ProtoReflect.Descriptor instead.
 func (*TransferShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{134}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{135}
 }
 
 type ExportPolicyRequest struct {
@@ -10285,7 +10372,7 @@ type ExportPolicyRequest struct {
 
 func (x *ExportPolicyRequest) Reset() {
 	*x = ExportPolicyRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[135]
+	mi := &file_api_kiloraft_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10297,7 +10384,7 @@ func (x *ExportPolicyRequest) String() string {
 func (*ExportPolicyRequest) ProtoMessage() {}
 
 func (x *ExportPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[135]
+	mi := &file_api_kiloraft_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10310,7 +10397,7 @@ func (x *ExportPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportPolicyRequest.ProtoReflect.Descriptor instead.
 func (*ExportPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{135}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{136}
 }
 
 type ExportPolicyResponse struct {
@@ -10322,7 +10409,7 @@ type ExportPolicyResponse struct {
 
 func (x *ExportPolicyResponse) Reset() {
 	*x = ExportPolicyResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[136]
+	mi := &file_api_kiloraft_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10334,7 +10421,7 @@ func (x *ExportPolicyResponse) String() string {
 func (*ExportPolicyResponse) ProtoMessage() {}
 
 func (x *ExportPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[136]
+	mi := &file_api_kiloraft_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10347,7 +10434,7 @@ func (x *ExportPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportPolicyResponse.ProtoReflect.Descriptor instead.
 func (*ExportPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{136}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *ExportPolicyResponse) GetPolicy() []byte {
@@ -10367,7 +10454,7 @@ type ImportPolicyRequest struct {
 
 func (x *ImportPolicyRequest) Reset() {
 	*x = ImportPolicyRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[137]
+	mi := &file_api_kiloraft_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10379,7 +10466,7 @@ func (x *ImportPolicyRequest) String() string {
 func (*ImportPolicyRequest) ProtoMessage() {}
 
 func (x *ImportPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[137]
+	mi := &file_api_kiloraft_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10392,7 +10479,7 @@ func (x *ImportPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPolicyRequest.ProtoReflect.Descriptor instead.
 func (*ImportPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{137}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *ImportPolicyRequest) GetRestoreId() uint64 {
@@ -10417,7 +10504,7 @@ type ImportPolicyResponse struct {
 
 func (x *ImportPolicyResponse) Reset() {
 	*x = ImportPolicyResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[138]
+	mi := &file_api_kiloraft_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10429,7 +10516,7 @@ func (x *ImportPolicyResponse) String() string {
 func (*ImportPolicyResponse) ProtoMessage() {}
 
 func (x *ImportPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[138]
+	mi := &file_api_kiloraft_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10442,7 +10529,7 @@ func (x *ImportPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPolicyResponse.ProtoReflect.Descriptor instead.
 func (*ImportPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{138}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{139}
 }
 
 // GrantedLease is a lease as it was granted.
@@ -10457,7 +10544,7 @@ type GrantedLease struct {
 
 func (x *GrantedLease) Reset() {
 	*x = GrantedLease{}
-	mi := &file_api_kiloraft_proto_msgTypes[139]
+	mi := &file_api_kiloraft_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10469,7 +10556,7 @@ func (x *GrantedLease) String() string {
 func (*GrantedLease) ProtoMessage() {}
 
 func (x *GrantedLease) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[139]
+	mi := &file_api_kiloraft_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10482,7 +10569,7 @@ func (x *GrantedLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantedLease.ProtoReflect.Descriptor instead.
 func (*GrantedLease) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{139}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *GrantedLease) GetId() uint64 {
@@ -10516,7 +10603,7 @@ type ExportLeasesRequest struct {
 
 func (x *ExportLeasesRequest) Reset() {
 	*x = ExportLeasesRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[140]
+	mi := &file_api_kiloraft_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10528,7 +10615,7 @@ func (x *ExportLeasesRequest) String() string {
 func (*ExportLeasesRequest) ProtoMessage() {}
 
 func (x *ExportLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[140]
+	mi := &file_api_kiloraft_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10541,7 +10628,7 @@ func (x *ExportLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ExportLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{140}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *ExportLeasesRequest) GetFirstId() uint64 {
@@ -10568,7 +10655,7 @@ type ExportLeasesResponse struct {
 
 func (x *ExportLeasesResponse) Reset() {
 	*x = ExportLeasesResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[141]
+	mi := &file_api_kiloraft_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10580,7 +10667,7 @@ func (x *ExportLeasesResponse) String() string {
 func (*ExportLeasesResponse) ProtoMessage() {}
 
 func (x *ExportLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[141]
+	mi := &file_api_kiloraft_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10593,7 +10680,7 @@ func (x *ExportLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ExportLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{141}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *ExportLeasesResponse) GetLeases() []*GrantedLease {
@@ -10620,7 +10707,7 @@ type ImportLeasesRequest struct {
 
 func (x *ImportLeasesRequest) Reset() {
 	*x = ImportLeasesRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[142]
+	mi := &file_api_kiloraft_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10632,7 +10719,7 @@ func (x *ImportLeasesRequest) String() string {
 func (*ImportLeasesRequest) ProtoMessage() {}
 
 func (x *ImportLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[142]
+	mi := &file_api_kiloraft_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10645,7 +10732,7 @@ func (x *ImportLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ImportLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{142}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ImportLeasesRequest) GetRestoreId() uint64 {
@@ -10670,7 +10757,7 @@ type ImportLeasesResponse struct {
 
 func (x *ImportLeasesResponse) Reset() {
 	*x = ImportLeasesResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[143]
+	mi := &file_api_kiloraft_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10682,7 +10769,7 @@ func (x *ImportLeasesResponse) String() string {
 func (*ImportLeasesResponse) ProtoMessage() {}
 
 func (x *ImportLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[143]
+	mi := &file_api_kiloraft_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10695,7 +10782,7 @@ func (x *ImportLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ImportLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{143}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{144}
 }
 
 // Backup is what the process that runs the continuous backup records in the cluster. Texts are cut to 1 KiB.
@@ -10720,7 +10807,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_api_kiloraft_proto_msgTypes[144]
+	mi := &file_api_kiloraft_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10732,7 +10819,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[144]
+	mi := &file_api_kiloraft_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10745,7 +10832,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{144}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *Backup) GetOwner() string {
@@ -10843,7 +10930,7 @@ type FullCopy struct {
 
 func (x *FullCopy) Reset() {
 	*x = FullCopy{}
-	mi := &file_api_kiloraft_proto_msgTypes[145]
+	mi := &file_api_kiloraft_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10855,7 +10942,7 @@ func (x *FullCopy) String() string {
 func (*FullCopy) ProtoMessage() {}
 
 func (x *FullCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[145]
+	mi := &file_api_kiloraft_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10868,7 +10955,7 @@ func (x *FullCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FullCopy.ProtoReflect.Descriptor instead.
 func (*FullCopy) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{145}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *FullCopy) GetBytesDone() uint64 {
@@ -10896,7 +10983,7 @@ type BackupVersion struct {
 
 func (x *BackupVersion) Reset() {
 	*x = BackupVersion{}
-	mi := &file_api_kiloraft_proto_msgTypes[146]
+	mi := &file_api_kiloraft_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10908,7 +10995,7 @@ func (x *BackupVersion) String() string {
 func (*BackupVersion) ProtoMessage() {}
 
 func (x *BackupVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[146]
+	mi := &file_api_kiloraft_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10921,7 +11008,7 @@ func (x *BackupVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupVersion.ProtoReflect.Descriptor instead.
 func (*BackupVersion) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{146}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *BackupVersion) GetCounter() uint64 {
@@ -10946,7 +11033,7 @@ type GetBackupRequest struct {
 
 func (x *GetBackupRequest) Reset() {
 	*x = GetBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[147]
+	mi := &file_api_kiloraft_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10958,7 +11045,7 @@ func (x *GetBackupRequest) String() string {
 func (*GetBackupRequest) ProtoMessage() {}
 
 func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[147]
+	mi := &file_api_kiloraft_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10971,7 +11058,7 @@ func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{147}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{148}
 }
 
 type GetBackupResponse struct {
@@ -10984,7 +11071,7 @@ type GetBackupResponse struct {
 
 func (x *GetBackupResponse) Reset() {
 	*x = GetBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[148]
+	mi := &file_api_kiloraft_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10996,7 +11083,7 @@ func (x *GetBackupResponse) String() string {
 func (*GetBackupResponse) ProtoMessage() {}
 
 func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[148]
+	mi := &file_api_kiloraft_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11009,7 +11096,7 @@ func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupResponse.ProtoReflect.Descriptor instead.
 func (*GetBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{148}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *GetBackupResponse) GetBackup() *Backup {
@@ -11036,7 +11123,7 @@ type UpdateBackupRequest struct {
 
 func (x *UpdateBackupRequest) Reset() {
 	*x = UpdateBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[149]
+	mi := &file_api_kiloraft_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11048,7 +11135,7 @@ func (x *UpdateBackupRequest) String() string {
 func (*UpdateBackupRequest) ProtoMessage() {}
 
 func (x *UpdateBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[149]
+	mi := &file_api_kiloraft_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11061,7 +11148,7 @@ func (x *UpdateBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateBackupRequest.ProtoReflect.Descriptor instead.
 func (*UpdateBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{149}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *UpdateBackupRequest) GetExpected() *BackupVersion {
@@ -11089,7 +11176,7 @@ type UpdateBackupResponse struct {
 
 func (x *UpdateBackupResponse) Reset() {
 	*x = UpdateBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[150]
+	mi := &file_api_kiloraft_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11101,7 +11188,7 @@ func (x *UpdateBackupResponse) String() string {
 func (*UpdateBackupResponse) ProtoMessage() {}
 
 func (x *UpdateBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[150]
+	mi := &file_api_kiloraft_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11114,7 +11201,7 @@ func (x *UpdateBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateBackupResponse.ProtoReflect.Descriptor instead.
 func (*UpdateBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{150}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *UpdateBackupResponse) GetUpdated() bool {
@@ -11146,7 +11233,7 @@ type StopBackupRequest struct {
 
 func (x *StopBackupRequest) Reset() {
 	*x = StopBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[151]
+	mi := &file_api_kiloraft_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11158,7 +11245,7 @@ func (x *StopBackupRequest) String() string {
 func (*StopBackupRequest) ProtoMessage() {}
 
 func (x *StopBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[151]
+	mi := &file_api_kiloraft_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11171,7 +11258,7 @@ func (x *StopBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBackupRequest.ProtoReflect.Descriptor instead.
 func (*StopBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{151}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{152}
 }
 
 type StopBackupResponse struct {
@@ -11183,7 +11270,7 @@ type StopBackupResponse struct {
 
 func (x *StopBackupResponse) Reset() {
 	*x = StopBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[152]
+	mi := &file_api_kiloraft_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11195,7 +11282,7 @@ func (x *StopBackupResponse) String() string {
 func (*StopBackupResponse) ProtoMessage() {}
 
 func (x *StopBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[152]
+	mi := &file_api_kiloraft_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11208,7 +11295,7 @@ func (x *StopBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBackupResponse.ProtoReflect.Descriptor instead.
 func (*StopBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{152}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *StopBackupResponse) GetStopped() *Backup {
@@ -11236,7 +11323,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_api_kiloraft_proto_msgTypes[153]
+	mi := &file_api_kiloraft_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11248,7 +11335,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[153]
+	mi := &file_api_kiloraft_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11261,7 +11348,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{153}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *Restore) GetId() uint64 {
@@ -11342,7 +11429,7 @@ type RestoreProgress struct {
 
 func (x *RestoreProgress) Reset() {
 	*x = RestoreProgress{}
-	mi := &file_api_kiloraft_proto_msgTypes[154]
+	mi := &file_api_kiloraft_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11354,7 +11441,7 @@ func (x *RestoreProgress) String() string {
 func (*RestoreProgress) ProtoMessage() {}
 
 func (x *RestoreProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[154]
+	mi := &file_api_kiloraft_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11367,7 +11454,7 @@ func (x *RestoreProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreProgress.ProtoReflect.Descriptor instead.
 func (*RestoreProgress) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{154}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *RestoreProgress) GetStep() string {
@@ -11425,7 +11512,7 @@ type BeginRestoreRequest struct {
 
 func (x *BeginRestoreRequest) Reset() {
 	*x = BeginRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[155]
+	mi := &file_api_kiloraft_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11437,7 +11524,7 @@ func (x *BeginRestoreRequest) String() string {
 func (*BeginRestoreRequest) ProtoMessage() {}
 
 func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[155]
+	mi := &file_api_kiloraft_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11450,7 +11537,7 @@ func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreRequest.ProtoReflect.Descriptor instead.
 func (*BeginRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{155}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *BeginRestoreRequest) GetIdentity() string {
@@ -11498,7 +11585,7 @@ type BeginRestoreResponse struct {
 
 func (x *BeginRestoreResponse) Reset() {
 	*x = BeginRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[156]
+	mi := &file_api_kiloraft_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11510,7 +11597,7 @@ func (x *BeginRestoreResponse) String() string {
 func (*BeginRestoreResponse) ProtoMessage() {}
 
 func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[156]
+	mi := &file_api_kiloraft_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11523,7 +11610,7 @@ func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreResponse.ProtoReflect.Descriptor instead.
 func (*BeginRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{156}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *BeginRestoreResponse) GetRestore() *Restore {
@@ -11548,7 +11635,7 @@ type GetRestoreRequest struct {
 
 func (x *GetRestoreRequest) Reset() {
 	*x = GetRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[157]
+	mi := &file_api_kiloraft_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11560,7 +11647,7 @@ func (x *GetRestoreRequest) String() string {
 func (*GetRestoreRequest) ProtoMessage() {}
 
 func (x *GetRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[157]
+	mi := &file_api_kiloraft_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11573,7 +11660,7 @@ func (x *GetRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRestoreRequest.ProtoReflect.Descriptor instead.
 func (*GetRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{157}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{158}
 }
 
 type GetRestoreResponse struct {
@@ -11585,7 +11672,7 @@ type GetRestoreResponse struct {
 
 func (x *GetRestoreResponse) Reset() {
 	*x = GetRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[158]
+	mi := &file_api_kiloraft_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11597,7 +11684,7 @@ func (x *GetRestoreResponse) String() string {
 func (*GetRestoreResponse) ProtoMessage() {}
 
 func (x *GetRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[158]
+	mi := &file_api_kiloraft_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11610,7 +11697,7 @@ func (x *GetRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRestoreResponse.ProtoReflect.Descriptor instead.
 func (*GetRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{158}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *GetRestoreResponse) GetRestore() *Restore {
@@ -11630,7 +11717,7 @@ type UpdateRestoreRequest struct {
 
 func (x *UpdateRestoreRequest) Reset() {
 	*x = UpdateRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[159]
+	mi := &file_api_kiloraft_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11642,7 +11729,7 @@ func (x *UpdateRestoreRequest) String() string {
 func (*UpdateRestoreRequest) ProtoMessage() {}
 
 func (x *UpdateRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[159]
+	mi := &file_api_kiloraft_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11655,7 +11742,7 @@ func (x *UpdateRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRestoreRequest.ProtoReflect.Descriptor instead.
 func (*UpdateRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{159}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *UpdateRestoreRequest) GetId() uint64 {
@@ -11681,7 +11768,7 @@ type UpdateRestoreResponse struct {
 
 func (x *UpdateRestoreResponse) Reset() {
 	*x = UpdateRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[160]
+	mi := &file_api_kiloraft_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11693,7 +11780,7 @@ func (x *UpdateRestoreResponse) String() string {
 func (*UpdateRestoreResponse) ProtoMessage() {}
 
 func (x *UpdateRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[160]
+	mi := &file_api_kiloraft_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11706,7 +11793,7 @@ func (x *UpdateRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRestoreResponse.ProtoReflect.Descriptor instead.
 func (*UpdateRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{160}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *UpdateRestoreResponse) GetRestore() *Restore {
@@ -11725,7 +11812,7 @@ type EndRestoreRequest struct {
 
 func (x *EndRestoreRequest) Reset() {
 	*x = EndRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[161]
+	mi := &file_api_kiloraft_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11737,7 +11824,7 @@ func (x *EndRestoreRequest) String() string {
 func (*EndRestoreRequest) ProtoMessage() {}
 
 func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[161]
+	mi := &file_api_kiloraft_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11750,7 +11837,7 @@ func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndRestoreRequest.ProtoReflect.Descriptor instead.
 func (*EndRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{161}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *EndRestoreRequest) GetId() uint64 {
@@ -11768,7 +11855,7 @@ type EndRestoreResponse struct {
 
 func (x *EndRestoreResponse) Reset() {
 	*x = EndRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[162]
+	mi := &file_api_kiloraft_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11780,7 +11867,7 @@ func (x *EndRestoreResponse) String() string {
 func (*EndRestoreResponse) ProtoMessage() {}
 
 func (x *EndRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[162]
+	mi := &file_api_kiloraft_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11793,7 +11880,7 @@ func (x *EndRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndRestoreResponse.ProtoReflect.Descriptor instead.
 func (*EndRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{162}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{163}
 }
 
 // PrefixRestore is the record of a restore of a prefix into a live cluster. A cluster has at most 16. Texts are cut to 1 KiB.
@@ -11812,7 +11899,7 @@ type PrefixRestore struct {
 
 func (x *PrefixRestore) Reset() {
 	*x = PrefixRestore{}
-	mi := &file_api_kiloraft_proto_msgTypes[163]
+	mi := &file_api_kiloraft_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11824,7 +11911,7 @@ func (x *PrefixRestore) String() string {
 func (*PrefixRestore) ProtoMessage() {}
 
 func (x *PrefixRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[163]
+	mi := &file_api_kiloraft_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11837,7 +11924,7 @@ func (x *PrefixRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrefixRestore.ProtoReflect.Descriptor instead.
 func (*PrefixRestore) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{163}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *PrefixRestore) GetTarget() []byte {
@@ -11898,7 +11985,7 @@ type PutPrefixRestoreRequest struct {
 
 func (x *PutPrefixRestoreRequest) Reset() {
 	*x = PutPrefixRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[164]
+	mi := &file_api_kiloraft_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11910,7 +11997,7 @@ func (x *PutPrefixRestoreRequest) String() string {
 func (*PutPrefixRestoreRequest) ProtoMessage() {}
 
 func (x *PutPrefixRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[164]
+	mi := &file_api_kiloraft_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11923,7 +12010,7 @@ func (x *PutPrefixRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutPrefixRestoreRequest.ProtoReflect.Descriptor instead.
 func (*PutPrefixRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{164}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *PutPrefixRestoreRequest) GetRestore() *PrefixRestore {
@@ -11941,7 +12028,7 @@ type PutPrefixRestoreResponse struct {
 
 func (x *PutPrefixRestoreResponse) Reset() {
 	*x = PutPrefixRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[165]
+	mi := &file_api_kiloraft_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11953,7 +12040,7 @@ func (x *PutPrefixRestoreResponse) String() string {
 func (*PutPrefixRestoreResponse) ProtoMessage() {}
 
 func (x *PutPrefixRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[165]
+	mi := &file_api_kiloraft_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11966,7 +12053,7 @@ func (x *PutPrefixRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutPrefixRestoreResponse.ProtoReflect.Descriptor instead.
 func (*PutPrefixRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{165}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{166}
 }
 
 type ListPrefixRestoresRequest struct {
@@ -11977,7 +12064,7 @@ type ListPrefixRestoresRequest struct {
 
 func (x *ListPrefixRestoresRequest) Reset() {
 	*x = ListPrefixRestoresRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[166]
+	mi := &file_api_kiloraft_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11989,7 +12076,7 @@ func (x *ListPrefixRestoresRequest) String() string {
 func (*ListPrefixRestoresRequest) ProtoMessage() {}
 
 func (x *ListPrefixRestoresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[166]
+	mi := &file_api_kiloraft_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12002,7 +12089,7 @@ func (x *ListPrefixRestoresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrefixRestoresRequest.ProtoReflect.Descriptor instead.
 func (*ListPrefixRestoresRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{166}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{167}
 }
 
 type ListPrefixRestoresResponse struct {
@@ -12014,7 +12101,7 @@ type ListPrefixRestoresResponse struct {
 
 func (x *ListPrefixRestoresResponse) Reset() {
 	*x = ListPrefixRestoresResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[167]
+	mi := &file_api_kiloraft_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12026,7 +12113,7 @@ func (x *ListPrefixRestoresResponse) String() string {
 func (*ListPrefixRestoresResponse) ProtoMessage() {}
 
 func (x *ListPrefixRestoresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[167]
+	mi := &file_api_kiloraft_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12039,7 +12126,7 @@ func (x *ListPrefixRestoresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrefixRestoresResponse.ProtoReflect.Descriptor instead.
 func (*ListPrefixRestoresResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{167}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *ListPrefixRestoresResponse) GetRestores() []*PrefixRestore {
@@ -12060,7 +12147,7 @@ type RemovePrefixRestoreRequest struct {
 
 func (x *RemovePrefixRestoreRequest) Reset() {
 	*x = RemovePrefixRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[168]
+	mi := &file_api_kiloraft_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12072,7 +12159,7 @@ func (x *RemovePrefixRestoreRequest) String() string {
 func (*RemovePrefixRestoreRequest) ProtoMessage() {}
 
 func (x *RemovePrefixRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[168]
+	mi := &file_api_kiloraft_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12085,7 +12172,7 @@ func (x *RemovePrefixRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePrefixRestoreRequest.ProtoReflect.Descriptor instead.
 func (*RemovePrefixRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{168}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *RemovePrefixRestoreRequest) GetTarget() []byte {
@@ -12118,7 +12205,7 @@ type RemovePrefixRestoreResponse struct {
 
 func (x *RemovePrefixRestoreResponse) Reset() {
 	*x = RemovePrefixRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[169]
+	mi := &file_api_kiloraft_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12130,7 +12217,7 @@ func (x *RemovePrefixRestoreResponse) String() string {
 func (*RemovePrefixRestoreResponse) ProtoMessage() {}
 
 func (x *RemovePrefixRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[169]
+	mi := &file_api_kiloraft_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12143,7 +12230,7 @@ func (x *RemovePrefixRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePrefixRestoreResponse.ProtoReflect.Descriptor instead.
 func (*RemovePrefixRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{169}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *RemovePrefixRestoreResponse) GetRemoved() []*PrefixRestore {
@@ -12168,7 +12255,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_api_kiloraft_proto_msgTypes[170]
+	mi := &file_api_kiloraft_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12180,7 +12267,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[170]
+	mi := &file_api_kiloraft_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12193,7 +12280,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{170}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *BackupStatus) GetBackup() *Backup {
@@ -12249,7 +12336,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_api_kiloraft_proto_msgTypes[171]
+	mi := &file_api_kiloraft_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12261,7 +12348,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[171]
+	mi := &file_api_kiloraft_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12274,7 +12361,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{171}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *ErrorDetail) GetError() []byte {
@@ -12556,7 +12643,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x05lease\x18\b \x01(\bR\x05lease\x12\x1c\n" +
 	"\trestoring\x18\t \x01(\bR\trestoring\x12)\n" +
 	"\x10under_replicated\x18\n" +
-	" \x01(\bR\x0funderReplicated\"\xa7\n" +
+	" \x01(\bR\x0funderReplicated\"\xe7\n" +
 	"\n" +
 	"\vReplicaInfo\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x18\n" +
@@ -12591,7 +12678,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x10crossing_verdict\x18\" \x01(\rR\x0fcrossingVerdict\x12%\n" +
 	"\x0ecrossing_start\x18# \x01(\x01R\rcrossingStart\x12!\n" +
 	"\fcrossing_end\x18$ \x01(\x01R\vcrossingEnd\x12$\n" +
-	"\x0eload_split_key\x18% \x01(\fR\floadSplitKey\x12.\n" +
+	"\x0eload_split_key\x18% \x01(\fR\floadSplitKey\x12>\n" +
+	"\rsnapshot_size\x18& \x01(\v2\x19.kiloraft.v1.SnapshotSizeR\fsnapshotSize\x12.\n" +
 	"\bhot_keys\x18\x19 \x03(\v2\x13.kiloraft.v1.HotKeyR\ahotKeys\x12\x14\n" +
 	"\x05lease\x18\x1a \x01(\bR\x05lease\x12\x16\n" +
 	"\x06asleep\x18\x1b \x01(\bR\x06asleep\x12\x1f\n" +
@@ -12638,7 +12726,12 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\rleader_digest\x18\x05 \x01(\fR\fleaderDigest\x12\x1a\n" +
 	"\bversions\x18\x06 \x01(\x04R\bversions\x12\x14\n" +
 	"\x05bytes\x18\a \x01(\x04R\x05bytes\x12\x18\n" +
-	"\adiffers\x18\b \x01(\bR\adiffers\"\xbb\x01\n" +
+	"\adiffers\x18\b \x01(\bR\adiffers\"\x84\x01\n" +
+	"\fSnapshotSize\x12\x14\n" +
+	"\x05bytes\x18\x01 \x01(\x04R\x05bytes\x12\x1b\n" +
+	"\tsplit_key\x18\x02 \x01(\fR\bsplitKey\x12#\n" +
+	"\rsplit_refusal\x18\x03 \x01(\tR\fsplitRefusal\x12\x1c\n" +
+	"\tmeasuring\x18\x04 \x01(\bR\tmeasuring\"\xbb\x01\n" +
 	"\x0eMemberProgress\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\x04R\areplica\x12\x14\n" +
 	"\x05match\x18\x02 \x01(\x04R\x05match\x12\x16\n" +
@@ -12991,7 +13084,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x17minimum_cluster_version\x18\x05 \x01(\rR\x15minimumClusterVersion\x124\n" +
 	"\x16active_cluster_version\x18\x06 \x01(\rR\x14activeClusterVersion\x12\x1a\n" +
 	"\bfounding\x18\a \x01(\bR\bfounding\x12#\n" +
-	"\rsealed_secret\x18\b \x01(\fR\fsealedSecret\"\xf7\x03\n" +
+	"\rsealed_secret\x18\b \x01(\fR\fsealedSecret\"\x97\x05\n" +
 	"\x11NodeReportRequest\x12\x1a\n" +
 	"\breplicas\x18\x01 \x01(\bR\breplicas\x12\x16\n" +
 	"\x06shards\x18\x02 \x03(\x04R\x06shards\x12\x1c\n" +
@@ -13007,7 +13100,11 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x06quotas\x18\v \x01(\v2\x16.kiloraft.v1.QuotaPollR\x06quotas\x12\x1c\n" +
 	"\trevisions\x18\f \x01(\bR\trevisions\x12:\n" +
 	"\vdifferences\x18\r \x01(\v2\x18.kiloraft.v1.DifferencesR\vdifferences\x120\n" +
-	"\x06filter\x18\x0e \x01(\v2\x18.kiloraft.v1.ShardFilterR\x06filter\";\n" +
+	"\x06filter\x18\x0e \x01(\v2\x18.kiloraft.v1.ShardFilterR\x06filter\x12[\n" +
+	"\x0fsnapshot_limits\x18\x0f \x03(\v22.kiloraft.v1.NodeReportRequest.SnapshotLimitsEntryR\x0esnapshotLimits\x1aA\n" +
+	"\x13SnapshotLimitsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\";\n" +
 	"\vShardFilter\x12\x14\n" +
 	"\x05nodes\x18\x01 \x03(\x04R\x05nodes\x12\x16\n" +
 	"\x06shards\x18\x02 \x03(\x04R\x06shards\"O\n" +
@@ -13426,7 +13523,7 @@ func file_api_kiloraft_proto_rawDescGZIP() []byte {
 	return file_api_kiloraft_proto_rawDescData
 }
 
-var file_api_kiloraft_proto_msgTypes = make([]protoimpl.MessageInfo, 174)
+var file_api_kiloraft_proto_msgTypes = make([]protoimpl.MessageInfo, 176)
 var file_api_kiloraft_proto_goTypes = []any{
 	(*CaptureRequest)(nil),              // 0: kiloraft.v1.CaptureRequest
 	(*CaptureResponse)(nil),             // 1: kiloraft.v1.CaptureResponse
@@ -13473,135 +13570,137 @@ var file_api_kiloraft_proto_goTypes = []any{
 	(*BlockedKeys)(nil),                 // 42: kiloraft.v1.BlockedKeys
 	(*HotKey)(nil),                      // 43: kiloraft.v1.HotKey
 	(*ReplicaCheck)(nil),                // 44: kiloraft.v1.ReplicaCheck
-	(*MemberProgress)(nil),              // 45: kiloraft.v1.MemberProgress
-	(*HistoryRequest)(nil),              // 46: kiloraft.v1.HistoryRequest
-	(*HistoryResponse)(nil),             // 47: kiloraft.v1.HistoryResponse
-	(*ClusterEvent)(nil),                // 48: kiloraft.v1.ClusterEvent
-	(*Timeline)(nil),                    // 49: kiloraft.v1.Timeline
-	(*HistoryNode)(nil),                 // 50: kiloraft.v1.HistoryNode
-	(*Series)(nil),                      // 51: kiloraft.v1.Series
-	(*CallersRequest)(nil),              // 52: kiloraft.v1.CallersRequest
-	(*CallersResponse)(nil),             // 53: kiloraft.v1.CallersResponse
-	(*CallerRow)(nil),                   // 54: kiloraft.v1.CallerRow
-	(*HeatMapRequest)(nil),              // 55: kiloraft.v1.HeatMapRequest
-	(*HeatMapResponse)(nil),             // 56: kiloraft.v1.HeatMapResponse
-	(*HeatRow)(nil),                     // 57: kiloraft.v1.HeatRow
-	(*HeatEvent)(nil),                   // 58: kiloraft.v1.HeatEvent
-	(*ShardEvent)(nil),                  // 59: kiloraft.v1.ShardEvent
-	(*NodeHistoryRequest)(nil),          // 60: kiloraft.v1.NodeHistoryRequest
-	(*NodeHistoryResponse)(nil),         // 61: kiloraft.v1.NodeHistoryResponse
-	(*NodeStep)(nil),                    // 62: kiloraft.v1.NodeStep
-	(*StepKeys)(nil),                    // 63: kiloraft.v1.StepKeys
-	(*Latencies)(nil),                   // 64: kiloraft.v1.Latencies
-	(*Limit)(nil),                       // 65: kiloraft.v1.Limit
-	(*LimitInfo)(nil),                   // 66: kiloraft.v1.LimitInfo
-	(*QuotaUse)(nil),                    // 67: kiloraft.v1.QuotaUse
-	(*ListLimitsRequest)(nil),           // 68: kiloraft.v1.ListLimitsRequest
-	(*ListLimitsResponse)(nil),          // 69: kiloraft.v1.ListLimitsResponse
-	(*RateUse)(nil),                     // 70: kiloraft.v1.RateUse
-	(*SetLimitRequest)(nil),             // 71: kiloraft.v1.SetLimitRequest
-	(*SetLimitResponse)(nil),            // 72: kiloraft.v1.SetLimitResponse
-	(*RemoveLimitRequest)(nil),          // 73: kiloraft.v1.RemoveLimitRequest
-	(*RemoveLimitResponse)(nil),         // 74: kiloraft.v1.RemoveLimitResponse
-	(*ImportLimitsRequest)(nil),         // 75: kiloraft.v1.ImportLimitsRequest
-	(*ImportLimitsResponse)(nil),        // 76: kiloraft.v1.ImportLimitsResponse
-	(*ListSettingsRequest)(nil),         // 77: kiloraft.v1.ListSettingsRequest
-	(*ListSettingsResponse)(nil),        // 78: kiloraft.v1.ListSettingsResponse
-	(*Setting)(nil),                     // 79: kiloraft.v1.Setting
-	(*SetSettingRequest)(nil),           // 80: kiloraft.v1.SetSettingRequest
-	(*SetSettingResponse)(nil),          // 81: kiloraft.v1.SetSettingResponse
-	(*CheckShardRequest)(nil),           // 82: kiloraft.v1.CheckShardRequest
-	(*CheckShardResponse)(nil),          // 83: kiloraft.v1.CheckShardResponse
-	(*UsageRequest)(nil),                // 84: kiloraft.v1.UsageRequest
-	(*UsageResponse)(nil),               // 85: kiloraft.v1.UsageResponse
-	(*PrefixUsage)(nil),                 // 86: kiloraft.v1.PrefixUsage
-	(*InspectKeyRequest)(nil),           // 87: kiloraft.v1.InspectKeyRequest
-	(*InspectKeyResponse)(nil),          // 88: kiloraft.v1.InspectKeyResponse
-	(*KeyDecision)(nil),                 // 89: kiloraft.v1.KeyDecision
-	(*KeyVersion)(nil),                  // 90: kiloraft.v1.KeyVersion
-	(*TransferLeaderRequest)(nil),       // 91: kiloraft.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),      // 92: kiloraft.v1.TransferLeaderResponse
-	(*Forecast)(nil),                    // 93: kiloraft.v1.Forecast
-	(*ForecastChange)(nil),              // 94: kiloraft.v1.ForecastChange
-	(*JoinRequest)(nil),                 // 95: kiloraft.v1.JoinRequest
-	(*JoinResponse)(nil),                // 96: kiloraft.v1.JoinResponse
-	(*NodeReportRequest)(nil),           // 97: kiloraft.v1.NodeReportRequest
-	(*ShardFilter)(nil),                 // 98: kiloraft.v1.ShardFilter
-	(*Differences)(nil),                 // 99: kiloraft.v1.Differences
-	(*QuotaPoll)(nil),                   // 100: kiloraft.v1.QuotaPoll
-	(*QuotaSegment)(nil),                // 101: kiloraft.v1.QuotaSegment
-	(*QuotaTally)(nil),                  // 102: kiloraft.v1.QuotaTally
-	(*NodeReportResponse)(nil),          // 103: kiloraft.v1.NodeReportResponse
-	(*PeerRoundTrip)(nil),               // 104: kiloraft.v1.PeerRoundTrip
-	(*SlowPeer)(nil),                    // 105: kiloraft.v1.SlowPeer
-	(*PlacementReport)(nil),             // 106: kiloraft.v1.PlacementReport
-	(*PlacementNode)(nil),               // 107: kiloraft.v1.PlacementNode
-	(*PlacementNote)(nil),               // 108: kiloraft.v1.PlacementNote
-	(*ChangeReplicasRequest)(nil),       // 109: kiloraft.v1.ChangeReplicasRequest
-	(*DrainNodeRequest)(nil),            // 110: kiloraft.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),     // 111: kiloraft.v1.DecommissionNodeRequest
-	(*CancelOperationRequest)(nil),      // 112: kiloraft.v1.CancelOperationRequest
-	(*OperationResponse)(nil),           // 113: kiloraft.v1.OperationResponse
-	(*ListOperationsRequest)(nil),       // 114: kiloraft.v1.ListOperationsRequest
-	(*ListOperationsResponse)(nil),      // 115: kiloraft.v1.ListOperationsResponse
-	(*Operation)(nil),                   // 116: kiloraft.v1.Operation
-	(*ScatterShardsRequest)(nil),        // 117: kiloraft.v1.ScatterShardsRequest
-	(*ScatterShardsResponse)(nil),       // 118: kiloraft.v1.ScatterShardsResponse
-	(*ExplainPlacementRequest)(nil),     // 119: kiloraft.v1.ExplainPlacementRequest
-	(*ExplainPlacementResponse)(nil),    // 120: kiloraft.v1.ExplainPlacementResponse
-	(*ChangeMembershipRequest)(nil),     // 121: kiloraft.v1.ChangeMembershipRequest
-	(*ChangeMembershipResponse)(nil),    // 122: kiloraft.v1.ChangeMembershipResponse
-	(*SplitShardRequest)(nil),           // 123: kiloraft.v1.SplitShardRequest
-	(*SplitShardResponse)(nil),          // 124: kiloraft.v1.SplitShardResponse
-	(*ShardSplit)(nil),                  // 125: kiloraft.v1.ShardSplit
-	(*MergeShardsRequest)(nil),          // 126: kiloraft.v1.MergeShardsRequest
-	(*MergeShardsResponse)(nil),         // 127: kiloraft.v1.MergeShardsResponse
-	(*UnsplitShardsRequest)(nil),        // 128: kiloraft.v1.UnsplitShardsRequest
-	(*UnsplitShardsResponse)(nil),       // 129: kiloraft.v1.UnsplitShardsResponse
-	(*Border)(nil),                      // 130: kiloraft.v1.Border
-	(*PeerSplitShardRequest)(nil),       // 131: kiloraft.v1.PeerSplitShardRequest
-	(*PeerSplitShardResponse)(nil),      // 132: kiloraft.v1.PeerSplitShardResponse
-	(*TransferShardRequest)(nil),        // 133: kiloraft.v1.TransferShardRequest
-	(*TransferShardResponse)(nil),       // 134: kiloraft.v1.TransferShardResponse
-	(*ExportPolicyRequest)(nil),         // 135: kiloraft.v1.ExportPolicyRequest
-	(*ExportPolicyResponse)(nil),        // 136: kiloraft.v1.ExportPolicyResponse
-	(*ImportPolicyRequest)(nil),         // 137: kiloraft.v1.ImportPolicyRequest
-	(*ImportPolicyResponse)(nil),        // 138: kiloraft.v1.ImportPolicyResponse
-	(*GrantedLease)(nil),                // 139: kiloraft.v1.GrantedLease
-	(*ExportLeasesRequest)(nil),         // 140: kiloraft.v1.ExportLeasesRequest
-	(*ExportLeasesResponse)(nil),        // 141: kiloraft.v1.ExportLeasesResponse
-	(*ImportLeasesRequest)(nil),         // 142: kiloraft.v1.ImportLeasesRequest
-	(*ImportLeasesResponse)(nil),        // 143: kiloraft.v1.ImportLeasesResponse
-	(*Backup)(nil),                      // 144: kiloraft.v1.Backup
-	(*FullCopy)(nil),                    // 145: kiloraft.v1.FullCopy
-	(*BackupVersion)(nil),               // 146: kiloraft.v1.BackupVersion
-	(*GetBackupRequest)(nil),            // 147: kiloraft.v1.GetBackupRequest
-	(*GetBackupResponse)(nil),           // 148: kiloraft.v1.GetBackupResponse
-	(*UpdateBackupRequest)(nil),         // 149: kiloraft.v1.UpdateBackupRequest
-	(*UpdateBackupResponse)(nil),        // 150: kiloraft.v1.UpdateBackupResponse
-	(*StopBackupRequest)(nil),           // 151: kiloraft.v1.StopBackupRequest
-	(*StopBackupResponse)(nil),          // 152: kiloraft.v1.StopBackupResponse
-	(*Restore)(nil),                     // 153: kiloraft.v1.Restore
-	(*RestoreProgress)(nil),             // 154: kiloraft.v1.RestoreProgress
-	(*BeginRestoreRequest)(nil),         // 155: kiloraft.v1.BeginRestoreRequest
-	(*BeginRestoreResponse)(nil),        // 156: kiloraft.v1.BeginRestoreResponse
-	(*GetRestoreRequest)(nil),           // 157: kiloraft.v1.GetRestoreRequest
-	(*GetRestoreResponse)(nil),          // 158: kiloraft.v1.GetRestoreResponse
-	(*UpdateRestoreRequest)(nil),        // 159: kiloraft.v1.UpdateRestoreRequest
-	(*UpdateRestoreResponse)(nil),       // 160: kiloraft.v1.UpdateRestoreResponse
-	(*EndRestoreRequest)(nil),           // 161: kiloraft.v1.EndRestoreRequest
-	(*EndRestoreResponse)(nil),          // 162: kiloraft.v1.EndRestoreResponse
-	(*PrefixRestore)(nil),               // 163: kiloraft.v1.PrefixRestore
-	(*PutPrefixRestoreRequest)(nil),     // 164: kiloraft.v1.PutPrefixRestoreRequest
-	(*PutPrefixRestoreResponse)(nil),    // 165: kiloraft.v1.PutPrefixRestoreResponse
-	(*ListPrefixRestoresRequest)(nil),   // 166: kiloraft.v1.ListPrefixRestoresRequest
-	(*ListPrefixRestoresResponse)(nil),  // 167: kiloraft.v1.ListPrefixRestoresResponse
-	(*RemovePrefixRestoreRequest)(nil),  // 168: kiloraft.v1.RemovePrefixRestoreRequest
-	(*RemovePrefixRestoreResponse)(nil), // 169: kiloraft.v1.RemovePrefixRestoreResponse
-	(*BackupStatus)(nil),                // 170: kiloraft.v1.BackupStatus
-	(*ErrorDetail)(nil),                 // 171: kiloraft.v1.ErrorDetail
-	nil,                                 // 172: kiloraft.v1.NodeInfo.CountersEntry
-	nil,                                 // 173: kiloraft.v1.NodeInfo.GaugesEntry
+	(*SnapshotSize)(nil),                // 45: kiloraft.v1.SnapshotSize
+	(*MemberProgress)(nil),              // 46: kiloraft.v1.MemberProgress
+	(*HistoryRequest)(nil),              // 47: kiloraft.v1.HistoryRequest
+	(*HistoryResponse)(nil),             // 48: kiloraft.v1.HistoryResponse
+	(*ClusterEvent)(nil),                // 49: kiloraft.v1.ClusterEvent
+	(*Timeline)(nil),                    // 50: kiloraft.v1.Timeline
+	(*HistoryNode)(nil),                 // 51: kiloraft.v1.HistoryNode
+	(*Series)(nil),                      // 52: kiloraft.v1.Series
+	(*CallersRequest)(nil),              // 53: kiloraft.v1.CallersRequest
+	(*CallersResponse)(nil),             // 54: kiloraft.v1.CallersResponse
+	(*CallerRow)(nil),                   // 55: kiloraft.v1.CallerRow
+	(*HeatMapRequest)(nil),              // 56: kiloraft.v1.HeatMapRequest
+	(*HeatMapResponse)(nil),             // 57: kiloraft.v1.HeatMapResponse
+	(*HeatRow)(nil),                     // 58: kiloraft.v1.HeatRow
+	(*HeatEvent)(nil),                   // 59: kiloraft.v1.HeatEvent
+	(*ShardEvent)(nil),                  // 60: kiloraft.v1.ShardEvent
+	(*NodeHistoryRequest)(nil),          // 61: kiloraft.v1.NodeHistoryRequest
+	(*NodeHistoryResponse)(nil),         // 62: kiloraft.v1.NodeHistoryResponse
+	(*NodeStep)(nil),                    // 63: kiloraft.v1.NodeStep
+	(*StepKeys)(nil),                    // 64: kiloraft.v1.StepKeys
+	(*Latencies)(nil),                   // 65: kiloraft.v1.Latencies
+	(*Limit)(nil),                       // 66: kiloraft.v1.Limit
+	(*LimitInfo)(nil),                   // 67: kiloraft.v1.LimitInfo
+	(*QuotaUse)(nil),                    // 68: kiloraft.v1.QuotaUse
+	(*ListLimitsRequest)(nil),           // 69: kiloraft.v1.ListLimitsRequest
+	(*ListLimitsResponse)(nil),          // 70: kiloraft.v1.ListLimitsResponse
+	(*RateUse)(nil),                     // 71: kiloraft.v1.RateUse
+	(*SetLimitRequest)(nil),             // 72: kiloraft.v1.SetLimitRequest
+	(*SetLimitResponse)(nil),            // 73: kiloraft.v1.SetLimitResponse
+	(*RemoveLimitRequest)(nil),          // 74: kiloraft.v1.RemoveLimitRequest
+	(*RemoveLimitResponse)(nil),         // 75: kiloraft.v1.RemoveLimitResponse
+	(*ImportLimitsRequest)(nil),         // 76: kiloraft.v1.ImportLimitsRequest
+	(*ImportLimitsResponse)(nil),        // 77: kiloraft.v1.ImportLimitsResponse
+	(*ListSettingsRequest)(nil),         // 78: kiloraft.v1.ListSettingsRequest
+	(*ListSettingsResponse)(nil),        // 79: kiloraft.v1.ListSettingsResponse
+	(*Setting)(nil),                     // 80: kiloraft.v1.Setting
+	(*SetSettingRequest)(nil),           // 81: kiloraft.v1.SetSettingRequest
+	(*SetSettingResponse)(nil),          // 82: kiloraft.v1.SetSettingResponse
+	(*CheckShardRequest)(nil),           // 83: kiloraft.v1.CheckShardRequest
+	(*CheckShardResponse)(nil),          // 84: kiloraft.v1.CheckShardResponse
+	(*UsageRequest)(nil),                // 85: kiloraft.v1.UsageRequest
+	(*UsageResponse)(nil),               // 86: kiloraft.v1.UsageResponse
+	(*PrefixUsage)(nil),                 // 87: kiloraft.v1.PrefixUsage
+	(*InspectKeyRequest)(nil),           // 88: kiloraft.v1.InspectKeyRequest
+	(*InspectKeyResponse)(nil),          // 89: kiloraft.v1.InspectKeyResponse
+	(*KeyDecision)(nil),                 // 90: kiloraft.v1.KeyDecision
+	(*KeyVersion)(nil),                  // 91: kiloraft.v1.KeyVersion
+	(*TransferLeaderRequest)(nil),       // 92: kiloraft.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),      // 93: kiloraft.v1.TransferLeaderResponse
+	(*Forecast)(nil),                    // 94: kiloraft.v1.Forecast
+	(*ForecastChange)(nil),              // 95: kiloraft.v1.ForecastChange
+	(*JoinRequest)(nil),                 // 96: kiloraft.v1.JoinRequest
+	(*JoinResponse)(nil),                // 97: kiloraft.v1.JoinResponse
+	(*NodeReportRequest)(nil),           // 98: kiloraft.v1.NodeReportRequest
+	(*ShardFilter)(nil),                 // 99: kiloraft.v1.ShardFilter
+	(*Differences)(nil),                 // 100: kiloraft.v1.Differences
+	(*QuotaPoll)(nil),                   // 101: kiloraft.v1.QuotaPoll
+	(*QuotaSegment)(nil),                // 102: kiloraft.v1.QuotaSegment
+	(*QuotaTally)(nil),                  // 103: kiloraft.v1.QuotaTally
+	(*NodeReportResponse)(nil),          // 104: kiloraft.v1.NodeReportResponse
+	(*PeerRoundTrip)(nil),               // 105: kiloraft.v1.PeerRoundTrip
+	(*SlowPeer)(nil),                    // 106: kiloraft.v1.SlowPeer
+	(*PlacementReport)(nil),             // 107: kiloraft.v1.PlacementReport
+	(*PlacementNode)(nil),               // 108: kiloraft.v1.PlacementNode
+	(*PlacementNote)(nil),               // 109: kiloraft.v1.PlacementNote
+	(*ChangeReplicasRequest)(nil),       // 110: kiloraft.v1.ChangeReplicasRequest
+	(*DrainNodeRequest)(nil),            // 111: kiloraft.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),     // 112: kiloraft.v1.DecommissionNodeRequest
+	(*CancelOperationRequest)(nil),      // 113: kiloraft.v1.CancelOperationRequest
+	(*OperationResponse)(nil),           // 114: kiloraft.v1.OperationResponse
+	(*ListOperationsRequest)(nil),       // 115: kiloraft.v1.ListOperationsRequest
+	(*ListOperationsResponse)(nil),      // 116: kiloraft.v1.ListOperationsResponse
+	(*Operation)(nil),                   // 117: kiloraft.v1.Operation
+	(*ScatterShardsRequest)(nil),        // 118: kiloraft.v1.ScatterShardsRequest
+	(*ScatterShardsResponse)(nil),       // 119: kiloraft.v1.ScatterShardsResponse
+	(*ExplainPlacementRequest)(nil),     // 120: kiloraft.v1.ExplainPlacementRequest
+	(*ExplainPlacementResponse)(nil),    // 121: kiloraft.v1.ExplainPlacementResponse
+	(*ChangeMembershipRequest)(nil),     // 122: kiloraft.v1.ChangeMembershipRequest
+	(*ChangeMembershipResponse)(nil),    // 123: kiloraft.v1.ChangeMembershipResponse
+	(*SplitShardRequest)(nil),           // 124: kiloraft.v1.SplitShardRequest
+	(*SplitShardResponse)(nil),          // 125: kiloraft.v1.SplitShardResponse
+	(*ShardSplit)(nil),                  // 126: kiloraft.v1.ShardSplit
+	(*MergeShardsRequest)(nil),          // 127: kiloraft.v1.MergeShardsRequest
+	(*MergeShardsResponse)(nil),         // 128: kiloraft.v1.MergeShardsResponse
+	(*UnsplitShardsRequest)(nil),        // 129: kiloraft.v1.UnsplitShardsRequest
+	(*UnsplitShardsResponse)(nil),       // 130: kiloraft.v1.UnsplitShardsResponse
+	(*Border)(nil),                      // 131: kiloraft.v1.Border
+	(*PeerSplitShardRequest)(nil),       // 132: kiloraft.v1.PeerSplitShardRequest
+	(*PeerSplitShardResponse)(nil),      // 133: kiloraft.v1.PeerSplitShardResponse
+	(*TransferShardRequest)(nil),        // 134: kiloraft.v1.TransferShardRequest
+	(*TransferShardResponse)(nil),       // 135: kiloraft.v1.TransferShardResponse
+	(*ExportPolicyRequest)(nil),         // 136: kiloraft.v1.ExportPolicyRequest
+	(*ExportPolicyResponse)(nil),        // 137: kiloraft.v1.ExportPolicyResponse
+	(*ImportPolicyRequest)(nil),         // 138: kiloraft.v1.ImportPolicyRequest
+	(*ImportPolicyResponse)(nil),        // 139: kiloraft.v1.ImportPolicyResponse
+	(*GrantedLease)(nil),                // 140: kiloraft.v1.GrantedLease
+	(*ExportLeasesRequest)(nil),         // 141: kiloraft.v1.ExportLeasesRequest
+	(*ExportLeasesResponse)(nil),        // 142: kiloraft.v1.ExportLeasesResponse
+	(*ImportLeasesRequest)(nil),         // 143: kiloraft.v1.ImportLeasesRequest
+	(*ImportLeasesResponse)(nil),        // 144: kiloraft.v1.ImportLeasesResponse
+	(*Backup)(nil),                      // 145: kiloraft.v1.Backup
+	(*FullCopy)(nil),                    // 146: kiloraft.v1.FullCopy
+	(*BackupVersion)(nil),               // 147: kiloraft.v1.BackupVersion
+	(*GetBackupRequest)(nil),            // 148: kiloraft.v1.GetBackupRequest
+	(*GetBackupResponse)(nil),           // 149: kiloraft.v1.GetBackupResponse
+	(*UpdateBackupRequest)(nil),         // 150: kiloraft.v1.UpdateBackupRequest
+	(*UpdateBackupResponse)(nil),        // 151: kiloraft.v1.UpdateBackupResponse
+	(*StopBackupRequest)(nil),           // 152: kiloraft.v1.StopBackupRequest
+	(*StopBackupResponse)(nil),          // 153: kiloraft.v1.StopBackupResponse
+	(*Restore)(nil),                     // 154: kiloraft.v1.Restore
+	(*RestoreProgress)(nil),             // 155: kiloraft.v1.RestoreProgress
+	(*BeginRestoreRequest)(nil),         // 156: kiloraft.v1.BeginRestoreRequest
+	(*BeginRestoreResponse)(nil),        // 157: kiloraft.v1.BeginRestoreResponse
+	(*GetRestoreRequest)(nil),           // 158: kiloraft.v1.GetRestoreRequest
+	(*GetRestoreResponse)(nil),          // 159: kiloraft.v1.GetRestoreResponse
+	(*UpdateRestoreRequest)(nil),        // 160: kiloraft.v1.UpdateRestoreRequest
+	(*UpdateRestoreResponse)(nil),       // 161: kiloraft.v1.UpdateRestoreResponse
+	(*EndRestoreRequest)(nil),           // 162: kiloraft.v1.EndRestoreRequest
+	(*EndRestoreResponse)(nil),          // 163: kiloraft.v1.EndRestoreResponse
+	(*PrefixRestore)(nil),               // 164: kiloraft.v1.PrefixRestore
+	(*PutPrefixRestoreRequest)(nil),     // 165: kiloraft.v1.PutPrefixRestoreRequest
+	(*PutPrefixRestoreResponse)(nil),    // 166: kiloraft.v1.PutPrefixRestoreResponse
+	(*ListPrefixRestoresRequest)(nil),   // 167: kiloraft.v1.ListPrefixRestoresRequest
+	(*ListPrefixRestoresResponse)(nil),  // 168: kiloraft.v1.ListPrefixRestoresResponse
+	(*RemovePrefixRestoreRequest)(nil),  // 169: kiloraft.v1.RemovePrefixRestoreRequest
+	(*RemovePrefixRestoreResponse)(nil), // 170: kiloraft.v1.RemovePrefixRestoreResponse
+	(*BackupStatus)(nil),                // 171: kiloraft.v1.BackupStatus
+	(*ErrorDetail)(nil),                 // 172: kiloraft.v1.ErrorDetail
+	nil,                                 // 173: kiloraft.v1.NodeInfo.CountersEntry
+	nil,                                 // 174: kiloraft.v1.NodeInfo.GaugesEntry
+	nil,                                 // 175: kiloraft.v1.NodeReportRequest.SnapshotLimitsEntry
 }
 var file_api_kiloraft_proto_depIdxs = []int32{
 	7,   // 0: kiloraft.v1.InfoRequest.member_call:type_name -> kiloraft.v1.MemberCall
@@ -13615,240 +13714,242 @@ var file_api_kiloraft_proto_depIdxs = []int32{
 	16,  // 8: kiloraft.v1.Merge.right_epoch:type_name -> kiloraft.v1.Epoch
 	28,  // 9: kiloraft.v1.StatusResponse.node_infos:type_name -> kiloraft.v1.NodeInfo
 	37,  // 10: kiloraft.v1.StatusResponse.shard_infos:type_name -> kiloraft.v1.ShardInfo
-	170, // 11: kiloraft.v1.StatusResponse.backup:type_name -> kiloraft.v1.BackupStatus
-	66,  // 12: kiloraft.v1.StatusResponse.limits:type_name -> kiloraft.v1.LimitInfo
+	171, // 11: kiloraft.v1.StatusResponse.backup:type_name -> kiloraft.v1.BackupStatus
+	67,  // 12: kiloraft.v1.StatusResponse.limits:type_name -> kiloraft.v1.LimitInfo
 	23,  // 13: kiloraft.v1.StatusResponse.may_fail:type_name -> kiloraft.v1.FaultTolerance
 	22,  // 14: kiloraft.v1.StatusResponse.standby:type_name -> kiloraft.v1.StandbyStatus
 	28,  // 15: kiloraft.v1.ListNodesResponse.nodes:type_name -> kiloraft.v1.NodeInfo
-	172, // 16: kiloraft.v1.NodeInfo.counters:type_name -> kiloraft.v1.NodeInfo.CountersEntry
-	173, // 17: kiloraft.v1.NodeInfo.gauges:type_name -> kiloraft.v1.NodeInfo.GaugesEntry
+	173, // 16: kiloraft.v1.NodeInfo.counters:type_name -> kiloraft.v1.NodeInfo.CountersEntry
+	174, // 17: kiloraft.v1.NodeInfo.gauges:type_name -> kiloraft.v1.NodeInfo.GaugesEntry
 	34,  // 18: kiloraft.v1.NodeInfo.large_keys:type_name -> kiloraft.v1.LargeKey
 	33,  // 19: kiloraft.v1.NodeInfo.processors:type_name -> kiloraft.v1.Processors
 	9,   // 20: kiloraft.v1.NodeInfo.cluster_versions:type_name -> kiloraft.v1.ClusterVersions
 	32,  // 21: kiloraft.v1.NodeInfo.refused_stores:type_name -> kiloraft.v1.RefusedStore
 	31,  // 22: kiloraft.v1.NodeInfo.broken_links:type_name -> kiloraft.v1.BrokenLink
 	30,  // 23: kiloraft.v1.NodeInfo.recurring_refusals:type_name -> kiloraft.v1.RecurringRefusal
-	104, // 24: kiloraft.v1.NodeInfo.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
-	105, // 25: kiloraft.v1.NodeInfo.slow_peers:type_name -> kiloraft.v1.SlowPeer
+	105, // 24: kiloraft.v1.NodeInfo.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
+	106, // 25: kiloraft.v1.NodeInfo.slow_peers:type_name -> kiloraft.v1.SlowPeer
 	29,  // 26: kiloraft.v1.NodeInfo.expiring_certificates:type_name -> kiloraft.v1.ExpiringCertificate
 	37,  // 27: kiloraft.v1.ListShardsResponse.shards:type_name -> kiloraft.v1.ShardInfo
 	17,  // 28: kiloraft.v1.ShardInfo.descriptor:type_name -> kiloraft.v1.Descriptor
 	38,  // 29: kiloraft.v1.ShardInfo.replicas:type_name -> kiloraft.v1.ReplicaInfo
 	17,  // 30: kiloraft.v1.ReplicaInfo.descriptor:type_name -> kiloraft.v1.Descriptor
-	45,  // 31: kiloraft.v1.ReplicaInfo.progress:type_name -> kiloraft.v1.MemberProgress
+	46,  // 31: kiloraft.v1.ReplicaInfo.progress:type_name -> kiloraft.v1.MemberProgress
 	44,  // 32: kiloraft.v1.ReplicaInfo.check:type_name -> kiloraft.v1.ReplicaCheck
-	43,  // 33: kiloraft.v1.ReplicaInfo.hot_keys:type_name -> kiloraft.v1.HotKey
-	40,  // 34: kiloraft.v1.ReplicaInfo.old_parts:type_name -> kiloraft.v1.OldParts
-	39,  // 35: kiloraft.v1.ReplicaInfo.sweeps:type_name -> kiloraft.v1.Sweep
-	41,  // 36: kiloraft.v1.OldParts.oldest:type_name -> kiloraft.v1.HeldPart
-	42,  // 37: kiloraft.v1.OldParts.keys:type_name -> kiloraft.v1.BlockedKeys
-	49,  // 38: kiloraft.v1.HistoryResponse.timeline:type_name -> kiloraft.v1.Timeline
-	51,  // 39: kiloraft.v1.HistoryResponse.cluster:type_name -> kiloraft.v1.Series
-	48,  // 40: kiloraft.v1.HistoryResponse.events:type_name -> kiloraft.v1.ClusterEvent
-	50,  // 41: kiloraft.v1.Timeline.nodes:type_name -> kiloraft.v1.HistoryNode
-	51,  // 42: kiloraft.v1.HistoryNode.series:type_name -> kiloraft.v1.Series
-	54,  // 43: kiloraft.v1.CallersResponse.callers:type_name -> kiloraft.v1.CallerRow
-	49,  // 44: kiloraft.v1.HeatMapResponse.timeline:type_name -> kiloraft.v1.Timeline
-	57,  // 45: kiloraft.v1.HeatMapResponse.rows:type_name -> kiloraft.v1.HeatRow
-	58,  // 46: kiloraft.v1.HeatMapResponse.events:type_name -> kiloraft.v1.HeatEvent
-	59,  // 47: kiloraft.v1.HeatEvent.event:type_name -> kiloraft.v1.ShardEvent
-	52,  // 48: kiloraft.v1.NodeHistoryRequest.callers:type_name -> kiloraft.v1.CallersRequest
-	62,  // 49: kiloraft.v1.NodeHistoryResponse.steps:type_name -> kiloraft.v1.NodeStep
-	43,  // 50: kiloraft.v1.NodeHistoryResponse.keys:type_name -> kiloraft.v1.HotKey
-	59,  // 51: kiloraft.v1.NodeHistoryResponse.events:type_name -> kiloraft.v1.ShardEvent
-	61,  // 52: kiloraft.v1.NodeHistoryResponse.copies:type_name -> kiloraft.v1.NodeHistoryResponse
-	48,  // 53: kiloraft.v1.NodeHistoryResponse.cluster_events:type_name -> kiloraft.v1.ClusterEvent
-	53,  // 54: kiloraft.v1.NodeHistoryResponse.callers:type_name -> kiloraft.v1.CallersResponse
-	64,  // 55: kiloraft.v1.NodeStep.reads:type_name -> kiloraft.v1.Latencies
-	64,  // 56: kiloraft.v1.NodeStep.writes:type_name -> kiloraft.v1.Latencies
-	63,  // 57: kiloraft.v1.NodeStep.keys:type_name -> kiloraft.v1.StepKeys
-	64,  // 58: kiloraft.v1.NodeStep.client_reads:type_name -> kiloraft.v1.Latencies
-	64,  // 59: kiloraft.v1.NodeStep.client_writes:type_name -> kiloraft.v1.Latencies
-	65,  // 60: kiloraft.v1.LimitInfo.limit:type_name -> kiloraft.v1.Limit
-	67,  // 61: kiloraft.v1.LimitInfo.quota:type_name -> kiloraft.v1.QuotaUse
-	70,  // 62: kiloraft.v1.LimitInfo.rate:type_name -> kiloraft.v1.RateUse
-	66,  // 63: kiloraft.v1.ListLimitsResponse.limits:type_name -> kiloraft.v1.LimitInfo
-	65,  // 64: kiloraft.v1.SetLimitResponse.limit:type_name -> kiloraft.v1.Limit
-	65,  // 65: kiloraft.v1.SetLimitResponse.previous:type_name -> kiloraft.v1.Limit
-	65,  // 66: kiloraft.v1.RemoveLimitResponse.removed:type_name -> kiloraft.v1.Limit
-	65,  // 67: kiloraft.v1.ImportLimitsRequest.limits:type_name -> kiloraft.v1.Limit
-	65,  // 68: kiloraft.v1.ImportLimitsResponse.left_out:type_name -> kiloraft.v1.Limit
-	79,  // 69: kiloraft.v1.ListSettingsResponse.settings:type_name -> kiloraft.v1.Setting
-	79,  // 70: kiloraft.v1.SetSettingResponse.setting:type_name -> kiloraft.v1.Setting
-	86,  // 71: kiloraft.v1.UsageResponse.usage:type_name -> kiloraft.v1.PrefixUsage
-	86,  // 72: kiloraft.v1.PrefixUsage.children:type_name -> kiloraft.v1.PrefixUsage
-	90,  // 73: kiloraft.v1.InspectKeyResponse.versions:type_name -> kiloraft.v1.KeyVersion
-	41,  // 74: kiloraft.v1.InspectKeyResponse.parts:type_name -> kiloraft.v1.HeldPart
-	89,  // 75: kiloraft.v1.InspectKeyResponse.decisions:type_name -> kiloraft.v1.KeyDecision
-	93,  // 76: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
-	94,  // 77: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
-	10,  // 78: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
-	100, // 79: kiloraft.v1.NodeReportRequest.quotas:type_name -> kiloraft.v1.QuotaPoll
-	99,  // 80: kiloraft.v1.NodeReportRequest.differences:type_name -> kiloraft.v1.Differences
-	98,  // 81: kiloraft.v1.NodeReportRequest.filter:type_name -> kiloraft.v1.ShardFilter
-	101, // 82: kiloraft.v1.QuotaPoll.segments:type_name -> kiloraft.v1.QuotaSegment
-	28,  // 83: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
-	38,  // 84: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
-	106, // 85: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
-	105, // 86: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
-	102, // 87: kiloraft.v1.NodeReportResponse.quota_tallies:type_name -> kiloraft.v1.QuotaTally
-	66,  // 88: kiloraft.v1.NodeReportResponse.quotas:type_name -> kiloraft.v1.LimitInfo
-	66,  // 89: kiloraft.v1.NodeReportResponse.rates:type_name -> kiloraft.v1.LimitInfo
-	104, // 90: kiloraft.v1.NodeReportResponse.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
-	107, // 91: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
-	108, // 92: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
-	108, // 93: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
-	116, // 94: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
-	93,  // 95: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
-	116, // 96: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
-	116, // 97: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
-	108, // 98: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
-	108, // 99: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
-	17,  // 100: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
-	125, // 101: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
-	17,  // 102: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
-	17,  // 103: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
-	116, // 104: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
-	93,  // 105: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
-	17,  // 106: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
-	17,  // 107: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
-	130, // 108: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
-	16,  // 109: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
-	17,  // 110: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
-	17,  // 111: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
-	139, // 112: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
-	139, // 113: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
-	145, // 114: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
-	144, // 115: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	146, // 116: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	146, // 117: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
-	144, // 118: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
-	144, // 119: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	146, // 120: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	144, // 121: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
-	154, // 122: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
-	153, // 123: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	153, // 124: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	154, // 125: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
-	153, // 126: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	163, // 127: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
-	163, // 128: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
-	163, // 129: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
-	163, // 130: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
-	144, // 131: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
-	153, // 132: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
-	163, // 133: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
-	6,   // 134: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
-	20,  // 135: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
-	26,  // 136: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
-	35,  // 137: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
-	46,  // 138: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
-	55,  // 139: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
-	77,  // 140: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
-	68,  // 141: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
-	87,  // 142: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
-	84,  // 143: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
-	114, // 144: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
-	119, // 145: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
-	52,  // 146: kiloraft.v1.Diagnosis.Callers:input_type -> kiloraft.v1.CallersRequest
-	12,  // 147: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
-	91,  // 148: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
-	80,  // 149: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
-	71,  // 150: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
-	73,  // 151: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
-	109, // 152: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
-	110, // 153: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
-	111, // 154: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
-	112, // 155: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
-	117, // 156: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
-	82,  // 157: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
-	123, // 158: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
-	126, // 159: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
-	128, // 160: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
-	24,  // 161: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
-	14,  // 162: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
-	135, // 163: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
-	140, // 164: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
-	147, // 165: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
-	149, // 166: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
-	151, // 167: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
-	155, // 168: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
-	157, // 169: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
-	159, // 170: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
-	142, // 171: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
-	137, // 172: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
-	75,  // 173: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
-	161, // 174: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
-	164, // 175: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
-	166, // 176: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
-	168, // 177: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
-	95,  // 178: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
-	97,  // 179: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
-	60,  // 180: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
-	121, // 181: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
-	131, // 182: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
-	133, // 183: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
-	2,   // 184: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
-	4,   // 185: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
-	0,   // 186: kiloraft.v1.Debug.Capture:input_type -> kiloraft.v1.CaptureRequest
-	8,   // 187: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
-	21,  // 188: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
-	27,  // 189: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
-	36,  // 190: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
-	47,  // 191: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
-	56,  // 192: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
-	78,  // 193: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
-	69,  // 194: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
-	88,  // 195: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
-	85,  // 196: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
-	115, // 197: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
-	120, // 198: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
-	53,  // 199: kiloraft.v1.Diagnosis.Callers:output_type -> kiloraft.v1.CallersResponse
-	13,  // 200: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
-	92,  // 201: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
-	81,  // 202: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
-	72,  // 203: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
-	74,  // 204: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
-	113, // 205: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
-	113, // 206: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
-	113, // 207: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
-	113, // 208: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
-	118, // 209: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
-	83,  // 210: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
-	124, // 211: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
-	127, // 212: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
-	129, // 213: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
-	25,  // 214: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
-	15,  // 215: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
-	136, // 216: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
-	141, // 217: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
-	148, // 218: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
-	150, // 219: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
-	152, // 220: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
-	156, // 221: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
-	158, // 222: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
-	160, // 223: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
-	143, // 224: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
-	138, // 225: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
-	76,  // 226: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
-	162, // 227: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
-	165, // 228: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
-	167, // 229: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
-	169, // 230: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
-	96,  // 231: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
-	103, // 232: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
-	61,  // 233: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
-	122, // 234: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
-	132, // 235: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
-	134, // 236: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
-	3,   // 237: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
-	5,   // 238: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
-	1,   // 239: kiloraft.v1.Debug.Capture:output_type -> kiloraft.v1.CaptureResponse
-	187, // [187:240] is the sub-list for method output_type
-	134, // [134:187] is the sub-list for method input_type
-	134, // [134:134] is the sub-list for extension type_name
-	134, // [134:134] is the sub-list for extension extendee
-	0,   // [0:134] is the sub-list for field type_name
+	45,  // 33: kiloraft.v1.ReplicaInfo.snapshot_size:type_name -> kiloraft.v1.SnapshotSize
+	43,  // 34: kiloraft.v1.ReplicaInfo.hot_keys:type_name -> kiloraft.v1.HotKey
+	40,  // 35: kiloraft.v1.ReplicaInfo.old_parts:type_name -> kiloraft.v1.OldParts
+	39,  // 36: kiloraft.v1.ReplicaInfo.sweeps:type_name -> kiloraft.v1.Sweep
+	41,  // 37: kiloraft.v1.OldParts.oldest:type_name -> kiloraft.v1.HeldPart
+	42,  // 38: kiloraft.v1.OldParts.keys:type_name -> kiloraft.v1.BlockedKeys
+	50,  // 39: kiloraft.v1.HistoryResponse.timeline:type_name -> kiloraft.v1.Timeline
+	52,  // 40: kiloraft.v1.HistoryResponse.cluster:type_name -> kiloraft.v1.Series
+	49,  // 41: kiloraft.v1.HistoryResponse.events:type_name -> kiloraft.v1.ClusterEvent
+	51,  // 42: kiloraft.v1.Timeline.nodes:type_name -> kiloraft.v1.HistoryNode
+	52,  // 43: kiloraft.v1.HistoryNode.series:type_name -> kiloraft.v1.Series
+	55,  // 44: kiloraft.v1.CallersResponse.callers:type_name -> kiloraft.v1.CallerRow
+	50,  // 45: kiloraft.v1.HeatMapResponse.timeline:type_name -> kiloraft.v1.Timeline
+	58,  // 46: kiloraft.v1.HeatMapResponse.rows:type_name -> kiloraft.v1.HeatRow
+	59,  // 47: kiloraft.v1.HeatMapResponse.events:type_name -> kiloraft.v1.HeatEvent
+	60,  // 48: kiloraft.v1.HeatEvent.event:type_name -> kiloraft.v1.ShardEvent
+	53,  // 49: kiloraft.v1.NodeHistoryRequest.callers:type_name -> kiloraft.v1.CallersRequest
+	63,  // 50: kiloraft.v1.NodeHistoryResponse.steps:type_name -> kiloraft.v1.NodeStep
+	43,  // 51: kiloraft.v1.NodeHistoryResponse.keys:type_name -> kiloraft.v1.HotKey
+	60,  // 52: kiloraft.v1.NodeHistoryResponse.events:type_name -> kiloraft.v1.ShardEvent
+	62,  // 53: kiloraft.v1.NodeHistoryResponse.copies:type_name -> kiloraft.v1.NodeHistoryResponse
+	49,  // 54: kiloraft.v1.NodeHistoryResponse.cluster_events:type_name -> kiloraft.v1.ClusterEvent
+	54,  // 55: kiloraft.v1.NodeHistoryResponse.callers:type_name -> kiloraft.v1.CallersResponse
+	65,  // 56: kiloraft.v1.NodeStep.reads:type_name -> kiloraft.v1.Latencies
+	65,  // 57: kiloraft.v1.NodeStep.writes:type_name -> kiloraft.v1.Latencies
+	64,  // 58: kiloraft.v1.NodeStep.keys:type_name -> kiloraft.v1.StepKeys
+	65,  // 59: kiloraft.v1.NodeStep.client_reads:type_name -> kiloraft.v1.Latencies
+	65,  // 60: kiloraft.v1.NodeStep.client_writes:type_name -> kiloraft.v1.Latencies
+	66,  // 61: kiloraft.v1.LimitInfo.limit:type_name -> kiloraft.v1.Limit
+	68,  // 62: kiloraft.v1.LimitInfo.quota:type_name -> kiloraft.v1.QuotaUse
+	71,  // 63: kiloraft.v1.LimitInfo.rate:type_name -> kiloraft.v1.RateUse
+	67,  // 64: kiloraft.v1.ListLimitsResponse.limits:type_name -> kiloraft.v1.LimitInfo
+	66,  // 65: kiloraft.v1.SetLimitResponse.limit:type_name -> kiloraft.v1.Limit
+	66,  // 66: kiloraft.v1.SetLimitResponse.previous:type_name -> kiloraft.v1.Limit
+	66,  // 67: kiloraft.v1.RemoveLimitResponse.removed:type_name -> kiloraft.v1.Limit
+	66,  // 68: kiloraft.v1.ImportLimitsRequest.limits:type_name -> kiloraft.v1.Limit
+	66,  // 69: kiloraft.v1.ImportLimitsResponse.left_out:type_name -> kiloraft.v1.Limit
+	80,  // 70: kiloraft.v1.ListSettingsResponse.settings:type_name -> kiloraft.v1.Setting
+	80,  // 71: kiloraft.v1.SetSettingResponse.setting:type_name -> kiloraft.v1.Setting
+	87,  // 72: kiloraft.v1.UsageResponse.usage:type_name -> kiloraft.v1.PrefixUsage
+	87,  // 73: kiloraft.v1.PrefixUsage.children:type_name -> kiloraft.v1.PrefixUsage
+	91,  // 74: kiloraft.v1.InspectKeyResponse.versions:type_name -> kiloraft.v1.KeyVersion
+	41,  // 75: kiloraft.v1.InspectKeyResponse.parts:type_name -> kiloraft.v1.HeldPart
+	90,  // 76: kiloraft.v1.InspectKeyResponse.decisions:type_name -> kiloraft.v1.KeyDecision
+	94,  // 77: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
+	95,  // 78: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
+	10,  // 79: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
+	101, // 80: kiloraft.v1.NodeReportRequest.quotas:type_name -> kiloraft.v1.QuotaPoll
+	100, // 81: kiloraft.v1.NodeReportRequest.differences:type_name -> kiloraft.v1.Differences
+	99,  // 82: kiloraft.v1.NodeReportRequest.filter:type_name -> kiloraft.v1.ShardFilter
+	175, // 83: kiloraft.v1.NodeReportRequest.snapshot_limits:type_name -> kiloraft.v1.NodeReportRequest.SnapshotLimitsEntry
+	102, // 84: kiloraft.v1.QuotaPoll.segments:type_name -> kiloraft.v1.QuotaSegment
+	28,  // 85: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
+	38,  // 86: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
+	107, // 87: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
+	106, // 88: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
+	103, // 89: kiloraft.v1.NodeReportResponse.quota_tallies:type_name -> kiloraft.v1.QuotaTally
+	67,  // 90: kiloraft.v1.NodeReportResponse.quotas:type_name -> kiloraft.v1.LimitInfo
+	67,  // 91: kiloraft.v1.NodeReportResponse.rates:type_name -> kiloraft.v1.LimitInfo
+	105, // 92: kiloraft.v1.NodeReportResponse.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
+	108, // 93: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
+	109, // 94: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
+	109, // 95: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
+	117, // 96: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
+	94,  // 97: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
+	117, // 98: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
+	117, // 99: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
+	109, // 100: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
+	109, // 101: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
+	17,  // 102: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
+	126, // 103: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
+	17,  // 104: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
+	17,  // 105: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
+	117, // 106: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
+	94,  // 107: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
+	17,  // 108: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
+	17,  // 109: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
+	131, // 110: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
+	16,  // 111: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
+	17,  // 112: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
+	17,  // 113: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
+	140, // 114: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
+	140, // 115: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
+	146, // 116: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
+	145, // 117: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	147, // 118: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	147, // 119: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
+	145, // 120: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
+	145, // 121: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	147, // 122: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	145, // 123: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
+	155, // 124: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
+	154, // 125: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	154, // 126: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	155, // 127: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
+	154, // 128: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	164, // 129: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
+	164, // 130: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
+	164, // 131: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
+	164, // 132: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
+	145, // 133: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
+	154, // 134: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
+	164, // 135: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
+	6,   // 136: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
+	20,  // 137: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
+	26,  // 138: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
+	35,  // 139: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
+	47,  // 140: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
+	56,  // 141: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
+	78,  // 142: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
+	69,  // 143: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
+	88,  // 144: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
+	85,  // 145: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
+	115, // 146: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
+	120, // 147: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
+	53,  // 148: kiloraft.v1.Diagnosis.Callers:input_type -> kiloraft.v1.CallersRequest
+	12,  // 149: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
+	92,  // 150: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
+	81,  // 151: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
+	72,  // 152: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
+	74,  // 153: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
+	110, // 154: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
+	111, // 155: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
+	112, // 156: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
+	113, // 157: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
+	118, // 158: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
+	83,  // 159: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
+	124, // 160: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
+	127, // 161: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
+	129, // 162: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
+	24,  // 163: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
+	14,  // 164: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
+	136, // 165: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
+	141, // 166: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
+	148, // 167: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
+	150, // 168: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
+	152, // 169: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
+	156, // 170: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
+	158, // 171: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
+	160, // 172: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
+	143, // 173: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
+	138, // 174: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
+	76,  // 175: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
+	162, // 176: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
+	165, // 177: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
+	167, // 178: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
+	169, // 179: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
+	96,  // 180: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
+	98,  // 181: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
+	61,  // 182: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
+	122, // 183: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
+	132, // 184: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
+	134, // 185: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
+	2,   // 186: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
+	4,   // 187: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
+	0,   // 188: kiloraft.v1.Debug.Capture:input_type -> kiloraft.v1.CaptureRequest
+	8,   // 189: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
+	21,  // 190: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
+	27,  // 191: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
+	36,  // 192: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
+	48,  // 193: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
+	57,  // 194: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
+	79,  // 195: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
+	70,  // 196: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
+	89,  // 197: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
+	86,  // 198: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
+	116, // 199: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
+	121, // 200: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
+	54,  // 201: kiloraft.v1.Diagnosis.Callers:output_type -> kiloraft.v1.CallersResponse
+	13,  // 202: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
+	93,  // 203: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
+	82,  // 204: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
+	73,  // 205: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
+	75,  // 206: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
+	114, // 207: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
+	114, // 208: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
+	114, // 209: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
+	114, // 210: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
+	119, // 211: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
+	84,  // 212: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
+	125, // 213: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
+	128, // 214: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
+	130, // 215: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
+	25,  // 216: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
+	15,  // 217: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
+	137, // 218: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
+	142, // 219: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
+	149, // 220: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
+	151, // 221: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
+	153, // 222: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
+	157, // 223: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
+	159, // 224: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
+	161, // 225: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
+	144, // 226: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
+	139, // 227: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
+	77,  // 228: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
+	163, // 229: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
+	166, // 230: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
+	168, // 231: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
+	170, // 232: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
+	97,  // 233: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
+	104, // 234: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
+	62,  // 235: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
+	123, // 236: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
+	133, // 237: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
+	135, // 238: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
+	3,   // 239: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
+	5,   // 240: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
+	1,   // 241: kiloraft.v1.Debug.Capture:output_type -> kiloraft.v1.CaptureResponse
+	189, // [189:242] is the sub-list for method output_type
+	136, // [136:189] is the sub-list for method input_type
+	136, // [136:136] is the sub-list for extension type_name
+	136, // [136:136] is the sub-list for extension extendee
+	0,   // [0:136] is the sub-list for field type_name
 }
 
 func init() { file_api_kiloraft_proto_init() }
@@ -13859,14 +13960,14 @@ func file_api_kiloraft_proto_init() {
 	file_api_kiloraft_proto_msgTypes[21].OneofWrappers = []any{}
 	file_api_kiloraft_proto_msgTypes[22].OneofWrappers = []any{}
 	file_api_kiloraft_proto_msgTypes[36].OneofWrappers = []any{}
-	file_api_kiloraft_proto_msgTypes[71].OneofWrappers = []any{}
+	file_api_kiloraft_proto_msgTypes[72].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_api_kiloraft_proto_rawDesc), len(file_api_kiloraft_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   174,
+			NumMessages:   176,
 			NumExtensions: 0,
 			NumServices:   5,
 		},

@@ -178,7 +178,7 @@ var settings = []Setting{
 	// The snapshot of a shard of this size takes seconds, and a few thousand such shards fill a
 	// disk.
 	{Name: SplitSize, Kind: SettingBytes, Default: 256 << 20, Min: 64 << 10, Max: 1 << 40, Off: true,
-		Doc: "size of keys and values at which a shard is split; 0 disables size-based splits"},
+		Doc: "size of keys and values at which a shard is split; 0 splits by size only for lack of disk space"},
 	{Name: SplitTransactionAware, Kind: SettingBoolean, Default: 1, Min: 0, Max: 1, Since: clusterversion.V14,
 		Doc: "whether shards may grow to 32 times split.size to keep transactions in one shard, while the cluster has " +
 			"no more nodes than replicas"},

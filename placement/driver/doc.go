@@ -48,6 +48,11 @@
 // Among very many, a replica that wakes for a few seconds does not change that.
 // From a thousand shards on they are also polled less often while no node fails and no step is needed.
 //
+// # Disk space
+//
+// Each poll tells the nodes how large a shard may be for each disk. Leaders measure the shards that may exceed that,
+// with their old versions, and report where to split them (placement/split_by_space.go).
+//
 // # The directory
 //
 // A DirectoryUpdater works on every node. It writes the descriptors and terms of the shards that

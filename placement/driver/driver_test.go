@@ -144,9 +144,9 @@ type lossyPolls struct {
 	lose func() bool
 }
 
-func (l lossyPolls) Reports(only []shard.ID, done func([]Report)) {
+func (l lossyPolls) Reports(only []shard.ID, limits map[shard.NodeID]uint64, done func([]Report)) {
 	if !l.lose() {
-		l.cluster.Reports(only, done)
+		l.cluster.Reports(only, limits, done)
 	}
 }
 

@@ -26,7 +26,7 @@ type loadHistory struct {
 // updateLoad takes the shard's size, load and suggested split from its leader's report.
 func (s *shardState) updateLoad(node shard.NodeID, r *ReplicaReport, now time.Duration) {
 	s.Bytes, s.SplitKey, s.SplitReason, s.WorkerBusy = r.Bytes, r.SplitKey, r.SplitReason, r.WorkerBusy
-	s.Restoring, s.Crossings = r.Restoring, r.Crossings
+	s.Restoring, s.Crossings, s.Snapshot = r.Restoring, r.Crossings, r.Snapshot
 	h := &s.loads
 	if node != h.reporter && h.updatedAt != 0 {
 		h.leaderAt = max(now, 1)

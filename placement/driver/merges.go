@@ -50,10 +50,12 @@ func (d *Driver) mergePolicy() placement.MergePolicy {
 	return policy
 }
 
-// countColdTime sets ColdFor of all shards.
+// countColdTime sets ColdFor of all shards. It also restarts while the last plan finds a disk too small for the merge,
+// so that free space that comes and goes does not alternate merges with splits.
 func (d *Driver) countColdTime(policy *placement.MergePolicy, now time.Duration) {
 	for _, s := range d.shards.sorted {
-		if s.Before == nil || !(policy.SmallAndCold(s.Before, &s.Shard) || policy.Joined(s.Before, &s.Shard)) {
+		if s.Before == nil || !(policy.SmallAndCold(s.Before, &s.Shard) || policy.Joined(s.Before, &s.Shard)) ||
+			(d.plan != nil && !d.plan.FitTogether(s.Before, &s.Shard)) {
 			s.coldSince, s.ColdFor = 0, 0
 			continue
 		}
@@ -211,6 +213,7 @@ func (d *Driver) merged(left *shardState, st *placement.Step) {
 	d.log.info("merged two shards", "shard", st.Shard, "absorbed", st.Right.ID)
 	if right := d.shards.byID[st.Right.ID]; right != nil {
 		left.Bytes += right.Bytes
+		left.Snapshot = placement.SnapshotSize{Bytes: left.Snapshot.Bytes + right.Snapshot.Bytes}
 		left.Crossings = crossing.Report{Start: left.Crossings.Start, End: right.Crossings.End}
 		left.Load = placement.Load{Reads: left.Load.Reads + right.Load.Reads,
 			Writes: left.Load.Writes + right.Load.Writes, ExtraReads: left.Load.ExtraReads + right.Load.ExtraReads}

@@ -184,7 +184,11 @@ func (d *Driver) startPoll() {
 			finish(nil)
 		}
 	})
-	d.cluster.Reports(only, func(reports []Report) {
+	var limits map[shard.NodeID]uint64
+	if d.plan != nil {
+		limits = d.plan.SnapshotLimits()
+	}
+	d.cluster.Reports(only, limits, func(reports []Report) {
 		d.submit(run, func() { finish(reports) })
 	})
 }
@@ -236,6 +240,7 @@ func (d *Driver) mergeReports(reports []Report, only []shard.ID, startedSeq uint
 			s, isNew := d.shards.get(&r.Descriptor)
 			added = added || isNew
 			s.lastSeen = now
+			d.poll.idle = d.poll.idle && !r.Snapshot.Measuring
 			if s.InFlight == nil && s.steps.endedSeq < startedSeq {
 				s.takeReport(report.Node, r, startedSeq, now)
 			}

@@ -75,6 +75,7 @@ func (d *Driver) addChildren(st *placement.Step, children []shard.Descriptor) {
 		s, added := d.shards.get(&children[i])
 		if added {
 			s.Leader, s.lastSeen, s.steps.endedSeq = st.Leader, now, d.eventSeq
+			s.Snapshot.Measuring = true
 			d.shards.sortLast()
 		}
 		s.Load, s.FromLoadSplit = parent.Load.Divided(1+len(children)), st.SplitReason == placement.SplitByLoad
@@ -139,6 +140,7 @@ func (s *shardState) applyStep(st *placement.Step, after shard.Descriptor) {
 		parts := 1 + len(st.SplitKeys)
 		s.SplitKey, s.Bytes, s.Load = nil, s.Bytes/uint64(parts), s.Load.Divided(parts)
 		s.Crossings = crossing.Report{}
+		s.Snapshot = placement.SnapshotSize{Measuring: true}
 	}
 	if after.ID != s.Descriptor.ID && (st.Kind == placement.Split || st.Kind == placement.Merge) {
 		return

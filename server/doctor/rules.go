@@ -30,6 +30,7 @@ var rules = []rule{
 	eachLiveNode(checkSlowNodes),
 	eachLiveNode(checkDiskStall),
 	eachLiveNode(checkDiskSpace),
+	eachLiveNode(checkSnapshotSpace),
 	wholeCluster(checkShortRetention),
 	checkBackup,
 	checkStandby,

@@ -72,6 +72,13 @@ func TestChecks(t *testing.T) {
 			}
 		}
 	}
+	// snapshot sets the size of shard 2, for which nodes 1 and 2 have room.
+	snapshot := func(f *clusterState, bytes uint64, waiting bool) {
+		leader := f.now.ShardInfos[1].Replicas[0]
+		leader.SnapshotSize = &pb.SnapshotSize{Bytes: bytes}
+		leader.Progress = []*pb.MemberProgress{{Replica: 2, Snapshot: waiting}}
+		node(f, 1).AvailableBytes, node(f, 2).AvailableBytes = 90<<30, 90<<30
+	}
 	var advice []string
 	defer func() { checkAdviceFile(t, advice) }()
 	for _, c := range []struct {
@@ -80,6 +87,11 @@ func TestChecks(t *testing.T) {
 		want   []string // for each finding "severity about|part of its text|another part"
 	}{
 		{"nothing", func(*clusterState) {}, nil},
+		{"a shard that just fits on the disks", func(f *clusterState) { snapshot(f, 59<<30, false) }, nil},
+		{"a shard that is too large for a disk", func(f *clusterState) { snapshot(f, 60<<30, false) },
+			[]string{"note node 3|may be unable to catch up|59.5 GiB|shard 2 takes up to 60.0 GiB|are split"}},
+		{"a replica that waits for such a shard", func(f *clusterState) { snapshot(f, 60<<30, true) },
+			[]string{"warning node 3|cannot catch up|free some space"}},
 		{"plaintext", func(f *clusterState) { f.plaintext = true },
 			[]string{"note cluster|TLS is disabled|--certs-dir"}},
 		{"a silent node", func(f *clusterState) { silent(f, false) }, []string{"warning node 3|unreachable at n3:1|(for 2m 10s)|its 9 replicas are replaced in 2m50s|restart it with its existing store"}},

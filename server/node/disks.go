@@ -62,7 +62,8 @@ type disks struct {
 	sentAt      time.Duration                      // when state was last sent
 	peers       map[shard.NodeID]peerDisk
 
-	lastFigures atomic.Pointer[diskFigures]
+	lastFigures    atomic.Pointer[diskFigures]
+	snapshotLimits atomic.Pointer[map[uint64]uint64] // of the last ReportQuery that had any
 }
 
 // diskFigures is what reports and metrics say of the store and its disk.
@@ -188,6 +189,7 @@ func (d *disks) checked(pressure int32, capacity, available uint64) {
 	d.state = d.stateOf(pressure, capacity, available, now)
 	d.node.store.SetDiskPressure(int(pressure))
 	n.host.SetLogBudget(logBudget(pressure, capacity))
+	n.host.SetLogRoom(logRoom(capacity, available, d.limits.FullSpace))
 	if (pressure == diskFull) != (before == diskFull) {
 		d.logFull(capacity, available)
 	}

@@ -1,6 +1,9 @@
 package node
 
-import "github.com/kiloraft/kiloraft/shard"
+import (
+	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/shard"
+)
 
 const (
 	// logBudgetDivisor gives the logs that are kept for absent replicas a twentieth of the disk.
@@ -18,6 +21,14 @@ func logBudget(pressure int32, capacity uint64) int64 {
 		return unknownDiskLogBudget
 	}
 	return int64(capacity / logBudgetDivisor)
+}
+
+// logRoom returns the argument of raftgroup.Host.SetLogRoom.
+func logRoom(capacity, available uint64, fullSpace int) int64 {
+	if capacity == 0 {
+		return unknownDiskLogBudget
+	}
+	return int64(placement.DiskRoom(capacity, available, fullSpace))
 }
 
 // shardBytes is raftgroup.Config.ShardBytes.

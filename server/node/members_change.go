@@ -166,7 +166,7 @@ type survey struct {
 
 // survey calls next, or else done with an error.
 func (m *Members) survey(done func(catalog.Roster, error), next func(*survey)) {
-	(*driverCluster)(m.node).Reports(nil, func(reports []driver.Report) {
+	(*driverCluster)(m.node).Reports(nil, nil, func(reports []driver.Report) {
 		m.catalog.ListDirectory(func(rows []catalog.DirectoryRow, err error) {
 			if err != nil {
 				done(nil, err)

@@ -18,6 +18,8 @@ import (
 type (
 	Load            = maintenance.Load            // a replica's recent requests
 	SplitSuggestion = maintenance.SplitSuggestion // the key at which a leader suggests to split its shard
+	SnapshotSize    = maintenance.SnapshotSize    // the disk space that a snapshot takes
+	SnapshotLimit   = maintenance.SnapshotLimit   // how exactly that is needed
 	CheckReport     = maintenance.CheckReport     // a replica's part in the last consistency check of its shard
 	CheckState      = maintenance.CheckState      // how far that part has come
 )
@@ -104,6 +106,11 @@ func (r *Replica) CountKeys() (keys uint64, ok bool) { return r.tracker.CountKey
 // processors are the bottleneck of what the replica serves. Key is shared: do not modify it.
 func (r *Replica) SplitSuggestion(byLoad bool) SplitSuggestion {
 	return r.tracker.SplitSuggestion(byLoad)
+}
+
+// SnapshotSize returns the disk space that a snapshot would take, or the zero value if the replica does not lead.
+func (r *Replica) SnapshotSize(limit SnapshotLimit) SnapshotSize {
+	return r.tracker.SnapshotSize(limit)
 }
 
 // Crossings returns what the replica knows of transactions that cross its boundaries or the key of its suggestion.

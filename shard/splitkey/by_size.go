@@ -38,6 +38,8 @@ const (
 	// that leaves a third on either side exists unless one key has more than a third itself. The
 	// difference allows for the distance between marks.
 	sizeShareMin = 0.3
+	// unevenShareMin replaces it for UnevenKey.
+	unevenShareMin = 0.1
 )
 
 // Add adds the next key in order, with the bytes of it and its value. key is not kept.
@@ -81,7 +83,18 @@ func (k *BySize) thin() {
 // SplitKey returns the shortest key that divides the bytes about as well as any, and about the bytes below it. key is
 // nil if no key is good enough, and refusal explains why.
 func (k *BySize) SplitKey() (key []byte, below uint64, refusal string) {
-	near := k.nearMiddle()
+	return k.splitKey(sizeShareMin)
+}
+
+// UnevenKey is SplitKey for a shard that must get smaller even if one key has most of its bytes. It then cuts off the
+// keys on one side of that key.
+func (k *BySize) UnevenKey() (key []byte, refusal string) {
+	key, _, refusal = k.splitKey(unevenShareMin)
+	return key, refusal
+}
+
+func (k *BySize) splitKey(shareMin float64) (key []byte, below uint64, refusal string) {
+	near := k.nearMiddle(shareMin)
 	if len(near) == 0 {
 		return nil, 0, k.refusal()
 	}
@@ -97,13 +110,13 @@ func (k *BySize) SplitKey() (key []byte, below uint64, refusal string) {
 
 // nearMiddle returns the marks that are good enough and within sizeShareSlack of the best one. They are consecutive,
 // and every place between them is as good.
-func (k *BySize) nearMiddle() []sizeMark {
+func (k *BySize) nearMiddle(shareMin float64) []sizeMark {
 	if k.Bytes == 0 || len(k.marks) == 0 {
 		return nil
 	}
 	share := func(m sizeMark) float64 { return float64(min(m.below, k.Bytes-m.below)) / float64(k.Bytes) }
 	best := slices.MaxFunc(k.marks, func(a, b sizeMark) int { return cmp.Compare(share(a), share(b)) })
-	least := max(share(best)-sizeShareSlack, sizeShareMin)
+	least := max(share(best)-sizeShareSlack, shareMin)
 	return slices.DeleteFunc(slices.Clone(k.marks), func(m sizeMark) bool { return share(m) < least })
 }
 

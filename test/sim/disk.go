@@ -24,11 +24,12 @@ type Disk struct {
 	fs   *diskFS        // of the current incarnation
 	full *atomic.Bool   // it reports that it is nearly full
 	free *atomic.Uint64 // the free bytes that it reports otherwise; 0: all
+	size *atomic.Uint64 // that it reports with free; 0: diskBytes
 }
 
 // NewDisk returns an empty disk.
 func NewDisk() *Disk {
-	d := &Disk{full: new(atomic.Bool), free: new(atomic.Uint64)}
+	d := &Disk{full: new(atomic.Bool), free: new(atomic.Uint64), size: new(atomic.Uint64)}
 	d.replace(vfs.NewCrashableMem())
 	return d
 }
@@ -37,7 +38,7 @@ func (d *Disk) replace(mem *vfs.MemFS) {
 	if d.fs != nil {
 		d.fs.fault.Store(nil)
 	}
-	d.mem, d.fs = mem, &diskFS{FS: mem, full: d.full, free: d.free}
+	d.mem, d.fs = mem, &diskFS{FS: mem, full: d.full, free: d.free, size: d.size}
 }
 
 // FS returns the file system of the current incarnation.
@@ -96,10 +97,11 @@ type diskFS struct {
 	fault atomic.Pointer[diskFault]
 	full  *atomic.Bool
 	free  *atomic.Uint64
+	size  *atomic.Uint64
 }
 
 const (
-	// diskBytes is the size that every disk reports.
+	// diskBytes is the size that a disk reports by default.
 	diskBytes = 1 << 40
 	// fullDiskBytes is the free space of a disk that is nearly full: less than a node reserves, and
 	// much more than a simulated store has.
@@ -112,7 +114,7 @@ func (d *diskFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	if d.full.Load() {
 		return vfs.DiskUsage{AvailBytes: fullDiskBytes, TotalBytes: diskBytes}, nil
 	}
-	return vfs.DiskUsage{AvailBytes: cmp.Or(d.free.Load(), diskBytes), TotalBytes: diskBytes}, nil
+	return vfs.DiskUsage{AvailBytes: cmp.Or(d.free.Load(), diskBytes), TotalBytes: cmp.Or(d.size.Load(), diskBytes)}, nil
 }
 
 // Unwrap implements vfs.FS.

@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -16,6 +17,7 @@ import (
 var fullDiskScenarios = addScripts(map[string]scripted{
 	"UpdatesOnFullDisks": {script: updatesOnFullDisks, adjust: noLoad},
 	"OneFullDisk":        {script: oneFullDisk, adjust: noLoad},
+	"ReturnToATightDisk": {script: returnToATightDisk, adjust: oneShard(nil)},
 	"FullDiskIsReplaced": {script: fullDiskIsReplaced, adjust: func(cfg *Config) { noLoad(cfg); cfg.Nodes = 4 }},
 	"FullDiskInUpgrade": {script: fullDiskInUpgrade, adjust: func(cfg *Config) {
 		noLoad(cfg)
@@ -145,4 +147,42 @@ func fullDiskInUpgrade(s *Script) {
 	x.setFree(reserveBytes)
 	x.expect("after it", true, true)
 	x.setFree(roomyBytes)
+}
+
+// returnToATightDisk: a shard of mostly old versions, far below split.size, does not fit on the disk of a node that
+// returns. No snapshot is sent until it is split, and the parts are not merged again.
+func returnToATightDisk(s *Script) {
+	const keys, versions, valueBytes = 16, 5, 128 << 10
+	x := newDiskUser(s)
+	tight := x.nodes[2]
+	x.setPaused("true")
+	x.setSetting(catalog.MergeAfter, "1s")
+	x.setSetting(catalog.KVRetention, "1h")
+	x.leadAll(x.nodes[0])
+	tight.disk.size.Store(32 << 20)
+	tight.disk.free.Store(9 << 20)
+	x.Sleep(2 * time.Second)
+	tight.Crash(false, 0)
+	random := rand.NewChaCha8([32]byte{})
+	for i := range keys * versions {
+		value := make([]byte, valueBytes)
+		_, _ = random.Read(value)
+		err := x.do(shard.Command{Kind: shard.KindPut, Key: tenantKey(1 + i%keys), Value: value})
+		x.Require(err == nil, "a put fails: %v", err)
+	}
+	x.Sleep(3 * time.Second)
+	tight.Start()
+	x.Sleep(5 * time.Second)
+	x.Require(x.lag(tight) > 0, "a snapshot that does not fit was installed")
+	x.setPaused("false")
+	x.Sleep(15 * time.Second)
+	shards := map[shard.ID]bool{}
+	for i := range keys {
+		id := x.descriptorOf(tenantKey(1 + i)).ID
+		r, here := x.replica(tight, id)
+		x.Require(here && r.Group().Status().Applied > 0, "the node lacks shard %d", id)
+		shards[id] = true
+	}
+	x.Require(len(shards) >= 2 && len(shards) <= 4, "the keys have %d shards", len(shards))
+	x.Require(x.lag(tight) == 0, "the node has not caught up")
 }

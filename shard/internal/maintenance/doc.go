@@ -48,6 +48,8 @@
 //   - By size: a shard that is too large by its estimate is read once, in parts and at a bounded
 //     rate. That finds the key in the middle of its bytes, and corrects the estimate (size.go).
 //     For a shard with many keys the index of counts names that key (size_by_index.go). This suggestion goes first.
+//   - For a disk: a shard whose snapshot may exceed placement's limit for a member's disk is measured with all of its
+//     versions (snapshot_size.go). That key is reported apart from the suggestion.
 //
 // A leader also samples one in eight writes, once one of them was a transaction. It reports whether transactions cross
 // the key of a split by size, or the shard's boundaries (crossings.go). Placement may then postpone the split, or merge.

@@ -86,6 +86,7 @@ type Tracker struct {
 	pieces   []*piece                     // in order of key; guarded by quotaCounter.mu
 
 	crossings crossings
+	sizing    snapshotSizing
 }
 
 // NewTracker returns the tracker of a new replica. Work on it begins once Store.Trackers has it.
