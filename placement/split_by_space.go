@@ -36,7 +36,7 @@ type SnapshotSize struct {
 	// SplitKey divides these bytes. The leader looks for it only above the limits. Refusal says why there is none.
 	SplitKey []byte
 	Refusal  string
-	// Measuring is set while the leader renews these figures.
+	// Measuring is set while these figures are provisional, as they are after a split.
 	Measuring bool
 }
 

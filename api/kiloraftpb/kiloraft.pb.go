@@ -3680,7 +3680,7 @@ type SnapshotSize struct {
 	Bytes         uint64                 `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`                                  // with old versions; may be 0 far below NodeReportRequest.snapshot_limits
 	SplitKey      []byte                 `protobuf:"bytes,2,opt,name=split_key,json=splitKey,proto3" json:"split_key,omitempty"`             // the full key that divides these bytes, if they may exceed the limit of a member
 	SplitRefusal  string                 `protobuf:"bytes,3,opt,name=split_refusal,json=splitRefusal,proto3" json:"split_refusal,omitempty"` // why there is no such key
-	Measuring     bool                   `protobuf:"varint,4,opt,name=measuring,proto3" json:"measuring,omitempty"`                          // the figures are being renewed
+	Measuring     bool                   `protobuf:"varint,4,opt,name=measuring,proto3" json:"measuring,omitempty"`                          // the figures are provisional
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -32,7 +32,7 @@ type SnapshotSize struct {
 	// SplitKey divides the versions, if they were walked. Refusal says why there is none. Do not modify the key.
 	SplitKey []byte
 	Refusal  string
-	// Measuring is set while the figures are renewed.
+	// Measuring is set until the figures are of the current span, and have the walk that the limit calls for.
 	Measuring bool
 }
 
@@ -69,28 +69,27 @@ func (t *Tracker) SnapshotSize(limit SnapshotLimit) (size SnapshotSize) {
 	if last != nil {
 		size = last.SnapshotSize
 	}
-	if last == nil || last.version != version {
-		size.SplitKey, size.Refusal = nil, ""
+	if last == nil || last.version != version || (!last.walked && last.tableBytes+limit.MemtableBytes > limit.Bytes) {
+		size.SplitKey, size.Refusal, size.Measuring = nil, "", true
 	} else if !t.outdates(last, limit) {
 		return size
 	}
 	if t.sizing.queued.CompareAndSwap(false, true) {
 		t.m.cfg.Queue.Submit(func() { t.m.sizer.add(&snapshotWalk{t: t, limit: limit}) })
 	}
-	size.Measuring = true
 	return size
 }
 
 // outdates reports whether a result of the current span is to be renewed.
 func (t *Tracker) outdates(last *sizedSnapshot, limit SnapshotLimit) bool {
 	state, _ := t.replica.State()
-	switch {
-	case differsMuch(last.Bytes, last.Bytes+state.Bytes-min(state.Bytes, last.written)):
-		return true
-	case !last.walked && last.tableBytes+limit.MemtableBytes > limit.Bytes:
-		return true
-	}
-	return last.Bytes > limit.Bytes/4 && t.m.cfg.Env.Now() > last.at+snapshotSizeAgeMax // smaller ones hinder no merge
+	hindersMerges := last.Bytes > limit.Bytes/4
+	return last.isOutgrown(state.Bytes) || (hindersMerges && t.m.cfg.Env.Now() > last.at+snapshotSizeAgeMax)
+}
+
+// isOutgrown reports whether much was written since the result. written is the state's count of bytes.
+func (s *sizedSnapshot) isOutgrown(written uint64) bool {
+	return differsMuch(s.Bytes, s.Bytes+written-min(written, s.written))
 }
 
 func differsMuch(before, now uint64) bool {
@@ -189,8 +188,7 @@ func (w *snapshotWalk) begin(status Status) (needed bool, err error) {
 	case tables+w.limit.MemtableBytes <= w.limit.Bytes:
 		t.sizing.last.Store(new(w.result))
 		return false, nil
-	case current && !differsMuch(last.tableBytes, tables) &&
-		!differsMuch(last.Bytes, last.Bytes+state.Bytes-min(state.Bytes, last.written)):
+	case current && !differsMuch(last.tableBytes, tables) && !last.isOutgrown(state.Bytes):
 		confirmed := *last
 		confirmed.at = w.result.at
 		t.sizing.last.Store(&confirmed)

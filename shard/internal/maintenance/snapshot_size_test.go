@@ -42,6 +42,9 @@ func TestSnapshotSizeCountsOldVersions(t *testing.T) {
 		t.Errorf("above the limit: %+v", size)
 	}
 	r.rewrite("e", 10, 50)
+	if size := r.SnapshotSize(SnapshotLimit{Bytes: 1 << 20, MemtableBytes: 256 << 10}); size.Measuring {
+		t.Error("writes alone make the figures provisional, so a busy shard would never be merged")
+	}
 	if size := r.settledSize(1 << 20); size.Bytes < 4000<<10 || string(size.SplitKey) < "\x02d" {
 		t.Errorf("after more writes: %+v", size)
 	}
