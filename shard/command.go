@@ -124,7 +124,7 @@ func (c *Command) HasRanges() bool {
 	switch c.Kind {
 	case KindDeleteRange:
 		return true
-	case KindBatch, KindPrepare:
+	case KindBatch, KindPrepare, KindEvaluate:
 		return slices.ContainsFunc(c.Compares, func(x Compare) bool { return x.End != nil }) ||
 			c.anyOp(func(o *BatchOp) bool { return o.End != nil && o.Kind != KindDeleteAll })
 	}

@@ -118,39 +118,6 @@ func (v *View) FindOpInSpan(span shard.Span, op shard.OpID, above shard.Revision
 	return rev, keys, v.it.Error()
 }
 
-// WrittenBetween reports whether a key of a span in the user keyspace was written or deleted above one
-// revision and not above another. Markers do not count.
-func (v *View) WrittenBetween(span shard.Span, above, upTo shard.Revision) (bool, error) {
-	w, err := v.newWalk(span, above, false)
-	if err != nil || upTo <= above {
-		return false, err
-	}
-	for ok := w.first(); ok; ok = w.next(ok) {
-		key, rev, err := parseDataKey(v.it.Key())
-		if err != nil {
-			return false, err
-		}
-		if rev <= above {
-			if _, err := w.passVersion(key, rev); err != nil {
-				return false, err
-			}
-			ok = v.it.NextPrefix()
-			continue
-		}
-		if w.pass(key); rev > upTo {
-			v.key = appendVersionKey(v.key[:0], key, upTo)
-			ok = v.it.SeekGE(v.key)
-			continue
-		}
-		o, err := v.outline(key, rev)
-		if err != nil || !o.marker {
-			return err == nil, err
-		}
-		ok = v.it.Next()
-	}
-	return false, v.it.Error()
-}
-
 // RangeCostWithTombstones is RangeCost for a reader that jumps over no deleted key: tombstones count.
 func (v *View) RangeCostWithTombstones(span shard.Span, above shard.Revision, max int) (steps int, err error) {
 	if err := v.prepareSpan(span); err != nil {

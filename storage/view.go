@@ -39,7 +39,8 @@ type View struct {
 
 	dead     *deadSpans // nil if the iterator may lack versions
 	deadMark deadSpansMark
-	edge     []byte // memory for walks
+	ownDead  *deadSpans // what this view has learned; no commit changes it; nil if that is nothing
+	edge     []byte     // memory for walks
 }
 
 var dataLower, dataUpper = dataBounds()

@@ -272,9 +272,10 @@ func TestScanOverManyTombstones(t *testing.T) {
 		b.PutVersion(userKey("a"), 2, VersionHeader{}, []byte("first"))
 		b.PutVersion(userKey("z"), 2, VersionHeader{}, []byte("last"))
 	})
-	v := e.NewView()
-	defer v.Close()
 	for _, reverse := range []bool{false, true} {
+		e.dead.forget(shard.UserSpan(), 0)
+		v := e.NewView()
+		defer v.Close()
 		o := ScanOptions{Span: shard.UserSpan(), At: shard.MaxRevision, Reverse: reverse}
 		var rows []shard.Row
 		var pages []int

@@ -96,7 +96,7 @@ func (w *walk) next(valid bool) bool {
 func (w *walk) enterSegment() bool {
 	v, segment := w.view, w.rest
 	if v.dead != nil {
-		w.jump, w.hasJump = v.dead.next(w.rest, w.reverse, w.at, v.deadMark)
+		w.jump, w.hasJump = w.nextDeadSpan()
 	}
 	if w.hasJump {
 		_, end := w.bounds(&segment)
@@ -113,6 +113,24 @@ func (w *walk) enterSegment() bool {
 		return v.it.Last()
 	}
 	return v.it.First()
+}
+
+// nextDeadSpan returns the nearest span that the walk may jump over: one of the engine's, or one of the view's own.
+func (w *walk) nextDeadSpan() (span shard.Span, found bool) {
+	v := w.view
+	span, found = v.dead.next(w.rest, w.reverse, w.at, v.deadMark)
+	if v.ownDead == nil {
+		return span, found
+	}
+	own, foundOwn := v.ownDead.next(w.rest, w.reverse, w.at, v.ownDead.mark())
+	isNearer := bytes.Compare(own.Start, span.Start) < 0
+	if w.reverse {
+		isNearer = bytes.Compare(own.End, span.End) > 0
+	}
+	if foundOwn && (!found || isNearer) {
+		return own, true
+	}
+	return span, found
 }
 
 // pass passes a key that has a value, or may have one. It may be called for several versions of the key.
@@ -156,8 +174,17 @@ func (w *walk) endRun(edge []byte, kind edgeKind) {
 		run.Start = run.Start[:len(start)]
 	}
 	if bytes.Compare(run.Start, run.End) < 0 {
-		w.view.dead.learn(deadSpan{Span: run, since: w.since, steps: max(steps, 1)}, w.view.deadMark)
+		w.view.learn(deadSpan{Span: run, since: w.since, steps: max(steps, 1)})
 	}
+}
+
+// learn keeps a dead span for later views, and for this one.
+func (v *View) learn(s deadSpan) {
+	v.dead.learn(s, v.deadMark)
+	if v.ownDead == nil {
+		v.ownDead = new(deadSpans)
+	}
+	v.ownDead.learn(s, v.ownDead.mark())
 }
 
 // passVersion passes the key of the version at the iterator, and reports whether that is a tombstone.

@@ -13,7 +13,8 @@ import (
 )
 
 // writeLog has the keys and revisions that the last commits have set. Dead spans are checked against it
-// (dead_spans.go), and recent history is listed from it (history_recent.go). The lock of deadSpans guards it. A position
+// (dead_spans.go), and recent history is listed from it (history_recent.go). It also decides compares of ranges
+// (written_between.go), so replicas would differ if it lacked a write. The lock of deadSpans guards it. A position
 // counts bytes from the start of the engine.
 //
 // Invariant: above floor, the log has exactly the versions that the engine has or is committing.

@@ -75,7 +75,7 @@ type Config struct {
 	Router      Router         // carries out those of merges
 	Oracle      RevisionOracle // nil if this node never allocates revisions for others
 	DiskPool    env.Queue      // a pool whose steps may read the disk
-	ScanPool    env.Queue      // another one, for pages of scans and counts; nil: DiskPool
+	ScanPool    env.Queue      // another one, for pages of scans and counts, and batches that read ranges; nil: DiskPool
 	// MaintenancePool is a third one, for garbage collection, digests and other background work; nil: DiskPool.
 	MaintenancePool env.Queue
 	// Vouch is called before a leader on another node is asked for a closure (rollcall.Caller.Vouch). It may be nil.

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 	"sync"
@@ -9,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/ordered"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/keycount"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -148,7 +150,7 @@ func (k *widthCheck) plan(c *shard.Command) {
 		case k.tombstones:
 			k.planWalk(shard.Span{Start: x.Key, End: x.End}, x.Revision)
 		default:
-			k.planWalk(shard.Span{Start: x.Key, End: x.End}, shard.MaxRevision) // it ends at the first change
+			k.planCount(shard.Span{Start: x.Key, End: x.End}) // it ends at the first change
 		}
 	}
 	for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
@@ -173,6 +175,33 @@ func (k *widthCheck) plan(c *shard.Command) {
 			}
 		}
 	}
+}
+
+// planCount counts the keys in span that have a value, as far as possible by the replica's index. It is for compares,
+// which rarely walk their range when they are applied (storage/written_between.go). Other ranges are better walked here:
+// the dry run then jumps over their deleted keys, and holds up the shard's writes for less long.
+func (k *widthCheck) planCount(span shard.Span) {
+	r := k.w.r
+	k.tasks = append(k.tasks, func() (done bool) {
+		for walked := 0; walked < pageGapsMax && bytes.Compare(span.Start, span.End) < 0; walked++ {
+			indexed, gap := uint64(0), &keycount.Gap{Span: span}
+			if x := r.counts.index.Load(); x != nil {
+				indexed, gap = x.Count(span, shard.Revision(r.lastRevision.Load()))
+			}
+			if k.left -= int(indexed); gap == nil {
+				return true
+			}
+			keys, resume, err := k.view.Count(gap.Span, shard.MaxRevision)
+			k.left, k.err, span.Start = k.left-int(keys), err, gap.End
+			if resume != nil {
+				span.Start = resume
+			}
+			if resume != nil || k.isOver() {
+				return false
+			}
+		}
+		return bytes.Compare(span.Start, span.End) >= 0
+	})
 }
 
 // planWalk counts the keys in span that have a value, and all versions above a revision.

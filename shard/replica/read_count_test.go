@@ -269,6 +269,25 @@ func TestGetDoesNotWaitBehindScans(t *testing.T) {
 	page.response(t)
 }
 
+// Batches with ranges share the few workers of scans, so that many of them over deleted keys leave CPU for the rest.
+func TestBatchWithARangeIsServedLikeAScan(t *testing.T) {
+	scans := envtest.New(1)
+	h := newTestStore(t, func(c *Config) { c.ScanPool = scans })
+	_, g := h.addShard(countedShard, "\x02", "\x03")
+	batch := shard.Command{Kind: shard.KindBatch, Then: []shard.BatchOp{{Kind: shard.KindGet, Key: []byte("\x02k")}}}
+	ranged := batch
+	ranged.Then = []shard.BatchOp{{Kind: shard.KindScan, Key: []byte("\x02a"), End: []byte("\x02z")}}
+	page := h.send(target(countedShard), ranged)
+	if p := h.read(g, batch); p.Err != nil {
+		t.Error(p.Err)
+	}
+	page.pending(t)
+	scans.Drain()
+	if p := page.response(t); p.Err != nil {
+		t.Error(p.Err)
+	}
+}
+
 // Placement gives a node no leaders while this is large, so it must stay so between two builds and during one.
 func TestUnindexedKeysLastUntilTheIndexIsComplete(t *testing.T) {
 	const keys = 2000 // four builds
@@ -331,5 +350,32 @@ func TestCountOfAPageWalksFewRewrittenKeys(t *testing.T) {
 			h.expect(countedKey(11+round), "\x02z", 0, uint64(keys-10), 16)
 			h.expect(countedKey(10), countedKey(150), 0, 140, 16)
 		}
+	}
+}
+
+// keyCountingView counts the keys that Count has read.
+type keyCountingView struct {
+	*storage.View
+	keys *uint64
+}
+
+func (v keyCountingView) Count(span shard.Span, at shard.Revision) (uint64, []byte, error) {
+	keys, resume, err := v.View.Count(span, at)
+	*v.keys += keys
+	return keys, resume, err
+}
+
+func TestWidthOfACompareComesFromTheIndex(t *testing.T) {
+	const keys = 30 * segmentKeys
+	h := newCountTest(t)
+	h.fill(0, keys)
+	h.settle()
+	var walked uint64
+	h.store.openView = func() view { return keyCountingView{h.engine.NewView(), &walked} }
+	k := &widthCheck{w: &write{writeAttempt: writeAttempt{r: h.r}}, left: keys}
+	k.plan(&shard.Command{Kind: shard.KindBatch, Compares: []shard.Compare{
+		{Kind: shard.CompareUnchanged, Key: []byte(countedKey(3)), End: []byte(countedKey(keys - 4)), Revision: 1}}})
+	if !k.step() || k.err != nil || k.left != 7 || walked > 4*segmentKeys {
+		t.Errorf("%d keys counted, %d of them read: %v", keys-k.left, walked, k.err)
 	}
 }

@@ -10,7 +10,8 @@ import (
 // readQueue collects the reads of all replicas that can be served from a new view. A view
 // covers the whole engine, so one view serves gets of many shards. A scan may take a thousand
 // times as long, and has a step and a view of its own. Pages of scans have their own pool, so that
-// no get or batch waits behind the pages of many large lists.
+// no get or batch waits behind the pages of many large lists. A batch with a range counts as a scan. It may pass
+// millions of deleted keys, and the pool of batches would start one such walk after the other, until no CPU is left.
 //
 // The queue is bounded by the store's budget for reads. backlog_read.go orders it when reads wait long.
 type readQueue struct {
@@ -53,10 +54,10 @@ func (q *readQueue) addAll(reads []*read) {
 	gets, now := reads[:0], q.store.slow.now()
 	for _, rd := range reads {
 		rd.queuedAt, rd.servedAt = now, 0
-		switch rd.command.Kind {
-		case shard.KindGet, shard.KindGetChanged, shard.KindFindLeased:
+		switch kind := rd.command.Kind; {
+		case kind == shard.KindGet, kind == shard.KindGetChanged, kind == shard.KindFindLeased:
 			gets = append(gets, rd)
-		case shard.KindScan, shard.KindUsage:
+		case kind == shard.KindScan, kind == shard.KindUsage, rd.command.HasRanges():
 			q.mu.Lock()
 			q.scans.push(rd)
 			q.mu.Unlock()

@@ -270,6 +270,7 @@ var pendingBugs = map[planted.Bug]string{
 	planted.RecentKept:                  "likewise",
 	planted.DryRunOfOldState:            "likewise",
 	planted.DryRunKept:                  "likewise",
+	planted.CompareByPartialLog:         "it needs an exact order of steps; storage's tests cover it",
 	planted.FrozenReads:                 "it needs an exact order of steps; shard/replica's tests cover it",
 	planted.MajorityReady:               "likewise",
 	planted.ReadyUnsynced:               "likewise",

@@ -233,6 +233,7 @@ const (
 	RecentKept                  Bug = "recent-kept: left remembers keys from before a split"
 	DryRunOfOldState            Bug = "dry-run-of-old-state: its results outlast a snapshot"
 	DryRunKept                  Bug = "dry-run-kept: its results outlast their turn"
+	CompareByPartialLog         Bug = "compare-by-partial-log: it misses the writes of a snapshot"
 	SessionTaken                Bug = "session-taken: a client supersedes a node"
 	SessionOfUserTaken          Bug = "session-taken: a user supersedes another"
 	SentBeforeGate              Bug = "sent-before-gate: the newest version in headers"
@@ -416,7 +417,7 @@ func Bugs() []Bug {
 		ThawByTimeout, ThawAnyMerge, ThawNoFence, VersionNotMax, LastNotMax, AbsorbedBySpan, SecondShareDropped, SpansOverlap, QuietWatchCompacted, RecentKept,
 		LeaseEndsInRestore, HoldUnbounded,
 		WatchStartNotAwaited,
-		DryRunOfOldState, DryRunKept,
+		DryRunOfOldState, DryRunKept, CompareByPartialLog,
 		DamageServed, DamageLeads, DamageForgotten, DamageCopied, LeaderAlwaysRight,
 		GatewayAsNode, CrossSitePut, ReboundHost, KeyAsHTML,
 		SystemScan, DeleteRangeUnread, ElseUnchecked, SessionTaken, SessionOfUserTaken,
