@@ -59,7 +59,7 @@ func TestMembersReachASourceThatMovesOn(t *testing.T) {
 		x.source().step()
 		for _, w := range slices.Clone(x.watchers) {
 			if w != x.source() {
-				w.lag = 1
+				w.lag = 2
 				w.step()
 			}
 		}
