@@ -69,7 +69,7 @@ func (w *applyWork) postpone(i int) {
 	w.msg.Responses[0].Entries = w.msg.Entries
 }
 
-// startDryRun lets the postponed entries wait again, until their dry run has ended. All entries before them are published.
+// startDryRun lets the postponed entries wait until their dry run has ended. All entries before them are published.
 func (g *Group) startDryRun(w *applyWork) {
 	m, entries := w.msg, w.postponed
 	m.Entries, m.Responses[0].Entries = entries, entries

@@ -225,9 +225,8 @@ func TestWidthChecksShareTheirWalk(t *testing.T) {
 	h.revisions.next = 5
 	unfinished := 0
 	h.store.openView = func() view { return pageCountingView{h.engine.NewView(), &unfinished} }
-	wide := []*answer{h.send(target(7), deleteRange("\x02b", "\x02m", 9)), h.send(target(7), deleteRange("\x02b", "\x02m", 9))}
-	narrow := deleteRange("\x02k", "\x02l", 9)
-	answers := append(wide, h.send(target(7), narrow))
+	wide, narrow := deleteRange("\x02b", "\x02m", 9), deleteRange("\x02k", "\x02l", 9)
+	answers := []*answer{h.send(target(7), wide), h.send(target(7), wide), h.send(target(7), narrow)}
 	h.env.Drain()
 	if first := g.proposals[0].Body; !bytes.HasSuffix(first, narrow.End) {
 		t.Errorf("the first proposal is %q", first)

@@ -122,8 +122,8 @@
 //   - A frozen shard serves nothing. It thaws only after its left neighbour has applied the abort of the merge (merge.go).
 //   - Reserved spans overlap neither each other nor another shard's replica
 //     (span_reservation.go).
-//   - No range of keys is read on a group's turn. The leader checks the ranges of a write on a pool (range_width.go), and
-//     every replica walks them in a dry run (package machine).
+//   - No range of keys is read on a group's turn. The leader checks the ranges of a write on a pool (range_width.go),
+//     and every replica walks them in a dry run (package machine).
 //   - No step waits for another one, and no request is kept past its reply.
 //
 // # Terms

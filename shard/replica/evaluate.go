@@ -151,10 +151,18 @@ func (s *Store) evaluateAt(batch *shard.Command, at shard.Revision, finish func(
 // evaluateBatch reads a batch, or the share of one, from a view.
 func (rd *read) evaluateBatch(v view, at shard.Revision) (res shard.Result, err error) {
 	c := &rd.command
+	var short *shortScanView
+	if c.HasRanges() && !rd.passedDeleted {
+		short = &shortScanView{view: v}
+		v = short
+	}
 	if c.Kind == shard.KindEvaluate {
 		res, err = machine.EvaluateLists(v, shard.Revision(rd.r.gcThreshold.Load()), c, at)
 	} else {
 		res, err = machine.EvaluateReads(v, shard.Revision(rd.r.gcThreshold.Load()), c, at)
+	}
+	if short != nil && short.failed {
+		return shard.Result{}, errManyDeletedKeys
 	}
 	res.Revision = at
 	return res, err

@@ -37,16 +37,25 @@ func (w *write) checkWidth(c *shard.Command) {
 	if t := c.Transaction; t != nil {
 		own.Retry, own.StartRevision = t.Retry, t.StartRevision // the command's are those of its sender
 	}
-	k := &widthCheck{w: w, left: shard.DeleteRangeVersionsMax, tombstones: !gate.IsActive(clusterversion.V3)}
-	k.refusal = shard.ErrRangeTooWide
+	k := &widthCheck{r: w.r, left: shard.DeleteRangeVersionsMax, tombstones: !gate.IsActive(clusterversion.V3)}
+	refusal := shard.ErrRangeTooWide
 	switch {
 	case isSoleDelete(&own) && gate.IsActive(clusterversion.V6):
-		k.left, k.refusal = shard.DeleteRangeMax, (&shard.BatchSize{Deleted: shard.DeleteRangeMax + 1}).Refusal()
+		k.left, refusal = shard.DeleteRangeMax, (&shard.BatchSize{Deleted: shard.DeleteRangeMax + 1}).Refusal()
 	case own.Retry: // an earlier attempt may have been applied before the range became too wide
-		k.refusal = &shard.OutcomeLostError{Reason: "its range has become too wide to look for it"}
+		refusal = &shard.OutcomeLostError{Reason: "its range has become too wide to look for it"}
 	}
-	k.plan(&own)
-	w.r.widthChecks.add(k, w.r.store.cfg.DiskPool)
+	k.start(&own, func() {
+		switch {
+		case k.err != nil:
+			w.r.store.cfg.Logger.Error("failed to read the key ranges of a write", "error", k.err)
+			w.finish(shard.Response{Err: shard.ErrUnavailable})
+		case k.left < 0:
+			w.finish(shard.Response{Err: refusal})
+		default:
+			w.enter()
+		}
+	})
 }
 
 // isSoleDelete reports whether a first attempt does nothing but delete a range. The state machine would refuse it beyond
@@ -55,8 +64,8 @@ func isSoleDelete(c *shard.Command) bool {
 	return !c.Retry && len(c.Compares)+len(c.Else) == 0 && len(c.Then) == 1 && c.Then[0].Kind == shard.KindDeleteRange
 }
 
-// widthQueue runs the checks of one replica, one step at a time and in rotation. A step has a new view, so it jumps over
-// the deleted keys that the steps before it have passed. Checks that ran side by side would each pass them all.
+// widthQueue runs the checks of one replica, one step at a time and in rotation. A step has a new view, so it jumps
+// over the deleted keys that earlier steps have passed. Checks that ran side by side would each pass them all.
 type widthQueue struct {
 	mu      sync.Mutex
 	waiting fifo[*widthCheck]
@@ -94,11 +103,11 @@ func (q *widthQueue) step(pool env.Queue) {
 	}
 }
 
-// widthCheck walks the ranges of one write.
+// widthCheck walks the ranges of one command.
 type widthCheck struct {
-	w          *write
-	tombstones bool  // count, too
-	refusal    error // of ranges that are too wide
+	r          *Replica
+	tombstones bool // count, too
+	finish     func()
 
 	tasks []func() (done bool) // what is left to do, in order; a call reads one page at most
 	view  view                 // of the current step
@@ -108,7 +117,7 @@ type widthCheck struct {
 
 // step reads until a range needs another page, and reports whether the check is over.
 func (k *widthCheck) step() (done bool) {
-	k.view = k.w.r.store.openView()
+	k.view = k.r.store.openView()
 	for !k.isOver() {
 		taskDone := k.tasks[0]()
 		if !taskDone {
@@ -122,16 +131,11 @@ func (k *widthCheck) step() (done bool) {
 
 func (k *widthCheck) isOver() bool { return len(k.tasks) == 0 || k.err != nil || k.left < 0 }
 
-func (k *widthCheck) finish() {
-	switch w := k.w; {
-	case k.err != nil:
-		w.r.store.cfg.Logger.Error("failed to read the key ranges of a write", "error", k.err)
-		w.finish(shard.Response{Err: shard.ErrUnavailable})
-	case k.left < 0:
-		w.finish(shard.Response{Err: k.refusal})
-	default:
-		w.enter()
-	}
+// start queues the check of a command. finish is called on the step that ends it.
+func (k *widthCheck) start(c *shard.Command, finish func()) {
+	k.plan(c)
+	k.finish = finish
+	k.r.widthChecks.add(k, k.r.store.cfg.DiskPool)
 }
 
 // plan lists the tasks for a command.
@@ -178,10 +182,10 @@ func (k *widthCheck) plan(c *shard.Command) {
 }
 
 // planCount counts the keys in span that have a value, as far as possible by the replica's index. It is for compares,
-// which rarely walk their range when they are applied (storage/written_between.go). Other ranges are better walked here:
-// the dry run then jumps over their deleted keys, and holds up the shard's writes for less long.
+// which rarely walk their range when they are applied (storage/written_between.go). Other ranges are better walked
+// here: the dry run then jumps over their deleted keys, and holds up the shard's writes for less long.
 func (k *widthCheck) planCount(span shard.Span) {
-	r := k.w.r
+	r := k.r
 	k.tasks = append(k.tasks, func() (done bool) {
 		for walked := 0; walked < pageGapsMax && bytes.Compare(span.Start, span.End) < 0; walked++ {
 			indexed, gap := uint64(0), &keycount.Gap{Span: span}

@@ -38,6 +38,8 @@ type read struct {
 
 	wait waitOutcome
 
+	passedDeleted bool // see passDeletedKeys
+
 	measurement measurement
 
 	// Loaded before the view is opened.
@@ -206,6 +208,10 @@ func (rd *read) serve(v view) {
 	}
 	if err == errIndexNotBuilt {
 		rd.awaitIndex()
+		return
+	}
+	if err == errManyDeletedKeys {
+		rd.passDeletedKeys()
 		return
 	}
 	if err == nil && rd.command.Kind != shard.KindFindLeased && rd.command.Kind != shard.KindUsage {

@@ -372,10 +372,42 @@ func TestWidthOfACompareComesFromTheIndex(t *testing.T) {
 	h.settle()
 	var walked uint64
 	h.store.openView = func() view { return keyCountingView{h.engine.NewView(), &walked} }
-	k := &widthCheck{w: &write{writeAttempt: writeAttempt{r: h.r}}, left: keys}
+	k := &widthCheck{r: h.r, left: keys}
 	k.plan(&shard.Command{Kind: shard.KindBatch, Compares: []shard.Compare{
 		{Kind: shard.CompareUnchanged, Key: []byte(countedKey(3)), End: []byte(countedKey(keys - 4)), Revision: 1}}})
 	if !k.step() || k.err != nil || k.left != 7 || walked > 4*segmentKeys {
 		t.Errorf("%d keys counted, %d of them read: %v", keys-k.left, walked, k.err)
 	}
+}
+
+func TestScanOfTheDirectoryDoesNotWaitBehindScans(t *testing.T) {
+	h := newTestStore(t, func(c *Config) { c.ScanPool = envtest.New(1) })
+	system := shard.SystemSpan()
+	h.addShard(shard.MetaID, string(system.Start), string(system.End))
+	page := h.send(target(shard.MetaID), scan(string(system.Start), string(system.End)))
+	r, _ := h.store.Replica(shard.MetaID)
+	r.group.(*fakeGroup).confirm(nil)
+	h.env.Drain()
+	if p := page.response(t); p.Err != nil {
+		t.Error(p.Err)
+	}
+}
+
+func TestBatchPassesManyDeletedKeysOutsideThePoolOfScans(t *testing.T) {
+	scans := envtest.New(1)
+	h, _, g := newTestShard(t, func(c *Config) { c.ScanPool = scans })
+	h.putOldKeys(25_000, true)
+	h.revisions.next = 5
+	h.do(g, put("\x02d", "v"))
+	a := h.send(target(7), shard.Command{Kind: shard.KindBatch,
+		Then: []shard.BatchOp{{Kind: shard.KindScan, Key: []byte("\x02b"), End: []byte("\x02m")}}})
+	g.confirm(nil)
+	scans.Drain()
+	a.pending(t)
+	h.env.Drain()
+	scans.Drain()
+	if p := a.response(t); p.Err != nil || len(p.Result.Results[0].Rows) != 1 {
+		t.Errorf("%+v", p)
+	}
+	h.checkIdle()
 }

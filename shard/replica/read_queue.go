@@ -17,7 +17,7 @@ import (
 type readQueue struct {
 	store     *Store
 	gets      lookupQueue[*read]
-	batches   lookupQueue[*read] // and all else that is neither a get nor a scan; each has a view of its own
+	batches   lookupQueue[*read] // and the meta shard's scans; each has a view of its own
 	serveScan func()             // scanStep, bound once
 
 	mu          sync.Mutex
@@ -57,6 +57,8 @@ func (q *readQueue) addAll(reads []*read) {
 		switch kind := rd.command.Kind; {
 		case kind == shard.KindGet, kind == shard.KindGetChanged, kind == shard.KindFindLeased:
 			gets = append(gets, rd)
+		case rd.r.shardID == shard.MetaID: // routing must not wait behind the scans of users
+			q.batches.add(rd)
 		case kind == shard.KindScan, kind == shard.KindUsage, rd.command.HasRanges():
 			q.mu.Lock()
 			q.scans.push(rd)
