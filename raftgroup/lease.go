@@ -167,6 +167,9 @@ func (g *Group) released(leader shard.ReplicaID, term uint64) {
 	if p := g.promise; p.term != 0 && p.leader == leader && p.term <= term {
 		g.endPromise()
 		g.standInTurn(leader, standPause) // the replica that has led stands first, and wins if it hears the others
+		if p.preVote != nil {
+			_ = g.raft.Step(*p.preVote) // an error means that the sender is not a member here
+		}
 	}
 }
 

@@ -77,7 +77,8 @@ func (g *Group) mayAnswer(m *raftpb.Message) bool {
 	}
 	over := m.Term > p.term && (isForced(m) || m.LogTerm > p.term)
 	if !over && g.bound() {
-		if m.Type == raftpb.MsgPreVote && g.host.support.isMissed(p.node) {
+		// The promise is about to end if the leader is missed, or if its own request has overtaken its release.
+		if m.Type == raftpb.MsgPreVote && (g.host.support.isMissed(p.node) || shard.ReplicaID(m.From) == p.leader) {
 			g.promise.preVote = new(*m)
 		}
 		return false

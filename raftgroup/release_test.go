@@ -76,27 +76,38 @@ func stoppedLeader(t testing.TB) error {
 	return c.mustReplace(l)
 }
 
-// A former leader releases its followers and asks for their votes at once. A follower that gets both in one turn
-// is free when it looks at the request.
-func TestReleaseComesBeforeVoteRequest(t *testing.T) {
-	c := newCluster(t, 75, 3)
-	l, follower, _ := c.startShard()
-	g := follower.group(5)
-	votes := 0
-	c.onSend = func(from *testNode, e *envelope) {
-		if from == follower && e.msg.Type == raftpb.MsgPreVoteResp && !e.msg.Reject {
-			votes++
+// A former leader releases its followers and asks for their votes at once. A follower answers in whichever order it
+// gets the two, but not before it is released.
+func TestReleasedFollowerAnswersVoteRequest(t *testing.T) {
+	for _, overtakes := range []bool{false, true} {
+		c := newCluster(t, 75, 3)
+		l, follower, _ := c.startShard()
+		g := follower.group(5)
+		votes := 0
+		c.onSend = func(from *testNode, e *envelope) {
+			if from == follower && e.msg.Type == raftpb.MsgPreVoteResp && !e.msg.Reject {
+				votes++
+			}
 		}
-	}
-	at := l.machine(5).Applied()
-	m := raftpb.Message{Type: raftpb.MsgPreVote, From: uint64(l.group(5).replica), To: uint64(g.replica), Term: at.Term + 1, Index: at.Index, LogTerm: at.Term}
-	frame := appendRelease(nil, 5, l.group(5).replica, at.Term)
-	if err := follower.host.Receive(l.id, appendMessage(frame, 5, nil, &m, 0, messageBytes(5, nil, &m, 0))); err != nil {
-		t.Fatal(err)
-	}
-	c.runFor(10 * time.Millisecond)
-	if votes != 1 {
-		t.Errorf("the follower has voted %d times", votes)
+		receive := func(frame []byte, wantVotes int) {
+			if err := follower.host.Receive(l.id, frame); err != nil {
+				t.Fatal(err)
+			}
+			if c.runFor(10 * time.Millisecond); votes != wantVotes {
+				t.Errorf("the request overtakes the release: %t; the follower has voted %d times", overtakes, votes)
+			}
+		}
+		at, former := l.machine(5).Applied(), l.group(5).replica
+		m := raftpb.Message{Type: raftpb.MsgPreVote, From: uint64(former), To: uint64(g.replica), Term: at.Term + 1,
+			Index: at.Index, LogTerm: at.Term}
+		release := appendRelease(nil, 5, former, at.Term)
+		request := appendMessage(nil, 5, nil, &m, 0, messageBytes(5, nil, &m, 0))
+		if overtakes {
+			receive(request, 0)
+			receive(release, 1)
+		} else {
+			receive(append(release, request...), 1)
+		}
 	}
 }
 

@@ -40,7 +40,7 @@ func (g *Group) startTransfer(target shard.ReplicaID, done func(error)) {
 		done(fmt.Errorf("a transfer to replica %d is under way: %w", g.transfer.target, shard.ErrDropped))
 	case g.mayHoldChange(term):
 		done(fmt.Errorf("a membership change may be unapplied: %w", shard.ErrDropped))
-	case !g.followers().mayLead(target) || g.lags(p) || g.host.support.hasStoppedAsking(p.node):
+	case !g.followers().mayLead(target) || g.wouldStall(p) || g.host.support.hasStoppedAsking(p.node):
 		// Writes would wait an election timeout for it in vain.
 		done(g.cannotLead(target))
 	default:
@@ -57,21 +57,33 @@ func (g *Group) cannotLead(target shard.ReplicaID) error {
 	return &shard.NotReadyError{Shard: g.shard, Reason: reason}
 }
 
-// abortLaggingTransfer lets writes go on if the target turns out to lag after the transfer has begun.
+// wouldStall reports whether writes would wait in vain for a transfer: the target lags, or its node refuses connections
+// or is missed (suspicion.go).
+func (g *Group) wouldStall(target *knownReplica) bool {
+	return g.lags(target) || g.host.support.suspects(target.node)
+}
+
+// abortStalledTransfer lets writes go on if the target turns out to lag, or to be gone, after the transfer has begun.
 //
-// The term keeps its lease, because no order to take over has left. raft sends that when the target has the last entry,
-// the log does not grow while raft waits, and a target that lags lacks an entry.
-func (g *Group) abortLaggingTransfer() {
+// If the target lacks an entry, the term keeps its lease, because no order to take over has left. raft sends that when
+// the target has the last entry, and the log does not grow while raft waits. Otherwise the order may still arrive, so
+// the leader needs a new term.
+func (g *Group) abortStalledTransfer() {
 	t := g.transfer
 	if t == nil || g.raft.BasicStatus().LeadTransferee != uint64(t.target) {
 		return
 	}
-	if target := g.replicas.find(t.target); target != nil && g.lags(target) {
-		g.raft.TransferLeader(uint64(g.replica)) // this is how raft aborts one
-		g.transfer, g.terms.transferTerm = nil, 0
-		g.status.stale = true
-		t.done(g.cannotLead(t.target))
+	if target := g.replicas.find(t.target); target == nil || !g.wouldStall(target) {
+		return
 	}
+	if g.lacksCommitted(t.target) {
+		g.raft.TransferLeader(uint64(g.replica)) // this is how raft aborts one
+		g.terms.transferTerm = 0
+	} else {
+		g.leaveTerm()
+	}
+	g.transfer, g.status.stale = nil, true
+	t.done(g.cannotLead(t.target))
 }
 
 // lagTicks is the time within which a follower acknowledges what is committed, unless it lags.
@@ -98,7 +110,11 @@ func (g *Group) noteLags() {
 // lags reports whether a follower lacks committed entries, and has lagged within the last election timeout.
 func (g *Group) lags(r *knownReplica) bool {
 	lately := r.laggedAt != 0 && g.clock-r.laggedAt <= uint64(g.host.cfg.ElectionTicks)
-	return lately && g.raft.progress(r.id).Match < g.raft.BasicStatus().Commit
+	return lately && g.lacksCommitted(r.id)
+}
+
+func (g *Group) lacksCommitted(id shard.ReplicaID) bool {
+	return g.raft.progress(id).Match < g.raft.BasicStatus().Commit
 }
 
 // keepTakeOver is called after a message was stepped. raft ignores the order to take over while a committed membership change

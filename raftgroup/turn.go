@@ -68,6 +68,9 @@ func (g *Group) turn(r *round) {
 	g.proposals.propose(r)
 	g.reads.accept(m.reads)
 	g.stepTicks(m.ticks)
+	if m.wake { // after the ticks, because a leader that steps down must not release its followers in the same turn
+		g.abortStalledTransfer()
+	}
 	g.reads.requestIndex()
 	m.recycle()
 	g.takeReady(r)
@@ -166,7 +169,7 @@ func (g *Group) afterTicks() {
 	g.countElection()
 	g.reads.expire()
 	g.proposals.expire()
-	g.abortLaggingTransfer()
+	g.abortStalledTransfer()
 	g.expireTransfer()
 	g.raft.updateProbing()
 	g.leaveJoint()

@@ -35,10 +35,29 @@ func reject(s *Script, v []*Node) {
 	toAll(cutLink)(s, v)
 }
 
+// asSuccessor injects a fault, and asks the other nodes' leaders to transfer their user shards to its victim. Placement
+// may do that, because it finds a node silent only after seconds.
+func asSuccessor(fault faultStep) faultStep {
+	return func(s *Script, v []*Node) {
+		fault(s, v)
+		s.Sleep(s.run.loop.between(0, 50*ms))
+		for _, n := range v[1:] {
+			for _, r := range n.node.Store().Replicas() {
+				state, _ := r.State()
+				if target, _ := state.Descriptor.ReplicaOn(v[0].ID); state.Descriptor.ID != shard.MetaID {
+					r.Group().TransferLeader(target.ID, func(error) {})
+				}
+			}
+		}
+	}
+}
+
 // These bounds are promised in docs/operating/failover.md.
 var failovers = map[string]failover{
 	"LeaderKilled":         {fault: kill, pauseMax: 500 * ms},
 	"FollowerKilled":       {fault: kill, follower: true, pauseMax: 500 * ms},
+	"SuccessorKilled":      {fault: asSuccessor(kill), follower: true, pauseMax: 500 * ms},
+	"SuccessorHung":        {fault: asSuccessor(hang), follower: true, pauseMax: 1300 * ms},
 	"OneOfTwelveKilled":    {fault: kill, nodes: 12, shards: 12, pauseMax: 500 * ms},
 	"TwoOfFiveKilled":      {fault: kill, nodes: 5, victims: 2, pauseMax: 500 * ms},
 	"TwoOfFiveHung":        {fault: hang, nodes: 5, victims: 2, pauseMax: 1300 * ms},
