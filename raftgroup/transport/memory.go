@@ -9,6 +9,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/linkprobe"
 	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/pace"
@@ -57,12 +58,16 @@ type Delivery struct {
 	From, To shard.NodeID
 	Bytes    int
 	Snapshot bool // a frame of a snapshot, or an answer to it; else a message
+	Urgent   bool // a message that overtakes those in the sender's queue
 }
 
 // Outcome is what happens to a delivery. The zero value delivers it at once.
 type Outcome struct {
 	Drop  bool // a lost frame breaks a snapshot's stream; a message is lost silently
 	Delay time.Duration
+	// QueueTime is the part of Delay that a message spends in the sender's queue, because the link is full. It shows
+	// in TrafficTo.
+	QueueTime time.Duration
 	// FlipBit, if not 0, is the number of a bit that arrives inverted; the first one is 1. It
 	// has an effect on chunks of snapshots only: these have checksums.
 	FlipBit int
@@ -126,6 +131,7 @@ type memoryPeer struct {
 	process       *Memory               // the connected process; nil if there is none
 	advanceMark   func(position uint64) // the mark that this process's store has there
 	bytesInFlight int                   // of messages
+	traffic       linkprobe.Traffic
 	lastReport    time.Duration
 	unreachable   bool // PeerUnreachable was called, and no message was sent since
 	active        []*transfer
@@ -281,6 +287,23 @@ func (m *Memory) Stats() Stats {
 	return s
 }
 
+// TrafficTo is TCP.TrafficTo.
+func (m *Memory) TrafficTo(node shard.NodeID) linkprobe.Traffic {
+	m.network.mu.Lock()
+	defer m.network.mu.Unlock()
+	if p := m.peers[node]; p != nil {
+		return p.traffic
+	}
+	return linkprobe.Traffic{}
+}
+
+// countTraffic adds n to a field of a peer's traffic.
+func (m *Memory) countTraffic(field *uint64, n int) {
+	m.network.mu.Lock()
+	defer m.network.mu.Unlock()
+	*field += uint64(n)
+}
+
 // count adds n to a field of m.stats.
 func (m *Memory) count(field *uint64, n int) {
 	m.statsMu.Lock()
@@ -403,19 +426,21 @@ func (n *Network) schedule(d time.Duration, m *Memory, step func()) {
 
 // Send implements raftgroup.Transport.
 func (m *Memory) Send(to shard.NodeID, size int, encode func(frame []byte) []byte) bool {
-	return m.send(to, size, encode, m.network.cfg.QueueBytesMax)
+	return m.send(to, size, encode, false)
 }
 
-// SendUrgent implements raftgroup.Transport. Every message leaves at once, so an urgent one only
-// has space of its own.
+// SendUrgent implements raftgroup.Transport. An urgent message has space of its own, and does not count as traffic.
 func (m *Memory) SendUrgent(to shard.NodeID, size int, encode func(frame []byte) []byte) bool {
-	const urgentBytesMax = 1 << 20
-	return m.send(to, size, encode, m.network.cfg.QueueBytesMax+urgentBytesMax)
+	return m.send(to, size, encode, true)
 }
 
-// send sends a message unless more than bytesMax would be in flight.
-func (m *Memory) send(to shard.NodeID, size int, encode func(frame []byte) []byte, bytesMax int) bool {
-	n := m.network
+// send sends a message unless too many bytes would be in flight.
+func (m *Memory) send(to shard.NodeID, size int, encode func(frame []byte) []byte, urgent bool) bool {
+	const urgentBytesMax = 1 << 20
+	n, bytesMax := m.network, m.network.cfg.QueueBytesMax
+	if urgent {
+		bytesMax += urgentBytesMax
+	}
 	n.mu.Lock()
 	p, target := n.connect(m, to)
 	if p == nil || p.bytesInFlight+size > bytesMax {
@@ -432,7 +457,10 @@ func (m *Memory) send(to shard.NodeID, size int, encode func(frame []byte) []byt
 	m.count(&m.stats.FramesSent, 1)
 	m.count(&m.stats.MessagesSent, 1)
 	m.count(&m.stats.BytesSent, len(frame))
-	f := n.outcome(Delivery{From: m.node, To: to, Bytes: len(frame)})
+	f := n.outcome(Delivery{From: m.node, To: to, Bytes: len(frame), Urgent: urgent})
+	if !urgent {
+		m.countQueued(p, len(frame), f.QueueTime)
+	}
 	if f.Duplicate && !f.Drop {
 		m.deliver(p, target, slices.Clone(frame), f.DuplicateDelay)
 	}
@@ -440,6 +468,16 @@ func (m *Memory) send(to shard.NodeID, size int, encode func(frame []byte) []byt
 		m.deliver(p, target, frame, f.Delay)
 	}
 	return true
+}
+
+// countQueued counts a message that enters the queue to a peer, and leaves it after some time.
+func (m *Memory) countQueued(p *memoryPeer, bytes int, queueTime time.Duration) {
+	m.countTraffic(&p.traffic.Queued, bytes)
+	if queueTime <= 0 {
+		m.countTraffic(&p.traffic.Dequeued, bytes)
+		return
+	}
+	m.network.schedule(queueTime, m, func() { m.countTraffic(&p.traffic.Dequeued, bytes) })
 }
 
 // deliver delivers a frame to target, which owns it from then on.

@@ -279,6 +279,7 @@ func (tr *transfer) send(kind frameKind, part []byte) {
 		return
 	}
 	tr.from.count(&tr.from.stats.SnapshotBytesSent, len(part))
+	tr.from.countTraffic(&tr.peer.traffic.Snapshots, len(part))
 	part = slices.Clone(part)
 	if bit := f.FlipBit - 1; bit >= 0 && kind == transferChunk {
 		part[bit/8] ^= 1 << (bit % 8)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/linkprobe"
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/raftgroup"
@@ -40,6 +42,7 @@ func RunSuite(t *testing.T, newFixture func(*testing.T) Fixture) {
 	for test, run := range map[string]func(*testing.T, Fixture){
 		"Messages":             suiteMessages,
 		"Urgent":               suiteUrgent,
+		"Traffic":              suiteTraffic,
 		"UnknownNode":          suiteUnknownNode,
 		"NodeComesBack":        suiteNodeComesBack,
 		"MalformedFrame":       suiteMalformedFrame,
@@ -315,6 +318,32 @@ func suiteUrgent(t *testing.T, f Fixture) {
 	size, encode := hosttest.Message("x")
 	if tr.SendUrgent(9, size, encode) {
 		t.Error("an urgent message to an unknown node was accepted")
+	}
+}
+
+// Traffic counts messages and snapshots for each node, and leaves urgent messages out.
+func suiteTraffic(t *testing.T, f Fixture) {
+	r := hosttest.NewRecorder()
+	tr := f.Start(1, 1, hosttest.NewRecorder())
+	f.Start(2, 1, r)
+	trafficTo := tr.(interface {
+		TrafficTo(shard.NodeID) linkprobe.Traffic
+	}).TrafficTo
+	size, encode := hosttest.Message(strings.Repeat("x", 1000))
+	tr.SendUrgent(2, size, encode)
+	tr.Send(2, size, encode)
+	r.Await(t, "the messages", func() bool { return len(r.Received[1]) == 2 })
+	chunks, _ := hosttest.ChunksOf(1, 5000)
+	o := hosttest.NewOutcome()
+	hosttest.SendSource(tr, 2, []byte("header"), &hosttest.Source{Chunks: chunks}, o.Done)
+	if err := o.Wait(t); err != nil {
+		t.Fatal(err)
+	}
+	if got := trafficTo(2); got.Queued/1000 != 1 || got.Dequeued != got.Queued || got.Snapshots/1000 != 5 {
+		t.Errorf("after a message of 1,000 bytes and a snapshot of 5,000, the traffic is %+v", got)
+	}
+	if got := trafficTo(3); got != (linkprobe.Traffic{}) {
+		t.Errorf("another node has the traffic %+v", got)
 	}
 }
 

@@ -19,6 +19,7 @@ func TestFormatOfDatagrams(t *testing.T) {
 		sent = datagram
 		return true
 	}}
+	p.watchIdleLinks()
 	p.synced(2, 3*time.Millisecond)
 	p.probe([]shard.NodeID{4})
 	p.receive(4, s.Bytes("probe", sent))

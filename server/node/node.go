@@ -14,6 +14,7 @@ import (
 	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/incident"
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
+	"github.com/kiloraft/kiloraft/internal/linkprobe"
 	"github.com/kiloraft/kiloraft/internal/loglevel"
 	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/internal/ownwrites"
@@ -148,6 +149,8 @@ type Transport interface {
 	// RefuseOlder ends the connections of nodes that the engine's gate does not admit any more.
 	RefuseOlder()
 	Stats() transport.Stats
+	// TrafficTo returns what the transport has had for one node.
+	TrafficTo(node shard.NodeID) linkprobe.Traffic
 }
 
 // Peers calls other nodes. Calls return at once. done is called exactly once, from any
@@ -227,7 +230,7 @@ func New(cfg Config) (*Node, error) {
 	versions := cfg.Engine.Gate().State()
 	n.versions.reported.Store(&versions)
 	n.prober.observer = cfg.Probes
-	n.prober.traffic, _ = cfg.Transport.(trafficSource)
+	n.prober.trafficTo = cfg.Transport.TrafficTo
 	n.prober.reportsThinLinks = func() bool { return cfg.Engine.Gate().IsActive(clusterversion.V14) }
 	n.prober.now, n.prober.send = cfg.Env.Now, (*datagramSender)(n).SendDatagram
 	n.paths.init(&cfg, n.queue)

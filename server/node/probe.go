@@ -14,7 +14,6 @@ import (
 	"github.com/kiloraft/kiloraft/internal/successor"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/driver"
-	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -37,21 +36,14 @@ type ProbeObserver interface {
 	ProbeAnswered(target shard.NodeID, roundTrip time.Duration)
 }
 
-// trafficSource is a Transport that counts the traffic to each node.
-type trafficSource interface {
-	TrafficTo(node shard.NodeID) linkprobe.Traffic
-}
-
-var _ trafficSource = (*transport.TCP)(nil)
-
 // prober measures how fast other nodes answer.
 type prober struct {
 	now  func() time.Duration
 	send func(node shard.NodeID, datagram []byte) bool
 
 	observer         ProbeObserver // may be nil
-	traffic          trafficSource // nil if the transport is not one
-	reportsThinLinks func() bool   // the cluster version allows that; set with traffic
+	trafficTo        func(node shard.NodeID) linkprobe.Traffic
+	reportsThinLinks func() bool // the cluster version allows that
 
 	mu     sync.Mutex
 	number uint64                       // of the last probe
@@ -216,12 +208,12 @@ func (p *prober) judge(now time.Duration) {
 
 // sampleBacklogs samples the queues to all peers, and returns them. It is called under mu.
 func (p *prober) sampleBacklogs() []*linkprobe.Backlog {
-	if p.traffic == nil || !p.reportsThinLinks() {
+	if !p.reportsThinLinks() {
 		return nil
 	}
 	backlogs := make([]*linkprobe.Backlog, 0, len(p.peers))
 	for id, peer := range p.peers { //order-free: they are only counted
-		peer.backlog.Sample(p.traffic.TrafficTo(id), placement.ProbeInterval, peer.missed)
+		peer.backlog.Sample(p.trafficTo(id), placement.ProbeInterval, peer.missed)
 		backlogs = append(backlogs, &peer.backlog)
 	}
 	return backlogs

@@ -31,8 +31,15 @@ func newProbedNodes() *probedNodes {
 			c.mail[target] = append(c.mail[target], probeMail{id, slices.Clone(datagram)})
 			return true
 		}}
+		c.probers[id].watchIdleLinks()
 	}
 	return c
+}
+
+// watchIdleLinks gives a prober the newest cluster version, and a transport without traffic.
+func (p *prober) watchIdleLinks() {
+	p.trafficTo = func(shard.NodeID) linkprobe.Traffic { return linkprobe.Traffic{} }
+	p.reportsThinLinks = func() bool { return true }
 }
 
 // run lets some time pass. stopped reports whether node 3 is stopped.
@@ -89,7 +96,7 @@ func TestProber(t *testing.T) {
 	}
 }
 
-// queues is a trafficSource. Each sample offers 100 bytes to each node, and sends what its link carries.
+// queues stands for a transport. Each sample offers 100 bytes to each node, and sends what its link carries.
 type queues struct {
 	traffic  [4]linkprobe.Traffic
 	capacity [4]uint64
@@ -104,7 +111,7 @@ func (q *queues) TrafficTo(node shard.NodeID) linkprobe.Traffic {
 
 func TestProberFindsThinLink(t *testing.T) {
 	c, q, active := newProbedNodes(), &queues{capacity: [4]uint64{2: 1000, 3: 1000}}, false
-	c.probers[1].traffic, c.probers[1].reportsThinLinks = q, func() bool { return active }
+	c.probers[1].trafficTo, c.probers[1].reportsThinLinks = q.TrafficTo, func() bool { return active }
 	c.run(10*time.Second, func() bool { return false })
 	probesWait := func() bool { return c.now%placement.ProbeInterval < 100*time.Millisecond }
 	q.capacity[3] = 50

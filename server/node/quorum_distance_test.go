@@ -23,6 +23,7 @@ func (p *distantPeers) run(probes int, perProbe linkActivity, delays ...time.Dur
 	meta := &shard.Descriptor{Replicas: []shard.Replica{{Node: 1, Role: shard.Voter}, {Node: 2, Role: shard.Voter},
 		{Node: 3, Role: shard.Voter}, {Node: 4, Role: shard.Learner}}}
 	p.now, p.send = func() time.Duration { return p.time }, func(shard.NodeID, []byte) bool { return true }
+	p.watchIdleLinks()
 	for range probes {
 		p.load = linkActivity{p.load.requests + perProbe.requests, p.load.bytes + perProbe.bytes}
 		p.noteActivity(p.load)
