@@ -47,6 +47,7 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 
 		KnownRevision: s.node.Store().NewestRevision,
 		SpansShards:   s.spansShards,
+		ShardMap:      s.node.Store().Closer(),
 		Closer:        s.node.Store().Closer(),
 		RoundTrip:     s.node.RoundTrip(),
 		Partitioned:   s.node.Partitioned,

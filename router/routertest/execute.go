@@ -105,6 +105,9 @@ func (c *Cluster) execute(cmd *shard.Command) (shard.Result, error) {
 		c.leaveMarker(cmd)
 	}
 	setRevision(&res, cmd, c.revision, len(writes))
+	if cmd.Kind == shard.KindBatch && !res.Found && len(writes) == 0 && !cmd.Retry && !cmd.DeletesAll() {
+		res.Count = uint64(c.revision) // at which a compare fails; see client.BatchResult.FailedAt
+	}
 	return res, nil
 }
 
@@ -230,15 +233,13 @@ func (c *Cluster) evaluateBatch(cmd *shard.Command, revision shard.Revision) (re
 	for i := range cmd.Compares {
 		x := &cmd.Compares[i]
 		v, ok := c.read(string(x.Key), revision)
-		switch x.Kind {
-		case shard.CompareValue:
-			ok = ok && bytes.Equal(v.bytes, x.Value)
-		case shard.CompareRevision:
-			ok = ok && v.revision == x.Revision
-		case shard.CompareAbsent:
-			ok = !ok
-		case shard.CompareUnchanged:
+		switch {
+		case x.Kind == shard.CompareUnchanged:
 			ok = !c.writtenBetween(x, revision)
+		case ok:
+			ok = x.Holds(shard.Row{Value: v.bytes, Revision: v.revision})
+		default:
+			ok = x.Holds(shard.Row{})
 		}
 		res.Found = res.Found && ok
 	}

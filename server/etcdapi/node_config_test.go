@@ -50,7 +50,7 @@ func nodeConfigIn(t *testing.T, cluster *routertest.Cluster, c *client.Client) C
 	cfg := nodeConfig()
 	store := newEmptyStore(t)
 	cfg.Client, cfg.Cluster, cfg.Closer, cfg.KnownRevision = c, cluster.ID, store.Closer(), store.NewestRevision
-	cfg.NewestRevision = c.Revision
+	cfg.NewestRevision, cfg.ShardMap = c.Revision, shardsOf{cluster}
 	cfg.PollLeader = func(ctx context.Context) error {
 		_, err := c.Revision(ctx)
 		return err
@@ -60,14 +60,39 @@ func nodeConfigIn(t *testing.T, cluster *routertest.Cluster, c *client.Client) C
 		if end != nil {
 			span.End = shard.UserKey(end)
 		}
-		for _, s := range cluster.Shards() {
-			if s.Descriptor.Span.Overlaps(span) {
-				n--
-			}
-		}
-		return n < 0
+		return shardsOf{cluster}.countIn(span) > n
 	}
 	return cfg
+}
+
+// shardsOf is the ShardMap of a node that has replicas of all shards.
+type shardsOf struct{ *routertest.Cluster }
+
+func (c shardsOf) countIn(span shard.Span) (n int) {
+	for _, s := range c.Shards() {
+		if s.Descriptor.Span.Overlaps(span) {
+			n++
+		}
+	}
+	return n
+}
+
+func (c shardsOf) HasSeveral(span shard.Span) bool { return c.countIn(span) > 1 }
+
+func (c shardsOf) CanScreen(keys [][]byte) bool {
+	shards := map[*routertest.Shard]bool{}
+	for _, key := range keys {
+		shards[c.ShardOf(shard.UserKey(key))] = true
+	}
+	for coordinator := range shards {
+		leader, _ := coordinator.Descriptor.Replica(coordinator.Leader)
+		for s := range shards {
+			if _, ok := s.Descriptor.ReplicaOn(leader.Node); !ok {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // noRevisions is the replica.RevisionClient of a store that never writes.

@@ -77,6 +77,8 @@ type txn struct {
 	guards    []client.Compare
 	otherwise []client.BatchOp   // gets, for the case that a guard fails
 	header    *pb.ResponseHeader // of the transaction and its nested ones
+
+	ifGuardFails guardFailure // of an assumed plan
 }
 
 type planMode byte

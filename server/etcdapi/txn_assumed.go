@@ -20,6 +20,22 @@ import (
 // errGuardFailed ends the commit of an assumed plan. The view is then at a revision at which a guard fails.
 var errGuardFailed = errors.New("a guard of the transaction has failed")
 
+// guardFailure is what it means if the commit of an assumed plan ends with errGuardFailed.
+type guardFailure byte
+
+const (
+	eitherBranch guardFailure = iota // the plan has guards of its own, so the compares have to be read
+	compareFails                     // the guards are the compares, so the transaction takes its failure branch
+	keyIsMissing                     // the only guard is that of guardChange
+)
+
+// ShardMap is what a node's own replicas know of the cluster's shards. *replica.Closer is one, and describes the
+// methods. They do not block.
+type ShardMap interface {
+	CanScreen(keys [][]byte) bool
+	HasSeveral(span shard.Span) bool
+}
+
 // mayAssume reports whether a transaction that could be planned on the latest state need not read its compares.
 func (s *kvService) mayAssume(r *pb.TxnRequest) bool {
 	writes := func(op *pb.RequestOp) bool { return op.GetRequestRange() == nil }
@@ -31,7 +47,7 @@ func (s *kvService) mayAssume(r *pb.TxnRequest) bool {
 	switch span := spanAround(keys); {
 	case !s.cfg.Gate.IsActive(clusterversion.V14): // an older leader screens only a guarded write
 		return s.cfg.Gate.IsActive(clusterversion.V4) && len(r.Success) == 1 && span.kind == oneKey
-	case span.kind == oneKey, s.cfg.Closer != nil && s.cfg.Closer.CanScreen(keys):
+	case span.kind == oneKey, s.cfg.ShardMap.CanScreen(keys):
 		return true
 	default:
 		// Without a screen, the prepares would hold keys to find that a compare fails, or that a shard is unavailable.
@@ -71,6 +87,7 @@ func (t *txn) planAssumed(ctx context.Context, r *pb.TxnRequest) (*pb.TxnRespons
 	for _, c := range r.Compare {
 		t.guard(c.Key, client.If(predicateOf(c)))
 	}
+	t.ifGuardFails = compareFails // until the plan adds a guard of its own
 	t.expectOps(r.Success)
 	defer t.view.endPrefetch(ctx)
 	response, err := t.planBranch(ctx, r, true)
@@ -105,36 +122,35 @@ func (t *txn) guardChange(r *pb.TxnRequest) {
 			first = step.keys.start
 		}
 	}
-	if first != nil {
-		t.guard(first, client.IfPresent())
+	if first == nil {
+		return
+	}
+	t.guard(first, client.IfPresent())
+	if len(r.Compare) == 0 {
+		t.ifGuardFails = keyIsMissing
 	}
 }
 
-// planFailure lets the batch return the guarded keys that the answer needs if a guard fails. Across shards it does not,
-// because each prepare would read them and pass them on, also when all guards hold.
+// planFailure lets the batch return the guarded keys whose values the failure branch reads. Across shards it does not,
+// because each prepare would read them and pass them on, also when all guards hold. A get in a batch cannot omit the
+// value, so other keys are read afterwards.
 func (t *txn) planFailure(r *pb.TxnRequest) {
 	if len(r.Failure) > getsAtOnce {
 		return
 	}
 	var keys [][]byte
-	if len(t.guards) > len(r.Compare) { // they tell which guard has failed
-		for _, x := range t.guards {
-			keys = append(keys, x.Key)
-		}
-	}
 	for _, op := range r.Failure {
 		get := op.GetRequestRange()
 		hasKey := func(x client.Compare) bool { return bytes.Equal(x.Key, get.Key) }
-		if len(get.RangeEnd) == 0 && slices.ContainsFunc(t.guards, hasKey) {
+		if len(get.RangeEnd) == 0 && readsValues(get) && slices.ContainsFunc(t.guards, hasKey) {
 			keys = append(keys, get.Key)
 		}
 	}
 	slices.SortFunc(keys, bytes.Compare)
-	if keys = slices.CompactFunc(keys, bytes.Equal); len(keys) == 0 || len(keys) > getsAtOnce {
+	if keys = slices.CompactFunc(keys, bytes.Equal); len(keys) == 0 {
 		return
 	}
-	closer := t.view.s.cfg.Closer
-	if span := spanAround(keysOfBatch(r)); span.kind == manyKeys && closer != nil && closer.HasSeveral(span.full()) {
+	if span := spanAround(keysOfBatch(r)); span.kind == manyKeys && t.view.s.cfg.ShardMap.HasSeveral(span.full()) {
 		return
 	}
 	for _, key := range keys {
@@ -144,12 +160,29 @@ func (t *txn) planFailure(r *pb.TxnRequest) {
 
 // runAfterFailure goes on with a transaction whose assumed plan has failed at the revision of the view.
 func (t *txn) runAfterFailure(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
-	compareFailed := len(t.guards) == len(r.Compare)
+	guards, meaning := t.guards, t.ifGuardFails
 	t.discardPlan()
 	t.revisions = client.Revisions{Newest: t.view.at}
-	if !compareFailed { // the plan's own guard may have failed
-		return t.planAndCommit(ctx, r)
+	switch {
+	case meaning == compareFails:
+		return t.answerFailure(ctx, r)
+	case meaning == keyIsMissing:
+		t.view.remember(client.KeyValue{Key: guards[0].Key})
+	case t.view.keysOnly: // the compares and the deleted key take one round trip together
+		spans := make([]keySpan, len(guards))
+		for i := range guards {
+			spans[i] = spanOf(guards[i].Key, nil)
+		}
+		if err := t.view.load(ctx, spans); err != nil {
+			return nil, err
+		}
 	}
+	return t.planAndCommit(ctx, r)
+}
+
+// answerFailure answers with the failure branch, which writes nothing.
+func (t *txn) answerFailure(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+	t.view.keysOnly = !needsSingleValue(&pb.TxnRequest{Failure: r.Failure})
 	response, err := t.planBranch(ctx, r, false)
 	if err != nil {
 		return nil, err

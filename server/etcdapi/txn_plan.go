@@ -195,6 +195,7 @@ func (t *txn) planPut(ctx context.Context, r *pb.PutRequest) (client.BatchOp, er
 
 func (t *txn) guard(key []byte, condition client.Condition) {
 	t.guards = append(t.guards, client.Compare{Key: key, If: condition})
+	t.ifGuardFails = eitherBranch
 }
 
 var errTooManyDeletes = shard.InputBatch.Invalidf("deletes more than %d keys", shard.DeleteRangeMax)
