@@ -73,11 +73,13 @@ func (r *Router) expectLeaders(former shard.NodeID) {
 	}
 }
 
-// forgetOldBackoffs lets a request count its backoffs anew after each failover. A subscription may have kept the count
-// from an earlier outage, and would look for its new leader only after half a second.
+// forgetOldBackoffs lets a request count its backoffs anew after each failover, and in each new term of its shard. A
+// subscription may have kept the count from an earlier outage, and would look for its new leader only after half a
+// second. So would a request that has waited for an election, and reaches the winner just before that serves.
 func (r *Router) forgetOldBackoffs(q *Request) {
-	if q.failovers != r.failovers {
-		q.failovers, q.backoffs = r.failovers, min(q.backoffs, electionBackoffs)
+	if q.failovers != r.failovers || q.target.Term > q.newestTerm {
+		q.failovers, q.newestTerm = r.failovers, max(q.newestTerm, q.target.Term)
+		q.backoffs = min(q.backoffs, electionBackoffs)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -94,6 +95,23 @@ func TestNoticeShortensLaterBackoffs(t *testing.T) {
 	w.env.Advance(5 * time.Millisecond)
 	w.cluster.Change(func() { w.lead(w.shardOf("a"), 2) })
 	if read.ok(); read.took > 3100*time.Millisecond {
+		t.Errorf("the read took %v", read.took)
+	}
+}
+
+// A new leader refuses requests until it has applied its first entry. A request that has waited long for the election
+// must not sit out another long backoff then.
+func TestNewTermShortensBackoffs(t *testing.T) {
+	w := newFailoverHarness(t)
+	s := w.shardOf("a")
+	w.cluster.Change(func() { s.Lead(0) })
+	read := w.do(get("a"), 0)
+	w.env.Advance(2 * time.Second)
+	replica, _ := s.Descriptor.ReplicaOn(2)
+	w.router.LeaderChanged(s.Descriptor.ID, router.Leader{Replica: replica.ID, Node: 2}, s.Term+1)
+	w.env.Advance(5 * time.Millisecond)
+	w.cluster.Change(func() { w.lead(s, 2) })
+	if read.ok(); read.took > 2050*time.Millisecond {
 		t.Errorf("the read took %v", read.took)
 	}
 }

@@ -56,6 +56,7 @@ type history struct {
 	immediateRetries int             // since the last backoff
 	backoffs         int             // so far
 	failovers        uint32          // Router.failovers at the last backoff
+	newestTerm       uint64          // of the targets before a backoff
 	readFaults       int             // how often a read was sent again after an error that says nothing of its effect
 	lastError        error           // of the last attempt that failed or whose answer was lost
 	unreached        *Route          // the last route, if none of its replicas could be reached; the cache may have dropped it
