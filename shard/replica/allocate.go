@@ -313,6 +313,7 @@ func (a *revisionAllocator) leaderChanged(l *raftgroup.Leadership) {
 // be waited for. The wait ends with the term, because this leader's writes say nothing about those of
 // the next one.
 func (a *revisionAllocator) awaitWrites(rd *read) {
+	a.r.assertKnown(rd.awaitedRevision())
 	a.mu.Lock()
 	leading := a.r.leadership.Load().Leading
 	wait := leading && a.lowest <= rd.awaitedRevision()

@@ -50,6 +50,7 @@ func (r *Replica) makeClosure(revision shard.Revision, done func(closure)) {
 		if !r.store.written.Load() {
 			revision = shard.InitialRevision
 		}
+		r.assertKnown(revision)
 		done(closure{revision, s.Descriptor.Epoch.Version, raftgroup.Position{Index: s.Applied, Term: s.AppliedTerm}})
 	})
 	if rd == nil {

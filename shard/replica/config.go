@@ -43,7 +43,8 @@ type RevisionClient interface {
 	// Compact makes the compacted revision at least r, which must be allocated. done gets a revision, at
 	// least r, that the compacted one has reached.
 	Compact(r shard.Revision, done func(compacted shard.Revision, err error))
-	// Newest returns the newest revision that Allocate has returned on this node, or 0.
+	// Newest returns the newest revision that an allocation has returned on this node, or 0. It is not below one that
+	// IsAllocated has confirmed, and it is raised before done is called (revision_floor.go).
 	Newest() shard.Revision
 }
 

@@ -32,6 +32,7 @@ func (atOnce) Submit(step func()) { step() }
 type fakeRevisions struct {
 	mu          sync.Mutex
 	next        shard.Revision
+	newest      shard.Revision // that an answer has named
 	held        bool
 	fail        error
 	allocations []allocation
@@ -61,7 +62,11 @@ func (x *fakeRevisions) Compact(_ shard.Revision, done func(shard.Revision, erro
 	done(shard.MaxRevision, nil)
 }
 
-func (x *fakeRevisions) Newest() shard.Revision { return 0 }
+func (x *fakeRevisions) Newest() shard.Revision {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.newest
+}
 
 func (x *fakeRevisions) Allocate(n int, done func(shard.Revision, error)) {
 	x.mu.Lock()
@@ -112,6 +117,7 @@ func (x *fakeRevisions) answer(d allocation) {
 		first = 0
 	} else {
 		x.next += shard.Revision(d.n)
+		x.newest = max(x.newest, x.next)
 	}
 	x.mu.Unlock()
 	d.done(first, err)
@@ -121,6 +127,9 @@ func (x *fakeRevisions) IsAllocated(r shard.Revision, done func(bool, error)) {
 	answer := func() {
 		x.mu.Lock()
 		known, err := r <= max(x.next, x.highest), x.checkError
+		if known && err == nil {
+			x.newest = max(x.newest, r)
+		}
 		x.mu.Unlock()
 		done(known && err == nil, err)
 	}

@@ -134,7 +134,8 @@ func TestReadAtRevisionAwaitsEarlierWrites(t *testing.T) {
 		}
 	}
 
-	a = h.send(target(7), at(20, get("\x02e")))
+	h.revisions.next = 21 // the node knew 20 when it sent that allocation
+	a = h.send(target(7), at(21, get("\x02e")))
 	wantReads("the next allocation is in flight", 0)
 	h.revisions.allocations[1].done(0, shard.ErrNoRevision)
 	third.response(t)

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"fmt"
 	"slices"
 	"sync/atomic"
 
@@ -15,8 +16,9 @@ import (
 //
 // Invariant: a write's revision is above every revision up to which a leader has closed its keys.
 //
-//   - This leader closes its shard only up to revisions that its node knows. So it asks for revisions above the newest
-//     of these, the floor. A deposed oracle has none above a successor's, and then needs the roll call, which fails.
+//   - This leader closes its shard only up to revisions that its node knows (assertKnown). So it asks for revisions
+//     above the newest of these, the floor. A deposed oracle has none above a successor's, and then needs the roll
+//     call, which fails.
 //   - The node may not know how far an earlier leader, or that of a merged neighbour, has closed the keys. So after it
 //     has taken them over, it accepts neither a voucher nor the lease until it is informed: it has learned the newest
 //     revision from a confirmed oracle (Closer.askOracle).
@@ -28,6 +30,15 @@ import (
 //
 // Only under the lease can a write be out of order in real time. It may then have begun after a watch, so its revision
 // is above the start of the shard's subscriptions, too. A watch whose subscription has not arrived yet misses it.
+
+// assertKnown panics unless the node knows a revision up to which this leader closes its shard. It is called where a
+// closure is published, and before the leader waits for its writes: those that it does not wait for rely on the floor.
+// No write has InitialRevision, so nobody needs to know that.
+func (r *Replica) assertKnown(closed shard.Revision) {
+	if known := r.store.NewestRevision(); closed > max(known, shard.InitialRevision) {
+		panic(fmt.Sprintf("shard %d is closed up to revision %d, and its node knows only %d", r.shardID, closed, known))
+	}
+}
 
 // takeOvers numbers the moments at which a leader on this node has begun a term, or has got another descriptor.
 type takeOvers struct {

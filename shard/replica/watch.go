@@ -157,7 +157,9 @@ func (x *feedSource) CloseUpTo(revision shard.Revision) {
 	}
 	x.r.group.ConfirmSettled(x.target.Term, revision, func(upTo shard.Revision) {
 		if upTo != 0 && x.withoutParts.Load() {
-			x.feed.PublishClosed(min(newest, upTo))
+			closed := min(newest, upTo)
+			x.r.assertKnown(closed)
+			x.feed.PublishClosed(closed)
 		} else {
 			x.closeOnTurn(newest)
 		}
@@ -251,7 +253,9 @@ func (x *feedSource) publish() {
 			final = min(final, p.Last)
 		}
 	}
-	x.feed.Publish(feed.Update{Events: x.events, Last: s.LastRevision, Closed: max(confirmed, final), Exclusive: !x.shared,
+	closed := max(confirmed, final)
+	x.r.assertKnown(closed)
+	x.feed.Publish(feed.Update{Events: x.events, Last: s.LastRevision, Closed: closed, Exclusive: !x.shared,
 		Barriers: x.barriers.update(s.Parts), Floor: x.barriers.floor})
 	x.events, x.shared = nil, false
 	x.withoutParts.Store(len(s.Parts) == 0)
