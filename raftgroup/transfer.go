@@ -86,6 +86,19 @@ func (g *Group) abortStalledTransfer() {
 	t.done(g.cannotLead(t.target))
 }
 
+// abortTransferBetweenTicks is called when the support for a node may have ended. Routers expect all new leaders now, so
+// a leader that steps down campaigns in its next turn. It is called after the turn's ticks, because that must not
+// happen in this one (leaveTerm).
+func (g *Group) abortTransferBetweenTicks() {
+	if g.transfer == nil {
+		return
+	}
+	g.abortStalledTransfer()
+	if _, leads := g.raft.leads(); !leads {
+		g.pushTick()
+	}
+}
+
 // lagTicks is the time within which a follower acknowledges what is committed, unless it lags.
 const lagTicks = 5
 

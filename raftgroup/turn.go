@@ -68,8 +68,8 @@ func (g *Group) turn(r *round) {
 	g.proposals.propose(r)
 	g.reads.accept(m.reads)
 	g.stepTicks(m.ticks)
-	if m.wake { // after the ticks, because a leader that steps down must not release its followers in the same turn
-		g.abortStalledTransfer()
+	if m.wake {
+		g.abortTransferBetweenTicks()
 	}
 	g.reads.requestIndex()
 	m.recycle()
