@@ -86,9 +86,9 @@ func (g *Group) abortStalledTransfer() {
 	t.done(g.cannotLead(t.target))
 }
 
-// abortTransferBetweenTicks is called when the support for a node may have ended. Routers expect all new leaders now, so
-// a leader that steps down campaigns in its next turn. It is called after the turn's ticks, because that must not
-// happen in this one (leaveTerm).
+// abortTransferBetweenTicks is called when the support for a node may have ended. Routers expect all new leaders now,
+// so a leader that steps down campaigns in its next turn. The call follows the turn's ticks, because the leader must
+// not release its followers in this turn (leaveTerm).
 func (g *Group) abortTransferBetweenTicks() {
 	if g.transfer == nil {
 		return

@@ -275,6 +275,9 @@ func (r *Router) reroute(before *Route) {
 		if q.state != stateThrottled && q.routedInto(d.Span) {
 			r.backingOff.remove(q)
 			r.timers.clear(&q.backoff)
+			if q.backoffs > successorBackoffs { // it has not waited, and outdated hints may change the route many times
+				q.backoffs--
+			}
 			q.state = stateRouting
 			again = append(again, q)
 		}

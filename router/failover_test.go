@@ -116,6 +116,26 @@ func TestNewTermShortensBackoffs(t *testing.T) {
 	}
 }
 
+// Each outdated hint during an election ends the backoffs of all requests for the shard. That must not make their next
+// ones longer.
+func TestBackoffThatEndsEarlyDoesNotCount(t *testing.T) {
+	w := newFailoverHarness(t)
+	s := w.shardOf("a")
+	term := s.Term
+	w.cluster.Change(func() { s.Lead(0) })
+	read := w.do(get("a"), 0)
+	w.env.Advance(40 * time.Millisecond)
+	for i := range 10 {
+		hinted, _ := s.Descriptor.ReplicaOn(w.others[i%2])
+		w.router.LeaderChanged(s.Descriptor.ID, router.Leader{Replica: hinted.ID, Node: hinted.Node}, term)
+		w.env.Advance(3 * time.Millisecond)
+	}
+	w.cluster.Change(func() { w.lead(s, 2) })
+	if read.ok(); read.took > 150*time.Millisecond {
+		t.Errorf("the read took %v", read.took)
+	}
+}
+
 func TestSecondStreamNeedsAReason(t *testing.T) {
 	for _, c := range []struct {
 		reports, silent bool

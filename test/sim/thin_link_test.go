@@ -100,8 +100,9 @@ func keepWriting(s *Script) (stop func()) {
 			}
 			value := w.value(p.id)
 			o := p.begin(&Op{Kind: shard.KindPut, Value: value}, key)
-			p.do(shard.Command{Kind: shard.KindPut, Key: key, Value: []byte(value)}, router.Options{Timeout: outageMax}, 0,
-				p.onWriteResult(o, func() { s.After(thinLinkPause, next) }))
+			put := shard.Command{Kind: shard.KindPut, Key: key, Value: []byte(value)}
+			again := func() { s.After(thinLinkPause, next) }
+			p.do(put, router.Options{Timeout: outageMax}, 0, p.onWriteResult(o, again))
 		}
 		running++
 		s.After(s.run.loop.between(0, thinLinkPause), next)
