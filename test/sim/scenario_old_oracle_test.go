@@ -436,6 +436,10 @@ func (o *oldOracle) absorbsShard() {
 	border := o.keys[8*ownShard+4]
 	o.splitAt(border)
 	o.leadBy(o.cluster.shardOf(border), o.nodes[3])
+	o.await(func(done func()) { // the node needs the route for the merge, and cannot reach the directory then
+		located := func(_ []shard.Span, err error) { o.cluster.checker.check(err); done() }
+		o.old.node.Router().Locate([]shard.KeyRange{{Start: border}}, patientTimeout, located)
+	})
 	x := o.watchOnly(o.clientAt(o.nodes[3]), ownShard)
 	o.outrun()
 	o.allocateAtSuccessor()
