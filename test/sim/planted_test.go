@@ -110,6 +110,7 @@ var plantedBugs = []struct {
 	{planted.RevisionOfReadBelieved, 3, "a read at R repeats", "revision 9223372036854775807|contradicts the logs", "", "FollowersRead"},
 	{planted.ClosureBeforeItsEntries, 3, "a read at R repeats", "contradicts the logs|missed a write|" + wrongCount, "", "FollowersRead"},
 	{planted.ClosureAboveParts, 3, "a read at R repeats", "contradicts the logs|missed a write|" + wrongCount, "", "FollowersRead"},
+	{planted.ClosureForKeysOfParts, 3, "a read at R repeats", "contradicts the logs|missed a write|" + wrongCount, "", "FollowersRead"},
 	{planted.OwnWritesForgotten, 3, "a read is as fresh as promised", "a read is too old", "", "OwnWritesOnALaggingNode"},
 	{planted.StartOfOwnWritesIgnored, 3, "a read is as fresh as promised", "a read is too old", "", "OwnWritesOnALaggingNode"},
 	{planted.StaleOnLaggingReplica, 3, "a read is as fresh as promised", "a read is too old", "", "StaleOnAReturningNode"},

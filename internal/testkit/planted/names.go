@@ -41,6 +41,7 @@ const (
 	OwnWritesForgotten          Bug = "age-own: a serializable read lacks its node's write"
 	StartOfOwnWritesIgnored     Bug = "age-restart: a node has acknowledged nothing before its start"
 	StaleOnLaggingReplica       Bug = "age-stale: a replica that lags serves stale reads"
+	ClosureForKeysOfParts       Bug = "closure-held-keys: a follower serves the keys of its parts"
 	ClosureDuringWrites         Bug = "closure-writes: made in spite of writes on their way"
 	LeaseAtStart                Bug = "lease-at-start: checked before the allocation"
 	LeaseEndNotNoted            Bug = "lease-end: not told to the oracle"
@@ -382,7 +383,7 @@ func Bugs() []Bug {
 		GCThresholdIgnoredByReads, StaleStreamNotDropped, StaleRevisionApplied, ProposedInLaterTerm, TombstoneCollectedFirst, NoMarkerForNoOp,
 		RetryGuardedByLeader, GuardIgnoresEarlierWrite, PreviousKeptOverEntries, PreviousInSpiteOfFlight, LowestOfNewestFlight,
 		RetryScreened, FailureAtLastRevision,
-		RevisionOfReadBelieved, ClosureBeforeItsEntries, ClosureAboveParts, ClosureDuringWrites,
+		RevisionOfReadBelieved, ClosureBeforeItsEntries, ClosureAboveParts, ClosureForKeysOfParts, ClosureDuringWrites,
 		OwnWritesForgotten, StartOfOwnWritesIgnored, StaleOnLaggingReplica,
 		LeaseAtStart, LeaseEndNotNoted, EarlierLeaseEndsForgotten, ForeignRevoke, LeaseKeysUnchecked, BlindDelete, ClosedWithoutConfirming, ClosedDuringAllocation, ClosedDuringWrites, ClosedInSpiteOfParts, ClosedAfterSplit,
 		SettledWithoutLease, SettledWithUnappliedEntries, SettledInSpiteOfWrites, SettledInSpiteOfParts, TransactionTakenAsExclusive, BundleKeepsStalled,
