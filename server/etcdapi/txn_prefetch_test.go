@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/router/routertest"
@@ -71,16 +72,25 @@ func newTripRig(t *testing.T, shards int) *tripRig {
 		r.put(append(tripKey(i), 'x'), 2)
 		r.Cluster.Apply(&shard.Command{Kind: shard.KindGrant, Leases: &shard.LeaseRequest{ID: shard.LeaseID(i + 1)}})
 	}
-	c, err := client.Open(t.Context(), client.Options{Endpoints: []string{r.Cluster.AddressOf(1)}, Dialer: r})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.Close() })
+	c := r.clientOfNode()
 	if _, err := c.Count(t.Context(), nil, nil, 0); err != nil { // finds all leaders
 		t.Fatal(err)
 	}
 	r.s = newKVService(New(nodeConfigIn(t, r.Cluster, c)))
 	return r
+}
+
+// clientOfNode returns the client of a node that has no replicas, so that the leaders serve all its reads.
+func (r *tripRig) clientOfNode() *client.Client {
+	env, closed := prod.New(), make(chan struct{})
+	own := router.New(router.Config{Env: env, Dialer: r, Endpoints: []string{r.Cluster.AddressOf(1)},
+		LocalReplica: func([]byte, bool, shard.Revision) (shard.ReplicaID, *shard.Descriptor) { return 0, nil }})
+	r.t.Cleanup(func() {
+		own.Shutdown(func() { close(closed) })
+		<-closed
+		env.Close()
+	})
+	return client.FromRouter(own)
 }
 
 func (r *tripRig) put(key []byte, valueBytes int) {
