@@ -16,6 +16,9 @@ import (
 // Invariant: a turn takes a recorded result only for the same arguments and the same applied position. So a dry run
 // changes no outcome, and replicas need not agree on whether they make one. Garbage collection in between does no harm,
 // for the same reason that it may differ between replicas.
+//
+// A snapshot may be installed during a dry run. The copy then reads data that is newer than its entries, and Adopt
+// refuses the results. So data that contradicts the state must end an operation with an error, never with a panic.
 
 const (
 	// dryRunBytes ends a dry run after the entry with which its results and writes have grown this large.

@@ -122,3 +122,20 @@ func TestDryRunIsBounded(t *testing.T) {
 		t.Errorf("it has kept %d of %d results of one entry", len(d.results), len(ops))
 	}
 }
+
+// A snapshot may be installed during a dry run, which then reads versions that are newer than its entries.
+func TestDryRunSurvivesNewerData(t *testing.T) {
+	b := newFixtureWithKeys(t)
+	d, scratch := b.m.NewDryRun(), b.engine.NewBatch()
+	defer scratch.Close()
+	defer d.Close()
+	position := raftgroup.Position{Index: b.index + 1, Term: 1}
+	leavesMarker := versioned(7, 3, decide(1, false, batch("c..h@6", "m=2", "")))
+	b.must(leavesMarker)
+	b.must(versioned(8, 4, put("m", "3")))
+	b.must(versioned(9, 5, put("c", "3")))
+	b.end()
+	if d.Apply(scratch, position, leavesMarker) || d.Adopt() {
+		t.Error("the dry run goes on, or is adopted")
+	}
+}

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"bytes"
+	"fmt"
 
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
@@ -125,6 +126,9 @@ func (m *Machine) writeMarker(b *storage.Batch, rev shard.Revision, c *shard.Com
 	v, err := m.valueVersionAt(key, shard.MaxRevision)
 	if err != nil {
 		return err
+	}
+	if v.rev >= rev { // a dry run may read what a snapshot has brought since
+		return fmt.Errorf("%w: a marker at revision %d for a value at revision %d", shard.ErrMalformed, rev, v.rev)
 	}
 	m.writeVersion(b, rev, key, storage.VersionHeader{Op: c.Op, Tombstone: v.rev == 0, Marker: true, ValueRevision: v.rev}, nil)
 	return nil
