@@ -118,17 +118,17 @@ func (w *walk) enterSegment() bool {
 // nextDeadSpan returns the nearest span that the walk may jump over: one of the engine's, or one of the view's own.
 func (w *walk) nextDeadSpan() (span shard.Span, found bool) {
 	v := w.view
-	span, found = v.dead.next(w.rest, w.reverse, w.at, v.deadMark)
-	if v.ownDead == nil {
-		return span, found
+	within := w.rest
+	if v.ownDead != nil {
+		span, found = v.ownDead.next(within, w.reverse, w.at, v.ownDead.mark())
 	}
-	own, foundOwn := v.ownDead.next(w.rest, w.reverse, w.at, v.ownDead.mark())
-	isNearer := bytes.Compare(own.Start, span.Start) < 0
-	if w.reverse {
-		isNearer = bytes.Compare(own.End, span.End) > 0
+	if found { // the engine has the view's later spans, too, and a search would pass them all in vain
+		_, end := w.bounds(&within)
+		before, _ := w.bounds(&span)
+		*end = *before
 	}
-	if foundOwn && (!found || isNearer) {
-		return own, true
+	if nearer, ok := v.dead.next(within, w.reverse, w.at, v.deadMark); ok {
+		return nearer, true
 	}
 	return span, found
 }
