@@ -72,8 +72,9 @@ func (k watchGroupKey) awaitClosed(revision client.Revision, standIn bool, open 
 	}
 	w, err := open(ctx, k.options(revision-1, watchBufferBytesMin, nil))
 	finish := func(_ client.WatchResponse, err error) {
-		// After a refusal, only time protects a member that would not notice it.
-		if err == nil || !standIn || errors.Is(err, client.ErrClosed) {
+		// After a refusal, only time protects a member that would not notice it. A node of 0.14.0 also refuses a
+		// revision that is older than the retention, but the write of that one is long over.
+		if err == nil || !standIn || errors.Is(err, client.ErrClosed) || errors.Is(err, client.ErrCompacted) {
 			cancel()
 		}
 	}

@@ -61,6 +61,19 @@ func TestMembersShareABarrier(t *testing.T) {
 	})
 }
 
+// A node of 0.14.0 refuses the barrier of a revision that is older than the retention.
+func TestABarrierOpensIfItsRevisionIsCompacted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newShareTest(t)
+		x.join(x.newest)
+		barrier, began := x.join(x.newest).watcher.(*groupMember).barrier(x.newest, x.open), time.Now()
+		x.watchers[len(x.watchers)-1].done(client.WatchResponse{}, &client.CompactedError{Threshold: x.newest})
+		if <-barrier; time.Since(began) != 0 {
+			t.Errorf("the barrier opens in %v", time.Since(began))
+		}
+	})
+}
+
 func TestBarriersStayWithinTheBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := newShareTest(t)
