@@ -56,7 +56,7 @@ func (m *groupMember) hasRoomToCatchUp(bytes int) bool {
 func (m *groupMember) catchUpMeterLocked() (func(bytes int) error, error) {
 	g := m.group
 	if m.overdraft != nil {
-		return m.memory.Reserve, nil
+		return m.memory.ReserveTransient, nil
 	}
 	if expected := int(g.watcherBytes.Load()); m.hasRoomToCatchUp(expected) {
 		return m.roomMeter(expected), nil
@@ -69,7 +69,7 @@ func (m *groupMember) catchUpMeterLocked() (func(bytes int) error, error) {
 		return nil, errNoRoomToCatchUp
 	}
 	m.overdrawLocked()
-	return m.memory.Reserve, nil
+	return m.memory.ReserveTransient, nil
 }
 
 // roomMeter counts the expected size from its first call on, which is under the group's lock. It postpones a watcher
@@ -91,7 +91,7 @@ func (m *groupMember) roomMeter(expected int) func(bytes int) error {
 		}
 		counted += growth
 		m.group.all.catchUpBytes.Add(int64(growth))
-		return m.memory.Reserve(growth)
+		return m.memory.ReserveTransient(growth)
 	}
 }
 

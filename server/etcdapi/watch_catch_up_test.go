@@ -154,3 +154,37 @@ func TestWatchesFromBelowTheCompactedRevisionShareToo(t *testing.T) {
 		t.Errorf("%d watchers are open", len(x.watchers))
 	}
 }
+
+func TestAStreamThatIsEvictedWhileItCatchesUpMayResume(t *testing.T) {
+	x := newShareTest(t)
+	x.watcherBytes = 1 << 20
+	budget := x.memory.Budget()
+	var members []*groupMember
+	for group := range 55 {
+		for range smallGroupMax + 2 {
+			cfg := x.config()
+			cfg.memory = budget.NewReservation(x.memory.Connection(), func(error) {})
+			cfg.admit = cfg.memory.ReadmitIdle
+			m, err := x.all.join(watchGroupKey{start: string(rune(group))}, 1, x.newest, cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			members = append(members, m)
+		}
+	}
+	_ = x.memory.ReserveIdle(budget.EventBytesMax()) // other watches fill the node
+	for _, m := range members {
+		m.next(func(eventList, client.Revision, error) {})
+	}
+	evicted := 0
+	for _, m := range members {
+		if err := m.memory.Err(); err == admission.ErrUnread {
+			evicted++
+		} else if err != nil {
+			t.Fatalf("clientv3 gives up its watches after %v", err)
+		}
+	}
+	if evicted == 0 {
+		t.Error("the overdrafts of all groups fit")
+	}
+}

@@ -50,7 +50,7 @@ func meteredOpener(open watchOpener, memory *admission.EvictableReservation) wat
 			if unreserved += bytes; bytes > 0 && memory.Budget().IsNearlyFull(bytes) {
 				return errNoRoomToShare
 			}
-			_ = memory.Reserve(unreserved) // the barrier outlasts the stream, for the other members
+			_ = memory.ReserveTransient(unreserved) // the barrier outlasts the stream, for the other members
 			unreserved = 0
 			return nil
 		}

@@ -52,10 +52,11 @@ type EvictableReservation struct {
 	resumable  atomic.Bool
 
 	// Guarded by the budget's lock:
-	bytes     int
-	idleBytes int       // a part of bytes
-	err       error     // nil while the reservation is open
-	receiver  *Receiver // may be nil
+	bytes          int
+	idleBytes      int       // a part of bytes
+	transientBytes int       // another part; see ReserveTransient
+	err            error     // nil while the reservation is open
+	receiver       *Receiver // may be nil
 }
 
 // NewEvictingBudget returns a budget of which nothing is reserved.
@@ -107,6 +108,15 @@ func (r *EvictableReservation) Reserve(bytes int) error { return r.reserve(bytes
 // ReserveIdle is Reserve for the memory that a watch takes without any events. No reader can free that memory, so it is
 // subtracted from the budget before the rest is divided among events. It can be a client.WatchOptions.IdleMeter.
 func (r *EvictableReservation) ReserveIdle(bytes int) error { return r.reserve(bytes, bytes) }
+
+// ReserveTransient is Reserve for the shards of a watcher that is needed only for a while. These bytes count as events,
+// but they are no sign that the call's events will never fit. So a call that is evicted mainly for them may resume.
+func (r *EvictableReservation) ReserveTransient(bytes int) error {
+	r.budget.mu.Lock()
+	defer r.budget.mu.Unlock()
+	r.transientBytes += bytes
+	return r.reserveLocked(bytes, 0)
+}
 
 func (r *EvictableReservation) reserve(bytes, idleBytes int) error {
 	r.budget.mu.Lock()
@@ -190,7 +200,7 @@ func (r *EvictableReservation) Close() {
 
 func (r *EvictableReservation) evictUnreadLocked() {
 	cause := rpctypes.ErrGRPCRequestTooManyRequests
-	if r.resumable.Load() {
+	if r.resumable.Load() || 2*r.transientBytes > r.bytes-r.idleBytes {
 		cause = ErrUnread
 	}
 	r.evictLocked(cause)
