@@ -156,7 +156,7 @@ func (k *snapshotSink) Add(chunk []byte) error {
 		return err
 	}
 	h.diskFullUntil.Store(int64(h.env.Now() + diskFullPause))
-	k.g.incomingSnapshot.space.failed(k.room, h.env.Now())
+	k.g.incomingSnapshot.space.failed(k.snapshot.msg.RejectHint, k.room, h.env.Now())
 	h.log.Error("cannot write a snapshot to disk; rejecting it", "shard", uint64(k.g.shard), "error", err)
 	return fmt.Errorf("the disk of node %d: %w: %w", h.cfg.Node, err, shard.ErrBusy)
 }

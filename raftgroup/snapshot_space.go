@@ -16,13 +16,21 @@ import (
 //
 //   - while the size that the sender announces exceeds the disk's room. Placement splits the shard meanwhile.
 //   - for a pause that doubles, after the disk has failed to store one. The sender may not know the size, or
-//     underestimate it. The pause ends early if the disk gets clearly more room.
+//     underestimate it. The pause ends early if the disk gets clearly more room, or the shard clearly smaller.
 
 // spaceFailure is the last snapshot of a group that the disk has failed to store. It is immutable.
 type spaceFailure struct {
-	count   int    // in a row
-	room    uint64 // of the disk when that snapshot began
-	retryAt time.Duration
+	count     int    // in a row
+	room      uint64 // of the disk when that snapshot began
+	announced uint64 // its size; 0: unknown
+	retryAt   time.Duration
+}
+
+// mayRecur reports whether another snapshot has no better chance than the one that has failed.
+func (f *spaceFailure) mayRecur(announced, room uint64) bool {
+	moreRoom := room == math.MaxUint64 || room-room/8 > f.room
+	smaller := announced != 0 && (f.announced == 0 || announced < f.announced-f.announced/8)
+	return !moreRoom && !smaller
 }
 
 // snapshotSpace decides whether a group's large snapshots may fit. It is safe for concurrent use.
@@ -36,19 +44,19 @@ func (s *snapshotSpace) check(announced, room uint64, now time.Duration) error {
 		return fmt.Errorf("a snapshot of %s does not fit into %s of disk space: %w", words.Size(announced),
 			words.Size(room), shard.ErrBusy)
 	}
-	if f := s.failure.Load(); f != nil && now < f.retryAt && room != math.MaxUint64 && room-room/8 <= f.room {
+	if f := s.failure.Load(); f != nil && now < f.retryAt && f.mayRecur(announced, room) {
 		return fmt.Errorf("the last snapshot did not fit into %s of disk space: %w", words.Size(f.room), shard.ErrBusy)
 	}
 	return nil
 }
 
-func (s *snapshotSpace) failed(room uint64, now time.Duration) {
+func (s *snapshotSpace) failed(announced, room uint64, now time.Duration) {
 	count := 0
 	if last := s.failure.Load(); last != nil {
 		count = last.count
 	}
 	pause := retry.Backoff{Min: diskFullPause, Max: diskFullPauseMax}.Pause(count)
-	s.failure.Store(&spaceFailure{count: count + 1, room: room, retryAt: now + pause})
+	s.failure.Store(&spaceFailure{count: count + 1, room: room, announced: announced, retryAt: now + pause})
 }
 
 func (s *snapshotSpace) stored() { s.failure.Store(nil) }

@@ -85,6 +85,15 @@ func TestSnapshotThatDidNotFitIsTriedLessOften(t *testing.T) {
 	d.expect(2*time.Second, 4, 1)
 }
 
+func TestSplitEndsThePauseAfterSnapshotsThatDidNotFit(t *testing.T) {
+	for _, announced := range []uint64{0, 80 << 20} { // not measured yet, and underestimated
+		d := newTightDisk(t, clusterversion.Newest, announced)
+		d.expect(90*time.Second, 4, 0)
+		d.needed, d.announced = 50<<20, 50<<20
+		d.expect(2*time.Second, 4, 1)
+	}
+}
+
 func TestFormatOfSnapshotWithSize(t *testing.T) {
 	s := goldentest.NewSamples(t, "v15_snapshot_header", *update)
 	m := raftpb.Message{Type: raftpb.MsgSnap, RejectHint: 200 << 20, Snapshot: &raftpb.Snapshot{
