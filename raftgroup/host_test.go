@@ -354,7 +354,8 @@ func TestTransferIsRefused(t *testing.T) {
 	// another term. Proposals that waited were meant for the term before.
 	to := shard.NodeID(uint64(l.id)%3 + 1)
 	c.mustAgree(5) // a target that lags would be refused
-	c.isolate(to)
+	// Its node lives. A transfer to one that is gone ends sooner (transfer_test.go).
+	c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.Type != raftpb.MsgTimeoutNow }
 	moved := l.transfer(5, shard.ReplicaID(to))
 	o := l.propose(5, "k=v")
 	c.until("given up", moved.done)
