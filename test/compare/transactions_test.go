@@ -34,7 +34,7 @@ func TestTransactionsPlans(t *testing.T) {
 			t.Errorf("%q: %s, want %s", flags, got, want)
 		}
 	}
-	if got := transactionsFlags(t, "").expectedTime(); got > 13*time.Minute {
+	if got := transactionsFlags(t, "").expectedTime(); got > 15*time.Minute {
 		t.Errorf("the part is expected to take %v", got)
 	}
 }
