@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -81,10 +82,21 @@ func TestBenchRemovesItsKeys(t *testing.T) {
 	user := []string{"a", "kiloraft-bench", "kiloraft-bench0", "z"}
 	c := clitest.Command{Store: clitest.NewStore()}
 	c.Put(user...)
+	batchesFail := false
+	// A run is interrupted after so many commands that it has written each of its keys.
 	run := func(args ...string) clitest.Result {
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
-		defer time.AfterFunc(50*time.Millisecond, cancel).Stop()
+		var commands atomic.Int64
+		c.Intercept(func(cmd *shard.Command) error {
+			if commands.Add(1) == 300 {
+				cancel()
+			}
+			if batchesFail && cmd.Kind == shard.KindBatch {
+				return shard.ErrUndetermined
+			}
+			return nil
+		})
 		return c.RunContext(t, ctx, append(args, line...)...)
 	}
 	keys := func() []string { return c.Keys(t) }
@@ -101,12 +113,7 @@ func TestBenchRemovesItsKeys(t *testing.T) {
 	if r := run("bench", "get"); len(keys()) != len(user)+10 || strings.Contains(r.Stdout, "found no value") || strings.Contains(r.Stderr, "remove") {
 		t.Errorf("a run that writes nothing leaves %q: %+v", keys(), r)
 	}
-	c.Intercept(func(cmd *shard.Command) error {
-		if cmd.Kind == shard.KindBatch {
-			return shard.ErrUndetermined
-		}
-		return nil
-	})
+	batchesFail = true
 	if r := run("bench", "put"); r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "\nfailed to delete the benchmark keys: "+shard.ErrUndetermined.Error()) ||
 		!strings.Contains(r.Stderr, "`kiloraft kv del-range kiloraft-bench/ kiloraft-bench0`; see `kiloraft doctor`\nkiloraft: bench: ") {
 		t.Errorf("a removal that fails: %+v", r)
