@@ -68,8 +68,14 @@ func TestBenchFailsOnAnyError(t *testing.T) {
 func TestBenchInterrupted(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	c := clitest.Command{Store: clitest.NewStore()}
-	timer := time.AfterFunc(50*time.Millisecond, cancel)
-	defer timer.Stop()
+	defer cancel()
+	var commands atomic.Int64
+	c.Intercept(func(*shard.Command) error {
+		if commands.Add(1) == 300 { // the run has begun
+			cancel()
+		}
+		return nil
+	})
 	r := c.RunContext(t, ctx, "bench", "put", "--clients", "1", "--keys", "10", "--duration", "1h", "--warmup", "0s", "--endpoints", porttest.Reserve(t))
 	if r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "interrupted") || !strings.Contains(r.Stdout, "the run was interrupted") {
 		t.Errorf("bench: %+v", r)
