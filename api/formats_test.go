@@ -13,7 +13,6 @@ import (
 
 var update = flag.Bool("update", false, "write the golden files")
 
-// The messages and services of the .proto files are part of each release's surface (test/releases/surface).
 func TestFormatOfStreams(t *testing.T) {
 	s := goldentest.NewSamples(t, "v1_streams", *update)
 	s.Text("protocol of raft messages", "%s", PeerProtocol)

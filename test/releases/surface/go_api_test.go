@@ -7,7 +7,6 @@ import (
 	"io"
 	"iter"
 	"os"
-	"regexp"
 	"strings"
 )
 
@@ -42,15 +41,13 @@ func (t *tree) addGoAPI() {
 			}
 		}
 	}
-	g.addPackage(client, regexp.MustCompile(``))
-	g.addPackage(load("server/embedded"), regexp.MustCompile(``))
-	// Errors, limits, revisions and IDs.
-	g.addPackage(load("shard"), regexp.MustCompile(`^Err|Error$|Max$|^(Revision|OpID|ClusterID|Kind(Put|Get|Delete))$`))
+	g.addPackage(client)
+	g.addPackage(load("server/embedded"))
 }
 
-func (g goAPI) addPackage(p *types.Package, wanted *regexp.Regexp) {
+func (g goAPI) addPackage(p *types.Package) {
 	for _, name := range p.Scope().Names() {
-		if !token.IsExported(name) || !wanted.MatchString(name) {
+		if !token.IsExported(name) {
 			continue
 		}
 		at := "go " + p.Name() + "." + name

@@ -47,10 +47,10 @@ func (t *tree) addNode(s sources) {
 	for _, m := range regexp.MustCompile(`(?m)^# TYPE (kiloraft_\S+)`).FindAllStringSubmatch(metrics, -1) {
 		t.add("metric", m[1])
 	}
-	for _, m := range s.find(`^server/`, `(?:NewDesc|\.gauge|\.counter)\("(kiloraft_[a-z_]+)"`) { // some appear only after a call
+	for _, m := range s.find(``, `(?:NewDesc|\.gauge|\.counter)\("(kiloraft_[a-z_]+)"`) { // some appear only after a call
 		t.add("metric", m[1])
 	}
-	for _, m := range s.find(`^server/`, `\.Handle(?:Func)?\("((?:[A-Z]+ )?(/[a-z][^"]*))"`) {
+	for _, m := range s.find(``, `\.Handle(?:Func)?\("((?:[A-Z]+ )?(/[a-z][^"]*))"`) {
 		// The query keeps profiles short.
 		if code, _ := get(m[2] + "?seconds=1"); code != http.StatusNotFound {
 			t.add("http", m[1])

@@ -46,8 +46,20 @@ func unnamedBreaks(release, today []string, changelog string) []string {
 	_, newest, _ := strings.Cut(changelog, "\n## ")
 	newest, _, _ = strings.Cut(newest, "\n## ")
 	return slices.DeleteFunc(slices.Clone(release), func(line string) bool {
+		if owner := typeOf(line); slices.Contains(release, owner) && !slices.Contains(today, owner) {
+			return true // a removed type stands for its fields and methods
+		}
 		return slices.Contains(today, line) || strings.Contains(newest, "`"+nameIn(line)+"`")
 	})
+}
+
+// typeOf returns the line of the Go type to which the line of a field or method belongs, or "".
+func typeOf(line string) string {
+	path := strings.Split(nameIn(line), ".")
+	if !strings.HasPrefix(line, "go ") || len(path) != 3 {
+		return ""
+	}
+	return "go " + path[0] + "." + path[1] + " type"
 }
 
 // nameIn returns the name by which the changelog must mention a line.
@@ -57,9 +69,6 @@ func nameIn(line string) string {
 		return rest
 	}
 	name, _, _ := strings.Cut(rest, " ")
-	for _, prefix := range []string{"kiloraft.v1.", module + "/", "raw:"} {
-		name = strings.TrimPrefix(name, prefix)
-	}
 	return name
 }
 
@@ -77,6 +86,23 @@ func TestABreakMustBeInTheChangelog(t *testing.T) {
 		{[]string{"json kept"}, "\n## 2\n`lost` is gone.\n## 1\n`start --join` is new.", []string{join}},
 	} {
 		if got := unnamedBreaks(release, test.today, test.changelog); !slices.Equal(got, test.want) {
+			t.Errorf("%+v: %q", test, got)
+		}
+	}
+}
+
+func TestARemovedTypeStandsForItsMembers(t *testing.T) {
+	const typ, field, changelog = "go client.T type", "go client.T.F field int", "\n## 2\n`client.T` has changed."
+	for _, test := range []struct {
+		today     []string
+		changelog string
+		want      []string
+	}{
+		{nil, changelog, nil},
+		{nil, "", []string{typ}},
+		{[]string{typ}, changelog, []string{field}},
+	} {
+		if got := unnamedBreaks([]string{typ, field}, test.today, test.changelog); !slices.Equal(got, test.want) {
 			t.Errorf("%+v: %q", test, got)
 		}
 	}

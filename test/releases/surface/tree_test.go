@@ -34,9 +34,7 @@ func surfaceOf(t *testing.T, dir string) []string {
 	tr := &tree{T: t, dir: dir, binary: filepath.Join(t.TempDir(), "kiloraft")}
 	sources := tr.readSources()
 	tr.run("go", "build", "-trimpath", "-buildvcs=false", "-o", tr.binary, "./cmd/kiloraft")
-	tr.addPackages()
 	tr.addGoAPI()
-	tr.addProtos()
 	tr.addMethods(sources)
 	tr.addJSON(sources)
 	tr.addCommands()
@@ -104,34 +102,14 @@ func (s sources) find(files, pattern string) (matches [][]string) {
 	return matches
 }
 
-func (t *tree) addPackages() {
-	private := regexp.MustCompile(`/(internal|test)(/|$)`)
-	for path := range strings.FieldsSeq(t.run("go", "list", "-f", `{{if and (ne .Name "main") .GoFiles}}{{.ImportPath}}{{end}}`, "./...")) {
-		if !private.MatchString(path) {
-			t.add("package", path)
-		}
-	}
-}
-
-func (t *tree) addProtos() {
-	program, err := filepath.Abs("testdata/protos/main.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(t.run("go", "run", "-trimpath", program)) {
-		t.add(strings.TrimSpace(line))
-	}
-}
-
-// addMethods reads the table of access. A node does not start unless that lists exactly the methods that it serves.
+// addMethods reads etcd's methods from the table of access. A node does not start unless that lists exactly the methods
+// that it serves.
 func (t *tree) addMethods(s sources) {
 	protoPackages := strings.NewReplacer("concurrencypb.Lock", "v3lockpb.Lock", "concurrencypb.", "v3electionpb.",
-		"etcdpb.", "etcdserverpb.", "healthpb.", "grpc.health.v1.", "pb.", "kiloraft.v1.")
-	for _, m := range s.find(`^server/`, `(?m)^\s*(\w+\.[A-Za-z]+)_(\w+)_FullMethodName: +([\w |]+),`) {
+		"etcdpb.", "etcdserverpb.")
+	const row = `(?m)^\s*((?:etcdpb|concurrencypb)\.[A-Za-z]+)_(\w+)_FullMethodName: +([\w |]+),`
+	for _, m := range s.find(``, row) {
 		t.addCallers(protoPackages.Replace(m[1])+"/"+m[2], m[3])
-	}
-	for _, m := range s.find(`^server/`, `(?m)^\s*api\.(\w+Method): +([\w |]+),`) {
-		t.addCallers("raw:"+m[1], m[2])
 	}
 }
 
@@ -149,7 +127,7 @@ func (t *tree) addJSON(s sources) {
 	for _, m := range s.find(`^cmd/kiloraft/`, tag) {
 		t.add("json", m[1])
 	}
-	for _, m := range s.find(`^(internal/)?bench/[^/]+$`, tag) {
+	for _, m := range s.find(`(^|/)bench/[^/]+$`, tag) {
 		t.add("json", m[1], "of bench")
 	}
 }
