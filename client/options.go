@@ -114,8 +114,7 @@ func (c *Client) NewOperation(ctx context.Context) (Operation, error) {
 	if err != nil {
 		return Operation{}, err
 	}
-	//lint:ignore SA1019 Programs of release f564b88 store Birth.
-	return Operation{ID: c.router.NewOperationID(), StartRevision: start, Birth: start}, nil
+	return Operation{ID: c.router.NewOperationID(), StartRevision: start}, nil
 }
 
 // Sets of options that a call takes.
@@ -160,9 +159,11 @@ func applyOptions(taken int, opts []CallOption) (o callOptions, err error) {
 		}
 	}
 	switch {
-	//lint:ignore SA1019 Programs of release f564b88 set Birth.
-	case o.operation != nil && (o.operation.ID.Session == 0 || max(o.operation.StartRevision, o.operation.Birth) > shard.MaxRevision):
+	case o.operation != nil && (o.operation.ID.Session == 0 || o.operation.StartRevision > shard.MaxRevision):
 		return o, &shard.InvalidError{Field: "operation", Reason: "was not made by NewOperation"}
+	case o.operation != nil && o.operation.StartRevision == 0:
+		return o, &shard.InvalidError{Field: "operation",
+			Reason: "has no StartRevision; restore every field that NewOperation has set (see CHANGELOG.md for Birth)"}
 	case o.revision != nil:
 		if err := checkRevision(*o.revision); err != nil {
 			return o, err

@@ -249,10 +249,6 @@ type Operation struct {
 	// StartRevision is a revision that was allocated before the operation's first attempt. The
 	// write may take effect twice if it is too large.
 	StartRevision shard.Revision
-	// Birth is the former name of StartRevision, also in operations that were stored as JSON. Either field is enough.
-	//
-	// Deprecated: use StartRevision.
-	Birth shard.Revision
 }
 
 // Do carries out a command with a timeout; 0: the router's. See DoWith.
@@ -321,7 +317,7 @@ func (r *Router) Prepare(q *Request, cmd *shard.Command, options *Options, compl
 // prepare encodes a checked command into q, whose key aliases that of cmd. Bounds of a range
 // are copied.
 func (r *Router) prepare(q *Request, cmd *shard.Command, options *Options) {
-	cmd.Op, cmd.StartRevision, cmd.Retry = options.Operation.ID, options.Operation.start(), true
+	cmd.Op, cmd.StartRevision, cmd.Retry = options.Operation.ID, options.Operation.StartRevision, true
 	if cmd.Op == (shard.OpID{}) || !cmd.MayWrite() {
 		cmd.Op, cmd.StartRevision, cmd.Retry = r.NewOperationID(), shard.Revision(r.newest.Load()), false
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/etcd/etcdsnapshot"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -54,7 +55,7 @@ func (m *snapshotMember) save(t *testing.T, c *client.Client) (string, error) {
 	m.dir = t.TempDir()
 	rpc, l := grpc.NewServer(), succeed(net.Listen("tcp", "127.0.0.1:0"))
 	etcdapi.New(etcdapi.Config{Client: c, Member: m, Policy: m, Log: slog.New(slog.DiscardHandler),
-		Admit:      func(context.Context, string) error { return nil },
+		Identify:   func(context.Context, string) (authn.Caller, error) { return authn.Trusted, nil },
 		MetaLeader: func() (shard.NodeID, uint64) { return 1, 1 }}).Register(rpc)
 	go func() { _ = rpc.Serve(l) }()
 	defer rpc.Stop()

@@ -21,6 +21,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -75,7 +76,7 @@ func TestOnlyConnectionsWithManyWatchesUseTheBulkClient(t *testing.T) {
 	succeed(0, bulk.Close())
 	rpc, l := grpc.NewServer(), succeed(net.Listen("tcp", "127.0.0.1:0"))
 	etcdapi.New(etcdapi.Config{Client: own, BulkClient: func() *client.Client { return bulk },
-		Admit:      func(context.Context, string) error { return nil },
+		Identify:   func(context.Context, string) (authn.Caller, error) { return authn.Trusted, nil },
 		MetaLeader: func() (shard.NodeID, uint64) { return 1, 1 }}).Register(rpc)
 	go func() { _ = rpc.Serve(l) }()
 	defer rpc.Stop()

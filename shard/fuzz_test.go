@@ -141,7 +141,7 @@ func FuzzDecodeServerHandshake(f *testing.F) {
 		if refused(t, err) {
 			return
 		}
-		if again, err := DecodeGreeting(AppendGreeting(nil, g)); err != nil || again != g {
+		if again, err := DecodeServerHandshake(AppendServerHandshake(nil, g)); err != nil || again != g {
 			t.Fatalf("%+v became %+v, %v", g, again, err)
 		}
 	})
@@ -156,7 +156,7 @@ func FuzzDecodeClientHandshake(f *testing.F) {
 		if refused(t, err) {
 			return
 		}
-		if again, err := DecodeHello(AppendHello(nil, h)); err != nil || again != h {
+		if again, err := DecodeClientHandshake(AppendClientHandshake(nil, h)); err != nil || again != h {
 			t.Fatalf("%+v became %+v, %v", h, again, err)
 		}
 	})

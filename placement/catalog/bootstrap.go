@@ -12,11 +12,6 @@ import (
 // NewClusterShardsMax bounds the user shards that a new cluster may be asked for.
 const NewClusterShardsMax = 1 << 16
 
-// InitialShardsMax is the bound of earlier releases.
-//
-// Deprecated: use NewClusterShardsMax.
-const InitialShardsMax = 1 << 14
-
 // A new cluster that was asked for more than DirectShardsMax user shards begins with FoundingShards of them.
 // They are replicated first, by snapshots, and then split into as many as it was asked for, which costs far
 // less than a snapshot for each (InitialShards).

@@ -57,9 +57,6 @@ type Config struct {
 	OnMemory func(bytes int64)
 	// Identify returns the caller if it may call a method. Interceptors do not see the unary calls of this package.
 	Identify func(ctx context.Context, method string) (authn.Caller, error)
-	// Admit is for a server without users. It applies if Identify is nil, and returns an error unless the caller may call a method.
-	// Whom it admits has all rights. Authenticator and Policy are nil then, and the Auth service says that authentication is off.
-	Admit func(ctx context.Context, method string) error
 	// Authenticator and Policy serve the Auth service. Snapshots have the policy, too.
 	Authenticator *authn.Authenticator
 	Policy        Policy
@@ -133,9 +130,6 @@ type Server struct {
 
 // New returns the services of a node.
 func New(cfg Config) *Server {
-	if cfg.Identify == nil {
-		cfg.Identify = identifyBy(cfg.Admit)
-	}
 	calls, watches := cfg.budgetBytes()
 	answer := cfg.answerBytes()
 	s := &Server{
@@ -164,7 +158,7 @@ func (s *Server) Register(target grpc.ServiceRegistrar) {
 	pb.RegisterKVServer(r, kv)
 	pb.RegisterClusterServer(r, s.newClusterService())
 	pb.RegisterMaintenanceServer(r, newMaintenanceService(s))
-	pb.RegisterAuthServer(r, s.newAuthService())
+	pb.RegisterAuthServer(r, &authService{Server: s})
 	pb.RegisterWatchServer(r, watchService{Server: s})
 	pb.RegisterLeaseServer(r, leaseService{Server: s})
 	concurrencypb.RegisterLockServer(r, lockService{Server: s, kv: kv})

@@ -7,7 +7,7 @@
 // A store needs an identity before New can start a node on it:
 //
 //	Bootstrap   an empty store becomes the first node of a new cluster
-//	Adopt       an empty store takes the identity that an existing cluster allocated
+//	Initializer an empty store founds a cluster, or takes the identity that an existing one allocated
 //	Resume      a store that has an identity begins its next incarnation
 //
 // Each reports the identity once it is durable. Every start is a new incarnation, so peers can

@@ -16,7 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// ErrNoIdentity: the store is empty. Call Bootstrap or Adopt.
+// ErrNoIdentity: the store is empty. Its node has yet to found or join a cluster.
 var ErrNoIdentity = errors.New("the store has no identity yet")
 
 // firstNode is the ID of the node that founds a cluster.
@@ -68,12 +68,8 @@ func bootstrap(e *storage.Engine, environment env.Env, advertise string, o InitO
 	return e.CommitSync(b, 0, func() { done(id) })
 }
 
-// Adopt gives an empty store the node ID that an existing cluster allocated, and the
+// adopt gives an empty store the node ID that an existing cluster allocated, and the
 // addresses of the cluster's nodes. done is called once both are durable.
-func Adopt(e *storage.Engine, cluster shard.ClusterID, self shard.NodeID, nodes map[shard.NodeID]storage.NodeAddress, done func(storage.Identity)) error {
-	return adopt(e, &Membership{Cluster: cluster, Node: self, Nodes: nodes}, done)
-}
-
 func adopt(e *storage.Engine, m *Membership, done func(storage.Identity)) error {
 	id := storage.Identity{Cluster: m.Cluster, Node: m.Node, Incarnation: 1}
 	b := e.NewBatch()

@@ -50,7 +50,7 @@ func (n *Node) requestTimeout() time.Duration {
 // Config has all that a node needs. Witness, Links, HTTPAddress, EtcdURLs, Join, Locality, ProcessorTime, Gauges, UnixNow, ContinueRestore,
 // Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes, Counts, Sweeps, NamedLeaseKeysMax, WriteBytesMax, RaftQueueBytesMax, CommandVersion, WrapMachine and IgnorePolicy are optional.
 type Config struct {
-	Identity      storage.Identity // from Bootstrap, Adopt or Resume
+	Identity      storage.Identity // from Bootstrap, an Initializer or Resume
 	Env           env.Env
 	Engine        *storage.Engine    // closed by the caller, after the node
 	Addresses     *AddressBook       // of the same store; may be shared with the transport

@@ -24,10 +24,8 @@ type (
 	CheckState      = maintenance.CheckState      // how far that part has come
 )
 
-// The values of SplitSuggestion.Reason and CheckReport.State, and a value of CheckReport.Reason.
+// The values of CheckReport.State, and a value of CheckReport.Reason.
 const (
-	SplitBySize      = maintenance.SplitBySize
-	SplitByLoad      = maintenance.SplitByLoad
 	CheckNone        = maintenance.CheckNone
 	CheckComputing   = maintenance.CheckComputing
 	CheckWaiting     = maintenance.CheckWaiting

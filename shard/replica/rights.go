@@ -101,16 +101,6 @@ func Require(rights *auth.Rights, o auth.Operation) error {
 	return lacks(rights, o.Access, "all keys")
 }
 
-// RequireKey is Require for an operation on a user key.
-func RequireKey(rights *auth.Rights, access auth.Access, key []byte) error {
-	return Require(rights, auth.OnKey(access, key, 0))
-}
-
-// RequireRange is Require for an operation on the user keys in [start, end). A nil end is unbounded.
-func RequireRange(rights *auth.Rights, access auth.Access, start, end []byte) error {
-	return Require(rights, auth.OnRange(access, start, end))
-}
-
 // RequireRoot returns a DeniedError that names the action, unless the rights are root's.
 func RequireRoot(rights *auth.Rights, action string) error {
 	if rights.IsRoot() {

@@ -32,7 +32,7 @@ var layers = [][]string{
 	{"server/internal/console"},
 	{"server", "test/sim", "internal/bench"},
 	{"internal/testkit/clustertest", "server/embedded"},
-	{"cmd", "bench", "node"}, // the last two are former import paths
+	{"cmd"},
 }
 
 // exceptions are packages outside the layers: what each may import, and who may import it.
