@@ -314,6 +314,26 @@ func TestSettingsThatAreLeftOut(t *testing.T) {
 	}
 }
 
+func TestStoredDistantWritesIsLoadedAsNever(t *testing.T) {
+	t.Parallel()
+	cluster := clustertest.Start(t, clustertest.Config{})
+	target, source := targetOf(cluster, nil), sample(nil)
+	source.Settings = map[string]string{"kv.trust_clocks": "distant-writes"}
+	warn := func(text string) { t.Error(text) }
+	must(Load(t.Context(), target, source, Options{Warn: warn}))
+	if got := settingsOf(t, cluster)["kv.trust_clocks"]; got != "never" {
+		t.Errorf("the setting is %q after a load", got)
+	}
+
+	must(target.Admin.SetSetting(t.Context(), &pb.SetSettingRequest{Name: "kv.trust_clocks", Value: "always"}))
+	for _, want := range []int{1, 0} {
+		changed := must(target.ReplaceSettings(t.Context(), source.Settings, SettingsOptions{Warn: warn}))
+		if got := settingsOf(t, cluster)["kv.trust_clocks"]; got != "never" || changed != want {
+			t.Errorf("the setting is %q after %d changes, want %d", got, changed, want)
+		}
+	}
+}
+
 func TestRefusals(t *testing.T) {
 	cputest.Long(t)
 	t.Parallel()

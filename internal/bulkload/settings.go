@@ -55,9 +55,14 @@ func (l *loader) targetSettings(ctx context.Context) (map[string]*pb.Setting, er
 	return settings, err
 }
 
+// sourceSetting returns the value of a setting in the source, which an earlier release may have stored.
+func (l *loader) sourceSetting(name string) string {
+	return catalog.StoredSettingText(name, l.source.Settings[name])
+}
+
 // writeSetting gives the target a setting of the source. If it leaves the setting out, it says why.
 func (l *loader) writeSetting(ctx context.Context, name string, has *pb.Setting) (whyNot string, err error) {
-	value := l.source.Settings[name]
+	value := l.sourceSetting(name)
 	if whyNot = whyNotSet(name, value, has); whyNot != "" || has.Set {
 		return whyNot, nil
 	}
@@ -96,7 +101,7 @@ func (l *loader) writeSettings(ctx context.Context) error {
 		case err != nil:
 			return err
 		case whyNot != "":
-			l.options.Warn(leftOut(name, l.source.Settings[name], whyNot))
+			l.options.Warn(leftOut(name, l.sourceSetting(name), whyNot))
 		}
 	}
 	return nil
@@ -130,7 +135,7 @@ func (t Target) ReplaceSettings(ctx context.Context, saved map[string]string, o 
 	}
 	maps.Copy(l.source.Settings, withoutEtcdsPeriod(saved, has))
 	for _, name := range slices.Sorted(maps.Keys(l.source.Settings)) {
-		value := l.source.Settings[name]
+		value := l.sourceSetting(name)
 		whyNot := whyNotSet(name, value, has[name])
 		switch {
 		case has[name].GetValue() == value, whyNot != "" && !o.DryRun:

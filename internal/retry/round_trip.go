@@ -33,7 +33,4 @@ func (r *RoundTrip) Times(n int) time.Duration {
 func (r *RoundTrip) CrossesZones() bool { return r.Times(1) >= roundTripZones }
 
 // IsLong reports whether a commit may wait for the network much longer than for CPUs and disks.
-func (r *RoundTrip) IsLong() bool { return IsLong(r.Times(1)) }
-
-// IsLong is RoundTrip.IsLong for the round trip to one node.
-func IsLong(roundTrip time.Duration) bool { return roundTrip >= roundTripLong }
+func (r *RoundTrip) IsLong() bool { return r.Times(1) >= roundTripLong }

@@ -62,8 +62,6 @@ type Caller struct {
 	calls atomic.Uint64
 	sent  atomic.Uint64 // a copy of number, which is stored before that call is sent
 
-	distant atomic.Bool // see SetQuorumDistant
-
 	mu     sync.Mutex // guards what follows
 	number uint64     // of the last call
 	peers  map[shard.NodeID]*peer
@@ -112,13 +110,6 @@ func (c *Caller) Trust() Trust {
 	}
 	return Trust(c.trust.Load())
 }
-
-// SetQuorumDistant notes whether the node needs a long round trip to reach a quorum of the meta shard.
-func (c *Caller) SetQuorumDistant(distant bool) { c.distant.Store(distant) }
-
-// LeasesWrites reports whether the oracle's lease may confirm the revisions of this node's own writes, although other
-// results need a roll call.
-func (c *Caller) LeasesWrites() bool { return c.distant.Load() && c.Trust() == DistantWrites }
 
 // Calls returns the number of calls that were sent. A call to two peers counts twice.
 func (c *Caller) Calls() uint64 { return c.calls.Load() }

@@ -50,8 +50,8 @@
 //	ReadIndex        now, by heartbeats that wake the      all requests for which a roll      1     raftgroup/read.go
 //	                 group                                 call has failed
 //
-// Only the lease depends on a clock. A write that relies on a lease or an Arrival may get its revision from an oracle
-// that has been deposed since, which shard/replica/revision_floor.go makes safe.
+// Only the lease depends on a clock. A write that relies on an Arrival may get its revision from an oracle that has
+// been deposed since, which shard/replica/revision_floor.go makes safe.
 //
 // # Whom to call
 //

@@ -12,8 +12,6 @@ type Trust int32
 const (
 	// Never is also the value of a node that has not read the setting yet.
 	Never Trust = iota
-	// DistantWrites lets writes take their revisions under the lease, if the meta shard's quorum is distant.
-	DistantWrites
 	// Always lets leases replace roll calls.
 	Always
 )
@@ -21,17 +19,16 @@ const (
 // DefaultTrust is the value of a cluster that has not set one.
 const DefaultTrust = Never
 
-var trustNames = []string{Never: "never", DistantWrites: "distant-writes", Always: "always"}
+var trustNames = []string{Never: "never", Always: "always"}
 
 // TrustValues lists the values for people.
-const TrustValues = "never, distant-writes or always"
+const TrustValues = "never or always"
 
 func (t Trust) String() string { return trustNames[t] }
 
 // ParseTrust returns the value that has a name.
 func ParseTrust(name string) (Trust, error) {
-	name = strings.NewReplacer("_", "-", " ", "-").Replace(strings.ToLower(strings.TrimSpace(name)))
-	if i := slices.Index(trustNames, name); i >= 0 {
+	if i := slices.Index(trustNames, strings.ToLower(strings.TrimSpace(name))); i >= 0 {
 		return Trust(i), nil
 	}
 	return Never, errors.New("use " + TrustValues)

@@ -6,14 +6,12 @@ import (
 )
 
 func TestParseTrust(t *testing.T) {
-	for text, want := range map[string]Trust{
-		"never": Never, "Always": Always, " distant-writes\n": DistantWrites, "distant_writes": DistantWrites,
-	} {
+	for text, want := range map[string]Trust{"never": Never, "Always": Always, " always\n": Always} {
 		if got, err := ParseTrust(text); got != want || err != nil {
 			t.Errorf("%q is %v, %v; want %v", text, got, err, want)
 		}
 	}
-	for _, text := range []string{"", "true", "writes"} {
+	for _, text := range []string{"", "true", "distant-writes"} {
 		if _, err := ParseTrust(text); err == nil || !strings.Contains(err.Error(), TrustValues) {
 			t.Errorf("%q: %v", text, err)
 		}
@@ -21,7 +19,7 @@ func TestParseTrust(t *testing.T) {
 }
 
 func FuzzParseTrust(f *testing.F) {
-	f.Add("Distant Writes")
+	f.Add(" Always")
 	f.Fuzz(func(t *testing.T, text string) {
 		trust, _ := ParseTrust(text)
 		if again, err := ParseTrust(trust.String()); again != trust || err != nil {

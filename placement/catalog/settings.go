@@ -130,8 +130,8 @@ var settings = []Setting{
 	{Name: KVRetention, Kind: SettingDuration, Default: int64(10 * time.Minute), Min: int64(time.Second), Max: int64(30 * day),
 		Doc: "how long overwritten and deleted values can still be read"},
 	{Name: KVTrustClocks, Kind: SettingText, text: &trustText, Since: clusterversion.V13,
-		Doc: "which results may rely on clocks to save a round trip: none (never), the revisions of writes between " +
-			"distant nodes (distant-writes), or also reads and watches (always)"},
+		Doc: "which results may rely on clocks to save a round trip: none (never), or reads, watches and the " +
+			"revisions of writes (always)"},
 	{Name: LogLevel, Kind: SettingText, text: &logLevelText, Since: clusterversion.V13,
 		Doc: "minimum level that all nodes log; default follows each node's --log-level"},
 	{Name: LogSlowRequests, Kind: SettingDuration, Default: int64(time.Second), Min: int64(time.Millisecond), Max: int64(time.Hour), Off: true,
@@ -328,7 +328,16 @@ func (s *Setting) decode(b []byte) (SettingValue, error) {
 	if err := r.Done(); err != nil {
 		return SettingValue{}, fmt.Errorf("record of setting %s: %w", s.Name, err)
 	}
-	return s.ParseValue(string(text))
+	return s.ParseValue(StoredSettingText(s.Name, string(text)))
+}
+
+// StoredSettingText returns the value that a text in a setting's record or in a backup stands for. Releases 0.13.0 and
+// 0.14.0 stored a third value of kv.trust_clocks, which reads as never.
+func StoredSettingText(name, text string) string {
+	if name == KVTrustClocks && text == "distant-writes" {
+		return rollcall.Never.String()
+	}
+	return text
 }
 
 // SettingValue is a setting with its value in the cluster.

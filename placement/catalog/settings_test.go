@@ -118,6 +118,7 @@ func TestSettingValues(t *testing.T) {
 		{PlacementLeaders, "eu", `placement.leaders cannot be "eu": it is auto, any, or localities with spaces between them`},
 		{PlacementLeaders, "", "auto, any"}, {PlacementLeaders, "region=eu,region=us", "with spaces between"},
 		{PlacementLeaders, "auto zone=a", "auto, any"}, {PlacementLeaders, strings.Repeat("zone=a ", 200), "…"},
+		{KVTrustClocks, "distant-writes", `kv.trust_clocks cannot be "distant-writes": it is never or always`},
 		{PlacementPaused, "2", `placement.paused cannot be "2": it is false or true`}, {PlacementPaused, "", "false or true"},
 		{"kv.nope", "1", `setting "kv.nope" does not exist; there are auth.token_ttl, backup.hold, etcd.compaction, etcd.history_size, kv.drop_rate, kv.retention, kv.trust_clocks, log.level, log.slow_requests, merge.after, merge.size, overload.control, placement.dead_after, placement.full_space, placement.leaders, placement.low_space, placement.moves_max, placement.paused, placement.rebalance, placement.replicas, shard.check_interval, snapshot.rate, split.load, split.size, split.transaction_aware`}, {"", "1", "there are auth.token_ttl, backup.hold, etcd.compaction, etcd.history_size, kv.drop_rate"},
 	} {
@@ -125,6 +126,15 @@ func TestSettingValues(t *testing.T) {
 		var invalid *shard.InvalidError
 		if _, err := h.set(c.name, c.text); !errors.As(err, &invalid) || !strings.Contains(err.Error(), c.says) || len(err.Error()) > 439+len("kv.trust_clocks, log.level, split.transaction_aware, ") || h.kv.Commands != 0 {
 			t.Errorf("%s %q: %v after %d commands, want an error that says %q", c.name, c.text, err, h.kv.Commands, c.says)
+		}
+	}
+}
+
+func TestStoredDistantWritesReadsAsNever(t *testing.T) {
+	s, _ := FindSetting(KVTrustClocks)
+	for stored, want := range map[string]string{"distant-writes": "never", "never": "never", "always": "always"} {
+		if v, err := s.decode([]byte("\x01" + stored)); err != nil || !v.Set || v.Canonical() != want {
+			t.Errorf("%s is read as %+v, %v; want %s", stored, v, err, want)
 		}
 	}
 }

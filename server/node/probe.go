@@ -51,9 +51,6 @@ type prober struct {
 	valid  uint64                       // answers to earlier probes do not count
 	peers  map[shard.NodeID]*probedPeer
 
-	activity linkActivity // at the last probe (quorum_distance.go)
-	idle     bool         // between the last two probes
-
 	syncs       uint64        // of the WAL, until the last probe
 	syncTotal   time.Duration // of these
 	sync        time.Duration // mean between the last two probes; 0 if there was no sync
@@ -92,7 +89,6 @@ type probedPeer struct {
 	backlog   linkprobe.Backlog
 	thinLink  placement.Delays // of the messages that wait because the link is too thin
 	distance  distance
-	unloaded  unloadedDistance
 	syncs     successor.SyncHistory
 	lastSync  time.Duration // the last sync time in an answer that was not 0
 	heard     bool          // an answer has arrived since the last probe, however late
@@ -192,7 +188,6 @@ func (p *prober) judge(now time.Duration) {
 				answer.UsuallyLate = usuallyLate
 				peer.delays.Add(answer, now)
 				peer.distance.add(answer.Delay)
-				peer.unloaded.add(peer.distance.roundTrip(), p.idle)
 				peer.backlog.NoteProbe(answer.Delay - peer.distance.roundTrip())
 				peer.thinLink.Add(placement.Answer{Delay: peer.backlog.ThinLinkDelay(backlogs)}, now)
 			}
@@ -324,11 +319,8 @@ func (n *Node) probeNodes() {
 	others := slices.DeleteFunc(n.addresses.Nodes(), func(id shard.NodeID) bool { return id == n.cfg.Identity.Node })
 	n.paths.update(others, n.addresses, &n.prober)
 	n.prober.synced(n.cfg.Engine.WALSyncs())
-	n.prober.noteActivity(n.linkActivity())
 	n.prober.probe(others)
 	n.roundTrip.Set(n.prober.farthest())
-	meta, _, _ := n.Meta()
-	n.rollCalls().SetQuorumDistant(n.prober.isQuorumDistant(&meta))
 	quorumSync := n.prober.quorumSync()
 	n.overload.SetSyncTime(quorumSync)
 	n.store.LocalValues().NoteSyncs(n.prober.recentSync(), quorumSync)

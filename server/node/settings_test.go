@@ -239,7 +239,7 @@ func TestReplicasAreExactOnceTheyAreSet(t *testing.T) {
 func TestTrustInClocksFollowsItsSetting(t *testing.T) {
 	f := newSettingsTest()
 	for text, want := range map[string]rollcall.Trust{
-		"": rollcall.Never, "distant-writes": rollcall.DistantWrites, "always": rollcall.Always, "never": rollcall.Never,
+		"": rollcall.Never, "always": rollcall.Always, "never": rollcall.Never,
 	} {
 		value := storedValue(catalog.KVTrustClocks, 0)
 		value.Text = text

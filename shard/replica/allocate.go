@@ -183,20 +183,16 @@ func (a *revisionAllocator) allocate() {
 		w.moveTo(writeAllocating, now)
 		clear(w.enteredAt[writeProposed:]) // of an earlier revision
 	}
-	knowsClosures := a.knowsClosures() // before the newest revision is read
 	a.mu.Lock()
 	known := a.r.store.NewestRevision()
 	a.asking = known + 1
 	a.lowest = a.lowestLocked()
 	a.mu.Unlock()
 	s, floor := a.r.store, max(known, a.newestSeen())
-	switch arrival := a.arrival(); {
-	case !arrival.IsZero():
-		s.cfg.Revisions.AllocateArrived(len(a.batch), floor, arrival, a.onAllocated)
-	case knowsClosures:
-		s.cfg.Revisions.AllocateAbove(len(a.batch), max(floor, shard.Revision(a.r.watchedAfter.Load())), a.onAllocated)
-	default:
+	if arrival := a.arrival(); arrival.IsZero() {
 		s.cfg.Revisions.Allocate(len(a.batch), a.onAllocated)
+	} else {
+		s.cfg.Revisions.AllocateArrived(len(a.batch), floor, arrival, a.onAllocated)
 	}
 }
 

@@ -159,6 +159,27 @@ func TestFloorOfAWriteWithAnArrival(t *testing.T) {
 	}
 }
 
+func TestNewLeaderIsInformedBeforeItAcceptsAVoucher(t *testing.T) {
+	h := newArrivalTest(t, inOneZone, 3)
+	var vouched bool
+	h.revisions.observe = func(a allocation) { vouched = vouched || a.arrival.Vouchers[0].Epoch != 0 }
+	expect := func(what string, want bool) {
+		t.Helper()
+		vouched = false
+		if h.expect([]*answer{h.sendVouched(h.peer, 2, put("\x02c", "v"))}); vouched != want {
+			t.Errorf("%s: the voucher counts: %v", what, vouched)
+		}
+	}
+	h.groups[0].lead(term + 1)
+	expect("in a new term", false)
+	h.store.takeOvers.inform(h.store.takeOvers.last.Load())
+	expect("when it is informed", true)
+
+	r, _ := h.store.Replica(7)
+	r.publishDescriptor()
+	expect("with another descriptor", false)
+}
+
 func TestWritesOfAStreamLeaveTheArrivalQueueInOrder(t *testing.T) {
 	h := newArrivalTest(t, betweenZones, 3)
 	h.revisions.held = true

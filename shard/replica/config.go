@@ -34,9 +34,6 @@ type RevisionClient interface {
 	// AllocateArrived allocates n revisions above floor. They are also above all that were allocated before the writes
 	// began, but unlike those of Allocate, they may be below one that was allocated before this call.
 	AllocateArrived(n int, floor shard.Revision, a rollcall.Arrival, done func(first shard.Revision, err error))
-	// AllocateAbove is Allocate for writes without an arrival whose closures the node knows. It may promise no more
-	// than that the revisions are above floor (revision_floor.go).
-	AllocateAbove(n int, floor shard.Revision, done func(first shard.Revision, err error))
 	// IsAllocated reports whether r was allocated before done is called, by any node and for
 	// any shard. With ErrNoRevision it is not known.
 	IsAllocated(r shard.Revision, done func(allocated bool, err error))

@@ -12,7 +12,9 @@ import (
 // most of a flight before its own begins.
 func TestFlightsArePacedByTheirOwnTime(t *testing.T) {
 	const flightTime, step = 400 * time.Millisecond, 5 * time.Millisecond
-	h := newDistantStore(t)
+	h := newTransactionTest(t)
+	h.store.cfg.RoundTrip.Set(betweenRegions)
+	h.revisions.next, h.revisions.usesLease = 100, true
 	g, landing := h.groups[0], map[int][]*raftgroup.Proposal{}
 	longestGap, lastBegan := time.Duration(0), h.env.Now()
 	for i := range 2000 {

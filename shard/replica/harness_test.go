@@ -52,9 +52,8 @@ type allocation struct {
 	n    int
 	done func(shard.Revision, error)
 
-	floor        shard.Revision
-	arrival      rollcall.Arrival
-	acceptsLease bool
+	floor   shard.Revision
+	arrival rollcall.Arrival
 }
 
 // Compact answers as if other nodes kept the compacted revision above all writes of this one.
@@ -90,10 +89,6 @@ func (x *fakeRevisions) Arrive(v rollcall.Voucher) rollcall.Arrival {
 func (x *fakeRevisions) AllocateArrived(n int, floor shard.Revision, a rollcall.Arrival,
 	done func(shard.Revision, error)) {
 	x.ask(allocation{n: n, done: done, floor: floor, arrival: a})
-}
-
-func (x *fakeRevisions) AllocateAbove(n int, floor shard.Revision, done func(shard.Revision, error)) {
-	x.ask(allocation{n: n, done: done, floor: floor, acceptsLease: x.usesLease})
 }
 
 func (x *fakeRevisions) ask(d allocation) {

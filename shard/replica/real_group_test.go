@@ -40,10 +40,6 @@ func (c *countingClient) AllocateArrived(n int, _ shard.Revision, _ rollcall.Arr
 	c.Allocate(n, done)
 }
 
-func (c *countingClient) AllocateAbove(n int, _ shard.Revision, done func(shard.Revision, error)) {
-	c.Allocate(n, done)
-}
-
 func (c *countingClient) Newest() shard.Revision {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -64,7 +64,6 @@ type Replica struct {
 	initialized bool
 
 	takeOver       atomic.Uint64 // the number of its last one (revision_floor.go)
-	watchedAfter   atomic.Uint64 // the highest revision after which a watch has begun
 	allocator      revisionAllocator
 	blocked        blockedQueue
 	widthChecks    widthQueue

@@ -2,15 +2,13 @@ package replica
 
 import (
 	"fmt"
-	"slices"
 	"sync/atomic"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// A write may get its revision from an oracle that has been deposed, in two ways. The oracle was confirmed when the
-// write arrived (arrival.go). Or it relies on its lease (rollcall.DistantWrites), and the node's clock has missed a
-// pause. Either way the revision is below those of the successor. The write must not be lost to a running watch, a
+// A write may get its revision from an oracle that was confirmed when the write arrived (arrival.go), and has been
+// deposed since. The revision is then below those of the successor. The write must not be lost to a running watch, a
 // backup, a standby, the end of a lease or a read at a revision, which all rely on the shard being closed up to some
 // revision.
 //
@@ -20,16 +18,13 @@ import (
 //     above the newest of these, the floor. A deposed oracle has none above a successor's, and then needs the roll
 //     call, which fails.
 //   - The node may not know how far an earlier leader, or that of a merged neighbour, has closed the keys. So after it
-//     has taken them over, it accepts neither a voucher nor the lease until it is informed: it has learned the newest
-//     revision from a confirmed oracle (Closer.askOracle).
+//     has taken them over, it accepts no voucher until it is informed: it has learned the newest revision from a
+//     confirmed oracle (Closer.askOracle).
 //   - Nor does it know how far other nodes have closed their shards. So unless informed leaders on this node have all
 //     parts of a transaction, that needs a roll call once the parts exist.
 //
 // The revision is also above all that the write's client has seen, because a retry looks for its first attempt only
 // there.
-//
-// Only under the lease can a write be out of order in real time. It may then have begun after a watch, so its revision
-// is above the start of the shard's subscriptions, too. A watch whose subscription has not arrived yet misses it.
 
 // assertKnown panics unless the node knows a revision up to which this leader closes its shard. It is called where a
 // closure is published, and before the leader waits for its writes: those that it does not wait for rely on the floor.
@@ -53,17 +48,6 @@ func (t *takeOvers) inform(takeOver uint64) { t.informed.Store(max(t.informed.Lo
 // noteTakeOver is called before the leader admits writes in its new term or span.
 func (r *Replica) noteTakeOver() { r.takeOver.Store(r.store.takeOvers.last.Add(1)) }
 
-// noteWatch is called before a subscription begins after a revision. That may be a future one, which only costs writes
-// their roll call.
-func (r *Replica) noteWatch(after shard.Revision) {
-	for {
-		highest := r.watchedAfter.Load()
-		if uint64(after) <= highest || r.watchedAfter.CompareAndSwap(highest, uint64(after)) {
-			return
-		}
-	}
-}
-
 // isInformed reports whether no earlier leader has closed this one's keys above the node's newest revision.
 func (r *Replica) isInformed() bool { return r.takeOver.Load() <= r.store.takeOvers.informed.Load() }
 
@@ -76,12 +60,6 @@ func (s *Store) leadsPart(key []byte, attempt shard.AttemptID) bool {
 	state, _ := r.State()
 	l := r.leadership.Load()
 	return state.Part(attempt) != nil && l.Leading && l.Term == state.AppliedTerm && r.isInformed()
-}
-
-// knowsClosures reports whether no key of the batch can have been closed above the node's newest revision.
-func (a *revisionAllocator) knowsClosures() bool {
-	return a.r.isInformed() &&
-		!slices.ContainsFunc(a.batch, func(w *write) bool { return w.transaction != nil && !w.transaction.ledHere })
 }
 
 // newestSeen returns the newest revision that the clients of the batch have seen.

@@ -71,7 +71,6 @@ type transaction struct {
 	claim      *claim // of the attempt; may be nil
 	claimWaits int
 	deciding   bool
-	ledHere    bool // the shards of all parts are, and the node knows their closures (revision_floor.go)
 	queued     crossShardBatch
 
 	age, attempt shard.AttemptID
@@ -352,17 +351,17 @@ func (t *transaction) decide() {
 	x := &shard.Transaction{Attempt: t.attempt, Age: t.age, Held: true}
 	all := make([]shard.ShareResult, len(t.answers))
 	store := t.w.r.store
-	t.ledHere = true
+	ledHere := true // the shards of all parts are, and the node knows their closures (revision_floor.go)
 	for i := range t.answers {
 		a := &t.answers[i].result
 		all[i] = *a
 		x.Held = x.Held && a.Held
 		share := t.prepareCommand(&a.Share, false)
-		t.ledHere = t.ledHere && store.leadsPart(share.RoutingKey(), t.attempt)
+		ledHere = ledHere && store.leadsPart(share.RoutingKey(), t.attempt)
 		x.Parts = append(x.Parts, share.RoutingKey())
 		x.Since = max(x.Since, share.NewestCompared())
 	}
-	if !t.ledHere {
+	if !ledHere {
 		t.w.arriveWith(rollcall.Voucher{}) // a shard that has a part is not closed any further
 	}
 	if !t.large {

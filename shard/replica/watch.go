@@ -111,7 +111,6 @@ func (s *Store) subscribe(q *shard.Request, c *shard.Command, st *Stream, reply 
 	if !s.gate.IsActive(clusterversion.V4) {
 		c.Op = shard.OpID{} // its responses say nothing of bundles and exclusive events
 	}
-	r.noteWatch(c.Revision)
 	r.allocator.noteWatchStart(shard.Span{Start: c.Start, End: c.End}, c.Revision)
 	source := &feedSource{r: r, target: q.Target}
 	source.target.Term = r.leadership.Load().Term

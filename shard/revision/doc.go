@@ -54,12 +54,12 @@
 //
 // The meta shard's group confirms its leader as it does for a read, by a roll call that all waiting requests share
 // (package rollcall). The revisions are taken first, so that the call also confirms reads up to them. Requests do not
-// wait for each other's confirmations (local.go). Three kinds of requests need no roll call:
+// wait for each other's confirmations (local.go). Two kinds of requests need no roll call, even if no clock is
+// trusted:
 //
 //   - One from another voter of the meta shard has a voucher, and two voters are a quorum of three.
 //   - For the writes on the oracle's node, a moment after they began is enough, although that precedes the request
 //     (shard/replica/arrival.go).
-//   - If the operator trusts clocks, these writes may rely on the oracle's lease (shard/replica/revision_floor.go).
 //
 // # The newest revision
 //

@@ -14,7 +14,6 @@ import (
 const (
 	confirmedRequest = iota
 	arrivedRequest   // accepts a confirmation since the arrival of its writes
-	leasedRequest    // accepts the oracle's lease
 	localKinds
 )
 
@@ -35,23 +34,13 @@ func (c *Client) hasOracle() bool {
 	return term != 0
 }
 
-// AllocateAbove implements replica.RevisionClient. It relies on the lease of this node's oracle if the operator
-// allows that, and if the quorum is distant.
-func (c *Client) AllocateAbove(n int, floor shard.Revision, done func(first shard.Revision, err error)) {
-	if c.hasOracle() && c.cfg.RollCalls().LeasesWrites() {
-		c.addLocal(leasedRequest, floor, rollcall.Arrival{}, caller{n: n, done: done})
-		return
-	}
-	c.Allocate(n, done)
-}
-
 // Arrive implements replica.RevisionClient.
 func (c *Client) Arrive(v rollcall.Voucher) rollcall.Arrival {
 	if c.cfg.RollCalls == nil {
 		return rollcall.Arrival{}
 	}
 	switch calls := c.cfg.RollCalls(); {
-	case calls.Trust() == rollcall.Always || calls.LeasesWrites():
+	case calls.Trust() == rollcall.Always:
 		return rollcall.Arrival{}
 	case v.Epoch != 0:
 		return rollcall.Vouched(v)
@@ -103,7 +92,7 @@ func (c *Client) sendLocal(kind int) {
 	}
 	oracle := c.cfg.Oracle
 	timer := c.cfg.Env.AfterFunc(oracleTimeout+c.cfg.RoundTrip.Times(2), c.cfg.Queue, giveUp)
-	need := rollcall.Need{Arrival: q.arrival, AcceptsLease: kind == leasedRequest}
+	need := rollcall.Need{Arrival: q.arrival}
 	oracle.allocate(q.total, need, q.floor, func(first shard.Revision, err error) {
 		timer.Stop()
 		if err != nil {
@@ -112,7 +101,7 @@ func (c *Client) sendLocal(kind int) {
 			c.finishLocal(q, first)
 		}
 	})
-	if kind != confirmedRequest && c.cfg.RoundTrip.CrossesZones() {
+	if kind == arrivedRequest && c.cfg.RoundTrip.CrossesZones() {
 		// Watches need a roll call to pass these revisions in other shards. It takes no longer than the writes.
 		oracle.Allocate(0, func(shard.Revision, error) {})
 	}

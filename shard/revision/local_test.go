@@ -87,28 +87,6 @@ func TestLocalRequestGoesTheUsualWay(t *testing.T) {
 	}
 }
 
-func TestOnlyDistantWritesAcceptTheLease(t *testing.T) {
-	const far = 80 * time.Millisecond
-	for _, want := range []struct {
-		trust     rollcall.Trust
-		roundTrip time.Duration
-		floor     shard.Revision
-		leased    bool
-	}{
-		{rollcall.DistantWrites, far, 1, true}, {rollcall.DistantWrites, far, 2, false},
-		{rollcall.DistantWrites, time.Millisecond, 1, false}, {rollcall.Never, far, 1, false},
-	} {
-		c, r := newCallingClient(), &reply{}
-		c.calls.SetTrust(want.trust)
-		c.roundTrip.Set(want.roundTrip)
-		c.calls.SetQuorumDistant(c.roundTrip.IsLong())
-		// The roll call is made in any case, for the watches of other shards.
-		if c.AllocateAbove(1, want.floor, r.take); (r.calls == 1) != want.leased || len(c.meta.confirms) == 0 {
-			t.Errorf("%+v: %+v, with %d roll calls", want, r, len(c.meta.confirms))
-		}
-	}
-}
-
 // A caller's floor counts wherever it stands in a shared request. The oracle has allocated only revision 1.
 func TestSharedRequestKeepsTheHighestFloor(t *testing.T) {
 	vouched := rollcall.Vouched(rollcall.Voucher{Node: 2, Epoch: grantedEpoch})

@@ -18,7 +18,7 @@ import (
 //   - An answer has only what the stored record covers: its compacted revision, and revisions up to its bound.
 //   - A call is answered from the state of one term, whose leader was confirmed after the call was made, or after its
 //     writes began. Only a compaction that a write has carried out needs no confirmation.
-//   - An arrival or a lease confirms a call for revisions only if these are above the call's floor.
+//   - An arrival confirms a call for revisions only if these are above the call's floor.
 //   - One write of a term is in flight at a time. Calls are parked only while one is.
 
 const (

@@ -112,9 +112,9 @@ func (ck *Checker) checkPolicyCopy(n *Node) {
 	}
 }
 
-// reliesOnClocks reports whether a node exchanges no sequence numbers, or may allocate revisions under a lease.
+// reliesOnClocks reports whether a node exchanges no sequence numbers, and allocates revisions under a lease.
 func reliesOnClocks(n *Node) bool {
-	return n.node.ClusterVersions().Active < clusterversion.V13 || n.node.Host().RollCalls().LeasesWrites()
+	return n.node.ClusterVersions().Active < clusterversion.V13
 }
 
 // isShutOut reports whether a guest's deletion has returned, and authentication has been on ever since. After a fault

@@ -31,9 +31,6 @@ func (h *History) checkRevisionOrder(ops []*Op) error {
 		if o.Outcome != done || o.Revision == 0 || o.Kind == shard.KindGet || o.Kind == shard.KindBatch {
 			continue
 		}
-		if h.excused[o.Revision] && o.Kind != shard.KindAllocate {
-			continue
-		}
 		if newest != nil && (newest.revision > o.Revision || newest.revision == o.Revision && !o.isQuestion()) {
 			return fmt.Errorf("revisions do not follow real time: %d was known by %v before %v was called", newest.revision, newest.by, o)
 		}
@@ -50,7 +47,7 @@ func (h *History) checkFailuresAreRecent(learned []knownRevision) error {
 				newest = learned[0]
 			}
 		}
-		if at := c.failedAt(); at != 0 && at < newest.revision && !h.excused[at] {
+		if at := c.failedAt(); at != 0 && at < newest.revision {
 			return fmt.Errorf("revisions do not follow real time: %d was known by %v before %v was called", newest.revision, newest.by, c)
 		}
 	}

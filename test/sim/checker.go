@@ -42,8 +42,6 @@ type Checker struct {
 	highWater      map[shard.ID]highWater
 	// onWriteIf gets each write of a role.KindWriteIf once. It is nil unless the cluster is or has a standby.
 	onWriteIf func(key, value []byte)
-	// onOutdated gets each revision that a replaced oracle's node has taken (check_outdated_oracle.go).
-	onOutdated func(shard.Revision)
 	// onApply are called when a replica has applied a command without a refusal. They must not keep the command, or act at once.
 	onApply          []func(*Node, shard.ID, *shard.Command)
 	corruptNode      string // the node with a flipped bit on its disk

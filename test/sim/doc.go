@@ -70,8 +70,7 @@
 //     check_versions.go).
 //
 // A faulty clock (nemesis_clock.go) excuses only promises that are about time, and only by its error: the TTL of a
-// lease on keys, the end of a leader's lease, and timeouts. check_outdated_oracle.go has the one exception to the order
-// of revisions.
+// lease on keys, the end of a leader's lease, and timeouts.
 //
 // The checks are tested twice: with histories that violate them, and with planted bugs (build tag
 // planted, planted_test.go).

@@ -96,8 +96,7 @@ type History struct {
 	ops              []*Op
 	multiOps         []*MultiOp
 	revisionReads    []*RevisionRead
-	linearizableKeys int                     // keys whose operations were found linearizable
-	excused          map[shard.Revision]bool // see excuse
+	linearizableKeys int // keys whose operations were found linearizable
 	// loggedDeletes has the revisions of all deletes that took effect, by key. It is nil if no
 	// checker watched the logs.
 	loggedDeletes map[string][]shard.Revision

@@ -130,13 +130,12 @@ func (c *Cluster) fate(d transporttest.Delivery) transporttest.Outcome {
 	return c.net.fate(d)
 }
 
-// changeTrust asks a node to change kv.trust_clocks. Nodes apply that at different times, so a cluster whose clocks may
-// fail never has the value always.
+// changeTrust asks a node to change kv.trust_clocks. A cluster whose clocks may fail keeps the value never.
 func (n *Nemesis) changeTrust() bool {
-	values := []rollcall.Trust{rollcall.Never, rollcall.DistantWrites, rollcall.Always}
 	if n.faults.haveFaultyClocks() {
-		values = values[:2]
+		return false
 	}
+	values := []rollcall.Trust{rollcall.Never, rollcall.Always}
 	at, trust := n.randomNode(), values[n.cluster.loop.rand.IntN(len(values))]
 	if at.Serving() {
 		at.node.Catalog().SetSetting(catalog.KVTrustClocks, trust.String(), func(_ catalog.SettingValue, err error) {

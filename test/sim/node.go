@@ -284,7 +284,7 @@ func (n *Node) runStep(queue string, step func()) {
 		f.syncing.Store(true)
 		defer f.syncing.Store(false)
 	}
-	n.runNotingOutdated(step)
+	step()
 	n.cluster.checker.noteRaise(n)
 	n.cluster.checker.checkPolicyCopy(n)
 	n.crashIfStoreFailed()

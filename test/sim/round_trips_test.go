@@ -150,7 +150,7 @@ func TestRoundTripsFollowTheTrustInClocks(t *testing.T) {
 		for _, want := range []struct {
 			trust    string
 			get, put float64
-		}{{"always", 0, 1}, {"never", 1, 2}, {"distant-writes", 1, 1}} {
+		}{{"always", 0, 1}, {"never", 1, 2}} {
 			d.run.cluster.setSetting(catalog.KVTrustClocks, want.trust)
 			d.Sleep(3 * time.Second)
 			get, put := d.count(home, getOf(d.key(0))), d.count(home, putOf(d.key(0)))

@@ -15,7 +15,7 @@ import (
 
 // In these scenarios no clock is trusted. n1 vouches for the oracle on n3 with some writes, which n3 receives only
 // after it has been replaced (scenario_old_oracle_test.go). They may get revisions from the old oracle, because they
-// began before. The checks make no exception for them.
+// began before.
 var arrivalStories = map[string]func(*oldOracle){
 	"KeepsShard":   (*oldOracle).keepsShard,
 	"RegainsShard": (*oldOracle).regainsShard,
@@ -78,7 +78,7 @@ type arrivals struct {
 }
 
 func newVouchedOracle(s *Script) *oldOracle {
-	o := newOldOracle(s, rollcall.Never)
+	o := newOldOracle(s)
 	o.arrivals = &arrivals{}
 	return o
 }

@@ -14,10 +14,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// With kv.trust_clocks=distant-writes, the oracle's node gives revisions to its own writes under its lease. In these
-// scenarios that lease is outdated: the node was frozen, and has not heard of the oracle's successor. The only harm
-// may be that such a write has a lower revision than an earlier one (check_outdated_oracle.go). With never there is
-// none.
+// In these scenarios the oracle's lease is outdated: its node was frozen, and has not heard of the oracle's successor.
+// With kv.trust_clocks=never, no write that begins then gets a revision from the old oracle.
 //
 //	shard        voters      leader
 //	meta         n1 n2 n3    n3, the old oracle; then n2
@@ -32,25 +30,23 @@ var oldOracleStories = map[string]func(*oldOracle){
 	"AbsorbsShard":    (*oldOracle).absorbsShard,
 }
 
-var oldOracleScenarios = func() (names []string) {
-	all := make(map[string]scripted)
-	for suffix, trust := range map[string]rollcall.Trust{"": rollcall.DistantWrites, "WithoutTrust": rollcall.Never} {
-		for name, story := range oldOracleStories {
-			all["OldOracle"+name+suffix] = scripted{func(s *Script) {
-				pausePlacement(s)
-				o := newOldOracle(s, trust)
-				inverts := (name == "KeepsShard" || name == "Transacts") && trust != rollcall.Never
-				for ; o.round < len(o.writes()) || (inverts && o.inversions == 0); o.round++ {
-					o.arrange()
-					story(o)
-				}
-				o.requireReached(inverts)
-				o.cluster.setSetting(catalog.PlacementPaused, "false")
-			}, distantNodes}
-		}
-		all["OldOracleIsFenced"+suffix] = scripted{func(s *Script) {
+var oldOracleScenarios = func() []string {
+	all := map[string]scripted{
+		"OldOracleIsFenced": {func(s *Script) {
 			pausePlacement(s)
-			withStandby(newOldOracle(s, trust).isFenced)(s)
+			withStandby(newOldOracle(s).isFenced)(s)
+		}, distantNodes},
+	}
+	for name, story := range oldOracleStories {
+		all["OldOracle"+name] = scripted{func(s *Script) {
+			pausePlacement(s)
+			o := newOldOracle(s)
+			for ; o.round < len(o.writes()); o.round++ {
+				o.arrange()
+				story(o)
+			}
+			o.requireReached()
+			o.cluster.setSetting(catalog.PlacementPaused, "false")
 		}, distantNodes}
 	}
 	return addScripts(all)
@@ -90,7 +86,6 @@ func pausePlacement(s *Script) {
 type oldOracle struct {
 	distant
 	*Workload
-	trust   rollcall.Trust
 	old     *Node
 	round   int
 	lease   shard.LeaseID // is revoked while the node is frozen
@@ -104,17 +99,26 @@ type oldOracle struct {
 	inversions int // those with a revision below the earlier write's
 }
 
-func newOldOracle(s *Script, trust rollcall.Trust) *oldOracle {
+func newOldOracle(s *Script) *oldOracle {
 	c := s.run.cluster
 	o := &oldOracle{distant: distant{Script: s, roundTrip: oldOracleRoundTrip, nodes: c.nodes}, Workload: s.run.workload,
-		trust: trust, old: c.nodes[2]}
-	c.setTrust(trust)
+		old: c.nodes[2]}
+	c.setTrust(rollcall.Never)
 	s.untilRegistered()
 	s.Sleep(2 * time.Second)
 	for _, wc := range []*workloadClient{o.clients[0], o.clientAt(o.old), o.clientAt(c.nodes[1])} {
 		wc.watch(router.WatchOptions{Span: shard.UserSpan()}, func() {})
 	}
 	return o
+}
+
+// hasOutdatedOracle reports whether the node has a lease of the meta shard, which a later term has a leader of.
+func (n *Node) hasOutdatedOracle() bool {
+	if !n.Serving() {
+		return false
+	}
+	r, here := n.store().Replica(shard.MetaID)
+	return here && r.Leadership().Term < n.cluster.checker.lastTerms[shard.MetaID] && r.Group().Status().Lease
 }
 
 // watchOnly watches the upper half of one shard. A watch of all keys gets no further than its slowest shard.
@@ -395,7 +399,7 @@ func (o *oldOracle) heal() {
 	o.retries = nil
 }
 
-// keepsShard is the case in which a write does get a revision from the old oracle.
+// keepsShard lets the node lose the meta shard, and keep the own one.
 func (o *oldOracle) keepsShard() {
 	x := o.watchOnly(o.clients[1], quietShard)
 	o.freeze(true)
@@ -424,7 +428,6 @@ func (o *oldOracle) regainsShard() {
 		}
 	})
 	defer stop()
-	// The first write comes before the running watches, whose subscriptions would also keep its revision up.
 	o.Until("the node leads again", func() bool { return own.Leadership().Leading && own.Leadership().Term > term })
 	o.act()
 	o.heal()
@@ -544,20 +547,17 @@ func (o *oldOracle) isFenced(x *clusterPair) {
 	x.standby.cluster.setSetting(catalog.PlacementPaused, "false")
 	o.cluster.setSetting(catalog.PlacementPaused, "false")
 	if keepsShard { // in some seeds, the transfer outlasts the lease
-		o.requireReached(o.trust != rollcall.Never)
+		o.requireReached()
 	}
 }
 
 // requireReached requires that the scenario has reached what it aims at.
-func (o *oldOracle) requireReached(inverts bool) {
+func (o *oldOracle) requireReached() {
 	if o.arrivals != nil {
-		o.requireVouched(inverts)
+		o.requireVouched(false)
 		return
 	}
 	o.event("%d writes met an outdated lease, and %d are out of order", o.attempts, o.inversions)
 	o.Require(o.attempts > 0, "no write has met an outdated lease")
-	if o.trust == rollcall.Never {
-		o.Require(o.inversions == 0, "revisions do not follow real time, although no clock is trusted")
-	}
-	o.Require(!inverts || o.inversions > 0, "no write has got its revision under an outdated lease")
+	o.Require(o.inversions == 0, "revisions do not follow real time, although no clock is trusted")
 }

@@ -68,7 +68,7 @@ func randomConfig(t *testing.T, seed uint64) Config {
 		cfg.Policy, cfg.Relays = seed%4 == 0, seed%3 != 0
 		cfg.NodeWatches = true
 		cfg.Crowded = seed%11 < 4 // with those of randomRaftConfig, half of the seeds
-		cfg.FaultyClocks, cfg.ChangingTrust = seed%13 < 5, seed%13 >= 3 && seed%13 < 8
+		cfg.FaultyClocks, cfg.ChangingTrust = seed%13 < 5, seed%13 >= 5 && seed%13 < 8
 		if seed%7 == 0 {
 			cfg.Nodes, cfg.FiveReplicas = 5, true
 		}

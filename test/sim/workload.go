@@ -84,7 +84,6 @@ type WorkloadConfig struct {
 func NewWorkload(c *Cluster, cfg WorkloadConfig) *Workload {
 	w := &Workload{cluster: c, cfg: cfg, history: &History{}, observed: observations{loop: c.loop, values: make(map[string]version)}}
 	c.checker.writes.leases.onDelete = w.recordLeaseDelete
-	c.checker.onOutdated = func(r shard.Revision) { w.history.excuse(r) }
 	for i := range cfg.Keys {
 		w.keys = append(w.keys, shard.UserKey(fmt.Appendf([]byte{byte(i * 256 / cfg.Keys)}, "key%d", i)))
 	}

@@ -339,7 +339,7 @@ const (
 	RefusedAfterEffect  Bug = "standby-refused-after-effect: a call that has begun gets the learner's error"
 )
 
-// Bugs of roll calls, and of the revisions that distant writes take under a lease.
+// Bugs of roll calls.
 const (
 	ReadsTrustClock          Bug = "clock: reads trust the clock"
 	FeedTrustsClock          Bug = "clock: a feed is closed by the clock"
@@ -351,14 +351,6 @@ const (
 	ForeignVoucherCounts     Bug = "clock: a voucher of another node counts"
 	StaleVoucherCounts       Bug = "clock: a voucher of another epoch counts"
 	EarlierIncarnationCounts Bug = "clock: an earlier incarnation's answer counts"
-	DistantWriteBelowKnown   Bug = "clock: distant write below a known revision"
-	DistantWriteUntrusted    Bug = "clock: distant write although no clock is trusted"
-	DistantWriteInNewTerm    Bug = "clock: distant write right after an election"
-	DistantWriteAfterMerge   Bug = "clock: distant write right after a merge"
-	DistantPartInNewTerm     Bug = "clock: distant write over a shard that was just taken over"
-	DistantWriteBelowWatch   Bug = "clock: distant write below the start of a watch"
-	DistantTransaction       Bug = "clock: distant write over several shards"
-	DistantWriteBelowSeen    Bug = "clock: distant write below what its client has seen"
 )
 
 // Bugs of writes for which the oracle is confirmed on arrival.
@@ -432,9 +424,7 @@ func Bugs() []Bug {
 		OldStoreAdmitted,
 		ReadsTrustClock, FeedTrustsClock, OracleTrustsClock, LessorTrustsClock,
 		EarlierCallCounts, LowerRevisionCounts, OtherEpochCounts, ForeignVoucherCounts,
-		StaleVoucherCounts, EarlierIncarnationCounts, DistantWriteBelowKnown, DistantWriteUntrusted,
-		DistantWriteInNewTerm, DistantWriteAfterMerge, DistantTransaction, DistantWriteBelowSeen,
-		DistantPartInNewTerm, DistantWriteBelowWatch,
+		StaleVoucherCounts, EarlierIncarnationCounts,
 		ArrivalBelowKnown, ArrivalBelowSeen, ArrivalInNewTerm, ArrivalAfterMerge, ArrivalBeforeParts,
 		ArrivalPartInNewTerm, ArrivalBeforeLastCall, ArrivalOfFirstWrite, ArrivalVouchedByClient, VoucherBeforeGate,
 		CutUnclosed, ClockReadFirst, RangeAtLatest, GapSkipped, RecoveryUnnoticed, ResumeAtHighest,
