@@ -44,18 +44,6 @@ func ToClusterVersion(field uint32) clusterversion.Version {
 	return clusterversion.FromNumber(uint64(field))
 }
 
-// ErrFormat1Node and ErrFormat1Client refuse a node and a compiled Go client of commit f564b88, whose
-// protocols are older than cluster version 1.
-var (
-	ErrFormat1Node   = format1Refusal("node", "start it with the new binary, which converts its store")
-	ErrFormat1Client = format1Refusal("client", "build the program with the current package client, or use the current command line")
-)
-
-func format1Refusal(caller, next string) error {
-	return &shard.InvalidError{Field: "this " + caller, Reason: "is of Kiloraft 0.1.0, commit f564b88, and the cluster serves cluster versions 1 (commit 6e50a5b) to " +
-		clusterversion.Newest.Describe() + "; " + next}
-}
-
 // CheckNodeVersion returns a shard.DeniedError if the answer is from a node of commit f564b88.
 // Such a node tells its incarnation, but not with its address.
 func CheckNodeVersion(r *kiloraftpb.InfoResponse) error {

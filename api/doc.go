@@ -1,6 +1,6 @@
 // Package api defines what Kiloraft's processes send to each other:
 //
-//   - the protobuf services (kiloraft.proto and deprecated_kv.proto, generated into package kiloraftpb)
+//   - the protobuf services (kiloraft.proto, generated into package kiloraftpb)
 //   - raw streams of gRPC, which carry packed operations and snapshots without protobuf
 //     (raw.go, services.go)
 //   - the raw stream on which a node relays a client's connection to another node (relay.go)
@@ -18,4 +18,4 @@
 // The package contains neither servers nor clients: it never dials, listens or retries.
 package api
 
-//go:generate go run -C ../internal/tools ./protogen api/kiloraft.proto api/deprecated_kv.proto
+//go:generate go run -C ../internal/tools ./protogen api/kiloraft.proto

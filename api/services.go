@@ -21,9 +21,6 @@ const (
 const (
 	OperationsStreamMethod = "/" + operationsService + "/Stream"
 	PeerSnapshotMethod     = "/" + peerStreamService + "/Snapshot"
-	// RefusedPeerMethod is the stream on which nodes of commit f564b88 send raft messages. It only tells them
-	// that they are too old.
-	RefusedPeerMethod = "/" + peerStreamService + "/Messages"
 )
 
 // OperationsServer serves client streams, whose frames package shard defines. Each has at most
@@ -62,7 +59,6 @@ func RegisterPeerStream(r grpc.ServiceRegistrar, server PeerStreamServer) {
 		HandlerType: (*PeerStreamServer)(nil),
 		Streams: []grpc.StreamDesc{
 			rawMethod("Snapshot", PeerStreamServer.Snapshot),
-			rawMethod("Messages", func(PeerStreamServer, *RawStream) error { return ErrFormat1Node }),
 		},
 	}, server)
 }

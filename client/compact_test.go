@@ -1,7 +1,5 @@
 package client_test
 
-//lint:file-ignore SA1019 The deprecated KV service must hide compacted versions too.
-
 import (
 	"errors"
 	"testing"
@@ -9,7 +7,6 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kiloraft/kiloraft/api"
-	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
 	"github.com/kiloraft/kiloraft/router"
@@ -73,13 +70,4 @@ func TestCompactionHidesReplacedValues(t *testing.T) {
 	if res := must(w.Next()); res.Events[0].Revision != secret {
 		t.Errorf("a backup's watch begins with %+v", res)
 	}
-
-	unary, old := kiloraftpb.NewKVClient(cluster.Conn()), new(uint64(secret))
-	if res, err := unary.Get(ctx, &kiloraftpb.GetRequest{Key: key, Revision: old}); err == nil {
-		t.Errorf("the unary get returns %v", res)
-	}
-	if res, err := unary.Scan(ctx, &kiloraftpb.ScanRequest{Revision: old}); err == nil {
-		t.Errorf("the unary scan returns %v", res)
-	}
-	must(unary.Get(ctx, &kiloraftpb.GetRequest{Key: key, Revision: new(uint64(compacted))}))
 }

@@ -120,9 +120,6 @@ func TestAuditLogHasEveryKindOfEventAndNoSecret(t *testing.T) {
 	succeed(kv.Put(root, &etcdpb.PutRequest{Key: put.Key, Lease: lease}))
 	_, _ = leases.LeaseRevoke(alice, &etcdpb.LeaseRevokeRequest{ID: lease})
 	expect(`refusal Lease.LeaseRevoke refused alice/client/client`)
-	//lint:ignore SA1019 Refusals of the deprecated service are recorded, too.
-	_, _ = pb.NewKVClient(app).Put(alice, &pb.PutRequest{Key: put.Key, Value: put.Value})
-	expect(`refusal KV.Put refused alice/client/client`)
 	native := succeed(client.Open(ctx, client.Options{Endpoints: []string{n.address}, CertsDir: n.dir, CertName: "client", User: "alice", Password: "alice-secret"}))
 	defer native.Close()
 	_, _ = native.Put(ctx, put.Key, put.Value)

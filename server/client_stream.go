@@ -233,9 +233,6 @@ func acceptHandshake(s frameStream, info *nodeInfo) (executor, error) {
 	if err != nil {
 		return nil, err
 	}
-	if isFormat1Handshake(first) {
-		return nil, refuseFormat1Client(s, info)
-	}
 	handshake, err := shard.DecodeClientHandshake(first)
 	if err != nil {
 		return nil, err

@@ -7,11 +7,9 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/admin"
-	"github.com/kiloraft/kiloraft/server/internal/legacy"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -43,8 +41,6 @@ func (s *server) newClusterRPC() *grpc.Server {
 	pb.RegisterPeerServer(s.control,
 		&peerService{node: s.node, peers: s.peers, ofMembers: s.cfg.Peers != nil, history: s.history})
 	s.etcd.Register(registrars{s.etcdPort.sharing(rpc), s.gateway})
-	own := client.FromRouter(s.node.Router())
-	legacy.NewKV(own, s.etcd, s.node.Rates(), s.node.Store().OldestReadable).Register(rpc)
 	api.RegisterOperations(rpc, &clientStreams{node: s.node, authenticator: s.security.authenticator, log: s.log,
 		stop: s.signals, calls: s.callers})
 	api.RegisterRelay(rpc, s.newRelayService())

@@ -32,9 +32,7 @@
 //	gate.go          checks the caller's role
 //	client_stream.go decodes requests, passes them to the replicas, packs the answers
 //
-// Calls of etcd's API go from gate.go to package server/etcdapi (etcd.go). So do those of the service
-// kiloraft.v1.KV. Package server/internal/legacy has that service, and the files deprecated_*.go have what else is kept
-// for programs of earlier releases.
+// Calls of etcd's API go from gate.go to package server/etcdapi (etcd.go).
 //
 // The calls of operators go to package server/internal/admin, and those of other nodes to peer_service.go.
 // peer_cluster.go refuses those of another cluster.

@@ -32,8 +32,8 @@ func (s *peerService) Join(ctx context.Context, q *pb.JoinRequest) (*pb.JoinResp
 	if err := coversAddress(ctx, q.Address); err != nil && !s.ofMembers {
 		return nil, err
 	}
-	if q.Token == 0 { // in commit f564b88 the field has bytes, which the decoder drops
-		return nil, api.ErrFormat1Node
+	if q.Token == 0 {
+		return nil, &shard.InvalidError{Field: "token", Reason: "is 0; a joining node draws a random one"}
 	}
 	m, err := await.Meta(ctx, func(done func(node.Membership, error)) { s.node.Admit(q.Address, q.Token, done) })
 	if err != nil {

@@ -18,7 +18,6 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.uber.org/zap"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -197,11 +196,6 @@ func (x *limitsTest) nativePutsAreRefused(t *testing.T) {
 	}
 	if _, err := c.Get(x.ctx, []byte("a")); !errors.Is(err, client.ErrNotFound) {
 		t.Errorf("the other key of a refused batch: %v", err)
-	}
-	//lint:ignore SA1019 Quotas hold for the deprecated service, too.
-	err = failure(pb.NewKVClient(x.etcd.ActiveConnection()).Put(x.ctx, &pb.PutRequest{Key: key}))
-	if status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), `database space exceeded: prefix "full/"`) {
-		t.Errorf("the deprecated service: %v", err)
 	}
 }
 

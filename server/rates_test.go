@@ -1,7 +1,5 @@
 package server
 
-//lint:file-ignore SA1019 Rates hold for the deprecated service, too.
-
 import (
 	"context"
 	"encoding/base64"
@@ -174,25 +172,10 @@ func etcdRatedCalls(lease int64) []ratedCall {
 }
 
 // ownRatedCalls has the calls of Kiloraft's own services.
-func ownRatedCalls() (calls []ratedCall) {
-	add := func(method string, cost int, request any) {
-		calls = append(calls, ratedCall{fmt.Sprintf("%s %.60v", method, request), cost, func(ctx context.Context, c tenant) error {
-			return c.conn.Invoke(ctx, "/kiloraft.v1."+method, request, &emptypb.Empty{})
-		}})
-	}
-	for method, paths := range kvPaths([]byte("a/k"), []byte("a/l")) {
-		for _, p := range paths {
-			add("KV/"+method, 1, p.request)
-		}
-	}
-	large := []byte("a/large")
-	add("Cluster/Usage", 1, &pb.UsageRequest{Prefix: []byte("a/")})
-	add("KV/Get", 3, &pb.GetRequest{Key: large})
-	add("KV/MultiGet", 6, &pb.MultiGetRequest{Keys: [][]byte{large, large}})
-	add("KV/Scan", 3, &pb.ScanRequest{Start: large, End: []byte("a/m")})
-	add("KV/Cas", 3, &pb.CasRequest{Key: large, Condition: &pb.CasRequest_IfAbsent{IfAbsent: true}})
-	add("KV/Batch", 3, &pb.BatchRequest{Then: []*pb.BatchOperation{getOperation("a/large")}})
-	return calls
+func ownRatedCalls() []ratedCall {
+	return []ratedCall{{"Cluster/Usage", 1, func(ctx context.Context, c tenant) error {
+		return errorOf(pb.NewClusterClient(c.conn).Usage(ctx, &pb.UsageRequest{Prefix: []byte("a/")}))
+	}}}
 }
 
 // The user app may use the prefix "a/", which lies in two shards. The user guest may not.
@@ -328,9 +311,6 @@ func TestWideReadsPassATenantsDebt(t *testing.T) {
 	for name, read := range map[string]func(*grpc.ClientConn) error{
 		"etcd's range of all keys":     func(conn *grpc.ClientConn) error { return etcdRange(conn, "\x00", "\x00") },
 		"etcd's range of one key more": func(conn *grpc.ClientConn) error { return etcdRange(conn, "a/", "a0\x00") },
-		"the deprecated scan": func(conn *grpc.ClientConn) error {
-			return errorOf(pb.NewKVClient(conn).Scan(ctx, &pb.ScanRequest{}, grpc.MaxCallRecvMsgSize(8<<20)))
-		},
 	} {
 		closeBucket()
 		if err := read(other); err != nil {

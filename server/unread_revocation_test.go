@@ -1,7 +1,5 @@
 package server
 
-//lint:file-ignore SA1019 This file also tests the deprecated service.
-
 import (
 	"context"
 	"errors"
@@ -20,7 +18,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/api"
-	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
@@ -131,7 +128,7 @@ func (x *unreadChanges) open(user string) *client.Client {
 // It returns their errors, and whether any has had an effect.
 func (x *unreadChanges) writeAcross(edit func(*auth.Policy) error) (errs map[string]error, effects []string) {
 	root, ctx := x.open("root"), x.t.Context()
-	kv, leases, legacy := etcdpb.NewKVClient(x.conn), etcdpb.NewLeaseClient(x.conn), pb.NewKVClient(x.conn)
+	kv, leases := etcdpb.NewKVClient(x.conn), etcdpb.NewLeaseClient(x.conn)
 	lease := succeed(leases.LeaseGrant(x.app, &etcdpb.LeaseGrantRequest{TTL: 600})).ID
 	lockLease := succeed(leases.LeaseGrant(x.app, &etcdpb.LeaseGrantRequest{TTL: 600})).ID
 	first := succeed(root.Put(ctx, []byte("doomed"), nil))
@@ -167,8 +164,6 @@ func (x *unreadChanges) writeAcross(edit func(*auth.Policy) error) (errs map[str
 			q := &concurrencypb.LockRequest{Name: []byte("lock"), Lease: lockLease}
 			return errorOf(concurrencypb.NewLockClient(x.conn).Lock(x.app, q))
 		}, exists("lock/")},
-		"legacy put": {func() error { return errorOf(legacy.Put(x.app, &pb.PutRequest{Key: []byte("legacy")})) },
-			exists("legacy")},
 	}
 
 	releaseRefreshes, releaseRouter := x.holdRefreshes(), x.holdRouter()

@@ -1,4 +1,4 @@
-# Deprecated: `make release` builds the images that are tested, and they have etcdctl and etcdutl.
+# Builds an image from source. Prefer those of `make release`, which are tested, and have etcdctl and etcdutl.
 # From the project's folder: docker build -f docs/deploy/Dockerfile -t kiloraft:0.15.0 .
 # Give each build a tag of its own. A store belongs on a volume at /data; see ../operating/deploying.md.
 FROM golang:1.27.5 AS build

@@ -494,7 +494,7 @@ func TestClusterFigures(t *testing.T) {
 		t.Fatalf("%+v after %d requests", r, asked.Load())
 	}
 	f := r.Cluster
-	if f.Shards != 9 || f.Nodes != 2 || *f.FsyncsPerPut != 200/float64(r.Puts) || *f.GroupsPerRound != 4.5 || *f.OperationsPerEntry != 2 || *f.RevisionsPerAllocation != 8 || *f.GrantsPerDraw != 8 ||
+	if f.Shards != 9 || f.Nodes != 2 || *f.FsyncsPerPut != 200/float64(r.Puts) || *f.GroupsPerRound != 4.5 || *f.OperationsPerEntry != 2 || *f.RevisionsPerAllocation != 8 ||
 		math.Abs(*f.ServerCPUMicrosPerOp-200_000/float64(r.Ops)) > 1e-6 {
 		t.Errorf("figures: %+v", f)
 	}

@@ -81,7 +81,6 @@ func clusterFigures(before, after *clusterCounters, ops, puts uint64) *Cluster {
 	c.GroupsPerRound = ratio("groups_in_rounds_total", rounds, 1)
 	c.OperationsPerEntry = ratio("operations_total", entries, 1)
 	c.RevisionsPerAllocation = ratio("revisions_allocated_total", allocations, 1)
-	c.GrantsPerDraw = c.RevisionsPerAllocation
 	c.ServerCPUMicrosPerOp = ratio("process_cpu_seconds_total", float64(ops), 1e6)
 	return c
 }

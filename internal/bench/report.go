@@ -67,7 +67,6 @@ type Cluster struct {
 	GroupsPerRound         *float64 `json:"groups_per_round"`
 	OperationsPerEntry     *float64 `json:"operations_per_entry"`
 	RevisionsPerAllocation *float64 `json:"revisions_per_allocation"` // allocated by one request to the revision oracle
-	GrantsPerDraw          *float64 `json:"grants_per_draw"`          // deprecated: the former name of RevisionsPerAllocation
 	ServerCPUMicrosPerOp   *float64 `json:"server_cpu_us_per_op"`
 }
 

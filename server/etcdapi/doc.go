@@ -30,8 +30,6 @@
 //	refusals.go     notes the calls that a limit has refused, for `kiloraft doctor`
 //	metrics.go      reports the calls by method and code
 //
-// guest.go lets a service that is not etcd's share the budget and the metrics.
-//
 // # Duties of a handler
 //
 //  1. Reserve memory for what grows with the data (rpc.Reserve), within rpc.CollectAnswer if it is the answer.

@@ -87,7 +87,7 @@ func (s *Server) Collect(out chan<- prometheus.Metric) {
 	counter := func(d *prometheus.Desc, n uint64) { out <- newCounter(d, n) }
 	var received, sent, failed, pending uint64
 	served := map[string]uint64{}
-	for _, m := range slices.Concat(s.calls.Methods(), s.guests.Methods()) {
+	for _, m := range s.calls.Methods() {
 		open := collectMethod(out, m)
 		served[m.Name] = m.Ended[codes.OK].Load()
 		received, sent = received+m.ReceivedBytes.Load(), sent+m.SentBytes.Load()

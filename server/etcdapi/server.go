@@ -115,7 +115,7 @@ type Server struct {
 	cfg    Config
 	client *client.Client
 
-	calls, guests  *rpc.Server
+	calls          *rpc.Server
 	budget         *admission.Budget
 	answerBytesMax int
 	watchBudget    *admission.EvictingBudget
@@ -147,7 +147,7 @@ func New(cfg Config) *Server {
 	if cfg.Overload != nil {
 		s.budget.WithWindow(cfg.Overload, cfg.RoundTrip)
 	}
-	s.calls, s.guests = rpc.NewServer(s.callConfig()), rpc.NewServer(s.guestConfig())
+	s.calls = rpc.NewServer(s.callConfig())
 	return s
 }
 

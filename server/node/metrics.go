@@ -33,7 +33,7 @@ func (n *Node) counters(engine *diskFigures, host raftgroup.HostStats, peers tra
 	watches, leases := n.store.WatchStats(), n.lessor.Stats()
 	localValues := n.store.LocalValues().Stats()
 	merges, mergesFailed := n.driver.Merges()
-	return withDeprecatedCounters([]Counter{
+	return []Counter{
 		counter("wal_syncs_total", engine.WALSyncs, "Total number of write-ahead log syncs."),
 		counter("wal_sync_seconds_total", engine.WALSyncTime.Seconds(),
 			"Total time spent syncing the write-ahead log."),
@@ -183,7 +183,7 @@ func (n *Node) counters(engine *diskFigures, host raftgroup.HostStats, peers tra
 			"Total number of replicas on other nodes that this node notified of their removal."),
 		counter("removal_inquiries_total", host.RemovalInquiries,
 			"Total number of times that a leaderless replica asked whether it had been removed from its shard."),
-	})
+	}
 }
 
 // Gauge is a metric that goes up and down, with its current value.

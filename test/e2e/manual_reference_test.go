@@ -112,16 +112,10 @@ var (
 
 // metricsTables keeps the order of a scrape, which is by name.
 func metricsTables(scrape string) string {
-	const head = "\n\n| Metric | Type | Labels | Description |\n|---|---|---|---|\n"
-	current, deprecated := "\n## Current"+head, "\n## Deprecated"+head
+	table := "\n## All metrics\n\n| Metric | Type | Labels | Description |\n|---|---|---|---|\n"
 	for _, m := range metricFamily.FindAllStringSubmatch(scrape, -1) {
 		name, help, kind, labels := m[1], m[2], m[3], strings.ReplaceAll(labelValue.ReplaceAllString(m[4], ""), ",", ", ")
-		row := fmt.Sprintf("| `%s` | %s | %s | %s |\n", name, kind, labels, help)
-		if strings.HasPrefix(help, "Deprecated") {
-			deprecated += row
-		} else {
-			current += row
-		}
+		table += fmt.Sprintf("| `%s` | %s | %s | %s |\n", name, kind, labels, help)
 	}
-	return current + deprecated
+	return table
 }

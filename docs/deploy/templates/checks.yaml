@@ -18,7 +18,7 @@
 {{- end }}
 
 {{- range .Values.extraArgs }}
-{{- if regexMatch "^--(store|certs-dir|insecure|listen|http|advertise|join|init-alone|initial-shards|locality|config|memory)(=|$)" . }}
+{{- if regexMatch "^--(store|certs-dir|insecure|listen|http|advertise|join|init-alone|locality|config|memory)(=|$)" . }}
 {{- fail (printf "extraArgs: remove %s, which conflicts with the chart's own flags" .) }}
 {{- end }}
 {{- end }}

@@ -28,7 +28,7 @@ var layers = [][]string{
 	{"server/internal/authn", "server/internal/calls", "server/internal/rejoin", "internal/bulkload", "internal/backup/repository", "server/etcdapi/concurrencypb"},
 	{"server/internal/rpc", "server/internal/history"},
 	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "server/internal/httpport", "server/internal/listener", "internal/backup", "internal/etcd/etcdimport", "internal/backup/restore", "internal/format1"},
-	{"server/internal/gateway", "server/internal/legacy", "internal/etcd/takeover", "internal/etcd/force", "internal/standby"},
+	{"server/internal/gateway", "internal/etcd/takeover", "internal/etcd/force", "internal/standby"},
 	{"server/internal/console"},
 	{"server", "test/sim", "internal/bench"},
 	{"internal/testkit/clustertest", "server/embedded"},

@@ -133,17 +133,6 @@ func (r *Record) Received(q Request) {
 	r.recorder.logReceived(r)
 }
 
-// AddOperation completes the last request. r may be nil.
-func (r *Record) AddOperation(o auth.Operation) {
-	if r == nil {
-		return
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.request.Add(o)
-	r.request.cutKeys()
-}
-
 // Waited adds the time since began to a stage. r may be nil.
 func (r *Record) Waited(s Stage, began time.Duration) {
 	if r == nil {

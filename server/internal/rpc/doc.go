@@ -11,8 +11,7 @@
 //	grpcServer.GracefulStop()
 //	s.Wait()
 //
-// Package etcdapi has one for etcd's services and one for its guests. A Control has one for the node's own
-// (control.go).
+// Package etcdapi has one for etcd's services. A Control has one for the node's own (control.go).
 //
 // # A call
 //

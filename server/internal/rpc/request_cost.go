@@ -22,7 +22,6 @@ const (
 	exempt      requestShape = iota // the call never waits for a window
 	oneKey                          // or one lease
 	wholeRange                      // always a range
-	keyList                         // a key for each field
 	etcdRange                       // a RangeRequest
 	etcdDelete                      // a DeleteRangeRequest
 	transaction                     // a TxnRequest
@@ -47,11 +46,6 @@ func (s requestShape) describeProtobuf(encoded []byte) admission.Request {
 	switch s {
 	case wholeRange:
 		keys = overload.RangeKeys
-	case keyList:
-		keys = 0
-		for range d.fields(encoded) {
-			keys++
-		}
 	case etcdRange:
 		keys = d.addRange(encoded)
 	case etcdDelete:
@@ -73,8 +67,6 @@ func (s requestShape) describeJSON(text []byte, fields int) admission.Request {
 	switch s {
 	case wholeRange:
 		keys = overload.RangeKeys
-	case keyList:
-		keys = fields / jsonFieldsPerKey
 	case transaction:
 		keys = fields / jsonFieldsPerKey
 		fallthrough

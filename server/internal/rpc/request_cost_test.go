@@ -71,7 +71,7 @@ func TestCostOfRequests(t *testing.T) {
 			t.Errorf("%s: %+v, and %+v in a transaction", text, alone, within)
 		}
 	}
-	if got := keyList.describeProtobuf([]byte{0x12, 0x7f}); got.Cost != 1 {
+	if got := transaction.describeProtobuf([]byte{0x12, 0x7f}); got.Cost != 1 {
 		t.Errorf("a malformed request: %+v", got)
 	}
 	list, _ := proto.Marshal(txnOf(listOp))

@@ -144,16 +144,6 @@ var Table = map[string]Rule{
 	etcdpb.Auth_RoleGrantPermission_FullMethodName:  Admins | RootUser,
 	etcdpb.Auth_RoleRevokePermission_FullMethodName: Admins | RootUser,
 
-	pb.KV_Get_FullMethodName:         Clients | AnyUser,
-	pb.KV_Put_FullMethodName:         Clients | AnyUser,
-	pb.KV_Delete_FullMethodName:      Clients | AnyUser,
-	pb.KV_Scan_FullMethodName:        Clients | AnyUser,
-	pb.KV_Cas_FullMethodName:         Clients | AnyUser,
-	pb.KV_Batch_FullMethodName:       Clients | AnyUser,
-	pb.KV_DeleteRange_FullMethodName: Clients | AnyUser,
-	pb.KV_MultiGet_FullMethodName:    Clients | AnyUser,
-	pb.KV_MultiPut_FullMethodName:    Clients | AnyUser,
-
 	pb.Peer_Join_FullMethodName:             Nodes | Introduces,
 	pb.Peer_NodeReport_FullMethodName:       Nodes,
 	pb.Peer_NodeHistory_FullMethodName:      Nodes,
@@ -162,6 +152,5 @@ var Table = map[string]Rule{
 	pb.Peer_TransferShard_FullMethodName:    Nodes,
 	pb.Peer_RefreshPolicy_FullMethodName:    Nodes,
 	pb.Peer_RefreshLimits_FullMethodName:    Nodes,
-	api.RefusedPeerMethod:                   Nodes,
 	api.PeerSnapshotMethod:                  Nodes,
 }

@@ -2,14 +2,12 @@ package rpc
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/peer"
 
-	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
@@ -25,16 +23,6 @@ var requestShapes = map[string]requestShape{
 	etcdpb.Lease_LeaseGrant_FullMethodName:      oneKey,
 	etcdpb.Lease_LeaseTimeToLive_FullMethodName: oneKey,
 	etcdpb.Lease_LeaseLeases_FullMethodName:     wholeRange,
-
-	pb.KV_Get_FullMethodName:         oneKey,
-	pb.KV_Put_FullMethodName:         oneKey,
-	pb.KV_Delete_FullMethodName:      oneKey,
-	pb.KV_Cas_FullMethodName:         oneKey,
-	pb.KV_Scan_FullMethodName:        wholeRange,
-	pb.KV_DeleteRange_FullMethodName: wholeRange,
-	pb.KV_Batch_FullMethodName:       keyList,
-	pb.KV_MultiGet_FullMethodName:    keyList,
-	pb.KV_MultiPut_FullMethodName:    keyList,
 }
 
 // JSONTransport is a Transport that converts requests from JSON.
@@ -91,7 +79,7 @@ type UnreadConnection interface {
 // Shed returns "too many requests" if a call of etcd's API is to be rejected before gRPC starts its handler. It runs on
 // the goroutine that reads the connection.
 func Shed(ctx context.Context, budget *admission.Budget, method string) error {
-	if !budget.MayShed() || requestShapes[method] == exempt || !strings.HasPrefix(method, "/etcdserverpb.") {
+	if !budget.MayShed() || requestShapes[method] == exempt {
 		return nil
 	}
 	deadline, hasDeadline := ctx.Deadline()

@@ -35,25 +35,6 @@ func startFormat1Cluster(t *testing.T) *cluster {
 
 var keyCommands = [][]string{{"kv", "put", "key", "other"}, {"kv", "get", "key"}, {"kv", "scan"}}
 
-func TestTodayRefusesFormat1(t *testing.T) {
-	t.Parallel()
-	binary, program := releasetest.Binary(t, history.ReleaseF564b88), releasetest.Program(t, history.ReleaseF564b88, "testdata/format1client")
-	c := found(t, today, "--shards", "4")
-	told := bothVersions("build the program with the current package client, or use the current command line")
-	for _, call := range []string{"put", "get", "scan"} {
-		releasetest.Run(t, program, c.EndpointList(), call).ExpectRefusal(t, told...)
-	}
-	for _, args := range keyCommands {
-		c.RunWith(binary, append(args, "--timeout", noDeadline.String())...).ExpectRefusal(t, told...)
-	}
-	if keys, err := c.client().Count(t.Context(), nil, nil, 0); err != nil || keys != 0 {
-		t.Errorf("the refused calls have written %d keys: %v", keys, err)
-	}
-
-	releasetest.NewNode(t, "--join", c.EndpointList()).Start(binary).Process().Wait().ExpectRefusal(t, bothVersions("start it with the new binary")...)
-	c.awaitVersion("finalized", clusterversion.Newest) // with no further node
-}
-
 func TestTodayIsToldOfFormat1Cluster(t *testing.T) {
 	t.Parallel()
 	c := startFormat1Cluster(t)
@@ -79,8 +60,8 @@ func TestTodayIsToldOfFormat1Cluster(t *testing.T) {
 	releasetest.ExpectText(t, c.RunWith(binary, "kv", "get", "key").Stdout, "value")
 }
 
-// TestFormat1NodeAmongConverted converts all nodes of a cluster but one, as an operator does who has missed it.
-func TestFormat1NodeAmongConverted(t *testing.T) {
+// TestFormat1NodeConvertedLate converts one node of a cluster after the others have taken a write.
+func TestFormat1NodeConvertedLate(t *testing.T) {
 	t.Parallel()
 	binary, c := releasetest.Binary(t, history.ReleaseF564b88), startFormat1Cluster(t)
 	for range 2 {
@@ -109,10 +90,9 @@ func TestFormat1NodeAmongConverted(t *testing.T) {
 	for _, n := range converted.Nodes {
 		n.AwaitReady()
 	}
-	missed.Start(binary).Process().AwaitLog(bothVersions("start it with the new binary, which converts its store")...)
 	converted.MustRun(nil, "kv", "put", "key", "after the conversion")
 
-	missed.Restart(today)
+	missed.Start(today).AwaitReady()
 	c.AwaitHealthy()
 	c.CompareReplicas()
 	releasetest.ExpectText(t, c.through(missed).Run("kv", "get", "key").Stdout, "after the conversion")

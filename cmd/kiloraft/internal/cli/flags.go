@@ -31,27 +31,23 @@ func (cc *Context) setFlagsFromEnv(cmd *cobra.Command) (err error) {
 			}
 		}
 	})
-	if err != nil {
-		return err
-	}
-	cc.reportDeprecatedVariables(cmd)
-	return nil
+	return err
 }
 
 // hasVariable reports whether a flag of a command has an environment variable: the flags of all
 // commands, which name the cluster and the output, those of start, and those of GiveVariables. No variable
 // selects the keys that a command reads, writes or deletes: one that was left behind in a shell would do harm.
-// --dry-run has its variable for the opposite reason; see deprecated.go.
 func hasVariable(cmd *cobra.Command, flag string) bool {
-	return flag != "help" && (cmd.Name() == "start" || flag == dryRunFlag || cmd.InheritedFlags().Lookup(flag) != nil ||
+	return flag != "help" && (cmd.Name() == "start" || cmd.InheritedFlags().Lookup(flag) != nil ||
 		cmd.Flags().Lookup(flag).Annotations[variableAnnotation] != nil)
 }
 
 // variableAnnotation is the annotation of a flag that GiveVariables has named.
 const variableAnnotation = "variable"
 
-// GiveVariables gives environment variables to flags of a command: to those of a process that a supervisor runs, or
-// to those that say how to connect.
+// GiveVariables gives environment variables to flags of a command: to those of a process that a supervisor runs,
+// to those that say how to connect, and to every --dry-run. A command that ignored KILORAFT_DRY_RUN would turn a
+// rehearsal into a change.
 func GiveVariables(cmd *cobra.Command, names ...string) {
 	for _, name := range names {
 		if err := cmd.Flags().SetAnnotation(name, variableAnnotation, []string{EnvName(name)}); err != nil {
@@ -112,10 +108,12 @@ func ParseID(text, what, list string) (uint64, error) {
 	return id, nil
 }
 
-// AddDryRunFlag adds --dry-run to a command.
+// AddDryRunFlag adds --dry-run and its variable to a command.
 func AddDryRunFlag(cmd *cobra.Command) *bool {
-	return cmd.Flags().Bool("dry-run", false,
+	dryRun := cmd.Flags().Bool("dry-run", false,
 		"show what the command would do, or why it would be rejected, without making changes")
+	GiveVariables(cmd, "dry-run")
+	return dryRun
 }
 
 // AddLogLevelFlag adds --log-level to a command that runs until it is stopped.

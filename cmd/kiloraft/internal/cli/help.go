@@ -78,9 +78,6 @@ func (cc *Context) help(cmd *cobra.Command, _ []string) {
 		fmt.Fprintf(&b, "\n%s:\n%s", g.heading, g.flags.FlagUsagesWrapped(width))
 	}
 	fmt.Fprintf(&b, "\n%s\n", output.Wrap(flagsWithVariables(cmd)+": --some-flag maps to KILORAFT_SOME_FLAG.", width))
-	if cmd.Flags().Lookup(dryRunFlag) != nil {
-		fmt.Fprintf(&b, "%s\n", output.Wrap(dryRunVariableHelp, width))
-	}
 	fmt.Fprint(cmd.OutOrStdout(), b.String())
 }
 

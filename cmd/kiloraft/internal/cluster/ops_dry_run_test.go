@@ -73,7 +73,7 @@ it would copy about 4.0 MiB in total
 func TestDryRunVariable(t *testing.T) {
 	c := clitest.Command{Env: map[string]string{"KILORAFT_ENDPOINTS": serveForecasts(t), "KILORAFT_DRY_RUN": "true"}}
 	byVariable, byFlag := c.Run(t, "node", "drain", "3"), c.Run(t, "node", "drain", "3", "--dry-run")
-	if byVariable.Code != cli.ExitDone || byVariable.Stdout != byFlag.Stdout || !strings.Contains(byVariable.Stderr, "this is a dry run and changes nothing, because KILORAFT_DRY_RUN is set") || byFlag.Stderr != "" {
+	if byVariable.Code != cli.ExitDone || byVariable.Stdout != byFlag.Stdout || byVariable.Stderr != "" || byFlag.Stderr != "" {
 		t.Errorf("by the variable: %+v\nby the flag: %+v", byVariable, byFlag)
 	}
 

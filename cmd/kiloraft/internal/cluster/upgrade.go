@@ -116,6 +116,7 @@ func upgradeFinalizeCommand(cc *cli.Context) *cobra.Command {
 	}
 	dryRun := cmd.Flags().Bool("dry-run", false,
 		"check the nodes and show what would change, without finalizing the upgrade")
+	cli.GiveVariables(cmd, "dry-run")
 	cmd.RunE = cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
 		response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.FinalizeUpgrade, &kiloraftpb.FinalizeUpgradeRequest{DryRun: *dryRun})
 		if status.Code(err) == codes.Unimplemented {

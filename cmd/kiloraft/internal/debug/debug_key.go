@@ -39,7 +39,6 @@ type keyReplicaRecord struct {
 	Role         string           `json:"role"`
 	Leading      bool             `json:"leading"`
 	GCThreshold  uint64           `json:"gc_threshold"`
-	Floor        uint64           `json:"floor"` // deprecated: the former name of gc_threshold
 	LastRevision uint64           `json:"last_revision"`
 	Applied      uint64           `json:"applied_index"`
 	Versions     []versionRecord  `json:"versions"`  // newest first
@@ -172,7 +171,6 @@ func (r *keyReplicaRecord) read(ctx context.Context, c *connection.Conn, node *k
 		return err
 	}
 	r.Replica, r.Leading, r.GCThreshold = response.GetReplica(), response.GetLeading(), response.GetGcThreshold()
-	r.Floor = r.GCThreshold
 	r.LastRevision, r.Applied, r.More = response.GetLastRevision(), response.GetApplied(), response.GetMore()
 	r.Versions = output.ConvertAll(response.GetVersions(), newVersionRecord)
 	r.Parts = output.ConvertAll(response.GetParts(), func(p *kiloraftpb.HeldPart) partRecord {

@@ -59,7 +59,7 @@ func TestDebugKey(t *testing.T) {
 		t.Fatalf("%+v", got)
 	}
 	first := got.Replicas[0]
-	if first.Node != 1 || first.Replica != 11 || !first.Leading || first.Role != "voter" || first.GCThreshold != 1000 || first.Floor != 1000 || first.LastRevision != 1250 || first.Applied != 88 || len(first.Versions) != 2 ||
+	if first.Node != 1 || first.Replica != 11 || !first.Leading || first.Role != "voter" || first.GCThreshold != 1000 || first.LastRevision != 1250 || first.Applied != 88 || len(first.Versions) != 2 ||
 		(first.Versions[0] != versionRecord{Revision: 1200, Kind: "delete", Session: "000000000000beef", Sequence: 17}) ||
 		(first.Versions[1] != versionRecord{Revision: 1100, Kind: "put", Bytes: 2048, Session: "000000000000cafe", Sequence: 3, CreateRevision: 900, Version: 4, Lease: "0000000000000abc"}) {
 		t.Errorf("%+v", first)

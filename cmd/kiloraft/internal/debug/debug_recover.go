@@ -142,6 +142,7 @@ func debugRecoverCommand(cc *cli.Context) *cobra.Command {
 	flags.StringSliceVar(&f.join, "join", nil,
 		"additional comma-separated `ADDRESSES` (host:port) at which to look for the lost nodes")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "show what the command would do without making changes")
+	cli.GiveVariables(cmd, "dry-run")
 	flags.BoolVar(&f.yes, "yes", false, "skip the confirmation prompt")
 	flags.BoolVar(&f.destroyed, "destroyed", false,
 		"with --yes, confirm that the disks of the lost nodes no longer exist; required if no other node in the "+

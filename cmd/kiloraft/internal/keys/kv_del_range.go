@@ -83,6 +83,7 @@ func kvDelRangeCommand(cc *cli.Context) *cobra.Command {
 	flags.BoolVar(&f.toEnd, "to-end", false, "delete all keys greater than or equal to START")
 	flags.BoolVar(&f.all, "all", false, "delete all keys")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "print the number of keys that would be deleted, without deleting them")
+	cli.GiveVariables(cmd, "dry-run")
 	flags.BoolVar(&f.yes, "yes", false, "skip the confirmation prompt")
 	return cmd
 }

@@ -27,7 +27,7 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 			"its shards to other nodes. A second signal stops it immediately.\n\n" +
 			"A node with an existing store rejoins its cluster under the same identity. A node with an empty store " +
 			"joins the cluster at the --join addresses, and waits if that cluster does not exist yet. Unless you " +
-			"pass --init-alone or --initial-shards, starting a node never creates a second cluster, so a " +
+			"pass --init-alone, starting a node never creates a second cluster, so a " +
 			"supervisor can safely restart the node after a disk loss.\n\n" +
 			"To bootstrap a cluster, run `kiloraft init` once against a node that was started without --join. " +
 			"Alternatively, start all nodes with the same --join list of at least three addresses, including their " +
@@ -45,9 +45,6 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c.MemoryBytes, c.CertsDir = int64(memory), cc.Global.CertsDir
 			if err := completeStartConfig(cc, &c); err != nil {
-				return err
-			}
-			if err := checkInitialShards(cc, cmd, &c); err != nil {
 				return err
 			}
 			if c.InitAlone {
@@ -117,7 +114,6 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 	cli.GroupFlags(cmd, "Security and logs", "insecure", "log-level", "log-format", "audit-log")
 	addEtcdPortFlags(cc, cmd, &c.EtcdPort)
 	addTracingFlags(cmd, &c.Tracing)
-	addInitialShardsFlag(cmd, &c)
 	return cmd
 }
 

@@ -32,7 +32,7 @@ func startConfig(t *testing.T, env map[string]string, args ...string) (server.Co
 // Each flag of start means the same from a file with CRLF, with blanks, and with quotes that no shell has removed.
 func TestStartIgnoresWhatSurroundsAValue(t *testing.T) {
 	values := map[string]string{"store": "here", "certs-dir": "certs", "insecure": "false", "memory": "256MiB", "listen": "0.0.0.0:9000", "advertise": "n1:9000",
-		"http": "0.0.0.0:9001", "join": "n1:9000,n2:9000", "log-level": "error", "locality": "region=eu,zone=a", "initial-shards": "2"}
+		"http": "0.0.0.0:9001", "join": "n1:9000,n2:9000", "log-level": "error", "locality": "region=eu,zone=a"}
 	var want string
 	for _, form := range []string{"%s", "%s\r", " %s \r\n", "\ufeff%s", "\"%s\"\r"} {
 		env, args := map[string]string{}, []string{}

@@ -59,6 +59,7 @@ func promoteCommand(cc *cli.Context) *cobra.Command {
 	f.BoolVar(&p.acceptUserChanges, "accept-user-changes", false,
 		"copy changes to users and roles that anybody could have made while etcd 3.4 or 3.5 was fenced")
 	f.BoolVar(&p.dryRun, "dry-run", false, "run the checks for a planned promotion without making changes")
+	cli.GiveVariables(cmd, "dry-run")
 	f.BoolVar(&p.skipClientCheck, "skip-client-check", false,
 		"promote even if the standby rejects clients that use the --from-* credentials")
 	f.BoolVar(&p.awaitConfirmation, "await-confirmation", false,

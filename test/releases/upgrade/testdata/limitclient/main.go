@@ -12,12 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/protobuf/types/known/emptypb"
-	"google.golang.org/protobuf/types/known/wrapperspb"
-
-	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -26,12 +20,9 @@ func main() {
 	ctx := context.Background()
 	c := must(client.Open(ctx, client.Options{Endpoints: []string{os.Args[1]}}))
 	defer c.Close()
-	conn := must(grpc.NewClient(os.Args[1], grpc.WithTransportCredentials(insecure.NewCredentials())))
-	defer conn.Close()
 
 	expectFull(failure(c.Put(ctx, []byte("full/new"), nil)))
 	expectFull(failure(c.Batch(ctx, client.BatchRequest{Then: []client.BatchOp{client.PutOp([]byte("a"), nil), client.PutOp([]byte("full/new"), nil)}})))
-	expectFull(putByService(ctx, conn, "full/new"))
 
 	for range 3 { // the client waits for the rate
 		must(c.Put(ctx, []byte("slow/k"), nil))
@@ -41,14 +32,7 @@ func main() {
 	defer cancel()
 	_, err := c.Put(short, []byte("slow/k"), nil)
 	expect(errors.Is(err, context.DeadlineExceeded) && strings.Contains(err.Error(), shard.ErrBusy.Error()), err)
-	err = putByService(ctx, conn, "slow/k")
-	expect(errors.Is(err, shard.ErrBusy) && strings.Contains(err.Error(), `prefix "slow/" is limited`), err)
 	must(c.Put(ctx, []byte("other"), nil))
-}
-
-// putByService calls kiloraft.v1.KV, which not every commit has generated code for. A PutRequest has the key as its first field.
-func putByService(ctx context.Context, conn *grpc.ClientConn, key string) error {
-	return api.Error(conn.Invoke(ctx, "/kiloraft.v1.KV/Put", wrapperspb.Bytes([]byte(key)), &emptypb.Empty{}))
 }
 
 func expectFull(err error) {
