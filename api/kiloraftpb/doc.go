@@ -1,3 +1,2 @@
-// Package kiloraftpb has the messages and services of the .proto files in package api. All of it is generated, except
-// deprecated.go, which keeps names of earlier releases.
+// Package kiloraftpb has the messages and services of kiloraft.proto in package api. All of it is generated.
 package kiloraftpb
