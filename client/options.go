@@ -101,8 +101,7 @@ func WithoutValue() CallOption {
 	return func(o *callOptions) { o.keysOnly = true }
 }
 
-// WithProgress makes DeleteRange call f with what it has done so far, on the goroutine that called DeleteRange. That is
-// once, at the end, unless the cluster's version is so old that it deletes in pieces.
+// WithProgress makes DeleteRange call f once with its result, on the goroutine that called DeleteRange.
 func WithProgress(f func(DeleteRangeResult)) CallOption {
 	return func(o *callOptions) { o.progress, o.hasProgress = f, true }
 }

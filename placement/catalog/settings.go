@@ -121,7 +121,7 @@ var settings = []Setting{
 	// Nodes apply settings in this order. These precede kv.retention, which would compact without them.
 	{Name: EtcdCompaction, Kind: SettingText, text: &compactionText, Since: clusterversion.V9,
 		Doc: "how much history automatic compaction keeps: retention (follow kv.retention), a period such as 8h, " +
-			"a count such as '1000 revisions', or off (keep everything)"},
+			"a count such as '1000 revisions', or off (keep all that etcd.history_size and the disk allow)"},
 	{Name: EtcdHistorySize, Kind: SettingBytes, Max: 1 << 50, Since: clusterversion.V9,
 		Doc: "history size per node above which the oldest history is dropped, except within kv.retention; 0 " +
 			"disables the limit"},

@@ -106,8 +106,7 @@ func shardUnsplitCommand(cc *cli.Context) *cobra.Command {
 		Use:   "unsplit (--at KEY... | --all)",
 		Short: "Allow placement to merge shards across kept boundaries",
 		Long: "Allow placement to merge shards across kept boundaries. A boundary is kept, or protected from " +
-			"automatic merges, if it was created by `kiloraft shard split` or `kiloraft init --shards`, or if it " +
-			"predates cluster version 6.\n\n" +
+			"automatic merges, if it was created by `kiloraft shard split` or `kiloraft init --shards`.\n\n" +
 			"This command does not merge shards itself. Placement merges them once both have been small and " +
 			"lightly loaded for the duration of the merge.after setting. To protect a boundary again, run " +
 			"`kiloraft shard split`.",

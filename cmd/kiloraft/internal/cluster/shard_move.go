@@ -30,7 +30,8 @@ func shardAddReplicaCommand(cc *cli.Context) *cobra.Command {
 		Use:   "add-replica [ID | --key KEY] --to NODE",
 		Short: "Add a shard replica to a node",
 		Long: "Add a voting replica of a shard to a node that does not already hold one, even if this exceeds the " +
-			"configured number of replicas. Placement keeps the extra replica. To remove it, run `kiloraft shard " +
+			"configured number of replicas. If you have set placement.replicas, placement removes the extra " +
+			"replica again unless it is paused. Otherwise, the replica stays until you run `kiloraft shard " +
 			"remove-replica`." + waitHelp,
 		Example: `  kiloraft shard add-replica 2 --to 4
   kiloraft shard add-replica --key hello --to 4`,

@@ -47,9 +47,7 @@ func kvDelRangeCommand(cc *cli.Context) *cobra.Command {
 		Long: "Delete the keys from START (inclusive) to END (exclusive), or all keys with a prefix, and print the " +
 			"number of keys deleted. An empty START, END or prefix is rejected because it usually results from an " +
 			"unset shell variable.\n\n" +
-			"The deletion is atomic and happens at a single revision, regardless of the number of keys. Before " +
-			"cluster version 6, keys are deleted in batches of 1,000, and an interrupted command prints where it " +
-			"stopped.\n\n" +
+			"The deletion is atomic and happens at a single revision, regardless of the number of keys.\n\n" +
 			"On a terminal, the command asks for confirmation before deleting more than 1,000 keys or an " +
 			"open-ended range." + cli.KeyHelp,
 		Example: `  kiloraft kv del-range --prefix user/ --dry-run
