@@ -14,7 +14,7 @@
 //
 // A program cannot also link etcd's server: that of 3.7 needs another release of raft, and has the same protobuf names.
 //
-// For a node of a larger cluster, or one with certificates, call server.Run.
+// For a node of a larger cluster, or one with certificates, run `kiloraft start`.
 //
 // # Beside Kubernetes' libraries
 //
