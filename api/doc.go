@@ -18,4 +18,4 @@
 // The package contains neither servers nor clients: it never dials, listens or retries.
 package api
 
-//go:generate go run -C ../internal/tools ./protogen api/kiloraft.proto
+//go:generate go run -C ../tools ./protogen api/kiloraft.proto

@@ -8,8 +8,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
 	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 )
 
 func TestCompactionHidesReplacedValues(t *testing.T) {

@@ -11,10 +11,10 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/retry"
-	"github.com/kiloraft/kiloraft/internal/testkit/dnstest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/dnstest"
 )
 
 var nameServer = dnstest.Install()

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // largeCluster is a cluster of many shards whose steps succeed at once.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/internal/rollcall"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 var update = flag.Bool("update", false, "write the golden files")

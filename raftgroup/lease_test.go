@@ -9,8 +9,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kiloraft/kiloraft/internal/rollcall"
-	"github.com/kiloraft/kiloraft/internal/testkit/planted"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/planted"
 )
 
 // startShard starts shard 5 on the first three nodes, and waits for the promises to its leader. It returns the

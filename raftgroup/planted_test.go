@@ -7,7 +7,7 @@ import (
 	"testing"
 	"testing/cryptotest"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/planted"
+	"github.com/kiloraft/kiloraft/test/kit/planted"
 )
 
 // A scenario passes without its planted bug, and fails with it.

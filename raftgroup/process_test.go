@@ -5,7 +5,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
-	"github.com/kiloraft/kiloraft/internal/testkit/planted"
+	"github.com/kiloraft/kiloraft/test/kit/planted"
 )
 
 // newLoop returns the environment of a cluster. The seed decides which queue runs next.

@@ -11,8 +11,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 // tightDisk is a cluster whose node far needs a large snapshot, which takes needed bytes of its disk.

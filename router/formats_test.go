@@ -3,8 +3,8 @@ package router
 import (
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 // The formats and states that the samples of records.golden lack.

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/crypto/bcrypt"
 	"google.golang.org/grpc/status"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // Tools that declare users supply the same hash of a password each time.

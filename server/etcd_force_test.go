@@ -13,11 +13,11 @@ import (
 	"github.com/kiloraft/kiloraft/internal/etcd/force"
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/quarantine"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 // awaitMembers returns the number of members that the node lists once it serves. That needs no majority.

@@ -19,7 +19,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // kvState is the content of a store.

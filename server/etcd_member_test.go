@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 func TestEtcdMembersHaveTheSchemeOfTheirPort(t *testing.T) {

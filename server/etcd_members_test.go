@@ -21,13 +21,13 @@ import (
 	"github.com/kiloraft/kiloraft/internal/autocompact"
 	"github.com/kiloraft/kiloraft/internal/clusterid"
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 // etcdNode is a node in the test's process that is started by etcd's flags.

@@ -14,9 +14,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // mixinReads has the series that the alerts and the dashboard of etcd's mixin read, each with the labels that they name.

@@ -28,11 +28,11 @@ import (
 	"github.com/kiloraft/kiloraft/internal/certs/certstest"
 	"github.com/kiloraft/kiloraft/internal/dialer"
 	"github.com/kiloraft/kiloraft/internal/standby/standbypb"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/console"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // bothUsages is the profile of members and clients. It names the host of all of them.

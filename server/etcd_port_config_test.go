@@ -11,8 +11,8 @@ import (
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/certs/certstest"
 	"github.com/kiloraft/kiloraft/internal/input/address"
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 func TestWrongFlagsOfTheEtcdPortAreRefused(t *testing.T) {

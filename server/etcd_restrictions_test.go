@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 func TestTheRestrictionsOfAMembersFlagsHold(t *testing.T) {

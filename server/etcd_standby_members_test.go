@@ -11,7 +11,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs/certstest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 func TestMembersAgreeOnBeingAStandby(t *testing.T) {

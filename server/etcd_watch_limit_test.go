@@ -16,8 +16,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // watchWarnings counts the log's lines about refused watches.

@@ -24,8 +24,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // What a caller may do without a right. The lists are independent of rpc.Table, so a new RPC is expected to be denied.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/auth"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // leaseUser is one user on both protocols.

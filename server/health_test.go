@@ -14,8 +14,8 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 // TestANodeThatWaitsIsLiveAndNotReady starts a node that finds no cluster to join. A supervisor

@@ -23,9 +23,9 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 // webClient makes HTTP requests to one port.

@@ -15,11 +15,11 @@ import (
 	"github.com/kiloraft/kiloraft/internal/certs/certstest"
 	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 func TestAStrangerAtAMembersAddressIsNotCaptured(t *testing.T) {

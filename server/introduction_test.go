@@ -7,9 +7,9 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 // TestSameCluster starts a node whose store belongs to cluster 7, with several --join lists.

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // A split is answered before the new shards have elected their leaders.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/certs/certstest"
 	"github.com/kiloraft/kiloraft/internal/etcd/member"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // The lost member was added later, with the flags of `etcdctl member add`, which have no token.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 )
 
 // The large values form a backlog, in which the small one would overtake them.

@@ -22,10 +22,10 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/dialer/login"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 // nativeAdmin changes the policy of a node. Each user has a role of its own name, and its name as its password.

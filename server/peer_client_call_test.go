@@ -15,9 +15,9 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/testkit/dnstest"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/test/kit/dnstest"
 )
 
 func TestEachCallOfAMemberConnects(t *testing.T) {

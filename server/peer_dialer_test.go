@@ -13,8 +13,8 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/dialer/links"
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 func TestConnectionsFollowThePath(t *testing.T) {

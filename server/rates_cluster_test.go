@@ -19,9 +19,9 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/limits"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 )
 
 const ratedPrefix = "rated/"

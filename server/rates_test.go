@@ -31,10 +31,10 @@ import (
 	"github.com/kiloraft/kiloraft/internal/dialer/login"
 	"github.com/kiloraft/kiloraft/internal/limits"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // ratedNode is a node with certificates, whose limits a test sets.

@@ -13,9 +13,9 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/server"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // awaitProbe waits until a health check has a status, and a text in its body.

@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
 	"github.com/kiloraft/kiloraft/server"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 )
 
 func TestRepairByRootKeepsTheOwner(t *testing.T) {

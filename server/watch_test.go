@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 func (h *programRun) watch(o client.WatchOptions) *client.Watcher {

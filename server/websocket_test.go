@@ -10,7 +10,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 func (c webClient) dialWebSocket(path string, protocols ...string) (*websocket.Conn, *http.Response, error) {

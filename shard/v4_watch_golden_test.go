@@ -3,7 +3,7 @@ package shard
 import (
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 // Bundles use fields that version 1 encodes, and that its watches ignore.

@@ -3,7 +3,7 @@ package shard
 import (
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 func TestFormatOfGetChanged(t *testing.T) {

@@ -3,7 +3,7 @@ package storage
 import (
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 func TestFormatOfClosedRevision(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 func compactToLastLevel(t *testing.T, e *Engine) {

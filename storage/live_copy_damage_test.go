@@ -14,9 +14,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
-	"github.com/kiloraft/kiloraft/internal/testkit/crashtest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/crashtest"
 )
 
 func TestCopyOfACrashedStoreIsJudgedLikeTheOriginal(t *testing.T) {

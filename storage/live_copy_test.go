@@ -17,10 +17,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage/internal/disk"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 // roomyFS hides how full the machine's disk is.

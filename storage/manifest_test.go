@@ -9,9 +9,9 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage/internal/disk"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // storeWithEdits creates a store whose manifest has several records. The last one begins at

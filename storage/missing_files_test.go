@@ -16,8 +16,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // cleanedStore is a running store on the real disk, with four keys in tables and a fifth in the WAL.

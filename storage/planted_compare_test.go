@@ -5,7 +5,7 @@ package storage
 import (
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/planted"
+	"github.com/kiloraft/kiloraft/test/kit/planted"
 )
 
 func TestPlantedBugsOfCompares(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/standby/role"
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 func stateOfStandby() ReplicaState {

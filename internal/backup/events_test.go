@@ -7,8 +7,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 )
 
 // A file is due by its age, but none may end while the Builder has a fragment. A second watch repeats that fragment.

@@ -9,7 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/backup/location"
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 )
 
 func TestSingleBackupsInAWriteOnceBucket(t *testing.T) {

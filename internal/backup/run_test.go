@@ -20,8 +20,8 @@ import (
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 )
 
 // renamed is a location under another name.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 var update = flag.Bool("update", false, "write the manifest of the newest version")

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/net/dns/dnsmessage"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/dnstest"
+	"github.com/kiloraft/kiloraft/test/kit/dnstest"
 )
 
 var failures = map[string]dnsmessage.RCode{"SERVFAIL": dnsmessage.RCodeServerFailure,

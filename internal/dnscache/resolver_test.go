@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/net/dns/dnsmessage"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/dnstest"
+	"github.com/kiloraft/kiloraft/test/kit/dnstest"
 )
 
 var nameServer = dnstest.Install()

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/dnstest"
+	"github.com/kiloraft/kiloraft/test/kit/dnstest"
 )
 
 // Go takes its search domains only from /etc/resolv.conf, so the test runs again in a mount namespace of its own.

@@ -14,6 +14,6 @@
 // (test/sim) one seeded event loop runs all steps of a whole cluster on one goroutine, so that
 // a run can be repeated from its seed.
 //
-// A test (internal/testkit/lint) keeps the rule: it forbids the go statement, select, time.Now,
+// A test (test/kit/lint) keeps the rule: it forbids the go statement, select, time.Now,
 // math/rand, net and os in packages that consist of steps.
 package env

@@ -14,9 +14,9 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 const churnKeys = 48

@@ -12,8 +12,8 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/auth"
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 func TestWhichEtcdChecksUsersWhileFenced(t *testing.T) {

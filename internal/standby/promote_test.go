@@ -14,9 +14,9 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 const promotionSteps = 5 // DRAIN, FENCE, END_DRAIN, DEMOTE, DECIDE

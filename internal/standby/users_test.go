@@ -6,7 +6,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 )
 
 func TestUsersOfTheSource(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 func (h *fixture) updateBackup(t *testing.T, expected BackupVersion, report BackupReport, second int64) (record BackupRecord, updated bool) {

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/crossing"
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 func TestFormatOfCrossingsKey(t *testing.T) {

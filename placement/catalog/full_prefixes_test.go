@@ -5,9 +5,9 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/quota"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 var someFullPrefixes = FullPrefixes{Sequence: 300, Prefixes: []quota.Full{{Prefix: "a/", Use: quota.Use{Keys: 1000, Bytes: 1 << 30}}, {Prefix: "a/\xff"}}}

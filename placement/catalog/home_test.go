@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 var sampleHome = placement.Home{Nodes: []shard.NodeID{2, 300}, Policy: "region=eu region=us", Rank: 1}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/limits"
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 func addLimit(prefix string) func(*limits.Set) (*limits.Set, error) {

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 func (h *fixture) begin(op Operation) (got Operation, err error) {

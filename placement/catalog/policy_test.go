@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/auth"
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 var noPolicy = &PolicyRecord{Policy: &auth.Policy{}}

@@ -4,7 +4,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 func TestFormatOfRoster(t *testing.T) {

@@ -5,8 +5,8 @@ package driver
 import (
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/planted"
-	"github.com/kiloraft/kiloraft/internal/testkit/planted/plantedtest"
+	"github.com/kiloraft/kiloraft/test/kit/planted"
+	"github.com/kiloraft/kiloraft/test/kit/planted/plantedtest"
 )
 
 func TestPlantedBugs(t *testing.T) {

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // setShardCounter makes the next shard's ID follow those in use.

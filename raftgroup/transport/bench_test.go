@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/hosttest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // BenchmarkMessages measures messages of 300 bytes, the size of a leader's appends, from

@@ -11,8 +11,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // lockedLog is a log that the test reads while the transport runs.

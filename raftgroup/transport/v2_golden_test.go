@@ -3,7 +3,7 @@ package transport
 import (
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 func TestFormatOfVersionedHandshakes(t *testing.T) {

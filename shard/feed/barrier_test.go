@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // largeDelete is the part of a large delete in the harness's shard.

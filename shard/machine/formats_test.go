@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 func TestAcceptedHeaders(t *testing.T) {

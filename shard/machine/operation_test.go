@@ -11,9 +11,9 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/standby/role"
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")

@@ -5,8 +5,8 @@ package machine
 import (
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/planted"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/planted"
 )
 
 // Each planted bug of this package breaks the rule that it names.

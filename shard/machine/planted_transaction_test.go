@@ -5,8 +5,8 @@ package machine
 import (
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/planted"
-	"github.com/kiloraft/kiloraft/internal/testkit/planted/plantedtest"
+	"github.com/kiloraft/kiloraft/test/kit/planted"
+	"github.com/kiloraft/kiloraft/test/kit/planted/plantedtest"
 )
 
 // Each of these bugs makes the test fail that is named for its rule.

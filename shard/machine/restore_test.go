@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 const restoreThreshold = 1000

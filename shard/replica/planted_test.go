@@ -5,9 +5,9 @@ package replica
 import (
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/planted"
-	"github.com/kiloraft/kiloraft/internal/testkit/planted/plantedtest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/planted"
+	"github.com/kiloraft/kiloraft/test/kit/planted/plantedtest"
 )
 
 // A read that does not check the seqlock returns old data. The simulation cannot show that,

@@ -4,8 +4,8 @@ import (
 	"flag"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 var update = flag.Bool("update", false, "write the golden files")

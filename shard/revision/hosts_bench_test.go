@@ -16,13 +16,13 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kiloraft/kiloraft/internal/env/prod"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/transporttest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // metaNode is one node whose host drives a voter of the meta shard, and nothing else.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/standby/role"
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 var recordOfStandby = Record{Bound: 2000, Compacted: 1000,

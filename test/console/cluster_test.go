@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 // cluster is reached as its users reach it: by the command line, and by etcd's API as JSON.

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // TestKubernetesManifest runs the command line of docs/deploy/kubernetes.yaml in three pods, whose

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // writers put distinct keys until finish is called, and record which writes were

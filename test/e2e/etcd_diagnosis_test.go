@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 func TestMemberTellsOnlyRootWhoCalls(t *testing.T) {

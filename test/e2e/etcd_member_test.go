@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/certs/certstest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 func TestCommandsFindAMember(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // TestElasticExample runs docs/examples/elastic.sh against a demo of four nodes. The script

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // TestFewFileDescriptors lets a node run with few file descriptors, and opens many more connections

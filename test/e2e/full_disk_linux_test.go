@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // TestFullDisk fills the disk of one node of three while it receives a snapshot, and while it

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // TestInitialShardsSurviveCrashes asks for more shards than a cluster begins with, and kills all nodes

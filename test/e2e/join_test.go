@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // TestJoinsThatCannotSucceed starts nodes that find no cluster, or the wrong one. Those with an empty

@@ -15,8 +15,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // The client's network drops what it sends to the nodes, and has a balancer that takes them in turn.

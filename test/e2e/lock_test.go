@@ -12,8 +12,8 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // lockFunc acquires one lock for a session, which releases it by its end.

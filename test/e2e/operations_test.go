@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // operationsState is what operations can change of a cluster: replicas, the states of nodes,

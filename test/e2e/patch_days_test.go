@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // The script evaluates the file and matches a unit as needrestart 3.6 does.
@@ -44,7 +44,7 @@ func TestAllBuildsNameOneToolchain(t *testing.T) {
 	root := os.DirFS(moduleRoot)
 	named := regexp.MustCompile(`(?:\ntoolchain go|golang:)([\d.]+)`)
 	files := []string{"docs/deploy/Dockerfile", "go.mod"}
-	for _, pattern := range []string{".github/workflows/*", "internal/tools/go.mod", "internal/tools/*/go.mod",
+	for _, pattern := range []string{".github/workflows/*", "tools/go.mod", "tools/*/go.mod",
 		"test/*/go.mod", "test/*/*/go.mod", "test/*/*/*/go.mod"} {
 		matches, _ := fs.Glob(root, pattern)
 		files = append(files, matches...)

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 // process is a node whose methods fail the test.

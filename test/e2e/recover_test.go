@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // TestRecoverLostMajority kills two of three nodes for good. The store of the third one is

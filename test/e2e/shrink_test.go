@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // TestShrinkToOneNodeAndGrow removes a live node and then the founder, kills the last one, and adds two others.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // TestRollingRestart stops one node after the other by SIGTERM, and starts it again, while clients

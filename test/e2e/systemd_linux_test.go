@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // startAsUnit returns when `systemctl start` would, for a unit of Type=notify.

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 type operationJSON struct {

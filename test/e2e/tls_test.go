@@ -12,9 +12,9 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // createCerts runs a `kiloraft cert` command.

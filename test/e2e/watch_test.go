@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // watchTest has a client of its own, in a cluster that it shares with other tests.

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/auth"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // A node's requests to the meta shard outlast a failover that takes longer than their default timeouts.

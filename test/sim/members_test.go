@@ -6,10 +6,10 @@ import (
 	"time"
 
 	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 var memberScripts = addScripts(map[string]scripted{

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"hash/fnv"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/test/kit/planted"
 )
 
 // observedMachine is the state machine of one replica, watched by a checker.

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/planted"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/planted"
 )
 
 // responder returns the function that sends the responses to q.

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/planted"
+	"github.com/kiloraft/kiloraft/test/kit/planted"
 )
 
 // wrongResult has what the checks say of an operation that saw or did the wrong thing.

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/dialer/links"
-	"github.com/kiloraft/kiloraft/internal/testkit/planted"
+	"github.com/kiloraft/kiloraft/test/kit/planted"
 )
 
 // relays is the links.Dialer of one incarnation of a node. The node's own code chooses the paths. The Network lets what the node

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/rollcall"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // In these scenarios clocks are the only fault, so nearly every pause ends with a leader that was replaced.

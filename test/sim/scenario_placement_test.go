@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // TestLeadersLeaveAStutteringNode lets the leader of the meta shard stutter, on which placement runs.

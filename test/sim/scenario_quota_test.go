@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/limits"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/quota"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // In these scenarios only the script writes, so it knows the keys of the prefix at every moment.

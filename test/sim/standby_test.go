@@ -10,8 +10,8 @@ import (
 	"github.com/kiloraft/kiloraft/internal/standby/keeper"
 	"github.com/kiloraft/kiloraft/internal/standby/role"
 	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 var standbyScenarios = addScripts(map[string]scripted{

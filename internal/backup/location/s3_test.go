@@ -19,8 +19,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/backup/location"
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 const long = time.Minute

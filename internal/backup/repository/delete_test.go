@@ -10,7 +10,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/backup/location"
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // The bucket locks files for three days, and the backup keeps them for one. The chain changes on the fourth day.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 const day = 24 * time.Hour

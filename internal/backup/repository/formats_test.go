@@ -13,7 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
 	"github.com/kiloraft/kiloraft/internal/backup/repository/internal/envelope"
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 var update = flag.Bool("update", false, "write the golden files")

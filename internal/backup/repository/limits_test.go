@@ -6,7 +6,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/backup/repository/internal/envelope"
 	"github.com/kiloraft/kiloraft/internal/limits"
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 func sampleLimits() Limits {

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 var months = flag.Int("months", 2, "how many seeds TestMonth plays")

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // randomWorld has a random history. Two writers cut its events at different revisions, and its full backups copy random spans

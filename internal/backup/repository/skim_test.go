@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/backup/location"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // A run is files of one folder that have only names.

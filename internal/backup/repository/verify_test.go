@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // variedWorld has files of every kind.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 )
 
 // expectOrder checks the keys of a prefix in order of create revision, with < or = between them.

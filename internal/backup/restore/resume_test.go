@@ -9,7 +9,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 )
 
 func isUnfinished(err error) bool {

@@ -13,8 +13,8 @@ import (
 	"github.com/kiloraft/kiloraft/internal/backup"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/bulkload"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 func TestAuthenticationThatWasEnabledWhileTheBackupWasAway(t *testing.T) {

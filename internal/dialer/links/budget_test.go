@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // wideNetwork is what node 1 sees of 100 nodes. The zone of a node is its ID modulo 3.

@@ -2,7 +2,7 @@ package child
 
 import "net"
 
-// HoldPort returns a loopback address for a node that is about to start; package internal/testkit/porttest says how
+// HoldPort returns a loopback address for a node that is about to start; package test/kit/porttest says how
 // it is held. It belongs to the caller until it calls release, which it must keep: the garbage collector closes
 // forgotten sockets.
 func HoldPort() (address string, release func(), err error) {

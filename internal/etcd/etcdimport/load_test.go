@@ -19,7 +19,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/bulkload"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/etcd/etcdsnapshot"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 )
 
 // fixedSource is a source with one revision.

@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 func openBolt(t *testing.T, content []byte, pageSize int) *bbolt.DB {

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
-	"github.com/kiloraft/kiloraft/internal/testkit/crashtest"
+	"github.com/kiloraft/kiloraft/test/kit/crashtest"
 )
 
 // A note that came back would make the next flag look old.

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/hosttest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // runAll runs steps and timers until none is left.

@@ -2,4 +2,4 @@
 // server, which Kiloraft does not require. The names are etcd's, so a program cannot link both.
 package concurrencypb
 
-//go:generate go run -C ../../../internal/tools ./protogen server/etcdapi/concurrencypb/lock.proto server/etcdapi/concurrencypb/election.proto
+//go:generate go run -C ../../../tools ./protogen server/etcdapi/concurrencypb/lock.proto server/etcdapi/concurrencypb/election.proto

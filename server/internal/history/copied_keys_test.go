@@ -7,9 +7,9 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/traffic"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // expectHeat checks the first minutes of the map: 300 writes a second, of which 100 go to one key.

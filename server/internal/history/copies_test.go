@@ -8,9 +8,9 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/traffic"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // runCopying is run, while the nodes copy each other's figures.

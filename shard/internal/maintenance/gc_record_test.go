@@ -10,9 +10,9 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 // finalize activates the cluster version that has the records.

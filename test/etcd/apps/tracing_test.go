@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/tracetest"
+	"github.com/kiloraft/kiloraft/test/kit/tracetest"
 )
 
 // spansJoinThoseOfTheAPIServer lets kube-apiserver sample all its requests.

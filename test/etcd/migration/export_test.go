@@ -14,7 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kiloraft/kiloraft/internal/etcd/etcdsnapshot"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest/waittest"
 )
 
 func restore(t *testing.T, file string, flags ...string) *store {

@@ -10,9 +10,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 // rewindable is a source of one member, a copy of its directory, and a standby that follows it.

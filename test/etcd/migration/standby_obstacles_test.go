@@ -10,8 +10,8 @@ import (
 	"github.com/creack/pty"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 func (s *store) staysAStandby() {

@@ -9,5 +9,5 @@
 //	err = c.Command(ctx, nil, "init")
 //	err = c.AwaitHealthy(ctx)
 //
-// Package internal/testkit/clustertest runs nodes within a test's own process instead.
+// Package test/kit/clustertest runs nodes within a test's own process instead.
 package localcluster

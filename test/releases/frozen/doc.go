@@ -2,7 +2,7 @@
 // open: its entry and its manifest may change.
 //
 //   - An entry of clusterversion.All is what it is in each release that has it.
-//   - So is a manifest of golden files (package internal/testkit/goldentest).
+//   - So is a manifest of golden files (package test/kit/goldentest).
 //   - Only the newest version is open.
 //   - The commit that added a supplement changed no production code. So the supplement's samples are of formats that
 //     existed before.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 const manifests = "**/clusterversion/testdata/*.sum"

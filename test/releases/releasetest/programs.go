@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest/waittest"
 	"github.com/kiloraft/kiloraft/test/releases/history"
 )
 

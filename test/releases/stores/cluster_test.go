@@ -7,8 +7,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 	"github.com/kiloraft/kiloraft/test/releases/history"
 	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 // addNode adds the settings, metrics and routes of a running node. It has certificates, because some metrics are about these.

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 	"github.com/kiloraft/kiloraft/test/releases/history"
 	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 	"github.com/kiloraft/kiloraft/test/releases/history"
 	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )

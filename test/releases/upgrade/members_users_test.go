@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/certs/certstest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 	"github.com/kiloraft/kiloraft/test/releases/history"
 	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 func TestBenchKubernetesWithoutAStore(t *testing.T) {

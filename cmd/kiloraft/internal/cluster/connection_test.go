@@ -8,7 +8,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 // A load balancer accepts a connection, and closes it if the node that it has chosen is down.

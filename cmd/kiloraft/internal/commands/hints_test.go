@@ -12,8 +12,8 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
 	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 func TestEtcdctlCommandsGetAHint(t *testing.T) {

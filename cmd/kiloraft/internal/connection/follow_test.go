@@ -12,7 +12,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 )
 
 // fakeNode answers Status with its own number as that of the nodes.

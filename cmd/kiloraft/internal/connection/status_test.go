@@ -7,7 +7,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 // Whoever waits for a cluster that does not answer is told so.

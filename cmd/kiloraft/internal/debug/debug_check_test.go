@@ -11,9 +11,9 @@ import (
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // serveChecks serves a cluster whose node 1 leads shard 5. Each of the given checks is the report

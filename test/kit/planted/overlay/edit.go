@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	editFiles     = "internal/testkit/planted/bugs/*.txt"
-	plantedImport = `"github.com/kiloraft/kiloraft/internal/testkit/planted"`
+	editFiles     = "test/kit/planted/bugs/*.txt"
+	plantedImport = `"github.com/kiloraft/kiloraft/test/kit/planted"`
 )
 
 // An edit replaces lines of a source file. Package planted describes its format.

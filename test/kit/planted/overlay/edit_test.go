@@ -44,7 +44,7 @@ func TestEveryBugIsPlanted(t *testing.T) {
 			planted[match[1]] = true
 		}
 	}
-	for _, match := range regexp.MustCompile(`(\w+) +Bug = `).FindAllStringSubmatch(read("internal/testkit/planted/names.go"), -1) {
+	for _, match := range regexp.MustCompile(`(\w+) +Bug = `).FindAllStringSubmatch(read("test/kit/planted/names.go"), -1) {
 		if !planted[match[1]] {
 			t.Errorf("no edit plants %s", match[1])
 		}
@@ -66,7 +66,7 @@ func TestEdits(t *testing.T) {
 		{"moved", "@@ q.go\n- a()\n", "p.txt:1: open q.go"},
 		{"no sign", "@@ p.go\nb()\n", "p.txt:2: an edit begins"},
 	} {
-		sources, err := plantAll(fstest.MapFS{"p.go": {Data: []byte(source)}, "internal/testkit/planted/bugs/p.txt": {Data: []byte(c.edits)}})
+		sources, err := plantAll(fstest.MapFS{"p.go": {Data: []byte(source)}, "test/kit/planted/bugs/p.txt": {Data: []byte(c.edits)}})
 		got := sources["p.go"]
 		if err != nil {
 			got = err.Error()

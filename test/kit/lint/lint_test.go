@@ -3,7 +3,7 @@ package lint
 import (
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // TestModule runs every rule on the whole module.

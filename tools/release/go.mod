@@ -1,4 +1,4 @@
-module github.com/kiloraft/kiloraft/internal/tools/release
+module github.com/kiloraft/kiloraft/tools/release
 
 go 1.27.4
 

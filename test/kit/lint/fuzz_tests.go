@@ -20,7 +20,7 @@ func FuzzTests(m *Module) []Finding {
 	for _, p := range m.Packages {
 		tests, named := p.fuzzTests()
 		for _, f := range p.Files {
-			if f.Test || f.Generated || strings.HasPrefix(p.Path, "internal/testkit/lint") {
+			if f.Test || f.Generated || strings.HasPrefix(p.Path, "test/kit/lint") {
 				continue
 			}
 			for _, d := range f.Syntax.Decls {

@@ -33,7 +33,7 @@ const module = "github.com/kiloraft/kiloraft"
 var plugins = []string{"protoc-gen-go", "protoc-gen-go-grpc"}
 
 func main() {
-	root := flag.String("root", "../..", "folder that the .proto paths are relative to")
+	root := flag.String("root", "..", "folder that the .proto paths are relative to")
 	check := flag.Bool("check", false, "compare with the files on disk instead of writing them")
 	flag.Parse()
 	if err := run(*root, *check, flag.Args()); err != nil {

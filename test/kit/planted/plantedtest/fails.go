@@ -5,7 +5,7 @@ package plantedtest
 import (
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/testkit/planted"
+	"github.com/kiloraft/kiloraft/test/kit/planted"
 )
 
 // Case names a bug, and a test of the rule that it breaks.

@@ -20,7 +20,7 @@ var gateNames = []string{"Gate", "NewGate", "IsActive"}
 func Versions(m *Module) []Finding {
 	var found []Finding
 	if !slices.ContainsFunc(m.Packages, func(p *Package) bool { return p.Path == stateMachine }) {
-		found = append(found, Finding{Path: stateMachine, Rule: "versions", Text: "this package is gone; name the state machine in internal/testkit/lint/versions.go"})
+		found = append(found, Finding{Path: stateMachine, Rule: "versions", Text: "this package is gone; name the state machine in test/kit/lint/versions.go"})
 	}
 	for _, p := range m.Packages {
 		for _, f := range p.Files {

@@ -14,7 +14,7 @@ import (
 	"github.com/goreleaser/nfpm/v2/rpm"
 )
 
-const scriptsDir = "internal/tools/release/scripts/"
+const scriptsDir = "tools/release/scripts/"
 
 // writePackages writes a .deb and an .rpm, with the files that go below /usr and the units.
 func (r release) writePackages(p platform, installed tree) error {

@@ -19,9 +19,9 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/dialer/login"
-	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
-	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/server"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 // waitMax bounds each wait. It is for a machine that is overloaded.

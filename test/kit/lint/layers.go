@@ -31,7 +31,7 @@ var layers = [][]string{
 	{"server/internal/gateway", "internal/etcd/takeover", "internal/etcd/force", "internal/standby"},
 	{"server/internal/console"},
 	{"server", "test/sim", "internal/bench"},
-	{"internal/testkit/clustertest", "server/embedded"},
+	{"test/kit/clustertest", "server/embedded"},
 	{"cmd"},
 }
 
@@ -47,7 +47,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/dnscache":   {importers: []string{"internal/certs", "internal/dialer", "router", "server"}},
 	"internal/env/socket": {importers: []string{"server", "server/internal/listener"}},
 	// A login blocks, and reads the wall clock.
-	"internal/dialer/login":       {imports: []string{"shard", "router"}, importers: []string{"client", "cmd", "internal/testkit/clustertest"}},
+	"internal/dialer/login":       {imports: []string{"shard", "router"}, importers: []string{"client", "cmd", "test/kit/clustertest"}},
 	"server/internal/incarnation": {importers: []string{"server/node", "server/doctor"}},
 	// A question to all nodes has a form for steps, and one that starts goroutines.
 	"server/internal/ask": {imports: []string{"api", "shard"},
@@ -57,25 +57,25 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// Addresses need package net.
 	"internal/input/address": {imports: []string{"internal/input"}, importers: []string{"client", "server", "cmd"}},
 	// URLs need package net.
-	"internal/etcd/member": {imports: []string{"shard", "internal/autocompact"}, importers: []string{"server", "server/internal/authn", "server/internal/rejoin", "server/node", "server/etcdapi", "server/internal/admin", "cmd", "test/sim", "internal/testkit/clustertest", "internal/etcd/takeover", "internal/etcd/force"}},
+	"internal/etcd/member": {imports: []string{"shard", "internal/autocompact"}, importers: []string{"server", "server/internal/authn", "server/internal/rejoin", "server/node", "server/etcdapi", "server/internal/admin", "cmd", "test/sim", "test/kit/clustertest", "internal/etcd/takeover", "internal/etcd/force"}},
 	// The data directory of etcd consists of real files.
 	"internal/etcd/datadir": {importers: []string{"server", "server/internal/rejoin", "cmd", "internal/etcd/takeover", "internal/etcd/force"}},
 	// Snapshots of etcd need real files.
-	"internal/etcd/spool":         {importers: []string{"cmd", "internal/backup/restore", "internal/etcd/etcdsnapshot", "internal/etcd/etcdimport"}},
-	"internal/etcd/etcdsnapshot":  {imports: []string{"internal/etcd/spool"}, importers: []string{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "internal/etcd/etcdimport", "internal/etcd/takeover"}},
-	"internal/testkit/lint":       {},
-	"internal/testkit/crashtest":  {},
-	"internal/testkit/tracetest":  {},
-	"internal/testkit/cputest":    {},
-	"internal/testkit/porttest":   {imports: []string{"internal/env/child"}, importers: []string{"test/releases", "internal/testkit/clustertest"}},
-	"internal/testkit/dnstest":    {},
-	"internal/testkit/goldentest": {imports: []string{"internal/clusterversion"}},
+	"internal/etcd/spool":        {importers: []string{"cmd", "internal/backup/restore", "internal/etcd/etcdsnapshot", "internal/etcd/etcdimport"}},
+	"internal/etcd/etcdsnapshot": {imports: []string{"internal/etcd/spool"}, importers: []string{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "internal/etcd/etcdimport", "internal/etcd/takeover"}},
+	"test/kit/lint":              {},
+	"test/kit/crashtest":         {},
+	"test/kit/tracetest":         {},
+	"test/kit/cputest":           {},
+	"test/kit/porttest":          {imports: []string{"internal/env/child"}, importers: []string{"test/releases", "test/kit/clustertest"}},
+	"test/kit/dnstest":           {},
+	"test/kit/goldentest":        {imports: []string{"internal/clusterversion"}},
 	// Planted bugs are edits that an overlay applies. The product's source has none.
-	"internal/testkit/planted": {importers: []string{"test/sim"}},
+	"test/kit/planted": {importers: []string{"test/sim"}},
 	// The examples use only what other modules can import.
 	"docs/examples": {imports: []string{"client", "server/embedded"}},
 	// Programs that start nodes as their children.
-	"internal/env/child":         {importers: []string{"cmd", "internal/testkit/porttest", "test/internal/subprocess", "test/standin", "test/compare", "test/internal/localcluster"}},
+	"internal/env/child":         {importers: []string{"cmd", "test/kit/porttest", "test/internal/subprocess", "test/standin", "test/compare", "test/internal/localcluster"}},
 	"test/internal/subprocess":   {imports: []string{"internal/env/child"}, importers: []string{"test/internal/localcluster", "test/chaos", "test/elastic", "test/compare", "test/releases", "test/standin"}},
 	"test/internal/localcluster": {imports: []string{"shard"}, importers: []string{"test/chaos", "test/elastic", "test/compare", "test/releases"}},
 	// Faults between real processes, and the calls that show who serves meanwhile.
@@ -88,7 +88,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"test/elastic": {imports: []string{"api", "test/releases", "internal/certs", "internal/bench", "internal/env/child", "client", "shard", "internal/words"}},
 	"test/compare": {imports: []string{"shard", "test/releases", "internal/bench", "internal/env/child", "client", "internal/words"}},
 	// Tests against earlier releases, which they build from the git history.
-	"test/releases": {imports: []string{"internal/testkit/clustertest", "api", "shard", "shard/machine", "raftgroup", "storage", "client", "internal/env/child", "internal/clusterversion"}, importers: []string{"test/chaos", "test/elastic", "test/compare"}},
+	"test/releases": {imports: []string{"test/kit/clustertest", "api", "shard", "shard/machine", "raftgroup", "storage", "client", "internal/env/child", "internal/clusterversion"}, importers: []string{"test/chaos", "test/elastic", "test/compare"}},
 }
 
 // mayUseRealWorld reports whether a file may import an exception: all may above the packages

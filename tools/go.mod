@@ -1,4 +1,4 @@
-module github.com/kiloraft/kiloraft/internal/tools
+module github.com/kiloraft/kiloraft/tools
 
 go 1.27.0
 

@@ -14,7 +14,7 @@ func Imports(m *Module) []Finding {
 	for _, p := range m.Packages {
 		owner := ownerOf(p.Path)
 		if owner == "" {
-			found = append(found, Finding{Path: p.Path, Rule: "imports", Text: "this package has no layer; add it to internal/testkit/lint/layers.go"})
+			found = append(found, Finding{Path: p.Path, Rule: "imports", Text: "this package has no layer; add it to test/kit/lint/layers.go"})
 			continue
 		}
 		for _, f := range p.Files {
@@ -58,7 +58,7 @@ func checkLayers(importer, owner, file, imported string) string {
 	target := ownerOf(imported)
 	switch {
 	case target == "":
-		return imported + " has no layer; add it to internal/testkit/lint/layers.go"
+		return imported + " has no layer; add it to test/kit/lint/layers.go"
 	case isTestSupport(imported) && !isTestSupport(importer) && importer != "test/sim":
 		return imported + " is test support; production code does not import it"
 	case target == owner:
