@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"runtime/debug"
 
-	"github.com/kiloraft/kiloraft/internal/format1"
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/storage/format1"
 )
 
 // conversionGCPercent applies while a store is converted. Pebble holds what the old WAL has in memory then, on

@@ -24,10 +24,10 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/api/standbypb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/certs/certstest"
 	"github.com/kiloraft/kiloraft/internal/dialer"
-	"github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/server/internal/authn"

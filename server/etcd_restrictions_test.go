@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/kiloraft/kiloraft/internal/etcd/member"
+	"github.com/kiloraft/kiloraft/etcd/member"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 

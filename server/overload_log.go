@@ -3,7 +3,7 @@ package server
 import (
 	"log/slog"
 
-	"github.com/kiloraft/kiloraft/internal/describe"
+	"github.com/kiloraft/kiloraft/api/describe"
 	"github.com/kiloraft/kiloraft/internal/incident"
 	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/server/internal/calls"

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/kiloraft/kiloraft/api/standbypb"
 	"github.com/kiloraft/kiloraft/internal/auth"
-	"github.com/kiloraft/kiloraft/internal/standby/keeper"
-	"github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/node/standbykeeper"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/admin"
 	"github.com/kiloraft/kiloraft/server/internal/await"
@@ -38,12 +38,12 @@ func (s *standbyState) read(ctx context.Context) (*standbypb.Record, error) {
 
 // askServes passes shard.ErrStandby to done unless the cluster serves.
 func askServes(r *router.Router, done func(error)) {
-	r.Do(shard.Command{Kind: shard.KindGet, Key: keeper.RecordKey()}, 0, func(res shard.Result, err error) {
+	r.Do(shard.Command{Kind: shard.KindGet, Key: standbykeeper.RecordKey()}, 0, func(res shard.Result, err error) {
 		var record *standbypb.Record
 		if err == nil {
-			record, err = keeper.Decode(res.Value)
+			record, err = standbykeeper.Decode(res.Value)
 		}
-		if err == nil && !keeper.Serves(record) {
+		if err == nil && !standbykeeper.Serves(record) {
 			err = shard.ErrStandby
 		}
 		done(err)

@@ -6,7 +6,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
-	"github.com/kiloraft/kiloraft/internal/standby/role"
+	"github.com/kiloraft/kiloraft/shard/role"
 )
 
 // Kind is what a command does. Numbers are never reused, because they are stored in logs. Every kind has

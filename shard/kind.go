@@ -2,7 +2,7 @@ package shard
 
 import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/standby/role"
+	"github.com/kiloraft/kiloraft/shard/role"
 )
 
 // Sender says who may send a kind of command.

@@ -5,7 +5,7 @@ import (
 	"cmp"
 	"errors"
 
-	"github.com/kiloraft/kiloraft/internal/standby/role"
+	"github.com/kiloraft/kiloraft/shard/role"
 )
 
 // ErrStandby: the cluster is a standby, or is handing over to one. Nothing was done. Use the cluster that serves.

@@ -1,4 +1,4 @@
-// Package clusterid makes the IDs of new clusters and of forced ones (package internal/etcd/force), and derives the
+// Package clusterid makes the IDs of new clusters and of forced ones (package server/force), and derives the
 // member IDs of etcd's API from them.
 //
 // A cluster ID is a UUID of version 8:

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/autocompact"
+	"github.com/kiloraft/kiloraft/etcd/autocompact"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/internal/input"

@@ -1,6 +1,6 @@
 package doctor
 
-import "github.com/kiloraft/kiloraft/internal/describe/backupstatus"
+import "github.com/kiloraft/kiloraft/api/describe/backupstatus"
 
 // checkBackup finds a continuous backup that is too old, and notes one whose first copy is not complete. A cluster without
 // a backup has no finding: it may be saved in another way, or not be worth it.

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kiloraft/kiloraft/api/describe"
+	"github.com/kiloraft/kiloraft/api/describe/upgrade"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/describe"
-	"github.com/kiloraft/kiloraft/internal/describe/upgrade"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"

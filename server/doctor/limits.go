@@ -1,6 +1,6 @@
 package doctor
 
-import "github.com/kiloraft/kiloraft/internal/describe/limitstatus"
+import "github.com/kiloraft/kiloraft/api/describe/limitstatus"
 
 // limitFindingsMax is the number of limits that get a finding of their own.
 const limitFindingsMax = 20

@@ -1,7 +1,7 @@
 package doctor
 
 import (
-	"github.com/kiloraft/kiloraft/internal/describe"
+	"github.com/kiloraft/kiloraft/api/describe"
 )
 
 // checkOverload finds nodes that have more requests than they can serve.

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/api/describe"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"

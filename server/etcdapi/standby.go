@@ -13,12 +13,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/api/standbypb"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/standby/keeper"
-	"github.com/kiloraft/kiloraft/internal/standby/role"
-	"github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/node/standbykeeper"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/role"
 )
 
 // standbyGate lets a standby answer like etcd's learner: Status, and serializable ranges.
@@ -52,14 +52,16 @@ func (g standbyGate) state(ctx context.Context) (serves, readable bool) {
 	if err != nil {
 		return false, false
 	}
-	if keeper.Serves(record) {
+	if standbykeeper.Serves(record) {
 		g.hint.Store(false)
 	}
-	return keeper.Serves(record), isReadable(record)
+	return standbykeeper.Serves(record), isReadable(record)
 }
 
 // isReadable is false until the last piece of the copy is in all shards.
-func isReadable(r *standbypb.Record) bool { return keeper.Mode(r) != role.Copying && !r.AssignShards }
+func isReadable(r *standbypb.Record) bool {
+	return standbykeeper.Mode(r) != role.Copying && !r.AssignShards
+}
 
 func (g standbyGate) isClosed(ctx context.Context) bool {
 	serves, _ := g.state(ctx)

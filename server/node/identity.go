@@ -7,7 +7,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterid"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/internal/standby/keeper"
+	"github.com/kiloraft/kiloraft/node/standbykeeper"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/incarnation"
@@ -46,7 +46,7 @@ func bootstrap(e *storage.Engine, environment env.Env, advertise string, o InitO
 	b.PutIdentity(id)
 	revisions := revision.InitialRecord()
 	if o.Standby {
-		revisions.Role = keeper.FirstRole
+		revisions.Role = standbykeeper.FirstRole
 	}
 	for i := range descriptors {
 		d := &descriptors[i]

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/describe"
+	"github.com/kiloraft/kiloraft/api/describe"
 	"github.com/kiloraft/kiloraft/internal/exposure"
 	"github.com/kiloraft/kiloraft/internal/incident"
 	"github.com/kiloraft/kiloraft/shard"

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/standby/keeper"
+	"github.com/kiloraft/kiloraft/node/standbykeeper"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
@@ -55,7 +55,7 @@ func (o InitOptions) records(shards int) (records []catalog.Record, err error) {
 		records = append(records, catalog.InitialShardsRecord(o.Shards))
 	}
 	if o.Standby {
-		records = append(records, catalog.Record{Key: keeper.RecordKey(), Value: keeper.FirstRecord()})
+		records = append(records, catalog.Record{Key: standbykeeper.RecordKey(), Value: standbykeeper.FirstRecord()})
 	}
 	if o.voters > 0 {
 		records = append(records, catalog.InitialVotersRecord(o.voters))

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
+	etcdmember "github.com/kiloraft/kiloraft/etcd/member"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	etcdmember "github.com/kiloraft/kiloraft/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/dialer/links"
 	"github.com/kiloraft/kiloraft/internal/env"
-	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/incident"
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
 	"github.com/kiloraft/kiloraft/internal/linkprobe"

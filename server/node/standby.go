@@ -4,14 +4,14 @@ import (
 	"errors"
 	"time"
 
+	"github.com/kiloraft/kiloraft/api/standbypb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/standby/keeper"
-	"github.com/kiloraft/kiloraft/internal/standby/role"
-	"github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/node/standbykeeper"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/revision"
+	"github.com/kiloraft/kiloraft/shard/role"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -28,36 +28,36 @@ func isStandby(e *storage.Engine) bool {
 
 // followStandby applies the standby's record. It returns the revision from which history is held, or 0.
 func followStandby(cfg *Config, placement placementSettings, value string, metaLeader shard.NodeID) shard.Revision {
-	record, err := keeper.Decode([]byte(value))
+	record, err := standbykeeper.Decode([]byte(value))
 	if err != nil {
 		return shard.InitialRevision // `kiloraft standby status` reports it
 	}
 	if cfg.MayBeStandby != nil {
-		cfg.MayBeStandby.Store(!keeper.Serves(record))
+		cfg.MayBeStandby.Store(!standbykeeper.Serves(record))
 	}
 	if value != "" {
-		placement.Tune(func(t *driver.Tuning) { t.Merging.Standby = keeper.Mode(record).Replays() })
+		placement.Tune(func(t *driver.Tuning) { t.Merging.Standby = standbykeeper.Mode(record).Replays() })
 	}
-	if !keeper.IsSettled(record) && metaLeader == cfg.Identity.Node && cfg.ContinueStandby != nil {
+	if !standbykeeper.IsSettled(record) && metaLeader == cfg.Identity.Node && cfg.ContinueStandby != nil {
 		cfg.ContinueStandby()
 	}
 	var now int64
 	if cfg.UnixNow != nil {
 		now = int64(cfg.UnixNow()) * int64(time.Second)
 	}
-	return keeper.Held(record, now)
+	return standbykeeper.Held(record, now)
 }
 
 // standbyGauges describes the record as it was last read. state and unixNow may be nil.
 func standbyGauges(state *catalog.BackupState, unixNow func() uint64) []Gauge {
 	var standby, lagSeconds, promoting float64
 	if state != nil && unixNow != nil {
-		if r, err := keeper.Decode([]byte(state.Standby)); err == nil && !keeper.Serves(r) {
+		if r, err := standbykeeper.Decode([]byte(state.Standby)); err == nil && !standbykeeper.Serves(r) {
 			standby = 1
-			if lag, known := keeper.Lag(&standbypb.Status{Record: r, Now: int64(unixNow()) * 1e9}); known {
+			if lag, known := standbykeeper.Lag(&standbypb.Status{Record: r, Now: int64(unixNow()) * 1e9}); known {
 				lagSeconds = lag.Round(time.Second).Seconds()
 			}
-			if r.Attempt != 0 || !keeper.Mode(r).Replays() {
+			if r.Attempt != 0 || !standbykeeper.Mode(r).Replays() {
 				promoting = 1
 			}
 		}

@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/role"
 	"github.com/kiloraft/kiloraft/storage"
 )
 

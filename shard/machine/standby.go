@@ -5,13 +5,13 @@ import (
 	"fmt"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
-	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/role"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// A standby's shard replays the writes of another cluster (package internal/standby/keeper).
+// A standby's shard replays the writes of another cluster (package node/standbykeeper).
 //
 // Invariant: the shard has all versions up to its last revision, as any shard does. Replayed rows lie above it, where
 // nobody reads, until an assignment says that all shards have theirs.

@@ -3,8 +3,8 @@ package replica
 import (
 	"bytes"
 
-	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/role"
 )
 
 // LocalState is what a node's replicas can serve of a span of user keys without asking anybody.

@@ -4,10 +4,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/internal/maintenance"
 	"github.com/kiloraft/kiloraft/shard/keycount"
+	"github.com/kiloraft/kiloraft/shard/role"
 	"github.com/kiloraft/kiloraft/storage"
 )
 

@@ -3,8 +3,8 @@ package replica
 import (
 	"fmt"
 
-	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/role"
 )
 
 // Execute carries out one request that belongs to no stream. The caller must not make a

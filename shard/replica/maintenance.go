@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/autocompact"
+	"github.com/kiloraft/kiloraft/etcd/autocompact"
 	"github.com/kiloraft/kiloraft/internal/crossing"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/rollcall"
-	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/role"
 )
 
 func TestNeedOfARead(t *testing.T) {

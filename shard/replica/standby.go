@@ -1,9 +1,9 @@
 package replica
 
 import (
-	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
+	"github.com/kiloraft/kiloraft/shard/role"
 )
 
 // A standby's shard has rows above its last revision (package machine), and another cluster has newer ones still. So it

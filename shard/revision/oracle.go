@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/rollcall"
-	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
+	"github.com/kiloraft/kiloraft/shard/role"
 )
 
 // Invariants:

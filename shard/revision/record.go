@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
-	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/role"
 )
 
 // Record is what the meta shard stores about revisions. Only the oracle and a recovery write it.

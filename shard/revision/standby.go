@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/role"
 )
 
 // The record has the cluster's role. Unless that serves, the oracle allocates nothing, and the bound is the newest

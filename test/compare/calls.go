@@ -7,7 +7,7 @@ import (
 	"regexp"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/bench"
 	"github.com/kiloraft/kiloraft/test/compare/internal/calls"
 )
 

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/bench"
 	"github.com/kiloraft/kiloraft/test/compare/load"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 	"github.com/kiloraft/kiloraft/test/internal/proxy"

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
+	"github.com/kiloraft/kiloraft/bench/kubernetes"
 )
 
 // conditionFigures say what one store does under one condition.

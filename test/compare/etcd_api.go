@@ -12,9 +12,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/kiloraft/kiloraft/bench"
+	"github.com/kiloraft/kiloraft/bench/kubernetes"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/bench"
-	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
 	"github.com/kiloraft/kiloraft/internal/words"
 )
 

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kiloraft/kiloraft/bench"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/bench"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/bench"
-	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
+	"github.com/kiloraft/kiloraft/bench"
+	"github.com/kiloraft/kiloraft/bench/kubernetes"
 )
 
 // operationsConfig holds the flags of the part operations.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"github.com/kiloraft/kiloraft/internal/bench"
-	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
+	"github.com/kiloraft/kiloraft/bench"
+	"github.com/kiloraft/kiloraft/bench/kubernetes"
 	"github.com/kiloraft/kiloraft/internal/words"
 )
 

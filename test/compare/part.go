@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/bench"
 )
 
 // part is a measurement that -parts selects.

@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/kiloraft/kiloraft/bench"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/test/compare/load"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"

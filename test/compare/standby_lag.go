@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/kiloraft/kiloraft/internal/bench"
-	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
+	"github.com/kiloraft/kiloraft/bench"
+	"github.com/kiloraft/kiloraft/bench/kubernetes"
 )
 
 // storePeriods is the number of figures for the standby's store. Each is a mean, because the size swings.

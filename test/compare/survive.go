@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/bench"
-	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
+	"github.com/kiloraft/kiloraft/bench"
+	"github.com/kiloraft/kiloraft/bench/kubernetes"
 )
 
 const (

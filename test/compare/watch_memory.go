@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kiloraft/kiloraft/bench"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/internal/words"
 )
 

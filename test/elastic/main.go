@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/bench"
 )
 
 // config holds the flags.

@@ -7,7 +7,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/bench"
 )
 
 const (

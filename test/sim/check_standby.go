@@ -4,9 +4,9 @@ import (
 	"errors"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
-	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/role"
 	"github.com/kiloraft/kiloraft/storage"
 )
 

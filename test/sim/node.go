@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	etcdmember "github.com/kiloraft/kiloraft/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
-	"github.com/kiloraft/kiloraft/internal/standby/keeper"
+	"github.com/kiloraft/kiloraft/node/standbykeeper"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
@@ -179,7 +179,7 @@ func (n *Node) writeInitialState() error {
 	b.PutIdentity(id)
 	revisions := revision.InitialRecord()
 	if c.standby {
-		revisions.Role = keeper.FirstRole
+		revisions.Role = standbykeeper.FirstRole
 	}
 	for i := range c.descriptors {
 		d := c.descriptors[i]
@@ -199,7 +199,7 @@ func (n *Node) writeInitialState() error {
 		}
 		b.PutUnversioned(revision.RecordKey(), revisions.Encode())
 		if c.standby {
-			b.PutUnversioned(keeper.RecordKey(), keeper.FirstRecord())
+			b.PutUnversioned(standbykeeper.RecordKey(), standbykeeper.FirstRecord())
 		}
 		if c.initialShards > 0 {
 			r := catalog.InitialShardsRecord(c.initialShards)

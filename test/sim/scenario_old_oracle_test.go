@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	pb "github.com/kiloraft/kiloraft/api/standbypb"
 	"github.com/kiloraft/kiloraft/internal/rollcall"
-	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/node"

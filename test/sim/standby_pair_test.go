@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/standby/keeper"
-	"github.com/kiloraft/kiloraft/internal/standby/role"
-	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	pb "github.com/kiloraft/kiloraft/api/standbypb"
+	"github.com/kiloraft/kiloraft/node/standbykeeper"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/role"
 )
 
 // site is one of two clusters on a loop.
@@ -85,7 +85,7 @@ func (x *clusterPair) newSite(name string, r *run, state pb.State) *site {
 	r.nemesis.splitInterval = time.Second
 	r.checker.onWriteIf = func(key, value []byte) {
 		switch {
-		case bytes.Equal(key, keeper.RecordKey()):
+		case bytes.Equal(key, standbykeeper.RecordKey()):
 			x.recordWritten(s, value)
 		case len(value) == 0:
 			delete(s.written, string(key))
@@ -102,9 +102,9 @@ func (x *clusterPair) newSite(name string, r *run, state pb.State) *site {
 }
 
 func (x *clusterPair) recordWritten(s *site, value []byte) {
-	r, err := keeper.Decode(value)
+	r, err := standbykeeper.Decode(value)
 	s.checker.check(err)
-	x.event("%s is %s: role %d, attempt %d, position %d, target %d, floor %d, pieces %v", s.name, keeper.StateName(r),
+	x.event("%s is %s: role %d, attempt %d, position %d, target %d, floor %d, pieces %v", s.name, standbykeeper.StateName(r),
 		r.RoleNumber, r.Attempt, r.Position.GetRevision(), r.Target.GetRevision(), r.Floor,
 		[]uint64{r.Dropped, r.Replayed, r.Sealed, r.Staged})
 	before := s.record
@@ -115,7 +115,7 @@ func (x *clusterPair) recordWritten(s *site, value []byte) {
 	case x.standby.record.Floor == lossJump:
 	case x.source.record.State == pb.State_SERVING && x.standby.record.State == pb.State_SERVING:
 		s.checker.Fail("two clusters serve")
-	case keeper.Mode(r) == role.Following && !r.AssignOracle:
+	case standbykeeper.Mode(r) == role.Following && !r.AssignOracle:
 		s.workload.observed.recordRevision(shard.Revision(r.Position.Revision))
 	}
 }
@@ -161,7 +161,7 @@ func (x *clusterPair) finish(second *run) {
 	x.run.workload.Stop()
 	x.run.nemesis.Stop()
 	phases := []func() error{second.converge, x.run.converge}
-	if keeper.Serves(x.standby.record) {
+	if standbykeeper.Serves(x.standby.record) {
 		phases = append(phases, second.readBack)
 	}
 	for _, phase := range append(phases, second.check) {

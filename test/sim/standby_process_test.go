@@ -10,12 +10,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/standby/keeper"
-	"github.com/kiloraft/kiloraft/internal/standby/role"
-	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	pb "github.com/kiloraft/kiloraft/api/standbypb"
+	"github.com/kiloraft/kiloraft/node/standbykeeper"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/lessor"
+	"github.com/kiloraft/kiloraft/shard/role"
 )
 
 // standbyProcess stands for `kiloraft standby`, and for the nodes that run package keeper for it. It ends with its
@@ -64,7 +64,7 @@ func (p *standbyProcess) try(body func(*standbyProcess)) (err error) {
 	return nil
 }
 
-// keeperCluster implements keeper.Cluster by the routers of random nodes.
+// keeperCluster implements standbykeeper.Cluster by the routers of random nodes.
 type keeperCluster struct {
 	*standbyProcess
 	site *site
@@ -166,17 +166,17 @@ func (c keeperCluster) leases() map[shard.LeaseID]*pb.Lease {
 
 func (c keeperCluster) settle() *pb.Record {
 	c.request = "settle"
-	return orEnd(keeper.Settle(c))
+	return orEnd(standbykeeper.Settle(c))
 }
 
 func (c keeperCluster) step(q *pb.SwitchRequest) *pb.Record {
 	c.request = q.Step.String()
-	return orEnd(keeper.Switch(c, q, int64(c.run.loop.now)))
+	return orEnd(standbykeeper.Switch(c, q, int64(c.run.loop.now)))
 }
 
 func (p *standbyProcess) advance(q *pb.AdvanceRequest) {
 	p.request, q.Sequence = fmt.Sprintf("%T", q.Change), p.record.Sequence
-	p.record = orEnd(keeper.Advance(p.at(p.standby), q, int64(p.run.loop.now)))
+	p.record = orEnd(standbykeeper.Advance(p.at(p.standby), q, int64(p.run.loop.now)))
 }
 
 func (p *standbyProcess) position() shard.Revision {
@@ -316,7 +316,7 @@ func (p *standbyProcess) follow() {
 func (p *standbyProcess) promoteUpTo(last pb.Step) {
 	source, standby := p.at(p.source), p.at(p.standby)
 	p.record = standby.settle()
-	if keeper.Serves(p.record) {
+	if standbykeeper.Serves(p.record) {
 		return
 	}
 	if p.record.Attempt == 0 {
@@ -345,7 +345,7 @@ func (p *standbyProcess) promoteUpTo(last pb.Step) {
 
 // cancel takes all attempts back, unless one was decided.
 func (p *standbyProcess) cancel() {
-	if orEnd(keeper.Read(p.at(p.standby))).State != pb.State_SERVING {
+	if orEnd(standbykeeper.Read(p.at(p.standby))).State != pb.State_SERVING {
 		p.lift(p.at(p.standby).step(&pb.SwitchRequest{Step: pb.Step_CANCEL}).Sequence)
 	}
 }
@@ -359,7 +359,7 @@ func (p *standbyProcess) lift(attempt uint64) {
 const lossJump = 1 << 40
 
 func (p *standbyProcess) acceptLoss() {
-	if orEnd(keeper.Read(p.at(p.standby))).State != pb.State_SERVING {
+	if orEnd(standbykeeper.Read(p.at(p.standby))).State != pb.State_SERVING {
 		p.at(p.standby).step(&pb.SwitchRequest{Step: pb.Step_ACCEPT_LOSS, Revision: lossJump})
 	}
 	p.at(p.standby).settle()

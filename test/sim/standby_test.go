@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/standby/keeper"
-	"github.com/kiloraft/kiloraft/internal/standby/role"
-	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	pb "github.com/kiloraft/kiloraft/api/standbypb"
+	"github.com/kiloraft/kiloraft/node/standbykeeper"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/role"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
@@ -459,7 +459,7 @@ func (x *clusterPair) promote() {
 	x.repeat(time.Second, promote)
 	x.complete(promote)
 	x.stopProcesses()
-	x.Require(keeper.Serves(x.standby.record), "a promotion has returned early")
+	x.Require(standbykeeper.Serves(x.standby.record), "a promotion has returned early")
 	x.source, x.standby = x.standby, x.source
 	x.source.workload.leases = x.standby.workload.leases
 	x.requireRefusals(x.standby, true)
@@ -481,7 +481,7 @@ func (x *clusterPair) requireRefusals(s *site, standby bool) {
 	for _, c := range commands {
 		x.complete(func(p *standbyProcess) {
 			_, err := p.at(s).send(c)
-			p.Require(err != nil, "%s is %s, and serves a %s", s.name, keeper.StateName(s.record), c.Kind.Name())
+			p.Require(err != nil, "%s is %s, and serves a %s", s.name, standbykeeper.StateName(s.record), c.Kind.Name())
 			if !errors.Is(err, shard.ErrStandby) {
 				endUnlessNil(err)
 			}

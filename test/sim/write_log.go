@@ -8,11 +8,11 @@ import (
 	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/standby/role"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
 	"github.com/kiloraft/kiloraft/shard/revision"
+	"github.com/kiloraft/kiloraft/shard/role"
 )
 
 // writeLog is what the logs say about every write to a user key. Clients see only a part of that:

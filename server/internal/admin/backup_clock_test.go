@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/describe/backupstatus"
+	"github.com/kiloraft/kiloraft/api/describe/backupstatus"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 )
 

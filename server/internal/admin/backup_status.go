@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kiloraft/kiloraft/api/describe/backupstatus"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/describe/backupstatus"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 )
 

@@ -8,11 +8,11 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	pb "github.com/kiloraft/kiloraft/api/standbypb"
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/limits"
-	"github.com/kiloraft/kiloraft/internal/standby/keeper"
-	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/node/standbykeeper"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/lessor"
@@ -28,7 +28,7 @@ type Standby struct {
 // NewStandby returns the service of a node.
 func NewStandby(admin *Service) *Standby { return &Standby{admin: admin} }
 
-// commander implements keeper.Cluster for one call.
+// commander implements standbykeeper.Cluster for one call.
 type commander struct {
 	ctx   context.Context
 	admin *Service
@@ -56,12 +56,12 @@ func (s *Standby) status(r *pb.Record, err error) (*pb.Status, error) {
 // Get returns the record.
 func (s *Standby) Get(ctx context.Context, q *pb.GetRequest) (*pb.Status, error) {
 	if q.Settle {
-		return s.status(keeper.Settle(commander{ctx, s.admin}))
+		return s.status(standbykeeper.Settle(commander{ctx, s.admin}))
 	}
-	return s.status(keeper.Read(commander{ctx, s.admin}))
+	return s.status(standbykeeper.Read(commander{ctx, s.admin}))
 }
 
-// Advance is keeper.Advance.
+// Advance is standbykeeper.Advance.
 func (s *Standby) Advance(ctx context.Context, q *pb.AdvanceRequest) (*pb.Status, error) {
 	if err := s.checkVersion(); err != nil {
 		return nil, err
@@ -72,10 +72,10 @@ func (s *Standby) Advance(ctx context.Context, q *pb.AdvanceRequest) (*pb.Status
 			p.Copied = nil
 		}
 	}
-	return s.status(keeper.Advance(commander{ctx, s.admin}, q, time.Now().UnixNano()))
+	return s.status(standbykeeper.Advance(commander{ctx, s.admin}, q, time.Now().UnixNano()))
 }
 
-// Switch is keeper.Switch.
+// Switch is standbykeeper.Switch.
 func (s *Standby) Switch(ctx context.Context, q *pb.SwitchRequest) (*pb.Status, error) {
 	if err := s.checkVersion(); err != nil {
 		return nil, err
@@ -83,7 +83,7 @@ func (s *Standby) Switch(ctx context.Context, q *pb.SwitchRequest) (*pb.Status, 
 	if s.admin.cfg.Node.ClusterVersions().Active < clusterversion.V10 {
 		q.Id, q.Continuity = 0, nil
 	}
-	return s.status(keeper.Switch(commander{ctx, s.admin}, q, time.Now().UnixNano()))
+	return s.status(standbykeeper.Switch(commander{ctx, s.admin}, q, time.Now().UnixNano()))
 }
 
 // checkVersion keeps the commands from a leader that cannot decode them.
@@ -101,7 +101,7 @@ func (s *Standby) Continue() {
 	}
 	go func() { // its commands fail when the node's router is closed
 		defer s.continuing.Store(false)
-		if _, err := keeper.Settle(commander{context.Background(), s.admin}); err != nil {
+		if _, err := standbykeeper.Settle(commander{context.Background(), s.admin}); err != nil {
 			s.admin.cfg.Logger.Warn("the standby is not making progress; retrying", "err", err)
 		}
 	}()
@@ -112,7 +112,7 @@ func (s *Standby) ReplaceAccess(ctx context.Context, q *pb.Access) (status *pb.S
 	check := func() error {
 		status, err = s.Get(ctx, &pb.GetRequest{})
 		r := status.GetRecord()
-		if err == nil && (!keeper.Mode(r).Replays() || r.Attempt != q.Attempt || r.State == pb.State_DRAINED) {
+		if err == nil && (!standbykeeper.Mode(r).Replays() || r.Attempt != q.Attempt || r.State == pb.State_DRAINED) {
 			return shard.ErrConflict
 		}
 		return err
@@ -135,7 +135,7 @@ func (s *Standby) noteUsers(ctx context.Context, status *pb.Status, exported []b
 	}
 	policy, err := auth.DecodeExport(exported)
 	if err == nil && policy.Revision != source.UsersRevision {
-		_, err = keeper.NoteUsers(commander{ctx, s.admin}, policy.Revision)
+		_, err = standbykeeper.NoteUsers(commander{ctx, s.admin}, policy.Revision)
 	}
 	return err
 }

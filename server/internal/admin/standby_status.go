@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
+	"github.com/kiloraft/kiloraft/api/describe/backupstatus"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/describe/backupstatus"
-	"github.com/kiloraft/kiloraft/internal/standby/keeper"
-	"github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/api/standbypb"
+	"github.com/kiloraft/kiloraft/node/standbykeeper"
 )
 
 // addStandby adds the standby to a status, if the meta shard answers in time.
@@ -17,11 +17,11 @@ func (s *Service) addStandby(ctx context.Context, status *pb.StatusResponse) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
 	defer cancel()
-	r, err := keeper.Read(commander{ctx, s})
-	if err != nil || keeper.Serves(r) {
+	r, err := standbykeeper.Read(commander{ctx, s})
+	if err != nil || standbykeeper.Serves(r) {
 		return
 	}
-	status.Standby = keeper.Describe(&standbypb.Status{Record: r, Now: time.Now().UnixNano()})
+	status.Standby = standbykeeper.Describe(&standbypb.Status{Record: r, Now: time.Now().UnixNano()})
 	if alarm := backupstatus.StandbyAlarm(status.Standby); alarm != nil {
 		status.Healthy, status.Problems = false, append(status.Problems, alarm.String())
 	}
@@ -29,8 +29,8 @@ func (s *Service) addStandby(ctx context.Context, status *pb.StatusResponse) {
 
 // requireServing returns an InvalidError on a standby, and on a cluster that hands over to one.
 func (s *Service) requireServing(ctx context.Context) error {
-	r, err := keeper.Read(commander{ctx, s})
-	if err != nil || keeper.Serves(r) {
+	r, err := standbykeeper.Read(commander{ctx, s})
+	if err != nil || standbykeeper.Serves(r) {
 		return err
 	}
 	return invalidf("the cluster", "is a standby, or is handing over to one; use the active cluster, "+

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kiloraft/kiloraft/api/describe"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"

@@ -6,7 +6,7 @@ import (
 	"sort"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/autocompact"
+	"github.com/kiloraft/kiloraft/etcd/autocompact"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )

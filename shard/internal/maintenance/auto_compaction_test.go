@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/autocompact"
+	"github.com/kiloraft/kiloraft/etcd/autocompact"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

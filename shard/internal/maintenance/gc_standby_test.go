@@ -6,8 +6,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/kiloraft/kiloraft/internal/autocompact"
-	"github.com/kiloraft/kiloraft/internal/standby/role"
+	"github.com/kiloraft/kiloraft/etcd/autocompact"
+	"github.com/kiloraft/kiloraft/shard/role"
 )
 
 // replay writes n versions as a standby does: the last revision follows them after a delay.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/bench"
 )
 
 func TestCountersCoverOnlyTheMeasuredPuts(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kiloraft/kiloraft/bench"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/bench"
 )
 
 const (

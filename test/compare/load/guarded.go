@@ -15,8 +15,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/kiloraft/kiloraft/internal/bench"
-	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
+	"github.com/kiloraft/kiloraft/bench"
+	"github.com/kiloraft/kiloraft/bench/kubernetes"
 )
 
 // Guarded is the workload of kube-apiserver's updates: a transaction that compares a key's mod_revision,

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/bench"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/bench"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )

@@ -16,8 +16,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/kiloraft/kiloraft/internal/backup/location"
-	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
+	"github.com/kiloraft/kiloraft/backup/location"
+	"github.com/kiloraft/kiloraft/backup/location/locationtest"
 )
 
 const (

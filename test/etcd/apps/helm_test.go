@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
+	"github.com/kiloraft/kiloraft/backup/location/locationtest"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
+	"github.com/kiloraft/kiloraft/backup/location/locationtest"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 

@@ -13,7 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kiloraft/kiloraft/internal/etcd/etcdsnapshot"
+	"github.com/kiloraft/kiloraft/etcd/etcdsnapshot"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest/waittest"
 )
 

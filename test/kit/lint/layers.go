@@ -11,26 +11,26 @@ import (
 var layers = [][]string{
 	{"internal/words", "internal/listing", "internal/keyhistory"},
 	{"internal/codec", "internal/clusterversion", "internal/input", "internal/env/memory"},
-	{"internal/standby/role", "internal/loglevel", "internal/policyseq", "internal/linkprobe", "internal/entrycompression"},
-	{"shard", "internal/env", "internal/auth", "internal/autocompact"},
+	{"shard/role", "internal/loglevel", "internal/policyseq", "internal/linkprobe", "internal/entrycompression"},
+	{"shard", "internal/env", "internal/auth", "etcd/autocompact"},
 	{"internal/retry", "internal/ordered", "internal/ownwrites", "internal/successor", "internal/quarantine", "internal/clusterid", "internal/sharedlease", "internal/rollcall", "internal/leaserevision"},
 	{"internal/limits", "internal/dialer/links", "internal/limits/refusals", "internal/overload", "internal/incident", "internal/crossing"},
 	{"storage/internal/disk", "storage/internal/journal", "storage/internal/sizing", "internal/ratelimit"},
 	{"storage", "placement", "api", "shard/quota", "shard/usage"},
-	{"raftgroup", "router", "internal/describe", "internal/describe/upgrade", "internal/describe/backupstatus", "internal/describe/limitstatus"},
+	{"raftgroup", "router", "api/describe", "api/describe/upgrade", "api/describe/backupstatus", "api/describe/limitstatus"},
 	{"internal/localvalues"},
 	{"raftgroup/transport", "shard/machine", "shard/splitkey", "shard/keycount", "shard/feed"},
-	{"shard/internal/maintenance", "shard/traffic", "internal/standby/standbypb", "internal/leasedkey", "internal/exposure"},
+	{"shard/internal/maintenance", "shard/traffic", "api/standbypb", "internal/leasedkey", "internal/exposure"},
 	{"shard/replica", "placement/catalog"},
 	{"shard/revision", "shard/lessor"},
-	{"placement/driver", "internal/standby/keeper"},
-	{"server/node", "server/internal/await", "internal/tracing", "server/internal/profiles", "server/internal/audit", "client", "internal/backup/location"},
-	{"server/internal/authn", "server/internal/calls", "server/internal/rejoin", "internal/bulkload", "internal/backup/repository", "server/etcdapi/concurrencypb"},
+	{"placement/driver", "node/standbykeeper"},
+	{"server/node", "server/internal/await", "internal/tracing", "server/internal/profiles", "server/internal/audit", "client", "backup/location"},
+	{"server/internal/authn", "server/internal/calls", "server/internal/rejoin", "migrate/bulkload", "backup/repository", "server/etcdapi/concurrencypb"},
 	{"server/internal/rpc", "server/internal/history"},
-	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "server/internal/httpport", "server/internal/listener", "internal/backup", "internal/etcd/etcdimport", "internal/backup/restore", "internal/format1"},
-	{"server/internal/gateway", "internal/etcd/takeover", "internal/etcd/force", "internal/standby"},
+	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "server/internal/httpport", "server/internal/listener", "backup", "migrate/etcdimport", "backup/restore", "storage/format1"},
+	{"server/internal/gateway", "migrate/takeover", "server/force", "standby"},
 	{"server/internal/console"},
-	{"server", "test/sim", "internal/bench"},
+	{"server", "test/sim", "bench"},
 	{"test/kit/clustertest", "server/embedded"},
 	{"cmd"},
 }
@@ -38,9 +38,9 @@ var layers = [][]string{
 // exceptions are packages outside the layers: what each may import, and who may import it.
 var exceptions = map[string]struct{ imports, importers []string }{
 	// The real clock and real goroutines. The simulation replaces them.
-	"internal/env/prod": {imports: []string{"internal/env"}, importers: []string{"server", "client", "internal/etcd/force"}},
+	"internal/env/prod": {imports: []string{"internal/env"}, importers: []string{"server", "client", "server/force"}},
 	// Certificates need files, sockets and the wall clock.
-	"internal/certs": {imports: []string{"shard", "internal/input", "internal/dnscache"}, importers: []string{"router", "server", "server/internal/audit", "server/internal/authn", "server/internal/rpc", "server/internal/listener", "server/internal/httpport", "client", "internal/backup/location", "cmd", "test/chaos", "test/elastic", "test/compare"}},
+	"internal/certs": {imports: []string{"shard", "internal/input", "internal/dnscache"}, importers: []string{"router", "server", "server/internal/audit", "server/internal/authn", "server/internal/rpc", "server/internal/listener", "server/internal/httpport", "client", "backup/location", "cmd", "test/chaos", "test/elastic", "test/compare"}},
 	// Connections need sockets and DNS.
 	"internal/dialer": {imports: []string{"api", "internal/dnscache", "internal/retry"},
 		importers: []string{"router", "server", "server/internal/listener", "client", "cmd"}},
@@ -57,19 +57,19 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// Addresses need package net.
 	"internal/input/address": {imports: []string{"internal/input"}, importers: []string{"client", "server", "cmd"}},
 	// URLs need package net.
-	"internal/etcd/member": {imports: []string{"shard", "internal/autocompact"}, importers: []string{"server", "server/internal/authn", "server/internal/rejoin", "server/node", "server/etcdapi", "server/internal/admin", "cmd", "test/sim", "test/kit/clustertest", "internal/etcd/takeover", "internal/etcd/force"}},
+	"etcd/member": {imports: []string{"shard", "etcd/autocompact"}, importers: []string{"server", "server/internal/authn", "server/internal/rejoin", "server/node", "server/etcdapi", "server/internal/admin", "cmd", "test/sim", "test/kit/clustertest", "migrate/takeover", "server/force"}},
 	// The data directory of etcd consists of real files.
-	"internal/etcd/datadir": {importers: []string{"server", "server/internal/rejoin", "cmd", "internal/etcd/takeover", "internal/etcd/force"}},
+	"etcd/datadir": {importers: []string{"server", "server/internal/rejoin", "cmd", "migrate/takeover", "server/force"}},
 	// Snapshots of etcd need real files.
-	"internal/etcd/spool":        {importers: []string{"cmd", "internal/backup/restore", "internal/etcd/etcdsnapshot", "internal/etcd/etcdimport"}},
-	"internal/etcd/etcdsnapshot": {imports: []string{"internal/etcd/spool"}, importers: []string{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "internal/etcd/etcdimport", "internal/etcd/takeover"}},
-	"test/kit/lint":              {},
-	"test/kit/crashtest":         {},
-	"test/kit/tracetest":         {},
-	"test/kit/cputest":           {},
-	"test/kit/porttest":          {imports: []string{"internal/env/child"}, importers: []string{"test/releases", "test/kit/clustertest"}},
-	"test/kit/dnstest":           {},
-	"test/kit/goldentest":        {imports: []string{"internal/clusterversion"}},
+	"internal/spool":      {importers: []string{"cmd", "backup/restore", "etcd/etcdsnapshot", "migrate/etcdimport"}},
+	"etcd/etcdsnapshot":   {imports: []string{"internal/spool"}, importers: []string{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "migrate/etcdimport", "migrate/takeover"}},
+	"test/kit/lint":       {},
+	"test/kit/crashtest":  {},
+	"test/kit/tracetest":  {},
+	"test/kit/cputest":    {},
+	"test/kit/porttest":   {imports: []string{"internal/env/child"}, importers: []string{"test/releases", "test/kit/clustertest"}},
+	"test/kit/dnstest":    {},
+	"test/kit/goldentest": {imports: []string{"internal/clusterversion"}},
 	// Planted bugs are edits that an overlay applies. The product's source has none.
 	"test/kit/planted": {importers: []string{"test/sim"}},
 	// The examples use only what other modules can import.
@@ -84,9 +84,9 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// Programs and tests that use a cluster of real processes.
 	"test/standin": {imports: []string{"internal/env/child"}},
 	"test/e2e":     {},
-	"test/chaos":   {imports: []string{"api", "shard", "client", "test/sim", "test/releases", "internal/bench", "internal/certs", "internal/env/child", "internal/clusterversion", "internal/words"}},
-	"test/elastic": {imports: []string{"api", "test/releases", "internal/certs", "internal/bench", "internal/env/child", "client", "shard", "internal/words"}},
-	"test/compare": {imports: []string{"shard", "test/releases", "internal/bench", "internal/env/child", "client", "internal/words"}},
+	"test/chaos":   {imports: []string{"api", "shard", "client", "test/sim", "test/releases", "bench", "internal/certs", "internal/env/child", "internal/clusterversion", "internal/words"}},
+	"test/elastic": {imports: []string{"api", "test/releases", "internal/certs", "bench", "internal/env/child", "client", "shard", "internal/words"}},
+	"test/compare": {imports: []string{"shard", "test/releases", "bench", "internal/env/child", "client", "internal/words"}},
 	// Tests against earlier releases, which they build from the git history.
 	"test/releases": {imports: []string{"test/kit/clustertest", "api", "shard", "shard/machine", "raftgroup", "storage", "client", "internal/env/child", "internal/clusterversion"}, importers: []string{"test/chaos", "test/elastic", "test/compare"}},
 }

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/backup/location"
+	"github.com/kiloraft/kiloraft/backup/repository"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
-	"github.com/kiloraft/kiloraft/internal/backup/location"
-	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/shard"
 )

@@ -4,12 +4,12 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/kiloraft/kiloraft/backup"
+	"github.com/kiloraft/kiloraft/backup/location"
+	"github.com/kiloraft/kiloraft/backup/repository"
+	"github.com/kiloraft/kiloraft/backup/restore"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
-	"github.com/kiloraft/kiloraft/internal/backup"
-	"github.com/kiloraft/kiloraft/internal/backup/location"
-	"github.com/kiloraft/kiloraft/internal/backup/repository"
-	"github.com/kiloraft/kiloraft/internal/backup/restore"
-	"github.com/kiloraft/kiloraft/internal/bulkload"
+	"github.com/kiloraft/kiloraft/migrate/bulkload"
 )
 
 // explain adds the next step to an error, and gives a backup that does not exist its exit code.

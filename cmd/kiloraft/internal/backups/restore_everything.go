@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/backup/restore"
-	"github.com/kiloraft/kiloraft/internal/bulkload"
+	"github.com/kiloraft/kiloraft/backup/restore"
 	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/migrate/bulkload"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/kiloraft/kiloraft/backup/restore"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
-	"github.com/kiloraft/kiloraft/internal/backup/restore"
-	"github.com/kiloraft/kiloraft/internal/bulkload"
 	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/migrate/bulkload"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/kiloraft/kiloraft/backup/restore"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
-	"github.com/kiloraft/kiloraft/internal/backup/restore"
 	"github.com/kiloraft/kiloraft/internal/words"
 )
 

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/backup"
+	"github.com/kiloraft/kiloraft/backup/repository"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
-	"github.com/kiloraft/kiloraft/internal/backup"
-	"github.com/kiloraft/kiloraft/internal/backup/repository"
 )
 
 // successorPoll is the time between two looks for a successor, and what the old cluster gets to answer in.

@@ -3,7 +3,7 @@ package backups
 import (
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/backup/repository"
+	"github.com/kiloraft/kiloraft/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/words"
 )
 

@@ -1,2 +1,2 @@
-// Package benchmark has the command bench. The workloads are in internal/bench.
+// Package benchmark has the command bench. The workloads are in bench.
 package benchmark

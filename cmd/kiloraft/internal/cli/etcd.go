@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/etcd/etcdimport"
 	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/input/address"
+	"github.com/kiloraft/kiloraft/migrate/etcdimport"
 )
 
 // TLSFiles are the files with which a command connects to an etcd.

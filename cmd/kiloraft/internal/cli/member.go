@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
+	"github.com/kiloraft/kiloraft/etcd/datadir"
 )
 
 // adviseMember prints how a command that has failed without certificates reaches a member of `kiloraft etcd` nearby.

@@ -3,8 +3,8 @@ package cluster
 import (
 	"time"
 
+	"github.com/kiloraft/kiloraft/api/describe/backupstatus"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/describe/backupstatus"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
-	"github.com/kiloraft/kiloraft/internal/etcd/member"
+	"github.com/kiloraft/kiloraft/etcd/datadir"
+	"github.com/kiloraft/kiloraft/etcd/member"
 )
 
 func translate(args string, environment ...string) (*Node, error) {

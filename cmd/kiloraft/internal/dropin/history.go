@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/autocompact"
-	"github.com/kiloraft/kiloraft/internal/etcd/member"
+	"github.com/kiloraft/kiloraft/etcd/autocompact"
+	"github.com/kiloraft/kiloraft/etcd/member"
 )
 
 // history gives a member the flags that say how much history is kept.

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kiloraft/kiloraft/etcd/datadir"
+	"github.com/kiloraft/kiloraft/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
-	"github.com/kiloraft/kiloraft/internal/etcd/member"
 )
 
 const (

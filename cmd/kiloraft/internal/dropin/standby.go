@@ -3,7 +3,7 @@ package dropin
 import (
 	"fmt"
 
-	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
+	"github.com/kiloraft/kiloraft/etcd/datadir"
 )
 
 // etcdStandbyVariable is what people write among etcd's variables. It also counts beside --config-file: a member that

@@ -6,9 +6,9 @@ import (
 	"log/slog"
 	"strings"
 
-	"github.com/kiloraft/kiloraft/internal/etcd/etcdimport"
-	"github.com/kiloraft/kiloraft/internal/etcd/member"
-	"github.com/kiloraft/kiloraft/internal/etcd/takeover"
+	"github.com/kiloraft/kiloraft/etcd/member"
+	"github.com/kiloraft/kiloraft/migrate/etcdimport"
+	"github.com/kiloraft/kiloraft/migrate/takeover"
 )
 
 // etcdFiles implements server.EtcdFiles.

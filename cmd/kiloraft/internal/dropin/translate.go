@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
-	"github.com/kiloraft/kiloraft/internal/etcd/member"
-	"github.com/kiloraft/kiloraft/internal/etcd/takeover"
+	"github.com/kiloraft/kiloraft/etcd/datadir"
+	"github.com/kiloraft/kiloraft/etcd/member"
+	"github.com/kiloraft/kiloraft/migrate/takeover"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/shard"

@@ -10,18 +10,18 @@ import (
 	"github.com/spf13/cobra"
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kiloraft/kiloraft/api/describe/upgrade"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
-	"github.com/kiloraft/kiloraft/internal/bulkload"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/describe/upgrade"
 	"github.com/kiloraft/kiloraft/internal/dialer/login"
-	"github.com/kiloraft/kiloraft/internal/etcd/etcdimport"
-	"github.com/kiloraft/kiloraft/internal/etcd/takeover"
 	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/migrate/bulkload"
+	"github.com/kiloraft/kiloraft/migrate/etcdimport"
+	"github.com/kiloraft/kiloraft/migrate/takeover"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

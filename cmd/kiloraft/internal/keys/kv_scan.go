@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kiloraft/kiloraft/api/describe"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
-	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

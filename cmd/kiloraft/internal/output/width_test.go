@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/describe"
+	"github.com/kiloraft/kiloraft/api/describe"
 )
 
 func TestFold(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/dropin"
-	"github.com/kiloraft/kiloraft/internal/etcd/spool"
 	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/internal/spool"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server"

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
-	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
+	"github.com/kiloraft/kiloraft/etcd/datadir"
 )
 
 func (m *members) dryRun(flags ...string) string {

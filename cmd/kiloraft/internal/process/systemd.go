@@ -8,8 +8,8 @@ import (
 	"net"
 	"strings"
 
+	"github.com/kiloraft/kiloraft/api/describe"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
-	"github.com/kiloraft/kiloraft/internal/describe"
 )
 
 // systemd speaks the protocol of sd_notify(3).

@@ -8,14 +8,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kiloraft/kiloraft/api/describe/backupstatus"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
-	"github.com/kiloraft/kiloraft/internal/describe/backupstatus"
-	"github.com/kiloraft/kiloraft/internal/etcd/etcdimport"
-	"github.com/kiloraft/kiloraft/internal/standby"
-	"github.com/kiloraft/kiloraft/internal/standby/keeper"
 	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/migrate/etcdimport"
+	"github.com/kiloraft/kiloraft/node/standbykeeper"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/standby"
 )
 
 // Command returns `kiloraft standby`.
@@ -94,7 +94,7 @@ func printStatus(ctx context.Context, cc *cli.Context, c *standby.Cluster) error
 	if err != nil {
 		return err
 	}
-	status := keeper.Describe(s)
+	status := standbykeeper.Describe(s)
 	text := backupstatus.StandbySummary(status)
 	if status.Stopped != "" {
 		text += "\n" + backupstatus.StandbyAlarm(status).String()

@@ -9,14 +9,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kiloraft/kiloraft/api/describe/backupstatus"
+	pb "github.com/kiloraft/kiloraft/api/standbypb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
-	"github.com/kiloraft/kiloraft/internal/bulkload"
-	"github.com/kiloraft/kiloraft/internal/describe/backupstatus"
 	"github.com/kiloraft/kiloraft/internal/input"
-	"github.com/kiloraft/kiloraft/internal/standby"
-	"github.com/kiloraft/kiloraft/internal/standby/keeper"
-	pb "github.com/kiloraft/kiloraft/internal/standby/standbypb"
+	"github.com/kiloraft/kiloraft/migrate/bulkload"
+	"github.com/kiloraft/kiloraft/node/standbykeeper"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/standby"
 )
 
 // promote is one run of `standby promote`.
@@ -129,7 +129,7 @@ func (p *promote) run(ctx context.Context, cfg standby.Config) (err error) {
 }
 
 func (p *promote) confirm(ctx context.Context, s *pb.Status) error {
-	status, other := keeper.Describe(s), "the source"
+	status, other := standbykeeper.Describe(s), "the source"
 	if s.Record.Fence != nil && s.Record.Attempt == 0 { // this cluster was the source of a promotion
 		other = "the other cluster"
 	}

@@ -15,9 +15,9 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/dialer/login"
-	"github.com/kiloraft/kiloraft/internal/etcd/etcdimport"
 	"github.com/kiloraft/kiloraft/internal/input"
-	"github.com/kiloraft/kiloraft/internal/standby"
+	"github.com/kiloraft/kiloraft/migrate/etcdimport"
+	"github.com/kiloraft/kiloraft/standby"
 )
 
 // source is the flags that name the cluster which a standby follows.

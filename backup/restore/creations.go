@@ -1,0 +1,103 @@
+package restore
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/spool"
+	"github.com/kiloraft/kiloraft/migrate/bulkload"
+)
+
+// creations sorts entries by their create revision in the backup, in a temporary file. Locks, elections and queues
+// order their keys that way, and a put creates its key at the revision of its batch. So absent keys wait here, and are
+// then written one batch after the other. An interrupted restore has created the oldest, and goes on with the next.
+//
+// It is not safe for concurrent use. The caller closes it.
+type creations struct {
+	dir   string
+	spool *spool.Spool // nil while there is no entry
+	keys  int64
+}
+
+func (c *creations) close() {
+	if c.spool != nil {
+		c.spool.Close()
+	}
+}
+
+// add copies an entry. The entries of one group stay together.
+func (c *creations) add(group []byte, e entry) (err error) {
+	if c.spool == nil {
+		c.spool, err = spool.New(c.dir, nil)
+	}
+	if err == nil {
+		order := binary.BigEndian.AppendUint64(codec.AppendBytes(nil, group), uint64(e.created))
+		head := codec.AppendUvarints(nil, uint64(e.created), uint64(e.revision), uint64(e.lease))
+		err = c.spool.Add(order, append(codec.AppendBytes(head, e.key), e.value...))
+	}
+	if err != nil {
+		return fmt.Errorf("sort the missing keys: %w; set --temp-dir to a directory with enough space", err)
+	}
+	c.keys++
+	return nil
+}
+
+// each passes the entries to visit, which may keep them.
+func (c *creations) each(visit func(entry) error) error {
+	if c.spool == nil {
+		return nil
+	}
+	return c.spool.Visit(func(record *spool.Record) error {
+		data, err := record.Data()
+		if err != nil {
+			return err
+		}
+		r := codec.NewReader(bytes.Clone(data))
+		return visit(entry{created: client.Revision(r.Uvarint()), revision: client.Revision(r.Uvarint()),
+			lease: client.LeaseID(r.Uvarint()), key: r.Bytes(), value: r.Rest(), compared: true})
+	})
+}
+
+// eachBatch passes the entries to write, in batches whose keys may share a create revision.
+func (c *creations) eachBatch(allowTies bool, write func([]entry) error) error {
+	var batch []entry
+	var size int
+	err := c.each(func(e entry) error {
+		full := len(batch) == batchKeysMax || size+len(e.key)+len(e.value) > batchBytesMax
+		if len(batch) > 0 && (full || mustFollow(e, batch, allowTies)) {
+			if err := write(batch); err != nil {
+				return err
+			}
+			batch, size = nil, 0
+		}
+		batch, size = append(batch, e), size+len(e.key)+len(e.value)
+		return nil
+	})
+	if err != nil || len(batch) == 0 {
+		return err
+	}
+	return write(batch)
+}
+
+// mustFollow reports whether an entry needs a later revision than a batch. Two waiters of a lock that tie would both
+// find nobody before them.
+func mustFollow(e entry, batch []entry, allowTies bool) bool {
+	if !allowTies || e.lease == 0 {
+		return !allowTies && e.created != batch[0].created
+	}
+	waits := lockOf(e) != nil
+	return slices.ContainsFunc(batch, func(other entry) bool {
+		return other.lease != 0 && other.created != e.created && (waits || other.lease != e.lease)
+	})
+}
+
+// noteCostOfOrder names the fast way if many keys are absent.
+func (c *Config) noteCostOfOrder(absent int64) {
+	if !c.AllowTies {
+		bulkload.NoteCostOfOrder(absent, c.Warn)
+	}
+}

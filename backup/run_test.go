@@ -1,0 +1,167 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/backup/location"
+	"github.com/kiloraft/kiloraft/backup/location/locationtest"
+	"github.com/kiloraft/kiloraft/backup/repository"
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
+)
+
+// renamed is a location under another name.
+type renamed struct{ location.Location }
+
+func (renamed) String() string { return "elsewhere" }
+
+func TestStartIsRefusedWithTheCause(t *testing.T) {
+	t.Parallel()
+	h := newHarness(t, clustertest.Config{})
+	key := must(repository.ParseKey([]byte(strings.Repeat("0123456789abcdef", 4))))
+	other := must(repository.ParseKey([]byte(strings.Repeat("fedcba9876543210", 4))))
+	foreign, encrypted, readOnly, empty := locationtest.NewMemory(), locationtest.NewMemory(), h.files.Share(), locationtest.NewMemory()
+	must(repository.Create(h.ctx, foreign, nil, shard.ClusterID{1}, time.Now()))
+	must(repository.Create(h.ctx, encrypted, key, h.client.Cluster(), time.Now()))
+	readOnly.Intercept(func(_ context.Context, op locationtest.Operation) error {
+		if op.Kind == locationtest.Put {
+			return syscall.EROFS
+		}
+		return nil
+	})
+	refused := func(l location.Location, key *repository.Key, want error, modes ...bool) {
+		t.Helper()
+		for _, once := range modes {
+			if _, err := Run(h.ctx, h.config(func(cfg *Config) { cfg.Location, cfg.Key, cfg.Once = l, key, once })); !errors.Is(err, want) {
+				t.Errorf("with Once %v: %v, want %v", once, err, want)
+			}
+		}
+	}
+	refused(foreign, nil, repository.ErrForeign, false, true)
+	refused(encrypted, other, repository.ErrWrongKey, false, true)
+	refused(readOnly, nil, syscall.EROFS, false, true)
+	if b := must(h.admin.GetBackup(h.ctx, &pb.GetBackupRequest{})).Backup; b != nil {
+		t.Errorf("a refused process has left the record {%v}", b)
+	}
+
+	h.start()
+	h.awaitRestorable()
+	refused(readOnly, nil, syscall.EROFS, false, true)
+	refused(renamed{empty}, nil, ErrOtherLocation, false)
+	refused(empty, nil, ErrChainMissing, false, true)
+	if names := empty.Names(""); len(names) > 0 {
+		t.Errorf("a location that looks unmounted has got %v", names)
+	}
+}
+
+// The shard's last write is older than the backup, so its latest state is of an earlier revision. From cluster version 6 on it is
+// that only on a node that has not heard of the newest one.
+func TestOnceCopiesRangesAtFreshRevisions(t *testing.T) {
+	t.Parallel()
+	h := newHarness(t, clustertest.Config{Version: clusterversion.V5})
+	h.write(100)
+	must(h.admin.AdvanceRevision(h.ctx, &pb.AdvanceRevisionRequest{Revision: 5000}))
+	want := h.read(0)
+	result, err := Run(h.ctx, h.config(once))
+	if err != nil || result.Revision < want.revision || int(result.Keys) != len(want.keys) {
+		t.Fatalf("%+v, %v; the cluster has %d keys at %d", result, err, len(want.keys), want.revision)
+	}
+	if res := must(h.admin.GetBackup(h.ctx, &pb.GetBackupRequest{})); res.Version.GetCounter() != 0 {
+		t.Errorf("the record was written: %v", res)
+	}
+	h.expectWhole()
+}
+
+// The continuous backup has stood still for longer than single ones are kept.
+func TestOnceExpiresOldOnesAndSparesTheContinuousBackup(t *testing.T) {
+	t.Parallel()
+	h := newHarness(t, clustertest.Config{})
+	p := h.start()
+	want := []repository.ChainID{repository.ChainID(h.awaitRestorable().Chain)}
+	p.stop()
+	record := must(h.admin.GetBackup(h.ctx, &pb.GetBackupRequest{})).Version.Counter
+	for day := range 4 {
+		h.write(20)
+		result, err := Run(h.ctx, h.config(once, func(cfg *Config) {
+			cfg.Keep = time.Nanosecond
+		}))
+		h.check(err)
+		h.expect(string(result.Chain), h.read(result.Revision))
+		if day >= 2 {
+			want = append(want, result.Chain)
+		}
+	}
+	var got []repository.ChainID
+	for _, c := range h.survey().Chains {
+		got = append(got, c.ID)
+	}
+	if now := must(h.admin.GetBackup(h.ctx, &pb.GetBackupRequest{})).Version.Counter; !slices.Equal(got, want) || now != record {
+		t.Errorf("the chains are %v, want %v; the record's counter went from %d to %d", got, want, record, now)
+	}
+	h.start()
+	if b := h.awaitRestorable(); b.Chain != string(want[0]) {
+		t.Errorf("the continuous backup goes on with {%v}", b)
+	}
+}
+
+func TestOnceWithOlderNodes(t *testing.T) {
+	t.Parallel()
+	for _, version := range []clusterversion.Version{clusterversion.V1, clusterversion.V5} {
+		t.Run(fmt.Sprint(version), func(t *testing.T) {
+			t.Parallel()
+			h := newHarness(t, clustertest.Config{Shards: 2, Version: version})
+			oldBinary := func(cfg *Config) {
+				connect(cfg, interceptedConn{h.conn, func(method string) error {
+					if strings.HasPrefix(method, "Export") || strings.Contains(method, "Backup") || strings.Contains(method, "Restore") {
+						return status.Error(codes.Unimplemented, "unknown method")
+					}
+					return nil
+				}})
+			}
+			_, err := Run(h.ctx, h.config(oldBinary))
+			if !errors.Is(err, ErrNotFinalized) || !strings.Contains(err.Error(), "`kiloraft upgrade finalize`") || !strings.Contains(err.Error(), "--once") {
+				t.Errorf("a continuous backup: %v", err)
+			}
+
+			h.write(50)
+			lease := must(h.client.Grant(h.ctx, time.Hour))
+			must(h.client.Put(h.ctx, key(0), nil, client.WithLease(lease.ID)))
+			_, err = Run(h.ctx, h.config(once, oldBinary))
+			h.check(err)
+			h.expectWhole()
+			if _, _, leases := h.restore(repository.Goal{}); !slices.Equal(leases, repository.Leases{{ID: lease.ID, TTL: time.Hour}}) {
+				t.Errorf("the leases are %+v", leases)
+			}
+			if version < clusterversion.V5 {
+				return
+			}
+
+			must(etcdpb.NewAuthClient(h.conn).RoleAdd(h.ctx, &etcdpb.AuthRoleAddRequest{Name: "reader"}))
+			if _, err := Run(h.ctx, h.config(once, oldBinary)); !errors.Is(err, ErrUsers) {
+				t.Errorf("with a role: %v", err)
+			}
+			for roles, change := range []func(*Config){func(cfg *Config) { oldBinary(cfg); cfg.SkipUsers = true }, func(*Config) {}} {
+				result, err := Run(h.ctx, h.config(once, change))
+				h.check(err)
+				plan, _, _ := h.restore(repository.Goal{Chain: result.Chain})
+				if noted := strings.Contains(fmt.Sprint(plan.Notes), "without users"); len(plan.Policy.Roles) != roles || noted != (roles == 0) {
+					t.Errorf("the roles are %v, want %d; the notes are %q", plan.Policy.Roles, roles, plan.Notes)
+				}
+			}
+		})
+	}
+}

@@ -1,4 +1,0 @@
-// Package standbypb has the service that `kiloraft standby` calls, and the record that the meta shard stores for it.
-package standbypb
-
-//go:generate go run -C ../../tools ./protogen internal/standby/standbypb/standby.proto
