@@ -80,7 +80,7 @@
 // The hard case: the process that made the write ends, and another one wants to repeat it. The
 // caller chooses the operation (Options.Operation) and stores it before the first attempt. All
 // attempts are marked then, because another process may have sent earlier ones. An attempt that
-// changed nothing, because a condition did not hold, leaves a marker (package shard/machine): a
+// changed nothing, because a condition did not hold, leaves a marker (package replica/machine): a
 // version that only records the outcome. So the first attempt in the log decides for all later
 // ones.
 //
@@ -91,7 +91,7 @@
 //     shards: no attempt can find out more (shard.OutcomeLostError).
 //   - The write is in the system keyspace. Its keys have no versions in which an attempt could be
 //     found, so the router does not send it again after a lost answer. Grants and revokes of leases are
-//     sent again: package shard/lessor recognizes them.
+//     sent again: package replica/lessor recognizes them.
 //
 // Reads have no effect and are simply sent again. So are the subscriptions of a watch (watch.go,
 // watch_merge.go, bundle.go, watch_fragment.go, watch_coalesce.go, watch_loan.go, watch_ask.go).

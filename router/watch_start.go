@@ -8,7 +8,7 @@ import (
 
 // WatchStartWaitMax bounds the wait of a watch from now for its shards, so that one without a majority does not stop a
 // program that also uses others. A new leader serves no read before the earlier writes have their outcome, and a slow
-// one lets reads wait from the moment when it has the subscription (shard/replica/watch_start.go). So a write can be
+// one lets reads wait from the moment when it has the subscription (replica/watch_start.go). So a write can be
 // missed only if it is stuck for this long, at a leader that serves reads and that the watch cannot reach meanwhile.
 const WatchStartWaitMax = 3 * time.Second
 

@@ -1,7 +1,7 @@
 package server
 
 // The caller of a client stream is identified once, when the stream begins. The store checks each command against its rights
-// (shard/replica/rights.go). This file ends the stream when the caller loses a right, so that no later frame is executed or sent.
+// (replica/rights.go). This file ends the stream when the caller loses a right, so that no later frame is executed or sent.
 // The client then opens another stream, on which its requests and watches are checked anew.
 
 import (
@@ -14,12 +14,12 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/internal/policyseq"
+	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/replica"
 )
 
 // serveClient serves the stream of an identified caller that is not a node.

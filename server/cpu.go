@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/kiloraft/kiloraft/internal/env/cgroup"
-	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/node"
 )
 
 // processorTime returns the processor time of this process, user and system, and the idle time of the

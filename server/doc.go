@@ -1,5 +1,5 @@
 // Package server runs a node as a process. Run opens the store, gives it an identity,
-// starts the node (package server/node) on real goroutines, sockets and disks, and serves
+// starts the node (package node) on real goroutines, sockets and disks, and serves
 // gRPC and HTTP until its context ends.
 //
 // # Ports
@@ -46,6 +46,6 @@
 //
 // A node that stops hands its leaders over, asks its clients to leave, and then ends (stop.go).
 //
-// Functions of this package may block. Package server/node and the packages below it consist of
+// Functions of this package may block. Package node and the packages below it consist of
 // steps, which do not block.
 package server

@@ -18,7 +18,7 @@ import (
 // restores etcd's default, unless an operator has chosen the value or the default would shorten the history.
 //
 // Cluster version 8 has no settings for them. There a period goes into kv.retention, which a Compact then cuts short
-// (server/node/disks.go). After the finalization the period moves to etcd.compaction. Such a cluster has always been
+// (node/disks.go). After the finalization the period moves to etcd.compaction. Such a cluster has always been
 // compacted, and has had no quota, so flags that are left out do not give it etcd's defaults.
 type historyFlags struct {
 	flags   *member.Config

@@ -7,9 +7,9 @@ import (
 	"errors"
 	"sync"
 
+	"github.com/kiloraft/kiloraft/replica"
+	"github.com/kiloraft/kiloraft/replica/revision"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/replica"
-	"github.com/kiloraft/kiloraft/shard/revision"
 	"github.com/kiloraft/kiloraft/storage"
 )
 

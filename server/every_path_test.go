@@ -32,7 +32,7 @@ import (
 var (
 	openToStrangers = []string{"/etcdserverpb.Auth/Authenticate", "/etcdserverpb.Auth/AuthStatus",
 		"/grpc.health.v1.Health/Check", "/grpc.health.v1.Health/List", "/grpc.health.v1.Health/Watch",
-		api.OperationsStreamMethod, // shard/replica's tests find each kind of command denied
+		api.OperationsStreamMethod, // replica's tests find each kind of command denied
 	}
 	openToUsers = []string{"/etcdserverpb.Cluster/MemberList", "/etcdserverpb.Maintenance/Status", "/etcdserverpb.Maintenance/Alarm",
 		"/etcdserverpb.Lease/LeaseGrant", "/kiloraft.v1.Cluster/Info", api.RelayMethod,

@@ -22,7 +22,7 @@ type leaseUser struct {
 	native *client.Client
 }
 
-// Package shard/lessor tests the rules. Here the user has to reach the lessor, by each protocol.
+// Package replica/lessor tests the rules. Here the user has to reach the lessor, by each protocol.
 func TestForeignLease(t *testing.T) {
 	cputest.Long(t)
 	t.Parallel()

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
-	"github.com/kiloraft/kiloraft/server/node"
 )
 
 // foundingWait is how long a call waits for a new cluster to be replicated. That usually takes less.

@@ -12,12 +12,12 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/internal/incident"
+	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/incident"
+	"github.com/kiloraft/kiloraft/replica/traffic"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/internal/history"
-	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/traffic"
 )
 
 // historyDirectoryTimeout bounds the wait for the directory. Without it a heat map names no shards.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/certs/certstest"
-	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 

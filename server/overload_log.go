@@ -4,8 +4,8 @@ import (
 	"log/slog"
 
 	"github.com/kiloraft/kiloraft/api/describe"
-	"github.com/kiloraft/kiloraft/internal/incident"
 	"github.com/kiloraft/kiloraft/internal/overload"
+	"github.com/kiloraft/kiloraft/node/incident"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/server/internal/history"
 )

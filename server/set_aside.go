@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/replica/lessor"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/lessor"
 	"github.com/kiloraft/kiloraft/storage"
 )
 

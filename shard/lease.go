@@ -15,7 +15,7 @@ import (
 
 // Kinds of commands about leases on keys. Their arguments are in Command.Leases, and Result.Value is an
 // encoded LeaseResult. None of them enters a log. The meta shard's leader serves all but KindFindLeased
-// (package shard/lessor).
+// (package replica/lessor).
 const (
 	KindGrant      Kind = 26 // ID or 0, TTL; returns the lease
 	KindRevoke     Kind = 27 // ID; returns when the lease and its keys are gone, with the revision of the deletes

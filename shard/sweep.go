@@ -9,7 +9,7 @@ import (
 )
 
 // A large delete is a transaction whose parts outlive the decision. Each becomes a sweep: its shard writes the tombstones
-// in bounded steps, all at the transaction's revision, while the part blocks the keys that are left. Package shard/replica
+// in bounded steps, all at the transaction's revision, while the part blocks the keys that are left. Package replica
 // explains the protocol. The kinds belong to cluster version 6.
 const (
 	// KindDeleteAll is an operation of a batch. It deletes all keys of [Key, End), however many there are, and returns no count.

@@ -10,7 +10,7 @@ import (
 
 // A transaction is a batch whose keys lie in several shards. The shard of its anchor decides it
 // (Command.RoutingKey). In each other shard an attempt to carry it out holds a part, until the
-// decision is known there. Package shard/replica explains the protocol.
+// decision is known there. Package replica explains the protocol.
 
 // AttemptID identifies one attempt to carry out a transaction, forever. IDs are ordered: a node gives
 // each attempt a larger one than those that it has seen.

@@ -7,7 +7,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/codec"
 )
 
-// Kinds of watches. They are the exceptions to "one request, one response". Package shard/feed serves them.
+// Kinds of watches. They are the exceptions to "one request, one response". Package replica/internal/feed serves them.
 const (
 	// KindWatch subscribes to the events of [Start, End) above Revision, within one shard. Watch selects
 	// them, and Bytes is the first credit. The request gets responses until one has an error. The Value of

@@ -50,7 +50,7 @@ func overlapsAny(spans []keyBounds, b keyBounds) bool {
 // Invariant: a read that may miss content because of an excise returns ErrReplaced.
 //
 // What follows depends on the reader. Requests and garbage collection read again from a new view
-// (seqlock in package shard/replica). A snapshot that was to be sent fails, as if the connection
+// (seqlock in package replica). A snapshot that was to be sent fails, as if the connection
 // had broken. The digest of a consistency check is not compared.
 type exciseTracker struct {
 	mu            sync.Mutex

@@ -6,7 +6,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// A replica's background work keeps local records, which package shard/internal/maintenance encodes. They belong to
+// A replica's background work keeps local records, which package replica/internal/maintenance encodes. They belong to
 // cluster version 10. No snapshot carries them.
 
 // GCRecord returns what garbage collection has recorded of a shard's replica, or nil. The installation of a snapshot,

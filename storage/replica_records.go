@@ -42,7 +42,7 @@ type ReplicaState struct {
 	Versions     uint64 // versions ever written: an estimate of the keys
 	Bytes        uint64 // bytes of keys and values ever written
 
-	// Of transactions over several shards (package shard/replica), in order of their attempts. The
+	// Of transactions over several shards (package replica), in order of their attempts. The
 	// slices and what they refer to are never modified.
 	Parts     []*shard.Part
 	Decisions []*shard.Decision

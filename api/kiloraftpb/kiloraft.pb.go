@@ -5566,7 +5566,7 @@ func (x *StepKeys) GetWritesPerDraw() float64 {
 	return 0
 }
 
-// Latencies is a histogram with the buckets of package shard/traffic.
+// Latencies is a histogram with the buckets of package replica/traffic.
 type Latencies struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	FirstBucket   uint32                 `protobuf:"varint,1,opt,name=first_bucket,json=firstBucket,proto3" json:"first_bucket,omitempty"`

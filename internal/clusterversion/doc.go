@@ -19,6 +19,6 @@
 // version in the header of each logged operation.
 //
 // While binaries are replaced, minimum and active stay as they are. So nothing new is written, and
-// every node can go back. `kiloraft upgrade finalize` then raises both; package server/node has that
+// every node can go back. `kiloraft upgrade finalize` then raises both; package node has that
 // protocol. docs/internals/formats.md says how to change a format.
 package clusterversion

@@ -6,7 +6,7 @@
 //	queue.Submit(func() { ... })                       // a step
 //	timer := e.AfterFunc(time.Second, queue, timedOut) // another one, later
 //
-// Code up to package server/node consists of steps. A step is a function that runs and returns.
+// Code up to package node consists of steps. A step is a function that runs and returns.
 // It takes short locks, but never waits for another goroutine, a timer or the network. It
 // reports by a callback, or by submitting another step.
 //

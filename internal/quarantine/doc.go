@@ -3,7 +3,7 @@
 // A check compares each replica with its leader. That shows a difference, but not who is wrong:
 //
 //  1. A replica whose digest is not its leader's becomes [Suspect] at once.
-//  2. Its node tells the others. Each collects all digests, and judges its own replica (server/node/arbiter.go).
+//  2. Its node tells the others. Each collects all digests, and judges its own replica (node/arbiter.go).
 //  3. If most voters have one digest, those with it are [Trusted], and the others [Outvoted]. Placement replaces these
 //     (placement/rebuild.go).
 //  4. Otherwise the leader's side is [Disputed], and the check is repeated.

@@ -10,7 +10,6 @@ import (
 	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/splitkey"
 )
 
 const (
@@ -51,7 +50,7 @@ func separatorBefore(s Span, lower []byte) []byte {
 	if len(lower) == 0 { // the first span has no start, so the end tells how many bytes the keys have in common
 		lower = s.End
 	}
-	return splitkey.Separator(lower, s.Start)
+	return shard.Separator(lower, s.Start)
 }
 
 // split creates the shards while they are empty.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/standbypb"
+	"github.com/kiloraft/kiloraft/replica/lessor"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/lessor"
 	"github.com/kiloraft/kiloraft/shard/role"
 )
 

@@ -9,10 +9,10 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/replica/lessor"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
-	"github.com/kiloraft/kiloraft/shard/lessor"
 )
 
 // checkAttach refuses a request that names a lease with a key that its caller may not write. As in etcd, that holds for

@@ -2,7 +2,7 @@ package etcdapi
 
 // Most transactions are sent before anything is read. If the failure branch writes nothing, the first plan assumes that
 // the compares hold, which makes them its guards. If one fails, the shard's leader names a revision at which it does,
-// and takes none unless the transaction has lost a race (shard/replica/screen.go). The failure branch is read there.
+// and takes none unless the transaction has lost a race (replica/screen.go). The failure branch is read there.
 
 import (
 	"bytes"

@@ -62,7 +62,7 @@ func meteredOpener(open watchOpener, memory *admission.EvictableReservation) wat
 // (router.AwaitClosed).
 //
 // Some readers cannot wait for "created", such as a script that has started `etcdctl watch` in the background. Leaders
-// let those wait, but only if a subscription tells them of the watch's start (shard/replica/watch_start.go). A member
+// let those wait, but only if a subscription tells them of the watch's start (replica/watch_start.go). A member
 // that reads the group's source has none, so a second watcher stands in for it.
 func (k watchGroupKey) awaitClosed(revision client.Revision, standIn bool, open watchOpener) <-chan struct{} {
 	ctx, cancel := context.WithTimeout(context.Background(), router.WatchStartWaitMax) // its end closes the watchers

@@ -29,7 +29,7 @@
 //	otherwise                                                                  as before
 //
 // Leaders also count pieces that have no count, as after a split, a merge, an election or a restart. They count other changed
-// pieces at a low rate, for the use that people see (shard/internal/maintenance/quota_count.go).
+// pieces at a low rate, for the use that people see (replica/internal/maintenance/quota_count.go).
 //
 // # Updates
 //

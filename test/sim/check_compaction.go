@@ -3,8 +3,8 @@ package sim
 import (
 	"errors"
 
+	"github.com/kiloraft/kiloraft/replica/revision"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/revision"
 )
 
 // compactionLog is what the meta shard's log and its leaders have said about the newest and the compacted revision.

@@ -3,8 +3,8 @@ package sim
 import (
 	"testing"
 
+	"github.com/kiloraft/kiloraft/replica/revision"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/revision"
 )
 
 func TestOracleAndReadVerdicts(t *testing.T) {

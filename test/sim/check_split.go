@@ -4,8 +4,8 @@ import (
 	"bytes"
 
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/replica/machine"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/machine"
 )
 
 // checkSplit checks how a replica applies an operation that is a split. before is the descriptor

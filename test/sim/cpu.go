@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/node"
 )
 
 // CPU models the processors of each node, for the rules that look at them: placement gathers leaders, and background

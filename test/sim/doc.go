@@ -12,7 +12,7 @@
 //
 // # How a run works
 //
-// Package server/node and the packages below it reach the outside through interfaces. The
+// Package node and the packages below it reach the outside through interfaces. The
 // simulation implements those interfaces. Those packages, Pebble and the encodings are production code, except
 // that a store commits, syncs, flushes and compacts by storage/simulated.go. Package server, etcd's API and the TCP
 // transport do not run.

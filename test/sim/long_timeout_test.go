@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/replica"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 

@@ -11,16 +11,16 @@ import (
 
 	etcdmember "github.com/kiloraft/kiloraft/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/node/standbykeeper"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/transporttest"
+	"github.com/kiloraft/kiloraft/replica"
+	"github.com/kiloraft/kiloraft/replica/revision"
 	"github.com/kiloraft/kiloraft/router"
-	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/replica"
-	"github.com/kiloraft/kiloraft/shard/revision"
 	"github.com/kiloraft/kiloraft/storage"
 )
 

@@ -231,11 +231,11 @@ const leaseTests = "raftgroup's tests cover it"
 
 // These cover the rules of transactions over several shards, each with a scenario of its own.
 const (
-	machineTests = "shard/machine's tests cover it"
-	replicaTests = "shard/replica's tests cover it"
+	machineTests = "replica/machine's tests cover it"
+	replicaTests = "replica's tests cover it"
 )
 
-const nativeRightsTests = "simulated clients have all rights; shard/replica's tests cover it"
+const nativeRightsTests = "simulated clients have all rights; replica's tests cover it"
 
 // pendingBugs are bugs that a simulation cannot find, with the reason.
 var pendingBugs = map[planted.Bug]string{
@@ -257,14 +257,14 @@ var pendingBugs = map[planted.Bug]string{
 	planted.JournalNotInView:            "likewise",
 	planted.JournalNotLeft:              "likewise",
 	planted.JournalReleased:             "likewise",
-	planted.FrozenWrites:                "it needs an exact order of steps; shard/machine's tests cover it",
+	planted.FrozenWrites:                "it needs an exact order of steps; replica/machine's tests cover it",
 	planted.LastNotMax:                  "likewise",
 	planted.SecondShareDropped:          "likewise",
 	planted.RecentKept:                  "likewise",
 	planted.DryRunOfOldState:            "likewise",
 	planted.DryRunKept:                  "likewise",
 	planted.CompareByPartialLog:         "it needs an exact order of steps; storage's tests cover it",
-	planted.FrozenReads:                 "it needs an exact order of steps; shard/replica's tests cover it",
+	planted.FrozenReads:                 "it needs an exact order of steps; replica's tests cover it",
 	planted.MajorityReady:               "likewise",
 	planted.ReadyUnsynced:               "likewise",
 	planted.ReadyAnyFreeze:              "likewise",
@@ -275,22 +275,22 @@ var pendingBugs = map[planted.Bug]string{
 	planted.EarlierIncarnationCounts:    "an earlier process had other epochs; internal/rollcall's tests cover it",
 	planted.PinnedErased:                "raftgroup's tests cover it",
 	planted.AbsorbedDeletesData:         "likewise",
-	planted.PinnedInstalls:              "shard/replica's tests cover it",
+	planted.PinnedInstalls:              "replica's tests cover it",
 	planted.NoTakeOver:                  "likewise",
-	planted.DescriptorNotRechecked:      "a read is one step of a run; shard/replica's tests cover it",
-	planted.HoldAfterAdvance:            "shard/feed's tests cover it",
+	planted.DescriptorNotRechecked:      "a read is one step of a run; replica's tests cover it",
+	planted.HoldAfterAdvance:            "replica/internal/feed's tests cover it",
 	planted.FloorNotRaised:              "likewise",
 	planted.EndedWithoutClosing:         "likewise",
 	planted.ExclusiveBeyondSpan:         "likewise",
 	planted.FragmentRepeated:            "router's tests cover it",
-	planted.SweepAborted:                "it takes a late answer at an exact step; shard/replica's tests cover it",
+	planted.SweepAborted:                "it takes a late answer at an exact step; replica's tests cover it",
 	planted.CursorIgnored:               "likewise",
 	planted.FreedBeforeStep:             "likewise",
 	planted.WaitRestarted:               "likewise",
 	planted.LeasedKeyFree:               "likewise",
-	planted.ForeignRevoke:               "runs have no users of leases; shard/lessor's tests cover it",
+	planted.ForeignRevoke:               "runs have no users of leases; replica/lessor's tests cover it",
 	planted.LeaseKeysUnchecked:          "likewise",
-	planted.LeaseEndsInRestore:          "runs import no leases; shard/lessor's tests cover it",
+	planted.LeaseEndsInRestore:          "runs import no leases; replica/lessor's tests cover it",
 	planted.DirectoryNotCleaned:         "placement/driver's tests cover it",
 	planted.GatewayAsNode:               "runs have no HTTP; server's tests cover it",
 	planted.CrossSitePut:                "runs have no HTTP; server/internal/httpport's tests cover it",
@@ -334,7 +334,7 @@ var pendingBugs = map[planted.Bug]string{
 	planted.ExpireToEnd:                 "likewise",
 	planted.LeaseSinceListing:           "likewise",
 	planted.ChildIDNotReserved:          "a round is one step of a run, and a node has one worker; raftgroup's tests cover it",
-	planted.ChildSpanNotReserved:        "from one round to the next; shard/replica's tests cover it",
+	planted.ChildSpanNotReserved:        "from one round to the next; replica's tests cover it",
 	planted.SystemScan:                  nativeRightsTests,
 	planted.DeleteRangeUnread:           nativeRightsTests,
 	planted.ElseUnchecked:               nativeRightsTests,
@@ -369,7 +369,7 @@ var pendingBugs = map[planted.Bug]string{
 	planted.OwedAnswerIgnored:           leaseTests,
 	planted.LastEntryWaits:              leaseTests,
 	planted.RoundCommitsUnheld:          leaseTests,
-	planted.BusyReplicaForgotten:        "it needs 500 replicas; shard/replica's tests cover it",
+	planted.BusyReplicaForgotten:        "it needs 500 replicas; replica's tests cover it",
 	planted.ClockStopsInPause:           leaseTests,
 	planted.EpochsNumberedAnew:          leaseTests,
 	planted.EarlierIncarnationHeard:     leaseTests,
@@ -385,7 +385,7 @@ var pendingBugs = map[planted.Bug]string{
 	planted.ReturnOfSupportUnnoticed:    leaseTests,
 	planted.LeaderNotForgotten:          leaseTests,
 	planted.NobodyStands:                leaseTests,
-	planted.ReadAtRevisionNotConfirmed:  "the leader must be deposed just while a read waits for a write; shard/replica's tests cover it",
+	planted.ReadAtRevisionNotConfirmed:  "the leader must be deposed just while a read waits for a write; replica's tests cover it",
 	planted.ResolveOfReadsForgotten:     machineTests,
 	planted.DecideIgnoresParts:          machineTests,
 	planted.FenceIgnored:                machineTests,

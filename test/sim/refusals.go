@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/node"
 )
 
 // reconnectDelayMin and reconnectDelayMax bound the transport's first backoff after it has lost a connection.

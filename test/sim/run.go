@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/placement/catalog"
-	"github.com/kiloraft/kiloraft/server/node"
-	"github.com/kiloraft/kiloraft/shard/replica"
+	"github.com/kiloraft/kiloraft/replica"
 )
 
 // Config determines a run completely.

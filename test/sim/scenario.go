@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/replica"
 )
 
 // Scenario brings about an interleaving that random faults reach too rarely. Its steps run while

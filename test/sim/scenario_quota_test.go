@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/limits"
+	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/placement/catalog"
-	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/quota"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"

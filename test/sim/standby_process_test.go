@@ -12,9 +12,9 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/standbypb"
 	"github.com/kiloraft/kiloraft/node/standbykeeper"
+	"github.com/kiloraft/kiloraft/replica/lessor"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/lessor"
 	"github.com/kiloraft/kiloraft/shard/role"
 )
 

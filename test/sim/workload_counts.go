@@ -3,8 +3,8 @@ package sim
 import (
 	"time"
 
+	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/replica"
 )
 
 // countConfig returns a node's configuration of counts. Segments are tiny, so that a few keys take every path of the index. Every third

@@ -9,9 +9,9 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/replica/machine"
+	"github.com/kiloraft/kiloraft/replica/revision"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/machine"
-	"github.com/kiloraft/kiloraft/shard/revision"
 	"github.com/kiloraft/kiloraft/shard/role"
 )
 

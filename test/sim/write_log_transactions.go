@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/replica/machine"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/machine"
 )
 
 // loggedTransactions is what the logs say about transactions over several shards. Each log has only a share of a

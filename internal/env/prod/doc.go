@@ -6,7 +6,7 @@
 //	queue := e.NewQueue("name")
 //
 // Only package server and the blocking facade of the client library import it. All other
-// packages take an env.Env, also server/node, because the simulation runs it too.
+// packages take an env.Env, also node, because the simulation runs it too.
 //
 // There is one Env per process or client. Its queues are made at start. Close is called at
 // the end, from a goroutine that belongs to none of them. A step that panics ends the process,

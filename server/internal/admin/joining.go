@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/placement"
-	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

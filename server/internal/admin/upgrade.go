@@ -5,8 +5,8 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/server/internal/await"
-	"github.com/kiloraft/kiloraft/server/node"
 )
 
 func (s *Service) FinalizeUpgrade(ctx context.Context, q *pb.FinalizeUpgradeRequest) (*pb.FinalizeUpgradeResponse, error) {

@@ -8,11 +8,11 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/replica"
+	"github.com/kiloraft/kiloraft/replica/usage"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/replica"
-	"github.com/kiloraft/kiloraft/shard/usage"
 )
 
 // usageCallsMax bounds the calls of Usage that a node works on. Others wait.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/tracing"
-	"github.com/kiloraft/kiloraft/shard/traffic"
+	"github.com/kiloraft/kiloraft/replica/traffic"
 )
 
 const (

@@ -1,7 +1,7 @@
 // Package history remembers the last hour of a node's traffic in memory, and answers Cluster.History and Cluster.HeatMap from what all
 // nodes remember. Nothing is written to disk.
 //
-//	shard/traffic   counts requests, samples their keys, and notes splits, merges and moves
+//	replica/traffic   counts requests, samples their keys, and notes splits, merges and moves
 //	recorder.go     makes a slot of that every 2 s, and merges slots that are older than 6 minutes into slots of 20 s
 //	key_sample.go   packs the keys of a slot into a bounded number of bytes
 //	node_history.go answers for one node: it spreads its slots over the steps that the called node names

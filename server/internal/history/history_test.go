@@ -17,8 +17,8 @@ import (
 	"pgregory.net/rapid"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/replica/traffic"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/traffic"
 )
 
 // cluster is nodes on a fake clock, which has another origin on each. Node 1 is the one that is called.

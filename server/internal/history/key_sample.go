@@ -7,7 +7,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/kiloraft/kiloraft/shard/traffic"
+	"github.com/kiloraft/kiloraft/replica/traffic"
 )
 
 const (

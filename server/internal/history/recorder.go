@@ -7,10 +7,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kiloraft/kiloraft/replica/splitkey"
+	"github.com/kiloraft/kiloraft/replica/traffic"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/splitkey"
-	"github.com/kiloraft/kiloraft/shard/traffic"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/shard/traffic"
+	"github.com/kiloraft/kiloraft/replica/traffic"
 )
 
 // History answers Cluster.History.

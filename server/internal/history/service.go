@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/server/internal/ask"
+	"github.com/kiloraft/kiloraft/node/ask"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

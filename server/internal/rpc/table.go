@@ -19,7 +19,7 @@ func BetweenNodes(method string, claimsNode bool) bool {
 
 // Table has one row for every RPC of a node. An RPC that is not listed is refused. Nobody changes the table.
 var Table = map[string]Rule{
-	// The handler identifies the user and tells clients from nodes. shard/replica/permit.go checks each command.
+	// The handler identifies the user and tells clients from nodes. replica/permit.go checks each command.
 	api.OperationsStreamMethod: Clients | WhileFounding | Carries,
 	// The target of a relayed connection checks the caller itself, and ends its calls when it loses a right.
 	api.RelayMethod: Clients | AnyUser | UnlessInsecure | WhileFounding | Carries,

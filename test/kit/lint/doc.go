@@ -2,7 +2,7 @@
 // find mistakes that any Go program can have. These rules are about this module:
 //
 //	Imports       packages import only earlier layers (layers.go)
-//	Steps         code below server/node starts no goroutine and uses no real clock, so that it
+//	Steps         code below node starts no goroutine and uses no real clock, so that it
 //	              runs in the simulation
 //	MapOrder      such code does not follow the random order of a map
 //	FuzzTests     every decoder has a fuzz test

@@ -10,7 +10,7 @@ import (
 var fuzzedIndirectly = map[string]string{
 	"storage.decodeEntryHead":           "FuzzEntry",
 	"raftgroup/transport.decodeRefusal": "FuzzHandshake",
-	"shard/replica.decode":              "", // calls shard.DecodeCommand and checks bounds
+	"replica.decode":                    "", // calls shard.DecodeCommand and checks bounds
 }
 
 // FuzzTests checks that every decoder has a fuzz test. A decoder is a function whose name begins

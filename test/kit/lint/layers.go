@@ -14,17 +14,17 @@ var layers = [][]string{
 	{"shard/role", "internal/loglevel", "internal/policyseq", "internal/linkprobe", "internal/entrycompression"},
 	{"shard", "internal/env", "internal/auth", "etcd/autocompact"},
 	{"internal/retry", "internal/ordered", "internal/ownwrites", "internal/successor", "internal/quarantine", "internal/clusterid", "internal/sharedlease", "internal/rollcall", "internal/leaserevision"},
-	{"internal/limits", "internal/dialer/links", "internal/limits/refusals", "internal/overload", "internal/incident", "internal/crossing"},
+	{"internal/limits", "internal/dialer/links", "internal/limits/refusals", "internal/overload", "node/incident", "internal/crossing"},
 	{"storage/internal/disk", "storage/internal/journal", "storage/internal/sizing", "internal/ratelimit"},
-	{"storage", "placement", "api", "shard/quota", "shard/usage"},
+	{"storage", "placement", "api", "shard/quota", "replica/usage"},
 	{"raftgroup", "router", "api/describe", "api/describe/upgrade", "api/describe/backupstatus", "api/describe/limitstatus"},
-	{"internal/localvalues"},
-	{"raftgroup/transport", "shard/machine", "shard/splitkey", "shard/keycount", "shard/feed"},
-	{"shard/internal/maintenance", "shard/traffic", "api/standbypb", "internal/leasedkey", "internal/exposure"},
-	{"shard/replica", "placement/catalog"},
-	{"shard/revision", "shard/lessor"},
+	{"replica/localvalues"},
+	{"raftgroup/transport", "replica/machine", "replica/splitkey", "replica/internal/keycount", "replica/internal/feed"},
+	{"replica/internal/maintenance", "replica/traffic", "api/standbypb", "internal/leasedkey", "internal/exposure"},
+	{"replica", "placement/catalog"},
+	{"replica/revision", "replica/lessor"},
 	{"placement/driver", "node/standbykeeper"},
-	{"server/node", "server/internal/await", "internal/tracing", "server/internal/profiles", "server/internal/audit", "client", "backup/location"},
+	{"node", "server/internal/await", "internal/tracing", "server/internal/profiles", "server/internal/audit", "client", "backup/location"},
 	{"server/internal/authn", "server/internal/calls", "server/internal/rejoin", "migrate/bulkload", "backup/repository", "server/etcdapi/concurrencypb"},
 	{"server/internal/rpc", "server/internal/history"},
 	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "server/internal/httpport", "server/internal/listener", "backup", "migrate/etcdimport", "backup/restore", "storage/format1"},
@@ -47,17 +47,17 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/dnscache":   {importers: []string{"internal/certs", "internal/dialer", "router", "server"}},
 	"internal/env/socket": {importers: []string{"server", "server/internal/listener"}},
 	// A login blocks, and reads the wall clock.
-	"internal/dialer/login":       {imports: []string{"shard", "router"}, importers: []string{"client", "cmd", "test/kit/clustertest"}},
-	"server/internal/incarnation": {importers: []string{"server/node", "server/doctor"}},
+	"internal/dialer/login": {imports: []string{"shard", "router"}, importers: []string{"client", "cmd", "test/kit/clustertest"}},
+	"node/incarnation":      {importers: []string{"node", "server/doctor"}},
 	// A question to all nodes has a form for steps, and one that starts goroutines.
-	"server/internal/ask": {imports: []string{"api", "shard"},
-		importers: []string{"server/node", "server/internal/admin", "server/internal/history"}},
+	"node/ask": {imports: []string{"api", "shard"},
+		importers: []string{"node", "server/internal/admin", "server/internal/history"}},
 	// The limits of a container are in real files.
 	"internal/env/cgroup": {importers: []string{"server", "cmd"}},
 	// Addresses need package net.
 	"internal/input/address": {imports: []string{"internal/input"}, importers: []string{"client", "server", "cmd"}},
 	// URLs need package net.
-	"etcd/member": {imports: []string{"shard", "etcd/autocompact"}, importers: []string{"server", "server/internal/authn", "server/internal/rejoin", "server/node", "server/etcdapi", "server/internal/admin", "cmd", "test/sim", "test/kit/clustertest", "migrate/takeover", "server/force"}},
+	"etcd/member": {imports: []string{"shard", "etcd/autocompact"}, importers: []string{"server", "server/internal/authn", "server/internal/rejoin", "node", "server/etcdapi", "server/internal/admin", "cmd", "test/sim", "test/kit/clustertest", "migrate/takeover", "server/force"}},
 	// The data directory of etcd consists of real files.
 	"etcd/datadir": {importers: []string{"server", "server/internal/rejoin", "cmd", "migrate/takeover", "server/force"}},
 	// Snapshots of etcd need real files.
@@ -88,7 +88,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"test/elastic": {imports: []string{"api", "test/releases", "internal/certs", "bench", "internal/env/child", "client", "shard", "internal/words"}},
 	"test/compare": {imports: []string{"shard", "test/releases", "bench", "internal/env/child", "client", "internal/words"}},
 	// Tests against earlier releases, which they build from the git history.
-	"test/releases": {imports: []string{"test/kit/clustertest", "api", "shard", "shard/machine", "raftgroup", "storage", "client", "internal/env/child", "internal/clusterversion"}, importers: []string{"test/chaos", "test/elastic", "test/compare"}},
+	"test/releases": {imports: []string{"test/kit/clustertest", "api", "shard", "replica/machine", "raftgroup", "storage", "client", "internal/env/child", "internal/clusterversion"}, importers: []string{"test/chaos", "test/elastic", "test/compare"}},
 }
 
 // mayUseRealWorld reports whether a file may import an exception: all may above the packages
@@ -121,9 +121,9 @@ func layerOf(owner string) int {
 	return slices.IndexFunc(layers, func(layer []string) bool { return slices.Contains(layer, owner) })
 }
 
-// consistsOfSteps reports whether a package is below server/node, so that its code must run in
+// consistsOfSteps reports whether a package is below node, so that its code must run in
 // the simulation.
 func consistsOfSteps(owner string) bool {
 	layer := layerOf(owner)
-	return layer >= 0 && layer < layerOf("server/node")
+	return layer >= 0 && layer < layerOf("node")
 }

@@ -25,7 +25,7 @@ var sortingFunctions = map[string]bool{
 func MapOrder(m *Module) []Finding {
 	var found []Finding
 	for _, p := range m.Packages {
-		if owner := ownerOf(p.Path); isTestSupport(p.Path) || !consistsOfSteps(owner) && owner != "server/node" && owner != "test/sim" {
+		if owner := ownerOf(p.Path); isTestSupport(p.Path) || !consistsOfSteps(owner) && owner != "node" && owner != "test/sim" {
 			continue
 		}
 		for _, f := range p.Files {

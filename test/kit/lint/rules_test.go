@@ -117,7 +117,7 @@ func TestLayout(t *testing.T) {
 
 func TestOwnerOf(t *testing.T) {
 	for pkg, want := range map[string]string{
-		"shard": "shard", "shard/machine": "shard/machine", "shard/machine/x": "shard/machine", "shardy": "",
+		"shard": "shard", "replica/machine": "replica/machine", "replica/machine/x": "replica/machine", "shardy": "",
 		"api/kiloraftpb": "api", "internal/env": "internal/env", "internal/env/prod": "internal/env/prod",
 		"internal/other": "", "cmd/kiloraft": "cmd", "": "",
 	} {

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Adapters are the files below server/node that may use goroutines, the network or the real
+// Adapters are the files below node that may use goroutines, the network or the real
 // clock, with the reason. Each implements an interface that the simulation implements too.
 // They are exempt from Steps and MapOrder.
 var Adapters = map[string]string{
@@ -65,7 +65,7 @@ var forbiddenFunctions = map[string]string{
 	"github.com/kiloraft/kiloraft/internal/retry.Sleep": "use env.Env.AfterFunc",
 }
 
-// forbiddenImports are packages that code below server/node does not import, with the
+// forbiddenImports are packages that code below node does not import, with the
 // alternative. Each stands for all packages below it.
 var forbiddenImports = map[string]string{
 	"math/rand":   "use env.Env.Uint64",
@@ -76,7 +76,7 @@ var forbiddenImports = map[string]string{
 	"io/ioutil":   "reach files through vfs.FS",
 }
 
-// Steps checks that code below server/node consists of steps, so that it runs in the simulation:
+// Steps checks that code below node consists of steps, so that it runs in the simulation:
 // it has no go statement and no select, and uses no real clock, timer, randomness, network or
 // file. Tests and Adapters are exempt.
 func Steps(m *Module) []Finding {
@@ -104,7 +104,7 @@ func StaleAdapters(m *Module) []Finding {
 	return found
 }
 
-// eachStepFile visits the production files of all packages below server/node.
+// eachStepFile visits the production files of all packages below node.
 func (m *Module) eachStepFile(visit func(*Package, *File)) {
 	for _, p := range m.Packages {
 		if !consistsOfSteps(ownerOf(p.Path)) || isTestSupport(p.Path) {

@@ -6,7 +6,7 @@ import (
 )
 
 // stateMachine is the package that applies log entries.
-const stateMachine = "shard/machine"
+const stateMachine = "replica/machine"
 
 // gateNames are the names by which code gets a clusterversion.Gate, or asks one.
 var gateNames = []string{"Gate", "NewGate", "IsActive"}

@@ -133,16 +133,23 @@ func Program(commit, dir string) (string, error) {
 	}
 	// An overlay adds the package, so that the shared source stays as it was released.
 	const pkg = "./addedprogram"
-	overlay, content := map[string]string{}, sha256.New()
+	texts, content := map[string][]byte{}, sha256.New()
 	for _, file := range files {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			return "", err
 		}
 		fmt.Fprintf(content, "%s %d\n%s", filepath.Base(file), len(text), text)
-		overlay[filepath.Join(source, pkg, filepath.Base(file))] = file
+		texts[filepath.Base(file)] = importsOf(source, text)
 	}
 	return c.entry(fmt.Sprintf("%s-%x", filepath.Base(dir), content.Sum(nil)[:8]), func(path string) error {
+		overlay := map[string]string{}
+		for name, text := range texts {
+			overlay[filepath.Join(source, pkg, name)] = path + name
+			if err := os.WriteFile(path+name, text, 0o644); err != nil {
+				return err
+			}
+		}
 		text, err := json.Marshal(map[string]any{"Replace": overlay})
 		if err != nil {
 			return err
@@ -152,6 +159,14 @@ func Program(commit, dir string) (string, error) {
 		}
 		return c.build(source, path, "-overlay="+path+".json", pkg)
 	})
+}
+
+// importsOf lets a Go file import the state machine from where a commit's source has it.
+func importsOf(source string, text []byte) []byte {
+	if _, err := os.Stat(filepath.Join(source, "replica/machine")); err == nil {
+		return text
+	}
+	return bytes.ReplaceAll(text, []byte(`/kiloraft/replica/machine"`), []byte(`/kiloraft/shard/machine"`))
 }
 
 // build runs go build in a commit's source. The source lies within today's checkout, whose state must

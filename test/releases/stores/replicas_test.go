@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/replica/machine"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/machine"
 	"github.com/kiloraft/kiloraft/storage"
 	"github.com/kiloraft/kiloraft/storage/format1"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"

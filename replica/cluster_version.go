@@ -1,0 +1,34 @@
+package replica
+
+import (
+	"fmt"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/replica/machine"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// checkGate refuses a command that belongs to a cluster version which is not active on this node. The
+// bytes of a command enter the log as its client encoded them. A follower with an older binary would stop
+// at them.
+func (s *Store) checkGate(c *shard.Command) error {
+	needed := c.ClusterVersion()
+	if s.cfg.CommandVersion != nil {
+		needed = s.cfg.CommandVersion(*c)
+	}
+	if needed == clusterversion.V1 || s.gate.IsActive(needed) {
+		return nil
+	}
+	if minimum := s.gate.State().Minimum; needed > minimum {
+		return &shard.InvalidError{Field: "command", Reason: fmt.Sprintf("needs cluster version %s, and the cluster is at version %s; upgrade all nodes, then run `kiloraft upgrade finalize`",
+			needed.Describe(), minimum.Describe())}
+	}
+	return shard.ErrBusy // the finalization is under way
+}
+
+// appendHeader appends the header of an operation that this node proposes. The active version never
+// falls, so it is at least the one that checkGate has seen.
+func (s *Store) appendHeader(b []byte, h machine.Header) []byte {
+	h.ClusterVersion = s.gate.State().Active
+	return machine.AppendHeader(b, h)
+}

@@ -1,0 +1,262 @@
+package replica
+
+import (
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/overload"
+	"github.com/kiloraft/kiloraft/internal/ownwrites"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
+	"github.com/kiloraft/kiloraft/internal/quarantine"
+	"github.com/kiloraft/kiloraft/internal/ratelimit"
+	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/internal/rollcall"
+	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/replica/machine"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+// RevisionClient allocates revisions for this node's writes; revision.Client is one. Its
+// methods are safe for concurrent use. Each done is called once, perhaps before the method
+// returns.
+type RevisionClient interface {
+	// Allocate allocates n revisions, first to first+n-1. Each is larger than every revision
+	// that was allocated in the cluster before the call. The error is ErrNoRevision or
+	// ErrStandby. If n is 0, first-1 is the newest revision, at which a read is linearizable.
+	Allocate(n int, done func(first shard.Revision, err error))
+	// Arrive returns the arrival of a write that has begun (arrival.go). The voucher may be zero. So is the result if
+	// the oracle's lease may confirm the write.
+	Arrive(v rollcall.Voucher) rollcall.Arrival
+	// AllocateArrived allocates n revisions above floor. They are also above all that were allocated before the writes
+	// began, but unlike those of Allocate, they may be below one that was allocated before this call.
+	AllocateArrived(n int, floor shard.Revision, a rollcall.Arrival, done func(first shard.Revision, err error))
+	// IsAllocated reports whether r was allocated before done is called, by any node and for
+	// any shard. With ErrNoRevision it is not known.
+	IsAllocated(r shard.Revision, done func(allocated bool, err error))
+	// Compact makes the compacted revision at least r, which must be allocated. done gets a revision, at
+	// least r, that the compacted one has reached.
+	Compact(r shard.Revision, done func(compacted shard.Revision, err error))
+	// Newest returns the newest revision that an allocation has returned on this node, or 0. It is not below one that
+	// IsAllocated has confirmed, and it is raised before done is called (revision_floor.go).
+	Newest() shard.Revision
+}
+
+// LeaseRights is what the lessor needs to check the rights of users; lessor.Client is one, and describes the methods.
+type LeaseRights interface {
+	MayAttach(user string, ids []shard.LeaseID, done func(error))
+	Attaching(ids []shard.LeaseID, keys []shard.LeasedKey, done func(dead []shard.LeaseID, err error))
+	NoLeaseEnded(first, last shard.Revision) bool
+}
+
+// Leases knows which leases on keys are alive. It is safe for concurrent use.
+type Leases interface {
+	// Dead calls done once, perhaps before it returns. Every lease of ids that is not in dead was alive at
+	// a moment after the call. ids is sorted and has no duplicates, and Dead may keep it. done neither
+	// keeps nor modifies dead. After an error the writes with leases get ErrNoRevision.
+	Dead(ids []shard.LeaseID, done func(dead []shard.LeaseID, err error))
+}
+
+// Config configures a node's replicas. Bounds that are 0 take their defaults.
+type Config struct {
+	Node        shard.NodeID
+	Incarnation uint64 // of the node
+	Env         env.Env
+	Engine      *storage.Engine
+	Revisions   RevisionClient
+	Leases      Leases         // nil: no lease is alive
+	Lessor      Lessor         // nil if this node never keeps the leases
+	Shards      Shards         // carries out the commands of transactions, on this node, too
+	Router      Router         // carries out those of merges
+	Oracle      RevisionOracle // nil if this node never allocates revisions for others
+	DiskPool    env.Queue      // a pool whose steps may read the disk
+	ScanPool    env.Queue      // another one, for pages of scans and counts, and batches that read ranges; nil: DiskPool
+	// MaintenancePool is a third one, for garbage collection, digests and other background work; nil: DiskPool.
+	MaintenancePool env.Queue
+	// Vouch is called before a leader on another node is asked for a closure (rollcall.Caller.Vouch). It may be nil.
+	Vouch func(node shard.NodeID)
+	// LeasesKnownAlive reports whether all of some leases are known to have been alive at or after the allocation of a
+	// revision. Then Leases is not asked. nil: none is known.
+	LeasesKnownAlive func(ids []shard.LeaseID, allocated shard.Revision) bool
+	// ChecksLeaseRights reports whether puts with leases have to ask LeaseRights. nil: they never do.
+	ChecksLeaseRights func() bool
+	LeaseRights       LeaseRights
+	// Address returns the address at which clients reach a node, "" if unknown. It must be
+	// safe for concurrent use.
+	Address func(shard.NodeID) string
+	// DescriptorChanged is called with each applied descriptor, and when this replica begins to
+	// lead, so that the directory can be updated. It must not block.
+	DescriptorChanged func(d shard.Descriptor, leading bool, term uint64)
+	// MetaRecovered reports whether the meta shard was ever recovered after a lost majority. nil: keys
+	// whose leases were lost in a recovery are not looked for.
+	MetaRecovered func() bool
+	// Cutoffs returns the cutoffs that the node has last read, or false if it has read none yet. Then revisions below
+	// Restored have to wait. It must not block. nil: every compaction counts as requested.
+	Cutoffs func() (Cutoffs, bool)
+	// MetaLeaderChanged is called when this node's replica of the meta shard follows another leader,
+	// or is ready to lead. It must not block.
+	MetaLeaderChanged func(raftgroup.Leadership)
+	// LeaderChanged is MetaLeaderChanged for the replicas of all other shards.
+	LeaderChanged func(shard.ID, raftgroup.Leadership)
+	Logger        *slog.Logger
+	// RoundTrip extends timeouts, and lets batches of writes overlap if it is long. nil: all nodes are near.
+	RoundTrip *retry.RoundTrip
+	// SendDatagram reaches Closer.ReceiveDatagram on another node, and does not keep the datagram. nil: all are lost.
+	SendDatagram func(target shard.NodeID, datagram []byte) bool
+	// RoutedRevision returns the newest revision that the node's router has received. nil: none.
+	RoutedRevision func() shard.Revision
+	// OwnWrites gets the writes that the store acknowledges to clients. The node's router shares it. nil: a new one.
+	OwnWrites *ownwrites.Log
+	// Overload gets the evidence of congestion. The node's router shares it. nil: a new one.
+	Overload *overload.Monitor
+	// Rates has the buckets that the commands of clients draw from. nil: nothing is limited.
+	Rates *ratelimit.Limiter
+	// CommandVersion returns the cluster version that a command belongs to, for tests; default:
+	// shard.Command.ClusterVersion.
+	CommandVersion func(shard.Command) clusterversion.Version
+
+	// ReadConcurrency is the number of steps that serve gets at the same time while these are cached; default 2.
+	ReadConcurrency int
+	// DiskWorkers is the number of DiskPool's workers; default 128. Half as many gets may wait for the disk at the same
+	// time, and again that many writes.
+	DiskWorkers int
+	// Bounds of the requests between Execute and their reply, on the whole node. Past them
+	// requests get ErrBusy. Bytes are those of the encoded commands.
+	ReadsMax      int64 // default 65,536
+	ReadBytesMax  int64 // default 32 MiB
+	WritesMax     int64 // default 262,144
+	WriteBytesMax int64 // default 128 MiB
+
+	FeedBytes     int   // see feed.Config.MemoryBytes
+	RowCacheBytes int64 // for the values that gets have read; default 32 MiB
+	Counts        CountConfig
+	Sweeps        SweepConfig
+
+	SubscriptionBytes int64 // see feed.Config.SubscriptionBytes
+
+	// Initial values of settings; see SetRetention, SetGCRate and SetCheckInterval.
+	Retention     time.Duration // default 10 minutes
+	GCRate        int64         // versions per second; default 50,000; below 0: no GC
+	CheckInterval time.Duration // between consistency checks of a shard; 0: none
+	// UnixNow returns the wall clock in seconds, by which the age of a check outlasts a restart. Default: always 0.
+	UnixNow func() uint64
+	// HeardPolicy is compared with the policy under which the user of a write was checked (policy.go). It may be nil.
+	HeardPolicy *policyseq.Heard
+	// MetaWritten is called on the meta shard's turn for each compare-and-put that holds, before it is answered. It
+	// keeps neither slice, and may be nil.
+	MetaWritten func(key, value []byte)
+	// Quarantine has the spans whose data is in doubt. Default: an empty set.
+	Quarantine *quarantine.Set
+	// MayBeStandby, if it is not nil, is set before a standby's replica serves anything.
+	MayBeStandby *atomic.Bool
+}
+
+func (c *Config) setDefaults() {
+	orInt := func(v *int64, d int64) {
+		if *v == 0 {
+			*v = d
+		}
+	}
+	if c.Overload == nil {
+		c.Overload = &overload.Monitor{Now: env.Stopwatch(c.Env)}
+	}
+	if c.UnixNow == nil {
+		c.UnixNow = func() uint64 { return 0 }
+	}
+	if c.Quarantine == nil {
+		c.Quarantine = new(quarantine.Set)
+	}
+	orInt(&c.ReadsMax, 1<<16)
+	orInt(&c.ReadBytesMax, 32<<20)
+	orInt(&c.WritesMax, 1<<18)
+	orInt(&c.WriteBytesMax, 128<<20)
+	orInt(&c.RowCacheBytes, 32<<20)
+	orInt(&c.GCRate, 50_000)
+	c.Counts.setDefaults()
+	c.Sweeps.setDefaults()
+	if c.ScanPool == nil {
+		c.ScanPool = c.DiskPool
+	}
+	if c.Retention == 0 {
+		c.Retention = 10 * time.Minute
+	}
+	if c.ReadConcurrency == 0 {
+		c.ReadConcurrency = 2
+	}
+	if c.DiskWorkers == 0 {
+		c.DiskWorkers = 128
+	}
+	if c.MaintenancePool == nil {
+		c.MaintenancePool = c.DiskPool
+	}
+	if c.Cutoffs == nil {
+		c.Cutoffs = func() (Cutoffs, bool) { return Cutoffs{Requested: shard.MaxRevision}, true }
+	}
+	if c.LeasesKnownAlive == nil {
+		c.LeasesKnownAlive = func([]shard.LeaseID, shard.Revision) bool { return false }
+	}
+	if c.ChecksLeaseRights == nil {
+		c.ChecksLeaseRights = func() bool { return false }
+	}
+	if c.SendDatagram == nil {
+		c.SendDatagram = func(shard.NodeID, []byte) bool { return false }
+	}
+	if c.Vouch == nil {
+		c.Vouch = func(shard.NodeID) {}
+	}
+	if c.RoutedRevision == nil {
+		c.RoutedRevision = func() shard.Revision { return 0 }
+	}
+	if c.OwnWrites == nil {
+		c.OwnWrites = new(ownwrites.Log)
+	}
+	if c.Leases == nil {
+		c.Leases = noLeases{}
+	}
+	if c.Address == nil {
+		c.Address = func(shard.NodeID) string { return "" }
+	}
+	if c.DescriptorChanged == nil {
+		c.DescriptorChanged = func(shard.Descriptor, bool, uint64) {}
+	}
+	if c.LeaderChanged == nil {
+		c.LeaderChanged = func(shard.ID, raftgroup.Leadership) {}
+	}
+	if c.MetaLeaderChanged == nil {
+		c.MetaLeaderChanged = func(raftgroup.Leadership) {}
+	}
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+}
+
+// group is what a replica needs of its raft group; *raftgroup.Group is one.
+type group interface {
+	Propose(p *raftgroup.Proposal) error
+	Read(r raftgroup.ReadRequest) error
+	Confirm(r raftgroup.ReadRequest) error
+	ProposeMembership(term uint64, m shard.MembershipChange, done func(error))
+	RunOnTurn(run func(), abandoned func(error))
+	ConfirmSettled(term uint64, revision shard.Revision, done func(upTo shard.Revision))
+	ApplyUpTo(p raftgroup.Position)
+	LastAppended() uint64
+}
+
+// view is a consistent view of the engine; *storage.View is one.
+type view interface {
+	machine.Reader
+	DiskWait() time.Duration
+	Row(key []byte, at shard.Revision) (row shard.Row, found bool, err error)
+	RowWithoutValue(key []byte) (row shard.Row, found bool, err error)
+	RowWithoutValueAt(key []byte, at shard.Revision) (row shard.Row, found bool, err error)
+	Count(span shard.Span, at shard.Revision) (keys uint64, resume []byte, err error)
+	CountEach(span shard.Span, at shard.Revision, each func(key []byte)) (keys uint64, resume []byte, err error)
+	SizesAt(span shard.Span, at shard.Revision, exact bool, each func(key []byte, bytes int)) (resume []byte, err error)
+	KeyHistories(o storage.KeyHistoryOptions, each func(*storage.KeyHistory)) (resume []byte, err error)
+	Versions(key []byte, max int) ([]storage.Version, error)
+	RangeCost(span shard.Span, above shard.Revision, max int) (steps int, err error)
+	RangeCostWithTombstones(span shard.Span, above shard.Revision, max int) (steps int, err error)
+}

@@ -1,0 +1,133 @@
+// Package replica serves the requests for a node's shards. A [Replica] is one shard's replica on
+// this node: it joins a raft group to a state machine. The [Store] holds all replicas of the
+// node.
+//
+// # Use
+//
+// Make one Store per node, give its NewMachine, ReserveSpan, Pinned and Covers to the raft host, and
+// close it when done. Open a [Stream] for each client stream, and call its Execute for each
+// request:
+//
+//	store := replica.NewStore(replica.Config{ … })
+//	host, err := raftgroup.NewHost(raftgroup.Config{NewMachine: store.NewMachine, … })
+//	stream, err := store.OpenUserStream(session, number, caller)
+//	stream.Execute(request, func(response shard.Response) { … })
+//
+// Nothing blocks: replies and the callbacks of Config run on the steps of raft groups, and must
+// not block either. A response's slices are valid only during the reply.
+//
+// A Replica, which Store.Replica finds, reports State, Leadership, Load, Estimate,
+// SplitSuggestion and LastCheck. Placement changes it by ChangeMembership and Split.
+//
+// # A write
+//
+// In the order of its steps:
+//
+//	execute.go:       Store.execute             decode the command
+//	permit.go:        Store.permit              check a client's command against its user's rights (rights.go)
+//	execute.go:       Store.admit               check leader, epoch, term and span
+//	write.go:         Store.write               check disks (full_disk.go), take the budget, register on the stream
+//	updates.go:       write.checkUpdates        only where space is short: refuse the puts that are no updates
+//	allocate.go:      revisionAllocator.add     wait for the next batch of writes
+//	allocate.go:      revisionAllocator.advance allocate revisions, check leases, read the keys
+//	write.go:         write.propose             propose, in the attempt's term only
+//	state_machine.go: stateMachine.Apply        on every replica, once a quorum has the entry
+//	write.go:         write.done, write.finish  answer
+//
+// write_pipeline.go has the picture of its states, and explains why revisions are in real-time order.
+//
+// # A read
+//
+//	read.go:          Store.read                ask the raft group to confirm the leader
+//	read.go:          stateMachine.Confirmed    the replica still led, and has applied enough
+//	read_queue.go:    readQueue.begin           look in the row cache
+//	lookup_queue.go:  lookupQueue.step          open one view for the others; more steps if the disk is slow
+//	read.go:          read.serve                read, check that the view was valid, answer
+//
+// The last check is a seqlock (seqlock.go). If the descriptor changed or a snapshot was installed
+// since before the view was opened, the read is repeated.
+//
+// # A read at a revision
+//
+// Revisions strictly increase along a shard's log. So a replica whose last revision is not below R
+// has everything that can be read at R, and serves the read without asking other replicas, whether
+// it leads or not. If its last revision is below R, the leader waits for its own writes that may
+// have a revision up to R, and then serves the read like one of the latest state
+// (read_at_revision.go). A follower serves it if its leader has closed it up to R (closure.go),
+// which the node's [Closer] asks for. A read for the nearest replica waits for that (closer_read.go), and any other
+// gets a NotLeaderError. No read writes to the log.
+// A stale read takes the newest revision that is closed, if that is recent (read_stale.go).
+//
+// The first page of a scan of the latest state returns a revision that has its state, and the
+// client reads later pages at it. For a scan over several shards the client asks for the newest
+// revision first, and reads all of them at it.
+//
+// # A count
+//
+// A count is a scan that returns a number. Each replica of some size keeps an index in memory (package keycount), from which it
+// counts at any retained revision. Only the segments at the two ends of the range are walked.
+//
+//	count_index.go:   stateMachine.recordCounts  passes the creates and deletes of a turn to the index
+//	count_build.go:   countBuilder               builds indexes after a snapshot, a split or a merge
+//	count_records.go: Replica.stageCountIndex    keeps the index in the store, from which a start loads it
+//	read_count.go:    read.count                 adds segments, walks gaps, or waits for a build
+//
+// # A transaction
+//
+// A batch whose keys lie in several shards is coordinated by the leader of one of them. The comment of
+// transaction.go explains the protocol. A batch that can only read is read at one revision, without locks
+// (evaluate.go).
+//
+// The leader screens the compares of a batch before it holds a key or takes a revision (screen.go). Transactions that
+// contend for keys across shards wait for each other at their coordinators (claims.go).
+//
+// # A large delete
+//
+// A batch with shard.KindDeleteAll is a transaction that deletes any number of keys at one revision. After the decision each of its
+// shards removes its keys in bounded steps. The comment of sweep.go explains the protocol.
+//
+// # A restore
+//
+// A restoring shard takes rows that keep their revisions, and serves nothing else. restore.go lists what that means for reads,
+// watches, counts and writes.
+//
+// # A merge
+//
+// The leader of a shard absorbs its right neighbour, whose replicas are on the same nodes. merge.go explains the protocol and has
+// that leader's steps. merge_participants.go has those of right's leader and of each node, and pin.go what a node promises.
+//
+// # Overload
+//
+// Requests that have to wait are served fairly, and dropped if their callers have left (backlog.go).
+//
+// # Background work
+//
+// Package replica/internal/maintenance collects garbage, suggests splits and checks consistency (maintenance.go).
+//
+// # Invariants
+//
+//   - A client's command is checked against its user's rights before anything is read. A kind without a rule needs root.
+//   - A client never supersedes the open stream of a node, and a user only its own, unless it is root (sessions.go).
+//   - A write is proposed in the term that its attempt is meant for, or never. Apply refuses a
+//     revision that is not above the shard's last one, and an epoch that is not current, alike on
+//     every replica.
+//   - No attempt of an operation enters a log after a later attempt: the newest stream of a
+//     session cancels the writes that wait on its older ones (stream.go). A write that may have
+//     been proposed is never repeated here.
+//   - A read of the latest state is served only after its group has confirmed it, and only from a
+//     view that belongs to the current descriptor.
+//   - A read or write of a key that a transaction holds waits for the end of the part (blocked.go). Only an
+//     entry of the shard's own log ends one.
+//   - A replica whose data is suspect or outvoted serves nothing, even if it is elected (quarantine.go).
+//   - A frozen shard serves nothing. It thaws only after its left neighbour has applied the abort of the merge (merge.go).
+//   - Reserved spans overlap neither each other nor another shard's replica
+//     (span_reservation.go).
+//   - No range of keys is read on a group's turn. The leader checks the ranges of a write on a pool (range_width.go),
+//     and every replica walks them in a dry run (package machine).
+//   - No step waits for another one, and no request is kept past its reply.
+//
+// # Terms
+//
+// A flight is a batch of writes on a leader, from the allocation of its revisions until every write has an outcome
+// (write_pipeline.go).
+package replica

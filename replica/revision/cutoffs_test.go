@@ -1,0 +1,82 @@
+package revision
+
+import (
+	"errors"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/env/prod"
+	"github.com/kiloraft/kiloraft/replica"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
+)
+
+func TestFormatOfCutoffs(t *testing.T) {
+	s := goldentest.NewSamples(t, "v3_cutoffs", *update)
+	s.Bytes("key of the record", CutoffsKey())
+	cutoffs := replica.Cutoffs{Requested: 1 << 40, Restored: 300}
+	if got, err := DecodeCutoffs(s.Bytes("record", EncodeCutoffs(cutoffs))); got != cutoffs || err != nil {
+		t.Errorf("decoded %+v, %v", got, err)
+	}
+	s.Bytes("compaction by the retention", shard.AppendCommand(nil, &shard.Command{Kind: shard.KindCompact, Revision: 300, Remove: true}))
+	s.Check()
+}
+
+func FuzzDecodeCutoffs(f *testing.F) {
+	f.Add(EncodeCutoffs(replica.Cutoffs{Requested: 1 << 40, Restored: 300}))
+	f.Add(EncodeCutoffs(replica.Cutoffs{Requested: 1, Restored: 2}))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if c, err := DecodeCutoffs(b); err == nil {
+			if again, err := DecodeCutoffs(EncodeCutoffs(c)); again != c || err != nil || c.Restored > c.Requested {
+				t.Errorf("%+v becomes %+v, %v", c, again, err)
+			}
+		}
+	})
+}
+
+type withoutLeader struct{}
+
+func (withoutLeader) Do(_ shard.Command, _ time.Duration, done func(shard.Result, error)) func() {
+	done(shard.Result{}, shard.ErrUnavailable)
+	return func() {}
+}
+
+func TestImportIsPresumedUntilTheCutoffsAreRead(t *testing.T) {
+	environment := prod.New()
+	e, err := storage.Open(storage.Config{Dir: "store", FS: vfs.NewMem(), Env: environment, MemoryBytes: 32 << 20, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer e.Close()
+	defer environment.Close()
+	expect := func(name string, active clusterversion.Version, atStart, afterFailure shard.Revision) {
+		gate := clusterversion.NewGate(clusterversion.State{Newest: clusterversion.Newest, Minimum: active, Active: active})
+		k := NewCutoffKeeper(nil, withoutLeader{}, gate)
+		k.Presume(e)
+		gate.Raise(clusterversion.V3, clusterversion.V3)
+		for _, want := range []shard.Revision{atStart, afterFailure} {
+			if c, known := k.Known(); known || c.Restored != want {
+				t.Errorf("%s: restored at %d, want %d; known: %v", name, c.Restored, want, known)
+			}
+			k.Read(func(replica.Cutoffs, error) {})
+		}
+	}
+	expect("finalized while the node runs", clusterversion.V2, 0, 0)
+	expect("no replica of the meta shard", clusterversion.V3, shard.MaxRevision, 0)
+
+	meta, record := e.NewBatch(), e.NewBatch()
+	meta.PutInitialReplica(1, &storage.ReplicaState{Descriptor: shard.Descriptor{ID: shard.MetaID, Epoch: shard.Epoch{Version: 1, ConfVersion: 1},
+		Span: shard.SystemSpan(), Replicas: []shard.Replica{{ID: 1, Node: 1, Role: shard.Voter}}, NextReplica: 2}})
+	err = e.Commit(meta)
+	expect("no record", clusterversion.V3, 0, 0)
+	record.PutUnversioned(CutoffsKey(), EncodeCutoffs(replica.Cutoffs{Requested: 400, Restored: 300}))
+	if err := errors.Join(err, e.Commit(record)); err != nil {
+		t.Fatal(err)
+	}
+	expect("imported", clusterversion.V3, 300, 300)
+}

@@ -1,0 +1,199 @@
+package replica
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/kiloraft/kiloraft/internal/overload"
+	"github.com/kiloraft/kiloraft/internal/policyseq"
+	"github.com/kiloraft/kiloraft/replica/internal/feed"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// Stream is a client's stream of operations. Its methods are safe for concurrent use.
+//
+// When a stream breaks, the session opens a new one, and repeats the operations that have no
+// reply. When the later attempt is applied, it looks for what the earlier one wrote. So the
+// earlier one must not enter the log after it: neither from a frame that is still in flight, nor
+// from a write that waits here for a revision or for its group. The rule is that a new stream
+// supersedes the older one of its session. From then on the older stream accepts no writes, and
+// those of its writes that are not in a log yet never enter one.
+type Stream struct {
+	store   *Store
+	session shard.Session
+	number  uint64
+	trusted bool
+	exempt  bool   // from rates
+	caller  Caller // nil: all keys of users are open
+	user    string // of the caller when the stream was opened
+	watches *feed.Stream
+	recheck policyseq.Caller // the caller, if its rights follow the policy
+
+	arrivals arrivalQueue
+
+	// For backlogs (backlog.go):
+	serial             uint64 // unique in the store
+	peer               overload.Peer
+	requests           overload.Caller
+	congestionReported atomic.Int64 // the last congestionReportInterval with a report
+
+	mu       sync.Mutex
+	closed   bool   // or superseded: no write is accepted
+	writes   *write // between Execute and their reply, linked by next and prev
+	onNewest func(newest shard.Revision)
+}
+
+// OpenStream opens a stream of a session. The number must be larger than that of the session's
+// current stream. Otherwise a newer stream was opened first, and an InvalidError is returned.
+//
+// When OpenStream returns, a write of an older stream that is not in a log yet will never enter
+// one: its caller gets ErrDropped. Only then may the server send its handshake. trusted means that
+// the stream belongs to a node, which may read and write the system keyspace. The caller closes the
+// stream.
+func (s *Store) OpenStream(session shard.Session, number uint64, trusted bool) (*Stream, error) {
+	return s.open(&Stream{session: session, number: number, trusted: trusted})
+}
+
+// OpenUserStream is OpenStream for a client whose commands are checked against its rights (rights.go).
+func (s *Store) OpenUserStream(session shard.Session, number uint64, caller Caller) (*Stream, error) {
+	st := &Stream{session: session, number: number, caller: caller, user: caller.Rights().User()}
+	st.recheck, _ = caller.(policyseq.Caller)
+	return s.open(st)
+}
+
+func (s *Store) open(st *Stream) (*Stream, error) {
+	if st.session == 0 || st.number == 0 {
+		return nil, &shard.InvalidError{Field: "stream", Reason: "has no session or no number"}
+	}
+	st.store, st.watches, st.serial = s, s.feeds.NewStream(), s.streamsOpened.Add(1)
+	if err := s.sessions.add(st); err != nil {
+		return nil, err
+	}
+	return st, nil
+}
+
+// OnNewestRevision makes the store call notify with Store.NewestRevision at least ten times per
+// retention, so that the client of an idle stream learns it.
+//
+// The client needs it for the start revisions of its writes: a write whose start revision is
+// below its shard's GC threshold cannot be repeated. A GC threshold is a revision that the
+// shard's leader had applied one retention ago. The newest revisions that this node has sent since
+// are not below it.
+//
+// notify is called from a step, which it must not block, and perhaps once more after Close.
+func (st *Stream) OnNewestRevision(notify func(newest shard.Revision)) {
+	st.mu.Lock()
+	st.onNewest = notify
+	st.mu.Unlock()
+}
+
+// NotifyStreams calls the functions of OnNewestRevision now. A caller uses it to send its clients
+// something else.
+func (s *Store) NotifyStreams() {
+	streams := s.sessions.all()
+	newest := s.NewestRevision()
+	for _, st := range streams {
+		st.mu.Lock()
+		notify := st.onNewest
+		if st.closed {
+			notify = nil
+		}
+		st.mu.Unlock()
+		if notify != nil {
+			notify(newest)
+		}
+	}
+}
+
+// NewestRevision returns the newest revision that this node knows to be allocated: for one of
+// its own writes, applied by one of its replicas, or closed for a watch. It returns 0 if there is none.
+func (s *Store) NewestRevision() shard.Revision {
+	return max(shard.Revision(s.newestLearned.Load()), s.cfg.Revisions.Newest())
+}
+
+// learnRevision records that a revision was allocated.
+func (s *Store) learnRevision(r shard.Revision) {
+	for {
+		newest := s.newestLearned.Load()
+		if uint64(r) <= newest || s.newestLearned.CompareAndSwap(newest, uint64(r)) {
+			return
+		}
+	}
+}
+
+// Execute carries out one request of the stream; see Store.Execute. On a stream that is closed
+// or superseded a write gets ErrDropped. The commands of watches get any number of replies (shard.KindWatch).
+func (st *Stream) Execute(q shard.Request, reply func(shard.Response)) {
+	st.store.execute(&q, st.trusted, st, reply)
+}
+
+// PauseWatches stops the events of the stream's watches, or lets them go on. It may be called by a reply.
+func (st *Stream) PauseWatches(paused bool) { st.watches.Pause(paused) }
+
+// Close ends the stream and its watches. Its operations continue until a newer stream of the session is opened,
+// except that those in a backlog get ErrBusy.
+func (st *Stream) Close() {
+	st.watches.Close()
+	st.mu.Lock()
+	st.closed = true
+	idle := st.writes == nil
+	st.mu.Unlock()
+	if idle {
+		st.store.sessions.remove(st)
+	}
+}
+
+// supersede cancels the writes that are not in a log yet. The group checks the flag when it
+// packs an entry (see raftgroup.Proposal). A later attempt arrives on the newer stream, so it is
+// proposed after the flag is set here.
+func (st *Stream) supersede() {
+	st.watches.Close()
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.closed = true
+	for w := st.writes; w != nil; w = w.next {
+		w.proposal.Cancelled.Store(true)
+	}
+}
+
+// add registers a write, and reports whether it may go on. A retry cancels the earlier attempts of
+// its operation on this stream: a caller may have given one up and sent it again, and an attempt
+// without the retry mark must not enter the log after one with it (package router). Retries are
+// rare, so a search of all writes is cheap enough.
+func (st *Stream) add(w *write, retry bool) bool {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.closed {
+		return false
+	}
+	for o := st.writes; retry && o != nil; o = o.next {
+		if o.op == w.op {
+			o.proposal.Cancelled.Store(true)
+		}
+	}
+	w.stream, w.prev, w.next = st, nil, st.writes
+	if w.next != nil {
+		w.next.prev = w
+	}
+	st.writes = w
+	return true
+}
+
+// remove removes a write that is about to be replied to.
+func (st *Stream) remove(w *write) {
+	st.mu.Lock()
+	if w.next != nil {
+		w.next.prev = w.prev
+	}
+	if w.prev != nil {
+		w.prev.next = w.next
+	} else {
+		st.writes = w.next
+	}
+	w.stream, w.prev, w.next = nil, nil, nil
+	done := st.closed && st.writes == nil
+	st.mu.Unlock()
+	if done {
+		st.store.sessions.remove(st)
+	}
+}
