@@ -1,8 +1,8 @@
 package api
 
 import (
+	"github.com/kiloraft/kiloraft/access/limits"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/limits"
 )
 
 // FromLimit returns the message of a limit.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/backup/repository"
-	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/network/retry"
 )
 
 // expiryPauseMax bounds the pause before an expiry that has failed is repeated. It doubles each time, because an attempt may read a

@@ -12,7 +12,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/backup/location"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/network/retry"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/backup/repository"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/network/retry"
 )
 
 // stampsMax bounds the timestamps that wait for their events: a day's. Beyond that every other one is dropped.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/network/retry"
 )
 
 // Sleep sleeps for d. It returns false if ctx ends first.

@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/entrycompression"
+	"github.com/kiloraft/kiloraft/storage/entrycompression"
 )
 
 // If the values of one log entry overlapped, the benchmark would understate the traffic and the disk writes.

@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/kiloraft/kiloraft/internal/keyhistory"
+	"github.com/kiloraft/kiloraft/client/keyhistory"
 )
 
 // HistoryOptions select a page of a key's versions.

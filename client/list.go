@@ -5,7 +5,7 @@ import (
 	"errors"
 	"iter"
 
-	"github.com/kiloraft/kiloraft/internal/listing"
+	"github.com/kiloraft/kiloraft/shard/listing"
 )
 
 // ListOptions select the children of a prefix.

@@ -8,8 +8,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/kiloraft/kiloraft/internal/listing"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/listing"
 )
 
 // ScanOptions select the rows of a scan.

@@ -6,8 +6,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/kiloraft/kiloraft/internal/ordered"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/ordered"
 )
 
 // DeleteRange removes the keys of [start, end) that have a value, and returns their number. Empty bounds are unbounded.

@@ -13,16 +13,16 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/internal/quarantine"
 	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/quarantine"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
 // alarmLifetime is how long another node's alarm lasts unless that repeats it.
 const alarmLifetime = 3 * reportTimeout
 
-// Arbiter settles the differences between replicas (package internal/quarantine). It needs neither placement nor the
+// Arbiter settles the differences between replicas (package shard/quarantine). It needs neither placement nor the
 // meta shard, which may be the damaged one. It sends nothing unless it has a dispute:
 //
 //	twice a second, and when a quarantine changes:

@@ -1,7 +1,7 @@
 package node
 
 import (
-	"github.com/kiloraft/kiloraft/internal/linkprobe"
+	"github.com/kiloraft/kiloraft/network/linkprobe"
 	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/shard"
 )

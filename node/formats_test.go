@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/linkprobe"
+	"github.com/kiloraft/kiloraft/network/linkprobe"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )

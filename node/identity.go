@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 
-	"github.com/kiloraft/kiloraft/internal/clusterid"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/node/incarnation"
@@ -13,6 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/replica/revision"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/clusterid"
 	"github.com/kiloraft/kiloraft/storage"
 )
 

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/api/describe"
-	"github.com/kiloraft/kiloraft/internal/exposure"
 	"github.com/kiloraft/kiloraft/node/incident"
+	"github.com/kiloraft/kiloraft/placement/exposure"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

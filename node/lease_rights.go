@@ -1,9 +1,9 @@
 package node
 
 import (
-	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/policyseq"
+	"github.com/kiloraft/kiloraft/shard/policyseq"
 )
 
 // checksLeaseRights is replica.Config.ChecksLeaseRights.

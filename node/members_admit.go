@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	etcdmember "github.com/kiloraft/kiloraft/etcd/member"
-	"github.com/kiloraft/kiloraft/internal/clusterid"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/clusterid"
 )
 
 // checkListed returns a DeniedError unless a node may join at an address.

@@ -3,11 +3,11 @@ package node
 import (
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/quarantine"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/quarantine"
 )
 
 // A row of the tables below is all that a metric needs. It appears in the node's report, and with the prefix kiloraft_

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/linkprobe"
-	"github.com/kiloraft/kiloraft/internal/successor"
+	"github.com/kiloraft/kiloraft/network/linkprobe"
 	"github.com/kiloraft/kiloraft/node/incident"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/driver"
+	"github.com/kiloraft/kiloraft/placement/successor"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

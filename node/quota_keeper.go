@@ -4,12 +4,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/access/quota"
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/api/describe/limitstatus"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/quota"
 )
 
 // quotaKeeper works on the node that leads the meta shard. It polls all nodes for their tallies, and records which prefixes are full.

@@ -1,10 +1,10 @@
 package node
 
 import (
+	"github.com/kiloraft/kiloraft/access/limits"
+	"github.com/kiloraft/kiloraft/access/ratelimit"
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/limits"
-	"github.com/kiloraft/kiloraft/internal/ratelimit"
 )
 
 // newRates returns buckets that follow the node's copy of the limits.

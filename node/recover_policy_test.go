@@ -3,7 +3,7 @@ package node
 import (
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/storage"
 )
 

@@ -1,9 +1,9 @@
 package node
 
 import (
+	"github.com/kiloraft/kiloraft/access/overload"
+	"github.com/kiloraft/kiloraft/access/refusals"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/limits/refusals"
-	"github.com/kiloraft/kiloraft/internal/overload"
 )
 
 // Refusals returns the log in which the node's services note what they refuse their clients.

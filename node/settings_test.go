@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/overload"
-	"github.com/kiloraft/kiloraft/internal/rollcall"
+	"github.com/kiloraft/kiloraft/access/overload"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
+	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 )
 
 // recordedTuning records the calls with which settings change a node.

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/kiloraft/kiloraft/internal/exposure"
+	"github.com/kiloraft/kiloraft/placement/exposure"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/crossing"
 	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/placement/crossing"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -3,7 +3,7 @@ package placement
 import (
 	"fmt"
 
-	"github.com/kiloraft/kiloraft/internal/successor"
+	"github.com/kiloraft/kiloraft/placement/successor"
 )
 
 // A transfer is likely to fail while the syncs of its source or its target are slow (Node.SlowSyncs), and a failed one

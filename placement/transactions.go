@@ -3,8 +3,8 @@ package placement
 import (
 	"fmt"
 
-	"github.com/kiloraft/kiloraft/internal/crossing"
 	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/placement/crossing"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kiloraft/kiloraft/internal/entrycompression"
+	"github.com/kiloraft/kiloraft/storage/entrycompression"
 )
 
 // A leader applies an entry as soon as it is committed, because callers wait for the outcome. Nobody

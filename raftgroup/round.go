@@ -3,8 +3,8 @@ package raftgroup
 import (
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kiloraft/kiloraft/internal/entrycompression"
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/storage/entrycompression"
 )
 
 // A round is one pass of a worker over up to 64 of its groups.

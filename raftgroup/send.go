@@ -6,7 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kiloraft/kiloraft/internal/linkprobe"
+	"github.com/kiloraft/kiloraft/network/linkprobe"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

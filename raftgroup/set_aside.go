@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/quarantine"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/quarantine"
 )
 
 // A recovery makes one replica its shard's only voter, and removes all others. They may have

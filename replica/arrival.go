@@ -29,7 +29,7 @@ package replica
 // A write may still get a revision below the start of a watch that began after it, as a slow write may.
 
 import (
-	"github.com/kiloraft/kiloraft/internal/rollcall"
+	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kiloraft/kiloraft/access/overload"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/internal/overload"
 )
 
 // callerOf returns the caller of a stream's requests. The store's own requests have no stream.

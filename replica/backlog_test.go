@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/access/overload"
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
-	"github.com/kiloraft/kiloraft/internal/overload"
-	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/overload"
-	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/access/overload"
+	"github.com/kiloraft/kiloraft/network/retry"
 )
 
 const (

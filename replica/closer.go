@@ -7,8 +7,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/internal/ownwrites"
 	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/router/ownwrites"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -3,7 +3,7 @@ package replica
 import (
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/overload"
+	"github.com/kiloraft/kiloraft/access/overload"
 )
 
 // crossShardBurst is the cost of the batches over several shards that a node begins before any has completed.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/overload"
+	"github.com/kiloraft/kiloraft/access/overload"
 )
 
 // A flight takes two syncs. A sync takes a fixed time, plus the time to write the flight.

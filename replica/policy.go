@@ -9,10 +9,10 @@ package replica
 import (
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/policyseq"
-	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/replica/machine"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/policyseq"
 )
 
 // A write looks for the node's new copy of the policy policyWaitsMax times, which takes about 5 s.

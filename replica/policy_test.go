@@ -4,9 +4,9 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/auth"
-	"github.com/kiloraft/kiloraft/internal/policyseq"
+	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/policyseq"
 )
 
 // ErrOutdated lets the next attempt pass unchecked, so a leader that may be deposed must not send it.

@@ -5,7 +5,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// Package internal/quarantine says which data is in doubt. A leader with such data is barred: it counts as elected and
+// Package shard/quarantine says which data is in doubt. A leader with such data is barred: it counts as elected and
 // not ready. So it takes no request, feeds no watch, and runs no oracle, lessor or placement. It only proposes checks.
 
 // withheld reports whether a quarantine keeps the replica from serving reads.

@@ -1,6 +1,6 @@
 package replica
 
-import "github.com/kiloraft/kiloraft/shard/quota"
+import "github.com/kiloraft/kiloraft/access/quota"
 
 // SetQuotaGuard sets the guard that refuses puts to full prefixes; nil: none is full.
 func (s *Store) SetQuotaGuard(g *quota.Guard) { s.quotaGuard.Store(g) }

@@ -8,9 +8,9 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/internal/ordered"
 	"github.com/kiloraft/kiloraft/replica/internal/keycount"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/ordered"
 	"github.com/kiloraft/kiloraft/storage"
 )
 

@@ -1,14 +1,14 @@
 package replica
 
-// A client's command is charged to the rates of its user and its keys (package internal/ratelimit) when the replica has admitted it.
+// A client's command is charged to the rates of its user and its keys (package access/ratelimit) when the replica has admitted it.
 // So an attempt that is denied, or that is sent on to another leader, costs nothing. A batch over several shards is charged once,
 // by its coordinator: the commands that nodes send are free. That includes the calls of etcd's API, which package server/etcdapi charges.
 
 import (
 	"bytes"
 
-	"github.com/kiloraft/kiloraft/internal/auth"
-	"github.com/kiloraft/kiloraft/internal/ratelimit"
+	"github.com/kiloraft/kiloraft/access/auth"
+	"github.com/kiloraft/kiloraft/access/ratelimit"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -6,7 +6,7 @@ package replica
 import (
 	"fmt"
 
-	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -4,16 +4,16 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/kiloraft/kiloraft/access/overload"
+	"github.com/kiloraft/kiloraft/access/quota"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/replica/internal/feed"
 	"github.com/kiloraft/kiloraft/replica/internal/maintenance"
 	"github.com/kiloraft/kiloraft/replica/localvalues"
 	"github.com/kiloraft/kiloraft/replica/traffic"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/quota"
 	"github.com/kiloraft/kiloraft/storage"
 )
 

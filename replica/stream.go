@@ -4,10 +4,10 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/kiloraft/kiloraft/internal/overload"
-	"github.com/kiloraft/kiloraft/internal/policyseq"
+	"github.com/kiloraft/kiloraft/access/overload"
 	"github.com/kiloraft/kiloraft/replica/internal/feed"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/policyseq"
 )
 
 // Stream is a client's stream of operations. Its methods are safe for concurrent use.

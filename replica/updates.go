@@ -3,8 +3,8 @@ package replica
 import (
 	"errors"
 
+	"github.com/kiloraft/kiloraft/access/quota"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/quota"
 	"github.com/kiloraft/kiloraft/storage"
 )
 

@@ -1,7 +1,7 @@
 package replica
 
 import (
-	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

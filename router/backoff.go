@@ -3,7 +3,7 @@ package router
 import (
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/network/retry"
 )
 
 var (

@@ -121,7 +121,7 @@
 //
 // # Users
 //
-// The Dialer says who calls; package internal/dialer/login adds a user's token to its connections. The router cuts ranges at the ends of
+// The Dialer says who calls; package client/login adds a user's token to its connections. The router cuts ranges at the ends of
 // shards and never widens them, so it needs no right that its caller's request does not need. A DeniedError ends a request at
 // once. If an earlier attempt of a write may have taken effect, the error is also shard.ErrUndetermined. A node ends the stream of
 // a user who loses a right. Its requests and subscriptions are sent again like those of any lost stream, and checked anew.

@@ -14,9 +14,9 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/dialer"
-	"github.com/kiloraft/kiloraft/internal/dnscache"
+	"github.com/kiloraft/kiloraft/network/certs"
+	"github.com/kiloraft/kiloraft/network/dialer"
+	"github.com/kiloraft/kiloraft/network/dnscache"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -6,9 +6,9 @@ package router
 import (
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/policyseq"
-	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/policyseq"
 )
 
 // policyBackoff is for a write that waits until its node has read the policy.

@@ -9,7 +9,7 @@ import (
 	"maps"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/auth"
-	"github.com/kiloraft/kiloraft/internal/limits"
-	"github.com/kiloraft/kiloraft/internal/ratelimit"
+	"github.com/kiloraft/kiloraft/access/auth"
+	"github.com/kiloraft/kiloraft/access/limits"
+	"github.com/kiloraft/kiloraft/access/ratelimit"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

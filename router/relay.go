@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -3,8 +3,8 @@ package router
 import (
 	"errors"
 
-	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/policyseq"
 )
 
 // response is a node's response with the request that it belongs to.

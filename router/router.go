@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/internal/ownwrites"
-	"github.com/kiloraft/kiloraft/internal/policyseq"
-	"github.com/kiloraft/kiloraft/internal/retry"
-	"github.com/kiloraft/kiloraft/internal/rollcall"
+	"github.com/kiloraft/kiloraft/network/retry"
+	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
+	"github.com/kiloraft/kiloraft/router/ownwrites"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/policyseq"
 )
 
 // Config of a Router.

@@ -3,7 +3,7 @@ package router
 import (
 	"slices"
 
-	"github.com/kiloraft/kiloraft/internal/rollcall"
+	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -7,7 +7,7 @@ import (
 	"net"
 	"syscall"
 
-	"github.com/kiloraft/kiloraft/internal/dialer"
+	"github.com/kiloraft/kiloraft/network/dialer"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

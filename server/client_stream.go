@@ -9,15 +9,15 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/kiloraft/kiloraft/access/overload"
+	"github.com/kiloraft/kiloraft/access/refusals"
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/limits/refusals"
-	"github.com/kiloraft/kiloraft/internal/overload"
-	"github.com/kiloraft/kiloraft/internal/policyseq"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/policyseq"
 )
 
 // unreadBytesMax bounds the answers that a client has not read yet. A client that does not read

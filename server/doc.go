@@ -16,7 +16,7 @@
 //
 // The first two also serve the console (console.go), and with it the service Cluster as JSON.
 //
-// The cluster port and the HTTP port use mutual TLS (package internal/certs), or plaintext on loopback addresses. Without a certificate
+// The cluster port and the HTTP port use mutual TLS (package network/certs), or plaintext on loopback addresses. Without a certificate
 // nobody gets past the handshake of the cluster port, so no stranger reaches the code that decodes the frames of nodes and clients.
 //
 // A table of every RPC says which roles and users may use it (server/internal/rpc). What it does not list is refused,
@@ -28,7 +28,7 @@
 //
 // # A client's call
 //
-//	internal/certs   completes the TLS handshake
+//	network/certs   completes the TLS handshake
 //	gate.go          checks the caller's role
 //	client_stream.go decodes requests, passes them to the replicas, packs the answers
 //
@@ -37,7 +37,7 @@
 // The calls of operators go to package server/internal/admin, and those of other nodes to peer_service.go.
 // peer_cluster.go refuses those of another cluster.
 //
-// All connections to other nodes take the path that package internal/dialer/links chooses (peer_dialer.go).
+// All connections to other nodes take the path that package network/links chooses (peer_dialer.go).
 //
 // A client that cannot reach a node asks another one to relay its connection (relay.go). The call then arrives
 // at its target as above, with the client's certificate.

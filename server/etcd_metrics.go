@@ -13,9 +13,9 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kiloraft/kiloraft/internal/clusterid"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/clusterid"
 )
 
 // etcdNames has the rows of package node's tables that also appear under a name of etcd.

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/certs/certstest"
+	"github.com/kiloraft/kiloraft/network/certs/certstest"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 

@@ -19,7 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/etcd/etcdsnapshot"
-	"github.com/kiloraft/kiloraft/internal/certs/certstest"
+	"github.com/kiloraft/kiloraft/network/certs/certstest"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest/waittest"

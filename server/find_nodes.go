@@ -12,7 +12,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/dialer"
+	"github.com/kiloraft/kiloraft/network/dialer"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/server/recovery"
 	"github.com/kiloraft/kiloraft/shard"

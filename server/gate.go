@@ -18,7 +18,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/network/certs"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/replica/usage"
 	"github.com/kiloraft/kiloraft/server/internal/audit"

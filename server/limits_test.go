@@ -7,9 +7,9 @@ import (
 
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kiloraft/kiloraft/access/limits"
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/limits"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )

@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kiloraft/kiloraft/etcd/member"
-	"github.com/kiloraft/kiloraft/internal/certs/certstest"
+	"github.com/kiloraft/kiloraft/network/certs/certstest"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )

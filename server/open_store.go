@@ -10,9 +10,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/etcd/datadir"
-	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/dialer"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
+	"github.com/kiloraft/kiloraft/network/certs"
+	"github.com/kiloraft/kiloraft/network/dialer"
 	"github.com/kiloraft/kiloraft/server/force"
 	"github.com/kiloraft/kiloraft/server/internal/rejoin"
 	"github.com/kiloraft/kiloraft/storage"

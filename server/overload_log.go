@@ -3,8 +3,8 @@ package server
 import (
 	"log/slog"
 
+	"github.com/kiloraft/kiloraft/access/overload"
 	"github.com/kiloraft/kiloraft/api/describe"
-	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/node/incident"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/server/internal/history"

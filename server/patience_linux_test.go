@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/api"
-	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/network/certs"
 )
 
 // userTimeoutOfPeer returns TCP_USER_TIMEOUT of the socket in this process that is connected to conn.

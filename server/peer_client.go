@@ -11,9 +11,9 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/dialer"
-	"github.com/kiloraft/kiloraft/internal/dnscache"
+	"github.com/kiloraft/kiloraft/network/certs"
+	"github.com/kiloraft/kiloraft/network/dialer"
+	"github.com/kiloraft/kiloraft/network/dnscache"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"

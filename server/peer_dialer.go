@@ -16,11 +16,11 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/dialer"
-	"github.com/kiloraft/kiloraft/internal/dialer/links"
-	"github.com/kiloraft/kiloraft/internal/env/socket"
+	"github.com/kiloraft/kiloraft/network/certs"
+	"github.com/kiloraft/kiloraft/network/dialer"
+	"github.com/kiloraft/kiloraft/network/links"
 	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/server/internal/socket"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

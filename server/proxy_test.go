@@ -14,7 +14,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/credentials"
 
-	"github.com/kiloraft/kiloraft/internal/certs/certstest"
+	"github.com/kiloraft/kiloraft/network/certs/certstest"
 )
 
 // startProxy returns the address of a proxy that ends TLS, and the configuration of its clients. It offers target h2 and http/1.1, and

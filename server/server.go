@@ -18,7 +18,6 @@ import (
 	"github.com/kiloraft/kiloraft/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/internal/loglevel"
-	"github.com/kiloraft/kiloraft/internal/tracing"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/node/incident"
 	"github.com/kiloraft/kiloraft/placement/catalog"
@@ -36,6 +35,7 @@ import (
 	"github.com/kiloraft/kiloraft/server/internal/listener"
 	"github.com/kiloraft/kiloraft/server/internal/rejoin"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
+	"github.com/kiloraft/kiloraft/server/tracing"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/policyseq"
+	"github.com/kiloraft/kiloraft/shard/policyseq"
 	"github.com/kiloraft/kiloraft/shard/role"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 	"github.com/kiloraft/kiloraft/test/kit/goldentest"

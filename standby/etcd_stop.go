@@ -11,7 +11,7 @@ import (
 
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/network/retry"
 )
 
 // A member of etcd has stopped when it refuses connections and a stream from before has broken. Refusing alone proves

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/access/auth"
 )
 
 // While an etcd before 3.6 has the alarm CORRUPT, it does not check who changes users and roles. Such a change also

@@ -11,7 +11,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	pb "github.com/kiloraft/kiloraft/api/standbypb"
-	"github.com/kiloraft/kiloraft/internal/leasedkey"
+	"github.com/kiloraft/kiloraft/client/leasedkey"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

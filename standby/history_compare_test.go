@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/sharedlease"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/sharedlease"
 )
 
 func TestASourceMayLackTheKeysOfALongSession(t *testing.T) {

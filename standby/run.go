@@ -10,8 +10,8 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/standbypb"
-	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/migrate/etcdimport"
+	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/node/standbykeeper"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/role"

@@ -7,9 +7,9 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	pb "github.com/kiloraft/kiloraft/api/standbypb"
-	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/migrate/etcdimport"
 	"github.com/kiloraft/kiloraft/shard"
 )

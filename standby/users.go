@@ -3,8 +3,8 @@ package standby
 import (
 	"cmp"
 
+	"github.com/kiloraft/kiloraft/access/auth"
 	pb "github.com/kiloraft/kiloraft/api/standbypb"
-	"github.com/kiloraft/kiloraft/internal/auth"
 )
 
 // policies are the users and roles of both clusters. The revisions of both are the source's, because the standby's own

@@ -6,7 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
-	"github.com/kiloraft/kiloraft/internal/entrycompression"
+	"github.com/kiloraft/kiloraft/storage/entrycompression"
 )
 
 // An entry's record is

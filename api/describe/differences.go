@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/quarantine"
+	"github.com/kiloraft/kiloraft/shard/quarantine"
 )
 
 // Difference says what is wrong with the data of a shard's replica, and what to do. Both are empty if nothing is.

@@ -2283,7 +2283,7 @@ func (x *ExpiringCertificate) GetCritical() bool {
 // RecurringRefusal is a limit that keeps refusing the clients of a node.
 type RecurringRefusal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          uint32                 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"` // see internal/limits/refusals
+	Kind          uint32                 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"` // see access/refusals
 	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
 	Seconds       uint64                 `protobuf:"varint,3,opt,name=seconds,proto3" json:"seconds,omitempty"` // since the first one
 	Method        string                 `protobuf:"bytes,4,opt,name=method,proto3" json:"method,omitempty"`    // of the last one; empty for the native protocol
@@ -8011,7 +8011,7 @@ func (x *Differences) GetAlarm() bool {
 	return false
 }
 
-// QuotaPoll is what the meta shard's leader asks for quotas. Package shard/quota explains the terms.
+// QuotaPoll is what the meta shard's leader asks for quotas. Package access/quota explains the terms.
 type QuotaPoll struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Segments      []*QuotaSegment        `protobuf:"bytes,1,rep,name=segments,proto3" json:"segments,omitempty"`                              // disjoint, in order

@@ -11,7 +11,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/internal/words"
 )
 

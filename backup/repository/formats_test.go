@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/backup/location/locationtest"
 	"github.com/kiloraft/kiloraft/backup/repository/internal/envelope"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 

@@ -16,9 +16,9 @@ import (
 	"strings"
 
 	"github.com/kiloraft/kiloraft/backup/location"
-	"github.com/kiloraft/kiloraft/internal/clusterid"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/clusterid"
 )
 
 const (

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/kiloraft/kiloraft/internal/leasedkey"
-	"github.com/kiloraft/kiloraft/internal/sharedlease"
+	"github.com/kiloraft/kiloraft/client/leasedkey"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/sharedlease"
 )
 
 // Leases returns the leases to grant, in order: those of the last listing, and those that the Reader's keys name.

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/access/limits"
 	"github.com/kiloraft/kiloraft/backup/repository/internal/envelope"
-	"github.com/kiloraft/kiloraft/internal/limits"
 	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 

@@ -9,7 +9,7 @@ import (
 	"context"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/leasedkey"
+	"github.com/kiloraft/kiloraft/client/leasedkey"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

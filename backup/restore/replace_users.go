@@ -15,7 +15,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
 )

@@ -5,9 +5,9 @@ import (
 	"iter"
 	"time"
 
+	"github.com/kiloraft/kiloraft/access/auth"
+	"github.com/kiloraft/kiloraft/access/limits"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/auth"
-	"github.com/kiloraft/kiloraft/internal/limits"
 )
 
 // Source is the state that a load gives to a cluster.

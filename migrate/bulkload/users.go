@@ -15,8 +15,8 @@ import (
 	"golang.org/x/crypto/bcrypt"
 	"google.golang.org/grpc"
 
+	"github.com/kiloraft/kiloraft/access/auth"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/auth"
 )
 
 // ErrNoLogin: the process would lock itself out of the target. Log in there as one of the source's root users.

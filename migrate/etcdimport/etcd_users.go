@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/kiloraft/kiloraft/etcd/etcdsnapshot"
-	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/internal/spool"
+	"github.com/kiloraft/kiloraft/network/retry"
 )
 
 // downloadsMax bounds the snapshots in a row that are outdated: users change meanwhile, or the member that sends them lags.

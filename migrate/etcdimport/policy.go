@@ -13,8 +13,8 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	"google.golang.org/grpc/status"
 
+	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/etcd/etcdsnapshot"
-	"github.com/kiloraft/kiloraft/internal/auth"
 )
 
 // policy is the users and roles of the source, as the target can store them.

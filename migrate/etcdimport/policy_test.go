@@ -8,8 +8,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 
+	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/etcd/etcdsnapshot"
-	"github.com/kiloraft/kiloraft/internal/auth"
 )
 
 func permission(access authpb.Permission_Type, key, rangeEnd string) *authpb.Permission {

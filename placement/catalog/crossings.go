@@ -1,7 +1,7 @@
 package catalog
 
 import (
-	"github.com/kiloraft/kiloraft/internal/crossing"
+	"github.com/kiloraft/kiloraft/placement/crossing"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -3,7 +3,7 @@ package catalog
 import (
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/crossing"
+	"github.com/kiloraft/kiloraft/placement/crossing"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )

@@ -33,6 +33,6 @@
 //   - "set/~chosen/NAME" (version 10) stores the last value that an operator set for etcd.compaction or
 //     etcd.history_size, in the same format as the setting.
 //   - The "crossings" record (version 14) stores the spans in which splits by size are postponed, and the boundaries
-//     that splits by load have created. Package internal/crossing encodes it. Only placement writes it, using
+//     that splits by load have created. Package placement/crossing encodes it. Only placement writes it, using
 //     compare-and-put.
 package catalog

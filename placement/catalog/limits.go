@@ -9,8 +9,8 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/kiloraft/kiloraft/access/limits"
 	"github.com/kiloraft/kiloraft/internal/codec"
-	"github.com/kiloraft/kiloraft/internal/limits"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/successor"
 	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/placement/successor"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

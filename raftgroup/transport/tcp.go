@@ -17,11 +17,11 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/linkprobe"
-	"github.com/kiloraft/kiloraft/internal/policyseq"
+	"github.com/kiloraft/kiloraft/network/linkprobe"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/pace"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/policyseq"
 )
 
 // Config configures a TCP transport. Cluster, Node, Incarnation, Dial and DialOptions are

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/kiloraft/kiloraft/internal/sharedlease"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/sharedlease"
 )
 
 // sharedKeys collects the keys of a lease that puts share for their TTL (client.WithTTL). These keys need not be

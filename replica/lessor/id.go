@@ -5,8 +5,8 @@ import (
 	"encoding/binary"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/sharedlease"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/sharedlease"
 )
 
 // chooseID returns the same ID for each attempt of a grant.

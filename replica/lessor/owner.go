@@ -3,7 +3,7 @@ package lessor
 // A record names the user who granted the lease, its owner. That keeps the repeated grants of users apart, and names
 // the presumed holder (rights.go). A lease has no owner if it was imported, or granted while authentication was off.
 
-import "github.com/kiloraft/kiloraft/internal/auth"
+import "github.com/kiloraft/kiloraft/access/auth"
 
 // ownerOfGrant returns the owner of a new lease. While authentication is on, an admin grants as the user root.
 func (t *term) ownerOfGrant(q *request) (string, error) {

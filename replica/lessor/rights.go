@@ -15,10 +15,10 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/sharedlease"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/sharedlease"
 )
 
 // The refusals name no key.

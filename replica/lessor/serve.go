@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/sharedlease"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/sharedlease"
 )
 
 // serve carries out a request after the leadership was confirmed for it. A request that has to wait for the write of a

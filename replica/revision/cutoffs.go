@@ -14,7 +14,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
-	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/retry"
-	"github.com/kiloraft/kiloraft/internal/rollcall"
+	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -3,9 +3,9 @@ package usage
 import (
 	"fmt"
 
-	"github.com/kiloraft/kiloraft/internal/listing"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/listing"
 )
 
 // Defaults and bounds of a Query.

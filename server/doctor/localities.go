@@ -7,9 +7,9 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/api/describe"
-	"github.com/kiloraft/kiloraft/internal/exposure"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/placement/exposure"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -8,12 +8,12 @@ import (
 
 	"github.com/kiloraft/kiloraft/api/describe"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/quarantine"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/node/incarnation"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/quarantine"
 )
 
 func checkNodesAnswer(s *clusterState, n *pb.NodeInfo) *Finding {

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/access/refusals"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/limits/refusals"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

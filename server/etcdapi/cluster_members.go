@@ -5,10 +5,10 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kiloraft/kiloraft/internal/clusterid"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/clusterid"
 )
 
 // Members is what the service Cluster needs from a node that was started by etcd's flags. Its methods are called

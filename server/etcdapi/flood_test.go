@@ -16,8 +16,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/kiloraft/kiloraft/access/overload"
 	"github.com/kiloraft/kiloraft/api"
-	"github.com/kiloraft/kiloraft/internal/overload"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 

@@ -4,8 +4,8 @@ import (
 	"bytes"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/ordered"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/ordered"
 )
 
 // keySpan is the set of keys that a request names. The zero value is empty.

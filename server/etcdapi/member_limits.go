@@ -5,8 +5,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/etcd/member"
-	"github.com/kiloraft/kiloraft/internal/auth"
 )
 
 // readAllowanceBytes is by how much a request that writes no key may exceed --max-request-bytes, as in etcd.

@@ -1,6 +1,6 @@
 package etcdapi
 
-// A call is charged to the rates of its user and its keys (package internal/ratelimit) after it is authorized, and before its handler
+// A call is charged to the rates of its user and its keys (package access/ratelimit) after it is authorized, and before its handler
 // runs. What the handler asks of the cluster is free, however many requests that takes.
 
 import (
@@ -8,8 +8,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kiloraft/kiloraft/internal/auth"
-	"github.com/kiloraft/kiloraft/internal/ratelimit"
+	"github.com/kiloraft/kiloraft/access/auth"
+	"github.com/kiloraft/kiloraft/access/ratelimit"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )

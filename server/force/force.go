@@ -1,10 +1,10 @@
 package force
 
 import (
-	"github.com/kiloraft/kiloraft/internal/clusterid"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/clusterid"
 	"github.com/kiloraft/kiloraft/storage"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/leasedkey"
+	"github.com/kiloraft/kiloraft/client/leasedkey"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

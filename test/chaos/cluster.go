@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/network/certs"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 	"github.com/kiloraft/kiloraft/test/internal/proxy"
 )

@@ -46,7 +46,7 @@ var (
 // slowBuffers matches the functions that allocate buffers which take longer than the warm-up to fill. Their memory
 // counts as bufferHeap. So does each object of largeObjectBytes or more: a few copies of the last values come and go.
 var slowBuffers = regexp.MustCompile(`pebble/v2/(internal/manual|record)\.|server/internal/(history|calls)\.|` +
-	`internal/ownwrites\.|replica/traffic\.|\(\*(keyCache|writeLog)\)`)
+	`router/ownwrites\.|replica/traffic\.|\(\*(keyCache|writeLog)\)`)
 
 const largeObjectBytes = 1 << 20
 

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/kiloraft/kiloraft/bench"
-	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/network/certs"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )

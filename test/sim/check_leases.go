@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/sharedlease"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/sharedlease"
 )
 
 // leaseLog is what the log of the meta shard says about leases on keys. An entry counts from the moment when

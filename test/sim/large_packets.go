@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/api"
-	"github.com/kiloraft/kiloraft/internal/dialer/links"
+	"github.com/kiloraft/kiloraft/network/links"
 )
 
 // tooLarge reports whether a link of a path drops the packets of a frame.

@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/dialer/links"
+	"github.com/kiloraft/kiloraft/network/links"
 )
 
 // linkFault makes the link between two nodes bad in both directions. All traffic is on TCP. So a lost packet loses no frame: it

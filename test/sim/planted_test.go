@@ -272,7 +272,7 @@ var pendingBugs = map[planted.Bug]string{
 	planted.ReadyDuringSnapshot:         "likewise",
 	planted.ThawByTimeout:               "likewise",
 	planted.SpansOverlap:                "it needs an exact order of steps; router's tests cover it",
-	planted.EarlierIncarnationCounts:    "an earlier process had other epochs; internal/rollcall's tests cover it",
+	planted.EarlierIncarnationCounts:    "an earlier process had other epochs; raftgroup/rollcall's tests cover it",
 	planted.PinnedErased:                "raftgroup's tests cover it",
 	planted.AbsorbedDeletesData:         "likewise",
 	planted.PinnedInstalls:              "replica's tests cover it",

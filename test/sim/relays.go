@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/dialer/links"
+	"github.com/kiloraft/kiloraft/network/links"
 	"github.com/kiloraft/kiloraft/test/kit/planted"
 )
 

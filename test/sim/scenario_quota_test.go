@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/limits"
+	"github.com/kiloraft/kiloraft/access/limits"
+	"github.com/kiloraft/kiloraft/access/quota"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/quota"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/sharedlease"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/sharedlease"
 )
 
 // A wide lease has keys in more than shard.TransactionShardsMax shards. A run with Config.WideLeases begins with

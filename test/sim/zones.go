@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/exposure"
+	"github.com/kiloraft/kiloraft/placement/exposure"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

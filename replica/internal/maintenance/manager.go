@@ -7,8 +7,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/etcd/autocompact"
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/internal/quarantine"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/quarantine"
 	"github.com/kiloraft/kiloraft/storage"
 )
 

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/access/quota"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/quota"
 	"github.com/kiloraft/kiloraft/storage"
 )
 

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/access/quota"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/quota"
 	"github.com/kiloraft/kiloraft/storage"
 )
 

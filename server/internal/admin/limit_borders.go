@@ -10,8 +10,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/kiloraft/kiloraft/access/limits"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/limits"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"

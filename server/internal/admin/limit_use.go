@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kiloraft/kiloraft/access/limits"
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/api/describe/limitstatus"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/limits"
 	"github.com/kiloraft/kiloraft/node"
 )
 

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kiloraft/kiloraft/access/limits"
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/limits"
 	"github.com/kiloraft/kiloraft/node/ask"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/internal/await"

@@ -4,8 +4,8 @@ import (
 	"context"
 	"crypto/rand"
 
+	"github.com/kiloraft/kiloraft/access/auth"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 )

@@ -1,9 +1,9 @@
 package admin
 
 import (
+	"github.com/kiloraft/kiloraft/access/limits"
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/limits"
 )
 
 // rateUses returns the use of every limit with a rate, summed over the nodes that have answered. The view's query must have Placement.

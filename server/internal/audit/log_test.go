@@ -25,7 +25,7 @@ import (
 	"go.uber.org/goleak"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/network/certs"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

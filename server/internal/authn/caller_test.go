@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/auth"
-	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/access/auth"
+	"github.com/kiloraft/kiloraft/network/certs"
 )
 
 func TestOpenCallsEndWhenTheyLoseARight(t *testing.T) {

@@ -11,9 +11,9 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"github.com/kiloraft/kiloraft/internal/auth"
-	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/policyseq"
+	"github.com/kiloraft/kiloraft/access/auth"
+	"github.com/kiloraft/kiloraft/network/certs"
+	"github.com/kiloraft/kiloraft/shard/policyseq"
 )
 
 // RoleHeader is the key of the metadata by which a node names its role on an InsecurePort.

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/etcd/member"
-	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/network/certs"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )

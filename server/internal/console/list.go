@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/kiloraft/kiloraft/internal/listing"
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
+	"github.com/kiloraft/kiloraft/shard/listing"
 )
 
 // What a list holds between its reads is outside the node's budget, so it is small.

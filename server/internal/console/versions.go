@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/kiloraft/kiloraft/internal/keyhistory"
+	"github.com/kiloraft/kiloraft/client/keyhistory"
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
 )
 

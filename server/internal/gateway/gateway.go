@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/kiloraft/kiloraft/internal/tracing"
 	"github.com/kiloraft/kiloraft/server/internal/httpport"
+	"github.com/kiloraft/kiloraft/server/tracing"
 )
 
 // Reservation is memory of the node's budget. The error of Reserve is a status.

@@ -4,7 +4,7 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/network/certs"
 )
 
 // connKey is the key of a request's connection in its context.

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/network/certs"
 )
 
 const (

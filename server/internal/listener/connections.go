@@ -15,11 +15,11 @@ import (
 
 	"google.golang.org/grpc/peer"
 
-	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/env/socket"
+	"github.com/kiloraft/kiloraft/network/certs"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
+	"github.com/kiloraft/kiloraft/server/internal/socket"
 )
 
 // Connections bounds the open connections to some of a node's ports, so that they leave file descriptors for

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/kiloraft/kiloraft/api"
-	"github.com/kiloraft/kiloraft/internal/dialer"
+	"github.com/kiloraft/kiloraft/network/dialer"
 )
 
 var (

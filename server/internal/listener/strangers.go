@@ -16,7 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/network/certs"
 )
 
 const (

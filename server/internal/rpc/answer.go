@@ -13,7 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/peer"
 
-	"github.com/kiloraft/kiloraft/internal/limits/refusals"
+	"github.com/kiloraft/kiloraft/access/refusals"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )

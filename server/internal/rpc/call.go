@@ -16,8 +16,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kiloraft/kiloraft/internal/limits/refusals"
-	"github.com/kiloraft/kiloraft/internal/ratelimit"
+	"github.com/kiloraft/kiloraft/access/ratelimit"
+	"github.com/kiloraft/kiloraft/access/refusals"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"

@@ -9,7 +9,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/ratelimit"
+	"github.com/kiloraft/kiloraft/access/ratelimit"
 )
 
 const (

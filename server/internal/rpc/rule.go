@@ -1,6 +1,6 @@
 package rpc
 
-import "github.com/kiloraft/kiloraft/internal/certs"
+import "github.com/kiloraft/kiloraft/network/certs"
 
 // Rule says who may call an RPC, and how the node treats its calls. The zero value admits nobody.
 type Rule uint16

@@ -9,22 +9,22 @@ import (
 // layers. A folder that is not listed belongs to the listed folder with the longest
 // matching prefix.
 var layers = [][]string{
-	{"internal/words", "internal/listing", "internal/keyhistory"},
+	{"internal/words", "shard/listing", "client/keyhistory"},
 	{"internal/codec", "internal/clusterversion", "internal/input", "internal/env/memory"},
-	{"shard/role", "internal/loglevel", "internal/policyseq", "internal/linkprobe", "internal/entrycompression"},
-	{"shard", "internal/env", "internal/auth", "etcd/autocompact"},
-	{"internal/retry", "internal/ordered", "internal/ownwrites", "internal/successor", "internal/quarantine", "internal/clusterid", "internal/sharedlease", "internal/rollcall", "internal/leaserevision"},
-	{"internal/limits", "internal/dialer/links", "internal/limits/refusals", "internal/overload", "node/incident", "internal/crossing"},
-	{"storage/internal/disk", "storage/internal/journal", "storage/internal/sizing", "internal/ratelimit"},
-	{"storage", "placement", "api", "shard/quota", "replica/usage"},
+	{"shard/role", "internal/loglevel", "shard/policyseq", "network/linkprobe", "storage/entrycompression"},
+	{"shard", "internal/env", "access/auth", "etcd/autocompact"},
+	{"network/retry", "shard/ordered", "router/ownwrites", "placement/successor", "shard/quarantine", "shard/clusterid", "shard/sharedlease", "raftgroup/rollcall", "client/leaserevision"},
+	{"access/limits", "network/links", "access/refusals", "access/overload", "node/incident", "placement/crossing"},
+	{"storage/internal/disk", "storage/internal/journal", "storage/internal/sizing", "access/ratelimit"},
+	{"storage", "placement", "api", "access/quota", "replica/usage"},
 	{"raftgroup", "router", "api/describe", "api/describe/upgrade", "api/describe/backupstatus", "api/describe/limitstatus"},
 	{"replica/localvalues"},
 	{"raftgroup/transport", "replica/machine", "replica/splitkey", "replica/internal/keycount", "replica/internal/feed"},
-	{"replica/internal/maintenance", "replica/traffic", "api/standbypb", "internal/leasedkey", "internal/exposure"},
+	{"replica/internal/maintenance", "replica/traffic", "api/standbypb", "client/leasedkey", "placement/exposure"},
 	{"replica", "placement/catalog"},
 	{"replica/revision", "replica/lessor"},
 	{"placement/driver", "node/standbykeeper"},
-	{"node", "server/internal/await", "internal/tracing", "server/internal/profiles", "server/internal/audit", "client", "backup/location"},
+	{"node", "server/internal/await", "server/tracing", "server/internal/profiles", "server/internal/audit", "client", "backup/location"},
 	{"server/internal/authn", "server/internal/calls", "server/internal/rejoin", "migrate/bulkload", "backup/repository", "server/etcdapi/concurrencypb"},
 	{"server/internal/rpc", "server/internal/history"},
 	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "server/internal/httpport", "server/internal/listener", "backup", "migrate/etcdimport", "backup/restore", "storage/format1"},
@@ -40,15 +40,15 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// The real clock and real goroutines. The simulation replaces them.
 	"internal/env/prod": {imports: []string{"internal/env"}, importers: []string{"server", "client", "server/force"}},
 	// Certificates need files, sockets and the wall clock.
-	"internal/certs": {imports: []string{"shard", "internal/input", "internal/dnscache"}, importers: []string{"router", "server", "server/internal/audit", "server/internal/authn", "server/internal/rpc", "server/internal/listener", "server/internal/httpport", "client", "backup/location", "cmd", "test/chaos", "test/elastic", "test/compare"}},
+	"network/certs": {imports: []string{"shard", "internal/input", "network/dnscache"}, importers: []string{"router", "server", "server/internal/audit", "server/internal/authn", "server/internal/rpc", "server/internal/listener", "server/internal/httpport", "client", "backup/location", "cmd", "test/chaos", "test/elastic", "test/compare"}},
 	// Connections need sockets and DNS.
-	"internal/dialer": {imports: []string{"api", "internal/dnscache", "internal/retry"},
+	"network/dialer": {imports: []string{"api", "network/dnscache", "network/retry"},
 		importers: []string{"router", "server", "server/internal/listener", "client", "cmd"}},
-	"internal/dnscache":   {importers: []string{"internal/certs", "internal/dialer", "router", "server"}},
-	"internal/env/socket": {importers: []string{"server", "server/internal/listener"}},
+	"network/dnscache":       {importers: []string{"network/certs", "network/dialer", "router", "server"}},
+	"server/internal/socket": {importers: []string{"server", "server/internal/listener"}},
 	// A login blocks, and reads the wall clock.
-	"internal/dialer/login": {imports: []string{"shard", "router"}, importers: []string{"client", "cmd", "test/kit/clustertest"}},
-	"node/incarnation":      {importers: []string{"node", "server/doctor"}},
+	"client/login":     {imports: []string{"shard", "router"}, importers: []string{"client", "cmd", "test/kit/clustertest"}},
+	"node/incarnation": {importers: []string{"node", "server/doctor"}},
 	// A question to all nodes has a form for steps, and one that starts goroutines.
 	"node/ask": {imports: []string{"api", "shard"},
 		importers: []string{"node", "server/internal/admin", "server/internal/history"}},
@@ -84,8 +84,8 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// Programs and tests that use a cluster of real processes.
 	"test/standin": {imports: []string{"internal/env/child"}},
 	"test/e2e":     {},
-	"test/chaos":   {imports: []string{"api", "shard", "client", "test/sim", "test/releases", "bench", "internal/certs", "internal/env/child", "internal/clusterversion", "internal/words"}},
-	"test/elastic": {imports: []string{"api", "test/releases", "internal/certs", "bench", "internal/env/child", "client", "shard", "internal/words"}},
+	"test/chaos":   {imports: []string{"api", "shard", "client", "test/sim", "test/releases", "bench", "network/certs", "internal/env/child", "internal/clusterversion", "internal/words"}},
+	"test/elastic": {imports: []string{"api", "test/releases", "network/certs", "bench", "internal/env/child", "client", "shard", "internal/words"}},
 	"test/compare": {imports: []string{"shard", "test/releases", "bench", "internal/env/child", "client", "internal/words"}},
 	// Tests against earlier releases, which they build from the git history.
 	"test/releases": {imports: []string{"test/kit/clustertest", "api", "shard", "replica/machine", "raftgroup", "storage", "client", "internal/env/child", "internal/clusterversion"}, importers: []string{"test/chaos", "test/elastic", "test/compare"}},

@@ -12,7 +12,7 @@ import (
 // clock, with the reason. Each implements an interface that the simulation implements too.
 // They are exempt from Steps and MapOrder.
 var Adapters = map[string]string{
-	"internal/retry/wait.go":                        "the pauses of code that may block; steps are denied its functions",
+	"network/retry/wait.go":                         "the pauses of code that may block; steps are denied its functions",
 	"raftgroup/transport/grpc_snapshot.go":          "the snapshots of the TCP transport",
 	"raftgroup/transport/tcp.go":                    "the TCP transport",
 	"raftgroup/transport/tcp_accept.go":             "the TCP transport",
@@ -61,8 +61,8 @@ var forbiddenFunctions = map[string]string{
 	"(*sync.WaitGroup).Go":      "it starts a goroutine; submit a step instead",
 	"runtime.Gosched":           "a step does not wait for other goroutines",
 
-	"github.com/kiloraft/kiloraft/internal/retry.Do":    "use env.Env.AfterFunc",
-	"github.com/kiloraft/kiloraft/internal/retry.Sleep": "use env.Env.AfterFunc",
+	"github.com/kiloraft/kiloraft/network/retry.Do":    "use env.Env.AfterFunc",
+	"github.com/kiloraft/kiloraft/network/retry.Sleep": "use env.Env.AfterFunc",
 }
 
 // forbiddenImports are packages that code below node does not import, with the

@@ -14,8 +14,8 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
-	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/input/address"
+	"github.com/kiloraft/kiloraft/network/certs"
 )
 
 // etcdTLS names the files of a client in the manner of etcdctl.

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/input/address"
 	"github.com/kiloraft/kiloraft/migrate/etcdimport"
+	"github.com/kiloraft/kiloraft/network/certs"
 )
 
 // TLSFiles are the files with which a command connects to an etcd.

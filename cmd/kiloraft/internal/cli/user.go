@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/kiloraft/kiloraft/internal/dialer/login"
+	"github.com/kiloraft/kiloraft/client/login"
 	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
 )

@@ -19,9 +19,9 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/dialer"
-	"github.com/kiloraft/kiloraft/internal/dialer/login"
+	"github.com/kiloraft/kiloraft/client/login"
+	"github.com/kiloraft/kiloraft/network/certs"
+	"github.com/kiloraft/kiloraft/network/dialer"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/tracing"
+	"github.com/kiloraft/kiloraft/server/tracing"
 )
 
 // diagnosis configures profiles, the log of slow calls, and tracing. A wrong value is only a warning, because members

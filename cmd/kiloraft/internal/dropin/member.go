@@ -10,7 +10,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/etcd/datadir"
 	"github.com/kiloraft/kiloraft/etcd/member"
-	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/network/certs"
 )
 
 const (

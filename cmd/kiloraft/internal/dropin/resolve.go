@@ -12,7 +12,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/etcd/datadir"
 	"github.com/kiloraft/kiloraft/etcd/member"
-	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/network/retry"
 )
 
 // resolveTimeout is etcd's. The name of a new pod may not resolve at once.

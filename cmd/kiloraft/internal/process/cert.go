@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
-	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/network/certs"
 )
 
 // certRecord is a new certificate as JSON.

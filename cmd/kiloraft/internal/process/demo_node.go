@@ -14,9 +14,9 @@ import (
 	"syscall"
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
-	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/env/child"
 	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/network/certs"
 )
 
 // demoNode is a node of a demo, which is a process.

@@ -17,7 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/overload"
+	"github.com/kiloraft/kiloraft/access/overload"
 )
 
 // PacerID identifies one of a node's pacers, and the window of the calls that wait for it.

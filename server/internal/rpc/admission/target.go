@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/overload"
+	"github.com/kiloraft/kiloraft/access/overload"
 )
 
 // The target is a fraction of the shortest timeout of the last timeoutMemory, from overload.SlowRequest to targetMax.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/overload"
+	"github.com/kiloraft/kiloraft/access/overload"
 )
 
 // withdrawsLate is a call whose time runs out after the window has chosen it, and before it is told so.
