@@ -5,7 +5,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -110,7 +109,7 @@ func (c *Client) do(ctx context.Context, x *call, cmd *shard.Command, o *router.
 // prepare makes x the call for a command. On a node, ctx names the user on whose behalf the client writes.
 func (c *Client) prepare(ctx context.Context, x *call, cmd *shard.Command, o router.Options) error {
 	o.OnBehalfOf = ctx
-	cmd.Poll = cmd.Kind == shard.KindGet && rollcall.IsTentative(ctx)
+	cmd.Poll = cmd.Kind == shard.KindGet && router.IsTentative(ctx)
 	return c.router.Prepare(&x.request, cmd, &o, x)
 }
 

@@ -364,12 +364,12 @@ func (n *Node) metaLeaderChanged(l raftgroup.Leadership) {
 func (n *Node) rollCalls() *rollcall.Caller { return n.host.RollCalls() }
 
 // voucherFor is router.Config.Voucher.
-func (n *Node) voucherFor(target shard.NodeID) rollcall.Voucher {
+func (n *Node) voucherFor(target shard.NodeID) shard.Voucher {
 	calls, self := n.calls.Load(), n.cfg.Identity.Node
 	if calls == nil || target == self || !n.gate().IsActive(clusterversion.V14) {
-		return rollcall.Voucher{}
+		return shard.Voucher{}
 	}
-	return rollcall.Voucher{Node: self, Epoch: calls.Voucher(target)}
+	return shard.Voucher{Node: self, Epoch: calls.Voucher(target)}
 }
 
 // newestRevision is raftgroup.Config.NewestRevision.

@@ -62,10 +62,10 @@ func TestReplacedLeaderWithAStoppedClock(t *testing.T) {
 		"earlier revision":  {need: needs(rollcall.Need{Revision: 100}), served: true},
 		"later revision":    {need: needs(rollcall.Need{Revision: 101})},
 		"earlier voucher": {served: true, need: func(follower shard.NodeID, epoch uint64) rollcall.Need {
-			return rollcall.Need{Arrival: rollcall.Vouched(rollcall.Voucher{Node: follower, Epoch: epoch})}
+			return rollcall.Need{Arrival: rollcall.Vouched(shard.Voucher{Node: follower, Epoch: epoch})}
 		}},
 		"later voucher": {need: func(follower shard.NodeID, epoch uint64) rollcall.Need {
-			return rollcall.Need{Arrival: rollcall.Vouched(rollcall.Voucher{Node: follower, Epoch: epoch + 1})}
+			return rollcall.Need{Arrival: rollcall.Vouched(shard.Voucher{Node: follower, Epoch: epoch + 1})}
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -35,16 +35,16 @@ import (
 
 // arrive notes the arrival of a write that its leader has admitted.
 func (w *write) arrive(q *shard.Request, st *Stream) {
-	var voucher rollcall.Voucher
+	var voucher shard.Voucher
 	// A voucher may be older than a closure of an earlier leader.
 	if st != nil && st.trusted && w.r.isInformed() {
-		voucher = rollcall.Voucher{Node: q.VoucherNode, Epoch: q.VoucherEpoch}
+		voucher = shard.Voucher{Node: q.VoucherNode, Epoch: q.VoucherEpoch}
 	}
 	w.arriveWith(voucher)
 }
 
 // arriveWith lets the write arrive now. The voucher may be zero.
-func (w *write) arriveWith(voucher rollcall.Voucher) {
+func (w *write) arriveWith(voucher shard.Voucher) {
 	s := w.r.store
 	w.arrival, w.needsCall = s.cfg.Revisions.Arrive(voucher), false
 	if w.arrival.IsZero() || !s.cfg.RoundTrip.CrossesZones() {
@@ -63,7 +63,7 @@ func (w *write) arriveWith(voucher rollcall.Voucher) {
 	case countVoters(d) > vouchingVotersMax && !s.cfg.RoundTrip.IsLong():
 		w.arrival = rollcall.Arrival{}
 	default:
-		w.arrival, w.needsCall = s.cfg.Revisions.Arrive(rollcall.Voucher{}), true
+		w.arrival, w.needsCall = s.cfg.Revisions.Arrive(shard.Voucher{}), true
 	}
 }
 

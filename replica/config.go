@@ -30,7 +30,7 @@ type RevisionClient interface {
 	Allocate(n int, done func(first shard.Revision, err error))
 	// Arrive returns the arrival of a write that has begun (arrival.go). The voucher may be zero. So is the result if
 	// the oracle's lease may confirm the write.
-	Arrive(v rollcall.Voucher) rollcall.Arrival
+	Arrive(v shard.Voucher) rollcall.Arrival
 	// AllocateArrived allocates n revisions above floor. They are also above all that were allocated before the writes
 	// began, but unlike those of Allocate, they may be below one that was allocated before this call.
 	AllocateArrived(n int, floor shard.Revision, a rollcall.Arrival, done func(first shard.Revision, err error))

@@ -74,7 +74,7 @@ func (x *fakeRevisions) Allocate(n int, done func(shard.Revision, error)) {
 	x.ask(allocation{n: n, done: done})
 }
 
-func (x *fakeRevisions) Arrive(v rollcall.Voucher) rollcall.Arrival {
+func (x *fakeRevisions) Arrive(v shard.Voucher) rollcall.Arrival {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	switch {

@@ -33,7 +33,7 @@ func (c *countingClient) Allocate(n int, done func(shard.Revision, error)) {
 	done(first, nil)
 }
 
-func (c *countingClient) Arrive(rollcall.Voucher) rollcall.Arrival { return rollcall.Arrival{Call: 1} }
+func (c *countingClient) Arrive(shard.Voucher) rollcall.Arrival { return rollcall.Arrival{Call: 1} }
 
 func (c *countingClient) AllocateArrived(n int, _ shard.Revision, _ rollcall.Arrival,
 	done func(shard.Revision, error)) {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/raftgroup"
-	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/replica/machine"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -362,7 +361,7 @@ func (t *transaction) decide() {
 		x.Since = max(x.Since, share.NewestCompared())
 	}
 	if !ledHere {
-		t.w.arriveWith(rollcall.Voucher{}) // a shard that has a part is not closed any further
+		t.w.arriveWith(shard.Voucher{}) // a shard that has a part is not closed any further
 	}
 	if !t.large {
 		for _, held := range [...]bool{true, false} {

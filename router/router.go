@@ -12,7 +12,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/network/retry"
-	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/router/ownwrites"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/policyseq"
@@ -51,7 +50,7 @@ type Config struct {
 	LocalReplica func(key []byte, reverse bool, revision shard.Revision) (shard.ReplicaID, *shard.Descriptor)
 	// Voucher returns a voucher for the writes that are sent to another node now, or the zero value. It must not block.
 	// Only nodes set it.
-	Voucher func(target shard.NodeID) rollcall.Voucher
+	Voucher func(target shard.NodeID) shard.Voucher
 	// SuppliesValues reports whether the Dialer can put back the values that a shard's leader omits from events
 	// (shard.WatchOmitValues). Only the watch routers of nodes set it.
 	SuppliesValues func(shard.ID) bool

@@ -3,7 +3,6 @@ package router
 import (
 	"slices"
 
-	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -99,7 +98,7 @@ func (conn *connection) packLocked(buf []byte) []byte {
 	n, start := conn.node, len(buf)
 	count, controls := 0, 0
 	// The node's lock keeps further requests out of the queue, so the voucher is younger than all in the frame.
-	var voucher rollcall.Voucher
+	var voucher shard.Voucher
 	if makeVoucher := conn.router.cfg.Voucher; makeVoucher != nil && n.queued.head != nil {
 		voucher = makeVoucher(n.id)
 	}

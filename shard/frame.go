@@ -157,6 +157,13 @@ func (q *Request) cutPolicySequence() {
 	}
 }
 
+// Voucher says that a node supported the receiver's node in an epoch when it sent a request. Package rollcall explains
+// how that confirms a leader.
+type Voucher struct {
+	Node  NodeID
+	Epoch uint64 // 0: there is no voucher
+}
+
 // cutVoucher is cutPolicySequence for the voucher.
 func (q *Request) cutVoucher() {
 	r := codec.NewReader(q.Command[1:])

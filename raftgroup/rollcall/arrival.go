@@ -2,29 +2,23 @@ package rollcall
 
 import "github.com/kiloraft/kiloraft/shard"
 
-// Voucher says that a node supported the receiver's node in an epoch when it sent a request.
-type Voucher struct {
-	Node  shard.NodeID
-	Epoch uint64 // 0: there is no voucher
-}
-
-// Confirms reports whether a promise was in force when the voucher was made.
-func (v Voucher) Confirms(p Promise) bool { return p.Node == v.Node && p.Epoch == v.Epoch }
+// IsVouchedBy reports whether the promise was in force when a voucher was made.
+func (p Promise) IsVouchedBy(v shard.Voucher) bool { return p.Node == v.Node && p.Epoch == v.Epoch }
 
 // Arrival has what can confirm a leader for a moment after some requests began. The zero value confirms nothing.
 type Arrival struct {
 	// Vouchers came with the requests that other nodes have sent. A quorum of three has no more senders.
-	Vouchers [2]Voucher
+	Vouchers [2]shard.Voucher
 	// Call is not 0 if any request has no voucher. Calls with this number or a higher one were sent after it arrived.
 	Call uint64
 }
 
 // Vouched returns the arrival of a request that has a voucher. It is zero if the voucher is.
-func Vouched(v Voucher) Arrival {
+func Vouched(v shard.Voucher) Arrival {
 	if v.Epoch == 0 {
 		return Arrival{}
 	}
-	return Arrival{Vouchers: [2]Voucher{v}}
+	return Arrival{Vouchers: [2]shard.Voucher{v}}
 }
 
 // IsZero reports whether nothing is known.
@@ -57,7 +51,7 @@ func (c *Caller) Arrive() Arrival { return Arrival{Call: c.sent.Load() + 1} }
 // force at some moment after it began.
 func (c *Caller) HasConfirmed(promises []Promise, a Arrival) bool {
 	for _, v := range a.Vouchers {
-		if v.Epoch != 0 && !HasQuorum(c.cfg.Node, promises, v.Confirms) {
+		if v.Epoch != 0 && !HasQuorum(c.cfg.Node, promises, func(p Promise) bool { return p.IsVouchedBy(v) }) {
 			return false
 		}
 	}

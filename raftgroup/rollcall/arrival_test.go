@@ -7,7 +7,9 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-func vouchedBy(node shard.NodeID) Arrival { return Vouched(Voucher{Node: node, Epoch: firstEpoch}) }
+func vouchedBy(node shard.NodeID) Arrival {
+	return Vouched(shard.Voucher{Node: node, Epoch: firstEpoch})
+}
 
 func TestVouchersConfirmOnlyAQuorum(t *testing.T) {
 	h := newHarness()
@@ -19,8 +21,8 @@ func TestVouchersConfirmOnlyAQuorum(t *testing.T) {
 		"a voter of three":    {group(2, 3), vouchedBy(2), true},
 		"both other voters":   {group(2, 3), vouchedBy(2).Join(vouchedBy(3)).Join(vouchedBy(2)), true},
 		"nothing":             {group(2, 3), Arrival{}, false},
-		"no epoch":            {group(2, 3), Vouched(Voucher{Node: 2}), false},
-		"another epoch":       {group(2, 3), Vouched(Voucher{Node: 2, Epoch: firstEpoch + 1}), false},
+		"no epoch":            {group(2, 3), Vouched(shard.Voucher{Node: 2}), false},
+		"another epoch":       {group(2, 3), Vouched(shard.Voucher{Node: 2, Epoch: firstEpoch + 1}), false},
 		"no voter":            {group(2, 3), vouchedBy(4), false},
 		"one is no voter":     {group(2, 3), vouchedBy(2).Join(vouchedBy(4)), false},
 		"one is unknown":      {group(2, 3), vouchedBy(2).Join(Arrival{}), false},

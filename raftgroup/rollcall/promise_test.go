@@ -1,11 +1,17 @@
 package rollcall
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
 
 func TestVoucherConfirmsOnlyItsOwnPromise(t *testing.T) {
 	promise := Promise{Node: 2, Epoch: 7}
-	for v, want := range map[Voucher]bool{{2, 7}: true, {2, 6}: false, {2, 8}: false, {3, 7}: false} {
-		if got := v.Confirms(promise); got != want {
+	for v, want := range map[shard.Voucher]bool{
+		{Node: 2, Epoch: 7}: true, {Node: 2, Epoch: 6}: false, {Node: 2, Epoch: 8}: false, {Node: 3, Epoch: 7}: false,
+	} {
+		if got := promise.IsVouchedBy(v); got != want {
 			t.Errorf("%+v confirms %+v: %v, want %v", v, promise, got, want)
 		}
 	}

@@ -45,7 +45,7 @@ func (c *Client) ReceiveDatagram(source shard.NodeID, datagram []byte) {
 
 // serveRemote passes another node's request to this node's oracle, and sends the answer.
 func (c *Client) serveRemote(q remoteRequest) {
-	need := rollcall.Need{Arrival: rollcall.Vouched(rollcall.Voucher{Node: q.source, Epoch: q.voucher})}
+	need := rollcall.Need{Arrival: rollcall.Vouched(shard.Voucher{Node: q.source, Epoch: q.voucher})}
 	c.cfg.Oracle.allocate(q.n, need, 0, func(first shard.Revision, err error) {
 		var answer []byte
 		switch {

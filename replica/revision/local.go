@@ -35,7 +35,7 @@ func (c *Client) hasOracle() bool {
 }
 
 // Arrive implements replica.RevisionClient.
-func (c *Client) Arrive(v rollcall.Voucher) rollcall.Arrival {
+func (c *Client) Arrive(v shard.Voucher) rollcall.Arrival {
 	if c.cfg.RollCalls == nil {
 		return rollcall.Arrival{}
 	}

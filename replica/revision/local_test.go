@@ -89,7 +89,7 @@ func TestLocalRequestGoesTheUsualWay(t *testing.T) {
 
 // A caller's floor counts wherever it stands in a shared request. The oracle has allocated only revision 1.
 func TestSharedRequestKeepsTheHighestFloor(t *testing.T) {
-	vouched := rollcall.Vouched(rollcall.Voucher{Node: 2, Epoch: grantedEpoch})
+	vouched := rollcall.Vouched(shard.Voucher{Node: 2, Epoch: grantedEpoch})
 	for _, want := range []struct {
 		floors []shard.Revision
 		atOnce bool
@@ -106,7 +106,7 @@ func TestSharedRequestKeepsTheHighestFloor(t *testing.T) {
 
 func TestSharedRequestHasAllArrivals(t *testing.T) {
 	c := newCallingClient()
-	vouched, called := c.Arrive(rollcall.Voucher{Node: 2, Epoch: grantedEpoch}), c.Arrive(rollcall.Voucher{})
+	vouched, called := c.Arrive(shard.Voucher{Node: 2, Epoch: grantedEpoch}), c.Arrive(shard.Voucher{})
 	c.env.held = true
 	c.AllocateArrived(1, 0, vouched, func(shard.Revision, error) {})
 	c.AllocateArrived(1, 0, called, func(shard.Revision, error) {})
@@ -122,7 +122,7 @@ func TestRollCallFollowsAnArrivalBetweenZones(t *testing.T) {
 	for roundTrip, want := range map[time.Duration]int{100 * time.Microsecond: 0, 2 * time.Millisecond: 1} {
 		c, r := newCallingClient(), &reply{}
 		c.roundTrip.Set(roundTrip)
-		c.AllocateArrived(1, 0, c.Arrive(rollcall.Voucher{Node: 2, Epoch: grantedEpoch}), r.take)
+		c.AllocateArrived(1, 0, c.Arrive(shard.Voucher{Node: 2, Epoch: grantedEpoch}), r.take)
 		if wantAllocated(t, r, 2); len(c.meta.confirms) != want {
 			t.Errorf("at %v there are %d roll calls, want %d", roundTrip, len(c.meta.confirms), want)
 		}
@@ -145,7 +145,7 @@ func TestRequestsAndAnswersHaveVouchers(t *testing.T) {
 	follower.meta.believes = raftgroup.Leadership{Node: 3}
 	r := allocate(follower.Client, 2)
 	leader.ReceiveDatagram(2, follower.network.sent[0].datagram)
-	want := rollcall.Need{Arrival: rollcall.Vouched(rollcall.Voucher{Node: 2, Epoch: grantedEpoch})}
+	want := rollcall.Need{Arrival: rollcall.Vouched(shard.Voucher{Node: 2, Epoch: grantedEpoch})}
 	if got := leader.meta.needs[len(leader.meta.needs)-1]; got != want || leader.vouchers != 1 {
 		t.Fatalf("the oracle needs %+v, and has sent %d vouchers", got, leader.vouchers)
 	}

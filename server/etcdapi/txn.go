@@ -20,7 +20,7 @@ package etcdapi
 //
 // A read at G waits for all writes of its shard up to G. But by the invariant it does not matter where a plan comes from. So the first
 // plan for single keys reads their latest values and does not ask for G. Only its commit counts. If it would answer or refuse without
-// one, it is made again at G. For the same reason, its gets need not confirm their leaders (rollcall.Tentative).
+// one, it is made again at G. For the same reason, its gets need not confirm their leaders (router.Tentative).
 // If the failure branch writes nothing, that plan does not even read the compares (txn_assumed.go).
 //
 // # Large deletes
@@ -44,7 +44,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/words"
-	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
+	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
@@ -223,7 +223,7 @@ func (t *txn) run(ctx context.Context, r *pb.TxnRequest) (_ *pb.TxnResponse, err
 func (t *txn) planAndCommit(ctx context.Context, r *pb.TxnRequest) (response *pb.TxnResponse, err error) {
 	planning := ctx
 	if gate := t.view.s.cfg.Gate; t.mode <= onLatest && gate != nil && gate.IsActive(clusterversion.V13) {
-		planning = rollcall.Tentative(ctx)
+		planning = router.Tentative(ctx)
 	}
 	if response, err = t.planAll(planning, r); err != nil {
 		return nil, err

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/placement/catalog"
-	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -71,7 +70,7 @@ var vouchedWrites = []func(*oldOracle) func(){
 
 // arrivals is what the scenarios of this file add to an oldOracle.
 type arrivals struct {
-	voucher rollcall.Voucher
+	voucher shard.Voucher
 	held    []func() // one for each of vouchedWrites
 	late    int      // vouched writes that have reached an old oracle
 	inPast  int      // those that have got a revision from it
@@ -96,12 +95,12 @@ func (o *oldOracle) vouch() {
 			}
 		})
 	}
-	a.voucher = rollcall.Voucher{Node: sender.ID, Epoch: sender.node.Host().RollCalls().Voucher(o.old.ID)}
+	a.voucher = shard.Voucher{Node: sender.ID, Epoch: sender.node.Host().RollCalls().Voucher(o.old.ID)}
 	o.Require(a.voucher.Epoch != 0, "%s does not support the oracle", sender.Name)
 }
 
 // deliver lets n3 receive a write. Its target is always current, so that only the rules of arrivals can stop it.
-func (o *oldOracle) deliver(cmd shard.Command, v rollcall.Voucher, fromNode bool, answer func(shard.Result, error)) {
+func (o *oldOracle) deliver(cmd shard.Command, v shard.Voucher, fromNode bool, answer func(shard.Result, error)) {
 	n := o.old
 	if o.raw.sequence++; cmd.Op == (shard.OpID{}) {
 		cmd.Op = shard.OpID{Session: o.raw.session, Sequence: o.raw.sequence}
@@ -205,7 +204,7 @@ func (o *oldOracle) vouchedPutBesideWatch() func() {
 func (o *oldOracle) vouchedPutsAndALaterOne() func() {
 	first, second := o.vouchedPut(), o.vouchedPut()
 	n2 := o.nodes[1]
-	next := rollcall.Voucher{Node: n2.ID, Epoch: n2.node.Host().RollCalls().Voucher(o.old.ID) + 1}
+	next := shard.Voucher{Node: n2.ID, Epoch: n2.node.Host().RollCalls().Voucher(o.old.ID) + 1}
 	return func() {
 		first()
 		second()

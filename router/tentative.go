@@ -1,4 +1,4 @@
-package rollcall
+package router
 
 import "context"
 
