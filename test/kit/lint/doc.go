@@ -1,9 +1,9 @@
 // Package lint has tests of Kiloraft's own rules for its source code. go vet and staticcheck
 // find mistakes that any Go program can have. These rules are about this module:
 //
-//	Imports       packages import only earlier layers (layers.go)
-//	Steps         code below node starts no goroutine and uses no real clock, so that it
-//	              runs in the simulation
+//	Imports       packages import only lower floors (floors.go)
+//	Steps         package node and its imports start no goroutine and use no real clock, so that
+//	              they run in the simulation
 //	MapOrder      such code does not follow the random order of a map
 //	FuzzTests     every decoder has a fuzz test
 //	SkippedTests  no test skips itself without a reason
@@ -14,6 +14,6 @@
 // whole module. Other tests run each rule on the small module in testdata, whose comments
 // `want "text"` mark the expected findings.
 //
-// Add a new package to the table in layers.go. Add a file that must use goroutines or the
-// network to the table of adapters in steps.go, with the reason.
+// Add a file that must use goroutines or the network to the table of adapters in steps.go, with
+// the reason.
 package lint

@@ -2,28 +2,22 @@ package lint
 
 import (
 	"slices"
-	"strconv"
 	"strings"
 )
 
-// Imports checks that packages import only earlier layers, that shard and internal/env import
-// only the standard library, that raft's protobuf types stay in the packages of the log, and
-// that production code does not import testing. Tests may import later layers.
+// Imports checks that packages import only lower floors, and the rules for Raft's types, Pebble and test support in
+// checkImport. Tests may import any floor.
 func Imports(m *Module) []Finding {
 	var found []Finding
 	for _, p := range m.Packages {
-		owner := ownerOf(p.Path)
-		if owner == "" {
-			found = append(found, Finding{Path: p.Path, Rule: "imports", Text: "this package has no layer; add it to test/kit/lint/layers.go"})
+		if floorOf(p.Path) < 0 && !slices.Contains(besideFloors, folderOf(p.Path)) {
+			found = append(found, Finding{Path: p.Path, Rule: "imports",
+				Text: "this package is on no floor; move it into the top-level folder whose job it serves"})
 			continue
 		}
 		for _, f := range p.Files {
 			for _, spec := range f.Imports() {
-				path, err := strconv.Unquote(spec.Path.Value)
-				if err != nil {
-					panic(err) // the parser has accepted it
-				}
-				if text := checkImport(p, owner, f, path); text != "" {
+				if text := checkImport(p.Path, f, importPath(spec)); text != "" {
 					found = append(found, m.finding(f, spec, "imports", "%s", text))
 				}
 			}
@@ -33,8 +27,9 @@ func Imports(m *Module) []Finding {
 }
 
 // checkImport returns what is wrong with one import, or "".
-func checkImport(p *Package, owner string, f *File, path string) string {
-	if strings.HasPrefix(path, "go.etcd.io/raft/v3/raftpb") && !mayImportRaftpb(owner) {
+func checkImport(importer string, f *File, path string) string {
+	folder := folderOf(importer)
+	if strings.HasPrefix(path, "go.etcd.io/raft/v3/raftpb") && folder != "raftgroup" && folder != "storage" {
 		return "raftpb stays inside raftgroup and storage, so that a later raft is a small change"
 	}
 	if f.Test {
@@ -43,48 +38,35 @@ func checkImport(p *Package, owner string, f *File, path string) string {
 	own, inside := strings.CutPrefix(path, ModulePath+"/")
 	switch {
 	case path == "testing" || strings.HasPrefix(path, "testing/"):
-		if !isTestSupport(p.Path) {
+		if !isTestSupport(importer) {
 			return "production code does not import " + path
 		}
 	case inside:
-		return checkLayers(p.Path, owner, f.Path, own)
-	case (owner == "shard" || owner == "internal/env") && !isStandardLibrary(path):
-		return owner + " imports the standard library only, not " + path
+		return checkOwnImport(importer, own)
+	case (importer == "shard" || importer == "internal/env") && !isStandardLibrary(path):
+		return importer + " imports the standard library only, not " + path
 	}
 	return ""
 }
 
-func checkLayers(importer, owner, file, imported string) string {
-	target := ownerOf(imported)
+// checkOwnImport is checkImport for a package of this module.
+func checkOwnImport(importer, imported string) string {
+	source, target := folderOf(importer), folderOf(imported)
 	switch {
-	case target == "":
-		return imported + " has no layer; add it to test/kit/lint/layers.go"
-	case isTestSupport(imported) && !isTestSupport(importer) && importer != "test/sim":
+	case source == "docs" && imported != "client" && imported != "server/embedded":
+		return "the examples import only client and server/embedded, which are the packages that users may rely on"
+	case floorOf(importer) < 0, isTestSupport(importer) && target == "test":
+		return ""
+	case isTestSupport(imported) && !isTestSupport(importer):
 		return imported + " is test support; production code does not import it"
-	case target == owner:
+	case source == target:
 		return ""
-	}
-	if rule, ok := exceptions[target]; ok {
-		if !slices.Contains(rule.importers, owner) || !mayUseRealWorld(file, owner) {
-			return target + " is not for " + file
-		}
-		return ""
-	}
-	if rule, ok := exceptions[owner]; ok {
-		if !slices.Contains(rule.imports, target) {
-			return owner + " does not import " + target
-		}
-		return ""
-	}
-	if layerOf(target) >= layerOf(owner) {
-		return owner + " imports only earlier layers, and " + target + " is not in one"
+	case floorOf(imported) < 0 || floorOf(imported) >= floorOf(importer):
+		return source + " imports only lower floors, and " + target + " is not on one"
+	case (source == "client" || source == "router") && (target == "raftgroup" || target == "storage"):
+		return source + " imports nothing of " + target + ", so that applications link neither Raft nor Pebble"
 	}
 	return ""
-}
-
-// mayImportRaftpb reports whether a package handles raft's log or messages.
-func mayImportRaftpb(owner string) bool {
-	return owner == "raftgroup" || owner == "raftgroup/transport" || owner == "storage"
 }
 
 // isTestSupport reports whether a package is for tests only: its name ends in "test".

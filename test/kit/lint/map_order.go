@@ -24,13 +24,16 @@ var sortingFunctions = map[string]bool{
 // matter, a comment `//order-free: reason` on the line or on the line above says why.
 func MapOrder(m *Module) []Finding {
 	var found []Finding
-	for _, p := range m.Packages {
-		if owner := ownerOf(p.Path); isTestSupport(p.Path) || !consistsOfSteps(owner) && owner != "node" && owner != "test/sim" {
-			continue
+	check := func(p *Package, f *File) {
+		if _, exempt := Adapters[f.Path]; f.Built && !exempt {
+			found = append(found, m.order(p, f)...)
 		}
-		for _, f := range p.Files {
-			if _, exempt := Adapters[f.Path]; f.Built && !f.Generated && !exempt {
-				found = append(found, m.order(p, f)...)
+	}
+	m.eachStepFile(check)
+	for _, p := range m.Packages {
+		if p.Path == "test/sim" {
+			for _, f := range p.Files {
+				check(p, f)
 			}
 		}
 	}

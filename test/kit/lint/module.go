@@ -50,6 +50,9 @@ type File struct {
 // Imports returns the import declarations of f.
 func (f *File) Imports() []*ast.ImportSpec { return f.Syntax.Imports }
 
+// importPath returns the path that a declaration imports.
+func importPath(spec *ast.ImportSpec) string { return strings.Trim(spec.Path.Value, "\"`") }
+
 // Finding is a violation of a rule.
 type Finding struct {
 	Path string // file or folder, relative to the module's root

@@ -82,14 +82,14 @@ func TestStaleAdapters(t *testing.T) {
 	}
 }
 
-func TestPackagesWithoutALayer(t *testing.T) {
+func TestPackagesOnNoFloor(t *testing.T) {
 	var got []string
 	for _, f := range Imports(loadTestModule(t)) {
 		if f.Line == 0 {
 			got = append(got, f.String())
 		}
 	}
-	if len(got) != 1 || !strings.HasPrefix(got[0], "attic: this package has no layer") {
+	if len(got) != 1 || !strings.HasPrefix(got[0], "attic: this package is on no floor") {
 		t.Errorf("found %q", got)
 	}
 }
@@ -111,18 +111,6 @@ func TestLayout(t *testing.T) {
 	for i := range want {
 		if !strings.HasPrefix(got[i], want[i]) {
 			t.Errorf("found %q, want %q", got[i], want[i])
-		}
-	}
-}
-
-func TestOwnerOf(t *testing.T) {
-	for pkg, want := range map[string]string{
-		"shard": "shard", "replica/machine": "replica/machine", "replica/machine/x": "replica/machine", "shardy": "",
-		"api/kiloraftpb": "api", "internal/env": "internal/env", "internal/env/prod": "internal/env/prod",
-		"internal/other": "", "cmd/kiloraft": "cmd", "": "",
-	} {
-		if got := ownerOf(pkg); got != want {
-			t.Errorf("package %q belongs to %q, want %q", pkg, got, want)
 		}
 	}
 }

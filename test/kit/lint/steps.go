@@ -4,14 +4,15 @@ import (
 	"go/ast"
 	"go/types"
 	"slices"
-	"strconv"
 	"strings"
 )
 
-// Adapters are the files below node that may use goroutines, the network or the real
+// Adapters are the files in and below package node that may use goroutines, the network or the real
 // clock, with the reason. Each implements an interface that the simulation implements too.
 // They are exempt from Steps and MapOrder.
 var Adapters = map[string]string{
+	"etcd/member/config.go":                         "parses URLs and addresses, and opens none",
+	"node/ask/wait.go":                              "the form of a question for code that may block",
 	"network/retry/wait.go":                         "the pauses of code that may block; steps are denied its functions",
 	"raftgroup/transport/grpc_snapshot.go":          "the snapshots of the TCP transport",
 	"raftgroup/transport/tcp.go":                    "the TCP transport",
@@ -61,11 +62,12 @@ var forbiddenFunctions = map[string]string{
 	"(*sync.WaitGroup).Go":      "it starts a goroutine; submit a step instead",
 	"runtime.Gosched":           "a step does not wait for other goroutines",
 
+	"github.com/kiloraft/kiloraft/node/ask.Wait":       "use ask.All",
 	"github.com/kiloraft/kiloraft/network/retry.Do":    "use env.Env.AfterFunc",
 	"github.com/kiloraft/kiloraft/network/retry.Sleep": "use env.Env.AfterFunc",
 }
 
-// forbiddenImports are packages that code below node does not import, with the
+// forbiddenImports are packages that a step does not import, with the
 // alternative. Each stands for all packages below it.
 var forbiddenImports = map[string]string{
 	"math/rand":   "use env.Env.Uint64",
@@ -76,8 +78,8 @@ var forbiddenImports = map[string]string{
 	"io/ioutil":   "reach files through vfs.FS",
 }
 
-// Steps checks that code below node consists of steps, so that it runs in the simulation:
-// it has no go statement and no select, and uses no real clock, timer, randomness, network or
+// Steps checks that package node and all that it imports consist of steps, so that they run in the simulation:
+// they have no go statement and no select that waits, and use no real clock, timer, randomness, network or
 // file. Tests and Adapters are exempt.
 func Steps(m *Module) []Finding {
 	var found []Finding
@@ -104,15 +106,28 @@ func StaleAdapters(m *Module) []Finding {
 	return found
 }
 
-// eachStepFile visits the production files of all packages below node.
+// stepRoots are the packages from which the simulation assembles a cluster.
+var stepRoots = []string{"node", "raftgroup/transport"}
+
+// eachStepFile visits the production files of stepRoots, and of all packages that these import other than through Adapters.
 func (m *Module) eachStepFile(visit func(*Package, *File)) {
-	for _, p := range m.Packages {
-		if !consistsOfSteps(ownerOf(p.Path)) || isTestSupport(p.Path) {
+	reached := slices.Clone(stepRoots)
+	for i := 0; i < len(reached); i++ {
+		at := slices.IndexFunc(m.Packages, func(p *Package) bool { return p.Path == reached[i] })
+		if at < 0 {
 			continue
 		}
+		p := m.Packages[at]
 		for _, f := range p.Files {
-			if !f.Test && !f.Generated {
-				visit(p, f)
+			if f.Test || f.Generated {
+				continue
+			}
+			visit(p, f)
+			for _, spec := range f.Imports() {
+				own, inside := strings.CutPrefix(importPath(spec), ModulePath+"/")
+				if inside && Adapters[f.Path] == "" && !slices.Contains(reached, own) {
+					reached = append(reached, own)
+				}
 			}
 		}
 	}
@@ -124,23 +139,25 @@ func (m *Module) steps(p *Package, f *File) []Finding {
 		found = append(found, m.finding(f, n, "steps", format, args...))
 	}
 	for _, spec := range f.Imports() {
-		path, _ := strconv.Unquote(spec.Path.Value)
+		path := importPath(spec)
 		for tree, instead := range forbiddenImports {
 			if path == tree || strings.HasPrefix(path, tree+"/") {
-				report(spec, "code below node does not import %s: %s", path, instead)
+				report(spec, "a step does not import %s: %s", path, instead)
 			}
 		}
 	}
 	ast.Inspect(f.Syntax, func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.GoStmt:
-			report(n, "code below node starts no goroutine: submit a step to a queue")
+			report(n, "a step starts no goroutine: submit a step to a queue")
 		case *ast.SelectStmt:
-			report(n, "code below node does not wait in a select: report by a callback")
+			if !isPoll(n) {
+				report(n, "a step does not wait in a select: report by a callback")
+			}
 		case *ast.Ident:
 			if name := functionName(p.Info, n); name != "" {
 				if instead, ok := forbiddenFunctions[name]; ok {
-					report(n, "code below node does not use %s: %s", name, instead)
+					report(n, "a step does not use %s: %s", name, instead)
 				}
 			}
 		}
@@ -148,6 +165,12 @@ func (m *Module) steps(p *Package, f *File) []Finding {
 	})
 	slices.SortStableFunc(found, func(a, b Finding) int { return a.Line - b.Line })
 	return found
+}
+
+// isPoll reports whether a select has one case and a default. It then neither waits nor chooses at random.
+func isPoll(s *ast.SelectStmt) bool {
+	isDefault := func(clause ast.Stmt) bool { return clause.(*ast.CommClause).Comm == nil }
+	return len(s.Body.List) == 2 && slices.ContainsFunc(s.Body.List, isDefault)
 }
 
 // functionName returns the full name of the function or method that an identifier refers to, or

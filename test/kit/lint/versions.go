@@ -24,7 +24,7 @@ func Versions(m *Module) []Finding {
 	}
 	for _, p := range m.Packages {
 		for _, f := range p.Files {
-			applies := ownerOf(p.Path) == stateMachine && !f.Test
+			applies := p.Path == stateMachine && !f.Test
 			ast.Inspect(f.Syntax, func(n ast.Node) bool {
 				id, ok := n.(*ast.Ident)
 				switch {

@@ -1,2 +1,2 @@
-// Package router imports what only an adapter may.
+// Package router imports a lower floor that is not for it.
 package router

@@ -1,3 +1,3 @@
 package router
 
-import _ "github.com/kiloraft/kiloraft/internal/env/prod" // want imports "is not for router/router.go"
+import _ "github.com/kiloraft/kiloraft/raftgroup" // want imports "nothing of raftgroup"

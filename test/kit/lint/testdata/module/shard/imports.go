@@ -3,7 +3,7 @@ package shard
 import (
 	"testing" // want imports "does not import testing"
 
-	"github.com/kiloraft/kiloraft/storage" // want imports "only earlier layers"
+	"github.com/kiloraft/kiloraft/storage" // want imports "only lower floors"
 	_ "go.etcd.io/raft/v3/raftpb"          // want imports "raftpb stays"
 )
 

@@ -15,6 +15,10 @@ func steps(ctx context.Context, c chan int) {
 	case <-c:
 	case <-wall.After(1): // want steps "time.After"
 	}
+	select {
+	case <-c:
+	default:
+	}
 	_ = wall.Now() // want steps "time.Now"
 	_ = rand.Uint64()
 	_ = net.IPv4len

@@ -1,6 +1,10 @@
 package storage
 
-import "os"
+import (
+	"os"
+
+	_ "github.com/kiloraft/kiloraft/internal/env/prod"
+)
 
 // Engine is what others import.
 var Engine = os.Args

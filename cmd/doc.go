@@ -1,0 +1,2 @@
+// Package cmd holds the command line. The only command is kiloraft, a thin shell over the other folders.
+package cmd

@@ -1,0 +1,8 @@
+// Package etcd reads and writes etcd's flags and files. etcd's API is in server/etcdapi, and the ways to move etcd's
+// data into a cluster are in migrate. Its code is in these packages:
+//
+//	member         the configuration of a node that runs as a member, with etcd's flags
+//	datadir        the layout of a member's data directory
+//	etcdsnapshot   etcd's snapshot files and its WAL
+//	autocompact    the values of the setting etcd.compaction
+package etcd

@@ -1,0 +1,10 @@
+// Package internal holds the libraries that import nothing of the store:
+//
+//	clusterversion   the cluster version, which determines the formats that a node may write
+//	codec            helpers for binary encodings
+//	env              the clock and queues on which steps run, and access to the operating system
+//	input            parses what people type and save
+//	loglevel         the override of a node's log level
+//	spool            sorts more data than fits in memory
+//	words            formats numbers for people
+package internal

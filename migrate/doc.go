@@ -1,0 +1,6 @@
+// Package migrate fills a cluster with data from elsewhere. Its code is in these packages:
+//
+//	bulkload     loads keys, leases and users into a new cluster; restores and standbys use it too
+//	etcdimport   imports a running etcd, its snapshot or its data directory
+//	takeover     lets the members of `kiloraft etcd` take over etcd's data directories in place
+package migrate

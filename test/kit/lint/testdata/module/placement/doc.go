@@ -1,0 +1,2 @@
+// Package placement is on the floor of client.
+package placement

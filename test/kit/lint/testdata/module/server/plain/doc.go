@@ -1,0 +1,2 @@
+// Package plain breaks no rule.
+package plain
