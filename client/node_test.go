@@ -31,7 +31,7 @@ func startNode() (address string, stop func()) {
 	environment, done := prod.New(), make(chan struct{}, 1)
 	signal := func(storage.Identity) { done <- struct{}{} }
 	engine := must(storage.Open(storage.Config{Dir: dir, Env: environment, Logger: quiet(), Fatal: check}))
-	check(node.Bootstrap(engine, environment, address, 2, signal))
+	check(node.Bootstrap(engine, environment, address, node.InitOptions{Shards: 2}, signal))
 	<-done
 	environment.Close()
 	check(engine.Close())

@@ -24,14 +24,9 @@ const firstNode shard.NodeID = 1
 
 // Bootstrap makes an empty store the first node of a new cluster. One synced batch contains the
 // identity, the meta shard with its records, and user shards with one voter each. If they are fewer than
-// initialShards, placement splits them when other nodes have replicas. A crash leaves either nothing or a
+// o.Shards, placement splits them when other nodes have replicas. A crash leaves either nothing or a
 // whole cluster. done is called once the batch is durable.
-func Bootstrap(e *storage.Engine, environment env.Env, advertise string, initialShards int, done func(storage.Identity)) error {
-	return bootstrap(e, environment, advertise, InitOptions{Shards: initialShards}, clusterversion.V1, done)
-}
-
-func bootstrap(e *storage.Engine, environment env.Env, advertise string, o InitOptions, version clusterversion.Version,
-	done func(storage.Identity)) error {
+func Bootstrap(e *storage.Engine, environment env.Env, advertise string, o InitOptions, done func(storage.Identity)) error {
 	descriptors, err := catalog.FoundingDescriptors(firstNode, o.Shards)
 	if err != nil {
 		return err
@@ -40,7 +35,7 @@ func bootstrap(e *storage.Engine, environment env.Env, advertise string, o InitO
 	if err != nil {
 		return err
 	}
-	cluster := clusterid.New(environment.Uint64(), environment.Uint64(), version >= clusterversion.V15)
+	cluster := clusterid.New(environment.Uint64(), environment.Uint64(), o.Version >= clusterversion.V15)
 	id := storage.Identity{Cluster: cluster, Node: firstNode, Incarnation: 1}
 	b := e.NewBatch()
 	b.PutIdentity(id)

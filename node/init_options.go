@@ -1,13 +1,10 @@
 package node
 
 import (
-	"fmt"
-
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/node/standbykeeper"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
-	"github.com/kiloraft/kiloraft/shard"
 )
 
 // InitOptions describes a new cluster.
@@ -26,27 +23,11 @@ type InitOptions struct {
 const replicasOfLongList = 5
 
 // optionsOfList returns the options of a cluster that a list of addresses founds by itself.
-func optionsOfList(addresses int, version clusterversion.Version) InitOptions {
-	switch {
-	case version < clusterversion.V8:
-		return InitOptions{Shards: 1}
-	case addresses >= replicasOfLongList:
+func optionsOfList(addresses int) InitOptions {
+	if addresses >= replicasOfLongList {
 		return InitOptions{Shards: 1, Replicas: replicasOfLongList, voters: replicasOfLongList}
 	}
 	return InitOptions{Shards: 1, voters: placement.ReplicationFactor}
-}
-
-// checkAt returns an InvalidError if a cluster version lacks what the options need.
-func (o InitOptions) checkAt(version clusterversion.Version) error {
-	if o.Standby && version < clusterversion.V9 {
-		reason := fmt.Sprintf("needs cluster version 9, and this cluster would begin at %d", version)
-		return &shard.InvalidError{Field: "a standby", Reason: reason}
-	}
-	if o.Replicas != 0 && version < clusterversion.V8 {
-		reason := fmt.Sprintf("need cluster version 8, and this cluster would begin at %d", version)
-		return &shard.InvalidError{Field: "replicas", Reason: reason}
-	}
-	return nil
 }
 
 // records returns the meta shard's records for the options, in a cluster that begins with the given user shards.

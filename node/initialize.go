@@ -231,12 +231,11 @@ func (i *Initializer) decide() {
 	case d.err != nil:
 		i.end(storage.Identity{}, d.err)
 	case d.found && i.member != nil:
-		i.foundAsMember()
+		i.bootstrap(initRequest{i.member.options(i.cfg.Advertise, i.token), i.end})
 	case d.found && i.lone != nil:
 		i.bootstrap(initRequest{*i.cfg.Alone, i.end})
 	case d.found:
-		version, _ := i.foundingVersion(0) // only a requested version is refused
-		i.bootstrap(initRequest{optionsOfList(len(i.addresses), version), i.end})
+		i.bootstrap(initRequest{optionsOfList(len(i.addresses)), i.end})
 	case len(d.members) > 0:
 		i.join(d.members)
 	default:
@@ -276,27 +275,29 @@ func (i *Initializer) wait(reason string, err error) {
 }
 
 func (i *Initializer) bootstrap(r initRequest) {
-	r.Standby = r.Standby || i.cfg.Standby
-	version, err := i.foundingVersion(r.Version)
-	if err == nil {
-		err = r.checkAt(version)
-	}
-	if err == nil {
-		err = bootstrap(i.cfg.Engine, i.cfg.Env, i.cfg.Advertise, r.InitOptions, version, func(id storage.Identity) {
-			i.raise(version, version, func(err error) {
-				if err == nil {
-					i.cfg.Logger.Info("bootstrapped a new cluster", "cluster", id.Cluster, "shards", r.Shards, "version", version)
-				}
-				r.done(id, err)
-				i.end(id, err)
-			})
-		})
-	}
-	if err != nil { // nothing was written: an option is out of bounds
+	refuse := func(err error) { // the store stays empty
 		r.done(storage.Identity{}, err)
 		i.busy = false
 		i.ask()
 	}
+	r.Standby = r.Standby || i.cfg.Standby
+	var err error
+	if r.Version, err = i.foundingVersion(r.Version); err != nil {
+		refuse(err)
+		return
+	}
+	write := func(done func(storage.Identity)) {
+		if err := Bootstrap(i.cfg.Engine, i.cfg.Env, i.cfg.Advertise, r.InitOptions, done); err != nil {
+			refuse(err) // an option is out of bounds
+		}
+	}
+	i.identify(r.Version, r.Version, write, func(id storage.Identity, err error) {
+		if err == nil {
+			i.cfg.Logger.Info("bootstrapped a new cluster", "cluster", id.Cluster, "shards", r.Shards, "version", r.Version)
+		}
+		r.done(id, err)
+		i.end(id, err)
+	})
 }
 
 // foundingVersion returns the version of a new cluster: the requested one, or else the newest one that this
@@ -308,8 +309,15 @@ func (i *Initializer) foundingVersion(requested clusterversion.Version) (cluster
 			supported, oldest = a.Newest, address
 		}
 	}
-	if requested == 0 {
+	switch {
+	case supported < clusterversion.Oldest:
+		return 0, &shard.InvalidError{Field: "the node at " + oldest, Reason: fmt.Sprintf("supports cluster versions up to %s, "+
+			"and this one needs at least %s; start all nodes with the same binary", supported.Describe(), clusterversion.Oldest.Describe())}
+	case requested == 0:
 		return supported, nil
+	case requested < clusterversion.Oldest:
+		return 0, &shard.InvalidError{Field: "cluster version", Reason: fmt.Sprintf("%d is too old; this binary runs at versions %d to %d",
+			requested, clusterversion.Oldest, clusterversion.Newest)}
 	}
 	if _, known := clusterversion.Lookup(requested); !known || requested > supported {
 		return 0, &shard.InvalidError{Field: "cluster version", Reason: fmt.Sprintf("%d is not supported by the node at %s, whose newest is %s", requested, oldest, supported.Describe())}
@@ -317,11 +325,24 @@ func (i *Initializer) foundingVersion(requested clusterversion.Version) (cluster
 	return requested, nil
 }
 
-// raise gives a store that has just got its identity the versions of its cluster. Then done runs on the queue.
+// identify gives the store the identity that write commits, and the versions of its cluster. Then done runs on the queue.
 //
-// The identity goes first. An empty store must stay at version 1, because it may still join any cluster. After
-// a crash in between, a node that has joined raises its store when it reads the cluster's record, and one that
-// has founded runs a cluster of version 1.
+// The store is raised to the oldest version first, so that no crash leaves an identity in a store that has to be
+// migrated. It is raised further only afterwards, because an empty store may still join any cluster. After a crash in
+// between, a node that has joined raises its store when it reads the cluster's record, and one that has founded runs
+// a cluster of the oldest version.
+func (i *Initializer) identify(minimum, active clusterversion.Version, write func(done func(storage.Identity)),
+	done func(storage.Identity, error)) {
+	i.raise(clusterversion.Oldest, clusterversion.Oldest, func(err error) {
+		if err != nil {
+			done(storage.Identity{}, err)
+			return
+		}
+		write(func(id storage.Identity) { i.raise(minimum, active, func(err error) { done(id, err) }) })
+	})
+}
+
+// raise raises the store, and then runs done on the queue.
 func (i *Initializer) raise(minimum, active clusterversion.Version, done func(error)) {
 	i.queue.Submit(func() {
 		err := i.cfg.Engine.RaiseMinimum(minimum)
@@ -337,6 +358,14 @@ func (i *Initializer) raise(minimum, active clusterversion.Version, done func(er
 // join asks the members, one after the other, for an identity. If an answer is lost its node ID
 // stays unused, which is harmless: a node exists for the cluster only after it has registered.
 func (i *Initializer) join(members []string) {
+	if said := i.answers[members[0]]; said.Newest < clusterversion.Oldest {
+		if len(members) > 1 {
+			i.join(members[1:])
+		} else {
+			i.end(storage.Identity{}, i.oldCluster(members[0], said.Newest))
+		}
+		return
+	}
 	i.cfg.Peers.Join(members[0], i.cfg.Advertise, i.token, joinTimeout, func(m Membership, err error) {
 		i.queue.Submit(func() {
 			var denied *shard.DeniedError
@@ -348,6 +377,8 @@ func (i *Initializer) join(members []string) {
 				i.join(members[1:])
 			case err != nil:
 				i.wait("the cluster at "+members[0]+" to accept it", err)
+			case m.Active < clusterversion.Oldest:
+				i.end(storage.Identity{}, i.oldCluster(members[0], m.Active))
 			default:
 				i.adopt(members[0], &m)
 			}
@@ -355,16 +386,25 @@ func (i *Initializer) join(members []string) {
 	})
 }
 
+// oldCluster refuses to join a cluster that is at most at the given version.
+func (i *Initializer) oldCluster(member string, version clusterversion.Version) error {
+	return fmt.Errorf("%s %s: the cluster is not beyond version %s, and this binary runs only at version %s or later; "+
+		"upgrade the cluster first, or start this node with the binary of the other nodes",
+		i.listFlag(), member, version.Describe(), clusterversion.Oldest.Describe())
+}
+
 func (i *Initializer) adopt(member string, m *Membership) {
-	err := adopt(i.cfg.Engine, m, func(id storage.Identity) {
-		i.raise(m.Minimum, m.Active, func(err error) {
-			i.cfg.Logger.Info("joined a cluster", "cluster", id.Cluster, "node", id.Node, "through", member)
-			i.end(id, err)
-		})
-	})
-	if err != nil {
-		i.end(storage.Identity{}, err)
+	write := func(done func(storage.Identity)) {
+		if err := adopt(i.cfg.Engine, m, done); err != nil {
+			i.end(storage.Identity{}, err)
+		}
 	}
+	i.identify(m.Minimum, m.Active, write, func(id storage.Identity, err error) {
+		if err == nil {
+			i.cfg.Logger.Info("joined a cluster", "cluster", id.Cluster, "node", id.Node, "through", member)
+		}
+		i.end(id, err)
+	})
 }
 
 // initialization is what follows from the answers of a round.

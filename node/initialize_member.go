@@ -8,10 +8,8 @@ import (
 	"time"
 
 	etcdmember "github.com/kiloraft/kiloraft/etcd/member"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/storage"
 )
 
 // With etcd's flags an Initializer asks the addresses of --initial-cluster, and joins a cluster at any of them. It
@@ -255,21 +253,6 @@ func (m *memberStart) options(advertise string, token uint64) InitOptions {
 		o.voters = catalog.VotersOfMembers(len(o.roster) - learners)
 	}
 	return o
-}
-
-// foundAsMember raises the store first, so that no crash leaves a roster or a standby in an older cluster version.
-func (i *Initializer) foundAsMember() {
-	version := clusterversion.V8
-	if i.cfg.Standby {
-		version = clusterversion.V9
-	}
-	i.raise(version, version, func(err error) {
-		if err != nil {
-			i.end(storage.Identity{}, err)
-			return
-		}
-		i.bootstrap(initRequest{i.member.options(i.cfg.Advertise, i.token), func(storage.Identity, error) {}})
-	})
 }
 
 // listFlag returns the flag that has the addresses, for errors.

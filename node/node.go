@@ -1,6 +1,7 @@
 package node
 
 import (
+	"fmt"
 	"log/slog"
 	"math"
 	"slices"
@@ -214,6 +215,9 @@ type Node struct {
 // New wires a node and starts all replicas of its store. The node registers with the
 // cluster as soon as the meta shard answers.
 func New(cfg Config) (*Node, error) {
+	if active := cfg.Engine.Gate().State().Active; active < clusterversion.Oldest {
+		return nil, fmt.Errorf("the store is at cluster version %d, and was not migrated to %d", active, clusterversion.Oldest)
+	}
 	n := &Node{cfg: cfg, log: cfg.Logger, started: cfg.Env.Now(), queue: cfg.Env.NewQueue("node"), addresses: cfg.Addresses}
 	n.refusals = refusals.NewLog(cfg.Env.Now)
 	n.overload.Now = env.Stopwatch(cfg.Env)

@@ -65,7 +65,7 @@ func TestIsMajority(t *testing.T) {
 func openTestStore(t *testing.T) (*storage.Engine, *prod.Env) {
 	e, env := openEmptyStore(t)
 	waitDurable(t, func(done func()) error {
-		return Bootstrap(e, env, "127.0.0.1:1", 1, func(storage.Identity) { done() })
+		return Bootstrap(e, env, "127.0.0.1:1", InitOptions{Shards: 1}, func(storage.Identity) { done() })
 	})
 	b := e.NewBatch()
 	b.PutUnversioned(revision.RecordKey(), revision.InitialRecord().Encode())

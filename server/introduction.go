@@ -37,9 +37,6 @@ func fromIntroduction(said node.Introduction) *pb.InfoResponse {
 }
 
 func toIntroduction(r *pb.InfoResponse) (node.Introduction, error) {
-	if err := api.CheckNodeVersion(r); err != nil {
-		return node.Introduction{}, err
-	}
 	newest := api.ToClusterVersion(r.NewestClusterVersion)
 	if u := r.Uninitialized; u != nil {
 		etcd := member.EtcdState{Applied: u.EtcdApplied, LastWrite: u.EtcdLastWrite, Digest: u.EtcdDigest}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/etcd/datadir"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/network/certs"
 	"github.com/kiloraft/kiloraft/network/dialer"
@@ -43,6 +44,8 @@ func (s *server) openStore(ctx context.Context) error {
 		Dir: s.cfg.Store, MemoryBytes: s.cfg.MemoryBytes, TablesOpenMax: s.tablesOpenMax, Env: s.env, Logger: s.log,
 		FS: s.cfg.disk, Fatal: s.storeFailed, Stopping: ctx.Done(), LiveCopies: s.cfg.hasDataDir(),
 		ReplaceAdvice: s.cfg.replaceAdvice(),
+		// An empty store may yet join any cluster, with any binary. A raised one would finalize an older cluster.
+		InitialVersion: clusterversion.V1,
 	})
 	if !s.cfg.hasDataDir() || s.cfg.EtcdFiles != nil { // otherwise giveUpStore has the advice
 		err = withReplaceAdvice(err, s.cfg.replaceAdvice())

@@ -93,7 +93,7 @@ func createCluster(t testing.TB, c *Config, shards int) {
 		t.Fatal(err)
 	}
 	created := make(chan struct{})
-	if err := node.Bootstrap(engine, environment, c.Listen, shards, func(storage.Identity) { close(created) }); err != nil {
+	if err := node.Bootstrap(engine, environment, c.Listen, node.InitOptions{Shards: shards}, func(storage.Identity) { close(created) }); err != nil {
 		t.Fatal(err)
 	}
 	<-created

@@ -48,6 +48,8 @@ type Config struct {
 	// NewestVersion makes the engine act as that of a binary with this newest cluster version, for
 	// tests; default: clusterversion.Newest.
 	NewestVersion clusterversion.Version
+	// InitialVersion is the cluster version of a store that Open creates; default: clusterversion.Oldest.
+	InitialVersion clusterversion.Version
 	// TablesOpenMax is the number of tables that stay open; default: 2,000. Each takes a file
 	// descriptor. Compactions and the WAL need some more.
 	TablesOpenMax int
@@ -89,6 +91,9 @@ func (c *Config) setDefaults() {
 	c.MemoryBytes = max(c.MemoryBytes, memoryBytesMin)
 	if c.NewestVersion == 0 {
 		c.NewestVersion = clusterversion.Newest
+	}
+	if c.InitialVersion == 0 {
+		c.InitialVersion = clusterversion.Oldest
 	}
 	if c.TablesOpenMax == 0 {
 		c.TablesOpenMax = 2000

@@ -36,7 +36,7 @@ type formatFile struct {
 	minimum clusterversion.Version
 }
 
-// noFormatFile stands for a store that does not exist yet. It begins at version 1.
+// noFormatFile stands for a store that does not exist yet.
 var noFormatFile = formatFile{storeMissing, clusterversion.V1}
 
 type storeStatus int

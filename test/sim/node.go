@@ -101,7 +101,7 @@ func (n *Node) Start() {
 	n.env.runStep = n.runStep
 	n.failure.Store(nil)
 	n.refusal = nil
-	e, err := storage.Open(storage.Config{Dir: "store", FS: n.disk.FS(), MemoryBytes: 64 << 20, Env: n.env, NewestVersion: n.binary, Simulated: true, SyncsEarlyPerMille: n.cluster.syncsEarlyPerMille,
+	e, err := storage.Open(storage.Config{Dir: "store", FS: n.disk.FS(), MemoryBytes: 64 << 20, Env: n.env, NewestVersion: n.binary, InitialVersion: clusterversion.V1, Simulated: true, SyncsEarlyPerMille: n.cluster.syncsEarlyPerMille,
 		SimulatedDiskWait: n.cluster.diskWait,
 		Logger:            n.storeLogger(), Fatal: func(err error) { n.failure.CompareAndSwap(nil, &err) }})
 	if err != nil {
