@@ -5,6 +5,7 @@
 //	env              the clock and queues on which steps run, and access to the operating system
 //	input            parses what people type and save
 //	loglevel         the override of a node's log level
+//	require          checks that a constructor has got its dependencies
 //	spool            sorts more data than fits in memory
 //	words            formats numbers for people
 package internal
