@@ -287,7 +287,7 @@ func New(cfg Config) (*Node, error) {
 		BeforeEnd: n.oracle.NoteLeaseEnd, Policy: n.policy.viewOfMetaLeader, Restore: n.appliedRestorePhase, NamedKeysMax: cfg.NamedLeaseKeysMax,
 		Standby: func() bool { return isStandby(cfg.Engine) }, RoleChanges: roleChanges,
 		ElectionTimeout: func() time.Duration { return n.host.ElectionTimeout() }, OutageEndedAt: n.metaOutageEndedAt,
-		Allocate: n.oracle.Allocate})
+		Newest: n.oracle.Newest})
 	n.leases = lessor.NewRememberingClient(n.router, n.revisions)
 	n.leases.ElectionTimeout = cfg.Raft.electionTimeout()
 	cores := max(cfg.Cores, 2)
@@ -465,13 +465,13 @@ func (n *Node) Revisions() replica.RevisionClient { return n.revisions }
 // AskNewestRevision asks the oracle like a leader of this node does, which often needs no roll call. A standby
 // refuses with ErrStandby. done is called once.
 func (n *Node) AskNewestRevision(done func(shard.Revision, error)) {
-	n.revisions.Allocate(0, func(first shard.Revision, err error) {
+	n.revisions.Newest(func(newest shard.Revision, err error) {
 		if err != nil {
 			done(0, err)
 			return
 		}
-		n.router.ObserveRevision(first - 1) // so that no leader asks whether it was allocated
-		done(first-1, nil)
+		n.router.ObserveRevision(newest) // so that no leader asks whether it was allocated
+		done(newest, nil)
 	})
 }
 

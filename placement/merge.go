@@ -63,7 +63,8 @@ func (m *MergePolicy) loadMax() float64 {
 	return min(mergeLoadMax, float64(m.SplitLoad)/splitLoadFactor)
 }
 
-// SmallAndCold reports whether two neighbours are candidates for an automatic merge. Shard.ColdFor is how long that has held.
+// SmallAndCold reports whether two neighbours are candidates for an automatic merge. Shard.MergeableFor is
+// how long that has held.
 func (m *MergePolicy) SmallAndCold(left, right *Shard) bool {
 	return m.allows(left, right) && bytesTogether(left, right) <= m.bytesMax() && loadTogether(left, right) < m.loadMax()
 }
@@ -165,7 +166,7 @@ func (p *Plan) ChoosePairs(shards []*Shard, blocked bool) (pairs []*Pair) {
 
 // isDue reports whether two neighbours have been candidates for an automatic merge for long enough.
 func (p *Plan) isDue(left, right *Shard) bool {
-	return right.ColdFor >= p.merging.After && (p.merging.SmallAndCold(left, right) || p.isJoinRecorded(left, right))
+	return right.MergeableFor >= p.merging.After && (p.merging.SmallAndCold(left, right) || p.isJoinRecorded(left, right))
 }
 
 // MergeRefusal returns why two shards cannot be merged even if an operator asks for it, or "".
@@ -234,9 +235,10 @@ func (p *Plan) WhyNotMerged(pair *Pair, blocked bool) string {
 	switch due := p.isDue(pair.Left, pair.Right); {
 	case !due && p.areJoined(pair.Left, pair.Right):
 		return fmt.Sprintf("transactions have crossed their boundary for %s, and they are merged after %s (setting merge.after)",
-			durationText(pair.Right.ColdFor), durationText(p.merging.After))
+			durationText(pair.Right.MergeableFor), durationText(p.merging.After))
 	case !due:
-		return fmt.Sprintf("they have been small and cold for %s, and are merged after %s (setting merge.after)", durationText(pair.Right.ColdFor), durationText(p.merging.After))
+		return fmt.Sprintf("they have been small and cold for %s, and are merged after %s (setting merge.after)",
+			durationText(pair.Right.MergeableFor), durationText(p.merging.After))
 	case p.paused:
 		return "not while placement is paused"
 	case blocked:

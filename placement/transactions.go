@@ -75,7 +75,7 @@ func (p *Plan) postponedSplitText(s *Shard) string {
 }
 
 // Joined reports whether two neighbours are candidates for an automatic merge because transactions cross their boundary.
-// Shard.ColdFor is how long that or SmallAndCold has held.
+// Shard.MergeableFor is how long that or SmallAndCold has held.
 func (m *MergePolicy) Joined(left, right *Shard) bool {
 	return m.allows(left, right) && m.areCrossed(left, right) && !m.exceedJoinedSize(left, right) &&
 		!m.needLoadBoundary(left, right)
@@ -152,7 +152,7 @@ func (p *Plan) NextCrossings(shards []*Shard) crossing.Record {
 		case s.Crossings.Verdict == crossing.Crossed && p.isOnAllNodes(s):
 			change.Join = append(change.Join, span)
 		}
-		if s.Before != nil && s.ColdFor >= p.merging.After && p.areJoined(s.Before, s) {
+		if s.Before != nil && s.MergeableFor >= p.merging.After && p.areJoined(s.Before, s) {
 			change.Join = append(change.Join, spanTogether(s.Before, s))
 		}
 	}

@@ -84,7 +84,7 @@ func countVoters(d *shard.Descriptor) (n int) {
 func (w *write) startCall() {
 	if w.needsCall {
 		w.needsCall = false
-		w.r.store.cfg.Revisions.Allocate(0, func(shard.Revision, error) {})
+		w.r.store.cfg.Revisions.Confirm(func(error) {})
 	}
 }
 

@@ -45,7 +45,7 @@ func (q *arrivalQueue) add(w *write) bool {
 	q.writes = append(q.writes, queuedArrival{w: w, ready: !needsCall})
 	q.mu.Unlock()
 	if needsCall {
-		s.cfg.Revisions.Allocate(0, func(_ shard.Revision, err error) { q.answered(number, err) })
+		s.cfg.Revisions.Confirm(func(err error) { q.answered(number, err) })
 	}
 	return true
 }

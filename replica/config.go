@@ -26,8 +26,13 @@ import (
 type RevisionClient interface {
 	// Allocate allocates n revisions, first to first+n-1. Each is larger than every revision
 	// that was allocated in the cluster before the call. The error is ErrNoRevision or
-	// ErrStandby. If n is 0, first-1 is the newest revision, at which a read is linearizable.
+	// ErrStandby. n is at least 1.
 	Allocate(n int, done func(first shard.Revision, err error))
+	// Newest asks for the newest revision of the cluster, at which a read is linearizable. It fails like Allocate.
+	Newest(done func(newest shard.Revision, err error))
+	// Confirm has the oracle's leadership confirmed for a moment after the call. On the oracle's node that takes a roll
+	// call, unless its lease may confirm. It fails like Allocate.
+	Confirm(done func(error))
 	// Arrive returns the arrival of a write that has begun (arrival.go). The voucher may be zero. So is the result if
 	// the oracle's lease may confirm the write.
 	Arrive(v shard.Voucher) rollcall.Arrival
@@ -40,9 +45,9 @@ type RevisionClient interface {
 	// Compact makes the compacted revision at least r, which must be allocated. done gets a revision, at
 	// least r, that the compacted one has reached.
 	Compact(r shard.Revision, done func(compacted shard.Revision, err error))
-	// Newest returns the newest revision that an allocation has returned on this node, or 0. It is not below one that
+	// NewestKnown returns the newest revision that the oracle has named to this node, or 0. It is not below one that
 	// IsAllocated has confirmed, and it is raised before done is called (revision_floor.go).
-	Newest() shard.Revision
+	NewestKnown() shard.Revision
 }
 
 // LeaseRights is what the lessor needs to check the rights of users; lessor.Client is one, and describes the methods.

@@ -119,12 +119,12 @@ func (s *Store) readBatch(q *shard.Request, c *shard.Command, st *Stream, reply 
 }
 
 func (s *Store) evaluateAtNewest(batch *shard.Command, finish func(shard.Response)) {
-	s.cfg.Revisions.Allocate(0, func(first shard.Revision, err error) {
+	s.cfg.Revisions.Newest(func(newest shard.Revision, err error) {
 		if err != nil {
 			finish(shard.Response{Err: err})
 			return
 		}
-		s.evaluateAt(batch, first-1, finish)
+		s.evaluateAt(batch, newest, finish)
 	})
 }
 

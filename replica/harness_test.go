@@ -38,7 +38,7 @@ type fakeRevisions struct {
 	allocations []allocation
 
 	usesLease bool               // the oracle's lease confirms writes, so they have no arrival
-	rollCalls uint64             // that were sent; each Allocate sends one
+	rollCalls uint64             // that were sent; each Allocate, Newest and Confirm sends one
 	observe   func(a allocation) // sees each allocation when it is asked for; may be nil
 
 	highest    shard.Revision // allocated by others, if above next
@@ -61,7 +61,7 @@ func (x *fakeRevisions) Compact(_ shard.Revision, done func(shard.Revision, erro
 	done(shard.MaxRevision, nil)
 }
 
-func (x *fakeRevisions) Newest() shard.Revision {
+func (x *fakeRevisions) NewestKnown() shard.Revision {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.newest
@@ -72,6 +72,14 @@ func (x *fakeRevisions) Allocate(n int, done func(shard.Revision, error)) {
 	x.rollCalls++
 	x.mu.Unlock()
 	x.ask(allocation{n: n, done: done})
+}
+
+func (x *fakeRevisions) Newest(done func(shard.Revision, error)) {
+	x.Allocate(0, func(first shard.Revision, err error) { done(max(first, 1)-1, err) })
+}
+
+func (x *fakeRevisions) Confirm(done func(error)) {
+	x.Newest(func(_ shard.Revision, err error) { done(err) })
 }
 
 func (x *fakeRevisions) Arrive(v shard.Voucher) rollcall.Arrival {

@@ -55,7 +55,7 @@ func (s *Store) refuseOnArrival(id uint64, st *Stream, reply func(shard.Response
 		s.fail(id, shard.ErrDropped, reply) // the stream waits for the policy before it executes the next attempt
 		return
 	}
-	s.cfg.Revisions.Allocate(0, func(_ shard.Revision, err error) {
+	s.cfg.Revisions.Confirm(func(err error) {
 		if err == nil {
 			err = policyseq.ErrOutdated
 		}

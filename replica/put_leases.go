@@ -142,7 +142,7 @@ func isUnconditional(c *shard.Command) bool {
 // busy shard spares itself the round trip.
 func (w *write) checkLeasesEarly() {
 	ids := slices.Compact(slices.Sorted(slices.Values(w.leases.then)))
-	newest := w.r.store.cfg.Revisions.Newest()
+	newest := w.r.store.cfg.Revisions.NewestKnown()
 	w.startCall()
 	w.r.store.askDead(ids, []*write{w}, func(dead []shard.LeaseID, err error) {
 		switch {

@@ -182,7 +182,7 @@ func (l watchedLeases) Attaching(ids []shard.LeaseID, _ []shard.LeasedKey, done 
 // knowingRevisions has got a revision before the test's first put.
 type knowingRevisions struct{ RevisionClient }
 
-func (knowingRevisions) Newest() shard.Revision { return 4 }
+func (knowingRevisions) NewestKnown() shard.Revision { return 4 }
 
 func (l watchedLeases) NoLeaseEnded(first, last shard.Revision) bool {
 	return !l.ended && first == 4 && last == 5

@@ -82,12 +82,12 @@ func (rd *read) readAtRevision() {
 // readAtNewest carries out a read at the newest revision, which this leader asks for. The question follows the read's
 // arrival, so the revision is not below any write that was acknowledged before the read began.
 func (rd *read) readAtNewest() {
-	rd.r.store.cfg.Revisions.Allocate(0, func(first shard.Revision, err error) {
+	rd.r.store.cfg.Revisions.Newest(func(newest shard.Revision, err error) {
 		if err != nil {
 			rd.fail(err)
 			return
 		}
-		rd.command.Revision = first - 1
+		rd.command.Revision = newest
 		rd.readAtRevision()
 	})
 }

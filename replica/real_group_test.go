@@ -33,6 +33,10 @@ func (c *countingClient) Allocate(n int, done func(shard.Revision, error)) {
 	done(first, nil)
 }
 
+func (c *countingClient) Newest(done func(shard.Revision, error)) { done(c.NewestKnown(), nil) }
+
+func (c *countingClient) Confirm(done func(error)) { done(nil) }
+
 func (c *countingClient) Arrive(shard.Voucher) rollcall.Arrival { return rollcall.Arrival{Call: 1} }
 
 func (c *countingClient) AllocateArrived(n int, _ shard.Revision, _ rollcall.Arrival,
@@ -40,7 +44,7 @@ func (c *countingClient) AllocateArrived(n int, _ shard.Revision, _ rollcall.Arr
 	c.Allocate(n, done)
 }
 
-func (c *countingClient) Newest() shard.Revision {
+func (c *countingClient) NewestKnown() shard.Revision {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.last
@@ -49,7 +53,7 @@ func (c *countingClient) Newest() shard.Revision {
 func (c *countingClient) Compact(r shard.Revision, done func(shard.Revision, error)) { done(r, nil) }
 
 func (c *countingClient) IsAllocated(r shard.Revision, done func(bool, error)) {
-	done(r <= c.Newest(), nil)
+	done(r <= c.NewestKnown(), nil)
 }
 
 // noTransport is a raftgroup.Transport without other nodes.
@@ -311,7 +315,7 @@ func TestGCOverRealGroups(t *testing.T) {
 				}
 				// A page may name a later revision of another shard, up to which this one is closed.
 				row, at := page.Result.Rows[k%keys].Revision, page.Result.Revision
-				if row != p.Result.Revision || at < row || at > n.revisions.Newest() {
+				if row != p.Result.Revision || at < row || at > n.revisions.NewestKnown() {
 					t.Errorf("put at %d, and the page at %d has it at %d", p.Result.Revision, at, row)
 					return
 				}

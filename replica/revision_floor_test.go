@@ -11,7 +11,7 @@ import (
 // forgetfulRevisions confirms revisions without noting them, which a RevisionClient must not do.
 type forgetfulRevisions struct{ RevisionClient }
 
-func (forgetfulRevisions) Newest() shard.Revision { return 0 }
+func (forgetfulRevisions) NewestKnown() shard.Revision { return 0 }
 
 func TestLeaderClosesOnlyRevisionsThatItsNodeKnows(t *testing.T) {
 	for name, closeUpTo := range map[string]func(w *idleWatch, r *Replica, revision shard.Revision){

@@ -13,7 +13,7 @@ type RevisionOracle interface {
 	// revisions are consecutive and end at Newest. They are larger than every revision that was allocated in
 	// the cluster before the call.
 	//
-	// done is called once, perhaps before Allocate returns. It gets an error if this node does
+	// done is called once, perhaps before Serve returns. It gets an error if this node does
 	// not lead the meta shard.
 	Serve(c shard.Command, done func(shard.Revisions, error))
 }

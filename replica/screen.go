@@ -137,12 +137,12 @@ func (w *write) answerAsRead(compares []shard.Compare, otherwise []shard.BatchOp
 			w.finish(shard.Response{Result: s.failedResult(p.Result.Results, p.Result.Revision)})
 		}
 	}
-	s.cfg.Revisions.Allocate(0, func(first shard.Revision, err error) {
+	s.cfg.Revisions.Newest(func(newest shard.Revision, err error) {
 		if err != nil {
 			w.finish(shard.Response{Err: err})
 			return
 		}
-		batch := shard.Command{Kind: shard.KindBatch, Compares: compares, Else: otherwise, Revision: first - 1}
+		batch := shard.Command{Kind: shard.KindBatch, Compares: compares, Else: otherwise, Revision: newest}
 		if w.transaction != nil {
 			w.transaction.evaluate(&batch, answered)
 			return

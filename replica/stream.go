@@ -108,7 +108,7 @@ func (s *Store) NotifyStreams() {
 // NewestRevision returns the newest revision that this node knows to be allocated: for one of
 // its own writes, applied by one of its replicas, or closed for a watch. It returns 0 if there is none.
 func (s *Store) NewestRevision() shard.Revision {
-	return max(shard.Revision(s.newestLearned.Load()), s.cfg.Revisions.Newest())
+	return max(shard.Revision(s.newestLearned.Load()), s.cfg.Revisions.NewestKnown())
 }
 
 // learnRevision records that a revision was allocated.

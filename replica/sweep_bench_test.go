@@ -27,7 +27,7 @@ func BenchmarkSweep(b *testing.B) {
 			b.ReportAllocs()
 			b.ResetTimer()
 			n.callAsNode(prepareOf(1, all))
-			n.callAsNode(resolvePart(1, "a", n.revisions.Newest()+1))
+			n.callAsNode(resolvePart(1, "a", n.revisions.NewestKnown()+1))
 			for r, _ := n.store.Replica(2); len(r.sweeps()) > 0; {
 				time.Sleep(time.Millisecond)
 			}

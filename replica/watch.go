@@ -70,11 +70,11 @@ func (s *Store) newHub() *feed.Hub {
 	return feed.NewHub(feed.Config{Env: s.cfg.Env, MemoryBytes: s.cfg.FeedBytes, Newest: s.NewestRevision, Replace: s.rows.replace,
 		SubscriptionBytes: int(s.cfg.SubscriptionBytes), Logger: s.cfg.Logger,
 		AskNewest: func(done func(shard.Revision, error)) {
-			s.cfg.Revisions.Allocate(0, func(first shard.Revision, err error) {
+			s.cfg.Revisions.Newest(func(newest shard.Revision, err error) {
 				if err == nil {
-					s.learnRevision(first - 1)
+					s.learnRevision(newest)
 				}
-				done(first-1, err)
+				done(newest, err)
 			})
 		}})
 }

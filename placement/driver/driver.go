@@ -127,11 +127,11 @@ type leadership struct {
 // shardState is what the driver knows of a shard.
 type shardState struct {
 	placement.Shard
-	leaderTerm    uint64        // of Leader
-	lastSeen      time.Duration // when it was last reported
-	leaderSeq     uint64        // eventSeq of the last poll in which a leader reported it
-	learnersSpare time.Duration // since when no learner is needed; 0: one is, or there is none
-	coldSince     time.Duration // the start of ColdFor; 0: it is not cold
+	leaderTerm     uint64        // of Leader
+	lastSeen       time.Duration // when it was last reported
+	leaderSeq      uint64        // eventSeq of the last poll in which a leader reported it
+	learnersSpare  time.Duration // since when no learner is needed; 0: one is, or there is none
+	mergeableSince time.Duration // the start of MergeableFor; 0: it is not mergeable
 
 	steps      stepHistory
 	loads      loadHistory
@@ -375,7 +375,7 @@ func (d *Driver) view(now time.Duration) placement.View {
 		Gather:               d.gatherer.Active(),
 	}
 	d.shards.linkNeighbours()
-	d.countColdTime(&v.Merging, now)
+	d.countMergeableTime(&v.Merging, now)
 	for i, s := range d.shards.sorted {
 		if s.InFlight != nil && now >= s.steps.beganAt+stepTimeout {
 			d.abandonStep(s)

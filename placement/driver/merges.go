@@ -50,19 +50,19 @@ func (d *Driver) mergePolicy() placement.MergePolicy {
 	return policy
 }
 
-// countColdTime sets ColdFor of all shards. It also restarts while the last plan finds a disk too small for the merge,
-// so that free space that comes and goes does not alternate merges with splits.
-func (d *Driver) countColdTime(policy *placement.MergePolicy, now time.Duration) {
+// countMergeableTime sets MergeableFor of all shards. It also restarts while the last plan finds a disk too small for
+// the merge, so that free space that comes and goes does not alternate merges with splits.
+func (d *Driver) countMergeableTime(policy *placement.MergePolicy, now time.Duration) {
 	for _, s := range d.shards.sorted {
 		if s.Before == nil || !(policy.SmallAndCold(s.Before, &s.Shard) || policy.Joined(s.Before, &s.Shard)) ||
 			(d.plan != nil && !d.plan.FitTogether(s.Before, &s.Shard)) {
-			s.coldSince, s.ColdFor = 0, 0
+			s.mergeableSince, s.MergeableFor = 0, 0
 			continue
 		}
-		if s.coldSince == 0 {
-			s.coldSince = max(now, 1)
+		if s.mergeableSince == 0 {
+			s.mergeableSince = max(now, 1)
 		}
-		s.ColdFor = max(now-s.coldSince, 0)
+		s.MergeableFor = max(now-s.mergeableSince, 0)
 	}
 }
 
@@ -192,7 +192,7 @@ func (d *Driver) dissolve(m *runningMerge) {
 			s.Relocation = nil
 		}
 	}
-	m.right.coldSince, m.right.ColdFor = 0, 0
+	m.right.mergeableSince, m.right.MergeableFor = 0, 0
 }
 
 // relocationOfPairFailed ends the merge for which a shard was moving.

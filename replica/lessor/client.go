@@ -36,7 +36,7 @@ type Client struct {
 // Revisions is what a node knows from the revision oracle. *revision.Client implements it.
 type Revisions interface {
 	// Newest returns a revision that was allocated before the call, or 0.
-	Newest() shard.Revision
+	NewestKnown() shard.Revision
 	// NoLeaseEnded reports whether it is known that no lease has ended between the allocations of two revisions.
 	NoLeaseEnded(first, last shard.Revision) bool
 }
@@ -138,7 +138,7 @@ func (c *Client) serveWaiting() {
 	listed := listedLeases{}
 	var after shard.Revision
 	if c.revisions != nil {
-		after = c.revisions.Newest()
+		after = c.revisions.NewestKnown()
 	}
 	c.ask(questions, listed, func(err error) {
 		if err == nil && after != 0 {

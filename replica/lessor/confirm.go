@@ -29,8 +29,8 @@ func (t *term) confirm() {
 		t.confirmation = confirmationAsked
 	}
 	confirmed := func(newest shard.Revision, err error) { t.submit(func() { t.serveUpTo(b, newest, err) }) }
-	if t.cfg.Allocate != nil {
-		t.cfg.Allocate(0, func(first shard.Revision, err error) { confirmed(first-1, err) })
+	if t.cfg.Newest != nil {
+		t.cfg.Newest(confirmed)
 	} else if err := t.meta.ConfirmLeadership(func(_ uint64, err error) { confirmed(0, err) }); err != nil {
 		confirmed(0, err)
 	}

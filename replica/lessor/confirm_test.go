@@ -10,7 +10,7 @@ import (
 // holdConfirmations makes the lessor ask an oracle, whose answers the test gives.
 func (w *world) holdConfirmations() (held *[]func(shard.Revision, error)) {
 	held = new([]func(shard.Revision, error))
-	w.Lessor.cfg.Allocate = func(_ int, done func(shard.Revision, error)) { *held = append(*held, done) }
+	w.Lessor.cfg.Newest = func(done func(shard.Revision, error)) { *held = append(*held, done) }
 	return held
 }
 
@@ -22,12 +22,12 @@ func TestCommandsBeginInOrderWhileConfirmationsOverlap(t *testing.T) {
 	if len(*held) != 3 {
 		t.Fatalf("%d confirmations are under way", len(*held))
 	}
-	(*held)[1](51, nil)
+	(*held)[1](50, nil)
 	w.Advance(time.Second)
 	if before.err != nil || before.Newest != 50 || revoke.err != nil || after.err != errPending {
 		t.Errorf("before: %+v; the revoke: %+v; after: %+v", before, revoke, after)
 	}
-	(*held)[0](41, nil)
+	(*held)[0](40, nil)
 	(*held)[2](0, errNotLeader)
 	if w.Advance(0); before.Newest != 50 || after.err != errNotLeader {
 		t.Errorf("before: %+v; after: %+v", before, after)

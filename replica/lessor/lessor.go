@@ -46,9 +46,9 @@ type Config struct {
 	// ElectionTimeout is raftgroup.Host.ElectionTimeout, and OutageEndedAt is that of the meta shard's group. They keep
 	// a long timeout from ending leases that are being renewed, and from ending any in several steps. Both may be nil.
 	ElectionTimeout, OutageEndedAt func() time.Duration
-	// Allocate is that of the node's revision.Oracle. The lessor confirms its leadership by asking for the newest
+	// Newest is that of the node's revision.Oracle. The lessor confirms its leadership by asking for the newest
 	// revision, which its results name. If it is nil, they name none.
-	Allocate func(n int, done func(first shard.Revision, err error))
+	Newest func(done func(newest shard.Revision, err error))
 }
 
 // Lessor keeps the leases while its node leads the meta shard. Otherwise it answers with a NotLeaderError. It is safe

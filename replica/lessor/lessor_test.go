@@ -59,7 +59,7 @@ func newWorld(leasesMax int) *world {
 		answering: shard.UserSpan(), pageKeys: 4096, revision: 1, onDelete: func() {}}
 	w.gate = gateAt(clusterversion.Newest)
 	w.Lessor = New(Config{
-		Env: w, Gate: w.gate, KV: w, Logger: slog.Default(), LeasesMax: leasesMax, Allocate: w.allocate,
+		Env: w, Gate: w.gate, KV: w, Logger: slog.Default(), LeasesMax: leasesMax, Newest: w.newest,
 		Meta:            func() (Meta, bool) { return w, true },
 		Nodes:           func() []shard.NodeID { return []shard.NodeID{1} },
 		BeforeEnd:       func() {},
@@ -74,9 +74,9 @@ func gateAt(v clusterversion.Version) *clusterversion.Gate {
 	return clusterversion.NewGate(clusterversion.State{Newest: clusterversion.Newest, Minimum: v, Active: v})
 }
 
-// allocate is the node's oracle. The lessor only asks it for the newest revision.
-func (w *world) allocate(_ int, done func(first shard.Revision, err error)) {
-	if err := w.ConfirmLeadership(func(_ uint64, err error) { done(w.revision+1, err) }); err != nil {
+// newest is the node's oracle.
+func (w *world) newest(done func(shard.Revision, error)) {
+	if err := w.ConfirmLeadership(func(_ uint64, err error) { done(w.revision, err) }); err != nil {
 		done(0, err)
 	}
 }
@@ -349,7 +349,7 @@ func TestQuestionOutlastsALongElectionTimeout(t *testing.T) {
 // fakeRevisions has the newest revision, and that of the moment at which a lease last ended.
 type fakeRevisions struct{ newest, leaseEnd shard.Revision }
 
-func (r *fakeRevisions) Newest() shard.Revision { return r.newest }
+func (r *fakeRevisions) NewestKnown() shard.Revision { return r.newest }
 
 func (r *fakeRevisions) NoLeaseEnded(first, last shard.Revision) bool {
 	return r.leaseEnd < first && last <= r.newest

@@ -2,6 +2,7 @@ package revision
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -99,12 +100,22 @@ const (
 	askingRouter
 )
 
-// caller is one call of Allocate.
+// caller is one call that waits for the oracle.
 type caller struct {
-	n    int
-	done func(first shard.Revision, err error)
+	n    int // revisions that it needs
+	done func(shard.Revision, error)
 	// inAnyRole accepts the newest revision of a standby, which is too old for a linearizable read (standby.go).
 	inAnyRole bool
+}
+
+// answer gives the caller the first of its revisions, or the newest revision if it needs none. next is the revision
+// after those of earlier callers.
+func (x *caller) answer(next shard.Revision) {
+	if x.n == 0 {
+		x.done(next-1, nil)
+		return
+	}
+	x.done(next, nil)
 }
 
 var _ replica.RevisionClient = (*Client)(nil)
@@ -125,20 +136,29 @@ func NewClient(cfg ClientConfig) *Client {
 	return c
 }
 
-// Newest returns the largest revision that was allocated to this node.
-func (c *Client) Newest() shard.Revision { return shard.Revision(c.newest.Load()) }
+// NewestKnown implements replica.RevisionClient.
+func (c *Client) NewestKnown() shard.Revision { return shard.Revision(c.newest.Load()) }
 
 // Allocations returns how many requests this node has sent, and how many revisions it got.
 func (c *Client) Allocations() (requests, revisions uint64) {
 	return c.requests.Load(), c.allocated.Load()
 }
 
-// Allocate implements replica.RevisionClient. n is at most shard.AllocateMax. The error is
-// ErrNoRevision or ErrStandby. If two callers share a request, the earlier one gets the smaller
-// revisions. If n is 0, first is the one after the newest revision that was allocated. That is the revision of a
-// linearizable read, so a standby refuses it.
+// Allocate implements replica.RevisionClient. n is from 1 to shard.AllocateMax. The error is ErrNoRevision or
+// ErrStandby. If two callers share a request, the earlier one gets the smaller revisions.
 func (c *Client) Allocate(n int, done func(first shard.Revision, err error)) {
+	if n < 1 {
+		panic(fmt.Sprintf("revision: allocation of %d revisions", n))
+	}
 	c.ask(caller{n: n, done: done})
+}
+
+// Newest implements replica.RevisionClient. The answer is the revision of a linearizable read, so a standby refuses.
+func (c *Client) Newest(done func(newest shard.Revision, err error)) { c.ask(caller{done: done}) }
+
+// Confirm implements replica.RevisionClient. It shares its request with the callers of Newest and Allocate.
+func (c *Client) Confirm(done func(error)) {
+	c.Newest(func(_ shard.Revision, err error) { done(err) })
 }
 
 // ask passes a caller to the oracle, which is then confirmed.
@@ -168,11 +188,11 @@ func (c *Client) add(callers ...caller) {
 // skipped and never will be. If this node does not know, it asks for the newest revision. All
 // callers that wait share one question, which is confirmed like an allocation.
 func (c *Client) IsAllocated(r shard.Revision, done func(allocated bool, err error)) {
-	if r <= c.Newest() {
+	if r <= c.NewestKnown() {
 		done(true, nil)
 		return
 	}
-	c.ask(caller{inAnyRole: true, done: func(first shard.Revision, err error) { done(r < first, err) }})
+	c.ask(caller{inAnyRole: true, done: func(newest shard.Revision, err error) { done(err == nil && r <= newest, err) }})
 }
 
 // Compact implements replica.RevisionClient. If r was compacted before, it asks how far.
@@ -389,7 +409,7 @@ func (c *Client) finish(number uint64, first, leaseEnd shard.Revision, err error
 			callers[i].done(0, shard.ErrNoRevision)
 			continue
 		}
-		callers[i].done(first, nil)
+		callers[i].answer(first)
 		first += shard.Revision(callers[i].n)
 	}
 	clear(callers)
@@ -404,7 +424,7 @@ func (c *Client) finish(number uint64, first, leaseEnd shard.Revision, err error
 // noteAnswerLocked keeps what an answer says about the newest revision. Answers may overtake each other.
 func (c *Client) noteAnswerLocked(first shard.Revision, n int, leaseEnd shard.Revision) {
 	c.allocated.Add(uint64(n))
-	if last := first + shard.Revision(n) - 1; last >= c.Newest() {
+	if last := first + shard.Revision(n) - 1; last >= c.NewestKnown() {
 		c.leaseEnds = leaseEnds{last: leaseEnd, asOf: last}
 		c.newest.Store(uint64(last))
 	}

@@ -70,6 +70,12 @@ func allocate(d *Client, n int) *reply {
 	return r
 }
 
+func askNewest(d *Client) *reply {
+	r := &reply{}
+	d.Newest(r.take)
+	return r
+}
+
 // A request serves the callers that waited when it was sent. A later caller could get a
 // smaller revision than that of a write on another node that was acknowledged in the meantime.
 func TestNothingIsAllocatedAhead(t *testing.T) {
@@ -87,8 +93,8 @@ func TestNothingIsAllocatedAhead(t *testing.T) {
 	w.answer(1, 200)
 	wantAllocated(t, late, 200)
 	wantAllocated(t, later, 203)
-	if requests, n := d.Allocations(); requests != 2 || n != 6 || d.Newest() != 203 {
-		t.Errorf("%d requests for %d, newest %d", requests, n, d.Newest())
+	if requests, n := d.Allocations(); requests != 2 || n != 6 || d.NewestKnown() != 203 {
+		t.Errorf("%d requests for %d, newest %d", requests, n, d.NewestKnown())
 	}
 }
 
@@ -139,7 +145,7 @@ func TestLateAnswersAreIgnored(t *testing.T) {
 		t.Errorf("%+v", lost)
 	}
 	w.answer(0, 10)
-	if waits.calls != 0 || d.Newest() != 0 {
+	if waits.calls != 0 || d.NewestKnown() != 0 {
 		t.Error("the answer to a request that timed out was used")
 	}
 	w.answer(1, 20)

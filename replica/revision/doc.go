@@ -63,8 +63,8 @@
 //
 // # The newest revision
 //
-// A read of several shards needs a revision that no acknowledged write is above. For that, a request
-// for no revisions is answered with the newest one. It is confirmed like an allocation, and takes no
+// A read of several shards needs a revision that no acknowledged write is above. Client.Newest sends
+// a request for no revisions, which is answered with the newest one. It is confirmed like an allocation, and takes no
 // number. A deposed leader would name one that is too old, and so would a standby (standby.go).
 //
 // # The compacted revision

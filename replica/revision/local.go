@@ -103,7 +103,7 @@ func (c *Client) sendLocal(kind int) {
 	})
 	if kind == arrivedRequest && c.cfg.RoundTrip.CrossesZones() {
 		// Watches need a roll call to pass these revisions in other shards. It takes no longer than the writes.
-		oracle.Allocate(0, func(shard.Revision, error) {})
+		oracle.Newest(func(shard.Revision, error) {})
 	}
 }
 
@@ -112,7 +112,7 @@ func (c *Client) finishLocal(q localRequest, first shard.Revision) {
 	c.noteAnswerLocked(first, q.total, c.cfg.Oracle.lastLeaseEnd())
 	c.mu.Unlock()
 	for _, x := range q.callers {
-		x.done(first, nil)
+		x.answer(first)
 		first += shard.Revision(x.n)
 	}
 }

@@ -61,8 +61,8 @@ func TestLocalRequestsOverlap(t *testing.T) {
 	c.meta.runAll()
 	wantAllocated(t, early, 2)
 	wantAllocated(t, late, 4)
-	if c.Newest() != 4 {
-		t.Errorf("the newest revision is %d", c.Newest())
+	if c.NewestKnown() != 4 {
+		t.Errorf("the newest revision is %d", c.NewestKnown())
 	}
 }
 

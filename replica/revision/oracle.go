@@ -103,19 +103,16 @@ func (o *Oracle) Allocated() (revisions, rounds uint64) {
 	return o.allocated.Load(), o.rounds.Load()
 }
 
-// Allocate allocates n consecutive revisions, at most shard.AllocateMax, and returns the first. If n is 0,
-// first is the one after the newest revision. done is called as by Serve.
-func (o *Oracle) Allocate(n int, done func(first shard.Revision, err error)) {
-	o.addAllocation(n, call{inAnyRole: true}, done)
+// Newest asks for the newest revision. A standby answers too, with its own. done is called as by Serve.
+func (o *Oracle) Newest(done func(newest shard.Revision, err error)) {
+	answered := func(r shard.Revisions, err error) { done(r.Newest, err) }
+	o.add(call{kind: shard.KindAllocate, inAnyRole: true, done: answered})
 }
 
-// allocate is Allocate for a node's Client, which may need no roll call. Without one, the revisions are still above
-// floor. A standby refuses it, even if n is 0.
+// allocate serves the request of a node's Client for n consecutive revisions, at most shard.AllocateMax. If n is 0,
+// first is the one after the newest revision. The request may need no roll call. Without one, the revisions are still
+// above floor. A standby refuses it, even if n is 0.
 func (o *Oracle) allocate(n int, need rollcall.Need, floor shard.Revision, done func(first shard.Revision, err error)) {
-	o.addAllocation(n, call{need: need, floor: floor}, done)
-}
-
-func (o *Oracle) addAllocation(n int, c call, done func(first shard.Revision, err error)) {
 	if n < 0 || n > shard.AllocateMax {
 		done(0, &shard.InvalidError{Field: "allocation", Reason: fmt.Sprintf("of %d revisions, the limits are 0 and %d", n, shard.AllocateMax)})
 		return
@@ -127,8 +124,7 @@ func (o *Oracle) addAllocation(n int, c call, done func(first shard.Revision, er
 		}
 		done(r.Newest+1-shard.Revision(n), nil)
 	}
-	c.kind, c.n, c.done = shard.KindAllocate, shard.Revision(n), answered
-	o.add(c)
+	o.add(call{kind: shard.KindAllocate, n: shard.Revision(n), need: need, floor: floor, done: answered})
 }
 
 // Taken returns the newest revision of the last round, which need not be confirmed. Every later call of this oracle or

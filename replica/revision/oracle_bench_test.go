@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -25,7 +26,7 @@ func BenchmarkOracle(b *testing.B) {
 			}
 			for b.Loop() {
 				for range 3 {
-					g.Allocate(n, done)
+					g.allocate(n, rollcall.Need{}, 0, done)
 				}
 				m.runAll()
 			}

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/role"
 )
@@ -121,7 +122,7 @@ func (r *reply) take(first shard.Revision, err error) {
 
 func allocateFrom(g *Oracle, n int) *reply {
 	r := &reply{}
-	g.Allocate(n, r.take)
+	g.allocate(n, rollcall.Need{}, 0, r.take)
 	return r
 }
 
@@ -417,7 +418,7 @@ func TestOracleAllocatesInRealTimeOrder(t *testing.T) {
 			switch rapid.IntRange(0, 5).Draw(t, "step") {
 			case 0, 1:
 				n, before := rapid.SampledFrom([]int{1, 5, shard.AllocateMax}).Draw(t, "n"), newest
-				g.Allocate(n, func(first shard.Revision, err error) {
+				g.allocate(n, rollcall.Need{}, 0, func(first shard.Revision, err error) {
 					if err == nil {
 						use(before, first, n)
 					}

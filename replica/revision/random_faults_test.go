@@ -7,6 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -61,7 +62,7 @@ func (n *clusterNode) SendDatagram(target shard.NodeID, datagram []byte) bool {
 // Do reaches any node; it answers if it leads, or does not know that it was deposed.
 func (n *clusterNode) Do(cmd shard.Command, _ time.Duration, done func(shard.Result, error)) func() {
 	leader := n.c.nodes[rapid.IntRange(0, 2).Draw(n.c.t, "asked")]
-	leader.client.cfg.Oracle.Allocate(int(cmd.Limit), func(first shard.Revision, err error) {
+	leader.client.cfg.Oracle.allocate(int(cmd.Limit), rollcall.Need{}, 0, func(first shard.Revision, err error) {
 		done(shard.Result{Revision: first + shard.Revision(cmd.Limit) - 1, Count: cmd.Limit}, err)
 	})
 	return func() {}
@@ -77,7 +78,7 @@ func (c *cluster) elect(n, voter *clusterNode) {
 
 func (c *cluster) allocate(n *clusterNode) {
 	count, before := rapid.SampledFrom([]int{0, 1, 5, 100}).Draw(c.t, "n"), c.newest
-	n.client.Allocate(count, func(first shard.Revision, err error) {
+	use := func(first shard.Revision, err error) {
 		if err != nil {
 			return
 		}
@@ -91,7 +92,12 @@ func (c *cluster) allocate(n *clusterNode) {
 			c.taken[r] = true
 		}
 		c.newest = max(c.newest, first+shard.Revision(count)-1)
-	})
+	}
+	if count == 0 {
+		n.client.Newest(func(newest shard.Revision, err error) { use(newest+1, err) })
+		return
+	}
+	n.client.Allocate(count, use)
 }
 
 func (c *cluster) step() {

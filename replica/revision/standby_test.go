@@ -77,7 +77,7 @@ func TestRoleDecidesWhoGetsTheNewestRevision(t *testing.T) {
 		c.meta.runAll()
 
 		c.env.held = true
-		write, read, asked := allocate(c.Client, 1), allocate(c.Client, 0), &reply{}
+		write, read, asked := allocate(c.Client, 1), askNewest(c.Client), &reply{}
 		c.IsAllocated(shard.MaxRevision, func(_ bool, err error) { asked.take(0, err) })
 		c.env.held = false
 		c.env.Drain()

@@ -98,7 +98,7 @@ func (c shardsOf) CanScreen(keys [][]byte) bool {
 // noRevisions is the replica.RevisionClient of a store that never writes.
 type noRevisions struct{ replica.RevisionClient }
 
-func (noRevisions) Newest() shard.Revision { return 0 }
+func (noRevisions) NewestKnown() shard.Revision { return 0 }
 
 func newEmptyStore(t *testing.T) *replica.Store {
 	loop := envtest.New(1)

@@ -217,9 +217,9 @@ func (p *policyWorkload) revoke(n *Node, g *guest, done func(error)) {
 	p.change(n, auth.Root, edit, func(err error) {
 		if err == nil && revision != 0 {
 			g.revokedIn = revision
-			n.node.Revisions().Allocate(0, func(next shard.Revision, err error) {
+			n.node.Revisions().Newest(func(newest shard.Revision, err error) {
 				if err == nil {
-					g.lastVisible = next - 1
+					g.lastVisible = newest
 				}
 			})
 		}

@@ -117,7 +117,7 @@ func (n leadingNode) Explain(_ node.ReportQuery, r *pb.NodeReportResponse, done 
 
 func (n leadingNode) Revisions() replica.RevisionClient { return n }
 
-func (n leadingNode) Allocate(_ int, done func(shard.Revision, error)) {
+func (n leadingNode) Newest(done func(shard.Revision, error)) {
 	if n.answered {
 		done(1, nil)
 	}

@@ -131,8 +131,7 @@ func (s *Service) reportTimeout(id shard.NodeID, query *node.ReportQuery) time.D
 func Report(ctx context.Context, n Node, q node.ReportQuery) (*pb.NodeReportResponse, error) {
 	report := n.Report(q)
 	if q.Revisions && report.Node.GetLeaders() > 0 {
-		newest := func(done func(shard.Revision, error)) { n.Revisions().Allocate(0, done) }
-		_, err := awaitFor(ctx, catalogTimeout, newest)
+		_, err := awaitFor(ctx, catalogTimeout, n.Revisions().Newest)
 		report.NoRevisions = err != nil && !errors.Is(err, shard.ErrStandby) // then the oracle has responded
 	}
 	return await.Result(ctx, func(done func(*pb.NodeReportResponse, error)) {
