@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/access/overload"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 )
 
@@ -51,7 +50,7 @@ func (s *Store) noteCongestion(st *Stream) {
 
 // reportCongestion tells the stream's router to hold further requests back. st may be nil.
 func (st *Stream) reportCongestion() {
-	if st == nil || st.peer.OnCongestion == nil || !st.store.gate.IsActive(clusterversion.V12) {
+	if st == nil || st.peer.OnCongestion == nil {
 		return
 	}
 	// A client's window is one of the adaptive limits. It does not know the time of a sync, and would shrink to nothing

@@ -5,7 +5,6 @@ import (
 	"sort"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/router/ownwrites"
@@ -128,7 +127,7 @@ func (c *Closer) Tick() {
 	c.queue.Submit(func() {
 		all := c.store.replicas.all()
 		extraTicks := len(all) / tickShardsMax // of a pass over all replicas
-		if c.ticks%(extraTicks+1) == 0 && c.store.gate.IsActive(clusterversion.V9) {
+		if c.ticks%(extraTicks+1) == 0 {
 			if err := c.record.update(all); err != nil {
 				c.store.cfg.Logger.Warn("failed to read the store's closed revision", "error", err)
 			}
@@ -176,10 +175,9 @@ func (c *Closer) askOracle(ageMax time.Duration) {
 	now := cfg.Env.Now()
 	c.freshness.tick(now, ageMax)
 	options := router.Options{Timeout: staleAgeMax + cfg.RoundTrip.Times(4)}
-	question := shard.Command{Kind: shard.KindAllocate, Remove: c.store.gate.IsActive(clusterversion.V9)}
+	question := shard.Command{Kind: shard.KindAllocate, Remove: true}
 	takeOvers := c.store.takeOvers.last.Load()
-	question.Poll = c.store.gate.IsActive(clusterversion.V13) && cfg.OwnWrites.HasStart() &&
-		c.store.takeOvers.informed.Load() >= takeOvers
+	question.Poll = cfg.OwnWrites.HasStart() && c.store.takeOvers.informed.Load() >= takeOvers
 	cfg.Router.DoWith(question, options, func(res shard.Result, err error) {
 		var revisions shard.Revisions
 		if err == nil {
@@ -209,7 +207,7 @@ func (c *Closer) newest() shard.Revision {
 // lags, or has lost its leader, delays only the first readers.
 func (c *Closer) ask(r *Replica, revision shard.Revision) bool {
 	leader, now := r.leadership.Load().Node, c.store.cfg.Env.Now()
-	if leader == 0 || !c.store.gate.IsActive(clusterversion.V8) {
+	if leader == 0 {
 		return false
 	}
 	if r.closing == nil {

@@ -8,8 +8,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// A datagram of a closer consists of a kind, which is one byte, and messages of uvarints. Both kinds belong to cluster
-// version 8.
+// A datagram of a closer consists of a kind, which is one byte, and messages of uvarints.
 //
 //	close    shard, revision
 //	closed   shard, that revision; the closure: revision (0: refused), version of the epoch, index, term

@@ -3,7 +3,6 @@ package replica
 import (
 	"fmt"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/replica/machine"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -16,7 +15,7 @@ func (s *Store) checkGate(c *shard.Command) error {
 	if s.cfg.CommandVersion != nil {
 		needed = s.cfg.CommandVersion(*c)
 	}
-	if needed == clusterversion.V1 || s.gate.IsActive(needed) {
+	if s.gate.IsActive(needed) {
 		return nil
 	}
 	if minimum := s.gate.State().Minimum; needed > minimum {

@@ -263,5 +263,4 @@ type view interface {
 	KeyHistories(o storage.KeyHistoryOptions, each func(*storage.KeyHistory)) (resume []byte, err error)
 	Versions(key []byte, max int) ([]storage.Version, error)
 	RangeCost(span shard.Span, above shard.Revision, max int) (steps int, err error)
-	RangeCostWithTombstones(span shard.Span, above shard.Revision, max int) (steps int, err error)
 }

@@ -11,7 +11,6 @@ package replica
 import (
 	"fmt"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/replica/internal/keycount"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -30,29 +29,19 @@ func (r *Replica) loadCountIndex(span shard.Span) {
 		r.discardCountIndex(err)
 	case !found:
 		r.releaseCountIndex()
-	case r.savedCountIndex() == nil: // the records would not follow the writes
-		r.closeCountIndex()
 	}
 }
 
 // stageCountIndex adds what has changed in the index to a batch. It runs on the group's turn.
 func (r *Replica) stageCountIndex(b *storage.Batch) {
-	if x := r.savedCountIndex(); x != nil {
+	if x := r.counts.index.Load(); x != nil {
 		x.Save(func(name, value []byte) { b.PutCountRecord(r.shardID, name, value) })
 	}
 }
 
-// savedCountIndex returns the index if there is one, and the store may have its records.
-func (r *Replica) savedCountIndex() *keycount.Index {
-	if !r.store.gate.IsActive(clusterversion.V10) {
-		return nil
-	}
-	return r.counts.index.Load()
-}
-
 // saveCountIndex saves what a build or a trim has changed, because the shard may never be written again.
 func (r *Replica) saveCountIndex() {
-	if x := r.savedCountIndex(); x == nil || !x.Unsaved() {
+	if x := r.counts.index.Load(); x == nil || !x.Unsaved() {
 		return
 	}
 	r.group.RunOnTurn(func() {

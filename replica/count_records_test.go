@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -105,19 +104,6 @@ func TestRemovalDeletesTheIndex(t *testing.T) {
 	if n := h.records(); n != 0 {
 		t.Errorf("%d records are left", n)
 	}
-}
-
-func TestIndexIsSavedFromVersion10On(t *testing.T) {
-	h := newCountTest(t, atVersion(clusterversion.V9))
-	h.fill(0, 200)
-	h.settle()
-	if n := h.records(); n != 0 {
-		t.Errorf("%d records in version 9", n)
-	}
-	h.finalize(clusterversion.V10)
-	h.store.trimCountIndexes()
-	h.settle()
-	h.expectAfterAStart(200, 0)
 }
 
 func TestDamagedIndexIsBuiltAnew(t *testing.T) {

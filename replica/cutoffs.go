@@ -49,7 +49,7 @@ func (s *Store) OldestReadable() shard.Revision {
 	if cutoffs, _ := s.cfg.Cutoffs(); cutoffs.Requested != shard.MaxRevision {
 		return cutoffs.Requested
 	}
-	return 0 // before cluster version 3 nothing tells it from the retention's
+	return 0 // the node has not read the cutoffs yet
 }
 
 // oldestFor is OldestReadable for the caller of a stream, which may be nil. Nodes check their own callers. Backups and

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -23,9 +22,9 @@ func (h *testStore) putOldKeys(n int, removed bool) {
 	}
 }
 
-// Deleted keys make a range too wide only while a follower may have to pass them one by one.
+// Deleted keys do not make a range too wide.
 func TestRangesOverManyDeletedKeys(t *testing.T) {
-	h, _, g := newTestShard(t, atVersion(clusterversion.V2))
+	h, _, g := newTestShard(t)
 	h.putOldKeys(shard.DeleteRangeVersionsMax+1, true)
 	h.revisions.next = 5
 	start, end := []byte("\x02b"), []byte("\x02m")
@@ -33,17 +32,7 @@ func TestRangesOverManyDeletedKeys(t *testing.T) {
 	first.Then = append(first.Then, shard.BatchOp{Kind: shard.KindScan, Key: start, End: end, Limit: 1})
 	last.Then = append(last.Then, shard.BatchOp{Kind: shard.KindScan, Key: start, End: end, Limit: 2, Reverse: true})
 	compare.Compares = []shard.Compare{{Kind: shard.CompareUnchanged, Key: start, End: []byte("\x02d"), Revision: 2}}
-	commands := []shard.Command{first, last, compare, deleteRange("\x02b", "\x02m", 9)}
-	for i, c := range commands {
-		a := h.send(target(7), c)
-		h.env.Drain()
-		g.apply(t)
-		if p := a.response(t); p.Err != shard.ErrRangeTooWide {
-			t.Errorf("command %d before version 3: %+v", i, p)
-		}
-	}
-	h.finalize(clusterversion.Newest)
-	for i, c := range commands {
+	for i, c := range []shard.Command{first, last, compare, deleteRange("\x02b", "\x02m", 9)} {
 		a := h.send(target(7), c)
 		h.env.Drain()
 		g.apply(t)

@@ -130,7 +130,7 @@ func (s *Store) evaluateAtNewest(batch *shard.Command, finish func(shard.Respons
 
 // evaluateAt reads a batch that writes nothing at a revision, wherever its keys are.
 func (s *Store) evaluateAt(batch *shard.Command, at shard.Revision, finish func(shard.Response)) {
-	e := &evaluation{store: s, batch: batch, at: at, shardsMax: shardsMax(s.gate, batch)}
+	e := &evaluation{store: s, batch: batch, at: at, shardsMax: shardsMax(batch)}
 	e.run(func(all []shard.ShareResult, err error) {
 		if err != nil {
 			finish(shard.Response{Err: err})

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/replica/machine"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -78,14 +77,6 @@ func TestFailedGuardTakesNoEntryAndNoRevision(t *testing.T) {
 		t.Errorf("%d entries, and the newest revision is %d", h.groups[1].index-index, h.revisions.next)
 	}
 	h.checkIdle()
-}
-
-func TestFailedGuardNamesNoRevisionBeforeVersion4(t *testing.T) {
-	h := newTransactionTest(t, atVersion(clusterversion.V3))
-	h.write(h.groups[1], "\x02g", "1")
-	if res := h.outcome(guarded(1, "g", "never", 7)); res.Found || res.Count != 0 {
-		t.Errorf("%+v", res)
-	}
 }
 
 // Of updates that race for one key, one takes a revision. A batch of several keys before them changes nothing about that.

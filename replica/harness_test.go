@@ -329,11 +329,16 @@ type testStore struct {
 	changes   []string // by DescriptorChanged
 }
 
-// newTestStore returns a store at the newest cluster version, unless adjust has atVersion.
+// newTestStore returns a store at the newest cluster version.
 func newTestStore(t testing.TB, adjust ...func(*Config)) *testStore {
+	return newTestStoreAt(t, clusterversion.Newest, adjust...)
+}
+
+func newTestStoreAt(t testing.TB, version clusterversion.Version, adjust ...func(*Config)) *testStore {
 	h := &testStore{t: t, env: envtest.New(1), revisions: &fakeRevisions{}}
 	var err error
-	h.engine, err = storage.Open(storage.Config{Dir: "store", FS: vfs.NewMem(), Env: h.env, Simulated: true, Fatal: func(err error) { panic(err) }})
+	h.engine, err = storage.Open(storage.Config{Dir: "store", FS: vfs.NewMem(), Env: h.env, Simulated: true,
+		InitialVersion: version, Fatal: func(err error) { panic(err) }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -351,10 +356,6 @@ func newTestStore(t testing.TB, adjust ...func(*Config)) *testStore {
 	for _, f := range adjust {
 		f(&cfg)
 	}
-	if h.engine.Gate().State().Minimum == clusterversion.V1 {
-		atVersion(clusterversion.Newest)(&cfg)
-	}
-	h.finalize(h.engine.Gate().State().Minimum)
 	h.env.Advance(time.Second - h.env.Now()) // periodic work is due at round times, and tests count from one
 	h.store = NewStore(cfg)
 	h.store.previous.pool = atOnce{} // a write is proposed as soon as it has its revision
@@ -369,28 +370,6 @@ func wireAsNode(c *Config) {
 	c.HeardPolicy = policyseq.NewHeard(c.Engine.Gate(), func() {})
 	c.MetaWritten = func(_, _ []byte) {}
 	c.MetaRecovered = func() bool { return false }
-}
-
-// atVersion makes a test store begin at a cluster version, from 2 on.
-func atVersion(v clusterversion.Version) func(*Config) {
-	return func(c *Config) {
-		if err := c.Engine.RaiseMinimum(v); err != nil {
-			panic(err)
-		}
-	}
-}
-
-// finalize returns when a cluster version is active.
-func (h *testStore) finalize(v clusterversion.Version) {
-	h.t.Helper()
-	if err := errors.Join(h.engine.RaiseMinimum(v), h.engine.RaiseActive(v, func() {})); err != nil {
-		h.t.Fatal(err)
-	}
-	for !h.engine.Gate().IsActive(v) {
-		if !h.env.Step() {
-			h.t.Fatalf("version %d was never synced", v)
-		}
-	}
 }
 
 // newTestShard returns a store that leads shard 7 over the user keys [b, m).

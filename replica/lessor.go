@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -54,12 +53,7 @@ func (s *Store) replyLeases(id uint64, res *shard.LeaseResult, err error, reply 
 		s.fail(id, err, reply)
 		return
 	}
-	result := shard.Result{Value: shard.AppendLeaseResult(nil, res)}
-	if s.gate.IsActive(clusterversion.V3) {
-		result.Revision, result.Found = res.Revision, res.RevisionLost
-	}
-	if s.gate.IsActive(clusterversion.V13) {
-		result.Count = uint64(res.Newest)
-	}
+	result := shard.Result{Value: shard.AppendLeaseResult(nil, res), Revision: res.Revision, Found: res.RevisionLost,
+		Count: uint64(res.Newest)}
 	reply(shard.Response{ID: id, Result: result})
 }

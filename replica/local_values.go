@@ -3,7 +3,6 @@ package replica
 import (
 	"sync/atomic"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/replica/localvalues"
 	"github.com/kiloraft/kiloraft/shard"
@@ -36,7 +35,7 @@ func (s valueReplicas) usable(id shard.ID) (*Replica, *shard.Descriptor) {
 // KeepsUp also asks for what a stale read would. A replica that is slow may have reached the last awaited entry, too.
 func (s valueReplicas) KeepsUp(id shard.ID) bool {
 	r, d := s.usable(id)
-	if r == nil || !s.gate.IsActive(clusterversion.V13) {
+	if r == nil {
 		return false
 	}
 	l := r.leadership.Load()

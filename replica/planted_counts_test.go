@@ -16,7 +16,6 @@ func TestPlantedBugsOfSavedCounts(t *testing.T) {
 		{Bug: planted.CountRecordsKept, Test: TestStartRightAfterASnapshot},
 		{Bug: planted.CountsBeyondSpan, Test: TestStartRightAfterASplit},
 		{Bug: planted.CountFloorKept, Test: TestCountBeforeTheLastCreateOfALoadedSegment},
-		{Bug: planted.CountsBeforeGate, Test: TestIndexIsSavedFromVersion10On},
 		{Bug: planted.CountChecksumIgnored, Test: TestDamagedIndexIsBuiltAnew},
 	})
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/replica/internal/keycount"
 	"github.com/kiloraft/kiloraft/shard"
@@ -26,21 +25,20 @@ import (
 // keys with values in them. A later attempt also counts the versions since its start revision.
 //
 // Deleted keys do not count: no caller could narrow a range that is empty. A replica passes each of them
-// once, and jumps over them afterwards (storage/dead_spans.go). A binary from before cluster version 3 passes
-// them every time, so until that version is active they count.
+// once, and jumps over them afterwards (storage/dead_spans.go).
 //
 // A range that is deleted counts whole, and not only the keys that are removed, because a later attempt
 // looks in all of it for what earlier ones wrote. And the leader refuses a wide range instead of
 // narrowing it: with the unchanged range a later attempt finds exactly what an earlier one did.
 func (w *write) checkWidth(c *shard.Command) {
-	own, gate := *c, w.r.store.gate
+	own := *c
 	if t := c.Transaction; t != nil {
 		own.Retry, own.StartRevision = t.Retry, t.StartRevision // the command's are those of its sender
 	}
-	k := &widthCheck{r: w.r, left: shard.DeleteRangeVersionsMax, tombstones: !gate.IsActive(clusterversion.V3)}
+	k := &widthCheck{r: w.r, left: shard.DeleteRangeVersionsMax}
 	refusal := shard.ErrRangeTooWide
 	switch {
-	case isSoleDelete(&own) && gate.IsActive(clusterversion.V6):
+	case isSoleDelete(&own):
 		k.left, refusal = shard.DeleteRangeMax, (&shard.BatchSize{Deleted: shard.DeleteRangeMax + 1}).Refusal()
 	case own.Retry: // an earlier attempt may have been applied before the range became too wide
 		refusal = &shard.OutcomeLostError{Reason: "its range has become too wide to look for it"}
@@ -105,9 +103,8 @@ func (q *widthQueue) step(pool env.Queue) {
 
 // widthCheck walks the ranges of one command.
 type widthCheck struct {
-	r          *Replica
-	tombstones bool // count, too
-	finish     func()
+	r      *Replica
+	finish func()
 
 	tasks []func() (done bool) // what is left to do, in order; a call reads one page at most
 	view  view                 // of the current step
@@ -149,17 +146,13 @@ func (k *widthCheck) plan(c *shard.Command) {
 		return
 	}
 	for i := range c.Compares {
-		switch x := &c.Compares[i]; {
-		case x.End == nil:
-		case k.tombstones:
-			k.planWalk(shard.Span{Start: x.Key, End: x.End}, x.Revision)
-		default:
+		if x := &c.Compares[i]; x.End != nil {
 			k.planCount(shard.Span{Start: x.Key, End: x.End}) // it ends at the first change
 		}
 	}
 	for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
 		var deleted ordered.Spans
-		// A short list passes few keys that it has deleted, and earlier cluster versions do not count them.
+		// A short list passes few keys that it has deleted, so these do not count.
 		countsDeleted := len(ops) > shard.BatchOpsMax
 		for i := range ops {
 			if o := &ops[i]; countsDeleted && o.IsWrite() && o.Kind != shard.KindPut {
@@ -216,7 +209,7 @@ func (k *widthCheck) planWalk(span shard.Span, above shard.Revision) {
 		if keys, span.Start, k.err = k.view.Count(page, shard.MaxRevision); span.Start != nil {
 			page.End = span.Start
 		}
-		if above == shard.MaxRevision && !k.tombstones {
+		if above == shard.MaxRevision {
 			k.left -= int(keys)
 		} else {
 			k.countVersions(page, above)
@@ -230,11 +223,8 @@ func (k *widthCheck) countVersions(page shard.Span, above shard.Revision) {
 	if k.err != nil {
 		return
 	}
-	cost, steps := k.view.RangeCost, 0
-	if k.tombstones {
-		cost = k.view.RangeCostWithTombstones
-	}
-	steps, k.err = cost(page, above, k.left+1)
+	var steps int
+	steps, k.err = k.view.RangeCost(page, above, k.left+1)
 	k.left -= steps
 }
 
@@ -250,11 +240,7 @@ func (k *widthCheck) planScan(o *shard.BatchOp, deleted *ordered.Spans) {
 				page.RowsMax++
 			}
 		}
-		if k.tombstones {
-			k.countVersions(passedBy(&page, rows, resume), shard.MaxRevision)
-		} else {
-			k.left -= len(rows)
-		}
+		k.left -= len(rows)
 		if o.Reverse {
 			page.Span.End = resume
 		} else {
@@ -262,20 +248,4 @@ func (k *widthCheck) planScan(o *shard.BatchOp, deleted *ordered.Spans) {
 		}
 		return resume == nil || page.RowsMax == 0
 	})
-}
-
-// passedBy returns the span in which a page has found its rows. page.RowsMax is what remains of the limit.
-func passedBy(page *storage.ScanOptions, rows []shard.Row, resume []byte) shard.Span {
-	span := page.Span
-	switch {
-	case page.RowsMax == 0 && page.Reverse:
-		span.Start = rows[len(rows)-1].Key
-	case page.RowsMax == 0:
-		span.End = slices.Concat(rows[len(rows)-1].Key, []byte{0})
-	case resume != nil && page.Reverse:
-		span.Start = resume
-	case resume != nil:
-		span.End = resume
-	}
-	return span
 }

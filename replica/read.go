@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -75,7 +74,7 @@ func (s *Store) read(r *Replica, q *shard.Request, c *shard.Command, st *Stream,
 		rd.readAtNewest()
 		return
 	}
-	if c.Kind == shard.KindScan && s.gate.IsActive(clusterversion.V6) {
+	if c.Kind == shard.KindScan {
 		rd.closed = r.allocator.newestWithoutWait()
 	}
 	rd.confirmLatest()

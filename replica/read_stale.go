@@ -9,7 +9,6 @@ package replica
 import (
 	"slices"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -38,9 +37,6 @@ func (rd *read) readStale() {
 
 // lags reports whether a replica in a span does not meet a requirement, and can be expected to.
 func (c *Closer) lags(span shard.Span, required requirement) bool {
-	if !c.store.gate.IsActive(clusterversion.V8) {
-		return false // without closures an idle shard never reaches it
-	}
 	for r, d := range c.store.replicas.within(span) {
 		reached := max(r.closedUpTo(d), shard.Revision(r.excusedUpTo.Load()))
 		refuses := d.IsFrozen() || r.restoring.Load() || r.withheld(d) // with an error of its own

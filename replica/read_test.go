@@ -354,11 +354,8 @@ func (brokenView) Count(shard.Span, shard.Revision) (uint64, []byte, error) { re
 func (brokenView) KeyHistories(storage.KeyHistoryOptions, func(*storage.KeyHistory)) ([]byte, error) {
 	return nil, errBroken
 }
-func (brokenView) Scan(storage.ScanOptions) ([]shard.Row, []byte, error) { return nil, nil, errBroken }
-func (brokenView) Versions([]byte, int) ([]storage.Version, error)       { return nil, errBroken }
-func (brokenView) RangeCostWithTombstones(shard.Span, shard.Revision, int) (int, error) {
-	return 0, errBroken
-}
+func (brokenView) Scan(storage.ScanOptions) ([]shard.Row, []byte, error)  { return nil, nil, errBroken }
+func (brokenView) Versions([]byte, int) ([]storage.Version, error)        { return nil, errBroken }
 func (brokenView) RangeCost(shard.Span, shard.Revision, int) (int, error) { return 0, errBroken }
 func (brokenView) Close() error                                           { return errBroken }
 

@@ -86,17 +86,6 @@ func bounds(i int) shard.Span {
 	return shard.Span{Start: []byte{shard.UserKeyspace, byte('a' + i)}, End: []byte{shard.UserKeyspace, byte('a' + i + 1)}}
 }
 
-// activateNewest returns when the newest cluster version is active in a store whose environment runs by itself.
-func activateNewest(t testing.TB, e *storage.Engine) {
-	t.Helper()
-	const version = clusterversion.Newest
-	active := make(chan struct{})
-	if err := errors.Join(e.RaiseMinimum(version), e.RaiseActive(version, func() { close(active) })); err != nil {
-		t.Fatal(err)
-	}
-	<-active
-}
-
 // hostConfig connects a host to its store as a node does.
 func hostConfig(s *Store, transport raftgroup.Transport, nodes ...shard.NodeID) raftgroup.Config {
 	return raftgroup.Config{
@@ -120,11 +109,11 @@ func (n *node) start() {
 	n.env = prod.New()
 	n.leads = make(chan shard.ID, 1000)
 	var err error
-	n.engine, err = storage.Open(storage.Config{Dir: "store", FS: n.fs, Env: n.env, MemoryBytes: 64 << 20, Logger: slog.New(slog.DiscardHandler), Fatal: func(err error) { panic(err) }})
+	n.engine, err = storage.Open(storage.Config{Dir: "store", FS: n.fs, Env: n.env, MemoryBytes: 64 << 20,
+		InitialVersion: clusterversion.Newest, Logger: slog.New(slog.DiscardHandler), Fatal: func(err error) { panic(err) }})
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	activateNewest(n.t, n.engine)
 	records, err := n.engine.Replicas()
 	if err != nil {
 		n.t.Fatal(err)

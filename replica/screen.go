@@ -15,7 +15,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -134,7 +133,7 @@ func (w *write) answerAsRead(compares []shard.Compare, otherwise []shard.BatchOp
 		case p.Err != nil:
 			w.finish(shard.Response{Err: p.Err})
 		default:
-			w.finish(shard.Response{Result: s.failedResult(p.Result.Results, p.Result.Revision)})
+			w.finish(shard.Response{Result: failedResult(p.Result.Results, p.Result.Revision)})
 		}
 	}
 	s.cfg.Revisions.Newest(func(newest shard.Revision, err error) {
@@ -159,10 +158,6 @@ func (w *write) answerAsRead(compares []shard.Compare, otherwise []shard.BatchOp
 
 // failedResult returns the result of a batch that has written nothing, because a compare fails at a revision. That is
 // not below any write that was acknowledged before the batch was sent.
-func (s *Store) failedResult(results []shard.Result, at shard.Revision) shard.Result {
-	res := shard.Result{Results: results}
-	if s.gate.IsActive(clusterversion.V4) {
-		res.Count = uint64(at)
-	}
-	return res
+func failedResult(results []shard.Result, at shard.Revision) shard.Result {
+	return shard.Result{Results: results, Count: uint64(at)}
 }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/replica/internal/maintenance"
 	"github.com/kiloraft/kiloraft/shard"
@@ -27,7 +26,6 @@ func (r *Replica) Split(q shard.SplitRequest, done func(after []shard.Descriptor
 		done(nil, r.notLeader())
 		return
 	}
-	q.Mergeable = q.Mergeable && r.store.gate.IsActive(clusterversion.V6)
 	splits, after, err := q.Splits(d)
 	if err != nil {
 		done(nil, err)

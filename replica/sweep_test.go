@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -357,15 +356,6 @@ func TestSearchLeavesOutUnsweptKeys(t *testing.T) {
 	res, err := shard.DecodeLeaseResult(a.response(t).Result.Value)
 	if err != nil || len(res.Spans) != 3 || len(res.Keys) != 1 || string(res.Keys[0].Key) != "\x02j" {
 		t.Errorf("%+v, %v", res, err)
-	}
-}
-
-func TestLargeDeletesNeedTheirClusterVersion(t *testing.T) {
-	h := newTransactionTest(t, atVersion(clusterversion.V5))
-	for _, c := range []shard.Command{{Kind: shard.KindBatch, Then: []shard.BatchOp{deleteAllOf("f", "k")}}, prepareOf(50, deleteAllOf("f", "k"))} {
-		if err := h.send(target(8), c).response(t).Err; err == nil || !strings.Contains(err.Error(), "upgrade finalize") {
-			t.Errorf("%s: %v", c.Kind.Name(), err)
-		}
 	}
 }
 

@@ -410,7 +410,7 @@ func (t *transaction) result(own *shard.Result) shard.Result {
 	}
 	res := mergeShares(&t.batch, all, own.Found, own.Revision)
 	if t.w.failsAsRead && !own.Found {
-		return t.w.r.store.failedResult(res.Results, own.Revision)
+		return failedResult(res.Results, own.Revision)
 	}
 	return res
 }
@@ -477,7 +477,7 @@ func (t *transaction) ended(err error) {
 // returned.
 func (t *transaction) readEarlier(revision shard.Revision) {
 	t.endParts()
-	e := &evaluation{store: t.w.r.store, batch: &t.batch, at: revision - 1, shardsMax: shardsMax(t.w.r.store.gate, &t.batch)}
+	e := &evaluation{store: t.w.r.store, batch: &t.batch, at: revision - 1, shardsMax: shardsMax(&t.batch)}
 	if t.large {
 		e.batch, e.shardsMax = &shard.Command{Kind: shard.KindBatch, Compares: t.batch.Compares}, math.MaxInt
 	}

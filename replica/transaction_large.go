@@ -12,7 +12,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -21,9 +20,9 @@ var errDecisionTooLarge = shard.InputBatch.Invalidf("has keys in so many shards 
 
 // shardsMax returns in how many shards a batch may lie, unless it is large. Only operations on ranges have a bound: each
 // shard may answer a scan with a full page, and the refusal of a delete makes its client send a large batch.
-func shardsMax(gate *clusterversion.Gate, batch *shard.Command) int {
+func shardsMax(batch *shard.Command) int {
 	onRange := func(o shard.BatchOp) bool { return o.End != nil }
-	if !gate.IsActive(clusterversion.V8) || slices.ContainsFunc(batch.Then, onRange) || slices.ContainsFunc(batch.Else, onRange) {
+	if slices.ContainsFunc(batch.Then, onRange) || slices.ContainsFunc(batch.Else, onRange) {
 		return shard.TransactionShardsMax
 	}
 	return math.MaxInt
@@ -31,7 +30,7 @@ func shardsMax(gate *clusterversion.Gate, batch *shard.Command) int {
 
 // sharesIn returns the shares of the other shards. It refuses an attempt with too many.
 func (t *transaction) sharesIn(spans []shard.Span) ([]shard.Share, error) {
-	if !t.large && len(spans) >= shardsMax(t.w.r.store.gate, &t.batch) {
+	if !t.large && len(spans) >= shardsMax(&t.batch) {
 		return nil, errTooManyShards
 	}
 	shares, err := t.batch.Shares(spans)

@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/replica/internal/feed"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -107,9 +106,6 @@ func (s *Store) subscribe(q *shard.Request, c *shard.Command, st *Stream, reply 
 	r, err := s.admit(&q.Target, c)
 	if err != nil {
 		return err
-	}
-	if !s.gate.IsActive(clusterversion.V4) {
-		c.Op = shard.OpID{} // its responses say nothing of bundles and exclusive events
 	}
 	r.allocator.noteWatchStart(shard.Span{Start: c.Start, End: c.End}, c.Revision)
 	source := &feedSource{r: r, target: q.Target}

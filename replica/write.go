@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/access/overload"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/replica/machine"
@@ -161,7 +160,7 @@ func (s *Store) acceptWrite(r *Replica, q *shard.Request, c *shard.Command, repl
 	if c.Kind == shard.KindPut || c.Kind == shard.KindDelete {
 		w.key = c.Key
 	}
-	w.failsAsRead = failsAsRead(c) && s.gate.IsActive(clusterversion.V4) // an older result cannot name its revision
+	w.failsAsRead = failsAsRead(c)
 	w.setGuard(c)
 	w.moveTo(writeArrived, s.slow.now())
 	w.measurement = s.measure(c, w.enteredAt[writeArrived])
@@ -309,7 +308,7 @@ func (w *write) done(res raftgroup.Result, err error) {
 	case w.guard.plain:
 		w.finish(shard.Response{Result: heldResult(res.Revision)})
 	case w.failsAsRead && !res.Found: // it has lost a race, and has read the state at its own revision
-		w.finish(shard.Response{Result: w.r.store.failedResult(resultOf(&res).Results, w.revision)})
+		w.finish(shard.Response{Result: failedResult(resultOf(&res).Results, w.revision)})
 	default:
 		w.finish(shard.Response{Result: resultOf(&res)})
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/transporttest"
@@ -101,10 +102,10 @@ func startWritePath(b *testing.B, shards int) *writePath {
 func (p *writePath) startNode(b *testing.B, network *transporttest.Network, dir string, id shard.NodeID) *writePathNode {
 	n := &writePathNode{id: shard.ReplicaID(id), env: prod.New()}
 	var err error
-	if n.engine, err = storage.Open(storage.Config{Dir: dir, Logger: slog.New(slog.DiscardHandler)}); err != nil {
+	if n.engine, err = storage.Open(storage.Config{Dir: dir, InitialVersion: clusterversion.Newest,
+		Logger: slog.New(slog.DiscardHandler)}); err != nil {
 		b.Fatal(err)
 	}
-	activateNewest(b, n.engine)
 	batch := n.engine.NewBatch()
 	for i := range p.shards {
 		d := shard.Descriptor{ID: shard.ID(i + 2), Span: writePathSpan(i), Epoch: shard.Epoch{Version: 1, ConfVersion: 1}, NextReplica: 4}

@@ -118,25 +118,6 @@ func (v *View) FindOpInSpan(span shard.Span, op shard.OpID, above shard.Revision
 	return rev, keys, v.it.Error()
 }
 
-// RangeCostWithTombstones is RangeCost for a reader that jumps over no deleted key: tombstones count.
-func (v *View) RangeCostWithTombstones(span shard.Span, above shard.Revision, max int) (steps int, err error) {
-	if err := v.prepareSpan(span); err != nil {
-		return 0, err
-	}
-	for ok := v.it.First(); ok && steps < max; steps++ {
-		_, rev, err := parseDataKey(v.it.Key())
-		if err != nil {
-			return 0, err
-		}
-		if rev > above {
-			ok = v.it.Next()
-		} else {
-			ok = v.it.NextPrefix()
-		}
-	}
-	return steps, v.it.Error()
-}
-
 // RangeCost counts the versions that an operation over a span in the user keyspace has to
 // read: all versions above a revision, and the newest one at or below it of each key, unless that is a
 // tombstone. With MaxRevision that is the number of keys that have a value. It stops counting at max.

@@ -414,7 +414,6 @@ var pendingBugs = map[planted.Bug]string{
 	planted.CountRecordsKept:            replicaTests,
 	planted.CountsBeyondSpan:            replicaTests,
 	planted.CountFloorKept:              replicaTests,
-	planted.CountsBeforeGate:            replicaTests,
 	planted.CountChecksumIgnored:        replicaTests,
 }
 

@@ -174,7 +174,6 @@ const (
 	CountRecordsKept            Bug = "count: a closed index leaves its records"
 	CountsBeyondSpan            Bug = "count: a start loads the segment that a split has cut"
 	CountFloorKept              Bug = "count: a loaded segment counts older revisions"
-	CountsBeforeGate            Bug = "count: records are written before version 10"
 	CountChecksumIgnored        Bug = "count: a damaged record is believed"
 	SharedName                  Bug = "shared-name: files of a backup have no random ID"
 	RestoreInsideCopy           Bug = "restore-inside-copy: a range is above the revision"
@@ -400,7 +399,7 @@ func Bugs() []Bug {
 		RoleByHeader, WatchSurvives, TokenOutlivesPassword, CacheBeforeBucket,
 		SplitKeepsCutSegment, LatePartNotCounted, SnapshotKeepsCounts, BuildForgetsChanges,
 		CountsSavedLater, CountsLoadedLate, CountRecordsKept, CountsBeyondSpan,
-		CountFloorKept, CountsBeforeGate, CountChecksumIgnored,
+		CountFloorKept, CountChecksumIgnored,
 		ChildNotRestoring, RestoreAfterEnd, ThresholdAtRestored,
 		FullByEstimate,
 		JournalBeforeGate, JournalUnbounded, JournalDeletedEarly, JournalNotVoided, JournalLosesAnchor,
