@@ -19,7 +19,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
-	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/offline"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
@@ -196,8 +196,8 @@ func TestBreakIsNotMarkedBeforeVersion8(t *testing.T) {
 func (h *harness) recoverShard() {
 	environment, done := prod.New(), make(chan struct{})
 	engine := must(storage.Open(storage.Config{Dir: h.store, Env: environment, Logger: slog.New(slog.DiscardHandler), Fatal: func(err error) { panic(err) }}))
-	plans := slices.DeleteFunc(must(node.PlanRecovery(engine, environment, nil)), func(p node.Recovery) bool { return p.Before.ID == shard.MetaID })
-	h.check(node.Recover(engine, plans, func() { close(done) }))
+	plans := slices.DeleteFunc(must(offline.PlanRecovery(engine, environment, nil)), func(p offline.Recovery) bool { return p.Before.ID == shard.MetaID })
+	h.check(offline.Recover(engine, plans, func() { close(done) }))
 	<-done
 	environment.Close()
 	h.check(engine.Close())

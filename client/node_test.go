@@ -7,7 +7,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/env/child"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
-	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -31,7 +31,7 @@ func startNode() (address string, stop func()) {
 	environment, done := prod.New(), make(chan struct{}, 1)
 	signal := func(storage.Identity) { done <- struct{}{} }
 	engine := must(storage.Open(storage.Config{Dir: dir, Env: environment, Logger: quiet(), Fatal: check}))
-	check(node.Bootstrap(engine, environment, address, node.InitOptions{Shards: 2}, signal))
+	check(join.Bootstrap(engine, environment, address, join.InitOptions{Shards: 2}, signal))
 	<-done
 	environment.Close()
 	check(engine.Close())

@@ -7,6 +7,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/network/links"
+	"github.com/kiloraft/kiloraft/node/internal/storetest"
+	"github.com/kiloraft/kiloraft/node/peers"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/router/routertest"
@@ -17,7 +20,7 @@ import (
 // TestDecommissionedNodesAreForgotten applies node records to the address book and the store.
 // Decommissioned nodes are removed from both. A node that finds its own record among them stops.
 func TestDecommissionedNodesAreForgotten(t *testing.T) {
-	engine, _ := openTestStore(t)
+	engine, _ := storetest.Open(t)
 	book := openBook(t, engine)
 	if _, err := book.Learn(map[shard.NodeID]storage.NodeAddress{1: {Address: "a:1"}, 2: {Address: "b:1"}, 3: {Address: "c:1"}}); err != nil {
 		t.Fatal(err)
@@ -26,7 +29,7 @@ func TestDecommissionedNodesAreForgotten(t *testing.T) {
 	stops := 0
 	n := &Node{cfg: Config{Env: routertest.NewEnv(1)}, addresses: book, log: slog.New(slog.DiscardHandler)}
 	n.cfg.Identity = storage.Identity{Node: 2}
-	n.members = &Members{node: n}
+	n.members, n.paths = &Members{node: n}, peers.NewPaths(links.Config{})
 	n.cfg.Stop = func(why error) { stopped = why; stops++ }
 	if !n.applyNodeRecords(0, []router.NodeRecord{{ID: 1, Address: "a:1"}, {ID: 2, Address: "b:1"}, {ID: 3, Address: "c:1", State: shard.Removed}}) {
 		t.Fatal("a node that serves has stopped")
@@ -47,7 +50,7 @@ func TestDecommissionedNodesAreForgotten(t *testing.T) {
 // TestAddressBookIsReadableDuringAWrite checks that a write that waits for the store blocks
 // neither reads nor updates that change nothing.
 func TestAddressBookIsReadableDuringAWrite(t *testing.T) {
-	engine, _ := openTestStore(t)
+	engine, _ := storetest.Open(t)
 	book := openBook(t, engine)
 	addresses := map[shard.NodeID]storage.NodeAddress{1: {Address: "a:1"}}
 	if changed, err := book.Learn(addresses); err != nil || !changed {
@@ -68,7 +71,7 @@ func TestAddressBookIsReadableDuringAWrite(t *testing.T) {
 
 // TestTheNewerAddressWins reports addresses of a node in another order than it had them.
 func TestTheNewerAddressWins(t *testing.T) {
-	engine, _ := openTestStore(t)
+	engine, _ := storetest.Open(t)
 	book := openBook(t, engine)
 	var told []string
 	book.OnChange(func(all map[shard.NodeID]string) { told = append(told, all[1]) })

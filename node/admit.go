@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -17,16 +18,16 @@ const newNodeStartTime = 100 * time.Millisecond
 // that node, which token proves. Otherwise the cluster would have a node that none can reach. It
 // returns a NotReadyError if the address does not lead there, or not yet, and a DeniedError if the node's
 // binary is too old for the cluster, or if the cluster has a roster without the address.
-func (n *Node) Admit(address string, token uint64, done func(Membership, error)) {
+func (n *Node) Admit(address string, token uint64, done func(join.Membership, error)) {
 	n.members.Read(func(before catalog.Roster, err error) {
 		if err == nil {
 			err = n.members.checkListed(before, address) // before it is dialled: anybody may have named it
 		}
 		if err != nil {
-			done(Membership{}, err)
+			done(join.Membership{}, err)
 			return
 		}
-		allocate := func(said Introduction, done func(shard.NodeID, error)) {
+		allocate := func(said join.Introduction, done func(shard.NodeID, error)) {
 			process := catalog.Member{Token: token, Address: address, EtcdDigest: said.InitialCluster.Etcd.Digest}
 			n.members.admit(before, process, done)
 		}
@@ -35,15 +36,15 @@ func (n *Node) Admit(address string, token uint64, done func(Membership, error))
 }
 
 // idAllocator gets the ID for a node that is admitted.
-type idAllocator func(said Introduction, done func(shard.NodeID, error))
+type idAllocator func(said join.Introduction, done func(shard.NodeID, error))
 
-func (n *Node) admitProcess(address string, token uint64, allocate idAllocator, done func(Membership, error)) {
-	n.cfg.Peers.Introduce(address, introduceTimeout, func(said Introduction, err error) {
+func (n *Node) admitProcess(address string, token uint64, allocate idAllocator, done func(join.Membership, error)) {
+	n.cfg.Peers.Introduce(address, join.IntroduceTimeout, func(said join.Introduction, err error) {
 		switch {
 		case err != nil:
-			done(Membership{}, &shard.NotReadyError{Reason: fmt.Sprintf("node %d cannot reach the new node at %s, which is its --advertise: %v", n.cfg.Identity.Node, address, err)})
+			done(join.Membership{}, &shard.NotReadyError{Reason: fmt.Sprintf("node %d cannot reach the new node at %s, which is its --advertise: %v", n.cfg.Identity.Node, address, err)})
 		case !said.Cluster.IsZero() || said.Token != token:
-			done(Membership{}, &shard.NotReadyError{Reason: fmt.Sprintf("at %s, which is the --advertise of the new node, node %d reaches another process", address, n.cfg.Identity.Node)})
+			done(join.Membership{}, &shard.NotReadyError{Reason: fmt.Sprintf("at %s, which is the --advertise of the new node, node %d reaches another process", address, n.cfg.Identity.Node)})
 		default:
 			n.admitBinary(said, allocate, done)
 		}
@@ -51,23 +52,23 @@ func (n *Node) admitProcess(address string, token uint64, allocate idAllocator, 
 }
 
 // admitBinary allocates an ID for a node if its binary is new enough.
-func (n *Node) admitBinary(said Introduction, allocate idAllocator, done func(Membership, error)) {
+func (n *Node) admitBinary(said join.Introduction, allocate idAllocator, done func(join.Membership, error)) {
 	n.clusterVersion(func(cluster clusterversion.State, err error) {
 		if err != nil {
-			done(Membership{}, err)
+			done(join.Membership{}, err)
 			return
 		}
 		if err := cluster.CheckBinary(said.Newest); err != nil {
-			done(Membership{}, denied(err))
+			done(join.Membership{}, denied(err))
 			return
 		}
 		allocate(said, func(id shard.NodeID, err error) {
 			if err != nil {
-				done(Membership{}, err)
+				done(join.Membership{}, err)
 				return
 			}
 			n.after(newNodeStartTime, n.driver.PollNow) // a young cluster has single replicas until placement has seen its nodes
-			done(Membership{Cluster: n.cfg.Identity.Cluster, Node: id, Nodes: n.addresses.All(),
+			done(join.Membership{Cluster: n.cfg.Identity.Cluster, Node: id, Nodes: n.addresses.All(),
 				Minimum: cluster.Minimum, Active: cluster.Active, Founding: n.founding.Err() != nil}, nil)
 		})
 	})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/api/describe"
+	"github.com/kiloraft/kiloraft/node/internal/storetest"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
@@ -117,7 +118,7 @@ func TestLagsAskForTheShardsOfRemovedReplicas(t *testing.T) {
 }
 
 func TestStallWaitOutlastsALongElectionTimeout(t *testing.T) {
-	engine, _ := openTestStore(t)
+	engine, _ := storetest.Open(t)
 	wants := map[time.Duration]time.Duration{0: 30 * time.Second, 20 * time.Second: 68 * time.Second}
 	for election, want := range wants {
 		env := routertest.NewEnv(1)

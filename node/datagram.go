@@ -28,7 +28,7 @@ func (n *Node) receiveDatagram(source shard.NodeID, datagram []byte) {
 	}
 	switch datagram[0] {
 	case linkprobe.KindProbe, linkprobe.KindAnswer:
-		n.prober.receive(source, datagram)
+		n.prober.Receive(source, datagram)
 	case datagramDisk:
 		n.disks.receive(source, datagram)
 	default:

@@ -4,14 +4,7 @@
 //
 // # Use
 //
-// A store needs an identity before New can start a node on it:
-//
-//	Bootstrap   an empty store becomes the first node of a new cluster
-//	Initializer an empty store founds a cluster, or takes the identity that an existing one allocated
-//	Resume      a store that has an identity begins its next incarnation
-//
-// Each reports the identity once it is durable. Every start is a new incarnation, so peers can
-// tell two runs of one store apart.
+// A store needs an identity before New can start a node on it. Package join gives it one.
 //
 // The caller passes New everything that differs between production and simulation:
 // the environment, the engine, the transport, the dialer and the calls between nodes.
@@ -22,8 +15,8 @@
 //
 // A cluster that a list of addresses has founded serves only once it is replicated (founding.go).
 //
-// With etcd's flags it founds and joins as etcd does (initialize_member.go), keeps its entry in the list of members, and
-// records the changes that etcd's calls ask for (members*.go), and its steps in a takeover of etcd's data.
+// With etcd's flags it keeps its entry in the list of members, and records the changes that etcd's calls ask for
+// (members*.go), and its steps in a takeover of etcd's data.
 //
 // It registers with the cluster and keeps its address book up to date (maintenance.go).
 // It follows the cluster's settings (settings.go) and the cluster version (cluster_version.go). While
@@ -31,7 +24,7 @@
 // of an upgrade (finalize.go).
 //
 // It finds out whether it can serve (standing.go, partition.go), and whether its replicas have caught up (catch_up.go).
-// It logs when an outage begins and ends (incidents.go).
+// It probes the other nodes (package peers), and logs when an outage begins and ends (incidents.go).
 //
 // It keeps a copy of the cluster's users and roles, against which callers are checked (policy_copy.go). Any node
 // changes them, and makes the others follow (policy_change.go). It keeps a copy of the limits, too (limits_copy.go).
@@ -46,6 +39,5 @@
 //
 // # Recovery
 //
-// A shard whose majority is lost for good is recovered offline, from the store of one
-// replica that remains (recover.go). That keeps the newest users, roles and limits that the store has (recover_policy.go).
+// A shard whose majority is lost for good is recovered by package offline, from the store of one replica that remains.
 package node

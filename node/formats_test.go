@@ -6,23 +6,31 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/network/linkprobe"
+	"github.com/kiloraft/kiloraft/node/peers"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 var update = flag.Bool("update", false, "write the golden files")
 
+// newIdleProber returns a prober whose clock stays at 0, and whose links carry nothing else.
+func newIdleProber(sent func(datagram []byte)) *peers.Prober {
+	return peers.NewProber(peers.ProberConfig{
+		Now:       func() time.Duration { return 0 },
+		Send:      func(_ shard.NodeID, datagram []byte) bool { sent(datagram); return true },
+		TrafficTo: func(shard.NodeID) linkprobe.Traffic { return linkprobe.Traffic{} },
+	})
+}
+
 func TestFormatOfDatagrams(t *testing.T) {
 	s := goldentest.NewSamples(t, "v1_node_datagrams", *update)
 	var sent []byte
-	p := &prober{number: 299, now: func() time.Duration { return 0 }, send: func(_ shard.NodeID, datagram []byte) bool {
-		sent = datagram
-		return true
-	}}
-	p.watchIdleLinks()
-	p.synced(2, 3*time.Millisecond)
-	p.probe([]shard.NodeID{4})
-	p.receive(4, s.Bytes("probe", sent))
+	p := newIdleProber(func(datagram []byte) { sent = datagram })
+	p.Synced(2, 3*time.Millisecond)
+	for range 300 {
+		p.Probe([]shard.NodeID{4})
+	}
+	p.Receive(4, s.Bytes("probe", sent))
 	s.Bytes("answer to a probe", sent)
 	s.Bytes("a disk without pressure", diskDatagram(0))
 	s.Bytes("a full disk", diskDatagram(diskFull))

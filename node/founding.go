@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -140,13 +141,13 @@ func (f *Founding) open() {
 // needed the founder never recover. The node does not empty its own store then: it may only be cut off from a cluster
 // that serves.
 func (f *Founding) askFounder() {
-	f.cfg.Peers.Introduce(f.cfg.Addresses.Lookup(firstNode), introduceTimeout, func(said Introduction, err error) {
+	f.cfg.Peers.Introduce(f.cfg.Addresses.Lookup(join.FirstNode), join.IntroduceTimeout, func(said join.Introduction, err error) {
 		f.queue.Submit(func() {
 			if f.Err() == nil {
 				return
 			}
 			reason, level := waitsForVoters, slog.LevelInfo
-			if err == nil && (said.Cluster != f.cfg.Identity.Cluster || said.Node != firstNode) {
+			if err == nil && (said.Cluster != f.cfg.Identity.Cluster || said.Node != join.FirstNode) {
 				reason, level = founderLost, slog.LevelError
 			}
 			f.waitsFor.Store(&reason)

@@ -129,7 +129,7 @@ func (h *handOver) findTargets(done func(targets nodeRanks, late bool)) {
 		}
 		late = late || errors.Is(err, context.DeadlineExceeded)
 	}, func() {
-		own := &pb.NodeReportResponse{SlowPeers: h.prober.slowPeers(), RoundTrips: h.prober.roundTrips(),
+		own := &pb.NodeReportResponse{SlowPeers: h.prober.SlowPeers(), RoundTrips: h.prober.RoundTrips(),
 			Placement: describePlacement(h.driver.Summary())}
 		done(rankNodes(own, reports), late)
 	})

@@ -94,11 +94,18 @@ func TestHandOverAsksBusyNodesAgain(t *testing.T) {
 		n := &Node{cfg: Config{Identity: storage.Identity{Node: 1}, Peers: failingPeers{err: c.err}},
 			addresses: &AddressBook{byNode: map[shard.NodeID]storage.NodeAddress{1: {Address: "a"}, 2: {Address: "b"}}},
 			driver:    &driver.Driver{},
-			prober:    prober{now: func() time.Duration { return 0 }}}
+			prober:    newIdleProber(func([]byte) {})}
 		(&handOver{Node: n}).findTargets(func(leaders nodeRanks, late bool) {
 			if len(leaders) > 0 || late != c.late {
 				t.Errorf("%v: %v, late %v", c.err, leaders, late)
 			}
 		})
 	}
+}
+
+func newReplicas(roles ...shard.Role) (rs []shard.Replica) {
+	for i, role := range roles {
+		rs = append(rs, shard.Replica{ID: shard.ReplicaID(i + 1), Node: shard.NodeID(i + 1), Role: role})
+	}
+	return rs
 }

@@ -31,7 +31,7 @@ func (n *Node) logIncidents(contactAt, diskStall time.Duration) {
 		return
 	}
 	n.incidents.MetaLeader(n.MetaLeader()) // a node without a replica of the meta shard gets no callback
-	n.incidents.Observe(incident.Observation{ContactAt: contactAt, Unanswered: n.prober.unanswered(),
+	n.incidents.Observe(incident.Observation{ContactAt: contactAt, Unanswered: n.prober.Unanswered(),
 		DiskStall: diskStall, Unrouted: shard.NodeID(n.partition.unserved.Load())})
 }
 

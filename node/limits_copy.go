@@ -14,7 +14,6 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/storage"
 )
 
 // limitsWaitersMax bounds the calls of Refresh that wait.
@@ -129,17 +128,4 @@ func (c *LimitsCopy) store() error {
 	b.PutLimitsCopy(c.record.Value())
 	c.stored = c.record
 	return c.node.cfg.Engine.CommitSync(b, 0, func() {})
-}
-
-// stageLimitsRecovery keeps a recovery of the meta shard from losing limits that the node has enforced. get reads the replica's records.
-func stageLimitsRecovery(e *storage.Engine, b *storage.Batch, get func(key []byte) ([]byte, error)) error {
-	copied, err := e.LimitsCopy()
-	if err != nil {
-		return err
-	}
-	records, err := catalog.RecoveredLimits(get, copied)
-	for _, r := range records {
-		b.PutUnversioned(r.Key, r.Value)
-	}
-	return err
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/node/join"
+	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
@@ -158,7 +160,7 @@ func (n *Node) findNodes(address string) {
 	if n.maintenance.registered {
 		return
 	}
-	n.cfg.Peers.Introduce(address, introduceTimeout, func(said Introduction, err error) {
+	n.cfg.Peers.Introduce(address, join.IntroduceTimeout, func(said join.Introduction, err error) {
 		if err == nil && said.Cluster == n.cfg.Identity.Cluster {
 			n.learn(said.Nodes)
 		}
@@ -201,7 +203,7 @@ func (n *Node) applyNodeRecords(askedAt time.Duration, nodes []router.NodeRecord
 	}
 	n.maintenance.nodeRecords.Store(&nodes)
 	n.learn(addresses)
-	n.paths.learnLocalities(nodes)
+	n.paths.LearnLocalities(nodes)
 	if err := n.addresses.Forget(removed); err != nil {
 		n.log.Error("failed to save peer addresses", "err", err)
 	}
@@ -220,3 +222,17 @@ func (n *Node) announceAddresses() {
 func (n *Node) Catalog() *catalog.Catalog { return n.maintenance.catalog }
 
 func sortedNodes[V any](m map[shard.NodeID]V) []shard.NodeID { return slices.Sorted(maps.Keys(m)) }
+
+// probeNodes probes all other nodes, chooses the paths to them, saves the marks of their stores, and repeats that.
+func (n *Node) probeNodes() {
+	others := slices.DeleteFunc(n.addresses.Nodes(), func(id shard.NodeID) bool { return id == n.cfg.Identity.Node })
+	n.paths.Update(others, n.addresses.Lookup, n.prober)
+	n.prober.Synced(n.cfg.Engine.WALSyncs())
+	n.prober.Probe(others)
+	n.roundTrip.Set(n.prober.Farthest())
+	quorumSync := n.prober.QuorumSync()
+	n.overload.SetSyncTime(quorumSync)
+	n.store.LocalValues().NoteSyncs(n.prober.RecentSync(), quorumSync)
+	n.saveMarks()
+	n.periodically(placement.ProbeInterval, n.probeNodes)
+}

@@ -1,30 +1,22 @@
 package node
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
-	etcdmember "github.com/kiloraft/kiloraft/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/placement"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/clusterid"
 )
 
-// A member whose flags list only itself founds a new cluster when it has lost its disk. Only its old cluster knows
-// better, and so calls it (initialize_member.go). The same goes for a node with --init-alone.
-//
-// Addresses are reused, so a call may reach an unrelated server. Invariant: a call has an effect only on a process with
-// the flags of the member that is called (MemberCall.isFor), and ends only a cluster that such flags have founded from
-// an empty store (mayBeSecondCluster). The token is one of those flags, and its default is a value like any other.
-//
-// A process that lacks only the token may be a stranger, or the member after an operator has removed that flag. It must
-// neither join nor serve a second cluster, so it ends, and its operator decides (MemberCall.lacksToken).
+// Members call the nodes that are silent, so that one which has lost its disk does not found a second cluster
+// (join/member_call.go). A call ends only a cluster that the callee's flags have founded from an empty store
+// (mayBeSecondCluster).
 
 const (
 	// callTimeout is short, because the next call waits for the end of the last.
@@ -33,115 +25,34 @@ const (
 	// handshake, and a member may be silent because it is overloaded.
 	callsMax = 4
 	// In a cluster of more than promptCallNodesMax, a member whose connection is still open is called only after
-	// unheardAfter. It is mostly just late. An empty store listens for longer than that (loneRounds).
+	// unheardAfter. It is mostly just late. An empty store listens for longer than that (join.loneRounds).
 	promptCallNodesMax = 7
 )
 
 // ErrSecondCluster means that the node is a cluster of its own, at the address of another cluster's member.
 var ErrSecondCluster = errors.New("this member has founded a second cluster")
 
-// ErrNoToken means that a member has the default token, at the address of a member of a cluster that has another one.
-var ErrNoToken = errors.New("--initial-cluster-token is required")
-
-// MemberCall says that the caller's cluster has a member at the address that it calls.
-type MemberCall struct {
-	Cluster  shard.ClusterID
-	Address  string // of the caller
-	Majority bool   // its meta shard answers
-	// Certified is set by the callee if the caller has a node's certificate, or needs none. Otherwise anybody may have
-	// sent the call.
-	Certified bool
-	// OnlyIfChecked is set by the caller to hide the call from binaries that would not check Callee.
-	OnlyIfChecked bool
-	// Callee is the zero value in a call from such a binary.
-	Callee struct {
-		Address     string // as the caller lists it
-		Name        string // "": it has none, as under `kiloraft start`
-		TokenDigest uint64 // see expectedToken
-	}
-}
-
-// isFor reports whether the call is meant for the process with these flags. cfg is nil under `kiloraft start`.
-func (c *MemberCall) isFor(cfg *etcdmember.Config, advertise string) bool {
-	return c.names(cfg, advertise) &&
-		(cfg == nil || c.Callee.TokenDigest == 0 || c.Callee.TokenDigest == latestTokenDigest(cfg))
-}
-
-// lacksToken reports whether the call would be for the process, if that did not have the default token.
-func (c *MemberCall) lacksToken(cfg *etcdmember.Config, advertise string) bool {
-	return c.names(cfg, advertise) && !c.isFor(cfg, advertise) && !isChosenToken(latestTokenDigest(cfg))
-}
-
-// names reports whether the callee has the address and the name of the process.
-func (c *MemberCall) names(cfg *etcdmember.Config, advertise string) bool {
-	switch callee := c.Callee; {
-	case callee.Address == "":
-		return true
-	case callee.Address != advertise:
-		return false
-	case cfg == nil:
-		return callee.Name == ""
-	default:
-		return callee.Name == cfg.Name
-	}
-}
-
-// tokenError is the error of a process for which lacksToken is true.
-func (c *MemberCall) tokenError() error {
-	return fmt.Errorf("%w: cluster %v at %s has a member with this name and peer address. To rejoin it, pass that "+
-		"cluster's token. To start a separate cluster, pass a new token", ErrNoToken, c.Cluster, c.Address)
-}
-
-func latestTokenDigest(cfg *etcdmember.Config) uint64 {
-	return etcdmember.TokenDigest(cmp.Or(cfg.LatestToken, etcdmember.DefaultToken))
-}
-
-// isChosenToken reports whether a digest is known, and is not that of the default or of an empty flag.
-func isChosenToken(digest uint64) bool {
-	return digest != 0 && digest != etcdmember.TokenDigest(etcdmember.DefaultToken) &&
-		digest != etcdmember.TokenDigest("")
-}
-
-// expectedToken returns the digest of the token that a process needs to take a member's place; 0: it is not known.
-//
-// The flags that `etcdctl member add` prints have no token, and a roster has none before cluster version 13. Such a
-// member's place is protected by the token of the oldest member that has one, or else by that of the caller.
-func expectedToken(listed *catalog.Member, r catalog.Roster, caller *etcdmember.Config) uint64 {
-	for _, m := range slices.Concat(catalog.Roster{*listed}, r) {
-		if isChosenToken(m.ClusterTokenDigest) {
-			return m.ClusterTokenDigest
-		}
-	}
-	switch {
-	case listed.ClusterTokenDigest != 0:
-		return etcdmember.TokenDigest(etcdmember.DefaultToken)
-	case caller != nil && isChosenToken(latestTokenDigest(caller)):
-		return latestTokenDigest(caller)
-	}
-	return 0
-}
-
 // MemberCaller calls a member. The call returns at once. done is called exactly once, from any goroutine.
 type MemberCaller interface {
-	CallMember(address string, call MemberCall, timeout time.Duration, done func())
+	CallMember(address string, call join.MemberCall, timeout time.Duration, done func())
 }
 
 // callSilent calls the nodes that do not answer probes, and is repeated.
 func (m *Members) callSilent() {
 	n := m.node
-	silent, _ := n.prober.unheardSince(n.cfg.Env.Now() - doubtAfter)
+	silent, _ := n.prober.UnheardSince(n.cfg.Env.Now() - doubtAfter)
 	all := n.addresses.Nodes()
 	due := slices.DeleteFunc(callees(n.cfg.Identity.Node, all, silent), func(id shard.NodeID) bool {
 		return m.cfg == nil && (m.isSucceeded(id, silent) || !m.mayFoundAlone(id))
 	})
 	if len(all) > promptCallNodesMax {
-		unheard, _ := n.prober.unheardSince(n.cfg.Env.Now() - unheardAfter)
+		unheard, _ := n.prober.UnheardSince(n.cfg.Env.Now() - unheardAfter)
 		due = slices.DeleteFunc(due, func(id shard.NodeID) bool {
-			return n.prober.isConnected(id) && !slices.Contains(unheard, id)
+			return n.prober.IsConnected(id) && !slices.Contains(unheard, id)
 		})
 	}
 	if len(due) > callsMax { // most nodes are silent, or this one is late
-		due = slices.DeleteFunc(due, n.prober.isConnected)
+		due = slices.DeleteFunc(due, n.prober.IsConnected)
 		next, _ := slices.BinarySearch(due, m.lastCalled+1)
 		due = slices.Concat(due[next:], due[:next])
 	}
@@ -159,15 +70,15 @@ func (m *Members) callSilent() {
 
 // callFor returns the call for a silent node. It claims a majority only once the node records have been read, because
 // those may forbid the call (mayFoundAlone).
-func (m *Members) callFor(id shard.NodeID) MemberCall {
+func (m *Members) callFor(id shard.NodeID) join.MemberCall {
 	n := m.node
-	call := MemberCall{Cluster: n.cfg.Identity.Cluster, Address: n.cfg.Advertise,
+	call := join.MemberCall{Cluster: n.cfg.Identity.Cluster, Address: n.cfg.Advertise,
 		Majority:      !n.CutOff() && n.maintenance.nodeRecords.Load() != nil,
 		OnlyIfChecked: n.cfg.Engine.Gate().IsActive(clusterversion.V13)}
 	call.Callee.Address = n.Address(id)
 	r := m.Known()
 	if listed := r.Find(id); listed != nil {
-		call.Callee.Name, call.Callee.TokenDigest = listed.Name, expectedToken(listed, r, m.cfg)
+		call.Callee.Name, call.Callee.TokenDigest = listed.Name, join.ExpectedToken(listed, r, m.cfg)
 	}
 	return call
 }
@@ -227,10 +138,10 @@ func (m *Members) mayBeSecondCluster() bool {
 // Called ends the node for good if it is the only member of its cluster, and another cluster that works lists it as a
 // member. Clients would write to both. The store is kept, because it may have acknowledged writes. A call without a
 // certificate is only logged.
-func (m *Members) Called(call MemberCall) {
+func (m *Members) Called(call join.MemberCall) {
 	n := m.node
 	if !m.mayBeSecondCluster() || call.Cluster == n.cfg.Identity.Cluster || !call.Majority ||
-		(!call.isFor(m.cfg, n.cfg.Advertise) && !call.lacksToken(m.cfg, n.cfg.Advertise)) {
+		!call.Concerns(m.cfg, n.cfg.Advertise) {
 		return
 	}
 	if own := n.cfg.Identity.Cluster; clusterid.IsFork(own) || clusterid.Succeeds(call.Cluster, own) {

@@ -168,7 +168,7 @@ func (n *Node) counters(engine *diskFigures, host raftgroup.HostStats, peers tra
 			"Total bytes of raft messages and snapshots received from peers."),
 		counter("peer_messages_dropped_total", peers.MessagesDropped,
 			"Total number of raft messages that were rejected, or lost when a connection closed."),
-		counter("link_detours_total", n.paths.detours(),
+		counter("link_detours_total", n.paths.Detours(),
 			"Total number of times that this node rerouted its connections to a peer through a relay node. Keeps "+
 				"increasing while a link is flapping."),
 
@@ -255,14 +255,14 @@ func (n *Node) gauges(engine *diskFigures, host raftgroup.HostStats, peers trans
 			"Memory used by the journal, which combines the log records of many busy replicas, or 0 if the " +
 				"journal is not in use.", float64(host.JournalBytes)},
 		{"nearest_round_trip_seconds", "Round-trip time to the nearest peer, or 0 if unknown.",
-			n.prober.nearest().Seconds()},
+			n.prober.Nearest().Seconds()},
 		{"proposal_bytes", "Size of raft proposals that have not been applied yet.", float64(host.ProposalBytes)},
 		{"snapshots_queued", "Number of raft snapshots waiting to be sent.", float64(peers.QueuedSnapshots)},
 		{"snapshots_sending", "Number of raft snapshots being sent.", float64(peers.SendingSnapshots)},
 		{"snapshots_receiving", "Number of raft snapshots being received or installed.", float64(host.SnapshotsIn)},
 		{"links_relayed",
 			"Number of peers that this node reaches only through a relay node because the direct link is broken.",
-			float64(n.paths.relayed())},
+			float64(n.paths.Relayed())},
 		{"replicas_different",
 			"Number of replicas on this node that differ from their leader or are quarantined.",
 			float64(n.countDiffering())},

@@ -20,6 +20,8 @@ import (
 	"github.com/kiloraft/kiloraft/network/links"
 	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/node/incident"
+	"github.com/kiloraft/kiloraft/node/join"
+	"github.com/kiloraft/kiloraft/node/peers"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
 	"github.com/kiloraft/kiloraft/raftgroup"
@@ -51,7 +53,7 @@ func (n *Node) requestTimeout() time.Duration {
 // Config has all that a node needs. Witness, Links, HTTPAddress, EtcdURLs, Join, Locality, ProcessorTime, Gauges, UnixNow, ContinueRestore,
 // Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes, Counts, Sweeps, NamedLeaseKeysMax, WriteBytesMax, RaftQueueBytesMax, CommandVersion, WrapMachine and IgnorePolicy are optional.
 type Config struct {
-	Identity      storage.Identity // from Bootstrap, an Initializer or Resume
+	Identity      storage.Identity // from package join
 	Env           env.Env
 	Engine        *storage.Engine    // closed by the caller, after the node
 	Addresses     *AddressBook       // of the same store; may be shared with the transport
@@ -68,9 +70,9 @@ type Config struct {
 	Locality      shard.Locality // region, zone and so on; "": unknown
 	Logger        *slog.Logger
 	ProcessorTime func() ProcessorTime
-	Gauges        func() []Gauge // more metrics of the process
-	Probes        ProbeObserver  // nil: none
-	UnixNow       func() uint64  // wall clock in seconds, for records that operators read; nil: 0
+	Gauges        func() []Gauge      // more metrics of the process
+	Probes        peers.ProbeObserver // nil: none
+	UnixNow       func() uint64       // wall clock in seconds, for records that operators read; nil: 0
 	// SettingChanged is told of each change of a setting that the node applies. It does not block. nil: nobody is.
 	SettingChanged func(name, value string)
 	// ContinueRestore is called every few seconds, from a step, while the node leads the meta shard and a restore is in a phase that
@@ -157,7 +159,7 @@ type Transport interface {
 // Peers calls other nodes. Calls return at once. done is called exactly once, from any
 // goroutine.
 type Peers interface {
-	Introduce(address string, timeout time.Duration, done func(Introduction, error))
+	Introduce(address string, timeout time.Duration, done func(join.Introduction, error))
 	Report(address string, q ReportQuery, timeout time.Duration, done func(*pb.NodeReportResponse, error))
 	ChangeMembership(address string, m shard.MembershipChange, timeout time.Duration, done func(shard.Descriptor, error))
 	SplitShard(address string, q shard.SplitRequest, timeout time.Duration, done func(after []shard.Descriptor, err error))
@@ -188,9 +190,9 @@ type Node struct {
 	leases           *lessor.Client
 	driver           *driver.Driver
 	arbiter          *Arbiter
-	prober           prober
+	prober           *peers.Prober
 	roundTrip        retry.RoundTrip // as the prober has measured it
-	paths            paths
+	paths            *peers.Paths
 	maintenance      maintenance
 	standing         standing
 	catchUp          CatchUp
@@ -233,11 +235,10 @@ func New(cfg Config) (*Node, error) {
 	n.etcdURLs.init(n)
 	versions := cfg.Engine.Gate().State()
 	n.versions.reported.Store(&versions)
-	n.prober.observer = cfg.Probes
-	n.prober.trafficTo = cfg.Transport.TrafficTo
-	n.prober.reportsThinLinks = func() bool { return cfg.Engine.Gate().IsActive(clusterversion.V14) }
-	n.prober.now, n.prober.send = cfg.Env.Now, (*datagramSender)(n).SendDatagram
-	n.paths.init(&cfg, n.queue)
+	n.prober = peers.NewProber(peers.ProberConfig{Now: cfg.Env.Now, Send: (*datagramSender)(n).SendDatagram,
+		TrafficTo: cfg.Transport.TrafficTo, Observer: cfg.Probes})
+	n.paths = peers.NewPaths(links.Config{Node: cfg.Identity.Node, Locality: cfg.Locality, Env: cfg.Env, Queue: n.queue,
+		Dialer: cfg.Links, Logger: cfg.Logger})
 	ownWrites := new(ownwrites.Log)
 	heardPolicy := policyseq.NewHeard(n.gate(), func() { n.policy.queue.Submit(n.policy.catchUp) })
 	n.router = router.New(router.Config{
@@ -493,8 +494,8 @@ func (n *Node) ReadCutoffs(done func(replica.Cutoffs, error)) { n.cutoffs.Read(d
 func (n *Node) Addresses() map[shard.NodeID]string { return n.addresses.Addresses() }
 
 // Introduce returns what the node says about itself.
-func (n *Node) Introduce() Introduction {
-	return Introduction{Cluster: n.cfg.Identity.Cluster, Node: n.cfg.Identity.Node, Nodes: n.addresses.All(), Newest: n.gate().State().Newest}
+func (n *Node) Introduce() join.Introduction {
+	return join.Introduction{Cluster: n.cfg.Identity.Cluster, Node: n.cfg.Identity.Node, Nodes: n.addresses.All(), Newest: n.gate().State().Newest}
 }
 
 // AddressesVersion returns a number that grows with every change of Addresses.

@@ -35,7 +35,7 @@ type partition struct {
 // check is called periodically with the meta shard's leader.
 func (p *partition) check(now time.Duration, leader shard.NodeID) {
 	n := p.node
-	unheard, lastHeardAt := n.prober.unheardSince(now - unheardAfter)
+	unheard, lastHeardAt := n.prober.UnheardSince(now - unheardAfter)
 	if len(unheard) == 0 || leader == 0 || leader == n.cfg.Identity.Node {
 		p.note(now, 0)
 		return

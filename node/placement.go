@@ -98,7 +98,7 @@ func (c *driverCluster) Reports(only []shard.ID, limits map[shard.NodeID]uint64,
 		}
 	}
 	(*Node)(c).pollNodes(query, func(reports []driver.Report) {
-		c.prober.addSlowSyncs(c.cfg.Identity.Node, reports)
+		c.prober.AddSlowSyncs(c.cfg.Identity.Node, reports)
 		done(reports)
 	})
 }

@@ -122,9 +122,9 @@ func (n *Node) Report(q ReportQuery) *pb.NodeReportResponse {
 		n.disks.snapshotLimits.Store(new(q.SnapshotLimits))
 	}
 	id, engine, stalled := n.cfg.Identity, n.disks.figures(), n.cfg.Engine.DiskStall() > 0
-	report := &pb.NodeReportResponse{ClusterId: id.Cluster[:], Node: n.nodeInfo(engine), SlowPeers: n.prober.slowPeers(),
+	report := &pb.NodeReportResponse{ClusterId: id.Cluster[:], Node: n.nodeInfo(engine), SlowPeers: n.prober.SlowPeers(),
 		Stopping: n.stopping.Load() || stalled || n.disks.spared.Load(), Indexing: n.store.UnindexedKeys() > indexingKeysMin}
-	report.RoundTrips = n.prober.roundTrips()
+	report.RoundTrips = n.prober.RoundTrips()
 	report.ReplicasSetting = uint32(n.members.replicas())
 	if !q.isPoll() {
 		n.addMetrics(report.Node, engine)
@@ -227,7 +227,7 @@ func (n *Node) nodeInfo(engine *diskFigures) *pb.NodeInfo {
 		Id: uint64(id.Node), Address: n.cfg.Advertise, HttpAddress: n.cfg.HTTPAddress, EtcdUrls: n.cfg.EtcdURLs, Live: true,
 		Bytes: uint64(max(0, engine.DiskBytes)), Incarnation: id.Incarnation, Version: n.cfg.Version, Locality: string(n.cfg.Locality),
 		UptimeSeconds: (n.cfg.Env.Now() - n.started).Seconds(), ClusterVersions: api.FromClusterVersions(n.ClusterVersions()),
-		RefusedStores: n.refusedStores(), BrokenLinks: n.paths.describe(n.cfg.Env.Now()), IncarnationNonce: n.nonce.Load(),
+		RefusedStores: n.refusedStores(), BrokenLinks: n.paths.Describe(n.cfg.Env.Now()), IncarnationNonce: n.nonce.Load(),
 	}
 	info.RecurringRefusals = describeRefusals(n.refusals)
 	info.CapacityBytes, info.AvailableBytes = engine.capacity, engine.available

@@ -7,6 +7,8 @@ import (
 
 	etcdmember "github.com/kiloraft/kiloraft/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
+	"github.com/kiloraft/kiloraft/node/internal/storetest"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -24,7 +26,7 @@ func TestCallDoesNotEndAClusterThatHasGrown(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var stopped error
-			engine, _ := openTestStore(t)
+			engine, _ := storetest.Open(t)
 			loop := envtest.New(1)
 			n := &Node{queue: loop, log: slog.New(slog.DiscardHandler),
 				cfg: Config{Engine: engine, Advertise: "a.invalid:2380", Stop: func(why error) { stopped = why }}}
@@ -33,7 +35,7 @@ func TestCallDoesNotEndAClusterThatHasGrown(t *testing.T) {
 				InitialCluster: []etcdmember.Peer{{Name: "a"}}}}
 			m.roster.Store(&c.roster)
 
-			call := MemberCall{Cluster: shard.ClusterID{2}, Address: "c.invalid:2380", Majority: true, Certified: true}
+			call := join.MemberCall{Cluster: shard.ClusterID{2}, Address: "c.invalid:2380", Majority: true, Certified: true}
 			call.Callee.Address, call.Callee.Name = n.cfg.Advertise, "a"
 			m.Called(call)
 			loop.Drain()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/node/internal/storetest"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"
@@ -32,7 +33,7 @@ func (silentTransport) Start(raftgroup.Receiver) {}
 func (silentTransport) SendUrgent(shard.NodeID, int, func([]byte) []byte) bool { return false }
 
 func TestSlowStartDoesNotPassForCaughtUp(t *testing.T) {
-	engine, _ := openEmptyStore(t)
+	engine, _ := storetest.Open(t)
 	addresses, err := OpenAddressBook(engine)
 	if err == nil {
 		_, err = addresses.Learn(map[shard.NodeID]storage.NodeAddress{2: {Address: "n2:1", Incarnation: 1}})

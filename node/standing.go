@@ -100,7 +100,7 @@ func (s *standing) contact(now time.Duration) (since time.Duration, cutOff bool)
 // the queue of hand-overs, which never waits for the disk.
 func (n *Node) watchStanding() {
 	s, now := &n.standing, n.cfg.Env.Now()
-	heardAt, stall := n.prober.allHeardAt(), n.cfg.Engine.DiskStall()
+	heardAt, stall := n.prober.AllHeardAt(), n.cfg.Engine.DiskStall()
 	stalled := stall > 0
 	leader, _ := n.MetaLeader()
 	s.mu.Lock()

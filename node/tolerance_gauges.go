@@ -25,10 +25,10 @@ type tolerance struct {
 
 func (n *Node) newTolerance(factor int) *tolerance {
 	t := &tolerance{factor: factor, self: n.cfg.Identity.Node}
-	t.unreachable, _ = n.prober.unheardSince(n.cfg.Env.Now() - reportTimeout)
+	t.unreachable, _ = n.prober.UnheardSince(n.cfg.Env.Now() - reportTimeout)
 	// A node that restarts without a quorum knows no locality but its own.
 	nodes := []exposure.Node{{ID: t.self, Locality: n.cfg.Locality, Usable: true}}
-	localities := *n.paths.localities.Load()
+	localities := n.paths.Localities()
 	for _, id := range n.addresses.Nodes() {
 		if id != t.self {
 			nodes = append(nodes, exposure.Node{ID: id, Locality: localities[id], Usable: !t.isUnreachable(id)})

@@ -5,6 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/network/links"
+	"github.com/kiloraft/kiloraft/node/internal/storetest"
+	"github.com/kiloraft/kiloraft/node/peers"
 	"github.com/kiloraft/kiloraft/placement/exposure"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/router/routertest"
@@ -41,7 +44,7 @@ func TestToleranceGauges(t *testing.T) {
 }
 
 func TestToleranceWithoutALeader(t *testing.T) {
-	engine, _ := openTestStore(t)
+	engine, _ := storetest.Open(t)
 	book := openBook(t, engine)
 	var d shard.Descriptor
 	for id := range shard.NodeID(4) {
@@ -68,12 +71,12 @@ func TestToleranceWithoutALeader(t *testing.T) {
 		"the second survivor":  {3, raftgroup.Status{}, []shard.NodeID{1}, [4]int{}},
 		"no replica survives":  {4, removed, []shard.NodeID{1, 2, 3}, [4]int{}},
 	} {
-		n := &Node{cfg: Config{Env: routertest.NewEnv(1), Locality: "r=1,z=a"}, addresses: book}
-		n.cfg.Identity.Node, n.prober.peers = c.self, map[shard.NodeID]*probedPeer{}
-		n.paths.learnLocalities(nil)
-		for _, id := range c.unreachable {
-			n.prober.peers[id] = &probedPeer{heardAt: -time.Hour}
-		}
+		env := routertest.NewEnv(1)
+		n := &Node{cfg: Config{Env: env, Locality: "r=1,z=a"}, addresses: book,
+			prober: newIdleProber(func([]byte) {}), paths: peers.NewPaths(links.Config{})}
+		n.cfg.Identity.Node = c.self
+		n.prober.Probe(c.unreachable)
+		env.Advance(time.Hour)
 		counts := n.newTolerance(3)
 		counts.addReplica(&d, &c.status)
 		if got := [4]int{counts.nodes, counts.needZone, counts.needRegion, counts.underReplicated}; got != c.want {

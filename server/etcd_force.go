@@ -9,7 +9,7 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/server/force"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
@@ -109,7 +109,7 @@ func (f forcedStart) isMeant(ctx context.Context, s *force.Survivor) (bool, erro
 func (f forcedStart) findRunning(s *force.Survivor, nodes ...shard.NodeID) (running []shard.NodeID) {
 	answers := make(chan shard.NodeID, len(nodes))
 	for _, id := range nodes {
-		f.peers.Introduce(s.Addresses[id].Address, clusterCheckTimeout, func(said node.Introduction, _ error) {
+		f.peers.Introduce(s.Addresses[id].Address, clusterCheckTimeout, func(said join.Introduction, _ error) {
 			isSelf := id == s.Identity.Node && len(said.Nodes) == 0 // see undecidedMember
 			if said.Cluster != s.Identity.Cluster || said.Node != id || isSelf {
 				said.Node = 0
@@ -143,7 +143,7 @@ func (f forcedStart) repeatAdvice(ctx context.Context) {
 // introduce answers probes, and other members that have the flag, until stop is called.
 func (f forcedStart) introduce(id storage.Identity) (stop func()) {
 	served, control := newWaitingRPC(f.security, func() string { return "its decision on --force-new-cluster" })
-	said := node.Introduction{Cluster: id.Cluster, Node: id.Node, Newest: f.engine.Gate().State().Newest}
+	said := join.Introduction{Cluster: id.Cluster, Node: id.Node, Newest: f.engine.Gate().State().Newest}
 	pb.RegisterClusterServer(control, undecidedMember{said: said})
 	return serveWithoutNode(f.server, served, control)
 }
@@ -151,7 +151,7 @@ func (f forcedStart) introduce(id storage.Identity) (stop func()) {
 // undecidedMember says who it is. Unlike a node that runs it names no addresses.
 type undecidedMember struct {
 	pb.UnimplementedClusterServer
-	said node.Introduction
+	said join.Introduction
 }
 
 func (u undecidedMember) Info(context.Context, *pb.InfoRequest) (*pb.InfoResponse, error) {

@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/network/certs"
 	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
@@ -162,14 +163,14 @@ func (m etcdMembers) MoveLeader(ctx context.Context, target shard.NodeID) error 
 }
 
 // memberCallOf returns the call that a request of Cluster.Info carries. A client's certificate makes none.
-func memberCallOf(ctx context.Context, q *pb.InfoRequest) (call node.MemberCall, ok bool) {
+func memberCallOf(ctx context.Context, q *pb.InfoRequest) (call join.MemberCall, ok bool) {
 	caller, shown := certs.CallerFromContext(ctx)
 	m := cmp.Or(q.CheckedMemberCall, q.MemberCall)
 	if m == nil || (shown && caller.Identity.Role != certs.Node) || authn.FromContext(ctx).IsClientOnPeerPort() {
 		return call, false
 	}
 	cluster, err := api.ToClusterID(m.ClusterId)
-	call = node.MemberCall{Cluster: cluster, Address: m.Address, Majority: m.Majority, Certified: shown}
+	call = join.MemberCall{Cluster: cluster, Address: m.Address, Majority: m.Majority, Certified: shown}
 	call.Callee.Address, call.Callee.Name, call.Callee.TokenDigest = m.CalleeAddress, m.CalleeName, m.CalleeTokenDigest
 	return call, err == nil
 }

@@ -95,7 +95,7 @@ func (out scrape) seconds(name string, nanoseconds *dto.Histogram, help string) 
 // inactiveAfterProbes is how many unanswered probes make a peer inactive. They take 5 seconds, as etcd's timeout does.
 const inactiveAfterProbes = 10
 
-// probeMetrics implements node.ProbeObserver. It has three series for each other node of the cluster.
+// probeMetrics implements peers.ProbeObserver. It has three series for each other node of the cluster.
 type probeMetrics struct {
 	cluster    shard.ClusterID
 	roundTrips *prometheus.HistogramVec

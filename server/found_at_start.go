@@ -5,7 +5,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -16,11 +16,11 @@ func (c *Config) foundsAtStart() bool {
 }
 
 // loneCluster returns what InitAlone founds, or nil.
-func (c *Config) loneCluster() *node.InitOptions {
+func (c *Config) loneCluster() *join.InitOptions {
 	if !c.InitAlone || len(c.Join) > 0 || c.Member != nil {
 		return nil
 	}
-	return &node.InitOptions{Shards: max(c.InitialShards, 1)}
+	return &join.InitOptions{Shards: max(c.InitialShards, 1)}
 }
 
 // foundAtStart does what Admin.Init does, before the node's port is served.

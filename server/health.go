@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -31,7 +32,7 @@ const (
 // became of the others: to restart the survivors of a lost majority would help nobody.
 type health struct {
 	node        atomic.Pointer[node.Node]        // nil: it has not started
-	initializer atomic.Pointer[node.Initializer] // nil: the store is not open yet, or not empty
+	initializer atomic.Pointer[join.Initializer] // nil: the store is not open yet, or not empty
 	waitsSince  atomic.Pointer[time.Time]        // for a cluster; nil without an initializer
 	stopping    atomic.Bool
 	member      bool // the node was started by etcd's flags

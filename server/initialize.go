@@ -10,7 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/internal/rejoin"
@@ -19,7 +19,7 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// initialize gives an empty store its identity; see node.Initializer. Until there is a cluster the
+// initialize gives an empty store its identity; see join.Initializer. Until there is a cluster the
 // node's port answers Cluster.Info, Admin.Init and health checks, and refuses all other calls with a
 // shard.NoClusterError. So clients go on to their other endpoints.
 func (s *server) initialize(ctx context.Context) (storage.Identity, error) {
@@ -36,7 +36,7 @@ func (s *server) initialize(ctx context.Context) (storage.Identity, error) {
 	}
 	done := make(chan outcome, 1)
 	waiting := &uninitializedNode{gate: s.engine.Gate(), secret: s.security.secret}
-	waiting.Initializer = node.NewInitializer(node.InitializerConfig{
+	waiting.Initializer = join.NewInitializer(join.InitializerConfig{
 		Env: s.env, Engine: s.engine, Peers: peersOfEmptyStore{s.peers}, Advertise: s.advertise, Join: s.cfg.Join,
 		Logger: s.log, Member: member, Standby: s.cfg.Standby, Alone: s.cfg.loneCluster(),
 		Done: func(id storage.Identity, err error) { done <- outcome{id, err} },
@@ -89,7 +89,7 @@ func serveWithoutNode(s *server, served *grpc.Server, control *rpc.Control) (sto
 type uninitializedNode struct {
 	pb.UnimplementedClusterServer
 	pb.UnimplementedAdminServer
-	*node.Initializer
+	*join.Initializer
 	gate   *clusterversion.Gate // of the store
 	secret *clusterSecret       // may be nil
 }
@@ -120,7 +120,7 @@ func (u *uninitializedNode) Info(ctx context.Context, q *pb.InfoRequest) (*pb.In
 func (u *uninitializedNode) Init(ctx context.Context, q *pb.InitRequest) (*pb.InitResponse, error) {
 	id, err := await.Result(ctx, func(done func(storage.Identity, error)) {
 		version := clusterversion.Version(q.ClusterVersion)
-		o := node.InitOptions{Shards: int(q.Shards), Version: version, Replicas: int(q.Replicas), Standby: q.Standby}
+		o := join.InitOptions{Shards: int(q.Shards), Version: version, Replicas: int(q.Replicas), Standby: q.Standby}
 		u.InitWith(o, done)
 	})
 	if err != nil {

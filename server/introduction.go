@@ -9,7 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/etcd/member"
-	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -25,7 +25,7 @@ func (s *server) info() *pb.InfoResponse {
 	return r
 }
 
-func fromIntroduction(said node.Introduction) *pb.InfoResponse {
+func fromIntroduction(said join.Introduction) *pb.InfoResponse {
 	if said.Cluster.IsZero() {
 		u := &pb.Uninitialized{Token: said.Token, Addresses: said.Addresses, WaitsFor: said.WaitsFor,
 			InitialCluster: said.InitialCluster.Members, InitialClusterTokenDigest: said.InitialCluster.TokenDigest}
@@ -36,16 +36,16 @@ func fromIntroduction(said node.Introduction) *pb.InfoResponse {
 	return &pb.InfoResponse{ClusterId: said.Cluster[:], NodeId: uint64(said.Node), Nodes: fromNodeAddresses(said.Nodes), NewestClusterVersion: uint32(said.Newest)}
 }
 
-func toIntroduction(r *pb.InfoResponse) (node.Introduction, error) {
+func toIntroduction(r *pb.InfoResponse) (join.Introduction, error) {
 	newest := api.ToClusterVersion(r.NewestClusterVersion)
 	if u := r.Uninitialized; u != nil {
 		etcd := member.EtcdState{Applied: u.EtcdApplied, LastWrite: u.EtcdLastWrite, Digest: u.EtcdDigest}
-		return node.Introduction{Token: u.Token, Addresses: u.Addresses, WaitsFor: u.WaitsFor, Newest: newest,
-			InitialCluster: node.InitialCluster{Members: u.InitialCluster, TokenDigest: u.InitialClusterTokenDigest,
+		return join.Introduction{Token: u.Token, Addresses: u.Addresses, WaitsFor: u.WaitsFor, Newest: newest,
+			InitialCluster: join.InitialCluster{Members: u.InitialCluster, TokenDigest: u.InitialClusterTokenDigest,
 				Etcd: etcd}}, nil
 	}
 	cluster, err := api.ToClusterID(r.ClusterId)
-	return node.Introduction{Cluster: cluster, Node: shard.NodeID(r.NodeId), Nodes: toNodeAddresses(r.Nodes), Newest: newest}, err
+	return join.Introduction{Cluster: cluster, Node: shard.NodeID(r.NodeId), Nodes: toNodeAddresses(r.Nodes), Newest: newest}, err
 }
 
 func fromNodeAddresses(m map[shard.NodeID]storage.NodeAddress) []*pb.NodeAddress {
@@ -83,15 +83,15 @@ func addressesToCheck(join []string, known map[shard.NodeID]storage.NodeAddress,
 // addresses, which are those of other nodes. One node of the right cluster among them is enough. So
 // is one that does not answer: after a power failure the nodes of the right cluster are all silent
 // until one of them starts.
-func sameCluster(peers node.Introducer, store string, own shard.ClusterID, addresses []string) error {
+func sameCluster(peers join.Introducer, store string, own shard.ClusterID, addresses []string) error {
 	type answer struct {
-		node.Introduction
+		join.Introduction
 		address string
 		err     error
 	}
 	answers := make(chan answer, len(addresses))
 	for _, address := range addresses {
-		peers.Introduce(address, clusterCheckTimeout, func(said node.Introduction, err error) { answers <- answer{said, address, err} })
+		peers.Introduce(address, clusterCheckTimeout, func(said join.Introduction, err error) { answers <- answer{said, address, err} })
 	}
 	var foreign error
 	for range addresses {
@@ -115,7 +115,7 @@ func (s *server) logRefusingNodes() {
 		if id == s.identity.Node {
 			continue
 		}
-		s.peers.Introduce(address, clusterCheckTimeout, func(_ node.Introduction, err error) {
+		s.peers.Introduce(address, clusterCheckTimeout, func(_ join.Introduction, err error) {
 			if denied := (*shard.DeniedError)(nil); errors.As(err, &denied) {
 				s.log.Error("this node cannot work with a peer", "peer", uint64(id), "address", address, "err", err)
 			}

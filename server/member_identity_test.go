@@ -10,7 +10,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/etcd/member"
 	"github.com/kiloraft/kiloraft/network/certs/certstest"
-	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
@@ -40,7 +40,7 @@ func TestOnlyTheClustersTokenTakesALostMembersPlace(t *testing.T) {
 		t.Fatal("a server without the token serves")
 	case <-lost.ended:
 	}
-	if !errors.Is(lost.err, node.ErrNoToken) {
+	if !errors.Is(lost.err, join.ErrNoToken) {
 		t.Fatalf("it ends with %v", lost.err)
 	}
 	m.Token, m.LatestToken = "production", "production"

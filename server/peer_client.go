@@ -15,11 +15,12 @@ import (
 	"github.com/kiloraft/kiloraft/network/dialer"
 	"github.com/kiloraft/kiloraft/network/dnscache"
 	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// peerClient implements node.Peers and node.Introducer over gRPC. Each call runs on a goroutine of
+// peerClient implements node.Peers and join.Introducer over gRPC. Each call runs on a goroutine of
 // its own. The node bounds how many calls it makes at the same time. There is one connection per
 // address.
 type peerClient struct {
@@ -113,11 +114,11 @@ func ask[T any](p *peerClient, address string, timeout time.Duration, call func(
 	}()
 }
 
-func (p *peerClient) Introduce(address string, timeout time.Duration, done func(node.Introduction, error)) {
-	ask(p.introducer, address, timeout, func(ctx context.Context, c grpc.ClientConnInterface) (node.Introduction, error) {
+func (p *peerClient) Introduce(address string, timeout time.Duration, done func(join.Introduction, error)) {
+	ask(p.introducer, address, timeout, func(ctx context.Context, c grpc.ClientConnInterface) (join.Introduction, error) {
 		r, err := pb.NewClusterClient(c).Info(ctx, &pb.InfoRequest{})
 		if err != nil {
-			return node.Introduction{}, err
+			return join.Introduction{}, err
 		}
 		return toIntroduction(r)
 	}, done)
@@ -125,7 +126,7 @@ func (p *peerClient) Introduce(address string, timeout time.Duration, done func(
 
 // CallMember implements node.MemberCaller. Each call has a new connection: a kept one may spend all the seconds in
 // which the member listens on one attempt to connect, and on the pause after it.
-func (p *peerClient) CallMember(address string, call node.MemberCall, timeout time.Duration, done func()) {
+func (p *peerClient) CallMember(address string, call join.MemberCall, timeout time.Duration, done func()) {
 	m := &pb.MemberCall{ClusterId: call.Cluster[:], Address: call.Address, Majority: call.Majority,
 		CalleeAddress: call.Callee.Address, CalleeName: call.Callee.Name, CalleeTokenDigest: call.Callee.TokenDigest}
 	q := &pb.InfoRequest{MemberCall: m}
@@ -154,13 +155,13 @@ func (p *peerClient) confirmName(address string, timeout time.Duration) error {
 	return dnscache.Confirm(ctx, address)
 }
 
-// peersOfEmptyStore is the node.Introducer of a node that joins whichever cluster answers.
+// peersOfEmptyStore is the join.Introducer of a node that joins whichever cluster answers.
 type peersOfEmptyStore struct{ *peerClient }
 
-func (p peersOfEmptyStore) Introduce(address string, timeout time.Duration, done func(node.Introduction, error)) {
+func (p peersOfEmptyStore) Introduce(address string, timeout time.Duration, done func(join.Introduction, error)) {
 	go func() {
 		if err := p.confirmName(address, timeout); err != nil {
-			done(node.Introduction{}, err)
+			done(join.Introduction{}, err)
 			return
 		}
 		p.peerClient.Introduce(address, timeout, done)
@@ -185,13 +186,13 @@ func (p *peerClient) running(address string, cluster shard.ClusterID, id shard.N
 	return info.GetIncarnation(), err == nil && string(info.GetClusterId()) == string(cluster[:]) && info.GetNodeId() == uint64(id)
 }
 
-func (p *peerClient) Join(member, advertise string, token uint64, timeout time.Duration, done func(node.Membership, error)) {
-	ask(p.introducer, member, timeout, func(ctx context.Context, c grpc.ClientConnInterface) (node.Membership, error) {
+func (p *peerClient) Join(member, advertise string, token uint64, timeout time.Duration, done func(join.Membership, error)) {
+	ask(p.introducer, member, timeout, func(ctx context.Context, c grpc.ClientConnInterface) (join.Membership, error) {
 		r, err := pb.NewPeerClient(c).Join(ctx, &pb.JoinRequest{Address: advertise, Token: token})
 		if err != nil {
-			return node.Membership{}, err
+			return join.Membership{}, err
 		}
-		m := node.Membership{Node: shard.NodeID(r.NodeId), Nodes: toNodeAddresses(r.Nodes),
+		m := join.Membership{Node: shard.NodeID(r.NodeId), Nodes: toNodeAddresses(r.Nodes),
 			Minimum: api.ToClusterVersion(r.MinimumClusterVersion), Founding: r.Founding}
 		m.Active = min(api.ToClusterVersion(r.ActiveClusterVersion), m.Minimum)
 		if m.Cluster, err = api.ToClusterID(r.ClusterId); err == nil && m.Node == 0 {

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/test/kit/dnstest"
 )
@@ -30,7 +30,7 @@ func TestEachCallOfAMemberConnects(t *testing.T) {
 	const calls = 20
 	for range calls {
 		done := make(chan struct{})
-		p.CallMember("member:1", node.MemberCall{}, time.Minute, func() { close(done) })
+		p.CallMember("member:1", join.MemberCall{}, time.Minute, func() { close(done) })
 		<-done
 	}
 	if n := dials.Load(); n < calls {
@@ -62,7 +62,7 @@ func TestWhatACallOfAMemberReaches(t *testing.T) {
 	address := strings.Replace(l.Addr().String(), "127.0.0.1", host, 1)
 	call := func(onlyIfChecked bool) {
 		done := make(chan struct{})
-		p.CallMember(address, node.MemberCall{OnlyIfChecked: onlyIfChecked}, time.Minute, func() { close(done) })
+		p.CallMember(address, join.MemberCall{OnlyIfChecked: onlyIfChecked}, time.Minute, func() { close(done) })
 		<-done
 	}
 	for _, onlyIfChecked := range []bool{false, true} {
@@ -75,7 +75,7 @@ func TestWhatACallOfAMemberReaches(t *testing.T) {
 
 	NameServer.Delete(t, host)
 	call(true)
-	_, err := await.Result(t.Context(), func(done func(node.Introduction, error)) {
+	_, err := await.Result(t.Context(), func(done func(join.Introduction, error)) {
 		peersOfEmptyStore{p}.Introduce(address, time.Minute, done)
 	})
 	if len(callee.requests) > 0 {

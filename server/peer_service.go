@@ -9,6 +9,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/network/certs"
 	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/server/internal/admin"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/internal/history"
@@ -35,7 +36,7 @@ func (s *peerService) Join(ctx context.Context, q *pb.JoinRequest) (*pb.JoinResp
 	if q.Token == 0 {
 		return nil, &shard.InvalidError{Field: "token", Reason: "is 0; a joining node draws a random one"}
 	}
-	m, err := await.Meta(ctx, func(done func(node.Membership, error)) { s.node.Admit(q.Address, q.Token, done) })
+	m, err := await.Meta(ctx, func(done func(join.Membership, error)) { s.node.Admit(q.Address, q.Token, done) })
 	if err != nil {
 		return nil, err
 	}

@@ -8,7 +8,8 @@ import (
 	"os"
 
 	"github.com/kiloraft/kiloraft/internal/env/prod"
-	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/join"
+	"github.com/kiloraft/kiloraft/node/offline"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -68,20 +69,20 @@ func (o *Offline) Close() error {
 func (o *Offline) Identity() (storage.Identity, error) {
 	id, ok, err := o.engine.Identity()
 	if err == nil && !ok {
-		err = node.ErrNoIdentity
+		err = join.ErrNoIdentity
 	}
 	return id, err
 }
 
-// PlanRecovery is node.PlanRecovery on this store.
-func (o *Offline) PlanRecovery(lost []shard.NodeID) ([]node.Recovery, error) {
-	return node.PlanRecovery(o.engine, o.env, lost)
+// PlanRecovery is offline.PlanRecovery on this store.
+func (o *Offline) PlanRecovery(lost []shard.NodeID) ([]offline.Recovery, error) {
+	return offline.PlanRecovery(o.engine, o.env, lost)
 }
 
 // Recover carries out plans and returns once the result is durable.
-func (o *Offline) Recover(ctx context.Context, plans []node.Recovery) error {
+func (o *Offline) Recover(ctx context.Context, plans []offline.Recovery) error {
 	_, err := await.Result(ctx, func(done func(struct{}, error)) {
-		if err := node.Recover(o.engine, plans, func() { done(struct{}{}, nil) }); err != nil {
+		if err := offline.Recover(o.engine, plans, func() { done(struct{}{}, nil) }); err != nil {
 			done(struct{}{}, err)
 		}
 	})
@@ -100,7 +101,7 @@ func AcceptLoss(ctx context.Context, dir string) (id storage.Identity, damage st
 	}
 	defer func() { err = errors.Join(err, o.Close()) }()
 	id, err = await.Result(ctx, func(done func(storage.Identity, error)) {
-		if err := node.AcceptLoss(o.engine, func(id storage.Identity) { done(id, nil) }); err != nil {
+		if err := offline.AcceptLoss(o.engine, func(id storage.Identity) { done(id, nil) }); err != nil {
 			done(storage.Identity{}, err)
 		}
 	})

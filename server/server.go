@@ -20,6 +20,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/loglevel"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/node/incident"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
@@ -178,11 +179,11 @@ func (s *server) identify(ctx context.Context) error {
 		}
 	}
 	id, err := await.Result(ctx, func(done func(storage.Identity, error)) {
-		if err := node.Resume(s.engine, func(id storage.Identity) { done(id, nil) }); err != nil {
+		if err := join.Resume(s.engine, func(id storage.Identity) { done(id, nil) }); err != nil {
 			done(storage.Identity{}, err)
 		}
 	})
-	if errors.Is(err, node.ErrNoIdentity) {
+	if errors.Is(err, join.ErrNoIdentity) {
 		id, err = s.initialize(ctx)
 	}
 	if err != nil {

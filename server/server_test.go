@@ -16,7 +16,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
-	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 	"github.com/kiloraft/kiloraft/test/kit/porttest"
@@ -93,7 +93,7 @@ func createCluster(t testing.TB, c *Config, shards int) {
 		t.Fatal(err)
 	}
 	created := make(chan struct{})
-	if err := node.Bootstrap(engine, environment, c.Listen, node.InitOptions{Shards: shards}, func(storage.Identity) { close(created) }); err != nil {
+	if err := join.Bootstrap(engine, environment, c.Listen, join.InitOptions{Shards: shards}, func(storage.Identity) { close(created) }); err != nil {
 		t.Fatal(err)
 	}
 	<-created

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/offline"
 	"github.com/kiloraft/kiloraft/replica/lessor"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -18,7 +18,7 @@ func OpenSetAside(dir string) (*Offline, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := node.ApplyLogs(o.engine); err != nil {
+	if err := offline.ApplyLogs(o.engine); err != nil {
 		_ = o.Close()
 		return nil, err
 	}

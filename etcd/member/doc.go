@@ -1,5 +1,5 @@
 // Package member describes a node as a member of etcd: what etcd's flags say about it and about its cluster. It also
-// has the errors that refuse a change of the members. Package node acts on both (initialize_member.go, members.go).
+// has the errors that refuse a change of the members. Packages node/join and node act on both.
 //
 // # Formats
 //

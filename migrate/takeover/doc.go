@@ -1,7 +1,7 @@
 // Package takeover reads the files that etcd has left in a data directory, and loads them into a new cluster.
 //
 //	1  each member locks and reads its database and its log                         Open, Files.Check; wal.go
-//	2  the members compare what they have, and the most advanced voter founds       node/initialize_member.go
+//	2  the members compare what they have, and the most advanced voter founds       node/join/initialize_member.go
 //	3  that member loads its database, as `kiloraft import etcd` does               Files.Load
 //	4  each member links the database to db.etcd, and renames the decoy over it     datadir.Dir.Fence
 //	5  the members serve clients

@@ -1,6 +1,6 @@
 // Package force is etcd's --force-new-cluster: the store of one member becomes a cluster of its own.
 //
-// It is the recovery of all shards (node/recover.go), in four steps on a store that no node runs on:
+// It is the recovery of all shards (node/offline/recover.go), in four steps on a store that no node runs on:
 //
 //	1  give the store a new cluster ID, and forget the other nodes
 //	2  apply the whole logs, with their splits and merges; no other store is left that could have applied them

@@ -1,7 +1,7 @@
 package force
 
 import (
-	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/offline"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/clusterid"
@@ -13,7 +13,7 @@ import (
 func (s *Survivor) Steps(address string) []func() error {
 	return []func() error{
 		s.leaveCluster,
-		func() error { return node.CommitLogs(s.engine) },
+		func() error { return offline.CommitLogs(s.engine) },
 		s.recoverShards,
 		func() error { return s.rewriteRecords(address) },
 	}
@@ -30,10 +30,10 @@ func (s *Survivor) leaveCluster() error {
 }
 
 func (s *Survivor) recoverShards() (err error) {
-	if s.shards, err = node.PlanRecovery(s.engine, s.env, nil); err != nil {
+	if s.shards, err = offline.PlanRecovery(s.engine, s.env, nil); err != nil {
 		return err
 	}
-	return node.Recover(s.engine, s.shards, func() {})
+	return offline.Recover(s.engine, s.shards, func() {})
 }
 
 // rewriteRecords also replaces the directory, which may know of splits and merges that this store has missed.

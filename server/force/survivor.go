@@ -9,6 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/offline"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -23,7 +24,7 @@ type Survivor struct {
 	env    env.Env
 	flags  *member.Config
 	roster catalog.Roster
-	shards []node.Recovery // in order of their keys
+	shards []offline.Recovery // in order of their keys
 }
 
 // Inspect reads a store on which no node runs.
@@ -39,8 +40,8 @@ func Inspect(e *storage.Engine, environment env.Env, flags *member.Config) (*Sur
 	if s.roster, err = node.StoredRoster(e); err != nil {
 		return nil, err
 	}
-	s.shards, err = node.PlanRecovery(e, environment, nil)
-	slices.SortFunc(s.shards, func(a, b node.Recovery) int {
+	s.shards, err = offline.PlanRecovery(e, environment, nil)
+	slices.SortFunc(s.shards, func(a, b offline.Recovery) int {
 		return bytes.Compare(a.Before.Span.Start, b.Before.Span.Start)
 	})
 	return s, err
@@ -48,7 +49,7 @@ func Inspect(e *storage.Engine, environment env.Env, flags *member.Config) (*Sur
 
 // IsAlone reports whether there is nothing to force: the store is empty, or that of the only member.
 func (s *Survivor) IsAlone() bool {
-	isShared := func(p node.Recovery) bool { return len(p.Others) > 0 }
+	isShared := func(p offline.Recovery) bool { return len(p.Others) > 0 }
 	return s.Identity.Node == 0 || (len(s.roster) == 1 && !slices.ContainsFunc(s.shards, isShared))
 }
 
@@ -74,8 +75,8 @@ func (s *Survivor) HasMajority(running []shard.NodeID) (bool, error) {
 	if !voterRuns {
 		return false, nil
 	}
-	plans, err := node.PlanRecovery(s.engine, s.env, silent)
-	return !slices.ContainsFunc(plans, func(p node.Recovery) bool { return !p.MajorityRemains }), err
+	plans, err := offline.PlanRecovery(s.engine, s.env, silent)
+	return !slices.ContainsFunc(plans, func(p offline.Recovery) bool { return !p.MajorityRemains }), err
 }
 
 // Refusal returns why the store cannot become a cluster, or nil.
@@ -109,7 +110,7 @@ func (s *Survivor) Refusal() error {
 // Warning returns what the steps may do that etcd's flag does not, or "". It is called before them. The store cannot
 // tell whether a transaction is incomplete, because a shard keeps no record of a part that it has resolved.
 func (s *Survivor) Warning() string {
-	splits := func(p node.Recovery) bool { return p.UnappliedSplit != nil }
+	splits := func(p offline.Recovery) bool { return p.UnappliedSplit != nil }
 	if userShards := len(s.shards) - 1; userShards <= 1 && !slices.ContainsFunc(s.shards, splits) {
 		return ""
 	}

@@ -1,6 +1,6 @@
 // Package recovery has the safety rules of `kiloraft debug recover` and `kiloraft debug restore`.
 //
-// A recovery makes one replica the only voter of a shard that has lost its majority (node/recover.go). It may
+// A recovery makes one replica the only voter of a shard that has lost its majority (node/offline/recover.go). It may
 // lose acknowledged writes. So Prepare and Plan.Execute refuse it for each Rule that shows a better way, or harm:
 //
 //	plan, err := recovery.Prepare(ctx, store, cluster, recovery.Request{Lost: lost})

@@ -4,14 +4,14 @@ import (
 	"context"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/offline"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // Store is the store of a stopped node. server.Offline implements it.
 type Store interface {
-	PlanRecovery(lost []shard.NodeID) ([]node.Recovery, error)
-	Recover(ctx context.Context, plans []node.Recovery) error
+	PlanRecovery(lost []shard.NodeID) ([]offline.Recovery, error)
+	Recover(ctx context.Context, plans []offline.Recovery) error
 }
 
 // Cluster is whatever still runs of the store's cluster.
@@ -52,7 +52,7 @@ type Plan struct {
 
 // Shard is the plan for one shard.
 type Shard struct {
-	node.Recovery
+	offline.Recovery
 	Refusal error // why the shard cannot be recovered from this store; nil if it can
 }
 
@@ -102,7 +102,7 @@ func (p *Plan) Execute(ctx context.Context, destroyed bool) error {
 	if err := p.Check(destroyed); err != nil {
 		return err
 	}
-	var plans []node.Recovery
+	var plans []offline.Recovery
 	for _, s := range p.Shards {
 		plans = append(plans, s.Recovery)
 	}

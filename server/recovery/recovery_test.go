@@ -11,24 +11,24 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/offline"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
 // world is a store of node 3, and what runs of its cluster.
 type world struct {
-	plans     []node.Recovery
+	plans     []offline.Recovery
 	found     NodeSearch
 	known     []*pb.ShardInfo
 	recovered []shard.ID
 }
 
-func (w *world) PlanRecovery([]shard.NodeID) ([]node.Recovery, error)          { return w.plans, nil }
+func (w *world) PlanRecovery([]shard.NodeID) ([]offline.Recovery, error)       { return w.plans, nil }
 func (w *world) FindNodes(context.Context, []shard.NodeID) (NodeSearch, error) { return w.found, nil }
 func (w *world) ListShards(context.Context, []string) ([]*pb.ShardInfo, error) { return w.known, nil }
 
-func (w *world) Recover(_ context.Context, plans []node.Recovery) error {
+func (w *world) Recover(_ context.Context, plans []offline.Recovery) error {
 	for _, p := range plans {
 		w.recovered = append(w.recovered, p.Before.ID)
 	}
@@ -37,25 +37,25 @@ func (w *world) Recover(_ context.Context, plans []node.Recovery) error {
 
 func TestRules(t *testing.T) {
 	type ids = []shard.ID
-	plan := func(id shard.ID) node.Recovery {
-		return node.Recovery{Before: shard.Descriptor{ID: id, Epoch: shard.Epoch{Version: 3}}, Old: shard.Replica{Node: 3, Role: shard.Voter}}
+	plan := func(id shard.ID) offline.Recovery {
+		return offline.Recovery{Before: shard.Descriptor{ID: id, Epoch: shard.Epoch{Version: 3}}, Old: shard.Replica{Node: 3, Role: shard.Voter}}
 	}
 	lost, split, majority := plan(5), plan(6), plan(7)
-	split.UnappliedSplit = &node.UnappliedSplit{Split: shard.Split{Shard: 6, Key: shard.UserKey([]byte("m")), Child: 9}, Index: 97}
+	split.UnappliedSplit = &offline.UnappliedSplit{Split: shard.Split{Shard: 6, Key: shard.UserKey([]byte("m")), Child: 9}, Index: 97}
 	majority.MajorityRemains, majority.Others = true, []shard.Replica{{Node: 2, Role: shard.Voter}}
 	known := func(id, version uint64) *pb.ShardInfo {
 		return &pb.ShardInfo{Descriptor_: &pb.Descriptor{Id: id, Epoch: &pb.Epoch{Version: version, ConfVersion: 99}}}
 	}
 	silent, others := []string{"node 1 (last known at n1:1)", "node 2"}, []string{"n4:1"}
-	usual := world{plans: []node.Recovery{lost, majority}}
+	usual := world{plans: []offline.Recovery{lost, majority}}
 	running := world{plans: usual.plans, found: NodeSearch{Running: []string{"node 1 runs at n1:1"}}}
 	alone := world{plans: usual.plans, found: NodeSearch{Silent: silent}}
-	behind := world{plans: []node.Recovery{lost, plan(8), plan(9)}, found: NodeSearch{Others: others}, known: []*pb.ShardInfo{known(5, 4), known(8, 3)}}
+	behind := world{plans: []offline.Recovery{lost, plan(8), plan(9)}, found: NodeSearch{Others: others}, known: []*pb.ShardInfo{known(5, 4), known(8, 3)}}
 	left, right, committing := plan(10), plan(11), plan(10)
 	left.MergesWith, right.MergesWith, committing.MergesWith = 11, 10, 11
-	committing.UnappliedMerge = &node.UnappliedMerge{Right: 11, Index: 97}
+	committing.UnappliedMerge = &offline.UnappliedMerge{Right: 11, Index: 97}
 	left.Before.Span, right.Before.Span = shard.Span{Start: []byte("\x02a"), End: []byte("\x02m")}, shard.Span{Start: []byte("\x02m"), End: []byte("\x02z")}
-	merging := world{plans: []node.Recovery{lost, left, right}}
+	merging := world{plans: []offline.Recovery{lost, left, right}}
 	merged := world{plans: merging.plans, found: behind.found, known: []*pb.ShardInfo{known(10, 4)}}
 	merged.known[0].Descriptor_.Start, merged.known[0].Descriptor_.End = left.Before.Span.Start, right.Before.Span.End
 	for _, c := range []struct {
@@ -77,11 +77,11 @@ func TestRules(t *testing.T) {
 		{name: "silence", world: alone, refusal: &Refusal{LossUnproven, nil, "a node may be running at a new address"}},
 		{name: "silence, and destroyed disks", world: alone, destroyed: true, recovered: ids{5}},
 		{name: "silence, and another node answers", world: world{plans: usual.plans, found: NodeSearch{Silent: silent, Others: others}}, recovered: ids{5}},
-		{name: "an unapplied split", world: world{plans: []node.Recovery{split}}, refusal: &Refusal{StoreLacksSplit, nil, split.Refusal().Error()}},
-		{name: "an unapplied split in one of two", world: world{plans: []node.Recovery{lost, split}}, refusal: &Refusal{StoreLacksSplit, ids{5}, split.Refusal().Error()}},
+		{name: "an unapplied split", world: world{plans: []offline.Recovery{split}}, refusal: &Refusal{StoreLacksSplit, nil, split.Refusal().Error()}},
+		{name: "an unapplied split in one of two", world: world{plans: []offline.Recovery{lost, split}}, refusal: &Refusal{StoreLacksSplit, ids{5}, split.Refusal().Error()}},
 		{name: "a merge", world: merging, recovered: ids{5, 10, 11}},
 		{name: "half a merge, by force", world: merging, request: Request{Shards: ids{5, 11}, Force: true}, refusal: &Refusal{StoreLacksSplit, ids{5}, "without shard 10"}},
-		{name: "an unapplied merge", world: world{plans: []node.Recovery{lost, committing, right}}, refusal: &Refusal{StoreLacksSplit, ids{5}, "merges shard 11 into it"}},
+		{name: "an unapplied merge", world: world{plans: []offline.Recovery{lost, committing, right}}, refusal: &Refusal{StoreLacksSplit, ids{5}, "merges shard 11 into it"}},
 		{name: "a later merge", world: merged, refusal: &Refusal{StoreLacksSplit, ids{5}, "has merged its neighbour into it since"}},
 		{name: "an absorbed shard", world: merged, request: Request{Shards: ids{11}}, refusal: &Refusal{StoreLacksSplit, nil, "its keys begin in shard 10"}},
 		{name: "a later split", world: behind, refusal: &Refusal{StoreLacksSplit, ids{8, 9}, "shard 5 cannot be recovered from this store: the cluster has split it since, " +

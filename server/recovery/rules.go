@@ -10,7 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/api/describe"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/words"
-	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/offline"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -43,7 +43,7 @@ func refuse(rule Rule, shards []shard.ID, format string, args ...any) error {
 }
 
 // selectShards returns the shards that a request names, or all that have lost their majority.
-func selectShards(all []node.Recovery, request Request) (selected []Shard, err error) {
+func selectShards(all []offline.Recovery, request Request) (selected []Shard, err error) {
 	for _, p := range all {
 		switch named := slices.Contains(request.Shards, p.Before.ID); {
 		case len(request.Shards) > 0 && !named:
@@ -108,7 +108,7 @@ func refusalBy(known, stored *shard.Descriptor) error {
 
 // refuseHalvesOfMerges sets the refusal of each shard that is being merged with one which is refused or not selected.
 func refuseHalvesOfMerges(shards []Shard) {
-	var recoverable []node.Recovery
+	var recoverable []offline.Recovery
 	for _, s := range shards {
 		if s.Refusal == nil {
 			recoverable = append(recoverable, s.Recovery)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/offline"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
@@ -187,8 +187,8 @@ func recoverMidMerge(s *Script) {
 	s.Require(err == nil, "opening the image: %v", err)
 	defer e.Close()
 	lost := s.otherNode(m.away)
-	plans, err := node.PlanRecovery(e, operator, []shard.NodeID{lost.ID, s.otherNode(m.away, lost).ID})
-	err = errors.Join(err, node.Recover(e, plans, func() {}))
+	plans, err := offline.PlanRecovery(e, operator, []shard.NodeID{lost.ID, s.otherNode(m.away, lost).ID})
+	err = errors.Join(err, offline.Recover(e, plans, func() {}))
 	s.Require(err == nil, "the recovery: %v", err)
 	var spans []shard.Span
 	s.run.checker.eachState(e, func(_ storage.ReplicaRecord, state *storage.ReplicaState) {

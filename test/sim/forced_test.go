@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/offline"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/force"
@@ -182,8 +182,8 @@ func forcedInAChange(s *Script, kind shard.Kind) {
 	s.run.cluster.Close()
 	i := slices.IndexFunc(old, func(n *Node) (unapplied bool) {
 		s.onStore(n, func(e *storage.Engine, operator *Env) error {
-			plans, err := node.PlanRecovery(e, operator, nil)
-			unapplied = slices.ContainsFunc(plans, func(p node.Recovery) bool { return p.Refusal() != nil })
+			plans, err := offline.PlanRecovery(e, operator, nil)
+			unapplied = slices.ContainsFunc(plans, func(p offline.Recovery) bool { return p.Refusal() != nil })
 			return err
 		})
 		return unapplied

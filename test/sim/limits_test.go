@@ -10,7 +10,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/access/limits"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/offline"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -114,8 +114,8 @@ func recoverKeepsLimits(u upgrade) {
 	}
 	u.changeStore(lagging, func(e *storage.Engine) error {
 		u.Require(replicasRate(e) == 0, "the replica does not lag")
-		plans, err := node.PlanRecovery(e, u.loop.NewEnv("operator", exactClockRate), []shard.NodeID{u.nodes[0].ID, u.nodes[1].ID})
-		err = errors.Join(err, node.Recover(e, plans, func() {}))
+		plans, err := offline.PlanRecovery(e, u.loop.NewEnv("operator", exactClockRate), []shard.NodeID{u.nodes[0].ID, u.nodes[1].ID})
+		err = errors.Join(err, offline.Recover(e, plans, func() {}))
 		u.Require(err != nil || replicasRate(e) == 1, "the recovery has lost the limit")
 		return err
 	})

@@ -12,6 +12,7 @@ import (
 	etcdmember "github.com/kiloraft/kiloraft/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/node/standbykeeper"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup"
@@ -59,7 +60,7 @@ type Node struct {
 	relays  *relays    // nil without Config.Relays
 	node    *node.Node // nil while it is starting
 	// initializer is set while the node waits for a cluster.
-	initializer *node.Initializer
+	initializer *join.Initializer
 	streams     []*serverStream
 	watchClient *workloadClient // may be of an earlier incarnation
 }
@@ -119,9 +120,9 @@ func (n *Node) Start() {
 	}
 	n.cluster.checker.checkDisjoint(n.Name, e)
 	n.event("starts after incarnation %d", n.incarnation)
-	switch err := node.Resume(e, n.serve); {
+	switch err := join.Resume(e, n.serve); {
 	case err == nil:
-	case !errors.Is(err, node.ErrNoIdentity):
+	case !errors.Is(err, join.ErrNoIdentity):
 		n.fail("resuming", err)
 	case n.incarnation > 0:
 		n.fail("resuming", errors.New("the identity was durable and is gone"))
@@ -139,12 +140,12 @@ func (n *Node) initIdentity() {
 		}
 		return
 	}
-	join := c.addresses()
+	list := c.addresses()
 	byHand := n == c.nodes[0] && !n.lostDisk && !c.foundedByList
 	if byHand {
-		join = nil
+		list = nil
 	}
-	n.initializer = node.NewInitializer(node.InitializerConfig{Env: n.env, Engine: n.engine, Peers: (*peerCalls)(n), Advertise: n.Address, Join: join,
+	n.initializer = join.NewInitializer(join.InitializerConfig{Env: n.env, Engine: n.engine, Peers: (*peerCalls)(n), Advertise: n.Address, Join: list,
 		Member: n.member(), Standby: c.standby,
 		Logger: c.logger(n.Name), Done: func(id storage.Identity, err error) {
 			n.initializer = nil

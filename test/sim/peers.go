@@ -6,6 +6,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -60,24 +61,24 @@ type peerCalls Node
 
 var (
 	_ node.Peers      = (*peerCalls)(nil)
-	_ node.Introducer = (*peerCalls)(nil)
+	_ join.Introducer = (*peerCalls)(nil)
 )
 
-// Introduce implements node.Peers and node.Introducer.
-func (p *peerCalls) Introduce(address string, timeout time.Duration, done func(node.Introduction, error)) {
+// Introduce implements node.Peers and join.Introducer.
+func (p *peerCalls) Introduce(address string, timeout time.Duration, done func(join.Introduction, error)) {
 	(*Node)(p).rpcToAny(address, timeout, func(callee *Node, answer func(func())) {
-		var said node.Introduction
+		var said join.Introduction
 		if callee.Serving() {
 			said = callee.node.Introduce()
 		} else {
 			said = callee.initializer.Introduce()
 		}
 		answer(func() { done(said, nil) })
-	}, func(err error) { done(node.Introduction{}, err) })
+	}, func(err error) { done(join.Introduction{}, err) })
 }
 
 // CallMember implements node.MemberCaller.
-func (p *peerCalls) CallMember(address string, call node.MemberCall, timeout time.Duration, done func()) {
+func (p *peerCalls) CallMember(address string, call join.MemberCall, timeout time.Duration, done func()) {
 	(*Node)(p).rpcToAny(address, timeout, func(callee *Node, answer func(func())) {
 		if call.Certified = true; callee.Serving() {
 			callee.node.Members().Called(call)
@@ -88,11 +89,11 @@ func (p *peerCalls) CallMember(address string, call node.MemberCall, timeout tim
 	}, func(error) { done() })
 }
 
-// Join implements node.Introducer.
-func (p *peerCalls) Join(member, advertise string, token uint64, timeout time.Duration, done func(node.Membership, error)) {
+// Join implements join.Introducer.
+func (p *peerCalls) Join(member, advertise string, token uint64, timeout time.Duration, done func(join.Membership, error)) {
 	(*Node)(p).rpc(member, timeout, func(callee *Node, answer func(func())) {
-		callee.node.Admit(advertise, token, func(m node.Membership, err error) { answer(func() { done(m, err) }) })
-	}, func(err error) { done(node.Membership{}, err) })
+		callee.node.Admit(advertise, token, func(m join.Membership, err error) { answer(func() { done(m, err) }) })
+	}, func(err error) { done(join.Membership{}, err) })
 }
 
 // Report implements node.Peers.

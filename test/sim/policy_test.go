@@ -16,7 +16,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/offline"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -341,8 +341,8 @@ func recoverKeepsPolicy(u upgrade) {
 	var before, after *catalog.PolicyRecord
 	u.changeStore(lagging, func(e *storage.Engine) error {
 		before = u.storedPolicy(e)
-		plans, err := node.PlanRecovery(e, u.loop.NewEnv("operator", exactClockRate), []shard.NodeID{u.nodes[0].ID, u.nodes[1].ID})
-		err = errors.Join(err, node.Recover(e, plans, func() {}))
+		plans, err := offline.PlanRecovery(e, u.loop.NewEnv("operator", exactClockRate), []shard.NodeID{u.nodes[0].ID, u.nodes[1].ID})
+		err = errors.Join(err, offline.Recover(e, plans, func() {}))
 		after = u.storedPolicy(e)
 		return err
 	})

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -21,7 +21,7 @@ const joinAnswerTimeout = 500 * time.Millisecond
 // joinAnswer is what an address of --join has said.
 type joinAnswer struct {
 	address string
-	node.Introduction
+	join.Introduction
 	err error
 }
 
@@ -30,7 +30,7 @@ func (s *Service) askJoinList() (wait func() []joinAnswer) {
 	others := slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(s.cfg.Join))), func(a string) bool { return a == s.cfg.Advertise })
 	answers, done := make([]joinAnswer, len(others)), make(chan struct{}, len(others))
 	for i, address := range others {
-		s.cfg.Peers.Introduce(address, joinAnswerTimeout, func(said node.Introduction, err error) {
+		s.cfg.Peers.Introduce(address, joinAnswerTimeout, func(said join.Introduction, err error) {
 			answers[i] = joinAnswer{address, said, err}
 			done <- struct{}{}
 		})

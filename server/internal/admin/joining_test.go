@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -15,10 +15,10 @@ func TestFindJoining(t *testing.T) {
 	cluster := shard.ClusterID{1}
 	silent := func(address string) joinAnswer { return joinAnswer{address: address, err: errors.New("refused")} }
 	empty := func(address string, list ...string) joinAnswer {
-		return joinAnswer{address: address, Introduction: node.Introduction{Addresses: list}}
+		return joinAnswer{address: address, Introduction: join.Introduction{Addresses: list}}
 	}
 	member := func(address string, of shard.ClusterID, id shard.NodeID) joinAnswer {
-		return joinAnswer{address: address, Introduction: node.Introduction{Cluster: of, Node: id}}
+		return joinAnswer{address: address, Introduction: join.Introduction{Cluster: of, Node: id}}
 	}
 	for name, test := range map[string]struct {
 		nodes     string // a, b and so on: L is live, D is down, R is removed

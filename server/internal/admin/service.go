@@ -12,6 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/network/links"
 	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/server/internal/history"
@@ -84,7 +85,7 @@ type Router interface {
 
 // Peers is the part of node.Peers that the service uses.
 type Peers interface {
-	node.Introducer
+	join.Introducer
 	Report(address string, q node.ReportQuery, timeout time.Duration, done func(*pb.NodeReportResponse, error))
 	SplitShard(address string, q shard.SplitRequest, timeout time.Duration, done func(after []shard.Descriptor, err error))
 	TransferLeadership(address string, id shard.ID, target shard.ReplicaID, timeout time.Duration, done func(error))

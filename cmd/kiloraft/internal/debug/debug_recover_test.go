@@ -11,7 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
-	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/node/offline"
 	"github.com/kiloraft/kiloraft/server/recovery"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -20,7 +20,7 @@ import (
 func TestConfirmRecovery(t *testing.T) {
 	doubted, refused := recovery.Plan{Doubt: "silence"}, recovery.Shard{Refusal: errors.New("split")}
 	other := func(id shard.ID) recovery.Shard {
-		return recovery.Shard{Recovery: node.Recovery{Before: shard.Descriptor{ID: id}}}
+		return recovery.Shard{Recovery: offline.Recovery{Before: shard.Descriptor{ID: id}}}
 	}
 	for _, c := range []struct {
 		name   string
@@ -52,7 +52,7 @@ func TestRecoveryWarnsOfDataLoss(t *testing.T) {
 	d := shard.Descriptor{ID: shard.MetaID, Span: shard.SystemSpan(), Epoch: shard.Epoch{Version: 1, ConfVersion: 7}, NextReplica: 9}
 	after := d
 	after.Epoch.ConfVersion = 2000
-	p := node.Recovery{Before: d, After: after, Old: shard.Replica{ID: 3, Node: 3, Role: shard.Voter}, New: 1234, Applied: 90, AppliedTerm: 4,
+	p := offline.Recovery{Before: d, After: after, Old: shard.Replica{ID: 3, Node: 3, Role: shard.Voter}, New: 1234, Applied: 90, AppliedTerm: 4,
 		Committed: 95, Last: 100, LastTerm: 5, LastRevision: 77, MajorityRemains: true,
 		Lost: []shard.Replica{{ID: 1, Node: 1, Role: shard.Voter}}, Others: []shard.Replica{{ID: 2, Node: 8, Role: shard.Learner}}}
 	r := newRecoveryRecord(recovery.Shard{Recovery: p})
@@ -71,8 +71,8 @@ func TestRecoveryWarnsOfDataLoss(t *testing.T) {
 }
 
 func TestRecoveryShowsRefusedShards(t *testing.T) {
-	split := &node.UnappliedSplit{Split: shard.Split{Key: shard.UserKey([]byte("m")), Child: 9}, Index: 97}
-	p := node.Recovery{Before: shard.Descriptor{Epoch: shard.Epoch{Version: 3, ConfVersion: 7}}, UnappliedSplit: split}
+	split := &offline.UnappliedSplit{Split: shard.Split{Key: shard.UserKey([]byte("m")), Child: 9}, Index: 97}
+	p := offline.Recovery{Before: shard.Descriptor{Epoch: shard.Epoch{Version: 3, ConfVersion: 7}}, UnappliedSplit: split}
 	records := output.ConvertAll([]recovery.Shard{{Recovery: p, Refusal: errors.New("a split")}, {}}, newRecoveryRecord)
 	if u := records[0].UnappliedSplit; u == nil || *u != (splitEntryRecord{97, "m", 9}) || records[1].UnappliedSplit != nil {
 		t.Errorf("%+v", records)

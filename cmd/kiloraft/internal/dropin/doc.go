@@ -22,7 +22,7 @@
 //
 // A member that has a store uses the flags --initial-cluster* only to find members that have moved.
 // An empty one saves them (datadir.Intent), and
-// node/initialize_member.go decides:
+// node/join/initialize_member.go decides:
 //
 //	existing               it joins the cluster, which must have added it, and never founds one
 //	new, several members   it joins if one of them has a cluster. Otherwise all must answer, be empty, and have the

@@ -1,4 +1,4 @@
-package node
+package join
 
 import (
 	"errors"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/node/internal/storetest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -83,14 +84,15 @@ func (c introductions) Introduce(_ string, _ time.Duration, done func(Introducti
 }
 
 func (c introductions) Join(_, _ string, _ uint64, _ time.Duration, done func(Membership, error)) {
-	done(Membership{Cluster: shard.ClusterID{7}, Node: 2}, nil)
+	done(Membership{Cluster: shard.ClusterID{7}, Node: 2, Minimum: clusterversion.Newest,
+		Active: clusterversion.Newest}, nil)
 }
 
 // TestInitIsNotAnsweredByOldNews: when somebody runs `kiloraft init` the other node has just got a
 // cluster, and its answer from before that is still on its way. So nothing is founded here. Later
 // requests are answered, too.
 func TestInitIsNotAnsweredByOldNews(t *testing.T) {
-	e, env := openEmptyStore(t)
+	e, env := storetest.Open(t)
 	asked, got := make(introductions, 1), make(chan storage.Identity, 1)
 	i := NewInitializer(InitializerConfig{Env: env, Engine: e, Peers: asked, Advertise: "a:1", Join: []string{"b:1"},
 		Logger: slog.New(slog.DiscardHandler), Done: func(id storage.Identity, err error) { got <- id }})
@@ -98,10 +100,10 @@ func TestInitIsNotAnsweredByOldNews(t *testing.T) {
 	request := func() { i.Init(1, func(_ storage.Identity, err error) { refused <- err }) }
 	answerBefore := <-asked
 	request()
-	answerBefore(Introduction{Token: 8, Addresses: []string{"a:1", "b:1"}}, nil)
+	answerBefore(Introduction{Token: 8, Addresses: []string{"a:1", "b:1"}, Newest: clusterversion.Newest}, nil)
 	select {
 	case answer := <-asked:
-		answer(Introduction{Cluster: shard.ClusterID{7}, Node: 1}, nil)
+		answer(Introduction{Cluster: shard.ClusterID{7}, Node: 1, Newest: clusterversion.Newest}, nil)
 	case <-refused:
 		t.Fatal("`kiloraft init` did not ask again")
 	}
@@ -122,17 +124,17 @@ func TestInitIsNotAnsweredByOldNews(t *testing.T) {
 	}
 }
 
-func TestListWithAnOldNodeFoundsNoStandby(t *testing.T) {
-	e, env := openEmptyStore(t)
+func TestListWithAnOldNodeFoundsNothing(t *testing.T) {
+	e, env := storetest.Open(t)
 	asked, ended, list := make(introductions, 2), make(chan error, 1), []string{"a:1", "b:1", "c:1"}
-	NewInitializer(InitializerConfig{Env: env, Engine: e, Peers: asked, Advertise: "a:1", Join: list, Standby: true,
+	NewInitializer(InitializerConfig{Env: env, Engine: e, Peers: asked, Advertise: "a:1", Join: list,
 		Logger: slog.New(slog.DiscardHandler), Done: func(_ storage.Identity, err error) { ended <- err }})
 	for token := range uint64(2) {
-		(<-asked)(Introduction{Token: 8 + token, Addresses: list, Newest: clusterversion.V8}, nil)
+		(<-asked)(Introduction{Token: 8 + token, Addresses: list, Newest: clusterversion.Oldest - 1}, nil)
 	}
 	select {
 	case err := <-ended:
-		if err == nil || !strings.Contains(err.Error(), "needs cluster version 9") {
+		if err == nil || !strings.Contains(err.Error(), "start all nodes with the same binary") {
 			t.Errorf("the start ends with %v", err)
 		}
 	case <-asked:

@@ -1,7 +1,9 @@
-package node
+package peers
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -30,11 +32,11 @@ func (d *distance) roundTrip() time.Duration { return min(d.newer, cmp.Or(d.olde
 // distanceAnswersMin is the number of answers from which on a distance is reported. The first ones wait for a connection.
 const distanceAnswersMin = 6
 
-// roundTrips returns the distances that are known.
-func (p *prober) roundTrips() (known []*pb.PeerRoundTrip) {
+// RoundTrips returns the distances that are known.
+func (p *Prober) RoundTrips() (known []*pb.PeerRoundTrip) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, id := range sortedNodes(p.peers) {
+	for _, id := range slices.Sorted(maps.Keys(p.peers)) {
 		if d := &p.peers[id].distance; d.older > 0 || d.answers >= distanceAnswersMin {
 			known = append(known, &pb.PeerRoundTrip{Node: uint64(id), Nanoseconds: uint64(d.roundTrip())})
 		}
@@ -42,17 +44,17 @@ func (p *prober) roundTrips() (known []*pb.PeerRoundTrip) {
 	return known
 }
 
-// nearest returns the round-trip time to the nearest node, or 0 if none is known.
-func (p *prober) nearest() (shortest time.Duration) {
-	for _, known := range p.roundTrips() {
+// Nearest returns the round-trip time to the nearest node, or 0 if none is known.
+func (p *Prober) Nearest() (shortest time.Duration) {
+	for _, known := range p.RoundTrips() {
 		d := time.Duration(known.Nanoseconds)
 		shortest = min(cmp.Or(shortest, d), d)
 	}
 	return shortest
 }
 
-// farthest returns the round-trip time to the farthest node.
-func (p *prober) farthest() (longest time.Duration) {
+// Farthest returns the round-trip time to the farthest node.
+func (p *Prober) Farthest() (longest time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, peer := range p.peers { //order-free: a maximum

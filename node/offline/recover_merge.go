@@ -1,4 +1,4 @@
-package node
+package offline
 
 // A recovery aborts a merge that it finds: an open left shard becomes aborted, and a frozen right shard serves again. The node had both
 // replicas whole when it was ready for the merge, and without that nothing was committed. So only the writes are lost that the merged

@@ -1,4 +1,4 @@
-package node
+package join
 
 import (
 	"errors"
@@ -17,7 +17,7 @@ import (
 // token. etcd needs only a majority, but two lost disks of three are one.
 //
 // A list of one proves nothing: kubeadm gives it to the first machine of many, for good. So members call those that
-// are silent (members_call.go), and an empty node listens for a while before it founds alone. If a call is meant for
+// are silent (member_call.go), and an empty node listens for a while before it founds alone. If a call is meant for
 // it, the caller counts like an address of the list from then on.
 
 const (
@@ -227,13 +227,13 @@ func (m *memberStart) disagreement(other InitialCluster) string {
 }
 
 // options returns those of the cluster that this node founds. The other voters are listed as such from the start,
-// because nobody sees the list before they are (Founding).
+// because nobody sees the list before they are (node.Founding).
 func (m *memberStart) options(advertise string, token uint64) InitOptions {
 	o, learners := InitOptions{Shards: 1}, 0
 	list := m.cfg.InitialCluster
 	own := slices.IndexFunc(list, func(p etcdmember.Peer) bool { return p.Name == m.cfg.ListedName() })
 	for i, p := range slices.Concat(list[own:], list[:own]) {
-		listed := catalog.Member{ID: firstNode + shard.NodeID(i), Name: p.Name, PeerURLs: p.URLs}
+		listed := catalog.Member{ID: FirstNode + shard.NodeID(i), Name: p.Name, PeerURLs: p.URLs}
 		if listed.EtcdDigest = m.states[p.Name].Digest; listed.EtcdDigest != 0 {
 			listed.Takeover = catalog.AwaitsLoad
 		}

@@ -1,4 +1,4 @@
-package node
+package join
 
 import (
 	"errors"
@@ -22,7 +22,7 @@ import (
 //   - The --join list has at least three addresses, the node's own included. Each leads to a node of
 //     its own, which answers that its store is empty and that it has the same list. Then the node
 //     with the lowest address founds a cluster, and the others find it there. It serves once it is
-//     replicated (Founding).
+//     replicated (node.Founding).
 //   - Somebody runs `kiloraft init` against this node.
 //   - With --init-alone, no cluster has called the node for a while (initialize_alone.go).
 //
@@ -105,7 +105,8 @@ type Membership struct {
 }
 
 const (
-	introduceTimeout = 2 * time.Second
+	// IntroduceTimeout bounds a call of Introduce.
+	IntroduceTimeout = 2 * time.Second
 	joinTimeout      = 5 * time.Second
 	// initializeInterval is the time between two rounds of questions.
 	initializeInterval = 300 * time.Millisecond
@@ -193,7 +194,7 @@ func (i *Initializer) ask() {
 	i.asked = len(i.requests)
 	i.busy, i.answers = true, make(map[string]introduced, len(i.others))
 	for _, address := range i.others {
-		i.cfg.Peers.Introduce(address, introduceTimeout, func(said Introduction, err error) {
+		i.cfg.Peers.Introduce(address, IntroduceTimeout, func(said Introduction, err error) {
 			i.queue.Submit(func() {
 				if i.answers[address] = (introduced{said, err}); len(i.answers) == len(i.others) {
 					i.decide()

@@ -1,4 +1,4 @@
-package node
+package peers
 
 import (
 	"slices"
@@ -15,7 +15,7 @@ import (
 // for a part of each second only.
 type probedNodes struct {
 	now     time.Duration
-	probers [4]prober
+	probers [4]*Prober
 	mail    [4][]probeMail
 }
 
@@ -27,19 +27,16 @@ type probeMail struct {
 func newProbedNodes() *probedNodes {
 	c := &probedNodes{now: time.Hour}
 	for id := shard.NodeID(1); id <= 3; id++ {
-		c.probers[id] = prober{now: func() time.Duration { return c.now }, send: func(target shard.NodeID, datagram []byte) bool {
-			c.mail[target] = append(c.mail[target], probeMail{id, slices.Clone(datagram)})
-			return true
-		}}
-		c.probers[id].watchIdleLinks()
+		c.probers[id] = NewProber(ProberConfig{
+			Now: func() time.Duration { return c.now },
+			Send: func(target shard.NodeID, datagram []byte) bool {
+				c.mail[target] = append(c.mail[target], probeMail{id, slices.Clone(datagram)})
+				return true
+			},
+			TrafficTo: func(shard.NodeID) linkprobe.Traffic { return linkprobe.Traffic{} },
+		})
 	}
 	return c
-}
-
-// watchIdleLinks gives a prober the newest cluster version, and a transport without traffic.
-func (p *prober) watchIdleLinks() {
-	p.trafficTo = func(shard.NodeID) linkprobe.Traffic { return linkprobe.Traffic{} }
-	p.reportsThinLinks = func() bool { return true }
 }
 
 // run lets some time pass. stopped reports whether node 3 is stopped.
@@ -54,11 +51,11 @@ func (c *probedNodes) run(d time.Duration, stopped func() bool) {
 			mail := c.mail[id]
 			c.mail[id] = nil
 			for _, m := range mail {
-				c.probers[id].receive(m.source, m.datagram)
+				c.probers[id].Receive(m.source, m.datagram)
 			}
 			if c.now >= due[id] {
 				due[id] = c.now + placement.ProbeInterval
-				c.probers[id].probe(slices.DeleteFunc([]shard.NodeID{1, 2, 3}, func(o shard.NodeID) bool { return o == id }))
+				c.probers[id].Probe(slices.DeleteFunc([]shard.NodeID{1, 2, 3}, func(o shard.NodeID) bool { return o == id }))
 			}
 		}
 	}
@@ -66,7 +63,7 @@ func (c *probedNodes) run(d time.Duration, stopped func() bool) {
 
 // found returns the nodes that a node finds slow.
 func (c *probedNodes) found(id shard.NodeID) (slow []uint64) {
-	for _, peer := range c.probers[id].slowPeers() {
+	for _, peer := range c.probers[id].SlowPeers() {
 		slow = append(slow, peer.Node)
 	}
 	return slow
@@ -110,17 +107,13 @@ func (q *queues) TrafficTo(node shard.NodeID) linkprobe.Traffic {
 }
 
 func TestProberFindsThinLink(t *testing.T) {
-	c, q, active := newProbedNodes(), &queues{capacity: [4]uint64{2: 1000, 3: 1000}}, false
-	c.probers[1].trafficTo, c.probers[1].reportsThinLinks = q.TrafficTo, func() bool { return active }
+	c, q := newProbedNodes(), &queues{capacity: [4]uint64{2: 1000, 3: 1000}}
+	c.probers[1].cfg.TrafficTo = q.TrafficTo
 	c.run(10*time.Second, func() bool { return false })
 	probesWait := func() bool { return c.now%placement.ProbeInterval < 100*time.Millisecond }
 	q.capacity[3] = 50
-	if c.run(time.Minute, probesWait); c.found(1) != nil {
-		t.Errorf("%v are slow before all nodes know of thin links", c.found(1))
-	}
-	active = true
 	c.run(15*time.Second, probesWait)
-	if slow := c.probers[1].slowPeers(); len(slow) != 1 || slow[0].Node != 3 || !slow[0].ThinLink {
+	if slow := c.probers[1].SlowPeers(); len(slow) != 1 || slow[0].Node != 3 || !slow[0].ThinLink {
 		t.Errorf("the slow peers are %v", slow)
 	}
 	q.capacity[3] = 1000
@@ -137,7 +130,7 @@ func TestProberIgnoresFalseAnswers(t *testing.T) {
 	before := len(c.probers[1].peers[2].answers)
 	for _, datagram := range [][]byte{{linkprobe.KindProbe}, {linkprobe.KindAnswer, 0, 0},
 		c.probers[2].datagram(linkprobe.KindAnswer, 0), c.probers[2].datagram(linkprobe.KindAnswer, 200)} {
-		c.probers[1].receive(2, datagram)
+		c.probers[1].Receive(2, datagram)
 		if got := len(c.probers[1].peers[2].answers); got != before {
 			t.Errorf("%v counts as an answer", datagram)
 		}
@@ -153,7 +146,7 @@ func TestProberFindsSlowDisk(t *testing.T) {
 	}{{ms, 100 * ms, []uint64{3}}, {ms, 20 * ms, nil}, {80 * ms, 100 * ms, nil}} {
 		c := newProbedNodes()
 		for i, sync := range []time.Duration{tc.others, tc.others, tc.third} {
-			c.probers[i+1].synced(10, 10*sync)
+			c.probers[i+1].Synced(10, 10*sync)
 		}
 		c.run(10*time.Second, func() bool { return false })
 		if a, b, d := c.found(1), c.found(2), c.found(3); !slices.Equal(a, tc.want) || !slices.Equal(b, tc.want) || d != nil {
@@ -169,7 +162,7 @@ func TestProberFindsVerySlowDisk(t *testing.T) {
 		c := newProbedNodes()
 		for passed := time.Duration(0); passed < 5*sync; passed += placement.ProbeInterval {
 			ended := min(uint64(passed/sync), syncs)
-			c.probers[3].synced(ended, time.Duration(ended)*sync)
+			c.probers[3].Synced(ended, time.Duration(ended)*sync)
 			c.run(placement.ProbeInterval, func() bool { return false })
 		}
 		if got := c.found(1); !slices.Equal(got, want) {
@@ -193,14 +186,14 @@ func TestSyncTimeOfAQuorum(t *testing.T) {
 	} {
 		nodes := newProbedNodes()
 		for i, took := range c.syncs {
-			nodes.probers[i+1].synced(1, took)
+			nodes.probers[i+1].Synced(1, took)
 		}
 		nodes.run(time.Second, func() bool { return false })
 		for i, took := range c.syncs { // an idle disk keeps its time
-			nodes.probers[i+1].synced(1, took)
+			nodes.probers[i+1].Synced(1, took)
 		}
 		nodes.run(3*time.Second, func() bool { return c.thirdDown })
-		if got := nodes.probers[1].quorumSync(); got != c.want {
+		if got := nodes.probers[1].QuorumSync(); got != c.want {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}
 	}
@@ -213,13 +206,13 @@ func TestProberTracksSlowSyncs(t *testing.T) {
 	run := func(d time.Duration, syncsPerProbe uint64) (slowFor []time.Duration) {
 		for range d / placement.ProbeInterval {
 			syncs += syncsPerProbe
-			c.probers[1].synced(syncs, time.Duration(syncs)*sync)
-			c.probers[2].synced(syncs, time.Duration(syncs)*sync)
-			c.probers[3].synced(syncs, time.Duration(syncs)*sync/2)
+			c.probers[1].Synced(syncs, time.Duration(syncs)*sync)
+			c.probers[2].Synced(syncs, time.Duration(syncs)*sync)
+			c.probers[3].Synced(syncs, time.Duration(syncs)*sync/2)
 			c.run(placement.ProbeInterval, func() bool { return false })
 		}
 		reports := []driver.Report{{Node: 1}, {Node: 2}, {Node: 3}, {Node: 4}}
-		c.probers[1].addSlowSyncs(1, reports)
+		c.probers[1].AddSlowSyncs(1, reports)
 		for _, r := range reports {
 			slowFor = append(slowFor, r.SlowSyncs.Round(5*time.Second))
 		}

@@ -1,4 +1,4 @@
-package node
+package offline
 
 // A shard is not recovered from a replica in which a restore has not ended. The replica may lack rows that were acknowledged, and the
 // restore would resume behind them. If the cluster has finished the restore meanwhile, nobody would end it in this shard.

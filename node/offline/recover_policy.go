@@ -1,4 +1,4 @@
-package node
+package offline
 
 import (
 	"github.com/kiloraft/kiloraft/placement/catalog"
@@ -33,6 +33,19 @@ func stagePolicyLoss(e *storage.Engine, b *storage.Batch) error {
 	copied, err := catalog.DecodePolicyRecord(value)
 	if err == nil && !copied.Policy.Enabled {
 		b.DeletePolicyCopy()
+	}
+	return err
+}
+
+// stageLimitsRecovery keeps a recovery of the meta shard from losing limits that the node has enforced. get reads the replica's records.
+func stageLimitsRecovery(e *storage.Engine, b *storage.Batch, get func(key []byte) ([]byte, error)) error {
+	copied, err := e.LimitsCopy()
+	if err != nil {
+		return err
+	}
+	records, err := catalog.RecoveredLimits(get, copied)
+	for _, r := range records {
+		b.PutUnversioned(r.Key, r.Value)
 	}
 	return err
 }

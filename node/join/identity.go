@@ -1,12 +1,10 @@
-package node
+package join
 
 import (
-	"cmp"
 	"errors"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/node/incarnation"
 	"github.com/kiloraft/kiloraft/node/standbykeeper"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/replica/revision"
@@ -19,15 +17,15 @@ import (
 // ErrNoIdentity: the store is empty. Its node has yet to found or join a cluster.
 var ErrNoIdentity = errors.New("the store has no identity yet")
 
-// firstNode is the ID of the node that founds a cluster.
-const firstNode shard.NodeID = 1
+// FirstNode is the ID of the node that founds a cluster.
+const FirstNode shard.NodeID = 1
 
 // Bootstrap makes an empty store the first node of a new cluster. One synced batch contains the
 // identity, the meta shard with its records, and user shards with one voter each. If they are fewer than
 // o.Shards, placement splits them when other nodes have replicas. A crash leaves either nothing or a
 // whole cluster. done is called once the batch is durable.
 func Bootstrap(e *storage.Engine, environment env.Env, advertise string, o InitOptions, done func(storage.Identity)) error {
-	descriptors, err := catalog.FoundingDescriptors(firstNode, o.Shards)
+	descriptors, err := catalog.FoundingDescriptors(FirstNode, o.Shards)
 	if err != nil {
 		return err
 	}
@@ -36,7 +34,7 @@ func Bootstrap(e *storage.Engine, environment env.Env, advertise string, o InitO
 		return err
 	}
 	cluster := clusterid.New(environment.Uint64(), environment.Uint64(), o.Version >= clusterversion.V15)
-	id := storage.Identity{Cluster: cluster, Node: firstNode, Incarnation: 1}
+	id := storage.Identity{Cluster: cluster, Node: FirstNode, Incarnation: 1}
 	b := e.NewBatch()
 	b.PutIdentity(id)
 	revisions := revision.InitialRecord()
@@ -52,7 +50,7 @@ func Bootstrap(e *storage.Engine, environment env.Env, advertise string, o InitO
 		b.PutInitialReplica(d.Replicas[0].ID, &state)
 	}
 	// The record has incarnation 0: the node registers itself later, like any other.
-	first := router.NodeRecord{ID: firstNode, Address: advertise}
+	first := router.NodeRecord{ID: FirstNode, Address: advertise}
 	for _, r := range append(catalog.BootstrapRecords(first, descriptors), records...) {
 		b.PutUnversioned(r.Key, r.Value)
 	}
@@ -97,31 +95,4 @@ func Resume(e *storage.Engine, done func(storage.Identity)) error {
 		return err
 	}
 	return e.CommitSync(b, 0, func() { done(id) })
-}
-
-// AcceptLoss makes other nodes take a store for a later state of all that they have seen of it. If the store has the only
-// replica of the meta shard, no revision is used again. done is called once that is durable.
-func AcceptLoss(e *storage.Engine, done func(storage.Identity)) error {
-	b := e.NewBatch()
-	id, err := stageAcceptLoss(e, b)
-	meta, _, stateErr := e.ReplicaState(shard.MetaID)
-	if err = cmp.Or(err, stateErr); err == nil && len(meta.Descriptor.Replicas) == 1 { // several would differ afterwards
-		err = stageMetaRecovery(e, b)
-	}
-	if err != nil {
-		b.Close()
-		return err
-	}
-	return e.CommitSync(b, 0, func() { done(id) })
-}
-
-func stageAcceptLoss(e *storage.Engine, b *storage.Batch) (storage.Identity, error) {
-	id, ok, err := e.Identity()
-	if err != nil || !ok {
-		return id, cmp.Or(err, ErrNoIdentity)
-	}
-	id.Incarnation += incarnation.Jump
-	b.PutIdentity(id)
-	b.DeleteLineage()
-	return id, stagePolicyLoss(e, b)
 }

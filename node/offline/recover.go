@@ -1,4 +1,4 @@
-package node
+package offline
 
 import (
 	"cmp"
@@ -6,9 +6,11 @@ import (
 	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/replica/revision"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/quarantine"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -87,7 +89,7 @@ func PlanRecovery(e *storage.Engine, environment env.Env, lost []shard.NodeID) (
 	case err != nil:
 		return nil, err
 	case !ok:
-		return nil, ErrNoIdentity
+		return nil, join.ErrNoIdentity
 	case slices.Contains(lost, id.Node):
 		return nil, &shard.InvalidError{Field: "lost node", Reason: fmt.Sprintf("%d is the node whose store this is", id.Node)}
 	}
@@ -95,9 +97,13 @@ func PlanRecovery(e *storage.Engine, environment env.Env, lost []shard.NodeID) (
 	if err != nil {
 		return nil, err
 	}
-	doubted, err := readQuarantine(e)
+	record, err := e.Quarantine()
 	if err != nil {
 		return nil, err
+	}
+	doubted, err := quarantine.Decode(record)
+	if err != nil {
+		return nil, fmt.Errorf("the record of the spans in quarantine: %w", err)
 	}
 	var plans []Recovery
 	for _, r := range replicas {

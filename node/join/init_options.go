@@ -1,4 +1,4 @@
-package node
+package join
 
 import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
@@ -14,7 +14,7 @@ type InitOptions struct {
 	Replicas int                    // the setting placement.replicas; 0: it gets no value
 	Standby  bool                   // the cluster serves nothing until it is promoted
 
-	voters int            // that each shard needs before clients are served (Founding); 0: one
+	voters int            // that each shard needs before clients are served (node.Founding); 0: one
 	roster catalog.Roster // of a cluster that etcd's flags found
 }
 

@@ -1,8 +1,9 @@
-package node
+package peers
 
 import (
 	"cmp"
 	"encoding/binary"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -36,14 +37,18 @@ type ProbeObserver interface {
 	ProbeAnswered(target shard.NodeID, roundTrip time.Duration)
 }
 
-// prober measures how fast other nodes answer.
-type prober struct {
-	now  func() time.Duration
-	send func(node shard.NodeID, datagram []byte) bool
+// ProberConfig configures a Prober.
+type ProberConfig struct {
+	Now func() time.Duration
+	// Send reports whether the transport has taken the datagram.
+	Send      func(node shard.NodeID, datagram []byte) bool
+	TrafficTo func(node shard.NodeID) linkprobe.Traffic
+	Observer  ProbeObserver // may be nil
+}
 
-	observer         ProbeObserver // may be nil
-	trafficTo        func(node shard.NodeID) linkprobe.Traffic
-	reportsThinLinks func() bool // the cluster version allows that
+// Prober measures how fast other nodes answer. Its methods are safe for concurrent use and do not block.
+type Prober struct {
+	cfg ProberConfig
 
 	mu     sync.Mutex
 	number uint64                       // of the last probe
@@ -59,9 +64,12 @@ type prober struct {
 	syncHistory successor.SyncHistory
 }
 
-// synced notes the number of all syncs of the WAL so far, and their time. It is called before each probe.
+// NewProber returns a Prober that knows no node until the first call of Probe.
+func NewProber(cfg ProberConfig) *Prober { return &Prober{cfg: cfg} }
+
+// Synced notes the number of all syncs of the WAL so far, and their time. It is called before each probe.
 // A sync that took several intervals counts for as many probes. Otherwise the slowest disks would seem idle most of the time.
-func (p *prober) synced(count uint64, total time.Duration) {
+func (p *Prober) Synced(count uint64, total time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -79,7 +87,7 @@ func (p *prober) synced(count uint64, total time.Duration) {
 }
 
 // datagram is called under mu.
-func (p *prober) datagram(kind byte, number uint64) []byte {
+func (p *Prober) datagram(kind byte, number uint64) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte{kind}, number), uint64(p.sync))
 }
 
@@ -97,7 +105,8 @@ type probedPeer struct {
 	connected atomic.Bool   // the transport has taken the last probe
 }
 
-func (p *prober) isConnected(id shard.NodeID) bool {
+// IsConnected reports whether the transport has taken the last probe for a node.
+func (p *Prober) IsConnected(id shard.NodeID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	peer := p.peers[id]
@@ -105,16 +114,16 @@ func (p *prober) isConnected(id shard.NodeID) bool {
 }
 
 // silent reports whether a node has not answered since the last probe.
-func (p *prober) silent(id shard.NodeID) bool {
+func (p *Prober) silent(id shard.NodeID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	peer := p.peers[id]
 	return peer != nil && !peer.heard
 }
 
-// allHeardAt returns a time since which all other nodes have answered.
-func (p *prober) allHeardAt() time.Duration {
-	at := p.now()
+// AllHeardAt returns a time since which all other nodes have answered.
+func (p *Prober) AllHeardAt() time.Duration {
+	at := p.cfg.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, peer := range p.peers { //order-free: a minimum
@@ -123,8 +132,8 @@ func (p *prober) allHeardAt() time.Duration {
 	return at
 }
 
-// unheardSince returns the nodes that have not answered since a time, and the last answer of any of them.
-func (p *prober) unheardSince(at time.Duration) (nodes []shard.NodeID, lastHeardAt time.Duration) {
+// UnheardSince returns the nodes that have not answered since a time, and the last answer of any of them.
+func (p *Prober) UnheardSince(at time.Duration) (nodes []shard.NodeID, lastHeardAt time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for id, peer := range p.peers { //order-free: a set and a maximum
@@ -135,8 +144,8 @@ func (p *prober) unheardSince(at time.Duration) (nodes []shard.NodeID, lastHeard
 	return nodes, lastHeardAt
 }
 
-// unanswered returns the silent nodes. It counts probes, so a pause of this node does not make the others seem silent.
-func (p *prober) unanswered() (silent []incident.Silence) {
+// Unanswered returns the silent nodes. It counts probes, so a pause of this node does not make the others seem silent.
+func (p *Prober) Unanswered() (silent []incident.Silence) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for id, peer := range p.peers { //order-free: sorted below
@@ -149,9 +158,9 @@ func (p *prober) unanswered() (silent []incident.Silence) {
 	return silent
 }
 
-// probe judges the answers since the last probe, and sends the next one to other nodes.
-func (p *prober) probe(nodes []shard.NodeID) {
-	now := p.now()
+// Probe judges the answers since the last probe, and sends the next one to other nodes.
+func (p *Prober) Probe(nodes []shard.NodeID) {
+	now := p.cfg.Now()
 	p.mu.Lock()
 	p.judge(now)
 	p.number++
@@ -166,17 +175,17 @@ func (p *prober) probe(nodes []shard.NodeID) {
 	p.peers = peers // without those that have left the cluster
 	p.mu.Unlock()
 	for _, id := range nodes {
-		ok := p.send(id, datagram)
+		ok := p.cfg.Send(id, datagram)
 		peers[id].connected.Store(ok)
-		if p.observer != nil {
-			p.observer.ProbeSent(id, ok)
+		if p.cfg.Observer != nil {
+			p.cfg.Observer.ProbeSent(id, ok)
 		}
 	}
 }
 
 // judge is called under mu. If this node was stalled itself, the answers have waited here. They say
 // nothing about the others.
-func (p *prober) judge(now time.Duration) {
+func (p *Prober) judge(now time.Duration) {
 	stalled := now-p.sentAt[p.number%probesPending] > placement.ProbeInterval+placement.SlowDelay/2
 	if stalled {
 		p.valid = p.number + 1
@@ -202,20 +211,17 @@ func (p *prober) judge(now time.Duration) {
 }
 
 // sampleBacklogs samples the queues to all peers, and returns them. It is called under mu.
-func (p *prober) sampleBacklogs() []*linkprobe.Backlog {
-	if !p.reportsThinLinks() {
-		return nil
-	}
+func (p *Prober) sampleBacklogs() []*linkprobe.Backlog {
 	backlogs := make([]*linkprobe.Backlog, 0, len(p.peers))
 	for id, peer := range p.peers { //order-free: they are only counted
-		peer.backlog.Sample(p.trafficTo(id), placement.ProbeInterval, peer.missed)
+		peer.backlog.Sample(p.cfg.TrafficTo(id), placement.ProbeInterval, peer.missed)
 		backlogs = append(backlogs, &peer.backlog)
 	}
 	return backlogs
 }
 
 // usuallyLate returns placement.Answer.UsuallyLate. It is called under mu.
-func (p *prober) usuallyLate() int {
+func (p *Prober) usuallyLate() int {
 	if len(p.peers) < 2 {
 		return 0
 	}
@@ -227,8 +233,8 @@ func (p *prober) usuallyLate() int {
 	return late[(len(late)-1)/2]
 }
 
-// receive handles a probe or an answer to one, and ignores a malformed datagram.
-func (p *prober) receive(source shard.NodeID, datagram []byte) {
+// Receive handles a probe or an answer to one, and ignores a malformed datagram.
+func (p *Prober) Receive(source shard.NodeID, datagram []byte) {
 	if len(datagram) != probeBytes {
 		return
 	}
@@ -237,10 +243,10 @@ func (p *prober) receive(source shard.NodeID, datagram []byte) {
 		p.mu.Lock()
 		answer := p.datagram(linkprobe.KindAnswer, number)
 		p.mu.Unlock()
-		p.send(source, answer)
+		p.cfg.Send(source, answer)
 		return
 	}
-	now := p.now()
+	now := p.cfg.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	peer := p.peers[source]
@@ -253,23 +259,23 @@ func (p *prober) receive(source shard.NodeID, datagram []byte) {
 	if number >= p.valid && number <= p.number && number+probesPending > p.number && len(peer.answers) < probesPending {
 		peer.answers = append(peer.answers, placement.Answer{Delay: now - p.sentAt[number%probesPending],
 			Sync: syncTime, OwnSync: p.lastSync})
-		if p.observer != nil {
-			p.observer.ProbeAnswered(source, now-p.sentAt[number%probesPending])
+		if p.cfg.Observer != nil {
+			p.cfg.Observer.ProbeAnswered(source, now-p.sentAt[number%probesPending])
 		}
 	}
 }
 
-// recentSync returns the mean time of this node's syncs since the last probe, or 0 if there was none.
-func (p *prober) recentSync() time.Duration {
+// RecentSync returns the mean time of this node's syncs since the last probe, or 0 if there was none.
+func (p *Prober) RecentSync() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.sync
 }
 
-// quorumSync returns the time of a sync on the slowest disk that a commit may have to wait for. A quorum does without
+// QuorumSync returns the time of a sync on the slowest disk that a commit may have to wait for. A quorum does without
 // the slowest disk of the cluster, unless a node is missing or there are fewer than three.
-func (p *prober) quorumSync() time.Duration {
-	now := p.now()
+func (p *Prober) QuorumSync() time.Duration {
+	now := p.cfg.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	times := []time.Duration{p.lastSync}
@@ -285,9 +291,9 @@ func (p *prober) quorumSync() time.Duration {
 	return times[len(times)-1]
 }
 
-// addSlowSyncs sets the field SlowSyncs of reports. Every node tracks the syncs of all, so a new leader of the meta shard
+// AddSlowSyncs sets the field SlowSyncs of reports. Every node tracks the syncs of all, so a new leader of the meta shard
 // knows for how long they have been slow.
-func (p *prober) addSlowSyncs(self shard.NodeID, reports []driver.Report) {
+func (p *Prober) AddSlowSyncs(self shard.NodeID, reports []driver.Report) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i := range reports {
@@ -300,30 +306,16 @@ func (p *prober) addSlowSyncs(self shard.NodeID, reports []driver.Report) {
 	}
 }
 
-// slowPeers returns the nodes that this one finds slow.
-func (p *prober) slowPeers() (slow []*pb.SlowPeer) {
-	now := p.now()
+// SlowPeers returns the nodes that this one finds slow.
+func (p *Prober) SlowPeers() (slow []*pb.SlowPeer) {
+	now := p.cfg.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, id := range sortedNodes(p.peers) {
+	for _, id := range slices.Sorted(maps.Keys(p.peers)) {
 		thin := p.peers[id].thinLink.SlowFor(now)
 		if d := max(p.peers[id].delays.SlowFor(now), thin); d > 0 {
 			slow = append(slow, &pb.SlowPeer{Node: uint64(id), Seconds: d.Seconds(), ThinLink: thin > 0})
 		}
 	}
 	return slow
-}
-
-// probeNodes probes all other nodes, chooses the paths to them, saves the marks of their stores, and repeats that.
-func (n *Node) probeNodes() {
-	others := slices.DeleteFunc(n.addresses.Nodes(), func(id shard.NodeID) bool { return id == n.cfg.Identity.Node })
-	n.paths.update(others, n.addresses, &n.prober)
-	n.prober.synced(n.cfg.Engine.WALSyncs())
-	n.prober.probe(others)
-	n.roundTrip.Set(n.prober.farthest())
-	quorumSync := n.prober.quorumSync()
-	n.overload.SetSyncTime(quorumSync)
-	n.store.LocalValues().NoteSyncs(n.prober.recentSync(), quorumSync)
-	n.saveMarks()
-	n.periodically(placement.ProbeInterval, n.probeNodes)
 }

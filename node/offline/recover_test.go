@@ -1,17 +1,16 @@
-package node
+package offline
 
 import (
 	"encoding/binary"
 	"errors"
-	"log/slog"
 	"reflect"
 	"strings"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/node/incarnation"
+	"github.com/kiloraft/kiloraft/node/internal/storetest"
+	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/raftgroup/raftgrouptest"
 	"github.com/kiloraft/kiloraft/replica/machine"
 	"github.com/kiloraft/kiloraft/replica/revision"
@@ -63,9 +62,9 @@ func TestIsMajority(t *testing.T) {
 // openTestStore returns the store of node 2. It has replica 2 of the meta shard and of a user
 // shard, which have three replicas each.
 func openTestStore(t *testing.T) (*storage.Engine, *prod.Env) {
-	e, env := openEmptyStore(t)
+	e, env := storetest.Open(t)
 	waitDurable(t, func(done func()) error {
-		return Bootstrap(e, env, "127.0.0.1:1", InitOptions{Shards: 1}, func(storage.Identity) { done() })
+		return join.Bootstrap(e, env, "127.0.0.1:1", join.InitOptions{Shards: 1}, func(storage.Identity) { done() })
 	})
 	b := e.NewBatch()
 	b.PutUnversioned(revision.RecordKey(), revision.InitialRecord().Encode())
@@ -78,23 +77,6 @@ func openTestStore(t *testing.T) (*storage.Engine, *prod.Env) {
 		b.PutInitialReplica(2, &state)
 	}
 	waitDurable(t, func(done func()) error { return e.CommitSync(b, 0, done) })
-	return e, env
-}
-
-// openEmptyStore returns a store in memory, which is closed at the end of the test.
-func openEmptyStore(t *testing.T) (*storage.Engine, *prod.Env) {
-	env := prod.New()
-	e, err := storage.Open(storage.Config{Dir: "store", FS: vfs.NewMem(), Env: env, MemoryBytes: 32 << 20,
-		Logger: slog.New(slog.DiscardHandler), Fatal: func(err error) { t.Error(err) }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		env.Close()
-		if err := e.Close(); err != nil {
-			t.Error(err)
-		}
-	})
 	return e, env
 }
 
