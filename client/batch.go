@@ -251,7 +251,7 @@ func (c *Client) smallBatch(ctx context.Context, b *BatchRequest, o callOptions)
 		return BatchResult{}, fmt.Errorf("%w: %d results of a list of %d operations", shard.ErrMalformed, len(res.Results), len(executed))
 	}
 	out := BatchResult{Held: res.Found, Revision: res.Revision, Results: make([]OpResult, len(executed))}
-	out.FailedAt = Revision(res.Count)
+	out.FailedAt = res.ReadAt
 	for i := range executed {
 		r := &res.Results[i]
 		out.Results[i] = OpResult{KeyValue: KeyValue{Key: executed[i].Key, Value: r.Value, Revision: r.Revision, KeyMeta: r.KeyMeta}, More: r.Resume != nil, Deleted: int(r.Count)}
@@ -286,7 +286,7 @@ func (b *BatchRequest) command() (*shard.Command, error) {
 		arena = append(append(arena, shard.UserKeyspace), key...)
 		return arena[start:len(arena):len(arena)]
 	}
-	cmd := &shard.Command{Kind: shard.KindBatch, NoWait: b.noWait, Age: b.age}
+	cmd := &shard.Command{Kind: shard.KindBatch, NoWait: b.noWait, NoScreen: b.noWait, Age: b.age}
 	cmd.Compares = slices.Grow(cmd.Compares, len(b.Compares))
 	for i := range b.Compares {
 		x := &b.Compares[i]

@@ -18,7 +18,7 @@ func (c *Client) get(ctx context.Context, key []byte, o callOptions) (shard.Resu
 	if o.keysOnly {
 		res.Value = nil // an older node sends it
 	}
-	seen := cmp.Or(at, Revision(res.Count))
+	seen := cmp.Or(at, res.ReadAt)
 	switch {
 	case o.stale && at == 0 && lacksStaleReads(err):
 		o.stale = false

@@ -222,7 +222,7 @@ func (c *Client) askLessor(ctx context.Context, kind shard.Kind, q *shard.LeaseR
 		q.Ownerless = true
 		res, err = c.do(ctx, newCall(nil), &shard.Command{Kind: kind, Leases: q}, &router.Options{})
 	}
-	leaserevision.Report(ctx, shard.Revision(res.Count))
+	leaserevision.Report(ctx, res.ReadAt)
 	return leaseResultOf(res, err)
 }
 

@@ -23,7 +23,7 @@ func hundredPuts(prefix string, number int) shard.Command {
 
 // giveUp does what a router does when the caller of a request has left.
 func (st *Stream) giveUp(t *testing.T, id uint64) {
-	command := shard.AppendCommand(nil, &shard.Command{Kind: shard.KindWatchControl, Remove: true})
+	command := shard.AppendCommand(nil, &shard.Command{Kind: shard.KindWatchControl, Cancel: true})
 	st.Execute(shard.Request{ID: id, Command: command}, func(p shard.Response) { t.Errorf("answered: %+v", p) })
 }
 

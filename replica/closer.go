@@ -175,7 +175,7 @@ func (c *Closer) askOracle(ageMax time.Duration) {
 	now := cfg.Env.Now()
 	c.freshness.tick(now, ageMax)
 	options := router.Options{Timeout: staleAgeMax + cfg.RoundTrip.Times(4)}
-	question := shard.Command{Kind: shard.KindAllocate, Remove: true}
+	question := shard.Command{Kind: shard.KindAllocate, InAnyRole: true}
 	takeOvers := c.store.takeOvers.last.Load()
 	question.Poll = cfg.OwnWrites.HasStart() && c.store.takeOvers.informed.Load() >= takeOvers
 	cfg.Router.DoWith(question, options, func(res shard.Result, err error) {

@@ -69,7 +69,7 @@ func TestFailedGuardTakesNoEntryAndNoRevision(t *testing.T) {
 	index := h.groups[1].index
 	for _, c := range []shard.Command{guarded(1, "g", "never", 7), byValue} {
 		res := h.outcome(c)
-		if res.Found || res.Revision != 0 || res.Count != 2 || string(res.Results[0].Value) != "1" || res.Results[0].Revision != 1 {
+		if res.Found || res.Revision != 0 || res.ReadAt != 2 || string(res.Results[0].Value) != "1" || res.Results[0].Revision != 1 {
 			t.Errorf("%+v", res)
 		}
 	}

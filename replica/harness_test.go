@@ -469,7 +469,7 @@ func (h *testStore) send(t shard.Target, c shard.Command) *answer {
 func (h *testStore) sendTogether(g *fakeGroup, send func()) {
 	h.t.Helper()
 	start := g.machine.(stateMachine).descriptor.Load().Span.Start
-	first := h.send(target(g.id), shard.Command{Kind: shard.KindBatch, NoWait: true, // so that it is not screened
+	first := h.send(target(g.id), shard.Command{Kind: shard.KindBatch, NoScreen: true,
 		Compares: []shard.Compare{{Kind: shard.CompareValue, Key: append(slices.Clone(start), 0), Value: []byte("nothing has it")}},
 		Then:     []shard.BatchOp{{Kind: shard.KindDelete, Key: start}}})
 	send()

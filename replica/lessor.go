@@ -54,6 +54,6 @@ func (s *Store) replyLeases(id uint64, res *shard.LeaseResult, err error, reply 
 		return
 	}
 	result := shard.Result{Value: shard.AppendLeaseResult(nil, res), Revision: res.Revision, Found: res.RevisionLost,
-		Count: uint64(res.Newest)}
+		ReadAt: res.Newest}
 	reply(shard.Response{ID: id, Result: result})
 }

@@ -93,7 +93,7 @@ type mergeRun struct {
 
 // serveMerge answers a KindMerge.
 func (r *Replica) serveMerge(id uint64, c *shard.Command, reply func(shard.Response)) {
-	begin := shard.Command{Kind: shard.KindBeginMerge, Merge: c.Merge, Remove: c.Remove}
+	begin := shard.Command{Kind: shard.KindBeginMerge, Merge: c.Merge, EvenIfKept: c.EvenIfKept}
 	r.store.transactions.queue.Submit(func() {
 		r.requestMerge(&begin, func(res shard.Result, err error) { reply(shard.Response{ID: id, Result: res, Err: err}) })
 	})

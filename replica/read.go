@@ -221,7 +221,7 @@ func (rd *read) serve(v view) {
 		}
 	}
 	if c := &rd.command; c.Kind == shard.KindGet && (c.AtNewest || c.Stale) {
-		res.Count = uint64(c.Revision)
+		res.ReadAt = c.Revision
 	}
 	rd.finish(shard.Response{Err: err, Result: res})
 }

@@ -27,7 +27,7 @@ func failsAsRead(c *shard.Command) bool {
 
 // isScreened reports whether a batch that fails as a read is screened. The caller of any other has just read the keys.
 // A compare of a range may also be refused, which must not depend on whether another one fails.
-func isScreened(c *shard.Command) bool { return !c.NoWait && c.NewestCompared() == 0 }
+func isScreened(c *shard.Command) bool { return !c.NoScreen && c.NewestCompared() == 0 }
 
 // screen answers the caller if a compare of the batch fails, and calls next otherwise.
 func (w *write) screen(compares []shard.Compare, otherwise []shard.BatchOp, next func()) {
@@ -159,5 +159,5 @@ func (w *write) answerAsRead(compares []shard.Compare, otherwise []shard.BatchOp
 // failedResult returns the result of a batch that has written nothing, because a compare fails at a revision. That is
 // not below any write that was acknowledged before the batch was sent.
 func failedResult(results []shard.Result, at shard.Revision) shard.Result {
-	return shard.Result{Results: results, Count: uint64(at)}
+	return shard.Result{Results: results, ReadAt: at}
 }

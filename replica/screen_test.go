@@ -28,7 +28,7 @@ func (h *transactionTest) entries() (n uint64) {
 func (h *transactionTest) expectFailure(a *answer, at shard.Revision, value string) {
 	h.t.Helper()
 	p := a.response(h.t)
-	if res := p.Result; p.Err != nil || res.Found || res.Revision != 0 || res.Count != uint64(at) ||
+	if res := p.Result; p.Err != nil || res.Found || res.Revision != 0 || res.ReadAt != at ||
 		len(res.Results) != 1 || string(res.Results[0].Value) != value {
 		h.t.Errorf("want a failure at revision %d with %q: %+v", at, value, p)
 	}

@@ -34,7 +34,7 @@ func standbyServes(mode role.Mode, c *shard.Command) bool {
 	case role.KindAssign, role.KindReplay:
 		return true
 	case shard.KindGet, shard.KindScan, shard.KindUsage:
-		resumesCopy := c.Kind == shard.KindScan && c.ExpectAbsent && !c.AnyReplica
+		resumesCopy := c.Kind == shard.KindScan && c.PartialCopy && !c.AnyReplica
 		return c.Revision != 0 && (mode == role.Following || resumesCopy)
 	}
 	return !machine.WaitsForRestore(c.Kind)

@@ -91,7 +91,7 @@ func (s *Store) watch(q *shard.Request, c *shard.Command, st *Stream, reply func
 	switch {
 	case q.ID != 0:
 		st.watches.Control(q.ID, c)
-		if c.Remove {
+		if c.Cancel {
 			s.cancellations.add(st, q.ID, s.slow.now())
 		}
 	case c.Op.Sequence != 0:

@@ -52,7 +52,7 @@ func TestRouterAndNodeReportOverload(t *testing.T) {
 		t.Fatalf("%d requests", len(tap.sent))
 	}
 	for id, sent := range tap.sent {
-		if len(sent) != 2 || sent[1].Kind != shard.KindWatchControl || !sent[1].Remove {
+		if len(sent) != 2 || sent[1].Kind != shard.KindWatchControl || !sent[1].Cancel {
 			t.Errorf("the node does not learn that the caller has left: %+v", sent)
 		}
 		for _, p := range []shard.Response{{ID: id, Err: shard.ErrBusy}, {}, {Err: shard.ErrBusy}} {

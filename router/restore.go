@@ -35,7 +35,7 @@ func (r *Router) EndRestore(id shard.RestoreID, span shard.Span, timeout time.Du
 // serve as before, and take no other restore. It is otherwise like BeginRestore. Its error is an InvalidError if
 // a shard has rows of the restore.
 func (r *Router) CancelRestore(id shard.RestoreID, span shard.Span, timeout time.Duration, done func(error)) (cancel func()) {
-	c := shard.Command{Kind: shard.KindEndRestore, Restore: id, Remove: true, Key: bytes.Clone(span.Start)}
+	c := shard.Command{Kind: shard.KindEndRestore, Restore: id, Abort: true, Key: bytes.Clone(span.Start)}
 	return r.submitRestore(&restoreProgress{rest: c, end: bytes.Clone(span.End), timeout: timeout}, done)
 }
 

@@ -279,7 +279,7 @@ func (conn *connection) packControlsLocked(buf []byte) ([]byte, int) {
 	n := min(len(conn.controls), controlsPerFrameMax)
 	for _, c := range conn.controls[:n] {
 		command := shard.AppendCommand(scratch[:0], &shard.Command{Kind: shard.KindWatchControl, Op: shard.OpID{Sequence: c.watch}, Bytes: uint64(c.credit),
-			Revision: c.closeUpTo, Watch: c.flags, Remove: c.cancel})
+			Revision: c.closeUpTo, Watch: c.flags, Cancel: c.cancel})
 		buf = shard.AppendRequest(buf, &shard.Request{ID: c.id, Command: command})
 	}
 	conn.controls = conn.controls[n:]

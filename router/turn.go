@@ -120,7 +120,7 @@ func (r *Router) finish(q *Request, res shard.Result, err error) {
 	q.state, q.result, q.err = stateDone, res, err
 	r.ObserveRevision(res.Revision)
 	if q.kind == shard.KindGet {
-		r.ObserveRevision(shard.Revision(res.Count))
+		r.ObserveRevision(res.ReadAt)
 	}
 	if q.internal != nil {
 		q.internal(res, err)

@@ -50,7 +50,7 @@ func newWatchHarnessWith(t *testing.T, shards int, o router.WatchOptions) *watch
 		}
 		for _, a := range w.attempts {
 			if c.Kind == shard.KindWatchControl && a.address == address && a.id == q.ID {
-				a.credit, a.wanted, a.cancelled = a.credit+int(c.Bytes), max(a.wanted, c.Revision), c.Remove
+				a.credit, a.wanted, a.cancelled = a.credit+int(c.Bytes), max(a.wanted, c.Revision), c.Cancel
 			}
 		}
 		if c.Kind != shard.KindWatch || q.Target.EpochVersion != w.cluster.ShardOf(c.Start).Descriptor.Epoch.Version {

@@ -17,7 +17,7 @@ const (
 	KindPut           Kind = 1 // Key, Value, Lease
 	KindDelete        Kind = 2 // Key
 	KindIncrement     Kind = 3 // Key, Delta; system keyspace only
-	KindCompareAndPut Kind = 4 // Key, Expect or ExpectAbsent, Value or Remove; system keyspace only
+	KindCompareAndPut Kind = 4 // Key, Expect or ExpectAbsent, Value or Delete; system keyspace only
 	KindGet           Kind = 5 // Key, Revision, KeysOnly (which a node before release 0.14.0 ignores)
 	KindScan          Kind = 6 // Start, End, Limit, Bytes, Reverse, KeysOnly, CountOnly, Revision
 	KindBatch         Kind = 7 // Compares, Then, Else; user keyspace only
@@ -26,7 +26,7 @@ const (
 	KindDeleteRange Kind = 8
 	// KindAllocate allocates Limit revisions and returns the last. With Limit 0 it returns the newest
 	// revision that was allocated. The meta shard's leader serves it, without its log. A standby answers only with
-	// Remove, which says that the caller makes no linearizable read of it.
+	// InAnyRole.
 	KindAllocate Kind = 9
 	// KindDeleteLeased is an operation of a batch that only nodes send. It deletes Key if its value
 	// names Lease and was not written above Revision. Then Count is 1 in its result. Otherwise it does
@@ -160,7 +160,13 @@ type Command struct {
 	// NoWait refuses a batch over several shards with ErrConflict when it meets an older one, instead
 	// of beginning anew. Its caller has to read again what it compares.
 	NoWait bool
-	Op     OpID
+	// NoScreen keeps the leader from screening the compares of a batch, because the caller has just read the keys.
+	// It has one bit with NoWait, so Check refuses either without the other.
+	NoScreen bool
+	// ignoredFlags are the decoded bits that mean nothing for Kind. They are encoded again, because a part stores its
+	// command, and replicas of all releases must store the same bytes.
+	ignoredFlags byte
+	Op           OpID
 	// StartRevision is the newest revision that the session knew when it made the operation.
 	// All versions that the operation writes are above it.
 	StartRevision Revision
@@ -170,8 +176,15 @@ type Command struct {
 	Lease        LeaseID // KindPut: the key is deleted when this lease ends
 	Delta        uint64
 	Expect       []byte // KindCompareAndPut: the value that the key must have; see also KindGetChanged
-	ExpectAbsent bool   // KindCompareAndPut: the key must have no value. KindScan: a standby's partial copy will do
-	Remove       bool   // KindCompareAndPut: delete the key instead of writing Value
+	ExpectAbsent bool   // KindCompareAndPut: the key must have no value
+	Delete       bool   // KindCompareAndPut: delete the key instead of writing Value
+
+	InAnyRole   bool // KindAllocate: the caller makes no linearizable read of the answer, so a standby gives one too
+	ByRetention bool // KindCompact: the retention asks for it, and no client
+	Cancel      bool // KindWatchControl: end the subscription, or give up the request
+	EvenIfKept  bool // KindMerge, KindBeginMerge: remove a kept border, too
+	Abort       bool // KindEndRestore: cancel the restore instead of completing it
+	PartialCopy bool // KindScan: a standby serves it even while its first copy is incomplete
 
 	Start, End []byte // full keys, [Start, End)
 	Limit      uint64 // rows of a scan, 0: as many as fit a page; keys; revisions
@@ -206,7 +219,7 @@ type Command struct {
 	ConfVersion           uint64
 	Child                 ID
 	ChildKeys, ChildBytes uint64
-	Mergeable             bool
+	Mergeable             bool // KindSplit, KindKeep: a merge may remove the border at Key
 
 	// For KindBatch: Then is executed if all Compares hold, otherwise Else. KindEvaluate, KindPrepare
 	// and KindDecide have the share of one shard.
@@ -222,23 +235,93 @@ type Command struct {
 	Leases      *LeaseRequest // of the kinds about leases (lease.go)
 }
 
+// The bits of a command's flags. The meaning of the numbered ones depends on the kind; see flagsOfKind.
 const (
-	flagRetry     = 1 << 0
-	flagReverse   = 1 << 1
-	flagKeysOnly  = 1 << 2
-	flagAbsent    = 1 << 3
-	flagRemove    = 1 << 4
-	flagAny       = 1 << 5
-	flagNoWait    = 1 << 6
-	flagCount     = 1 << 7 // of KindScan
-	flagMergeable = 1 << 7 // of KindSplit
-	flagAtNewest  = 1 << 3 // of KindGet
-	flagStale     = 1 << 4 // of KindGet and KindScan
-	flagPoll      = 1 << 6 // of the kinds that mayPoll
+	flagRetry    = 1 << 0
+	flagReverse  = 1 << 1
+	flagKeysOnly = 1 << 2
+	flagBit3     = 1 << 3
+	flagBit4     = 1 << 4
+	flagAny      = 1 << 5
+	flagBit6     = 1 << 6
+	flagBit7     = 1 << 7
 )
 
-func (k Kind) mayPoll() bool {
-	return k == KindGet || k == KindGetChanged || k == KindScan || k == KindAllocate
+// kindFlags points to the fields that the numbered bits stand for in one kind of command. The decoder ignores a
+// bit without a field, except for bit 7, which it refuses.
+type kindFlags struct{ bit3, bit4, bit6, bit7 *bool }
+
+// unused returns the bits that have no field.
+func (f kindFlags) unused() byte {
+	return bitIf(f.bit3 == nil, flagBit3) | bitIf(f.bit4 == nil, flagBit4) |
+		bitIf(f.bit6 == nil, flagBit6) | bitIf(f.bit7 == nil, flagBit7)
+}
+
+func bitIf(condition bool, bit byte) byte {
+	if condition {
+		return bit
+	}
+	return 0
+}
+
+// flagsOfKind returns the fields that the numbered bits stand for in c. The encoding omits any other of these fields,
+// so that it cannot be decoded with another meaning.
+func (c *Command) flagsOfKind() kindFlags {
+	switch c.Kind {
+	case KindGet:
+		return kindFlags{bit3: &c.AtNewest, bit4: &c.Stale, bit6: &c.Poll}
+	case KindGetChanged:
+		return kindFlags{bit6: &c.Poll}
+	case KindScan:
+		return kindFlags{bit3: &c.PartialCopy, bit4: &c.Stale, bit6: &c.Poll, bit7: &c.CountOnly}
+	case KindBatch:
+		return kindFlags{bit6: &c.NoWait}
+	case KindCompareAndPut:
+		return kindFlags{bit3: &c.ExpectAbsent, bit4: &c.Delete}
+	case KindAllocate:
+		return kindFlags{bit4: &c.InAnyRole, bit6: &c.Poll}
+	case KindCompact:
+		return kindFlags{bit4: &c.ByRetention}
+	case KindWatchControl:
+		return kindFlags{bit4: &c.Cancel}
+	case KindMerge, KindBeginMerge:
+		return kindFlags{bit4: &c.EvenIfKept}
+	case KindKeep:
+		return kindFlags{bit4: &c.Mergeable}
+	case KindEndRestore:
+		return kindFlags{bit4: &c.Abort}
+	case KindSplit:
+		return kindFlags{bit7: &c.Mergeable}
+	}
+	return kindFlags{}
+}
+
+// encodeFlags returns the second byte of c's encoding.
+func (c *Command) encodeFlags() byte {
+	set := func(field *bool) bool { return field != nil && *field }
+	f := c.flagsOfKind()
+	return bitIf(c.Retry, flagRetry) | bitIf(c.Reverse, flagReverse) | bitIf(c.KeysOnly, flagKeysOnly) |
+		bitIf(set(f.bit3), flagBit3) | bitIf(set(f.bit4), flagBit4) | bitIf(c.AnyReplica, flagAny) |
+		bitIf(set(f.bit6) || c.NoScreen && c.Kind == KindBatch, flagBit6) | bitIf(set(f.bit7), flagBit7) |
+		c.ignoredFlags&f.unused()
+}
+
+// decodeFlags sets the fields that flags stands for in c, which has its Kind. It reports whether flags is valid.
+func (c *Command) decodeFlags(flags byte) bool {
+	set := func(field *bool, mask byte) {
+		if field != nil {
+			*field = flags&mask != 0
+		}
+	}
+	c.Retry, c.Reverse = flags&flagRetry != 0, flags&flagReverse != 0
+	c.KeysOnly, c.AnyReplica = flags&flagKeysOnly != 0, flags&flagAny != 0
+	f := c.flagsOfKind()
+	set(f.bit3, flagBit3)
+	set(f.bit4, flagBit4)
+	set(f.bit6, flagBit6)
+	set(f.bit7, flagBit7)
+	c.NoScreen, c.ignoredFlags = c.NoWait, flags&f.unused()
+	return c.ignoredFlags&flagBit7 == 0
 }
 
 // MarkRetry sets the retry mark of an encoded command.
@@ -252,28 +335,7 @@ func MarkAnyReplica(command []byte) { command[1] |= flagAny }
 
 // AppendCommand appends the encoding of c to b.
 func AppendCommand(b []byte, c *Command) []byte {
-	var flags byte
-	for _, f := range [...]struct {
-		set bool
-		bit byte
-	}{{c.Retry, flagRetry}, {c.Reverse, flagReverse}, {c.KeysOnly, flagKeysOnly}, {c.ExpectAbsent, flagAbsent}, {c.Remove, flagRemove}, {c.AnyReplica, flagAny}, {c.NoWait, flagNoWait}, {c.CountOnly, flagCount}} {
-		if f.set {
-			flags |= f.bit
-		}
-	}
-	if c.Mergeable {
-		flags |= flagMergeable
-	}
-	if c.AtNewest {
-		flags |= flagAtNewest
-	}
-	if c.Stale {
-		flags |= flagStale
-	}
-	if c.Poll && c.Kind.mayPoll() {
-		flags |= flagPoll
-	}
-	b = append(b, byte(c.Kind), flags)
+	b = append(b, byte(c.Kind), c.encodeFlags())
 	b = binary.BigEndian.AppendUint64(b, uint64(c.Op.Session))
 	b = codec.AppendUvarints(b, c.Op.Sequence, uint64(c.StartRevision))
 	switch c.Kind {
@@ -347,21 +409,9 @@ func AppendCommand(b []byte, c *Command) []byte {
 func DecodeCommand(b []byte, c *Command) error {
 	r := newReader(b)
 	*c = Command{Kind: Kind(r.Byte())}
-	flags := r.Byte()
-	if flags&flagCount != 0 && c.Kind != KindScan && c.Kind != KindSplit {
+	if flags := r.Byte(); !c.decodeFlags(flags) {
 		r.Fail("command flags %#x", flags)
 	}
-	c.Retry = flags&flagRetry != 0
-	c.Reverse = flags&flagReverse != 0
-	c.KeysOnly = flags&flagKeysOnly != 0
-	c.ExpectAbsent = flags&flagAbsent != 0
-	c.Remove = flags&flagRemove != 0
-	c.AnyReplica = flags&flagAny != 0
-	c.NoWait = flags&flagNoWait != 0
-	if c.Kind.mayPoll() {
-		c.NoWait, c.Poll = false, flags&flagPoll != 0
-	}
-	c.CountOnly = flags&flagCount != 0
 	c.Op.Session = Session(r.Uint64())
 	c.Op.Sequence = r.Uvarint()
 	c.StartRevision = r.revision()
@@ -380,15 +430,12 @@ func DecodeCommand(b []byte, c *Command) error {
 		c.Expect = r.Bytes()
 		c.Value = r.Rest()
 	case KindGet:
-		c.ExpectAbsent, c.AtNewest = false, flags&flagAtNewest != 0
-		c.Remove, c.Stale = false, flags&flagStale != 0
 		c.Revision = r.revision()
 		c.Key = r.Rest()
 	case KindGetChanged:
 		c.Expect = r.Bytes()
 		c.Key = r.Rest()
 	case KindScan:
-		c.Remove, c.Stale = false, flags&flagStale != 0
 		c.Limit = r.Uvarint()
 		c.Bytes = r.Uvarint()
 		c.Revision = r.revision()
@@ -438,7 +485,6 @@ func DecodeCommand(b []byte, c *Command) error {
 		c.DigestApplied = r.Uvarint()
 		c.Value = r.Rest()
 	case KindSplit:
-		c.CountOnly, c.Mergeable = false, flags&flagMergeable != 0
 		c.ConfVersion = r.Uvarint()
 		c.Child = ID(r.Uvarint())
 		c.ChildKeys = r.Uvarint()

@@ -32,7 +32,7 @@ func TestFormatOfCommands(t *testing.T) {
 	add("watch without puts", Command{Kind: KindWatch, Watch: WatchNoPuts, Start: start, End: end})
 	add("watch without deletes", Command{Kind: KindWatch, Watch: WatchNoDeletes, Start: start, End: end})
 	add("credit for a watch", Command{Kind: KindWatchControl, Bytes: 1000, Revision: 300})
-	add("end of a watch", Command{Kind: KindWatchControl, Remove: true})
+	add("end of a watch", Command{Kind: KindWatchControl, Cancel: true})
 	add("grant", Command{Kind: KindGrant, Leases: &LeaseRequest{ID: 300, TTL: time.Minute}})
 	add("revoke", Command{Kind: KindRevoke, Leases: &LeaseRequest{ID: MaxLeaseID}})
 	add("keep alive", Command{Kind: KindKeepAlive, Leases: &LeaseRequest{IDs: []LeaseID{300, 301}}})

@@ -213,7 +213,8 @@ func AppendResponse(b []byte, p *Response) []byte {
 
 // DecodeResponses calls each with every response of a frame, in order. It stops with an error
 // at the first malformed one. Responses alias b. newest is the newest revision that the node
-// knew when it began the frame: an operation that begins later gets a larger one.
+// knew when it began the frame: an operation that begins later gets a larger one. A caller
+// that reads Count or ReadAt calls Result.Interpret first.
 func DecodeResponses(b []byte, each func(Response)) (newest Revision, err error) {
 	r := newReader(b)
 	r.Format(frameResponses)

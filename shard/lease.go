@@ -120,7 +120,7 @@ type LeaseResult struct {
 	SlowSpans []Span
 
 	// Newest was the cluster's newest revision during the command, before the lessor looked at a lease. It is 0 before
-	// cluster version 13. AppendLeaseResult omits it: it is the Count of the Result.
+	// cluster version 13. AppendLeaseResult omits it: it is the ReadAt of the Result.
 	Newest Revision
 
 	// The following are of a revoke. AppendLeaseResult omits them: they are the Revision and Found of its Result.

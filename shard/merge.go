@@ -105,7 +105,7 @@ func (d *Descriptor) merging() error {
 func (d *Descriptor) AfterMergeCommand(c *Command) (Descriptor, error) {
 	switch c.Kind {
 	case KindBeginMerge:
-		return d.afterBegin(c.Merge, c.Remove)
+		return d.afterBegin(c.Merge, c.EvenIfKept)
 	case KindFreeze:
 		return d.afterFreeze(c.Merge)
 	case KindCommitMerge:
@@ -202,12 +202,12 @@ func (d *Descriptor) afterKeep(c *Command) (Descriptor, error) {
 		return Descriptor{}, d.merging()
 	case !bytes.Equal(c.Key, d.Span.Start):
 		return Descriptor{}, d.changed()
-	case d.Mergeable == c.Remove:
+	case d.Mergeable == c.Mergeable:
 		return *d, nil
 	case c.ConfVersion != d.Epoch.ConfVersion:
 		return Descriptor{}, d.changed()
 	}
 	next := d.with(d.Merge)
-	next.Mergeable = c.Remove
+	next.Mergeable = c.Mergeable
 	return next, nil
 }

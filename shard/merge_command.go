@@ -9,9 +9,9 @@ import (
 // Kinds of a merge (merge.go). They belong to cluster version 6. All but KindKeep have a MergeCommand.
 const (
 	// KindMerge asks the leader of left, which starts at Key, for a merge. It is answered when the merge is committed, or cannot be
-	// any more. With Remove a kept border is removed, too. See NewMerge.
+	// any more. With EvenIfKept a kept border is removed, too. See NewMerge.
 	KindMerge Kind = 50
-	// KindBeginMerge opens a merge in left. It raises the last revision to Revision. Remove is that of the KindMerge.
+	// KindBeginMerge opens a merge in left. It raises the last revision to Revision. EvenIfKept is the KindMerge's.
 	KindBeginMerge Kind = 51
 	// KindFreeze freezes right, which starts at Key. It raises the last revision to Revision.
 	KindFreeze      Kind = 52
@@ -19,8 +19,8 @@ const (
 	KindAbortMerge  Kind = 54
 	KindThaw        Kind = 55 // Key is where right starts
 	KindEndMerge    Kind = 56
-	// KindKeep makes the border at Key a kept one, or with Remove a mergeable one. ConfVersion is that of the shard which starts
-	// there. See NewKeep.
+	// KindKeep makes the border at Key a kept one, or with Mergeable a mergeable one. ConfVersion is that of the shard
+	// which starts there. See NewKeep.
 	KindKeep Kind = 57
 	// KindMergeReady asks a node whether left may commit. Found in the result says so.
 	KindMergeReady Kind = 58
@@ -46,13 +46,13 @@ type FrozenState struct {
 // result is the descriptor of the merged shard, for DecodeReplicatedDescriptor.
 //
 // A NotReadyError or an InvalidError says why the merge was refused or aborted. It is refused if one of the shards has changed
-// since these descriptors, or if right is not Mergeable and the caller has not set Remove. After other errors the merge may
-// still be committed.
+// since these descriptors, or if right is not Mergeable and the caller has not set EvenIfKept. After other errors
+// the merge may still be committed.
 func NewMerge(left, right *Descriptor) Command {
 	return Command{Kind: KindMerge, Key: left.Span.Start, Merge: &MergeCommand{ID: MergeID{left.ID, left.Epoch.ConfVersion}, Right: *right}}
 }
 
-// NewKeep returns the command that makes the start key of d a kept border. With Remove set it makes the border mergeable instead.
+// NewKeep returns the command that makes the start key of d a kept border. With Mergeable it does the opposite.
 // A node's router carries it out. It succeeds without effect if the border is as asked for. It gets a NotReadyError if the
 // shard is frozen or has changed since d. Value in the result is the shard's descriptor, for DecodeReplicatedDescriptor.
 func NewKeep(d *Descriptor) Command {

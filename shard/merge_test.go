@@ -158,7 +158,7 @@ func TestKeep(t *testing.T) {
 		t.Errorf("kept, and kept again: %+v", kept)
 	}
 	release := NewKeep(&kept)
-	release.Remove = true
+	release.Mergeable = true
 	released := after(t, kept, release)
 	inside := NewKeep(&right)
 	inside.Key = []byte("\x02n")
@@ -183,7 +183,7 @@ func mergeCommands(t testing.TB) []Command {
 	left, right := neighbours()
 	open, frozen := midMerge(t)
 	begin, freeze, commit := beginMerge(&left, &right), open.MergeStep(KindFreeze), commitMerge(&frozen)
-	begin.Revision, begin.Remove, freeze.Revision = 300, true, 301
+	begin.Revision, begin.EvenIfKept, freeze.Revision = 300, true, 301
 	commit.Merge.Frozen = FrozenState{LastRevision: 301, GCThreshold: 200, Versions: 40, Bytes: 5000, Fence: AttemptID{250, 11, 2}, Restore: Restore{ID: 77, Threshold: 100}}
 	return []Command{NewMerge(&left, &right), begin, freeze, commit, open.MergeStep(KindAbortMerge), open.MergeStep(KindThaw), open.MergeStep(KindEndMerge),
 		NewKeep(&right), open.MergeStep(KindMergeReady), {Kind: KindSplit, Key: []byte("\x02c"), ConfVersion: 20, Child: 10, Mergeable: true}}

@@ -17,7 +17,7 @@ const (
 	KindBeginRestore Kind = 43
 	// KindRestore writes the RestoreRows in Value to a restoring shard.
 	KindRestore Kind = 44
-	// KindEndRestore lets the shard of Key serve. Resume in the result is the end of the shard. With Remove it
+	// KindEndRestore lets the shard of Key serve. Resume in the result is the end of the shard. With Abort it
 	// cancels a restore that has written no rows to the shard, whether the begin has arrived or not.
 	KindEndRestore Kind = 45
 )

@@ -33,7 +33,7 @@ func TestFormatOfRestores(t *testing.T) {
 	add("begin", Command{Kind: KindBeginRestore, Key: []byte("\x02"), Revision: 1_000_000})
 	add("rows", Command{Kind: KindRestore, Value: rowsOf(0, "a").Append([]byte("b"), []byte("value"), 301, KeyMeta{CreateRevision: 301, Version: 1, Lease: 302})})
 	add("end", Command{Kind: KindEndRestore, Key: []byte("\x02m")})
-	add("cancel", Command{Kind: KindEndRestore, Key: []byte("\x02m"), Remove: true})
+	add("cancel", Command{Kind: KindEndRestore, Key: []byte("\x02m"), Abort: true})
 	s.Bytes("error: restoring", AppendError(nil, ErrRestoring))
 	s.Check()
 }

@@ -2,6 +2,7 @@ package shard
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
@@ -32,13 +33,23 @@ type Result struct {
 	// Resume is the Start of the next page of a scan, the End if it is in reverse, or the Start
 	// of the next KindDeleteRange. It is nil at the end of the range.
 	Resume []byte
-	// Count is the number of keys that a delete-range deleted or a scan counted, or of allocated revisions. From
-	// cluster version 4 on, a guarded write that its leader has answered as a read has the revision of that read here.
-	// So has a get with Stale or AtNewest, unless its node is older than cluster version 8.
+	// Count is the number of keys that a delete-range deleted or a scan counted, or of allocated revisions. See also
+	// KindWatch and KindWatchControl.
 	Count uint64
+	// ReadAt is the revision at which a compare of a batch has failed, if the batch was answered as a read; that of a
+	// get with Stale or AtNewest; or LeaseResult.Newest. It is encoded in the place of Count; see Interpret.
+	ReadAt Revision
 	// Results has one element for each operation of the executed list of a batch, in its order. They
 	// have no Results themselves.
 	Results []Result
+}
+
+// Interpret completes the decoding of the result of a command of some kind. A frame does not name the kind, so
+// DecodeResponses returns as Count what is the ReadAt of gets, batches and commands about leases.
+func (r *Result) Interpret(kind Kind) {
+	if r.Count != 0 && (kind == KindGet || kind == KindBatch || kind.IsAboutLeases()) {
+		r.Count, r.ReadAt = 0, Revision(r.Count)
+	}
 }
 
 // OwnRevision stands for the revision of a batch in the results of its operations while that is not known.
@@ -167,7 +178,8 @@ func appendResult(b []byte, res *Result) []byte {
 	if res.Resume != nil {
 		flags |= resultResume
 	}
-	if res.Count > 0 {
+	count := cmp.Or(res.Count, uint64(res.ReadAt)) // no result has both
+	if count > 0 {
 		flags |= resultCount
 	}
 	if len(res.Results) > 0 {
@@ -199,7 +211,7 @@ func appendResult(b []byte, res *Result) []byte {
 		b = codec.AppendBytes(b, res.Resume)
 	}
 	if flags&resultCount != 0 {
-		b = codec.AppendUvarints(b, res.Count)
+		b = codec.AppendUvarints(b, count)
 	}
 	if flags&resultList != 0 {
 		b = codec.AppendUvarints(b, uint64(len(res.Results)))

@@ -6,8 +6,7 @@ import "github.com/kiloraft/kiloraft/internal/codec"
 // are answered with the cluster's Revisions.
 const (
 	// KindCompact makes Revision the compacted revision. It is refused with ErrFutureRevision above the
-	// newest revision, and with ErrCompacted if it changes nothing and has no retry mark. From cluster version 3
-	// on, Remove says that the retention asks for it, and no client.
+	// newest revision, and with ErrCompacted if it changes nothing and has no retry mark. See also ByRetention.
 	KindCompact Kind = 40
 	// KindAdvanceRevision makes the newest and the compacted revision at least Revision. Only nodes send it.
 	KindAdvanceRevision Kind = 41

@@ -36,7 +36,7 @@ func drawCommand(t *rapid.T) Command {
 		c.Key, c.Delta = drawBytes(t, "key"), rapid.Uint64().Draw(t, "delta")
 	case KindCompareAndPut:
 		c.Key, c.Expect, c.Value = drawBytes(t, "key"), drawBytes(t, "expect"), drawBytes(t, "value")
-		c.ExpectAbsent, c.Remove = rapid.Bool().Draw(t, "absent"), rapid.Bool().Draw(t, "remove")
+		c.ExpectAbsent, c.Delete = rapid.Bool().Draw(t, "absent"), rapid.Bool().Draw(t, "remove")
 	case KindGet:
 		c.Key, c.Revision = drawBytes(t, "key"), drawRevision(t, "revision")
 		c.Stale, c.AtNewest = rapid.Bool().Draw(t, "stale"), rapid.Bool().Draw(t, "at newest")
@@ -59,7 +59,7 @@ func drawCommand(t *rapid.T) Command {
 		c.ChildKeys, c.ChildBytes = rapid.Uint64().Draw(t, "keys"), rapid.Uint64().Draw(t, "bytes")
 		c.Mergeable = rapid.Bool().Draw(t, "mergeable")
 	case KindKeep:
-		c.Key, c.ConfVersion, c.Remove = drawBytes(t, "key"), rapid.Uint64().Draw(t, "conf version"), rapid.Bool().Draw(t, "remove")
+		c.Key, c.ConfVersion, c.Mergeable = drawBytes(t, "key"), rapid.Uint64().Draw(t, "conf version"), rapid.Bool().Draw(t, "remove")
 	case KindBeginMerge, KindFreeze, KindCommitMerge, KindAbortMerge, KindThaw, KindEndMerge:
 		drawMerge(t, &c)
 	case KindEvaluate:

@@ -18,7 +18,7 @@ func standbyCommands() []Command {
 		{Kind: role.KindReplay, Key: user, Value: rowsOf(1, "a", "b").Append([]byte("b"), nil, 301, KeyMeta{})},
 		{Kind: role.KindWriteIf, Key: system, Expect: []byte("old"),
 			Value: role.AppendWrite(role.AppendWrite(nil, system, []byte("new")), []byte("\x01b"), nil)},
-		{Kind: KindAllocate, Remove: true},
+		{Kind: KindAllocate, InAnyRole: true},
 	}
 }
 

@@ -19,10 +19,10 @@ const (
 	// outside the subscription's span was written at their revisions.
 	KindWatch Kind = 21
 	// KindWatchControl is sent with the request ID of a subscription, and gets no response of its own. It
-	// adds Bytes to the credit, and asks for a response that is closed up to Revision. Remove ends the
+	// adds Bytes to the credit, and asks for a response that is closed up to Revision. Cancel ends the
 	// subscription instead. With request ID 0 it asks for an empty response, as a sign of life.
 	//
-	// With the ID of any other request, Remove says that its caller has given up. The node may then answer that request
+	// With the ID of any other request, Cancel says that its caller has given up. The node may then answer that request
 	// with ErrBusy instead of executing it. Nodes of earlier releases ignore this.
 	//
 	// With request ID 0 and a watch in Op.Sequence it asks that watch's bundle to close up to Revision. The

@@ -34,8 +34,8 @@
 //
 //   - Commands 60 to 63, in order, set a shard's role, set the oracle's role, replay rows, and write system keys on
 //     condition that one key is unchanged.
-//   - If an allocation has the Remove flag, a standby also responds to it, with its position.
-//   - If a scan has the ExpectAbsent flag, a standby serves it even while the first copy is incomplete.
+//   - If an allocation has the InAnyRole flag, a standby also responds to it, with its position.
+//   - If a scan has the PartialCopy flag, a standby serves it even while the first copy is incomplete.
 //   - Format 3 of a replica's state consists of the role, followed by a state in format 1 or 2.
 //   - In the meta shard's "rev/record", the role follows the two revisions.
 //   - The meta shard's "set/~standby" stores the Record message of standbypb/standby.proto. Version 10 adds the

@@ -78,7 +78,7 @@ func (c *Catalog) RemoveAbsorbed(row DirectoryRow, done func(error)) { c.removeR
 func (c *Catalog) removeRow(row DirectoryRow, done func(error)) {
 	r := &request{c: c, what: fmt.Sprintf("removing the directory record of shard %d", row.Descriptor.ID), end: done}
 	r.run(func() {
-		r.do(shard.Command{Kind: shard.KindCompareAndPut, Key: router.DirectoryKey(row.Descriptor.Span.Start), Expect: row.Value, Remove: true},
+		r.do(shard.Command{Kind: shard.KindCompareAndPut, Key: router.DirectoryKey(row.Descriptor.Span.Start), Expect: row.Value, Delete: true},
 			func(shard.Result) { done(nil) })
 	})
 }

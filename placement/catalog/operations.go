@@ -247,6 +247,6 @@ func (c *Catalog) ForgetOperation(op Operation, done func(error)) {
 	}
 	r := &request{c: c, what: fmt.Sprintf("forgetting operation %d", op.ID), end: done}
 	r.run(func() {
-		r.do(shard.Command{Kind: shard.KindCompareAndPut, Key: operationKey(op.Shard), Expect: op.encode(), Remove: true}, func(shard.Result) { done(nil) })
+		r.do(shard.Command{Kind: shard.KindCompareAndPut, Key: operationKey(op.Shard), Expect: op.encode(), Delete: true}, func(shard.Result) { done(nil) })
 	})
 }

@@ -33,7 +33,7 @@ func (d *Driver) beginStep(s *shardState, st *placement.Step) {
 		d.splitShard(st, end)
 	case placement.Merge:
 		merge := shard.NewMerge(&s.Descriptor, &st.Right)
-		merge.Remove = st.EvenIfKept
+		merge.EvenIfKept = st.EvenIfKept
 		d.cluster.MergeShards(merge, end)
 	default:
 		d.cluster.ChangeMembership(st.Leader, st.Membership(), end)

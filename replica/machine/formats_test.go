@@ -118,7 +118,7 @@ func goldenSystemLog() []goldenEntry {
 		{"system: compare and put", Header{}, shard.Command{Kind: shard.KindCompareAndPut, Key: k, Expect: []byte("one"), Value: []byte("two")}},
 		{"system: compare that fails", Header{}, shard.Command{Kind: shard.KindCompareAndPut, Key: k, ExpectAbsent: true, Value: []byte("no")}},
 		{"system: increment of what is no counter", Header{}, shard.Command{Kind: shard.KindIncrement, Key: k, Delta: 1}},
-		{"system: compare and remove", Header{}, shard.Command{Kind: shard.KindCompareAndPut, Key: k, Expect: []byte("two"), Remove: true}},
+		{"system: compare and remove", Header{}, shard.Command{Kind: shard.KindCompareAndPut, Key: k, Expect: []byte("two"), Delete: true}},
 		{"system: first increment", Header{}, shard.Command{Kind: shard.KindIncrement, Key: counter, Delta: 300}},
 		{"system: increment", Header{}, shard.Command{Kind: shard.KindIncrement, Key: counter, Delta: 1}},
 		{"system: put with the retry mark", Header{}, shard.Command{Kind: shard.KindPut, Key: k, Retry: true}},

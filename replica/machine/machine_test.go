@@ -179,7 +179,7 @@ func TestUnversionedCommands(t *testing.T) {
 		{shard.Command{Kind: shard.KindCompareAndPut, Key: key, Expect: []byte("wrong"), Value: []byte("x")}, "false text"},
 		{shard.Command{Kind: shard.KindCompareAndPut, Key: key, ExpectAbsent: true, Value: []byte("x")}, "false text"},
 		{shard.Command{Kind: shard.KindCompareAndPut, Key: key, Expect: []byte("text"), Value: []byte("next")}, "true "},
-		{shard.Command{Kind: shard.KindCompareAndPut, Key: key, Expect: []byte("next"), Remove: true}, "true "},
+		{shard.Command{Kind: shard.KindCompareAndPut, Key: key, Expect: []byte("next"), Delete: true}, "true "},
 		{shard.Command{Kind: shard.KindCompareAndPut, Key: key, Expect: []byte{}, Value: []byte("x")}, "false "}, // absent is not empty
 		{shard.Command{Kind: shard.KindCompareAndPut, Key: key, ExpectAbsent: true, Value: nil}, "true "},
 		{shard.Command{Kind: shard.KindCompareAndPut, Key: key, Expect: []byte{}, Value: []byte("full")}, "true "},
@@ -322,7 +322,7 @@ func drawSystem(t *rapid.T, _ int) []byte {
 		c.Expect = []byte(rapid.SampledFrom(values).Draw(t, "expect"))
 		c.Value = []byte(rapid.SampledFrom(values).Draw(t, "value"))
 		c.ExpectAbsent = rapid.Bool().Draw(t, "absent")
-		c.Remove = rapid.Bool().Draw(t, "remove")
+		c.Delete = rapid.Bool().Draw(t, "remove")
 	}
 	return system(c)
 }

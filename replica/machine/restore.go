@@ -84,7 +84,7 @@ func (m *Machine) restore(b *storage.Batch, c *shard.Command) raftgroup.Result {
 func (m *Machine) endRestore(c *shard.Command) raftgroup.Result {
 	s := &m.state
 	switch {
-	case c.Remove:
+	case c.Abort:
 		return m.cancelRestore(c.Restore)
 	case s.Restore.ID != c.Restore || s.Restore.Threshold == 0:
 		return m.refuseRestore("is not part of this restore")

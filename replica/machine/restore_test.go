@@ -21,7 +21,7 @@ func endRestore(id shard.RestoreID) shard.Command {
 }
 
 func cancelRestore(id shard.RestoreID) shard.Command {
-	return shard.Command{Kind: shard.KindEndRestore, Restore: id, Key: key("b"), Remove: true}
+	return shard.Command{Kind: shard.KindEndRestore, Restore: id, Key: key("b"), Abort: true}
 }
 
 // restoreRows parses rows such as "k@5".

@@ -61,7 +61,7 @@ func (m *Machine) compareAndPut(b *storage.Batch, c *shard.Command) (raftgroup.R
 	if !holds {
 		return raftgroup.Result{Data: bytes.Clone(value)}, nil
 	}
-	if c.Remove {
+	if c.Delete {
 		m.remove(b, c.Key)
 	} else {
 		m.set(b, c.Key, c.Value)

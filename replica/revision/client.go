@@ -205,7 +205,7 @@ func (c *Client) Compact(r shard.Revision, done func(compacted shard.Revision, e
 		done(revisions.Compacted, err)
 	}
 	marked := c.isActive(clusterversion.V3)
-	c.cfg.KV.Do(shard.Command{Kind: shard.KindCompact, Revision: r, Remove: marked}, c.cfg.Timeout, func(res shard.Result, err error) {
+	c.cfg.KV.Do(shard.Command{Kind: shard.KindCompact, Revision: r, ByRetention: marked}, c.cfg.Timeout, func(res shard.Result, err error) {
 		if errors.Is(err, shard.ErrCompacted) {
 			c.cfg.KV.Do(allocation(c.cfg.Gate, 0), c.cfg.Timeout, answered)
 			return
@@ -367,7 +367,7 @@ func (c *Client) askRouter(number uint64, n int) {
 		c.state = askingRouter
 	}
 	command := allocation(c.cfg.Gate, n)
-	command.Remove = command.Remove && !slices.ContainsFunc(c.callers, caller.isRead)
+	command.InAnyRole = command.InAnyRole && !slices.ContainsFunc(c.callers, caller.isRead)
 	c.mu.Unlock()
 	if !unanswered {
 		return

@@ -149,7 +149,7 @@ func (k *CutoffKeeper) Serve(c shard.Command, done func(shard.Revisions, error))
 	switch {
 	case !c.Kind.Compacts() || !k.gate.IsActive(clusterversion.V3):
 		k.oracle.Serve(c, done)
-	case c.Kind != shard.KindCompact || !c.Remove:
+	case c.Kind != shard.KindCompact || !c.ByRetention:
 		k.serveRequested(c, done)
 	case k.known.Load() == nil: // a record that is created after this compaction would count it as requested
 		k.Read(func(replica.Cutoffs, error) { k.oracle.Serve(c, done) })

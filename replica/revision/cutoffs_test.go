@@ -23,7 +23,7 @@ func TestFormatOfCutoffs(t *testing.T) {
 	if got, err := DecodeCutoffs(s.Bytes("record", EncodeCutoffs(cutoffs))); got != cutoffs || err != nil {
 		t.Errorf("decoded %+v, %v", got, err)
 	}
-	s.Bytes("compaction by the retention", shard.AppendCommand(nil, &shard.Command{Kind: shard.KindCompact, Revision: 300, Remove: true}))
+	s.Bytes("compaction by the retention", shard.AppendCommand(nil, &shard.Command{Kind: shard.KindCompact, Revision: 300, ByRetention: true}))
 	s.Check()
 }
 

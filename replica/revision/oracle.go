@@ -134,7 +134,7 @@ func (o *Oracle) Taken() shard.Revision { return shard.Revision(o.taken.Load()) 
 // Serve implements replica.RevisionOracle.
 func (o *Oracle) Serve(c shard.Command, done func(shard.Revisions, error)) {
 	next := call{kind: c.Kind, n: shard.Revision(c.Limit), revision: c.Revision, retry: c.Retry, done: done,
-		inAnyRole: c.Remove}
+		inAnyRole: c.InAnyRole}
 	if c.Kind == role.KindAssignOracle {
 		a, _ := role.DecodeAssignment(c.Value) // the command was checked
 		next.assignment = &a

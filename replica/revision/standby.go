@@ -53,7 +53,7 @@ func (o *Oracle) setRecord(stored Record) {
 // allocation returns a node's own command for n revisions.
 func allocation(gate *clusterversion.Gate, n int) shard.Command {
 	inAnyRole := gate != nil && gate.IsActive(clusterversion.V9)
-	return shard.Command{Kind: shard.KindAllocate, Limit: uint64(n), Remove: inAnyRole}
+	return shard.Command{Kind: shard.KindAllocate, Limit: uint64(n), InAnyRole: inAnyRole}
 }
 
 // isRead reports whether the caller needs the revision of a linearizable read.

@@ -106,7 +106,7 @@ func (c *Cluster) execute(cmd *shard.Command) (shard.Result, error) {
 	}
 	setRevision(&res, cmd, c.revision, len(writes))
 	if cmd.Kind == shard.KindBatch && !res.Found && len(writes) == 0 && !cmd.Retry && !cmd.DeletesAll() {
-		res.Count = uint64(c.revision) // at which a compare fails; see client.BatchResult.FailedAt
+		res.ReadAt = c.revision // at which a compare fails; see client.BatchResult.FailedAt
 	}
 	return res, nil
 }
@@ -331,7 +331,7 @@ func (c *Cluster) executeRead(cmd *shard.Command) shard.Result {
 			res.Value = nil
 		}
 		if cmd.Stale || cmd.AtNewest {
-			res.Count = uint64(revision)
+			res.ReadAt = revision
 		}
 		return res
 	case shard.KindScan:

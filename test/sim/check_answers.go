@@ -92,13 +92,13 @@ func (c *MultiOp) failedAt() shard.Revision {
 	if c.Command.Kind != shard.KindBatch || c.Outcome != done {
 		return 0
 	}
-	return shard.Revision(c.Result.Count)
+	return c.Result.ReadAt
 }
 
 // checkFailedGuard checks a batch that its leader has answered as a read. Before cluster version 4 the result does not
 // name the revision of that read. That of a guarded write is true at the revision of the value that it has found, too.
 func (ck *Checker) checkFailedGuard(c *MultiOp) {
-	at := shard.Revision(c.Result.Count)
+	at := c.Result.ReadAt
 	if at == 0 && len(c.Result.Results) == 1 {
 		at = c.Result.Results[0].Revision
 	}

@@ -54,7 +54,7 @@ func (m *observedMachine) checkMerge(position raftgroup.Position, c *shard.Comma
 	switch c.Kind {
 	case shard.KindBeginMerge:
 		if ck.merges.begun[c.Merge.ID] == nil {
-			ck.merges.begun[c.Merge.ID] = &loggedMerge{evenIfKept: c.Remove}
+			ck.merges.begun[c.Merge.ID] = &loggedMerge{evenIfKept: c.EvenIfKept}
 		}
 	case shard.KindAbortMerge:
 		if merge := ck.merges.begun[c.Merge.ID]; !merge.aborted {

@@ -10,7 +10,7 @@ import (
 
 // applyRestore adds the rows of a restore to the model. A row may be applied again, until its shard has applied the end.
 func (l *writeLog) applyRestore(position loggedOpPosition, c *shard.Command, span shard.Span) error {
-	if c.Kind == shard.KindEndRestore && !c.Remove {
+	if c.Kind == shard.KindEndRestore && !c.Abort {
 		l.restored = append(l.restored, span)
 	}
 	for row := range shard.RestoreRows(c.Value).All() {

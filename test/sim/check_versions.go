@@ -111,7 +111,7 @@ func (ck *Checker) checkVersionWrite(position opPosition, c *shard.Command, res 
 		return
 	}
 	v.position = position
-	if res.Err != nil || c.Kind == shard.KindCompareAndPut && (!res.Found || c.Remove) {
+	if res.Err != nil || c.Kind == shard.KindCompareAndPut && (!res.Found || c.Delete) {
 		return
 	}
 	switch {

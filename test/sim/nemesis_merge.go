@@ -71,13 +71,13 @@ func (n *Nemesis) mergeAt(key []byte) bool {
 	}
 	left, right := n.cluster.neighboursAt(key)
 	cmd := shard.NewMerge(left, right)
-	cmd.Remove = !right.Mergeable && l.rand.IntN(8) > 0
+	cmd.EvenIfKept = !right.Mergeable && l.rand.IntN(8) > 0
 	switch dice := l.rand.IntN(20); {
 	case dice < 2:
 		keep := shard.NewKeep(right)
-		keep.Remove = !right.Mergeable
+		keep.Mergeable = !right.Mergeable
 		contact.node.Router().Do(keep, mergeTimeout, func(_ shard.Result, err error) {
-			n.event("the start of shard %d is to be mergeable: %v: %v", right.ID, keep.Remove, err)
+			n.event("the start of shard %d is to be mergeable: %v: %v", right.ID, keep.Mergeable, err)
 		})
 		return true
 	case dice < 5 && n.mayAskPlacement():

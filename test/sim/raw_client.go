@@ -268,7 +268,11 @@ func (rc *RawClient) send(n *Node, cmd shard.Command, answer func(shard.Response
 			// The slices of the response are valid only during this call, so it travels encoded.
 			frame := shard.AppendResponse(shard.BeginResponses(nil, 0), &p)
 			rc.env.after(net.latency(), "raw response", func() {
-				if _, err := shard.DecodeResponses(frame, answer); err != nil {
+				interpret := func(p shard.Response) {
+					p.Result.Interpret(cmd.Kind)
+					answer(p)
+				}
+				if _, err := shard.DecodeResponses(frame, interpret); err != nil {
 					n.fail("a response that does not decode", err)
 				}
 			})

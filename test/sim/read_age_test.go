@@ -58,7 +58,7 @@ func (s *Script) requireStaleReads(wc *workloadClient) {
 				s.run.checker.Fail("a stale read is not served: %v", err)
 				return
 			}
-			w.checkStale(began, span, max(res.Revision, shard.Revision(res.Count)))
+			w.checkStale(began, span, max(res.Revision, res.ReadAt))
 			if res.Resume != nil {
 				cmd.Start, cmd.Revision = res.Resume, res.Revision
 				read(cmd, shard.Span{})

@@ -48,7 +48,7 @@ func (s *Scenario) RequestMerge(key []byte, done func(error)) {
 		contact = s.otherNode()
 	}
 	cmd := shard.NewMerge(left, right)
-	cmd.Remove = true
+	cmd.EvenIfKept = true
 	s.run.nemesis.requestMerge(contact, cmd, done)
 }
 

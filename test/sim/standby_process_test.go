@@ -141,7 +141,7 @@ func (c keeperCluster) send(commands ...shard.Command) ([]shard.Result, error) {
 func (c keeperCluster) do(command shard.Command) shard.Result { return orEnd(c.send(command))[0] }
 
 func (c keeperCluster) newest() shard.Revision {
-	return c.do(shard.Command{Kind: shard.KindAllocate, Remove: true}).Revision
+	return c.do(shard.Command{Kind: shard.KindAllocate, InAnyRole: true}).Revision
 }
 
 // scan reads all keys, with the revision and the flags of q.
@@ -247,7 +247,7 @@ func (p *standbyProcess) events(target shard.Revision) (rows []shard.Row, comple
 
 func (p *standbyProcess) difference(target shard.Revision) (rows []shard.Row) {
 	wanted := p.at(p.source).scan(shard.Command{Revision: target})
-	partial := shard.Command{Revision: max(p.position(), shard.InitialRevision), ExpectAbsent: true}
+	partial := shard.Command{Revision: max(p.position(), shard.InitialRevision), PartialCopy: true}
 	held := rowsByKey(new(p.at(p.standby).scan(partial)))
 	for _, row := range wanted.Rows {
 		if old := held[string(row.Key)]; old == nil || old.Revision != row.Revision {

@@ -94,7 +94,7 @@ func (wc *workloadClient) getAtChosenRevision(cmd shard.Command, timeout time.Du
 	known := w.observed.newestRevision()
 	wc.do(cmd, router.Options{Timeout: timeout}, 0, func(res shard.Result, err error) {
 		if err == nil {
-			s.Revision = shard.Revision(res.Count)
+			s.Revision = res.ReadAt
 			s.Found, s.Value, s.FoundRevision = res.Found, string(res.Value), res.Revision
 			w.Reads++
 			w.history.AddRead(s)

@@ -122,8 +122,8 @@ func TestCheckAnswers(t *testing.T) {
 	}
 	absent := batch(compares(ifAbsent(a)), ops(toPut(a, "7")), ops(toGet(a)))
 	absentOfTwo := batch(compares(ifAbsent(a), ifAbsent(a+"x")), ops(toPut(a, "7")), ops(toGet(a)))
-	failedAt := func(at uint64, got shard.Result) shard.Result {
-		return shard.Result{Count: at, Results: []shard.Result{got}}
+	failedAt := func(at shard.Revision, got shard.Result) shard.Result {
+		return shard.Result{ReadAt: at, Results: []shard.Result{got}}
 	}
 	for _, c := range []struct {
 		name string

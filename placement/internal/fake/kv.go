@@ -118,7 +118,7 @@ func (k *KV) apply(cmd *shard.Command) (res shard.Result) {
 		if !holds {
 			return shard.Result{Value: bytes.Clone(old)}
 		}
-		if cmd.Remove {
+		if cmd.Delete {
 			k.Delete(cmd.Key)
 		} else {
 			k.Put(cmd.Key, cmd.Value)

@@ -30,7 +30,7 @@ func TestSubscriptionsGetExactlyTheirEvents(t *testing.T) {
 				case n < 4 || len(clients) == 0:
 					clients = append(clients, h.subscribe(randomSpan(random, keys), shard.Revision(random.IntN(int(h.newest)+5)), shard.WatchFlags(random.IntN(6)), random.IntN(3)*200))
 				case n < 6:
-					h.stream.Control(clients[0].id, &shard.Command{Remove: true})
+					h.stream.Control(clients[0].id, &shard.Command{Cancel: true})
 					clients = clients[1:]
 				case n < 7 && h.feed != nil && seed%3 == 0:
 					h.feed.End(shard.ErrDropped)
@@ -260,7 +260,7 @@ func TestBatchedEventsWaitOnlyWhileNobodyNeedsThem(t *testing.T) {
 	h.run()
 	h.put(3)
 	expect("beside another watch", 4)
-	h.stream.Control(prompt.id, &shard.Command{Remove: true})
+	h.stream.Control(prompt.id, &shard.Command{Cancel: true})
 	h.run()
 	h.put(4)
 	expect("after its end", 4)

@@ -123,7 +123,7 @@ func (st *Stream) Close() {
 		return
 	}
 	for _, id := range slices.Sorted(maps.Keys(st.subscriptions)) {
-		st.subscriptions[id].postLocked(&shard.Command{Remove: true})
+		st.subscriptions[id].postLocked(&shard.Command{Cancel: true})
 	}
 	st.hub.unlockAndWake()
 }

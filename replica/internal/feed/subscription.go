@@ -90,7 +90,7 @@ func (s *subscription) postLocked(c *shard.Command) {
 	if !m.listed {
 		in.subscriptions = append(in.subscriptions, s)
 	}
-	*m = subscriptionMail{listed: true, cancelled: m.cancelled || c.Remove, wanted: max(m.wanted, c.Revision),
+	*m = subscriptionMail{listed: true, cancelled: m.cancelled || c.Cancel, wanted: max(m.wanted, c.Revision),
 		credit: m.credit + min(c.Bytes, creditGrantMax-m.credit), omits: m.omits || c.Watch&shard.WatchOmitValues != 0}
 }
 

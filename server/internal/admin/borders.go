@@ -148,6 +148,6 @@ func (s *Service) setBorder(sh *pb.ShardInfo, kind borderKind, done func(error))
 		return
 	}
 	keep := shard.NewKeep(&d)
-	keep.Remove = kind == mergeableBorder
+	keep.Mergeable = kind == mergeableBorder
 	s.cfg.Router.Do(keep, splitTimeout, func(_ shard.Result, err error) { done(err) })
 }

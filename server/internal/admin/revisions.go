@@ -34,7 +34,7 @@ func (s *Service) AdvanceRevision(ctx context.Context, q *pb.AdvanceRevisionRequ
 func (s *Service) addRevisions(ctx context.Context, status *pb.StatusResponse) {
 	res, err := awaitFor(ctx, catalogTimeout, func(done func(shard.Result, error)) {
 		inAnyRole := s.cfg.Node.ClusterVersions().Active >= clusterversion.V9
-		s.cfg.Router.Do(shard.Command{Kind: shard.KindAllocate, Remove: inAnyRole}, catalogTimeout, done)
+		s.cfg.Router.Do(shard.Command{Kind: shard.KindAllocate, InAnyRole: inAnyRole}, catalogTimeout, done)
 	})
 	if err != nil {
 		return

@@ -161,7 +161,7 @@ func (s *Standby) replaceLimits(ctx context.Context, wanted []*kiloraftpb.Limit,
 
 // Scan returns a page of keys, also during the copy.
 func (s *Standby) Scan(ctx context.Context, q *pb.ScanRequest) (*pb.Page, error) {
-	res, err := s.admin.do(ctx, shard.Command{Kind: shard.KindScan, Start: shard.UserKey(q.Start), ExpectAbsent: true,
+	res, err := s.admin.do(ctx, shard.Command{Kind: shard.KindScan, Start: shard.UserKey(q.Start), PartialCopy: true,
 		End: shard.UserSpan().End, Revision: shard.Revision(q.Revision), Limit: q.Limit, Bytes: shard.PageBytesMax})
 	page := &pb.Page{}
 	for _, row := range res.Rows {

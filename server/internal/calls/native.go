@@ -118,7 +118,7 @@ func (s *NativeStream) record(q *shard.Request, drawn *sample, reply Reply) Repl
 	case c.Kind == shard.KindWatch:
 		return s.recordWatch(int64(q.ID), request, reply)
 	case c.Kind == shard.KindWatchControl:
-		if c.Remove {
+		if c.Cancel {
 			s.watches.CloseWatch(int64(q.ID))
 		}
 		return reply
