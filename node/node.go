@@ -301,7 +301,7 @@ func New(cfg Config) (*Node, error) {
 		ScanPool:        cfg.Env.NewPool("scans", cores), Counts: cfg.Counts, Sweeps: cfg.Sweeps, Rates: n.rates, WriteBytesMax: cfg.WriteBytesMax,
 		ChecksLeaseRights: n.checksLeaseRights, LeaseRights: n.leases,
 		Lessor: n.lessor, Leases: n.leases, LeasesKnownAlive: n.leases.KnownAlive, MetaRecovered: n.metaRecovered, CommandVersion: cfg.CommandVersion,
-		DescriptorChanged: n.descriptorChanged, MetaLeaderChanged: n.metaLeaderChanged, LeaderChanged: n.leaderChanged,
+		DescriptorChanged: n.descriptorChanged, LeaderChanged: n.leaderChanged,
 		RoundTrip: &n.roundTrip, Logger: cfg.Logger,
 		SendDatagram: (*datagramSender)(n).SendDatagram, RoutedRevision: n.router.NewestRevision, OwnWrites: ownWrites,
 		Quarantine: n.arbiter.spans, UnixNow: cfg.UnixNow, Overload: &n.overload,
@@ -355,14 +355,11 @@ func New(cfg Config) (*Node, error) {
 func (n *Node) leaderChanged(id shard.ID, l raftgroup.Leadership) {
 	leader := router.Leader{Replica: l.Leader, Node: l.Node}
 	n.routers.each(func(r *router.Router) { r.LeaderChanged(id, leader, l.Term) })
-}
-
-// metaLeaderChanged spares the node's own requests to the meta shard the wait for its old leader.
-func (n *Node) metaLeaderChanged(l raftgroup.Leadership) {
-	n.routers.each(func(r *router.Router) { r.MetaLeaderChanged(router.Leader{Replica: l.Leader, Node: l.Node}, l.Term) })
-	n.revisions.MetaLeaderChanged(l.Leader)
-	n.lessor.MetaLeaderChanged()
-	n.incidents.MetaLeader(l.Node, l.Term)
+	if id == shard.MetaID {
+		n.revisions.MetaLeaderChanged(l.Leader)
+		n.lessor.MetaLeaderChanged()
+		n.incidents.MetaLeader(l.Node, l.Term)
+	}
 }
 
 // rollCalls must not be called before n.host is set.

@@ -101,10 +101,8 @@ type Config struct {
 	// Cutoffs returns the cutoffs that the node has last read, or false if it has read none yet. Then revisions below
 	// Restored have to wait. It must not block. nil: every compaction counts as requested.
 	Cutoffs func() (Cutoffs, bool)
-	// MetaLeaderChanged is called when this node's replica of the meta shard follows another leader,
-	// or is ready to lead. It must not block.
-	MetaLeaderChanged func(raftgroup.Leadership)
-	// LeaderChanged is MetaLeaderChanged for the replicas of all other shards.
+	// LeaderChanged is called when a replica of this node follows another leader, or is ready to lead. It must not
+	// block.
 	LeaderChanged func(shard.ID, raftgroup.Leadership)
 	Logger        *slog.Logger
 	// RoundTrip extends timeouts, and lets batches of writes overlap if it is long. nil: all nodes are near.
@@ -229,9 +227,6 @@ func (c *Config) setDefaults() {
 	}
 	if c.LeaderChanged == nil {
 		c.LeaderChanged = func(shard.ID, raftgroup.Leadership) {}
-	}
-	if c.MetaLeaderChanged == nil {
-		c.MetaLeaderChanged = func(raftgroup.Leadership) {}
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

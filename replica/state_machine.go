@@ -224,11 +224,7 @@ func (m stateMachine) LeaderChanged(l raftgroup.Leadership) {
 	}
 	m.mergeMayNeedLeader()
 	if l.Node != 0 && (l.Leading || l.Leader != m.replicaID) {
-		if m.shardID == shard.MetaID {
-			m.store.cfg.MetaLeaderChanged(l)
-		} else {
-			m.store.cfg.LeaderChanged(m.shardID, l)
-		}
+		m.store.cfg.LeaderChanged(m.shardID, l)
 	}
 	if d := m.descriptor.Load(); d != nil && (gained || newTerm) {
 		m.store.cfg.DescriptorChanged(*d, true, l.Term)
