@@ -32,7 +32,7 @@ func (w *write) arrivalQueue() *arrivalQueue {
 	return &w.stream.arrivals
 }
 
-// add reports whether a write has to wait. Then it enters again when it leaves.
+// add reports whether a write has to wait. Then it goes on with leave.
 func (q *arrivalQueue) add(w *write) bool {
 	s, needsCall := w.r.store, w.needsCall
 	q.mu.Lock()
@@ -61,7 +61,7 @@ func (q *arrivalQueue) answered(number uint64, err error) {
 	}
 	q.releasing = true
 	for len(q.writes) > 0 && q.writes[0].ready {
-		head := q.writes[0] // it stays until it has entered, so that no other overtakes it
+		head := q.writes[0] // it stays until it has gone on, so that no other overtakes it
 		q.mu.Unlock()
 		head.leave()
 		q.mu.Lock()
@@ -74,11 +74,16 @@ func (q *arrivalQueue) answered(number uint64, err error) {
 	}
 }
 
+// leave lets a write join a batch, unless its call has failed, or a part has come to block it meanwhile.
 func (x queuedArrival) leave() {
+	w := x.w
 	if x.err != nil {
-		x.w.finish(shard.Response{Err: x.err})
+		w.finish(shard.Response{Err: x.err})
 		return
 	}
-	x.w.confirmedAt = x.w.r.store.slow.now()
-	x.w.enter()
+	w.state, w.confirmedAt = writeArrived, w.r.store.slow.now()
+	taken := w.waitForParts()
+	if !taken {
+		w.r.allocator.add(w)
+	}
 }

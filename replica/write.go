@@ -198,19 +198,24 @@ func (w *write) enter() {
 		t.begin() // it has waited in its own shard, before it held anything
 		return
 	}
-	if w.r.parts.Load() != nil && w.blockable() && w.r.blocked.addWrite(w) {
+	taken := w.waitForParts()
+	if taken {
 		return
 	}
 	switch shard.Kind(w.command[0]) {
 	case shard.KindPrepare, shard.KindResolve, shard.KindFence:
 		w.proposeWithoutRevision()
 	default:
-		hasWaited := w.state == writeConfirming
-		queued := !hasWaited && w.arrivalQueue().add(w)
+		queued := w.arrivalQueue().add(w)
 		if !queued {
 			w.r.allocator.add(w)
 		}
 	}
+}
+
+// waitForParts hands the write to the blockedQueue if a part of a transaction blocks it, and reports whether it did.
+func (w *write) waitForParts() (taken bool) {
+	return w.r.parts.Load() != nil && w.blockable() && w.r.blocked.addWrite(w)
 }
 
 // blockable reports whether a part of a transaction may block the write. What ends parts waits for none.
