@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
 	"github.com/kiloraft/kiloraft/replica"
+	"github.com/kiloraft/kiloraft/replica/replicatest"
 	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -124,7 +125,7 @@ func TestStallWaitOutlastsALongElectionTimeout(t *testing.T) {
 		env := routertest.NewEnv(1)
 		n := &Node{cfg: Config{Env: env, Raft: RaftConfig{ElectionTimeout: election}}, members: &Members{}}
 		n.started = env.Now()
-		n.store = replica.NewStore(replica.Config{Env: env, Engine: engine})
+		n.store = replica.NewStore(replicatest.Config(env, engine, env.NewQueue("reads")))
 		n.store.Close() // only its disks are asked
 		n.members.roster.Store(new(catalog.Roster))
 		n.catchUp.node = n

@@ -2,6 +2,7 @@ package node
 
 import (
 	"log/slog"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -45,6 +46,7 @@ func TestSlowStartDoesNotPassForCaughtUp(t *testing.T) {
 	clock := &slowStart{Env: steps}
 	n, err := New(Config{Identity: storage.Identity{Node: 1, Incarnation: 1}, Advertise: "n1:1", Env: clock,
 		Engine: engine, Addresses: addresses, Transport: silentTransport{}, Logger: slog.New(slog.DiscardHandler),
+		UnixNow: func() uint64 { return 0 }, MayBeStandby: new(atomic.Bool),
 		Dialer: routertest.NewNetwork(steps, routertest.NewCluster(1, 3, 1))})
 	if err != nil {
 		t.Fatal(err)

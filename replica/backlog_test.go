@@ -175,7 +175,7 @@ func TestBacklogOfReads(t *testing.T) {
 	batch := shard.Command{Kind: shard.KindBatch, Then: []shard.BatchOp{{Kind: shard.KindGet, Key: []byte("\x02k")}}}
 	for _, c := range []shard.Command{scan("\x02b", "\x02m"), get("\x02k"), batch} {
 		pool := envtest.New(1)
-		h, _, g := newTestShard(t, func(c *Config) { c.DiskPool = pool })
+		h, _, g := newTestShard(t, func(c *Config) { c.DiskPool, c.ScanPool = pool, pool })
 		pool.Drain()
 		flood := h.stream(1)
 		light, _ := h.store.OpenStream(2, 1, false)

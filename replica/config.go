@@ -65,28 +65,29 @@ type Leases interface {
 	Dead(ids []shard.LeaseID, done func(dead []shard.LeaseID, err error))
 }
 
-// Config configures a node's replicas. Bounds that are 0 take their defaults.
+// Config configures a node's replicas. Bounds that are 0 take their defaults. Every function, pointer and interface is
+// required, except for Logger and CommandVersion.
 type Config struct {
 	Node        shard.NodeID
 	Incarnation uint64 // of the node
 	Env         env.Env
 	Engine      *storage.Engine
 	Revisions   RevisionClient
-	Leases      Leases         // nil: no lease is alive
-	Lessor      Lessor         // nil if this node never keeps the leases
-	Shards      Shards         // carries out the commands of transactions, on this node, too
-	Router      Router         // carries out those of merges
-	Oracle      RevisionOracle // nil if this node never allocates revisions for others
-	DiskPool    env.Queue      // a pool whose steps may read the disk
-	ScanPool    env.Queue      // another one, for pages of scans and counts, and batches that read ranges; nil: DiskPool
-	// MaintenancePool is a third one, for garbage collection, digests and other background work; nil: DiskPool.
+	Leases      Leases
+	Lessor      Lessor
+	Shards      Shards // carries out the commands of transactions, on this node, too
+	Router      Router // carries out those of merges
+	Oracle      RevisionOracle
+	DiskPool    env.Queue // a pool whose steps may read the disk
+	ScanPool    env.Queue // another one, for pages of scans and counts, and batches that read ranges
+	// MaintenancePool is a third one, for garbage collection, digests and other background work.
 	MaintenancePool env.Queue
-	// Vouch is called before a leader on another node is asked for a closure (rollcall.Caller.Vouch). It may be nil.
+	// Vouch is called before a leader on another node is asked for a closure (rollcall.Caller.Vouch).
 	Vouch func(node shard.NodeID)
 	// LeasesKnownAlive reports whether all of some leases are known to have been alive at or after the allocation of a
-	// revision. Then Leases is not asked. nil: none is known.
+	// revision. Then Leases is not asked.
 	LeasesKnownAlive func(ids []shard.LeaseID, allocated shard.Revision) bool
-	// ChecksLeaseRights reports whether puts with leases have to ask LeaseRights. nil: they never do.
+	// ChecksLeaseRights reports whether puts with leases have to ask LeaseRights.
 	ChecksLeaseRights func() bool
 	LeaseRights       LeaseRights
 	// Address returns the address at which clients reach a node, "" if unknown. It must be
@@ -95,27 +96,26 @@ type Config struct {
 	// DescriptorChanged is called with each applied descriptor, and when this replica begins to
 	// lead, so that the directory can be updated. It must not block.
 	DescriptorChanged func(d shard.Descriptor, leading bool, term uint64)
-	// MetaRecovered reports whether the meta shard was ever recovered after a lost majority. nil: keys
-	// whose leases were lost in a recovery are not looked for.
+	// MetaRecovered reports whether the meta shard was ever recovered after a lost majority.
 	MetaRecovered func() bool
 	// Cutoffs returns the cutoffs that the node has last read, or false if it has read none yet. Then revisions below
-	// Restored have to wait. It must not block. nil: every compaction counts as requested.
+	// Restored have to wait. It must not block.
 	Cutoffs func() (Cutoffs, bool)
 	// LeaderChanged is called when a replica of this node follows another leader, or is ready to lead. It must not
 	// block.
 	LeaderChanged func(shard.ID, raftgroup.Leadership)
-	Logger        *slog.Logger
-	// RoundTrip extends timeouts, and lets batches of writes overlap if it is long. nil: all nodes are near.
+	Logger        *slog.Logger // default: none
+	// RoundTrip extends timeouts, and lets batches of writes overlap if it is long.
 	RoundTrip *retry.RoundTrip
-	// SendDatagram reaches Closer.ReceiveDatagram on another node, and does not keep the datagram. nil: all are lost.
+	// SendDatagram reaches Closer.ReceiveDatagram on another node, and does not keep the datagram.
 	SendDatagram func(target shard.NodeID, datagram []byte) bool
-	// RoutedRevision returns the newest revision that the node's router has received. nil: none.
+	// RoutedRevision returns the newest revision that the node's router has received.
 	RoutedRevision func() shard.Revision
-	// OwnWrites gets the writes that the store acknowledges to clients. The node's router shares it. nil: a new one.
+	// OwnWrites gets the writes that the store acknowledges to clients. The node's router shares it.
 	OwnWrites *ownwrites.Log
-	// Overload gets the evidence of congestion. The node's router shares it. nil: a new one.
+	// Overload gets the evidence of congestion. The node's router shares it.
 	Overload *overload.Monitor
-	// Rates has the buckets that the commands of clients draw from. nil: nothing is limited.
+	// Rates has the buckets that the commands of clients draw from.
 	Rates *ratelimit.Limiter
 	// CommandVersion returns the cluster version that a command belongs to, for tests; default:
 	// shard.Command.ClusterVersion.
@@ -144,16 +144,16 @@ type Config struct {
 	Retention     time.Duration // default 10 minutes
 	GCRate        int64         // versions per second; default 50,000; below 0: no GC
 	CheckInterval time.Duration // between consistency checks of a shard; 0: none
-	// UnixNow returns the wall clock in seconds, by which the age of a check outlasts a restart. Default: always 0.
+	// UnixNow returns the wall clock in seconds, by which the age of a check outlasts a restart.
 	UnixNow func() uint64
-	// HeardPolicy is compared with the policy under which the user of a write was checked (policy.go). It may be nil.
+	// HeardPolicy is compared with the policy under which the user of a write was checked (policy.go).
 	HeardPolicy *policyseq.Heard
 	// MetaWritten is called on the meta shard's turn for each compare-and-put that holds, before it is answered. It
-	// keeps neither slice, and may be nil.
+	// keeps neither slice.
 	MetaWritten func(key, value []byte)
-	// Quarantine has the spans whose data is in doubt. Default: an empty set.
+	// Quarantine has the spans whose data is in doubt.
 	Quarantine *quarantine.Set
-	// MayBeStandby, if it is not nil, is set before a standby's replica serves anything.
+	// MayBeStandby is set before a standby's replica serves anything.
 	MayBeStandby *atomic.Bool
 }
 
@@ -163,15 +163,6 @@ func (c *Config) setDefaults() {
 			*v = d
 		}
 	}
-	if c.Overload == nil {
-		c.Overload = &overload.Monitor{Now: env.Stopwatch(c.Env)}
-	}
-	if c.UnixNow == nil {
-		c.UnixNow = func() uint64 { return 0 }
-	}
-	if c.Quarantine == nil {
-		c.Quarantine = new(quarantine.Set)
-	}
 	orInt(&c.ReadsMax, 1<<16)
 	orInt(&c.ReadBytesMax, 32<<20)
 	orInt(&c.WritesMax, 1<<18)
@@ -180,9 +171,6 @@ func (c *Config) setDefaults() {
 	orInt(&c.GCRate, 50_000)
 	c.Counts.setDefaults()
 	c.Sweeps.setDefaults()
-	if c.ScanPool == nil {
-		c.ScanPool = c.DiskPool
-	}
 	if c.Retention == 0 {
 		c.Retention = 10 * time.Minute
 	}
@@ -191,42 +179,6 @@ func (c *Config) setDefaults() {
 	}
 	if c.DiskWorkers == 0 {
 		c.DiskWorkers = 128
-	}
-	if c.MaintenancePool == nil {
-		c.MaintenancePool = c.DiskPool
-	}
-	if c.Cutoffs == nil {
-		c.Cutoffs = func() (Cutoffs, bool) { return Cutoffs{Requested: shard.MaxRevision}, true }
-	}
-	if c.LeasesKnownAlive == nil {
-		c.LeasesKnownAlive = func([]shard.LeaseID, shard.Revision) bool { return false }
-	}
-	if c.ChecksLeaseRights == nil {
-		c.ChecksLeaseRights = func() bool { return false }
-	}
-	if c.SendDatagram == nil {
-		c.SendDatagram = func(shard.NodeID, []byte) bool { return false }
-	}
-	if c.Vouch == nil {
-		c.Vouch = func(shard.NodeID) {}
-	}
-	if c.RoutedRevision == nil {
-		c.RoutedRevision = func() shard.Revision { return 0 }
-	}
-	if c.OwnWrites == nil {
-		c.OwnWrites = new(ownwrites.Log)
-	}
-	if c.Leases == nil {
-		c.Leases = noLeases{}
-	}
-	if c.Address == nil {
-		c.Address = func(shard.NodeID) string { return "" }
-	}
-	if c.DescriptorChanged == nil {
-		c.DescriptorChanged = func(shard.Descriptor, bool, uint64) {}
-	}
-	if c.LeaderChanged == nil {
-		c.LeaderChanged = func(shard.ID, raftgroup.Leadership) {}
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -129,7 +129,10 @@ func (p *eagerPool) Submit(step func()) {
 // published.
 func TestScanSeesThePartThatItHasWaitedFor(t *testing.T) {
 	pool := new(eagerPool)
-	h := newTestStore(t, func(cfg *Config) { pool.Env = cfg.Env.(*envtest.Env); cfg.DiskPool = pool })
+	h := newTestStore(t, func(cfg *Config) {
+		pool.Env = cfg.Env.(*envtest.Env)
+		cfg.DiskPool, cfg.ScanPool = pool, pool
+	})
 	_, g := h.addShard(8, "\x02m", "\x02q")
 	h.send(target(8), part(1, "\x02n"))
 	g.apply(t)

@@ -12,14 +12,18 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kiloraft/kiloraft/access/overload"
 	"github.com/kiloraft/kiloraft/access/ratelimit"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
+	"github.com/kiloraft/kiloraft/router/ownwrites"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/policyseq"
+	"github.com/kiloraft/kiloraft/shard/quarantine"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -347,12 +351,10 @@ func newTestStoreAt(t testing.TB, version clusterversion.Version, adjust ...func
 			t.Error(err)
 		}
 	})
-	cfg := Config{Node: 1, Env: h.env, Engine: h.engine, Revisions: h.revisions, DiskPool: h.env,
-		Address: func(n shard.NodeID) string { return fmt.Sprintf("node%d:7400", n) },
-		DescriptorChanged: func(d shard.Descriptor, leading bool, term uint64) {
-			h.changes = append(h.changes, fmt.Sprintf("shard %d epoch %v leading %v term %d", d.ID, d.Epoch, leading, term))
-		}}
-	wireAsNode(&cfg)
+	cfg := nodeConfig(h.env, h.engine, h.revisions, h.env)
+	cfg.DescriptorChanged = func(d shard.Descriptor, leading bool, term uint64) {
+		h.changes = append(h.changes, fmt.Sprintf("shard %d epoch %v leading %v term %d", d.ID, d.Epoch, leading, term))
+	}
 	for _, f := range adjust {
 		f(&cfg)
 	}
@@ -363,14 +365,52 @@ func newTestStoreAt(t testing.TB, version clusterversion.Version, adjust ...func
 	return h
 }
 
-// wireAsNode sets the optional hooks that every node sets, as in a cluster that is near and has no users or limits.
-func wireAsNode(c *Config) {
-	c.RoundTrip, c.MayBeStandby = new(retry.RoundTrip), new(atomic.Bool)
-	c.Rates = ratelimit.New(c.Env.Now, nil)
-	c.HeardPolicy = policyseq.NewHeard(c.Engine.Gate(), func() {})
-	c.MetaWritten = func(_, _ []byte) {}
-	c.MetaRecovered = func() bool { return false }
+// nodeConfig returns the configuration of node 1 in a new cluster that is near and has no users, limits or leases.
+// It is replicatest.Config for this package, which that one imports.
+func nodeConfig(e env.Env, engine *storage.Engine, revisions RevisionClient, pool env.Queue) Config {
+	return Config{
+		Node: 1, Env: e, Engine: engine, DiskPool: pool, ScanPool: pool, MaintenancePool: pool, Revisions: revisions,
+		Leases: noLeases{}, Oracle: absentOracle{}, Lessor: absent{}, LeaseRights: absent{}, Shards: absent{},
+		Router: absent{},
+
+		RoundTrip:    new(retry.RoundTrip),
+		OwnWrites:    new(ownwrites.Log),
+		Overload:     &overload.Monitor{Now: env.Stopwatch(e)},
+		Rates:        ratelimit.New(e.Now, nil),
+		HeardPolicy:  policyseq.NewHeard(engine.Gate(), func() {}),
+		Quarantine:   new(quarantine.Set),
+		MayBeStandby: new(atomic.Bool),
+
+		Address:           func(n shard.NodeID) string { return fmt.Sprintf("node%d:7400", n) },
+		ChecksLeaseRights: func() bool { return false },
+		Cutoffs:           func() (Cutoffs, bool) { return Cutoffs{}, true },
+		DescriptorChanged: func(shard.Descriptor, bool, uint64) {},
+		LeaderChanged:     func(shard.ID, raftgroup.Leadership) {},
+		LeasesKnownAlive:  func([]shard.LeaseID, shard.Revision) bool { return false },
+		MetaRecovered:     func() bool { return false },
+		MetaWritten:       func(_, _ []byte) {},
+		RoutedRevision:    func() shard.Revision { return 0 },
+		SendDatagram:      func(shard.NodeID, []byte) bool { return false },
+		UnixNow:           func() uint64 { return 0 },
+		Vouch:             func(shard.NodeID) {},
+	}
 }
+
+// absent stands for the parts of a node that a test does not reach. A call panics.
+type absent struct {
+	Lessor
+	LeaseRights
+	Shards
+	Router
+}
+
+// absentOracle is apart from absent, because the lessor has a method Serve, too.
+type absentOracle struct{ RevisionOracle }
+
+// noLeases is the Leases of a cluster in which none is alive.
+type noLeases struct{}
+
+func (noLeases) Dead(ids []shard.LeaseID, done func([]shard.LeaseID, error)) { done(ids, nil) }
 
 // newTestShard returns a store that leads shard 7 over the user keys [b, m).
 func newTestShard(t testing.TB, adjust ...func(*Config)) (*testStore, *Replica, *fakeGroup) {

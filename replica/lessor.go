@@ -31,12 +31,9 @@ func (s *Store) serveLeases(r *Replica, q *shard.Request, c *shard.Command, st *
 		s.replyLeases(id, &res, r.withAddress(err), reply)
 	}
 	var err error
-	switch {
-	case s.cfg.Lessor == nil:
-		err = &shard.InvalidError{Field: "lease", Reason: "is not served by this node"}
-	case st == nil:
+	if st == nil {
 		err = s.cfg.Lessor.Serve(term, *c, done)
-	default:
+	} else {
 		st.mu.Lock()
 		if err = shard.ErrDropped; !st.closed {
 			err = s.cfg.Lessor.Serve(term, *c, done)

@@ -235,7 +235,7 @@ const endOrphansTimeout = 5 * time.Second
 // ReportOrphans names to the lessor the leases of those keys that this node leads and a recovery may have
 // concerned. If that fails, the next pass over the index repeats it. A restore grants its leases after their keys.
 func (s maintainedStore) ReportOrphans(keys []shard.LeasedKey) {
-	if len(keys) == 0 || s.cfg.MetaRecovered == nil {
+	if len(keys) == 0 {
 		return
 	}
 	var ids []shard.LeaseID

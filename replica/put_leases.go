@@ -158,8 +158,3 @@ func (w *write) checkLeasesEarly() {
 		}
 	})
 }
-
-// noLeases is the default of Config.Leases.
-type noLeases struct{}
-
-func (noLeases) Dead(ids []shard.LeaseID, done func([]shard.LeaseID, error)) { done(ids, nil) }

@@ -312,7 +312,9 @@ func TestUnindexedKeysLastUntilTheIndexIsComplete(t *testing.T) {
 
 func TestIndexFindsTheKeyToSplitAt(t *testing.T) {
 	disk := envtest.New(1) // it runs no step, so no key is read
-	h := &countTest{testStore: newTestStore(t, func(c *Config) { c.Counts.SegmentKeys, c.DiskPool = 128, disk })}
+	h := &countTest{testStore: newTestStore(t, func(c *Config) {
+		c.Counts.SegmentKeys, c.DiskPool, c.ScanPool, c.MaintenancePool = 128, disk, disk, disk
+	})}
 	h.r, h.g = h.addShard(countedShard, "\x02", "\x03")
 	h.fill(0, 4000)
 	h.settle()

@@ -129,14 +129,13 @@ func (n *node) start() {
 			n.t.Fatal(err)
 		}
 	}
-	cfg := Config{Node: 1, Env: n.env, Engine: n.engine, Revisions: &n.revisions, Leases: everyLeaseAlive{},
-		DiskPool: n.env.NewPool("reads", 128), Retention: n.retention, GCRate: 1 << 30,
-		DescriptorChanged: func(d shard.Descriptor, leading bool, _ uint64) {
-			if leading {
-				n.leads <- d.ID
-			}
-		}}
-	wireAsNode(&cfg)
+	cfg := nodeConfig(n.env, n.engine, &n.revisions, n.env.NewPool("reads", 128))
+	cfg.Leases, cfg.Retention, cfg.GCRate = everyLeaseAlive{}, n.retention, 1<<30
+	cfg.DescriptorChanged = func(d shard.Descriptor, leading bool, _ uint64) {
+		if leading {
+			n.leads <- d.ID
+		}
+	}
 	n.store = NewStore(cfg)
 	host := hostConfig(n.store, noTransport{}, 1)
 	host.Workers = n.workers

@@ -21,7 +21,7 @@ type RevisionOracle interface {
 // serveRevisions passes a command on to the oracle. It takes nothing from the budget for reads:
 // the oracle bounds its waiting requests, and all writes of the cluster depend on it.
 func (s *Store) serveRevisions(r *Replica, id uint64, c *shard.Command, reply func(shard.Response)) {
-	if r.shardID != shard.MetaID || s.cfg.Oracle == nil {
+	if r.shardID != shard.MetaID {
 		s.fail(id, &shard.InvalidError{Field: "command", Reason: "is for the meta shard"}, reply)
 		return
 	}

@@ -39,7 +39,7 @@ func (m stateMachine) Apply(b *storage.Batch, position raftgroup.Position, op []
 	restoring, epoch := m.machine.State().Restoring(), m.machine.State().Descriptor.Epoch
 	role, total := m.machine.State().Role, m.machine.State().Bytes
 	res, err := m.machine.Apply(b, position, op)
-	if res.Found && m.shardID == shard.MetaID && m.store.cfg.MetaWritten != nil {
+	if res.Found && m.shardID == shard.MetaID {
 		m.reportMetaWrite(op)
 	}
 	if m.machine.State().Role != role {
@@ -277,8 +277,8 @@ func (r *Replica) publish() {
 	r.resolver.statePublished(&before, s)
 	r.restoring.Store(s.Restoring())
 	r.roleMode.Store(uint32(s.Role.Mode))
-	if hint := r.store.cfg.MayBeStandby; hint != nil && s.Role.Mode.Replays() {
-		hint.Store(true)
+	if s.Role.Mode.Replays() {
+		r.store.cfg.MayBeStandby.Store(true)
 	}
 	r.gcThreshold.Store(uint64(s.GCThreshold))
 	r.lastRevision.Store(uint64(s.LastRevision))

@@ -8,6 +8,7 @@ import (
 	"github.com/kiloraft/kiloraft/access/quota"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/require"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/replica/internal/feed"
 	"github.com/kiloraft/kiloraft/replica/internal/maintenance"
@@ -70,6 +71,7 @@ type Store struct {
 // closes the store.
 func NewStore(cfg Config) *Store {
 	cfg.setDefaults()
+	require.Fields(cfg, "CommandVersion")
 	s := &Store{cfg: cfg, gate: cfg.Engine.Gate()}
 	s.readBudget = budget{countMax: cfg.ReadsMax, bytesMax: cfg.ReadBytesMax}
 	s.writeBudget = budget{countMax: cfg.WritesMax, bytesMax: cfg.WriteBytesMax}

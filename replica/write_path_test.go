@@ -117,9 +117,9 @@ func (p *writePath) startNode(b *testing.B, network *transporttest.Network, dir 
 	if err := n.engine.Commit(batch); err != nil {
 		b.Fatal(err)
 	}
-	cfg := Config{Node: id, Env: n.env, Engine: n.engine, Revisions: &p.revisions, DiskPool: n.env.NewPool("reads", 2),
-		DescriptorChanged: func(d shard.Descriptor, leading bool, term uint64) { p.leads(n, d.ID, leading, term) }}
-	wireAsNode(&cfg)
+	cfg := nodeConfig(n.env, n.engine, &p.revisions, n.env.NewPool("reads", 2))
+	cfg.Node = id
+	cfg.DescriptorChanged = func(d shard.Descriptor, leading bool, term uint64) { p.leads(n, d.ID, leading, term) }
 	n.store = NewStore(cfg)
 	if n.transport, err = network.Join(id, 1); err != nil {
 		b.Fatal(err)

@@ -20,6 +20,7 @@ import (
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/transporttest"
 	"github.com/kiloraft/kiloraft/replica"
+	"github.com/kiloraft/kiloraft/replica/replicatest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
@@ -84,7 +85,9 @@ func startMeta(b *testing.B, peers peering, kv *unreachable) []*metaNode {
 		}
 		n.oracle = NewOracle(OracleConfig{Meta: func() (Meta, bool) { return MetaIn(n.store) }, Now: n.env.Now})
 		n.client = NewClient(ClientConfig{Env: n.env, Queue: n.env.NewQueue("revisions"), KV: kv, Oracle: n.oracle, Datagrams: n})
-		n.store = replica.NewStore(replica.Config{Node: id, Env: n.env, Engine: n.engine, Revisions: n.client, Oracle: n.oracle, DiskPool: n.env.NewPool("reads", 2)})
+		cfg := replicatest.Config(n.env, n.engine, n.env.NewPool("reads", 2))
+		cfg.Node, cfg.Revisions, cfg.Oracle = id, n.client, n.oracle
+		n.store = replica.NewStore(cfg)
 		to := peers.join(n)
 		if n.host, err = raftgroup.NewHost(raftgroup.Config{Node: id, Incarnation: 1, Env: n.env, Engine: n.engine, Transport: to,
 			NewMachine: n.store.NewMachine, ReserveSpan: n.store.ReserveSpan, OnDatagram: n.client.ReceiveDatagram,

@@ -17,6 +17,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/replica"
+	"github.com/kiloraft/kiloraft/replica/replicatest"
 	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/shard"
@@ -113,5 +114,7 @@ func newEmptyStore(t *testing.T) *replica.Store {
 		}
 	})
 	engine.Gate().Raise(clusterversion.Newest, clusterversion.Newest) // nothing is stored
-	return replica.NewStore(replica.Config{Node: 1, Env: loop, Engine: engine, Revisions: noRevisions{}, DiskPool: loop})
+	cfg := replicatest.Config(loop, engine, loop)
+	cfg.Revisions = noRevisions{}
+	return replica.NewStore(cfg)
 }

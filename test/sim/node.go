@@ -248,6 +248,7 @@ func (n *Node) serve(id storage.Identity) {
 		Locality: n.locality, Member: n.member(), MemberCaller: (*peerCalls)(n), ProcessorTime: c.cpu.attach(n.env),
 		Links: n.linksDialer(), Logger: c.logger(n.Name), Stop: n.stop, CommandVersion: commandVersion, IgnorePolicy: !c.hasPolicy,
 		Raft: n.raftConfig(), AdvanceBoundBy: c.advanceBoundBy, FeedBytes: c.feedBytes, Counts: c.countConfig(n), Sweeps: c.sweeps, NamedLeaseKeysMax: c.namedLeaseKeysMax,
+		UnixNow: func() uint64 { return 0 }, MayBeStandby: new(atomic.Bool),
 		WrapMachine: func(g *raftgroup.Group, m raftgroup.Machine) raftgroup.Machine {
 			if n.outdated { // it must reach nobody, so what it does by itself does not matter
 				return m

@@ -3,6 +3,7 @@ package feed
 import (
 	"cmp"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -45,6 +46,7 @@ func newHarness(t *testing.T, memoryBytes int) *harness {
 		t.Fatal(err)
 	}
 	h.hub = NewHub(Config{Env: e, MemoryBytes: memoryBytes, Newest: func() shard.Revision { return h.last },
+		Replace: func(*shard.Event) *shard.Event { return nil }, Logger: slog.New(slog.DiscardHandler),
 		AskNewest: func(done func(shard.Revision, error)) {
 			newest := h.newest
 			h.oracle.Submit(func() { done(newest, nil) })

@@ -11,17 +11,18 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/require"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// Config configures a node's Hub. Its functions must not block.
+// Config configures a node's Hub. Its functions must not block. Only the bounds are optional.
 type Config struct {
 	Env env.Env
 	// Newest returns a revision that is known to be allocated.
 	Newest func() shard.Revision
 	// AskNewest calls done once, with a revision that none was above when it was called.
 	AskNewest func(done func(shard.Revision, error))
-	// Replace, unless it is nil, returns the put that an event replaces if that is in a cache, else nil. It may keep the event's value.
+	// Replace returns the put that an event replaces if that is in a cache, else nil. It may keep the event's value.
 	Replace func(*shard.Event) *shard.Event
 	// MemoryBytes bounds each of these: all rings of the node, the events on their way there, the previous values that
 	// are read for those, and one list of history. All kept lists together get half as much again. Default 8 MiB.
@@ -30,7 +31,7 @@ type Config struct {
 	// SubscriptionBytes bounds the subscriptions of the node. One stream may have half of it. Modest streams may
 	// exceed it by an eighth. Default 256 MiB.
 	SubscriptionBytes int
-	// Logger, unless it is nil, is told at most once a minute that subscriptions are refused.
+	// Logger is told at most once a minute that subscriptions are refused.
 	Logger *slog.Logger
 }
 
@@ -81,9 +82,7 @@ type inbox struct {
 func NewHub(cfg Config) *Hub {
 	cfg.MemoryBytes = cmp.Or(cfg.MemoryBytes, 8<<20)
 	cfg.SubscriptionBytes = cmp.Or(cfg.SubscriptionBytes, 256<<20)
-	if cfg.Replace == nil {
-		cfg.Replace = func(*shard.Event) *shard.Event { return nil }
-	}
+	require.Fields(cfg)
 	h := &Hub{cfg: cfg, queue: cfg.Env.NewQueue("feeds"), feeds: map[shard.Target]*Feed{}, unverified: list.New(),
 		streams: map[*Stream]struct{}{}}
 	h.turnStep = h.turn

@@ -75,7 +75,7 @@ func (st *Stream) Subscribe(
 }
 
 func (h *Hub) warnLocked(problem string) {
-	if now := h.cfg.Env.Now(); now >= h.nextWarning && h.cfg.Logger != nil {
+	if now := h.cfg.Env.Now(); now >= h.nextWarning {
 		h.nextWarning = now + time.Minute
 		h.cfg.Logger.Warn(problem + "; raise --memory, or watch ranges instead of single keys")
 	}
