@@ -61,7 +61,6 @@ func TestAcceptLossKeepsTheCommitsBeforeTheDamage(t *testing.T) {
 func TestAcceptLossOfTheManifestsEnd(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	e := open(t, Config{FS: fs})
-	raise(t, e, v3)
 	for n := range 3 {
 		if putKey(t, e, n, 10); n < 2 {
 			mustFlush(t, e)
@@ -90,7 +89,8 @@ func TestAcceptLossLeavesASoundStoreAlone(t *testing.T) {
 // Work that Pebble begins by itself would meet the corrupt table, and end the process before the pardon.
 func TestAcceptLossReadsNoTableByItself(t *testing.T) {
 	e := open(t, Config{AcceptLoss: true})
-	const tables = 60 // more than level 0 takes before a node's writes stop
+	ownTables := len(readStoreFiles(t, e.cfg.FS).named(".sst")) // with the active version, which Open reads
+	const tables = 60                                           // more than level 0 takes before a node's writes stop
 	for n := range tables {
 		b := e.NewBatch()
 		b.PutVersion(userKey("k"), shard.Revision(n+1), VersionHeader{}, nil)
@@ -104,7 +104,7 @@ func TestAcceptLossReadsNoTableByItself(t *testing.T) {
 	}
 	closeEngine(t, e)
 	files := readStoreFiles(t, e.cfg.FS)
-	for _, table := range files.named(".sst") {
+	for _, table := range files.named(".sst")[ownTables:] {
 		files = files.flipped(table, len(files[table])-3, 0)
 	}
 	files = files.with(condemnedFileName, []byte("a table is corrupt"))

@@ -22,14 +22,6 @@ import (
 
 const largeValueBytes = 4 << 10
 
-// openSeparating opens a store in which cluster version 4 is active.
-func openSeparating(t *testing.T, cfg Config) *Engine {
-	t.Helper()
-	e := open(t, cfg)
-	raise(t, e, clusterversion.V4)
-	return e
-}
-
 func numberedKey(n int) []byte { return userKey(fmt.Sprintf("k%05d", n)) }
 
 // largeValue returns bytes that cannot be compressed, and differ for each key and revision.
@@ -105,7 +97,7 @@ func keepUpUntil(t *testing.T, e *Engine, what string, holds func(Stats) bool) {
 // Each state of an upgrade is left by a power failure, with values in files and in the WAL.
 func TestBlobFilesBeginWithVersion4(t *testing.T) {
 	fs := vfs.NewCrashableMem()
-	e, rev := open(t, Config{FS: fs}), shard.Revision(0)
+	e, rev := open(t, Config{FS: fs, InitialVersion: v1}), shard.Revision(0)
 	writeAndCrash := func(state string, wantBlobs bool) {
 		t.Helper()
 		putLarge(t, e, 20, 1, rev+1)
@@ -137,7 +129,7 @@ func TestBlobFilesBeginWithVersion4(t *testing.T) {
 }
 
 func TestOnlyLargeVersionsAreSeparated(t *testing.T) {
-	e := openSeparating(t, Config{})
+	e := open(t, Config{})
 	commit(t, e, func(b *Batch) {
 		b.set(logKey(testShard, 11), largeValue(0, 1))
 		b.PutUnversioned([]byte("\x01record"), largeValue(1, 1))
@@ -164,7 +156,7 @@ func (fs *blobReadsFS) Open(name string, options ...vfs.OpenOption) (vfs.File, e
 
 func TestWalksFetchNoValue(t *testing.T) {
 	fs := &blobReadsFS{FS: vfs.NewMem()}
-	e := openSeparating(t, Config{FS: fs})
+	e := open(t, Config{FS: fs})
 	putLarge(t, e, 100, 1, 1)
 	putLarge(t, e, 50, 1, 2)
 	commit(t, e, func(b *Batch) {
@@ -218,7 +210,7 @@ func TestWalksFetchNoValue(t *testing.T) {
 
 // A key with a lease, and one that an import has brought, do not have the KeyMeta that follows from their revision.
 func TestKeyMetaOfSeparatedValues(t *testing.T) {
-	e := openSeparating(t, Config{})
+	e := open(t, Config{})
 	metas := []shard.KeyMeta{createdAt(9), {CreateRevision: 9, Version: 1, Lease: 5}, {CreateRevision: 4, Version: 1}, {CreateRevision: 9, Version: 2}}
 	commit(t, e, func(b *Batch) {
 		for n, meta := range metas {
@@ -240,7 +232,7 @@ func TestSpaceOfBlobFilesComesBack(t *testing.T) {
 	cputest.Long(t)
 	t.Parallel()
 	const keys, live = 400, 400 * largeValueBytes
-	e := openSeparating(t, Config{blobAgeMin: 1100 * time.Millisecond}) // Pebble counts whole seconds
+	e := open(t, Config{blobAgeMin: 1100 * time.Millisecond}) // Pebble counts whole seconds
 	putLarge(t, e, keys, 1, 1)
 	mustFlush(t, e)
 	putLarge(t, e, keys, 2, 2)
@@ -271,12 +263,12 @@ func TestSpaceOfBlobFilesComesBack(t *testing.T) {
 // The tables of a snapshot are separated, although newer ones with references overlap them.
 func TestSnapshotIsSeparatedLater(t *testing.T) {
 	const keys = 200
-	source := openSeparating(t, Config{})
+	source := open(t, Config{})
 	commit(t, source, func(b *Batch) { b.PutReplicaState(testShard, testState(testShard, shard.UserSpan())) })
 	putLarge(t, source, keys, 1, 1)
 	mustFlush(t, source)
 
-	e := openSeparating(t, Config{blobAgeMin: time.Millisecond})
+	e := open(t, Config{blobAgeMin: time.Millisecond})
 	keepUpUntil(t, e, "the pass after the start", func(Stats) bool { return e.upkeep.passAt.IsZero() })
 	if err := receive(t, e, testShard, 1, export(t, source, testShard)).Install(shard.Span{}); err != nil {
 		t.Fatal(err)
@@ -317,7 +309,7 @@ func TestExcisedValuesAreFreed(t *testing.T) {
 		commit(t, source, func(b *Batch) {
 			b.PutReplicaState(testShard, testState(testShard, userSpan(fmt.Sprintf("k%05d", left), "")))
 		})
-		e := openSeparating(t, Config{blobAgeMin: time.Millisecond})
+		e := open(t, Config{blobAgeMin: time.Millisecond})
 		putLarge(t, e, 200, 1, 1)
 		mustCompact(t, e)
 		if err := receive(t, e, testShard, 1, export(t, source, testShard)).Install(shard.Span{}); err != nil {
@@ -329,7 +321,7 @@ func TestExcisedValuesAreFreed(t *testing.T) {
 }
 
 func TestDiskBytesHaveTheWALAndOldBlobFiles(t *testing.T) {
-	e := openSeparating(t, Config{})
+	e := open(t, Config{})
 	check := func(when string) {
 		t.Helper()
 		if s := e.Stats(); s.DiskBytes < max(100*largeValueBytes, s.TableBytes) {
@@ -347,7 +339,7 @@ func TestDiskBytesHaveTheWALAndOldBlobFiles(t *testing.T) {
 }
 
 func TestCopyHasItsBlobFiles(t *testing.T) {
-	e := openSeparating(t, Config{})
+	e := open(t, Config{})
 	putLarge(t, e, 100, 1, 1)
 	mustFlush(t, e)
 	dir, err := e.SetAside()
@@ -366,7 +358,7 @@ func TestCopyHasItsBlobFiles(t *testing.T) {
 
 // storeWithBlobFile returns a stopped store with one blob file.
 func storeWithBlobFile(t *testing.T) (files storeFiles, name string) {
-	e := openSeparating(t, Config{FS: storeFiles{}.disk(t)})
+	e := open(t, Config{FS: storeFiles{}.disk(t)})
 	putLarge(t, e, 20, 1, 1)
 	closeEngine(t, e)
 	files = readStoreFiles(t, e.cfg.FS)
@@ -426,7 +418,7 @@ func TestCorruptBlobFileCondemnsTheStore(t *testing.T) {
 func TestCorruptBlobFileInACopy(t *testing.T) {
 	files, name := storeWithBlobFile(t)
 	fs := files.flipped(name, 300, 0).disk(t)
-	if err := writeFormatFile(fs, "store", formatFile{storeSetAside, clusterversion.V4}); err != nil {
+	if err := writeFormatFile(fs, "store", formatFile{storeSetAside, clusterversion.Oldest}); err != nil {
 		t.Fatal(err)
 	}
 	v := open(t, Config{FS: fs, SetAside: true}).NewView()

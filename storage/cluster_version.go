@@ -70,6 +70,17 @@ func (e *Engine) RaiseActive(v clusterversion.Version, done func()) error {
 	})
 }
 
+// writeInitialVersion makes the active version of a new store durable. It precedes the format file's "ready", so a crash
+// leaves no complete store below its initial version. An error means that the engine has failed.
+func (e *Engine) writeInitialVersion(v clusterversion.Version) error {
+	b := e.NewBatch()
+	b.set(activeVersionKey(), appendActiveVersion(nil, v))
+	if err := e.Commit(b); err != nil {
+		return err
+	}
+	return e.syncWAL()
+}
+
 // recordSyncs begins to keep the file SYNCED, if the active version has it.
 func (e *Engine) recordSyncs() {
 	if e.gate.IsActive(clusterversion.V3) {

@@ -93,7 +93,7 @@ func (c *Config) setDefaults() {
 		c.NewestVersion = clusterversion.Newest
 	}
 	if c.InitialVersion == 0 {
-		c.InitialVersion = clusterversion.Oldest
+		c.InitialVersion = min(clusterversion.Oldest, c.NewestVersion)
 	}
 	if c.TablesOpenMax == 0 {
 		c.TablesOpenMax = 2000

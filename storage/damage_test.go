@@ -90,7 +90,7 @@ func putKey(t testing.TB, e *Engine, n, valueBytes int) {
 // killedAfterPuts returns the files of a store that was killed after synced puts of several writers.
 func killedAfterPuts(t *testing.T, v clusterversion.Version, writers, puts, valueBytes int) storeFiles {
 	fs := vfs.NewCrashableMem()
-	e := open(t, Config{FS: fs})
+	e := open(t, Config{FS: fs, InitialVersion: v1})
 	raise(t, e, v)
 	// The memtable grows until it holds the puts, so that they are all in one WAL.
 	for size := 256 << 10; size < 2*puts*valueBytes; size *= 2 {
@@ -202,7 +202,7 @@ func (fs *stuckFlushFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, 
 func killedWithThreeWALs(t *testing.T, v clusterversion.Version) (files storeFiles, wals []string) {
 	mem := vfs.NewCrashableMem()
 	fs := &stuckFlushFS{FS: mem}
-	e := open(t, Config{FS: fs})
+	e := open(t, Config{FS: fs, InitialVersion: v1})
 	raise(t, e, v)
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
@@ -249,7 +249,6 @@ func TestStoppedStoreNeedsNoWAL(t *testing.T) {
 func TestDamageToAStoppedStoreIsRefused(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	e := open(t, Config{FS: fs})
-	raise(t, e, v3)
 	putKey(t, e, 1, 100)
 	closeEngine(t, e)
 	files := readStoreFiles(t, fs.CrashClone(vfs.CrashCloneCfg{}))
@@ -269,10 +268,9 @@ func TestDamageToAStoppedStoreIsRefused(t *testing.T) {
 // disk also crashes while a store is opened.
 func TestCrashIsNoDamage(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
-	for _, v := range []clusterversion.Version{v2, v3} {
+	for _, v := range []clusterversion.Version{v2, v3, clusterversion.Oldest} {
 		fs := &busyMemFS{MemFS: vfs.NewCrashableMem()}
-		e := open(t, Config{FS: fs, MemoryBytes: memoryBytesMin})
-		raise(t, e, v)
+		e := open(t, Config{FS: fs, MemoryBytes: memoryBytesMin, InitialVersion: v})
 		var acknowledged [4]atomic.Uint64
 		var stop atomic.Bool
 		var writers sync.WaitGroup
@@ -325,7 +323,7 @@ func TestWALInAValueIsNoWitness(t *testing.T) {
 	files := killedAfterPuts(t, v2, 1, 10, 10)
 	name := files.newest(".log")
 	fs := vfs.NewCrashableMem()
-	e := open(t, Config{FS: fs})
+	e := open(t, Config{FS: fs, InitialVersion: v1})
 	commitSync(t, e, func(b *Batch) {
 		b.PutVersion(userKey("k"), 1, VersionHeader{}, append(bytes.Clone(files[name]), "end"...))
 	})

@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -26,13 +27,15 @@ func TestStoreOnARealDisk(t *testing.T) {
 	if err != nil || info.Mode().Perm() != 0o700 {
 		t.Fatalf("the store's directory has mode %v, %v", info.Mode(), err)
 	}
+	opened := e.Stats()
 	for i := range 2000 {
 		commit(t, e, func(b *Batch) {
 			b.PutVersion(userKey(fmt.Sprintf("k%04d", i)), shard.Revision(i+1), VersionHeader{}, make([]byte, 100))
 		})
 	}
 	commitSync(t, e, func(b *Batch) { b.PutIdentity(Identity{Node: 7, Incarnation: 1}) })
-	if s := e.Stats(); s.WALSyncs == 0 || s.Commits != 2001 || s.WALBytes == 0 || s.DiskBytes == 0 || s.MemtableBytes == 0 {
+	if s := e.Stats(); s.WALSyncs == opened.WALSyncs || s.Commits != opened.Commits+2001 || s.WALBytes == 0 ||
+		s.DiskBytes == 0 || s.MemtableBytes == 0 {
 		t.Errorf("stats %+v", s)
 	}
 	if _, err := Open(cfg); !errors.Is(err, ErrLocked) {
@@ -170,17 +173,33 @@ func quietConfig() Config {
 	return cfg
 }
 
-// The first start crashes at every sync and rename. The store can be opened each time.
+// The first start crashes at every sync and rename. The store can be opened each time, and has its initial version.
 func TestOpenAfterACrashWhileMaking(t *testing.T) {
-	fs := &crashingFS{FS: vfs.NewCrashableMem()}
-	closeEngine(t, open(t, Config{FS: fs, Dir: "a/b/store"}))
-	if len(fs.clones()) < 5 {
-		t.Fatalf("only %d moments to crash at", len(fs.clones()))
-	}
-	for _, clone := range fs.clones() {
-		e := open(t, Config{FS: clone, Dir: "a/b/store"})
-		commitSync(t, e, func(b *Batch) { b.PutIdentity(Identity{Node: 1}) })
-		closeEngine(t, e)
+	for _, simulated := range []bool{false, true} {
+		config := func(fs vfs.FS) Config {
+			if simulated {
+				return Config{FS: fs, Dir: "a/b/store", Simulated: true, Env: envtest.New(1)}
+			}
+			return Config{FS: fs, Dir: "a/b/store"}
+		}
+		fs := &crashingFS{FS: vfs.NewCrashableMem()}
+		first := open(t, config(fs))
+		fs.crash()
+		closeEngine(t, first)
+		if len(fs.clones()) < 5 {
+			t.Fatalf("only %d moments to crash at", len(fs.clones()))
+		}
+		for i, clone := range fs.clones() {
+			e := open(t, config(clone))
+			if got := e.Gate().State(); got.Minimum != clusterversion.Oldest || got.Active != clusterversion.Oldest {
+				t.Errorf("simulated: %t, crash %d: the store has %+v", simulated, i, got)
+			}
+			commit(t, e, func(b *Batch) { b.PutIdentity(Identity{Node: 1}) })
+			if err := e.syncWAL(); err != nil {
+				t.Fatal(err)
+			}
+			closeEngine(t, e)
+		}
 	}
 }
 

@@ -10,7 +10,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage/internal/disk"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
@@ -144,7 +143,6 @@ func TestFootprintFollowsTheLoad(t *testing.T) {
 	cputest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		e, began, keys := open(t, Config{MemoryBytes: 192 << 20}), time.Now(), 0
-		raise(t, e, clusterversion.V9)
 		run := func(seconds, putsPerSecond int) {
 			for range seconds {
 				for range putsPerSecond {
@@ -185,7 +183,6 @@ func TestShrinkingLosesNoWrite(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	fs := &stuckFlushFS{FS: mem}
 	e := open(t, Config{FS: fs})
-	raise(t, e, clusterversion.V9)
 	putKey(t, e, 0, 5<<20)
 	mustFlush(t, e)
 	for e.db.Metrics().Flush.NumInProgress > 0 {

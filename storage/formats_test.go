@@ -50,7 +50,7 @@ func TestFormatOfDigests(t *testing.T) {
 
 // The dump has every key that these writes leave in Pebble, so it also shows an index that is added to them.
 func TestFormatOfStoredReplica(t *testing.T) {
-	e := open(t, Config{})
+	e := open(t, Config{InitialVersion: v1})
 	commit(t, e, func(b *Batch) {
 		state := testState(5, userSpan("a", "c"))
 		addTransactions(b, state, 300, 3)

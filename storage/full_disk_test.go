@@ -193,8 +193,8 @@ func TestMemtablesFitTheDisk(t *testing.T) {
 // A key that was overwritten many times is found by its tables. Many small keys are not.
 func TestLargestKeys(t *testing.T) {
 	cputest.Long(t)
-	t.Run("in tables", func(t *testing.T) { testLargestKeys(t, open(t, Config{})) })
-	t.Run("in blob files", func(t *testing.T) { testLargestKeys(t, openSeparating(t, Config{})) })
+	t.Run("in tables", func(t *testing.T) { testLargestKeys(t, open(t, Config{InitialVersion: v3})) })
+	t.Run("in blob files", func(t *testing.T) { testLargestKeys(t, open(t, Config{})) })
 }
 
 func testLargestKeys(t *testing.T, e *Engine) {

@@ -11,12 +11,6 @@ import (
 	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
-func openWithCopies(t *testing.T) *Engine {
-	e := open(t, Config{})
-	raise(t, e, clusterversion.V14)
-	return e
-}
-
 // putUpdates writes keys at a revision. Stores with another history give the same versions other headers.
 func putUpdates(t *testing.T, e *Engine, keys, valueBytes int, rev shard.Revision, history uint64) {
 	commit(t, e, func(b *Batch) {
@@ -70,7 +64,7 @@ func countHeaderCopies(t *testing.T, e *Engine) (copies int) {
 
 func TestKeysOfUpdatedValuesFetchNoValue(t *testing.T) {
 	for _, valueBytes := range []int{copiedRecordBytesMin, 10 * copiedRecordBytesMin} {
-		e := openWithCopies(t)
+		e := open(t, Config{})
 		putUpdates(t, e, 20, valueBytes, 2, 100)
 		mustFlush(t, e)
 		putUpdates(t, e, 20, valueBytes, 3, 200)
@@ -86,8 +80,7 @@ func TestKeysOfUpdatedValuesFetchNoValue(t *testing.T) {
 }
 
 func TestHeaderCopiesBeginWithVersion14(t *testing.T) {
-	early, late := openWithCopies(t), open(t, Config{})
-	raise(t, late, clusterversion.V13)
+	early, late := open(t, Config{}), open(t, Config{InitialVersion: clusterversion.V13})
 	if err := late.RaiseMinimum(clusterversion.V14); err != nil {
 		t.Fatal(err)
 	}
@@ -115,7 +108,7 @@ func TestHeaderCopiesBeginWithVersion14(t *testing.T) {
 func TestHeaderCopiesGoWithTheirVersions(t *testing.T) {
 	const versions = rangeVersionsMin + 100
 	for _, deletesMax := range []int{7, rangeVersionsMin, 10 * versions} { // the second deletes a range
-		e := openWithCopies(t)
+		e := open(t, Config{})
 		putUpdates(t, e, 3, copiedRecordBytesMin, 2, 100)
 		for rev := shard.Revision(3); rev <= versions; rev++ {
 			putUpdates(t, e, 1, copiedRecordBytesMin, rev, uint64(rev))
@@ -137,7 +130,7 @@ func TestHeaderCopiesGoWithTheirVersions(t *testing.T) {
 }
 
 func TestDiscardedSpanLeavesNoHeaderCopies(t *testing.T) {
-	e := openWithCopies(t)
+	e := open(t, Config{})
 	putUpdates(t, e, 20, copiedRecordBytesMin, 2, 100)
 	commit(t, e, func(b *Batch) { b.DeleteSpan(shard.Span{Start: numberedKey(5), End: shard.UserSpan().End}) })
 	if copies, fetched := countHeaderCopies(t, e), readKeysOnly(t, e, 2, 5); copies != 5 || fetched != 0 {
@@ -152,7 +145,7 @@ func TestSnapshotReplacesHeaderCopies(t *testing.T) {
 		staged bool
 	}{{0, false}, {10, true}, {10, false}, {100, false}} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
-			source, e := open(t, Config{}), openWithCopies(t)
+			source, e := open(t, Config{InitialVersion: clusterversion.V13}), open(t, Config{})
 			fill(t, source, userSpan("k", "k00150"), 0, "", 0)
 			putUpdates(t, source, c.keys, copiedRecordBytesMin, 2, 100)
 			putUpdates(t, e, 200, copiedRecordBytesMin, 2, 500)
@@ -179,7 +172,7 @@ func TestRestoredRowsHaveHeaderCopies(t *testing.T) {
 		meta := shard.KeyMeta{CreateRevision: 2, Version: uint64(n + 2)}
 		rows = rows.Append(numberedKey(n)[1:], make([]byte, copiedRecordBytesMin), 500, meta)
 	}
-	e := openWithCopies(t)
+	e := open(t, Config{})
 	commit(t, e, func(b *Batch) { b.IngestRows(&testState(7, shard.UserSpan()).Descriptor, rows) })
 	if readKeysOnly(t, e, 500, 100); countHeaderCopies(t, e) != 100 {
 		t.Errorf("%d copies", countHeaderCopies(t, e))
@@ -189,7 +182,7 @@ func TestRestoredRowsHaveHeaderCopies(t *testing.T) {
 func TestFormatOfHeaderCopies(t *testing.T) {
 	h := VersionHeader{Op: shard.OpID{Session: 7, Sequence: 300}}
 	h.KeyMeta = shard.KeyMeta{CreateRevision: 2, Version: 3, Lease: 9}
-	key, header := openWithCopies(t).headerCopy(userKey("k"), 500, h, copiedRecordBytesMin)
+	key, header := open(t, Config{}).headerCopy(userKey("k"), 500, h, copiedRecordBytesMin)
 	s := goldentest.NewSamples(t, "v14_header_copies", *update)
 	s.Bytes("key", key)
 	s.Bytes("value", header)

@@ -41,8 +41,7 @@ func (r *modelReplica) last() uint64 { return uint64(len(r.entries) - 1) }
 
 func newJournalStore(t *testing.T, v clusterversion.Version, replicas int, budget int64) *journalStore {
 	s := &journalStore{T: t, fs: vfs.NewCrashableMem()}
-	s.e = open(t, Config{FS: s.fs, MemoryBytes: memoryBytesMin})
-	raise(t, s.e, v)
+	s.e = open(t, Config{FS: s.fs, MemoryBytes: memoryBytesMin, InitialVersion: v})
 	s.j = NewJournal(s.e, 2, budget)
 	for i := range shard.ID(replicas) {
 		r := &modelReplica{state: testState(5+i, shard.UserSpan()), entries: entries(1, 0, firstIndex, 0), term: 1, held: firstIndex}
@@ -151,7 +150,7 @@ func journalKeys(t *testing.T, e *Engine) (keys [][]byte) {
 // Random appends, conflicts, applies, truncations and retirements, with crashes in between.
 func TestJournalAgreesWithAModel(t *testing.T) {
 	for seed := range uint64(3) {
-		s, random := newJournalStore(t, clusterversion.V9, 4, 3<<10<<seed), rand.New(rand.NewPCG(seed, 0))
+		s, random := newJournalStore(t, clusterversion.Oldest, 4, 3<<10<<seed), rand.New(rand.NewPCG(seed, 0))
 		s.e.entryCache.budget = 3 << 10 << seed
 		for step := range 500 {
 			r, conflict := s.replicas[random.IntN(1+random.IntN(4))], false
@@ -189,7 +188,7 @@ func TestJournalAgreesWithAModel(t *testing.T) {
 func TestCrashAtEachStepOfARetirement(t *testing.T) {
 	cputest.Long(t)
 	for _, lag := range []uint64{0, 1, math.MaxUint64} {
-		s := newJournalStore(t, clusterversion.V9, 2*retiredLogsPerStep+1, 1<<30)
+		s := newJournalStore(t, clusterversion.Oldest, 2*retiredLogsPerStep+1, 1<<30)
 		for range 3 {
 			s.round(s.replicas, lag)
 		}
@@ -208,7 +207,7 @@ func TestCrashAtEachStepOfARetirement(t *testing.T) {
 
 // The cache still has a run for indexes that a conflict has freed, and that the journal has filled again.
 func TestEntriesOfTheJournalAreNotEvicted(t *testing.T) {
-	s := newJournalStore(t, clusterversion.V9, 1, 1<<20)
+	s := newJournalStore(t, clusterversion.Oldest, 1, 1<<20)
 	r := s.replicas[0]
 	commit(t, s.e, func(b *Batch) { s.append(b, r, 11, 3, journalAppendBytesMax) })
 	r.term++
@@ -233,7 +232,7 @@ func TestJournalWaitsForItsClusterVersion(t *testing.T) {
 }
 
 func newWrittenJournalStore(t *testing.T) *journalStore {
-	s := newJournalStore(t, clusterversion.V9, 2, 1<<20)
+	s := newJournalStore(t, clusterversion.Oldest, 2, 1<<20)
 	for range 3 {
 		s.round(s.replicas, 2)
 	}
@@ -314,7 +313,7 @@ func TestRecordsAndMemoryOfTheJournal(t *testing.T) {
 		{"hardly one", 2000, 1, 2.05, true},
 		{"a follower is down", 32, math.MaxUint64, 2.05, true},
 	} {
-		s, random := newJournalStore(t, clusterversion.V9, c.replicas, budget), rand.New(rand.NewPCG(1, 0))
+		s, random := newJournalStore(t, clusterversion.Oldest, c.replicas, budget), rand.New(rand.NewPCG(1, 0))
 		before := s.e.records.Load()
 		for range rounds {
 			for i := range perRound {
@@ -341,7 +340,7 @@ func TestRecordsAndMemoryOfTheJournal(t *testing.T) {
 }
 
 func TestJournalKeepsToItsBudgetWithoutRetirements(t *testing.T) {
-	s := newJournalStore(t, clusterversion.V9, 1, 4<<10)
+	s := newJournalStore(t, clusterversion.Oldest, 1, 4<<10)
 	for i := range uint64(100) {
 		commit(t, s.e, func(b *Batch) { s.append(b, s.replicas[0], 11+i, 1, 100) })
 	}

@@ -32,7 +32,7 @@ func TestLineageContains(t *testing.T) {
 }
 
 func TestLineageKeepsTheLastStarts(t *testing.T) {
-	e := open(t, Config{})
+	e := open(t, Config{InitialVersion: v1})
 	start := func(incarnation uint64) Lineage {
 		commit(t, e, func(b *Batch) {
 			if err := e.StageStart(b, incarnation); err != nil {
@@ -88,7 +88,7 @@ func TestCondemnedStoreStaysRefused(t *testing.T) {
 
 // A command that reads a stopped store replays its journal, and so does a start that fails.
 func TestReplayDoesNotHideThatAStoreWentBack(t *testing.T) {
-	s := newJournalStore(t, clusterversion.V9, 20, 1<<20)
+	s := newJournalStore(t, clusterversion.Oldest, 20, 1<<20)
 	commit(t, s.e, func(b *Batch) { b.PutIdentity(Identity{Cluster: [16]byte{1}, Node: 1, Incarnation: 4}) })
 	s.round(s.replicas, 1)
 	image := Config{FS: s.crashed()}

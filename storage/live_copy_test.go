@@ -46,7 +46,6 @@ type copier struct {
 // newCopier has listed a store with two keys in tables and a third in the WAL.
 func newCopier(t *testing.T) *copier {
 	c := &copier{T: t, e: open(t, liveConfig(t.TempDir())), target: t.TempDir()}
-	raise(t, c.e, clusterversion.V9)
 	for range 2 {
 		c.put()
 		mustFlush(t, c.e)
@@ -201,12 +200,14 @@ func TestClosedStoreKeepsNothingForCopies(t *testing.T) {
 }
 
 func TestFormatOfLiveCopies(t *testing.T) {
-	e := open(t, liveConfig(t.TempDir()))
+	cfg := liveConfig(t.TempDir())
+	cfg.InitialVersion = clusterversion.V8
+	e := open(t, cfg)
 	names := func() []string {
 		paths, _ := filepath.Glob(filepath.Join(e.cfg.Dir, "SYNCED.*"))
 		return paths
 	}
-	if raise(t, e, clusterversion.V8); len(names()) > 0 {
+	if len(names()) > 0 {
 		t.Errorf("version 8 has %v", names())
 	}
 	raise(t, e, clusterversion.V9)

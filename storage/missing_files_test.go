@@ -119,7 +119,6 @@ func TestStoreOutlivesAJobThatCleansUpLogFiles(t *testing.T) {
 func TestOlderUnflushedWALIsMissed(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	e, keys := open(t, Config{FS: fs}), 0
-	raise(t, e, v3)
 	oldest := readStoreFiles(t, fs).newest(".log")
 	for ; e.db.Metrics().WAL.Files < 2; keys++ {
 		putKey(t, e, keys, 100<<10)

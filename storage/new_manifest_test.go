@@ -114,7 +114,6 @@ func TestAcceptLossAfterANewManifest(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	// AcceptLoss turns compactions off, so that each record of the manifest is a flush.
 	e := open(t, Config{FS: fs, ManifestBytesMax: 1 << 10, AcceptLoss: true})
-	raise(t, e, v3)
 	putKey(t, e, 0, 10)
 	replaceManifest(t, e)
 	initial := int(e.fs.Recorder.Manifest().Bytes)

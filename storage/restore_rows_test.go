@@ -73,7 +73,7 @@ func TestIngestedRowsAreDurableOnlyWithEarlierCommits(t *testing.T) {
 
 func TestTablesOfRestoredRowsAreMerged(t *testing.T) {
 	const entries = 2 * smallRunMin
-	e, d := openSeparating(t, Config{blobAgeMin: time.Millisecond}), &testState(7, shard.UserSpan()).Descriptor
+	e, d := open(t, Config{blobAgeMin: time.Millisecond}), &testState(7, shard.UserSpan()).Descriptor
 	for entry := range entries {
 		var rows shard.RestoreRows
 		for i := 0; len(rows) < ingestedRowsMin; i++ {

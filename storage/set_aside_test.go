@@ -98,7 +98,6 @@ func (f *growingWAL) Read(p []byte) (int, error) {
 func TestSetAsideWhileTheWALGrows(t *testing.T) {
 	fs := &growingWALFS{FS: vfs.NewMem()}
 	e := open(t, Config{FS: fs})
-	raise(t, e, v3)
 	for range 3 {
 		for n := range 100 {
 			putKey(t, e, n, 1000)
