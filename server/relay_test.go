@@ -74,10 +74,8 @@ func serveRelay(t *testing.T, stop *stopSignals, slots int) (connect func() *grp
 	addresses := map[shard.NodeID]string{2: echo.Addr().String(), 3: porttest.Reserve(t)}
 	port := &listener.Port{Socket: succeed(net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})), All: listener.NewConnections(8*slots, 64<<20, slog.New(slog.DiscardHandler))}
 	rpc := grpc.NewServer(api.ServerOptions()...)
-	if stop != nil {
-		api.RegisterRelay(rpc, &relayService{cluster: relayCluster, self: 1, address: func(n shard.NodeID) string { return addresses[n] },
-			port: port, slots: make(chan struct{}, slots), stop: stop})
-	}
+	api.RegisterRelay(rpc, &relayService{cluster: relayCluster, self: 1, address: func(n shard.NodeID) string { return addresses[n] },
+		port: port, slots: make(chan struct{}, slots), stop: stop})
 	go func() { _ = rpc.Serve(port) }()
 	t.Cleanup(rpc.Stop)
 	return func() *grpc.ClientConn {
@@ -131,9 +129,6 @@ func TestRelayRefusals(t *testing.T) {
 			}
 			break
 		}
-	}
-	if _, err := startRelay(t, nil)(echo, dialer.TunnelEvents{}); !errors.Is(err, dialer.ErrNoRelay) {
-		t.Errorf("a node without relays: %v", err)
 	}
 }
 

@@ -32,7 +32,7 @@ func (s *Source) DialVouching(ctx context.Context, address string, dial func() (
 	}
 	conn, _, err := ForProtocol(s.ClientCredentials(), vouchedProtocol).ClientHandshake(ctx, address, raw)
 	if errors.As(err, new(*shard.DeniedError)) {
-		return dial() // an earlier release does not know the protocol, and may still accept the caller
+		return dial() // a node without a peer certificate does not offer the protocol, and may still accept the caller
 	}
 	if err != nil {
 		return nil, err

@@ -21,16 +21,16 @@ func TestVouching(t *testing.T) {
 		return s
 	}
 	here, elsewhere := member("127.0.0.1", false), member("192.0.2.1", false)
-	today, earlier := []string{"test", "kiloraft-relayed/1"}, []string{"test"}
+	vouched, direct := []string{"test", "kiloraft-relayed/1"}, []string{"test"}
 	for name, c := range map[string]struct {
 		relay, caller *Source
 		protocols     []string // of the target
 		accepted      bool
 	}{
-		"a member vouches":                {here, elsewhere, today, true},
-		"the relay is not at its address": {elsewhere, elsewhere, today, false},
-		"the relay has not checked":       {member("127.0.0.1", true), elsewhere, today, false},
-		"an earlier release is reached":   {here, here, earlier, true},
+		"a member vouches":                {here, elsewhere, vouched, true},
+		"the relay is not at its address": {elsewhere, elsewhere, vouched, false},
+		"the relay has not checked":       {member("127.0.0.1", true), elsewhere, vouched, false},
+		"the target takes no vouching":    {here, here, direct, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			port, err := net.Listen("tcp", "127.0.0.1:0")

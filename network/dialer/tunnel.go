@@ -12,14 +12,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/api"
 )
-
-// ErrNoRelay is the error of OpenTunnel at a node of a release without relays.
-var ErrNoRelay = errors.New("the node there runs an earlier release, which does not relay connections; upgrade it, or make the nodes' own addresses reachable")
 
 // TunnelEvents report what the relay says beside the data. They are called from Read, and may be nil.
 type TunnelEvents struct {
@@ -66,9 +61,6 @@ func OpenTunnel(ctx context.Context, relay grpc.ClientConnInterface, target api.
 	}
 	if err != nil {
 		cancel(nil)
-		if status.Code(err) == codes.Unimplemented {
-			return nil, ErrNoRelay
-		}
 		return nil, err
 	}
 	expire := func() { cancel(os.ErrDeadlineExceeded) }
