@@ -27,7 +27,7 @@ type cluster struct {
 	env   *envtest.Env
 	nodes []*testNode // node i has ID i+1
 	cut   map[[2]shard.NodeID]bool
-	// version is activated in each store when it is opened. A test of an older one sets it before that.
+	// version is activated in each store when it is opened. A test of version 14 sets it before that.
 	version clusterversion.Version
 	// trust is the setting kv.trust_clocks, which a node gets when it starts.
 	trust rollcall.Trust

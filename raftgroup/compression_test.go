@@ -8,7 +8,6 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage/entrycompression"
 	"github.com/kiloraft/kiloraft/test/kit/goldentest"
@@ -26,19 +25,9 @@ func (n *testNode) lastEntry() []byte {
 	return entries[0].Data
 }
 
-func TestEntriesAreCompressedFromVersion14On(t *testing.T) {
-	c, value := newCluster(t, 70, 3), strings.Repeat("v", 4000)
-	c.version = clusterversion.V13
-	c.startAndPut()
+func TestEntriesAreCompressed(t *testing.T) {
+	c, value := newWrittenCluster(t, 70, 3), strings.Repeat("v", 4000)
 	l := c.waitLeader(5)
-	c.put(5, "before="+value)
-	if entrycompression.IsCompressed(l.lastEntry()) {
-		t.Error("an entry is compressed while a node may be too old for that")
-	}
-
-	for _, n := range c.nodes {
-		n.activate(clusterversion.V14)
-	}
 	logBytes := l.group(5).log.Bytes()
 	c.put(5, "after="+value)
 	if counted := l.group(5).log.Bytes() - logBytes; counted < int64(len(value)) {
@@ -50,7 +39,6 @@ func TestEntriesAreCompressedFromVersion14On(t *testing.T) {
 			t.Errorf("node %d has stored %d bytes", n.id, stored)
 		}
 	}
-	c.version = clusterversion.V14
 	c.crashAndStart()
 	c.mustRead(5, "after", value)
 	c.mustAgree(5)

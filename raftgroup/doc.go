@@ -85,7 +85,7 @@
 //     worker moves out of the journal between rounds (journal.go).
 //   - A read is confirmed by a roll call, or by a ReadIndex whose context was never used before, and only
 //     while this replica leads and has applied an entry of its term (read.go). A lease confirms it only if the read or
-//     the node trusts the clock, as all do before cluster version 13.
+//     the node trusts the clock.
 //   - While a leader has a lease, no leader of a later term is elected. This relies on clocks that run
 //     at most 8 % fast or slow, and on nothing else about time (support.go). Neither a refused connection nor
 //     the election timeout shortens a lease that was granted (suspicion.go).
@@ -131,10 +131,10 @@
 //
 // # Log retention hints
 //
-// An append uses raft's RejectHint field to carry the index up to which all replicas have the log. Since cluster
-// version 10, heartbeats carry the index too, and 0 means unknown. This tells the followers of an idle shard when they
-// may truncate a long log (long_log.go). Since cluster version 15, the header of a large snapshot has its size in that
-// field, and 0 means unknown (snapshot_space.go).
+// An append uses raft's RejectHint field to carry the index up to which all replicas have the log. Heartbeats
+// carry the index too, and 0 means unknown. This tells the followers of an idle shard when they may truncate a long log
+// (long_log.go). Since cluster version 15, the header of a large snapshot has its size in that field, and 0 means
+// unknown (snapshot_space.go).
 //
 // # Terms
 //

@@ -5,7 +5,6 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -13,8 +12,8 @@ import (
 )
 
 // A normal entry's data is a format byte and then operations, each preceded by its length. An
-// entry without data is the first one of a new leader. From cluster version 14 on, the data may be
-// compressed as a whole (package entrycompression).
+// entry without data is the first one of a new leader. The data may be compressed as a whole
+// (package entrycompression).
 const entryFormat = 1
 
 func operationBytes(p *Proposal) int {
@@ -31,9 +30,6 @@ func appendOperation(b []byte, p *Proposal) []byte {
 // compressEntry returns the data of an entry in the form in which it is proposed. Urgent entries are never compressed.
 // So a follower knows that a compressed one may wait (defer_apply.go), and decodes it only once.
 func (g *Group) compressEntry(c *entrycompression.Compressor, data []byte) []byte {
-	if !g.host.engine.Gate().IsActive(clusterversion.V14) {
-		return data
-	}
 	compressed, ok := c.Compress(data)
 	if !ok || !g.operationsMayWait(data) {
 		return data

@@ -78,7 +78,7 @@ func TestFormatOfMessages(t *testing.T) {
 	s.Bytes("removal notice", appendRemovalNotice(nil, 42, 4, 300))
 	s.Bytes("removal inquiry", appendRemovalInquiry(nil, 42, 300))
 	s.Bytes("release", appendRelease(nil, 42, 300, 77))
-	s.Bytes("request for support", appendSupport(nil, supportMessage{incarnation: 300, sentAt: 1 << 40}))
+	s.Bytes("request for support", appendNumbers(nil, flagSupportRequest, 300, 1<<40))
 	s.Bytes("support", appendSupport(nil, supportMessage{incarnation: 300, sentAt: 1 << 40, epoch: 500, duration: 2e9}))
 	s.Check()
 }

@@ -7,7 +7,6 @@ import (
 	"testing/cryptotest"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
@@ -34,9 +33,6 @@ func leasesAtRandom(t *testing.T, seed uint64) error {
 	}
 	for _, n := range c.nodes {
 		n.driftPPM = int64(rnd.IntN(160_001)) - 80_000
-	}
-	if seed%4 == 2 {
-		c.version = clusterversion.V11 // the last one in which all leases are long
 	}
 	for id := low; id <= high; id++ {
 		c.bootstrap(id, 1, 2, 3)

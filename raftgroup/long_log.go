@@ -1,10 +1,6 @@
 package raftgroup
 
-import (
-	"sync/atomic"
-
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
-)
+import "sync/atomic"
 
 // A replica that has missed a few megabytes of a large shard should get these, and not a snapshot. So a log may exceed
 // Config.LogBytesMax while a member lacks its entries, up to a quarter of the shard's size. It is a long log then.
@@ -48,14 +44,9 @@ func (h *Host) SetLogBudget(bytes int64) {
 // beyond that, so it leaves half of the space that it found. Until the first call only the snapshot's size bounds it.
 func (h *Host) SetLogRoom(bytes int64) { h.longLogs.room.Store(bytes) }
 
-// keepsLongLogs reports whether heartbeats carry heldByAll. Without that an idle follower's long log would stay.
-func (h *Host) keepsLongLogs() bool {
-	return h.cfg.ShardBytes != nil && h.engine.Gate().IsActive(clusterversion.V10)
-}
-
 // loadLongLog keeps a log that was long before the start. Both its size and the shard's are rough estimates at first.
 func (g *Group) loadLongLog() {
-	if size, usual := g.log.Bytes(), g.host.cfg.LogBytesMax; size > usual && g.host.keepsLongLogs() {
+	if size, usual := g.log.Bytes(), g.host.cfg.LogBytesMax; size > usual {
 		g.longLog.limit = size + usual
 	}
 }
@@ -67,7 +58,7 @@ func (g *Group) reserveLog() (limit int64) {
 	switch {
 	case size <= usual:
 		l.limit = 0
-	case h.keepsLongLogs() && g.logMayServe():
+	case g.logMayServe():
 		if size > l.limit {
 			if allowed := h.cfg.ShardBytes(g.shard) / shardBytesPerLogByte; allowed > max(l.limit, usual) {
 				l.limit = allowed

@@ -8,7 +8,6 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
@@ -23,9 +22,8 @@ type absence struct {
 	shardBytes int64
 }
 
-func newAbsence(t *testing.T, version clusterversion.Version, crowdedGroups int) *absence {
+func newAbsence(t *testing.T, crowdedGroups int) *absence {
 	a := &absence{cluster: newCluster(t, 37, 3), shardBytes: 4 << 20}
-	a.version = version
 	a.config = func(cfg *Config) {
 		cfg.LogBytesMax, cfg.IncomingBytesMax, cfg.CrowdedGroups = usualLogBytes, 256<<10, crowdedGroups
 		cfg.ShardBytes = func(shard.ID) int64 { return a.shardBytes }
@@ -76,7 +74,7 @@ func TestLongLogCoversAnAbsence(t *testing.T) {
 	} {
 		for _, crowdedGroups := range []int{0, -1} {
 			t.Run(fmt.Sprint(name, crowdedGroups), func(t *testing.T) {
-				a := newAbsence(t, clusterversion.Newest, crowdedGroups)
+				a := newAbsence(t, crowdedGroups)
 				meanwhile(a)
 				a.far.start()
 				a.mustAgree(5)
@@ -114,7 +112,7 @@ func TestLongLogEnds(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := newAbsence(t, clusterversion.Newest, 0)
+			a := newAbsence(t, 0)
 			cause(a)
 			a.mustHaveShortLogs(a.near...)
 		})
@@ -122,7 +120,7 @@ func TestLongLogEnds(t *testing.T) {
 }
 
 func TestLongLogCoversASnapshot(t *testing.T) {
-	a := newAbsence(t, clusterversion.Newest, 0)
+	a := newAbsence(t, 0)
 	a.write(640 << 10) // the absent node needs a snapshot now
 	a.mustHaveShortLogs(a.near...)
 	a.shardBytes, a.snapshotDelay = 64<<20, time.Minute
@@ -137,11 +135,6 @@ func TestLongLogCoversASnapshot(t *testing.T) {
 		t.Errorf("%d snapshots were sent", a.snapshotsSent)
 	}
 	a.mustHaveShortLogs(a.nodes...)
-}
-
-func TestLongLogWaitsForVersion10(t *testing.T) {
-	a := newAbsence(t, clusterversion.V9, 0)
-	a.mustHaveShortLogs(a.near...)
 }
 
 // catchUp starts the absent node, and returns the most entries that were in flight to it.
@@ -161,10 +154,10 @@ func (a *absence) catchUp() (most uint64) {
 
 func TestLongLogIsSentToVotersInAWindow(t *testing.T) {
 	const window = (2*catchUpBytesMin + usualLogBytes) >> 11
-	if most := newAbsence(t, clusterversion.Newest, 0).catchUp(); most == 0 || most > window {
+	if most := newAbsence(t, 0).catchUp(); most == 0 || most > window {
 		t.Errorf("%d entries of 2 KiB were in flight", most)
 	}
-	a := newAbsence(t, clusterversion.Newest, 0)
+	a := newAbsence(t, 0)
 	a.mustChange(5, shard.Change{Kind: shard.Demote, Replica: shard.ReplicaID(a.far.id)})
 	a.mustChange(5, shard.Change{Kind: shard.LeaveJoint})
 	a.config = func(*Config) {} // its queue takes a whole message

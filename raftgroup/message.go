@@ -21,12 +21,12 @@ import (
 //	          flagDatagram: the datagram's bytes follow instead
 //	          flagRemovalNotice: shard, removed replica, lowest replica that may follow it
 //	          flagRemovalInquiry: shard, replica that asks whether it was removed
-//	          flagSupportRequest: incarnation of the sender, time at the sender
-//	          flagLeaseRequest: the same and a lease, from cluster version 12 on (renewal.go)
-//	          flagMissed: a node that the sender misses, from cluster version 12 on (suspicion.go)
+//	          flagSupportRequest: incarnation of the sender, time at the sender; it is only decoded
+//	          flagLeaseRequest: the same and a lease (renewal.go)
+//	          flagMissed: a node that the sender misses (suspicion.go)
 //	          flagSupportAnswer: incarnation and time of the request, epoch, lease
-//	          flagSupportAnswer with flagDisturbed: the same, from cluster version 9 on (resign.go)
-//	          flagRollCall: a rollcall.Message, from cluster version 13 on: kind, incarnation, number, revision, epoch
+//	          flagSupportAnswer with flagDisturbed: the same (resign.go)
+//	          flagRollCall: a rollcall.Message: kind, incarnation, number, revision, epoch
 //	          flagRelease: shard, replica that does not lead any more, the last term in which it led
 //	shard, from replica, to replica   uvarints
 //	start key length and bytes, if flagged: of appends that probe, and of snapshots
@@ -250,11 +250,8 @@ func appendRelease(b []byte, id shard.ID, replica shard.ReplicaID, term uint64) 
 
 // appendSupport appends, with its length, a request for support, or an answer.
 func appendSupport(b []byte, m supportMessage) []byte {
-	if m.epoch == 0 && m.duration != 0 {
-		return appendNumbers(b, flagLeaseRequest, m.incarnation, m.sentAt, m.duration)
-	}
 	if m.epoch == 0 {
-		return appendNumbers(b, flagSupportRequest, m.incarnation, m.sentAt)
+		return appendNumbers(b, flagLeaseRequest, m.incarnation, m.sentAt, m.duration)
 	}
 	flags := flagSupportAnswer
 	if m.disturbed {

@@ -114,7 +114,7 @@ func TestOtherMessagesRoundTrip(t *testing.T) {
 	frame = appendRemovalNotice(frame, 1<<40, 300, 301)
 	frame = appendRemovalInquiry(frame, 6, 7)
 	frame = appendRelease(frame, 5, 6, 7)
-	frame = appendSupport(frame, supportMessage{incarnation: 3, sentAt: 4})
+	frame = appendNumbers(frame, flagSupportRequest, 3, 4)
 	frame = appendSupport(frame, supportMessage{incarnation: 3, sentAt: 4, epoch: 5, duration: 6})
 	var got []envelope
 	for rest := frame; len(rest) > 0; {
@@ -141,7 +141,7 @@ func TestOtherMessagesRoundTrip(t *testing.T) {
 	}
 	for name, b := range map[string][]byte{
 		"released in no term":    appendRelease(nil, 5, 6, 0),
-		"support for nobody":     appendSupport(nil, supportMessage{sentAt: 4}),
+		"support for nobody":     appendSupport(nil, supportMessage{sentAt: 4, duration: 6}),
 		"an answer in no epoch":  {5, flagSupportAnswer, 3, 4, 0, 6},
 		"removed and not passed": appendRemovalNotice(nil, 5, 7, 7),
 		"no replica":             appendRemovalNotice(nil, 5, 0, 7),

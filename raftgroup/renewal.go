@@ -3,14 +3,13 @@ package raftgroup
 import (
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // Support lasts two seconds, so that a busy machine keeps its leaders. A lease needs much less: it only has to last
-// until the next answer arrives. From cluster version 12 on, each request for support therefore names such a lease,
-// and no read relies on more. When the lease has expired, the other node may end its support (suspicion.go).
+// until the next answer arrives. Each request for support therefore names such a lease, and no read relies on more.
+// When the lease has expired, the other node may end its support (suspicion.go).
 //
 // The shorter the lease, the sooner a dead node is replaced. With the default duration:
 //
@@ -56,9 +55,6 @@ func (p peakDelay) note(delay, now, duration time.Duration) peakDelay {
 	return peakDelay{value: min(max(delay, faded), duration), notedAt: now}
 }
 
-// hasShortLeases reports whether all nodes know short leases and suspicions.
-func (s *nodeSupport) hasShortLeases() bool { return s.h.engine.Gate().IsActive(clusterversion.V12) }
-
 // idleInterval is the time between two requests of an idle node.
 func (s *nodeSupport) idleInterval() time.Duration { return s.duration / supportRequests }
 
@@ -89,7 +85,7 @@ func (s *nodeSupport) beginRequests(nodes []shard.NodeID, now time.Duration) {
 		r.requestsSeen, r.activeLeft = seen, activeRequests
 	}
 	interval := s.idleInterval()
-	if r.activeLeft > 0 && s.hasShortLeases() && len(nodes) > 1 {
+	if r.activeLeft > 0 && len(nodes) > 1 {
 		interval /= time.Duration(s.renewals(len(nodes) - 1))
 	}
 	s.request(nodes, interval, now+env.UntilNext(s.h.env, s.idleInterval()))
@@ -128,11 +124,8 @@ func (s *nodeSupport) ownDelay(now time.Duration) time.Duration {
 	return max(now-r.dueAt, now-r.askedAt)
 }
 
-// leaseToAsk returns the lease for a request that is repeated after interval. 0 asks for the whole duration.
+// leaseToAsk returns the lease for a request that is repeated after interval.
 func (s *nodeSupport) leaseToAsk(node shard.NodeID, interval time.Duration) time.Duration {
-	if !s.hasShortLeases() {
-		return 0
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.leaseFor(interval, max(s.renewal.delay.value, s.received[node].delay.value))

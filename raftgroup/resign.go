@@ -4,7 +4,6 @@ import (
 	"math/bits"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -22,8 +21,7 @@ import (
 //
 // Invariant: a node resigns only if most others have said, since its trouble began, that they are not disturbed.
 //
-// The pause before the next time doubles. Before cluster version 9 no answer says "disturbed", and only that pause
-// bounds the harm of a common fault.
+// The pause before the next time doubles.
 //
 // Safety does not depend on any of this: a node may always lose its support.
 
@@ -136,8 +134,4 @@ func (s *nodeSupport) noteDisturbance(now time.Duration) {
 
 func (s *nodeSupport) isDisturbed(now time.Duration) bool {
 	return now >= time.Duration(s.disturbedAt.Load())
-}
-
-func (s *nodeSupport) saysDisturbed() bool {
-	return s.isDisturbed(s.h.env.Now()) && s.h.engine.Gate().IsActive(clusterversion.V9)
 }

@@ -6,7 +6,6 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -74,12 +73,10 @@ func TestOneSilenceMakesNobodyResign(t *testing.T) {
 	}
 }
 
-// Before cluster version 9 no answer says "disturbed".
-func TestResigningGetsRareIfAllLinksAreBad(t *testing.T) {
+func TestResigningGetsRareIfTheLinksStayBad(t *testing.T) {
 	c := newCluster(t, 304, 3)
-	c.version = clusterversion.V8
 	l, _, _ := c.startShard()
-	c.stall(func(_, _ shard.NodeID) bool { return true })
+	c.stall(func(from, to shard.NodeID) bool { return from == l.id || to == l.id })
 	early := c.resignations(l, 6*time.Minute)
 	if late := c.resignations(l, 10*time.Minute); early < 3 || late > 2 {
 		t.Errorf("the node has resigned %d times in six minutes, and %d times in the next ten", early, late)
@@ -111,7 +108,7 @@ func TestNodeThatHasStalledSaysDisturbed(t *testing.T) {
 	c.resignations(l, 15*time.Second)
 	s.resignation.askedAt -= time.Second
 	for i, want := range []bool{false, true, false} {
-		if s.saysDisturbed() != want {
+		if s.isDisturbed(l.env.Now()) != want {
 			t.Errorf("after %d s: disturbed is not %t", 6*i, want)
 		}
 		c.resignations(l, 6*time.Second)

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -14,7 +13,6 @@ import (
 func newRollCalls(h *Host) *rollcall.Caller {
 	return rollcall.NewCaller(rollcall.Config{
 		Node: h.cfg.Node, Incarnation: h.cfg.Incarnation, Env: h.env, Queue: h.tickQueue,
-		Active:         h.hasRollCalls,
 		NewestRevision: h.cfg.NewestRevision, Granted: h.support.epochOf, Received: h.support.receivedFrom,
 		Send: func(node shard.NodeID, m rollcall.Message) {
 			encode := func(frame []byte) []byte { return appendRollCall(frame, m) }
@@ -26,8 +24,6 @@ func newRollCalls(h *Host) *rollcall.Caller {
 		},
 	})
 }
-
-func (h *Host) hasRollCalls() bool { return h.engine.Gate().IsActive(clusterversion.V13) }
 
 // RollCalls returns what confirms the leaders of this host.
 func (h *Host) RollCalls() *rollcall.Caller { return h.rollCalls }
@@ -53,7 +49,7 @@ func (q *reads) confirmByPromises(term uint64) {
 		q.waiting = nil
 		return
 	}
-	if !g.host.hasRollCalls() || q.doubted || !g.isSupported() {
+	if q.doubted || !g.isSupported() {
 		return
 	}
 	promises := g.scratch

@@ -7,7 +7,6 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -186,24 +185,6 @@ func TestReadsOfARollCallEndWithTheirHost(t *testing.T) {
 	if l.stop(); !read.done() || read.err == nil {
 		t.Errorf("%+v", read)
 	}
-}
-
-func TestNoRollCallBeforeVersion13(t *testing.T) {
-	c := newActiveCluster(t, 506, 3, nil)
-	c.version = clusterversion.V12
-	c.onSend = func(_ *testNode, e *envelope) {
-		if e.rollCall.Kind != 0 {
-			t.Errorf("sent %+v", e.rollCall)
-		}
-	}
-	l, a, _ := c.startSettled()
-	c.until("a read", l.read(5, "k").done)
-	a.host.rollCalls.Vouch(l.id)
-	c.isolate(l.id)
-	c.runFor(500 * time.Millisecond) // the lease is over, and the support is not
-	l.read(5, "k")
-	l.group(5).ConfirmSettled(l.group(5).Term(), 1, func(shard.Revision) {})
-	c.runFor(time.Second)
 }
 
 // The reader of a replaced connection delivers a heartbeat that arrived in an earlier epoch. The leader still counts on

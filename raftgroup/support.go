@@ -195,7 +195,7 @@ func (s *nodeSupport) requested(node shard.NodeID, m supportMessage) {
 	var ok bool
 	lease := min(cmp.Or(time.Duration(m.duration), s.duration), s.duration)
 	if m.epoch, ok = s.grant(node, m.incarnation, lease); ok {
-		m.duration, m.disturbed = uint64(lease), s.saysDisturbed()
+		m.duration, m.disturbed = uint64(lease), s.isDisturbed(s.h.env.Now())
 		s.send(node, m)
 	}
 }

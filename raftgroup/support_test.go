@@ -49,7 +49,8 @@ func lateRequest(t testing.TB, seed uint64) error {
 	c.cut[[2]shard.NodeID{l.id, candidate.id}] = true
 	c.until("the candidate is free", func() bool { return candidate.group(5).promise.term == 0 })
 	c.runFor(time.Duration(seed) * 100 * time.Millisecond) // it has to ask for votes within a short lease
-	if err := voter.host.Receive(l.id, appendSupport(nil, supportMessage{incarnation: l.incarnation - 1, sentAt: 1})); err != nil {
+	request := supportMessage{incarnation: l.incarnation - 1, sentAt: 1, duration: uint64(time.Second)}
+	if err := voter.host.Receive(l.id, appendSupport(nil, request)); err != nil {
 		t.Fatal(err)
 	}
 	c.cut[[2]shard.NodeID{l.id, voter.id}] = true

@@ -53,25 +53,17 @@ func (h *Host) PeerRefused(node shard.NodeID) {
 	h.support.suspect(node, func(g *grant) { g.refused = true })
 }
 
-// Unreachable returns the nodes whose leaders have just been given up, because most nodes miss them. The slice is nil
-// only before cluster version 12. The caller must not modify it.
+// Unreachable returns the nodes whose leaders have just been given up, because most nodes miss them. The slice is never
+// nil. The caller must not modify it.
 func (h *Host) Unreachable() []shard.NodeID {
 	if nodes := h.support.suspicions.unreachable.Load(); nodes != nil {
 		return *nodes
 	}
-	if h.support.hasShortLeases() {
-		return []shard.NodeID{}
-	}
-	return nil
+	return []shard.NodeID{}
 }
 
-// ElectionTimeout returns Config.ElectionTimeout, or 0 while the cluster version is too old for it.
-func (h *Host) ElectionTimeout() time.Duration {
-	if !h.support.hasShortLeases() {
-		return 0
-	}
-	return h.cfg.ElectionTimeout
-}
+// ElectionTimeout returns Config.ElectionTimeout, or its default.
+func (h *Host) ElectionTimeout() time.Duration { return h.cfg.ElectionTimeout }
 
 // missedBy processes the message of a peer that it misses a node.
 func (s *nodeSupport) missedBy(peer, node shard.NodeID) {
@@ -86,7 +78,7 @@ func (s *nodeSupport) missedBy(peer, node shard.NodeID) {
 func (s *nodeSupport) suspect(node shard.NodeID, note func(*grant)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if g := s.granted[node]; g != nil && !g.ended && s.hasShortLeases() {
+	if g := s.granted[node]; g != nil && !g.ended {
 		note(g)
 		s.h.tickQueue.Submit(s.review)
 	}
@@ -104,7 +96,7 @@ func (s *nodeSupport) overdueAtLocked(node shard.NodeID, g *grant) time.Duration
 // becomes overdue.
 func (s *nodeSupport) review() {
 	h := s.h
-	if h.closed.Load() || !s.hasShortLeases() {
+	if h.closed.Load() {
 		return
 	}
 	now := h.env.Now()

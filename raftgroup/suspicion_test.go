@@ -9,7 +9,6 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
@@ -227,7 +226,7 @@ func TestUnreachableNodesAreReported(t *testing.T) {
 	}
 }
 
-// A node that has been late keeps its leaders for as long as before cluster version 12, until it is punctual again.
+// A node that has been late keeps its leaders for the whole duration of the support, until it is punctual again.
 func TestLateNodeGetsPatience(t *testing.T) {
 	c := newActiveCluster(t, 371, 3, nil)
 	l, a, _ := c.startSettled()
@@ -270,27 +269,5 @@ func TestCostOfRenewalsIsBounded(t *testing.T) {
 		if idle > 4*nodes || extra > extraFramesPerSecondMax || (extra < nodes) != (nodes > 38) {
 			t.Errorf("%d nodes: each sends %d frames per second when idle, and %d more when active", nodes, idle, extra)
 		}
-	}
-}
-
-// Nodes of earlier releases would end a connection with one of the new messages.
-func TestOldTimingBeforeVersion12(t *testing.T) {
-	c := newCluster(t, 390, 3)
-	c.version = clusterversion.V11
-	c.config = func(cfg *Config) {
-		cfg.ElectionTimeout, cfg.RequestsSeen = time.Minute, func() uint64 { return uint64(c.env.Now()) }
-	}
-	c.onSend = func(_ *testNode, e *envelope) {
-		if e.missed != 0 || (e.support.epoch == 0 && e.support.duration != 0) {
-			t.Fatalf("a message of version 12: %+v", e)
-		}
-	}
-	l, _, _ := c.startShard()
-	l.crash()
-	c.refuse(l)
-	crashedAt := c.env.Now()
-	c.waitLeader(5)
-	if took := c.env.Now() - crashedAt; took < 1500*time.Millisecond || took > 2800*time.Millisecond {
-		t.Errorf("the failover took %v", took)
 	}
 }

@@ -77,7 +77,7 @@ func (g *Group) heldByAll() uint64 {
 func (g *Group) tellHeld(m *raftpb.Message) {
 	if m.Type == raftpb.MsgApp {
 		m.RejectHint = g.held
-	} else if m.Type == raftpb.MsgHeartbeat && g.host.keepsLongLogs() {
+	} else if m.Type == raftpb.MsgHeartbeat {
 		m.RejectHint = g.heldByAll()
 	}
 }

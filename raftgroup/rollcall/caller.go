@@ -41,8 +41,6 @@ type Config struct {
 	Incarnation uint64
 	Env         env.Env
 	Queue       env.Queue // runs the timer
-	// Active reports whether all nodes understand roll calls.
-	Active func() bool
 	// Send sends a message, which may be lost.
 	Send func(node shard.NodeID, m Message)
 	// NewestRevision returns a revision below all that are requested after the call.
@@ -103,13 +101,8 @@ func NewCaller(cfg Config) *Caller {
 // SetTrust applies the setting. Nodes need not agree on it, because they answer calls whatever it is.
 func (c *Caller) SetTrust(t Trust) { c.trust.Store(int32(t)) }
 
-// Trust returns what may rely on leases. Everything does until all nodes understand roll calls.
-func (c *Caller) Trust() Trust {
-	if !c.cfg.Active() {
-		return Always
-	}
-	return Trust(c.trust.Load())
-}
+// Trust returns what may rely on leases.
+func (c *Caller) Trust() Trust { return Trust(c.trust.Load()) }
 
 // Calls returns the number of calls that were sent. A call to two peers counts twice.
 func (c *Caller) Calls() uint64 { return c.calls.Load() }
@@ -164,12 +157,7 @@ func (c *Caller) isDoomedLocked(x *claim) bool {
 }
 
 // Voucher returns the epoch of a voucher for a request to another node, or 0 if there is none.
-func (c *Caller) Voucher(node shard.NodeID) (epoch uint64) {
-	if !c.cfg.Active() {
-		return 0
-	}
-	return c.cfg.Granted(node)
-}
+func (c *Caller) Voucher(node shard.NodeID) (epoch uint64) { return c.cfg.Granted(node) }
 
 // Vouch confirms the leaders of another node up to the newest revision that this one knows.
 func (c *Caller) Vouch(node shard.NodeID) {

@@ -18,12 +18,11 @@ const incarnation, firstEpoch = 7, 100
 // harness surrounds the caller of node 1. Node n is n microseconds away.
 type harness struct {
 	*Caller
-	env      *envtest.Env
-	sent     []sent
-	newest   shard.Revision
-	granted  uint64
-	silent   map[shard.NodeID]bool // its support has run out
-	inactive bool
+	env     *envtest.Env
+	sent    []sent
+	newest  shard.Revision
+	granted uint64
+	silent  map[shard.NodeID]bool // its support has run out
 }
 
 type sent struct {
@@ -34,7 +33,6 @@ type sent struct {
 func newHarness() *harness {
 	h := &harness{env: envtest.New(1), silent: map[shard.NodeID]bool{}}
 	h.Caller = NewCaller(Config{Node: self, Incarnation: incarnation, Env: h.env, Queue: h.env,
-		Active:         func() bool { return !h.inactive },
 		Send:           func(node shard.NodeID, m Message) { h.sent = append(h.sent, sent{node, m}) },
 		NewestRevision: func() shard.Revision { return h.newest },
 		Granted:        func(shard.NodeID) uint64 { return h.granted },
@@ -285,14 +283,9 @@ func TestCallIsAnsweredAndIsAVoucher(t *testing.T) {
 	want(t, waiting, h.claim(group(2, 3), 0))
 }
 
-func TestNothingIsSentBeforeAllNodesUnderstandIt(t *testing.T) {
+func TestNewCallerVouchesAndTrustsNoClock(t *testing.T) {
 	h := newHarness()
-	h.granted, h.inactive = 55, true
-	if h.Vouch(2); h.Voucher(2) != 0 || h.Trust() != Always {
-		t.Errorf("voucher %d, trust %v", h.Voucher(2), h.Trust())
-	}
-	h.take(t)
-	h.inactive = false
+	h.granted = 55
 	if h.Vouch(2); h.take(t, 2)[0].Epoch != 55 || h.Trust() != Never {
 		t.Errorf("a node that has not read the setting trusts its clock %v", h.Trust())
 	}

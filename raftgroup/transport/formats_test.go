@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
@@ -17,19 +18,23 @@ var (
 	goldenReply   = handshakeReply{Cluster: goldenCluster, Node: 4, Incarnation: 300, Process: 1 << 62}
 )
 
-// addHandshake adds the samples of a request and its reply, and checks that they are decoded again.
-func addHandshake(t *testing.T, s *goldentest.Samples, request handshakeRequest, reply handshakeReply) {
-	if got, err := decodeHandshakeRequest(s.Bytes("handshake request", appendHandshakeRequest(nil, &request))); got != request || err != nil {
+// addHandshake adds the samples of a request and its reply, and checks what they are decoded to.
+func addHandshake(t *testing.T, s *goldentest.Samples, requestFrame, replyFrame []byte, request handshakeRequest,
+	reply handshakeReply) {
+	if got, err := decodeHandshakeRequest(s.Bytes("handshake request", requestFrame)); got != request || err != nil {
 		t.Errorf("decoded %+v, %v", got, err)
 	}
-	if got, err := decodeHandshakeReply(s.Bytes("handshake reply", appendHandshakeReply(nil, &reply))); got != reply || err != nil {
+	if got, err := decodeHandshakeReply(s.Bytes("handshake reply", replyFrame)); got != reply || err != nil {
 		t.Errorf("decoded %+v, %v", got, err)
 	}
 }
 
 func TestFormatOfFrames(t *testing.T) {
 	s := goldentest.NewSamples(t, "v1_peer_frames", *update)
-	addHandshake(t, s, goldenRequest, goldenReply)
+	request, reply := goldenRequest, goldenReply
+	request.Versions, reply.Versions = clusterversion.Initial, clusterversion.Initial
+	addHandshake(t, s, unversioned(appendHandshakeRequest(nil, &request), request.Versions),
+		unversioned(appendHandshakeReply(nil, &reply), reply.Versions), request, reply)
 	s.Bytes("refusal", appendRefusal(nil, &RefusedError{Reason: WrongCluster, Text: "why"}))
 	s.Text("reasons: wrong cluster, wrong node, own node, stale incarnation, copied store, not ready, too many nodes, malformed",
 		"%d", []Reason{WrongCluster, WrongNode, OwnNode, StaleIncarnation, CopiedStore, NotReady, TooManyNodes, Malformed})

@@ -297,7 +297,7 @@ func (o *snapshotStream) sendHeader() error {
 	if len(o.snapshot.Header) > SnapshotChunkBytesMax {
 		return fmt.Errorf("a snapshot's header has %d bytes, the limit is %d", len(o.snapshot.Header), SnapshotChunkBytesMax)
 	}
-	if err := o.send(o.peer.handshakeRequest(o.peer.ownVersions(), 0)); err != nil {
+	if err := o.send(o.peer.handshakeRequest(0)); err != nil {
 		return err
 	}
 	return o.send(appendSnapshotHeader(o.peer.transport.chunks.Buffer(), o.snapshot.Header, o.snapshot.Large))

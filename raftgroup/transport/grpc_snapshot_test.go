@@ -173,7 +173,8 @@ func TestSnapshotMustBeWhole(t *testing.T) {
 	client, head := handshakeOf(7, 1, 1), []byte{frameSnapshotHeader, 0, 'h'}
 	chunk := []byte{frameSnapshotChunk, 'a', 'b'}
 	end := func(chunks, bytes uint64) []byte { return appendSnapshotEnd(nil, chunks, bytes) }
-	foreign := appendHandshakeRequest(nil, &handshakeRequest{Cluster: shard.ClusterID{9}, Node: 7, Incarnation: 1, Process: 1, Target: 1})
+	foreign := appendHandshakeRequest(nil, &handshakeRequest{Cluster: shard.ClusterID{9}, Node: 7, Incarnation: 1, Process: 1, Target: 1,
+		Versions: testVersions})
 	for what, c := range map[string]struct {
 		frames [][]byte
 		sinks  int

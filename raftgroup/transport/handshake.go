@@ -24,19 +24,19 @@ const (
 	frameSnapshotReceived byte = 8  // server: the raft group has the whole snapshot
 	frameSnapshotReady    byte = 9  // server: send the chunks
 	frameAlive            byte = 10 // both, on connections for messages: nothing but a sign of life
-	framePosition         byte = 11 // client, from cluster version 3 on: how far its store is synced (witness.go)
-	frameFragment         byte = 12 // client, from cluster version 13 on: some bytes of a large frame (tcp_frames.go)
+	framePosition         byte = 11 // client: how far its store is synced (witness.go)
+	frameFragment         byte = 12 // client: some bytes of a large frame (tcp_frames.go)
 	frameLastFragment     byte = 13 // client, likewise: the rest of them
-	// 20 is the client's frame with the sequence number of the policy, from cluster version 13 on (package policyseq).
+	// 20 is the client's frame with the sequence number of the policy (package policyseq).
 )
 
 const (
-	// handshakeFormat is that of cluster version 1. Refusals always have it.
-	handshakeFormat = 4
-	// versionedHandshakeFormat adds the sender's cluster versions. Bytes after them are ignored, so that
-	// later versions can add fields, and still be told by every node why they are refused. If version 3 is
-	// active on the sender, the past of its store follows.
-	versionedHandshakeFormat = 5
+	// handshakeFormat ends with the sender's cluster versions and the past of its store. Bytes after them are ignored,
+	// so that later versions can add fields, and still be told by every node why they are refused.
+	handshakeFormat = 5
+	// unversionedFormat names no versions. Refusals have it, so that every release reads them. So has the first request
+	// of a node whose store is at version 1. That node is refused as TooOld, and then names its versions if it can.
+	unversionedFormat = 4
 	// handshakeBytesMax bounds a handshake request, its reply, and a refusal.
 	handshakeBytesMax = 4 << 10
 	// addressBytesMax bounds an advertised address.
@@ -53,7 +53,7 @@ type handshakeRequest struct {
 	Process     uint64       // a random number per process
 	Target      shard.NodeID // the node that the client wants to reach
 	Address     string       // where other nodes reach the client; "" if unknown
-	Versions    handshakeVersions
+	Versions    clusterversion.State
 	Past        *past // nil: not told
 }
 
@@ -63,37 +63,12 @@ type handshakeReply struct {
 	Node        shard.NodeID
 	Incarnation uint64
 	Process     uint64
-	Versions    handshakeVersions // zero if those of the request are
-	Past        *past             // nil: not told
+	Versions    clusterversion.State
+	Past        *past // nil: not told
 }
 
-// handshakeVersions are the sender's cluster versions. They are zero in format 4.
-type handshakeVersions clusterversion.State
-
-// state returns the sender's versions. A node that names none counts as one of version 1.
-func (v handshakeVersions) state() clusterversion.State {
-	if !v.named() {
-		return clusterversion.Initial
-	}
-	return clusterversion.State(v)
-}
-
-func (v handshakeVersions) named() bool { return v != handshakeVersions{} }
-
-func (v handshakeVersions) format() byte {
-	if v.named() {
-		return versionedHandshakeFormat
-	}
-	return handshakeFormat
-}
-
-func (v handshakeVersions) havePast() bool { return v.Active >= clusterversion.V3 }
-
-// appendTo appends the end of a handshake. p may be nil.
-func (v handshakeVersions) appendTo(b []byte, p *past) []byte {
-	if !v.named() {
-		return b
-	}
+// appendVersions appends the end of a handshake. p may be nil.
+func appendVersions(b []byte, v clusterversion.State, p *past) []byte {
 	b = codec.AppendUvarints(b, uint64(v.Newest), uint64(v.Minimum), uint64(v.Active))
 	if p == nil {
 		return b
@@ -101,33 +76,36 @@ func (v handshakeVersions) appendTo(b []byte, p *past) []byte {
 	return storage.AppendLineage(codec.AppendUvarints(b, p.position), p.lineage)
 }
 
-// versions reads the end of a handshake of the given format.
-func (r *reader) versions(format byte) (v handshakeVersions, p *past) {
-	if format == versionedHandshakeFormat {
-		v.Newest, v.Minimum, v.Active = clusterversion.FromNumber(r.Uvarint()), clusterversion.FromNumber(r.Uvarint()), clusterversion.FromNumber(r.Uvarint())
-		if v.havePast() && r.Len() > 0 {
-			p = &past{position: r.Uvarint(), lineage: storage.ReadLineage(&r.Reader)}
-		}
-		r.Rest()
+// versions reads the end of a handshake of the given format. A node that names no versions counts as one of version 1.
+func (r *reader) versions(format byte) (v clusterversion.State, p *past) {
+	if format != handshakeFormat {
+		return clusterversion.Initial, nil
 	}
+	v.Newest = clusterversion.FromNumber(r.Uvarint())
+	v.Minimum = clusterversion.FromNumber(r.Uvarint())
+	v.Active = clusterversion.FromNumber(r.Uvarint())
+	if r.Len() > 0 {
+		p = &past{position: r.Uvarint(), lineage: storage.ReadLineage(&r.Reader)}
+	}
+	r.Rest()
 	return v, p
 }
 
 // handshakeFormat reads the format of a handshake.
 func (r *reader) handshakeFormat() byte {
 	format := r.Byte()
-	if format != handshakeFormat && format != versionedHandshakeFormat {
+	if format != unversionedFormat && format != handshakeFormat {
 		r.Fail("a handshake of format %d; this node, whose newest cluster version is %s, reads formats %d and %d",
-			format, clusterversion.Newest.Describe(), handshakeFormat, versionedHandshakeFormat)
+			format, clusterversion.Newest.Describe(), unversionedFormat, handshakeFormat)
 	}
 	return format
 }
 
 func appendHandshakeRequest(b []byte, h *handshakeRequest) []byte {
-	b = append(b, frameHandshakeRequest, h.Versions.format())
+	b = append(b, frameHandshakeRequest, handshakeFormat)
 	b = append(b, h.Cluster[:]...)
 	b = codec.AppendUvarints(b, uint64(h.Node), h.Incarnation, h.Process, uint64(h.Target))
-	return h.Versions.appendTo(codec.AppendBytes(b, h.Address), h.Past)
+	return appendVersions(codec.AppendBytes(b, h.Address), h.Versions, h.Past)
 }
 
 func decodeHandshakeRequest(b []byte) (handshakeRequest, error) {
@@ -142,9 +120,9 @@ func decodeHandshakeRequest(b []byte) (handshakeRequest, error) {
 }
 
 func appendHandshakeReply(b []byte, h *handshakeReply) []byte {
-	b = append(b, frameHandshakeReply, h.Versions.format())
+	b = append(b, frameHandshakeReply, handshakeFormat)
 	b = append(b, h.Cluster[:]...)
-	return h.Versions.appendTo(codec.AppendUvarints(b, uint64(h.Node), h.Incarnation, h.Process), h.Past)
+	return appendVersions(codec.AppendUvarints(b, uint64(h.Node), h.Incarnation, h.Process), h.Versions, h.Past)
 }
 
 // decodeHandshakeReply decodes the server's first frame. A refusal is returned as a
@@ -167,13 +145,13 @@ func decodeHandshakeReply(b []byte) (handshakeReply, error) {
 }
 
 func appendRefusal(b []byte, refused *RefusedError) []byte {
-	b = append(b, frameRefusal, handshakeFormat, byte(refused.Reason))
+	b = append(b, frameRefusal, unversionedFormat, byte(refused.Reason))
 	return codec.AppendBytes(b, refused.Text[:min(len(refused.Text), refusalTextBytesMax)])
 }
 
 func decodeRefusal(b []byte) (*RefusedError, error) {
 	r := newReader(b, frameRefusal)
-	r.Format(handshakeFormat)
+	r.Format(unversionedFormat)
 	refused := &RefusedError{Reason: Reason(r.Byte()), Text: r.text(refusalTextBytesMax)}
 	return refused, r.Done()
 }

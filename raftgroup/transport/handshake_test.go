@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"bytes"
 	"errors"
 	"reflect"
 	"strings"
@@ -9,10 +10,26 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
+var testVersions = finalizedAt(clusterversion.Newest)
+
+// finalizedAt returns the versions of a node whose binary's newest version is active.
+func finalizedAt(v clusterversion.Version) clusterversion.State {
+	return clusterversion.State{Newest: v, Minimum: v, Active: v}
+}
+
+// unversioned returns a request or reply, which ends with the given versions, as a node at version 1 sends it.
+func unversioned(frame []byte, v clusterversion.State) []byte {
+	frame = bytes.TrimSuffix(bytes.Clone(frame), appendVersions(nil, v, nil))
+	frame[1] = unversionedFormat
+	return frame
+}
+
 func testHandshake() handshakeRequest {
-	return handshakeRequest{Cluster: testCluster, Node: 7, Incarnation: 300, Process: 1 << 60, Target: 1, Address: "host:7400"}
+	return handshakeRequest{Cluster: testCluster, Node: 7, Incarnation: 300, Process: 1 << 60, Target: 1, Address: "host:7400",
+		Versions: testVersions}
 }
 
 func TestHandshakeRoundTrip(t *testing.T) {
@@ -20,7 +37,7 @@ func TestHandshakeRoundTrip(t *testing.T) {
 	if got, err := decodeHandshakeRequest(appendHandshakeRequest(nil, &h)); err != nil || got != h {
 		t.Errorf("%+v, %v", got, err)
 	}
-	g := handshakeReply{Cluster: testCluster, Node: 1, Incarnation: 2, Process: 3}
+	g := handshakeReply{Cluster: testCluster, Node: 1, Incarnation: 2, Process: 3, Versions: testVersions}
 	if got, err := decodeHandshakeReply(appendHandshakeReply(nil, &g)); err != nil || got != g {
 		t.Errorf("%+v, %v", got, err)
 	}
@@ -40,22 +57,26 @@ func TestHandshakeRoundTrip(t *testing.T) {
 	}
 }
 
-// Truncated and longer frames are refused.
+// Truncated frames are refused, and so are longer ones of a format that cannot be extended.
 func TestHandshakeCutShort(t *testing.T) {
 	h := testHandshake()
 	for what, c := range map[string]struct {
 		frame  []byte
 		decode func([]byte) error
 	}{
-		"client":  {appendHandshakeRequest(nil, &h), func(b []byte) error { _, err := decodeHandshakeRequest(b); return err }},
-		"server":  {appendHandshakeReply(nil, &handshakeReply{}), func(b []byte) error { _, err := decodeHandshakeReply(b); return err }},
-		"refusal": {appendRefusal(nil, refuse(WrongNode, "text")), func(b []byte) error { _, err := decodeHandshakeReply(b); return err }},
-		"end":     {appendSnapshotEnd(nil, 3, 4), func(b []byte) error { _, _, err := decodeSnapshotEnd(b); return err }},
+		"client":     {appendHandshakeRequest(nil, &h), func(b []byte) error { _, err := decodeHandshakeRequest(b); return err }},
+		"old client": {unversioned(appendHandshakeRequest(nil, &h), h.Versions), goldentest.ErrorOf(decodeHandshakeRequest)},
+		"server":     {appendHandshakeReply(nil, &handshakeReply{}), func(b []byte) error { _, err := decodeHandshakeReply(b); return err }},
+		"refusal":    {appendRefusal(nil, refuse(WrongNode, "text")), func(b []byte) error { _, err := decodeHandshakeReply(b); return err }},
+		"end":        {appendSnapshotEnd(nil, 3, 4), func(b []byte) error { _, _, err := decodeSnapshotEnd(b); return err }},
 	} {
 		for n := range len(c.frame) {
 			if err := c.decode(c.frame[:n]); !errors.Is(err, shard.ErrMalformed) {
 				t.Errorf("%s of %d bytes: %v", what, n, err)
 			}
+		}
+		if c.frame[1] == handshakeFormat {
+			continue
 		}
 		if err := c.decode(append(c.frame, 0)); !errors.Is(err, shard.ErrMalformed) {
 			t.Errorf("%s with a byte too many: %v", what, err)
@@ -72,9 +93,10 @@ func TestHandshakeCutShort(t *testing.T) {
 func FuzzHandshake(f *testing.F) {
 	h := testHandshake()
 	f.Add(appendHandshakeRequest(nil, &h))
+	f.Add(unversioned(appendHandshakeRequest(nil, &h), h.Versions))
 	f.Add(appendHandshakeReply(nil, &handshakeReply{Node: 1}))
 	f.Add(appendRefusal(nil, refuse(WrongCluster, "no")))
-	h.Versions, h.Past = handshakeVersions{Newest: 3, Minimum: 3, Active: 3}, &past{position: 9, lineage: storage.Lineage{{Incarnation: 2}}}
+	h.Past = &past{position: 9, lineage: storage.Lineage{{Incarnation: 2}}}
 	f.Add(appendHandshakeRequest(nil, &h))
 	f.Add(appendSnapshotEnd(nil, 1, 1))
 	f.Add([]byte{})
@@ -147,7 +169,7 @@ func TestIdentities(t *testing.T) {
 	for _, step := range steps {
 		h := testHandshake()
 		step.spoil(&h)
-		_, refused := s.checkClient(&h, clusterversion.Initial)
+		_, refused := s.checkClient(&h, testVersions)
 		if got := reasonOrZero(refused); got != step.want {
 			t.Errorf("%s: %v, want %v", step.what, refused, step.want)
 		}
@@ -183,16 +205,16 @@ func TestIdentitiesBound(t *testing.T) {
 	h := testHandshake()
 	for i := range identitiesMax {
 		h.Node = shard.NodeID(i + 2)
-		if _, refused := s.checkClient(&h, clusterversion.Initial); refused != nil {
+		if _, refused := s.checkClient(&h, testVersions); refused != nil {
 			t.Fatal(refused)
 		}
 	}
 	h.Node = identitiesMax + 2
-	if _, refused := s.checkClient(&h, clusterversion.Initial); reasonOrZero(refused) != TooManyNodes {
+	if _, refused := s.checkClient(&h, testVersions); reasonOrZero(refused) != TooManyNodes {
 		t.Errorf("%v", refused)
 	}
 	h.Node = 2
-	if _, refused := s.checkClient(&h, clusterversion.Initial); refused != nil {
+	if _, refused := s.checkClient(&h, testVersions); refused != nil {
 		t.Errorf("a known node: %v", refused)
 	}
 }

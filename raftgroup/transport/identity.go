@@ -124,7 +124,7 @@ func (s *peerIdentities) checkClient(h *handshakeRequest, versions clusterversio
 		return nil, refuse(OwnNode, "the sender says that it is node %d, and so is this; a store was copied, or an address leads back to its own node", h.Node)
 	}
 	// A client that is too old is not remembered: its incarnation would end the node's rightful process.
-	if refused := checkVersions(versions, h.Node, h.Versions.state()); refused != nil {
+	if refused := checkVersions(versions, h.Node, h.Versions); refused != nil {
 		return nil, refused
 	}
 	return s.admit(h.Node, h.Incarnation, h.Process, h.Past)

@@ -159,8 +159,9 @@ func (n *Network) Join(node shard.NodeID, incarnation uint64) (*Memory, error) {
 		q = n.env.NewQueue(fmt.Sprintf("transport-%d", node))
 		n.queues[node] = q
 	}
+	const newest = clusterversion.Newest
 	m := &Memory{network: n, node: node, incarnation: incarnation, queue: q, peers: make(map[shard.NodeID]*memoryPeer),
-		gate:           clusterversion.NewGate(clusterversion.State{Newest: clusterversion.Newest}),
+		gate:           clusterversion.NewGate(clusterversion.State{Newest: newest, Minimum: newest, Active: newest}),
 		largeSnapshots: pace.LargeQueue[*transfer]{ActiveMax: n.cfg.LargeSnapshotsMax}}
 	m.SetSnapshotRate(n.cfg.SnapshotRate)
 	n.newest[node] = incarnation
@@ -186,7 +187,7 @@ func (n *Network) Partition(from, to shard.NodeID, cut bool) {
 	n.cut[direction{from, to}] = cut
 }
 
-// SetGate gives the process its cluster versions. Without it they are those of version 1. Call it before Start.
+// SetGate gives the process its cluster versions. Without it they are all the newest. Call it before Start.
 func (m *Memory) SetGate(gate *clusterversion.Gate) {
 	m.network.mu.Lock()
 	defer m.network.mu.Unlock()

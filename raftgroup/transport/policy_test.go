@@ -25,40 +25,34 @@ func (r heardAtMessages) Receive(shard.NodeID, []byte) error {
 }
 
 func TestPolicySequencePrecedesMessages(t *testing.T) {
-	for _, version := range []clusterversion.Version{clusterversion.V12, clusterversion.V13} {
-		f := newTCPFixture(t)
-		state := clusterversion.State{Newest: clusterversion.V13, Minimum: version, Active: version}
-		gate := clusterversion.NewGate(state)
-		start := func(node shard.NodeID, incarnation uint64) (*tcpNode, heardAtMessages) {
-			n := f.startTCP(node, incarnation, nil)
-			r := heardAtMessages{hosttest.NewRecorder(), policyseq.NewHeard(gate, func() {}), make(chan uint64, 1)}
-			n.SetHeardPolicy(r.heard)
-			n.Start(r)
-			return n, r
-		}
-		expect := func(what string, got, want uint64) {
-			if version < clusterversion.V13 {
-				want = 0
-			}
-			if got != want {
-				t.Errorf("version %d: %s arrives with sequence number %d, want %d", version, what, got, want)
-			}
-		}
-		sender, source := start(1, 1)
-		_, target := start(2, 1)
-		source.heard.Raise(5)
-		hosttest.Send(sender, 2, "x")
-		expect("a message", <-target.sequences, 5)
-		source.heard.Raise(6)
-		sender.SendUrgent(2, 1, func(frame []byte) []byte { return append(frame, 'x') })
-		expect("an urgent message", <-target.sequences, 6)
-
-		f.stop(2)
-		_, target = start(2, 2)
-		hosttest.Poll(t, "another connection", func() bool {
-			hosttest.Send(sender, 2, "x")
-			return len(target.sequences) > 0
-		})
-		expect("the first message after a restart", <-target.sequences, 6)
+	f := newTCPFixture(t)
+	gate := clusterversion.NewGate(testVersions)
+	start := func(node shard.NodeID, incarnation uint64) (*tcpNode, heardAtMessages) {
+		n := f.startTCP(node, incarnation, nil)
+		r := heardAtMessages{hosttest.NewRecorder(), policyseq.NewHeard(gate, func() {}), make(chan uint64, 1)}
+		n.SetHeardPolicy(r.heard)
+		n.Start(r)
+		return n, r
 	}
+	expect := func(what string, got, want uint64) {
+		if got != want {
+			t.Errorf("%s arrives with sequence number %d, want %d", what, got, want)
+		}
+	}
+	sender, source := start(1, 1)
+	_, target := start(2, 1)
+	source.heard.Raise(5)
+	hosttest.Send(sender, 2, "x")
+	expect("a message", <-target.sequences, 5)
+	source.heard.Raise(6)
+	sender.SendUrgent(2, 1, func(frame []byte) []byte { return append(frame, 'x') })
+	expect("an urgent message", <-target.sequences, 6)
+
+	f.stop(2)
+	_, target = start(2, 2)
+	hosttest.Poll(t, "another connection", func() bool {
+		hosttest.Send(sender, 2, "x")
+		return len(target.sequences) > 0
+	})
+	expect("the first message after a restart", <-target.sequences, 6)
 }

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/network/linkprobe"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/hosttest"
@@ -117,7 +118,7 @@ func (f *tcpFixture) listen(node shard.NodeID) net.Listener {
 func (f *tcpFixture) config(node shard.NodeID, incarnation uint64) Config {
 	cfg := Config{
 		Cluster: testCluster, Node: node, Incarnation: incarnation,
-		Addresses: f.address, Dial: dialPlain,
+		Gate: clusterversion.NewGate(testVersions), Addresses: f.address, Dial: dialPlain,
 		DialOptions: []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())},
 		BackoffMin:  time.Millisecond, BackoffMax: 20 * time.Millisecond, SnapshotRetryDelay: 5 * time.Millisecond,
 	}

@@ -24,13 +24,13 @@ import (
 	"github.com/kiloraft/kiloraft/shard/policyseq"
 )
 
-// Config configures a TCP transport. Cluster, Node, Incarnation, Dial and DialOptions are
+// Config configures a TCP transport. Cluster, Node, Incarnation, Gate, Dial and DialOptions are
 // required. Zero limits and durations mean the defaults.
 type Config struct {
 	Cluster     shard.ClusterID
 	Node        shard.NodeID
 	Incarnation uint64
-	// Gate has the node's cluster versions; nil: version 1.
+	// Gate has the node's cluster versions.
 	Gate *clusterversion.Gate
 	// Witness refuses nodes whose stores went back in time. Optional.
 	Witness *Witness
@@ -99,7 +99,6 @@ func (c *Config) setDefaults() {
 	setDefault(&c.UnreachableInterval, 5*time.Second)
 	setDefault(&c.SnapshotStallTimeout, time.Minute)
 	setDefault(&c.SnapshotRetryDelay, 500*time.Millisecond)
-	c.Gate = gateOrInitial(c.Gate)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -157,8 +156,8 @@ func (t *TCP) SetHeardPolicy(h *policyseq.Heard) { t.policy.Store(h) }
 // NewTCP returns a transport. It sends and receives nothing before Start.
 func NewTCP(cfg Config) (*TCP, error) {
 	cfg.setDefaults()
-	if cfg.Cluster.IsZero() || cfg.Node == 0 || cfg.Dial == nil {
-		return nil, errors.New("a transport needs a cluster ID, a node ID and a function that connects")
+	if cfg.Cluster.IsZero() || cfg.Node == 0 || cfg.Dial == nil || cfg.Gate == nil {
+		return nil, errors.New("a transport needs a cluster ID, a node ID, a gate and a function that connects")
 	}
 	if len(cfg.Address) > addressBytesMax {
 		return nil, fmt.Errorf("the advertised address has %d bytes, the limit is %d", len(cfg.Address), addressBytesMax)

@@ -196,10 +196,7 @@ func (t *TCP) handshake(in *inbound) error {
 		}
 	}
 	reply := t.identities.self
-	if h.Versions.named() {
-		reply.Versions = handshakeVersions(t.cfg.Gate.State())
-		reply.Past = t.cfg.Witness.ownPast(reply.Versions, 0)
-	}
+	reply.Versions, reply.Past = t.cfg.Gate.State(), t.cfg.Witness.ownPast(0)
 	if err := in.stream.Send(appendHandshakeReply(nil, &reply), nil); err != nil {
 		t.unregister(in)
 		return err
@@ -234,7 +231,7 @@ func (t *TCP) register(in *inbound, h *handshakeRequest) (older []*inbound, refu
 	if in.mark, refused = t.identities.checkClient(h, t.cfg.Gate.State()); refused != nil {
 		return nil, refused
 	}
-	in.node, in.incarnation, in.versions = h.Node, h.Incarnation, h.Versions.state()
+	in.node, in.incarnation, in.versions = h.Node, h.Incarnation, h.Versions
 	streams := t.inbound[h.Node]
 	for o := range streams { //order-free: all of them end
 		if o.incarnation < in.incarnation || o.conn != nil && in.conn != nil {

@@ -65,7 +65,8 @@ func (p rawPeer) open(frames ...[]byte) *peerConn {
 }
 
 func handshakeOf(node shard.NodeID, incarnation, process uint64) []byte {
-	return appendHandshakeRequest(nil, &handshakeRequest{Cluster: testCluster, Node: node, Incarnation: incarnation, Process: process, Target: 1, Address: "elsewhere:1"})
+	return appendHandshakeRequest(nil, &handshakeRequest{Cluster: testCluster, Node: node, Incarnation: incarnation, Process: process, Target: 1, Address: "elsewhere:1",
+		Versions: testVersions})
 }
 
 func messagesFrame(texts ...string) []byte {
@@ -102,10 +103,12 @@ func TestAcceptorRefuses(t *testing.T) {
 		handshake []byte
 		want      Reason
 	}{
-		"cluster": {appendHandshakeRequest(nil, &handshakeRequest{Cluster: shard.ClusterID{9}, Node: 7, Incarnation: 5, Process: 70, Target: 1}), WrongCluster},
-		"target":  {appendHandshakeRequest(nil, &handshakeRequest{Cluster: testCluster, Node: 7, Incarnation: 5, Process: 70, Target: 3}), WrongNode},
-		"own":     {handshakeOf(1, 1, 1), OwnNode},
-		"copy":    {handshakeOf(7, 5, 71), CopiedStore},
+		"cluster": {appendHandshakeRequest(nil, &handshakeRequest{Cluster: shard.ClusterID{9}, Node: 7, Incarnation: 5, Process: 70, Target: 1,
+			Versions: testVersions}), WrongCluster},
+		"target": {appendHandshakeRequest(nil, &handshakeRequest{Cluster: testCluster, Node: 7, Incarnation: 5, Process: 70, Target: 3,
+			Versions: testVersions}), WrongNode},
+		"own":  {handshakeOf(1, 1, 1), OwnNode},
+		"copy": {handshakeOf(7, 5, 71), CopiedStore},
 	} {
 		for range 3 {
 			s := p.open(c.handshake, messagesFrame("must not arrive"))
@@ -220,11 +223,12 @@ func TestMalformedStreamsEndAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	for what, frames := range map[string][][]byte{
-		"empty handshake":     {{}},
-		"random handshake":    {bytes.Repeat([]byte{0xa7}, 100)},
-		"long handshake":      {append(handshakeOf(10, 1, 1), make([]byte, handshakeBytesMax)...)},
-		"huge handshake":      {},
-		"handshake reply":     {appendHandshakeReply(nil, &handshakeReply{Cluster: testCluster, Node: 10})},
+		"empty handshake":  {{}},
+		"random handshake": {bytes.Repeat([]byte{0xa7}, 100)},
+		"long handshake":   {append(handshakeOf(10, 1, 1), make([]byte, handshakeBytesMax)...)},
+		"huge handshake":   {},
+		"handshake reply": {appendHandshakeReply(nil, &handshakeReply{Cluster: testCluster, Node: 10,
+			Versions: testVersions})},
 		"empty frame":         {handshakeOf(10, 1, 1), {}},
 		"second handshake":    {handshakeOf(11, 1, 1), handshakeOf(11, 1, 1)},
 		"random frame":        {handshakeOf(12, 1, 1), bytes.Repeat([]byte{0xa7}, 100)},

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/hosttest"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -32,6 +33,7 @@ func inPipes(t *testing.T, test func(t *testing.T, p *pipes)) {
 		p := &pipes{nodes: map[shard.NodeID]*TCP{}, hosts: map[shard.NodeID]*hosttest.Recorder{}}
 		for node := shard.NodeID(1); node <= 2; node++ {
 			tr, err := NewTCP(Config{Cluster: testCluster, Node: node, Incarnation: 1, Dial: p.dial,
+				Gate:        clusterversion.NewGate(testVersions),
 				Logger:      slog.New(slog.NewTextHandler(&p.log, nil)),
 				Addresses:   func(shard.NodeID) string { return "pipe" },
 				DialOptions: []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}})
@@ -117,7 +119,8 @@ func TestSilentNodeIsGivenUp(t *testing.T) {
 							t.Error(err)
 						}
 						if c.answers {
-							_ = conn.Send(appendHandshakeReply(nil, &handshakeReply{Cluster: testCluster, Node: 2, Incarnation: 1}), nil)
+							_ = conn.Send(appendHandshakeReply(nil, &handshakeReply{Cluster: testCluster, Node: 2, Incarnation: 1,
+								Versions: testVersions}), nil)
 						}
 						for c.reads {
 							if _, err := conn.Receive(1 << 20); err != nil {
@@ -151,7 +154,8 @@ func TestResetIsNoRefusal(t *testing.T) {
 					if _, err := conn.Receive(handshakeBytesMax); err != nil || number > accepted {
 						return
 					}
-					_ = conn.Send(appendHandshakeReply(nil, &handshakeReply{Cluster: testCluster, Node: 2, Incarnation: 1}), nil)
+					_ = conn.Send(appendHandshakeReply(nil, &handshakeReply{Cluster: testCluster, Node: 2, Incarnation: 1,
+						Versions: testVersions}), nil)
 					_, _ = conn.Receive(1 << 20) // the first connection ends with the message
 				}()
 			}
@@ -169,7 +173,8 @@ func TestResetIsNoRefusal(t *testing.T) {
 
 // A node closes connections whose other side says nothing.
 func TestSilentClientIsGivenUp(t *testing.T) {
-	for name, first := range map[string][]byte{"no handshake": nil, "a handshake alone": appendHandshakeRequest(nil, &handshakeRequest{Cluster: testCluster, Node: 7, Incarnation: 1, Process: 1, Target: 1})} {
+	for name, first := range map[string][]byte{"no handshake": nil, "a handshake alone": appendHandshakeRequest(nil, &handshakeRequest{Cluster: testCluster, Node: 7, Incarnation: 1, Process: 1, Target: 1,
+		Versions: testVersions})} {
 		t.Run(name, func(t *testing.T) {
 			inPipes(t, func(t *testing.T, p *pipes) {
 				client, server := net.Pipe()
@@ -263,7 +268,7 @@ func TestLateReplyIsNoError(t *testing.T) {
 		inPipes(t, func(t *testing.T, p *pipes) {
 			replies := 0
 			p.accept = func(server net.Conn) {
-				reply := handshakeReply{Cluster: testCluster, Node: 2, Incarnation: 1}
+				reply := handshakeReply{Cluster: testCluster, Node: 2, Incarnation: 1, Versions: testVersions}
 				if replies++; replies > 1 && !stays {
 					reply.Incarnation = 2
 				}

@@ -7,14 +7,12 @@ import (
 	"sync"
 
 	"github.com/kiloraft/kiloraft/api"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/policyseq"
 )
 
 // An urgent frame overtakes the queue, but not the frame that is being written, and a frame of 1 MiB occupies a slow
-// link for a second. So from cluster version 13 on, a large frame leaves in fragments, and urgent frames leave between
-// them:
+// link for a second. So a large frame leaves in fragments, and urgent frames leave between them:
 //
 //	fragment, fragment, urgent frame, fragment, last fragment, position
 //
@@ -36,7 +34,7 @@ type frameWriter struct {
 func (w *frameWriter) send(ctx context.Context, f *messageFrame) (err error) {
 	defer f.recycle()
 	t := w.peer.transport
-	if len(f.bytes) > fragmentBytes && !f.urgent && t.cfg.Gate.IsActive(clusterversion.V13) {
+	if len(f.bytes) > fragmentBytes && !f.urgent {
 		err = w.writeFragments(ctx, f.bytes)
 	} else {
 		err = w.writeWithPosition(api.SealFrame(f.bytes))

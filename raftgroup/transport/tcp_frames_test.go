@@ -39,12 +39,6 @@ func sendUrgent(t *TCP, text string) {
 	t.SendUrgent(2, size, encode)
 }
 
-func (p *pipes) activate(version clusterversion.Version) {
-	for _, n := range p.nodes {
-		n.cfg.Gate.Raise(version, version)
-	}
-}
-
 // receivedAfter returns what node 2 has received after a time.
 func (p *pipes) receivedAfter(d time.Duration) []string {
 	time.Sleep(d)
@@ -58,34 +52,27 @@ func (p *pipes) receivedAfter(d time.Duration) []string {
 // The large frame takes four minutes, and each fragment longer than a node may be silent.
 func TestUrgentMessageOvertakesALargeFrame(t *testing.T) {
 	large := randomText(1 << 20)
-	for version, want := range map[clusterversion.Version]struct{ early, all []string }{
-		clusterversion.V12: {nil, []string{large, "urgent", "ordinary"}},
-		clusterversion.V13: {[]string{"urgent"}, []string{"urgent", large, "ordinary"}},
-	} {
-		inPipes(t, func(t *testing.T, p *pipes) {
-			p.activate(version)
-			p.accept = func(c net.Conn) { p.nodes[2].ServeConn(slowReader{c}) }
-			hosttest.Send(p.nodes[1], 2, large)
-			time.Sleep(time.Minute)
-			hosttest.Send(p.nodes[1], 2, "ordinary")
-			sendUrgent(p.nodes[1], "urgent")
-			if got := p.receivedAfter(20 * time.Second); !slices.Equal(got, want.early) {
-				t.Errorf("version %d: during the large frame, received %.10q", version, got)
-			}
-			if got := p.receivedAfter(time.Hour); !slices.Equal(got, want.all) {
-				t.Errorf("version %d: received %.10q", version, got)
-			}
-			s, received := p.nodes[1].Stats(), p.nodes[2].Stats().FramesReceived
-			if s.Disconnects != 0 || s.MessagesSent != 3 || s.FramesSent != 3 || received != 3 {
-				t.Errorf("version %d: %d frames were received; stats %+v", version, received, s)
-			}
-		})
-	}
+	inPipes(t, func(t *testing.T, p *pipes) {
+		p.accept = func(c net.Conn) { p.nodes[2].ServeConn(slowReader{c}) }
+		hosttest.Send(p.nodes[1], 2, large)
+		time.Sleep(time.Minute)
+		hosttest.Send(p.nodes[1], 2, "ordinary")
+		sendUrgent(p.nodes[1], "urgent")
+		if got := p.receivedAfter(20 * time.Second); !slices.Equal(got, []string{"urgent"}) {
+			t.Errorf("during the large frame, received %.10q", got)
+		}
+		if got := p.receivedAfter(time.Hour); !slices.Equal(got, []string{"urgent", large, "ordinary"}) {
+			t.Errorf("received %.10q", got)
+		}
+		s, received := p.nodes[1].Stats(), p.nodes[2].Stats().FramesReceived
+		if s.Disconnects != 0 || s.MessagesSent != 3 || s.FramesSent != 3 || received != 3 {
+			t.Errorf("%d frames were received; stats %+v", received, s)
+		}
+	})
 }
 
 func TestFragmentsEndWithTheirConnection(t *testing.T) {
 	inPipes(t, func(t *testing.T, p *pipes) {
-		p.activate(clusterversion.V13)
 		p.accept = func(c net.Conn) {
 			p.accept = p.nodes[2].ServeConn
 			p.nodes[2].ServeConn(slowReader{c})
@@ -162,11 +149,10 @@ func (c *recordedConn) frames(t *testing.T) (frames [][]byte, kinds []byte) {
 	}
 }
 
-// newRecordedWriter returns a writer of cluster version 13. witness may be nil.
+// newRecordedWriter returns a writer. witness may be nil.
 func newRecordedWriter(t *testing.T, witness *Witness) (*frameWriter, *recordedConn) {
-	cfg := Config{Witness: witness}
+	cfg := Config{Gate: clusterversion.NewGate(testVersions), Witness: witness}
 	cfg.setDefaults()
-	cfg.Gate.Raise(clusterversion.V13, clusterversion.V13)
 	conn := &recordedConn{}
 	p := newPeer(&TCP{cfg: cfg, ctx: t.Context()}, 2)
 	heard := policyseq.NewHeard(cfg.Gate, func() {})

@@ -35,7 +35,6 @@ type peer struct {
 	cancel     context.CancelCauseFunc
 	wake       chan struct{} // wakes run: there may be something to send
 	endBackoff chan struct{} // ends a backoff early
-	raised     atomic.Bool   // the node has refused a handshake without versions
 
 	snapshotBytesSent atomic.Uint64
 
@@ -202,9 +201,6 @@ func (p *peer) connectAndSend() (lived time.Duration, err error) {
 	if errors.Is(err, errOutdated) {
 		conn, server, err = p.connect(ctx, address)
 	}
-	if errors.Is(err, errNameVersions) {
-		conn, server, err = p.connect(ctx, address)
-	}
 	if err != nil {
 		return 0, err
 	}
@@ -229,7 +225,7 @@ func (p *peer) connectAndSend() (lived time.Duration, err error) {
 		cancel(err)
 		ended <- err
 	}()
-	p.setConnected(&link{snapshots: snapshots, ctx: ctx, cancel: cancel, incarnation: server.Incarnation, versions: server.Versions.state()})
+	p.setConnected(&link{snapshots: snapshots, ctx: ctx, cancel: cancel, incarnation: server.Incarnation, versions: server.Versions})
 	err = p.sendFrames(ctx, conn)
 	// After a failed write the other side's reason may still arrive.
 	late := time.AfterFunc(reasonTimeout, func() { cancel(err) })
@@ -286,8 +282,7 @@ func causeOf(ctx context.Context, err error) error {
 
 // handshake sends a handshake request and checks the reply.
 func (p *peer) handshake(conn *peerConn) (handshakeReply, error) {
-	versions := p.ownVersions()
-	if err := conn.Send(p.handshakeRequest(versions, p.transport.cfg.Witness.Position()), nil); err != nil {
+	if err := conn.Send(p.handshakeRequest(p.transport.cfg.Witness.Position()), nil); err != nil {
 		return handshakeReply{}, err
 	}
 	answer, err := conn.Receive(handshakeBytesMax)
@@ -298,14 +293,13 @@ func (p *peer) handshake(conn *peerConn) (handshakeReply, error) {
 		return handshakeReply{}, err
 	}
 	server, err := decodeHandshakeReply(answer)
-	var refused *RefusedError
-	if errors.As(err, &refused) {
-		err = p.refused(refused, versions)
+	if refused, ok := errors.AsType[*RefusedError](err); ok && refused.Reason != NotReady && p.transport.cfg.OnRefused != nil {
+		p.transport.cfg.OnRefused(p.node, refused)
 	}
 	if err != nil {
 		return handshakeReply{}, err
 	}
-	if refused := checkVersions(p.transport.cfg.Gate.State(), p.node, server.Versions.state()); refused != nil {
+	if refused := checkVersions(p.transport.cfg.Gate.State(), p.node, server.Versions); refused != nil {
 		return handshakeReply{}, refused
 	}
 	if refused := p.transport.identities.checkServer(p.node, &server); refused != nil {
@@ -315,10 +309,11 @@ func (p *peer) handshake(conn *peerConn) (handshakeReply, error) {
 }
 
 // handshakeRequest returns a request. For position see past.
-func (p *peer) handshakeRequest(versions handshakeVersions, position uint64) []byte {
-	self := &p.transport.identities.self
+func (p *peer) handshakeRequest(position uint64) []byte {
+	self, cfg := &p.transport.identities.self, &p.transport.cfg
 	return appendHandshakeRequest(nil, &handshakeRequest{Cluster: self.Cluster, Node: self.Node, Incarnation: self.Incarnation,
-		Process: self.Process, Target: p.node, Address: p.transport.cfg.Address, Versions: versions, Past: p.transport.cfg.Witness.ownPast(versions, position)})
+		Process: self.Process, Target: p.node, Address: cfg.Address,
+		Versions: cfg.Gate.State(), Past: cfg.Witness.ownPast(position)})
 }
 
 // awaitEnd reads until the connection ends and returns the reason. After its handshake reply a

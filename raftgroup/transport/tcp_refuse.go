@@ -14,6 +14,8 @@ import (
 	"log/slog"
 	"os"
 	"time"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 )
 
 // hangUpWait is how long the end of a connection may lag behind its handshake.
@@ -41,7 +43,7 @@ func (t *TCP) refuseHandshake(in *inbound, h *handshakeRequest, why *RefusedErro
 func (t *TCP) reportRefusal(h *handshakeRequest, why *RefusedError) {
 	t.cfg.Witness.noteRefusal(h.Node, h.Address, why)
 	switch {
-	case why.Reason == TooOld && !h.Versions.named(): // nodes that are not raised yet do that, too
+	case why.Reason == TooOld && h.Versions == clusterversion.Initial: // its next request may name the true versions
 		t.log.once(slog.LevelWarn, h.Node,
 			"rejected a node that sent no cluster version; it will reconnect at once unless its binary is too old", why)
 	case why.Reason != NotReady:

@@ -58,7 +58,7 @@ func TestLateHandshakeIsNoError(t *testing.T) {
 						n.receive(newPeerConn(server))
 					}()
 					h := handshakeRequest{Cluster: testCluster, Node: 7, Incarnation: incarnation, Process: incarnation, Target: 1,
-						Versions: handshakeVersions(n.gate.State()),
+						Versions: n.gate.State(),
 						Past:     &past{lineage: storage.Lineage{{Incarnation: incarnation, Nonce: 1}}, position: position}}
 					n.check(conn.Send(appendHandshakeRequest(nil, &h), nil))
 					return conn, done

@@ -52,7 +52,8 @@ func (s *slowNode) receive(conn *peerConn) error {
 	s.handshakes = append(s.handshakes, h)
 	s.mu.Unlock()
 	if s.answer {
-		if err := conn.Send(appendHandshakeReply(nil, &handshakeReply{Cluster: testCluster, Node: 2, Incarnation: 1}), nil); err != nil {
+		if err := conn.Send(appendHandshakeReply(nil, &handshakeReply{Cluster: testCluster, Node: 2, Incarnation: 1,
+			Versions: testVersions}), nil); err != nil {
 			return err
 		}
 	}
@@ -61,6 +62,9 @@ func (s *slowNode) receive(conn *peerConn) error {
 		f, err := conn.Receive(api.PeerFrameBytesMax)
 		if err != nil {
 			return err
+		}
+		if f[0] == frameFragment {
+			continue // the last fragment stands for the frame
 		}
 		s.mu.Lock()
 		s.frames = append(s.frames, bytes.Clone(f))

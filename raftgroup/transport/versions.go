@@ -22,11 +22,3 @@ func checkVersions(self clusterversion.State, node shard.NodeID, other clusterve
 	}
 	return nil
 }
-
-// gateOrInitial returns gate, or that of a node at version 1 if it is nil.
-func gateOrInitial(gate *clusterversion.Gate) *clusterversion.Gate {
-	if gate == nil {
-		return clusterversion.NewGate(clusterversion.State{Newest: clusterversion.Newest})
-	}
-	return gate
-}

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"errors"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -9,9 +10,13 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/hosttest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
-const v1, v2 = clusterversion.V1, clusterversion.V2
+const v14, v15 = clusterversion.V14, clusterversion.V15
+
+// notFinalized has the versions of a node whose binary was replaced.
+var notFinalized = clusterversion.State{Newest: v15, Minimum: v14, Active: v14}
 
 // versionedNode is a node with a gate, which records its refusals.
 type versionedNode struct {
@@ -86,13 +91,13 @@ func excluded(t *testing.T, n, older *versionedNode, reason Reason, text string)
 // Nodes learn of each step of a finalization at different times, and stay in touch.
 func TestNodesConnectThroughAFinalization(t *testing.T) {
 	f := newTCPFixture(t)
-	a, b := startVersioned(f, 1, 1, clusterversion.State{Newest: v2}), startVersioned(f, 2, 1, clusterversion.State{Newest: v2})
+	a, b := startVersioned(f, 1, 1, notFinalized), startVersioned(f, 2, 1, notFinalized)
 	exchange(t, a, b, "before")
-	a.raise(v2, v1)
+	a.raise(v15, v14)
 	exchange(t, a, b, "one is raised")
-	b.raise(v2, v1)
+	b.raise(v15, v14)
 	exchange(t, a, b, "both are raised")
-	a.raise(v2, v2)
+	a.raise(v15, v15)
 	exchange(t, a, b, "one is active")
 	if len(a.refusals)+len(b.refusals) > 0 {
 		t.Error("a refusal was reported, which would end the process")
@@ -101,27 +106,54 @@ func TestNodesConnectThroughAFinalization(t *testing.T) {
 
 func TestRaisedNodeEndsConnectionsOfOlderOnes(t *testing.T) {
 	f := newTCPFixture(t)
-	n, old := startVersioned(f, 1, 1, clusterversion.State{Newest: v2}), startVersioned(f, 2, 1, clusterversion.Initial)
+	n, old := startVersioned(f, 1, 1, notFinalized), startVersioned(f, 2, 1, finalizedAt(v14))
 	exchange(t, n, old, "before")
-	n.raise(v2, v1)
-	excluded(t, n, old, TooOld, "up to 1 (Kiloraft 0.1.0), and the cluster was finalized at version 2")
+	n.raise(v15, v14)
+	excluded(t, n, old, TooOld, "up to 14 (Kiloraft 0.14.0), and the cluster was finalized at version 15")
 }
 
 // The image has the higher incarnation. If that were remembered, the node's own store would be refused afterwards.
 func TestOldStoreIsRefusedAndForgotten(t *testing.T) {
 	f := newTCPFixture(t)
-	finalized := clusterversion.State{Newest: v2, Minimum: v2, Active: v2}
+	finalized := finalizedAt(v15)
 	n := startVersioned(f, 1, 1, finalized)
-	excluded(t, n, startVersioned(f, 2, 9, clusterversion.State{Newest: v2}), OldStore, "image from before")
+	excluded(t, n, startVersioned(f, 2, 9, notFinalized), OldStore, "image from before")
 	f.stop(2)
 	exchange(t, n, startVersioned(f, 2, 3, finalized), "with its own store")
 }
 
+// A node whose store is at version 1 names its versions only after it was refused as too old. It then learns what is
+// wrong: its binary, or its store.
+func TestNodeAtVersion1IsToldWhyItIsRefused(t *testing.T) {
+	n, h := startVersioned(newTCPFixture(t), 1, 1, notFinalized), testHandshake()
+	named := func(newest clusterversion.Version) []byte {
+		h := testHandshake()
+		h.Versions = clusterversion.Initial
+		h.Versions.Newest = newest
+		return appendHandshakeRequest(nil, &h)
+	}
+	for name, c := range map[string]struct {
+		request []byte
+		want    Reason
+	}{
+		"no versions":   {unversioned(appendHandshakeRequest(nil, &h), testVersions), TooOld},
+		"an old binary": {named(v14 - 1), TooOld},
+		"an old store":  {named(v14), OldStore},
+	} {
+		_, err := answer(t, dialRaw(t, n.cfg.Address).open(c.request))
+		if refused, ok := errors.AsType[*RefusedError](err); !ok || refused.Reason != c.want {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
 func TestVersionedHandshake(t *testing.T) {
 	h := testHandshake()
-	h.Versions = handshakeVersions{Newest: 300, Minimum: v2, Active: v1}
+	h.Versions = clusterversion.State{Newest: 300, Minimum: v15, Active: v14}
 	b := appendHandshakeRequest(nil, &h)
-	if got, err := decodeHandshakeRequest(append(slices.Clone(b), "a later field"...)); err != nil || got != h {
+	h.Past = &past{position: 9, lineage: storage.Lineage{{Incarnation: 2}}}
+	got, err := decodeHandshakeRequest(append(appendHandshakeRequest(nil, &h), "a later field"...))
+	if err != nil || !reflect.DeepEqual(got, h) {
 		t.Errorf("%+v, %v", got, err)
 	}
 	for n := range len(b) {

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -28,7 +27,7 @@ import (
 //
 // Invariant: a node exchanges no message with a store that lacks anything which that store has told it of. A node
 // that has restarted since knows the marks that it had saved. A node that has not seen the lost part
-// notices nothing. All of this needs cluster version 3.
+// notices nothing.
 
 // Witness has this store's lineage and the marks of other nodes' stores. It is safe for concurrent use. A nil
 // Witness tells nothing, and refuses nobody.
@@ -84,19 +83,17 @@ func NewWitness(e *storage.Engine, environment env.Env) (*Witness, error) {
 	return &Witness{engine: e, env: environment, lineage: lineage, marks: map[shard.NodeID]*mark{}, refusals: map[shard.NodeID]StoreRefusal{}}, err
 }
 
-func (w *Witness) active() bool { return w != nil && w.engine.Gate().IsActive(clusterversion.V3) }
-
 // Position returns the position to tell other nodes; 0 if there is none.
 func (w *Witness) Position() uint64 {
-	if !w.active() {
+	if w == nil {
 		return 0
 	}
 	return w.engine.SyncedPosition()
 }
 
-// ownPast returns the past for a handshake that names the given versions, or nil.
-func (w *Witness) ownPast(versions handshakeVersions, position uint64) *past {
-	if w == nil || !versions.havePast() {
+// ownPast returns the past for a handshake, or nil.
+func (w *Witness) ownPast(position uint64) *past {
+	if w == nil {
 		return nil
 	}
 	return &past{lineage: w.lineage, position: position}
@@ -133,7 +130,7 @@ func (w *Witness) admit(node shard.NodeID, incarnation uint64, p *past) (*mark, 
 // witness. The transport calls advance for each message that arrives, with other's Position when it was sent.
 func (w *Witness) AdmitLocal(node shard.NodeID, incarnation uint64, other *Witness) (advance func(position uint64), refused *RefusedError) {
 	var p *past
-	if other.active() {
+	if other != nil {
 		p = &past{lineage: other.lineage}
 	}
 	m, refused := w.admit(node, incarnation, p)
@@ -171,7 +168,7 @@ func (w *Witness) markOf(node shard.NodeID) (*mark, error) {
 
 // Save writes the marks that have changed. They are durable with the store's next sync. Calls must not overlap.
 func (w *Witness) Save() error {
-	if !w.active() {
+	if w == nil {
 		return nil
 	}
 	var b *storage.Batch

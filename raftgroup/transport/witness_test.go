@@ -22,7 +22,7 @@ import (
 func TestFormatOfPasts(t *testing.T) {
 	s := goldentest.NewSamples(t, "v3_peer_frames", *update)
 	request := goldenRequest
-	request.Versions = handshakeVersions{Newest: 4, Minimum: 3, Active: 3}
+	request.Versions = clusterversion.State{Newest: 4, Minimum: 3, Active: 3}
 	request.Past = &past{position: 1 << 40, lineage: storage.Lineage{{Incarnation: 6, Nonce: 1 << 63, Position: 300}, {Incarnation: 7, Nonce: 5, Position: 400}}}
 	reply := goldenReply
 	reply.Versions, reply.Past = request.Versions, &past{}
@@ -76,7 +76,7 @@ func TestPastIsComparedWithTheMark(t *testing.T) {
 	}
 }
 
-// storeNode is a node with a store of cluster version 3.
+// storeNode is a node with a store.
 type storeNode struct {
 	*versionedNode
 	t       *testing.T
@@ -96,7 +96,7 @@ func startOnStore(t *testing.T, f *tcpFixture, id shard.NodeID, fs *vfs.MemFS, a
 	}
 	n := &storeNode{t: t, fs: fs, engine: e}
 	active := make(chan struct{})
-	n.check(errors.Join(e.RaiseMinimum(clusterversion.V3), e.RaiseActive(clusterversion.V3, func() { close(active) })))
+	n.check(errors.Join(e.RaiseMinimum(v15), e.RaiseActive(v15, func() { close(active) })))
 	<-active
 	identity, _, err := e.Identity()
 	n.check(err)
@@ -173,15 +173,16 @@ func TestImageOfADiskIsRefused(t *testing.T) {
 func TestRunningProcessIsNotReplaced(t *testing.T) {
 	f := newTCPFixture(t)
 	var answers atomic.Bool
-	gate := clusterversion.NewGate(clusterversion.Initial)
+	gate := clusterversion.NewGate(testVersions)
 	a := startConfigured(f, 1, 1, gate, func(c *Config) {
 		c.Running = func(string, shard.NodeID, time.Duration) (uint64, bool) { return 1, answers.Load() }
 	})
-	b := startVersioned(f, 2, 1, clusterversion.Initial)
+	b := startVersioned(f, 2, 1, testVersions)
 	exchange(t, a, b, "before")
 	address := "elsewhere:7400"
 	copyConnects := func() error {
-		h := handshakeRequest{Cluster: testCluster, Node: 2, Incarnation: 9, Process: 99, Target: 1, Address: address}
+		h := handshakeRequest{Cluster: testCluster, Node: 2, Incarnation: 9, Process: 99, Target: 1, Address: address,
+			Versions: testVersions}
 		_, err := answer(t, dialRaw(t, a.cfg.Address).open(appendHandshakeRequest(nil, &h)))
 		return err
 	}

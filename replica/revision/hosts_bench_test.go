@@ -174,6 +174,7 @@ func (g *overTCP) join(n *metaNode) interface {
 	g.book[n.id] = l.Addr().String()
 	g.mu.Unlock()
 	t, err := transport.NewTCP(transport.Config{Cluster: shard.ClusterID{1}, Node: n.id, Incarnation: 1, Address: l.Addr().String(), Addresses: g.address,
+		Gate: n.engine.Gate(),
 		Dial: func(ctx context.Context, address string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
 		},

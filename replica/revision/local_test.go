@@ -41,7 +41,7 @@ func newCallingClient() *callingClient {
 	c := &callingClient{env: &harness{}, meta: &sparingFakeMeta{fakeMeta: &fakeMeta{group: &metaGroup{}}}}
 	c.meta.group.elect(c.meta.fakeMeta)
 	oracle := NewOracle(OracleConfig{Meta: func() (Meta, bool) { return c.meta, true }, Now: c.env.Now})
-	c.calls = rollcall.NewCaller(rollcall.Config{Env: c.env, Active: func() bool { return true },
+	c.calls = rollcall.NewCaller(rollcall.Config{Env: c.env,
 		NewestRevision: oracle.Taken, Granted: func(shard.NodeID) uint64 { return grantedEpoch },
 		Send: func(shard.NodeID, rollcall.Message) { c.vouchers++ }})
 	c.Client = NewClient(ClientConfig{Env: c.env, Queue: c.env, KV: c.env, Oracle: oracle, Datagrams: &c.network,
