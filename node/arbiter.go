@@ -11,7 +11,6 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/shard"
@@ -191,10 +190,10 @@ func (a *Arbiter) tick() {
 	})
 }
 
-// save stores the spans if they have changed. Before cluster version 9 they are only in memory.
+// save stores the spans if they have changed.
 func (a *Arbiter) save() {
 	record := a.spans.Encode()
-	if bytes.Equal(record, a.stored) || !a.engine.Gate().IsActive(clusterversion.V9) {
+	if bytes.Equal(record, a.stored) {
 		return
 	}
 	b := a.engine.NewBatch()

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -36,9 +35,6 @@ func (n *Node) followBackup(state catalog.BackupState) {
 
 // appliedRestorePhase is lessor.Config.Restore.
 func (n *Node) appliedRestorePhase() catalog.RestorePhase {
-	if n.gate().State().Minimum < clusterversion.V6 {
-		return catalog.RestoreNone
-	}
 	v := n.cfg.Engine.NewView()
 	value, _, _, readErr := v.Get(catalog.RestoreKey(), shard.MaxRevision)
 	record, err := catalog.DecodeRestoreRecord(value)

@@ -1,7 +1,7 @@
 package node
 
 // A node has caught up when its votes count at once, so that another node may be stopped. Only leaders know what its
-// replicas lack. So the node asks all nodes for the reports that placement gets, which every release can give.
+// replicas lack. So the node asks all nodes for the reports that placement gets.
 //
 // In the simple case a voter has its leader's commit index. Under load it never has, and a number of entries says
 // little: one may have a megabyte. So the commit index of one round of reports is the voter's target in the next:

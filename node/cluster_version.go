@@ -23,8 +23,8 @@ import (
 //
 // A node ends if its binary is too old for the record, or if the record lists it as raised and its store is
 // not. A registered node whose versions are above the record's raises the record. It has them from an earlier
-// record, which a recovery of the meta shard has lost, or it has founded the cluster. Such a record lists no
-// nodes, so it exposes no old store.
+// record, which a recovery of the meta shard has lost, or it has founded the cluster, or its store was migrated. Such a
+// record lists no nodes, so it exposes no old store.
 
 // upgradeInterval is the time between two reads of the record while its active version is not the
 // binary's newest. Otherwise it is addressesInterval.
@@ -137,7 +137,6 @@ func (n *Node) raiseTo(record *catalog.VersionRecord, next func()) {
 		raised := n.gate().State()
 		n.versions.reported.Store(&raised)
 		n.log.Info("raised the cluster version", "minimum", raised.Minimum, "active", raised.Active)
-		n.policy.start() // the store may get its first copy
 		next()
 	}
 	err := n.cfg.Engine.RaiseMinimum(record.Minimum)

@@ -3,7 +3,6 @@ package node
 import (
 	"maps"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -22,7 +21,7 @@ func levelOf(state int32) replica.DiskLevel {
 }
 
 // currentLevels returns the levels for replica.DiskGuard while a disk is full. A node with space counts only while it
-// is heard. Before cluster version 8 none counts, so that none is spared: a full one cannot say how full it is.
+// is heard.
 func (d *disks) currentLevels() map[shard.NodeID]replica.DiskLevel {
 	n, self := d.node, d.node.cfg.Identity.Node
 	levels := make(map[shard.NodeID]replica.DiskLevel)
@@ -32,7 +31,7 @@ func (d *disks) currentLevels() map[shard.NodeID]replica.DiskLevel {
 			level = levelOf(d.state)
 		}
 		heard := id == self || n.host.SupportedBy(id)
-		if level >= replica.DiskFull || (heard && n.cfg.Engine.Gate().IsActive(clusterversion.V8)) {
+		if level >= replica.DiskFull || heard {
 			levels[id] = level
 		}
 	}

@@ -8,12 +8,10 @@ import (
 
 	"github.com/kiloraft/kiloraft/etcd/autocompact"
 	etcdmember "github.com/kiloraft/kiloraft/etcd/member"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/node/incident"
 	"github.com/kiloraft/kiloraft/placement"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -82,7 +80,7 @@ type peerDisk struct {
 
 const (
 	diskFull = 100 // the pressure of a full disk
-	// diskFullWithRoom is sent in place of diskFull while half of the reserve is left, from cluster version 8 on.
+	// diskFullWithRoom is sent in place of diskFull while half of the reserve is left.
 	diskFullWithRoom = 101
 	// diskInterval is the time between two messages about a disk, and between two looks at it.
 	// Below diskNearBytes of free space the looks are diskIntervalNear apart.
@@ -211,7 +209,7 @@ func (d *disks) stateOf(pressure int32, capacity, available uint64, now time.Dur
 		d.exhaustedAt = now
 	}
 	exhausted := d.exhaustedAt > 0 && now-d.exhaustedAt < diskFreeAfter
-	if pressure == diskFull && !exhausted && d.node.cfg.Engine.Gate().IsActive(clusterversion.V8) {
+	if pressure == diskFull && !exhausted {
 		return diskFullWithRoom
 	}
 	return pressure
@@ -306,20 +304,10 @@ func (d *disks) apply() {
 		levels = d.currentLevels()
 	}
 	d.setLevels(levels)
-	d.compaction.Pressure, d.compaction.CompactEndsRetention = highest, highest > 0 || d.retentionIsEtcdsPeriod()
+	d.compaction.Pressure, d.compaction.CompactEndsRetention = highest, highest > 0
 	d.node.store.SetCompaction(d.compaction)
 	d.node.store.SetBackupHold(holdUnder(d.backupHold, highest))
 	d.node.store.SetRetention(retentionUnder(d.retention, highest))
-}
-
-// retentionIsEtcdsPeriod reports whether --auto-compaction-retention has raised kv.retention, as it does below cluster
-// version 9. Whoever gives hours there counts on Compact to free space.
-func (d *disks) retentionIsEtcdsPeriod() bool {
-	if m := d.node.cfg.Member; m == nil || m.Compaction.Period == 0 || d.node.gate().IsActive(clusterversion.V9) {
-		return false
-	}
-	setting, _ := catalog.FindSetting(catalog.KVRetention)
-	return d.retention > time.Duration(setting.Default)
 }
 
 // holdUnder returns the backup's hold that applies under a pressure, for the one that is set.

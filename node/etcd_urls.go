@@ -3,16 +3,13 @@ package node
 // A node with a port for etcd's clients tells them the URLs of all such ports, and they replace their endpoints with that list. A short
 // list would bind them to few nodes, so the node keeps the last one for times in which the meta shard does not answer.
 //
-// The source is the meta shard. Before cluster version 5 it has no such records, and the node asks the others for their reports.
-// A node without such a port does none of this.
+// The source is the meta shard. A node without such a port does none of this.
 
 import (
 	"maps"
 	"sync"
 	"time"
 
-	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -43,12 +40,8 @@ func (n *Node) followEtcdURLs() {
 	}
 }
 
-// recordEtcdURLs writes the node's record as soon as the cluster version and the meta shard permit it.
+// recordEtcdURLs writes the node's record as soon as the meta shard answers.
 func (n *Node) recordEtcdURLs() {
-	if !n.gate().IsActive(clusterversion.V5) {
-		n.periodically(upgradeInterval, n.recordEtcdURLs)
-		return
-	}
 	record := catalog.EtcdURLsRecord{Node: n.cfg.Identity.Node, Incarnation: n.cfg.Identity.Incarnation, URLs: n.cfg.EtcdURLs}
 	n.maintenance.catalog.RecordEtcdURLs(record, func(err error) {
 		if err != nil {
@@ -59,12 +52,9 @@ func (n *Node) recordEtcdURLs() {
 }
 
 func (n *Node) refreshEtcdURLsPeriodically() {
-	again := func() { n.periodically(addressesInterval, n.refreshEtcdURLsPeriodically) }
-	if n.gate().IsActive(clusterversion.V13) {
-		n.listEtcdURLs(n.maintenance.polls, func(error) { again() })
-	} else {
-		n.RefreshEtcdURLs(again)
-	}
+	n.listEtcdURLs(n.maintenance.polls, func(error) {
+		n.periodically(addressesInterval, n.refreshEtcdURLsPeriodically)
+	})
 }
 
 // EtcdURLs returns the last known URLs of each node's port for etcd's clients. The caller must not change the slices.
@@ -90,10 +80,6 @@ func (n *Node) RefreshEtcdURLs(done func()) {
 
 // ReadEtcdURLs brings EtcdURLs up to date, and calls done once.
 func (n *Node) ReadEtcdURLs(done func(error)) {
-	if !n.gate().IsActive(clusterversion.V5) {
-		n.askForEtcdURLs(func() { done(nil) })
-		return
-	}
 	n.listEtcdURLs(n.maintenance.catalog, done)
 }
 
@@ -107,16 +93,4 @@ func (n *Node) listEtcdURLs(reader *catalog.Catalog, done func(error)) {
 		u.mu.Unlock()
 		done(err)
 	})
-}
-
-// askForEtcdURLs takes the URLs from the nodes' reports. A node that does not answer keeps those that it had.
-func (n *Node) askForEtcdURLs(done func()) {
-	u, query := &n.etcdURLs, ReportQuery{LeadingOnly: true}
-	n.askForReports(n.others(), query, within(reportTimeout), func(id shard.NodeID, r *pb.NodeReportResponse, err error) {
-		if err == nil {
-			u.mu.Lock()
-			defer u.mu.Unlock()
-			u.byNode[id] = r.Node.EtcdUrls
-		}
-	}, done)
 }

@@ -11,9 +11,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/access/limits"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
-	"github.com/kiloraft/kiloraft/shard"
 )
 
 // limitsWaitersMax bounds the calls of Refresh that wait.
@@ -63,20 +61,8 @@ func (c *LimitsCopy) Subscribe(f func(*limits.Set)) {
 	f(c.Current())
 }
 
-// CheckVersion returns an InvalidError while a node might ignore limits.
-func (c *LimitsCopy) CheckVersion() error {
-	if err := c.node.gate().State().Require(clusterversion.V7); err != nil {
-		return &shard.InvalidError{Field: "a limit", Reason: err.Error()}
-	}
-	return nil
-}
-
-// Change is CheckVersion and then catalog.ChangeLimits. It waits for no node's copy, not even for this one.
+// Change is catalog.ChangeLimits. It waits for no node's copy, not even for this one.
 func (c *LimitsCopy) Change(edit func(current *limits.Set) (*limits.Set, error), done func(*catalog.LimitsRecord, error)) {
-	if err := c.CheckVersion(); err != nil {
-		done(nil, err)
-		return
-	}
 	c.node.maintenance.catalog.ChangeLimits(edit, done)
 }
 
@@ -121,7 +107,7 @@ func (c *LimitsCopy) install(record *catalog.LimitsRecord) {
 
 // store commits the copy to the node's store, and does not wait for the sync.
 func (c *LimitsCopy) store() error {
-	if c.record == c.stored || c.node.gate().State().Minimum < clusterversion.V7 {
+	if c.record == c.stored {
 		return nil
 	}
 	b := c.node.cfg.Engine.NewBatch()

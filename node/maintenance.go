@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/placement"
@@ -51,7 +50,7 @@ func (n *Node) startMaintenance() {
 		ID: n.cfg.Identity.Node, Address: n.cfg.Advertise, HTTPAddress: n.cfg.HTTPAddress,
 		Incarnation: n.cfg.Identity.Incarnation, StartNonce: n.cfg.Env.Uint64(), Version: n.cfg.Version,
 		Locality: n.cfg.Locality,
-		Joins:    len(n.cfg.Join) > 0 && !n.cfg.InitAlone && n.cfg.Engine.Gate().IsActive(clusterversion.V13),
+		Joins:    len(n.cfg.Join) > 0 && !n.cfg.InitAlone,
 	}
 	n.nonce.Store(n.maintenance.record.StartNonce)
 	n.queue.Submit(n.startFollowingVersion)

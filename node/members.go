@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 	"sync/atomic"
@@ -9,7 +8,6 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	etcdmember "github.com/kiloraft/kiloraft/etcd/member"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
@@ -39,7 +37,6 @@ type Members struct {
 
 	// These belong to the node's queue.
 	version    uint64 // Node.metaVersion before the last read after which nothing was to do
-	digest     uint64 // tokenDigest at that time
 	reads      int    // since the start
 	calling    map[shard.NodeID]bool
 	lastCalled shard.NodeID
@@ -139,9 +136,8 @@ func (m *Members) Check() error {
 
 // follow reads the roster and brings the node's own entry up to date, again and again.
 func (m *Members) follow() {
-	n, version, digest := m.node, m.node.metaVersion(), m.tokenDigest()
-	// The token is due once a finalization has reached this node, which may be after the meta shard's last change.
-	if !n.maintenance.registered || (version != 0 && version == m.version && digest == m.digest) {
+	n, version := m.node, m.node.metaVersion()
+	if !n.maintenance.registered || (version != 0 && version == m.version) {
 		m.followLater()
 		return
 	}
@@ -161,7 +157,7 @@ func (m *Members) follow() {
 			case r != nil && !m.isPublished(self):
 				m.publish(false)
 			case m.isReady():
-				m.version, m.digest = version, digest
+				m.version = version
 				m.followLater()
 			case n.founding.Err() == nil && !r.IsTakingOver() && (r == nil || self.Role != catalog.Joining):
 				close(m.ready)
@@ -209,15 +205,7 @@ func (m *Members) findOutWhyUnlisted() {
 func (m *Members) isPublished(self *catalog.Member) bool {
 	return self.Started && self.Name == m.cfg.Name && self.Address == m.node.cfg.Advertise &&
 		slices.Equal(self.ClientURLs, m.cfg.ClientURLs) &&
-		self.ClusterTokenDigest == cmp.Or(m.tokenDigest(), self.ClusterTokenDigest)
-}
-
-// tokenDigest returns the catalog.Member.ClusterTokenDigest to publish, or 0 while the cluster version has none.
-func (m *Members) tokenDigest() uint64 {
-	if !m.node.cfg.Engine.Gate().IsActive(clusterversion.V13) {
-		return 0
-	}
-	return etcdmember.TokenDigest(m.cfg.LatestToken)
+		self.ClusterTokenDigest == etcdmember.TokenDigest(m.cfg.LatestToken)
 }
 
 func (m *Members) publish(add bool) {
@@ -230,7 +218,7 @@ func (m *Members) publish(add bool) {
 		if self := r.Find(id); self != nil {
 			self.Started, self.Name, self.ClientURLs = true, m.cfg.Name, m.cfg.ClientURLs
 			self.Address = m.node.cfg.Advertise
-			self.ClusterTokenDigest = cmp.Or(m.tokenDigest(), self.ClusterTokenDigest)
+			self.ClusterTokenDigest = etcdmember.TokenDigest(m.cfg.LatestToken)
 		}
 		return r, nil
 	}, func(catalog.Roster, error) { m.followLater() })

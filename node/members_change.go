@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	etcdmember "github.com/kiloraft/kiloraft/etcd/member"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
@@ -23,12 +22,9 @@ func (m *Members) Add(urls []string, learner bool, done func(shard.NodeID, catal
 			done(0, nil, err)
 			return
 		}
-		added := catalog.Member{ID: id, Role: catalog.Joining, PeerURLs: urls}
+		added := catalog.Member{ID: id, AddedAs: id, Role: catalog.Joining, PeerURLs: urls}
 		if learner {
 			added.Role = catalog.Learning
-		}
-		if m.node.cfg.Engine.Gate().IsActive(clusterversion.V13) {
-			added.AddedAs = id
 		}
 		m.change(func(r catalog.Roster) (catalog.Roster, error) {
 			voters := slices.DeleteFunc(slices.Clone(r), func(other catalog.Member) bool { return other.IsLearner() })
@@ -114,7 +110,7 @@ func (m *Members) beginPromotion(id shard.NodeID, done func(catalog.Roster, erro
 				return nil, etcdmember.ErrNotInSync
 			default:
 				learner.Role = catalog.Promoted
-				learner.PromotionUnanswered = m.node.cfg.Engine.Gate().IsActive(clusterversion.V9)
+				learner.PromotionUnanswered = true
 			}
 			accepted = true
 			return r, nil

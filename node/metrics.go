@@ -221,7 +221,7 @@ func (n *Node) gauges(engine *diskFigures, host raftgroup.HostStats, peers trans
 			"Disk pressure, from 0 at placement.low_space to 100 when the disk is full. Stays at 0 while the disk " +
 				"has room for the store to double in size.", float64(n.disks.own.Load())},
 		{"election_timeout_seconds",
-			"This node's --election-timeout, or 0 until the cluster is finalized at version 12.",
+			"This node's --election-timeout.",
 			n.host.ElectionTimeout().Seconds()},
 		{"overload_seconds",
 			"Duration of the current overload, during which this node delays or rejects requests, or 0 if there " +

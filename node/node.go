@@ -133,7 +133,7 @@ type RaftConfig struct {
 	HeartbeatTicks int
 	LogBytesMax    int64
 	CrowdedGroups  int
-	// SupportDuration is how long a silent node keeps its leaders if it is overloaded, or before cluster version 12.
+	// SupportDuration is how long a silent node keeps its leaders if it is overloaded.
 	SupportDuration time.Duration
 	// ElectionTimeout is how long a silent node keeps its leaders at least. Nodes may have different values.
 	// Default 1 s. With Config.Member, more than 1.5 s apply only to the meta shard's leader, as in etcd.
@@ -252,7 +252,7 @@ func New(cfg Config) (*Node, error) {
 		n.routers.each(func(r *router.Router) { r.AddNodeAddresses(addresses) })
 	})
 	n.maintenance.catalog = catalog.New(n.router, cfg.Env, n.queue)
-	n.maintenance.polls = catalog.New(poller{n.router, n.gate()}, cfg.Env, n.queue)
+	n.maintenance.polls = catalog.New(poller{n.router}, cfg.Env, n.queue)
 	var err error
 	if n.founding, err = newFounding(n); err != nil {
 		return nil, err
@@ -368,7 +368,7 @@ func (n *Node) rollCalls() *rollcall.Caller { return n.host.RollCalls() }
 // voucherFor is router.Config.Voucher.
 func (n *Node) voucherFor(target shard.NodeID) shard.Voucher {
 	calls, self := n.calls.Load(), n.cfg.Identity.Node
-	if calls == nil || target == self || !n.gate().IsActive(clusterversion.V14) {
+	if calls == nil || target == self {
 		return shard.Voucher{}
 	}
 	return shard.Voucher{Node: self, Epoch: calls.Voucher(target)}

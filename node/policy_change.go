@@ -24,7 +24,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/access/auth"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -49,12 +48,8 @@ type policyChange struct {
 //
 // done gets the resulting policy when no node holds a valid copy that is older, also if nothing had to be changed. That takes
 // 3.5 s if a node does not answer. If authentication may not be on at such a node, done gets the status Unavailable, whose
-// message says whether the change was made. Before cluster version 5 it gets FailedPrecondition. Other errors are package shard's.
+// message says whether the change was made. Other errors are package shard's.
 func (c *PolicyCopy) Change(change func(current *auth.View, next *auth.Policy) error, done func(*auth.Policy, error)) {
-	if err := c.node.gate().State().Require(clusterversion.V5); err != nil {
-		done(nil, status.Errorf(codes.FailedPrecondition, "kiloraft: a change of users, roles or authentication %v", err))
-		return
-	}
 	if c.changers.Add(1) > policyChangesMax {
 		c.changers.Add(-1)
 		done(nil, shard.ErrBusy)

@@ -15,29 +15,28 @@ package node
 //
 // A change asks only members. So a read makes a copy valid only if the node was a member before the read began:
 //
-//	the store has              the copy at the start
-//	a copy, off                valid
-//	a copy, on                 stale until the first read
-//	none, is below version 5   valid if it has replicas: the node is a member, and its cluster cannot have users yet
-//	none otherwise             stale until the node has registered, and read after that
+//	the store has   the copy at the start
+//	a copy, off     valid
+//	a copy, on      stale until the first read
+//	none            stale until the node has registered, and read after that
+//
+// A store has none if it is new, or was migrated from a cluster version without users. The other nodes may have
+// switched authentication on since then.
 
 import (
 	"fmt"
 	"log/slog"
 	"math"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/kiloraft/kiloraft/access/auth"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/node/incident"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/policyseq"
-	"github.com/kiloraft/kiloraft/storage"
 )
 
 const (
@@ -100,7 +99,7 @@ type heldPolicy struct {
 func newPolicyCopy(n *Node, heard *policyseq.Heard) (*PolicyCopy, error) {
 	c := &PolicyCopy{node: n, env: n.cfg.Env, latest: env.UpperBound(n.cfg.Env), log: n.log, queue: n.cfg.Env.NewQueue("policy")}
 	c.heard, c.catalog = heard, catalog.New(n.router, c.env, c.queue)
-	c.polls = catalog.New(poller{n.router, n.gate()}, c.env, c.queue)
+	c.polls = catalog.New(poller{n.router}, c.env, c.queue)
 	backOff := func(next func()) { n.afterOn(c.queue, policyBackoff, next) }
 	c.follower = follower{now: c.env.Now, read: c.read, backOff: backOff}
 	c.setTokenTTL(firstTokenTTL)
@@ -114,12 +113,6 @@ func newPolicyCopy(n *Node, heard *policyseq.Heard) (*PolicyCopy, error) {
 	}
 	if found {
 		c.stored, c.member = record, true
-	} else if !c.mayStore() {
-		replicas, err := n.cfg.Engine.Replicas()
-		if err != nil {
-			return nil, err
-		}
-		c.member = slices.ContainsFunc(replicas, func(r storage.ReplicaRecord) bool { return r.Initialized })
 	}
 	held := &heldPolicy{record: record, view: auth.NewView(record.Policy), expires: math.MinInt64}
 	if c.member && !record.Policy.Enabled {
@@ -316,12 +309,9 @@ func (c *PolicyCopy) install(record *catalog.PolicyRecord, expires time.Duration
 	}
 }
 
-// mayStore reports whether no binary opens the store any more that would ignore a copy.
-func (c *PolicyCopy) mayStore() bool { return c.node.gate().State().Minimum >= clusterversion.V5 }
-
 // store commits the copy to the node's store, and does not wait for the sync.
 func (c *PolicyCopy) store(record *catalog.PolicyRecord) error {
-	if record == c.stored || !c.mayStore() {
+	if record == c.stored {
 		return nil
 	}
 	b := c.node.cfg.Engine.NewBatch()

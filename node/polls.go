@@ -3,7 +3,6 @@ package node
 import (
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -13,17 +12,14 @@ import (
 //
 // A leader whose clock has missed a pause answers a poll with an earlier state, as if the poll had been delayed. So a
 // poll must not be the first read of something after a start, nor serve a caller that waits for a change.
-type poller struct {
-	router *router.Router
-	gate   *clusterversion.Gate
-}
+type poller struct{ router *router.Router }
 
 func (p poller) Do(c shard.Command, timeout time.Duration, done func(shard.Result, error)) (cancel func()) {
-	c.Poll = p.gate.IsActive(clusterversion.V13)
+	c.Poll = true
 	return p.router.Do(c, timeout, done)
 }
 
 // PollOracle finds out whether the meta shard has a leader that serves. It calls done once.
 func (n *Node) PollOracle(done func(shard.Result, error)) {
-	poller{n.router, n.gate()}.Do(shard.Command{Kind: shard.KindAllocate}, 0, done)
+	poller{n.router}.Do(shard.Command{Kind: shard.KindAllocate}, 0, done)
 }

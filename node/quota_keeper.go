@@ -8,7 +8,6 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/api/describe/limitstatus"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -147,7 +146,6 @@ func (k *quotaKeeper) endPoll(p *quotaPoll) {
 	k.poll, k.polled = nil, k.asked
 	need := k.ledger.Update(p.askedAt, p.tallies)
 	k.publish()
-	k.ledger.Reserves = q.node.cfg.Engine.Gate().IsActive(clusterversion.V8)
 	if full, changed := k.ledger.Decide(q.record.Prefixes); changed {
 		need = max(need, quota.NeedSoon) // until a poll finds them recorded
 		if !q.busy {

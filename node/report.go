@@ -37,7 +37,7 @@ type ReportQuery struct {
 	Quotas *pb.QuotaPoll
 	// Differences are those of the node whose Arbiter asks.
 	Differences *pb.Differences
-	// Filter, with Replicas, leaves out the shards that it does not select; nil: none. An older node ignores it.
+	// Filter, with Replicas, leaves out the shards that it does not select; nil: none.
 	Filter *pb.ShardFilter
 	// SnapshotLimits are placement.Plan.SnapshotLimits, by node ID. The node keeps them unless there are none.
 	SnapshotLimits map[uint64]uint64
@@ -247,7 +247,7 @@ func (n *Node) addMetrics(info *pb.NodeInfo, engine *diskFigures) {
 	for _, g := range n.gauges(engine, host, peers, &replicas) {
 		info.Gauges[g.Name] = g.Value
 	}
-	if n.cfg.ExpiringCertificates != nil && n.gate().IsActive(clusterversion.V13) {
+	if n.cfg.ExpiringCertificates != nil {
 		info.ExpiringCertificates = n.cfg.ExpiringCertificates()
 	}
 	if n.cfg.ProcessorTime != nil {
@@ -296,18 +296,14 @@ func (n *Node) describeLoad(info *pb.ReplicaInfo, r *replica.Replica) {
 	byLoad := cpu.Limits(info.WorkerBusy)
 	load, suggestion := r.Load(), r.SplitSuggestion(byLoad)
 	info.ReadsPerSecond, info.WritesPerSecond, info.BytesWrittenPerSecond = load.Reads, load.Writes, load.BytesWritten
-	if n.gate().IsActive(clusterversion.V12) {
-		info.ExtraReadsPerSecond = load.ExtraReads
-	}
+	info.ExtraReadsPerSecond = load.ExtraReads
 	for _, k := range load.HotKeys {
 		info.HotKeys = append(info.HotKeys, &pb.HotKey{Key: k.Key, PerSecond: k.PerSecond})
 	}
 	info.SplitKey, info.SplitReason, info.SplitRefusal = suggestion.Key, suggestion.Reason, suggestion.Refusal
-	if n.gate().IsActive(clusterversion.V14) {
-		c := r.Crossings(suggestion, byLoad)
-		info.CrossingVerdict, info.LoadSplitKey = uint32(c.Verdict), c.LoadSplitKey
-		info.CrossingStart, info.CrossingEnd = c.Start, c.End
-	}
+	c := r.Crossings(suggestion, byLoad)
+	info.CrossingVerdict, info.LoadSplitKey = uint32(c.Verdict), c.LoadSplitKey
+	info.CrossingStart, info.CrossingEnd = c.Start, c.End
 	if n.gate().IsActive(clusterversion.V15) {
 		info.SnapshotSize = describeSnapshotSize(n.snapshotSize(r))
 	}

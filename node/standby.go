@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/api/standbypb"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/node/standbykeeper"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
@@ -17,9 +16,6 @@ import (
 
 // isStandby is lessor.Config.Standby. A record that cannot be read suspends the lessor, which then asks again.
 func isStandby(e *storage.Engine) bool {
-	if e.Gate().State().Minimum < clusterversion.V9 {
-		return false
-	}
 	v := e.NewView()
 	value, _, _, readErr := v.Get(revision.RecordKey(), shard.MaxRevision)
 	record, err := revision.DecodeRecord(value)

@@ -11,9 +11,6 @@ import (
 
 // Ledger sums tallies up for each prefix with a quota. The zero value has no quotas. It is not safe for concurrent use.
 type Ledger struct {
-	// Reserves gives a Ceiling to the prefixes that reach their quota of bytes. The record needs cluster version 8 for it.
-	Reserves bool
-
 	askedAt  time.Duration // of the last tallies
 	accounts []account     // in order of prefix
 	borders  [][]byte      // of all accounts, in order
@@ -205,7 +202,7 @@ func (l *Ledger) entry(a *account, old Full) Full {
 	if !old.Use.reachesBytes(a.Limit) {
 		old.Ceiling = 0 // of a lower quota
 	}
-	if l.Reserves && f.Use.reachesBytes(a.Limit) {
+	if f.Use.reachesBytes(a.Limit) {
 		f.Ceiling = a.reserve.nextCeiling(&a.Balance, old.Ceiling, l.askedAt)
 	}
 	return f

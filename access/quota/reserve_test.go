@@ -46,8 +46,8 @@ func TestReserve(t *testing.T) {
 	var l Ledger
 	var record []Full
 	var now time.Duration
-	newKeeper := func(reserves bool) {
-		l = Ledger{Reserves: reserves}
+	newKeeper := func() {
+		l = Ledger{}
 		l.SetLimits(newSet(t, limit))
 	}
 	poll := func(what string, after time.Duration, end string, usedKiB uint64, want int) {
@@ -63,17 +63,20 @@ func TestReserve(t *testing.T) {
 			t.Fatalf("%s: %+v, want a growth of %d", what, record, want)
 		}
 	}
-	newKeeper(false)
+	newKeeper()
 	poll("only the keys are at their quota", 0, "u", 999, anyGrowth)
-	poll("the bytes, before cluster version 8", time.Second, "u", 1000, 0)
-	newKeeper(true)
-	poll("after the finalization", time.Second, "u", 1000, GrowthMax)
+	record[0].Use.Bytes = 1000 * kib // as it was stored before cluster version 8, without a ceiling
+	if growth := record[0].growthMax(limit); growth != 0 {
+		t.Fatalf("a record without a ceiling allows a growth of %d", growth)
+	}
+	newKeeper()
+	poll("the bytes, too", time.Second, "u", 1000, GrowthMax)
 	poll("an overshoot beyond the reserve", settleTime/2, "u", 4000, GrowthMax)
 	poll("its end", settleTime/2, "u", 5000, GrowthMax)
 	poll("updates", time.Second, "u", 5099, GrowthMax)
 	poll("the reserve is spent", time.Second, "u", 5100, 0)
 	poll("a shard is missing", time.Second, "tm", 1, 0)
-	newKeeper(true)
+	newKeeper()
 	poll("another keeper", time.Hour, "u", 5100, 0)
 	poll("deletes", time.Second, "u", 5050, GrowthMax)
 	poll("they gave no new reserve", time.Hour, "u", 5100, 0)

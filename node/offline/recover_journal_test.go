@@ -7,7 +7,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup/raftgrouptest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -34,8 +33,6 @@ func TestOfflineCommandsSeeTheJournal(t *testing.T) {
 	e, err := storage.Open(storage.Config{Dir: "store", FS: fs})
 	check(err)
 	defer e.Close()
-	check(e.RaiseMinimum(clusterversion.V9))
-	waitDurable(t, func(done func()) error { return e.RaiseActive(clusterversion.V9, done) })
 	b = e.NewBatch()
 	b.PutIdentity(storage.Identity{Cluster: shard.ClusterID{1}, Node: 2, Incarnation: 1})
 	b.PutInitialReplica(2, new(stateOf(t, model, 2)))

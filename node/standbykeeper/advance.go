@@ -53,8 +53,6 @@ func Advance(cluster Cluster, q *pb.AdvanceRequest, now int64) (*pb.Record, erro
 			return shard.ErrConflict
 		case !Mode(c.Record).Replays() || c.State == pb.State_DRAINED:
 			return refusef("is not following a source: it is %s", StateName(c.Record))
-		case c.Stopped != "" && q.Id == 0: // of an older process, which would not see the reason
-			return refusef("has stopped: %s", c.Stopped)
 		case !IsSettled(c.Record):
 			return errUnsettled
 		}

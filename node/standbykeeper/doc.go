@@ -29,8 +29,8 @@
 //
 // # Formats
 //
-// A standby requires cluster version 9. A role is encoded as a one-byte mode, followed by a number and a floor as
-// uvarints (package role). A cluster that has never been a standby or been fenced stores no role.
+// A role is encoded as a one-byte mode, followed by a number and a floor as uvarints (package role). A cluster
+// that has never been a standby or been fenced stores no role.
 //
 //   - Commands 60 to 63, in order, set a shard's role, set the oracle's role, replay rows, and write system keys on
 //     condition that one key is unchanged.

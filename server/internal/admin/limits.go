@@ -48,9 +48,6 @@ func (s *Service) SetLimit(ctx context.Context, q *pb.SetLimitRequest) (*pb.SetL
 		l, _ := current.Find(target)
 		return current.With(limits.Limit{Target: target, Keys: givenOr(q.Keys, l.Keys), Bytes: givenOr(q.Bytes, l.Bytes), Rate: givenOr(q.Rate, l.Rate)})
 	}
-	if err := s.cfg.Node.Limits().CheckVersion(); err != nil {
-		return nil, err
-	}
 	if err := s.requireServing(ctx); err != nil {
 		return nil, err
 	}
@@ -129,9 +126,6 @@ func (s *Service) ImportLimits(ctx context.Context, q *pb.ImportLimitsRequest) (
 	var imported []limits.Limit
 	for _, m := range q.Limits {
 		imported = append(imported, api.ToLimit(m))
-	}
-	if err := s.cfg.Node.Limits().CheckVersion(); err != nil {
-		return nil, err
 	}
 	before, err := s.readLimits(ctx)
 	if err != nil {
