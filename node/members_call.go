@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/router"
@@ -73,8 +72,7 @@ func (m *Members) callSilent() {
 func (m *Members) callFor(id shard.NodeID) join.MemberCall {
 	n := m.node
 	call := join.MemberCall{Cluster: n.cfg.Identity.Cluster, Address: n.cfg.Advertise,
-		Majority:      !n.CutOff() && n.maintenance.nodeRecords.Load() != nil,
-		OnlyIfChecked: n.cfg.Engine.Gate().IsActive(clusterversion.V13)}
+		Majority: !n.CutOff() && n.maintenance.nodeRecords.Load() != nil}
 	call.Callee.Address = n.Address(id)
 	r := m.Known()
 	if listed := r.Find(id); listed != nil {

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -165,7 +164,7 @@ func (m etcdMembers) MoveLeader(ctx context.Context, target shard.NodeID) error 
 // memberCallOf returns the call that a request of Cluster.Info carries. A client's certificate makes none.
 func memberCallOf(ctx context.Context, q *pb.InfoRequest) (call join.MemberCall, ok bool) {
 	caller, shown := certs.CallerFromContext(ctx)
-	m := cmp.Or(q.CheckedMemberCall, q.MemberCall)
+	m := q.CheckedMemberCall
 	if m == nil || (shown && caller.Identity.Role != certs.Node) || authn.FromContext(ctx).IsClientOnPeerPort() {
 		return call, false
 	}

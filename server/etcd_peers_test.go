@@ -248,8 +248,9 @@ func TestACallWithoutACertificateEndsNobody(t *testing.T) {
 	a.trust(nil)
 	startEtcdNodes(a)
 	conn := a.dial("passthrough:///"+a.cfg.Listen, credentials.NewTLS(&tls.Config{InsecureSkipVerify: true}))
-	call := &pb.MemberCall{ClusterId: []byte("0123456789abcdef"), Address: a.cfg.Listen, Majority: true}
-	must(pb.NewClusterClient(conn).Info(t.Context(), &pb.InfoRequest{MemberCall: call}))
+	call := &pb.MemberCall{ClusterId: []byte("0123456789abcdef"), Address: a.cfg.Listen, Majority: true,
+		CalleeAddress: a.cfg.Listen, CalleeName: a.cfg.Member.Name}
+	must(pb.NewClusterClient(conn).Info(t.Context(), &pb.InfoRequest{CheckedMemberCall: call}))
 	a.put()
 	a.stop()
 	startEtcdNodes(a) // a store that was taken out of service does not start

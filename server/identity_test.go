@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"path/filepath"
@@ -71,10 +72,11 @@ func newCalledMember(t *testing.T) (*etcdNode, func(*pb.MemberCall)) {
 	caller := porttest.Reserve(t)
 	return a, func(call *pb.MemberCall) {
 		call.ClusterId, call.Address = []byte("0123456789abcdef"), caller
+		call.CalleeAddress, call.CalleeName = a.cfg.Listen, cmp.Or(call.CalleeName, a.cfg.Member.Name)
 		clustertest.Eventually(t, "the call arrives", func() error {
 			conn := a.dial("passthrough:///"+a.cfg.Listen, credentials.NewTLS(ca.ClientConfig(own)))
 			defer conn.Close()
-			_, err := pb.NewClusterClient(conn).Info(t.Context(), &pb.InfoRequest{MemberCall: call})
+			_, err := pb.NewClusterClient(conn).Info(t.Context(), &pb.InfoRequest{CheckedMemberCall: call})
 			select {
 			case <-a.ended: // of the call, before it could respond
 				return nil
@@ -114,11 +116,7 @@ func TestWhichSingleMemberACallEnds(t *testing.T) {
 				c.change(a)
 				startEtcdNodes(a)
 			}
-			q := &pb.MemberCall{Majority: true}
-			if c.callee != "" {
-				q.CalleeAddress, q.CalleeName = a.cfg.Listen, c.callee
-			}
-			call(q)
+			call(&pb.MemberCall{Majority: true, CalleeName: c.callee})
 			if c.ends {
 				if <-a.ended; !errors.Is(a.err, node.ErrSecondCluster) {
 					t.Errorf("it ends with %v", a.err)

@@ -129,10 +129,7 @@ func (p *peerClient) Introduce(address string, timeout time.Duration, done func(
 func (p *peerClient) CallMember(address string, call join.MemberCall, timeout time.Duration, done func()) {
 	m := &pb.MemberCall{ClusterId: call.Cluster[:], Address: call.Address, Majority: call.Majority,
 		CalleeAddress: call.Callee.Address, CalleeName: call.Callee.Name, CalleeTokenDigest: call.Callee.TokenDigest}
-	q := &pb.InfoRequest{MemberCall: m}
-	if call.OnlyIfChecked {
-		q = &pb.InfoRequest{CheckedMemberCall: m}
-	}
+	q := &pb.InfoRequest{CheckedMemberCall: m}
 	go func() {
 		if p.confirmName(address, timeout) != nil { // in another namespace, the address's new owner may have that name
 			done()

@@ -60,21 +60,18 @@ func TestWhatACallOfAMemberReaches(t *testing.T) {
 	p := newPeerClient(insecure.NewCredentials())
 	defer p.close()
 	address := strings.Replace(l.Addr().String(), "127.0.0.1", host, 1)
-	call := func(onlyIfChecked bool) {
+	call := func() {
 		done := make(chan struct{})
-		p.CallMember(address, join.MemberCall{OnlyIfChecked: onlyIfChecked}, time.Minute, func() { close(done) })
+		p.CallMember(address, join.MemberCall{Address: "caller:1"}, time.Minute, func() { close(done) })
 		<-done
 	}
-	for _, onlyIfChecked := range []bool{false, true} {
-		call(onlyIfChecked)
-		q := <-callee.requests
-		if (q.MemberCall == nil) != onlyIfChecked || (q.CheckedMemberCall != nil) != onlyIfChecked {
-			t.Errorf("with OnlyIfChecked=%v the request is %v", onlyIfChecked, q)
-		}
+	call()
+	if q := <-callee.requests; q.CheckedMemberCall.GetAddress() != "caller:1" {
+		t.Errorf("the request is %v", q)
 	}
 
 	NameServer.Delete(t, host)
-	call(true)
+	call()
 	_, err := await.Result(t.Context(), func(done func(join.Introduction, error)) {
 		peersOfEmptyStore{p}.Introduce(address, time.Minute, done)
 	})

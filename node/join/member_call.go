@@ -32,9 +32,7 @@ type MemberCall struct {
 	// Certified is set by the callee if the caller has a node's certificate, or needs none. Otherwise anybody may have
 	// sent the call.
 	Certified bool
-	// OnlyIfChecked is set by the caller to hide the call from binaries that would not check Callee.
-	OnlyIfChecked bool
-	// Callee is the zero value in a call from such a binary.
+	// Callee is the member for which the call is meant.
 	Callee struct {
 		Address     string // as the caller lists it
 		Name        string // "": it has none, as under `kiloraft start`
@@ -62,8 +60,6 @@ func (c *MemberCall) lacksToken(cfg *etcdmember.Config, advertise string) bool {
 // names reports whether the callee has the address and the name of the process.
 func (c *MemberCall) names(cfg *etcdmember.Config, advertise string) bool {
 	switch callee := c.Callee; {
-	case callee.Address == "":
-		return true
 	case callee.Address != advertise:
 		return false
 	case cfg == nil:
@@ -91,8 +87,9 @@ func isChosenToken(digest uint64) bool {
 
 // ExpectedToken returns the digest of the token that a process needs to take a member's place; 0: it is not known.
 //
-// The flags that `etcdctl member add` prints have no token, and a roster has none before cluster version 13. Such a
-// member's place is protected by the token of the oldest member that has one, or else by that of the caller.
+// The flags that `etcdctl member add` prints have no token, and the roster has none of a member that has not run since
+// cluster version 13. Such a member's place is protected by the token of the oldest member that has one, or else by
+// that of the caller.
 func ExpectedToken(listed *catalog.Member, r catalog.Roster, caller *etcdmember.Config) uint64 {
 	for _, m := range slices.Concat(catalog.Roster{*listed}, r) {
 		if isChosenToken(m.ClusterTokenDigest) {
