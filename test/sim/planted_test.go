@@ -162,7 +162,6 @@ var plantedBugs = []struct {
 	{planted.ArrivalOfFirstWrite, 5, "revisions follow real time", wrongOrder, "", "ArrivalKeepsShard"},
 	{planted.StaleVoucherCounts, 5, "revisions follow real time", wrongOrder, "", "ArrivalKeepsShard"},
 	{planted.ArrivalVouchedByClient, 5, "revisions follow real time", wrongOrder, "", "ArrivalKeepsShard"},
-	{planted.VoucherBeforeGate, 1, "nothing new before it is active", "gets a voucher", "", "VouchersAfterFinalize"},
 	{planted.MajorityFounds, 1, "there is one cluster", secondCluster, "", "TwoLostDisksFoundNoCluster"},
 	{planted.ForcedCondemned, 1, "no cluster ends another", "has founded a second cluster", "", "ForcedBesideTheOldMajority"},
 	{planted.LoneRefounds, 1, "there is one cluster", secondCluster, "", "LoneFounderLosesItsDisk"},

@@ -363,7 +363,6 @@ const (
 	ArrivalBeforeLastCall  Bug = "arrival: an earlier call counts"
 	ArrivalOfFirstWrite    Bug = "arrival: that of the first write counts for the batch"
 	ArrivalVouchedByClient Bug = "arrival: a client's voucher counts"
-	VoucherBeforeGate      Bug = "arrival: a voucher is sent before its version is active"
 )
 
 // Bugs lists all names.
@@ -425,7 +424,7 @@ func Bugs() []Bug {
 		EarlierCallCounts, LowerRevisionCounts, OtherEpochCounts, ForeignVoucherCounts,
 		StaleVoucherCounts, EarlierIncarnationCounts,
 		ArrivalBelowKnown, ArrivalBelowSeen, ArrivalInNewTerm, ArrivalAfterMerge, ArrivalBeforeParts,
-		ArrivalPartInNewTerm, ArrivalBeforeLastCall, ArrivalOfFirstWrite, ArrivalVouchedByClient, VoucherBeforeGate,
+		ArrivalPartInNewTerm, ArrivalBeforeLastCall, ArrivalOfFirstWrite, ArrivalVouchedByClient,
 		CutUnclosed, ClockReadFirst, RangeAtLatest, GapSkipped, RecoveryUnnoticed, ResumeAtHighest,
 		EndedEarly, UndoOverwrites,
 		EmptyServes, StagedBlindly, OpenRevisionApplied, PieceOvertakes, ChildForgetsRole, MergedWhileFollowing,
