@@ -278,10 +278,10 @@ func New(cfg Config) (*Node, error) {
 	roleChanges := new(atomic.Uint64)
 	n.oracle = revision.NewOracle(revision.OracleConfig{Meta: func() (revision.Meta, bool) { return revision.MetaIn(n.store) }, Now: cfg.Env.Now, AdvanceBy: cfg.AdvanceBoundBy,
 		RoleChanges: roleChanges})
-	n.revisions = revision.NewClient(revision.ClientConfig{Env: cfg.Env, Queue: cfg.Env.NewQueue("revisions"), KV: n.router, Oracle: n.oracle, Datagrams: (*datagramSender)(n), Gate: n.gate(),
+	n.revisions = revision.NewClient(revision.ClientConfig{Env: cfg.Env, Queue: cfg.Env.NewQueue("revisions"), KV: n.router, Oracle: n.oracle, Datagrams: (*datagramSender)(n),
 		MetaLeader: n.otherMetaLeader, RoundTrip: &n.roundTrip, ElectionTimeout: cfg.Raft.electionTimeout(),
 		RollCalls: n.rollCalls})
-	n.cutoffs = revision.NewCutoffKeeper(n.oracle, n.router, n.gate())
+	n.cutoffs = revision.NewCutoffKeeper(n.oracle, n.router)
 	n.cutoffs.ElectionTimeout = cfg.Raft.electionTimeout()
 	n.cutoffs.Presume(cfg.Engine)
 	n.lessor = lessor.New(lessor.Config{Env: cfg.Env, Gate: n.gate(), Meta: func() (lessor.Meta, bool) { return lessor.MetaIn(n.store) }, KV: n.router, Nodes: n.addresses.Nodes, Logger: cfg.Logger,

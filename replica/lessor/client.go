@@ -35,7 +35,7 @@ type Client struct {
 
 // Revisions is what a node knows from the revision oracle. *revision.Client implements it.
 type Revisions interface {
-	// Newest returns a revision that was allocated before the call, or 0.
+	// NewestKnown returns a revision that was allocated before the call, or 0.
 	NewestKnown() shard.Revision
 	// NoLeaseEnded reports whether it is known that no lease has ended between the allocations of two revisions.
 	NoLeaseEnded(first, last shard.Revision) bool

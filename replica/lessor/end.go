@@ -8,7 +8,6 @@ import (
 	"sort"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/shard"
@@ -25,8 +24,7 @@ import (
 //   - A lease is removed only after a pass over all its pages in which every shard has answered and every delete has
 //     succeeded.
 //   - The keys of a lease are deleted by one transaction, unless shards have been silent for gapWaitMax, or slow for
-//     slowWaitMax. Of a shared lease that holds for the keys of each write (end_shared.go). Before cluster version 6 it
-//     holds only if one batch can name them all (end_pieces.go).
+//     slowWaitMax. Of a shared lease that holds for the keys of each write (end_shared.go).
 type ends struct {
 	fresh   lane // passes that begin
 	stalled lane // passes that are repeated
@@ -51,11 +49,10 @@ type lane struct {
 // pass is one attempt to delete all keys of a lease.
 type pass struct {
 	lease        *lease
-	from         []byte            // key at which the next page begins; nil: the first page
-	found        extent            // by earlier pages
-	leftOver     []shard.LeasedKey // in its place before cluster version 6: fewer than one transaction takes
-	shared       *sharedKeys       // of a shared lease, from cluster version 11 on; else nil
-	revision     shard.Revision    // of the last deletes
+	from         []byte         // key at which the next page begins; nil: the first page
+	found        extent         // by earlier pages
+	shared       *sharedKeys    // of a shared lease; else nil
+	revision     shard.Revision // of the last deletes
 	failed       bool
 	undetermined bool // the outcome of some deletes
 }
@@ -84,12 +81,12 @@ func (t *term) beginEnd(l *lease) {
 	}
 	l.state = stateEnding
 	t.stats.ending.Add(1)
-	t.enqueue(&t.fresh, t.newPass(l))
+	t.enqueue(&t.fresh, newPass(l))
 }
 
-func (t *term) newPass(l *lease) *pass {
+func newPass(l *lease) *pass {
 	p := &pass{lease: l}
-	if l.isShared() && t.cfg.Gate.IsActive(clusterversion.V11) {
+	if l.isShared() {
 		p.shared = &sharedKeys{}
 	}
 	return p
@@ -157,12 +154,9 @@ func (t *term) runRound(n *lane) {
 			case t.takesSmall(n) && (cut || !p.lease.isSmall(own, len(passes))):
 				t.enqueue(&t.medium, p)
 				passDone()
-			case p.leftOver == nil && t.cfg.Gate.IsActive(clusterversion.V6):
-				p.failed = p.failed || !complete
-				t.addPage(n, p, found, keys[:own], passDone)
 			default:
 				p.failed = p.failed || !complete
-				t.deletePage(n, p, found, keys[:own], passDone)
+				t.addPage(n, p, found, keys[:own], passDone)
 			}
 			keys = keys[own:]
 		}
@@ -178,13 +172,12 @@ func (l *lease) isSmall(keys, leasesInRound int) bool {
 
 // searchRequest returns the request for the passes of a round, which are in order of ID.
 func (t *term) searchRequest(n *lane, passes []*pass) shard.LeaseRequest {
-	q := shard.LeaseRequest{From: shard.LeasedKey{Lease: passes[0].lease.id, Key: passes[0].from}}
-	q.Ending = t.cfg.Gate.IsActive(clusterversion.V12)
+	q := shard.LeaseRequest{From: shard.LeasedKey{Lease: passes[0].lease.id, Key: passes[0].from}, Ending: true}
 	for _, p := range passes {
 		q.IDs = append(q.IDs, p.lease.id)
 		q.WithRevisions = q.WithRevisions || p.shared != nil
 	}
-	if t.takesSmall(n) && t.cfg.Gate.IsActive(clusterversion.V11) {
+	if t.takesSmall(n) {
 		q.KeysPerLease = smallKeysMax + 1
 	}
 	return q
@@ -254,7 +247,7 @@ func (t *term) deleteFound(n *lane, p *pass, spans []shard.Span, sent func()) {
 	case p.shared != nil:
 		batches = p.shared.deletions(&p.found, spans)
 		p.shared.keys = nil
-	case !p.found.isLarge(t.cfg.NamedKeysMax, t.cfg.Gate):
+	case !p.found.isLarge(t.cfg.NamedKeysMax):
 		batches = []deletion{namedDeletion(p.found.keys, len(p.found.ranges), p.found.closed)}
 	}
 	if batches == nil {
@@ -301,7 +294,7 @@ func (t *term) continuePass(p *pass) {
 	switch {
 	case p.from == nil:
 		t.endPass(p)
-	case p.leftOver != nil || p.found.count > 0:
+	case p.found.count > 0:
 		t.large.waiting = slices.Insert(t.large.waiting, 0, p) // so only one pass keeps keys in memory
 	default:
 		t.enqueue(&t.large, p)
@@ -317,7 +310,7 @@ func (t *term) endPass(p *pass) {
 		l.deletedAt = p.revision
 	}
 	if !p.failed && p.shared != nil && p.shared.omitted != 0 {
-		t.enqueue(&t.large, t.newPass(l))
+		t.enqueue(&t.large, newPass(l))
 		return
 	}
 	if !p.failed {
@@ -329,7 +322,7 @@ func (t *term) endPass(p *pass) {
 		t.fail(q, shard.ErrUndetermined)
 	}
 	l.revokes = nil
-	t.enqueue(&t.stalled, t.newPass(l))
+	t.enqueue(&t.stalled, newPass(l))
 }
 
 // revisionLost stands for the revision of deletes whose answer this term has not got.

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/sharedlease"
 )
@@ -61,15 +60,13 @@ func TestSharedKeysAreDividedByShard(t *testing.T) {
 func TestLeaseThatCannotEndInBatchesIsSwept(t *testing.T) {
 	id := sharedlease.ID(sharedlease.Operation(time.Hour, 1), "")
 	for name, c := range map[string]struct {
-		version clusterversion.Version
-		op      shard.OpID
-		writes  int
+		op     shard.OpID
+		writes int
 	}{
-		"before the version":     {clusterversion.V10, sharedlease.Operation(time.Hour, 1), 100},
-		"granted by a restore":   {clusterversion.Newest, shard.OpID{Session: 1, Sequence: 1}, 100},
-		"one write is too large": {clusterversion.Newest, sharedlease.Operation(time.Hour, 1), 1},
+		"granted by a restore":   {shard.OpID{Session: 1, Sequence: 1}, 100},
+		"one write is too large": {sharedlease.Operation(time.Hour, 1), 1},
 	} {
-		w := worldAt(c.version)
+		w := newWorld(0)
 		q := &shard.LeaseRequest{ID: id, TTL: time.Hour, Ownerless: true}
 		w.serve(shard.Command{Kind: shard.KindGrant, Op: c.op, Leases: q})
 		w.attach(id, 12_000, "a")

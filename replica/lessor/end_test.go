@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -19,13 +18,7 @@ func (w *world) attach(id shard.LeaseID, keys int, letters string) {
 	slices.SortFunc(w.keys, shard.LeasedKey.Compare)
 }
 
-func TestRevokeAnswersWithTheRevisionOfItsDeletes(t *testing.T) { inBothForms(t, answersWithRevision) }
-
-func answersWithRevision(t *testing.T, version clusterversion.Version) {
-	lastOfMany := shard.Revision(2)
-	if version < clusterversion.V6 {
-		lastOfMany++ // they take two transactions
-	}
+func TestRevokeAnswersWithTheRevisionOfItsDeletes(t *testing.T) {
 	for name, c := range map[string]struct {
 		keys     int
 		fault    func(w *world)
@@ -34,12 +27,12 @@ func answersWithRevision(t *testing.T, version clusterversion.Version) {
 	}{
 		"no keys":         {},
 		"one transaction": {keys: 3, revision: 2},
-		"many keys":       {keys: shard.BatchOpsMax + 1, revision: lastOfMany},
+		"many keys":       {keys: shard.BatchOpsMax + 1, revision: 2},
 		"deletes refused": {keys: 3, revision: 2, fault: func(w *world) { w.deleteErr = shard.ErrBusy }},
 		"answer lost":     {keys: 3, lost: true, fault: func(w *world) { w.deleteErr, w.deleteAnyway = shard.ErrUndetermined, true }},
 		"leader changed":  {keys: 3, lost: true, fault: func(w *world) { w.onDelete = func() { w.number++ } }},
 	} {
-		w := worldAt(version)
+		w := newWorld(0)
 		w.attach(1, c.keys, "a")
 		if c.fault != nil {
 			c.fault(w)
@@ -55,26 +48,9 @@ func answersWithRevision(t *testing.T, version clusterversion.Version) {
 	}
 }
 
-// worldAt returns a world with an active cluster version.
-func worldAt(version clusterversion.Version) *world {
-	w := newWorld(0)
-	w.gate = gateAt(version)
-	w.cfg.Gate = w.gate
-	return w
-}
-
-// inBothForms runs a test before cluster version 6, and at the newest one.
-func inBothForms(t *testing.T, test func(*testing.T, clusterversion.Version)) {
-	for _, version := range []clusterversion.Version{clusterversion.V2, clusterversion.Newest} {
-		t.Run(fmt.Sprint(version), func(t *testing.T) { test(t, version) })
-	}
-}
-
-func TestSmallLeaseWaitsForAShardWithoutALeader(t *testing.T) { inBothForms(t, waitsForAShard) }
-
-func waitsForAShard(t *testing.T, version clusterversion.Version) {
+func TestSmallLeaseWaitsForAShardWithoutALeader(t *testing.T) {
 	for outage, want := range map[time.Duration][]int{4 * time.Second: {6}, time.Minute: {3, 3}} {
-		w := worldAt(version)
+		w := newWorld(0)
 		for id := range shard.LeaseID(2) { // the first outage does not count towards the second
 			w.attach(id+1, 6, "az")
 			w.deletes, w.answering = nil, shard.Span{Start: shard.UserSpan().Start, End: shard.UserKey([]byte("m"))}
@@ -142,11 +118,9 @@ func TestLeaseEndsAtOneRevisionAfterALongElection(t *testing.T) {
 	}
 }
 
-func TestSmallLeasesEndAtOneRevisionWhereverPagesEnd(t *testing.T) { inBothForms(t, endAtOneRevision) }
-
-func endAtOneRevision(t *testing.T, version clusterversion.Version) {
+func TestSmallLeasesEndAtOneRevisionWhereverPagesEnd(t *testing.T) {
 	const leases, keys = 50, 10
-	w := worldAt(version)
+	w := newWorld(0)
 	w.pageKeys = 3 // as if the index had many stale entries
 	for id := range shard.LeaseID(leases) {
 		w.attach(id+1, keys, "a")
@@ -198,7 +172,7 @@ func TestExtentCoversEveryKey(t *testing.T) {
 			e.add(found, keys)
 		}
 		c := e.largeCommand(1)
-		if err := c.Check(); err != nil || e.isLarge(shard.BatchOpsMax, gateAt(clusterversion.V6)) != (shards > shard.TransactionShardsMax) ||
+		if err := c.Check(); err != nil || e.isLarge(shard.BatchOpsMax) != (len(found.keys) > shard.BatchOpsMax) ||
 			len(c.Then) > extentRangesMax || shards <= extentRangesMax && len(c.Then) != shards {
 			t.Errorf("%d shards: %d ranges, %v", shards, len(c.Then), err)
 		}

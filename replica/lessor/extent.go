@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -54,11 +53,11 @@ func (e *extent) beginRange(key []byte, spans []shard.Span) {
 }
 
 // isLarge reports whether there are more than keysMax keys, or more shards than a batch that names its keys may have.
-func (e *extent) isLarge(keysMax int, gate *clusterversion.Gate) bool {
+func (e *extent) isLarge(keysMax int) bool {
 	if e.count > keysMax {
 		return true
 	}
-	return len(e.ranges) > shard.TransactionShardsMax && !(gate.IsActive(clusterversion.V8) && fitsBatch(e.keys, e.closed))
+	return len(e.ranges) > shard.TransactionShardsMax && !fitsBatch(e.keys, e.closed)
 }
 
 // largeCommand returns the batch that deletes the keys without naming them.

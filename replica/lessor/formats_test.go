@@ -1,12 +1,10 @@
 package lessor
 
 import (
-	"bytes"
 	"flag"
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
@@ -45,17 +43,6 @@ func TestFormatOfOwnersAndHashedIDs(t *testing.T) {
 	}
 	s.Text("first candidate for the ID", "%016x", hashedID(r.op))
 	s.Check()
-}
-
-func TestCheckpointBeforeVersion3IsTheRecordOfALaterGrant(t *testing.T) {
-	w := worldAt(clusterversion.V2)
-	w.grant(1, time.Hour)
-	w.Advance(time.Second)
-	w.ask(shard.KindKeepAlive, 1)
-	w.Advance(time.Minute)
-	if got, want := w.records[string(recordKey(1))], (&record{id: 1, ttl: time.Hour, clock: time.Second}).put().Value; !bytes.Equal(got, want) {
-		t.Errorf("the record is %x, want %x", got, want)
-	}
 }
 
 func TestAcceptedRecords(t *testing.T) {

@@ -4,31 +4,18 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/sharedlease"
 )
 
-// chooseID returns the same ID for each attempt of a grant.
-//
-// From cluster version 5 on it is a hash, because everybody who reads a key sees its lease. An older leader would not find such a
-// lease, and grant a second one. An earlier attempt may have met a leader with either version, so both IDs are looked up.
+// chooseID returns the same ID for each attempt of a grant. It is a hash, because everybody who reads a key sees its
+// lease, and must learn neither the operation's session nor the leases of its other operations.
 func (t *term) chooseID(q *request, owner string) shard.LeaseID {
 	if sharedlease.IsOperation(q.op) {
 		return t.probeID(q, owner, uint64(sharedlease.ID(q.op, owner)))
 	}
-	plain, hashed := t.probeID(q, owner, plainID(q.op)), t.probeID(q, owner, hashedID(q.op))
-	switch {
-	case t.leases[plain] != nil:
-		return plain
-	case t.leases[hashed] != nil || t.cfg.Gate.IsActive(clusterversion.V5):
-		return hashed
-	}
-	return plain
+	return t.probeID(q, owner, hashedID(q.op))
 }
-
-// plainID reveals the operation's session, and the leases of its other operations.
-func plainID(op shard.OpID) uint64 { return uint64(op.Session) + op.Sequence }
 
 func hashedID(op shard.OpID) uint64 {
 	sum := sha256.Sum256(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(op.Session)), op.Sequence))

@@ -4,7 +4,6 @@ import (
 	"container/list"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -74,7 +73,7 @@ func (t *term) save(l *lease, state leaseState) {
 		l.renewed = true
 	case stateCheckpointing:
 		l.renewed, l.clock = false, t.clock.at(l.renewedAt)
-		l.checkpointed = t.cfg.Gate.IsActive(clusterversion.V3)
+		l.checkpointed = true
 	case stateMarking:
 		l.ending = true
 		t.marking++

@@ -2,12 +2,12 @@ package lessor
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/kiloraft/kiloraft/access/auth"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -137,23 +137,37 @@ func TestRepeatedGrantCountsFromTheProposal(t *testing.T) {
 	}
 }
 
-func TestChosenIDsAcrossTheUpgrade(t *testing.T) {
+func TestChosenIDsRevealNoSession(t *testing.T) {
 	w := newUserWorld(t)
 	w.policy.Disable()
-	before, after := clusterversion.NewGate(clusterversion.State{Newest: clusterversion.V5, Minimum: clusterversion.V5, Active: clusterversion.V4}), w.gate
-	w.cfg.Gate = before
-	plain := w.grantAny("", 1)
-	if plain != 0x0123456789abcdef+1 {
-		t.Errorf("an older leader would not find %v", plain)
+	first, next := w.grantAny("", 1), w.grantAny("", 2)
+	if first>>32 == 0x01234567 || first>>32 == next>>32 {
+		t.Errorf("%v is near its session or %v", first, next)
 	}
-	w.cfg.Gate = after
-	hashed, next := w.grantAny("", 2), w.grantAny("", 3)
-	if hashed>>32 == plain>>32 || hashed>>32 == next>>32 {
-		t.Errorf("%v is near %v or %v", hashed, plain, next)
+	if w.nextTerm(); w.grantAny("", 1) != first || w.Stats().Leases != 2 {
+		t.Error("a repeated grant has made another lease")
 	}
-	for _, w.cfg.Gate = range []*clusterversion.Gate{after, before} { // a later leader may not know of the finalization yet
-		if w.nextTerm(); w.grantAny("", 1) != plain || w.grantAny("", 2) != hashed || w.Stats().Leases != 3 {
-			t.Errorf("at %+v a repeated grant has made another lease", w.cfg.Gate.State())
-		}
+}
+
+// Early releases chose the sum of the session and the sequence number, and deleted keys page by page.
+func TestStoredLeasesOfEarlyReleases(t *testing.T) {
+	const session, alive, halfEnded = 0x0123456789abcdef, 0x0123456789abcdef + 1, 0x0123456789abcdef + 2
+	w := newWorld(0)
+	for _, r := range []record{
+		{id: alive, ttl: time.Hour, op: shard.OpID{Session: session, Sequence: 1}},
+		{id: halfEnded, ttl: time.Hour, op: shard.OpID{Session: session, Sequence: 2}, ending: true},
+	} {
+		w.records[string(recordKey(r.id))] = r.put().Value
+	}
+	for i := range 2500 {
+		w.keys = append(w.keys, shard.LeasedKey{Lease: halfEnded, Key: shard.UserKey(fmt.Appendf(nil, "%04d", i))})
+	}
+	w.nextTerm()
+	w.Advance(time.Second)
+	if len(w.keys) > 0 || w.records[string(recordKey(halfEnded))] != nil {
+		t.Errorf("%d keys are left; %+v", len(w.keys), w.Stats())
+	}
+	if a := w.ask(shard.KindKeepAlive, alive); a.err != nil || a.Leases[0].ID != alive || a.Leases[0].TTL != time.Hour {
+		t.Errorf("keep-alive: %+v", a)
 	}
 }

@@ -21,8 +21,8 @@ const (
 
 	flagRenewed      = 1 << 0
 	flagEnding       = 1 << 1
-	flagCheckpointed = 1 << 2 // from cluster version 3 on
-	flagOwned        = 1 << 3 // from cluster version 5 on: there are no users before
+	flagCheckpointed = 1 << 2
+	flagOwned        = 1 << 3
 
 	clockID shard.LeaseID = 0
 )

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/raftgroup"
@@ -32,9 +31,6 @@ type ClientConfig struct {
 	// MetaLeader returns the node that leads the meta shard as far as the router knows, or 0. It is asked if this node has no
 	// replica of the meta shard. nil: none is known.
 	MetaLeader func() shard.NodeID
-	// Gate says whether Compact may mark its commands as those of the retention, and whether answers may name the last
-	// end of a lease. nil: they may not.
-	Gate *clusterversion.Gate
 	// Timeout bounds how long writes wait for a revision, from their request or from the last
 	// change of the meta shard's leader. The default of 5 s is longer than an election takes.
 	Timeout time.Duration
@@ -204,18 +200,13 @@ func (c *Client) Compact(r shard.Revision, done func(compacted shard.Revision, e
 		}
 		done(revisions.Compacted, err)
 	}
-	marked := c.isActive(clusterversion.V3)
-	c.cfg.KV.Do(shard.Command{Kind: shard.KindCompact, Revision: r, ByRetention: marked}, c.cfg.Timeout, func(res shard.Result, err error) {
+	c.cfg.KV.Do(shard.Command{Kind: shard.KindCompact, Revision: r, ByRetention: true}, c.cfg.Timeout, func(res shard.Result, err error) {
 		if errors.Is(err, shard.ErrCompacted) {
-			c.cfg.KV.Do(allocation(c.cfg.Gate, 0), c.cfg.Timeout, answered)
+			c.cfg.KV.Do(allocation(0), c.cfg.Timeout, answered)
 			return
 		}
 		answered(res, err)
 	})
-}
-
-func (c *Client) isActive(v clusterversion.Version) bool {
-	return c.cfg.Gate != nil && c.cfg.Gate.IsActive(v)
 }
 
 // begin sends the next request, if there are waiting callers. It is a step of its own, so that all
@@ -366,8 +357,8 @@ func (c *Client) askRouter(number uint64, n int) {
 	if unanswered {
 		c.state = askingRouter
 	}
-	command := allocation(c.cfg.Gate, n)
-	command.InAnyRole = command.InAnyRole && !slices.ContainsFunc(c.callers, caller.isRead)
+	command := allocation(n)
+	command.InAnyRole = !slices.ContainsFunc(c.callers, caller.isRead)
 	c.mu.Unlock()
 	if !unanswered {
 		return

@@ -1,7 +1,8 @@
 package revision
 
 // The compacted revision does not say who has advanced it. The record of cutoffs has the part that somebody asked for
-// (replica.Cutoffs). It exists from cluster version 3 on, and all that was compacted before it counts as requested.
+// (replica.Cutoffs). The first node that finds none creates it, and all that was compacted by then counts as
+// requested.
 //
 // Invariant: a requested compaction is in the record before it is answered.
 
@@ -12,7 +13,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/replica"
@@ -53,7 +53,6 @@ type CutoffKeeper struct {
 
 	oracle replica.RevisionOracle
 	kv     KV
-	gate   *clusterversion.Gate
 
 	mu    sync.Mutex // orders the changes of known
 	known atomic.Pointer[replica.Cutoffs]
@@ -68,16 +67,13 @@ type CutoffKeeper struct {
 var _ replica.RevisionOracle = (*CutoffKeeper)(nil)
 
 // NewCutoffKeeper returns a node's keeper.
-func NewCutoffKeeper(oracle replica.RevisionOracle, kv KV, gate *clusterversion.Gate) *CutoffKeeper {
-	return &CutoffKeeper{oracle: oracle, kv: kv, gate: gate}
+func NewCutoffKeeper(oracle replica.RevisionOracle, kv KV) *CutoffKeeper {
+	return &CutoffKeeper{oracle: oracle, kv: kv}
 }
 
 // Presume sets what Known says of an import until the record is read: what the store's replica of the meta shard says,
-// if there is one. It is called before the node serves. A store from before cluster version 3 has seen no recorded import.
+// if there is one. It is called before the node serves. A replica without the record has seen no import.
 func (k *CutoffKeeper) Presume(e *storage.Engine) {
-	if !k.gate.IsActive(clusterversion.V3) {
-		return
-	}
 	if _, here, err := e.ReplicaState(shard.MetaID); err != nil || !here {
 		k.presumed.Store(uint64(shard.MaxRevision))
 		return // a replica that is unreadable stops when it is loaded
@@ -102,9 +98,6 @@ func (k *CutoffKeeper) Applied(value []byte) {
 	}
 }
 
-// allRequested stands for the record before cluster version 3.
-var allRequested = replica.Cutoffs{Requested: shard.MaxRevision}
-
 // Known returns the newest cutoffs that this node has read, or false if it has not read any yet. Then Restored is the
 // revision below which it cannot rule out an import (Presume), and Requested is what its replica of the meta shard
 // says, or MaxRevision.
@@ -113,25 +106,20 @@ func (k *CutoffKeeper) Known() (replica.Cutoffs, bool) {
 	if c := k.known.Load(); c != nil {
 		return higherCutoffs(*c, replica.Cutoffs{Requested: requested}), true
 	}
-	recorded := k.gate.IsActive(clusterversion.V3)
 	if requested == 0 {
 		requested = shard.MaxRevision
 	}
-	return replica.Cutoffs{Requested: requested, Restored: shard.Revision(k.presumed.Load())}, !recorded
+	return replica.Cutoffs{Requested: requested, Restored: shard.Revision(k.presumed.Load())}, false
 }
 
 // Read calls done once, with cutoffs that include all that were answered before the call.
 func (k *CutoffKeeper) Read(done func(replica.Cutoffs, error)) {
-	if !k.gate.IsActive(clusterversion.V3) {
-		done(allRequested, nil)
-		return
-	}
 	k.raise(replica.Cutoffs{}, cutoffsAttemptsMax, done)
 }
 
 // Poll is Read for a periodic caller. Once the node knows cutoffs, which never fall, a poll is enough to raise them.
 func (k *CutoffKeeper) Poll(done func(replica.Cutoffs, error)) {
-	if k.known.Load() == nil || !k.gate.IsActive(clusterversion.V13) {
+	if k.known.Load() == nil {
 		k.Read(done)
 		return
 	}
@@ -147,7 +135,7 @@ func (k *CutoffKeeper) Poll(done func(replica.Cutoffs, error)) {
 // Serve implements replica.RevisionOracle.
 func (k *CutoffKeeper) Serve(c shard.Command, done func(shard.Revisions, error)) {
 	switch {
-	case !c.Kind.Compacts() || !k.gate.IsActive(clusterversion.V3):
+	case !c.Kind.Compacts():
 		k.oracle.Serve(c, done)
 	case c.Kind != shard.KindCompact || !c.ByRetention:
 		k.serveRequested(c, done)
@@ -220,7 +208,7 @@ func (k *CutoffKeeper) load(done func(c replica.Cutoffs, stored []byte, err erro
 			c, err := DecodeCutoffs(res.Value)
 			done(c, res.Value, err)
 		default:
-			k.kv.Do(allocation(k.gate, 0), k.timeout(), func(res shard.Result, err error) {
+			k.kv.Do(allocation(0), k.timeout(), func(res shard.Result, err error) {
 				var revisions shard.Revisions
 				if err == nil {
 					revisions, err = res.Revisions()

@@ -8,7 +8,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/shard"
@@ -54,11 +53,9 @@ func TestImportIsPresumedUntilTheCutoffsAreRead(t *testing.T) {
 	}
 	defer e.Close()
 	defer environment.Close()
-	expect := func(name string, active clusterversion.Version, atStart, afterFailure shard.Revision) {
-		gate := clusterversion.NewGate(clusterversion.State{Newest: clusterversion.Newest, Minimum: active, Active: active})
-		k := NewCutoffKeeper(nil, withoutLeader{}, gate)
+	expect := func(name string, atStart, afterFailure shard.Revision) {
+		k := NewCutoffKeeper(nil, withoutLeader{})
 		k.Presume(e)
-		gate.Raise(clusterversion.V3, clusterversion.V3)
 		for _, want := range []shard.Revision{atStart, afterFailure} {
 			if c, known := k.Known(); known || c.Restored != want {
 				t.Errorf("%s: restored at %d, want %d; known: %v", name, c.Restored, want, known)
@@ -66,17 +63,46 @@ func TestImportIsPresumedUntilTheCutoffsAreRead(t *testing.T) {
 			k.Read(func(replica.Cutoffs, error) {})
 		}
 	}
-	expect("finalized while the node runs", clusterversion.V2, 0, 0)
-	expect("no replica of the meta shard", clusterversion.V3, shard.MaxRevision, 0)
+	expect("no replica of the meta shard", shard.MaxRevision, 0)
 
 	meta, record := e.NewBatch(), e.NewBatch()
 	meta.PutInitialReplica(1, &storage.ReplicaState{Descriptor: shard.Descriptor{ID: shard.MetaID, Epoch: shard.Epoch{Version: 1, ConfVersion: 1},
 		Span: shard.SystemSpan(), Replicas: []shard.Replica{{ID: 1, Node: 1, Role: shard.Voter}}, NextReplica: 2}})
 	err = e.Commit(meta)
-	expect("no record", clusterversion.V3, 0, 0)
+	expect("no record", 0, 0)
 	record.PutUnversioned(CutoffsKey(), EncodeCutoffs(replica.Cutoffs{Requested: 400, Restored: 300}))
 	if err := errors.Join(err, e.Commit(record)); err != nil {
 		t.Fatal(err)
 	}
-	expect("imported", clusterversion.V3, 300, 300)
+	expect("imported", 300, 300)
+}
+
+// recordKV is a meta shard with a compacted revision, and at first without the record of cutoffs.
+type recordKV struct {
+	compacted shard.Revision
+	record    []byte
+}
+
+func (kv *recordKV) Do(c shard.Command, _ time.Duration, done func(shard.Result, error)) func() {
+	switch c.Kind {
+	case shard.KindGet:
+		done(shard.Result{Found: kv.record != nil, Value: kv.record}, nil)
+	case shard.KindCompareAndPut:
+		kv.record = c.Value
+		done(shard.Result{Found: true}, nil)
+	default:
+		done(shard.Revisions{Newest: 1000, Compacted: kv.compacted}.Result(0), nil)
+	}
+	return func() {}
+}
+
+// A store of an early release has no record, and does not say who has compacted it.
+func TestMissingRecordCountsAllCompactionsAsRequested(t *testing.T) {
+	kv, want := &recordKV{compacted: 300}, replica.Cutoffs{Requested: 300}
+	k := NewCutoffKeeper(nil, kv)
+	k.Poll(func(replica.Cutoffs, error) {})
+	stored, err := DecodeCutoffs(kv.record)
+	if got, known := k.Known(); !known || got != want || stored != want || err != nil {
+		t.Errorf("%+v, known: %v; stored %+v, %v", got, known, stored, err)
+	}
 }

@@ -1,7 +1,6 @@
 package revision
 
 import (
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
@@ -18,9 +17,9 @@ type DatagramSender interface {
 // uvarints. The first one is the number of the client's request, the others are:
 //
 //	allocate             number of revisions
-//	allocate vouched     the same, and the epoch of a voucher (package rollcall); from cluster version 13 on
-//	allocated            first revision, 0 if refused
-//	allocated with end   the same, and the last end of a lease (lease_ends.go); from cluster version 4 on
+//	allocate vouched     the same, and the epoch of a voucher (package rollcall)
+//	allocated            first revision, 0 if refused; nodes send it only to refuse
+//	allocated with end   the same, and the last end of a lease (lease_ends.go)
 const (
 	datagramAllocate         byte = 1
 	datagramAllocated        byte = 2
@@ -48,13 +47,11 @@ func (c *Client) serveRemote(q remoteRequest) {
 	need := rollcall.Need{Arrival: rollcall.Vouched(shard.Voucher{Node: q.source, Epoch: q.voucher})}
 	c.cfg.Oracle.allocate(q.n, need, 0, func(first shard.Revision, err error) {
 		var answer []byte
-		switch {
-		case err != nil:
+		if err != nil {
 			answer = encodeDatagram(datagramAllocated, q.number, 0)
-		case c.isActive(clusterversion.V4):
-			answer = encodeDatagram(datagramAllocatedWithEnd, q.number, uint64(first), uint64(c.cfg.Oracle.lastLeaseEnd()))
-		default:
-			answer = encodeDatagram(datagramAllocated, q.number, uint64(first))
+		} else {
+			leaseEnd := c.cfg.Oracle.lastLeaseEnd()
+			answer = encodeDatagram(datagramAllocatedWithEnd, q.number, uint64(first), uint64(leaseEnd))
 		}
 		if c.cfg.RollCalls != nil {
 			c.cfg.RollCalls().Vouch(q.source) // for the reads at these revisions

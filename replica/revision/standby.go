@@ -3,7 +3,6 @@ package revision
 import (
 	"slices"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/role"
 )
@@ -51,9 +50,8 @@ func (o *Oracle) setRecord(stored Record) {
 }
 
 // allocation returns a node's own command for n revisions.
-func allocation(gate *clusterversion.Gate, n int) shard.Command {
-	inAnyRole := gate != nil && gate.IsActive(clusterversion.V9)
-	return shard.Command{Kind: shard.KindAllocate, Limit: uint64(n), InAnyRole: inAnyRole}
+func allocation(n int) shard.Command {
+	return shard.Command{Kind: shard.KindAllocate, Limit: uint64(n), InAnyRole: true}
 }
 
 // isRead reports whether the caller needs the revision of a linearizable read.

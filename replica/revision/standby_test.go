@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/role"
 	"github.com/kiloraft/kiloraft/test/kit/goldentest"
@@ -70,8 +69,6 @@ func TestRoleDecidesWhoGetsTheNewestRevision(t *testing.T) {
 	} {
 		c := newCallingClient()
 		c.cfg.KV = roleKV{c.cfg.Oracle}
-		c.cfg.Gate = clusterversion.NewGate(clusterversion.State{Newest: clusterversion.Newest,
-			Minimum: clusterversion.Newest, Active: clusterversion.Newest})
 		assignment := role.Assignment{Role: role.Role{Number: 1, Mode: want.mode}, Revision: 500}.Encode()
 		c.cfg.Oracle.Serve(shard.Command{Kind: role.KindAssignOracle, Value: assignment}, func(shard.Revisions, error) {})
 		c.meta.runAll()

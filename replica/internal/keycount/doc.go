@@ -81,7 +81,7 @@
 //
 // # Formats
 //
-// Since cluster version 10, a store keeps two records for each segment (records.go). Snapshots and backups do not
+// A store keeps two records for each segment (records.go). Snapshots and backups do not
 // include them. If a record is damaged or fails a consistency check, the replica deletes all of its count records and
 // rebuilds them from its keys.
 package keycount

@@ -13,7 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// A built segment has two records, from cluster version 10 on. Each create and delete rewrites the second one, so that
+// A built segment has two records. Each create and delete rewrites the second one, so that
 // is small, and is named by a number instead of the segment's first key.
 //
 //	name     value

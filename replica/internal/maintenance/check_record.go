@@ -12,7 +12,7 @@ import (
 // checkTimes says when a replica's shard was last checked, on the node's monotonic clock. Followers keep the times too,
 // so a new leader goes on where the old one has stopped.
 //
-// From cluster version 10 on the end is stored, by the wall clock. The child of a split inherits it, and a merge keeps
+// The end is stored, by the wall clock. The child of a split inherits it, and a merge keeps
 // the older one. A replica without a usable record counts from the moment at which it is loaded. So a wrong clock can
 // bring a check forward, or delay it by one round.
 type checkTimes struct {
@@ -119,7 +119,7 @@ func (t *Tracker) Absorb(right *Tracker) {
 
 // stageCheckRecords stages the records after a split or a merge.
 func (t *Tracker) stageCheckRecords(a *ApplyBatch) {
-	if (len(a.Children) == 0 && !a.Merged) || !t.m.keepsRecords() {
+	if len(a.Children) == 0 && !a.Merged {
 		return
 	}
 	record := t.checkRecord()
@@ -130,9 +130,7 @@ func (t *Tracker) stageCheckRecords(a *ApplyBatch) {
 }
 
 func (t *Tracker) saveCheckRecord() {
-	if t.m.keepsRecords() {
-		t.m.commit(func(b *storage.Batch) { b.PutCheckRecord(t.shardID, t.checkRecord()) })
-	}
+	t.m.commit(func(b *storage.Batch) { b.PutCheckRecord(t.shardID, t.checkRecord()) })
 }
 
 func (t *Tracker) checkRecord() []byte {

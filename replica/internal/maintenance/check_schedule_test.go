@@ -23,7 +23,7 @@ func (r *fakeReplica) applyCheck(c *shard.Command) {
 
 // newCheckedStore returns a store with shards 7 to 10, each with so many KiB.
 func newCheckedStore(t *testing.T, keys int) *testStore {
-	h := newTestStore(t, time.Second).finalize()
+	h := newTestStore(t, time.Second)
 	t.Cleanup(func() { h.Close() })
 	for i := range 4 {
 		r := h.addShard(shard.ID(7+i), numberedKey(i*keys), numberedKey((i+1)*keys))

@@ -14,7 +14,7 @@
 // Each replica stores from which revision on it may have garbage (gc_record.go). So neither a start nor a split makes
 // it read its keys, and a few overwritten keys are collected without reading the others. A shard whose keys were only
 // created is not read at all, unless a split has left it with less than 1 MiB. A replica without that record is read whole
-// once: after a snapshot, a merge, a restore or a recovery, and after each start before cluster version 10. Shards that
+// once: after a snapshot, a merge, a restore or a recovery, and in a store of an early release. Shards that
 // are being written go first.
 //
 // The setting etcd.compaction can leave the compacted revision to clients or to a schedule, within a bound on the
@@ -65,12 +65,12 @@
 // Two commands in a shard's log make all its replicas compute a digest of the same content, and
 // compare it with the leader's. A replica that differs goes into quarantine (consistency_check.go).
 // Periodic checks take a tenth of the time, and the oldest goes first (check_schedule.go). Each replica stores when its
-// shard was last checked (check_record.go). So a new leader continues the round, and from cluster version 10 on so does a
-// restarted node. A node that holds more than the others spends more than a tenth, because it also takes part in their checks.
+// shard was last checked (check_record.go). So a new leader continues the round, and so does a restarted node.
+// A node that holds more than the others spends more than a tenth, because it also takes part in their checks.
 //
 // # Formats
 //
-// Since cluster version 10, each replica stores two local records, which snapshots do not include:
+// Each replica stores two local records, which snapshots do not include:
 //
 //   - The GC record holds the lowest revision that may still have garbage (gc_record.go). Code that writes versions
 //     without going through the running replica must delete this record in the same batch. If the record is missing or

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -223,8 +222,8 @@ func (t *Tracker) gcNeed() gcNeed {
 	if r.firstOverwrite == noOverwrite && s.running.Load() == nil {
 		s.ran = false // the creates that follow the run must not count as garbage
 	}
-	// A run before cluster version 10 has left no record.
-	unrecorded := r.firstOverwrite == overwritesUnknown && s.running.Load() == nil && t.m.keepsRecords()
+	// A snapshot, a merge or a restore has dropped the record, perhaps since the last run.
+	unrecorded := r.firstOverwrite == overwritesUnknown && s.running.Load() == nil
 	if !s.ran || s.countsStale.Load() || unrecorded {
 		return t.needByRecord(r)
 	}
@@ -261,9 +260,7 @@ func (w *collector) begin(t *Tracker, need gcNeed) {
 	state, _ := t.replica.State()
 	run := &gcRun{t: t, state: state, threshold: threshold, reached: t.history.reached, need: need,
 		missedOverwrite: noOverwrite}
-	if w.m.keepsRecords() {
-		t.gc.running.Store(run) // before the record is loaded: whatever outdates that record must find the run
-	}
+	t.gc.running.Store(run) // before the record is loaded: whatever outdates that record must find the run
 	w.run, run.record = run, t.gc.record.Load()
 	// A sparse run cannot count the keys, so it is for replicas that are large enough for an index of counts.
 	versions, _ := run.record.writtenSince(&state)
@@ -458,7 +455,7 @@ func (w *collector) delayFinalRuns(run *gcRun) {
 // above that is collected yet. It runs on the group's turn. A replica that gets none only serves fewer watches.
 func (t *Tracker) ThresholdRose(before shard.Revision) {
 	engine := t.m.cfg.Engine
-	if !t.replica.Status().Stable || !engine.Gate().IsActive(clusterversion.V3) {
+	if !t.replica.Status().Stable {
 		return
 	}
 	if c, err := engine.Collected(t.shardID); c == nil && err == nil {

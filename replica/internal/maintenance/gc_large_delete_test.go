@@ -11,12 +11,13 @@ import (
 
 // sweep writes tombstones for the keys of overwrite from first on, at the last revision.
 func (r *fakeReplica) sweep(first, n int) {
-	b := r.store.cfg.Engine.NewBatch()
-	for i := first; i < first+n; i++ {
-		b.PutVersion(fmt.Appendf(nil, "\x02b key %05d", i), r.state.LastRevision, storage.VersionHeader{Tombstone: true}, nil)
-	}
-	r.store.check(r.store.cfg.Engine.Commit(b))
-	r.state.Versions += uint64(n)
+	r.turn(func(a *ApplyBatch) {
+		for i := first; i < first+n; i++ {
+			key := fmt.Appendf(nil, "\x02b key %05d", i)
+			a.Batch.PutVersion(key, r.state.LastRevision, storage.VersionHeader{Tombstone: true}, nil)
+		}
+		r.state.Versions += uint64(n)
+	})
 }
 
 // The tombstones of a large delete are collected although nothing is written after it, however long its sweep takes.

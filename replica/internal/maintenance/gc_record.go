@@ -3,7 +3,6 @@ package maintenance
 import (
 	"fmt"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -18,8 +17,8 @@ import (
 //   - The batch that has a lower overwrite lowers it. That is about one batch between two runs.
 //   - A run raises it, after its last removal.
 //   - Both sides of a split keep it.
-//   - It is unknown after a snapshot, a merge, a restore or a recovery, and before cluster version 10. The store has no
-//     record then, and a run reads the whole replica.
+//   - It is unknown after a snapshot, a merge, a restore or a recovery, and in a store of an early release. The store
+//     has no record then, and a run reads the whole replica.
 //
 // The other fields only decide when work is done. A published record is immutable, and is replaced on the group's turn.
 type gcRecord struct {
@@ -93,7 +92,7 @@ func (t *Tracker) StageApplied(before *storage.ReplicaState, a ApplyBatch) {
 		r = t.newGCRecord(overwritesUnknown, a.State)
 		t.gc.record.Store(new(r)) // first, or a run that begins now could trust the old one
 		t.gc.running.Store(nil)
-	case r.firstOverwrite == overwritesUnknown && isUnwritten(before) && t.m.keepsRecords():
+	case r.firstOverwrite == overwritesUnknown && isUnwritten(before):
 		r = gcRecord{firstOverwrite: first}
 	case r.firstOverwrite == noOverwrite && first != noOverwrite:
 		r = t.newGCRecord(first, before)
@@ -131,8 +130,6 @@ func (t *Tracker) Published() {
 	}
 	t.gc.stagedOverwrite = noOverwrite
 }
-
-func (m *Manager) keepsRecords() bool { return m.cfg.Engine.Gate().IsActive(clusterversion.V10) }
 
 // commit writes a small batch, without a sync.
 func (m *Manager) commit(stage func(*storage.Batch)) {

@@ -9,19 +9,10 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
-
-// finalize activates the cluster version that has the records.
-func (h *testStore) finalize() *testStore {
-	h.check(h.cfg.Engine.RaiseMinimum(clusterversion.V10))
-	h.check(h.cfg.Engine.RaiseActive(clusterversion.V10, func() {}))
-	h.runFor(time.Second)
-	return h
-}
 
 // crash keeps only what is in the engine, and the replicas' states.
 func (h *testStore) crash() {
@@ -100,7 +91,7 @@ func (h *testStore) keysRead() (keys uint64) {
 }
 
 func TestGCReadsOnlyWhatWasOverwritten(t *testing.T) {
-	h := newTestStore(t, time.Second).finalize()
+	h := newTestStore(t, time.Second)
 	expect := func(when string, want uint64) {
 		t.Helper()
 		if got := h.keysRead(); got != want {
@@ -132,7 +123,7 @@ func TestGCReadsOnlyWhatWasOverwritten(t *testing.T) {
 
 // A restore ingests tables, so no batch shows its overwrites.
 func TestRestoreDropsTheGCRecord(t *testing.T) {
-	h := newTestStore(t, time.Second).finalize()
+	h := newTestStore(t, time.Second)
 	r := h.addShard(7, "\x02", "\x03")
 	r.writeKeys(0, 3000, 1)
 	r.turn(func(*ApplyBatch) { r.state.Restore.ID = 1 })
@@ -142,20 +133,11 @@ func TestRestoreDropsTheGCRecord(t *testing.T) {
 	}
 }
 
-func TestNoGCRecordBeforeTheFinalization(t *testing.T) {
-	h := newTestStore(t, time.Second)
-	h.addShard(7, "\x02", "\x03").writeKeys(0, 10, 1)
-	read := h.keysRead()
-	if record, err := h.cfg.Engine.GCRecord(7); record != nil || err != nil || read != 10 {
-		t.Errorf("record %x, %v; %d keys were read", record, err, read)
-	}
-}
-
 // Writes, crashes, splits and merges fall before, into and after slow runs.
 func TestNoGarbageIsForgotten(t *testing.T) {
 	const keys = 100
 	rapid.Check(t, func(rt *rapid.T) {
-		h := newTestStore(t, time.Second).finalize()
+		h := newTestStore(t, time.Second)
 		h.cfg.GCRate = 30
 		h.SetGCRate(h.cfg.GCRate)
 		left := h.addShard(7, "\x02", "\x03")
@@ -202,6 +184,7 @@ func TestBusyReplicaGoesBeforeUnknownOnes(t *testing.T) {
 	for i := range 3 {
 		r := h.addShard(shard.ID(7+i), numberedKey(i*100), numberedKey(i*100+100))
 		r.writeKeys(i*100, 100, 1)
+		r.turn(func(a *ApplyBatch) { a.Batch.PutGCRecord(r.shardID, nil) })
 		r.SpanChanged(100, IndexedBytesMin)
 		r.loadGCRecord()
 	}
@@ -241,7 +224,7 @@ func FuzzDecodeGCRecord(f *testing.F) {
 }
 
 func TestStartOnALowDiskRepeatsNoCompaction(t *testing.T) {
-	h, compactions := newTestStore(t, time.Second).finalize(), 0
+	h, compactions := newTestStore(t, time.Second), 0
 	run := func() {
 		h.reclaimer.compactReplica = func(context.Context, shard.ID, shard.Span) error { compactions++; return nil }
 		h.SetDiskPressure(50)
@@ -259,12 +242,11 @@ func TestStartOnALowDiskRepeatsNoCompaction(t *testing.T) {
 	}
 }
 
-func TestStartAfterTheFinalizationReadsNoKey(t *testing.T) {
+func TestStartAfterAnIdleMinuteReadsNoKey(t *testing.T) {
 	h := newTestStore(t, time.Second)
 	h.addShard(7, "\x02", "\x03").writeKeys(0, 2000, 1)
 	h.revisions.next += 3
 	h.runFor(time.Minute)
-	h.finalize().runFor(time.Minute)
 	h.crash()
 	if n := h.keysRead(); n != 0 {
 		t.Errorf("%d keys were read", n)

@@ -78,13 +78,14 @@ func TestGCWaitsForEnoughGarbage(t *testing.T) {
 	h.runFor(time.Minute)
 	r.overwrite(300, 300)
 	r.writeFor(3 * time.Second)
+	first++ // the first overwrite after a run that left no garbage gets a run, as it may be a large delete
 	if runs() != first || h.versions("\x02b key 00000") != 2 {
 		t.Errorf("%d runs for 300 versions, before %d", runs(), first)
 	}
-	r.overwrite(250, 250)
+	r.overwrite(400, 400) // that run has left about 1,300 versions
 	r.writeFor(3 * time.Second)
-	if collected := h.Stats().VersionsCollected; runs() != first+1 || h.versions("\x02b key 00000") != 1 || collected < 550 || collected > 610 {
-		t.Errorf("%d runs for 550 versions, before %d; %d collected", runs(), first, collected)
+	if collected := h.Stats().VersionsCollected; runs() != first+1 || h.versions("\x02b key 00000") != 1 || collected < 700 || collected > 760 {
+		t.Errorf("%d runs for 700 versions, before %d; %d collected", runs(), first, collected)
 	}
 	// A few versions that are as large as half of all.
 	for range 3 {
@@ -155,6 +156,7 @@ func TestFinalGCRun(t *testing.T) {
 	before := h.Stats()
 	r.overwrite(300, 300)
 	r.writeFor(3 * time.Second)
+	before.GCRuns++ // the first overwrite after a run that left no garbage gets a run, as it may be a large delete
 	if s := h.Stats(); s.GCRuns != before.GCRuns || s.VersionsCollected != 0 {
 		t.Fatalf("%d runs while it is written, %d before, %d versions collected", s.GCRuns, before.GCRuns, s.VersionsCollected)
 	}

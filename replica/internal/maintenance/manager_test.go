@@ -188,13 +188,16 @@ func (r *fakeReplica) delete(key string) {
 	r.write(shard.Command{Kind: shard.KindDelete, Key: []byte(key)})
 }
 
+// write applies a put or a delete. Its header does not call it a create, so GC takes it for an overwrite.
 func (r *fakeReplica) write(c shard.Command) {
 	h, bytes := r.store, len(c.Key)+len(c.Value)
 	h.revisions.next++
-	b := h.cfg.Engine.NewBatch()
-	b.PutVersion(c.Key, h.revisions.next, storage.VersionHeader{Tombstone: c.Kind == shard.KindDelete}, c.Value)
-	h.check(h.cfg.Engine.Commit(b))
-	r.state.LastRevision, r.state.Versions, r.state.Bytes = h.revisions.next, r.state.Versions+1, r.state.Bytes+uint64(bytes)
+	r.turn(func(a *ApplyBatch) {
+		header := storage.VersionHeader{Tombstone: c.Kind == shard.KindDelete}
+		a.Batch.PutVersion(c.Key, h.revisions.next, header, c.Value)
+		r.state.LastRevision = h.revisions.next
+		r.state.Versions, r.state.Bytes = r.state.Versions+1, r.state.Bytes+uint64(bytes)
+	})
 	r.CountWrite(&c, bytes)
 }
 

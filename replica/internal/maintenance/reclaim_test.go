@@ -110,7 +110,7 @@ func TestVersionsWithinTheRetentionAreNoGarbage(t *testing.T) {
 
 // After the start no sample says how much was written below the threshold, and creates cause no further run.
 func TestSpaceComesBackAfterARestartDuringTheCollection(t *testing.T) {
-	h, compactions := newTestStore(t, 10*time.Second).finalize(), 0
+	h, compactions := newTestStore(t, 10*time.Second), 0
 	h.SetGCRate(0)
 	r := h.addShard(7, "\x02", "\x03")
 	r.writeKeys(0, 5000, 1)

@@ -310,19 +310,20 @@ func TestChildShares(t *testing.T) {
 		t.Errorf("of a small one %.2f", s)
 	}
 	random := rand.New(rand.NewPCG(1, 1))
-	for i := range 300 { // 18 MiB that cannot be compressed
-		value := make([]byte, 0, 60<<10)
-		for len(value) < 60<<10 {
+	// 18 MiB that cannot be compressed. The values go to blob files, so it takes many keys to fill several blocks.
+	for i := range 18_000 {
+		value := make([]byte, 0, 1<<10)
+		for len(value) < 1<<10 {
 			value = binary.BigEndian.AppendUint32(value, random.Uint32())
 		}
 		r.put(fmt.Sprintf("\x02d%05d", i), string(value))
-		if i == 20 { // more than one table
-			if s := shareBelow(t, r, "\x02d00002"); s != 0.5 {
+		if i == 1200 { // more than one table
+			if s := shareBelow(t, r, "\x02d00120"); s != 0.5 {
 				t.Errorf("while most may be in memory %.2f", s)
 			}
 		}
 	}
-	for key, want := range map[string]float64{"\x02d00060": 0.2, "\x02d00240": 0.8} { //order-free: each is checked on its own
+	for key, want := range map[string]float64{"\x02d03600": 0.2, "\x02d14400": 0.8} { //order-free: each is checked on its own
 		if s := shareBelow(t, r, key); s < want-0.1 || s > want+0.1 {
 			t.Errorf("%.2f below %q, want %.2f", s, key, want)
 		}
