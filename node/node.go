@@ -272,8 +272,8 @@ func New(cfg Config) (*Node, error) {
 	n.rates = newRates(n)
 	n.directoryUpdater = driver.NewDirectoryUpdater(driver.DirectoryUpdaterConfig{Node: cfg.Identity.Node, Env: cfg.Env, Directory: n.maintenance.catalog, Logger: cfg.Logger})
 	n.driver = driver.New(driver.Config{Env: cfg.Env, Cluster: (*driverCluster)(n), Records: n.maintenance.catalog, Logger: cfg.Logger, UnixNow: cfg.UnixNow,
-		Roster: n.maintenance.catalog, Home: homeRecord{n.maintenance.catalog, n.gate()}, Polls: n.maintenance.polls,
-		Crossings: crossingsRecord{n.maintenance.catalog, n.gate()}})
+		Roster: n.maintenance.catalog, Home: n.maintenance.catalog, Polls: n.maintenance.polls,
+		Crossings: n.maintenance.catalog})
 	// The oracle reads n.store, which is set before the first allocation.
 	roleChanges := new(atomic.Uint64)
 	n.oracle = revision.NewOracle(revision.OracleConfig{Meta: func() (revision.Meta, bool) { return revision.MetaIn(n.store) }, Now: cfg.Env.Now, AdvanceBy: cfg.AdvanceBoundBy,

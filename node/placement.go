@@ -9,7 +9,6 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/crossing"
 	"github.com/kiloraft/kiloraft/placement/driver"
 	"github.com/kiloraft/kiloraft/shard"
@@ -48,22 +47,6 @@ func (n *Node) supervisePlacement() {
 	n.arbiter.tick()
 	n.periodically(supervisionInterval, n.supervisePlacement)
 }
-
-// homeRecord implements driver.HomeRecord.
-type homeRecord struct {
-	*catalog.Catalog
-	gate *clusterversion.Gate
-}
-
-func (h homeRecord) Supported() bool { return h.gate.IsActive(clusterversion.V8) }
-
-// crossingsRecord implements crossing.Store.
-type crossingsRecord struct {
-	*catalog.Catalog
-	gate *clusterversion.Gate
-}
-
-func (c crossingsRecord) Supported() bool { return c.gate.IsActive(clusterversion.V14) }
 
 // driverCluster implements driver.Cluster.
 type driverCluster Node
@@ -143,7 +126,6 @@ func toReport(r *pb.NodeReportResponse) driver.Report {
 		Stopping: r.GetStopping(), Indexing: r.GetIndexing(), IdleSince: r.GetIdleSince(),
 		Capacity: r.GetNode().GetCapacityBytes(), Available: r.GetNode().GetAvailableBytes(), StoreBytes: r.GetNode().GetBytes(), Processors: ToProcessors(r.GetNode().GetProcessors())}
 	out.Locality = shard.Locality(r.GetNode().GetLocality())
-	out.FixedMetaVoters = clusterversion.Version(r.GetNode().GetClusterVersions().GetNewest()) < clusterversion.V11
 	for _, peer := range r.SlowPeers {
 		out.SlowPeers = append(out.SlowPeers, driver.SlowPeer{Node: shard.NodeID(peer.Node), ThinLink: peer.ThinLink,
 			Since: time.Duration(peer.Seconds * float64(time.Second))})
@@ -207,9 +189,6 @@ func (c *driverCluster) SplitShard(node shard.NodeID, q shard.SplitRequest, done
 	}
 	n.cfg.Peers.SplitShard(n.addresses.Lookup(node), q, stepTimeout, done)
 }
-
-// SupportsMerges implements driver.Cluster.
-func (c *driverCluster) SupportsMerges() bool { return (*Node)(c).gate().IsActive(clusterversion.V6) }
 
 // MergeShards implements driver.Cluster. The router finds the leader.
 func (c *driverCluster) MergeShards(merge shard.Command, done func(shard.Descriptor, error)) {

@@ -33,10 +33,8 @@ const (
 	splitLoadFactor = 10
 )
 
-// MergePolicy says which neighbours are merged. With its zero value none are.
+// MergePolicy says which neighbours are merged. With its zero value only those are that an operator names.
 type MergePolicy struct {
-	// Supported is set once the cluster's version allows merges.
-	Supported bool
 	// Standby is set while the cluster is a standby, whose shards refuse merges.
 	Standby bool
 	// Size is the most bytes that two shards have together if they are merged automatically; 0: none are.
@@ -71,7 +69,7 @@ func (m *MergePolicy) SmallAndCold(left, right *Shard) bool {
 
 // allows reports whether two neighbours may be merged automatically for any reason.
 func (m *MergePolicy) allows(left, right *Shard) bool {
-	return m.Supported && !m.Standby && m.Size > 0 && right.Descriptor.Mergeable && !left.Restoring && !right.Restoring
+	return !m.Standby && m.Size > 0 && right.Descriptor.Mergeable && !left.Restoring && !right.Restoring
 }
 
 func bytesTogether(left, right *Shard) uint64 { return addSaturated(left.Bytes, right.Bytes) }
@@ -174,9 +172,6 @@ func (p *Plan) MergeRefusal(pair *Pair) string {
 	if p.merging.Standby {
 		return "not while the cluster is a standby"
 	}
-	if !p.merging.Supported {
-		return "shards merge once the upgrade is finalized (kiloraft upgrade finalize)"
-	}
 	for _, s := range pair.Shards() {
 		if why := p.shardRefusesMerge(s); why != "" {
 			return why
@@ -251,8 +246,6 @@ func (p *Plan) WhyNotMerged(pair *Pair, blocked bool) string {
 func (p *Plan) whyNoCandidates(left, right *Shard) string {
 	m := &p.merging
 	switch bytes, load := bytesTogether(left, right), loadTogether(left, right); {
-	case !m.Supported:
-		return ""
 	case !right.Descriptor.Mergeable:
 		return fmt.Sprintf("the boundary at \"%s\" is kept; remove it with `kiloraft shard merge`, or release it with `kiloraft shard unsplit`",
 			shard.AbbreviateKey(right.Descriptor.Span.Start))

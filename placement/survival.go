@@ -76,7 +76,7 @@ func (n *nodeStats) isAbsent() bool {
 // than with MetaReplicationFactor. That is so with three zones, of which two have only one node. Five voters are judged
 // where they are, too: they first move apart, so that those that stay are the right ones.
 func (p *Plan) fewerSurviveMore(meta *Shard) bool {
-	if !p.hasLocalities() || p.fixedMetaVoters {
+	if !p.hasLocalities() {
 		return false
 	}
 	holds := func(hosts []*nodeStats) bool {

@@ -48,7 +48,7 @@ type BackupReport struct {
 	Restorable             shard.Revision
 	RestorableAt           int64 // nanoseconds since 1970 by the process's clock; 0: nothing is restorable
 	Trouble                string
-	TroubleIsBreak         bool // Trouble says why a chain broke; it needs cluster version 8
+	TroubleIsBreak         bool // Trouble says why a chain broke
 
 	Copying                 bool // a full backup
 	CopiedBytes, TotalBytes uint64

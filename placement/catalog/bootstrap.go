@@ -117,7 +117,7 @@ func BootstrapRecords(first router.NodeRecord, descriptors []shard.Descriptor) [
 }
 
 // ReplicasRecord returns the record that gives a new cluster a value of the setting PlacementReplicas, or an
-// InvalidError that says what is allowed. The cluster must be founded with cluster version 8 or later.
+// InvalidError that says what is allowed.
 func ReplicasRecord(replicas int) (Record, error) {
 	s, err := FindSetting(PlacementReplicas)
 	if err != nil {

@@ -54,7 +54,7 @@ func decodeEtcdURLsRecord(b []byte) (EtcdURLsRecord, error) {
 	return record, r.Done()
 }
 
-// RecordEtcdURLs writes the record, unless there is one of the same or a later incarnation. Cluster version 5 must be active.
+// RecordEtcdURLs writes the record, unless there is one of the same or a later incarnation.
 func (c *Catalog) RecordEtcdURLs(record EtcdURLsRecord, done func(error)) {
 	r := &request{c: c, what: fmt.Sprintf("recording the URLs of node %d", record.Node), end: done}
 	r.change(etcdURLsKey(record.Node), func(old []byte) ([]byte, error) {

@@ -41,7 +41,7 @@ func TestAcceptedSettings(t *testing.T) {
 	l := goldentest.NewList(t, "settings", *update)
 	since := map[string]clusterversion.Version{}
 	for _, s := range Settings() {
-		since[l.Add("%s: %s from %d to %d", s.Name, s.Kind, s.Min, s.Max)] = max(s.Since, clusterversion.V1)
+		since[l.Add("%s: %s from %d to %d", s.Name, s.Kind, s.Min, s.Max)] = s.Since
 		if s.Off {
 			l.Add("%s: or 0", s.Name)
 		}
@@ -53,7 +53,7 @@ func TestAcceptedSettings(t *testing.T) {
 	l.Values("record of format", encodeNumber(s, s.Default), 0, goldentest.ErrorOf(s.decode))
 	l.Add("%d bytes of a value", settingTextMax)
 	for line, version := range l.Check() {
-		if declared, ok := since[line]; ok && declared != version {
+		if declared, ok := since[line]; ok && max(declared, clusterversion.Oldest) != max(version, clusterversion.Oldest) {
 			t.Errorf("%q is of cluster version %d, and its Since says %d", line, version, declared)
 		}
 	}

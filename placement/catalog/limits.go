@@ -82,8 +82,7 @@ func (c *Catalog) ReadLimits(known *LimitsRecord, done func(*LimitsRecord, error
 }
 
 // ChangeLimits replaces the limits by what edit makes of them, and passes the resulting record to done. edit runs again if another
-// writer was faster or an answer was lost, so it may meet its own result. Its error is returned as it is. The caller has checked
-// that cluster version 7 is active.
+// writer was faster or an answer was lost, so it may meet its own result. Its error is returned as it is.
 func (c *Catalog) ChangeLimits(edit func(current *limits.Set) (*limits.Set, error), done func(*LimitsRecord, error)) {
 	const what = "changing the limits"
 	nonce, mark := c.env.Uint64(), limitsMark()

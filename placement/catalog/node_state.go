@@ -19,7 +19,7 @@ func (c *Catalog) SetNodeState(id shard.NodeID, state shard.NodeState, now uint6
 }
 
 // Shrink is SetNodeState to Decommissioning, and also sets NodeRecord.Shrink, which lasts as long as that state. A
-// decommission that runs keeps its operation. The caller has checked that cluster version 8 is active.
+// decommission that runs keeps its operation.
 func (c *Catalog) Shrink(id shard.NodeID, now uint64, done func(router.NodeRecord, error)) {
 	c.setNodeState(id, shard.Decommissioning, true, now, done)
 }

@@ -46,8 +46,7 @@ type Operation struct {
 	// Nodes, if not empty, are the nodes of all voters, the leader's first. Source and Target
 	// are 0 then.
 	Nodes []shard.NodeID
-	// Merge, if not nil, asks for Shard to be absorbed by its left neighbour. It needs cluster version 6, and excludes Source,
-	// Target and Nodes.
+	// Merge, if not nil, asks for Shard to be absorbed by its left neighbour. It excludes Source, Target and Nodes.
 	Merge  *Merge
 	State  OperationState
 	Reason string // why it failed

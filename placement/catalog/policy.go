@@ -110,7 +110,7 @@ func DecodePolicyRecord(value []byte) (*PolicyRecord, error) {
 // readCommand returns the command that reads the record for a caller that has p.
 func (p *PolicyRecord) readCommand() shard.Command {
 	if p.Sequence == 0 {
-		return shard.Command{Kind: shard.KindGet, Key: PolicyKey()} // cluster version 5 may not be active
+		return shard.Command{Kind: shard.KindGet, Key: PolicyKey()} // there is no stamp to compare with
 	}
 	return shard.Command{Kind: shard.KindGetChanged, Key: PolicyKey(), Expect: p.stamp()}
 }

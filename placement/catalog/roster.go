@@ -35,7 +35,7 @@ type Member struct {
 	Takeover TakeoverStep
 	// EtcdDigest is that of these files, unless Takeover is TakenOver.
 	EtcdDigest uint64
-	// ClusterTokenDigest is that of the member's --initial-cluster-token; 0: not known. It needs cluster version 13.
+	// ClusterTokenDigest is that of the member's --initial-cluster-token; 0: not known.
 	ClusterTokenDigest uint64
 	// AddedAs is the ID that MemberAdd reserved for this member, or for the one whose store it replaces; 0: the member
 	// is a founder, or was added before cluster version 13.

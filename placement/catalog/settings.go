@@ -70,7 +70,8 @@ type Setting struct {
 	Default, Min, Max int64  // of a duration in nanoseconds
 	Off               bool   // 0 is allowed as well, and turns off what the setting is about
 	Doc               string // what the value is: one line, without a full stop
-	// Since is the cluster version that has introduced the setting; 0: version 1. An older node would ignore it.
+	// Since is the cluster version that has introduced the setting; 0: all nodes know it.
+	// An older node would ignore it.
 	Since clusterversion.Version
 
 	odd  bool         // only odd values are allowed
@@ -114,35 +115,35 @@ var compactionText = textSetting{
 
 // settings has all settings in order of name. Bounds exclude only values that cannot work.
 var settings = []Setting{
-	{Name: AuthTokenTTL, Kind: SettingDuration, Default: int64(time.Hour), Min: int64(time.Second), Max: int64(30 * day), Since: clusterversion.V5,
+	{Name: AuthTokenTTL, Kind: SettingDuration, Default: int64(time.Hour), Min: int64(time.Second), Max: int64(30 * day),
 		Doc: "how long an auth token stays valid after login; each use renews the token on the node that receives it"},
-	{Name: BackupHold, Kind: SettingDuration, Default: int64(time.Hour), Min: int64(time.Second), Max: int64(30 * day), Off: true, Since: clusterversion.V6,
+	{Name: BackupHold, Kind: SettingDuration, Default: int64(time.Hour), Min: int64(time.Second), Max: int64(30 * day), Off: true,
 		Doc: "how long beyond kv.retention to keep old versions for a lagging continuous backup; 0s disables the hold"},
 	// Nodes apply settings in this order. These precede kv.retention, which would compact without them.
-	{Name: EtcdCompaction, Kind: SettingText, text: &compactionText, Since: clusterversion.V9,
+	{Name: EtcdCompaction, Kind: SettingText, text: &compactionText,
 		Doc: "how much history automatic compaction keeps: retention (follow kv.retention), a period such as 8h, " +
 			"a count such as '1000 revisions', or off (keep all that etcd.history_size and the disk allow)"},
-	{Name: EtcdHistorySize, Kind: SettingBytes, Max: 1 << 50, Since: clusterversion.V9,
+	{Name: EtcdHistorySize, Kind: SettingBytes, Max: 1 << 50,
 		Doc: "history size per node above which the oldest history is dropped, except within kv.retention; 0 " +
 			"disables the limit"},
 	{Name: KVDropRate, Kind: SettingInteger, Default: 50_000, Min: 0, Max: 10_000_000,
 		Doc: "maximum number of old versions that garbage collection removes per second on each node; 0 pauses removal"},
 	{Name: KVRetention, Kind: SettingDuration, Default: int64(10 * time.Minute), Min: int64(time.Second), Max: int64(30 * day),
 		Doc: "how long overwritten and deleted values can still be read"},
-	{Name: KVTrustClocks, Kind: SettingText, text: &trustText, Since: clusterversion.V13,
+	{Name: KVTrustClocks, Kind: SettingText, text: &trustText,
 		Doc: "which results may rely on clocks to save a round trip: none (never), or reads, watches and the " +
 			"revisions of writes (always)"},
-	{Name: LogLevel, Kind: SettingText, text: &logLevelText, Since: clusterversion.V13,
+	{Name: LogLevel, Kind: SettingText, text: &logLevelText,
 		Doc: "minimum level that all nodes log; default follows each node's --log-level"},
 	{Name: LogSlowRequests, Kind: SettingDuration, Default: int64(time.Second), Min: int64(time.Millisecond), Max: int64(time.Hour), Off: true,
 		Doc: "latency above which a request is logged with the time spent in each stage; 0s disables slow request " +
 			"logging"},
-	{Name: MergeAfter, Kind: SettingDuration, Default: int64(10 * time.Minute), Min: int64(time.Second), Max: int64(30 * day), Since: clusterversion.V6,
+	{Name: MergeAfter, Kind: SettingDuration, Default: int64(10 * time.Minute), Min: int64(time.Second), Max: int64(30 * day),
 		Doc: "how long two adjacent shards must stay small and lightly loaded before they are merged"},
-	{Name: MergeSize, Kind: SettingBytes, Default: 32 << 20, Min: 1 << 10, Max: 1 << 40, Off: true, Since: clusterversion.V6,
+	{Name: MergeSize, Kind: SettingBytes, Default: 32 << 20, Min: 1 << 10, Max: 1 << 40, Off: true,
 		Doc: "combined size of keys and values up to which two adjacent shards are merged, capped at a quarter of " +
 			"split.size; 0 disables automatic merges"},
-	{Name: OverloadControl, Kind: SettingBoolean, Default: 1, Min: 0, Max: 1, Since: clusterversion.V13,
+	{Name: OverloadControl, Kind: SettingBoolean, Default: 1, Min: 0, Max: 1,
 		Doc: "whether congested nodes adapt how many requests they run at once, and queue or reject the others; " +
 			"memory budgets and rate limits apply either way"},
 	{Name: PlacementDeadAfter, Kind: SettingDuration, Default: int64(5 * time.Minute), Min: int64(5 * time.Second), Max: int64(30 * day),
@@ -150,7 +151,7 @@ var settings = []Setting{
 	{Name: PlacementFullSpace, Kind: SettingInteger, Default: 95, Min: 1, Max: 100,
 		Doc: "disk usage percentage at which a node receives no more replicas, and its shards either continue " +
 			"without it or reject new keys"},
-	{Name: PlacementLeaders, Kind: SettingText, text: &leadersText, Since: clusterversion.V8,
+	{Name: PlacementLeaders, Kind: SettingText, text: &leadersText,
 		Doc: "where to place leaders: near the meta shard's leader (auto), across all nodes (any), or in the " +
 			"listed localities"},
 	{Name: PlacementLowSpace, Kind: SettingInteger, Default: 80, Min: 1, Max: 100,
@@ -163,7 +164,7 @@ var settings = []Setting{
 			"changes that you request still run"},
 	{Name: PlacementRebalance, Kind: SettingBoolean, Default: 1, Min: 0, Max: 1,
 		Doc: "whether replicas move automatically to spread across localities and to balance nodes"},
-	{Name: PlacementReplicas, Kind: SettingInteger, Default: 3, Min: 3, Max: 7, odd: true, Since: clusterversion.V8,
+	{Name: PlacementReplicas, Kind: SettingInteger, Default: 3, Min: 3, Max: 7, odd: true,
 		Doc: "number of voters per shard: 3, 5 or 7, to tolerate 1, 2 or 3 node failures"},
 	{Name: ShardCheckInterval, Kind: SettingDuration, Default: int64(time.Hour), Min: 0, Max: int64(30 * day),
 		Doc: "interval between consistency checks of each shard, extended if checks would take over 10% of a " +
@@ -179,7 +180,7 @@ var settings = []Setting{
 	// disk.
 	{Name: SplitSize, Kind: SettingBytes, Default: 256 << 20, Min: 64 << 10, Max: 1 << 40, Off: true,
 		Doc: "size of keys and values at which a shard is split; 0 splits by size only for lack of disk space"},
-	{Name: SplitTransactionAware, Kind: SettingBoolean, Default: 1, Min: 0, Max: 1, Since: clusterversion.V14,
+	{Name: SplitTransactionAware, Kind: SettingBoolean, Default: 1, Min: 0, Max: 1,
 		Doc: "whether shards may grow to 32 times split.size to keep transactions in one shard, while the cluster has " +
 			"no more nodes than replicas"},
 }
@@ -424,8 +425,8 @@ func (c *Catalog) SetSetting(name, text string, done func(SettingValue, error)) 
 	c.putSetting(settingKey(name), name, text, done)
 }
 
-// ChooseSetting is SetSetting for an operator, from cluster version 10 on. A member that starts without a flag takes
-// back what that flag had set. A second record with the same value tells it that no flag did.
+// ChooseSetting is SetSetting for an operator. A member that starts without a flag takes back what
+// that flag had set. A second record with the same value tells it that no flag did.
 func (c *Catalog) ChooseSetting(name, text string, done func(SettingValue, error)) {
 	if name != EtcdCompaction && name != EtcdHistorySize {
 		c.SetSetting(name, text, done)

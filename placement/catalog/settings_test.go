@@ -42,14 +42,16 @@ func TestSettingsAreInOrderWithinTheirBoundsAndDocumented(t *testing.T) {
 
 func TestSettingWaitsForItsClusterVersion(t *testing.T) {
 	old, _ := FindSetting(KVRetention)
-	s, _ := FindSetting(AuthTokenTTL)
-	for _, versions := range []clusterversion.State{{Newest: 5, Minimum: 1, Active: 1}, {Newest: 5, Minimum: 5, Active: 4}} {
+	const oldest, newest = clusterversion.Oldest, clusterversion.Newest
+	s := Setting{Name: "new", Since: newest}
+	for _, minimum := range []clusterversion.Version{oldest, newest} {
+		versions := clusterversion.State{Newest: newest, Minimum: minimum, Active: oldest}
 		err := s.CheckVersion(versions)
 		if !errors.As(err, new(*shard.InvalidError)) || !strings.Contains(err.Error(), "kiloraft upgrade finalize") || old.CheckVersion(versions) != nil {
 			t.Errorf("%+v: %v", versions, err)
 		}
 	}
-	if err := s.CheckVersion(clusterversion.State{Newest: 5, Minimum: 5, Active: 5}); err != nil {
+	if err := s.CheckVersion(clusterversion.State{Newest: newest, Minimum: newest, Active: newest}); err != nil {
 		t.Error(err)
 	}
 }

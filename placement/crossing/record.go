@@ -20,8 +20,6 @@ type Record struct {
 
 // Store keeps the Record.
 type Store interface {
-	// Supported reports whether the cluster's active version has the record.
-	Supported() bool
 	ReadCrossings(done func(Record, error))
 	// ReplaceCrossings writes next if the stored record is the expected one. done gets the record as it is then.
 	ReplaceCrossings(expected, next Record, done func(Record, error))

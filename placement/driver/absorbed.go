@@ -73,7 +73,7 @@ func (d *Driver) dropAbsorbed(absorbed []*shardState) {
 // cleanDirectory removes the records of absorbed shards and tells their orphans, if that is due.
 func (d *Driver) cleanDirectory(now time.Duration) {
 	c, pauseMin := &d.cleaning, fullPollIntervalMin*time.Duration(d.shards.weight())
-	if c.inFlight || now < c.beganAt+max(c.pause, pauseMin) || !d.cluster.SupportsMerges() {
+	if c.inFlight || now < c.beganAt+max(c.pause, pauseMin) {
 		return
 	}
 	version := d.cluster.RecordsVersion()

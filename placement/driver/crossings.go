@@ -12,23 +12,18 @@ type crossingsState struct {
 	stored  crossing.Record
 }
 
-func (d *Driver) supportsCrossings() bool {
-	return d.crossingStore != nil && d.crossingStore.Supported()
-}
-
 // crossingsInForce returns the value for placement.MergePolicy.Crossings.
 func (d *Driver) crossingsInForce() *crossing.Record {
-	if !d.tuning.TransactionAware || !d.supportsCrossings() {
+	if !d.tuning.TransactionAware {
 		return nil
 	}
 	return new(d.crossings.stored)
 }
 
-// readCrossings reads the record once in a term: only drivers write it. It also reads before the cluster's version has
-// the record, so that the rules never come into force without it.
+// readCrossings reads the record once in a term: only drivers write it.
 func (d *Driver) readCrossings(run uint64, done func(error)) {
 	d.submit(run, func() {
-		if d.crossings.read || d.crossingStore == nil {
+		if d.crossings.read {
 			done(nil)
 			return
 		}
@@ -46,7 +41,7 @@ func (d *Driver) readCrossings(run uint64, done func(error)) {
 // recordCrossings stores another record if one is due, and decides again afterwards.
 func (d *Driver) recordCrossings(p *placement.Plan, shards []*placement.Shard) {
 	c := &d.crossings
-	if !c.read || c.writing || !d.supportsCrossings() {
+	if !c.read || c.writing {
 		return
 	}
 	next := p.NextCrossings(shards)

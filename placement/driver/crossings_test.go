@@ -6,20 +6,11 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/placement"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/crossing"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 const splitSize = 256 << 20 // of mergeTuning
-
-// crossingStore is the record of a cluster whose version may lack it.
-type crossingStore struct {
-	*catalog.Catalog
-	w *cluster
-}
-
-func (s crossingStore) Supported() bool { return !s.w.lacksCrossings }
 
 func awareTuning() Tuning {
 	tuning := mergeTuning
@@ -76,11 +67,10 @@ func TestWhichSplitsAreNotPostponed(t *testing.T) {
 	for name, c := range map[string]struct {
 		nodes   int
 		verdict crossing.Verdict
-		old     bool
-	}{"no transactions": {3, crossing.Undecided, false}, "four nodes": {4, crossing.Crossed, false}, "an old version": {3, crossing.Crossed, true}} {
+	}{"no transactions": {3, crossing.Undecided}, "four nodes": {4, crossing.Crossed}} {
 		w, _ := newMergeCluster(t, c.nodes, 1, awareTuning(), func(w *cluster) {
 			s := w.shards[1]
-			s.bytes, s.splitKey, s.crossings.Verdict, w.lacksCrossings = 2*splitSize, shard.UserKey([]byte("m")), c.verdict, c.old
+			s.bytes, s.splitKey, s.crossings.Verdict = 2*splitSize, shard.UserKey([]byte("m")), c.verdict
 		})
 		if w.env.Advance(2 * time.Second); w.splits != 1 || w.kv.Has(append([]byte{shard.SystemKeyspace}, "crossings"...)) {
 			t.Errorf("%s: %d splits, or there is a record", name, w.splits)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/require"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/crossing"
 	"github.com/kiloraft/kiloraft/shard"
@@ -35,13 +36,13 @@ type Config struct {
 	Env       env.Env
 	Cluster   Cluster
 	Records   Records
-	Roster    RosterRecords  // nil: the cluster has none
-	Home      HomeRecord     // nil: leaders are balanced over all nodes
-	Crossings crossing.Store // nil: splits and merges ignore transactions
-	Polls     PolledRecords  // nil: Records and Roster serve
+	Roster    RosterRecords
+	Home      HomeRecord
+	Crossings crossing.Store
+	Polls     PolledRecords
 	Limits    placement.Limits
 	Logger    *slog.Logger // nil: none
-	// UnixNow returns the Unix time in seconds, for records that operators read. nil: 0.
+	// UnixNow returns the Unix time in seconds, for records that operators read.
 	UnixNow func() uint64
 }
 
@@ -56,7 +57,7 @@ type Tuning struct {
 	Rebalance bool
 	// LowSpace, FullSpace and MovesMax are those of placement.Limits; 0: their defaults.
 	LowSpace, FullSpace, MovesMax int
-	// Merging says which neighbours are merged. The driver sets its fields Supported and Crossings.
+	// Merging says which neighbours are merged. The driver sets its field Crossings.
 	Merging placement.MergePolicy
 	// TransactionAware postpones splits that transactions would cross, and merges shards that they join.
 	TransactionAware bool
@@ -151,9 +152,7 @@ type stepHistory struct {
 
 // New returns a driver that is stopped.
 func New(cfg Config) *Driver {
-	if cfg.UnixNow == nil {
-		cfg.UnixNow = func() uint64 { return 0 }
-	}
+	require.Fields(cfg, "Logger")
 	return &Driver{
 		env:           cfg.Env,
 		queue:         cfg.Env.NewQueue("placement"),

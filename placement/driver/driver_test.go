@@ -114,7 +114,9 @@ func TestFailedStepsAreDecidedAgain(t *testing.T) {
 		return nil
 	}
 	var log bytes.Buffer
-	d := New(Config{Env: w.env, Cluster: w, Records: w.records, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	cfg := w.driverConfig()
+	cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	d := New(cfg)
 	d.Start(1)
 	took := w.until(time.Minute, "up-replicated", w.upReplicated)
 	if n := strings.Count(log.String(), "\n"); n == 0 || n > int(took/warnEvery)+1 {
@@ -134,7 +136,9 @@ func TestPollsTimeOut(t *testing.T) {
 	w := newCluster(t, 3, 5)
 	var d *Driver
 	polls := 0
-	d = New(Config{Env: w.env, Cluster: lossyPolls{w, func() bool { polls++; return polls%2 == 1 }}, Records: w.records})
+	cfg := w.driverConfig()
+	cfg.Cluster = lossyPolls{w, func() bool { polls++; return polls%2 == 1 }}
+	d = New(cfg)
 	d.Start(1)
 	w.until(5*time.Minute, "up-replicated", w.upReplicated)
 }
@@ -338,7 +342,7 @@ func TestAnswersToAnEarlierRunAreDropped(t *testing.T) {
 // At the limit on steps, each step that ends lets the next one begin at once.
 func TestDeferredStepsBeginAtOnce(t *testing.T) {
 	w := newCluster(t, 3, 100)
-	New(Config{Env: w.env, Cluster: w, Records: w.records, Limits: placement.Limits{StepsMax: 2}}).Start(1)
+	w.newLimitedDriver(placement.Limits{StepsMax: 2}).Start(1)
 	w.until(5*time.Second, "up-replicated, two steps at a time", w.upReplicated)
 }
 

@@ -9,10 +9,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// HomeRecord is the record of where leaders are to be.
+// HomeRecord is the record of where leaders are to be. A catalog.Catalog implements it.
 type HomeRecord interface {
-	// Supported reports whether the cluster's active version has the record, and the setting placement.leaders.
-	Supported() bool
 	ReadHome(done func(placement.Home, error))
 	ReplaceHome(expected, next placement.Home, done func(placement.Home, error))
 }
@@ -27,16 +25,13 @@ type homeState struct {
 
 // leaderPolicy returns the policy that is in force.
 func (d *Driver) leaderPolicy() placement.LeaderPolicy {
-	if d.homeRecord == nil || !d.homeRecord.Supported() {
-		return placement.LeadersAny
-	}
 	return cmp.Or(d.tuning.Leaders, placement.LeadersAuto)
 }
 
 // readHome reads the home once in a term: only drivers write it.
 func (d *Driver) readHome(run uint64, done func(error)) {
 	d.submit(run, func() {
-		if d.home.read || d.homeRecord == nil || !d.homeRecord.Supported() {
+		if d.home.read {
 			done(nil)
 			return
 		}

@@ -6,16 +6,8 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/placement"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
-
-type testHomeRecord struct {
-	*catalog.Catalog
-	supported bool
-}
-
-func (h *testHomeRecord) Supported() bool { return h.supported }
 
 func (w *cluster) roundTripsOf(source shard.NodeID) map[shard.NodeID]time.Duration {
 	times := map[shard.NodeID]time.Duration{}
@@ -27,9 +19,9 @@ func (w *cluster) roundTripsOf(source shard.NodeID) map[shard.NodeID]time.Durati
 	return times
 }
 
-// startWithHome starts a driver that may store a home.
-func (w *cluster) startWithHome(record *testHomeRecord) *Driver {
-	d := withTuning(New(Config{Env: w.env, Cluster: w, Records: w.records, Home: record}), Tuning{Rebalance: true})
+// startRebalancing starts a driver that may move replicas and leaders.
+func (w *cluster) startRebalancing(leaders placement.LeaderPolicy) *Driver {
+	d := withTuning(w.newDriver(), Tuning{Rebalance: true, Leaders: leaders})
 	d.Start(1)
 	return d
 }
@@ -46,13 +38,12 @@ func TestLeadersGoHomeAndStay(t *testing.T) {
 		}
 		return 80 * time.Millisecond
 	}
-	record := &testHomeRecord{Catalog: w.records}
-	d := w.startWithHome(record)
+	d := w.startRebalancing(placement.LeadersAny)
 	w.env.Advance(time.Minute)
 	if w.leaderDifference() > 2 || d.Summary().Home != nil {
-		t.Fatalf("before the cluster's version has homes: leaders %v, home %v", w.leaders(), d.Summary().Home)
+		t.Fatalf("while leaders may be anywhere: leaders %v, home %v", w.leaders(), d.Summary().Home)
 	}
-	record.supported = true
+	d.Tune(func(t *Tuning) { t.Leaders = placement.LeadersAuto })
 	w.until(time.Minute, "all leaders at home", w.ledBy(4))
 	w.env.Advance(time.Minute)
 	transfers, changes := w.transfers, w.changes
@@ -77,7 +68,7 @@ func TestBusyLeadersGatherAndSpreadAgain(t *testing.T) {
 		return placement.Processors{Count: 2, Used: used, Latest: used, Idle: 2 - used}
 	}
 	w.processors = map[shard.NodeID]placement.Processors{1: cpu(0.4), 2: cpu(0.4), 3: cpu(0.4)}
-	d := w.startWithHome(&testHomeRecord{Catalog: w.records, supported: true})
+	d := w.startRebalancing(placement.LeadersAuto)
 	w.until(10*time.Second, "up-replicated", w.upReplicated)
 	oracle := w.shards[0].leader
 	write := func(rate float64) {

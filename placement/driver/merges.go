@@ -43,10 +43,10 @@ type mergeRequest struct {
 	progress string // what it does or waits for
 }
 
-// mergePolicy returns the settings of merges, as far as the cluster's version allows them.
+// mergePolicy returns the settings of merges, with the record of crossings.
 func (d *Driver) mergePolicy() placement.MergePolicy {
 	policy := d.tuning.Merging
-	policy.Supported, policy.Crossings = d.cluster.SupportsMerges(), d.crossingsInForce()
+	policy.Crossings = d.crossingsInForce()
 	return policy
 }
 

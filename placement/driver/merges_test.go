@@ -22,7 +22,6 @@ var mergeTuning = Tuning{Rebalance: true, DeadAfter: time.Hour,
 // one node later than those of the shard before it. The borders are mergeable unless prepare says otherwise.
 func newMergeCluster(t *testing.T, nodes, users int, tuning Tuning, prepare func(*cluster)) (*cluster, *Driver) {
 	w := newCluster(t, nodes, users)
-	w.mergeable = true
 	for i, s := range w.shards {
 		s.d.Replicas, s.d.Mergeable = nil, i > 1
 		for r := range placement.VotersWanted(s.d.ID, nodes) {
@@ -122,7 +121,6 @@ func TestWhatIsNotMerged(t *testing.T) {
 		"per second, and the limit is 250":      func(w *cluster, _ *Driver) { w.shards[2].load.Reads = 2000 },
 		"together their load counts as":         func(w *cluster, _ *Driver) { w.shards[2].load.ExtraReads = 2000 },
 		"shard 3 is being restored":             func(w *cluster, _ *Driver) { w.shards[2].restoring = true },
-		"once the upgrade is finalized":         func(w *cluster, _ *Driver) { w.mergeable = false },
 		"on node 3, which has been unreachable": func(w *cluster, _ *Driver) { w.kill(3) },
 		"not while node 3 is draining":          func(w *cluster, _ *Driver) { w.setNodeState(3, shard.Draining) },
 		"moves to it resume at 20 % free":       func(w *cluster, _ *Driver) { w.disks = map[shard.NodeID][2]uint64{2: {100 << 30, 10 << 30}} },

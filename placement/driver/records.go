@@ -30,7 +30,7 @@ type confirmedRecords struct {
 
 // pollRecords is readRecords for a poll. version is the present Cluster.RecordsVersion.
 func (d *Driver) pollRecords(version uint64) {
-	if d.polls != nil && version != 0 && version == d.recordsRead.version {
+	if version != 0 && version == d.recordsRead.version {
 		d.readRecordsFrom(d.polls)
 	} else {
 		d.readRecords()

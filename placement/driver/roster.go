@@ -31,7 +31,7 @@ type rosterState struct {
 
 // readRoster gives done the roster, or nil if the cluster has none.
 func (d *Driver) readRoster(source PolledRecords, absent bool, done func(catalog.Roster, error)) {
-	if absent || d.rosterRecords == nil {
+	if absent {
 		done(nil, nil)
 		return
 	}

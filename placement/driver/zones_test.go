@@ -73,7 +73,7 @@ func newZonedCluster(t *testing.T, seed uint64) *zonedCluster {
 	w := &zonedCluster{cluster: newCluster(t, 0, 10+random.IntN(30)), random: random,
 		states: map[shard.NodeID]shard.NodeState{},
 		upAt:   map[shard.NodeID]time.Duration{}, downAt: map[shard.NodeID]time.Duration{}}
-	w.localities, w.mergeable = map[shard.NodeID]shard.Locality{}, true
+	w.localities = map[shard.NodeID]shard.Locality{}
 	w.tuning = Tuning{DeadAfter: zonedDeadAfter, Rebalance: true, Replicas: []int{0, 0, 3, 5}[random.IntN(4)]}
 	regions := []int{1, 1, 2, 3, 3, 4}[random.IntN(6)]
 	for region := range regions {
@@ -95,7 +95,7 @@ func newZonedCluster(t *testing.T, seed uint64) *zonedCluster {
 		}
 	}
 	limits := placement.Limits{LearnersMax: 2 + random.IntN(8)} // so that nodes are often busy
-	w.driver = withTuning(New(Config{Env: w.env, Cluster: w.cluster, Records: w.records, Limits: limits}), w.tuning)
+	w.driver = withTuning(w.newLimitedDriver(limits), w.tuning)
 	w.startDriver()
 	return w
 }

@@ -70,7 +70,7 @@ func (s *Service) mergePolicy(ctx context.Context) (placement.MergePolicy, error
 		return placement.MergePolicy{}, err
 	}
 	splitSize := slices.IndexFunc(settings, func(v catalog.SettingValue) bool { return v.Name == catalog.SplitSize })
-	return placement.MergePolicy{Supported: true, SplitSize: uint64(settings[splitSize].Value)}, nil
+	return placement.MergePolicy{SplitSize: uint64(settings[splitSize].Value)}, nil
 }
 
 // tellPlacement spares an operator the wait for the driver's next look at the cluster.

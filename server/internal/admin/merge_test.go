@@ -43,7 +43,7 @@ func TestPlanMerge(t *testing.T) {
 		{"a node that leaves", newPairView(map[shard.NodeID]shard.NodeState{3: shard.Decommissioning}, nil, 1, 2, 3), "m", 0, "node 3, which is being decommissioned"},
 		{"a full target", withDisk(newPairView(nil, nil, 1, 2, 4), 3, 2), "m", 0, "shard 3 has to move to node 3 first, but node 3 has only 2 % of its disk free"},
 	} {
-		r, err := c.v.planMerge(shard.UserKey([]byte(c.key)), placement.MergePolicy{Supported: true, SplitSize: c.splitSize})
+		r, err := c.v.planMerge(shard.UserKey([]byte(c.key)), placement.MergePolicy{SplitSize: c.splitSize})
 		got := fmt.Sprint(err)
 		if err == nil {
 			var changes []string
