@@ -1,18 +1,15 @@
 package api
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io"
-	"slices"
 	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -43,10 +40,8 @@ func Status(err error) error {
 	if !closed {
 		return st.Err()
 	}
-	for _, detail := range detailsOf(err) {
-		if detailed, detailErr := st.WithDetails(&kiloraftpb.ErrorDetail{Error: detail}); detailErr == nil {
-			st = detailed
-		}
+	if detailed, detailErr := st.WithDetails(&kiloraftpb.ErrorDetail{Error: detailOf(err)}); detailErr == nil {
+		st = detailed
 	}
 	return st.Err()
 }
@@ -102,19 +97,12 @@ func codeOf(err error) (code codes.Code, closed bool) {
 	return codes.Internal, true
 }
 
-// detailsOf returns the encodings of err for callers of all releases. A status does not know its caller's version. But every
-// caller takes the first detail that it can decode, so the error of a limit is followed by what a stream would send an older client.
-func detailsOf(err error) [][]byte {
-	var lost *shard.OutcomeLostError
-	if errors.Is(err, shard.ErrUndetermined) && !errors.As(err, &lost) {
-		err = shard.ErrUndetermined
-	}
-	return slices.CompactFunc([][]byte{detailOf(err), detailOf(shard.ErrorFor(clusterversion.V6, err))}, bytes.Equal)
-}
-
 // detailOf returns the encoding of err. If it does not fit, descriptors, which are hints, are left
 // out, and messages are cut.
 func detailOf(err error) []byte {
+	if errors.Is(err, shard.ErrUndetermined) && !errors.As(err, new(*shard.OutcomeLostError)) {
+		err = shard.ErrUndetermined
+	}
 	if invalid, ok := errors.AsType[*shard.InvalidError](err); ok && shard.RefusedInput(err) == shard.InputSplitKeys {
 		err = &shard.InvalidError{Field: encodedSplitKeys, Reason: invalid.Reason}
 	}

@@ -120,27 +120,6 @@ func TestStatusCoversClosedSet(t *testing.T) {
 	}
 }
 
-// A caller before cluster version 7 cannot decode the first detail of a limit's error, and passes over it.
-func TestStatusOfALimitForOlderCallers(t *testing.T) {
-	older := func(err error) error {
-		st := status.Convert(Status(err)).Proto()
-		st.Details = st.Details[1:]
-		return Error(status.ErrorProto(st))
-	}
-	limited, full := &shard.RateLimitError{Prefix: "a/", Rate: 10}, &shard.QuotaError{Prefix: "a/", Keys: 10}
-	if back := older(limited); errors.Unwrap(back) != shard.ErrBusy || back.Error() != limited.Error() {
-		t.Errorf("%v came back as %#v", limited, back)
-	}
-	if back := older(full); !errors.As(back, new(*shard.InvalidError)) || back.Error() != full.Error() {
-		t.Errorf("%v came back as %#v", full, back)
-	}
-	for _, err := range []error{shard.ErrBusy, fmt.Errorf("%w: %w", shard.ErrUndetermined, full)} {
-		if details := status.Convert(Status(err)).Details(); len(details) != 1 {
-			t.Errorf("%v has the details %v", err, details)
-		}
-	}
-}
-
 func TestStatusOfOthers(t *testing.T) {
 	if Status(nil) != nil || Error(nil) != nil || Error(io.EOF) != io.EOF {
 		t.Error("nil and io.EOF must pass")

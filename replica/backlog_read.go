@@ -6,13 +6,8 @@ import (
 	"github.com/kiloraft/kiloraft/access/overload"
 )
 
-const (
-	// readBacklogAfter is the wait from which on reads are no longer served in the order of arrival.
-	readBacklogAfter = 50 * time.Millisecond
-	// silentPatience is how long a read waits if its client does not report that it has given up. If the client is
-	// still waiting, it sends the read again.
-	silentPatience = 2 * time.Second
-)
+// readBacklogAfter is the wait from which on reads are no longer served in the order of arrival.
+const readBacklogAfter = 50 * time.Millisecond
 
 // readBacklog takes over the reads of a fifo in which they wait too long (backlog.go).
 type readBacklog struct {
@@ -46,9 +41,5 @@ func (b *readBacklog) take(waiting *fifo[*read], taken []*read, n int) []*read {
 
 // Abandoned implements overload.Request.
 func (rd *read) Abandoned() (at time.Duration, ok bool) {
-	limit := rd.queuedAt + silentPatience
-	if rd.stream != nil && rd.stream.peer.Silent && rd.r.store.slow.now() >= limit {
-		return limit, true
-	}
 	return rd.stream.abandoned(rd.id)
 }

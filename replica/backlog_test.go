@@ -179,23 +179,21 @@ func TestBacklogOfReads(t *testing.T) {
 		pool.Drain()
 		flood := h.stream(1)
 		light, _ := h.store.OpenStream(2, 1, false)
-		earlier, _ := h.store.OpenStream(3, 1, false)
-		earlier.SetPeer(overload.Peer{Silent: true})
 		var patient *answer
 		for range 500 {
 			patient = flood.send(t, target(7), c)
 		}
 		abandoned := flood.send(t, target(7), c)
 		flood.giveUp(t, nextRequest)
-		bystander, silent := light.send(t, target(7), c), earlier.send(t, target(7), c)
+		bystander := light.send(t, target(7), c)
 		g.confirm(nil)
-		h.env.Jump(silentPatience)
+		h.env.Jump(2 * time.Second)
 		for bystander.times == 0 && pool.StepQueued() {
 		}
 		patient.pending(t)
 		pool.Drain()
-		for i, a := range []*answer{bystander, patient, abandoned, silent} {
-			if err := a.response(t).Err; err != []error{nil, nil, shard.ErrBusy, shard.ErrBusy}[i] {
+		for i, a := range []*answer{bystander, patient, abandoned} {
+			if err := a.response(t).Err; err != []error{nil, nil, shard.ErrBusy}[i] {
 				t.Errorf("%s %d: %v", c.Kind.Name(), i, err)
 			}
 		}

@@ -12,7 +12,6 @@ import (
 	"github.com/kiloraft/kiloraft/access/overload"
 	"github.com/kiloraft/kiloraft/access/refusals"
 	"github.com/kiloraft/kiloraft/api"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
@@ -63,8 +62,6 @@ type nodeInfo struct {
 	// unreachable is raftgroup.Host.Unreachable. It is nil if the stream's router is not to be told.
 	unreachable func() []shard.NodeID
 	open        func(session shard.Session, stream uint64) (executor, error)
-	// clientVersion is the newest cluster version of the stream's client. Other nodes know what the active version sends.
-	clientVersion clusterversion.Version
 	// stuck is node.Node.Stuck. The streams of such a node end, so that requests and watches go to other replicas.
 	stuck       func() bool
 	refusals    *refusals.Log       // nil unless the stream is a client's
@@ -80,7 +77,7 @@ func (info *nodeInfo) handshake() shard.ServerHandshake {
 
 // unreachableNodes returns the nodes that the client should avoid.
 func (info *nodeInfo) unreachableNodes() []shard.NodeID {
-	if info.unreachable == nil || info.clientVersion < clusterversion.V12 {
+	if info.unreachable == nil {
 		return nil
 	}
 	return info.unreachable()
@@ -107,7 +104,7 @@ type clientStreams struct {
 func nodeInfoOf(n *node.Node, open func(session shard.Session, stream uint64) (executor, error)) *nodeInfo {
 	id := n.Identity()
 	return &nodeInfo{cluster: id.Cluster, node: id.Node, incarnation: id.Incarnation, newest: n.Store().NewestRevision,
-		addresses: n.Addresses, addressesVersion: n.AddressesVersion, open: open, clientVersion: clusterversion.Newest, refused: make(chan error, 1),
+		addresses: n.Addresses, addressesVersion: n.AddressesVersion, open: open, refused: make(chan error, 1),
 		stuck: n.Stuck}
 }
 
@@ -124,6 +121,8 @@ func (o *clientStreams) Stream(s *api.RawStream) error {
 	switch {
 	case err == nil && caller.IsNode():
 		err = o.serveNode(s)
+	case err == nil && isOldClient(ctx):
+		err = o.serveOldClient(s, caller)
 	case err == nil:
 		if err := o.node.Founding().Err(); err != nil {
 			return err // at once: the client connects again by itself, and would take a wait for silence
@@ -190,11 +189,7 @@ func serveOperations(s frameStream, info *nodeInfo, stop *stopSignals) error {
 	ended := make(chan error, 2)
 	out := newResponseQueue(info, exec.PauseWatches)
 	defer out.close()
-	peer := overload.Peer{Silent: info.clientVersion < clusterversion.V12}
-	if !peer.Silent {
-		peer.OnCongestion = func() { out.add(shard.Response{Err: shard.ErrBusy}) }
-	}
-	exec.SetPeer(peer)
+	exec.SetPeer(overload.Peer{OnCongestion: func() { out.add(shard.Response{Err: shard.ErrBusy}) }})
 	exec.OnNewestRevision(func(newest shard.Revision) {
 		if info.stuck() {
 			info.refuse(shard.ErrUnavailable)
@@ -309,7 +304,6 @@ func (r *responseQueue) add(p shard.Response) {
 	}
 	if p.Err != nil && p.ID != 0 {
 		r.info.refusals.Add(refusals.KindOf(p.Err), "")
-		p.Err = shard.ErrorFor(r.info.clientVersion, p.Err)
 	}
 	before := len(r.frame)
 	if before == 0 {
@@ -344,9 +338,7 @@ func (r *responseQueue) beginLocked(newest shard.Revision) {
 func (r *responseQueue) update(newest shard.Revision) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	unreachable := r.info.unreachableNodes()
-	finalized := r.unreachable == nil && unreachable != nil
-	if r.noticed != r.info.addressesVersion() || finalized || !slices.Equal(r.unreachable, unreachable) {
+	if r.noticed != r.info.addressesVersion() || !slices.Equal(r.unreachable, r.info.unreachableNodes()) {
 		r.noticeDue = true
 		r.wake.Signal()
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/access/overload"
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
@@ -33,22 +34,45 @@ func (o *clientStreams) serveClient(s *api.RawStream, caller authn.Caller) error
 		return stream, err
 	})
 	defer caller.OnLoss(info.refuse)()
-	info.clientVersion, info.refusals = api.ClientVersion(ctx), o.node.Refusals()
+	info.refusals = o.node.Refusals()
 	info.unreachable = o.node.Host().Unreachable
 	info.calls = o.calls.OpenNativeStream(rpc.DescribeCaller(ctx, &caller))
 	defer info.calls.Close()
 	return serveOperations(&checkedStream{ctx, s, caller.Check}, info, o.stop)
 }
 
-// serveNobody serves the stream of a caller that is no user although authentication is on. The stream is accepted, and its requests
-// are denied. Clients of every release report that at once. A stream that is refused they would open again until their deadline.
+// isOldClient reports whether the client of a stream is older than the oldest that a node serves.
+func isOldClient(ctx context.Context) bool {
+	return api.ClientVersion(ctx) < clusterversion.OldestClient
+}
+
+// oldClientError is the answer to every request of such a client.
+func oldClientError(ctx context.Context) *shard.DeniedError {
+	own, _ := clusterversion.Lookup(api.ClientVersion(ctx))
+	oldest, _ := clusterversion.Lookup(clusterversion.OldestClient)
+	return &shard.DeniedError{Reason: fmt.Sprintf("this client is of Kiloraft %s, and the cluster needs %s or later; "+
+		"rebuild the program with the current package client, or use the `kiloraft` command of the cluster's release",
+		own.Release, oldest.Release)}
+}
+
+// serveOldClient serves the stream of an identified caller whose client is too old. That client's Open succeeds,
+// because it only calls Info, which names no version.
+func (o *clientStreams) serveOldClient(s *api.RawStream, caller authn.Caller) error {
+	ctx := s.Context()
+	exec := &denyingExecutor{caller: streamCaller{caller, ctx}, denied: oldClientError(ctx), directory: o.node.Store()}
+	return o.denyRequests(s, exec, caller.Check)
+}
+
+// serveNobody serves the stream of a caller that is no user although authentication is on.
 func (o *clientStreams) serveNobody(s *api.RawStream, caller authn.Caller) error {
 	ctx := s.Context()
 	exec := &denyingExecutor{caller: streamCaller{caller, ctx}, denied: noUserError(caller)}
-	if caller.PortKind() == authn.InsecurePort {
+	if isOldClient(ctx) { // a login would not help it
+		exec.denied = oldClientError(ctx)
+	}
+	if caller.PortKind() == authn.InsecurePort { // that port shows its shards to everybody
 		exec.directory = o.node.Store()
 	}
-	info := nodeInfoOf(o.node, func(shard.Session, uint64) (executor, error) { return exec, nil })
 	stillNobody := func(ctx context.Context) error {
 		switch _, err := o.authenticator.Identify(ctx); {
 		case err == nil:
@@ -59,9 +83,17 @@ func (o *clientStreams) serveNobody(s *api.RawStream, caller authn.Caller) error
 			return err
 		}
 	}
-	info.calls = o.calls.OpenNativeStream(rpc.DescribeCaller(ctx, &caller))
+	return o.denyRequests(s, exec, stillNobody)
+}
+
+// denyRequests accepts a stream, and denies its requests for as long as check passes. Clients of every release report
+// that at once. A stream that is refused they would open again until their deadline.
+func (o *clientStreams) denyRequests(s *api.RawStream, exec *denyingExecutor, check func(context.Context) error) error {
+	ctx := s.Context()
+	info := nodeInfoOf(o.node, func(shard.Session, uint64) (executor, error) { return exec, nil })
+	info.calls = o.calls.OpenNativeStream(rpc.DescribeCaller(ctx, &exec.caller.Caller))
 	defer info.calls.Close()
-	return serveOperations(&checkedStream{ctx, s, stillNobody}, info, o.stop)
+	return serveOperations(&checkedStream{ctx, s, check}, info, o.stop)
 }
 
 // isNoUser reports whether an error of Identify says that the caller has shown no user. A token that is not valid is another error.
@@ -124,12 +156,12 @@ func (c streamCaller) Compacted(revision shard.Revision, err error) {
 	c.Record(c.ctx, audit.Event{Kind: audit.Compaction, Action: "native compact", About: audit.About{Revision: uint64(revision)}, Err: err})
 }
 
-// denyingExecutor is the executor of serveNobody.
+// denyingExecutor is the executor of denyRequests.
 type denyingExecutor struct {
 	caller streamCaller
 	denied *shard.DeniedError
-	// directory serves the public records; nil: these are denied, too. The insecure port shows its shards to everybody, so a client
-	// finds no fault at Open there. Routers of earlier releases repeat a lookup that is denied, and would not get to their request.
+	// directory serves the public records; nil: these are denied, too. The oldest routers repeat a lookup that is
+	// denied, and would not get to their request.
 	directory *replica.Store
 }
 

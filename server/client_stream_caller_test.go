@@ -2,10 +2,18 @@ package server
 
 import (
 	"context"
+	"errors"
+	"math/rand/v2"
+	"strings"
 	"testing"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // revokingStream is a stream whose caller loses a right while the node waits for a frame.
@@ -36,5 +44,65 @@ func TestNoFramePassesAfterALostRight(t *testing.T) {
 	}
 	if err := s.Send(nil, nil); err != authn.ErrRightsChanged || inner.sent != 1 {
 		t.Errorf("%d frames are sent: %v", inner.sent, err)
+	}
+}
+
+// connOfVersion opens streams like a client of another release. The first release named no version.
+type connOfVersion struct {
+	*grpc.ClientConn
+	metadata metadata.MD
+}
+
+func (c connOfVersion) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string,
+	options ...grpc.CallOption) (grpc.ClientStream, error) {
+	return c.ClientConn.NewStream(metadata.NewOutgoingContext(ctx, c.metadata), desc, method, options...)
+}
+
+// An old client takes only the denial of a request as final, so its stream is accepted, and it finds its shards.
+func TestOldClientsAreToldToRebuild(t *testing.T) {
+	conn := startServer(t)
+	directory := router.DirectorySpan()
+	lookup := shard.Command{Kind: shard.KindScan, Start: directory.Start, End: directory.End}
+	for version, release := range map[string]string{"": "0.1.0", "2": "0.2.0", "13": "0.13.0", "14": "", "15": ""} {
+		sent := metadata.MD{}
+		if version != "" {
+			sent.Set("kiloraft-cluster-version", version)
+		}
+		s, err := api.OpenOperations(t.Context(), connOfVersion{conn, sent})
+		if err != nil {
+			t.Fatal(err)
+		}
+		hello := shard.ClientHandshake{Cluster: clusterID(t, conn), Session: shard.Session(rand.Uint64()), Stream: 1, Node: 1}
+		if err := s.Send(shard.AppendClientHandshake(nil, hello), nil); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := s.Receive(shard.FrameBytesMax); err != nil {
+			t.Fatalf("version %q: %v", version, err)
+		}
+		do := func(id uint64, c shard.Command) (answer shard.Response) {
+			q := shard.Request{ID: id, Target: shard.Target{Shard: shard.MetaID}, Command: shard.AppendCommand(nil, &c)}
+			err := s.Send(shard.AppendRequest(shard.BeginRequests(nil), &q), nil)
+			for err == nil && answer.ID != id {
+				var frame []byte
+				if frame, err = receiveResponses(s); err == nil {
+					_, err = shard.DecodeResponses(frame, func(p shard.Response) { answer = p })
+				}
+			}
+			if err != nil {
+				t.Fatalf("version %q: %v", version, err)
+			}
+			return answer
+		}
+		if p := do(1, lookup); p.Err != nil || len(p.Result.Rows) == 0 {
+			t.Errorf("version %q: the lookup gives %d rows, %v", version, len(p.Result.Rows), p.Err)
+		}
+		err = do(2, shard.Command{Kind: shard.KindAllocate}).Err
+		switch denied, ok := errors.AsType[*shard.DeniedError](err); {
+		case release == "" && err != nil:
+			t.Errorf("version %q: %v", version, err)
+		case release != "" && (!ok || !strings.Contains(denied.Reason, "of Kiloraft "+release+",") ||
+			!strings.Contains(denied.Reason, "0.14.0 or later; rebuild the program")):
+			t.Errorf("version %q: %v", version, err)
+		}
 	}
 }

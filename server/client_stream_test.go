@@ -13,7 +13,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -186,7 +185,9 @@ func TestClientStreamRefusesInvalidFrames(t *testing.T) {
 func newTestQueue(t *testing.T, newest func() shard.Revision) (r *responseQueue, addresses map[shard.NodeID]string, version *uint64) {
 	t.Helper()
 	addresses, version = map[shard.NodeID]string{1: "a:1"}, new(uint64)
-	r = newResponseQueue(&nodeInfo{newest: newest, addresses: func() map[shard.NodeID]string { return addresses }, addressesVersion: func() uint64 { return *version }}, func(bool) {})
+	r = newResponseQueue(&nodeInfo{newest: newest, addresses: func() map[shard.NodeID]string { return addresses },
+		addressesVersion: func() uint64 { return *version },
+		unreachable:      func() []shard.NodeID { return []shard.NodeID{} }}, func(bool) {})
 	if n, err := shard.DecodeNotice(r.next()); err != nil || n.Leaving || len(n.Nodes) != 1 {
 		t.Fatalf("the first frame: %+v, %v", n, err)
 	}
@@ -194,25 +195,19 @@ func newTestQueue(t *testing.T, newest func() shard.Revision) (r *responseQueue,
 }
 
 func TestNoticesOfUnreachableNodes(t *testing.T) {
-	for _, version := range []clusterversion.Version{clusterversion.V11, clusterversion.V12} {
-		r, _, _ := newTestQueue(t, func() shard.Revision { return 7 })
-		r.info.clientVersion = version
-		// The cluster is finalized, loses a node, and gets it back. Only the first notice needs the addresses.
-		for i, nodes := range [][]shard.NodeID{{}, {2}, {}} {
-			r.info.unreachable = func() []shard.NodeID { return nodes }
-			if r.update(0); r.noticeDue != (version == clusterversion.V12) {
-				t.Fatalf("a client of version %d, change %d: a notice is due: %t", version, i, r.noticeDue)
-			}
-			if !r.noticeDue {
-				continue
-			}
-			n, err := shard.DecodeNotice(r.next())
-			if err != nil || n.Unreachable == nil || !slices.Equal(n.Unreachable, nodes) || (len(n.Nodes) > 0) != (i == 0) {
-				t.Errorf("change %d: %+v, %v", i, n, err)
-			}
-			if r.update(0); r.noticeDue {
-				t.Errorf("change %d is noticed twice", i)
-			}
+	r, _, _ := newTestQueue(t, func() shard.Revision { return 7 })
+	// The cluster loses a node, and gets it back. Only the stream's first notice needs the addresses.
+	for i, nodes := range [][]shard.NodeID{{2}, {}} {
+		r.info.unreachable = func() []shard.NodeID { return nodes }
+		if r.update(0); !r.noticeDue {
+			t.Fatalf("change %d is not noticed", i)
+		}
+		n, err := shard.DecodeNotice(r.next())
+		if err != nil || n.Unreachable == nil || !slices.Equal(n.Unreachable, nodes) || len(n.Nodes) > 0 {
+			t.Errorf("change %d: %+v, %v", i, n, err)
+		}
+		if r.update(0); r.noticeDue {
+			t.Errorf("change %d is noticed twice", i)
 		}
 	}
 }

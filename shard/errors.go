@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard/policyseq"
@@ -60,7 +59,7 @@ var (
 	// ErrCompacted: a read at a revision below the GC threshold, or below a compaction that a client has asked for.
 	ErrCompacted = errors.New("the revision is compacted: a client has compacted it, or it is older than the retention")
 	// ErrRestoring: a restore is filling the shard, which serves nothing until that has ended. Nothing was done. Try
-	// again after a backoff. Clients before cluster version 6 get ErrBusy instead (ErrorFor).
+	// again after a backoff.
 	ErrRestoring = errors.New("a restore is filling the cluster, and keys are served when it has ended; `kiloraft status` shows its progress")
 	// ErrDenied is what every DeniedError wraps. It is never returned alone.
 	ErrDenied = errors.New("denied")
@@ -262,23 +261,6 @@ var codesOfErrors = []struct {
 	{codeSpansShards, ErrSpansShards}, {codeRangeTooWide, ErrRangeTooWide}, {codeConflict, ErrConflict},
 	{codeLeaseNotFound, ErrLeaseNotFound}, {codeLeaseExists, ErrLeaseExists}, {codeTooManyLeases, ErrTooManyLeases},
 	{codeRestoring, ErrRestoring}, {codeStandby, ErrStandby}, {codeOutdatedPolicy, policyseq.ErrOutdated},
-}
-
-// ErrorFor returns the error that a client gets in place of err, if its newest cluster version is the given one.
-func ErrorFor(client clusterversion.Version, err error) error {
-	if full, ok := errors.AsType[*QuotaError](err); ok && client < clusterversion.V7 {
-		return full.asInvalid()
-	}
-	if client < clusterversion.V9 && errors.Is(err, ErrStandby) {
-		return &InvalidError{Field: "request", Reason: "is refused: " + ErrStandby.Error()}
-	}
-	if client < clusterversion.V6 && errors.Is(err, ErrRestoring) {
-		return ErrBusy
-	}
-	if _, limited := errors.AsType[*RateLimitError](err); limited && client < clusterversion.V7 {
-		return ErrBusy
-	}
-	return err
 }
 
 // AppendError appends the encoding of err, which may be nil. An error outside the closed set

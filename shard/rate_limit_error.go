@@ -10,7 +10,7 @@ import (
 )
 
 // RateLimitError: the request exceeds the rate of a prefix or of a user on this node. Nothing was done. Try again after RetryAfter. It
-// wraps ErrBusy, which clients before cluster version 7 get instead (ErrorFor).
+// wraps ErrBusy.
 type RateLimitError struct {
 	Prefix string // a user key; empty for the limit of a user
 	User   string

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
@@ -24,9 +23,6 @@ func TestFormatOfRateLimitErrors(t *testing.T) {
 		got, err := DecodeError(s.Bytes(test.name, AppendError(nil, wrapped)))
 		if err != nil || !reflect.DeepEqual(got, test.err) || !strings.Contains(got.Error(), test.says) {
 			t.Errorf("%s: decoded %v, %v", test.name, got, err)
-		}
-		if old, current := ErrorFor(clusterversion.V6, wrapped), ErrorFor(clusterversion.V7, wrapped); old != ErrBusy || current != wrapped {
-			t.Errorf("version 6 gets %q, version 7 %q", old, current)
 		}
 	}
 	s.Check()

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
@@ -36,12 +35,6 @@ func TestFormatOfRestores(t *testing.T) {
 	add("cancel", Command{Kind: KindEndRestore, Key: []byte("\x02m"), Abort: true})
 	s.Bytes("error: restoring", AppendError(nil, ErrRestoring))
 	s.Check()
-}
-
-func TestOldClientsHearBusyDuringARestore(t *testing.T) {
-	if old, current := ErrorFor(clusterversion.V5, ErrRestoring), ErrorFor(clusterversion.V6, ErrRestoring); old != ErrBusy || current != ErrRestoring {
-		t.Errorf("version 5 gets %q, version 6 %q", old, current)
-	}
 }
 
 func TestRestoreIsChecked(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard/role"
 	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
@@ -31,11 +30,8 @@ func TestFormatOfStandbyCommands(t *testing.T) {
 			t.Errorf("%s: decoded %+v, %v, %v", c.Kind.Name(), got, err, got.Check())
 		}
 	}
-	s.Bytes("error", AppendError(nil, ErrorFor(clusterversion.V9, ErrStandby)))
+	s.Bytes("error", AppendError(nil, ErrStandby))
 	s.Check()
-	if err := ErrorFor(clusterversion.V8, ErrStandby); !errors.As(err, new(*InvalidError)) {
-		t.Errorf("an older client gets %v", err)
-	}
 }
 
 func TestInvalidStandbyCommands(t *testing.T) {

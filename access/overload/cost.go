@@ -43,8 +43,6 @@ type Caller struct{ flows [sizeClasses]flow }
 
 // Peer describes the router at the other end of a stream.
 type Peer struct {
-	// Silent says that it does not report the requests that it gives up, because it is of an earlier release.
-	Silent bool
 	// OnCongestion tells it that one of its requests has waited long. It must not block, and may be nil.
 	OnCongestion func()
 }
