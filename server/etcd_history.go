@@ -5,10 +5,8 @@ import (
 	"context"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/kiloraft/kiloraft/etcd/member"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/internal/await"
@@ -17,21 +15,15 @@ import (
 // historyFlags writes etcd's flags for compaction and quota into the cluster's settings. A flag that is left out
 // restores etcd's default, unless an operator has chosen the value or the default would shorten the history.
 //
-// Cluster version 8 has no settings for them. There a period goes into kv.retention, which a Compact then cuts short
-// (node/disks.go). After the finalization the period moves to etcd.compaction. Such a cluster has always been
-// compacted, and has had no quota, so flags that are left out do not give it etcd's defaults.
+// Cluster version 8 had no settings for them, and a period went into kv.retention. After the migration of such a store
+// the period moves to etcd.compaction. Such a cluster has always been compacted, and has had no quota, so flags that
+// are left out do not give it etcd's defaults.
 type historyFlags struct {
 	flags   *member.Config
 	catalog *catalog.Catalog
-	gate    *clusterversion.Gate
-
-	unfinalized bool // write has found the cluster below version 9
 }
 
-const (
-	etcdQuotaBytes   = 2 << 30 // the default of --quota-backend-bytes
-	finalizationPoll = time.Second
-)
+const etcdQuotaBytes = 2 << 30 // the default of --quota-backend-bytes
 
 // write returns when the settings are written, or ctx has ended.
 func (h *historyFlags) write(ctx context.Context) {
@@ -41,57 +33,31 @@ func (h *historyFlags) write(ctx context.Context) {
 	})
 }
 
-// writeWhenFinalized writes the settings again once version 9 is active, if it was not before.
-func (h *historyFlags) writeWhenFinalized(ctx context.Context) {
-	for h.unfinalized && ctx.Err() == nil {
-		if h.gate.IsActive(clusterversion.V9) {
-			h.write(ctx)
-		}
-		select {
-		case <-time.After(finalizationPoll):
-		case <-ctx.Done():
-		}
-	}
-}
-
 func (h *historyFlags) writeOnce(ctx context.Context) error {
-	version, err := await.Meta(ctx, h.catalog.ClusterVersion)
-	if err != nil {
-		return err
-	}
 	values, err := await.Meta(ctx, h.catalog.ListSettings)
 	if err != nil {
 		return err
 	}
-	// The gate lags after a start, and the record after the founding.
-	finalized := max(version.Active, h.gate.State().Active) >= clusterversion.V9
-	for _, c := range h.changes(values, finalized) {
+	for _, c := range h.changes(values) {
 		set := func(done func(catalog.SettingValue, error)) { h.catalog.SetSetting(c.name, c.value, done) }
 		if _, err := await.MetaWrite(ctx, set); err != nil {
 			return err
 		}
 	}
-	h.unfinalized = !finalized
 	return nil
 }
 
 type settingChange struct{ name, value string }
 
 // changes returns what to write, in order. etcd.history_size is last: its record shows that the period has moved.
-func (h *historyFlags) changes(values []catalog.SettingValue, finalized bool) (changes []settingChange) {
+func (h *historyFlags) changes(values []catalog.SettingValue) (changes []settingChange) {
 	find := func(name string) *catalog.SettingValue {
 		return &values[slices.IndexFunc(values, func(v catalog.SettingValue) bool { return v.Name == name })]
 	}
 	compaction, size, retention := find(catalog.EtcdCompaction), find(catalog.EtcdHistorySize), find(catalog.KVRetention)
 	period := min(int64(h.flags.Compaction.Period), retention.Max)
-	if !finalized {
-		if period > 0 {
-			changes = append(changes, settingChange{retention.Name, retention.Format(period)})
-		}
-		return changes
-	}
 	// Members set snapshot.rate after these settings, so only a cluster of version 8 has it without them.
-	upgraded := h.unfinalized || (find(catalog.SnapshotRate).Set && !size.Set)
+	upgraded := find(catalog.SnapshotRate).Set && !size.Set
 	follow := func(v *catalog.SettingValue, given bool, value string) {
 		switch preset := v.Format(v.Default); {
 		case !given && upgraded && !v.Set:

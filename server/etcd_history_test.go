@@ -14,23 +14,20 @@ func TestHistoryFlagsBecomeSettings(t *testing.T) {
 	const ran = "snapshot.rate=256MiB "
 	for _, c := range []struct {
 		name, flag, settings string
-		finalized            bool
 		want                 string
 	}{
-		{"new", "off", "", true, "[{etcd.compaction off} {etcd.history_size 2147483648}]"},
-		{"flag removed", "off", ran + "etcd.compaction=8h etcd.history_size=0", true, "[{etcd.compaction off}]"},
-		{"a larger size", "off", ran + "etcd.compaction=retention etcd.history_size=20GiB", true, "[]"},
-		{"a small quota removed", "off", ran + "etcd.compaction=retention etcd.history_size=1MiB", true,
+		{"new", "off", "", "[{etcd.compaction off} {etcd.history_size 2147483648}]"},
+		{"flag removed", "off", ran + "etcd.compaction=8h etcd.history_size=0", "[{etcd.compaction off}]"},
+		{"a larger size", "off", ran + "etcd.compaction=retention etcd.history_size=20GiB", "[]"},
+		{"a small quota removed", "off", ran + "etcd.compaction=retention etcd.history_size=1MiB",
 			"[{etcd.history_size 2147483648}]"},
-		{"version 8", "8h", ran, false, "[{kv.retention 8h}]"},
-		{"version 8 without flags", "off", ran, false, "[]"},
-		{"upgraded", "8h", ran + "kv.retention=8h", true,
+		{"upgraded", "8h", ran + "kv.retention=8h",
 			"[{etcd.compaction 8h} {kv.retention 10m} {etcd.history_size 0}]"},
-		{"upgraded with a short period", "1m", ran + "kv.retention=1m", true,
+		{"upgraded with a short period", "1m", ran + "kv.retention=1m",
 			"[{etcd.compaction 1m} {etcd.history_size 0}]"},
-		{"upgraded without flags", "off", ran, true, "[{etcd.compaction retention} {etcd.history_size 0}]"},
-		{"and started again", "off", ran + "etcd.compaction=retention etcd.history_size=0", true, "[]"},
-		{"an operator's retention", "8h", ran + "kv.retention=8h etcd.history_size=0", true, "[{etcd.compaction 8h}]"},
+		{"upgraded without flags", "off", ran, "[{etcd.compaction retention} {etcd.history_size 0}]"},
+		{"and started again", "off", ran + "etcd.compaction=retention etcd.history_size=0", "[]"},
+		{"an operator's retention", "8h", ran + "kv.retention=8h etcd.history_size=0", "[{etcd.compaction 8h}]"},
 	} {
 		var values []catalog.SettingValue
 		for _, s := range catalog.Settings() {
@@ -42,7 +39,7 @@ func TestHistoryFlagsBecomeSettings(t *testing.T) {
 		}
 		policy, _ := autocompact.Parse(c.flag)
 		h := historyFlags{flags: &member.Config{Compaction: policy}}
-		if got := fmt.Sprint(h.changes(values, c.finalized)); got != c.want {
+		if got := fmt.Sprint(h.changes(values)); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 	}

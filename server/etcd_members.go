@@ -205,8 +205,7 @@ func (s *server) gauges() []node.Gauge {
 				"identify members, 0 otherwise."})
 }
 
-// announceMember waits until a member is ready, writes the settings of its flags, and calls Config.Ready. Below cluster
-// version 9 it then waits for the finalization.
+// announceMember waits until a member is ready, writes the settings of its flags, and calls Config.Ready.
 func (s *server) announceMember(ctx context.Context) {
 	if s.cfg.Member == nil {
 		return
@@ -216,7 +215,7 @@ func (s *server) announceMember(ctx context.Context) {
 		return
 	}
 	s.security.hold.members.Store(nil)
-	history := historyFlags{flags: s.cfg.Member, catalog: s.node.Catalog(), gate: s.engine.Gate()}
+	history := historyFlags{flags: s.cfg.Member, catalog: s.node.Catalog()}
 	history.write(ctx)
 	for name, value := range s.cfg.Member.Settings {
 		_ = retry.Do(ctx, memberChangeBackoff, func() (again bool, err error) {
@@ -232,7 +231,6 @@ func (s *server) announceMember(ctx context.Context) {
 	if ctx.Err() == nil && s.cfg.Ready != nil {
 		s.cfg.Ready(s.identity)
 	}
-	history.writeWhenFinalized(ctx)
 }
 
 // logStandby says what --standby has come to. Tools wait for the line about readiness, so a standby logs that too.

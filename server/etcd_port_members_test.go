@@ -16,7 +16,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
@@ -74,19 +73,13 @@ func TestEtcdPortMembers(t *testing.T) {
 	if code, body, err := getHTTP("http://"+b+"/livez", nil); code != http.StatusOK {
 		t.Errorf("/livez before there is a cluster: %d %s, %v", code, body, err)
 	}
-	succeed(admin.Init(ctx, &pb.InitRequest{Shards: 1, ClusterVersion: uint32(clusterversion.V4)}))
+	succeed(admin.Init(ctx, &pb.InitRequest{Shards: 1}))
 	select {
 	case <-secondReady:
 	case <-ctx.Done():
 	}
-	await("before the finalization", true, "http://"+a)
-	expectListed("before the finalization")
-
-	for active := uint32(0); active < uint32(clusterversion.V5); time.Sleep(20 * time.Millisecond) {
-		_, _ = admin.FinalizeUpgrade(ctx, &pb.FinalizeUpgradeRequest{}) // fails while nodes start
-		active = succeed(pb.NewClusterClient(connect(second.Listen)).ListNodes(ctx, &pb.ListNodesRequest{})).Nodes[1].GetClusterVersions().GetActive()
-	}
-	await("after the finalization", true, "http://"+a)
+	await("in the new cluster", true, "http://"+a)
+	expectListed("in the new cluster")
 
 	stopFirst()
 	r, err := members.MemberList(ctx, &etcdpb.MemberListRequest{})

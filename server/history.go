@@ -10,7 +10,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/node/incident"
@@ -93,8 +92,7 @@ func (s *server) copyHistories(ctx context.Context) error {
 
 func (s *server) newHistory() *history.Service {
 	return history.NewService(history.Config{Recorder: s.recorder, Journal: s.journal,
-		CopiesKeys: func() bool { return s.engine.Gate().IsActive(clusterversion.V9) },
-		Ask:        s.peers.nodeHistory, Heard: s.node.Host().SupportedBy, Shards: s.listShards, WallClock: time.Now})
+		Ask: s.peers.nodeHistory, Heard: s.node.Host().SupportedBy, Shards: s.listShards, WallClock: time.Now})
 }
 
 // listShards is history.Config.Shards.

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -32,9 +31,6 @@ func TestPeekIdentityLeavesADamagedStoreAsItIs(t *testing.T) {
 	live := t.TempDir()
 	for start := range 2 { // the second start moves the identity into a table
 		e, err := storage.Open(storage.Config{Dir: live, Logger: slog.New(slog.DiscardHandler)})
-		if v := clusterversion.V3; err == nil && start == 0 { // earlier versions do not notice a lost WAL
-			err = errors.Join(e.RaiseMinimum(v), e.RaiseActive(v, func() {}))
-		}
 		if err != nil {
 			t.Fatal(err)
 		}

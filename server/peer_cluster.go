@@ -12,7 +12,7 @@ import (
 
 // A forced cluster shares credentials, node IDs and addresses with the cluster that it has left. Streams and relays
 // compare the clusters' IDs in their handshakes. The calls of the service Peer have the caller's ID in a header, except
-// for Join, whose caller has none. Binaries before cluster version 9 neither send nor read that header.
+// for Join, whose caller has none.
 const clusterHeader = "kiloraft-cluster"
 
 // namingCluster makes a client send the header. own is set before the first such call.

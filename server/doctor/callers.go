@@ -18,7 +18,7 @@ type callerLister interface {
 	Callers(context.Context, *pb.CallersRequest) (*pb.CallersResponse, error)
 }
 
-// readCallers returns no rows after an error: an earlier release has none, and not every viewer may see them.
+// readCallers returns no rows after an error: not every viewer may see them.
 func readCallers(ctx context.Context, c Cluster) []*pb.CallerRow {
 	lister, ok := c.(callerLister)
 	if !ok {

@@ -2,7 +2,6 @@ package doctor
 
 import (
 	"fmt"
-	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/words"
@@ -11,30 +10,11 @@ import (
 // checkCertificates finds certificates that expire soon, and authorities that do.
 func checkCertificates(s *clusterState) (found []Finding) {
 	for _, n := range s.now.GetNodeInfos() {
-		due := n.GetExpiringCertificates()
-		if len(due) == 0 {
-			due = s.expiringByGauges(n)
-		}
-		for _, c := range due {
+		for _, c := range n.GetExpiringCertificates() {
 			found = appendAbout(found, nodeName(n.GetId()), s.describeExpiry(c))
 		}
 	}
 	return found
-}
-
-// expiringByGauges is for nodes that name no certificates, which none does before cluster version 13.
-func (s *clusterState) expiringByGauges(n *pb.NodeInfo) (due []*pb.ExpiringCertificate) {
-	const warningPeriod, criticalPeriod = 30 * 24 * time.Hour, 3 * 24 * time.Hour
-	now := float64(s.nowUnix)
-	reached := func(gauge string) bool { return now >= n.GetGauges()[gauge] } // an earlier release has neither gauge
-	for i, gauge := range []string{"certificate_expiry_seconds", "etcd_certificate_expiry_seconds"} {
-		expiry, ok := n.GetGauges()[gauge]
-		if ok && expiry-now < warningPeriod.Seconds() && reached("certificate_warning_seconds") {
-			due = append(due, &pb.ExpiringCertificate{EtcdPort: i == 1, ExpiryUnix: int64(expiry),
-				Critical: expiry-now < criticalPeriod.Seconds() && reached("certificate_critical_seconds")})
-		}
-	}
-	return due
 }
 
 func (s *clusterState) describeExpiry(c *pb.ExpiringCertificate) *Finding {
@@ -48,8 +28,6 @@ func (s *clusterState) describeExpiry(c *pb.ExpiringCertificate) *Finding {
 		todo = "renew or replace that CA (see \"Renewing certificates\" in docs/operating/security.md)"
 	case c.GetFile() != "":
 		what += " (" + c.GetFile() + ")"
-	default:
-		todo += ", unless the node's log says that it is the CA that expires"
 	}
 	f := &Finding{Severity: Warning, Todo: todo + "; the node reloads it without a restart"}
 	if c.GetEtcdPort() && !c.GetAuthority() && s.advice() == &memberAdvice {

@@ -42,6 +42,12 @@ func healthyState() *clusterState {
 
 func TestChecks(t *testing.T) {
 	node := func(f *clusterState, id int) *pb.NodeInfo { return f.now.NodeInfos[id-1] }
+	expires := func(seconds int64, c *pb.ExpiringCertificate) func(*clusterState) {
+		return func(f *clusterState) {
+			c.ExpiryUnix = int64(f.nowUnix) + seconds
+			node(f, 1).ExpiringCertificates = []*pb.ExpiringCertificate{c}
+		}
+	}
 	silent := func(f *clusterState, dead bool) {
 		n := node(f, 3)
 		n.Live, n.SilentSeconds, n.Dead = false, 130, dead
@@ -132,10 +138,6 @@ func TestChecks(t *testing.T) {
 			node(f, 1).ExpiringCertificates = []*pb.ExpiringCertificate{
 				{Name: "root", File: "ca.crt", Authority: true, Critical: true, ExpiryUnix: int64(f.nowUnix) + 2*86400}}
 		}, []string{`critical node 1|the CA "root" in ca.crt|expires in 2d|renew or replace that CA`}},
-		{"a fresh certificate for a day", func(f *clusterState) {
-			node(f, 1).Gauges["certificate_expiry_seconds"] = float64(f.nowUnix) + 86400
-			node(f, 1).Gauges["certificate_warning_seconds"] = float64(f.nowUnix) + 64800
-		}, nil},
 		{"a standby", func(f *clusterState) {
 			f.now.Standby = &pb.StandbyStatus{State: "following", LagSeconds: new(60.0)}
 		}, []string{"note standby|following, lag 1m"}},
@@ -324,19 +326,20 @@ func TestChecks(t *testing.T) {
 			node(f, 1).LargeKeys = []*pb.LargeKey{{Key: []byte("\x02big"), Bytes: 490 << 20}}
 		}, []string{"note node 1|500 MiB of overwritten and deleted values|big (490 MiB)|kv.retention, 10m|kiloraft settings set kv.retention"}},
 		{"a disk of which nothing is known", func(f *clusterState) { node(f, 2).CapacityBytes, node(f, 2).AvailableBytes = 0, 0 }, nil},
-		{"a certificate that expires", func(f *clusterState) { node(f, 1).Gauges["certificate_expiry_seconds"] = float64(f.nowUnix) + 10*86400 }, []string{"warning node 1|expires in 10d 0h|cert create-node"}},
-		{"a certificate that expires soon", func(f *clusterState) { node(f, 1).Gauges["certificate_expiry_seconds"] = float64(f.nowUnix) + 86400 }, []string{"critical node 1|expires in 1d 0h"}},
-		{"a certificate that has expired", func(f *clusterState) { node(f, 1).Gauges["certificate_expiry_seconds"] = float64(f.nowUnix) - 1 }, []string{"critical node 1|has expired"}},
-		{"an expired certificate for etcd's clients", func(f *clusterState) { node(f, 1).Gauges["etcd_certificate_expiry_seconds"] = float64(f.nowUnix) - 1 }, []string{"critical node 1|etcd client port has expired|--cert-file"}},
+		{"a certificate that expires", expires(10*86400, &pb.ExpiringCertificate{File: "node.crt"}),
+			[]string{"warning node 1|(node.crt) expires in 10d 0h|cert create-node"}},
+		{"a certificate that expires soon", expires(86400, &pb.ExpiringCertificate{Critical: true}),
+			[]string{"critical node 1|expires in 1d 0h"}},
+		{"a certificate that has expired", expires(-1, &pb.ExpiringCertificate{}),
+			[]string{"critical node 1|has expired"}},
+		{"an expired certificate for etcd's clients", expires(-1, &pb.ExpiringCertificate{EtcdPort: true}),
+			[]string{"critical node 1|etcd client port has expired|--cert-file"}},
 		{"a member that lists only itself", func(f *clusterState) { node(f, 1).Gauges["member_founds_if_wiped"] = 1 },
 			[]string{"note node 1|second cluster|--initial-cluster-state existing"}},
 		{"a shared authority", func(f *clusterState) { node(f, 1).Gauges["member_shares_authority"] = 1 }, nil},
 		{"a shared authority and users", func(f *clusterState) {
 			node(f, 1).Gauges["member_shares_authority"], node(f, 1).Gauges["auth_enabled"] = 1, 1
 		}, []string{"warning node 1|share a CA|--peer-cert-allowed-cn"}},
-		{"a certificate without an end", func(f *clusterState) {
-			node(f, 1).Gauges["certificate_expiry_seconds"] = 253402300799
-		}, nil},
 		{"calls during an election", func(f *clusterState) {
 			f.callers = []*pb.CallerRow{{Node: 1, MaxSeconds: 4, Calls: 9, SlowSeconds: 5, UnreadSeconds: 5}}
 		}, []string{"note node 1|4.0 s"}},
@@ -349,7 +352,6 @@ func TestChecks(t *testing.T) {
 			`warning node 2|10.0.0.8|"/b/"|40s`}},
 		{"a distant node", func(f *clusterState) { node(f, 3).Gauges["nearest_round_trip_seconds"] = 0.2 },
 			[]string{"note node 3|200 ms"}},
-		{"a good certificate", func(f *clusterState) { node(f, 1).Gauges["certificate_expiry_seconds"] = float64(f.nowUnix) + 90*86400 }, nil},
 		{"a slow disk", func(f *clusterState) { node(f, 3).Counters["wal_sync_seconds_total"] = 9 }, []string{"warning node 3|taking 80 ms"}},
 		{"a slow disk of which too little was seen", func(f *clusterState) {
 			node(f, 3).Counters["wal_syncs_total"], node(f, 3).Counters["wal_sync_seconds_total"] = 1002, 2

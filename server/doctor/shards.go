@@ -231,7 +231,7 @@ func checkVoters(s *clusterState) (found []Finding) {
 	return found
 }
 
-// replicas returns the number of voters that a shard should have. An older node does not tell.
+// replicas returns the number of voters that a shard should have.
 func (s *clusterState) replicas() int {
 	return max(int(s.now.GetReplicas()), placement.ReplicationFactor)
 }

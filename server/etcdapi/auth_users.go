@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/access/auth"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 )
 
@@ -49,7 +48,7 @@ func decodeHash(encoded string) ([]byte, error) {
 func (s *authService) setPassword(ctx context.Context, q passwordRequest, edit func(*auth.Policy) error) error {
 	return s.change(ctx, q, func(p *auth.Policy) error {
 		err := edit(p)
-		if err == nil && s.cfg.Gate != nil && s.cfg.Gate.IsActive(clusterversion.V8) {
+		if err == nil {
 			p.User(q.GetName()).PasswordRevision = p.Revision
 		}
 		return err

@@ -23,7 +23,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
@@ -125,7 +124,7 @@ func (s *kvService) newestRevisions(ctx context.Context, keys keySpan) (client.R
 // leaderAsksForRevision reports whether a get saves a round trip if its leader asks for the newest revision. It does
 // not on the oracle's node, or if the own replica will probably serve it.
 func (s *kvService) leaderAsksForRevision(keys keySpan) bool {
-	if keys.kind != oneKey || s.cfg.Gate == nil || !s.cfg.Gate.IsActive(clusterversion.V8) {
+	if keys.kind != oneKey {
 		return false
 	}
 	if oracle, _ := s.cfg.MetaLeader(); oracle == s.cfg.Node {

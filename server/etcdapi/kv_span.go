@@ -83,11 +83,9 @@ func (s keySpan) contains(key []byte) bool {
 // keySet is a union of spans. The zero value is empty.
 type keySet struct{ spans ordered.Spans }
 
-func (s *keySet) add(spans ...keySpan) {
-	for _, keys := range spans {
-		if keys.kind != noKeys {
-			s.spans.Add(keys.full())
-		}
+func (s *keySet) add(keys keySpan) {
+	if keys.kind != noKeys {
+		s.spans.Add(keys.full())
 	}
 }
 

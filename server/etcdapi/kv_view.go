@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 	"github.com/kiloraft/kiloraft/shard"
@@ -68,12 +67,15 @@ func (o *kvOverlay) touches(keys keySpan) bool { return o.written.overlaps(keys)
 
 // add adds the writes of a step.
 func (o *kvOverlay) add(step *txnStep, revision client.Revision) {
-	o.written.add(step.writes...)
+	if !step.isWrite() {
+		return
+	}
+	o.written.add(step.keys)
 	if put := &step.put; step.isPut() {
 		meta := client.KeyMeta{Lease: put.Lease}
 		o.puts.Set(put.Key, client.KeyValue{Key: put.Key, Value: put.Value, Revision: revision, KeyMeta: meta})
 	} else {
-		o.deleted.add(step.writes...)
+		o.deleted.add(step.keys)
 	}
 }
 
@@ -108,7 +110,7 @@ func (v *kvView) getOptions() (options []client.CallOption) {
 	if v.nearby {
 		options = append(options, client.Stale())
 	}
-	if gate := v.s.cfg.Gate; v.keysOnly && gate != nil && gate.IsActive(clusterversion.V14) {
+	if v.keysOnly {
 		options = append(options, client.WithoutValue())
 	}
 	return options
@@ -292,13 +294,11 @@ func pacerOf(o kvScan, pageBytes int) admission.PacerID {
 	return admission.LargePages
 }
 
-// firstKeys returns up to limit keys of a span that have a value, and holds their memory.
-func (v *kvView) firstKeys(ctx context.Context, span keySpan, limit int) (keys []keySpan, err error) {
-	_, err = v.scan(ctx, kvScan{keys: span, limit: int64(limit), keysOnly: true}, func(rows []client.KeyValue, _ bool) error {
-		for i := range rows {
-			keys = append(keys, spanOf(rows[i].Key, nil))
-		}
-		return v.hold(ctx, rows...)
+// hasKey reports whether a key of a span has a value.
+func (v *kvView) hasKey(ctx context.Context, span keySpan) (found bool, err error) {
+	_, err = v.scan(ctx, kvScan{keys: span, limit: 1, keysOnly: true}, func([]client.KeyValue, bool) error {
+		found = true
+		return nil
 	})
-	return keys, err
+	return found, err
 }

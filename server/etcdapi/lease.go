@@ -20,7 +20,6 @@ import (
 	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/client/leaserevision"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
@@ -60,12 +59,8 @@ func leaseRefusal(ctx context.Context, method string, q proto.Message, err error
 func askLessor[T any](ctx context.Context, s leaseService, command func(context.Context) (T, error)) (
 	result T, header *pb.ResponseHeader, err error,
 ) {
-	var before, named client.Revision
-	if s.cfg.Gate != nil && s.cfg.Gate.IsActive(clusterversion.V13) && s.cfg.KnownRevision != nil {
-		before = s.cfg.KnownRevision() // stands in until the finalization has reached the lessor, too
-	} else if before, err = s.client.Revision(ctx); err != nil {
-		return result, nil, err
-	}
+	var named client.Revision
+	before := s.cfg.KnownRevision() // the lessor may not have heard of it yet
 	result, err = command(leaserevision.ReportTo(ctx, &named))
 	if errors.Is(err, client.ErrLeaseNotFound) {
 		var failure error

@@ -27,9 +27,6 @@ package etcdapi
 //
 // A deleted range may have any size: the client library sends a batch that is too large again, in a form that reads no range.
 // A rehearsal comes first (txn_rehearse.go).
-//
-// Before cluster version 6 a batch refuses a range with too many shards, however few keys it has. Then the plan names each key that
-// the range has at G. This is the one exception to the invariant: a key that is created between G and R stays.
 
 import (
 	"context"
@@ -42,8 +39,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
@@ -87,7 +82,6 @@ const (
 	assumed planMode = iota // like onLatest, and the compares are taken to hold
 	onLatest
 	atNewest
-	keyByKey // like atNewest, and deletes name their keys
 )
 
 // Txn implements pb.KVServer.
@@ -100,11 +94,7 @@ func (s *kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse,
 		if wrapped, ok := errors.AsType[*client.OpError](err); ok {
 			err = wrapped.Err
 		}
-		advice := "divide it"
-		if !s.hasLargeDeletes() {
-			advice += ", or delete large ranges outside of it"
-		}
-		reason := "is too large to be atomic" + becauseOf(ctx, err) + "; " + advice
+		reason := "is too large to be atomic" + becauseOf(ctx, err) + "; divide it"
 		err = &client.InvalidError{Field: "transaction", Reason: reason}
 	}
 	return response, err
@@ -148,9 +138,7 @@ func (s *kvService) attemptTxn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnRe
 		case err == nil:
 			return response, nil
 		case errors.Is(err, errPlanAgain):
-			mode = max(mode, atNewest)
-		case shard.RefusedInput(err) == shard.InputBatch && mode != keyByKey && !s.hasLargeDeletes():
-			mode = keyByKey
+			mode = atNewest
 		default:
 			return nil, err
 		}
@@ -222,7 +210,7 @@ func (t *txn) run(ctx context.Context, r *pb.TxnRequest) (_ *pb.TxnResponse, err
 
 func (t *txn) planAndCommit(ctx context.Context, r *pb.TxnRequest) (response *pb.TxnResponse, err error) {
 	planning := ctx
-	if gate := t.view.s.cfg.Gate; t.mode <= onLatest && gate != nil && gate.IsActive(clusterversion.V13) {
+	if t.mode <= onLatest {
 		planning = router.Tentative(ctx)
 	}
 	if response, err = t.planAll(planning, r); err != nil {
@@ -260,7 +248,7 @@ func (t *txn) commit(ctx context.Context) (client.Revision, error) {
 		return 0, err
 	}
 	batch := t.batch()
-	res, err := t.view.s.sendBatch(ctx, batch)
+	res, err := t.view.s.client.Batch(ctx, batch)
 	switch {
 	case errors.Is(err, client.ErrCompacted) && !errors.Is(err, client.ErrUndetermined): // the guard of a range
 		return 0, errPlanAgain
@@ -285,44 +273,47 @@ func (t *txn) commit(ctx context.Context) (client.Revision, error) {
 	}
 	for i := range t.steps {
 		step := &t.steps[i]
-		for range step.writes {
-			if !step.isPut() && results[0].Revision != 0 {
-				step.deleted += int64(max(results[0].Deleted, 1)) // the delete of a single key has no count
-			}
-			results = results[1:]
+		if !step.isWrite() {
+			continue
 		}
+		if !step.isPut() && results[0].Revision != 0 {
+			step.deleted += int64(max(results[0].Deleted, 1)) // the delete of a single key has no count
+		}
+		results = results[1:]
 	}
 	return res.Revision, nil
 }
 
-// batch returns a batch with one operation for each write of each step. A get may precede them.
+// batch returns a batch with one operation for each step that writes. A get may precede them.
 func (t *txn) batch() client.BatchRequest {
 	b := client.BatchRequest{Compares: t.guards, Else: t.otherwise, Then: make([]client.BatchOp, 0, len(t.steps))}
 	// The usual transaction writes one key. Its old value always fits into the batch's result.
 	single := len(t.steps) == 1 && t.steps[0].keys.kind == oneKey
 	var soleDeletes map[string]bool
-	if !single && t.view.s.hasLongBatches() {
+	if !single {
 		soleDeletes = t.soleDeletes()
 	}
 	for i := range t.steps {
 		step := &t.steps[i]
-		for _, keys := range step.writes {
-			if single && step.wantsPrevious() {
-				b.Then = append(b.Then, client.GetOp(keys.start))
-			}
-			switch {
-			case step.isPut():
-				b.Then = append(b.Then, step.put)
-			case single && t.mode == assumed: // see guardChange
-				b.Then = append(b.Then, client.DeleteOp(keys.start))
-			case single:
-				b.Compares = append(b.Compares, client.Compare{Key: keys.start, If: client.IfPresent()})
-				b.Then = append(b.Then, client.DeleteOp(keys.start))
-			case keys.kind == oneKey && soleDeletes[string(keys.start)]:
-				b.Then = append(b.Then, client.BatchOp{Kind: shard.KindDeleteIfPresent, Key: keys.start})
-			default: // slower than DeleteOp, but it counts, and may overlap others
-				b.Then = append(b.Then, client.DeleteRangeOp(keys.bounds()))
-			}
+		if !step.isWrite() {
+			continue
+		}
+		keys := step.keys
+		if single && step.wantsPrevious() {
+			b.Then = append(b.Then, client.GetOp(keys.start))
+		}
+		switch {
+		case step.isPut():
+			b.Then = append(b.Then, step.put)
+		case single && t.mode == assumed: // see guardChange
+			b.Then = append(b.Then, client.DeleteOp(keys.start))
+		case single:
+			b.Compares = append(b.Compares, client.Compare{Key: keys.start, If: client.IfPresent()})
+			b.Then = append(b.Then, client.DeleteOp(keys.start))
+		case keys.kind == oneKey && soleDeletes[string(keys.start)]:
+			b.Then = append(b.Then, client.BatchOp{Kind: shard.KindDeleteIfPresent, Key: keys.start})
+		default: // slower than DeleteOp, but it counts, and may overlap others
+			b.Then = append(b.Then, client.DeleteRangeOp(keys.bounds()))
 		}
 	}
 	return b
@@ -332,8 +323,8 @@ func (t *txn) batch() client.BatchRequest {
 func (t *txn) soleDeletes() map[string]bool {
 	var ranges keySet
 	for i := range t.steps {
-		if step := &t.steps[i]; step.keys.kind == manyKeys {
-			ranges.add(step.writes...)
+		if step := &t.steps[i]; step.deletesRange() {
+			ranges.add(step.keys)
 		}
 	}
 	sole := make(map[string]bool)
@@ -344,20 +335,6 @@ func (t *txn) soleDeletes() map[string]bool {
 		}
 	}
 	return sole
-}
-
-// hasLongBatches reports whether a batch may exceed shard.BatchOpsMax, and have shard.KindDeleteIfPresent.
-func (s *kvService) hasLongBatches() bool {
-	return s.cfg.Gate != nil && s.cfg.Gate.IsActive(clusterversion.V11)
-}
-
-// sendBatch refuses a batch that an older node may not be able to decode, and sends any other.
-func (s *kvService) sendBatch(ctx context.Context, b client.BatchRequest) (client.BatchResult, error) {
-	if n := len(b.Compares) + len(b.Then) + len(b.Else); n > shard.BatchOpsMax && !s.hasLongBatches() {
-		return client.BatchResult{}, shard.InputBatch.Invalidf("has %s compares and writes, the limit is %s until "+
-			"`kiloraft upgrade finalize` activates cluster version 11", words.Count(n), words.Count(shard.BatchOpsMax))
-	}
-	return s.client.Batch(ctx, b)
 }
 
 // afterWrite returns the error of a request that has changed keys and then failed. It must not look like a refusal.

@@ -51,7 +51,7 @@ func (t *txn) keysToAnswer() (spans []keySpan) {
 		if r := step.request.GetRequestRange(); r != nil && r.Revision <= 0 && !r.CountOnly {
 			spans = append(spans, step.keys)
 		} else if step.wantsPrevious() && (step.isPut() || step.deleted > 0) {
-			spans = append(spans, step.writes...)
+			spans = append(spans, step.keys)
 		}
 	}
 	return spans
@@ -70,16 +70,16 @@ func (t *txn) expectAnswer() {
 			t.view.ahead = past.ahead
 		case r != nil:
 			for ; overlaid < i && step.keys.kind == manyKeys; overlaid++ {
-				written.add(t.steps[overlaid].writes...)
+				if earlier := &t.steps[overlaid]; earlier.isWrite() {
+					written.add(earlier.keys)
+				}
 			}
 			t.view.expectRange(r, written.overlaps(step.keys))
 			if mayCount(r) && written.overlaps(step.keys) {
 				t.view.expectOnce(written.within(step.keys), announced)
 			}
 		case step.wantsPrevious() && (step.isPut() || step.deleted > 0):
-			for _, keys := range step.writes {
-				t.view.expect(firstPageRead, kvScan{keys: keys})
-			}
+			t.view.expect(firstPageRead, kvScan{keys: step.keys})
 		}
 	}
 }
@@ -133,16 +133,14 @@ func (t *txn) answerDelete(ctx context.Context, step *txnStep, header *pb.Respon
 	if !step.wantsPrevious() || step.deleted == 0 {
 		return nil
 	}
-	for _, keys := range step.writes {
-		r := &pb.RangeRequest{Key: keys.start}
-		if keys.kind == manyKeys {
-			r.RangeEnd = step.request.GetRequestDeleteRange().RangeEnd
-		}
-		old, err := t.view.readRange(ctx, r)
-		if err != nil {
-			return err
-		}
-		response.PrevKvs = append(response.PrevKvs, old.Kvs...)
+	r := &pb.RangeRequest{Key: step.keys.start}
+	if step.keys.kind == manyKeys {
+		r.RangeEnd = step.request.GetRequestDeleteRange().RangeEnd
 	}
+	old, err := t.view.readRange(ctx, r)
+	if err != nil {
+		return err
+	}
+	response.PrevKvs = old.Kvs
 	return nil
 }

@@ -13,7 +13,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -40,19 +39,16 @@ type ShardMap interface {
 func (s *kvService) mayAssume(r *pb.TxnRequest) bool {
 	writes := func(op *pb.RequestOp) bool { return op.GetRequestRange() == nil }
 	isTooLong := func(c *pb.Compare) bool { return len(c.Key) > client.KeyBytesMax }
-	if s.cfg.Gate == nil || slices.ContainsFunc(r.Failure, writes) || slices.ContainsFunc(r.Compare, isTooLong) {
+	if slices.ContainsFunc(r.Failure, writes) || slices.ContainsFunc(r.Compare, isTooLong) {
 		return false
 	}
 	keys := keysOfBatch(r)
-	switch span := spanAround(keys); {
-	case !s.cfg.Gate.IsActive(clusterversion.V14): // an older leader screens only a guarded write
-		return s.cfg.Gate.IsActive(clusterversion.V4) && len(r.Success) == 1 && span.kind == oneKey
-	case span.kind == oneKey, s.cfg.ShardMap.CanScreen(keys):
+	span := spanAround(keys)
+	if span.kind == oneKey || s.cfg.ShardMap.CanScreen(keys) {
 		return true
-	default:
-		// Without a screen, the prepares would hold keys to find that a compare fails, or that a shard is unavailable.
-		return span.kind == manyKeys && !s.spansShards(span, 1)
 	}
+	// Without a screen, the prepares would hold keys to find that a compare fails, or that a shard is unavailable.
+	return span.kind == manyKeys && !s.spansShards(span, 1)
 }
 
 // keysOfBatch returns the keys that an assumed plan compares or writes.
@@ -114,7 +110,7 @@ func (t *txn) guardChange(r *pb.TxnRequest) {
 	var first []byte
 	for _, step := range t.steps {
 		switch {
-		case len(step.writes) == 0:
+		case !step.isWrite():
 			continue
 		case required[string(step.keys.start)]:
 			return

@@ -10,7 +10,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kiloraft/kiloraft/api/standbypb"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
@@ -44,20 +43,6 @@ func TestCommitIsSentBeforeAnythingIsRead(t *testing.T) {
 			res, _, err := r.run(q)
 			if commands := r.Cluster.Commands() - before; err != nil || !res.Succeeded || commands != 1 {
 				t.Errorf("%s: %d commands; %v", name, commands, err)
-			}
-		})
-	}
-}
-
-// An older leader screens only a batch about one key.
-func TestCommitReadsFirstBeforeVersion14(t *testing.T) {
-	for keys, sendsFirst := range map[int]bool{1: true, 2: false} {
-		inBubble(t, func(t *testing.T) {
-			r := newTripRig(t, 1)
-			const v = clusterversion.V13
-			r.s.cfg.Gate = clusterversion.NewGate(clusterversion.State{Newest: v, Minimum: v, Active: v})
-			if _, trips, err := r.run(commitOf(keys, putKey)); err != nil || (trips == 1) != sendsFirst {
-				t.Errorf("%d keys: %d round trips; %v", keys, trips, err)
 			}
 		})
 	}

@@ -20,12 +20,16 @@ type txnStep struct {
 	response *pb.ResponseOp // filled by answer
 	keys     keySpan
 
-	writes  []keySpan
 	put     client.BatchOp
 	deleted int64 // set by commit
 }
 
 func (s txnStep) isPut() bool { return s.put.Kind == shard.KindPut }
+
+// isWrite reports whether the step is an operation of the batch. A delete of no keys is not.
+func (s txnStep) isWrite() bool {
+	return s.isPut() || (s.request.GetRequestDeleteRange() != nil && s.keys.kind != noKeys)
+}
 
 func (s txnStep) wantsPrevious() bool {
 	return s.request.GetRequestPut().GetPrevKv() || s.request.GetRequestDeleteRange().GetPrevKv()
@@ -123,11 +127,9 @@ func (t *txn) planOp(ctx context.Context, op *pb.RequestOp) (_ *pb.ResponseOp, e
 		}
 	case *pb.RequestOp_RequestPut:
 		step.keys = spanOf(op.RequestPut.Key, nil)
-		step.writes = []keySpan{step.keys}
 		step.put, err = t.planPut(ctx, op.RequestPut)
 	case *pb.RequestOp_RequestDeleteRange:
 		step.keys = spanOf(op.RequestDeleteRange.Key, op.RequestDeleteRange.RangeEnd)
-		step.writes, err = t.planDelete(ctx, step.keys)
 	}
 	t.steps = append(t.steps, step)
 	return step.response, err
@@ -196,19 +198,4 @@ func (t *txn) planPut(ctx context.Context, r *pb.PutRequest) (client.BatchOp, er
 func (t *txn) guard(key []byte, condition client.Condition) {
 	t.guards = append(t.guards, client.Compare{Key: key, If: condition})
 	t.ifGuardFails = eitherBranch
-}
-
-var errTooManyDeletes = shard.InputBatch.Invalidf("deletes more than %d keys", shard.DeleteRangeMax)
-
-func (t *txn) planDelete(ctx context.Context, keys keySpan) (writes []keySpan, err error) {
-	switch {
-	case keys.kind == noKeys:
-		return nil, nil
-	case keys.kind == oneKey || t.mode != keyByKey:
-		return []keySpan{keys}, nil
-	}
-	if writes, err = t.view.firstKeys(ctx, keys, shard.DeleteRangeMax+1); len(writes) > shard.DeleteRangeMax {
-		return nil, errTooManyDeletes
-	}
-	return writes, err
 }

@@ -24,7 +24,7 @@ const refusalMarginMax = 500 * time.Millisecond
 // changesKeys reports whether the plan puts a key, or deletes one that has a value. It rehearses the deletes of ranges.
 func (t *txn) changesKeys(ctx context.Context) (bool, error) {
 	if t.mode == assumed { // see guardChange
-		return slices.ContainsFunc(t.steps, func(s txnStep) bool { return len(s.writes) > 0 }), nil
+		return slices.ContainsFunc(t.steps, txnStep.isWrite), nil
 	}
 	changes := slices.ContainsFunc(t.steps, txnStep.isPut)
 	if deadline, ok := ctx.Deadline(); ok && slices.ContainsFunc(t.steps, txnStep.deletesRange) {
@@ -37,30 +37,29 @@ func (t *txn) changesKeys(ctx context.Context) (bool, error) {
 	var deleted keySet // by the steps before
 	for i := range t.steps {
 		step := &t.steps[i]
-		for _, keys := range step.writes {
-			switch {
-			case t.needsRehearsal(step, changes):
-				found, err := t.rehearseDelete(ctx, step, &deleted)
-				if err != nil {
-					return false, err
-				}
-				changes = changes || found
-			case !changes:
-				found, err := t.view.firstKeys(ctx, keys, 1)
-				if err != nil {
-					return false, err
-				}
-				changes = len(found) > 0
-			}
+		if !step.isWrite() {
+			continue
 		}
+		var found bool
+		var err error
+		switch {
+		case t.needsRehearsal(step, changes):
+			found, err = t.rehearseDelete(ctx, step, &deleted)
+		case !changes:
+			found, err = t.view.hasKey(ctx, step.keys)
+		}
+		if err != nil {
+			return false, err
+		}
+		changes = changes || found
 		if !step.isPut() && i+1 < len(t.steps) {
-			deleted.add(step.writes...)
+			deleted.add(step.keys)
 		}
 	}
 	return changes, nil
 }
 
-func (s txnStep) deletesRange() bool { return len(s.writes) == 1 && s.writes[0].kind == manyKeys }
+func (s txnStep) deletesRange() bool { return s.isWrite() && s.keys.kind == manyKeys }
 
 // needsRehearsal reports whether a step is rehearsed. changes says whether the plan is known to change a key.
 func (t *txn) needsRehearsal(step *txnStep, changes bool) bool {
@@ -76,7 +75,7 @@ func (t *txn) expectDeletes(changes bool) {
 			t.view.expect(firstPageRead, o)
 		case rehearsed:
 			t.view.expect(unpacedCountRead, o)
-		case !changes && len(step.writes) > 0 && step.keys.kind == oneKey:
+		case !changes && step.isWrite() && step.keys.kind == oneKey:
 			t.view.expect(keyRead, o)
 		}
 	}

@@ -190,11 +190,11 @@ func gapsInHistoryAreShown(b *tab) {
 	none := float32(math.NaN())
 	b.prepare("History", &pb.HistoryResponse{
 		Timeline: &pb.Timeline{StartUnix: 1e9, StepSeconds: 10, Steps: 4, MissingNodes: []uint32{0, 2, 1, 1}, Nodes: []*pb.HistoryNode{
-			{Id: 1, Series: &pb.Series{ReadsPerSecond: []float32{1, none, 2, 77}}}, {Id: 2, Gap: "older version"}}},
+			{Id: 1, Series: &pb.Series{ReadsPerSecond: []float32{1, none, 2, 77}}}, {Id: 2, Gap: "not answering"}}},
 		Cluster: &pb.Series{ReadsPerSecond: []float32{500, none, 900, 41_203}},
 	})
 	b.visit("overview")
-	b.awaitText("Reads ≥ 41.2k", "Totals are incomplete here (node 2: older version)")
+	b.awaitText("Reads ≥ 41.2k", "Totals are incomplete here (node 2: not answering)")
 	b.inspectBoth("gaps")
 	evaluate[bool](b, `!document.querySelector('.plot').focus()`)
 	run(b, chromedp.KeyEvent(kb.ArrowLeft))

@@ -6,19 +6,10 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 )
-
-// requireBackupVersion refuses what older nodes would ignore: the records of backups and restores.
-func (s *Service) requireBackupVersion(what string) error {
-	if err := s.cfg.Node.ClusterVersions().Require(clusterversion.V6); err != nil {
-		return invalidf(what, "%v", err)
-	}
-	return nil
-}
 
 // GetBackup returns the record of the continuous backup.
 func (s *Service) GetBackup(ctx context.Context, _ *pb.GetBackupRequest) (*pb.GetBackupResponse, error) {
@@ -31,14 +22,8 @@ func (s *Service) GetBackup(ctx context.Context, _ *pb.GetBackupRequest) (*pb.Ge
 
 // UpdateBackup replaces the record, if it has the expected version.
 func (s *Service) UpdateBackup(ctx context.Context, q *pb.UpdateBackupRequest) (*pb.UpdateBackupResponse, error) {
-	if err := s.requireBackupVersion("a continuous backup"); err != nil {
-		return nil, err
-	}
 	if q.Backup == nil || q.Backup.RestorableUnixNanos < 0 {
 		return nil, invalidf("backup", "is missing, or restorable up to a time before 1970")
-	}
-	if s.cfg.Node.ClusterVersions().Require(clusterversion.V8) != nil {
-		q.Backup.TroubleIsBreak = false
 	}
 	expected := catalog.BackupVersion{Counter: q.Expected.GetCounter(), Nonce: q.Expected.GetNonce()}
 	return await.MetaWrite(ctx, func(done func(*pb.UpdateBackupResponse, error)) {
@@ -48,7 +33,7 @@ func (s *Service) UpdateBackup(ctx context.Context, q *pb.UpdateBackupRequest) (
 	})
 }
 
-// StopBackup removes the backup from the record. It writes nothing in a cluster without one, so it needs no cluster version.
+// StopBackup removes the backup from the record. It writes nothing in a cluster without one.
 func (s *Service) StopBackup(ctx context.Context, _ *pb.StopBackupRequest) (*pb.StopBackupResponse, error) {
 	stopped, err := await.MetaWrite(ctx, s.cfg.Catalog.StopBackup)
 	if err != nil {
@@ -59,9 +44,6 @@ func (s *Service) StopBackup(ctx context.Context, _ *pb.StopBackupRequest) (*pb.
 
 // PutPrefixRestore records the restore of a prefix.
 func (s *Service) PutPrefixRestore(ctx context.Context, q *pb.PutPrefixRestoreRequest) (*pb.PutPrefixRestoreResponse, error) {
-	if err := s.requireBackupVersion("a restore"); err != nil {
-		return nil, err
-	}
 	if err := s.requireServing(ctx); err != nil {
 		return nil, err
 	}

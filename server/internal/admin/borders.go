@@ -10,7 +10,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -29,9 +28,6 @@ const (
 func (s *Service) UnsplitShards(ctx context.Context, q *pb.UnsplitShardsRequest) (*pb.UnsplitShardsResponse, error) {
 	ctx, cancel := beforeDeadline(ctx)
 	defer cancel()
-	if err := s.requireMerges("releasing a shard boundary"); err != nil {
-		return nil, err
-	}
 	if err := s.checkNoLimitAt(ctx, q.Keys...); err != nil {
 		return nil, err
 	}
@@ -55,14 +51,6 @@ func (s *Service) UnsplitShards(ctx context.Context, q *pb.UnsplitShardsRequest)
 		r.Borders = append(r.Borders, &pb.Border{Key: sh.Descriptor_.Start[1:], Shard: sh.Descriptor_.Id, WasKept: !sh.Descriptor_.Mergeable})
 	}
 	return r, nil
-}
-
-// requireMerges refuses what needs merges while the cluster's version has none.
-func (s *Service) requireMerges(what string) error {
-	if err := s.cfg.Node.ClusterVersions().Require(clusterversion.V6); err != nil {
-		return invalidf(what, "%v", err)
-	}
-	return nil
 }
 
 // shardsToUnsplit returns the shards that start at the borders of a request, in order.

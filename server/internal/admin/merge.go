@@ -18,9 +18,6 @@ import (
 // MergeShards checks a merge against the cluster view and records it as an operation on the right shard. The placement driver
 // checks again before every step.
 func (s *Service) MergeShards(ctx context.Context, q *pb.MergeShardsRequest) (*pb.MergeShardsResponse, error) {
-	if err := s.requireMerges("a merge"); err != nil {
-		return nil, err
-	}
 	keys, err := splitKeys([][]byte{q.Key})
 	if err != nil {
 		return nil, err

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
@@ -278,9 +277,6 @@ func (s *Service) DecommissionNode(ctx context.Context, q *pb.DecommissionNodeRe
 // shrink begins a decommission for which shards may shrink, or lets them shrink for one that runs.
 func (s *Service) shrink(ctx context.Context, v *clusterView,
 	q *pb.DecommissionNodeRequest) (*pb.OperationResponse, error) {
-	if err := s.cfg.Node.ClusterVersions().Require(clusterversion.V8); err != nil {
-		return nil, invalidf("shrinking", "%v", err)
-	}
 	if slices.Contains(v.removed, shard.NodeID(q.Node)) { // the caller repeats a call whose end it has missed
 		return s.endedDecommission(ctx, q)
 	}

@@ -65,7 +65,7 @@ func (s *Service) checkBeginRestore(q *pb.BeginRestoreRequest) error {
 	case q.Revision <= uint64(shard.InitialRevision) || q.Revision >= uint64(shard.AdvanceRevisionMax-1):
 		return invalidf("revision", "is %d, the limits are %d and %d", q.Revision, shard.InitialRevision+1, shard.AdvanceRevisionMax-2)
 	}
-	return s.requireBackupVersion("a restore")
+	return nil
 }
 
 // checkResumable returns an InvalidError unless a record is that of a running restore with an identity.
@@ -125,9 +125,6 @@ func (s *Service) EndRestore(ctx context.Context, q *pb.EndRestoreRequest) (*pb.
 
 // recordReplacement makes a restore by puts the cluster's finished restore.
 func (s *Service) recordReplacement(ctx context.Context, p *pb.PrefixRestore) error {
-	if err := s.requireBackupVersion("a restore"); err != nil {
-		return err
-	}
 	now := time.Now().UnixNano()
 	_, err := s.changeRestore(ctx, func(r *catalog.RestoreRecord) error {
 		if r.Phase.Running() {

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
@@ -33,8 +32,7 @@ func (s *Service) AdvanceRevision(ctx context.Context, q *pb.AdvanceRevisionRequ
 // addRevisions adds the newest and the compacted revision to a status, if the meta shard answers in time.
 func (s *Service) addRevisions(ctx context.Context, status *pb.StatusResponse) {
 	res, err := awaitFor(ctx, catalogTimeout, func(done func(shard.Result, error)) {
-		inAnyRole := s.cfg.Node.ClusterVersions().Active >= clusterversion.V9
-		s.cfg.Router.Do(shard.Command{Kind: shard.KindAllocate, InAnyRole: inAnyRole}, catalogTimeout, done)
+		s.cfg.Router.Do(shard.Command{Kind: shard.KindAllocate, InAnyRole: true}, catalogTimeout, done)
 	})
 	if err != nil {
 		return

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/internal/await"
@@ -33,12 +32,8 @@ func (s *Service) SetSetting(ctx context.Context, q *pb.SetSettingRequest) (*pb.
 	if err != nil {
 		return nil, err
 	}
-	write := s.cfg.Catalog.SetSetting
-	if s.cfg.Node.ClusterVersions().Active >= clusterversion.V10 {
-		write = s.cfg.Catalog.ChooseSetting
-	}
 	v, err := await.MetaWrite(ctx, func(done func(catalog.SettingValue, error)) {
-		write(q.Name, q.Value, done)
+		s.cfg.Catalog.ChooseSetting(q.Name, q.Value, done)
 	})
 	if err != nil {
 		return nil, err

@@ -11,7 +11,6 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	pb "github.com/kiloraft/kiloraft/api/standbypb"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/node/standbykeeper"
 	"github.com/kiloraft/kiloraft/replica/lessor"
 	"github.com/kiloraft/kiloraft/server/internal/await"
@@ -63,35 +62,12 @@ func (s *Standby) Get(ctx context.Context, q *pb.GetRequest) (*pb.Status, error)
 
 // Advance is standbykeeper.Advance.
 func (s *Standby) Advance(ctx context.Context, q *pb.AdvanceRequest) (*pb.Status, error) {
-	if err := s.checkVersion(); err != nil {
-		return nil, err
-	}
-	if s.admin.cfg.Node.ClusterVersions().Active < clusterversion.V10 {
-		q.Id, q.Continuity, q.Stopped = 0, nil, ""
-		if p := q.GetPiece(); p != nil {
-			p.Copied = nil
-		}
-	}
 	return s.status(standbykeeper.Advance(commander{ctx, s.admin}, q, time.Now().UnixNano()))
 }
 
 // Switch is standbykeeper.Switch.
 func (s *Standby) Switch(ctx context.Context, q *pb.SwitchRequest) (*pb.Status, error) {
-	if err := s.checkVersion(); err != nil {
-		return nil, err
-	}
-	if s.admin.cfg.Node.ClusterVersions().Active < clusterversion.V10 {
-		q.Id, q.Continuity = 0, nil
-	}
 	return s.status(standbykeeper.Switch(commander{ctx, s.admin}, q, time.Now().UnixNano()))
-}
-
-// checkVersion keeps the commands from a leader that cannot decode them.
-func (s *Standby) checkVersion() error {
-	if s.admin.cfg.Node.ClusterVersions().Active < clusterversion.V9 {
-		return invalidf("a standby", "needs cluster version 9; upgrade all nodes, then run `kiloraft upgrade finalize`")
-	}
-	return nil
 }
 
 // Continue settles a record whose caller has failed. It returns at once.
@@ -130,7 +106,7 @@ func (s *Standby) ReplaceAccess(ctx context.Context, q *pb.Access) (status *pb.S
 // noteUsers keeps the last revision for an etcd without users, which exports none.
 func (s *Standby) noteUsers(ctx context.Context, status *pb.Status, exported []byte) error {
 	source := status.Record.Source
-	if source == nil || len(exported) == 0 || status.ClusterVersion < uint32(clusterversion.V11) {
+	if source == nil || len(exported) == 0 {
 		return nil
 	}
 	policy, err := auth.DecodeExport(exported)

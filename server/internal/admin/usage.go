@@ -7,7 +7,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/access/auth"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/replica/usage"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
@@ -35,7 +34,7 @@ func (s *Service) Usage(ctx context.Context, q *pb.UsageRequest) (*pb.UsageRespo
 	case <-limited.Done():
 		return nil, shard.ErrBusy
 	}
-	r := &usageReader{router: s.cfg.Router, query: query, byScans: s.cfg.Node.ClusterVersions().Active < clusterversion.V7}
+	r := &usageReader{router: s.cfg.Router, query: query}
 	r.deadline, _ = limited.Deadline()
 	return r.answer(ctx, q)
 }
@@ -78,7 +77,7 @@ func (r *usageReader) answer(ctx context.Context, q *pb.UsageRequest) (*pb.Usage
 	if err := r.chooseRevision(ctx); err != nil {
 		return nil, err
 	}
-	if q.Exact || r.byScans {
+	if q.Exact {
 		return r.walk(ctx, usage.Walk{Revision: r.revision, Resume: r.query.Prefix, Tree: usage.NewTree(r.query)})
 	}
 	return r.estimate(ctx)

@@ -22,7 +22,6 @@ const (
 type usageReader struct {
 	router   Router
 	query    usage.Query
-	byScans  bool // the cluster has no shard.KindUsage yet, so values come to this node
 	deadline time.Time
 	revision shard.Revision
 }
@@ -52,13 +51,6 @@ func (r *usageReader) read(ctx context.Context, span shard.Span, read usage.Read
 
 // readPage adds the first page of a span to a tree. resume is the start of the next one, or nil.
 func (r *usageReader) readPage(ctx context.Context, span shard.Span, read usage.Read, t *usage.Tree) (resume []byte, err error) {
-	if r.byScans {
-		res, err := r.do(ctx, shard.Command{Kind: shard.KindScan, Start: span.Start, End: span.End, Revision: r.revision})
-		for _, row := range res.Rows {
-			t.Add(row.Key, len(row.Key)-1+len(row.Value))
-		}
-		return res.Resume, err
-	}
 	res, err := r.read(ctx, span, read)
 	if err != nil {
 		return nil, err

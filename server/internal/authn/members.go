@@ -24,7 +24,7 @@ import (
 //   - Who needs no user for all other calls? The owners of this member's certificates, and of those with which other
 //     members have connected for raft messages. Everybody else is a client, as at the client URLs.
 //
-// Nothing is stored or sent for this, so members of earlier releases are recognized, too.
+// Nothing is stored or sent for this.
 type Members struct {
 	authenticator *Authenticator
 	host          string // this member's

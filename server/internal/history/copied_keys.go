@@ -1,7 +1,7 @@
 package history
 
-// One node may lead all busy shards, and then has nearly the whole heat map. So from cluster version 9 on each cell of a
-// copy has a small sample of keys. A heat map uses it only for the time for which the node itself has no figures.
+// One node may lead all busy shards, and then has nearly the whole heat map. So each cell of a copy has a small sample
+// of keys. A heat map uses it only for the time for which the node itself has no figures.
 
 import (
 	"math"

@@ -87,17 +87,6 @@ func TestSecondsAfterARestartDoNotOutweighTheCopiedMinutes(t *testing.T) {
 	}
 }
 
-func TestACopyWithoutKeysIsAGap(t *testing.T) {
-	c := newCluster(2)
-	c.cfg.CopiesKeys = func() bool { return false }
-	c.runCopying(t, time.Minute, steady)
-	c.kill(2)
-	r, err := c.HeatMap(t.Context(), &pb.HeatMapRequest{})
-	if err != nil || slices.Contains(r.Timeline.MissingNodes[1:], 0) {
-		t.Errorf("%v, %v", r.GetTimeline(), err)
-	}
-}
-
 const packedSample = "\x00\x02ab\x00\x00\x03" + "\x01\x01c\x01\x01d\x01"
 
 func TestPackedKeysKeepTheirFormat(t *testing.T) {

@@ -8,8 +8,6 @@ package history
 //	every CopyInterval, and for each series   ask each node for the cells after the last one of its copy
 //	after a start                             fill the holes from the copies of the node that has run the longest
 //	after 6 minutes                           let slotsMerged neighbouring cells share their mean
-//
-// The questions are those for any series, so nodes of earlier releases are copied, too.
 
 import (
 	"context"
@@ -79,7 +77,7 @@ func (c *copies) rangeOf(g grid) cellRange {
 
 func (c *copies) question(r cellRange, v *survey) *pb.NodeHistoryRequest {
 	g := grid{c.startOf(r.first), time.Duration(r.width) * Interval, max(r.end-r.first, 0) / r.width}
-	return g.question(&pb.NodeHistoryRequest{Series: true, Keys: v.CopiesKeys()}, v.now())
+	return g.question(&pb.NodeHistoryRequest{Series: true, Keys: true}, v.now())
 }
 
 // refresh brings the copies of a survey's nodes up to date.

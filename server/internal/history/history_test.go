@@ -12,8 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"pgregory.net/rapid"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -45,7 +43,6 @@ func (c *cluster) newService(r *Recorder) *Service {
 	journal := NewJournal(r.cfg.Now, r.cfg.Node, map[bool]uint64{false: 1, true: 2}[r.cfg.Restarted])
 	return NewService(Config{Recorder: r, Journal: journal, Heard: func(shard.NodeID) bool { return true },
 		Shards: func(context.Context) []*pb.Descriptor { return c.shards }, WallClock: func() time.Time { return time.Unix(1e9, 0).Add(c.now) },
-		CopiesKeys: func() bool { return true },
 		Ask: func(_ context.Context, address string, q *pb.NodeHistoryRequest) (*pb.NodeHistoryResponse, error) {
 			if err := c.failures[address]; err != nil {
 				return nil, err
@@ -119,7 +116,7 @@ func TestAbsentNodesAreGaps(t *testing.T) {
 	c := newCluster(5)
 	c.run(30*time.Second, steady)
 	c.start(2, true)
-	c.failures["3"], c.failures["4"] = errors.New("refused"), status.Error(codes.Unimplemented, "")
+	c.failures["3"], c.failures["4"] = errors.New("refused"), context.DeadlineExceeded
 	delete(c.addresses, 5)
 	c.start(6, false)
 	c.run(30*time.Second, steady)
@@ -132,7 +129,7 @@ func TestAbsentNodesAreGaps(t *testing.T) {
 		gaps = append(gaps, n.Gap)
 	}
 	last, restarted := r.Timeline.Steps-1, r.Timeline.Nodes[1].Series.ReadsPerSecond
-	if !slices.Equal(gaps, []string{"", gapRestarted, gapSilent, gapOlder, gapRemoved, ""}) || r.Timeline.MissingNodes[0] != 4 || r.Timeline.MissingNodes[last] != 2 {
+	if !slices.Equal(gaps, []string{"", gapRestarted, gapSilent, gapSilent, gapRemoved, ""}) || r.Timeline.MissingNodes[0] != 4 || r.Timeline.MissingNodes[last] != 2 {
 		t.Errorf("%q, missing %v", gaps, r.Timeline.MissingNodes)
 	}
 	if !math.IsNaN(float64(restarted[0])) || restarted[last] != 50 {

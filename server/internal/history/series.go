@@ -51,9 +51,6 @@ func seriesOf(nodes []*surveyed, steps int) *pb.Series {
 				watches += float64(step.Watches)
 				syncs += float64(step.Syncs)
 				syncSeconds += float64(step.SyncSeconds)
-				if step.MemoryBytes == 0 { // of an earlier release
-					memoryBytes, watches = math.NaN(), math.NaN()
-				}
 			}
 		}
 		put := func(list *[]float32, value float64) {

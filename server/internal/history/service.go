@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -41,7 +39,6 @@ var stepLengths = []time.Duration{2 * time.Second, 4 * time.Second, 6 * time.Sec
 const (
 	gapRestarted = "restarted"
 	gapSilent    = "not answering"
-	gapOlder     = "older version"
 	gapRemoved   = "removed"
 )
 
@@ -56,8 +53,6 @@ type Config struct {
 	// Shards returns the shards of the directory in order of key, or nil if it cannot be read in time.
 	Shards    func(context.Context) []*pb.Descriptor
 	WallClock func() time.Time
-	// CopiesKeys reports whether the cluster's version lets copies have keys.
-	CopiesKeys func() bool
 }
 
 // Service answers for the whole cluster. It is safe for concurrent use.
@@ -225,12 +220,9 @@ func (v *survey) askEach(ctx context.Context, questionFor func(*surveyed) *pb.No
 		return v.Ask(ctx, address, questions[id])
 	}, func(id shard.NodeID, answer *pb.NodeHistoryResponse, err error) {
 		n := v.node(id)
-		switch {
-		case status.Code(err) == codes.Unimplemented:
-			n.answer, n.absence = nil, gapOlder
-		case err != nil:
+		if err != nil {
 			n.answer, n.absence = nil, gapSilent
-		default:
+		} else {
 			n.answer = answer
 		}
 		n.steps = n.answer.GetSteps()

@@ -68,7 +68,7 @@ export function show(page) {
       const by = (field, a, b) => number(b[field]) - number(a[field]);
       callers.sort((a, b) => by(view.sort, a, b) || by('unread_seconds', a, b));
       update(content,
-        missing.length > 0 && notice('warning', `These nodes are unreachable or run an earlier release: ${missing.join(', ')}.`),
+        missing.length > 0 && notice('warning', `These nodes are unreachable: ${missing.join(', ')}.`),
         card(`Calls in the last ${elapsed(seconds)}`, listing('Calls', callFigures, callers.filter((row) => !isOfWatches(row)))),
         card('Open watches', listing('Open watches', watchFigures, callers.filter(isOfWatches))));
     },

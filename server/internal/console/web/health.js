@@ -22,7 +22,7 @@ function verdict(status, examination) {
   return { word: 'Healthy', tone: 'good', text };
 }
 
-// mayFail returns a sentence about what may fail now. An older node does not tell, and during an outage it is too late to warn.
+// mayFail returns a sentence about what may fail now. During an outage it is too late to warn.
 function mayFail({ may_fail: tolerance, leaderless, shards_without_revisions: withoutRevisions }) {
   if (!tolerance || number(leaderless) + number(withoutRevisions) > 0) return '';
   const nodes = number(tolerance.nodes) > 0 && `any ${plural(tolerance.nodes, 'node')}`;

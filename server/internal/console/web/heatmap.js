@@ -102,7 +102,6 @@ function gapText({ id, gap, since_unix }) {
   const why = {
     restarted: `restarted at ${clock(since_unix * 1000)}`,
     'not answering': 'is unreachable',
-    'older version': 'runs an older version, which keeps no history',
     removed: 'has left the cluster',
   }[gap] ?? gap;
   return `Node ${id} ${why}. `;

@@ -40,10 +40,6 @@ export function prefixPanel(place, signal) {
 }
 
 async function usageView(place, usage, signal) {
-  if (usage.partial) {
-    return h('p.muted', `More than ${plural(usage.keys, 'key')}. Sizes of large prefixes appear here once the upgrade is finalized. `,
-      'Until then ', h('code', 'kiloraft usage'), ' counts them key by key.');
-  }
   const mark = about(usage.exact);
   const largest = await Promise.all(usage.children.slice(0, largestRows).map((child) => refine(place, child, signal)));
   const figure = (value, name) => h('div', h('dt', name), h('dd', value));

@@ -111,10 +111,9 @@ class Level {
   async #showSizes(rows, signal) {
     const usage = await this.#usage;
     if (signal.aborted) return;
-    if (number(usage?.direct_keys) > pageRows && !usage.partial) {
+    if (number(usage?.direct_keys) > pageRows) {
       this.#foot.append(h('span.muted', `${usage.exact ? '' : 'about '}${plural(usage.direct_keys, 'key')} at this level`));
     }
-    if (usage?.partial) return; // each child would take a walk, too
     const { place } = this.shared;
     const listed = new Map(usage?.children.map((child) => [child.prefix, child]));
     const children = rows.map((row) => [row, listed.get(toBase64(row.prefix))]);
@@ -156,7 +155,7 @@ class PrefixRow {
   }
 
   showSize(usage) {
-    if (!usage || usage.partial) return;
+    if (!usage) return;
     const [keysMark, bytesMark] = [about(usage.keysExact), about(usage.exact)];
     this.#figures.title = `${keysMark}${plural(usage.keys, 'key')}, ${bytesMark}${count(usage.bytes)} bytes`;
     fill(this.#figures,

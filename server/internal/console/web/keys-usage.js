@@ -1,5 +1,4 @@
-// Reads the sizes of prefixes. A usage is a PrefixUsage with `exact` for all its figures, `keysExact` for its number of keys, and
-// `partial` if it has only the first keys.
+// Reads the sizes of prefixes. A usage is a PrefixUsage with `exact` for all its figures, and `keysExact` for its number of keys.
 
 import { APIError, call } from './api.js';
 import { fromBase64, toBase64 } from './bytes.js';
@@ -12,10 +11,9 @@ const smallKeys = 1000;
 export async function readUsage(place, prefix, top, signal) {
   if (!covers(place.readable, prefixSpan(prefix))) return null;
   const request = { prefix: toBase64(prefix), separator: btoa(place.separatorText), top };
-  // Before cluster version 7 the answer takes a walk over all keys. The page does not go on with it: it has the keys so far.
-  const { usage = {}, exact, continuation } = await call('Usage', request, { signal });
+  const { usage = {}, exact } = await call('Usage', request, { signal });
   const children = (usage.children ?? []).map((child) => ({ ...child, exact, keysExact: exact }));
-  return { ...usage, children, exact, keysExact: true, partial: Boolean(continuation) };
+  return { ...usage, children, exact, keysExact: true };
 }
 
 /** refine counts a small child by itself. An answer is an estimate as a whole, and that of a few keys may be far off. */

@@ -70,7 +70,7 @@ function link(source, target) {
   return [trip && target.live ? latency(trip.nanoseconds / 1e9) : '–', slow && [' ', badge('slow', 'warning')]];
 }
 
-// gaugeFacts leaves out the gauges that a node of an earlier release does not have.
+// gaugeFacts leaves out the gauges that a node has not reported.
 function gaugeFacts(gauges, format, rows) {
   return facts(...Object.entries(rows).map(([name, title]) => name in gauges && [title, format(gauges[name])]));
 }
