@@ -61,6 +61,7 @@ func (c connOfVersion) NewStream(ctx context.Context, desc *grpc.StreamDesc, met
 // An old client takes only the denial of a request as final, so its stream is accepted, and it finds its shards.
 func TestOldClientsAreToldToRebuild(t *testing.T) {
 	conn := startServer(t)
+	meta := shard.Target{Shard: shard.MetaID, EpochVersion: 1}
 	directory := router.DirectorySpan()
 	lookup := shard.Command{Kind: shard.KindScan, Start: directory.Start, End: directory.End}
 	for version, release := range map[string]string{"": "0.1.0", "2": "0.2.0", "13": "0.13.0", "14": "", "15": ""} {
@@ -80,7 +81,7 @@ func TestOldClientsAreToldToRebuild(t *testing.T) {
 			t.Fatalf("version %q: %v", version, err)
 		}
 		do := func(id uint64, c shard.Command) (answer shard.Response) {
-			q := shard.Request{ID: id, Target: shard.Target{Shard: shard.MetaID}, Command: shard.AppendCommand(nil, &c)}
+			q := shard.Request{ID: id, Target: meta, Command: shard.AppendCommand(nil, &c)}
 			err := s.Send(shard.AppendRequest(shard.BeginRequests(nil), &q), nil)
 			for err == nil && answer.ID != id {
 				var frame []byte
@@ -93,10 +94,15 @@ func TestOldClientsAreToldToRebuild(t *testing.T) {
 			}
 			return answer
 		}
-		if p := do(1, lookup); p.Err != nil || len(p.Result.Rows) == 0 {
+		p := do(1, lookup)
+		if hint, ok := errors.AsType[*shard.NotLeaderError](p.Err); ok {
+			meta.Replica, meta.Term = hint.Leader.Replica, hint.Leader.Term
+			p = do(2, lookup)
+		}
+		if p.Err != nil || len(p.Result.Rows) == 0 {
 			t.Errorf("version %q: the lookup gives %d rows, %v", version, len(p.Result.Rows), p.Err)
 		}
-		err = do(2, shard.Command{Kind: shard.KindAllocate}).Err
+		err = do(3, shard.Command{Kind: shard.KindAllocate}).Err
 		switch denied, ok := errors.AsType[*shard.DeniedError](err); {
 		case release == "" && err != nil:
 			t.Errorf("version %q: %v", version, err)
