@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"fmt"
 	"strconv"
 
 	"google.golang.org/grpc/metadata"
@@ -44,17 +45,14 @@ func ToClusterVersion(field uint32) clusterversion.Version {
 	return clusterversion.FromNumber(uint64(field))
 }
 
-// CheckNodeVersion returns a shard.DeniedError if the answer is from a node of commit f564b88.
-// Such a node tells its incarnation, but not with its address.
+// CheckNodeVersion returns a shard.DeniedError if the answer is from a node whose binary is older than
+// clusterversion.OldestClient. The active version of its cluster does not matter.
 func CheckNodeVersion(r *kiloraftpb.InfoResponse) error {
-	if r.GetNewestClusterVersion() != 0 || r.GetIncarnation() == 0 {
+	newest := ToClusterVersion(r.GetNewestClusterVersion())
+	if newest >= clusterversion.OldestClient {
 		return nil
 	}
-	for _, n := range r.GetNodes() {
-		if n.GetNodeId() == r.GetNodeId() && n.GetIncarnation() == 0 {
-			return &shard.DeniedError{Reason: "the node runs Kiloraft 0.1.0 of commit f564b88, and this program supports cluster versions 1 to " + clusterversion.Newest.Describe() +
-				"; stop all nodes of that cluster, and start them with the new binary, which converts their stores"}
-		}
-	}
-	return nil
+	return &shard.DeniedError{Reason: fmt.Sprintf("the node's binary supports cluster versions up to %s, and this "+
+		"program needs %s; upgrade the nodes as docs/operating/upgrading.md describes, or use a program of the "+
+		"node's release", newest.Describe(), clusterversion.OldestClient.Describe())}
 }

@@ -116,8 +116,8 @@ func (p *process) compareClocks(unixNanos int64, asked time.Time) {
 	}
 }
 
-// askForClock is for a single backup, which writes no record. Earlier releases do not tell their time, and an expiry
-// does not rest on it alone, so a failure does no harm.
+// askForClock is for a single backup, which writes no record. An expiry does not rest on the cluster's time alone,
+// so a failure does no harm.
 func (p *process) askForClock(ctx context.Context) {
 	asked := time.Now()
 	status, _ := call(ctx, p.Cluster.Status, &pb.StatusRequest{})

@@ -6,11 +6,10 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
-	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/access/auth"
@@ -20,7 +19,6 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/backup/repository"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -45,12 +43,12 @@ func callWithin[Q, R any](ctx context.Context, timeout time.Duration, m method[Q
 	return res, err
 }
 
-// isUnknownMethod reports whether a node's binary is too old for a call.
-func isUnknownMethod(err error) bool { return status.Code(err) == codes.Unimplemented }
-
-func (p *process) readVersion(ctx context.Context) (clusterversion.Version, error) {
+func (p *process) checkVersion(ctx context.Context) error {
 	res, err := callWithin(ctx, bulkTimeout, p.Cluster.ListNodes, &pb.ListNodesRequest{})
-	return upgrade.Of(res.GetNodes()).Cluster.Active, err
+	if err != nil {
+		return fmt.Errorf("ask for the cluster version: %w", err)
+	}
+	return upgrade.RequireOldest("a backup", upgrade.Of(res.Nodes).Cluster)
 }
 
 func (p *process) readRecord(ctx context.Context) (recordState, error) {
@@ -90,7 +88,7 @@ func (p *process) readSettings(ctx context.Context) (repository.Section, error) 
 
 func (p *process) readLimits(ctx context.Context) (repository.Section, error) {
 	res, err := call(ctx, p.Cluster.ListLimits, &pb.ListLimitsRequest{WithoutUse: true})
-	if err != nil && !isUnknownMethod(err) { // a cluster with such a node has no limits
+	if err != nil {
 		return nil, err
 	}
 	var all []limits.Limit
@@ -106,9 +104,6 @@ func (p *process) readPolicy(ctx context.Context) (repository.Section, error) {
 		return repository.Policy{Skipped: true}, nil
 	}
 	res, err := call(ctx, p.Admin.ExportPolicy, &pb.ExportPolicyRequest{})
-	if isUnknownMethod(err) {
-		return repository.Policy{}, p.checkNoUsers(ctx)
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -117,22 +112,6 @@ func (p *process) readPolicy(ctx context.Context) (repository.Section, error) {
 		return nil, err
 	}
 	return repository.Policy{Policy: *policy}, nil
-}
-
-// checkNoUsers fails with ErrUsers if a cluster of older binaries has users or roles. Their hashes cannot be read there.
-func (p *process) checkNoUsers(ctx context.Context) error {
-	if p.version < clusterversion.V5 {
-		return nil
-	}
-	users, err := call(ctx, p.Auth.UserList, &etcdpb.AuthUserListRequest{})
-	if err != nil {
-		return err
-	}
-	roles, err := call(ctx, p.Auth.RoleList, &etcdpb.AuthRoleListRequest{})
-	if err == nil && len(users.Users)+len(roles.Roles) > 0 {
-		return ErrUsers
-	}
-	return err
 }
 
 // errShardsMissing is passing: a listing is put together from reports of different moments.

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/backup/location"
 	"github.com/kiloraft/kiloraft/backup/repository"
@@ -22,16 +20,12 @@ const DefaultKeep = 7 * 24 * time.Hour
 
 // Errors of Run besides those of the cluster, the location and repository.Create.
 var (
-	// ErrNotFinalized refuses a continuous backup before cluster version 6. A single backup works.
-	ErrNotFinalized = errors.New("a continuous backup needs cluster version 6")
 	// ErrOtherLocation refuses a second continuous backup. Stop the first, or take a single one.
 	ErrOtherLocation = errors.New("the cluster is backed up to another location")
 	// ErrChainMissing refuses a location that lacks the files of the cluster's backup. Mount it, or stop that backup.
 	ErrChainMissing = errors.New("the location lacks the backup that the cluster has recorded")
 	// ErrRestoring refuses a single backup during a restore. A continuous one waits.
 	ErrRestoring = errors.New("the cluster is being restored")
-	// ErrUsers refuses a single backup that would lack users. Upgrade the binaries of the nodes, or use Config.SkipUsers.
-	ErrUsers = errors.New("the cluster has users or roles, and its nodes are too old to export them")
 )
 
 // Config configures a backup.
@@ -40,7 +34,6 @@ type Config struct {
 	// The services should turn to another node if one fails. Every call has a deadline, and may be repeated.
 	Admin   pb.AdminClient
 	Cluster pb.ClusterClient
-	Auth    etcdpb.AuthClient // asked only if the nodes cannot export their users
 
 	Location location.Location
 	Key      *repository.Key // nil: no encryption

@@ -1,7 +1,7 @@
 // Package backup is the process behind `kiloraft backup run`. It is a client of the cluster, and writes to a repository (package
 // repository) in a folder or on S3 (package location).
 //
-//	result, err := backup.Run(ctx, backup.Config{Client: c, Admin: admin, Cluster: cluster, Auth: auth, Location: l})
+//	result, err := backup.Run(ctx, backup.Config{Client: c, Admin: admin, Cluster: cluster, Location: l})
 //
 // # The simple case
 //
@@ -14,7 +14,7 @@
 //	clock.go        the time of the timestamps, checked against the cluster's at each write of the record
 //	audit.go        between full backups: check that the files which a restore needs are still there
 //
-// A single backup is a chain of its own that ends with its first full backup. It needs no record, and works with older nodes.
+// A single backup is a chain of its own that ends with its first full backup. It needs no record.
 //
 // # The record
 //

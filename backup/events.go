@@ -10,7 +10,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/backup/repository"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/router"
@@ -105,10 +104,8 @@ func (l *eventLog) collect(ctx context.Context) error {
 }
 
 func (l *eventLog) openWatch() (watch, error) {
-	options := router.WatchOptions{Span: shard.UserSpan(), After: l.closedUpTo(), BufferBytes: l.Tuning.WatchBytes, Fragments: true, AskInterval: askInterval}
-	if l.version >= clusterversion.V6 {
-		options.Flags = shard.WatchBatched
-	}
+	options := router.WatchOptions{Span: shard.UserSpan(), After: l.closedUpTo(), BufferBytes: l.Tuning.WatchBytes, Fragments: true, AskInterval: askInterval,
+		Flags: shard.WatchBatched}
 	w, err := l.Client.Router().Watch(options)
 	if err == nil {
 		w.RequestProgress(max(l.timestamps.reached(0), 1))

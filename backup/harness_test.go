@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -77,7 +76,7 @@ func (c interceptedConn) Invoke(ctx context.Context, method string, request, res
 }
 
 func connect(cfg *Config, conn grpc.ClientConnInterface) {
-	cfg.Admin, cfg.Cluster, cfg.Auth = pb.NewAdminClient(conn), pb.NewClusterClient(conn), etcdpb.NewAuthClient(conn)
+	cfg.Admin, cfg.Cluster = pb.NewAdminClient(conn), pb.NewClusterClient(conn)
 }
 
 // config returns a configuration with short intervals and small files. Nothing is listed twice, and no standby loses patience.

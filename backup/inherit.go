@@ -11,7 +11,7 @@ import (
 // inherit opens the repository of another cluster, if this one was restored from it, or forced out of that cluster.
 func (p *process) inherit(ctx context.Context) (*repository.Repository, error) {
 	res, err := call(ctx, p.Admin.GetRestore, &pb.GetRestoreRequest{})
-	if err != nil && !isUnknownMethod(err) {
+	if err != nil {
 		return nil, fmt.Errorf("ask what the cluster was restored from: %w", err)
 	}
 	origin := repository.ParseOrigin(res.GetRestore().GetIdentity())

@@ -2,12 +2,9 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/backup/repository"
@@ -21,8 +18,6 @@ const (
 	// fewLeases is the number of a file's leases up to which the cluster is asked for all. An ID may be granted again with another
 	// TTL and owner. For more, answers are reused for Tuning.ListInterval.
 	fewLeases = 256
-	// oldLeaseCallsMax bounds the questions in flight to nodes that answer only for one lease at a time.
-	oldLeaseCallsMax = 16
 )
 
 // leaseCache remembers what the cluster has said of leases. It is safe for concurrent use.
@@ -107,9 +102,6 @@ func (p *process) readLeases(ctx context.Context, ids []client.LeaseID) ([]repos
 		request.Ids = append(request.Ids, uint64(id))
 	}
 	res, err := call(ctx, p.Admin.ExportLeases, request)
-	if isUnknownMethod(err) {
-		return p.readLeasesOfOldNodes(ctx, ids)
-	}
 	return appendGranted(nil, res.GetLeases()), err
 }
 
@@ -117,9 +109,6 @@ func (p *process) listLeases(ctx context.Context) (repository.Section, error) {
 	var leases repository.Leases
 	for first := uint64(0); ; {
 		res, err := call(ctx, p.Admin.ExportLeases, &pb.ExportLeasesRequest{FirstId: first})
-		if isUnknownMethod(err) {
-			return p.listLeasesOfOldNodes(ctx)
-		}
 		if err != nil {
 			return nil, err
 		}
@@ -136,40 +125,4 @@ func appendGranted(leases []repository.Lease, granted []*pb.GrantedLease) []repo
 		leases = append(leases, repository.Lease{ID: client.LeaseID(l.Id), TTL: time.Duration(l.TtlNanos), Owner: l.Owner})
 	}
 	return leases
-}
-
-// readLeasesOfOldNodes is readLeases for binaries without Admin.ExportLeases. They tell no owners, and their users are not backed up.
-func (p *process) readLeasesOfOldNodes(ctx context.Context, ids []client.LeaseID) ([]repository.Lease, error) {
-	ctx, cancel := context.WithTimeout(ctx, bulkTimeout)
-	defer cancel()
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(oldLeaseCallsMax)
-	leases := make([]repository.Lease, len(ids))
-	for i, id := range ids {
-		group.Go(func() error {
-			l, err := p.Client.TimeToLive(ctx, id)
-			if errors.Is(err, client.ErrLeaseNotFound) {
-				return nil
-			}
-			leases[i] = repository.Lease{ID: id, TTL: l.TTL}
-			return err
-		})
-	}
-	err := group.Wait()
-	return slices.DeleteFunc(leases, func(l repository.Lease) bool { return l.TTL == 0 }), err
-}
-
-func (p *process) listLeasesOfOldNodes(ctx context.Context) (repository.Section, error) {
-	ctx, cancel := context.WithTimeout(ctx, bulkTimeout)
-	defer cancel()
-	var leases repository.Leases
-	for l, err := range p.Client.Leases(ctx) {
-		if err != nil {
-			return nil, err
-		}
-		if !l.Ending {
-			leases = append(leases, repository.Lease{ID: l.ID, TTL: l.TTL})
-		}
-	}
-	return leases, nil
 }

@@ -49,7 +49,7 @@ func (r *retrier) do(ctx context.Context, task string, try func(context.Context)
 			err = context.Cause(ctx)
 		case err == nil, isBreak(err), errors.Is(err, errRecordLost):
 		case errors.Is(err, client.ErrClosed), errors.Is(err, location.ErrTooLarge),
-			!r.forever.Load() && (retry.IsFinal(err) || errors.Is(err, ErrUsers) || time.Since(began) > oncePatience):
+			!r.forever.Load() && (retry.IsFinal(err) || time.Since(began) > oncePatience):
 			err = fmt.Errorf("%s: %w", task, err)
 		default:
 			r.failed(f, err)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/backup/repository"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -17,8 +16,7 @@ import (
 type process struct {
 	Config
 	retry      *retrier
-	clock      *clock                 // Config.now reads it
-	version    clusterversion.Version // that was active at the start
+	clock      *clock // Config.now reads it
 	repository *repository.Repository
 	leases     leaseCache
 }
@@ -62,20 +60,14 @@ func withoutTask(err error) error {
 
 // start checks all that can be known beforehand, and opens the repository. It returns the cluster's record.
 func (p *process) start(ctx context.Context) (record recordState, err error) {
-	if p.version, err = p.readVersion(ctx); err != nil {
-		return record, fmt.Errorf("ask for the cluster version: %w", err)
+	if err := p.checkVersion(ctx); err != nil {
+		return record, err
 	}
-	if p.version >= clusterversion.V6 {
-		if err := p.awaitRestore(ctx); err != nil {
-			return record, err
-		}
-		if record, err = p.readRecord(ctx); err != nil {
-			return record, fmt.Errorf("read the record of the backup: %w", err)
-		}
-	} else if !p.Once {
-		return record, fmt.Errorf("%w, and version %d is active: upgrade all nodes and run "+
-			"`kiloraft upgrade finalize`; until then, pass --once to take a one-time backup",
-			ErrNotFinalized, p.version)
+	if err := p.awaitRestore(ctx); err != nil {
+		return record, err
+	}
+	if record, err = p.readRecord(ctx); err != nil {
+		return record, fmt.Errorf("read the record of the backup: %w", err)
 	}
 	if _, err := p.readRevision(ctx); errors.Is(err, shard.ErrStandby) {
 		return record, errors.New("the cluster is a standby; back up its source, or this cluster after its promotion")

@@ -11,15 +11,11 @@ import (
 	"time"
 
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/backup/location"
 	"github.com/kiloraft/kiloraft/backup/location/locationtest"
 	"github.com/kiloraft/kiloraft/backup/repository"
-	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 )
@@ -68,11 +64,10 @@ func TestStartIsRefusedWithTheCause(t *testing.T) {
 	}
 }
 
-// The shard's last write is older than the backup, so its latest state is of an earlier revision. From cluster version 6 on it is
-// that only on a node that has not heard of the newest one.
+// The shard's last write is older than the backup, so its latest state may be of an earlier revision.
 func TestOnceCopiesRangesAtFreshRevisions(t *testing.T) {
 	t.Parallel()
-	h := newHarness(t, clustertest.Config{Version: clusterversion.V5})
+	h := newHarness(t, clustertest.Config{})
 	h.write(100)
 	must(h.admin.AdvanceRevision(h.ctx, &pb.AdvanceRevisionRequest{Revision: 5000}))
 	want := h.read(0)
@@ -118,50 +113,17 @@ func TestOnceExpiresOldOnesAndSparesTheContinuousBackup(t *testing.T) {
 	}
 }
 
-func TestOnceWithOlderNodes(t *testing.T) {
+func TestOnceMaySkipUsers(t *testing.T) {
 	t.Parallel()
-	for _, version := range []clusterversion.Version{clusterversion.V1, clusterversion.V5} {
-		t.Run(fmt.Sprint(version), func(t *testing.T) {
-			t.Parallel()
-			h := newHarness(t, clustertest.Config{Shards: 2, Version: version})
-			oldBinary := func(cfg *Config) {
-				connect(cfg, interceptedConn{h.conn, func(method string) error {
-					if strings.HasPrefix(method, "Export") || strings.Contains(method, "Backup") || strings.Contains(method, "Restore") {
-						return status.Error(codes.Unimplemented, "unknown method")
-					}
-					return nil
-				}})
-			}
-			_, err := Run(h.ctx, h.config(oldBinary))
-			if !errors.Is(err, ErrNotFinalized) || !strings.Contains(err.Error(), "`kiloraft upgrade finalize`") || !strings.Contains(err.Error(), "--once") {
-				t.Errorf("a continuous backup: %v", err)
-			}
-
-			h.write(50)
-			lease := must(h.client.Grant(h.ctx, time.Hour))
-			must(h.client.Put(h.ctx, key(0), nil, client.WithLease(lease.ID)))
-			_, err = Run(h.ctx, h.config(once, oldBinary))
-			h.check(err)
-			h.expectWhole()
-			if _, _, leases := h.restore(repository.Goal{}); !slices.Equal(leases, repository.Leases{{ID: lease.ID, TTL: time.Hour}}) {
-				t.Errorf("the leases are %+v", leases)
-			}
-			if version < clusterversion.V5 {
-				return
-			}
-
-			must(etcdpb.NewAuthClient(h.conn).RoleAdd(h.ctx, &etcdpb.AuthRoleAddRequest{Name: "reader"}))
-			if _, err := Run(h.ctx, h.config(once, oldBinary)); !errors.Is(err, ErrUsers) {
-				t.Errorf("with a role: %v", err)
-			}
-			for roles, change := range []func(*Config){func(cfg *Config) { oldBinary(cfg); cfg.SkipUsers = true }, func(*Config) {}} {
-				result, err := Run(h.ctx, h.config(once, change))
-				h.check(err)
-				plan, _, _ := h.restore(repository.Goal{Chain: result.Chain})
-				if noted := strings.Contains(fmt.Sprint(plan.Notes), "without users"); len(plan.Policy.Roles) != roles || noted != (roles == 0) {
-					t.Errorf("the roles are %v, want %d; the notes are %q", plan.Policy.Roles, roles, plan.Notes)
-				}
-			}
-		})
+	h := newHarness(t, clustertest.Config{})
+	must(etcdpb.NewAuthClient(h.conn).RoleAdd(h.ctx, &etcdpb.AuthRoleAddRequest{Name: "reader"}))
+	for roles, skip := range []bool{true, false} {
+		result, err := Run(h.ctx, h.config(once, func(cfg *Config) { cfg.SkipUsers = skip }))
+		h.check(err)
+		plan, _, _ := h.restore(repository.Goal{Chain: result.Chain})
+		noted := strings.Contains(fmt.Sprint(plan.Notes), "without users")
+		if len(plan.Policy.Roles) != roles || noted != skip {
+			t.Errorf("the roles are %v, want %d; the notes are %q", plan.Policy.Roles, roles, plan.Notes)
+		}
 	}
 }

@@ -17,7 +17,6 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/backup/location/locationtest"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/node/offline"
 	"github.com/kiloraft/kiloraft/shard"
@@ -179,16 +178,6 @@ func TestHoldRunsOut(t *testing.T) {
 	h.start()
 	if b := h.awaitRestorable(); !strings.Contains(b.Trouble, "has discarded events") {
 		t.Errorf("the next owner has forgotten the cause: {%v}", b)
-	}
-}
-
-// Older nodes could not read the record.
-func TestBreakIsNotMarkedBeforeVersion8(t *testing.T) {
-	t.Parallel()
-	h := newHarness(t, clustertest.Config{Version: clusterversion.V7})
-	res := must(h.admin.UpdateBackup(h.ctx, &pb.UpdateBackupRequest{Backup: &pb.Backup{Trouble: "t", TroubleIsBreak: true}}))
-	if !res.Updated || res.Backup.TroubleIsBreak {
-		t.Errorf("the answer is {%v}", res)
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -239,7 +238,7 @@ func (c *Client) smallBatch(ctx context.Context, b *BatchRequest, o callOptions)
 	if err != nil {
 		return BatchResult{}, err
 	}
-	res, err := c.writeBatch(ctx, cmd, o)
+	res, err := c.write(ctx, newCall(nil), cmd, o)
 	if err != nil {
 		return BatchResult{}, err
 	}
@@ -262,20 +261,9 @@ func (c *Client) smallBatch(ctx context.Context, b *BatchRequest, o callOptions)
 	return out, nil
 }
 
-// isLong reports whether the batch needs cluster version 11 for its length.
+// isLong reports whether the batch has more than shard.BatchOpsMax compares and operations.
 func (b *BatchRequest) isLong() bool {
 	return len(b.Compares)+len(b.Then)+len(b.Else) > shard.BatchOpsMax
-}
-
-// writeBatch sends the command of a batch. If that is too long for the cluster's version, it is refused like any batch
-// that is too large. An older node would call it malformed.
-func (c *Client) writeBatch(ctx context.Context, cmd *shard.Command, o callOptions) (shard.Result, error) {
-	res, err := c.write(ctx, newCall(nil), cmd, o)
-	if n := len(cmd.Compares) + len(cmd.Then) + len(cmd.Else); n > shard.BatchOpsMax && shard.RefusedAsTooNew(err) {
-		err = shard.InputBatch.Invalidf("has %s compares and operations, the limit is %s before cluster version 11; "+
-			"upgrade all nodes, then run `kiloraft upgrade finalize`", words.Count(n), words.Count(shard.BatchOpsMax))
-	}
-	return res, err
 }
 
 // command returns the command of a batch, with full keys.

@@ -36,11 +36,7 @@ func (c *Client) enlarge(ctx context.Context, b *BatchRequest, o callOptions, re
 	if o.operation != nil || !b.has(shard.KindDeleteRange) {
 		return BatchResult{}, refusal
 	}
-	res, err := c.largeBatch(ctx, b, o)
-	if shard.RefusedAsTooNew(err) {
-		return BatchResult{}, refusal
-	}
-	return res, err
+	return c.largeBatch(ctx, b, o)
 }
 
 // largeBatch carries out a batch in its large form. If only the answer fails, the result has the revision.
@@ -52,7 +48,7 @@ func (c *Client) largeBatch(ctx context.Context, b *BatchRequest, o callOptions)
 	if err != nil {
 		return BatchResult{}, err
 	}
-	res, err := c.writeBatch(ctx, cmd, o)
+	res, err := c.write(ctx, newCall(nil), cmd, o)
 	if err != nil {
 		return BatchResult{}, err
 	}

@@ -1,12 +1,9 @@
 package client
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"fmt"
 
-	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -36,15 +33,12 @@ func (c *Client) deleteRange(ctx context.Context, start, end []byte, opts []Call
 	if err != nil {
 		return done, err
 	}
-	span, err := userSpan(start, end)
-	if err != nil {
+	if _, err := userSpan(start, end); err != nil {
 		return done, err
 	}
 	small, err := c.deleteSmallRange(ctx, start, end, o, &done)
 	if err == nil && !small {
-		if err = c.deleteLargeRange(ctx, start, end, o, &done); shard.RefusedAsTooNew(err) {
-			return c.deleteInPieces(ctx, span, &o, done)
-		}
+		err = c.deleteLargeRange(ctx, start, end, o, &done)
 	}
 	if err == nil && o.progress != nil {
 		o.progress(done)
@@ -58,47 +52,6 @@ func (c *Client) deleteLargeRange(ctx context.Context, start, end []byte, o call
 		done.Deleted, done.Next = uint64(res.Results[0].Deleted), nil
 	}
 	return err
-}
-
-// deleteInPieces is for a cluster before version 6. It adds to done what it removes.
-func (c *Client) deleteInPieces(ctx context.Context, rest shard.Span, o *callOptions, done DeleteRangeResult) (DeleteRangeResult, error) {
-	routing := o.routerOptions()
-	for more := bytes.Compare(rest.Start, rest.End) < 0; more; {
-		// A scan fixes the bounds of the piece. So every attempt is about the same few keys of
-		// one shard, and looks for earlier attempts only among those.
-		page, err := c.do(ctx, newCall(nil), &shard.Command{Kind: shard.KindScan, Start: rest.Start, End: rest.End, Limit: shard.DeleteRangeMax, KeysOnly: true}, &router.Options{})
-		if err != nil {
-			return done, err
-		}
-		if err := checkPage(&page, rest, false); err != nil {
-			return done, err
-		}
-		if n := len(page.Rows); n > 0 {
-			piece := shard.Span{Start: page.Rows[0].Key, End: append(bytes.Clone(page.Rows[n-1].Key), 0)}
-			err := c.deletePiece(ctx, piece, &routing, &done)
-			if errors.Is(err, shard.ErrRangeTooWide) && !errors.Is(err, shard.ErrUndetermined) {
-				// Keys were written and removed there since the scan. Another scan, from the
-				// first key that is left, ends earlier.
-				rest.Start = shard.UserKey(done.Next)
-				continue
-			}
-			if err != nil {
-				return done, err
-			}
-		}
-		more = page.Resume != nil && bytes.Compare(page.Resume, rest.End) < 0
-		if more {
-			rest.Start = page.Resume
-			done.Next = rest.Start[1:]
-		} else {
-			done.Next = nil
-		}
-		if o.progress != nil {
-			o.progress(done)
-		}
-	}
-	done.Next = nil
-	return done, nil
 }
 
 // deleteSmallRange removes all keys of a range by a small batch, unless there are too many of them.
@@ -122,26 +75,4 @@ func (c *Client) deleteSmallRange(ctx context.Context, start, end []byte, o call
 	}
 	done.Next = nil
 	return true, nil
-}
-
-// deletePiece removes the keys of a span. That takes one command, unless the shard was split or
-// keys were written there since the scan.
-func (c *Client) deletePiece(ctx context.Context, span shard.Span, routing *router.Options, done *DeleteRangeResult) error {
-	for bytes.Compare(span.Start, span.End) < 0 {
-		done.Next = span.Start[1:]
-		res, err := c.do(ctx, newCall(nil), &shard.Command{Kind: shard.KindDeleteRange, Start: span.Start, End: span.End, Limit: shard.DeleteRangeMax}, routing)
-		if err != nil {
-			return err
-		}
-		done.Deleted += res.Count
-		done.Revision = max(done.Revision, res.Revision)
-		if res.Resume == nil {
-			return nil
-		}
-		if bytes.Compare(res.Resume, span.Start) <= 0 || bytes.Compare(res.Resume, span.End) > 0 {
-			return fmt.Errorf("%w: a delete-range that resumes outside its range", shard.ErrMalformed)
-		}
-		span.Start = res.Resume
-	}
-	return nil
 }

@@ -85,9 +85,4 @@
 // The client connects to each node at the address that the node advertises. If that fails, the node behind an endpoint
 // relays the connection, so an endpoint may be a load balancer or a forwarded port. The nodes' certificates must then name
 // the endpoint's host, too.
-//
-// # Deprecated names
-//
-// Core, Dialer and the other names that are marked so are for programs of earlier releases. Package router has what
-// they stand for.
 package client

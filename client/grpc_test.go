@@ -16,6 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/client/clienttest"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"
@@ -37,7 +38,8 @@ type stub struct {
 
 func (s *stub) Info(context.Context, *kiloraftpb.InfoRequest) (*kiloraftpb.InfoResponse, error) {
 	info := s.cluster.Info(s.node)
-	m := &kiloraftpb.InfoResponse{ClusterId: info.Cluster[:], NodeId: uint64(info.Node), Meta: api.FromDescriptor(&info.Meta), MetaLeaderNode: uint64(info.MetaLeader)}
+	m := &kiloraftpb.InfoResponse{ClusterId: info.Cluster[:], NodeId: uint64(info.Node), Meta: api.FromDescriptor(&info.Meta), MetaLeaderNode: uint64(info.MetaLeader),
+		NewestClusterVersion: uint32(clusterversion.Newest)}
 	for i := range s.cluster.Nodes {
 		m.Nodes = append(m.Nodes, &kiloraftpb.NodeAddress{NodeId: uint64(i + 1), Address: info.Nodes[shard.NodeID(i+1)]})
 	}

@@ -3,13 +3,10 @@ package client_test
 import (
 	"errors"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
@@ -56,14 +53,4 @@ func TestLongBatches(t *testing.T) {
 		}
 		return err
 	})), n, n+1)
-}
-
-func TestLongBatchesWaitForClusterVersion11(t *testing.T) {
-	t.Parallel()
-	r := largeRange{Client: clustertest.Start(t, clustertest.Config{Version: clusterversion.V10}).Client(), t: t}
-	_, err := r.Batch(t.Context(), r.longBatch(334))
-	if shard.RefusedInput(err) != shard.InputBatch || !strings.Contains(err.Error(), "upgrade finalize") {
-		t.Errorf("1,002 compares and operations: %v", err)
-	}
-	r.expect(must(r.Batch(t.Context(), r.longBatch(333))).Revision, 0, 333)
 }

@@ -39,9 +39,6 @@ func (c *Client) MultiGet(ctx context.Context, keys [][]byte, opts ...CallOption
 				err = &OpError{Op: "get", Key: keys[i], Err: e}
 			case e == nil && res.Found:
 				found[i].Value, found[i].Revision, found[i].KeyMeta = res.Value, res.Revision, res.KeyMeta
-				if o.keysOnly {
-					found[i].Value = nil // an older node sends it
-				}
 			}
 		}}
 	m.run(ctx, len(keys))

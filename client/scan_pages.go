@@ -103,9 +103,6 @@ func (s *scan) readStale(ctx context.Context, yield func([]shard.Row) bool) (mor
 	cmd := s.command(s.unread, min(s.rowsLeft, s.pageRows), min(s.bytesLeft, shard.PageBytesMax))
 	cmd.AnyReplica, cmd.Stale = true, true
 	res, err := s.c.do(ctx, newCall(nil), &cmd, &router.Options{})
-	if lacksStaleReads(err) {
-		return s.readLatest(ctx, yield)
-	}
 	if err == nil {
 		err = checkPage(&res, s.unread, s.o.Reverse)
 	}

@@ -86,8 +86,7 @@ func (tx *Tx) nameDelete(key []byte) {
 }
 
 // send sends the writes with the compares of a batch. The keys of the deleted spans are named as long as a batch takes
-// that: later writes may cut a span into more pieces than it has keys. But a form that every cluster version takes is
-// preferred.
+// that: later writes may cut a span into more pieces than it has keys. But a batch that is not long is preferred.
 func (tx *Tx) send(b *BatchRequest) (BatchResult, error) {
 	b.Then = tx.writesIn(nil, nil)
 	if tx.deleted.IsEmpty() {

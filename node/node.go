@@ -240,7 +240,7 @@ func New(cfg Config) (*Node, error) {
 	n.paths = peers.NewPaths(links.Config{Node: cfg.Identity.Node, Locality: cfg.Locality, Env: cfg.Env, Queue: n.queue,
 		Dialer: cfg.Links, Logger: cfg.Logger})
 	ownWrites := new(ownwrites.Log)
-	heardPolicy := policyseq.NewHeard(n.gate(), func() { n.policy.queue.Submit(n.policy.catchUp) })
+	heardPolicy := policyseq.NewHeard(func() { n.policy.queue.Submit(n.policy.catchUp) })
 	n.router = router.New(router.Config{
 		Env: cfg.Env, Dialer: cfg.Dialer, Endpoints: n.endpoints(), Cluster: cfg.Identity.Cluster, Logger: cfg.Logger,
 		Timeout: n.requestTimeout(), DirectOnly: true,

@@ -377,7 +377,7 @@ func nodeConfig(e env.Env, engine *storage.Engine, revisions RevisionClient, poo
 		OwnWrites:    new(ownwrites.Log),
 		Overload:     &overload.Monitor{Now: env.Stopwatch(e)},
 		Rates:        ratelimit.New(e.Now, nil),
-		HeardPolicy:  policyseq.NewHeard(engine.Gate(), func() {}),
+		HeardPolicy:  policyseq.NewHeard(func() {}),
 		Quarantine:   new(quarantine.Set),
 		MayBeStandby: new(atomic.Bool),
 

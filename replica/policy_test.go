@@ -11,7 +11,7 @@ import (
 
 // ErrOutdated lets the next attempt pass unchecked, so a leader that may be deposed must not send it.
 func TestOnlyAConfirmedLeaderRefusesACompactionAsOutdated(t *testing.T) {
-	heard := policyseq.NewHeard(nil, func() {})
+	heard := policyseq.NewHeard(func() {})
 	h := newTestStore(t, func(c *Config) { c.HeardPolicy = heard })
 	h.addShard(shard.MetaID, "\x01", "\x02")
 	heard.Raise(6)
@@ -42,7 +42,7 @@ func (c *callerUnder) Recheck() (uint64, error) { return c.sequence, nil }
 
 // Clients do not know ErrOutdated.
 func TestAnOutdatedCompactionOfAUsersStreamIsDropped(t *testing.T) {
-	heard := policyseq.NewHeard(nil, func() {})
+	heard := policyseq.NewHeard(func() {})
 	h := newTestStore(t, func(c *Config) { c.HeardPolicy = heard })
 	h.addShard(shard.MetaID, "\x01", "\x02")
 	heard.Raise(6)

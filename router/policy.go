@@ -21,9 +21,9 @@ type callerCheck struct {
 	required uint64           // that the node had heard of when an attempt was refused as outdated; 0: none was
 }
 
-// callerOf returns the user of a write, if the cluster has users and its leaders know sequence numbers.
+// callerOf returns the user of a write, if the cluster has users.
 func (r *Router) callerOf(q *Request, options *Options) policyseq.Caller {
-	if options.OnBehalfOf == nil || !q.mayWrite || r.cfg.HeardPolicy.ToSend() == 0 {
+	if options.OnBehalfOf == nil || !q.mayWrite || r.cfg.HeardPolicy.Sequence() == 0 {
 		return nil
 	}
 	caller, _ := options.OnBehalfOf.Value(policyseq.ContextKey{}).(policyseq.Caller)

@@ -20,7 +20,6 @@ import (
 	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/placement/catalog"
@@ -52,7 +51,7 @@ func startUnreadChanges(t *testing.T) *unreadChanges {
 	cputest.Long(t)
 	t.Parallel()
 	started := make(chan *node.Node, 1)
-	x := &unreadChanges{t: t, heard: policyseq.NewHeard(clusterversion.NewGate(clusterversion.Initial), func() {})}
+	x := &unreadChanges{t: t, heard: policyseq.NewHeard(func() {})}
 	x.address = addressOf(startServerWith(t, 2, func(c *Config) {
 		c.observe = func(_ *grpc.Server, n any) { started <- n.(*node.Node) }
 	}))

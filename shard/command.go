@@ -18,7 +18,7 @@ const (
 	KindDelete        Kind = 2 // Key
 	KindIncrement     Kind = 3 // Key, Delta; system keyspace only
 	KindCompareAndPut Kind = 4 // Key, Expect or ExpectAbsent, Value or Delete; system keyspace only
-	KindGet           Kind = 5 // Key, Revision, KeysOnly (which a node before release 0.14.0 ignores)
+	KindGet           Kind = 5 // Key, Revision, KeysOnly
 	KindScan          Kind = 6 // Start, End, Limit, Bytes, Reverse, KeysOnly, CountOnly, Revision
 	KindBatch         Kind = 7 // Compares, Then, Else; user keyspace only
 	// KindDeleteRange deletes the first Limit keys in [Start, End) that have a value, at one
@@ -68,34 +68,11 @@ const (
 	KindForget Kind = 20
 )
 
-// ClusterVersion returns the cluster version that introduced the command: its kind, and every flag and
-// field that it uses. A leader refuses the command until that version is active. A golden file has them all.
+// ClusterVersion returns the cluster version that introduced the command: its kind, and every flag and field that it
+// uses. It is at least clusterversion.Oldest. A leader refuses the command until that version is active. A golden file
+// has them all.
 func (c *Command) ClusterVersion() clusterversion.Version {
-	if c.Kind == KindAttaching || c.Kind == KindMayAttach {
-		return clusterversion.V15
-	}
-	if c.Watch&WatchOmitValues != 0 {
-		return clusterversion.V13
-	}
-	if c.Leases != nil && c.Leases.Ending {
-		return clusterversion.V12
-	}
-	if c.Leases != nil && c.Leases.hasSearchOptions() {
-		return clusterversion.V11
-	}
-	if c.Leases != nil && (c.Leases.User != "" || c.Leases.Ownerless) {
-		return clusterversion.V5
-	}
-	if c.isLong() || c.anyOp(func(o *BatchOp) bool { return o.Kind == KindDeleteIfPresent }) {
-		return clusterversion.V11
-	}
-	if c.DeletesAll() || c.Transaction != nil && len(c.Transaction.Parts) > TransactionShardsMax {
-		return clusterversion.V6
-	}
-	if c.Watch&WatchBatched != 0 || c.Mergeable {
-		return clusterversion.V6
-	}
-	return max(kinds[c.Kind].since, clusterversion.V1)
+	return max(kindsSince[c.Kind], clusterversion.Oldest)
 }
 
 // StoresValue reports whether the command may store a value. Others only delete or read.
@@ -203,8 +180,7 @@ type Command struct {
 	// AtNewest lets the leader of a get without a Revision ask for the cluster's newest one, and read at it.
 	AtNewest bool
 	// Poll marks a read that a node will soon repeat, or whose result a write will check. The leader's lease confirms
-	// it, so its result may be outdated. It is sent from cluster version 13 on. It never enters the log, and earlier
-	// binaries ignore it.
+	// it, so its result may be outdated. It never enters the log.
 	Poll     bool
 	Revision Revision // 0: the latest state
 

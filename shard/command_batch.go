@@ -216,7 +216,7 @@ func (c *Command) NewestCompared() (newest Revision) {
 // elements returns the number of compares and operations.
 func (c *Command) elements() int { return len(c.Compares) + len(c.Then) + len(c.Else) }
 
-// isLong reports whether a batch has more elements than cluster version 10 takes.
+// isLong reports whether a batch has so many elements that its shares need a bound.
 func (c *Command) isLong() bool { return c.elements() > BatchOpsMax }
 
 // checkBatch refuses a batch without operations, one that is too large, and one whose outcome

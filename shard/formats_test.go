@@ -61,7 +61,7 @@ func TestFormatOfSearchOptions(t *testing.T) {
 	c := Command{Kind: KindFindLeased, Leases: q}
 	var got Command
 	err := DecodeCommand(s.Bytes("search", AppendCommand(nil, &c)), &got)
-	if err != nil || !sameCommand(&got, &c) || got.Check() != nil || got.ClusterVersion() != clusterversion.V11 {
+	if err != nil || !sameCommand(&got, &c) || got.Check() != nil {
 		t.Errorf("decoded %+v, %v", got.Leases, err)
 	}
 	res := LeaseResult{Keys: []LeasedKey{{Lease: 300, Key: []byte("\x02a"), Revision: 399}}}
@@ -76,7 +76,7 @@ func TestFormatOfSearchForEndingLeases(t *testing.T) {
 	c := Command{Kind: KindFindLeased, Leases: &LeaseRequest{IDs: []LeaseID{300}, Closed: 400, Ending: true}}
 	var got Command
 	err := DecodeCommand(s.Bytes("search", AppendCommand(nil, &c)), &got)
-	if err != nil || !sameCommand(&got, &c) || got.Check() != nil || got.ClusterVersion() != clusterversion.V12 {
+	if err != nil || !sameCommand(&got, &c) || got.Check() != nil {
 		t.Errorf("decoded %+v, %v", got.Leases, err)
 	}
 	for revision, name := range []string{"slow spans", "slow spans and revisions"} {
@@ -170,8 +170,7 @@ func TestFormatOfPolicySequences(t *testing.T) {
 	if sent, err := DecodeError(refusal); sent != policyseq.ErrOutdated {
 		t.Errorf("decoded %v, %v", sent, err)
 	}
-	active := clusterversion.State{Newest: clusterversion.V13, Minimum: clusterversion.V13, Active: clusterversion.V13}
-	sender := policyseq.Sender{Heard: policyseq.NewHeard(clusterversion.NewGate(active), func() {})}
+	sender := policyseq.Sender{Heard: policyseq.NewHeard(func() {})}
 	sender.Heard.Raise(300)
 	if sequence, err := policyseq.DecodeFrame(s.Bytes("frame", sender.TakeFrame())); sequence != 300 || err != nil {
 		t.Errorf("decoded %d, %v", sequence, err)
@@ -254,9 +253,12 @@ func TestAcceptedCommandsHaveTheirClusterVersion(t *testing.T) {
 	})...)
 
 	versions := l.Check()
-	for n, entry := range kinds {
-		if want := versions[fmt.Sprintf("declared kind %d", n)]; entry.since != want {
-			t.Errorf("kind %d is declared since cluster version %d, and the table of kinds says %d (0: not at all)", n, want, entry.since)
+	for n := range kinds {
+		since, declared := versions[fmt.Sprintf("declared kind %d", n)]
+		c := Command{Kind: Kind(n)}
+		if declared != (c.Kind.Name() != "") || c.ClusterVersion() != max(since, clusterversion.Oldest) {
+			t.Errorf("kind %d is declared since cluster version %d (0: not at all); the tables have %q and %d",
+				n, since, c.Kind.Name(), c.ClusterVersion())
 		}
 	}
 	for _, a := range accepted {
@@ -264,7 +266,7 @@ func TestAcceptedCommandsHaveTheirClusterVersion(t *testing.T) {
 		if err := DecodeCommand(a.Input, &c); err != nil {
 			t.Fatal(err)
 		}
-		if want, listed := versions[a.Line]; listed && c.ClusterVersion() != want {
+		if want, listed := versions[a.Line]; listed && c.ClusterVersion() != max(want, clusterversion.Oldest) {
 			t.Errorf("%q is of cluster version %d, and Command.ClusterVersion returns %d for %x", a.Line, want, c.ClusterVersion(), a.Input)
 		}
 	}

@@ -35,13 +35,6 @@ func (i Input) Invalidf(format string, args ...any) error {
 	return &InvalidError{Field: inputFields[i], Reason: fmt.Sprintf(format, args...)}
 }
 
-// RefusedAsTooNew reports whether a valid command was refused because the cluster's version is not active yet, or because a node's
-// binary cannot decode it. Nothing was written.
-func RefusedAsTooNew(err error) bool {
-	invalid, ok := errors.AsType[*InvalidError](err)
-	return !errors.Is(err, ErrUndetermined) && (ok && invalid.Field == "command" || errors.Is(err, ErrMalformed))
-}
-
 // RefusedInput returns the input that err refuses. ErrRangeTooWide refuses a batch. Unless the result is NoInput, nothing was
 // written.
 func RefusedInput(err error) Input {

@@ -33,76 +33,81 @@ const (
 var kinds = [256]struct {
 	name   string
 	sender Sender
-	since  clusterversion.Version
 	traits kindTraits
 }{
-	KindPut:           {"put", SenderClient, clusterversion.V1, logged},
-	KindDelete:        {"delete", SenderClient, clusterversion.V1, logged},
-	KindIncrement:     {"increment", SenderNode, clusterversion.V1, logged},
-	KindCompareAndPut: {"compare-and-put", SenderNode, clusterversion.V1, logged},
-	KindGet:           {"get", SenderClient, clusterversion.V1, 0},
-	KindGetChanged:    {"get-changed", SenderNode, clusterversion.V5, 0},
-	KindScan:          {"scan", SenderClient, clusterversion.V1, ranged},
-	KindUsage:         {"usage", SenderNode, clusterversion.V7, ranged},
-	KindBatch:         {"batch", SenderClient, clusterversion.V1, logged},
-	KindDeleteRange:   {"delete-range", SenderClient, clusterversion.V1, logged | ranged},
-	KindDeleteLeased:  {"delete-leased", SenderNode, clusterversion.V1, 0}, // only within a batch
+	KindPut:           {"put", SenderClient, logged},
+	KindDelete:        {"delete", SenderClient, logged},
+	KindIncrement:     {"increment", SenderNode, logged},
+	KindCompareAndPut: {"compare-and-put", SenderNode, logged},
+	KindGet:           {"get", SenderClient, 0},
+	KindGetChanged:    {"get-changed", SenderNode, 0},
+	KindScan:          {"scan", SenderClient, ranged},
+	KindUsage:         {"usage", SenderNode, ranged},
+	KindBatch:         {"batch", SenderClient, logged},
+	KindDeleteRange:   {"delete-range", SenderClient, logged | ranged},
+	KindDeleteLeased:  {"delete-leased", SenderNode, 0}, // only within a batch
 
-	KindDeleteIfPresent: {"delete-if-present", SenderClient, clusterversion.V11, 0}, // only within a batch
+	KindDeleteIfPresent: {"delete-if-present", SenderClient, 0}, // only within a batch
 
-	KindSetGCThreshold: {"set-gc-threshold", SenderLeader, clusterversion.V1, logged},
-	KindComputeDigest:  {"compute-digest", SenderLeader, clusterversion.V1, logged},
-	KindCompareDigest:  {"compare-digest", SenderLeader, clusterversion.V1, logged},
-	KindSplit:          {"split", SenderLeader, clusterversion.V1, logged},
+	KindSetGCThreshold: {"set-gc-threshold", SenderLeader, logged},
+	KindComputeDigest:  {"compute-digest", SenderLeader, logged},
+	KindCompareDigest:  {"compare-digest", SenderLeader, logged},
+	KindSplit:          {"split", SenderLeader, logged},
 
-	KindEvaluate: {"evaluate", SenderNode, clusterversion.V1, transactional},
-	KindPrepare:  {"prepare", SenderNode, clusterversion.V1, logged | transactional},
-	KindResolve:  {"resolve", SenderNode, clusterversion.V1, logged | transactional},
-	KindFence:    {"fence", SenderNode, clusterversion.V1, logged | transactional},
-	KindDecide:   {"decide", SenderLeader, clusterversion.V1, logged},
-	KindForget:   {"forget", SenderLeader, clusterversion.V1, logged},
+	KindEvaluate: {"evaluate", SenderNode, transactional},
+	KindPrepare:  {"prepare", SenderNode, logged | transactional},
+	KindResolve:  {"resolve", SenderNode, logged | transactional},
+	KindFence:    {"fence", SenderNode, logged | transactional},
+	KindDecide:   {"decide", SenderLeader, logged},
+	KindForget:   {"forget", SenderLeader, logged},
 
-	KindDeleteAll: {"delete-all", SenderClient, clusterversion.V6, 0}, // only within a batch
-	KindSweep:     {"sweep", SenderLeader, clusterversion.V6, logged},
+	KindDeleteAll: {"delete-all", SenderClient, 0}, // only within a batch
+	KindSweep:     {"sweep", SenderLeader, logged},
 
-	KindWatch:        {"watch", SenderClient, clusterversion.V1, 0},
-	KindWatchControl: {"watch-control", SenderClient, clusterversion.V1, 0},
+	KindWatch:        {"watch", SenderClient, 0},
+	KindWatchControl: {"watch-control", SenderClient, 0},
 
-	KindGrant:      {"grant", SenderClient, clusterversion.V1, aboutLeases | changesLease},
-	KindRevoke:     {"revoke", SenderClient, clusterversion.V1, aboutLeases | changesLease},
-	KindKeepAlive:  {"keep-alive", SenderClient, clusterversion.V1, aboutLeases},
-	KindTimeToLive: {"time-to-live", SenderClient, clusterversion.V1, aboutLeases},
-	KindLeaseKeys:  {"lease-keys", SenderClient, clusterversion.V1, aboutLeases},
-	KindListLeases: {"list-leases", SenderClient, clusterversion.V1, aboutLeases},
-	KindDeadLeases: {"dead-leases", SenderNode, clusterversion.V1, aboutLeases},
-	KindEndOrphans: {"end-orphans", SenderNode, clusterversion.V1, aboutLeases},
-	KindFindLeased: {"find-leased", SenderNode, clusterversion.V1, aboutLeases},
+	KindGrant:      {"grant", SenderClient, aboutLeases | changesLease},
+	KindRevoke:     {"revoke", SenderClient, aboutLeases | changesLease},
+	KindKeepAlive:  {"keep-alive", SenderClient, aboutLeases},
+	KindTimeToLive: {"time-to-live", SenderClient, aboutLeases},
+	KindLeaseKeys:  {"lease-keys", SenderClient, aboutLeases},
+	KindListLeases: {"list-leases", SenderClient, aboutLeases},
+	KindDeadLeases: {"dead-leases", SenderNode, aboutLeases},
+	KindEndOrphans: {"end-orphans", SenderNode, aboutLeases},
+	KindFindLeased: {"find-leased", SenderNode, aboutLeases},
 
-	KindAttaching: {"attaching", SenderNode, clusterversion.V15, aboutLeases},
-	KindMayAttach: {"may-attach", SenderNode, clusterversion.V15, aboutLeases},
+	KindAttaching: {"attaching", SenderNode, aboutLeases},
+	KindMayAttach: {"may-attach", SenderNode, aboutLeases},
 
-	KindAllocate:        {"allocate", SenderClient, clusterversion.V1, 0},
-	KindCompact:         {"compact", SenderClient, clusterversion.V1, compacts},
-	KindAdvanceRevision: {"advance-revision", SenderNode, clusterversion.V1, compacts},
+	KindAllocate:        {"allocate", SenderClient, 0},
+	KindCompact:         {"compact", SenderClient, compacts},
+	KindAdvanceRevision: {"advance-revision", SenderNode, compacts},
 
-	KindBeginRestore: {"begin-restore", SenderNode, clusterversion.V6, logged | restores},
-	KindRestore:      {"restore", SenderClient, clusterversion.V6, logged | restores},
-	KindEndRestore:   {"end-restore", SenderNode, clusterversion.V6, logged | restores},
+	KindBeginRestore: {"begin-restore", SenderNode, logged | restores},
+	KindRestore:      {"restore", SenderClient, logged | restores},
+	KindEndRestore:   {"end-restore", SenderNode, logged | restores},
 
-	KindMerge:       {"merge", SenderNode, clusterversion.V6, aboutMerge},
-	KindBeginMerge:  {"begin-merge", SenderLeader, clusterversion.V6, logged | aboutMerge},
-	KindFreeze:      {"freeze", SenderNode, clusterversion.V6, logged | aboutMerge},
-	KindCommitMerge: {"commit-merge", SenderLeader, clusterversion.V6, logged | aboutMerge},
-	KindAbortMerge:  {"abort-merge", SenderLeader, clusterversion.V6, logged | aboutMerge},
-	KindThaw:        {"thaw", SenderNode, clusterversion.V6, logged | aboutMerge},
-	KindEndMerge:    {"end-merge", SenderLeader, clusterversion.V6, logged | aboutMerge},
-	KindKeep:        {"keep", SenderNode, clusterversion.V6, logged | aboutMerge},
-	KindMergeReady:  {"merge-ready", SenderNode, clusterversion.V6, aboutMerge},
+	KindMerge:       {"merge", SenderNode, aboutMerge},
+	KindBeginMerge:  {"begin-merge", SenderLeader, logged | aboutMerge},
+	KindFreeze:      {"freeze", SenderNode, logged | aboutMerge},
+	KindCommitMerge: {"commit-merge", SenderLeader, logged | aboutMerge},
+	KindAbortMerge:  {"abort-merge", SenderLeader, logged | aboutMerge},
+	KindThaw:        {"thaw", SenderNode, logged | aboutMerge},
+	KindEndMerge:    {"end-merge", SenderLeader, logged | aboutMerge},
+	KindKeep:        {"keep", SenderNode, logged | aboutMerge},
+	KindMergeReady:  {"merge-ready", SenderNode, aboutMerge},
 
-	role.KindAssign:       {"assign", SenderNode, clusterversion.V9, logged},
-	role.KindAssignOracle: {"assign-oracle", SenderNode, clusterversion.V9, 0},
-	role.KindReplay:       {"replay", SenderNode, clusterversion.V9, logged},
-	role.KindWriteIf:      {"write-if", SenderNode, clusterversion.V9, logged},
+	role.KindAssign:       {"assign", SenderNode, logged},
+	role.KindAssignOracle: {"assign-oracle", SenderNode, 0},
+	role.KindReplay:       {"replay", SenderNode, logged},
+	role.KindWriteIf:      {"write-if", SenderNode, logged},
+}
+
+// kindsSince has the cluster version that introduced a kind, if that is above clusterversion.Oldest.
+var kindsSince = [256]clusterversion.Version{
+	KindAttaching: clusterversion.V15,
+	KindMayAttach: clusterversion.V15,
 }
 
 // Name returns the kind's name, such as "delete-range". It is empty for a number that is no kind.

@@ -46,11 +46,11 @@ func TestTableOfKinds(t *testing.T) {
 		{"about leases", Kind.IsAboutLeases, []Kind{26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36}},
 		{"change a lease", Kind.ChangesLease, []Kind{26, 27}},
 		{"compact", Kind.Compacts, []Kind{40, 41}},
-		{"above cluster version 1", func(k Kind) bool { return (&Command{Kind: k}).ClusterVersion() != clusterversion.V1 },
-			[]Kind{35, 36, 42, 43, 44, 45, 46, 47, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64}},
+		{"above the oldest cluster version",
+			func(k Kind) bool { return (&Command{Kind: k}).ClusterVersion() > clusterversion.Oldest }, []Kind{35, 36}},
 		{"of a restore", Kind.IsAboutRestore, []Kind{43, 44, 45}},
 		{"about a merge", Kind.IsAboutMerge, []Kind{50, 51, 52, 53, 54, 55, 56, 57, 58}},
-		{"without a name or sender", func(k Kind) bool { return kinds[k].since != 0 && (k.Name() == "" || k.Sender() == SenderNone) }, nil},
+		{"without a name or sender", func(k Kind) bool { return (k.Name() == "") != (k.Sender() == SenderNone) }, nil},
 	} {
 		if got := kindsWith(c.is); !slices.Equal(got, c.want) {
 			t.Errorf("%s: kinds %v, want %v", c.what, got, c.want)

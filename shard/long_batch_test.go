@@ -6,7 +6,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
@@ -14,22 +13,15 @@ func numberedKey(n int) []byte { return fmt.Appendf(nil, "\x02%05d", n) }
 
 func TestLengthsOfBatches(t *testing.T) {
 	compare, get := []Compare{{Kind: CompareAbsent, Key: numberedKey(0)}}, []BatchOp{{Kind: KindGet, Key: numberedKey(0)}}
-	const refused = 0
-	for lengths, want := range map[[3]int]clusterversion.Version{
-		{400, 300, 300}: clusterversion.V1, {400, 300, 301}: clusterversion.V11,
-		{30_000, 10_000, 10_000}: clusterversion.V11,
-		{30_001, 1, 1}:           refused, {0, 10_001, 0}: refused, {0, 0, 10_001}: refused,
+	for lengths, refused := range map[[3]int]bool{
+		{400, 300, 301}: false, {30_000, 10_000, 10_000}: false,
+		{30_001, 1, 1}: true, {0, 10_001, 0}: true, {0, 0, 10_001}: true,
 	} {
 		c := Command{Kind: KindBatch, Compares: slices.Repeat(compare, lengths[0]),
 			Then: slices.Repeat(get, lengths[1]), Else: slices.Repeat(get, lengths[2])}
 		checked, decoded := c.Check(), DecodeCommand(AppendCommand(nil, &c), new(Command))
-		if (RefusedInput(checked) == InputBatch) != (want == refused) || (decoded != nil) != (want == refused) {
+		if (RefusedInput(checked) == InputBatch) != refused || (decoded != nil) != refused {
 			t.Errorf("%v: Check returns %v, and the decoder %v", lengths, checked, decoded)
-		}
-		for _, c.Kind = range []Kind{KindBatch, KindEvaluate, KindPrepare, KindDecide} {
-			if got := c.ClusterVersion(); want != refused && got != want {
-				t.Errorf("%v as %s needs version %d, want %d", lengths, c.Kind.Name(), got, want)
-			}
 		}
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
@@ -193,7 +192,7 @@ func TestFormatOfMerges(t *testing.T) {
 	s := goldentest.NewSamples(t, "v6_merges", *update)
 	for _, c := range mergeCommands(t) {
 		var got Command
-		if err := DecodeCommand(s.Bytes(c.Kind.Name(), AppendCommand(nil, &c)), &got); err != nil || !sameCommand(&got, &c) || got.ClusterVersion() != clusterversion.V6 {
+		if err := DecodeCommand(s.Bytes(c.Kind.Name(), AppendCommand(nil, &c)), &got); err != nil || !sameCommand(&got, &c) {
 			t.Errorf("%s: decoded %+v, %v", c.Kind.Name(), got, err)
 		}
 		if err := got.Check(); (err == nil) != (c.Kind.Sender() == SenderNode) {

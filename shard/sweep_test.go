@@ -7,7 +7,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
@@ -51,9 +50,6 @@ func TestFormatOfLargeDeletes(t *testing.T) {
 		var got Command
 		if err := DecodeCommand(s.Bytes(x.name, AppendCommand(nil, &x.c)), &got); err != nil || !sameCommand(&got, &x.c) {
 			t.Errorf("%s: decoded %+v, %v", x.name, got, err)
-		}
-		if v := x.c.ClusterVersion(); v != clusterversion.V6 {
-			t.Errorf("%s needs cluster version %d", x.name, v)
 		}
 	}
 	got, err := DecodePart(s.Bytes("sweep", AppendPart(nil, p)))

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	grpcstatus "google.golang.org/grpc/status"
 
+	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/api/describe/upgrade"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	pb "github.com/kiloraft/kiloraft/api/standbypb"
 	"github.com/kiloraft/kiloraft/client"
@@ -55,10 +55,15 @@ func (c *Cluster) settled(ctx context.Context) (*pb.Status, error) {
 
 func (c *Cluster) get(ctx context.Context, q *pb.GetRequest) (*pb.Status, error) {
 	s, err := c.service.Get(ctx, q)
-	if grpcstatus.Code(err) == codes.Unimplemented || (err == nil && s.ClusterVersion < uint32(clusterversion.V9)) {
-		return nil, fmt.Errorf("%s is below cluster version 9, which a standby and its source need; upgrade it", c.name)
+	if err != nil {
+		return nil, err
 	}
-	return s, err
+	// Every command begins with this call, at the standby and at its source.
+	active := api.ToClusterVersion(s.ClusterVersion)
+	if err := upgrade.RequireOldest("a standby", clusterversion.State{Minimum: active, Active: active}); err != nil {
+		return nil, fmt.Errorf("%s: %w", c.name, err)
+	}
+	return s, nil
 }
 
 func (c *Cluster) step(ctx context.Context, q *pb.SwitchRequest) (*pb.Status, error) {

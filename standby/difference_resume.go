@@ -9,7 +9,7 @@ import (
 // kept running, and nobody has attached since. An attachment discards the recorded progress and the pieces that are not
 // sealed, in the write that records the source's new processes.
 //
-// The progress of a first copy is in the record from cluster version 10 on. Any other is only in this process.
+// The progress of a first copy is in the record. Any other is only in this process.
 
 // resume takes up an unfinished difference in place of an attachment, and reports whether it has.
 func (s *session) resume(ctx context.Context) (bool, error) {

@@ -13,9 +13,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/standbypb"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
@@ -187,26 +185,6 @@ func TestDifferenceBeginsAgainAfterAnotherProcess(t *testing.T) {
 	b.check(h.unfinished.flush(b.ctx))
 	b.session(a)
 	b.finish(source, func() *history { return h })
-}
-
-func TestOnlyTheProcessHasTheProgressBeforeVersion10(t *testing.T) {
-	cputest.Long(t)
-	t.Parallel()
-	a := newSite(t, clustertest.Config{Version: clusterversion.V9})
-	b := newSite(t, clustertest.Config{Version: clusterversion.V9, Standby: true})
-	source := newChurning(a, 5)
-	cfg := b.from(source)
-	cfg.Standby = NewCluster(b.name, &lossy{b.conn, 4}, b.keys, b.dialed, func() {})
-	h := newHistory(cfg, source)
-	b.refuses(b.attempt(h), "crashed")
-	if copied := must(b.Status(b.ctx)).Record.Copied; copied != nil {
-		t.Fatalf("the record has %v", copied)
-	}
-	h.cfg = b.from(source)
-	b.finish(source, func() *history { return h })
-	if source.begun != 1 {
-		t.Fatalf("the copy has begun %d times", source.begun)
-	}
 }
 
 func TestCopyDoesNotResumeFromASourceThatWentBack(t *testing.T) {

@@ -24,8 +24,8 @@ import (
 
 var errRestarted = errors.New("the source has restarted, so the standby must be compared with it")
 
-// history checks that a source has the standby's history. It outlasts sessions, because a standby below cluster
-// version 10 records no continuity. confirm and renew are safe for concurrent use.
+// history checks that a source has the standby's history. It outlasts sessions, with what the standby's record
+// lacks. confirm and renew are safe for concurrent use.
 type history struct {
 	cfg     Config
 	source  Source

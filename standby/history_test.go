@@ -12,7 +12,6 @@ import (
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	pb "github.com/kiloraft/kiloraft/api/standbypb"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest/waittest"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
@@ -158,33 +157,6 @@ func TestComparesNothingWhileTheSourceKeepsRunning(t *testing.T) {
 	a.catchUp(back)
 	if there.scans.Load()+back.scans.Load() != 0 {
 		t.Fatalf("%d scans in a rolling restart, %d on the way back", there.scans.Load(), back.scans.Load())
-	}
-}
-
-func TestUptimeDecidesBeforeVersion10(t *testing.T) {
-	cputest.Long(t)
-	t.Parallel()
-	a := newSite(t, clustertest.Config{Version: clusterversion.V9})
-	b := newSite(t, clustertest.Config{Version: clusterversion.V9, Standby: true})
-	a.put("k", "")
-	b.catchUp(a)
-	source := &countingScans{Source: a}
-	h := newHistory(b.from(source), source)
-	b.session(source)
-	a.restart(0, func() {})
-	for range 2 {
-		must(newSession(b.ctx, h, must(b.settled(b.ctx))))
-	}
-	if n := source.scans.Load(); n != 1 {
-		t.Errorf("%d scans", n)
-	}
-	b.check(recordRefusal(b.ctx, b.Cluster, errDoubt))
-	records := []*pb.Record{must(b.Status(b.ctx)).Record}
-	b.check(Promote(b.ctx, b.from(a)))
-	for _, r := range append(records, must(a.Status(a.ctx)).Record) {
-		if r.Continuity != nil || r.Stopped != "" || r.LastRequest != 0 {
-			t.Errorf("a record has fields of version 10: %v", r)
-		}
 	}
 }
 

@@ -71,13 +71,11 @@ func (w *writer) wroteLast(r *pb.Record) bool {
 // session feeds the standby until the first error.
 type session struct {
 	*writer
-	cfg    Config
-	source Source
-	leases *leases
-	access *pb.Access // that was written last
-	// accessVersion is the standby's cluster version at that time. A later one records more of it.
-	accessVersion uint32
-	compacted     shard.Revision // the standby has compacted at least up to it
+	cfg       Config
+	source    Source
+	leases    *leases
+	access    *pb.Access     // that was written last
+	compacted shard.Revision // the standby has compacted at least up to it
 
 	failingPolls atomic.Int32
 }
@@ -123,7 +121,7 @@ func (s *session) syncAccess(ctx context.Context, ageMax time.Duration) error {
 		return err
 	}
 	access.Attempt = s.status().Record.Attempt
-	if proto.Equal(access, s.access) && s.accessVersion >= s.status().ClusterVersion {
+	if proto.Equal(access, s.access) {
 		return nil
 	}
 	if _, err := s.ask(ctx); err != nil { // a wiped source must not switch authentication off
@@ -133,9 +131,8 @@ func (s *session) syncAccess(ctx context.Context, ageMax time.Duration) error {
 		return err
 	}
 	s.access = nil
-	status, err := s.service.ReplaceAccess(s.ctx, access)
-	if err == nil {
-		s.access, s.accessVersion = access, status.ClusterVersion
+	if _, err = s.service.ReplaceAccess(s.ctx, access); err == nil {
+		s.access = access
 	}
 	return err
 }

@@ -5,8 +5,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/access/auth"
 	pb "github.com/kiloraft/kiloraft/api/standbypb"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 )
 
 func TestUsersOfTheSource(t *testing.T) {
@@ -35,18 +33,15 @@ func TestUsersOfTheSource(t *testing.T) {
 	}
 }
 
-func TestRecordsTheSourcesRevisionOfUsersFromVersion11On(t *testing.T) {
+func TestRecordsTheSourcesRevisionOfUsers(t *testing.T) {
 	t.Parallel()
-	a := newSite(t, clustertest.Config{Version: clusterversion.V10})
-	for version, want := range map[clusterversion.Version]uint64{clusterversion.V10: 0, clusterversion.V11: 3} {
-		b := newSite(t, clustertest.Config{Version: version, Standby: true})
-		s := b.session(a)
-		for _, p := range []auth.Policy{{Revision: 9, Roles: []auth.Role{{Name: "lost"}}}, {Revision: 3}} {
-			must(b.service.ReplaceAccess(b.ctx, &pb.Access{Policy: must(p.Export())}))
-		}
-		b.check(s.attach(b.ctx))
-		if got := s.status().Record.Source.UsersRevision; got != want {
-			t.Errorf("version %d has recorded %d", version, got)
-		}
+	a, b := newPair(t)
+	s := b.session(a)
+	for _, p := range []auth.Policy{{Revision: 9, Roles: []auth.Role{{Name: "lost"}}}, {Revision: 3}} {
+		must(b.service.ReplaceAccess(b.ctx, &pb.Access{Policy: must(p.Export())}))
+	}
+	b.check(s.attach(b.ctx))
+	if got := s.status().Record.Source.UsersRevision; got != 3 {
+		t.Errorf("it has recorded %d", got)
 	}
 }

@@ -24,7 +24,7 @@ func (c *Config) checkDistance(ctx context.Context) error {
 	asked := time.Now()
 	status, err := bulkload.Call(ctx, c.Target, c.Target.Cluster.Status, &pb.StatusRequest{})
 	nanos := status.GetBackup().GetNowUnixNanos()
-	if err != nil || nanos == 0 { // earlier releases do not tell their time
+	if err != nil || nanos == 0 { // the node could not read the meta shard
 		return err
 	}
 	return compareDistance(c.Goal.Time, asked, time.Now(), time.Unix(0, nanos))

@@ -88,7 +88,7 @@ func (s *site) expectKeys(want []client.KeyValue) {
 
 // backupConfig has small files, so that there are several.
 func (s *site) backupConfig() backup.Config {
-	return backup.Config{Client: s.root, Admin: s.admin, Cluster: s.info, Auth: s.auth, Location: s.files, Log: slog.New(slog.DiscardHandler),
+	return backup.Config{Client: s.root, Admin: s.admin, Cluster: s.info, Location: s.files, Log: slog.New(slog.DiscardHandler),
 		Tuning: backup.Tuning{Interval: 20 * time.Millisecond, IdleInterval: 100 * time.Millisecond, FileBytes: 16 << 10}}
 }
 

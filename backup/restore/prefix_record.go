@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -22,8 +21,6 @@ const recordInterval = 5 * time.Second
 // put is safe for concurrent use.
 type prefixRecord struct {
 	target bulkload.Target
-	// absent: the cluster's version has no such records. An undo is urgent, and must not wait for an upgrade.
-	absent bool
 	// replaced: at the end the cluster counts as restored from the backup, and may back up to its location.
 	replaced bool
 
@@ -35,13 +32,6 @@ type prefixRecord struct {
 // readPrefixRecord returns the record for the keys with a prefix, as an earlier restore has left it, or else an empty one.
 func readPrefixRecord(ctx context.Context, target bulkload.Target, prefix []byte) (*prefixRecord, error) {
 	r := &prefixRecord{target: target, content: &pb.PrefixRestore{Target: prefix}}
-	err := target.CheckVersion(ctx)
-	if r.absent = errors.Is(err, bulkload.ErrOldCluster); r.absent {
-		return r, nil
-	}
-	if err != nil {
-		return nil, err
-	}
 	earlier, err := r.read(ctx)
 	if earlier != nil {
 		r.content = earlier
@@ -100,7 +90,7 @@ func (r *prefixRecord) checkOwn(ctx context.Context) error {
 func (r *prefixRecord) put(ctx context.Context, keysDone int64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.absent || time.Since(r.putAt) < recordInterval {
+	if time.Since(r.putAt) < recordInterval {
 		return nil
 	}
 	if err := r.checkOwn(ctx); err != nil {
@@ -117,7 +107,7 @@ func (r *prefixRecord) put(ctx context.Context, keysDone int64) error {
 // end returns the outcome of a restore. It removes the record of one that has succeeded, or has failed by itself before
 // any change.
 func (r *prefixRecord) end(ctx context.Context, outcome error, changed bool) error {
-	if r.absent || (outcome != nil && (changed || ctx.Err() != nil)) {
+	if outcome != nil && (changed || ctx.Err() != nil) {
 		return outcome
 	}
 	err := r.checkOwn(ctx)
@@ -159,11 +149,6 @@ func quoted(key []byte) string { return `"` + shard.AbbreviateUserKey(key, 100) 
 // Cancel gives up the unfinished restore that writes the keys with a prefix, or all if prefix is nil, and returns them. It removes
 // only their records: written keys stay, and a process that still runs goes on.
 func Cancel(ctx context.Context, target bulkload.Target, prefix []byte) (cancelled []Unfinished, err error) {
-	if err := target.CheckVersion(ctx); errors.Is(err, bulkload.ErrOldCluster) {
-		return nil, nil
-	} else if err != nil {
-		return nil, err
-	}
 	removed, err := bulkload.Call(ctx, target, target.Admin.RemovePrefixRestore, &pb.RemovePrefixRestoreRequest{Target: prefix, All: prefix == nil})
 	for _, r := range removed.GetRemoved() {
 		cancelled = append(cancelled, unfinishedOf(r))

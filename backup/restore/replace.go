@@ -1,7 +1,7 @@
 package restore
 
-// Replace works with the calls of ordinary clients, so watches and caches stay right, and it works at every cluster
-// version. Each step compares the cluster with the backup and changes what differs, so all of them may be repeated.
+// Replace works with the calls of ordinary clients, so watches and caches stay right. Each step compares the cluster
+// with the backup and changes what differs, so all of them may be repeated.
 //
 //	1  compare all keys, which also finds damage; ask for confirmation
 //	2  wait until a continuous backup has the present state                      the point of no return
@@ -21,7 +21,6 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/backup/repository"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
 )
@@ -47,9 +46,6 @@ type ReplaceOptions struct {
 	Login bulkload.Login // with which Config.Target and Auth call
 	// Confirm is told what will change, before anything does. Its error ends the restore. It may be nil.
 	Confirm func(ReplaceResult) error
-	// IfEmpty fills a cluster below version 6, which Everything cannot. One that has keys, leases or users is refused
-	// with bulkload.ErrNotNew, and its own settings and limits stay.
-	IfEmpty bool
 }
 
 // ReplaceResult describes a call of Replace, also one that has failed. Its counts are of the differences that it found.
@@ -69,7 +65,6 @@ type replacement struct {
 	Config
 	options ReplaceOptions
 	began   time.Time
-	version clusterversion.Version
 	record  *prefixRecord
 	load    *bulkload.Record // nil: the cluster has none
 
@@ -89,7 +84,7 @@ func Replace(ctx context.Context, c Config, o ReplaceOptions) (ReplaceResult, er
 	if err := r.inspect(ctx); err != nil {
 		return r.result, err
 	}
-	if r.version >= clusterversion.V6 && (r.load == nil || r.isLoading()) {
+	if r.load == nil || r.isLoading() {
 		loaded, err := Everything(ctx, c, o.EverythingOptions)
 		if !r.isUpToPuts(err) {
 			return ReplaceResult{Loaded: &loaded}, err
@@ -100,10 +95,7 @@ func Replace(ctx context.Context, c Config, o ReplaceOptions) (ReplaceResult, er
 }
 
 func (r *replacement) inspect(ctx context.Context) (err error) {
-	if r.version, err = r.Target.Version(ctx); err != nil {
-		return err
-	}
-	if r.record, err = readPrefixRecord(ctx, r.Target, nil); err != nil || r.record.absent {
+	if r.record, err = readPrefixRecord(ctx, r.Target, nil); err != nil {
 		return err
 	}
 	listed, err := bulkload.Call(ctx, r.Target, r.Target.Admin.ListPrefixRestores, &pb.ListPrefixRestoresRequest{})
@@ -128,11 +120,6 @@ func (r *replacement) isUpToPuts(err error) bool {
 }
 
 func (r *replacement) run(ctx context.Context) (err error) {
-	if r.options.IfEmpty {
-		if err := r.checkEmpty(ctx); err != nil {
-			return err
-		}
-	}
 	if r.plan, r.result.Point, err = r.record.plan(ctx, &r.Config, replaceScope); err != nil {
 		return err
 	}
@@ -165,22 +152,6 @@ func (r *replacement) run(ctx context.Context) (err error) {
 	return r.record.end(ctx, err, r.result.TargetChanged)
 }
 
-func (r *replacement) checkEmpty(ctx context.Context) error {
-	first, err := (&keyCursor{target: r.Target}).peek(ctx)
-	if err != nil {
-		return err
-	}
-	leases, err := listLeases(ctx, r.Target)
-	if err != nil {
-		return err
-	}
-	policy, err := r.readPolicy(ctx)
-	if err == nil && (first != nil || len(leases)+len(policy.Users)+len(policy.Roles) > 0) {
-		return fmt.Errorf("%w: it has keys, leases or users, perhaps of an interrupted restore", bulkload.ErrNotNew)
-	}
-	return err
-}
-
 // compare reads all that the restore needs, and counts the differences. It changes nothing.
 func (r *replacement) compare(ctx context.Context) (err error) {
 	if err := r.chooseRevision(ctx); err != nil {
@@ -209,7 +180,7 @@ func (r *replacement) compare(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	r.leases = &leaseSet{target: r.Target, saved: saved, ownerless: r.version >= clusterversion.V5}
+	r.leases = &leaseSet{target: r.Target, saved: saved}
 	if !r.isLoading() {
 		missing, surplus, err := r.leases.compare(ctx)
 		if err != nil {
@@ -278,7 +249,7 @@ func (r *replacement) change(ctx context.Context) error {
 // awaitBackup lets a continuous backup save the state that is about to be replaced, and tells how to get that back. A
 // revision would not do: users and settings change without one.
 func (r *replacement) awaitBackup(ctx context.Context) error {
-	if r.record.absent || r.result.Resumed {
+	if r.result.Resumed {
 		return nil
 	}
 	present, err := r.revision(ctx)

@@ -23,9 +23,8 @@ const (
 
 // leaseSet gives a cluster the leases of a backup. One that it has with the same ID and TTL stays, with its holder.
 type leaseSet struct {
-	target    bulkload.Target
-	saved     []bulkload.Lease
-	ownerless bool // a client cannot grant a lease to another user, and one of root's would be lost to its holder
+	target bulkload.Target
+	saved  []bulkload.Lease
 }
 
 // listLeases returns the TTLs of a cluster's leases.
@@ -71,9 +70,8 @@ func (s *leaseSet) grantMissing(ctx context.Context) ([]client.LeaseID, error) {
 	if err := s.revoke(ctx, inTheWay); err != nil {
 		return nil, err
 	}
-	if s.ownerless {
-		ctx = auth.Ownerless(ctx)
-	}
+	// A client cannot grant a lease to another user, and one of root's would be lost to its holder.
+	ctx = auth.Ownerless(ctx)
 	err = forEach(ctx, s.target, missing, client.ErrLeaseExists, func(ctx context.Context, l bulkload.Lease) error {
 		_, err := s.target.Client.Grant(ctx, l.TTL, client.WithLease(l.ID))
 		return err

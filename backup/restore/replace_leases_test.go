@@ -16,7 +16,7 @@ func TestReplaceControlsSharedLeases(t *testing.T) {
 	s.put("login", "", client.WithTTL(time.Hour))
 	present := must(s.root.Get(ctx, []byte("login"))).Lease
 	saved := bulkload.Lease{ID: present ^ 1, TTL: time.Hour}
-	set := leaseSet{target: bulkload.Target{Client: s.root}, saved: []bulkload.Lease{saved}, ownerless: true}
+	set := leaseSet{target: bulkload.Target{Client: s.root}, saved: []bulkload.Lease{saved}}
 	surplus := must(set.grantMissing(ctx))
 	must(0, set.renew(ctx, 0))
 	must(0, set.revoke(ctx, surplus))

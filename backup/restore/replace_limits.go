@@ -8,15 +8,13 @@ import (
 	"github.com/kiloraft/kiloraft/access/limits"
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // replaceSettingsAndLimits counts the differences, and says what is left out, if dryRun is set. Otherwise it writes.
 func (r *replacement) replaceSettingsAndLimits(ctx context.Context, dryRun bool) error {
-	o := bulkload.SettingsOptions{KeepOwn: r.options.IfEmpty, DryRun: dryRun, Warn: r.Warn}
+	o := bulkload.SettingsOptions{DryRun: dryRun, Warn: r.Warn}
 	changed, err := r.Target.ReplaceSettings(ctx, r.plan.Settings, o)
 	if err != nil {
 		return err
@@ -29,17 +27,10 @@ func (r *replacement) replaceSettingsAndLimits(ctx context.Context, dryRun bool)
 		return r.writeLimits(ctx, remove, set)
 	}
 	r.result.Settings, r.result.Limits = changed, len(remove)+len(set)
-	if n := r.plan.Limits.Len(); n > 0 && r.version < clusterversion.V7 {
-		r.Warn(fmt.Sprintf("warning: skipping %s: cluster version %d does not support limits",
-			words.Plural(n, "limit"), r.version))
-	}
 	return nil
 }
 
 func (r *replacement) compareLimits(ctx context.Context) (remove []limits.Target, set []limits.Limit, err error) {
-	if r.version < clusterversion.V7 {
-		return nil, nil, nil
-	}
 	listed, err := bulkload.Call(ctx, r.Target, r.Target.Cluster.ListLimits, &pb.ListLimitsRequest{WithoutUse: true})
 	present := map[limits.Limit]bool{}
 	for _, info := range listed.GetLimits() {

@@ -18,7 +18,6 @@ import (
 	"github.com/kiloraft/kiloraft/backup/location/locationtest"
 	"github.com/kiloraft/kiloraft/backup/repository"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
@@ -343,35 +342,6 @@ func TestReplaceGivesUpALoad(t *testing.T) {
 	}
 	if result, err := Everything(ctx, target.from(source.files, repository.Goal{}), EverythingOptions{}); !errors.Is(err, bulkload.ErrNotNew) {
 		t.Errorf("the load that was given up: %+v, %v", result, err)
-	}
-}
-
-// TestWayBack restores the backup of each cluster version without a bulk load into a new cluster of that version.
-func TestWayBack(t *testing.T) {
-	cputest.Long(t)
-	for version := clusterversion.V1; version < clusterversion.V6; version++ {
-		t.Run(fmt.Sprint(version), func(t *testing.T) {
-			t.Parallel()
-			ctx, config := t.Context(), clustertest.Config{Version: version}
-			source, target := newSite(t, config), newSite(t, config)
-			source.fill("a/", 10)
-			source.put("leased", "1", client.WithLease(must(source.root.Grant(ctx, time.Hour)).ID))
-			must(source.admin.SetSetting(ctx, &pb.SetSettingRequest{Name: "kv.retention", Value: "3h"}))
-			if version == clusterversion.V5 {
-				source.addUsers()
-			}
-			source.backUpOnce()
-			want, seen := source.content(), source.put("lost", "1")
-			c, o := target.asRoot(source.files, repository.Goal{}), ReplaceOptions{Auth: target.auth, IfEmpty: true}
-			must(Replace(ctx, c, o))
-			target.expectContent(want)
-			if active := must(c.Target.Version(ctx)); active != version || target.scan("a/", 0)[0].Revision <= seen {
-				t.Errorf("version %d; %v after revision %d", active, target.scan("a/", 0)[0], seen)
-			}
-			if _, err := Replace(ctx, c, o); !errors.Is(err, bulkload.ErrNotNew) {
-				t.Errorf("again: %v", err)
-			}
-		})
 	}
 }
 

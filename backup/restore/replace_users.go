@@ -16,19 +16,8 @@ import (
 	"fmt"
 
 	"github.com/kiloraft/kiloraft/access/auth"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
 )
-
-// ErrNoUsers: nothing was changed. Finalize the cluster's upgrade, or begin with another cluster version.
-var ErrNoUsers = fmt.Errorf("the backup has users or roles, which need cluster version %d", clusterversion.V5)
-
-func (r *replacement) readPolicy(ctx context.Context) (*auth.Policy, error) {
-	if r.version < clusterversion.V5 {
-		return &auth.Policy{}, nil
-	}
-	return r.Target.ReadPolicy(ctx)
-}
 
 // wantedPolicy returns the users and roles that a cluster gets, and says where they differ from the backup's.
 func (r *replacement) wantedPolicy(present *auth.Policy) (wanted *auth.Policy, warnings []string) {
@@ -58,14 +47,11 @@ func (r *replacement) wantedPolicy(present *auth.Policy) (wanted *auth.Policy, w
 
 // compareUsers returns the number of changes. It fails if this process could not go on after them.
 func (r *replacement) compareUsers(ctx context.Context) (int, error) {
-	present, err := r.readPolicy(ctx)
+	present, err := r.Target.ReadPolicy(ctx)
 	if err != nil {
 		return 0, err
 	}
 	wanted, warnings := r.wantedPolicy(present)
-	if r.version < clusterversion.V5 && len(wanted.Users)+len(wanted.Roles) > 0 {
-		return 0, ErrNoUsers
-	}
 	if !present.Enabled { // otherwise the cluster has accepted the login, and wanted keeps it
 		if err := r.options.Login.Check(wanted, "the backup"); err != nil {
 			return 0, err
@@ -82,7 +68,7 @@ func (r *replacement) compareUsers(ctx context.Context) (int, error) {
 func (r *replacement) replaceUsers(ctx context.Context) error {
 	r.Progress(Progress{Phase: bulkload.WritingUsers.String()})
 	return r.Target.Repeat(ctx, func(ctx context.Context) error {
-		present, err := r.readPolicy(ctx)
+		present, err := r.Target.ReadPolicy(ctx)
 		if err != nil {
 			return err
 		}
@@ -98,7 +84,7 @@ func (r *replacement) replaceUsers(ctx context.Context) error {
 
 // abandonLoad lets the cluster serve the keys of an interrupted load, under the backup's users and roles.
 func (r *replacement) abandonLoad(ctx context.Context) error {
-	present, err := r.readPolicy(ctx)
+	present, err := r.Target.ReadPolicy(ctx)
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/backup/repository"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 )
 
 // ErrUnprotected: nothing was changed. Enable authentication in the cluster, or use Config.AllowUnprotected.
@@ -48,9 +47,6 @@ func (p *prefixRestore) checkProtection(ctx context.Context, plan *repository.Pl
 }
 
 func (p *prefixRestore) hasAuthentication(ctx context.Context) (bool, error) {
-	if version, err := p.Target.Version(ctx); err != nil || version < clusterversion.V5 {
-		return false, err
-	}
 	policy, err := p.Target.ReadPolicy(ctx)
 	return err == nil && policy.Enabled, err
 }

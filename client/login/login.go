@@ -171,7 +171,7 @@ func (l *Login) authenticate(ctx context.Context, conn *grpc.ClientConn) (string
 		return r.Token, nil
 	case err == nil, errors.Is(err, rpctypes.ErrGRPCAuthNotEnabled):
 		return placeholder, nil
-	case status.Code(err) == codes.Unimplemented: // the node is of an early release, or belongs to no cluster yet
+	case status.Code(err) == codes.Unimplemented: // the node belongs to no cluster yet
 		return placeholder, nil
 	case errors.Is(err, rpctypes.ErrGRPCAuthFailed):
 		return "", &refusedError{l.user}

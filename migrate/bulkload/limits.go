@@ -21,20 +21,13 @@ func (l *loader) writeLimits(ctx context.Context) error {
 		request.Limits = append(request.Limits, api.FromLimit(limit))
 	}
 	response, err := Call(ctx, l.target, l.target.Admin.ImportLimits, request)
-	_, refused := errors.AsType[*shard.InvalidError](err)
-	var whyNot string
-	switch {
-	case errors.Is(err, ErrOldCluster):
-		whyNot = "this cluster's release has no limits"
-	case refused && !l.overtaken(ctx):
-		whyNot = err.Error()
-	case err != nil:
-		return err
-	}
-	if whyNot != "" {
+	if _, refused := errors.AsType[*shard.InvalidError](err); refused && !l.overtaken(ctx) {
 		l.result.LimitsLeftOut = len(request.Limits)
-		l.options.Warn(fmt.Sprintf("warning: leaving out %s: %s", words.Plural(len(request.Limits), "limit"), whyNot))
+		l.options.Warn(fmt.Sprintf("warning: leaving out %s: %v", words.Plural(len(request.Limits), "limit"), err))
 		return nil
+	}
+	if err != nil {
+		return err
 	}
 	l.result.LimitsLeftOut = len(response.LeftOut)
 	for _, m := range response.LeftOut {

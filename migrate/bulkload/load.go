@@ -47,7 +47,7 @@ type loader struct {
 
 // Load gives a new cluster the state of a source, or resumes doing that. The cluster serves when it returns nil.
 //
-// ErrNotNew, ErrOldCluster and OtherLoadError say that nothing was changed. After ErrStalled, a shard.DiskFullError, an error of the
+// ErrNotNew and OtherLoadError say that nothing was changed. After ErrStalled, a shard.DiskFullError, an error of the
 // source or the end of ctx, another call resumes.
 func Load(ctx context.Context, target Target, source Source, options Options) (Result, error) {
 	if options.Progress == nil {

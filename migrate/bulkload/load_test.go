@@ -15,7 +15,6 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
@@ -353,9 +352,6 @@ func TestRefusals(t *testing.T) {
 		}
 	}
 	notNew := func(err error) bool { return errors.Is(err, ErrNotNew) }
-
-	old := targetOf(clustertest.Start(t, clustertest.Config{Version: clusterversion.V5}), nil)
-	refused("an old cluster", old, other, func(err error) bool { return errors.Is(err, ErrOldCluster) })
 
 	used := targetOf(clustertest.Start(t, clustertest.Config{}), nil)
 	must(used.Client.Put(ctx, []byte("a"), nil))

@@ -80,11 +80,8 @@ func (r *Record) Admit(identity string) error {
 	return &OtherLoadError{*r}
 }
 
-// Inspect changes nothing. It returns the cluster's record, or nil if a load could begin, or else ErrNotNew or ErrOldCluster.
+// Inspect changes nothing. It returns the cluster's record, or nil if a load could begin, or else ErrNotNew.
 func Inspect(ctx context.Context, t Target) (*Record, error) {
-	if err := t.CheckVersion(ctx); err != nil {
-		return nil, err
-	}
 	_, refusal := Call(ctx, t, t.Admin.BeginRestore, &pb.BeginRestoreRequest{Identity: "none", Revision: uint64(shard.InitialRevision + 1), DryRun: true})
 	if !isRefusal(refusal) {
 		return nil, refusal
@@ -103,9 +100,6 @@ func isRefusal(err error) bool {
 
 // begin begins the load in the cluster, or finds where it has stopped.
 func (l *loader) begin(ctx context.Context) error {
-	if err := l.target.CheckVersion(ctx); err != nil {
-		return err
-	}
 	s := &l.source
 	begun, err := Call(ctx, l.target, l.target.Admin.BeginRestore,
 		&pb.BeginRestoreRequest{Identity: s.Identity, Description: s.Description, Command: s.Command, Revision: uint64(s.FirstRevision)})

@@ -60,7 +60,7 @@ func (t Target) FirstRevision(
 		return 0, err
 	}
 	c := clocks{machine: time.Now()}
-	c.cluster = c.machine // earlier releases do not tell their time
+	c.cluster = c.machine // a node that cannot read the meta shard does not tell its time
 	if nanos := status.GetBackup().GetNowUnixNanos(); nanos != 0 {
 		c.cluster = time.Unix(0, nanos)
 	}

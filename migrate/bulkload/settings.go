@@ -113,9 +113,8 @@ func leftOut(name, value, whyNot string) string {
 
 // SettingsOptions are those of ReplaceSettings.
 type SettingsOptions struct {
-	KeepOwn bool // a setting that is set in the target stays, as in a load
-	DryRun  bool // only a dry run warns of what it can foresee
-	Warn    func(text string)
+	DryRun bool // only a dry run warns of what it can foresee
+	Warn   func(text string)
 }
 
 // ReplaceSettings gives a cluster in use the settings of a source, and all others their defaults. It returns the number
@@ -128,10 +127,8 @@ func (t Target) ReplaceSettings(ctx context.Context, saved map[string]string, o 
 		return 0, err
 	}
 	for name, s := range has {
-		if !o.KeepOwn {
-			l.source.Settings[name] = s.Default
-			s.Set = s.Set && (slices.Contains(ownSettings, name) || s.Value == pauses[name].value)
-		}
+		l.source.Settings[name] = s.Default
+		s.Set = s.Set && (slices.Contains(ownSettings, name) || s.Value == pauses[name].value)
 	}
 	maps.Copy(l.source.Settings, withoutEtcdsPeriod(saved, has))
 	for _, name := range slices.Sorted(maps.Keys(l.source.Settings)) {

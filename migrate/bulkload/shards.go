@@ -8,7 +8,6 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/network/retry"
-	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -132,15 +131,10 @@ func (l *loader) awaitReplicas(ctx context.Context) error {
 	})
 }
 
-// replicasOf returns the number of replicas that a cluster gives each shard. An older node does not tell.
-func replicasOf(s *pb.StatusResponse) uint64 {
-	return max(s.GetReplicas(), placement.ReplicationFactor)
-}
-
 // scatter spreads the shards while they are empty. Placement takes care of those that do not move now.
 func (l *loader) scatter(ctx context.Context) error {
 	s, err := Call(ctx, l.target, l.target.Cluster.Status, &pb.StatusRequest{})
-	if err != nil || s.NodesLive <= replicasOf(s) {
+	if err != nil || s.NodesLive <= s.GetReplicas() {
 		return err
 	}
 	if _, err := Call(ctx, l.target, l.target.Admin.ScatterShards, &pb.ScatterShardsRequest{}); err != nil {

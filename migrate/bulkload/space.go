@@ -12,7 +12,7 @@ import (
 // That is no reason to refuse a load, because stores compress.
 func (t Target) SpaceWarning(ctx context.Context, bytes int64) (string, error) {
 	s, err := Call(ctx, t, t.Cluster.Status, &pb.StatusRequest{})
-	return spaceWarning(s.GetNodeInfos(), replicasOf(s), uint64(bytes)), err
+	return spaceWarning(s.GetNodeInfos(), s.GetReplicas(), uint64(bytes)), err
 }
 
 func spaceWarning(nodes []*pb.NodeInfo, replicas, bytes uint64) string {

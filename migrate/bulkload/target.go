@@ -11,9 +11,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/kiloraft/kiloraft/api/describe/upgrade"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/shard"
@@ -26,12 +26,8 @@ const (
 	pauseMin, pauseMax = 20 * time.Millisecond, time.Second // between attempts
 )
 
-var (
-	// ErrStalled wraps the cause for which a request has failed for Target.Patience. Repair the cluster, and load again.
-	ErrStalled = errors.New("the cluster has made no progress")
-	// ErrOldCluster: nothing was changed. Upgrade the cluster, and finalize that.
-	ErrOldCluster = fmt.Errorf("the cluster is below cluster version %d", clusterversion.V6)
-)
+// ErrStalled wraps the cause for which a request has failed for Target.Patience. Repair the cluster, and load again.
+var ErrStalled = errors.New("the cluster has made no progress")
 
 // Target is the cluster that is written.
 type Target struct {
@@ -60,8 +56,6 @@ func (t Target) Repeat(ctx context.Context, attempt func(context.Context) error)
 			return false, nil
 		case ctx.Err() != nil:
 			return false, context.Cause(ctx)
-		case status.Code(err) == codes.Unimplemented:
-			return false, ErrOldCluster
 		case !isFinal(err) && time.Now().After(deadline):
 			return false, fmt.Errorf("%w for %s: %w", ErrStalled, words.Duration(t.patience()), err)
 		}
@@ -77,7 +71,8 @@ func isFinal(err error) bool {
 	return retry.IsFinal(err) || diskFull || prefixFull || errors.Is(err, client.ErrClosed) ||
 		errors.Is(err, client.ErrTooManyLeases) || errors.Is(err, client.ErrLeaseNotFound) ||
 		errors.Is(err, client.ErrLeaseExists) || errors.Is(err, shard.ErrStandby) ||
-		code == codes.InvalidArgument || code == codes.PermissionDenied || code == codes.Unauthenticated
+		code == codes.InvalidArgument || code == codes.PermissionDenied || code == codes.Unauthenticated ||
+		code == codes.Unimplemented
 }
 
 // Call is Target.Repeat for a method of the target's Admin or Cluster.
@@ -89,22 +84,13 @@ func Call[Q, R any](ctx context.Context, t Target, method func(context.Context, 
 	return response, err
 }
 
-// Version returns the active cluster version.
-func (t Target) Version(ctx context.Context) (active clusterversion.Version, err error) {
+// CheckVersion is upgrade.RequireOldest for the target. Call it once, before anything else.
+func (t Target) CheckVersion(ctx context.Context, subject string) error {
 	listed, err := Call(ctx, t, t.Cluster.ListNodes, &pb.ListNodesRequest{})
-	for _, node := range listed.GetNodes() {
-		active = max(active, clusterversion.Version(node.ClusterVersions.GetActive()))
+	if err != nil {
+		return err
 	}
-	return max(active, clusterversion.V1), err
-}
-
-// CheckVersion returns ErrOldCluster unless the cluster has the records of restores.
-func (t Target) CheckVersion(ctx context.Context) error {
-	version, err := t.Version(ctx)
-	if err == nil && version < clusterversion.V6 {
-		return ErrOldCluster
-	}
-	return err
+	return upgrade.RequireOldest(subject, upgrade.Of(listed.Nodes).Cluster)
 }
 
 // slowOrderKeys is the number of keys from which creating them one by one takes long enough to say so.

@@ -44,12 +44,9 @@ func (l Login) Check(p *auth.Policy, source string) error {
 	return nil
 }
 
-// ReadPolicy returns the users and roles of a cluster that has cluster version 5.
+// ReadPolicy returns the users and roles of the target.
 func (t Target) ReadPolicy(ctx context.Context) (*auth.Policy, error) {
 	exported, err := Call(ctx, t, t.Admin.ExportPolicy, &pb.ExportPolicyRequest{})
-	if errors.Is(err, ErrOldCluster) {
-		return nil, errors.New("nodes of 0.5.0 do not reveal their users: start them with this binary first")
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/etcd/etcdsnapshot"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -31,8 +30,6 @@ type Config struct {
 	Target bulkload.Target
 	Auth   pb.AuthClient  // of the target
 	Login  bulkload.Login // with which Target and Auth call
-	// ClusterVersion returns the version that is active in the target.
-	ClusterVersion func(context.Context) (clusterversion.Version, error)
 	// AdvanceRevision makes the target's newest and compacted revision at least the given one.
 	AdvanceRevision func(context.Context, client.Revision) error
 
@@ -133,6 +130,9 @@ type importer struct {
 // run carries out the beginning and the end of an import, and calls transfer in between.
 func run(ctx context.Context, cfg Config, s source, transfer func(*importer, context.Context) error) (Result, error) {
 	m := &importer{Config: cfg, source: s, result: Result{UsersSkipped: cfg.SkipUsers}}
+	if err := m.Target.CheckVersion(ctx, "an import"); err != nil {
+		return m.result, err
+	}
 	if err := m.chooseWay(ctx); err != nil {
 		return m.result, err
 	}
@@ -143,13 +143,10 @@ func run(ctx context.Context, cfg Config, s source, transfer func(*importer, con
 		return m.result, err
 	}
 	m.warnOfLessTolerance(ctx)
-	version, err := cfg.ClusterVersion(ctx)
-	if err != nil {
-		return m.result, err
-	}
-	m.leases = startLeases(ctx, cfg.Target, version, s)
+	m.leases = startLeases(ctx, cfg.Target, s)
 	defer m.leases.stop()
-	if err = transfer(m, ctx); err == nil && !m.endsWithLoad() {
+	err := transfer(m, ctx)
+	if err == nil && !m.endsWithLoad() {
 		err = m.finish(ctx)
 	}
 	err = m.explainDenial(ctx, err)

@@ -17,7 +17,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
 	"github.com/kiloraft/kiloraft/network/retry"
 )
@@ -35,9 +34,7 @@ var errLeaseTooShort = errors.New("its keys could expire early in the target")
 type leases struct {
 	target bulkload.Target
 	source source
-	// ownerless: grants ask for no owner, because etcd does not know who holds a lease. Earlier cluster versions have no owners.
-	ownerless bool
-	stop      func() // ends the goroutine and waits for it
+	stop   func() // ends the goroutine and waits for it
 
 	mu      sync.Mutex
 	granted map[int64]*lease
@@ -54,10 +51,10 @@ func (l *lease) duration() time.Duration {
 	return time.Duration(min(l.ttl, int64(client.LeaseTTLMax/time.Second))) * time.Second
 }
 
-func startLeases(ctx context.Context, target bulkload.Target, version clusterversion.Version, s source) *leases {
+func startLeases(ctx context.Context, target bulkload.Target, s source) *leases {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
-	ls := &leases{target: target, source: s, ownerless: version >= clusterversion.V5, granted: map[int64]*lease{}, stop: func() { cancel(); running.Wait() }}
+	ls := &leases{target: target, source: s, granted: map[int64]*lease{}, stop: func() { cancel(); running.Wait() }}
 	running.Go(func() {
 		for retry.Sleep(ctx, renewInterval) == nil {
 			now := time.Now()
@@ -96,9 +93,7 @@ func (ls *leases) need(ctx context.Context, id int64) error {
 		return err
 	}
 	l := &lease{ttl: cmp.Or(ttl, endedLeaseTTL), renewedAt: time.Now()}
-	if ls.ownerless {
-		ctx = auth.Ownerless(ctx)
-	}
+	ctx = auth.Ownerless(ctx) // etcd does not know who holds a lease
 	attempts := 0
 	err = ls.target.Repeat(ctx, func(ctx context.Context) error {
 		attempts++

@@ -17,7 +17,6 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/etcd/etcdsnapshot"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 )
@@ -96,8 +95,7 @@ func newImportTest(t *testing.T) *importTest {
 	t.Parallel()
 	cluster := clustertest.Start(t, clustertest.Config{Shards: 2})
 	test := &importTest{T: t, cluster: cluster, Config: Config{SourceName: "the source", Command: "the command",
-		ClusterVersion: func(context.Context) (clusterversion.Version, error) { return BulkVersion, nil },
-		Chosen:         func(Way) {}, Progress: func(Progress) {}, Warn: func(string) {}}}
+		Chosen: func(Way) {}, Progress: func(Progress) {}, Warn: func(string) {}}}
 	test.logIn("", "")
 	return test
 }

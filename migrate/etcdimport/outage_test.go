@@ -24,7 +24,7 @@ func TestWritesOutlastAnOutageOfTheTarget(t *testing.T) {
 	}
 	defer c.Close()
 	m := &importer{Config: Config{Target: bulkload.Target{Client: c}}}
-	m.leases = startLeases(ctx, m.Target, BulkVersion, newFixedSource())
+	m.leases = startLeases(ctx, m.Target, newFixedSource())
 	defer m.leases.stop()
 
 	cluster.StopNode(0)

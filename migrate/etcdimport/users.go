@@ -20,15 +20,12 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kiloraft/kiloraft/access/auth"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
 )
 
 var (
-	// ErrUsers is wrapped by the errors that Config.SkipUsers avoids, also by the next four.
+	// ErrUsers is wrapped by the errors that Config.SkipUsers avoids, also by the next three.
 	ErrUsers = errors.New("the users and roles cannot be copied")
-	// ErrNotFinalized: the target's cluster version has no users.
-	ErrNotFinalized = fmt.Errorf("%w: the target is below cluster version %d", ErrUsers, clusterversion.V5)
 	// ErrTargetAuthOn: switch it off for the import.
 	ErrTargetAuthOn = fmt.Errorf("%w: authentication is on in the target, and off in the source", ErrUsers)
 	// ErrTargetHasUsers: use Config.Replace.
@@ -143,12 +140,7 @@ func (m *importer) explainDenial(ctx context.Context, err error) error {
 
 // checkTargetUsers fails unless the import may replace the users and roles of the target.
 func (m *importer) checkTargetUsers(ctx context.Context) error {
-	switch version, err := m.ClusterVersion(ctx); {
-	case err != nil:
-		return err
-	case version < clusterversion.V5:
-		return ErrNotFinalized
-	case m.users.written != nil, m.interrupted != nil && m.interrupted.KeysWritten && m.isShutOut(ctx):
+	if m.users.written != nil || m.interrupted != nil && m.interrupted.KeysWritten && m.isShutOut(ctx) {
 		return nil
 	}
 	has, err := m.Target.ReadPolicy(ctx)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
 )
 
@@ -16,11 +15,7 @@ const (
 	InBulk        Way = iota + 1 // keys keep their revisions and versions
 	PutsToReplace                // Config.Replace is set
 	PutsIntoUsed                 // the target was written before
-	PutsIntoOlder                // the target is below BulkVersion
 )
-
-// BulkVersion is the first cluster version that is loaded in bulk.
-const BulkVersion = clusterversion.V6
 
 // interrupted is a load that an earlier import has left in the target.
 type interrupted struct {
@@ -47,8 +42,6 @@ func revisionOf(identity string) (revision int64, ok bool) {
 func (m *importer) chooseWay(ctx context.Context) error {
 	record, err := bulkload.Inspect(ctx, m.Target)
 	switch {
-	case errors.Is(err, bulkload.ErrOldCluster):
-		m.result.Way = PutsIntoOlder
 	case errors.Is(err, bulkload.ErrNotNew), record != nil && record.Finished:
 		m.result.Way = PutsIntoUsed
 	case err != nil:

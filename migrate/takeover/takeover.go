@@ -247,7 +247,7 @@ func (f *Files) load(ctx context.Context, c *client.Client, conn grpc.ClientConn
 		return err
 	}
 	r, err := etcdimport.FromReader(ctx, etcdimport.Config{
-		Target: target, Auth: auth, ClusterVersion: target.Version,
+		Target: target, Auth: auth,
 		AdvanceRevision: func(ctx context.Context, r client.Revision) error {
 			q := &pb.AdvanceRevisionRequest{Revision: uint64(r)}
 			_, err := bulkload.Call(ctx, target, target.Admin.AdvanceRevision, q)

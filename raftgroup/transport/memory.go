@@ -487,7 +487,7 @@ func (m *Memory) deliver(p *memoryPeer, target *Memory, frame []byte, delay time
 	n.mu.Lock()
 	p.bytesInFlight += len(frame)
 	advanceMark, position := p.advanceMark, m.witness.Position()
-	targetPolicy, sequence := target.policy, m.policy.ToSend()
+	targetPolicy, sequence := target.policy, m.policy.Sequence()
 	n.mu.Unlock()
 	n.schedule(delay, target, func() {
 		n.mu.Lock()

@@ -3,7 +3,6 @@ package transport
 import (
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/hosttest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/policyseq"
@@ -26,10 +25,9 @@ func (r heardAtMessages) Receive(shard.NodeID, []byte) error {
 
 func TestPolicySequencePrecedesMessages(t *testing.T) {
 	f := newTCPFixture(t)
-	gate := clusterversion.NewGate(testVersions)
 	start := func(node shard.NodeID, incarnation uint64) (*tcpNode, heardAtMessages) {
 		n := f.startTCP(node, incarnation, nil)
-		r := heardAtMessages{hosttest.NewRecorder(), policyseq.NewHeard(gate, func() {}), make(chan uint64, 1)}
+		r := heardAtMessages{hosttest.NewRecorder(), policyseq.NewHeard(func() {}), make(chan uint64, 1)}
 		n.SetHeardPolicy(r.heard)
 		n.Start(r)
 		return n, r

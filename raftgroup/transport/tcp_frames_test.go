@@ -155,7 +155,7 @@ func newRecordedWriter(t *testing.T, witness *Witness) (*frameWriter, *recordedC
 	cfg.setDefaults()
 	conn := &recordedConn{}
 	p := newPeer(&TCP{cfg: cfg, ctx: t.Context()}, 2)
-	heard := policyseq.NewHeard(cfg.Gate, func() {})
+	heard := policyseq.NewHeard(func() {})
 	return &frameWriter{peer: p, conn: newPeerConn(conn), policy: policyseq.Sender{Heard: heard}}, conn
 }
 

@@ -29,7 +29,7 @@ func Config(e env.Env, engine *storage.Engine, pool env.Queue) replica.Config {
 		OwnWrites:    new(ownwrites.Log),
 		Overload:     &overload.Monitor{Now: env.Stopwatch(e)},
 		Rates:        ratelimit.New(e.Now, nil),
-		HeardPolicy:  policyseq.NewHeard(engine.Gate(), func() {}),
+		HeardPolicy:  policyseq.NewHeard(func() {}),
 		Quarantine:   new(quarantine.Set),
 		MayBeStandby: new(atomic.Bool),
 

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -30,8 +29,6 @@ type Cluster struct {
 	NoHints bool
 	// GCThreshold of all shards: older versions count as removed.
 	GCThreshold shard.Revision
-	// Version is the active cluster version; 0: the newest. Commands of later ones are refused.
-	Version clusterversion.Version
 	// Lagging nodes have followers that are too far behind to serve reads.
 	Lagging map[shard.NodeID]bool
 

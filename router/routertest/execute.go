@@ -70,9 +70,6 @@ func (c *Cluster) Apply(cmd *shard.Command) { _, _ = c.execute(cmd) }
 
 func (c *Cluster) execute(cmd *shard.Command) (shard.Result, error) {
 	c.commands++
-	if c.Version != 0 && cmd.ClusterVersion() > c.Version {
-		return shard.Result{}, &shard.InvalidError{Field: "command", Reason: "needs a later cluster version"}
-	}
 	if cmd.Kind.IsAboutLeases() {
 		res, err := c.executeLeases(cmd)
 		return shard.Result{Value: shard.AppendLeaseResult(nil, &res)}, err

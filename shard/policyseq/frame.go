@@ -26,7 +26,7 @@ type Sender struct {
 // TakeFrame returns the frame that must be sent ahead of all that the node has queued so far, or nil if the other end
 // has the number.
 func (s *Sender) TakeFrame() []byte {
-	sequence := s.Heard.ToSend()
+	sequence := s.Heard.Sequence()
 	if sequence <= s.sent {
 		return nil
 	}

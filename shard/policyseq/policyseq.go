@@ -3,8 +3,6 @@ package policyseq
 import (
 	"errors"
 	"sync/atomic"
-
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 )
 
 // ErrOutdated refuses an attempt whose caller was checked under an older policy than the leader has heard of. Nothing
@@ -20,13 +18,12 @@ func Outdated(sequence, heard uint64) bool { return sequence != 0 && sequence < 
 // cluster that has never had users. It is safe for concurrent use. A nil Heard stays at 0.
 type Heard struct {
 	sequence atomic.Uint64
-	gate     *clusterversion.Gate
 	onRise   func()
 }
 
 // NewHeard returns a Heard at 0. onRise is called after each rise, and must not block.
-func NewHeard(gate *clusterversion.Gate, onRise func()) *Heard {
-	return &Heard{gate: gate, onRise: onRise}
+func NewHeard(onRise func()) *Heard {
+	return &Heard{onRise: onRise}
 }
 
 // Sequence returns the number.
@@ -35,14 +32,6 @@ func (h *Heard) Sequence() uint64 {
 		return 0
 	}
 	return h.sequence.Load()
-}
-
-// ToSend returns the number, or 0 while other nodes may not understand it.
-func (h *Heard) ToSend() uint64 {
-	if sequence := h.Sequence(); sequence != 0 && h.gate.IsActive(clusterversion.V13) {
-		return sequence
-	}
-	return 0
 }
 
 // Raise sets the number, unless it is higher already.

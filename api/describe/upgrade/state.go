@@ -124,3 +124,12 @@ func (u *State) Refusals() (lines []string) {
 	}
 	return lines
 }
+
+// RequireOldest returns an error unless clusterversion.Oldest is active in a cluster. subject names what needs it.
+// Backups, restores, imports and standbys ask when they begin: nodes of Kiloraft 0.14.0 may run at any version.
+func RequireOldest(subject string, cluster clusterversion.State) error {
+	if err := cluster.Require(clusterversion.Oldest); err != nil {
+		return fmt.Errorf("%s %w", subject, err)
+	}
+	return nil
+}

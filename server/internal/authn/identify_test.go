@@ -133,7 +133,7 @@ func TestHoldOutlastsALongElectionTimeout(t *testing.T) {
 func TestCheckWaitsForTheChangesHeardBeforeIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
-		r.heard = policyseq.NewHeard(nil, func() {})
+		r.heard = policyseq.NewHeard(func() {})
 		r.sequence.Store(5)
 		ctx := with(r.connect(Port{}), "token", r.token("app"))
 		open, checked := r.identify(ctx), make(chan error, 1)

@@ -58,7 +58,7 @@ func expectCoverage(t *testing.T, lines []string, version clusterversion.Version
 		switch c := (shard.Command{Kind: shard.Kind(kind)}); {
 		case c.Kind == shard.KindDeleteRange && version >= clusterversion.V6:
 			wanted = append(wanted, fmt.Sprintf("kind=%d", shard.KindSweep))
-		case c.Kind.IsWrite() && c.ClusterVersion() == clusterversion.V1:
+		case c.Kind.IsWrite() && c.Kind <= shard.KindForget: // those of cluster version 1
 			wanted = append(wanted, fmt.Sprintf("kind=%d", kind))
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/kiloraft/kiloraft/backup"
 	"github.com/kiloraft/kiloraft/backup/location"
 	"github.com/kiloraft/kiloraft/backup/repository"
 	"github.com/kiloraft/kiloraft/backup/restore"
@@ -62,8 +61,6 @@ func (l *locationFlags) nextStep(err error) string {
 		return "to see the progress of the first full backup, run `kiloraft status` on the backed-up cluster"
 	case is(repository.ErrTempDir):
 		return "set --temp-dir to a writable directory with enough space"
-	case is(backup.ErrUsers):
-		return "pass --skip-users to back up without them"
 	case is(bulkload.ErrNotNew):
 		return "pass --replace to overwrite the entire cluster, or --prefix to restore only some keys"
 	case is(restore.ErrClientsWrite):
@@ -72,10 +69,6 @@ func (l *locationFlags) nextStep(err error) string {
 		return "pass --user root with the password that it has in the backup"
 	case is(restore.ErrUnprotected):
 		return "to accept that every client can read them, pass --allow-unprotected"
-	case is(restore.ErrNoUsers):
-		return "run `kiloraft upgrade finalize`, or bootstrap the cluster with the backup's --cluster-version"
-	case is(bulkload.ErrOldCluster):
-		return "start its nodes with this binary; run `kiloraft upgrade status` to see their releases"
 	case is(bulkload.ErrClock):
 		return "correct the clock, or pass a --min-revision above any that clients have seen"
 	}

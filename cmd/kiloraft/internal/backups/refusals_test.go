@@ -9,7 +9,6 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
@@ -90,19 +89,6 @@ func TestStandbyRefusesBackupsAndRestores(t *testing.T) {
 	for _, flags := range []string{"", " --replace --yes", " --prefix a", " --prefix a --dry-run"} {
 		runOn(t, standby, "restore --from "+dir+flags).Fails(t, cli.ExitFailed, "is a standby", "`kiloraft standby")
 	}
-}
-
-func TestRestoreIntoAnOldClusterVersion(t *testing.T) {
-	t.Parallel()
-	config, dir := clustertest.Config{Version: clusterversion.V1}, t.TempDir()
-	old, fresh, restore := clustertest.Start(t, config), clustertest.Start(t, config), "restore -o json --from "+dir
-	putKey(t, old, "k")
-	runOn(t, old, "backup run --to "+dir).Fails(t, cli.ExitFailed, "--once")
-	runOn(t, old, "backup run --once --to "+dir).Succeeds(t)
-	runOn(t, fresh, restore).HasJSON(t, `{"keys": 1, "written": 1}`)
-	runOn(t, fresh, "restore --from "+dir).Fails(t, cli.ExitFailed, "--replace")
-	runOn(t, fresh, restore+" --replace --yes").HasJSON(t, `{"keys": 1, "written": 0}`)
-	runOn(t, fresh, "backup run --once --to "+dir).Fails(t, cli.ExitFailed, "different --to")
 }
 
 func TestBackupGoesOnWithTheRestoredCluster(t *testing.T) {

@@ -199,7 +199,12 @@ func (r *restoreRun) withTarget(ctx context.Context, do func(bulkload.Target) er
 			return err
 		}
 		r.auth, r.login = etcdpb.NewAuthClient(conn.Repeating()), cli.LoginOf(user, r.Global.CertsDir)
-		return do(bulkload.Target{Client: c, Admin: kiloraftpb.NewAdminClient(conn.Repeating()), Cluster: kiloraftpb.NewClusterClient(conn.Repeating())})
+		target := bulkload.Target{Client: c, Admin: kiloraftpb.NewAdminClient(conn.Repeating()),
+			Cluster: kiloraftpb.NewClusterClient(conn.Repeating())}
+		if err := target.CheckVersion(ctx, "a restore"); err != nil {
+			return err
+		}
+		return do(target)
 	})
 }
 
@@ -226,16 +231,6 @@ func (r *restoreRun) explainHistories(err error) error {
 		fmt.Fprintf(r.Stderr, "%s\n  %v\n\n", c.Description, line.With("chain", string(c.Chain)))
 	}
 	return fmt.Errorf("%w; nothing was changed; choose one with --chain, as shown above", err)
-}
-
-// replacing returns the command that restores a point into the cluster, whatever that has by then.
-func (r *restoreRun) replacing(p restore.Point) cli.CommandLine {
-	pinned := *r
-	pinned.replaces, pinned.chain = true, string(p.Chain)
-	if r.time.IsZero() {
-		pinned.revision = revisionFlag(p.Revision)
-	}
-	return pinned.commandLine()
 }
 
 // connecting adds the flags that name the cluster and the user.

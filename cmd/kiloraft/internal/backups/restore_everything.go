@@ -8,7 +8,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/backup/restore"
 	"github.com/kiloraft/kiloraft/internal/words"
-	"github.com/kiloraft/kiloraft/migrate/bulkload"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -28,9 +27,6 @@ func (r *restoreRun) restoreEverything(ctx context.Context, config restore.Confi
 	m := r.showProgress(&config)
 	result, err := restore.Everything(ctx, config, r.everythingOptions())
 	m.Stop()
-	if errors.Is(err, bulkload.ErrOldCluster) && !result.TargetChanged {
-		return r.replace(ctx, config)
-	}
 	return r.printEverything(result, err)
 }
 

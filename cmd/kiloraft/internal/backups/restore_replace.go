@@ -10,7 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/words"
 )
 
-// replaceRecord is the JSON output of `restore --replace`, and of a restore into a cluster below version 6.
+// replaceRecord is the JSON output of `restore --replace`.
 type replaceRecord struct {
 	restoreRecord
 	Written       int64 `json:"written"` // were absent
@@ -24,13 +24,11 @@ type replaceRecord struct {
 	AuthEnabled   bool  `json:"auth_enabled"`
 }
 
-// replace restores everything by puts. Without --replace it fills only an empty cluster.
+// replace restores everything by puts.
 func (r *restoreRun) replace(ctx context.Context, config restore.Config) error {
 	m := r.showProgress(&config)
-	options := restore.ReplaceOptions{
-		EverythingOptions: r.everythingOptions(), Auth: r.auth, Login: r.login, IfEmpty: !r.replaces,
-	}
-	if r.replaces && !r.yes {
+	options := restore.ReplaceOptions{EverythingOptions: r.everythingOptions(), Auth: r.auth, Login: r.login}
+	if !r.yes {
 		options.Confirm = func(found restore.ReplaceResult) error { return r.confirm(ctx, m, found) }
 	}
 	result, err := restore.Replace(ctx, config, options)
@@ -38,8 +36,6 @@ func (r *restoreRun) replace(ctx context.Context, config restore.Config) error {
 	switch {
 	case result.Loaded != nil:
 		return r.printEverything(*result.Loaded, err)
-	case err != nil && !r.replaces:
-		return r.explainUnfinished(err, result.TargetChanged, r.replacing(result.Point).String())
 	case err != nil:
 		return r.explainUnfinished(err, result.TargetChanged, result.Command)
 	}

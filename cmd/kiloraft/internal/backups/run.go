@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/backup"
@@ -122,7 +121,7 @@ func (b *backupRun) run(ctx context.Context) (err error) {
 
 func (b *backupRun) save(ctx context.Context, c *client.Client, conn *connection.Conn) (backup.Result, error) {
 	config, calls := b.config, conn.Repeating()
-	config.Client, config.Admin, config.Cluster, config.Auth = c, kiloraftpb.NewAdminClient(calls), kiloraftpb.NewClusterClient(calls), etcdpb.NewAuthClient(calls)
+	config.Client, config.Admin, config.Cluster = c, kiloraftpb.NewAdminClient(calls), kiloraftpb.NewClusterClient(calls)
 	host, _ := os.Hostname() // without it the ID of the process has to do
 	config.Owner = fmt.Sprintf("%s, process %d", host, os.Getpid())
 	log, flush := b.ServiceLogger(b.logLevel)

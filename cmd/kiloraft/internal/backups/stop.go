@@ -2,12 +2,9 @@ package backups
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
@@ -36,10 +33,6 @@ func stopCommand(cc *cli.Context) *cobra.Command {
 		Args: cli.NoArguments,
 		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
 			r, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.StopBackup, &kiloraftpb.StopBackupRequest{})
-			if status.Code(err) == codes.Unimplemented {
-				return errors.New("the node's release does not support continuous backups; " +
-					"see `kiloraft upgrade status`")
-			}
 			if err != nil {
 				return err
 			}

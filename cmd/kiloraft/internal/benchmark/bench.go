@@ -275,7 +275,7 @@ func removeBenchKeys(ctx context.Context, cc *cli.Context, store *client.Client,
 	for afterLarge := false; ; {
 		done, err := store.DeleteRange(ctx, start, end, client.WithProgress(func(done client.DeleteRangeResult) {
 			silent.Reset(cc.Global.Timeout)
-			line.Show(time.Since(started), output.DeletionText(time.Since(started), removed+done.Deleted, done.Next))
+			line.Show(time.Since(started), output.DeletionText(time.Since(started), removed+done.Deleted))
 		}))
 		removed += done.Deleted
 		// After a large delete the next pass waits for the sweep, which may take longer than an answer may.

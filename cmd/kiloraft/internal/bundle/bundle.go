@@ -14,8 +14,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
@@ -101,7 +99,7 @@ func (b *Bundle) addNode(ctx context.Context, c *connection.Conn, n *pb.NodeAddr
 	if b.cfg.CPUProfile > 0 {
 		kinds = append(kinds, "cpu")
 	}
-	// This one comes last, because it forces a garbage collection, and a node of an earlier release rejects it.
+	// This one comes last, because it forces a garbage collection.
 	kinds = append(kinds, "goroutineleak")
 	left := folder
 	err := c.WithNode(ctx, &pb.NodeInfo{Id: n.NodeId, Address: n.Address}, func(node *connection.Conn) error {
@@ -130,11 +128,7 @@ func fileOf(kind string) string {
 
 func capture(ctx context.Context, node *connection.Conn, q *pb.CaptureRequest) ([]byte, error) {
 	call := func(ctx context.Context, conn *grpc.ClientConn) (*pb.CaptureResponse, error) {
-		r, err := pb.NewDebugClient(conn).Capture(ctx, q)
-		if status.Code(err) == codes.Unimplemented {
-			err = errors.New("its release does not send them; its HTTP port has /metrics and /debug/pprof/")
-		}
-		return r, err
+		return pb.NewDebugClient(conn).Capture(ctx, q)
 	}
 	r, err := connection.CallAnyEndpoint(ctx, node, call)
 	return r.GetContent(), err

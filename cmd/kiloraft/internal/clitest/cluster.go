@@ -1,6 +1,7 @@
 package clitest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/network/certs"
 )
 
@@ -28,6 +30,7 @@ type Cluster struct {
 	Settings []*kiloraftpb.Setting
 	Callers  []*kiloraftpb.CallerRow
 	Limits   []*kiloraftpb.LimitInfo
+	Newest   clusterversion.Version // of the node's binary; 0: clusterversion.Newest
 
 	OnInit         func(*kiloraftpb.InitRequest) (*kiloraftpb.InitResponse, error)
 	OnStatus       func() (*kiloraftpb.StatusResponse, error)
@@ -58,7 +61,8 @@ type Cluster struct {
 func (f *Cluster) answer(ctx context.Context, request any, unimplemented grpc.UnaryHandler) (any, error) {
 	switch q := request.(type) {
 	case *kiloraftpb.InfoRequest:
-		return &kiloraftpb.InfoResponse{ClusterId: []byte{1, 15: 1 + f.ID}, NodeId: f.Node}, nil // as the fake store's
+		return &kiloraftpb.InfoResponse{ClusterId: []byte{1, 15: 1 + f.ID}, NodeId: f.Node, // as the fake store's
+			NewestClusterVersion: uint32(cmp.Or(f.Newest, clusterversion.Newest))}, nil
 	case *kiloraftpb.StatusRequest:
 		if f.OnStatus != nil {
 			return f.OnStatus()

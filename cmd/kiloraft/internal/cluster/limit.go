@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -10,8 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/access/limits"
 	"github.com/kiloraft/kiloraft/api"
@@ -60,7 +57,7 @@ func limitSetCommand(cc *cli.Context) *cobra.Command {
 		return cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
 			response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.SetLimit, request)
 			if err != nil {
-				return limitsError(err)
+				return err
 			}
 			warnIfIneffective(ctx, cc, c, target)
 			return printSetLimit(cc, response, *dryRun)
@@ -121,7 +118,7 @@ func limitRemoveCommand(cc *cli.Context) *cobra.Command {
 			response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.RemoveLimit, request)
 			switch {
 			case err != nil:
-				return limitsError(err)
+				return err
 			case response.GetRemoved() == nil:
 				return cli.NotFoundf("%v has no limit; see `kiloraft limit list`", target)
 			}
@@ -195,14 +192,6 @@ func (f *boundFlag) Set(text string) error {
 	}
 	f.value = new(uint64(n))
 	return nil
-}
-
-// limitsError explains the answer of a node that does not know limits.
-func limitsError(err error) error {
-	if status.Code(err) == codes.Unimplemented {
-		return errors.New("this node's release does not support limits; install 0.7.0 or later on every node, then run `kiloraft upgrade finalize`")
-	}
-	return err
 }
 
 // limitRecord is a limit as JSON. One of Prefix and User is empty. A bound of 0 is no bound.

@@ -31,7 +31,7 @@ func limitListCommand(cc *cli.Context) *cobra.Command {
 		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
 			response, err := connection.CallCluster(ctx, c, kiloraftpb.ClusterClient.ListLimits, &kiloraftpb.ListLimitsRequest{})
 			if err != nil {
-				return limitsError(err)
+				return err
 			}
 			records := output.ConvertAll(response.GetLimits(), newLimitUseRecord)
 			return cc.Print(records, func(w io.Writer) error { return writeLimitTable(w, records) })

@@ -4,9 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
@@ -29,8 +26,6 @@ func TestLimitSet(t *testing.T) {
 			if r.Previous, r.SilentNodes = (&kiloraftpb.Limit{Prefix: q.Prefix, Keys: 1, Rate: 2}), []uint64{3}; q.Keys == nil || q.Bytes != nil {
 				t.Errorf("0 is not told from a flag that is left out: %v", q)
 			}
-		case "old":
-			return nil, status.Error(codes.Unimplemented, "unknown method")
 		}
 		return r, nil
 	}})
@@ -48,7 +43,6 @@ the cluster would keep the shard boundaries at "a/" and "a0"
 	if r := limit("set", "a/*", "--keys", "1"); r.Code != 0 || !strings.Contains(r.Stderr, "a prefix is not a pattern, so the limit applies only to keys with a literal *; did you mean a/?") {
 		t.Errorf("a pattern: %+v", r)
 	}
-	limit("set", "old", "--keys", "1").Fails(t, cli.ExitFailed, "does not support limits")
 
 	limit("set", "a").Fails(t, cli.ExitUsage, "no limit was specified")
 	limit("set", "", "--keys", "1").Fails(t, cli.ExitUsage, "needs a prefix of at least 1 byte")

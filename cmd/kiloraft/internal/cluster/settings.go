@@ -151,7 +151,7 @@ func settingsSetCommand(cc *cli.Context) *cobra.Command {
 
 func settingName(text string) string { return strings.ToLower(input.Clean(text)) }
 
-// newSetSettingRequest returns a request with the value in its canonical form, which nodes of earlier releases read, too.
+// newSetSettingRequest returns a request with the value in its canonical form.
 // The node judges what this program does not know or allow: it may be newer.
 func newSetSettingRequest(name, text string) *kiloraftpb.SetSettingRequest {
 	q := &kiloraftpb.SetSettingRequest{Name: settingName(name), Value: input.Clean(text)}

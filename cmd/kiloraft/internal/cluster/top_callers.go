@@ -11,9 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/kiloraft/kiloraft/api/describe"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
@@ -76,7 +73,7 @@ type busiestCallers struct {
 	denied bool // to ask again would fill the audit log
 }
 
-// read returns no rows after an error, because the rest of top needs fewer rights and works with earlier releases.
+// read returns no rows after an error, because the rest of top needs fewer rights.
 func (b *busiestCallers) read(ctx context.Context) []callerRecord {
 	const rows, timeout = 5, 2 * time.Second
 	if b.denied {
@@ -100,9 +97,6 @@ type callersRecord struct {
 
 func readCallers(ctx context.Context, c *connection.Conn, since time.Duration, sortKey string) (topView, error) {
 	answer, err := c.Callers(ctx, &kiloraftpb.CallersRequest{Seconds: uint32(since.Seconds())})
-	if status.Code(err) == codes.Unimplemented {
-		return nil, errors.New("this node's release does not record callers; upgrade it to 0.10.0 or later")
-	}
 	r := &callersRecord{answer.GetWindowSeconds(), append([]uint64{}, answer.GetMissingNodes()...),
 		output.ConvertAll(answer.GetCallers(), newCallerRecord), sortKey}
 	weight := callerWeights[sortKey]
@@ -116,7 +110,7 @@ func readCallers(ctx context.Context, c *connection.Conn, since time.Duration, s
 func (r *callersRecord) write(w io.Writer, maxLines, width int) error {
 	fmt.Fprintf(w, "calls in the last %s", words.Elapsed(float64(r.WindowSeconds)))
 	if len(r.MissingNodes) > 0 {
-		fmt.Fprintf(w, ", excluding %s (unreachable, or running an earlier release)", words.IDs("node", r.MissingNodes))
+		fmt.Fprintf(w, ", excluding %s (unreachable)", words.IDs("node", r.MissingNodes))
 	}
 	if len(r.Callers) == 0 {
 		fmt.Fprint(w, ": none")

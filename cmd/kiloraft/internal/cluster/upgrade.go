@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/api/describe"
@@ -106,7 +104,7 @@ func upgradeFinalizeCommand(cc *cli.Context) *cobra.Command {
 		Short: "Activate the newest cluster version that all nodes support",
 		Long: "Activate the newest cluster version that all nodes support. Finalization cannot be undone: older " +
 			"binaries can no longer open the stores, and the cluster rejects nodes that run them. Clients from " +
-			"older releases continue to work.\n\n" +
+			"Kiloraft 0.14.0 and later continue to work.\n\n" +
 			"Every node must be reachable and running the new binary. Otherwise, the command makes no changes and " +
 			"exits with code 1. The command waits until all nodes use the new version. If you press Ctrl-C, " +
 			"finalization continues in the background, and you can safely run the command again.",
@@ -119,9 +117,6 @@ func upgradeFinalizeCommand(cc *cli.Context) *cobra.Command {
 	cli.GiveVariables(cmd, "dry-run")
 	cmd.RunE = cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
 		response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.FinalizeUpgrade, &kiloraftpb.FinalizeUpgradeRequest{DryRun: *dryRun})
-		if status.Code(err) == codes.Unimplemented {
-			return errOldEndpoint
-		}
 		if err != nil {
 			return err
 		}
@@ -141,9 +136,6 @@ func upgradeFinalizeCommand(cc *cli.Context) *cobra.Command {
 	})
 	return cmd
 }
-
-var errOldEndpoint = fmt.Errorf("the upgrade cannot be finalized, and nothing was changed: the contacted node supports cluster versions up to %s; "+
-	"restart each node with a binary that supports version %s; see `kiloraft upgrade status`", clusterversion.V1.Describe(), clusterversion.Newest.Describe())
 
 // waitUntilActive returns when target is active on all nodes that answer and are not refused.
 func waitUntilActive(ctx context.Context, cc *cli.Context, c *connection.Conn, target clusterversion.Version) error {

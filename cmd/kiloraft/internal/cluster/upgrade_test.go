@@ -5,9 +5,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/kiloraft/kiloraft/api/describe/upgrade"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
@@ -73,7 +70,6 @@ func TestUpgradeFinalize(t *testing.T) {
 		{"--dry-run", 1, false, nil, nil, cli.ExitDone, "would finalize the upgrade from cluster version 1"},
 		{"", 2, false, nil, nil, cli.ExitDone, "nothing to finalize"},
 		{"--timeout 1s", 1, true, nil, []string{"221 -"}, cli.ExitFailed, "the finalization is still running"},
-		{"", 1, false, status.Error(codes.Unimplemented, "unknown method"), nil, cli.ExitFailed, "the contacted node supports cluster versions up to 1"},
 	} {
 		var asked atomic.Int32
 		address := clitest.Serve(t, &clitest.Cluster{

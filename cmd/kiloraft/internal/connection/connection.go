@@ -68,7 +68,7 @@ type endpoint struct {
 }
 
 // Dial returns a Conn, which the caller closes. An endpoint is connected to when it is
-// first called.
+// first called. A node that is too old for this program is refused then.
 func Dial(t Target, options ...grpc.DialOption) (*Conn, error) {
 	c := &Conn{Target: t}
 	for _, address := range t.Endpoints {
@@ -84,7 +84,8 @@ func Dial(t Target, options ...grpc.DialOption) (*Conn, error) {
 
 func (t Target) dial(address string, options ...grpc.DialOption) (*endpoint, error) {
 	watched := certs.Monitor(t.Creds)
-	options = slices.Concat(dialer.Options(), t.User.DialOptions(), t.DialOptions, options)
+	check := []grpc.DialOption{grpc.WithChainUnaryInterceptor(new(versionCheck).intercept)}
+	options = slices.Concat(check, dialer.Options(), t.User.DialOptions(), t.DialOptions, options)
 	conn, err := grpc.NewClient("passthrough:///"+address, append(options, grpc.WithTransportCredentials(watched))...)
 	return &endpoint{address, conn, watched}, err
 }
@@ -114,7 +115,7 @@ func CallAdmin[Q, R any](ctx context.Context, c *Conn, method func(kiloraftpb.Ad
 	return r, withFlag(err)
 }
 
-// withFlag names the flag in a refusal of the service Admin. Nodes of earlier releases name it themselves.
+// withFlag names the flag in a refusal of the service Admin.
 func withFlag(err error) error {
 	invalid, _ := errors.AsType[*shard.InvalidError](err)
 	switch shard.RefusedInput(err) {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/network/certs"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 )
@@ -54,7 +55,7 @@ func startFakeNodes(t *testing.T, count uint64) (nodes []*fakeNode) {
 }
 
 func formCluster(id string, nodes ...*fakeNode) {
-	info := &pb.InfoResponse{ClusterId: []byte(id)}
+	info := &pb.InfoResponse{ClusterId: []byte(id), NewestClusterVersion: uint32(clusterversion.Newest)}
 	for _, n := range nodes {
 		info.Nodes = append(info.Nodes, &pb.NodeAddress{NodeId: n.id, Address: n.address})
 	}

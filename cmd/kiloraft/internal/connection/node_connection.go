@@ -17,7 +17,7 @@ import (
 //
 // The endpoints may be all that this machine reaches, so one of them relays the connection. For a few small
 // calls that costs less than finding out whether the node's own address works. The address is dialled if no
-// endpoint relays, as those of earlier releases do not.
+// endpoint relays.
 func (c *Conn) WithNode(ctx context.Context, node *kiloraftpb.NodeInfo, use func(*Conn) error) error {
 	if node.GetAddress() == "" {
 		return errors.New("its address is not known")

@@ -44,7 +44,7 @@ func ShardsReplicated(s *kiloraftpb.StatusResponse) bool {
 }
 
 // UnderReplicated returns the number of shards with too few caught-up voters, including those whose missing voters are
-// on unreachable nodes. A node of an earlier release leaves the latter out.
+// on unreachable nodes.
 func UnderReplicated(s *kiloraftpb.StatusResponse) uint64 {
 	return max(s.GetShardsLackingVoters(), s.GetUnderReplicated())
 }

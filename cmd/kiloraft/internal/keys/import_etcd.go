@@ -10,14 +10,12 @@ import (
 	"github.com/spf13/cobra"
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kiloraft/kiloraft/api/describe/upgrade"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/client/login"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
 	"github.com/kiloraft/kiloraft/migrate/etcdimport"
@@ -218,10 +216,6 @@ func (m *etcdImport) run(ctx context.Context) error {
 		return err
 	}
 	m.config.Auth = etcdpb.NewAuthClient(admin.Repeating())
-	m.config.ClusterVersion = func(ctx context.Context) (clusterversion.Version, error) {
-		list, err := admin.ListNodes(ctx)
-		return upgrade.Of(list.GetNodes()).Cluster.Active, err
-	}
 	m.meter = m.StartMeter("beginning the import")
 	m.config.Chosen, m.config.Progress, m.config.Warn = m.sayWay, m.show, m.meter.Say
 	result, err := m.transfer(ctx)
@@ -270,8 +264,6 @@ func (m *etcdImport) sayWay(way etcdimport.Way) {
 		reason = "of --replace"
 	case etcdimport.PutsIntoUsed:
 		reason = "the cluster was written before"
-	case etcdimport.PutsIntoOlder:
-		reason = fmt.Sprintf("the cluster is below cluster version %d", etcdimport.BulkVersion)
 	}
 	m.meter.Say("writing by puts, because " + reason + ": keys get new revisions and their versions count from 1; a new cluster would keep both")
 }
@@ -332,8 +324,6 @@ func explainImportError(err error, r *etcdimport.Result) error {
 		err = fmt.Errorf("%w; correct the clock, or pass a --min-revision above any that clients have seen", err)
 	case errors.Is(err, etcdimport.ErrSourceIsKiloraft):
 		err = fmt.Errorf("%w; here --endpoints names etcd, and --into names Kiloraft", err)
-	case errors.Is(err, etcdimport.ErrNotFinalized):
-		err = fmt.Errorf("%w; upgrade its nodes and run `kiloraft upgrade finalize`, or leave the users out with --skip-users", err)
 	case errors.Is(err, etcdimport.ErrTargetAuthOn):
 		err = fmt.Errorf("%w; --skip-users keeps its users, and after `kiloraft auth disable` --replace replaces them", err)
 	case errors.Is(err, etcdimport.ErrTargetHasUsers):

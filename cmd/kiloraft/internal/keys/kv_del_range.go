@@ -160,43 +160,25 @@ func confirmDeleteRange(ctx context.Context, cc *cli.Context, c *client.Client, 
 }
 
 func deleteRange(ctx context.Context, cc *cli.Context, c *client.Client, r keyRange) error {
-	line, started := output.NewProgressLine(cc.Stderr), time.Now()
-	inPieces := false
-	done, err := c.DeleteRange(ctx, r.start, r.end, client.WithProgress(func(done client.DeleteRangeResult) {
-		if inPieces = inPieces || done.Next != nil; inPieces {
-			elapsed := time.Since(started)
-			line.Show(elapsed, output.DeletionText(elapsed, done.Deleted, done.Next))
-		}
-	}))
-	line.End()
+	done, err := c.DeleteRange(ctx, r.start, r.end)
 	if err != nil {
-		return partialDeleteError(err, done)
+		return explainDeleteError(err, done)
 	}
 	text := fmt.Sprintf("deleted %s, at revision %d", words.Plural(done.Deleted, "key"), done.Revision)
-	switch {
-	case done.Deleted == 0:
+	if done.Deleted == 0 {
 		text = "deleted nothing: the range has no keys"
-	case done.Deleted > 1 && inPieces:
-		text = fmt.Sprintf("deleted %s, the last at revision %d", words.Plural(done.Deleted, "key"), done.Revision)
 	}
 	return cc.PrintLine(delRangeRecord{shard.FormatUserKey(r.start), shard.FormatUserKey(r.end), done.Deleted, done.Revision}, "%s", text)
 }
 
-// partialDeleteError adds to err what a delete-range has done and where it stopped.
-func partialDeleteError(err error, done client.DeleteRangeResult) error {
+// explainDeleteError adds to the error of a delete-range whether keys are left.
+func explainDeleteError(err error, done client.DeleteRangeResult) error {
 	err = cli.WithoutOperation(err)
 	switch {
-	case done.Deleted > 0:
 	case shard.RefusedInput(err) != shard.NoInput, done.Revision != 0: // refused, or only the count has failed
 		return err
 	case errors.Is(err, client.ErrUndetermined):
 		return fmt.Errorf("%w; --dry-run shows whether keys are left", err)
-	default:
-		return fmt.Errorf("%w; nothing was deleted", err)
 	}
-	rest := "the rest of the range is left"
-	if len(done.Next) > 0 {
-		rest = "the keys from " + quoted(done.Next) + " on are left"
-	}
-	return fmt.Errorf("%w; deleted %s, %s: run the command again", err, words.Plural(done.Deleted, "key"), rest)
+	return fmt.Errorf("%w; nothing was deleted", err)
 }

@@ -1,15 +1,12 @@
 package keys
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -121,37 +118,5 @@ func TestKVDelRangeSaysWhatAFailureHasDone(t *testing.T) {
 		if r := c.Run(t, "kv", "del-range", "a", "z"); r.Code == cli.ExitDone || !strings.Contains(r.Stderr, want) {
 			t.Errorf("%+v", r)
 		}
-	}
-}
-
-// Before cluster version 6 a large range is deleted in pieces.
-func TestKVDelRangeFailsHalfWay(t *testing.T) {
-	c := clitest.Command{Store: clitest.NewStore()}
-	c.Put("a", "b", "c", "d", "e")
-	c.Store.Version = clusterversion.V5
-	pieces := 0
-	c.Intercept(func(cmd *shard.Command) error {
-		if cmd.Kind == shard.KindBatch && !cmd.DeletesAll() {
-			return shard.ErrRangeTooWide
-		}
-		if cmd.Kind != shard.KindDeleteRange {
-			return nil
-		}
-		if cmd.Limit, pieces = 2, pieces+1; pieces > 1 {
-			return &shard.InvalidError{Field: "range", Reason: "is broken"}
-		}
-		return nil
-	})
-	r := c.Run(t, "kv", "del-range", "a", "z", "-o", "json")
-	if r.Code != cli.ExitFailed || r.Stdout != "" || strings.Count(r.Stderr, "del-range") != 1 ||
-		!strings.Contains(r.Stderr, `del-range "a": range is broken`) || !strings.Contains(r.Stderr, `; deleted 2 keys, the keys from "b\x00" on are left: run the command again`) {
-		t.Errorf("half-way: %+v", r)
-	}
-	c.Fail(&shard.InvalidError{Field: "range", Reason: "is inverted"})
-	if r := c.Run(t, "kv", "del-range", "d", "e"); r.Code != cli.ExitFailed || strings.Contains(r.Stderr, "deleted") {
-		t.Errorf("a bad range: %+v", r)
-	}
-	if err := partialDeleteError(errors.New("broken"), client.DeleteRangeResult{Deleted: 1}); err.Error() != "broken; deleted 1 key, the rest of the range is left: run the command again" {
-		t.Errorf("without a next key: %v", err)
 	}
 }

@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
@@ -148,11 +146,7 @@ func askUsage(ctx context.Context, cc *cli.Context, c *connection.Conn, q *pb.Us
 }
 
 func explainUsageError(err error) error {
-	switch {
-	case status.Code(err) == codes.Unimplemented:
-		return errors.New("the node runs a release without this command; upgrade it, " +
-			"or list only upgraded nodes in --endpoints")
-	case errors.Is(err, shard.ErrCompacted):
+	if errors.Is(err, shard.ErrCompacted) {
 		return fmt.Errorf("%w; the history was removed before all keys were read: ask for a longer prefix, or raise the setting kv.retention", err)
 	}
 	return err

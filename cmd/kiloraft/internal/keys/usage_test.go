@@ -4,9 +4,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
@@ -18,8 +15,6 @@ import (
 func TestUsage(t *testing.T) {
 	address := clitest.Serve(t, &clitest.Cluster{OnUsage: func(q *pb.UsageRequest) (*pb.UsageResponse, error) {
 		switch {
-		case string(q.Prefix) == "old":
-			return nil, status.Error(codes.Unimplemented, "unknown method")
 		case q.Exact && q.Continuation == nil:
 			return &pb.UsageResponse{Usage: &pb.PrefixUsage{Keys: 1}, Exact: true, Continuation: []byte("more")}, nil
 		}
@@ -38,7 +33,6 @@ estimated, except for the total of keys; --exact reads every key
 `)
 	run("--exact", "-o", "json").HasJSON(t, `{"exact":true,"revision":7,"keys":3000,"bytes":1000,"children":[{"keys":2990,"bytes":750,"children":[]}]}`)
 	run("--depth", "0", "-o", "json").HasJSON(t, `{"other_keys":2999,"children":[]}`)
-	run("old").Fails(t, cli.ExitFailed, "upgrade it")
 	for _, flag := range []string{"--depth=17", "--top=0", "--separator="} {
 		run(flag).Fails(t, cli.ExitUsage, flag[:5], "must")
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/api/describe"
 	"github.com/kiloraft/kiloraft/internal/words"
-	"github.com/kiloraft/kiloraft/shard"
 )
 
 const (
@@ -253,13 +252,8 @@ func (l *ProgressLine) End() {
 	}
 }
 
-// DeletionText returns a line of progress of a delete-range. The number of keys in the range is unknown; the
-// next key shows how far the deletion has come.
-func DeletionText(elapsed time.Duration, deleted uint64, next []byte) string {
+// DeletionText returns a line of progress of deletes whose number is unknown.
+func DeletionText(elapsed time.Duration, deleted uint64) string {
 	rate := uint64(float64(deleted) / max(elapsed.Seconds(), 0.001))
-	text := fmt.Sprintf("%4.0fs  deleted %s  %s/s", elapsed.Seconds(), words.Plural(deleted, "key"), words.Count(rate))
-	if len(next) > 0 {
-		text += `  at "` + shard.AbbreviateUserKey(next, 40) + `"`
-	}
-	return text
+	return fmt.Sprintf("%4.0fs  deleted %s  %s/s", elapsed.Seconds(), words.Plural(deleted, "key"), words.Count(rate))
 }

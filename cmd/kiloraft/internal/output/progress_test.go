@@ -70,26 +70,25 @@ func TestProgressAsABar(t *testing.T) {
 }
 
 // Without a terminal there is a new line every 5 s. On a terminal one line changes.
-func TestKVDelRangeProgress(t *testing.T) {
+func TestDeletionProgress(t *testing.T) {
 	show := func(onTerminal bool) string {
 		var b strings.Builder
 		line := &ProgressLine{w: &b, OnTerminal: onTerminal}
 		for _, p := range []struct {
 			elapsed time.Duration
 			deleted uint64
-			next    string
 		}{
-			{time.Second, 1000, "k1"},
-			{5 * time.Second, 5000, "k5\x00"},
-			{6 * time.Second, 6000, "k6"},
-			{10 * time.Second, 20000, ""},
+			{time.Second, 1000},
+			{5 * time.Second, 5000},
+			{6 * time.Second, 6000},
+			{10 * time.Second, 20000},
 		} {
-			line.Show(p.elapsed, DeletionText(p.elapsed, p.deleted, []byte(p.next)))
+			line.Show(p.elapsed, DeletionText(p.elapsed, p.deleted))
 		}
 		line.End()
 		return b.String()
 	}
-	if got, want := show(false), "   5s  deleted 5,000 keys  1,000/s  at \"k5\\x00\"\n  10s  deleted 20,000 keys  2,000/s\n"; got != want {
+	if got, want := show(false), "   5s  deleted 5,000 keys  1,000/s\n  10s  deleted 20,000 keys  2,000/s\n"; got != want {
 		t.Errorf("progress:\n%s\nwant\n%s", got, want)
 	}
 	if got, last := show(true), clearLine+"  10s  deleted 20,000 keys  2,000/s\n"; !strings.HasSuffix(got, last) || strings.Count(got, "\n") != 1 {

@@ -50,18 +50,14 @@ func initCommand(cc *cli.Context) *cobra.Command {
 			case shards < 1 || shards > maxInitialShards:
 				return cli.Usagef("--shards: must be between 1 and %d, got %d", maxInitialShards, shards)
 			}
-			if err := checkFoundingVersion(ctx, c, version); err != nil {
+			if _, err := catalog.ReplicasRecord(int(replicas)); replicas != 0 && err != nil {
+				return cli.Usagef("--replicas: must be 3, 5 or 7, got %d", replicas)
+			}
+			if err := checkFoundingVersion(ctx, c, clusterversion.Version(version)); err != nil {
 				return err
 			}
-			if err := checkFoundingReplicas(ctx, c, replicas); err != nil {
-				return err
-			}
-			request := &kiloraftpb.InitRequest{Shards: uint32(shards), ClusterVersion: version, Replicas: replicas}
-			if standby {
-				if err := checkFoundingStandby(ctx, c); err != nil {
-					return err
-				}
-				request.Standby = true
+			request := &kiloraftpb.InitRequest{
+				Shards: uint32(shards), ClusterVersion: version, Replicas: replicas, Standby: standby,
 			}
 			r, err := createCluster(ctx, c, request)
 			if err != nil {
@@ -87,52 +83,26 @@ func initCommand(cc *cli.Context) *cobra.Command {
 	cmd.Flags().IntVar(&shards, "shards", 1, initialShardsHelp)
 	cmd.Flags().Uint32Var(&replicas, "replicas", 0, "keep `N` replicas of each shard: 3, 5 or 7 (default 3)")
 	cmd.Flags().Uint32Var(&version, "cluster-version", 0,
-		"start at cluster version `N` so that nodes with older binaries can join (default: the newest version that "+
-			"the node supports)")
+		fmt.Sprintf("start at cluster version `N`, from %d to %d, so that nodes with older binaries can join "+
+			"(default: the newest version that the node supports)", clusterversion.Oldest, clusterversion.Newest))
 	cmd.Flags().BoolVar(&standby, "standby", false,
 		"create a standby cluster, which replicates another cluster until it is promoted")
 	return cmd
 }
 
-// checkFoundingStandby refuses a node that would ignore the flag, and serve an empty store.
-func checkFoundingStandby(ctx context.Context, c *connection.Conn) error {
-	newest, err := newestVersionOfNode(ctx, c)
-	if err == nil && newest < clusterversion.V9 {
-		return fmt.Errorf("--standby needs cluster version 9, but the node supports up to %s; start it with a newer binary",
-			newest.Describe())
-	}
-	return err
-}
-
-// checkFoundingVersion refuses a cluster version that this program or the node does not support. A node
-// that knows no versions would ignore it.
-func checkFoundingVersion(ctx context.Context, c *connection.Conn, number uint32) error {
-	version := api.ToClusterVersion(number)
-	if version == clusterversion.V1 {
+// checkFoundingVersion refuses a cluster version that this program or the node does not support. 0 leaves the choice
+// to the node.
+func checkFoundingVersion(ctx context.Context, c *connection.Conn, version clusterversion.Version) error {
+	if version == 0 {
 		return nil
 	}
-	if _, known := clusterversion.Lookup(version); !known || version > clusterversion.Newest {
-		return cli.Usagef("--cluster-version: got %d, but this binary supports 1 to %s", version, clusterversion.Newest.Describe())
+	if version < clusterversion.Oldest || version > clusterversion.Newest {
+		return cli.Usagef("--cluster-version: got %d, but this binary supports %s to %s",
+			version, clusterversion.Oldest.Describe(), clusterversion.Newest.Describe())
 	}
 	newest, err := newestVersionOfNode(ctx, c)
 	if err == nil && newest < version {
 		return fmt.Errorf("--cluster-version: got %d, but the node supports cluster versions up to %s; start it with a newer binary", version, newest.Describe())
-	}
-	return err
-}
-
-// checkFoundingReplicas refuses a number of replicas that is not allowed, or that the node would ignore.
-func checkFoundingReplicas(ctx context.Context, c *connection.Conn, replicas uint32) error {
-	if replicas == 0 {
-		return nil
-	}
-	if _, err := catalog.ReplicasRecord(int(replicas)); err != nil {
-		return cli.Usagef("--replicas: must be 3, 5 or 7, got %d", replicas)
-	}
-	newest, err := newestVersionOfNode(ctx, c)
-	if err == nil && newest < clusterversion.V8 {
-		return fmt.Errorf("--replicas needs cluster version 8, but the node supports up to %s; start it with a newer binary",
-			newest.Describe())
 	}
 	return err
 }

@@ -6,8 +6,6 @@ import (
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 )
@@ -49,8 +47,6 @@ func explain(cc *cli.Context, s subject, err error) error {
 	case is(err, rpctypes.ErrGRPCNotSupportedForLearner):
 		return errors.New("this cluster is a standby, which rejects this command until it is promoted; " +
 			"run the command on its source, which `kiloraft standby status` shows")
-	case status.Code(err) == codes.Unimplemented:
-		return fmt.Errorf("%w; the node's release has no users: upgrade all nodes, then run `kiloraft upgrade finalize`", err)
 	}
 	return err
 }
