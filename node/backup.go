@@ -26,10 +26,8 @@ func (n *Node) followBackup(state catalog.BackupState) {
 	leader, _ := n.MetaLeader()
 	held := followStandby(&n.cfg, n.driver, state.Standby, leader)
 	n.store.SetBackupPosition(min(cmp.Or(position, held), cmp.Or(held, position)))
-	if state.Restore.Phase.Transient() && n.cfg.ContinueRestore != nil {
-		if leader == n.cfg.Identity.Node {
-			n.cfg.ContinueRestore()
-		}
+	if state.Restore.Phase.Transient() && leader == n.cfg.Identity.Node {
+		n.cfg.ContinueRestore()
 	}
 }
 

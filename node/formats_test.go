@@ -13,12 +13,19 @@ import (
 
 var update = flag.Bool("update", false, "write the golden files")
 
+// unobserved is a peers.ProbeObserver without metrics.
+type unobserved struct{}
+
+func (unobserved) ProbeSent(shard.NodeID, bool)              {}
+func (unobserved) ProbeAnswered(shard.NodeID, time.Duration) {}
+
 // newIdleProber returns a prober whose clock stays at 0, and whose links carry nothing else.
 func newIdleProber(sent func(datagram []byte)) *peers.Prober {
 	return peers.NewProber(peers.ProberConfig{
 		Now:       func() time.Duration { return 0 },
 		Send:      func(_ shard.NodeID, datagram []byte) bool { sent(datagram); return true },
 		TrafficTo: func(shard.NodeID) linkprobe.Traffic { return linkprobe.Traffic{} },
+		Observer:  unobserved{},
 	})
 }
 

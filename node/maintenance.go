@@ -69,9 +69,7 @@ func (n *Node) startMaintenance() {
 	n.queue.Submit(n.closeReplicas)
 	n.handOverQueue.Submit(n.leaveLeadersIfStalled)
 	n.handOverQueue.Submit(n.watchStanding)
-	if n.cfg.ProcessorTime != nil {
-		n.queue.Submit(n.measureProcessors)
-	}
+	n.queue.Submit(n.measureProcessors)
 }
 
 // reader returns the catalog for a periodic read. That is a poll if the node has read the same before.

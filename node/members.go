@@ -70,9 +70,7 @@ func (n *Node) Members() *Members { return n.members }
 func (m *Members) start() {
 	if m.cfg == nil {
 		close(m.ready)
-		if m.node.cfg.MemberCaller != nil {
-			m.node.queue.Submit(m.callSilent)
-		}
+		m.node.queue.Submit(m.callSilent)
 		return
 	}
 	for _, other := range m.Known().Without(m.node.cfg.Identity.Node) {

@@ -297,10 +297,7 @@ func (n *Node) gauges(engine *diskFigures, host raftgroup.HostStats, peers trans
 	all = append(all, n.quotaGauges()...)
 	all = append(all, n.backupGauges()...)
 	all = append(all, standbyGauges(n.backup.Load(), n.cfg.UnixNow)...)
-	if n.cfg.Gauges != nil {
-		all = append(all, n.cfg.Gauges()...)
-	}
-	return all
+	return append(all, n.cfg.Gauges()...)
 }
 
 // countDiffering returns the number of replicas whose last consistency check found a

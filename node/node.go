@@ -16,6 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/loglevel"
+	"github.com/kiloraft/kiloraft/internal/require"
 	"github.com/kiloraft/kiloraft/network/linkprobe"
 	"github.com/kiloraft/kiloraft/network/links"
 	"github.com/kiloraft/kiloraft/network/retry"
@@ -50,8 +51,8 @@ func (n *Node) requestTimeout() time.Duration {
 	return n.cfg.Raft.electionTimeout().Extend(7 * time.Second)
 }
 
-// Config has all that a node needs. Witness, Links, HTTPAddress, EtcdURLs, Join, Locality, ProcessorTime, Gauges, UnixNow, ContinueRestore,
-// Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes, Counts, Sweeps, NamedLeaseKeysMax, WriteBytesMax, RaftQueueBytesMax, CommandVersion, WrapMachine and IgnorePolicy are optional.
+// Config has all that a node needs. Of its functions, pointers and interfaces only Member, CommandVersion and
+// WrapMachine may be nil. Zero numbers take their defaults.
 type Config struct {
 	Identity      storage.Identity // from package join
 	Env           env.Env
@@ -61,7 +62,7 @@ type Config struct {
 	Witness       *transport.Witness // the transport's; the node saves its marks
 	Dialer        router.Dialer      // for the node's own router
 	Peers         Peers
-	Links         links.Dialer // sets the paths of Transport, Dialer and Peers; nil: all are direct
+	Links         links.Dialer // sets the paths of Transport, Dialer and Peers
 	Advertise     string       // address at which others reach this node
 	HTTPAddress   string       // "": none
 	EtcdURLs      []string     // that the port for etcd's clients advertises; none: there is no such port
@@ -70,10 +71,10 @@ type Config struct {
 	Locality      shard.Locality // region, zone and so on; "": unknown
 	Logger        *slog.Logger
 	ProcessorTime func() ProcessorTime
-	Gauges        func() []Gauge      // more metrics of the process
-	Probes        peers.ProbeObserver // nil: none
-	UnixNow       func() uint64       // wall clock in seconds, for records that operators read; nil: 0
-	// SettingChanged is told of each change of a setting that the node applies. It does not block. nil: nobody is.
+	Gauges        func() []Gauge // more metrics of the process
+	Probes        peers.ProbeObserver
+	UnixNow       func() uint64 // wall clock in seconds, for records that operators read
+	// SettingChanged is told of each change of a setting that the node applies. It does not block.
 	SettingChanged func(name, value string)
 	// ContinueRestore is called every few seconds, from a step, while the node leads the meta shard and a restore is in a phase that
 	// nodes can end by themselves.
@@ -81,7 +82,7 @@ type Config struct {
 	// Stop ends the process, because the cluster refuses this store. It is called from a step,
 	// perhaps more than once.
 	Stop func(reason error)
-	// Member is optional. It makes the node a member in etcd's sense (Members), and needs MemberCaller.
+	// Member is optional. It makes the node a member in etcd's sense (Members).
 	Member       *etcdmember.Config
 	MemberCaller MemberCaller
 	// InitAlone says that the node founds a cluster whenever its store is empty; see Members.Called.
@@ -94,7 +95,7 @@ type Config struct {
 	AdvanceBoundBy uint64
 	// FeedBytes is feed.Config.MemoryBytes.
 	FeedBytes int
-	// SubscriptionBytes is feed.Config.SubscriptionBytes. It is optional.
+	// SubscriptionBytes is feed.Config.SubscriptionBytes.
 	SubscriptionBytes int64
 	// NamedLeaseKeysMax is lessor.Config.NamedKeysMax.
 	NamedLeaseKeysMax int
@@ -115,13 +116,13 @@ type Config struct {
 	WrapMachine func(*raftgroup.Group, raftgroup.Machine) raftgroup.Machine
 	// IgnorePolicy keeps the node from reading users and roles by itself. It is for simulations that have none.
 	IgnorePolicy bool
-	// MayBeStandby, if it is not nil, is kept true while the node has a sign that the cluster does not serve.
+	// MayBeStandby is kept true while the node has a sign that the cluster does not serve.
 	MayBeStandby *atomic.Bool
 	// ContinueStandby is like ContinueRestore, for the record of a standby.
 	ContinueStandby func()
-	// LogLevel, if it is not nil, follows the setting log.level.
+	// LogLevel follows the setting log.level.
 	LogLevel *loglevel.Override
-	// ExpiringCertificates, if it is not nil, returns the certificates that are due for a warning.
+	// ExpiringCertificates returns the certificates that are due for a warning.
 	ExpiringCertificates func() []*pb.ExpiringCertificate
 }
 
@@ -217,6 +218,7 @@ type Node struct {
 // New wires a node and starts all replicas of its store. The node registers with the
 // cluster as soon as the meta shard answers.
 func New(cfg Config) (*Node, error) {
+	require.Fields(cfg, "Member", "CommandVersion", "WrapMachine")
 	if active := cfg.Engine.Gate().State().Active; active < clusterversion.Oldest {
 		return nil, fmt.Errorf("the store is at cluster version %d, and was not migrated to %d", active, clusterversion.Oldest)
 	}
@@ -315,9 +317,8 @@ func New(cfg Config) (*Node, error) {
 	moves := &movePacer{now: cfg.Env.Now, requests: n.store.RequestsSeen, processors: n.processors.current,
 		restAfter: n.store.RestAfter, needsRepair: n.needsRepair}
 	parts := tunables{n.store, &n.disks, pacedTransport{cfg.Transport, moves}, n.driver, n.policy, &n.overload,
-		func(t rollcall.Trust) { n.rollCalls().SetTrust(t) }, cfg.LogLevel}
+		func(t rollcall.Trust) { n.rollCalls().SetTrust(t) }, cfg.LogLevel, cfg.SettingChanged}
 	n.maintenance.settings = newSettings(parts, settings.changed, n.periodically, cfg.Logger)
-	n.maintenance.settings.onChange = cfg.SettingChanged
 	host, err := raftgroup.NewHost(raftgroup.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Transport: cfg.Transport,
 		Logger:     incident.WithPeerAddresses(cfg.Logger, n.addresses.Lookup),

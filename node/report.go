@@ -247,12 +247,8 @@ func (n *Node) addMetrics(info *pb.NodeInfo, engine *diskFigures) {
 	for _, g := range n.gauges(engine, host, peers, &replicas) {
 		info.Gauges[g.Name] = g.Value
 	}
-	if n.cfg.ExpiringCertificates != nil {
-		info.ExpiringCertificates = n.cfg.ExpiringCertificates()
-	}
-	if n.cfg.ProcessorTime != nil {
-		info.Counters["process_cpu_seconds_total"] = n.cfg.ProcessorTime().Used
-	}
+	info.ExpiringCertificates = n.cfg.ExpiringCertificates()
+	info.Counters["process_cpu_seconds_total"] = n.cfg.ProcessorTime().Used
 }
 
 func describeReplica(r *replica.Replica, s *raftgroup.Status) *pb.ReplicaInfo {

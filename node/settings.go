@@ -59,6 +59,7 @@ type tunables struct {
 	overload  *overload.Monitor
 	setTrust  func(rollcall.Trust)
 	logLevel  *loglevel.Override
+	onChange  func(name, value string) // Config.SettingChanged
 }
 
 // settings reads the cluster's settings periodically and applies changes to this node. Its
@@ -68,7 +69,7 @@ type settings struct {
 	after func(d time.Duration, step func())
 	log   *slog.Logger
 
-	onChange func(name, value string) // may be nil
+	onChange func(name, value string)
 
 	setters     map[string]func(int64)  // by name of the setting
 	textSetters map[string]func(string) // likewise, for texts
@@ -105,7 +106,7 @@ func newSettings(parts tunables, list func(func([]catalog.SettingValue, error)),
 	placement.Tune(func(t *driver.Tuning) { t.Unread = true })
 	var s *settings
 	s = &settings{
-		list: list, after: after, log: log, placement: placement,
+		list: list, after: after, log: log, placement: placement, onChange: parts.onChange,
 		setters: map[string]func(int64){
 			catalog.AuthTokenTTL:    func(v int64) { parts.policy.setTokenTTL(time.Duration(v)) },
 			catalog.BackupHold:      func(v int64) { disks.SetBackupHold(time.Duration(v)) },
@@ -265,7 +266,7 @@ func (s *settings) applySetting(v *catalog.SettingValue) {
 		s.setters[v.Name](value.number)
 	}
 	s.applied[v.Name] = value
-	if known && s.onChange != nil {
+	if known {
 		s.onChange(v.Name, v.Canonical())
 	}
 	if known || v.Canonical() != v.Format(v.Default) {

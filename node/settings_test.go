@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/access/overload"
+	"github.com/kiloraft/kiloraft/internal/loglevel"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
@@ -78,7 +79,8 @@ func newSettingsTest() *settingsTest {
 	list := func(done func([]catalog.SettingValue, error)) { done(f.stored, f.err) }
 	later := func(d time.Duration, step func()) { f.next, f.delay = step, d }
 	f.settings = newSettings(tunables{&f.recordedTuning, &f.recordedTuning, &f.recordedTuning, &f.placed, &f.policy, &f.overload,
-		func(t rollcall.Trust) { f.trust = t }, nil}, list, later, slog.New(slog.NewTextHandler(&f.log, nil)))
+		func(t rollcall.Trust) { f.trust = t }, new(loglevel.Override), func(string, string) {}},
+		list, later, slog.New(slog.NewTextHandler(&f.log, nil)))
 	return f
 }
 

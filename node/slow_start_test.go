@@ -6,9 +6,13 @@ import (
 	"testing"
 	"time"
 
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/loglevel"
+	"github.com/kiloraft/kiloraft/network/links"
 	"github.com/kiloraft/kiloraft/node/internal/storetest"
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -42,12 +46,22 @@ func TestSlowStartDoesNotPassForCaughtUp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	witness, err := transport.NewWitness(engine, routertest.NewEnv(1))
+	if err != nil {
+		t.Fatal(err)
+	}
 	steps := routertest.NewEnv(1)
 	clock := &slowStart{Env: steps}
 	n, err := New(Config{Identity: storage.Identity{Node: 1, Incarnation: 1}, Advertise: "n1:1", Env: clock,
 		Engine: engine, Addresses: addresses, Transport: silentTransport{}, Logger: slog.New(slog.DiscardHandler),
 		UnixNow: func() uint64 { return 0 }, MayBeStandby: new(atomic.Bool),
-		Dialer: routertest.NewNetwork(steps, routertest.NewCluster(1, 3, 1))})
+		Dialer: routertest.NewNetwork(steps, routertest.NewCluster(1, 3, 1)), Witness: witness,
+		// No step runs, so none of these is called.
+		Peers: struct{ Peers }{}, Links: struct{ links.Dialer }{}, MemberCaller: struct{ MemberCaller }{},
+		Probes: unobserved{}, ProcessorTime: func() ProcessorTime { return ProcessorTime{} },
+		Gauges: func() []Gauge { return nil }, SettingChanged: func(string, string) {}, Stop: func(error) {},
+		ContinueRestore: func() {}, ContinueStandby: func() {}, LogLevel: new(loglevel.Override),
+		ExpiringCertificates: func() []*pb.ExpiringCertificate { return nil }})
 	if err != nil {
 		t.Fatal(err)
 	}

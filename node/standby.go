@@ -28,26 +28,20 @@ func followStandby(cfg *Config, placement placementSettings, value string, metaL
 	if err != nil {
 		return shard.InitialRevision // `kiloraft standby status` reports it
 	}
-	if cfg.MayBeStandby != nil {
-		cfg.MayBeStandby.Store(!standbykeeper.Serves(record))
-	}
+	cfg.MayBeStandby.Store(!standbykeeper.Serves(record))
 	if value != "" {
 		placement.Tune(func(t *driver.Tuning) { t.Merging.Standby = standbykeeper.Mode(record).Replays() })
 	}
-	if !standbykeeper.IsSettled(record) && metaLeader == cfg.Identity.Node && cfg.ContinueStandby != nil {
+	if !standbykeeper.IsSettled(record) && metaLeader == cfg.Identity.Node {
 		cfg.ContinueStandby()
 	}
-	var now int64
-	if cfg.UnixNow != nil {
-		now = int64(cfg.UnixNow()) * int64(time.Second)
-	}
-	return standbykeeper.Held(record, now)
+	return standbykeeper.Held(record, int64(cfg.UnixNow())*int64(time.Second))
 }
 
-// standbyGauges describes the record as it was last read. state and unixNow may be nil.
+// standbyGauges describes the record as it was last read. state may be nil.
 func standbyGauges(state *catalog.BackupState, unixNow func() uint64) []Gauge {
 	var standby, lagSeconds, promoting float64
-	if state != nil && unixNow != nil {
+	if state != nil {
 		if r, err := standbykeeper.Decode([]byte(state.Standby)); err == nil && !standbykeeper.Serves(r) {
 			standby = 1
 			if lag, known := standbykeeper.Lag(&standbypb.Status{Record: r, Now: int64(unixNow()) * 1e9}); known {

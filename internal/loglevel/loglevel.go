@@ -37,14 +37,11 @@ func Canonical(text string) (string, error) {
 // concurrent use.
 type Override struct{ level atomic.Pointer[slog.Level] }
 
-// Set takes a result of Canonical, or "" for Default. It does nothing if o is nil.
+// Set takes a result of Canonical, or "" for Default.
 //
 // log must follow o. It gets a warning about any other value than Default, at a level that the value lets through.
 // Otherwise an operator who restarts a node with --log-level debug would see its log fall silent without a reason.
 func (o *Override) Set(value string, log *slog.Logger) {
-	if o == nil {
-		return
-	}
 	level := levels[value]
 	o.level.Store(level)
 	if level != nil {

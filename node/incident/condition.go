@@ -11,7 +11,7 @@ const precision = 100 * time.Millisecond
 // Clock has a node's two clocks.
 type Clock struct {
 	Now     func() time.Duration
-	UnixNow func() uint64 // the wall clock in seconds; nil: lines have no "since"
+	UnixNow func() uint64 // the wall clock in seconds
 }
 
 // Condition is a kind of trouble that begins and ends. The zero value is inactive.
@@ -27,10 +27,8 @@ func (c *Condition) Active() bool { return c.active }
 // Begin activates the condition, which has lasted for some time already. It returns an attribute for the first line.
 func (c *Condition) Begin(clock Clock, lasted time.Duration) slog.Attr {
 	*c = Condition{active: true, began: clock.Now() - lasted}
-	if clock.UnixNow != nil {
-		began := time.Unix(int64(clock.UnixNow()), 0).Add(time.Second/2 - lasted) // UnixNow rounds down
-		c.since = slog.String("since", began.Format(time.RFC3339))
-	}
+	began := time.Unix(int64(clock.UnixNow()), 0).Add(time.Second/2 - lasted) // UnixNow rounds down
+	c.since = slog.String("since", began.Format(time.RFC3339))
 	return c.since
 }
 

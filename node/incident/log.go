@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/require"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -81,7 +82,11 @@ type silentPeer struct {
 }
 
 // NewLog returns a Log that has observed nothing.
-func NewLog(cfg Config) *Log { return &Log{cfg: cfg} }
+func NewLog(cfg Config) *Log {
+	require.Fields(cfg)
+	require.Fields(cfg.Clock)
+	return &Log{cfg: cfg}
+}
 
 // MetaLeader logs a new leader of the meta shard, which is the leader that etcd's API reports. leader may be 0. It is
 // safe for concurrent use.

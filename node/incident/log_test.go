@@ -27,7 +27,8 @@ type node struct {
 func newNode() *node {
 	n := &node{now: time.Second, silence: map[shard.NodeID]time.Duration{}}
 	n.Log = NewLog(Config{
-		Clock:  Clock{Now: func() time.Duration { return n.now }},
+		Clock: Clock{Now: func() time.Duration { return n.now },
+			UnixNow: func() uint64 { return 1.8e9 + uint64(n.now/time.Second) }},
 		Logger: slog.New(slog.NewTextHandler(&n.lines, nil)), Self: 1, CutOffAfter: 5 * time.Second,
 		Describe: func(id shard.NodeID) string {
 			if id == n.removed {

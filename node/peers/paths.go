@@ -13,17 +13,14 @@ import (
 // Paths tells package links what this node knows of the others, and reports the links that are broken. Its methods do
 // not block.
 type Paths struct {
-	chooser    *links.Chooser // nil: all paths are direct
+	chooser    *links.Chooser
 	localities atomic.Pointer[map[shard.NodeID]shard.Locality]
 }
 
-// NewPaths returns the Paths of a node. Without cfg.Dialer all of them are direct.
+// NewPaths returns the Paths of a node. All of them are direct at first.
 func NewPaths(cfg links.Config) *Paths {
-	p := new(Paths)
+	p := &Paths{chooser: links.NewChooser(cfg)}
 	p.LearnLocalities(nil)
-	if cfg.Dialer != nil {
-		p.chooser = links.NewChooser(cfg)
-	}
 	return p
 }
 
@@ -41,9 +38,6 @@ func (p *Paths) Localities() map[shard.NodeID]shard.Locality { return *p.localit
 
 // Update is called before each probe of the other nodes, from the queue of the links.Config.
 func (p *Paths) Update(others []shard.NodeID, address func(shard.NodeID) string, probes *Prober) {
-	if p.chooser == nil {
-		return
-	}
 	peers, localities := make([]links.Peer, len(others)), p.Localities()
 	for i, id := range others {
 		peers[i] = links.Peer{Node: id, Address: address(id), Locality: localities[id], Silent: probes.silent(id)}
@@ -51,16 +45,9 @@ func (p *Paths) Update(others []shard.NodeID, address func(shard.NodeID) string,
 	p.chooser.Update(peers)
 }
 
-func (p *Paths) broken() []links.Broken {
-	if p.chooser == nil {
-		return nil
-	}
-	return p.chooser.Broken()
-}
-
 // Relayed returns the number of nodes that are reached through a relay.
 func (p *Paths) Relayed() (count int) {
-	for _, link := range p.broken() {
+	for _, link := range p.chooser.Broken() {
 		if link.Relay != 0 {
 			count++
 		}
@@ -69,16 +56,11 @@ func (p *Paths) Relayed() (count int) {
 }
 
 // Detours returns links.Chooser.Detours.
-func (p *Paths) Detours() uint64 {
-	if p.chooser == nil {
-		return 0
-	}
-	return p.chooser.Detours()
-}
+func (p *Paths) Detours() uint64 { return p.chooser.Detours() }
 
 // Describe returns the broken links for the node's report.
 func (p *Paths) Describe(now time.Duration) (described []*pb.BrokenLink) {
-	for _, link := range p.broken() {
+	for _, link := range p.chooser.Broken() {
 		described = append(described, &pb.BrokenLink{Node: uint64(link.Node), Relay: uint64(link.Relay),
 			Seconds: uint64(max(0, now-link.Since).Seconds())})
 	}

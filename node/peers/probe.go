@@ -10,6 +10,7 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/require"
 	"github.com/kiloraft/kiloraft/network/linkprobe"
 	"github.com/kiloraft/kiloraft/node/incident"
 	"github.com/kiloraft/kiloraft/placement"
@@ -43,7 +44,7 @@ type ProberConfig struct {
 	// Send reports whether the transport has taken the datagram.
 	Send      func(node shard.NodeID, datagram []byte) bool
 	TrafficTo func(node shard.NodeID) linkprobe.Traffic
-	Observer  ProbeObserver // may be nil
+	Observer  ProbeObserver
 }
 
 // Prober measures how fast other nodes answer. Its methods are safe for concurrent use and do not block.
@@ -65,7 +66,10 @@ type Prober struct {
 }
 
 // NewProber returns a Prober that knows no node until the first call of Probe.
-func NewProber(cfg ProberConfig) *Prober { return &Prober{cfg: cfg} }
+func NewProber(cfg ProberConfig) *Prober {
+	require.Fields(cfg)
+	return &Prober{cfg: cfg}
+}
 
 // Synced notes the number of all syncs of the WAL so far, and their time. It is called before each probe.
 // A sync that took several intervals counts for as many probes. Otherwise the slowest disks would seem idle most of the time.
@@ -177,9 +181,7 @@ func (p *Prober) Probe(nodes []shard.NodeID) {
 	for _, id := range nodes {
 		ok := p.cfg.Send(id, datagram)
 		peers[id].connected.Store(ok)
-		if p.cfg.Observer != nil {
-			p.cfg.Observer.ProbeSent(id, ok)
-		}
+		p.cfg.Observer.ProbeSent(id, ok)
 	}
 }
 
@@ -259,9 +261,7 @@ func (p *Prober) Receive(source shard.NodeID, datagram []byte) {
 	if number >= p.valid && number <= p.number && number+probesPending > p.number && len(peer.answers) < probesPending {
 		peer.answers = append(peer.answers, placement.Answer{Delay: now - p.sentAt[number%probesPending],
 			Sync: syncTime, OwnSync: p.lastSync})
-		if p.cfg.Observer != nil {
-			p.cfg.Observer.ProbeAnswered(source, now-p.sentAt[number%probesPending])
-		}
+		p.cfg.Observer.ProbeAnswered(source, now-p.sentAt[number%probesPending])
 	}
 }
 

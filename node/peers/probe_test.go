@@ -24,6 +24,12 @@ type probeMail struct {
 	datagram []byte
 }
 
+// unobserved is a ProbeObserver without metrics.
+type unobserved struct{}
+
+func (unobserved) ProbeSent(shard.NodeID, bool)              {}
+func (unobserved) ProbeAnswered(shard.NodeID, time.Duration) {}
+
 func newProbedNodes() *probedNodes {
 	c := &probedNodes{now: time.Hour}
 	for id := shard.NodeID(1); id <= 3; id++ {
@@ -34,6 +40,7 @@ func newProbedNodes() *probedNodes {
 				return true
 			},
 			TrafficTo: func(shard.NodeID) linkprobe.Traffic { return linkprobe.Traffic{} },
+			Observer:  unobserved{},
 		})
 	}
 	return c

@@ -8,7 +8,7 @@ import (
 
 // CPU models the processors of each node, for the rules that look at them: placement gathers leaders, and background
 // work yields to requests. Each step of a queue takes Step longer, and counts as that much CPU time. Queues do not
-// compete for the processors. The zero value models none, and these rules are off.
+// compete for the processors. With the zero value their number is not known, and these rules are off.
 type CPU struct {
 	Processors float64
 	Step       time.Duration
@@ -37,9 +37,6 @@ func (r *run) awaitGathering() error {
 
 // attach makes an incarnation run on the CPU, and returns its node.Config.ProcessorTime.
 func (c CPU) attach(e *Env) func() node.ProcessorTime {
-	if c == (CPU{}) {
-		return nil
-	}
 	e.stepTime = c.Step
 	return func() node.ProcessorTime {
 		return node.ProcessorTime{Processors: c.Processors, Used: e.cpuTime.Seconds(), Idle: -1}

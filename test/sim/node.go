@@ -9,8 +9,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	etcdmember "github.com/kiloraft/kiloraft/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/loglevel"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/node/standbykeeper"
@@ -249,6 +251,11 @@ func (n *Node) serve(id storage.Identity) {
 		Links: n.linksDialer(), Logger: c.logger(n.Name), Stop: n.stop, CommandVersion: commandVersion, IgnorePolicy: !c.hasPolicy,
 		Raft: n.raftConfig(), AdvanceBoundBy: c.advanceBoundBy, FeedBytes: c.feedBytes, Counts: c.countConfig(n), Sweeps: c.sweeps, NamedLeaseKeysMax: c.namedLeaseKeysMax,
 		UnixNow: func() uint64 { return 0 }, MayBeStandby: new(atomic.Bool),
+		// The scenarios drive restores and standbys themselves, also where a node would go on by itself.
+		ContinueRestore: func() {}, ContinueStandby: func() {},
+		// A simulated process has no metrics, history, log level or certificates.
+		Gauges: func() []node.Gauge { return nil }, Probes: unobserved{}, SettingChanged: func(string, string) {},
+		LogLevel: new(loglevel.Override), ExpiringCertificates: func() []*pb.ExpiringCertificate { return nil },
 		WrapMachine: func(g *raftgroup.Group, m raftgroup.Machine) raftgroup.Machine {
 			if n.outdated { // it must reach nobody, so what it does by itself does not matter
 				return m
@@ -266,6 +273,12 @@ func (n *Node) serve(id storage.Identity) {
 	n.node = started
 	n.event("serves as node %d, incarnation %d", id.Node, id.Incarnation)
 }
+
+// unobserved is a peers.ProbeObserver without metrics.
+type unobserved struct{}
+
+func (unobserved) ProbeSent(shard.NodeID, bool)              {}
+func (unobserved) ProbeAnswered(shard.NodeID, time.Duration) {}
 
 // serverHandshake returns the first frame that clients receive on a stream.
 func (n *Node) serverHandshake() shard.ServerHandshake {

@@ -18,11 +18,21 @@ type relays struct {
 // linksDialer returns the node.Config.Links of a new incarnation.
 func (n *Node) linksDialer() links.Dialer {
 	if !n.cluster.hasRelays {
-		return nil
+		return noRelays{n.env}
 	}
 	n.relays = &relays{node: n, paths: make(map[string]links.Path), dialed: make(map[string]bool)}
 	return n.relays
 }
+
+// noRelays is the links.Dialer of a run without Config.Relays. No question is answered, so all paths stay direct.
+type noRelays struct{ env *Env }
+
+func (r noRelays) Ask(_ links.Path, timeout time.Duration, done func(answered bool)) {
+	r.env.after(timeout, "ask on a path: timeout", func() { done(false) })
+}
+
+func (noRelays) Use(links.Path)     {}
+func (noRelays) Dialed(string) bool { return false }
 
 // askRoundTrips is what a question takes. A tunnel through a relay takes as many before it.
 const askRoundTrips = 4
