@@ -123,9 +123,9 @@ func (f *credentialsFile) RetrieveWithCredContext(*credentials.CredContext) (cre
 // parseCredentials reads a profile in the format of ~/.aws/credentials. Without a named profile it reads [default], or else
 // the lines before any section, which may be a file of variables. No error quotes the content.
 func parseCredentials(content []byte, profile string) (credentials.Value, error) {
-	text, err := input.DecodeText(content)
-	if err != nil {
-		return credentials.Value{}, err
+	text := input.Decode(content) // keys are ASCII, so a comment need not be UTF-8
+	if err := input.CheckFirstLine(text); err != nil {
+		return credentials.Value{}, fmt.Errorf("the file %w", err)
 	}
 	file, err := ini.LoadSources(ini.LoadOptions{InsensitiveKeys: true, SkipUnrecognizableLines: true, SpaceBeforeInlineComment: true}, text)
 	if err != nil {

@@ -76,6 +76,7 @@ func TestCredentialsFilesAsSaved(t *testing.T) {
 		"plain":     plain,
 		"notepad":   "\ufeff" + strings.ReplaceAll(plain, "\n", "\r\n"),
 		"utf-16":    "\xff\xfe" + strings.Join(strings.Split(plain, ""), "\x00") + "\x00",
+		"latin-1":   "# J\xfcrgen\n" + plain,
 		"config":    "# ours\n" + strings.Replace(plain, "[default]", "[profile default]\nregion = r", 1),
 		"variables": "export AWS_ACCESS_KEY_ID='id'\nAWS_SECRET_ACCESS_KEY=\"secret\"\nAWS_SESSION_TOKEN=to+k/en== # until May",
 	} {
@@ -108,6 +109,7 @@ func TestRefusedCredentials(t *testing.T) {
 		"missing: no such file":          {file, dir + "/missing"},
 		"no section [default]":           {file, writeFile(t, dir+"/process", "[default]\ncredential_process = false now\n"+locationtest.SecretKey)},
 		"no section [other]":             {file, writeFile(t, dir+"/profiles", profile("default", "id")), "AWS_PROFILE", "other"},
+		"CR alone; save it as UTF-8":     {file, writeFile(t, dir+"/mac", "[default]\raws_access_key_id = id\r")},
 		"does not have the format of ~/": {file, writeFile(t, dir+"/broken", "["+locationtest.SecretKey)},
 	} {
 		_, err := location.Open(t.Context(), "s3://bucket?endpoint=127.0.0.1", variables(set...))

@@ -91,7 +91,7 @@ func textKey(content []byte) ([]byte, error) {
 	errNotation := errors.New("it must have 32 random bytes, in hex, in base64 or as they are")
 	content, err := input.DecodeText(content)
 	if err != nil {
-		return nil, errNotation
+		return nil, fmt.Errorf("%w; as text it %w", errNotation, err)
 	}
 	text := strings.ReplaceAll(input.Clean(string(content)), "\n", "") // openssl and xxd wrap their lines
 	if text == "" {

@@ -10,7 +10,7 @@
 //	ParseTime      2026-03-01 14:05 UTC, what date(1) prints, @1772373900, 10m ago
 //	ParseBool      true, yes, on, 1
 //	ReadAll        files of configuration, up to a limit
-//	DecodeText     files in UTF-8 or UTF-16; NewTextReader for large ones
+//	DecodeText     files in UTF-8, or in UTF-16 with a byte order mark; NewTextReader for large ones
 //
 // Package address, below this one, reads addresses. It stands apart because it imports package net,
 // which code that runs in the simulation must not.

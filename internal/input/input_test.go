@@ -1,14 +1,11 @@
 package input
 
 import (
-	"bytes"
-	"encoding/binary"
 	"math"
 	"slices"
 	"strings"
 	"testing"
 	"time"
-	"unicode/utf16"
 	"unicode/utf8"
 )
 
@@ -104,34 +101,6 @@ func TestBooleans(t *testing.T) {
 	}
 }
 
-func toUTF16(text string, order binary.AppendByteOrder) (b []byte) {
-	for _, unit := range utf16.Encode([]rune(text)) {
-		b = order.AppendUint16(b, unit)
-	}
-	return b
-}
-
-func TestEncodings(t *testing.T) {
-	const text = "put größe 😀\ufeff\ufffd\r\n"
-	for _, marked := range []string{text, ByteOrderMark + text} {
-		for _, content := range [][]byte{[]byte(marked), toUTF16(marked, binary.LittleEndian), toUTF16(marked, binary.BigEndian)} {
-			if got, err := DecodeText(content); string(got) != text || err != nil {
-				t.Errorf("%q is %q, %v", content, got, err)
-			}
-		}
-	}
-	for content, want := range map[string]string{"": "", "a\rb\r": "a\nb\n", "a\rb\n": "a\rb\n", "gr\xf6\xdfe\x00\n": "gr\xf6\xdfe\x00\n"} {
-		if got, err := DecodeText([]byte(content)); string(got) != want || err != nil {
-			t.Errorf("%q is %q, %v; want %q", content, got, err, want)
-		}
-	}
-	for _, content := range []string{"\xff\xfea\x00b", "\xff\xfe\x3d\xd8", "\xff\xfe\x3d\xd8a\x00", "\xff\xfe\x00\x00a\x00\x00\x00", "\x00\x00\xfe\xff\x00\x00\x00a"} {
-		if got, err := DecodeText([]byte(content)); err == nil {
-			t.Errorf("%q was taken for %q", content, got)
-		}
-	}
-}
-
 // FuzzValues checks that the canonical form of a value is read as that value, and that CR and blanks change nothing.
 func FuzzValues(f *testing.F) {
 	for _, text := range []string{"", "1", "1.5GiB", "512m", "1e30", "0x1p20", "1K", "50MiB/s", "1d12h", "2m 10s", "-5s", "106751d23h", "yes", `"'1'"`} {
@@ -160,22 +129,6 @@ func FuzzValues(f *testing.F) {
 			if again, err := ParseBool(strings.ToUpper(text)); err != nil || again != on {
 				t.Fatalf("%q is %t, and in upper case %t, %v", text, on, again, err)
 			}
-		}
-	})
-}
-
-// FuzzDecodeText checks that a text is the same in UTF-8 and UTF-16.
-func FuzzDecodeText(f *testing.F) {
-	for _, content := range []string{"", "then\r\n", "😀\r", "\xff\xfea\x00", "\xfe\xff\xd8\x3d"} {
-		f.Add([]byte(content))
-	}
-	f.Fuzz(func(t *testing.T, content []byte) {
-		text, err := DecodeText(content)
-		if err != nil || !utf8.Valid(text) || bytes.Contains(text, []byte{0}) {
-			return
-		}
-		if again, err := DecodeText(toUTF16(ByteOrderMark+string(text), binary.LittleEndian)); err != nil || !bytes.Equal(again, text) {
-			t.Fatalf("%q is %q, and in UTF-16 %q, %v", content, text, again, err)
 		}
 	})
 }

@@ -97,6 +97,7 @@ func TestFilesOfOtherTools(t *testing.T) {
 		"no last line end": strings.TrimSpace,
 		"indented":         func(s string) string { return "  " + strings.ReplaceAll(s, "\n", "\n  ") },
 		"openssl pkcs12":   func(s string) string { return "Bag Attributes\n    localKeyID: 01\n" + s },
+		"Latin-1":          func(s string) string { return "subject=J\xfcrgen\n" + s },
 		"UTF-16": func(s string) string {
 			return string(must(binary.Append(nil, binary.LittleEndian, utf16.Encode([]rune("\ufeff"+s)))))
 		},
@@ -150,4 +151,19 @@ func TestErrorsNameTheRolesURI(t *testing.T) {
 		wantError(t, err, uris...)
 	}
 	wantError(t, &roleError{}, "urn:kiloraft:role:node")
+}
+
+func TestOtherEncodingsOfPEMAreNamed(t *testing.T) {
+	signer := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+	key := pemText("PRIVATE KEY", must(x509.MarshalPKCS8PrivateKey(signer)))
+	root, middle, leaf := issueChain(signer)
+	for _, c := range []struct{ root, want string }{
+		{strings.ReplaceAll(root, "\n", "\r"), "ca.crt must not have lines that end in CR alone"},
+		{strings.Join(strings.Split(root, ""), "\x00"), "UTF-16 without a byte order mark; save it as UTF-8"},
+		{string(must(binary.Append(nil, binary.LittleEndian, []rune("\ufeff"+root)))), "UTF-32"},
+		{"\x30\x82\x01\r\x30\x82", "openssl x509 converts DER"},
+	} {
+		_, err := load(writeNodeFiles(t, c.root, leaf+middle, key), nodeName, "n1", time.Now())
+		wantError(t, err, c.want)
+	}
 }

@@ -47,19 +47,25 @@ func readPEM(path string) (*pemFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &pemFile{path, info, content, decodePEM(content)}, nil
+	text := input.Decode(content) // blocks are ASCII, so the text between them need not be UTF-8
+	blocks := decodePEM(text)
+	if err := input.CheckFirstLine(text); err != nil && len(blocks) == 0 && hasBoundary(text) {
+		return nil, invalidFile(path, "%v", err)
+	}
+	return &pemFile{path, info, content, blocks}, nil
+}
+
+// hasBoundary tells PEM in an unsupported encoding from DER, which may have NUL and CR anywhere.
+func hasBoundary(text []byte) bool {
+	return bytes.Contains(bytes.ReplaceAll(text, []byte{0}, nil), []byte("-----BEGIN "))
 }
 
 // pemMender puts each boundary at the start of a line. cat leaves a byte order mark before one, or two on a line.
 var pemMender = strings.NewReplacer(input.ByteOrderMark, "", "----------BEGIN ", "-----\n-----BEGIN ")
 
-// decodePEM returns the blocks of a file, whose lines may be indented. Package pem would silently skip a block whose
+// decodePEM returns the blocks of a text, whose lines may be indented. Package pem would silently skip a block whose
 // boundary does not begin a line, like the first one after a byte order mark.
-func decodePEM(content []byte) (blocks []*pem.Block) {
-	text, err := input.DecodeText(content)
-	if err != nil {
-		return nil
-	}
+func decodePEM(text []byte) (blocks []*pem.Block) {
 	var rest []byte
 	for line := range strings.Lines(pemMender.Replace(string(text))) {
 		rest = append(rest, strings.TrimSpace(line)+"\n"...)

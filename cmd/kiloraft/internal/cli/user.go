@@ -138,11 +138,13 @@ func ParseName(what, text string) (string, error) {
 
 // CheckPassword returns the password in the text of a flag or variable. Blanks and quotes may belong to a password. Line ends do not.
 func CheckPassword(text string) (string, error) {
-	switch password := strings.Trim(strings.TrimPrefix(text, input.ByteOrderMark), "\r\n"); {
+	if !utf8.ValidString(text) { // a shell drops the NULs of UTF-16, so its mark must not count
+		return "", Usagef("the password is not UTF-8")
+	}
+	decoded := input.Decode([]byte(text)) // $(cat FILE) keeps the file's byte order mark
+	switch password := strings.Trim(string(decoded), "\r\n"); {
 	case password == "":
 		return "", Usagef("the password is empty")
-	case !utf8.ValidString(password):
-		return "", Usagef("the password is not UTF-8")
 	case strings.ContainsAny(password, "\r\n"):
 		return "", Usagef("the password has several lines; supply only the password")
 	default:

@@ -89,6 +89,8 @@ func TestContextFiles(t *testing.T) {
 	}
 	write(input.ByteOrderMark + strings.ReplaceAll(string(text), "\n", "\r\n"))
 	c.Run(t, "node", "list", "--context", "prod").Succeeds(t, "prod-node")
+	write(strings.ReplaceAll(string(text), "\n", "\r"))
+	c.Run(t, "node", "list", "--context", "prod").Fails(t, cli.ExitUsage, "CR alone; save it as UTF-8")
 	for _, damaged := range []string{"", "{", `{"endpoints":["127.0.0.1:1"]}`} {
 		write(damaged)
 		c.Run(t, "node", "list", "--context", "prod").Fails(t, cli.ExitUsage, "is not a valid context")

@@ -30,7 +30,8 @@ const (
 	shortHeader    = valueColumns + "\n"
 )
 
-var errNoHeader = errors.New("the file is neither JSON nor CSV with a header; begin it with the line key,value")
+var errNoHeader = errors.New("the file is neither JSON nor CSV with a header; begin it with the line key,value, " +
+	"and save it as UTF-8")
 
 // CSVWriter writes a header, and then records. The caller flushes it.
 type CSVWriter struct {
@@ -283,8 +284,6 @@ func (h *header) convert(row []string, s *source) (r Record, err error) {
 		return r, errNotUTF8
 	case value != "" && encoded != "":
 		return r, errTwoValues
-	case s.endsInCR && s.Escapes != Kiloraft && strings.Contains(key+value, "\n"):
-		return r, errors.New("lines end in CR, also in a cell; end them in LF, or give --escapes kiloraft to store LF")
 	}
 	if key, err = s.cell(key, h.origin); err != nil {
 		return r, err

@@ -40,7 +40,7 @@ func TestReadsFilesAsTheyAreSaved(t *testing.T) {
 
 		"key,value\r\na,1\r\nb,\"2\n\"\"3\"\"\"\r\nc,\r\n":                                 "2:a=1 3:b=2\n\"3\" 5:c=",
 		"Key,Value,Value Base64\na,,MQ==":                                                  "2:a=1",
-		"key,value\ra,1\rb,2":                                                              "2:a=1 3:b=2",
+		"key,value\na\x00,\"1\r2\x00\"\n":                                                  "2:a\x00=1\r2\x00",
 		"\ufeffsep=;\nUsers;;\n\nID;\"Value\"; KEY \n7;1,5;a;\n;;\n":                       "5:a=1,5",
 		"key\tvalue\na\t 1\nb\t\n\x1a":                                                     "2:a= 1 3:b=",
 		"key, value\na, \"1, 2\"\n":                                                        "2:a=1, 2",
@@ -93,7 +93,10 @@ func TestNamesTheBadLine(t *testing.T) {
 		{exportedHeader + "a,1,,,\n" + exportedHeader + "b,2,,,last\n", "2:a=1 4:b=2", "the export is truncated"},
 		{"Key;Value;Value_base64;Lease;Export\r\na;1;;;\r\n", "2:a=1", "the export is truncated"},
 		{"PK\x03\x04", "", "line 1: this is a workbook"},
-		{"\x1f\x8b\x08", "", "line 1: the file is compressed"},
+		{"key,value\ra,1\rb,2", "", "line 1: the file must not have lines that end in CR alone"},
+		{"key,value,note\ra,1,\"2\n3\"\r", "", "line 1: the file must not have lines that end in CR alone"},
+		{"{\x00}\x00", "", "line 1: the file must not be UTF-32, or UTF-16 without a byte order mark"},
+		{"\x1f\x8b\x08\x00\r\x01", "", "line 1: the file is compressed"},
 	} {
 		before, err := readText(c.text)
 		if before != c.before || !errors.As(err, new(*LineError)) || !strings.Contains(err.Error(), c.want) {

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"strings"
 
+	"golang.org/x/text/encoding"
+
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -21,6 +23,9 @@ type Options struct {
 	EmptyValues bool   // an object without a value has an empty one
 	AcceptPart  bool   // an export may lack its last record
 	IsCSV       bool   // by its name, so an empty file has lost its header
+
+	// Encoding is that of a file without a byte order mark. With nil, bytes that are not UTF-8 are an error.
+	Encoding encoding.Encoding
 
 	// Partial, unless it is nil, is set to why the answers of etcdctl look like a part of their range, or to "".
 	Partial *string

@@ -29,7 +29,6 @@ func TestAFlagDecidesBetweenTwoReadings(t *testing.T) {
 		{"key,value\na,'-1'", "--escapes", readings{literal: "2:a='-1'", escaped: "2:a=-1'"}},
 		{"key,value,value_base64\r\n'=a,1,", "--escapes", readings{literal: "2:'=a=1", escaped: "2:=a=1"}},
 		{"key,value\r\na,\"1\r\n2\"\r\n", "--escapes", readings{literal: "2:a=1\r\n2", escaped: "2:a=1\n2"}},
-		{"key,value\ra,\"1\r2\"\r", "--escapes", readings{escaped: "2:a=1\n2"}},
 
 		{`{"kvs":[{"key":"YQ=="},{"key":"Yg==","value":""}]}`, "--empty-values", readings{empty: "1:a= 1:b="}},
 		{`{"key":"a","value":null}`, "--empty-values", readings{empty: "1:a="}},

@@ -3,9 +3,12 @@ package keyfile
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
+
+	"golang.org/x/text/encoding"
 
 	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/words"
@@ -20,16 +23,20 @@ var errTooLong = fmt.Errorf("a record is longer than %s; is a closing quote miss
 // Read calls take for each record of a file, until take or the file has an error. The latter is a LineError. The content
 // shows the format.
 func Read(file io.Reader, options Options, take func(Record) error) error {
-	decoded := input.NewTextReader(file)
+	decoded := input.NewTextReader(file, cmp.Or(options.Encoding, encoding.Nop).NewDecoder())
 	s := &source{in: bufio.NewReaderSize(decoded, 64<<10), take: take, atLineStart: true}
 	start, _ := s.in.Peek(s.in.Size()) // an error comes again
-	s.Options, s.endsInCR = options, decoded.EndsInCR()
-	var err error
+	s.Options = options
+	err := input.CheckFirstLine(start)
 	switch text := bytes.TrimSpace(start); {
 	case bytes.HasPrefix(start, []byte("PK\x03\x04")), bytes.HasPrefix(start, []byte("\xd0\xcf\x11\xe0")):
 		err = errors.New("this is a workbook or an archive; save the sheet as CSV")
 	case bytes.HasPrefix(start, []byte("\x1f\x8b")), bytes.HasPrefix(start, []byte("\x28\xb5\x2f\xfd")):
 		err = errors.New("the file is compressed; unpack it, for example into `kiloraft kv import -`")
+	case errors.Is(err, input.ErrWideEncoding):
+		err = fmt.Errorf("the file %w, or for UTF-16 pass --encoding utf-16le or utf-16be", err)
+	case err != nil:
+		err = fmt.Errorf("the file %w", err)
 	case bytes.HasPrefix(text, []byte("{")), bytes.HasPrefix(text, []byte("[")):
 		err = readJSON(s)
 	default:
@@ -58,7 +65,6 @@ type source struct {
 	line        int
 	atLineStart bool
 	recordBytes int    // read since the last record
-	endsInCR    bool   // each CR has become LF
 	partial     string // for Options.Partial
 	unfinished  int    // exports that have begun, less those whose last record was read
 

@@ -165,10 +165,12 @@ func runEditor(cc *cli.Context, file string) error {
 	return nil
 }
 
-// withoutEditorMarks removes a final newline and a byte order mark, unless the original value had them.
-func withoutEditorMarks(saved, original []byte) []byte {
-	if mark := []byte(input.ByteOrderMark); !bytes.HasPrefix(original, mark) {
-		saved = bytes.TrimPrefix(saved, mark)
+// withoutEditorMarks decodes the saved file. It removes a final newline and a byte order mark, unless the original
+// value had them.
+func withoutEditorMarks(file, original []byte) []byte {
+	saved := input.Decode(file)
+	if mark := []byte(input.ByteOrderMark); bytes.HasPrefix(original, mark) && !bytes.Equal(saved, file) {
+		saved = append(mark, saved...)
 	}
 	line, hasNewline := bytes.CutSuffix(saved, []byte("\n"))
 	switch {

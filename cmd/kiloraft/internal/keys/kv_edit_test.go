@@ -29,6 +29,8 @@ func TestKVEdit(t *testing.T) {
 		{"old", "new", "new"}, {"old", "new\n", "new"}, {"old", "new\r\n", "new"}, {"old", "\ufeffnew\n", "new"},
 		{"old", "new\n\n", "new\n"}, {"old\n", "new\n", "new\n"}, {"", "new\n", "new"}, {"a\r", "b\r\n", "b\r"},
 		{"old", "old\n", "old"}, {"old", "", "old"}, {"old", "\n", "old"},
+		{"old", "\xff\xfen\x00\r\x00\n\x00", "n"}, {"old", "a\rb", "a\rb"},
+		{"\ufeffold", "\ufeffnew", "\ufeffnew"}, {"\ufeffold", "new", "new"}, {"\ufeffold", "\xfe\xff\x00n", "\ufeffn"},
 	} {
 		c, temporary := editing(t, x.value, x.saved)
 		r := c.Run(t, "kv", "edit", "k")
@@ -89,7 +91,7 @@ func TestKVEditRejects(t *testing.T) {
 		c, _ := editing(t, binary, "new")
 		c.Run(t, "kv", "edit", "k").Fails(t, cli.ExitFailed, "is binary")
 	}
-	c, _ := editing(t, "old", "\xff\xfen\x00")
+	c, _ := editing(t, "old", "n\x00e\x00")
 	c.Run(t, "kv", "edit", "k").Fails(t, cli.ExitFailed, "not UTF-8", "your text is in")
 	c.Run(t, "kv", "edit", "missing").Fails(t, cli.ExitNotFound)
 	c.Env["EDITOR"] = `f() { echo unsaved >"$1.swp"; false; }; f`

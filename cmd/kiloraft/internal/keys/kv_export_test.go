@@ -1,6 +1,7 @@
 package keys
 
 import (
+	"encoding/binary"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -8,6 +9,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf16"
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
@@ -136,6 +138,32 @@ func TestImportRefusesBytesThatItsEncodingLacks(t *testing.T) {
 		c := clitest.Command{Store: clitest.NewStore(), Stdin: "key,value,value_base64\na,,/++/vQ==\n" + line}
 		c.Run(t, "kv", "import", "-", "--encoding", "windows-1252").
 			Fails(t, cli.ExitFailed, "line 3: the text is not in the encoding", "Written before it: 1 key")
+	}
+}
+
+func TestImportOfUTF16(t *testing.T) {
+	const want = "größe 😀\ufffd"
+	for name, order := range map[string]binary.ByteOrder{"utf-16le": binary.LittleEndian, "UTF-16BE": binary.BigEndian} {
+		run := func(mark string, flags ...string) (clitest.Result, string) {
+			file, _ := binary.Append(nil, order, utf16.Encode([]rune(mark+"key,value\r\na,"+want+"\r\n")))
+			path := filepath.Join(t.TempDir(), "keys.csv")
+			if err := os.WriteFile(path, file, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			c := clitest.Command{Store: clitest.NewStore()}
+			r := c.Run(t, append([]string{"kv", "import", path}, flags...)...)
+			return r, c.Run(t, "kv", "get", "a").Stdout
+		}
+		r, _ := run("")
+		r.Fails(t, cli.ExitFailed, "without a byte order mark", "--encoding utf-16le", "no key was written")
+		for _, c := range []struct {
+			mark  string
+			flags []string
+		}{{"", []string{"--encoding", name}}, {"\ufeff", nil}, {"\ufeff", []string{"--encoding", "utf-16"}}} {
+			if r, got := run(c.mark, c.flags...); got != want {
+				t.Errorf("%s, %q: %q, %+v", name, c, got, r)
+			}
+		}
 	}
 }
 

@@ -42,7 +42,7 @@ type kvImport struct {
 
 	options   keyfile.Options
 	leased    string // --leased-keys
-	converted bool   // from an encoding, whose decoder replaces the bytes that it does not know
+	converted bool   // from a code page, whose decoder replaces the bytes that it does not know
 	window    int    // puts that are sent at once
 }
 
@@ -79,29 +79,30 @@ func kvImportCommand(cc *cli.Context) *cobra.Command {
 			}
 			m := &kvImport{Context: cc, name: "standard input", options: options, leased: leased, window: 1}
 			m.done.DryRun = *dryRun
-			in := cc.Stdin
+			m.in = cc.Stdin
 			if args[0] != "-" {
 				f, err := os.Open(cc.Path(args[0]))
 				if err != nil {
 					return err
 				}
 				defer f.Close()
-				m.name, in, m.options.IsCSV = f.Name(), f, isNamedCSV(f.Name())
+				m.name, m.in, m.options.IsCSV = f.Name(), f, isNamedCSV(f.Name())
 			}
-			if err := m.decode(in, encoding); err != nil {
+			if err := m.setEncoding(encoding); err != nil {
 				return err
 			}
 			if *dryRun {
 				return m.run(cmd.Context(), nil)
 			}
-			if err := m.validate(cmd.Context(), in, encoding); err != nil {
+			if err := m.validate(cmd.Context()); err != nil {
 				return err
 			}
 			return withClient(cmd.Context(), cc, "import", m.run)
 		},
 	}
 	cmd.Flags().Var(cli.WordFlag(&encoding), "encoding",
-		"`NAME` of the file's character encoding, such as windows-1252; UTF-8 and UTF-16 are detected automatically")
+		"`NAME` of the file's character encoding, such as windows-1252 or utf-16le; not needed for UTF-8, or if the "+
+			"file has a byte order mark")
 	cmd.Flags().Var(cli.WordFlag(&options.Base64), "base64",
 		"`WHICH` fields are base64-encoded: none, values (as in Consul exports) or all (keys and values); required "+
 			"if the file is ambiguous")
@@ -128,8 +129,8 @@ func checkImportOptions(o keyfile.Options) error {
 }
 
 // validate makes a dry run of an input that can be read twice. It does not move the position in that.
-func (m *kvImport) validate(ctx context.Context, in io.Reader, encoding string) error {
-	f, ok := in.(*os.File)
+func (m *kvImport) validate(ctx context.Context) error {
+	f, ok := m.in.(*os.File)
 	if !ok {
 		return nil
 	}
@@ -139,19 +140,15 @@ func (m *kvImport) validate(ctx context.Context, in io.Reader, encoding string) 
 		return nil
 	}
 	trial := *m
-	trial.done.DryRun = true
-	if err = trial.decode(io.NewSectionReader(f, start, math.MaxInt64-start), encoding); err == nil {
-		err = trial.copy(ctx, nil)
-	}
-	if err != nil {
+	trial.in, trial.done.DryRun = io.NewSectionReader(f, start, math.MaxInt64-start), true
+	if err := trial.copy(ctx, nil); err != nil {
 		return fmt.Errorf("%w; no key was written", err)
 	}
 	return nil
 }
 
-// decode sets the input, converted from an encoding. Unicode is left to package keyfile, which replaces nothing.
-func (m *kvImport) decode(in io.Reader, name string) error {
-	m.in = in
+// setEncoding takes the value of --encoding.
+func (m *kvImport) setEncoding(name string) error {
 	if name == "" {
 		return nil
 	}
@@ -159,8 +156,9 @@ func (m *kvImport) decode(in io.Reader, name string) error {
 	if err != nil {
 		return cli.Usagef("--encoding: %q is not known; examples are windows-1252, latin2 and shift_jis", name)
 	}
-	if canonical, _ := htmlindex.Name(encoding); !strings.HasPrefix(canonical, "utf-") {
-		m.in, m.converted = encoding.NewDecoder().Reader(m.in), true
+	// The decoder of UTF-8 would replace the bytes that package keyfile refuses.
+	if canonical, _ := htmlindex.Name(encoding); canonical != "utf-8" {
+		m.options.Encoding, m.converted = encoding, !strings.HasPrefix(canonical, "utf-")
 	}
 	return nil
 }

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"io"
 	"reflect"
-	"unicode/utf8"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
@@ -68,9 +67,6 @@ var txnJSONOptions = json.JoinOptions(json.MatchCaseInsensitiveNames(true),
 	jsonv1.MatchCaseSensitiveDelimiter(true), jsonv1.UnmarshalArrayFromAnyLength(true))
 
 func parseTxnJSON(text []byte) (client.BatchRequest, error) {
-	if !utf8.Valid(text) {
-		return client.BatchRequest{}, errors.New("the JSON is not UTF-8; put other bytes in value_base64")
-	}
 	var document txnDocument
 	err := json.Unmarshal(text, &document, txnJSONOptions, json.RejectUnknownMembers(true))
 	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {

@@ -158,7 +158,10 @@ func TestParseTxnRefusals(t *testing.T) {
 		{`{"then": [{"kind": "put", "key": "a", "value": "", "value_base64": ""}]}`, ".then[0]: " +
 			"set value or value_base64, not both"},
 		{`{"then": [{"kind": "put", "key": "a", "value_base64": "?"}]}`, ".then[0]: value_base64 is not standard base64"},
-		{`{"then": [{"kind": "put", "key": "a", "value": "` + "\xff" + `"}]}`, "the JSON is not UTF-8"},
+		{`{"then": [{"kind": "put", "key": "a", "value": "` + "\xff" + `"}]}`, "line 1 is not UTF-8; save it as UTF-8"},
+		{"then\nput gr\xf6\xdfe 1\n", "line 2 is not UTF-8; save it as UTF-8"},
+		{"then\rput a 1\r", "the input must not have lines that end in CR alone"},
+		{"t\x00h\x00e\x00n\x00", "UTF-16 without a byte order mark"},
 		{`{"then": [{"kind": "scan", "limit": -1}]}`, ".then[0]: limit is -1"},
 		{`{"then": [{"kind": "scan", "limit": 1.5}]}`, ".then[0]: limit must be a whole number"},
 		{`{"else": [{"kind": "del-range", "start": "a", "end": ""}]}`, ".else[0]: del-range needs start and end"},
@@ -254,7 +257,7 @@ func TestTxnFromWindows(t *testing.T) {
 		return string(b)
 	}
 	for _, text := range []string{"then\r\n\tput größe 1\r\n", `{"then": [{"kind": "put", "key": "größe", "value": "1"}]}` + "\r\n"} {
-		for _, content := range []string{"\ufeff" + text, inUTF16(text), strings.ReplaceAll(text, "\n", "")} {
+		for _, content := range []string{"\ufeff" + text, inUTF16(text)} {
 			batch, err := parseTxn([]byte(content))
 			if err != nil || len(batch.Then) != 1 || string(batch.Then[0].Key) != "größe" || string(batch.Then[0].Value) != "1" {
 				t.Errorf("%q is %+v, %v", content, batch, err)

@@ -50,6 +50,7 @@ func TestBadConfigFileNamesItsLine(t *testing.T) {
 		"memory: much":             `line 2: invalid argument "much"`,
 		"locality: {zone: a}":      `line 2: "locality" must be a value`,
 		"\tstore: d":               "line 2: ",
+		"store: gr\xf6\xdfe":       "line 2 is not UTF-8; save it as UTF-8",
 		"---\nstore: d":            "line 2: a second document",
 		"store: d\nmemory: 1KiB":   "node.yaml, line 3)",
 		strings.Repeat("#", 1<<20): "larger than 1 MiB",

@@ -112,6 +112,7 @@ func TestPasswordFilesAsPeopleSaveThem(t *testing.T) {
 	for content, want := range map[string]string{
 		"secret": "secret", "secret\n": "secret", "secret\r\n": "secret", "secret\r": "secret", "\ufeffsecret\r\n\r\n": "secret",
 		"\xff\xfes\x00e\x00c\x00r\x00e\x00t\x00\r\x00\n\x00": "secret", "secret\nsecret\n": "secret", " \"se: crët\" \n": ` "se: crët" `,
+		"\xfe\xff\x00s\x00\xeb": "së", "\ufeff\ufeffsecret": "secret", "sec\x00ret\n": "sec\x00ret", "s": "s",
 	} {
 		path := passwordFile(t, content)
 		f.run(t, clitest.Command{}, "user add a --new-user-password-file "+path+" --user b --password-file "+path).Succeeds(t)
@@ -124,6 +125,8 @@ func TestPasswordFilesAsPeopleSaveThem(t *testing.T) {
 	}
 	for content, message := range map[string]string{
 		"": "empty", "\r\n": "empty", "root\nsecret\n": "several lines", "secret\xe9": "not UTF-8",
+		"s\x00e\x00": "UTF-16 without a byte order mark", "\xff\xfe\x00\x00s\x00\x00\x00": "UTF-32",
+		"a\ra\r":                     "CR alone",
 		strings.Repeat("secret", 13): "78 bytes, the limit is 72", strings.Repeat("secret", 1000): "too long",
 	} {
 		f.run(t, clitest.Command{Stdin: content}, "user add a").Fails(t, cli.ExitUsage, message)
@@ -164,6 +167,7 @@ func TestFlagsOfTheUserPrecedeVariables(t *testing.T) {
 		{"", "", " --user a:se:cret", "a=se:cret"},
 		{"", "", " --user system:a --password secret", "system:a=secret"},
 		{"a:secret\r", "", "", "a=secret"},
+		{"a", "\ufeffsecret\r", "", "a=secret"},
 		{`"a:secret"`, "", "", "a=secret"},
 		{"system:a\r", "secret\r", "", "system:a=secret"},
 		{"b", "secret", " --user a", "a=secret"},
