@@ -109,7 +109,6 @@ func (c *Client) do(ctx context.Context, x *call, cmd *shard.Command, o *router.
 // prepare makes x the call for a command. On a node, ctx names the user on whose behalf the client writes.
 func (c *Client) prepare(ctx context.Context, x *call, cmd *shard.Command, o router.Options) error {
 	o.OnBehalfOf = ctx
-	cmd.Poll = cmd.Kind == shard.KindGet && router.IsTentative(ctx)
 	return c.router.Prepare(&x.request, cmd, &o, x)
 }
 

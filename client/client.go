@@ -152,7 +152,7 @@ type KeyValue struct {
 // if the key has no value. The result's key is the caller's slice; its value belongs to the
 // caller.
 func (c *Client) Get(ctx context.Context, key []byte, opts ...CallOption) (KeyValue, error) {
-	o, err := collectOptions(takesRevision|takesAnyReplica|takesStale|takesReport|takesKeysOnly, opts)
+	o, err := collectOptions(takesRevision|takesAnyReplica|takesStale|takesReport|takesKeysOnly|takesTentative, opts)
 	var res shard.Result
 	if err == nil {
 		res, err = c.get(ctx, key, o)

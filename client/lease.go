@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/access/auth"
-	"github.com/kiloraft/kiloraft/client/leaserevision"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/sharedlease"
@@ -49,14 +48,13 @@ func (c *Client) Grant(ctx context.Context, ttl time.Duration, opts ...CallOptio
 	if err != nil {
 		return Lease{}, leaseError("grant", 0, err)
 	}
-	l, err := c.oneLease(ctx, shard.KindGrant, &shard.LeaseRequest{ID: o.lease, TTL: max(ttl, 0), Ownerless: auth.IsOwnerless(ctx)})
-	return l, leaseError("grant", o.lease, err)
+	return onlyLease(c.AskLessor(ctx, shard.KindGrant, shard.LeaseRequest{ID: o.lease, TTL: max(ttl, 0)}))
 }
 
 // KeepAlive gives a lease its whole time to live again, once. It fails with ErrLeaseNotFound if the lease has ended,
 // and with an InvalidError for the lease of a key that was put WithTTL. For many leases use KeepAliveAll, or sessions.
 func (c *Client) KeepAlive(ctx context.Context, id LeaseID) (Lease, error) {
-	l, err := c.oneLease(ctx, shard.KindKeepAlive, &shard.LeaseRequest{IDs: []LeaseID{id}})
+	l, err := onlyLease(c.askLessor(ctx, shard.KindKeepAlive, &shard.LeaseRequest{IDs: []LeaseID{id}}))
 	if err == nil && l.TTL == 0 {
 		l, err = Lease{}, ErrLeaseNotFound
 	}
@@ -66,11 +64,8 @@ func (c *Client) KeepAlive(ctx context.Context, id LeaseID) (Lease, error) {
 // KeepAliveAll is KeepAlive for up to 10,000 leases in one command. It returns them in the order of ids. One
 // that has ended has TTL 0. If one is refused the call fails, although others may have been renewed.
 func (c *Client) KeepAliveAll(ctx context.Context, ids []LeaseID) ([]Lease, error) {
-	res, err := c.askLessor(ctx, shard.KindKeepAlive, &shard.LeaseRequest{IDs: ids})
-	if err == nil && len(res.Leases) != len(ids) {
-		err = fmt.Errorf("%w: %d leases instead of %d", shard.ErrMalformed, len(res.Leases), len(ids))
-	}
-	return res.Leases, leaseError("keep alive", 0, err)
+	res, err := c.AskLessor(ctx, shard.KindKeepAlive, shard.LeaseRequest{IDs: ids})
+	return res.Leases, err
 }
 
 // Revoke ends a lease, and returns when all its keys are deleted. They are deleted at one revision, however many they
@@ -81,8 +76,8 @@ func (c *Client) KeepAliveAll(ctx context.Context, ids []LeaseID) ([]Lease, erro
 //
 // The lease of a key that was put WithTTL is refused with an InvalidError. Delete the key instead.
 func (c *Client) Revoke(ctx context.Context, id LeaseID) error {
-	_, err := c.askLessor(ctx, shard.KindRevoke, &shard.LeaseRequest{ID: id})
-	return leaseError("revoke", id, err)
+	_, err := c.AskLessor(ctx, shard.KindRevoke, shard.LeaseRequest{ID: id})
+	return err
 }
 
 // RevokeWithRevision is Revoke, and returns the revision at which the lease ended: that of the last deletes of its keys.
@@ -158,8 +153,7 @@ func (c *Client) lastDetached(ctx context.Context, id LeaseID, after, upTo Revis
 // TimeToLive returns the state of a lease. It fails with ErrLeaseNotFound if the lease has ended. LeaseKeys returns its
 // keys.
 func (c *Client) TimeToLive(ctx context.Context, id LeaseID) (Lease, error) {
-	l, err := c.oneLease(ctx, shard.KindTimeToLive, &shard.LeaseRequest{ID: id})
-	return l, leaseError("read", id, err)
+	return onlyLease(c.AskLessor(ctx, shard.KindTimeToLive, shard.LeaseRequest{ID: id}))
 }
 
 // LeaseKeys returns the keys whose values have a lease, in order. They belong to the caller. They are read in pages, for
@@ -211,18 +205,43 @@ func (c *Client) leasePages(ctx context.Context, kind shard.Kind, first LeaseID)
 	}
 }
 
+// AskLessor is for Kiloraft's own packages, and may change in any release. Use Grant, KeepAliveAll, Revoke and
+// TimeToLive, whose commands it sends. It takes their whole request and returns their whole result: a restore needs
+// Ownerless, and etcd's API needs Newest. After a success there is a lease for each one that was named, except in a
+// revoke.
+func (c *Client) AskLessor(ctx context.Context, kind shard.Kind, q shard.LeaseRequest) (shard.LeaseResult, error) {
+	op, leases := "", 1
+	switch kind {
+	case shard.KindGrant:
+		op = "grant"
+	case shard.KindKeepAlive:
+		op, leases = "keep alive", len(q.IDs)
+	case shard.KindRevoke:
+		op = "revoke"
+	case shard.KindTimeToLive:
+		op = "read"
+	default:
+		panic(fmt.Sprintf("AskLessor of kind %d", kind))
+	}
+	res, err := c.askLessor(ctx, kind, &q)
+	if err == nil && kind != shard.KindRevoke && len(res.Leases) != leases {
+		err = fmt.Errorf("%w: %d leases instead of %d", shard.ErrMalformed, len(res.Leases), leases)
+	}
+	return res, leaseError(op, q.ID, err)
+}
+
 func (c *Client) askLessor(ctx context.Context, kind shard.Kind, q *shard.LeaseRequest) (shard.LeaseResult, error) {
 	q.User = auth.UserOf(ctx)
 	shared := (kind == shard.KindRevoke && sharedlease.IsID(q.ID)) || slices.ContainsFunc(q.IDs, sharedlease.IsID)
-	if shared && !auth.IsOwnerless(ctx) { // the lessor refuses only from cluster version 15 on
+	if shared && !q.Ownerless { // the lessor refuses only from cluster version 15 on
 		return shard.LeaseResult{}, sharedlease.ErrControl
 	}
+	q.Ownerless = q.Ownerless && kind == shard.KindGrant // before version 15 only a grant may have the mark
 	res, err := c.do(ctx, newCall(nil), &shard.Command{Kind: kind, Leases: q}, &router.Options{})
 	if _, refused := errors.AsType[*InvalidError](err); refused && shared { // so the cluster knows the mark
 		q.Ownerless = true
 		res, err = c.do(ctx, newCall(nil), &shard.Command{Kind: kind, Leases: q}, &router.Options{})
 	}
-	leaserevision.Report(ctx, res.ReadAt)
 	return leaseResultOf(res, err)
 }
 
@@ -230,11 +249,9 @@ func leaseResultOf(res shard.Result, err error) (shard.LeaseResult, error) {
 	if err != nil {
 		return shard.LeaseResult{}, err
 	}
-	return shard.DecodeLeaseResult(res.Value)
-}
-
-func (c *Client) oneLease(ctx context.Context, kind shard.Kind, q *shard.LeaseRequest) (Lease, error) {
-	return onlyLease(c.askLessor(ctx, kind, q))
+	decoded, err := shard.DecodeLeaseResult(res.Value)
+	decoded.Newest = res.ReadAt
+	return decoded, err
 }
 
 func onlyLease(res shard.LeaseResult, err error) (Lease, error) {

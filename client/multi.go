@@ -20,7 +20,7 @@ const (
 // moment, unless they are read AtRevision. found[i] belongs to keys[i]; its Revision is 0 if the
 // key has no value. The error is that of the first key that could not be read.
 func (c *Client) MultiGet(ctx context.Context, keys [][]byte, opts ...CallOption) (found []KeyValue, err error) {
-	o, err := collectOptions(takesRevision|takesAnyReplica|takesStale|takesKeysOnly, opts)
+	o, err := collectOptions(takesRevision|takesAnyReplica|takesStale|takesKeysOnly|takesTentative, opts)
 	if err != nil {
 		return nil, &OpError{Op: "get", Err: err}
 	}
@@ -30,7 +30,7 @@ func (c *Client) MultiGet(ctx context.Context, keys [][]byte, opts ...CallOption
 		command: func(i int, x *call) shard.Command {
 			x.setKey(keys[i])
 			return shard.Command{Kind: shard.KindGet, Key: x.key, Revision: o.readRevision(), KeysOnly: o.keysOnly,
-				AnyReplica: o.anyReplica || o.stale, Stale: o.stale}
+				AnyReplica: o.anyReplica || o.stale, Stale: o.stale, Poll: o.tentative}
 		},
 		report: func(i int, res *shard.Result, e error) {
 			found[i].Key = keys[i]

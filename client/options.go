@@ -20,6 +20,7 @@ type callOptions struct {
 	anyReplica  bool
 	stale       bool
 	keysOnly    bool
+	tentative   bool
 	at          *Revision
 	progress    func(DeleteRangeResult)
 	hasProgress bool
@@ -101,6 +102,13 @@ func WithoutValue() CallOption {
 	return func(o *callOptions) { o.keysOnly = true }
 }
 
+// Tentative is for a node's own client, and may change in any release. It sends the gets of Get and MultiGet as polls
+// (shard.Command.Poll), which need no roll call. Their results may be outdated, so they must only choose a write that
+// checks them again.
+func Tentative() CallOption {
+	return func(o *callOptions) { o.tentative = true }
+}
+
 // WithProgress makes DeleteRange call f once with its result, on the goroutine that called DeleteRange.
 func WithProgress(f func(DeleteRangeResult)) CallOption {
 	return func(o *callOptions) { o.progress, o.hasProgress = f, true }
@@ -128,6 +136,7 @@ const (
 	takesStale
 	takesReport
 	takesKeysOnly
+	takesTentative
 
 	takesWrite = takesRetries | takesOperation | takesLease
 )
@@ -151,7 +160,7 @@ func applyOptions(taken int, opts []CallOption) (o callOptions, err error) {
 	}{{o.retries != nil, takesRetries, "retries"}, {o.operation != nil, takesOperation, "operation"}, {o.revision != nil, takesRevision, "revision"},
 		{o.anyReplica, takesAnyReplica, "any replica"}, {o.hasProgress, takesProgress, "progress"}, {o.lease != 0, takesLease, "lease"},
 		{o.stale, takesStale, "stale"}, {o.at != nil, takesReport, "reported revision"},
-		{o.keysOnly, takesKeysOnly, "without value"},
+		{o.keysOnly, takesKeysOnly, "without value"}, {o.tentative, takesTentative, "tentative"},
 		{o.ttl != nil, takesTTL, "time to live"}} {
 		if x.given && taken&x.option == 0 {
 			return o, &shard.InvalidError{Field: x.name, Reason: "is not an option of this call"}

@@ -9,7 +9,6 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
@@ -92,7 +91,8 @@ func TestRevokedSharedLeaseIsReplaced(t *testing.T) {
 			if err := put([]byte(name), ttl); err != nil {
 				t.Fatalf("%s: %v", name, err)
 			}
-			check(c.Revoke(auth.Ownerless(ctx), must(c.Get(ctx, []byte(name))).Lease)) // as a restore does
+			asRestore := shard.LeaseRequest{ID: must(c.Get(ctx, []byte(name))).Lease, Ownerless: true}
+			must(c.AskLessor(ctx, shard.KindRevoke, asRestore))
 		}
 	}
 	_, err := c.Transact(ctx, func(tx *client.Tx) error {

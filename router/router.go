@@ -399,11 +399,8 @@ func (r *Router) release(requests, bytes int) {
 	r.outstanding.bytes.Add(int64(-bytes))
 }
 
-// MetaLeaderChanged tells the router who leads the meta shard in a term. Nodes learn that from their
-// own replica, before any request does.
-func (r *Router) MetaLeaderChanged(l Leader, term uint64) { r.LeaderChanged(shard.MetaID, l, term) }
-
-// LeaderChanged is MetaLeaderChanged for any shard. It does nothing unless the shard's route is cached.
+// LeaderChanged tells the router who leads a shard in a term. Nodes learn that from their own replicas, before any
+// request does. It does nothing unless the shard's route is cached.
 func (r *Router) LeaderChanged(id shard.ID, l Leader, term uint64) {
 	r.post(func() { r.setLeader(id, l, term) })
 }

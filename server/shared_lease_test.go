@@ -8,9 +8,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
+	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/sharedlease"
 )
 
@@ -54,8 +54,8 @@ func TestSharedLeaseControlsNoOtherKey(t *testing.T) {
 		t.Errorf("the lease has the keys %s", left.Keys)
 	}
 
-	restore := auth.Ownerless(ctx)
-	succeed(native.KeepAlive(restore, id))
-	succeed(0, native.Revoke(restore, id))
-	succeed(native.Grant(restore, time.Hour, byID))
+	// As a restore does.
+	succeed(native.AskLessor(ctx, shard.KindKeepAlive, shard.LeaseRequest{IDs: []shard.LeaseID{id}, Ownerless: true}))
+	succeed(native.AskLessor(ctx, shard.KindRevoke, shard.LeaseRequest{ID: id, Ownerless: true}))
+	succeed(native.AskLessor(ctx, shard.KindGrant, shard.LeaseRequest{ID: id, TTL: time.Hour, Ownerless: true}))
 }

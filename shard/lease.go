@@ -119,8 +119,8 @@ type LeaseResult struct {
 	// SlowSpans are those of the shards that the node leads, but that were too busy to be searched in time.
 	SlowSpans []Span
 
-	// Newest was the cluster's newest revision during the command, before the lessor looked at a lease. It is 0 before
-	// cluster version 13. AppendLeaseResult omits it: it is the ReadAt of the Result.
+	// Newest was the cluster's newest revision during the command, before the lessor looked at a lease.
+	// AppendLeaseResult omits it: it is the ReadAt of the Result.
 	Newest Revision
 
 	// The following are of a revoke. AppendLeaseResult omits them: they are the Revision and Found of its Result.

@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
 	"github.com/kiloraft/kiloraft/shard"
@@ -70,17 +69,14 @@ func (s *leaseSet) grantMissing(ctx context.Context) ([]client.LeaseID, error) {
 	if err := s.revoke(ctx, inTheWay); err != nil {
 		return nil, err
 	}
-	// A client cannot grant a lease to another user, and one of root's would be lost to its holder.
-	ctx = auth.Ownerless(ctx)
 	err = forEach(ctx, s.target, missing, client.ErrLeaseExists, func(ctx context.Context, l bulkload.Lease) error {
-		_, err := s.target.Client.Grant(ctx, l.TTL, client.WithLease(l.ID))
-		return err
+		return s.target.Grant(ctx, l.ID, l.TTL)
 	})
 	return slices.DeleteFunc(surplus, func(id client.LeaseID) bool { return granted[id] }), err
 }
 
 func (s *leaseSet) revoke(ctx context.Context, ids []client.LeaseID) error {
-	return forEach(auth.Ownerless(ctx), s.target, ids, client.ErrLeaseNotFound, s.target.Client.Revoke)
+	return forEach(ctx, s.target, ids, client.ErrLeaseNotFound, s.target.Revoke)
 }
 
 // keepAlive renews the backup's leases until stop is called, once or more often.
@@ -109,7 +105,7 @@ func (s *leaseSet) renew(ctx context.Context, round int64) error {
 	}
 	chunks := slices.Collect(slices.Chunk(due, shard.LeaseIDsMax))
 	return forEach(ctx, s.target, chunks, nil, func(ctx context.Context, ids []client.LeaseID) error {
-		_, err := s.target.Client.KeepAliveAll(auth.Ownerless(ctx), ids)
+		_, err := s.target.KeepAlive(ctx, ids...)
 		return err
 	})
 }

@@ -15,7 +15,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
 	"github.com/kiloraft/kiloraft/network/retry"
@@ -93,12 +92,10 @@ func (ls *leases) need(ctx context.Context, id int64) error {
 		return err
 	}
 	l := &lease{ttl: cmp.Or(ttl, endedLeaseTTL), renewedAt: time.Now()}
-	ctx = auth.Ownerless(ctx) // etcd does not know who holds a lease
 	attempts := 0
 	err = ls.target.Repeat(ctx, func(ctx context.Context) error {
 		attempts++
-		_, err := ls.target.Client.Grant(ctx, l.duration(), client.WithLease(client.LeaseID(id)))
-		return err
+		return ls.target.Grant(ctx, client.LeaseID(id), l.duration())
 	})
 	if err != nil && (attempts == 1 || !errors.Is(err, client.ErrLeaseExists)) { // an earlier one may have granted it
 		return err
@@ -168,13 +165,13 @@ func (ls *leases) adopt(ctx context.Context, p *leasePlan) error {
 
 func (ls *leases) renew(ctx context.Context, id int64) error {
 	l, sent := ls.find(id), time.Now()
-	_, err := ls.target.Client.KeepAlive(auth.Ownerless(ctx), client.LeaseID(id))
+	renewed, err := ls.target.KeepAlive(ctx, client.LeaseID(id))
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	switch {
 	case l == nil || l != ls.granted[id]: // revoked meanwhile
 		return nil
-	case errors.Is(err, client.ErrLeaseNotFound):
+	case errors.Is(err, client.ErrLeaseNotFound), err == nil && renewed[0].TTL == 0:
 		ls.lost = true
 		return ErrLeaseLost
 	case err == nil:
@@ -187,8 +184,8 @@ func (ls *leases) revoke(ctx context.Context, id int64) error {
 	ls.mu.Lock()
 	delete(ls.granted, id)
 	ls.mu.Unlock()
-	revoke := func(ctx context.Context) error { return ls.target.Client.Revoke(ctx, client.LeaseID(id)) }
-	if err := ls.target.Repeat(auth.Ownerless(ctx), revoke); !errors.Is(err, client.ErrLeaseNotFound) {
+	revoke := func(ctx context.Context) error { return ls.target.Revoke(ctx, client.LeaseID(id)) }
+	if err := ls.target.Repeat(ctx, revoke); !errors.Is(err, client.ErrLeaseNotFound) {
 		return err
 	}
 	return nil

@@ -40,7 +40,9 @@ type kvView struct {
 	unclosed bool
 	// keysOnly says that the request needs no value of a single key, so gets may omit them.
 	keysOnly bool
-	loaded   map[string]client.KeyValue // Revision is 0 if the key has no value
+	// tentative says that a write will check what gets return; see client.Tentative.
+	tentative bool
+	loaded    map[string]client.KeyValue // Revision is 0 if the key has no value
 
 	// In a transaction:
 	reserved int // bytes, until close
@@ -112,6 +114,9 @@ func (v *kvView) getOptions() (options []client.CallOption) {
 	}
 	if v.keysOnly {
 		options = append(options, client.WithoutValue())
+	}
+	if v.tentative {
+		options = append(options, client.Tentative())
 	}
 	return options
 }

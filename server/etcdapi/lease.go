@@ -19,7 +19,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/client/leaserevision"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
@@ -56,19 +55,18 @@ func leaseRefusal(ctx context.Context, method string, q proto.Message, err error
 
 // askLessor runs one command about leases, and returns the header of its response, also with ErrLeaseNotFound. A lease
 // that the command finds alive had not ended at the header's revision.
-func askLessor[T any](ctx context.Context, s leaseService, command func(context.Context) (T, error)) (
-	result T, header *pb.ResponseHeader, err error,
+func (s leaseService) askLessor(ctx context.Context, kind shard.Kind, q shard.LeaseRequest) (
+	[]client.Lease, *pb.ResponseHeader, error,
 ) {
-	var named client.Revision
 	before := s.cfg.KnownRevision() // the lessor may not have heard of it yet
-	result, err = command(leaserevision.ReportTo(ctx, &named))
+	res, err := s.client.AskLessor(ctx, kind, q)
 	if errors.Is(err, client.ErrLeaseNotFound) {
 		var failure error
-		if named, failure = s.client.Revision(ctx); failure != nil {
-			return result, nil, failure
+		if res.Newest, failure = s.client.Revision(ctx); failure != nil {
+			return nil, nil, failure
 		}
 	}
-	return result, s.header(max(before, named)), err
+	return res.Leases, s.header(max(before, res.Newest)), err
 }
 
 func seconds(d time.Duration) int64 { return int64(d / time.Second) }
@@ -85,13 +83,12 @@ func (s leaseService) LeaseGrant(ctx context.Context, q *pb.LeaseGrantRequest) (
 	if s.cfg.ElectionTimeout != nil { // the lessor does this only for the IDs that it chooses
 		ttl = max(ttl, (2 * s.cfg.ElectionTimeout()).Round(time.Second))
 	}
-	l, header, err := askLessor(forCaller(ctx), s, func(ctx context.Context) (client.Lease, error) {
-		return s.client.Grant(ctx, ttl, client.WithLease(client.LeaseID(q.ID)))
-	})
+	request := shard.LeaseRequest{ID: client.LeaseID(q.ID), TTL: ttl}
+	granted, header, err := s.askLessor(forCaller(ctx), shard.KindGrant, request)
 	if err != nil {
 		return nil, err
 	}
-	return &pb.LeaseGrantResponse{Header: header, ID: int64(l.ID), TTL: seconds(l.TTL)}, nil
+	return &pb.LeaseGrantResponse{Header: header, ID: int64(granted[0].ID), TTL: seconds(granted[0].TTL)}, nil
 }
 
 // LeaseRevoke implements pb.LeaseServer. The header has the revision of the deletes.
@@ -108,16 +105,15 @@ func (s leaseService) LeaseRevoke(ctx context.Context, q *pb.LeaseRevokeRequest)
 
 // LeaseTimeToLive implements pb.LeaseServer.
 func (s leaseService) LeaseTimeToLive(ctx context.Context, q *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
-	l, header, err := askLessor(ctx, s, func(ctx context.Context) (client.Lease, error) {
-		return s.client.TimeToLive(ctx, existingLease(q.ID))
-	})
+	id := existingLease(q.ID)
+	found, header, err := s.askLessor(ctx, shard.KindTimeToLive, shard.LeaseRequest{ID: id})
 	res := &pb.LeaseTimeToLiveResponse{Header: header, ID: q.ID, TTL: -1}
 	if err == nil && q.Keys {
-		res.Keys, err = rpc.CollectAnswer(ctx, func() ([][]byte, error) { return s.keysOf(ctx, l.ID) })
+		res.Keys, err = rpc.CollectAnswer(ctx, func() ([][]byte, error) { return s.keysOf(ctx, id) })
 	}
 	switch {
 	case err == nil:
-		res.TTL, res.GrantedTTL = seconds(l.Remaining), seconds(l.TTL)
+		res.TTL, res.GrantedTTL = seconds(found[0].Remaining), seconds(found[0].TTL)
 	case !errors.Is(err, client.ErrLeaseNotFound):
 		return nil, leaseRefusal(ctx, pb.Lease_LeaseTimeToLive_FullMethodName, q, err)
 	}
@@ -239,7 +235,5 @@ func (s leaseService) keepAlive(ctx context.Context, requested []int64) ([]clien
 	for i, id := range requested {
 		ids[i] = existingLease(id)
 	}
-	return askLessor(forCaller(ctx), s, func(ctx context.Context) ([]client.Lease, error) {
-		return s.client.KeepAliveAll(ctx, ids)
-	})
+	return s.askLessor(forCaller(ctx), shard.KindKeepAlive, shard.LeaseRequest{IDs: ids})
 }

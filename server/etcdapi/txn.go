@@ -20,7 +20,7 @@ package etcdapi
 //
 // A read at G waits for all writes of its shard up to G. But by the invariant it does not matter where a plan comes from. So the first
 // plan for single keys reads their latest values and does not ask for G. Only its commit counts. If it would answer or refuse without
-// one, it is made again at G. For the same reason, its gets need not confirm their leaders (router.Tentative).
+// one, it is made again at G. For the same reason, its gets need not confirm their leaders (client.Tentative).
 // If the failure branch writes nothing, that plan does not even read the compares (txn_assumed.go).
 //
 // # Large deletes
@@ -39,7 +39,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
@@ -208,15 +207,20 @@ func (t *txn) run(ctx context.Context, r *pb.TxnRequest) (_ *pb.TxnResponse, err
 	return t.planAndCommit(ctx, r)
 }
 
-func (t *txn) planAndCommit(ctx context.Context, r *pb.TxnRequest) (response *pb.TxnResponse, err error) {
-	planning := ctx
-	if t.mode <= onLatest {
-		planning = router.Tentative(ctx)
+// planAndRehearse plans the transaction, and reports whether it changes a key.
+func (t *txn) planAndRehearse(ctx context.Context, r *pb.TxnRequest) (_ *pb.TxnResponse, changes bool, _ error) {
+	t.view.tentative = t.mode <= onLatest
+	defer func() { t.view.tentative = false }()
+	response, err := t.planAll(ctx, r)
+	if err == nil {
+		changes, err = t.changesKeys(ctx)
 	}
-	if response, err = t.planAll(planning, r); err != nil {
-		return nil, err
-	}
-	switch changes, err := t.changesKeys(planning); {
+	return response, changes, err
+}
+
+func (t *txn) planAndCommit(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+	response, changes, err := t.planAndRehearse(ctx, r)
+	switch {
 	case err != nil:
 		return nil, err
 	case !changes && t.mode <= onLatest:

@@ -26,14 +26,16 @@ type kvRead struct {
 	kind              readKind
 	reverse, keysOnly bool
 	counted, nearby   bool
+	tentative         bool // of a get
 }
 
 // readOf returns a read of a span that is not empty. A get serves all reads of a single key.
 func (v *kvView) readOf(kind readKind, o kvScan) kvRead {
 	if o.keys.kind == oneKey {
-		return kvRead{at: v.at, start: string(o.keys.start), keysOnly: v.keysOnly, nearby: v.nearby}
+		return kvRead{at: v.at, start: string(o.keys.start), keysOnly: v.keysOnly, nearby: v.nearby, tentative: v.tentative}
 	}
-	return kvRead{v.at, string(o.keys.start), string(o.keys.end), o.limit, kind, o.reverse, o.keysOnly, o.counted, v.nearby}
+	return kvRead{v.at, string(o.keys.start), string(o.keys.end), o.limit, kind, o.reverse, o.keysOnly, o.counted,
+		v.nearby, false}
 }
 
 func (r kvRead) keys() keySpan {
@@ -52,7 +54,7 @@ type readResult struct {
 
 // execute reserves no memory, so it may run on any goroutine.
 func (r kvRead) execute(ctx context.Context, s *kvService) *readResult {
-	v, res := kvView{s: s, at: r.at, nearby: r.nearby, keysOnly: r.keysOnly}, &readResult{}
+	v, res := kvView{s: s, at: r.at, nearby: r.nearby, keysOnly: r.keysOnly, tentative: r.tentative}, &readResult{}
 	switch r.kind {
 	case countOnlyRead:
 		res.count, res.err = v.countOnly(ctx, r.keys())
@@ -98,8 +100,8 @@ func (s *kvService) executeGroup(ctx context.Context, group []kvRead) []*readRes
 	for i, r := range group {
 		keys[i] = []byte(r.start)
 	}
-	first := group[0] // keysOnly is the same in all gets of a transaction, and nearby changes no result
-	v := kvView{s: s, at: first.at, nearby: first.nearby, keysOnly: first.keysOnly}
+	first := group[0] // keysOnly and tentative are the same in all gets of a prefetch, and nearby changes no result
+	v := kvView{s: s, at: first.at, nearby: first.nearby, keysOnly: first.keysOnly, tentative: first.tentative}
 	rows, err := s.client.MultiGet(ctx, keys, v.getOptions()...)
 	for i := range results {
 		results[i] = &readResult{err: err}
