@@ -17,6 +17,6 @@ func (n *Node) metaWritten(key, value []byte) {
 		return
 	}
 	if record, err := revision.DecodeRecord(value); err == nil { // the oracle reports the error
-		n.store.Closer().OwnWrites().AddCompaction(record.Compacted)
+		n.store.AddCompaction(record.Compacted)
 	}
 }

@@ -187,7 +187,7 @@ func (c *Closer) askOracle(ageMax time.Duration) {
 			return
 		}
 		newest := max(revisions.Newest, shard.InitialRevision)
-		cfg.OwnWrites.AddCompaction(revisions.Compacted)
+		c.store.AddCompaction(revisions.Compacted)
 		c.store.learnRevision(newest)
 		cfg.OwnWrites.SetStart(newest)
 		c.freshness.add(newestSample{now, newest})

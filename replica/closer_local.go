@@ -50,17 +50,6 @@ func (c *Closer) Local(span shard.Span) LocalState {
 	return l
 }
 
-// HasSeveral reports whether the node has more than one replica in a span.
-func (c *Closer) HasSeveral(span shard.Span) bool {
-	n := 0
-	for range c.store.replicas.within(span) {
-		if n++; n > 1 {
-			return true
-		}
-	}
-	return false
-}
-
 // Serving implements router.Config.LocalReplica.
 func (c *Closer) Serving(key []byte, reverse bool, revision shard.Revision) (shard.ReplicaID, *shard.Descriptor) {
 	r := c.store.replicas.covering(&shard.Command{Kind: shard.KindScan, Start: key, End: key, Reverse: reverse})

@@ -52,6 +52,20 @@ func (s *Store) OldestReadable() shard.Revision {
 	return 0 // the node has not read the cutoffs yet
 }
 
+// AddCompaction notes a compacted revision that the node has heard of. The node calls it before it acknowledges a
+// compaction, and before the start of Config.OwnWrites is set.
+func (s *Store) AddCompaction(compacted shard.Revision) {
+	for {
+		known := s.compacted.Load()
+		if uint64(compacted) <= known || s.compacted.CompareAndSwap(known, uint64(compacted)) {
+			return
+		}
+	}
+}
+
+// Compacted returns the newest revision that AddCompaction has got, or 0.
+func (s *Store) Compacted() shard.Revision { return shard.Revision(s.compacted.Load()) }
+
 // oldestFor is OldestReadable for the caller of a stream, which may be nil. Nodes check their own callers. Backups and
 // standbys must not lose their position to a compaction.
 func (s *Store) oldestFor(st *Stream) shard.Revision {

@@ -50,7 +50,7 @@ func (w *write) screen(compares []shard.Compare, otherwise []shard.BatchOp, next
 
 // CanScreen reports whether the shards of some user keys have leaders, and each of these has replicas of them all. Then
 // the coordinator of a batch with these keys can screen all its compares. It returns false if this node cannot tell.
-func (c *Closer) CanScreen(keys [][]byte) bool {
+func (s *Store) CanScreen(keys [][]byte) bool {
 	var leaders []shard.NodeID
 	var full []byte
 	descriptors := make([]*shard.Descriptor, 0, 8)
@@ -59,7 +59,7 @@ func (c *Closer) CanScreen(keys [][]byte) bool {
 		if n := len(descriptors); n > 0 && descriptors[n-1].Span.Contains(full) {
 			continue
 		}
-		r := c.store.replicas.covering(&shard.Command{Kind: shard.KindGet, Key: full})
+		r := s.replicas.covering(&shard.Command{Kind: shard.KindGet, Key: full})
 		if r == nil {
 			return false
 		}

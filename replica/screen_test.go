@@ -151,7 +151,7 @@ func TestCanScreen(t *testing.T) {
 		for _, key := range keys {
 			all = append(all, []byte(key))
 		}
-		if got := h.store.Closer().CanScreen(all); got != want {
+		if got := h.store.CanScreen(all); got != want {
 			t.Errorf("%q: %v", keys, got)
 		}
 	}

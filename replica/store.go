@@ -26,6 +26,7 @@ type Store struct {
 	replicas      registry
 	reservations  spanReservations
 	newestLearned atomic.Uint64 // see learnRevision
+	compacted     atomic.Uint64 // see AddCompaction
 	written       atomic.Bool   // a replica has had a write
 	takeOvers     takeOvers
 	ownArrivals   arrivalQueue // of the writes that belong to no stream
@@ -126,6 +127,17 @@ func (s *Store) Replica(id shard.ID) (*Replica, bool) { return s.replicas.get(id
 
 // Replicas returns all replicas in order of shard ID.
 func (s *Store) Replicas() []*Replica { return s.replicas.all() }
+
+// HasSeveral reports whether the node has more than one replica in a span.
+func (s *Store) HasSeveral(span shard.Span) bool {
+	n := 0
+	for range s.replicas.within(span) {
+		if n++; n > 1 {
+			return true
+		}
+	}
+	return false
+}
 
 // budget bounds the outstanding requests of a node. A request that does not fit is refused at
 // once, and does not wait.

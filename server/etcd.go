@@ -47,7 +47,8 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 
 		KnownRevision: s.node.Store().NewestRevision,
 		SpansShards:   s.spansShards,
-		ShardMap:      s.node.Store().Closer(),
+		ShardMap:      s.node.Store(),
+		Compactions:   s.node.Store(),
 		Closer:        s.node.Store().Closer(),
 		RoundTrip:     s.node.RoundTrip(),
 		Partitioned:   s.node.Partitioned,

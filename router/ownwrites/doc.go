@@ -6,6 +6,4 @@
 //
 // One revision for the whole node would be safe. But a node that is cut off under load has always just acknowledged
 // something, and would then serve no key at all.
-//
-// A compaction counts as a write, too. Log.Compacted lets a serializable read at a revision ask nobody.
 package ownwrites

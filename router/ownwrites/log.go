@@ -18,8 +18,7 @@ const (
 // Log has a node's last acknowledged writes, in about 1 MiB at most. The zero value is ready, and covers nothing until
 // SetStart. It is safe for concurrent use.
 type Log struct {
-	start     atomic.Uint64 // see SetStart
-	compacted atomic.Uint64
+	start atomic.Uint64 // see SetStart
 
 	mu      sync.Mutex
 	entries []entry        // a ring
@@ -39,20 +38,6 @@ func (l *Log) SetStart(newest shard.Revision) { l.start.CompareAndSwap(0, uint64
 
 // HasStart reports whether SetStart was called.
 func (l *Log) HasStart() bool { return l.start.Load() != 0 }
-
-// AddCompaction notes a compacted revision that the node has heard of. The node calls it before it acknowledges a
-// compaction, and before SetStart.
-func (l *Log) AddCompaction(compacted shard.Revision) {
-	for {
-		known := l.compacted.Load()
-		if uint64(compacted) <= known || l.compacted.CompareAndSwap(known, uint64(compacted)) {
-			return
-		}
-	}
-}
-
-// Compacted returns the newest revision that AddCompaction has got, or 0.
-func (l *Log) Compacted() shard.Revision { return shard.Revision(l.compacted.Load()) }
 
 // Add notes an encoded command that has succeeded at a revision, before its caller is told. key is the only full key
 // that it may write; if it is nil, the command is decoded. Commands that write no keys of users are ignored.

@@ -80,10 +80,17 @@ func (s *kvService) linearizableView(ctx context.Context, r *pb.RangeRequest, ke
 	}
 	// Most ranges end within their first page of one shard. A near leader serves that faster than it closes a follower.
 	v.unclosed = keys.kind == manyKeys && s.cfg.Closer != nil
-	if v.unclosed && (s.cfg.RoundTrip.IsLong() || s.cfg.Closer.HasSeveral(keys.full())) {
+	if v.unclosed && (s.cfg.RoundTrip.IsLong() || s.cfg.ShardMap.HasSeveral(keys.full())) {
 		v.closeReplicas(ctx, keys)
 	}
 	return v, revisions.Newest, nil
+}
+
+// Compactions has the newest compacted revision that a node has heard of. *replica.Store is one, and describes the
+// methods. They do not block.
+type Compactions interface {
+	AddCompaction(compacted client.Revision)
+	Compacted() client.Revision
 }
 
 // knownRevisions returns the revisions that the node has heard of. ok is false if these may lack a compaction that its
@@ -94,12 +101,12 @@ func (s *kvService) knownRevisions(key []byte) (known client.Revisions, ok bool)
 	}
 	own := s.cfg.Closer.OwnWrites()
 	ok = own.HasStart() && !s.standby.isPossible() // before Compacted, which is set first
-	return client.Revisions{Newest: s.local(spanOf(key, nil)).Newest, Compacted: own.Compacted()}, ok
+	return client.Revisions{Newest: s.local(spanOf(key, nil)).Newest, Compacted: s.cfg.Compactions.Compacted()}, ok
 }
 
 func (s *Server) noteCompacted(revision client.Revision) {
 	if s.cfg.Closer != nil {
-		s.cfg.Closer.OwnWrites().AddCompaction(revision)
+		s.cfg.Compactions.AddCompaction(revision)
 	}
 }
 

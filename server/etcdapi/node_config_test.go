@@ -51,7 +51,7 @@ func nodeConfigIn(t *testing.T, cluster *routertest.Cluster, c *client.Client) C
 	cfg := nodeConfig()
 	store := newEmptyStore(t)
 	cfg.Client, cfg.Cluster, cfg.Closer, cfg.KnownRevision = c, cluster.ID, store.Closer(), store.NewestRevision
-	cfg.NewestRevision, cfg.ShardMap = c.Revision, shardsOf{cluster}
+	cfg.NewestRevision, cfg.ShardMap, cfg.Compactions = c.Revision, shardsOf{cluster}, store
 	cfg.PollLeader = func(ctx context.Context) error {
 		_, err := c.Revision(ctx)
 		return err

@@ -82,7 +82,9 @@ type Config struct {
 	KnownRevision func() client.Revision
 	// SpansShards reports whether [start, end) is known to lie in more than n shards. A nil end is unbounded. If it is nil, no range does.
 	SpansShards func(start, end []byte, n int) bool
-	// ShardMap tells how a transaction is best sent.
+	// Compactions lets a serializable read at a revision do without the oracle.
+	Compactions Compactions
+	// ShardMap tells how a transaction or a range is best sent.
 	ShardMap ShardMap
 	// Closer lets the node's own replicas serve reads. If it is nil, serializable ranges and snapshots need a majority.
 	Closer *replica.Closer

@@ -28,7 +28,7 @@ const (
 	keyIsMissing                     // the only guard is that of guardChange
 )
 
-// ShardMap is what a node's own replicas know of the cluster's shards. *replica.Closer is one, and describes the
+// ShardMap is what a node's own replicas know of the cluster's shards. *replica.Store is one, and describes the
 // methods. They do not block.
 type ShardMap interface {
 	CanScreen(keys [][]byte) bool
