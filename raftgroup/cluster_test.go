@@ -14,7 +14,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
-	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -121,7 +120,7 @@ func (c *cluster) startAndPut() {
 // withoutSupport makes a cluster whose nodes do not support each other. So there are no leases, and no
 // group sleeps.
 func (c *cluster) withoutSupport() {
-	c.config = func(cfg *Config) { cfg.Nodes = nil }
+	c.config = func(cfg *Config) { cfg.Nodes = func() []shard.NodeID { return nil } }
 }
 
 func (n *testNode) open() {
@@ -174,14 +173,8 @@ func (n *testNode) config() Config {
 		Transport: &loopTransport{n: n, incarnation: n.incarnation},
 		Nodes:     n.c.ids,
 		Workers:   1, // or the order of steps would depend on the machine
-		RoundTrip: new(retry.RoundTrip),
 
 		RequestsSeen: func() uint64 { return n.requests },
-		// The machines have no revisions, so a test that needs one sets NewestRevision. Shards count as small, no disk
-		// is full, and no client needs a snapshot to rest.
-		ShardBytes:   func(shard.ID) int64 { return 0 },
-		Spares:       func(shard.ID, shard.NodeID) bool { return false },
-		SnapshotRest: func(int, time.Duration) time.Duration { return 0 },
 		OnForgotten: func(e *ForgottenError) {
 			if !n.c.raftMayPanic {
 				n.c.t.Errorf("node %d: %v", n.id, e)
@@ -204,7 +197,7 @@ func (n *testNode) config() Config {
 	if n.c.config != nil {
 		n.c.config(&cfg)
 	}
-	return cfg
+	return Complete(cfg)
 }
 
 // coveredBy returns another shard than id that covers a part of span here, or 0.

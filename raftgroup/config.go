@@ -12,7 +12,8 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// Config of a host. Zero fields that have a default take it.
+// Config of a host. All functions, pointers and interfaces but Logger are required. Zero fields that have a default
+// take it.
 type Config struct {
 	Node        shard.NodeID
 	Incarnation uint64 // never used before by this node
@@ -29,67 +30,64 @@ type Config struct {
 	// ReserveSpan reserves the span of a received snapshot, from before raft is offered the
 	// snapshot until it is installed or discarded. Then the host calls release. An error refuses
 	// the snapshot: another replica of the node covers a part of the span, or has reserved it.
-	// ReserveSpan is called outside the group's turn, and must not block. Default: every span is
-	// free.
+	// ReserveSpan is called outside the group's turn, and must not block.
 	ReserveSpan func(state *storage.ReplicaState) (release func(), err error)
 
 	// Pinned reports whether this node's replica of a shard is frozen for a merge that is open in the published state of the left
 	// shard's replica. ReserveSpan refuses snapshots of such a replica, and lets one of the left shard overlap it (merge.go).
-	// Pinned must not block. Default: none is.
+	// Pinned must not block.
 	Pinned func(id shard.ID) bool
 
 	// Covers reports whether a replica of another shard than id covers key on this node. It must
-	// not block. Default: none does.
+	// not block.
 	Covers func(id shard.ID, key []byte) bool
 
 	// Spares reports whether a leader sends no entries to its member on a node (spare.go). The other voters must be a
-	// majority. It must not block. Default: no member is spared.
+	// majority. It must not block.
 	Spares func(id shard.ID, node shard.NodeID) bool
 
 	// ShardBytes estimates the size of a shard, which bounds its log while a member is absent (long_log.go). It is called
-	// on the group's turn, and must not block. Default: LogBytesMax bounds all logs.
+	// on the group's turn, and must not block.
 	ShardBytes func(id shard.ID) int64
 
 	// SnapshotBytes returns the disk space that a snapshot of a shard takes at least, or 0 if that is not known. It is
-	// announced to the receiver (snapshot_space.go). It must not block. Default: it is not known.
+	// announced to the receiver (snapshot_space.go). It must not block.
 	SnapshotBytes func(id shard.ID) uint64
 
 	// SnapshotRest returns the pause after a chunk of a large snapshot to a learner, from the chunk's size and the time
-	// that it took to read. It is called outside the group's turn, also concurrently. Default: none.
+	// that it took to read. It is called outside the group's turn, also concurrently.
 	SnapshotRest func(bytes int, took time.Duration) time.Duration
 
-	// Withholds reports whether no snapshot may be made of a span. It must not block. Default: none is withheld.
+	// Withholds reports whether no snapshot may be made of a span. It must not block.
 	Withholds func(span shard.Span) bool
 
-	// Quarantine has the spans whose data is set aside before it is erased or replaced. Default: an empty set.
+	// Quarantine has the spans whose data is set aside before it is erased or replaced.
 	Quarantine *quarantine.Set
 
 	// Nodes returns the nodes of the cluster, as far as this one knows them. A replica without a
-	// leader asks them whether it was removed. It must not block. Default: only the nodes of the
-	// shard's members are asked.
+	// leader asks them whether it was removed. It must not block.
 	Nodes func() []shard.NodeID
 
 	// OnDatagram receives what another node's Host.SendDatagram has sent. The transport calls it.
-	// It must not block, and datagram is valid during the call only. Default: datagrams are
-	// dropped.
+	// It must not block, and datagram is valid during the call only.
 	OnDatagram func(node shard.NodeID, datagram []byte)
 
 	// OnForgotten is called once, on a group's turn, if the store has lost what it had synced. The groups send nothing
-	// from then on, and the node should end. It must not block. Default: the evidence is logged.
+	// from then on, and the node should end. It must not block.
 	OnForgotten func(*ForgottenError)
 
 	// RequestsSeen returns a number that changes while clients use the cluster. The node then renews its leases more
-	// often (renewal.go). It must not block. Default: the cluster counts as idle.
+	// often (renewal.go). It must not block.
 	RequestsSeen func() uint64
 
-	// NewestRevision returns a revision below all that are requested after the call. Roll calls name it, so that they
-	// also confirm later reads up to it. It must not block. Default: none is known.
+	// NewestRevision returns a revision below all that are requested after the call, or 0. Roll calls name it, so that
+	// they also confirm later reads up to it. It must not block.
 	NewestRevision func() shard.Revision
 
-	// OnUnreachable is called with each new result of Host.Unreachable. It must not block. Default: nobody is told.
+	// OnUnreachable is called with each new result of Host.Unreachable. It must not block.
 	OnUnreachable func(nodes []shard.NodeID)
 
-	// RoundTrip lets several entries of a group wait for a quorum if it is long. Default: all nodes are near.
+	// RoundTrip lets several entries of a group wait for a quorum if it is long.
 	RoundTrip *retry.RoundTrip
 
 	Workers        int           // default a quarter of the cores, and 2 from 4 cores on
@@ -188,15 +186,6 @@ func (c *Config) setDefaults() {
 	if c.ElectionTimeout <= 0 {
 		c.ElectionTimeout = c.SupportDuration / 2
 	}
-	if c.RequestsSeen == nil {
-		c.RequestsSeen = func() uint64 { return 0 }
-	}
-	if c.NewestRevision == nil {
-		c.NewestRevision = func() shard.Revision { return 0 }
-	}
-	if c.OnUnreachable == nil {
-		c.OnUnreachable = func([]shard.NodeID) {}
-	}
 	if c.LogBytesMax <= 0 {
 		c.LogBytesMax = 4 << 20
 	}
@@ -209,34 +198,7 @@ func (c *Config) setDefaults() {
 	if c.ApplyBytesMax <= 0 {
 		c.ApplyBytesMax = 16 << 20
 	}
-	if c.ReserveSpan == nil {
-		c.ReserveSpan = func(*storage.ReplicaState) (func(), error) { return func() {}, nil }
-	}
-	if c.SnapshotBytes == nil {
-		c.SnapshotBytes = func(shard.ID) uint64 { return 0 }
-	}
-	if c.Pinned == nil {
-		c.Pinned = func(shard.ID) bool { return false }
-	}
-	if c.Covers == nil {
-		c.Covers = func(shard.ID, []byte) bool { return false }
-	}
-	if c.Quarantine == nil {
-		c.Quarantine = new(quarantine.Set)
-	}
-	if c.Withholds == nil {
-		c.Withholds = func(shard.Span) bool { return false }
-	}
-	if c.Nodes == nil {
-		c.Nodes = func() []shard.NodeID { return nil }
-	}
-	if c.OnDatagram == nil {
-		c.OnDatagram = func(shard.NodeID, []byte) {}
-	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
-	}
-	if log := c.Logger; c.OnForgotten == nil {
-		c.OnForgotten = func(e *ForgottenError) { log.Error("the store has lost synced writes", "error", e) }
 	}
 }

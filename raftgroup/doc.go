@@ -6,6 +6,7 @@
 //	host, err := raftgroup.NewHost(raftgroup.Config{
 //		Node: node, Incarnation: incarnation, Env: env, Engine: engine, Transport: transport,
 //		NewMachine: newMachine, // the state machine of one replica
+//		…                       // what the host asks and tells the rest of the node
 //	})
 //	err = host.Load() // starts every replica that the store has
 //

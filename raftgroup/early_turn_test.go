@@ -31,12 +31,13 @@ func TestTurnBeforeTheGroupIsComplete(t *testing.T) {
 	}
 	var hosts [4]*Host
 	ran := make(chan struct{})
-	hosts[1], err = NewHost(Config{Node: 1, Incarnation: 1, Env: e, Engine: engine, Transport: newDirect(e, 1, &hosts), Tick: time.Hour,
+	hosts[1], err = NewHost(Complete(Config{Node: 1, Incarnation: 1, Env: e, Engine: engine,
+		Transport: newDirect(e, 1, &hosts), Tick: time.Hour,
 		NewMachine: func(g *Group, s *storage.ReplicaState) (Machine, error) {
 			g.RunOnTurn(func() { close(ran) }, func(error) { close(ran) })
 			time.Sleep(50 * time.Millisecond) // as if the rest of newGroup took long
 			return newTestMachine(t, engine, g, s), nil
-		}})
+		}}))
 	if err != nil {
 		t.Fatal(err)
 	}

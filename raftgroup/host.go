@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/require"
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -68,10 +69,11 @@ type Host struct {
 	stats                                       hostCounters
 }
 
-// NewHost returns a host without groups. The caller calls Load next.
+// NewHost returns a host without groups. The caller calls Load next. It panics if cfg lacks a dependency.
 func NewHost(cfg Config) (*Host, error) {
-	if cfg.Env == nil || cfg.Engine == nil || cfg.Transport == nil || cfg.NewMachine == nil || cfg.Node == 0 {
-		return nil, &shard.InvalidError{Field: "host config", Reason: "lacks Node, Env, Engine, Transport or NewMachine"}
+	require.Fields(cfg, "Logger")
+	if cfg.Node == 0 {
+		return nil, &shard.InvalidError{Field: "host config", Reason: "lacks Node"}
 	}
 	cfg.setDefaults()
 	if cfg.ElectionTicks <= cfg.HeartbeatTicks {

@@ -644,3 +644,16 @@ func TestPeerUnreachable(t *testing.T) {
 	c.heal()
 	c.mustAgree(5)
 }
+
+func TestHostNeedsAllItsDependencies(t *testing.T) {
+	n := newCluster(t, 1, 1).nodes[0]
+	n.open()
+	cfg := n.config()
+	cfg.ReserveSpan = nil
+	defer func() {
+		if got := recover(); got != "raftgroup.Config.ReserveSpan is required" {
+			t.Errorf("the panic is %v", got)
+		}
+	}()
+	_, _ = NewHost(cfg)
+}

@@ -171,7 +171,7 @@ func (d *snapshotDelivery) read(view *storage.Snapshot) (OutgoingSnapshot, error
 	d.index.Store(state.Applied)
 	startKey := state.Descriptor.Span.Start
 	var chunks ChunkSource = &viewChunks{shard: g.shard, view: view, bytesSent: &d.bytesSent}
-	if !small && receiver.Role == shard.Learner && g.host.cfg.SnapshotRest != nil {
+	if !small && receiver.Role == shard.Learner {
 		chunks = &yieldingChunks{ChunkSource: chunks, g: g, term: m.Term, openedAt: g.host.env.Now()}
 	}
 	return OutgoingSnapshot{

@@ -12,7 +12,7 @@ import (
 
 // spares reports whether a member is to get no entries.
 func (g *Group) spares(id shard.ReplicaID) bool {
-	return g.host.cfg.Spares != nil && g.host.cfg.Spares(g.shard, g.replicas.nodeOf(id))
+	return g.host.cfg.Spares(g.shard, g.replicas.nodeOf(id))
 }
 
 // withholds reports whether a message must not be sent.

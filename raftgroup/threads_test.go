@@ -150,7 +150,6 @@ func newTrio(t testing.TB, groups int, fs func() vfs.FS, dir string, tick time.D
 			SupportDuration: 20 * tick, // the ratio of the defaults
 			RequestsSeen:    c.requests.Load,
 			NewestRevision:  func() shard.Revision { return shard.Revision(c.requests.Load()) },
-			ShardBytes:      func(shard.ID) int64 { return 0 },
 			NewMachine: func(g *Group, s *storage.ReplicaState) (Machine, error) {
 				m := &trioMachine{c: c, testMachine: *newTestMachine(t, c.engines[n], g, s)}
 				c.mu.Lock()
@@ -161,7 +160,7 @@ func newTrio(t testing.TB, groups int, fs func() vfs.FS, dir string, tick time.D
 		for _, f := range adjust {
 			f(&cfg)
 		}
-		if c.hosts[n], err = NewHost(cfg); err != nil {
+		if c.hosts[n], err = NewHost(Complete(cfg)); err != nil {
 			t.Fatal(err)
 		}
 	}

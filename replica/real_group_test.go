@@ -14,6 +14,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/raftgroup/raftgrouptest"
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -88,7 +89,7 @@ func bounds(i int) shard.Span {
 
 // hostConfig connects a host to its store as a node does.
 func hostConfig(s *Store, transport raftgroup.Transport, nodes ...shard.NodeID) raftgroup.Config {
-	return raftgroup.Config{
+	return raftgrouptest.Complete(raftgroup.Config{
 		Node: s.cfg.Node, Incarnation: 1, Env: s.cfg.Env, Engine: s.cfg.Engine, Transport: transport,
 		NewMachine: s.NewMachine, ReserveSpan: s.ReserveSpan, Pinned: s.Pinned, Covers: s.Covers,
 		Spares: s.Disks().Spares, Withholds: s.cfg.Quarantine.Holds, Quarantine: s.cfg.Quarantine,
@@ -102,7 +103,7 @@ func hostConfig(s *Store, transport raftgroup.Transport, nodes ...shard.NodeID) 
 			_, bytes := r.Estimate()
 			return int64(bytes)
 		},
-	}
+	})
 }
 
 func (n *node) start() {

@@ -115,13 +115,24 @@ func (f *tcpFixture) listen(node shard.NodeID) net.Listener {
 	return l
 }
 
-func (f *tcpFixture) config(node shard.NodeID, incarnation uint64) Config {
-	cfg := Config{
-		Cluster: testCluster, Node: node, Incarnation: incarnation,
-		Gate: clusterversion.NewGate(testVersions), Addresses: f.address, Dial: dialPlain,
+// testConfig returns the required fields. The node knows no address, and no earlier process of another one answers it.
+func testConfig(node shard.NodeID, incarnation uint64) Config {
+	return Config{
+		Cluster: testCluster, Node: node, Incarnation: incarnation, Gate: clusterversion.NewGate(testVersions),
+		Addresses: noAddress, Dial: dialPlain,
 		DialOptions: []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())},
-		BackoffMin:  time.Millisecond, BackoffMax: 20 * time.Millisecond, SnapshotRetryDelay: 5 * time.Millisecond,
+		Running:     func(string, shard.NodeID, time.Duration) (uint64, bool) { return 0, false },
+		OnPeer:      func(Peer) {},
+		OnRefused:   func(shard.NodeID, *RefusedError) {},
 	}
+}
+
+func noAddress(shard.NodeID) string { return "" }
+
+func (f *tcpFixture) config(node shard.NodeID, incarnation uint64) Config {
+	cfg := testConfig(node, incarnation)
+	cfg.Addresses = f.address
+	cfg.BackoffMin, cfg.BackoffMax, cfg.SnapshotRetryDelay = time.Millisecond, 20*time.Millisecond, 5*time.Millisecond
 	if f.adjust != nil {
 		f.adjust(&cfg)
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/require"
 	"github.com/kiloraft/kiloraft/network/linkprobe"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/pace"
@@ -24,7 +25,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard/policyseq"
 )
 
-// Config configures a TCP transport. Cluster, Node, Incarnation, Gate, Dial and DialOptions are
+// Config configures a TCP transport. Cluster, Node, Incarnation, DialOptions, Gate and all functions are
 // required. Zero limits and durations mean the defaults.
 type Config struct {
 	Cluster     shard.ClusterID
@@ -35,20 +36,20 @@ type Config struct {
 	// Witness refuses nodes whose stores went back in time. Optional.
 	Witness *Witness
 	// Running asks the process at an address for its incarnation. It returns false unless the given node of this
-	// cluster answers within the timeout. With it no copy of a running node's store is admitted. It may be called by
-	// several goroutines. Optional.
+	// cluster answers within the timeout. So no copy of a running node's store is admitted. It may be called by
+	// several goroutines.
 	Running func(address string, node shard.NodeID, timeout time.Duration) (incarnation uint64, answers bool)
 	// Address is where other nodes reach this one. It is advertised to them.
 	Address string
 	// Addresses returns the address of a node, or "" if it is unknown. It is called before
-	// a connection is made, from any goroutine. Optional.
+	// a connection is made, from any goroutine.
 	Addresses func(shard.NodeID) string
 	// OnPeer is called when another node has connected. It is called from any goroutine
-	// and must not block. Optional.
+	// and must not block.
 	OnPeer func(Peer)
 	// OnRefused is called when another node refuses this one, so that a process on a copied
 	// or foreign store can stop. It is called from any goroutine, perhaps often, and must
-	// not block. Optional.
+	// not block.
 	OnRefused func(by shard.NodeID, why *RefusedError)
 	// Dial connects to the node at an address, for api.PeerProtocol. It has checked that the other
 	// side is a node. It may be called by several goroutines.
@@ -153,11 +154,12 @@ var (
 // SetHeardPolicy makes the transport exchange the sequence number of the policy with other nodes. Call it before Start.
 func (t *TCP) SetHeardPolicy(h *policyseq.Heard) { t.policy.Store(h) }
 
-// NewTCP returns a transport. It sends and receives nothing before Start.
+// NewTCP returns a transport. It sends and receives nothing before Start. It panics if cfg lacks a dependency.
 func NewTCP(cfg Config) (*TCP, error) {
+	require.Fields(cfg, "Witness", "Logger")
 	cfg.setDefaults()
-	if cfg.Cluster.IsZero() || cfg.Node == 0 || cfg.Dial == nil || cfg.Gate == nil {
-		return nil, errors.New("a transport needs a cluster ID, a node ID, a gate and a function that connects")
+	if cfg.Cluster.IsZero() || cfg.Node == 0 {
+		return nil, errors.New("a transport needs a cluster ID and a node ID")
 	}
 	if len(cfg.Address) > addressBytesMax {
 		return nil, fmt.Errorf("the advertised address has %d bytes, the limit is %d", len(cfg.Address), addressBytesMax)
@@ -252,10 +254,8 @@ func (t *TCP) address(node shard.NodeID) string {
 	if set != "" {
 		return set
 	}
-	if t.cfg.Addresses != nil {
-		if a := t.cfg.Addresses(node); a != "" {
-			return a
-		}
+	if a := t.cfg.Addresses(node); a != "" {
+		return a
 	}
 	return learned
 }

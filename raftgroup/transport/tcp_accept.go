@@ -205,7 +205,7 @@ func (t *TCP) handshake(in *inbound) error {
 		p.supersede(h.Incarnation)
 		p.skipBackoff()
 	}
-	if t.cfg.OnPeer != nil && in.conn != nil {
+	if in.conn != nil {
 		t.cfg.OnPeer(Peer{Node: h.Node, Address: h.Address, Incarnation: h.Incarnation})
 	}
 	if in.observer != nil {

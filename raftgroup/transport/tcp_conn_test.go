@@ -11,10 +11,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/hosttest"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -32,11 +28,10 @@ func inPipes(t *testing.T, test func(t *testing.T, p *pipes)) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pipes{nodes: map[shard.NodeID]*TCP{}, hosts: map[shard.NodeID]*hosttest.Recorder{}}
 		for node := shard.NodeID(1); node <= 2; node++ {
-			tr, err := NewTCP(Config{Cluster: testCluster, Node: node, Incarnation: 1, Dial: p.dial,
-				Gate:        clusterversion.NewGate(testVersions),
-				Logger:      slog.New(slog.NewTextHandler(&p.log, nil)),
-				Addresses:   func(shard.NodeID) string { return "pipe" },
-				DialOptions: []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}})
+			cfg := testConfig(node, 1)
+			cfg.Dial, cfg.Logger = p.dial, slog.New(slog.NewTextHandler(&p.log, nil))
+			cfg.Addresses = func(shard.NodeID) string { return "pipe" }
+			tr, err := NewTCP(cfg)
 			if err != nil {
 				t.Fatal(err)
 			}

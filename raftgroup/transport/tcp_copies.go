@@ -23,7 +23,7 @@ const (
 // checkNoneRuns returns a refusal if an earlier process of the client's node still runs. It blocks for up to
 // runningTimeout. A node that has restarted at its address, and whose connection has ended, does not wait.
 func (t *TCP) checkNoneRuns(h *handshakeRequest) *RefusedError {
-	if t.cfg.Running == nil || h.Cluster != t.cfg.Cluster || h.Target != t.cfg.Node || h.Node == t.cfg.Node || !t.identities.isLater(h.Node, h.Incarnation) {
+	if h.Cluster != t.cfg.Cluster || h.Target != t.cfg.Node || h.Node == t.cfg.Node || !t.identities.isLater(h.Node, h.Incarnation) {
 		return nil
 	}
 	address, earlier := t.address(h.Node), t.connectionOf(h.Node)

@@ -15,7 +15,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/api"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/hosttest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/policyseq"
@@ -151,7 +150,8 @@ func (c *recordedConn) frames(t *testing.T) (frames [][]byte, kinds []byte) {
 
 // newRecordedWriter returns a writer. witness may be nil.
 func newRecordedWriter(t *testing.T, witness *Witness) (*frameWriter, *recordedConn) {
-	cfg := Config{Gate: clusterversion.NewGate(testVersions), Witness: witness}
+	cfg := testConfig(1, 1)
+	cfg.Witness = witness
 	cfg.setDefaults()
 	conn := &recordedConn{}
 	p := newPeer(&TCP{cfg: cfg, ctx: t.Context()}, 2)

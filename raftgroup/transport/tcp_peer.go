@@ -293,7 +293,7 @@ func (p *peer) handshake(conn *peerConn) (handshakeReply, error) {
 		return handshakeReply{}, err
 	}
 	server, err := decodeHandshakeReply(answer)
-	if refused, ok := errors.AsType[*RefusedError](err); ok && refused.Reason != NotReady && p.transport.cfg.OnRefused != nil {
+	if refused, ok := errors.AsType[*RefusedError](err); ok && refused.Reason != NotReady {
 		p.transport.cfg.OnRefused(p.node, refused)
 	}
 	if err != nil {

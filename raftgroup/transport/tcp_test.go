@@ -276,7 +276,7 @@ func TestLearnedAddress(t *testing.T) {
 	r1, r2 := hosttest.NewRecorder(), hosttest.NewRecorder()
 	f.adjust = func(c *Config) {
 		if c.Node == 1 {
-			c.Addresses = nil
+			c.Addresses = noAddress
 		}
 	}
 	n1 := f.startTCP(1, 1, r1)
@@ -295,7 +295,7 @@ func TestLearnedAddress(t *testing.T) {
 // Nothing is sent to a removed node, and its goroutine ends.
 func TestRemovedNode(t *testing.T) {
 	f := newTCPFixture(t)
-	f.adjust = func(c *Config) { c.Addresses = nil }
+	f.adjust = func(c *Config) { c.Addresses = noAddress }
 	r := hosttest.NewRecorder()
 	f.startTCP(2, 1, r)
 	n := f.startTCP(1, 1, hosttest.NewRecorder())
@@ -391,7 +391,6 @@ func TestConfigRefused(t *testing.T) {
 		"node":        func(c *Config) { c.Node = 0 },
 		"address":     func(c *Config) { c.Address = strings.Repeat("x", addressBytesMax+1) },
 		"credentials": func(c *Config) { c.DialOptions = nil },
-		"dial":        func(c *Config) { c.Dial = nil },
 	} {
 		cfg := good
 		spoil(&cfg)
@@ -399,6 +398,17 @@ func TestConfigRefused(t *testing.T) {
 			t.Errorf("%s: accepted", what)
 		}
 	}
+}
+
+func TestTransportNeedsAllItsDependencies(t *testing.T) {
+	cfg := testConfig(1, 1)
+	cfg.Running = nil
+	defer func() {
+		if got := recover(); got != "transport.Config.Running is required" {
+			t.Errorf("the panic is %v", got)
+		}
+	}()
+	_, _ = NewTCP(cfg)
 }
 
 // The memory for what was logged is bounded.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/raftgroup/raftgrouptest"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/transporttest"
 	"github.com/kiloraft/kiloraft/replica"
@@ -89,9 +90,10 @@ func startMeta(b *testing.B, peers peering, kv *unreachable) []*metaNode {
 		cfg.Node, cfg.Revisions, cfg.Oracle = id, n.client, n.oracle
 		n.store = replica.NewStore(cfg)
 		to := peers.join(n)
-		if n.host, err = raftgroup.NewHost(raftgroup.Config{Node: id, Incarnation: 1, Env: n.env, Engine: n.engine, Transport: to,
+		if n.host, err = raftgroup.NewHost(raftgrouptest.Complete(raftgroup.Config{
+			Node: id, Incarnation: 1, Env: n.env, Engine: n.engine, Transport: to,
 			NewMachine: n.store.NewMachine, ReserveSpan: n.store.ReserveSpan, OnDatagram: n.client.ReceiveDatagram,
-			Nodes: func() []shard.NodeID { return []shard.NodeID{1, 2, 3} }}); err != nil {
+			Nodes: func() []shard.NodeID { return []shard.NodeID{1, 2, 3} }})); err != nil {
 			b.Fatal(err)
 		}
 		if err := n.host.Load(); err != nil {
@@ -174,7 +176,8 @@ func (g *overTCP) join(n *metaNode) interface {
 	g.book[n.id] = l.Addr().String()
 	g.mu.Unlock()
 	t, err := transport.NewTCP(transport.Config{Cluster: shard.ClusterID{1}, Node: n.id, Incarnation: 1, Address: l.Addr().String(), Addresses: g.address,
-		Gate: n.engine.Gate(),
+		Gate: n.engine.Gate(), OnPeer: func(transport.Peer) {}, OnRefused: func(shard.NodeID, *transport.RefusedError) {},
+		Running: func(string, shard.NodeID, time.Duration) (uint64, bool) { return 0, false },
 		Dial: func(ctx context.Context, address string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
 		},
