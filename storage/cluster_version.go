@@ -70,8 +70,8 @@ func (e *Engine) RaiseActive(v clusterversion.Version, done func()) error {
 	})
 }
 
-// writeInitialVersion makes the active version of a new store durable. It precedes the format file's "ready", so a crash
-// leaves no complete store below its initial version. An error means that the engine has failed.
+// writeInitialVersion makes the active version of a new store durable. It precedes the format file's "ready", so a
+// crash leaves no complete store below its initial version. An error means that the engine has failed.
 func (e *Engine) writeInitialVersion(v clusterversion.Version) error {
 	b := e.NewBatch()
 	b.set(activeVersionKey(), appendActiveVersion(nil, v))
