@@ -18,8 +18,7 @@ const (
 	// that do not fit are left out.
 	statusTextBytesMax   = 2 << 10
 	statusDetailBytesMax = 64 << 10
-	// encodedSplitKeys is the field of shard.InputSplitKeys in a detail. Earlier releases send it, and their command lines choose
-	// the exit code by it.
+	// encodedSplitKeys is the field of shard.InputSplitKeys in a detail from a node of Kiloraft 0.14.0.
 	encodedSplitKeys = "--at"
 )
 
@@ -102,9 +101,6 @@ func codeOf(err error) (code codes.Code, closed bool) {
 func detailOf(err error) []byte {
 	if errors.Is(err, shard.ErrUndetermined) && !errors.As(err, new(*shard.OutcomeLostError)) {
 		err = shard.ErrUndetermined
-	}
-	if invalid, ok := errors.AsType[*shard.InvalidError](err); ok && shard.RefusedInput(err) == shard.InputSplitKeys {
-		err = &shard.InvalidError{Field: encodedSplitKeys, Reason: invalid.Reason}
 	}
 	b := shard.AppendError(nil, err)
 	if len(b) <= statusDetailBytesMax {

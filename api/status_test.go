@@ -219,13 +219,12 @@ func TestStatusBounds(t *testing.T) {
 	}
 }
 
-func TestSplitKeysHaveTheDetailOfEarlierReleases(t *testing.T) {
-	now, earlier := Status(shard.InputSplitKeys.Invalidf("is empty")), Status(&shard.InvalidError{Field: "--at", Reason: "is empty"})
-	detail := func(err error) []byte { return status.Convert(err).Details()[0].(*kiloraftpb.ErrorDetail).Error }
-	if !bytes.Equal(detail(now), detail(earlier)) || Error(now).Error() != "field keys is empty" {
-		t.Errorf("%v has the detail %q", now, detail(now))
-	}
-	if shard.RefusedInput(Error(now)) != shard.InputSplitKeys || shard.RefusedInput(Error(earlier)) != shard.InputSplitKeys {
-		t.Errorf("%#v and %#v", Error(now), Error(earlier))
+func TestSplitKeysAreRecognizedUnderBothNames(t *testing.T) {
+	for _, sent := range []error{
+		shard.InputSplitKeys.Invalidf("is empty"), &shard.InvalidError{Field: "--at", Reason: "is empty"},
+	} {
+		if got := Error(Status(sent)); shard.RefusedInput(got) != shard.InputSplitKeys {
+			t.Errorf("%v came back as %#v", sent, got)
+		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/backup/location"
@@ -124,6 +125,26 @@ func TestOnceMaySkipUsers(t *testing.T) {
 		noted := strings.Contains(fmt.Sprint(plan.Notes), "without users")
 		if len(plan.Policy.Roles) != roles || noted != skip {
 			t.Errorf("the roles are %v, want %d; the notes are %q", plan.Policy.Roles, roles, plan.Notes)
+		}
+	}
+}
+
+// unfinalized is a cluster of Kiloraft 0.14.0 that still runs at the version before.
+type unfinalized struct{ pb.ClusterClient }
+
+func (unfinalized) ListNodes(context.Context, *pb.ListNodesRequest, ...grpc.CallOption) (*pb.ListNodesResponse, error) {
+	versions := &pb.ClusterVersions{Newest: 14, Minimum: 13, Active: 13}
+	return &pb.ListNodesResponse{Nodes: []*pb.NodeInfo{{Id: 1, Live: true, ClusterVersions: versions}, {Id: 2}}}, nil
+}
+
+func TestRefusesAClusterBelowTheOldestVersion(t *testing.T) {
+	t.Parallel()
+	h := newHarness(t, clustertest.Config{})
+	for _, single := range []bool{false, true} {
+		_, err := Run(h.ctx, h.config(func(cfg *Config) { cfg.Once, cfg.Cluster = single, unfinalized{cfg.Cluster} }))
+		if err == nil || !strings.Contains(err.Error(), "a backup needs cluster version 14") ||
+			!strings.Contains(err.Error(), "`kiloraft upgrade finalize`") {
+			t.Errorf("single %v: %v", single, err)
 		}
 	}
 }

@@ -27,10 +27,8 @@ type NodeRecord struct {
 	// the program ended it, which did not record the time.
 	Ended uint64
 	// Shrink, while the node is being decommissioned, allows shards to lose its voters without a replacement.
-	// It needs cluster version 8.
 	Shrink bool
-	// Joins says that the node was started with --join, and so bootstraps no cluster alone after a lost disk. It needs
-	// cluster version 13.
+	// Joins says that the node was started with --join, and so bootstraps no cluster alone after a lost disk.
 	Joins bool
 }
 

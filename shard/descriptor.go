@@ -55,7 +55,7 @@ type Descriptor struct {
 	// NextReplica is larger than the IDs of all replicas that the shard ever had.
 	NextReplica ReplicaID
 
-	// The fields from here on belong to cluster version 6. They are zero in the directory and in errors.
+	// The fields from here on are zero in the directory and in errors.
 
 	// Mergeable says that placement chose the start key, and may remove that border again. Other borders are kept.
 	Mergeable bool

@@ -20,7 +20,8 @@ import (
 // arrives on it. When a session opens a newer stream, the server drops the operations that are
 // queued from its older streams, and those that still arrive on them.
 const (
-	// The handshakes keep their kinds, because clients of every release are served. 1, 2, 6, 7, 16 and 17 were those of earlier versions.
+	// The handshakes keep their kinds, so that an older client is told why it is refused.
+	// 1, 2, 6, 7, 16 and 17 were those of earlier versions.
 	frameServerHandshake byte = 18
 	frameClientHandshake byte = 19
 	frameRequests        byte = 3
@@ -67,10 +68,10 @@ type Request struct {
 	Target  Target
 	Command []byte // see AppendCommand; aliases the frame when decoded
 	// PolicySequence is the sequence number of the policy under which a node has checked the user of a write. It is 0
-	// in other requests, and before cluster version 13.
+	// in other requests.
 	PolicySequence uint64
 	// VoucherNode is the node that has passed a write on, and VoucherEpoch the one in which it supported the receiver
-	// then (package rollcall). Both are 0 in other requests, and before cluster version 14.
+	// then (package rollcall). Both are 0 in other requests.
 	VoucherNode  NodeID
 	VoucherEpoch uint64
 }
@@ -82,7 +83,7 @@ const voucherPrefix byte = 254
 const policyPrefix byte = 255
 
 // Response is the answer to the request with the same ID. Each request gets exactly one, except those of
-// watches (watch.go). From cluster version 12 on, ErrBusy with ID 0 tells a router that its requests meet congestion.
+// watches (watch.go). ErrBusy with ID 0 tells a router that its requests meet congestion.
 type Response struct {
 	ID     uint64
 	Err    error // one of the closed set, or nil
@@ -120,7 +121,8 @@ func DecodeClientHandshake(b []byte) (ClientHandshake, error) {
 	r := newReader(b)
 	var h ClientHandshake
 	if kind := r.Byte(); kind != frameClientHandshake {
-		r.Fail("a client handshake of kind %d; this node serves clients of cluster versions 1 to %s, whose kind is %d", kind, clusterversion.Newest.Describe(), frameClientHandshake)
+		r.Fail("a client handshake of kind %d; this node serves clients of cluster versions %d to %s, whose kind is %d",
+			kind, clusterversion.OldestClient, clusterversion.Newest.Describe(), frameClientHandshake)
 	}
 	h.Cluster = r.clusterID()
 	h.Session = Session(r.Uvarint())

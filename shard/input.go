@@ -8,7 +8,7 @@ import (
 )
 
 // Input is what an InvalidError refuses, as far as callers act on that. The wire has only the error's Field, so the names below
-// are frozen. Only this file interprets them, and package api for the name that earlier releases give to InputSplitKeys.
+// are frozen. Only this file interprets them, and package api for the name that 0.14.0 gives to InputSplitKeys.
 type Input uint8
 
 // The inputs.

@@ -87,20 +87,20 @@ type LeaseRequest struct {
 	From   LeasedKey // where the page begins
 	Start  []byte    // full key
 	Closed Revision  // the shards must have all their writes up to this revision
-	// User is on whose behalf a node asks, from cluster version 5 on. A client leaves it empty, and the server takes it from the
+	// User is on whose behalf a node asks. A client leaves it empty, and the server takes it from the
 	// client's stream. A request without a user may do everything.
 	User string
 	// Ownerless marks a request of a restore or an import. It needs root, and is encoded as an empty User. A grant gives
-	// its lease no owner, from cluster version 5 on. From version 15 on, a grant, revoke or keep-alive may name a shared
+	// its lease no owner. From cluster version 15 on, a grant, revoke or keep-alive may name a shared
 	// lease only with this mark.
 	Ownerless bool
 
-	// The following are for KindFindLeased, from cluster version 11 on. They follow an empty User.
+	// The following are for KindFindLeased. They follow an empty User.
 
 	KeysPerLease  uint64 // the page skips the further keys of a lease after so many; 0: it skips none
 	WithRevisions bool   // asks for LeasedKey.Revision
 
-	// Ending says that the keys are to be deleted, from cluster version 12 on. The page may then include keys that a
+	// Ending says that the keys are to be deleted. The page may then include keys that a
 	// transaction is detaching from their lease, and the result has SlowSpans.
 	Ending bool
 }

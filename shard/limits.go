@@ -14,9 +14,9 @@ const (
 	RequestBytesMax        = 8 << 20 // one encoded command
 	PageBytesMax           = 4 << 20 // keys and values in one page of a scan
 	PageRowsMax            = 10_000  // rows in one page of a scan
-	BatchOpsMax            = 1000    // compares and operations of a batch that every cluster version takes
-	BatchListMax           = 10_000  // operations in each list of a batch, from cluster version 11 on
-	TransactionShardsMax   = 64      // shards of a batch that scans; of any batch before cluster version 8
+	BatchOpsMax            = 1000    // compares and operations of a batch that does not count as long
+	BatchListMax           = 10_000  // operations in each list of a batch
+	TransactionShardsMax   = 64      // shards of a batch that scans
 	DeleteRangeMax         = 1000    // keys that one KindDeleteRange deletes
 	DeleteRangeVersionsMax = 50_000  // keys with values in the ranges of one write; a retry adds newer versions
 	AllocateMax            = 1 << 20 // revisions in one allocation

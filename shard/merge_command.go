@@ -6,7 +6,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/codec"
 )
 
-// Kinds of a merge (merge.go). They belong to cluster version 6. All but KindKeep have a MergeCommand.
+// Kinds of a merge (merge.go). All but KindKeep have a MergeCommand.
 const (
 	// KindMerge asks the leader of left, which starts at Key, for a merge. It is answered when the merge is committed, or cannot be
 	// any more. With EvenIfKept a kept border is removed, too. See NewMerge.

@@ -16,8 +16,7 @@ type Notice struct {
 	// it has all responses.
 	Leaving bool
 	// Unreachable has the nodes whose leaders are being replaced, in ascending order. The client sends their requests
-	// elsewhere. It is nil unless the cluster and the client have version 12. If only this list has changed, the
-	// notice has no Nodes.
+	// elsewhere. If only this list has changed, the notice has no Nodes.
 	Unreachable []NodeID
 }
 

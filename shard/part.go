@@ -116,7 +116,7 @@ func (c *Command) anyKeys(is func(r KeyRange, written bool) bool) bool {
 // Flags of an encoded part.
 const (
 	partHeld  = 1 << 0
-	partSweep = 1 << 1 // the cursor follows the revision; from cluster version 6 on
+	partSweep = 1 << 1 // the cursor follows the revision
 )
 
 // AppendPart appends the encoding of p to b.

@@ -10,7 +10,7 @@ import (
 )
 
 // Commands that fill a new cluster with keys which keep their revisions. Each names its restore, and may be
-// repeated. They belong to cluster version 6. Package machine has their rules.
+// repeated. Package machine has their rules.
 const (
 	// KindBeginRestore makes the shard of Key restoring, if it was never written. Revision is the restore's
 	// threshold. Resume in the result is the end of the shard.

@@ -14,7 +14,7 @@ type Split struct {
 	Epoch Epoch
 	Key   []byte // full key, at which the child starts
 	Child ID     // an ID that no shard ever had
-	// Mergeable is that of the child. It needs cluster version 6.
+	// Mergeable is that of the child.
 	Mergeable bool
 }
 
@@ -52,7 +52,7 @@ type SplitRequest struct {
 	Epoch Epoch
 	Keys  [][]byte // full keys in ascending order; a child starts at each
 	Child ID       // the child at Keys[i] gets the ID Child+i, which no shard ever had
-	// Mergeable says that placement chose the keys, and may remove these borders again. A leader ignores it before cluster version 6.
+	// Mergeable says that placement chose the keys, and may remove these borders again.
 	Mergeable bool
 }
 

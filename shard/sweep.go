@@ -10,7 +10,7 @@ import (
 
 // A large delete is a transaction whose parts outlive the decision. Each becomes a sweep: its shard writes the tombstones
 // in bounded steps, all at the transaction's revision, while the part blocks the keys that are left. Package replica
-// explains the protocol. The kinds belong to cluster version 6.
+// explains the protocol.
 const (
 	// KindDeleteAll is an operation of a batch. It deletes all keys of [Key, End), however many there are, and returns no count.
 	// With a Lease it deletes only the keys whose value names the lease and was not written above Revision; only nodes send that.

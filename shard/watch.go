@@ -13,7 +13,7 @@ const (
 	// them, and Bytes is the first credit. The request gets responses until one has an error. The Value of
 	// each has the next events (DecodeEvents). Its Revision is closed: all events up to it were sent.
 	//
-	// A watch with several subscriptions names itself in Op.Sequence. From cluster version 4 on their responses
+	// A watch with several subscriptions names itself in Op.Sequence. Their responses
 	// say more. With Found the subscription is a member of the watch's bundle on this stream, until a response
 	// without it. Count, unless it is 0, is the revision from which the shard's events are exclusive: no key
 	// outside the subscription's span was written at their revisions.
@@ -23,7 +23,7 @@ const (
 	// subscription instead. With request ID 0 it asks for an empty response, as a sign of life.
 	//
 	// With the ID of any other request, Cancel says that its caller has given up. The node may then answer that request
-	// with ErrBusy instead of executing it. Nodes of earlier releases ignore this.
+	// with ErrBusy instead of executing it.
 	//
 	// With request ID 0 and a watch in Op.Sequence it asks that watch's bundle to close up to Revision. The
 	// answer has ID 0, the watch in Count, and a Revision up to which all members are closed. Only a node that
@@ -42,11 +42,10 @@ const (
 	WatchPrevious  WatchFlags = 1 << iota // events have the value that they replace
 	WatchNoPuts                           // puts are left out
 	WatchNoDeletes                        // deletes are left out
-	// WatchBatched lets the node hold events back for some tens of milliseconds, and send those of all shards together. It
-	// needs cluster version 6.
+	// WatchBatched lets the node hold events back for some tens of milliseconds, and send those of all shards together.
 	WatchBatched
 	// WatchOmitValues lets the node leave out large values, because the subscriber has a replica of the shard (package
-	// localvalues). A command of KindWatchControl may add it to a subscription. It needs cluster version 13.
+	// localvalues). A command of KindWatchControl may add it to a subscription.
 	WatchOmitValues
 
 	watchFlagsKnown = 1<<iota - 1

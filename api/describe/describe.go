@@ -98,5 +98,5 @@ func Truncate(s string, widthMax int) string {
 	}
 }
 
-// IsCatchingUp reports whether a node says that its replicas are behind. One of an earlier release never does.
+// IsCatchingUp reports whether a node says that its replicas are behind.
 func IsCatchingUp(n *pb.NodeInfo) bool { return n.GetGauges()["catching_up"] > 0 }

@@ -35,7 +35,6 @@ func Difference(sh *pb.ShardInfo, r *pb.ReplicaInfo) (what, todo string) {
 	if !r.GetCheck().GetDiffers() {
 		return "", ""
 	}
-	// A node of an earlier release has no quarantine.
 	return fmt.Sprintf("the replica on node %d differs from the leader's on node %d: one of them has corrupt data",
 			r.Node, sh.LeaderNode),
 		digests + "if this persists, replace the store of the node whose digest differs from the others " +

@@ -779,8 +779,8 @@ type InitRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Shards         uint32                 `protobuf:"varint,1,opt,name=shards,proto3" json:"shards,omitempty"`                                       // the shards that divide the keys at first
 	ClusterVersion uint32                 `protobuf:"varint,2,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"` // 0: the newest that all founding nodes support
-	Replicas       uint32                 `protobuf:"varint,3,opt,name=replicas,proto3" json:"replicas,omitempty"`                                   // the setting placement.replicas; 0: no value. Nodes before cluster version 8 ignore it
-	Standby        bool                   `protobuf:"varint,4,opt,name=standby,proto3" json:"standby,omitempty"`                                     // nodes before cluster version 9 ignore it
+	Replicas       uint32                 `protobuf:"varint,3,opt,name=replicas,proto3" json:"replicas,omitempty"`                                   // the setting placement.replicas; 0: no value
+	Standby        bool                   `protobuf:"varint,4,opt,name=standby,proto3" json:"standby,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1919,8 +1919,8 @@ type NodeInfo struct {
 	// Only from ListNodes, as in NodeReportResponse:
 	RoundTrips           []*PeerRoundTrip       `protobuf:"bytes,61,rep,name=round_trips,json=roundTrips,proto3" json:"round_trips,omitempty"`
 	SlowPeers            []*SlowPeer            `protobuf:"bytes,62,rep,name=slow_peers,json=slowPeers,proto3" json:"slow_peers,omitempty"`
-	Name                 string                 `protobuf:"bytes,63,opt,name=name,proto3" json:"name,omitempty"`                                                             // the --name of a member of `kiloraft etcd`; not in the reports that nodes send each other
-	ExpiringCertificates []*ExpiringCertificate `protobuf:"bytes,64,rep,name=expiring_certificates,json=expiringCertificates,proto3" json:"expiring_certificates,omitempty"` // from cluster version 13 on
+	Name                 string                 `protobuf:"bytes,63,opt,name=name,proto3" json:"name,omitempty"` // the --name of a member of `kiloraft etcd`; not in the reports that nodes send each other
+	ExpiringCertificates []*ExpiringCertificate `protobuf:"bytes,64,rep,name=expiring_certificates,json=expiringCertificates,proto3" json:"expiring_certificates,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -2600,8 +2600,7 @@ func (x *LargeKey) GetBytes() uint64 {
 	return 0
 }
 
-// ListShardsRequest selects the shards that meet all its conditions; an empty one selects all. A node whose binary does not support
-// cluster version 7 knows only id and key, and answers without total.
+// ListShardsRequest selects the shards that meet all its conditions; an empty one selects all.
 type ListShardsRequest struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Id              uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2905,14 +2904,14 @@ type ReplicaInfo struct {
 	ReadsPerSecond        float64 `protobuf:"fixed64,19,opt,name=reads_per_second,json=readsPerSecond,proto3" json:"reads_per_second,omitempty"`
 	WritesPerSecond       float64 `protobuf:"fixed64,20,opt,name=writes_per_second,json=writesPerSecond,proto3" json:"writes_per_second,omitempty"`
 	BytesWrittenPerSecond float64 `protobuf:"fixed64,21,opt,name=bytes_written_per_second,json=bytesWrittenPerSecond,proto3" json:"bytes_written_per_second,omitempty"`
-	// For a leader, from cluster version 12 on: how many more requests its large reads count as in placement.
+	// For a leader: how many more requests its large reads count as in placement.
 	ExtraReadsPerSecond float64 `protobuf:"fixed64,33,opt,name=extra_reads_per_second,json=extraReadsPerSecond,proto3" json:"extra_reads_per_second,omitempty"`
 	// For a leader whose shard exceeds split.size, or split.load while processors are its bottleneck: the
 	// split suggestion, which is a full key and the reason, or why no key would help.
 	SplitKey     []byte `protobuf:"bytes,22,opt,name=split_key,json=splitKey,proto3" json:"split_key,omitempty"`
 	SplitReason  string `protobuf:"bytes,23,opt,name=split_reason,json=splitReason,proto3" json:"split_reason,omitempty"` // "size" or "load"; empty: the shard need not be split
 	SplitRefusal string `protobuf:"bytes,24,opt,name=split_refusal,json=splitRefusal,proto3" json:"split_refusal,omitempty"`
-	// For a leader, from cluster version 14 on: what placement needs to keep transactions in one shard.
+	// For a leader: what placement needs to keep transactions in one shard.
 	CrossingVerdict uint32        `protobuf:"varint,34,opt,name=crossing_verdict,json=crossingVerdict,proto3" json:"crossing_verdict,omitempty"` // transactions cross the key of a split by size: 0: undecided, 1: many do, 2: few do
 	CrossingStart   float64       `protobuf:"fixed64,35,opt,name=crossing_start,json=crossingStart,proto3" json:"crossing_start,omitempty"`      // the fractions of the recent writes that cross the shard's start and its end
 	CrossingEnd     float64       `protobuf:"fixed64,36,opt,name=crossing_end,json=crossingEnd,proto3" json:"crossing_end,omitempty"`
@@ -4135,7 +4134,7 @@ func (x *Timeline) GetNodes() []*HistoryNode {
 type HistoryNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Why it has no figures for some or all steps: "restarted", "not answering", "older version" or "removed"; empty: it has all.
+	// Why it has no figures for some or all steps: "restarted", "not answering" or "removed"; empty: it has all.
 	Gap           string  `protobuf:"bytes,2,opt,name=gap,proto3" json:"gap,omitempty"`
 	SinceUnix     float64 `protobuf:"fixed64,3,opt,name=since_unix,json=sinceUnix,proto3" json:"since_unix,omitempty"` // when its figures begin; 0: it has none
 	Series        *Series `protobuf:"bytes,4,opt,name=series,proto3" json:"series,omitempty"`
@@ -4216,10 +4215,9 @@ type Series struct {
 	CpuCores        []float32 `protobuf:"fixed32,8,rep,packed,name=cpu_cores,json=cpuCores,proto3" json:"cpu_cores,omitempty"` // in use
 	DiskBytes       []float32 `protobuf:"fixed32,9,rep,packed,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
 	Leaders         []float32 `protobuf:"fixed32,10,rep,packed,name=leaders,proto3" json:"leaders,omitempty"`
-	// Nodes of earlier releases have none of these:
-	MemoryBytes []float32 `protobuf:"fixed32,11,rep,packed,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"` // resident
-	Watches     []float32 `protobuf:"fixed32,12,rep,packed,name=watches,proto3" json:"watches,omitempty"`                            // a watch counts once for each shard, on the shard's leader
-	SyncSeconds []float32 `protobuf:"fixed32,13,rep,packed,name=sync_seconds,json=syncSeconds,proto3" json:"sync_seconds,omitempty"` // the mean time of a sync of the write-ahead log
+	MemoryBytes     []float32 `protobuf:"fixed32,11,rep,packed,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"` // resident
+	Watches         []float32 `protobuf:"fixed32,12,rep,packed,name=watches,proto3" json:"watches,omitempty"`                            // a watch counts once for each shard, on the shard's leader
+	SyncSeconds     []float32 `protobuf:"fixed32,13,rep,packed,name=sync_seconds,json=syncSeconds,proto3" json:"sync_seconds,omitempty"` // the mean time of a sync of the write-ahead log
 	// From a call's arrival at a node to its answer, also if it fails. A list is one call.
 	ClientReadP50Seconds  []float32 `protobuf:"fixed32,14,rep,packed,name=client_read_p50_seconds,json=clientReadP50Seconds,proto3" json:"client_read_p50_seconds,omitempty"`
 	ClientReadP99Seconds  []float32 `protobuf:"fixed32,15,rep,packed,name=client_read_p99_seconds,json=clientReadP99Seconds,proto3" json:"client_read_p99_seconds,omitempty"`
@@ -4433,7 +4431,7 @@ func (x *CallersRequest) GetLimit() uint32 {
 type CallersResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	WindowSeconds uint32                 `protobuf:"varint,1,opt,name=window_seconds,json=windowSeconds,proto3" json:"window_seconds,omitempty"`     // the longest of all nodes; a node remembers nothing from before its start
-	MissingNodes  []uint64               `protobuf:"varint,2,rep,packed,name=missing_nodes,json=missingNodes,proto3" json:"missing_nodes,omitempty"` // do not answer, or run an earlier release
+	MissingNodes  []uint64               `protobuf:"varint,2,rep,packed,name=missing_nodes,json=missingNodes,proto3" json:"missing_nodes,omitempty"` // do not answer
 	Callers       []*CallerRow           `protobuf:"bytes,3,rep,name=callers,proto3" json:"callers,omitempty"`                                       // those with the most seconds first
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5078,7 +5076,7 @@ type NodeHistoryRequest struct {
 	End             []byte                 `protobuf:"bytes,8,opt,name=end,proto3" json:"end,omitempty"`
 	Copies          bool                   `protobuf:"varint,9,opt,name=copies,proto3" json:"copies,omitempty"` // with series: also the node's copies of the figures of all nodes
 	ClusterEvents   bool                   `protobuf:"varint,10,opt,name=cluster_events,json=clusterEvents,proto3" json:"cluster_events,omitempty"`
-	Keys            bool                   `protobuf:"varint,11,opt,name=keys,proto3" json:"keys,omitempty"` // with series: steps have their keys; from cluster version 9 on
+	Keys            bool                   `protobuf:"varint,11,opt,name=keys,proto3" json:"keys,omitempty"` // with series: steps have their keys
 	Callers         *CallersRequest        `protobuf:"bytes,12,opt,name=callers,proto3" json:"callers,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -6820,8 +6818,7 @@ type UsageResponse struct {
 	Revision uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"` // at which the keys were counted
 	// Every figure is exact. Otherwise usage.keys is exact, and the others are estimates.
 	Exact bool `protobuf:"varint,3,opt,name=exact,proto3" json:"exact,omitempty"`
-	// Empty: the answer is complete. A walk of every key returns about once a second. It serves an exact request, and any request
-	// before cluster version 7.
+	// Empty: the answer is complete. A walk of every key returns about once a second. It serves an exact request.
 	Continuation  []byte `protobuf:"bytes,4,opt,name=continuation,proto3" json:"continuation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7644,7 +7641,7 @@ type JoinResponse struct {
 	Nodes                 []*NodeAddress         `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	MinimumClusterVersion uint32                 `protobuf:"varint,5,opt,name=minimum_cluster_version,json=minimumClusterVersion,proto3" json:"minimum_cluster_version,omitempty"` // 0: version 1
 	ActiveClusterVersion  uint32                 `protobuf:"varint,6,opt,name=active_cluster_version,json=activeClusterVersion,proto3" json:"active_cluster_version,omitempty"`
-	Founding              bool                   `protobuf:"varint,7,opt,name=founding,proto3" json:"founding,omitempty"`                            // the new node serves no client until the cluster is replicated; cluster version 8
+	Founding              bool                   `protobuf:"varint,7,opt,name=founding,proto3" json:"founding,omitempty"`                            // the new node serves no client until the cluster is replicated
 	SealedSecret          []byte                 `protobuf:"bytes,8,opt,name=sealed_secret,json=sealedSecret,proto3" json:"sealed_secret,omitempty"` // for the Uninitialized.secret_key that was read at the new member's address
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
@@ -7742,7 +7739,7 @@ type NodeReportRequest struct {
 	StoppingNode  uint64       `protobuf:"varint,8,opt,name=stopping_node,json=stoppingNode,proto3" json:"stopping_node,omitempty"`     // the node that asks, if it is about to stop
 	Key           []byte       `protobuf:"bytes,9,opt,name=key,proto3" json:"key,omitempty"`                                            // with replicas: only of the shard that contains this full key; empty: all
 	OperatorActed bool         `protobuf:"varint,10,opt,name=operator_acted,json=operatorActed,proto3" json:"operator_acted,omitempty"` // an operation was recorded or a border has changed, so placement looks at once
-	Quotas        *QuotaPoll   `protobuf:"bytes,11,opt,name=quotas,proto3" json:"quotas,omitempty"`                                     // the answer has only cluster_id, node.id and quota_tallies; cluster version 7
+	Quotas        *QuotaPoll   `protobuf:"bytes,11,opt,name=quotas,proto3" json:"quotas,omitempty"`                                     // the answer has only cluster_id, node.id and quota_tallies
 	Revisions     bool         `protobuf:"varint,12,opt,name=revisions,proto3" json:"revisions,omitempty"`                              // a node with leaders tries whether it gets a revision
 	Differences   *Differences `protobuf:"bytes,13,opt,name=differences,proto3" json:"differences,omitempty"`                           // of the node that asks; the answer has no totals and no metrics
 	Filter        *ShardFilter `protobuf:"bytes,14,opt,name=filter,proto3" json:"filter,omitempty"`                                     // with replicas; a node before 0.11.0 ignores it, and reports more
@@ -8935,7 +8932,7 @@ type DecommissionNodeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          uint64                 `protobuf:"varint,1,opt,name=node,proto3" json:"node,omitempty"`
 	DryRun        bool                   `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	Shrink        bool                   `protobuf:"varint,3,opt,name=shrink,proto3" json:"shrink,omitempty"` // shards may lose the node's voters if no other node can take them; cluster version 8
+	Shrink        bool                   `protobuf:"varint,3,opt,name=shrink,proto3" json:"shrink,omitempty"` // shards may lose the node's voters if no other node can take them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9678,7 +9675,7 @@ type SplitShardRequest struct {
 	Shard         uint64                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
 	Keys          [][]byte               `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"` // user keys
 	DryRun        bool                   `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	Mergeable     bool                   `protobuf:"varint,4,opt,name=mergeable,proto3" json:"mergeable,omitempty"` // the new borders are not kept; it is ignored before cluster version 6
+	Mergeable     bool                   `protobuf:"varint,4,opt,name=mergeable,proto3" json:"mergeable,omitempty"` // the new borders are not kept
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10787,7 +10784,7 @@ type Backup struct {
 	RestorableUnixNanos int64                  `protobuf:"varint,6,opt,name=restorable_unix_nanos,json=restorableUnixNanos,proto3" json:"restorable_unix_nanos,omitempty"` // by the process's clock; 0: nothing is restorable yet
 	Trouble             string                 `protobuf:"bytes,7,opt,name=trouble,proto3" json:"trouble,omitempty"`                                                       // why the backup does not advance, or why its last chain broke; empty: nothing
 	Copy                *FullCopy              `protobuf:"bytes,8,opt,name=copy,proto3" json:"copy,omitempty"`                                                             // absent: no full backup is being copied
-	TroubleIsBreak      bool                   `protobuf:"varint,11,opt,name=trouble_is_break,json=troubleIsBreak,proto3" json:"trouble_is_break,omitempty"`               // trouble says why a chain broke, so the next owner keeps it; dropped before cluster version 8
+	TroubleIsBreak      bool                   `protobuf:"varint,11,opt,name=trouble_is_break,json=troubleIsBreak,proto3" json:"trouble_is_break,omitempty"`               // trouble says why a chain broke, so the next owner keeps it
 	// Set by the node that writes the record, by its clock:
 	BeganUnixNanos    int64 `protobuf:"varint,9,opt,name=began_unix_nanos,json=beganUnixNanos,proto3" json:"began_unix_nanos,omitempty"`
 	UpdatedUnixNanos  int64 `protobuf:"varint,10,opt,name=updated_unix_nanos,json=updatedUnixNanos,proto3" json:"updated_unix_nanos,omitempty"`

@@ -726,7 +726,7 @@ type AdminClient interface {
 	// restart.
 	SetSetting(ctx context.Context, in *SetSettingRequest, opts ...grpc.CallOption) (*SetSettingResponse, error)
 	// SetLimit creates or changes a limit, and returns when the nodes that answer enforce it. A prefix first gets kept borders at
-	// both ends. It may be repeated, and needs cluster version 7.
+	// both ends. It may be repeated.
 	SetLimit(ctx context.Context, in *SetLimitRequest, opts ...grpc.CallOption) (*SetLimitResponse, error)
 	// RemoveLimit removes a limit, and makes those of its borders mergeable that no other limit needs. It may be repeated.
 	RemoveLimit(ctx context.Context, in *RemoveLimitRequest, opts ...grpc.CallOption) (*RemoveLimitResponse, error)
@@ -750,10 +750,9 @@ type AdminClient interface {
 	// SplitShard splits a shard at one key or at several, one after the other, and returns when all
 	// are done. After an error some of the splits may be done. A mergeable border at one of the keys becomes a kept one.
 	SplitShard(ctx context.Context, in *SplitShardRequest, opts ...grpc.CallOption) (*SplitShardResponse, error)
-	// MergeShards records an operation that removes the border at a key, kept or not, and returns at once. It needs
-	// cluster version 6.
+	// MergeShards records an operation that removes the border at a key, kept or not, and returns at once.
 	MergeShards(ctx context.Context, in *MergeShardsRequest, opts ...grpc.CallOption) (*MergeShardsResponse, error)
-	// UnsplitShards makes kept borders mergeable, and returns when all are. It may be repeated, and needs cluster version 6.
+	// UnsplitShards makes kept borders mergeable, and returns when all are. It may be repeated.
 	UnsplitShards(ctx context.Context, in *UnsplitShardsRequest, opts ...grpc.CallOption) (*UnsplitShardsResponse, error)
 	// AdvanceRevision makes the newest and the compacted revision at least the given one, and returns
 	// when that is durable. Writes that begin later get larger revisions. It may be repeated, and
@@ -784,7 +783,7 @@ type AdminClient interface {
 	ImportLeases(ctx context.Context, in *ImportLeasesRequest, opts ...grpc.CallOption) (*ImportLeasesResponse, error)
 	// ImportPolicy replaces all users and roles during a restore, and returns when the nodes enforce them. It may be repeated.
 	ImportPolicy(ctx context.Context, in *ImportPolicyRequest, opts ...grpc.CallOption) (*ImportPolicyResponse, error)
-	// ImportLimits sets limits during a restore, except for targets that have one. It may be repeated, and needs cluster version 7.
+	// ImportLimits sets limits during a restore, except for targets that have one. It may be repeated.
 	ImportLimits(ctx context.Context, in *ImportLimitsRequest, opts ...grpc.CallOption) (*ImportLimitsResponse, error)
 	// EndRestore lets all shards serve, and then marks the record as finished. It may be repeated.
 	EndRestore(ctx context.Context, in *EndRestoreRequest, opts ...grpc.CallOption) (*EndRestoreResponse, error)
@@ -1128,7 +1127,7 @@ type AdminServer interface {
 	// restart.
 	SetSetting(context.Context, *SetSettingRequest) (*SetSettingResponse, error)
 	// SetLimit creates or changes a limit, and returns when the nodes that answer enforce it. A prefix first gets kept borders at
-	// both ends. It may be repeated, and needs cluster version 7.
+	// both ends. It may be repeated.
 	SetLimit(context.Context, *SetLimitRequest) (*SetLimitResponse, error)
 	// RemoveLimit removes a limit, and makes those of its borders mergeable that no other limit needs. It may be repeated.
 	RemoveLimit(context.Context, *RemoveLimitRequest) (*RemoveLimitResponse, error)
@@ -1152,10 +1151,9 @@ type AdminServer interface {
 	// SplitShard splits a shard at one key or at several, one after the other, and returns when all
 	// are done. After an error some of the splits may be done. A mergeable border at one of the keys becomes a kept one.
 	SplitShard(context.Context, *SplitShardRequest) (*SplitShardResponse, error)
-	// MergeShards records an operation that removes the border at a key, kept or not, and returns at once. It needs
-	// cluster version 6.
+	// MergeShards records an operation that removes the border at a key, kept or not, and returns at once.
 	MergeShards(context.Context, *MergeShardsRequest) (*MergeShardsResponse, error)
-	// UnsplitShards makes kept borders mergeable, and returns when all are. It may be repeated, and needs cluster version 6.
+	// UnsplitShards makes kept borders mergeable, and returns when all are. It may be repeated.
 	UnsplitShards(context.Context, *UnsplitShardsRequest) (*UnsplitShardsResponse, error)
 	// AdvanceRevision makes the newest and the compacted revision at least the given one, and returns
 	// when that is durable. Writes that begin later get larger revisions. It may be repeated, and
@@ -1186,7 +1184,7 @@ type AdminServer interface {
 	ImportLeases(context.Context, *ImportLeasesRequest) (*ImportLeasesResponse, error)
 	// ImportPolicy replaces all users and roles during a restore, and returns when the nodes enforce them. It may be repeated.
 	ImportPolicy(context.Context, *ImportPolicyRequest) (*ImportPolicyResponse, error)
-	// ImportLimits sets limits during a restore, except for targets that have one. It may be repeated, and needs cluster version 7.
+	// ImportLimits sets limits during a restore, except for targets that have one. It may be repeated.
 	ImportLimits(context.Context, *ImportLimitsRequest) (*ImportLimitsResponse, error)
 	// EndRestore lets all shards serve, and then marks the record as finished. It may be repeated.
 	EndRestore(context.Context, *EndRestoreRequest) (*EndRestoreResponse, error)
@@ -2043,7 +2041,7 @@ type PeerClient interface {
 	SplitShard(ctx context.Context, in *PeerSplitShardRequest, opts ...grpc.CallOption) (*PeerSplitShardResponse, error)
 	// TransferShard asks the leader of a shard to transfer leadership to another replica.
 	TransferShard(ctx context.Context, in *TransferShardRequest, opts ...grpc.CallOption) (*TransferShardResponse, error)
-	// RefreshPolicy returns when a node enforces the current users and roles, and has synced them. It needs cluster version 5.
+	// RefreshPolicy returns when a node enforces the current users and roles, and has synced them.
 	RefreshPolicy(ctx context.Context, in *RefreshPolicyRequest, opts ...grpc.CallOption) (*RefreshPolicyResponse, error)
 	// RefreshLimits returns when the node enforces the limits that were committed before the call.
 	RefreshLimits(ctx context.Context, in *RefreshLimitsRequest, opts ...grpc.CallOption) (*RefreshLimitsResponse, error)
@@ -2155,7 +2153,7 @@ type PeerServer interface {
 	SplitShard(context.Context, *PeerSplitShardRequest) (*PeerSplitShardResponse, error)
 	// TransferShard asks the leader of a shard to transfer leadership to another replica.
 	TransferShard(context.Context, *TransferShardRequest) (*TransferShardResponse, error)
-	// RefreshPolicy returns when a node enforces the current users and roles, and has synced them. It needs cluster version 5.
+	// RefreshPolicy returns when a node enforces the current users and roles, and has synced them.
 	RefreshPolicy(context.Context, *RefreshPolicyRequest) (*RefreshPolicyResponse, error)
 	// RefreshLimits returns when the node enforces the limits that were committed before the call.
 	RefreshLimits(context.Context, *RefreshLimitsRequest) (*RefreshLimitsResponse, error)

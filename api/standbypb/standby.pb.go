@@ -176,7 +176,7 @@ type Record struct {
 	Attempt  uint64  `protobuf:"varint,15,opt,name=attempt,proto3" json:"attempt,omitempty"` // of the planned promotion that is under way; 0: none
 	Fence    *Fence  `protobuf:"bytes,16,opt,name=fence,proto3" json:"fence,omitempty"`      // by which this cluster has stopped serving
 	Holds    []*Hold `protobuf:"bytes,17,rep,name=holds,proto3" json:"holds,omitempty"`
-	// From cluster version 10 on. Before it, nodes ignore the fields of requests that set these.
+	// A record from before cluster version 10 lacks the following.
 	Continuity    *Continuity `protobuf:"bytes,18,opt,name=continuity,proto3" json:"continuity,omitempty"`                        // of the source, when it was last known to have the standby's history
 	Stopped       string      `protobuf:"bytes,19,opt,name=stopped,proto3" json:"stopped,omitempty"`                              // why a process has refused the source since
 	LastRequest   uint64      `protobuf:"fixed64,20,opt,name=last_request,json=lastRequest,proto3" json:"last_request,omitempty"` // the ID of the request that has raised the sequence
@@ -650,7 +650,7 @@ type Source struct {
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                         // for people; empty until a process has attached
 	Recoveries    []uint64               `protobuf:"varint,3,rep,packed,name=recoveries,proto3" json:"recoveries,omitempty"`                     // that the source and the standby had by then
-	UsersRevision uint64                 `protobuf:"varint,4,opt,name=users_revision,json=usersRevision,proto3" json:"users_revision,omitempty"` // at which the standby has copied its users; 0: unknown. From cluster version 11 on
+	UsersRevision uint64                 `protobuf:"varint,4,opt,name=users_revision,json=usersRevision,proto3" json:"users_revision,omitempty"` // at which the standby has copied its users; 0: unknown
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -32,7 +32,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Standby is served by a standby and by its source. It belongs to cluster version 9.
+// Standby is served by a standby and by its source.
 type StandbyClient interface {
 	Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (*Status, error)
 	// Advance and Switch return when the change has taken effect in all shards. They may fail after it was recorded.
@@ -117,7 +117,7 @@ func (c *standbyClient) ListLeases(ctx context.Context, in *kiloraftpb.ExportLea
 // All implementations must embed UnimplementedStandbyServer
 // for forward compatibility.
 //
-// Standby is served by a standby and by its source. It belongs to cluster version 9.
+// Standby is served by a standby and by its source.
 type StandbyServer interface {
 	Get(context.Context, *GetRequest) (*Status, error)
 	// Advance and Switch return when the change has taken effect in all shards. They may fail after it was recorded.

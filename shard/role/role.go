@@ -6,7 +6,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/codec"
 )
 
-// Kinds of commands (shard.Kind). Only nodes send them, from cluster version 9 on. A second effect changes nothing.
+// Kinds of commands (shard.Kind). Only nodes send them. A second effect changes nothing.
 const (
 	// KindAssign gives the shard of Key the Assignment in Value. Resume in the result is the end of the shard.
 	KindAssign = 60

@@ -76,7 +76,7 @@ func TestInitWithAUserAndReplicas(t *testing.T) {
 	p := newCluster(t).addNode("--insecure")
 	p.start()
 	expectFailure(t, run(t, "", "init", "--endpoints", p.Address, "--replicas", "4"), 2, "3, 5 or 7")
-	expectFailure(t, run(t, "", "init", "--endpoints", p.Address, "--replicas", "5", "--cluster-version", "7"), 1, "version 8")
+	expectFailure(t, run(t, "", "init", "--endpoints", p.Address, "--cluster-version", "13"), 2, "supports 14")
 	if r := run(t, "", "init", "--endpoints", p.Address, "--user", "root:pw", "--replicas", "5"); r.Code != 0 {
 		t.Fatalf("%+v", r)
 	}

@@ -114,17 +114,15 @@ func TestFollowedKeysGoOnCounting(t *testing.T) {
 
 func TestImportByPuts(t *testing.T) {
 	t.Parallel()
-	source, used, older := startEtcd(t), startKiloraft(t, 4), startKiloraft(t, 4, "--cluster-version=5")
+	source, used := startEtcd(t), startKiloraft(t, 4)
 	source.fill()
 	used.put("gone", "")
 	used.delete("gone")
-	for target, reason := range map[*store]string{used: "written before", older: "below cluster version 6"} {
-		target.importEtcd("--endpoints", source.address, "--once", "-o", "json").exits(0, reason, `"revisions_kept": false`)
-		checkImported(t, source, target)
-		for _, kv := range target.keys("") {
-			if kv.CreateRevision <= 1e9 || kv.Version != 1 {
-				t.Fatalf("%q was created at %d, and has version %d", kv.Key, kv.CreateRevision, kv.Version)
-			}
+	used.importEtcd("--endpoints", source.address, "--once", "-o", "json").exits(0, "written before", `"revisions_kept": false`)
+	checkImported(t, source, used)
+	for _, kv := range used.keys("") {
+		if kv.CreateRevision <= 1e9 || kv.Version != 1 {
+			t.Fatalf("%q was created at %d, and has version %d", kv.Key, kv.CreateRevision, kv.Version)
 		}
 	}
 }

@@ -178,16 +178,14 @@ func TestEtcdEnablesAuthenticationDuringAnImport(t *testing.T) {
 	}
 }
 
-func TestUsersNeedAFinalizedCluster(t *testing.T) {
+func TestSkippedUsersComeWithAReplace(t *testing.T) {
 	t.Parallel()
-	source, target := startEtcd(t, "--bcrypt-cost=4"), startKiloraft(t, 1, "--cluster-version=4")
+	source, target := startEtcd(t, "--bcrypt-cost=4"), startKiloraft(t, 1)
 	source.addUser("alice")
 	source.put("key", "")
-	target.importEtcd("--endpoints", source.address, "--once").exits(1, "upgrade finalize", "--skip-users", "no key was changed")
 	source.grant(600)
 	target.importEtcd("--endpoints", source.address, "--once", "--skip-users").exits(0, "1 lease")
 	checkSame(t, nil, restore(t, target.saveSnapshot()).users())
-	start(t, "kiloraft", "upgrade", "finalize", "--endpoints", target.address).exits(0)
 	target.importEtcd("--endpoints", source.address, "--once", "--replace").exits(0, "imported 1 user and 0 roles; authentication is off")
 	checkSame(t, source.users(), restore(t, target.saveSnapshot()).users())
 }

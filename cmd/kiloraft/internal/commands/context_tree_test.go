@@ -20,6 +20,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/savedcontext"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -193,4 +194,40 @@ func TestTheVariableDoesNotStopCommandsWithoutAContext(t *testing.T) {
 	c.Run(t, "demo", "--nodes", "0").Fails(t, cli.ExitUsage, "--nodes")
 	c.Run(t, "kv").Fails(t, cli.ExitUsage, "a subcommand is missing")
 	c.Run(t).Succeeds(t, "Usage:")
+}
+
+func TestEveryCommandRefusesAnOldNodeAtOnce(t *testing.T) {
+	old := clitest.Serve(t, &clitest.Cluster{Newest: clusterversion.OldestClient - 1})
+	dir := t.TempDir()
+	t.Chdir(dir)
+	if err := errors.Join(os.WriteFile("script", []byte("then\nput k v\n"), 0o600),
+		os.WriteFile("keys.json", []byte(`{"key":"k","value":"v"}`), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	placeholders := strings.NewReplacer("SOURCE", old, "COPY", createStore(t, "store", shard.ClusterID{1, 15: 1}))
+	offline := slices.Concat(withoutCluster, ignoringContext, []string{"debug recover", "debug accept-loss"})
+	commands := func(cc *cli.Context) []*cobra.Command {
+		cc.OpenClient = connection.OpenClient
+		return All(cc, nil)
+	}
+	for _, path := range runnableCommands(t) {
+		if slices.Contains(offline, path) {
+			continue
+		}
+		t.Run(path, func(t *testing.T) {
+			env := map[string]string{"XDG_CONFIG_HOME": dir, "KILORAFT_ENDPOINTS": old, "KILORAFT_TIMEOUT": "1h",
+				"EDITOR": "true"}
+			line := strings.Fields(path + " " + placeholders.Replace(arguments[path]))
+			if path == "import etcd" {
+				line = append(line, "--into", old)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+			defer cancel()
+			r := clitest.Command{Env: env, Commands: commands, Terminal: path == "kv edit"}.RunContext(t, ctx, line...)
+			output := strings.Join(strings.Fields(r.Stdout+r.Stderr), " ")
+			if ctx.Err() != nil || r.Code == cli.ExitDone || !strings.Contains(output, "upgrade the nodes") {
+				t.Errorf("exit code %d, %v: %.500s", r.Code, ctx.Err(), output)
+			}
+		})
+	}
 }
