@@ -111,7 +111,8 @@ func (n *node) start() {
 	n.leads = make(chan shard.ID, 1000)
 	var err error
 	n.engine, err = storage.Open(storage.Config{Dir: "store", FS: n.fs, Env: n.env, MemoryBytes: 64 << 20,
-		InitialVersion: clusterversion.Newest, Logger: slog.New(slog.DiscardHandler), Fatal: func(err error) { panic(err) }})
+		InitialVersion: clusterversion.Newest, Logger: slog.New(slog.DiscardHandler),
+		Fatal: func(err error) { panic(err) }})
 	if err != nil {
 		n.t.Fatal(err)
 	}
