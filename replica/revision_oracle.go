@@ -49,15 +49,9 @@ var _ rollcall.Read = (*confirmation)(nil)
 // Need implements rollcall.Read.
 func (c *confirmation) Need() rollcall.Need { return c.need }
 
-// ConfirmLeadership calls done with the term in which this replica led at some moment after
-// the call, or with a NotLeaderError or ErrUnavailable. It costs one roll call, which
-// all confirmations and reads that wait on the node share. done is called once, on the group's
-// turn, unless ConfirmLeadership returns an error.
-func (r *Replica) ConfirmLeadership(done func(term uint64, err error)) error {
-	return r.ConfirmLeadershipFor(rollcall.Need{}, done)
-}
-
-// ConfirmLeadershipFor is ConfirmLeadership for a caller that may need no roll call.
+// ConfirmLeadershipFor calls done with the term in which this replica led at some moment after the call, or with a
+// NotLeaderError or ErrUnavailable. It costs one roll call, which all confirmations and reads that wait on the node
+// share, unless need accepts less. done is called once, on the group's turn, unless an error is returned.
 func (r *Replica) ConfirmLeadershipFor(need rollcall.Need, done func(term uint64, err error)) error {
 	if err := r.group.Confirm(&confirmation{need, done}); err != nil {
 		return r.withAddress(err)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -12,7 +13,7 @@ import (
 type confirmingOracle struct{ r *Replica }
 
 func (c *confirmingOracle) Serve(_ shard.Command, done func(shard.Revisions, error)) {
-	if err := c.r.ConfirmLeadership(func(term uint64, err error) { done(shard.Revisions{Newest: shard.Revision(term)}, err) }); err != nil {
+	if err := c.r.ConfirmLeadershipFor(rollcall.Need{}, func(term uint64, err error) { done(shard.Revisions{Newest: shard.Revision(term)}, err) }); err != nil {
 		done(shard.Revisions{}, err)
 	}
 }

@@ -125,9 +125,6 @@ func (t *term) checkFor(q *request, l *lease, rights *auth.Rights) *check {
 
 // checkWait is how long a presumed holder waits for a check. A lease lives at least four times as long.
 func (t *term) checkWait() time.Duration {
-	if t.cfg.ElectionTimeout == nil {
-		return shard.LeaseTTLMin / 4
-	}
 	return max(shard.LeaseTTLMin/4, t.cfg.ElectionTimeout()/2)
 }
 
@@ -159,9 +156,7 @@ func (t *term) runChecks() {
 		delete(k.queued, checkKey{c.lease, c.rights})
 		k.running[c.lease.id] = append(k.running[c.lease.id], c)
 	}
-	if t.cfg.BeforeEnd != nil {
-		t.cfg.BeforeEnd()
-	}
+	t.cfg.BeforeEnd()
 	t.examine(k.running, auth.Write, func() {
 		k.running = nil
 		for _, c := range batch {

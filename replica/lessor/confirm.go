@@ -28,12 +28,7 @@ func (t *term) confirm() {
 	if forExpiry {
 		t.confirmation = confirmationAsked
 	}
-	confirmed := func(newest shard.Revision, err error) { t.submit(func() { t.serveUpTo(b, newest, err) }) }
-	if t.cfg.Newest != nil {
-		t.cfg.Newest(confirmed)
-	} else if err := t.meta.ConfirmLeadership(func(_ uint64, err error) { confirmed(0, err) }); err != nil {
-		confirmed(0, err)
-	}
+	t.cfg.Newest(func(newest shard.Revision, err error) { t.submit(func() { t.serveUpTo(b, newest, err) }) })
 }
 
 // serveUpTo takes the outcome of a batch's confirmation. It also counts for earlier batches, so requests begin in the

@@ -76,9 +76,7 @@ const (
 
 // beginEnd is called when the record that marks the lease as ending is applied.
 func (t *term) beginEnd(l *lease) {
-	if t.cfg.BeforeEnd != nil {
-		t.cfg.BeforeEnd()
-	}
+	t.cfg.BeforeEnd()
 	l.state = stateEnding
 	t.stats.ending.Add(1)
 	t.enqueue(&t.fresh, newPass(l))
@@ -206,9 +204,6 @@ func (t *term) extendGapWait() {
 
 // extended returns a timeout that outlasts a failover even if the election timeout is long.
 func (t *term) extended(timeout time.Duration) time.Duration {
-	if t.cfg.ElectionTimeout == nil {
-		return timeout
-	}
 	return retry.ElectionTimeout(t.cfg.ElectionTimeout()).Extend(timeout)
 }
 

@@ -160,7 +160,7 @@ func (t *term) noteStall(expectedAt, now time.Duration) {
 // noteOutage begins or extends a grace if the leader has just outlasted an outage, which may have begun long before a
 // deadline. Holders have given up their connections by then, so they get more time than after a stall.
 func (t *term) noteOutage(now time.Duration) {
-	if t.cfg.OutageEndedAt == nil || (t.graceUntil != 0 && t.graceCoversOutage) {
+	if t.graceUntil != 0 && t.graceCoversOutage {
 		return
 	}
 	if endedAt := t.cfg.OutageEndedAt(); endedAt > t.clock.termAt && now < endedAt+2*grace {

@@ -10,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/require"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/router"
@@ -21,33 +22,31 @@ type KV interface {
 	DoWith(c shard.Command, o router.Options, done func(shard.Result, error)) (cancel func())
 }
 
-// Config configures a node's Lessor.
+// Config configures a node's Lessor. Only its numbers are optional.
 type Config struct {
 	Env   env.Env
 	Meta  func() (Meta, bool) // returns this node's replica of the meta shard, if it has one
 	Gate  *clusterversion.Gate
 	KV    KV
 	Nodes func() []shard.NodeID // returns all nodes of the cluster, in order
-	// Policy returns the node's copy of the policy, and whether it is valid. If it is nil, authentication is off.
+	// Policy returns the node's copy of the policy, and whether it is valid.
 	Policy    func() (view *auth.View, valid bool)
 	Logger    *slog.Logger
 	LeasesMax int // 0: shard.LeasesMax
 	// NamedKeysMax is the most keys that the batch which ends a lease names. More are deleted by KindDeleteAll. 0: shard.BatchOpsMax.
 	NamedKeysMax int
-	// BeforeEnd is called before a lease counts as dead, and before a check of keys; revision.Oracle.NoteLeaseEnd. It
-	// may be nil only if no Client has Revisions.
+	// BeforeEnd is called before a lease counts as dead, and before a check of keys; revision.Oracle.NoteLeaseEnd.
 	BeforeEnd func()
-	// Restore returns the phase of the restore that this node's replica of the meta shard has applied. If it is nil, there is none.
+	// Restore returns the phase of the restore that this node's replica of the meta shard has applied.
 	Restore func() catalog.RestorePhase
 	// Standby reports whether that replica has applied a role which does not serve. RoleChanges is the oracle's count.
-	// Both may be nil.
 	Standby     func() bool
 	RoleChanges *atomic.Uint64
 	// ElectionTimeout is raftgroup.Host.ElectionTimeout, and OutageEndedAt is that of the meta shard's group. They keep
-	// a long timeout from ending leases that are being renewed, and from ending any in several steps. Both may be nil.
+	// a long timeout from ending leases that are being renewed, and from ending any in several steps.
 	ElectionTimeout, OutageEndedAt func() time.Duration
 	// Newest is that of the node's revision.Oracle. The lessor confirms its leadership by asking for the newest
-	// revision, which its results name. If it is nil, they name none.
+	// revision, which its results name.
 	Newest func(done func(newest shard.Revision, err error))
 }
 
@@ -93,16 +92,9 @@ var _ replica.Lessor = (*Lessor)(nil)
 
 // New returns a node's lessor. The caller closes it.
 func New(cfg Config) *Lessor {
+	require.Fields(cfg)
 	cfg.LeasesMax = cmp.Or(cfg.LeasesMax, shard.LeasesMax)
 	cfg.NamedKeysMax = cmp.Or(cfg.NamedKeysMax, shard.BatchOpsMax)
-	if cfg.Policy == nil {
-		off := auth.NewView(&auth.Policy{})
-		cfg.Policy = func() (*auth.View, bool) { return off, true }
-	}
-	if cfg.Standby == nil {
-		cfg.Standby = func() bool { return false }
-	}
-	cfg.RoleChanges = cmp.Or(cfg.RoleChanges, new(atomic.Uint64))
 	return &Lessor{cfg: cfg, queue: cfg.Env.NewQueue("lessor")}
 }
 
@@ -218,7 +210,7 @@ const loadPause = time.Second
 
 // load reads all records. Requests wait until then.
 func (t *term) load(first shard.LeaseID, records []record) {
-	phase := t.restorePhase()
+	phase := t.cfg.Restore()
 	t.readRecords(first, func(page []record, next shard.LeaseID, err error) {
 		if err != nil {
 			t.cfg.Logger.Warn("failed to read the lease records; retrying", "error", err)

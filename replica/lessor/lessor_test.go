@@ -6,9 +6,11 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/placement/catalog"
@@ -58,11 +60,15 @@ func newWorld(leasesMax int) *world {
 	w := &world{Env: routertest.NewEnv(1), number: 1, records: map[string][]byte{}, markedAt: map[shard.LeaseID]time.Duration{},
 		answering: shard.UserSpan(), pageKeys: 4096, revision: 1, onDelete: func() {}}
 	w.gate = gateAt(clusterversion.Newest)
+	authOff := auth.NewView(&auth.Policy{})
 	w.Lessor = New(Config{
 		Env: w, Gate: w.gate, KV: w, Logger: slog.Default(), LeasesMax: leasesMax, Newest: w.newest,
 		Meta:            func() (Meta, bool) { return w, true },
 		Nodes:           func() []shard.NodeID { return []shard.NodeID{1} },
 		BeforeEnd:       func() {},
+		Policy:          func() (*auth.View, bool) { return authOff, true },
+		Standby:         func() bool { return false },
+		RoleChanges:     new(atomic.Uint64),
 		Restore:         func() (none catalog.RestorePhase) { return none },
 		ElectionTimeout: func() time.Duration { return time.Second }, // a node's default
 		OutageEndedAt:   func() time.Duration { return 0 },
@@ -76,9 +82,11 @@ func gateAt(v clusterversion.Version) *clusterversion.Gate {
 
 // newest is the node's oracle.
 func (w *world) newest(done func(shard.Revision, error)) {
-	if err := w.ConfirmLeadership(func(_ uint64, err error) { done(w.revision, err) }); err != nil {
-		done(0, err)
+	if w.confirmDelay > 0 {
+		w.After(w.confirmDelay, func() { done(w.revision, nil) })
+		return
 	}
+	done(w.revision, nil)
 }
 
 func (w *world) Leadership() raftgroup.Leadership {
@@ -86,15 +94,6 @@ func (w *world) Leadership() raftgroup.Leadership {
 }
 
 func (w *world) Recovered() bool { return w.recovered }
-
-func (w *world) ConfirmLeadership(done func(uint64, error)) error {
-	if w.confirmDelay > 0 {
-		w.After(w.confirmDelay, func() { done(w.number, nil) })
-		return nil
-	}
-	done(w.number, nil)
-	return nil
-}
 
 func (w *world) Execute(_ uint64, c *shard.Command, done func(shard.Result, error)) {
 	res := shard.Result{Revision: w.revision}

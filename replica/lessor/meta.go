@@ -14,9 +14,6 @@ type Meta interface {
 	Leadership() raftgroup.Leadership
 	// Recovered reports whether the replica is the only voter of a shard that was recovered from a minority.
 	Recovered() bool
-	// ConfirmLeadership passes to done a term in which the replica led at some moment after
-	// the call. done is called once, unless an error is returned.
-	ConfirmLeadership(done func(term uint64, err error)) error
 	// Execute carries out a command. A write is proposed in the given term, or never. done is called once. The
 	// result's slices are valid only during done.
 	Execute(term uint64, c *shard.Command, done func(shard.Result, error))

@@ -24,17 +24,9 @@ import (
 // restorePoll is the time between two looks of a suspended lessor whether the restore is over.
 const restorePoll = 100 * time.Millisecond
 
-// restorePhase returns the phase that the node's replica has applied.
-func (t *term) restorePhase() catalog.RestorePhase {
-	if t.cfg.Restore == nil {
-		return catalog.RestoreNone
-	}
-	return t.cfg.Restore()
-}
-
 // mayLoad reports whether the records, whose read began in a phase, are the leases of this term. Otherwise the term is suspended.
 func (t *term) mayLoad(before catalog.RestorePhase) bool {
-	phase := t.restorePhase()
+	phase := t.cfg.Restore()
 	imported := phase == catalog.RestoreLoading || phase == catalog.RestoreEnding
 	t.standby = t.standby || t.cfg.Standby()
 	if (phase != before && phase == catalog.RestoreFinished) || imported || t.standby {
@@ -44,12 +36,12 @@ func (t *term) mayLoad(before catalog.RestorePhase) bool {
 }
 
 func (t *term) mayResume() bool {
-	return t.suspended && !t.restorePhase().Running() && !t.cfg.Standby()
+	return t.suspended && !t.cfg.Restore().Running() && !t.cfg.Standby()
 }
 
 // suspendIfRestoring suspends a term that has no leases, if a restore has begun.
 func (t *term) suspendIfRestoring() {
-	if !t.suspended && len(t.leases) == 0 && t.restorePhase().Running() {
+	if !t.suspended && len(t.leases) == 0 && t.cfg.Restore().Running() {
 		t.suspend()
 	}
 }

@@ -88,7 +88,7 @@ func (t *term) grant(q *request) {
 // Shared leases have no holder, and imports name an ID and need the TTL that they ask for.
 func (t *term) grantedTTL(q *request) time.Duration {
 	ttl := max(q.TTL, shard.LeaseTTLMin)
-	if t.cfg.ElectionTimeout == nil || q.ID != 0 || sharedlease.IsOperation(q.op) {
+	if q.ID != 0 || sharedlease.IsOperation(q.op) {
 		return ttl
 	}
 	return max(ttl, (2 * t.cfg.ElectionTimeout()).Round(time.Second))

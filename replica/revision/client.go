@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/require"
 	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
@@ -29,17 +30,16 @@ type ClientConfig struct {
 	Oracle    *Oracle        // this node's
 	Datagrams DatagramSender // reaches the oracles of other nodes
 	// MetaLeader returns the node that leads the meta shard as far as the router knows, or 0. It is asked if this node has no
-	// replica of the meta shard. nil: none is known.
+	// replica of the meta shard.
 	MetaLeader func() shard.NodeID
 	// Timeout bounds how long writes wait for a revision, from their request or from the last
 	// change of the meta shard's leader. The default of 5 s is longer than an election takes.
 	Timeout time.Duration
 	// ElectionTimeout extends the default of Timeout.
 	ElectionTimeout retry.ElectionTimeout
-	// RoundTrip extends the waits for the oracle. nil: all nodes are near.
+	// RoundTrip extends the waits for the oracle.
 	RoundTrip *retry.RoundTrip
-	// RollCalls returns the node's caller. nil: there are no vouchers, and a request to this node's oracle waits for
-	// the one before it.
+	// RollCalls returns the node's caller.
 	RollCalls func() *rollcall.Caller
 }
 
@@ -118,11 +118,9 @@ var _ replica.RevisionClient = (*Client)(nil)
 
 // NewClient returns a node's client.
 func NewClient(cfg ClientConfig) *Client {
+	require.Fields(cfg)
 	if cfg.Timeout <= 0 {
 		cfg.Timeout = cfg.ElectionTimeout.Extend(defaultTimeout)
-	}
-	if cfg.MetaLeader == nil {
-		cfg.MetaLeader = func() shard.NodeID { return 0 }
 	}
 	// Numbers begin at random, so an answer to a request from before a restart is not taken
 	// for an answer to this client.

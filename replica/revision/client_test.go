@@ -7,7 +7,9 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
+	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -58,10 +60,21 @@ func (w *harness) answer(i int, first shard.Revision) {
 	c.done(shard.Result{Revision: first + shard.Revision(c.n) - 1, Count: c.n}, nil)
 }
 
+// client returns the client of a node that supports no other one, and whose router knows no leader.
+func (w *harness) client(oracle *Oracle, datagrams DatagramSender) *Client {
+	calls := rollcall.NewCaller(rollcall.Config{Env: w, Queue: w, NewestRevision: oracle.Taken,
+		Send:     func(shard.NodeID, rollcall.Message) {},
+		Granted:  func(shard.NodeID) uint64 { return 0 },
+		Received: func(shard.NodeID) (uint64, time.Duration) { return 0, 0 }})
+	return NewClient(ClientConfig{Env: w, Queue: w, KV: w, Oracle: oracle, Datagrams: datagrams,
+		MetaLeader: func() shard.NodeID { return 0 }, RoundTrip: new(retry.RoundTrip),
+		RollCalls: func() *rollcall.Caller { return calls }})
+}
+
 // newClient returns the client of a node without a replica of the meta shard.
 func newClient() (*harness, *Client) {
 	w := &harness{}
-	return w, NewClient(ClientConfig{Env: w, Queue: w, KV: w, Oracle: NewOracle(OracleConfig{Meta: func() (Meta, bool) { return nil, false }})})
+	return w, w.client(oracleWithoutMeta(), &fakeNetwork{})
 }
 
 func allocate(d *Client, n int) *reply {
@@ -197,7 +210,7 @@ func TestOwnOracleIsAskedFirst(t *testing.T) {
 	m := &fakeMeta{group: &metaGroup{}}
 	m.group.elect(m)
 	w := &harness{}
-	d := NewClient(ClientConfig{Env: w, Queue: w, KV: w, Oracle: m.oracle()})
+	d := w.client(m.oracle(), &fakeNetwork{})
 	r := allocate(d, 4)
 	m.runAll()
 	wantAllocated(t, r, 1)
@@ -260,23 +273,26 @@ func TestOracleAnswersARequestThatTimedOut(t *testing.T) {
 	m := &fakeMeta{group: &metaGroup{}}
 	m.group.elect(m)
 	w := &harness{}
-	d := NewClient(ClientConfig{Env: w, Queue: w, KV: w, Oracle: m.oracle()})
+	d := w.client(m.oracle(), &fakeNetwork{})
 	lost := allocate(d, 1)
 	m.advance()
 	m.advance()
-	w.timers[0].step()
-	w.timers[1].step() // the confirmation takes too long
-	if lost.calls != 1 || !errors.Is(lost.err, shard.ErrNoRevision) || len(m.confirms) != 1 {
+	for i := range 3 { // the local request, the usual one and the command take too long
+		w.timers[i].step()
+	}
+	if lost.calls != 1 || !errors.Is(lost.err, shard.ErrNoRevision) || len(m.confirms) != 2 {
 		t.Fatalf("%+v, %d confirmations", lost, len(m.confirms))
 	}
 	m.group.elect(m)
 	r := allocate(d, 3)
-	m.confirm() // in a later term: refused; the next call waits for an advance
+	w.timers[3].step() // it goes the usual way, and waits for an advance
+	m.confirm()        // both old requests are refused, because the term is a later one
+	m.confirm()
 	if r.calls != 0 || len(w.commands) != 1 || w.commands[0].n != 1 {
 		t.Fatalf("%+v, asked %+v", r, w.commands)
 	}
 	m.runAll()
-	wantAllocated(t, r, 1+defaultAdvanceBy)
+	wantAllocated(t, r, 1+defaultAdvanceBy+3) // after those of its local request
 }
 
 // fakeNetwork collects datagrams, or cannot send them.
@@ -308,7 +324,7 @@ func newDatagramClient() (*harness, *fakeNetwork, *fakeMeta, *Client) {
 	w, p := &harness{}, &fakeNetwork{}
 	m := &fakeMeta{group: &metaGroup{}, id: 2}
 	m.believes = raftgroup.Leadership{Term: 5, Leader: 1, Node: 3}
-	return w, p, m, NewClient(ClientConfig{Env: w, Queue: w, KV: w, Oracle: m.oracle(), Datagrams: p})
+	return w, p, m, w.client(m.oracle(), p)
 }
 
 // A request to another node's oracle is sent as a datagram, and so does its answer.
@@ -317,7 +333,7 @@ func TestRequestsTravelAsDatagrams(t *testing.T) {
 	leader := &fakeMeta{group: &metaGroup{}, id: 1}
 	leader.group.elect(leader)
 	back := &fakeNetwork{}
-	there := NewClient(ClientConfig{Env: w, Queue: w, KV: w, Oracle: leader.oracle(), Datagrams: back})
+	there := w.client(leader.oracle(), back)
 	for i, want := range []shard.Revision{1, 4} {
 		r := allocate(d, 3)
 		if len(p.sent) != i+1 || p.sent[i].target != 3 || len(w.commands) != 0 {
@@ -416,8 +432,8 @@ func TestFailedDatagrams(t *testing.T) {
 // router finds the right one.
 func TestNodeWithoutMetaReplicaSendsDatagrams(t *testing.T) {
 	w, p := &harness{}, &fakeNetwork{}
-	d := NewClient(ClientConfig{Env: w, Queue: w, KV: w, Datagrams: p, MetaLeader: func() shard.NodeID { return 3 },
-		Oracle: NewOracle(OracleConfig{Meta: func() (Meta, bool) { return nil, false }})})
+	d := w.client(oracleWithoutMeta(), p)
+	d.cfg.MetaLeader = func() shard.NodeID { return 3 }
 	r := allocate(d, 2)
 	if len(p.sent) != 1 || p.sent[0].target != 3 || len(w.commands) != 0 {
 		t.Fatalf("sent %+v, asked %+v", p.sent, w.commands)

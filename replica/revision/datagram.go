@@ -53,19 +53,15 @@ func (c *Client) serveRemote(q remoteRequest) {
 			leaseEnd := c.cfg.Oracle.lastLeaseEnd()
 			answer = encodeDatagram(datagramAllocatedWithEnd, q.number, uint64(first), uint64(leaseEnd))
 		}
-		if c.cfg.RollCalls != nil {
-			c.cfg.RollCalls().Vouch(q.source) // for the reads at these revisions
-		}
+		c.cfg.RollCalls().Vouch(q.source) // for the reads at these revisions
 		c.cfg.Datagrams.SendDatagram(q.source, answer)
 	})
 }
 
 // askRemote sends a request to the oracle of another node. The voucher is made after all its callers have arrived.
 func (c *Client) askRemote(node shard.NodeID, number uint64, n int) bool {
-	if c.cfg.RollCalls != nil {
-		if voucher := c.cfg.RollCalls().Voucher(node); voucher != 0 {
-			return c.cfg.Datagrams.SendDatagram(node, encodeDatagram(datagramAllocateVouched, number, uint64(n), voucher))
-		}
+	if voucher := c.cfg.RollCalls().Voucher(node); voucher != 0 {
+		return c.cfg.Datagrams.SendDatagram(node, encodeDatagram(datagramAllocateVouched, number, uint64(n), voucher))
 	}
 	return c.cfg.Datagrams.SendDatagram(node, encodeDatagram(datagramAllocate, number, uint64(n)))
 }

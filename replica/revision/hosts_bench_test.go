@@ -16,8 +16,10 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kiloraft/kiloraft/internal/env/prod"
+	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/raftgrouptest"
+	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/transporttest"
 	"github.com/kiloraft/kiloraft/replica"
@@ -84,8 +86,11 @@ func startMeta(b *testing.B, peers peering, kv *unreachable) []*metaNode {
 		if err := n.engine.Commit(batch); err != nil {
 			b.Fatal(err)
 		}
-		n.oracle = NewOracle(OracleConfig{Meta: func() (Meta, bool) { return MetaIn(n.store) }, Now: n.env.Now})
-		n.client = NewClient(ClientConfig{Env: n.env, Queue: n.env.NewQueue("revisions"), KV: kv, Oracle: n.oracle, Datagrams: n})
+		n.oracle = NewOracle(OracleConfig{Meta: func() (Meta, bool) { return MetaIn(n.store) }, Now: n.env.Now,
+			RoleChanges: new(atomic.Uint64)})
+		n.client = NewClient(ClientConfig{Env: n.env, Queue: n.env.NewQueue("revisions"), KV: kv, Oracle: n.oracle, Datagrams: n,
+			MetaLeader: func() shard.NodeID { return 0 }, RoundTrip: new(retry.RoundTrip),
+			RollCalls: func() *rollcall.Caller { return n.host.RollCalls() }})
 		cfg := replicatest.Config(n.env, n.engine, n.env.NewPool("reads", 2))
 		cfg.Node, cfg.Revisions, cfg.Oracle = id, n.client, n.oracle
 		n.store = replica.NewStore(cfg)

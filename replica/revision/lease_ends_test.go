@@ -11,7 +11,7 @@ func TestAnswersNameTheLastLeaseEnd(t *testing.T) {
 	leader, back := &fakeMeta{group: &metaGroup{}, id: 1}, &fakeNetwork{}
 	leader.group.elect(leader)
 	oracle := leader.oracle()
-	there := NewClient(ClientConfig{Env: w, Queue: w, KV: w, Oracle: oracle, Datagrams: back})
+	there := w.client(oracle, back)
 	next := func() shard.Revision {
 		r := allocate(d, 1)
 		there.ReceiveDatagram(2, p.sent[len(p.sent)-1].datagram)

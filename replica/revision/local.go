@@ -27,18 +27,12 @@ type localRequest struct {
 
 // hasOracle reports whether requests go straight to this node's oracle.
 func (c *Client) hasOracle() bool {
-	if c.cfg.RollCalls == nil {
-		return false
-	}
 	_, term := c.cfg.Oracle.leadingTerm()
 	return term != 0
 }
 
 // Arrive implements replica.RevisionClient.
 func (c *Client) Arrive(v shard.Voucher) rollcall.Arrival {
-	if c.cfg.RollCalls == nil {
-		return rollcall.Arrival{}
-	}
 	switch calls := c.cfg.RollCalls(); {
 	case calls.Trust() == rollcall.Always:
 		return rollcall.Arrival{}

@@ -1,6 +1,7 @@
 package revision
 
 import (
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,7 +19,7 @@ type sparingFakeMeta struct {
 
 func (m *sparingFakeMeta) ConfirmLeadershipFor(need rollcall.Need, done func(uint64, error)) error {
 	if m.needs = append(m.needs, need); need == (rollcall.Need{}) {
-		return m.ConfirmLeadership(done)
+		return m.fakeMeta.ConfirmLeadershipFor(need, done)
 	}
 	done(m.believes.Term, nil)
 	return nil
@@ -40,12 +41,13 @@ const grantedEpoch = 77
 func newCallingClient() *callingClient {
 	c := &callingClient{env: &harness{}, meta: &sparingFakeMeta{fakeMeta: &fakeMeta{group: &metaGroup{}}}}
 	c.meta.group.elect(c.meta.fakeMeta)
-	oracle := NewOracle(OracleConfig{Meta: func() (Meta, bool) { return c.meta, true }, Now: c.env.Now})
+	oracle := NewOracle(OracleConfig{Meta: func() (Meta, bool) { return c.meta, true }, Now: c.env.Now,
+		RoleChanges: new(atomic.Uint64)})
 	c.calls = rollcall.NewCaller(rollcall.Config{Env: c.env,
 		NewestRevision: oracle.Taken, Granted: func(shard.NodeID) uint64 { return grantedEpoch },
 		Send: func(shard.NodeID, rollcall.Message) { c.vouchers++ }})
-	c.Client = NewClient(ClientConfig{Env: c.env, Queue: c.env, KV: c.env, Oracle: oracle, Datagrams: &c.network,
-		RoundTrip: &c.roundTrip, RollCalls: func() *rollcall.Caller { return c.calls }})
+	c.Client = c.env.client(oracle, &c.network)
+	c.cfg.RoundTrip, c.cfg.RollCalls = &c.roundTrip, func() *rollcall.Caller { return c.calls }
 	allocate(c.Client, 1)
 	c.meta.runAll()
 	return c

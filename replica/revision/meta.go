@@ -11,26 +11,12 @@ import (
 type Meta interface {
 	// Leadership returns what the replica knows of the leader.
 	Leadership() raftgroup.Leadership
-	// ConfirmLeadership passes to done a term in which the replica led at some moment after
-	// the call. done is called once, unless an error is returned.
-	ConfirmLeadership(done func(term uint64, err error)) error
+	// ConfirmLeadershipFor passes to done a term in which the replica led at some moment after the call, unless need
+	// accepts less. done is called once, unless an error is returned.
+	ConfirmLeadershipFor(need rollcall.Need, done func(term uint64, err error)) error
 	// SwapRecord replaces the record if it equals known, by a command that is proposed in the given
 	// term or never. done is called once, with the record right after the command.
 	SwapRecord(term uint64, known, next Record, done func(stored Record, err error))
-}
-
-// sparingMeta is a Meta that can spare a roll call.
-type sparingMeta interface {
-	ConfirmLeadershipFor(need rollcall.Need, done func(term uint64, err error)) error
-}
-
-var _ sparingMeta = metaReplica{}
-
-func confirmLeadership(meta Meta, need rollcall.Need, done func(term uint64, err error)) error {
-	if sparing, ok := meta.(sparingMeta); ok {
-		return sparing.ConfirmLeadershipFor(need, done)
-	}
-	return meta.ConfirmLeadership(done)
 }
 
 // MetaIn returns the replica of the meta shard in a node's store, if there is one.

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/require"
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/shard"
@@ -37,7 +38,7 @@ type OracleConfig struct {
 	// AdvanceBy is the number of revisions by which the upper bound is advanced, unless calls need more.
 	// Tests set it. The default is twice what the last second has allocated, at least 100.
 	AdvanceBy uint64
-	// RoleChanges, if it is not nil, is raised before a new role that does not serve is answered.
+	// RoleChanges is raised before a new role that does not serve is answered.
 	RoleChanges *atomic.Uint64
 }
 
@@ -96,7 +97,10 @@ func (c *call) changesNothing() error {
 var _ replica.RevisionOracle = (*Oracle)(nil)
 
 // NewOracle returns a node's oracle.
-func NewOracle(cfg OracleConfig) *Oracle { return &Oracle{cfg: cfg} }
+func NewOracle(cfg OracleConfig) *Oracle {
+	require.Fields(cfg)
+	return &Oracle{cfg: cfg}
+}
 
 // Allocated returns how many revisions were allocated, and in how many rounds.
 func (o *Oracle) Allocated() (revisions, rounds uint64) {
@@ -287,7 +291,7 @@ func (o *Oracle) replyIfLeading(meta Meta, term uint64, c call) {
 		o.allocated.Add(uint64(c.n))
 		c.done(c.answer, c.err)
 	}
-	if err := confirmLeadership(meta, c.need, confirmed); err != nil {
+	if err := meta.ConfirmLeadershipFor(c.need, confirmed); err != nil {
 		confirmed(0, err)
 	}
 }

@@ -3,6 +3,7 @@ package revision
 import (
 	"errors"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -46,7 +47,7 @@ type fakeMeta struct {
 
 func (m *fakeMeta) Leadership() raftgroup.Leadership { return m.believes }
 
-func (m *fakeMeta) ConfirmLeadership(done func(uint64, error)) error {
+func (m *fakeMeta) ConfirmLeadershipFor(_ rollcall.Need, done func(uint64, error)) error {
 	if m.confirmErr != nil {
 		return m.confirmErr
 	}
@@ -54,7 +55,7 @@ func (m *fakeMeta) ConfirmLeadership(done func(uint64, error)) error {
 	return nil
 }
 
-// confirm answers the oldest ConfirmLeadership as a read index does: with the term in
+// confirm answers the oldest ConfirmLeadershipFor as a read index does: with the term in
 // which the replica leads now.
 func (m *fakeMeta) confirm() {
 	done := m.confirms[0]
@@ -105,7 +106,14 @@ func (m *fakeMeta) runAll() {
 func (m *fakeMeta) oracle() *Oracle { return m.oracleAdvancingBy(0) }
 
 func (m *fakeMeta) oracleAdvancingBy(advanceBy uint64) *Oracle {
-	return NewOracle(OracleConfig{Meta: func() (Meta, bool) { return m, true }, Now: func() time.Duration { return m.now }, AdvanceBy: advanceBy})
+	return NewOracle(OracleConfig{Meta: func() (Meta, bool) { return m, true }, Now: func() time.Duration { return m.now }, AdvanceBy: advanceBy,
+		RoleChanges: new(atomic.Uint64)})
+}
+
+// oracleWithoutMeta returns the oracle of a node without a replica of the meta shard.
+func oracleWithoutMeta() *Oracle {
+	return NewOracle(OracleConfig{Meta: func() (Meta, bool) { return nil, false }, Now: func() time.Duration { return 0 },
+		RoleChanges: new(atomic.Uint64)})
 }
 
 // reply is the answer to a call of Allocate.
@@ -357,8 +365,7 @@ func TestNewestRevision(t *testing.T) {
 }
 
 func TestOracleRefuses(t *testing.T) {
-	nowhere := NewOracle(OracleConfig{Meta: func() (Meta, bool) { return nil, false }})
-	wantNotLeader(t, allocateFrom(nowhere, 1))
+	wantNotLeader(t, allocateFrom(oracleWithoutMeta(), 1))
 	m := &fakeMeta{group: &metaGroup{}}
 	g := m.oracle()
 	wantNotLeader(t, allocateFrom(g, 1)) // follows

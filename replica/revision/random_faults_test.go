@@ -45,7 +45,8 @@ func newCluster(t *rapid.T) *cluster {
 	c := &cluster{t: t, group: &metaGroup{}, taken: make(map[shard.Revision]bool)}
 	for id := range shard.NodeID(3) {
 		n := &clusterNode{c: c, id: id + 1, meta: &fakeMeta{group: c.group, id: shard.ReplicaID(id + 1)}}
-		n.client = NewClient(ClientConfig{Env: n, Queue: n, KV: n, Datagrams: n, Oracle: n.meta.oracleAdvancingBy(rapid.SampledFrom([]uint64{0, 7}).Draw(t, "advance by"))})
+		n.client = n.harness.client(n.meta.oracleAdvancingBy(rapid.SampledFrom([]uint64{0, 7}).Draw(t, "advance by")), n)
+		n.client.cfg.KV = n
 		c.nodes = append(c.nodes, n)
 	}
 	c.elect(c.nodes[0], c.nodes[1])

@@ -43,7 +43,7 @@ func (o *Oracle) setRecord(stored Record) {
 		o.newest = stored.Bound
 		o.noteLeaseEndLocked()
 	}
-	if stored.Role != o.record.Role && stored.Role.Mode != role.Serving && o.cfg.RoleChanges != nil {
+	if stored.Role != o.record.Role && stored.Role.Mode != role.Serving {
 		o.cfg.RoleChanges.Add(1)
 	}
 	o.record = stored

@@ -1,7 +1,6 @@
 package revision
 
 import (
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -26,7 +25,6 @@ func TestOnlyAFenceInterruptsTheLessor(t *testing.T) {
 	m := &fakeMeta{group: &metaGroup{role: role.Role{Number: 1}}}
 	m.group.elect(m)
 	o := m.oracle()
-	o.cfg.RoleChanges = new(atomic.Uint64)
 	for _, step := range []struct {
 		name    string
 		role    role.Role
