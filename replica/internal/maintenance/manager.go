@@ -7,6 +7,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/etcd/autocompact"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/require"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/quarantine"
 	"github.com/kiloraft/kiloraft/storage"
@@ -87,6 +88,7 @@ const deadSpanTicks = 10
 
 // NewManager returns a manager that has begun to tick. The caller closes it.
 func NewManager(cfg Config) *Manager {
+	require.Fields(cfg)
 	m := &Manager{cfg: cfg, openView: func() view { return cfg.Engine.NewView() }}
 	m.rules.Store(new(autocompact.Rules))
 	m.retention.Store(int64(cfg.Retention))

@@ -14,6 +14,7 @@ import (
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/replica/usage"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/quarantine"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -40,7 +41,7 @@ func newTestStore(t testing.TB, retention time.Duration) *testStore {
 	t.Cleanup(func() { h.check(engine.Close()) })
 	h.Manager = NewManager(Config{Store: h, Revisions: &h.revisions, Env: h.env, Engine: engine, Queue: h.env, DiskPool: h.env,
 		UnixNow: func() uint64 { return 1.8e9 + uint64(h.env.Now()/time.Second) },
-		Logger:  slog.New(slog.DiscardHandler), Retention: retention, GCRate: 50_000})
+		Logger:  slog.New(slog.DiscardHandler), Retention: retention, GCRate: 50_000, Quarantine: new(quarantine.Set)})
 	h.env.Drain()
 	return h
 }
