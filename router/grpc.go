@@ -151,6 +151,9 @@ func (d *GRPCDialer) info(relay Relay, timeout time.Duration) (Info, error) {
 	if u := m.Uninitialized; u != nil {
 		return Info{}, &shard.NoClusterError{WaitsFor: u.WaitsFor}
 	}
+	if m.Meta == nil {
+		return Info{}, &shard.NotReadyError{Reason: "the node has not started yet; its log says what it waits for"}
+	}
 	info := Info{Node: shard.NodeID(m.NodeId), MetaLeader: shard.NodeID(m.MetaLeaderNode), Nodes: map[shard.NodeID]string{}}
 	if info.Cluster, err = api.ToClusterID(m.ClusterId); err != nil {
 		return Info{}, err

@@ -20,6 +20,11 @@ const conversionGCPercent = 20
 func (s *server) convertStore(ctx context.Context) error {
 	if cfg := (format1.Config{Dir: s.cfg.Store, Logger: s.log}); format1.Pending(cfg) {
 		defer debug.SetGCPercent(debug.SetGCPercent(conversionGCPercent))
+		if m, ok := format1.Membership(cfg); ok {
+			if err := s.awaitPeers(ctx, m, "format 1 (Kiloraft 0.1.0)"); err != nil {
+				return err
+			}
+		}
 		if err := format1.Convert(ctx, cfg); errors.Is(err, context.Canceled) {
 			s.log.Info("conversion interrupted; the store is unchanged and will be converted at the next start", "store", s.cfg.Store)
 			return ctx.Err()

@@ -8,13 +8,11 @@ import (
 	"slices"
 	"time"
 
-	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/server/force"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/clusterid"
-	"github.com/kiloraft/kiloraft/storage"
 )
 
 const (
@@ -52,7 +50,7 @@ func (f forcedStart) run(ctx context.Context) error {
 	if err != nil || survivor.IsAlone() {
 		return err
 	}
-	defer f.introduce(survivor.Identity)()
+	defer f.answerWithoutNode(survivor.Identity, "its decision on --force-new-cluster")()
 	if meant, err := f.isMeant(ctx, survivor); err != nil || !meant {
 		return err
 	}
@@ -110,7 +108,7 @@ func (f forcedStart) findRunning(s *force.Survivor, nodes ...shard.NodeID) (runn
 	answers := make(chan shard.NodeID, len(nodes))
 	for _, id := range nodes {
 		f.peers.Introduce(s.Addresses[id].Address, clusterCheckTimeout, func(said join.Introduction, _ error) {
-			isSelf := id == s.Identity.Node && len(said.Nodes) == 0 // see undecidedMember
+			isSelf := id == s.Identity.Node && isUndecided(said)
 			if said.Cluster != s.Identity.Cluster || said.Node != id || isSelf {
 				said.Node = 0
 			}
@@ -138,22 +136,4 @@ func (f forcedStart) repeatAdvice(ctx context.Context) {
 		}
 		f.log.Error("cannot reach a quorum. " + f.note.Advice())
 	}
-}
-
-// introduce answers probes, and other members that have the flag, until stop is called.
-func (f forcedStart) introduce(id storage.Identity) (stop func()) {
-	served, control := newWaitingRPC(f.security, func() string { return "its decision on --force-new-cluster" })
-	said := join.Introduction{Cluster: id.Cluster, Node: id.Node, Newest: f.engine.Gate().State().Newest}
-	pb.RegisterClusterServer(control, undecidedMember{said: said})
-	return serveWithoutNode(f.server, served, control)
-}
-
-// undecidedMember says who it is. Unlike a node that runs it names no addresses.
-type undecidedMember struct {
-	pb.UnimplementedClusterServer
-	said join.Introduction
-}
-
-func (u undecidedMember) Info(context.Context, *pb.InfoRequest) (*pb.InfoResponse, error) {
-	return fromIntroduction(u.said), nil
 }

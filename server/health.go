@@ -33,7 +33,7 @@ const (
 type health struct {
 	node        atomic.Pointer[node.Node]        // nil: it has not started
 	initializer atomic.Pointer[join.Initializer] // nil: the store is not open yet, or not empty
-	waitsSince  atomic.Pointer[time.Time]        // for a cluster; nil without an initializer
+	waitsSince  atomic.Pointer[time.Time]        // for a cluster, or for peers before a migration; else nil
 	stopping    atomic.Bool
 	member      bool // the node was started by etcd's flags
 }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/etcd/member"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -47,6 +49,27 @@ func toIntroduction(r *pb.InfoResponse) (join.Introduction, error) {
 	cluster, err := api.ToClusterID(r.ClusterId)
 	return join.Introduction{Cluster: cluster, Node: shard.NodeID(r.NodeId), Nodes: toNodeAddresses(r.Nodes), Newest: newest}, err
 }
+
+// answerWithoutNode answers probes, and the peers that ask who this node is, until stop is called.
+func (s *server) answerWithoutNode(id storage.Identity, waitsFor string) (stop func()) {
+	served, control := newWaitingRPC(s.security, func() string { return waitsFor })
+	said := join.Introduction{Cluster: id.Cluster, Node: id.Node, Newest: clusterversion.Newest}
+	pb.RegisterClusterServer(control, undecidedNode{said: said})
+	return serveWithoutNode(s, served, control)
+}
+
+// undecidedNode has an identity, and does not know yet whether it may run.
+type undecidedNode struct {
+	pb.UnimplementedClusterServer
+	said join.Introduction
+}
+
+func (u undecidedNode) Info(context.Context, *pb.InfoRequest) (*pb.InfoResponse, error) {
+	return fromIntroduction(u.said), nil
+}
+
+// isUndecided reports whether a node with an identity is an undecidedNode. One that runs names at least its own address.
+func isUndecided(said join.Introduction) bool { return len(said.Nodes) == 0 }
 
 func fromNodeAddresses(m map[shard.NodeID]storage.NodeAddress) []*pb.NodeAddress {
 	var out []*pb.NodeAddress

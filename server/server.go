@@ -88,12 +88,15 @@ func runNode(ctx context.Context, cfg Config) (err error) {
 	if err := s.checkEtcdFiles(ctx); err != nil {
 		return err
 	}
+	s.links = newPeerDialer(s.security.credentials(), cfg.localAddr(), s.log)
+	s.peers = s.security.newPeerClient(s.links.option(), namingCluster(&s.identity.Cluster))
 	if err := s.openStore(ctx); err != nil {
 		return err
 	}
-	s.links = newPeerDialer(s.security.credentials(), cfg.localAddr(), s.log)
-	s.peers = s.security.newPeerClient(s.links.option(), namingCluster(&s.identity.Cluster))
 	if err := obeyForceFlag(ctx, s); err != nil {
+		return err
+	}
+	if err := s.migrateStore(ctx); err != nil {
 		return err
 	}
 	if err := s.identify(ctx); err != nil {

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/shard"
@@ -87,18 +88,25 @@ func dial(t testing.TB, address string, creds credentials.TransportCredentials, 
 // createCluster makes an empty store the first node of a new cluster.
 func createCluster(t testing.TB, c *Config, shards int) {
 	t.Helper()
+	createClusterAt(t, c, shards, clusterversion.Newest, func(*storage.Engine, *storage.Batch, storage.Identity) {})
+}
+
+// createClusterAt is createCluster at a cluster version, with further records.
+func createClusterAt(t testing.TB, c *Config, shards int, version clusterversion.Version,
+	add func(*storage.Engine, *storage.Batch, storage.Identity)) {
+	t.Helper()
 	environment := prod.New()
-	engine, err := storage.Open(storage.Config{Dir: c.Store, Env: environment, Logger: c.Logger, Fatal: func(err error) { t.Error(err) }})
-	if err != nil {
+	engine := succeed(storage.Open(storage.Config{Dir: c.Store, Env: environment, Logger: c.Logger, InitialVersion: version,
+		Fatal: func(err error) { t.Error(err) }}))
+	created, options := make(chan storage.Identity, 1), join.InitOptions{Shards: shards, Version: version}
+	if err := join.Bootstrap(engine, environment, c.Listen, options, func(id storage.Identity) { created <- id }); err != nil {
 		t.Fatal(err)
 	}
-	created := make(chan struct{})
-	if err := join.Bootstrap(engine, environment, c.Listen, join.InitOptions{Shards: shards}, func(storage.Identity) { close(created) }); err != nil {
-		t.Fatal(err)
-	}
-	<-created
+	b := engine.NewBatch()
+	add(engine, b, <-created)
+	err := engine.Commit(b)
 	environment.Close()
-	if err := engine.Close(); err != nil {
+	if err := errors.Join(err, engine.Close()); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -81,6 +81,26 @@ func (e *Engine) AddressBook() (map[shard.NodeID]NodeAddress, error) {
 	return book, errors.Join(err, it.Close())
 }
 
+// Membership is what a store knows of its cluster before its node runs.
+type Membership struct {
+	Identity  Identity
+	Addresses map[shard.NodeID]NodeAddress
+	Meta      shard.Descriptor // as far as the store has applied the meta shard's log; zero without a replica
+}
+
+// Membership returns false for a store without an identity.
+func (e *Engine) Membership() (m Membership, ok bool, err error) {
+	if m.Identity, ok, err = e.Identity(); err != nil || !ok {
+		return m, false, err
+	}
+	if m.Addresses, err = e.AddressBook(); err != nil {
+		return m, false, err
+	}
+	meta, _, err := e.ReplicaState(shard.MetaID)
+	m.Meta = meta.Descriptor
+	return m, err == nil, err
+}
+
 // PutAddress stages the address of a node. An empty address removes the record.
 func (b *Batch) PutAddress(node shard.NodeID, a NodeAddress) {
 	if a.Address == "" {

@@ -37,7 +37,7 @@ func (c *conversion) prepare(ctx context.Context, lock *pebble.Lock, empty bool)
 	out := newOutput(c.FS, c.staging, c.tableBytes)
 	defer out.close()
 	if !empty {
-		if err := c.rewriteStore(ctx, lock, out); err != nil {
+		if err := c.readStore(lock, func(db *pebble.DB) error { return c.rewriteStore(ctx, db, out) }); err != nil {
 			return err
 		}
 	}
@@ -75,8 +75,8 @@ func (c *conversion) checkSpace() (bytes uint64, err error) {
 	return bytes, nil
 }
 
-// rewriteStore passes all converted records to out.
-func (c *conversion) rewriteStore(ctx context.Context, lock *pebble.Lock, out *output) (err error) {
+// readStore opens the old store for read, without changing it.
+func (c *conversion) readStore(lock *pebble.Lock, read func(*pebble.DB) error) (err error) {
 	defer recoverDamage(&err)
 	if err := storage.CheckManifest(c.FS, c.Dir); err != nil {
 		return damagedUnlessUnreadable(err)
@@ -88,6 +88,11 @@ func (c *conversion) rewriteStore(ctx context.Context, lock *pebble.Lock, out *o
 		return damagedUnlessUnreadable(err)
 	}
 	defer db.Close()
+	return read(db)
+}
+
+// rewriteStore passes all converted records to out.
+func (c *conversion) rewriteStore(ctx context.Context, db *pebble.DB, out *output) error {
 	p := c.newProgress(db)
 	return pipeline(func(emit emitter) error {
 		return rewrite(db, func(key, value []byte) error {

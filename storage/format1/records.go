@@ -38,6 +38,8 @@ const (
 	addressFormat = 2
 
 	metaShard = 1
+	// stateNumbers is how many numbers precede the descriptor in a replicated state.
+	stateNumbers = 6
 )
 
 // rewriter converts the records of a store, in one pass and in the order of their keys.

@@ -10,7 +10,7 @@ type EarlierVersion struct {
 }
 
 // EarlierVersions lists all cluster versions but the newest, the oldest first. The tests of upgrades run the
-// binary of each beside today's. The commit that adds a cluster version adds an entry here.
+// binary of each. The commit that adds a cluster version adds an entry here.
 var EarlierVersions = []EarlierVersion{
 	{clusterversion.V1, Release6e50a5b},
 	{clusterversion.V2, "c974d6a"},

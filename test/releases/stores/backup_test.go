@@ -32,10 +32,10 @@ type backedUp struct {
 }
 
 func readBackedUp(c *releasetest.Cluster) (b backedUp) {
-	c.MustRunWith(today, &b.Keys, "kv", "scan")
-	c.MustRunWith(today, &b.Leases, "lease", "list")
-	c.MustRunWith(today, &b.Users, "user", "list")
-	c.MustRunWith(today, &b.Limits, "limit", "list")
+	c.MustRun(&b.Keys, "kv", "scan")
+	c.MustRun(&b.Leases, "lease", "list")
+	c.MustRun(&b.Users, "user", "list")
+	c.MustRun(&b.Limits, "limit", "list")
 	return b
 }
 

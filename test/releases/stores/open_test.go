@@ -70,7 +70,7 @@ func TestOpensClusterWithANodeBehind(t *testing.T) {
 			expectLease(c, lease.ID, leased)
 		}
 		if release == history.ReleaseF564b88 {
-			expectWaysBack(c, m)
+			expectWayBack(c, m)
 		}
 	})
 }
@@ -99,13 +99,9 @@ func expectLease(c *cluster, id string, keys []string) {
 	}
 }
 
-// expectWaysBack expects that 6e50a5b runs on the converted stores, and f564b88 on the kept ones.
-func expectWaysBack(c *cluster, m *model) {
+// expectWayBack expects that f564b88 runs on the kept stores.
+func expectWayBack(c *cluster, m *model) {
 	c.stop(syscall.SIGTERM)
-	c.start(releasetest.Binary(c.T, history.Release6e50a5b))
-	m.compare(c, 0)
-	c.stop(syscall.SIGTERM)
-
 	for _, n := range c.Nodes {
 		n.Store = filepath.Join(n.Store, format1.KeptDir)
 	}

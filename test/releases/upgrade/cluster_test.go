@@ -11,7 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
-// cluster is nodes on loopback addresses. Its methods use today's command line.
+// cluster is nodes on loopback addresses. Its methods use the command line of Binary, at first today's.
 type cluster struct{ *releasetest.Cluster }
 
 type node = releasetest.Node
@@ -32,7 +32,19 @@ func found(t *testing.T, binary string, initFlags ...string) *cluster {
 // startCluster returns a healthy cluster whose nodes run one binary. nodes[i] has the ID i+1.
 func startCluster(t *testing.T, binary string, nodes int) *cluster {
 	t.Helper()
-	c := found(t, binary)
+	return found(t, binary).grow(binary, nodes)
+}
+
+// startOldCluster is startCluster for a binary that today's command line refuses.
+func startOldCluster(t *testing.T, binary string, nodes int, initFlags ...string) *cluster {
+	t.Helper()
+	c := found(t, binary, initFlags...)
+	c.Binary = binary
+	return c.grow(binary, nodes)
+}
+
+func (c *cluster) grow(binary string, nodes int) *cluster {
+	c.T.Helper()
 	for range nodes - 1 {
 		c.join(binary)
 	}
@@ -50,7 +62,9 @@ func (c *cluster) join(binary string) *node {
 }
 
 // through returns the cluster as a caller sees it who knows only some nodes.
-func (c *cluster) through(nodes ...*node) *cluster { return newCluster(c.T, nodes...) }
+func (c *cluster) through(nodes ...*node) *cluster {
+	return &cluster{releasetest.NewCluster(c.T, c.Binary, nodes...)}
+}
 
 // client returns today's client.
 func (c *cluster) client() *client.Client {

@@ -25,7 +25,7 @@ func TestCountsOutlastStarts(t *testing.T) {
 			old = releasetest.Binary(t, e.Commit)
 		}
 	}
-	c, keys := startCluster(t, old, 3), 3000
+	c, keys := startOldCluster(t, old, 3), 3000
 	rows, file := []byte("key,value\n"), filepath.Join(t.TempDir(), "keys.csv")
 	for i := range keys {
 		rows = fmt.Appendf(rows, "k/%04d,v\n", i)
@@ -65,10 +65,8 @@ func TestCountsOutlastStarts(t *testing.T) {
 		}
 	}
 
-	for _, n := range c.Nodes {
-		n.Restart(today)
-		count(c, "upgraded")
-	}
+	c.migrate()
+	count(c, "migrated")
 	c.finalize()
 	countAcrossACrash(c, "finalized")
 

@@ -28,7 +28,7 @@ func TestHalfDoneUpgrade(t *testing.T) {
 		for _, n := range []*node{first, last} { // an old node passes on what it does not know
 			c.through(n).expectAdvice("warning", "an upgrade is in progress", "restart node 3 with the new binary", "`kiloraft upgrade finalize`")
 			needed := newVersion
-			if n == last && old.Version > clusterversion.V1 { // it answers itself, and does not know the later release
+			if n == last { // it answers itself, and does not know the later release
 				needed = fmt.Sprint(uint32(clusterversion.Newest))
 			}
 			c.through(n).Run("upgrade", "finalize").ExpectRefusal(t, unchanged, fmt.Sprint("supports cluster versions up to ", uint32(old.Version)), "a binary that supports version "+needed)

@@ -10,7 +10,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/test/kit/porttest"
-	"github.com/kiloraft/kiloraft/test/releases/history"
 	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
@@ -18,35 +17,8 @@ import (
 // operation of etcd's client may fail.
 func TestRollingUpgradeOfMembers(t *testing.T) {
 	t.Parallel()
-	release := history.Release34310602
-	if testing.Short() { // see history.Tested
-		release = history.Releases[len(history.Releases)-1]
-	}
-	old := releasetest.Binary(t, release)
-	c := newCluster(t, releasetest.NewNode(t), releasetest.NewNode(t), releasetest.NewNode(t))
-	var peers, list []string
-	for i := range c.Nodes {
-		peers = append(peers, porttest.Reserve(t))
-		list = append(list, fmt.Sprintf("m%d=http://%s", i, peers[i]))
-	}
-	start := func(i int, binary string) {
-		n, peer := c.Nodes[i], "http://"+peers[i]
-		n.LogFile = filepath.Join(t.TempDir(), "log")
-		err := n.Exec(binary, "etcd", "--name", fmt.Sprint("m", i), "--data-dir", n.Store,
-			"--listen-client-urls", "http://"+n.Address, "--advertise-client-urls", "http://"+n.Address,
-			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--listen-metrics-urls", "http://"+n.HTTP,
-			"--initial-cluster", strings.Join(list, ","), "--auto-compaction-retention", "8")
-		if err != nil {
-			t.Fatal(err)
-		}
-		n.Node.Process().EndWithTest(t)
-	}
-	for i := range c.Nodes {
-		start(i, old)
-	}
-	for _, n := range c.Nodes {
-		n.AwaitReady()
-	}
+	old := lastRelease(t)
+	c, peers, start := startMembers(t, old)
 	clients := c.startLoads(loadConfig{name: "etcd", program: todaysLoad, etcd: true, workers: *workers, rate: lightRate})
 	restart := func(binary string, members ...int) {
 		for _, i := range members {
@@ -68,4 +40,33 @@ func TestRollingUpgradeOfMembers(t *testing.T) {
 	restart(today, 1)
 	clients.progress()
 	t.Logf("none failed of %v", clients.finish()[0])
+}
+
+// startMembers starts three members, and returns their peer addresses and a function that starts one again.
+func startMembers(t *testing.T, old string) (c *cluster, peers []string, start func(i int, binary string)) {
+	c = newCluster(t, releasetest.NewNode(t), releasetest.NewNode(t), releasetest.NewNode(t))
+	var list []string
+	for i := range c.Nodes {
+		peers = append(peers, porttest.Reserve(t))
+		list = append(list, fmt.Sprintf("m%d=http://%s", i, peers[i]))
+	}
+	start = func(i int, binary string) {
+		n, peer := c.Nodes[i], "http://"+peers[i]
+		n.LogFile = filepath.Join(t.TempDir(), "log")
+		err := n.Exec(binary, "etcd", "--name", fmt.Sprint("m", i), "--data-dir", n.Store,
+			"--listen-client-urls", "http://"+n.Address, "--advertise-client-urls", "http://"+n.Address,
+			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--listen-metrics-urls", "http://"+n.HTTP,
+			"--initial-cluster", strings.Join(list, ","), "--auto-compaction-retention", "8")
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.Node.Process().EndWithTest(t)
+	}
+	for i := range c.Nodes {
+		start(i, old)
+	}
+	for _, n := range c.Nodes {
+		n.AwaitReady()
+	}
+	return c, peers, start
 }

@@ -12,16 +12,15 @@ import (
 	"github.com/kiloraft/kiloraft/network/certs/certstest"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 	"github.com/kiloraft/kiloraft/test/kit/porttest"
-	"github.com/kiloraft/kiloraft/test/releases/history"
 	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
 // TestRollingUpgradeOfMembersWithUsers has one authority for members and clients, and authentication on. No operation
-// of a user may fail, and no command with a member's certificate. Afterwards a user has no more rights at a peer URL.
+// of a user may fail, and no command with a member's certificate. A user has no further rights at a peer URL.
 func TestRollingUpgradeOfMembersWithUsers(t *testing.T) {
-	cputest.Long(t) // it builds a release that no short test needs
+	cputest.Long(t)
 	t.Parallel()
-	old, ca := releasetest.Binary(t, history.ReleaseB03afe5c), certstest.NewAuthority(t, "etcd")
+	old, ca := lastRelease(t), certstest.NewAuthority(t, "etcd")
 	c := newCluster(t, releasetest.NewNode(t), releasetest.NewNode(t), releasetest.NewNode(t))
 	var peers, list, certs []string
 	for i := range c.Nodes {

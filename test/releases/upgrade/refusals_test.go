@@ -50,13 +50,10 @@ func TestNoWayBackAfterFinalization(t *testing.T) {
 
 		n.Stop()
 		supported := "supports cluster versions up to " + old.Version.Describe()
-		if old.Version == clusterversion.V1 { // its binary knows only formats
-			supported = fmt.Sprint("reads up to ", storeFormatOf(old.Version))
-		}
 		expectStoreRefused(n, old.binary, "newer", fmt.Sprint("format ", storeFormatOf(clusterversion.Newest)), supported)
 
 		others.MustRun(nil, "kv", "put", "key", "after the image")
-		expectOldBinaryIsolated(others, image, old)
+		image.Start(old.binary).Process().Wait().ExpectRefusal(t, supported, fmt.Sprint("finalized at version ", uint32(clusterversion.Newest)))
 		image.Start(today).Process().Wait().ExpectRefusal(t, fmt.Sprint("store is at cluster version ", uint32(old.Version)),
 			fmt.Sprint("finalized at version ", uint32(clusterversion.Newest)), "start the node with an empty store and --join")
 		if got := storeFormat(image); got != storeFormatOf(old.Version) {
@@ -70,26 +67,6 @@ func TestNoWayBackAfterFinalization(t *testing.T) {
 		c.CompareReplicas()
 		releasetest.ExpectText(t, c.through(n).Run("kv", "get", "key").Stdout, "after the image")
 	})
-}
-
-// expectOldBinaryIsolated starts an old binary on an image from before the finalization. It must end. The binary
-// of version 1 cannot know that. It must log why it is refused, and take no part in the cluster.
-func expectOldBinaryIsolated(others *cluster, image *node, old earlier) {
-	t := others.T
-	t.Helper()
-	if old.Version > clusterversion.V1 {
-		image.Start(old.binary).Process().Wait().ExpectRefusal(t, "supports cluster versions up to "+old.Version.Describe(), fmt.Sprint("finalized at version ", uint32(clusterversion.Newest)))
-		return
-	}
-	image.Start(old.binary).Process().AwaitLog(tooOld(old)...)
-	releasetest.Eventually(t, func() error {
-		return releasetest.Lacks(others.Run("status", "-o", "json").Stdout, append(tooOld(old), "node 3 is rejected")...)
-	})
-	others.MustRun(nil, "kv", "put", "other key", "beside the image")
-	if _, err := image.Get("/readyz"); err == nil {
-		t.Error("the node on the image says that it is ready")
-	}
-	image.Kill()
 }
 
 // tooOld returns the phrases that refuse a node of an old binary: both versions, and the next step.
