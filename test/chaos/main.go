@@ -73,7 +73,7 @@ func options() (config, error) {
 		}
 		return nil
 	})
-	withUpgrade := flag.Bool("upgrade", false, "begin with an earlier cluster version, built from the git history, and upgrade from it")
+	withUpgrade := flag.Bool("upgrade", false, "begin with the last release, built from the git history, and upgrade from it")
 	noNamespaces := flag.Bool("no-namespaces", false, "use no namespaces and mounts, only proxies")
 	flag.Parse()
 	if *noNamespaces {
@@ -99,7 +99,7 @@ func options() (config, error) {
 		c.seed = rand.Uint64() % 1_000_000
 	}
 	if *withUpgrade {
-		c.old, err = buildOldRelease(c)
+		c.old, err = buildOldRelease()
 	}
 	return c, err
 }

@@ -122,7 +122,7 @@ func runCluster(ctx context.Context, cfg config, dir string, fs *failures, start
 	if err := c.configure(ctx); err != nil {
 		return err
 	}
-	if cfg.old == nil { // earlier versions have no continuous backup
+	if cfg.old == nil { // the stages of an upgrade do not accompany a backup
 		r.backup, err = startBackup(ctx, c)
 		defer r.backup.close()
 		if err != nil {

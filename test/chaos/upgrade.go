@@ -20,12 +20,9 @@ type oldRelease struct {
 	binary, client string // paths of kiloraft and of command oldclient
 }
 
-// buildOldRelease builds the earlier cluster version that the seed selects. With busy shards it is the last one.
-func buildOldRelease(cfg config) (*oldRelease, error) {
-	old := &oldRelease{EarlierVersion: history.EarlierVersions[cfg.seed%uint64(len(history.EarlierVersions))]}
-	if cfg.shards > 0 {
-		old.EarlierVersion = history.EarlierVersions[len(history.EarlierVersions)-1]
-	}
+// buildOldRelease builds the last release.
+func buildOldRelease() (*oldRelease, error) {
+	old := &oldRelease{EarlierVersion: history.EarlierVersions[len(history.EarlierVersions)-1]}
 	root, err := history.Root()
 	if err != nil {
 		return nil, err

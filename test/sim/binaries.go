@@ -4,13 +4,11 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/placement/catalog"
-	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -21,7 +19,9 @@ import (
 // binaries are those that nodes may run, the oldest first.
 var binaries = func() (all []clusterversion.Version) {
 	for _, e := range clusterversion.All {
-		all = append(all, e.Version)
+		if e.Version >= clusterversion.Oldest {
+			all = append(all, e.Version)
+		}
 	}
 	return append(all, clusterversion.ForTests)
 }()
@@ -35,21 +35,6 @@ func commandVersion(c shard.Command) clusterversion.Version {
 		return clusterversion.ForTests
 	}
 	return c.ClusterVersion()
-}
-
-// isTooNew reports whether an error refuses a command of version 6 at a node that may not have that version.
-func (ck *Checker) isTooNew(err error) bool { return ck.mayLack(clusterversion.V6, err) }
-
-// mayLack is isTooNew for any version.
-func (ck *Checker) mayLack(version clusterversion.Version, err error) bool {
-	return ck.versions.founded < version && errors.As(err, new(*shard.InvalidError)) &&
-		strings.Contains(err.Error(), "upgrade finalize")
-}
-
-// mayBeTooWide reports whether an error refuses a batch that may lie in more shards than versions before 8 allow.
-func (ck *Checker) mayBeTooWide(c *shard.Command, err error) bool {
-	return ck.versions.founded < clusterversion.V8 && len(c.Then) > shard.TransactionShardsMax &&
-		errors.As(err, new(*shard.InvalidError)) && strings.Contains(err.Error(), "has keys in more than")
 }
 
 // storeMinimum returns the cluster version in the format file on the node's disk.
@@ -80,8 +65,6 @@ func (n *Node) replaceBinary(binary clusterversion.Version) bool {
 func (n *Node) stop(reason error) {
 	var tooOld *clusterversion.TooOldError
 	switch {
-	case errors.As(reason, &tooOld) && n.binary == clusterversion.V1:
-		// The real binary of version 1 does not read the record, and goes on.
 	case n.cluster.founders > 0 && errors.Is(reason, catalog.ErrRemoved):
 		n.endRefused(reason)
 	case errors.As(reason, &tooOld), n.fromImage && (errors.As(reason, new(*clusterversion.OldStoreError)) || errors.Is(reason, node.ErrOutdatedStore)):
@@ -130,7 +113,7 @@ func (n *Nemesis) upgradeNodes() bool {
 
 // finalize asks a node to finalize the upgrade.
 func (n *Nemesis) finalize(at *Node) {
-	if at.Serving() && at.binary > clusterversion.V1 {
+	if at.Serving() {
 		at.node.Finalize(node.FinalizeOptions{}, func(f node.Finalization, err error) { n.event("finalization at %s: %+v, %v", at.Name, f, err) })
 	}
 }
@@ -142,36 +125,19 @@ func (n *Nemesis) restartWith(node *Node, binary clusterversion.Version) {
 	}
 }
 
-// completeUpgrade ends the random upgrades. It gives all nodes a binary with merges and large deletes, decommissions the lost ones, for
-// which a finalization would wait, and finalizes until that version is active. Faulty clocks need version 13.
-func (n *Nemesis) completeUpgrade() {
+// settleUpgrade ends the random upgrades, and gives a newer binary to the nodes that the cluster refuses.
+func (n *Nemesis) settleUpgrade() {
 	n.upgradeEnds = true
 	if n.stopped {
 		return
 	}
-	goal := clusterversion.V6
-	if n.faults.haveFaultyClocks() {
-		goal = clusterversion.V13
-	}
-	needed := max(goal, n.cluster.checker.versions.minimum) // a new disk may have got a binary that is refused
+	needed := n.cluster.checker.versions.minimum
 	for _, node := range n.cluster.nodes {
-		if node.binary >= needed || node == n.corruptNode {
-			continue
-		}
-		node.replaceBinary(max(needed, node.storeMinimum()))
-		n.restartAfter(node, n.cluster.loop.between(time.Millisecond, 200*time.Millisecond))
-	}
-	if n.cluster.checker.versions.active >= goal {
-		return
-	}
-	at := n.randomNode()
-	for _, id := range n.lostNodes {
-		if at.Serving() {
-			at.node.Catalog().SetNodeState(id, shard.Decommissioning, 0, func(router.NodeRecord, error) {})
+		if node.binary < needed && node != n.corruptNode {
+			node.replaceBinary(max(needed, node.storeMinimum()))
+			n.restartAfter(node, n.cluster.loop.between(time.Millisecond, 200*time.Millisecond))
 		}
 	}
-	n.finalize(at)
-	n.cluster.loop.After(200*time.Millisecond, "complete the upgrade", n.completeUpgrade)
 }
 
 // endUpgrade gives all nodes the newest binary. A finalization may be under way, or a request for one.

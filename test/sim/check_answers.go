@@ -95,13 +95,9 @@ func (c *MultiOp) failedAt() shard.Revision {
 	return c.Result.ReadAt
 }
 
-// checkFailedGuard checks a batch that its leader has answered as a read. Before cluster version 4 the result does not
-// name the revision of that read. That of a guarded write is true at the revision of the value that it has found, too.
+// checkFailedGuard checks a batch that its leader has answered as a read.
 func (ck *Checker) checkFailedGuard(c *MultiOp) {
 	at := c.Result.ReadAt
-	if at == 0 && len(c.Result.Results) == 1 {
-		at = c.Result.Results[0].Revision
-	}
 	want := ck.writes.model.batch(&c.Command, at+1).result
 	if want.Found || !sameResult(&shard.Result{Results: want.Results}, &shard.Result{Results: c.Result.Results}) {
 		ck.Fail("a guarded write that failed at revision %d contradicts the logs, which have %s: %v", at, formatResult(&want), c)

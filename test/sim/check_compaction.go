@@ -15,8 +15,6 @@ type compactionLog struct {
 	advanced shard.Revision  // the largest advance that was sent; revisions below it may be refused at once
 	// requested is the largest compaction that a client has sent. Clients may be refused below it at once.
 	requested shard.Revision
-	// unmarked says that the cluster has run below version 3, where nodes do not mark the retention's compactions.
-	unmarked bool
 }
 
 // checkRevisionRecord checks a record that a replica has stored: nothing in it decreases along the log.
@@ -30,17 +28,6 @@ func (ck *Checker) checkRevisionRecord(index uint64, value []byte) {
 		ck.Fail("the record of revisions goes from %+v to %+v: %v", l.record, next, err)
 	}
 	l.record, l.index = next, index
-}
-
-// noteUnmarkedCompactions is called for a new record of cutoffs. That counts the retention's compactions as requested
-// until every node has heard of version 3.
-func (ck *Checker) noteUnmarkedCompactions(value []byte) {
-	cutoffs, err := revision.DecodeCutoffs(value)
-	if err != nil {
-		ck.Fail("the record of cutoffs: %v", err)
-	}
-	l := &ck.compaction
-	l.requested = max(l.requested, min(cutoffs.Requested, l.record.Compacted))
 }
 
 // checkOracleAnswer checks the answer to a command, if the oracle serves its kind. before is what clients

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -30,9 +29,6 @@ func (w *Workload) checkCallerError(c *shard.Command, err error) {
 	case errors.Is(err, shard.ErrLeaseNotFound):
 		then, otherwise := c.PutLeases()
 		checker.check(checker.writes.leases.notFound(append(then, otherwise...)...))
-	case c.DeletesAll() && checker.isTooNew(err):
-	case c.ClusterVersion() == clusterversion.V11 && checker.mayLack(clusterversion.V11, err):
-	case checker.mayBeTooWide(c, err):
 	case errors.As(err, new(*shard.DiskFullError)):
 		w.RefusedFull++
 		if w.cluster.net.injected[FillDisks] == 0 || !c.StoresValue() {

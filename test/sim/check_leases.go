@@ -31,8 +31,6 @@ type leaseLog struct {
 	// onDelete is called for each key that the end of a lease deletes; may be nil.
 	onDelete func(key string, rev shard.Revision)
 
-	mayEndInPieces bool // as before cluster version 6
-
 	ended, keysDeleted int
 }
 
@@ -87,7 +85,7 @@ func (l *leaseLog) applyRecord(c *shard.Command, m *model, now time.Duration, in
 		if life != nil {
 			life.endingAt, life.removedAt = min(life.endingAt, now), now
 			l.ended++
-			if life.torn && !l.mayEndInPieces && !l.anEndWasSlow(now) {
+			if life.torn && !l.anEndWasSlow(now) {
 				return fmt.Errorf("keys of lease %v that belong together were deleted at several revisions", id)
 			}
 		}

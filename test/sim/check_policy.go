@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/kiloraft/kiloraft/access/auth"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -29,8 +28,6 @@ type policyLog struct {
 	returned, returnedOn uint64
 	lastOff              uint64 // the highest revision with authentication off
 	clockFailed          bool   // some node's clock has had a fault
-	// trustedClocks: some node has relied on clocks for its revisions, or has not exchanged sequence numbers.
-	trustedClocks bool
 	// By the name of the user that each change adds; see policyWorkload.
 	applied, refused map[string]bool
 }
@@ -46,9 +43,6 @@ func (ck *Checker) checkPolicyRecord(value []byte) {
 	record, err := catalog.DecodePolicyRecord(slices.Clone(value))
 	if ck.check(err); err != nil {
 		return
-	}
-	if ck.versions.active < clusterversion.V5 {
-		ck.Fail("the policy is written while cluster version %d is active", ck.versions.active)
 	}
 	before := p.record.Policy
 	for _, u := range record.Policy.Users {
@@ -98,7 +92,6 @@ func (ck *Checker) policyChangeRefused(name string, err error) {
 func (ck *Checker) checkPolicyCopy(n *Node) {
 	p := &ck.policy
 	p.clockFailed = p.clockFailed || (n.Up() && n.env.ClockError() != ClockError{})
-	p.trustedClocks = p.trustedClocks || (p.returned != 0 && n.Serving() && reliesOnClocks(n))
 	if p.returned == 0 || !n.Serving() || n.fromImage || n.outdated {
 		return
 	}
@@ -112,19 +105,9 @@ func (ck *Checker) checkPolicyCopy(n *Node) {
 	}
 }
 
-// reliesOnClocks reports whether a node exchanges no sequence numbers, and allocates revisions under a lease.
-func reliesOnClocks(n *Node) bool {
-	return n.node.ClusterVersions().Active < clusterversion.V13
-}
-
-// isShutOut reports whether a guest's deletion has returned, and authentication has been on ever since. After a fault
-// of a clock that promises nothing in a cluster that trusts them.
+// isShutOut reports whether a guest's deletion has returned, and authentication has been on ever since.
 func (ck *Checker) isShutOut(c *guestCall) bool {
-	p := &ck.policy
-	if c.guest.revokedIn <= p.lastOff || c.node.fromImage || c.node.outdated {
-		return false
-	}
-	return !p.clockFailed || !p.trustedClocks
+	return c.guest.revokedIn > ck.policy.lastOff && !c.node.fromImage && !c.node.outdated
 }
 
 // checkGuestWrote is called when a guest's write has been executed.

@@ -28,7 +28,6 @@ type versionLog struct {
 	record catalog.VersionRecord // the newest
 	// minimum and active are the highest that the cluster has had. It is founded before it has a record.
 	minimum, active clusterversion.Version
-	founded         clusterversion.Version
 	position        opPosition              // of the newest operation that was seen
 	registeredAt    map[shard.NodeID]uint64 // step of the loop; without removed nodes
 	raisedAt        map[shard.NodeID]uint64 // step at which the node's minimum last rose
@@ -43,21 +42,17 @@ func newVersionLog() versionLog {
 
 // found records the version at which the cluster was founded.
 func (v *versionLog) found(version clusterversion.Version) {
-	v.founded, v.minimum, v.active = version, version, version
+	v.minimum, v.active = version, version
 }
 
 // operationVersion returns the oldest version whose binary can apply a logged operation.
 func operationVersion(op []byte) clusterversion.Version {
-	const formatOfVersion1 = 4
 	var h machine.Header
 	var c shard.Command
 	if machine.DecodeOperation(op, &h, &c) != nil {
-		return clusterversion.V1 // the replica stops, which is reported
+		return clusterversion.Oldest // the replica stops, which is reported
 	}
-	if op[0] != formatOfVersion1 {
-		return max(clusterversion.V2, h.ClusterVersion, commandVersion(c))
-	}
-	return commandVersion(c)
+	return max(h.ClusterVersion, commandVersion(c))
 }
 
 // checkOperationVersion is called before a node applies an operation.
@@ -191,7 +186,7 @@ func (ck *Checker) checkClientError(err error) {
 	}
 }
 
-// checkDescriptorFormat checks that encoded has d as the clients of version 1 decode it.
+// checkDescriptorFormat checks that encoded has d as the clients of earlier releases decode it.
 func (ck *Checker) checkDescriptorFormat(where string, encoded []byte, d *shard.Descriptor) {
 	b := codec.AppendUvarints([]byte{1}, uint64(d.ID))
 	b = codec.AppendBytes(codec.AppendBytes(b, d.Span.Start), d.Span.End)
@@ -200,6 +195,6 @@ func (ck *Checker) checkDescriptorFormat(where string, encoded []byte, d *shard.
 		b = append(codec.AppendUvarints(b, uint64(r.ID), uint64(r.Node)), byte(r.Role))
 	}
 	if !bytes.Contains(encoded, codec.AppendBytes(nil, b)) {
-		ck.Fail("%s has a descriptor of shard %d that clients of version 1 cannot decode", where, d.ID)
+		ck.Fail("%s has a descriptor of shard %d that earlier clients cannot decode", where, d.ID)
 	}
 }

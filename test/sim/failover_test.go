@@ -74,8 +74,7 @@ var failovers = map[string]failover{
 		pauseMin: 5800 * ms, pauseMax: 6700 * ms},
 	"LongTimeoutAndFollowerOfEtcd": {fault: hang, members: true, follower: true, electionTimeout: 6 * time.Second,
 		pauseMin: 1300 * ms, pauseMax: 1800 * ms},
-	"MixedCluster": {fault: kill, binary: clusterversion.V11, electionTimeout: 6 * time.Second,
-		pauseMin: 1400 * ms, pauseMax: 3 * time.Second},
+	"MixedCluster": {fault: kill, binary: clusterversion.Oldest, electionTimeout: 6 * time.Second, pauseMax: 500 * ms},
 }
 
 func TestFailover(t *testing.T) {
@@ -128,7 +127,7 @@ func (f failover) check(s *Script, longest map[string]time.Duration) {
 		s.Require(pause <= f.pauseMax, "no %s has succeeded for %v", kind, pause)
 		longest[kind], worst = max(longest[kind], pause), max(worst, pause)
 	}
-	s.Require(f.binary != 0 || worst < meter.ttl*2/3, "the holder of a lease of %v has given it up", meter.ttl)
+	s.Require(worst < meter.ttl*2/3, "the holder of a lease of %v has given it up", meter.ttl)
 	s.Require(worst >= f.pauseMin, "the leaders were replaced after only %v", worst)
 	s.run.nemesis.Stop()
 }

@@ -3,13 +3,11 @@ package sim
 import (
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/access/limits"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/node/offline"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
@@ -37,27 +35,6 @@ func (u upgrade) awaitUserRate(rate uint64, nodes ...*Node) {
 	u.Until("the nodes have the limit", func() bool {
 		return !slices.ContainsFunc(nodes, func(n *Node) bool { return !n.Serving() || userRateIn(n.node.Limits().Current()) != rate })
 	})
-}
-
-// limitsAfterFinalize is an upgrade from the last version without limits. Until its end they are refused, and no store has a copy.
-func limitsAfterFinalize(u upgrade) {
-	called := u.nodes[0]
-	for _, upgraded := range [][]*Node{u.nodes[:2], u.nodes[2:]} {
-		u.roll(newBinary, upgraded...)
-		err := u.setUserRate(called, 1)
-		u.Require(errors.As(err, new(*shard.InvalidError)) && strings.Contains(err.Error(), "kiloraft upgrade finalize"), "a limit before the finalization: %v", err)
-	}
-	for _, n := range u.nodes {
-		copied, err := n.engine.LimitsCopy()
-		u.Require(len(copied) == 0 && err == nil, "%s has stored a copy: %x, %v", n.Name, copied, err)
-	}
-	u.roll(clusterversion.V6, called)
-	u.roll(newBinary, called)
-	u.finalize()
-	u.awaitLeaders()
-	u.Require(u.setUserRate(called, 1) == nil, "a limit is refused after the finalization")
-	u.awaitUserRate(1, u.nodes...)
-	u.requireNoWayBack(u.nodes[1])
 }
 
 // limitsWithoutMeta changes a limit while a node is down, and starts that node alone after it has caught up.

@@ -14,7 +14,7 @@ type Nemesis struct {
 	workload           *Workload
 	stopped            bool
 	changesOnly        bool // no faults but splits, moves and merges begin
-	upgradeEnds        bool // see completeUpgrade
+	upgradeEnds        bool // see settleUpgrade
 	nextCrashAfterSend time.Duration
 	nextClockFault     time.Duration
 	nextInterruption   time.Duration
@@ -84,9 +84,6 @@ func (n *Nemesis) Start() {
 	}
 	if n.faults.haveFaultyClocks() {
 		n.workload.startBackups()
-		if n.faults.Has(UpgradeNodes) {
-			l.After(l.between(0, 2*time.Second), "complete the upgrade", n.completeUpgrade)
-		}
 	}
 	n.every(2*time.Second, "check content", n.checkContent)
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/transporttest"
@@ -83,7 +82,7 @@ func (n *Nemesis) setClockRate(node *Node, ratePPM int64, d time.Duration) {
 // needs a quorum.
 func (n *Nemesis) clockVictim() *Node {
 	c := n.cluster
-	if c.mayTrustClocks() || (c.loop.now < n.nextClockFault && c.loop.rand.IntN(16) > 0) {
+	if c.loop.now < n.nextClockFault && c.loop.rand.IntN(16) > 0 {
 		return nil
 	}
 	id := shard.MetaID
@@ -92,13 +91,6 @@ func (n *Nemesis) clockVictim() *Node {
 	}
 	leader, _ := c.leaderOf(id)
 	return leader
-}
-
-// mayTrustClocks reports whether a node may still serve reads under a lease, as all do before cluster version 13.
-func (c *Cluster) mayTrustClocks() bool {
-	return c.checker.versions.founded < clusterversion.V13 && slices.ContainsFunc(c.nodes, func(n *Node) bool {
-		return !n.Serving() || n.node.ClusterVersions().Active < clusterversion.V13
-	})
 }
 
 // linksTo returns the links from all other nodes to one.

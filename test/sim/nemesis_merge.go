@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -24,7 +23,7 @@ const mergesMax = 16
 // lacksBorder reports whether a run needs more merges, and has no neighbours left that are on the same nodes. A split makes some.
 func (n *Nemesis) lacksBorder() bool {
 	all, ck := n.cluster.shards(), n.cluster.checker
-	if !n.faults.Has(MergeShards) || ck.versions.active < clusterversion.V6 || len(ck.merges.absorbed) >= mergesMin || n.activeSplits > 0 {
+	if !n.faults.Has(MergeShards) || len(ck.merges.absorbed) >= mergesMin || n.activeSplits > 0 {
 		return false
 	}
 	for i := firstUserShard + 1; i < len(all); i++ {
@@ -38,7 +37,7 @@ func (n *Nemesis) lacksBorder() bool {
 // mergeSoonAt may take back a split before all nodes have applied it, and before placement moves the child away.
 func (n *Nemesis) mergeSoonAt(key []byte) {
 	c := n.cluster
-	if !n.faults.Has(MergeShards) || c.checker.versions.active < clusterversion.V6 || c.loop.rand.IntN(4) > 0 && !n.changesOnly {
+	if !n.faults.Has(MergeShards) || c.loop.rand.IntN(4) > 0 && !n.changesOnly {
 		return
 	}
 	c.loop.After(c.loop.between(0, 100*time.Millisecond), "merge", func() {
@@ -51,9 +50,6 @@ func (n *Nemesis) mergeSoonAt(key []byte) {
 // mergeShards asks for a merge at a random border. Mostly that is one whose shards can merge as they are.
 func (n *Nemesis) mergeShards() bool {
 	l, all := n.cluster.loop, n.cluster.shards()
-	if n.cluster.checker.versions.active < clusterversion.V6 && l.rand.IntN(10) > 0 { // a few are sent, and must be refused
-		return false
-	}
 	anyBorder := l.rand.IntN(8) == 0
 	for _, i := range l.rand.Perm(len(all)) {
 		if i > firstUserShard && (anyBorder || all[i-1].CheckMerge(&all[i]) == nil) {
@@ -66,7 +62,7 @@ func (n *Nemesis) mergeShards() bool {
 // mergeAt makes one request about a border, at a random node. Mostly it is for the merge, to left or to placement. Otherwise it keeps the border, or frees it.
 func (n *Nemesis) mergeAt(key []byte) bool {
 	l, contact := n.cluster.loop, n.randomNode()
-	if !contact.Serving() || contact.binary < clusterversion.V6 || len(n.cluster.checker.merges.absorbed) >= mergesMax {
+	if !contact.Serving() || len(n.cluster.checker.merges.absorbed) >= mergesMax {
 		return false
 	}
 	left, right := n.cluster.neighboursAt(key)
@@ -96,7 +92,7 @@ func (n *Nemesis) mergeAt(key []byte) bool {
 // mayAskPlacement reports whether the nemesis may ask for a merge as `kiloraft shard merge` does. Placement may move replicas for it.
 func (n *Nemesis) mayAskPlacement() bool {
 	c := n.cluster
-	return c.checker.versions.active >= clusterversion.V6 && (n.faults.Has(RequestPlacement) || len(c.nodes) <= replicationFactor)
+	return n.faults.Has(RequestPlacement) || len(c.nodes) <= replicationFactor
 }
 
 // neighboursAt returns copies of the newest descriptors on both sides of a border in the user keyspace.
@@ -124,7 +120,7 @@ func (n *Nemesis) requestMerge(contact *Node, cmd shard.Command, done func(error
 // checkMergeAnswer checks the answer to a merge. merged is the encoded descriptor.
 func (n *Nemesis) checkMergeAnswer(asked *shard.MergeCommand, merged []byte, err error) {
 	ck := n.cluster.checker
-	if errors.As(err, new(*shard.InvalidError)) && !ck.isTooNew(err) {
+	if errors.As(err, new(*shard.InvalidError)) {
 		ck.Fail("merge %v was refused as invalid: %v", asked.ID, err)
 	}
 	if merge := ck.merges.begun[asked.ID]; merge != nil && errors.As(err, new(*shard.NotReadyError)) && strings.Contains(err.Error(), "was aborted") {

@@ -25,7 +25,7 @@ const outdatedLifetime = time.Second
 // rollBackDisk takes an image of a random node's disk, to which the node may go back later.
 func (n *Nemesis) rollBackDisk() bool {
 	l, victim := n.cluster.loop, n.randomNode()
-	if !victim.Serving() || !victim.engine.Gate().IsActive(clusterversion.V3) || victim == n.corruptNode {
+	if !victim.Serving() || victim == n.corruptNode {
 		return false
 	}
 	env, engine, image := victim.env, victim.engine, victim.disk.mem.CrashClone(vfs.CrashCloneCfg{})

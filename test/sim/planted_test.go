@@ -173,7 +173,6 @@ var plantedBugs = []struct {
 	{planted.FiveMembersThreeVoters, 1, "the list claims no more than shards have", "is listed as a voter", "",
 		"FiveMembersSurviveTheLossOfTwo"},
 	{planted.SentBeforeGate, 1, "nothing new before it is active", tooNew, "", "RollForwardAndBack"},
-	{planted.NewestEncoding, 1, "nothing new before it is active", tooNew, "", "SnapshotBothWays"},
 	{planted.ClientPassesGate, 1, "nothing new before it is active", tooNew, "", "OldLeaderNewFollowers"},
 	{planted.ApplyReadsGate, 3, "replicas are equal", "differs at index", "", "LeaderLostBetweenPhases"},
 	{planted.NewDescriptorToClient, 1, "old clients keep working", "cannot decode|does not decode", "", "OldClientAfterFinalize"},

@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/access/auth"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/node/offline"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
@@ -363,31 +362,6 @@ func largestPolicy(u upgrade) {
 	err := u.beginChange(called, auth.Root, addHash("more", 200))()
 	u.Require(errors.Is(err, auth.ErrTooLarge), "a change beyond the limit returns %v", err)
 	u.restart(called, called.binary)
-}
-
-// usersAfterFinalize is an upgrade from the last version without users. Until its end a node stores nothing about them, and serves
-// without the meta shard.
-func usersAfterFinalize(u upgrade) {
-	called := u.nodes[0]
-	u.roll(newBinary, u.nodes[:2]...)
-	err := u.beginChange(called, auth.Root, u.enable())()
-	u.Require(status.Code(err) == codes.FailedPrecondition && strings.Contains(err.Error(), "kiloraft upgrade finalize"), "a change beside an old node returns %v", err)
-	u.restart(u.nodes[2], newBinary)
-	u.Until("the node has started", u.nodes[2].Serving)
-	u.Require(hasValidCopy(u.nodes[2]), "an upgraded node waits for the meta shard")
-	requireCopies := func(want bool) {
-		u.Sleep(2 * time.Second)
-		for _, n := range u.nodes {
-			_, stored, err := n.engine.PolicyCopy()
-			u.Require(stored == want && err == nil, "%s has stored a copy: %v, %v", n.Name, stored, err)
-		}
-	}
-	requireCopies(false)
-	u.roll(clusterversion.V4, called)
-	u.roll(newBinary, called)
-	u.finalize()
-	requireCopies(true)
-	u.requireChange(called, u.enable())
 }
 
 func (u upgrade) enable() func(*auth.Policy) error { return u.run.policy.enable() }

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
@@ -26,7 +25,6 @@ var restoreScenarios = map[string]func(*restorer){
 	"OldWatcherIsTold":         oldWatcherIsTold,
 	"WriteBeforeRestore":       writeBeforeRestore,
 	"RestoreUnderFaults":       restoreUnderFaults,
-	"RestoreAfterFinalize":     restoreAfterFinalize,
 }
 
 func restoreConfig(t *testing.T, seed uint64, scenario string) (Config, bool) {
@@ -35,12 +33,9 @@ func restoreConfig(t *testing.T, seed uint64, scenario string) (Config, bool) {
 	cfg.Nodes, cfg.Bootstrap = 3, new(false)
 	cfg.Workload = &WorkloadConfig{Clients: 2, Keys: 24, ValueBytes: 40, Think: 100 * time.Millisecond, RawClientInterval: 1000 * time.Hour, Transactions: 20}
 	cfg.Scenario = Scripted(func(s *Script) { script(newRestorer(s)) })
-	switch scenario {
-	case "RestoreUnderFaults":
+	if scenario == "RestoreUnderFaults" {
 		cfg.Nodes, cfg.Faults = 4, new(FaultsOf(CrashNode, CrashAfterSend, PartitionNodes, PartitionClient, DropFrames, DuplicateFrames, DelayFrames,
 			PauseNode, BreakStreams, SlowDisk, SlowRounds, TransferLeader, MoveReplica, SplitShard))
-	case "RestoreAfterFinalize":
-		cfg.Binaries = []clusterversion.Version{clusterversion.V5}
 	}
 	return cfg, ok
 }
@@ -199,20 +194,6 @@ func restoreUnderFaults(r *restorer) {
 	r.run.nemesis.Start()
 	r.begin()
 	r.fill(func() { r.Sleep(100 * time.Millisecond) })
-	r.end()
-}
-
-// restoreAfterFinalize sends the commands to a cluster at version 5, beside an old node and without one.
-func restoreAfterFinalize(r *restorer) {
-	for _, nodes := range [][]*Node{r.nodes[:2], r.nodes[2:]} {
-		r.roll(newBinary, nodes...)
-		r.requireRefusal(r.sendBegin(), "upgrade finalize")
-		r.requireRefusal(r.sendRows(r.rows), "upgrade finalize")
-		r.requireRefusal(r.sendEnd(), "upgrade finalize")
-	}
-	r.finalize()
-	r.begin()
-	r.fill(func() {})
 	r.end()
 }
 

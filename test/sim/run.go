@@ -320,7 +320,7 @@ func newRunOn(loop *Loop, cfg Config) (*run, error) {
 	r.cluster.diskWait = []time.Duration{0, 300 * time.Microsecond, 20 * time.Millisecond}[cfg.Seed%3]
 	r.workload = NewWorkload(r.cluster, workload)
 	if cfg.WideLeases {
-		r.workload.enableWideLeases(faults)
+		r.workload.enableWideLeases()
 	}
 	r.cluster.hasPolicy, r.policy = cfg.Policy, &policyWorkload{workload: r.workload}
 	r.nemesis = NewNemesis(r.cluster, faults, r.workload)
@@ -426,7 +426,7 @@ func (r *run) work() error {
 func (r *run) completeChanges() error {
 	enough := func() bool { return r.missingChanges() == "" }
 	if r.nemesis.faults.Has(UpgradeNodes) {
-		r.nemesis.completeUpgrade()
+		r.nemesis.settleUpgrade()
 	}
 	ok, err := r.runFor(faultsExtension, enough)
 	r.mergesUnderFaults = len(r.checker.merges.absorbed)

@@ -277,27 +277,6 @@ func (o *oldOracle) revokesUser() {
 	o.cluster.setSetting(catalog.PlacementPaused, "false")
 }
 
-// vouchersAfterFinalize writes through every node at each stage of an upgrade. An older binary must get no voucher.
-func vouchersAfterFinalize(u upgrade) {
-	writeThroughAll := func() {
-		for _, n := range u.nodes {
-			over := false
-			putOf(u.run.workload.keys[0])(u.run.workload.clientAt(n), func() { over = true })
-			u.Until("the put returns", func() bool { return over })
-		}
-	}
-	u.roll(newBinary, u.nodes[1:]...)
-	u.leadAll(u.nodes[0])
-	writeThroughAll()
-	u.roll(newBinary, u.nodes[0])
-	writeThroughAll()
-	u.Require(u.net.vouchers == 0, "a node gets a voucher before the finalization")
-	u.finalize()
-	u.Sleep(time.Second)
-	writeThroughAll()
-	u.Require(u.net.vouchers > 0, "no write has a voucher after the finalization")
-}
-
 // A client sends puts to one shard without waiting, as MultiPut does. Meanwhile the oracle leaves the shard's node, so
 // the later puts need no roll call there, and the earlier ones still wait for theirs.
 func TestPutsKeepTheirOrderWhileTheOracleMoves(t *testing.T) {

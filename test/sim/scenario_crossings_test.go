@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
@@ -18,9 +17,6 @@ var crossingScenarios = addScripts(map[string]scripted{
 	"PostponedSplitSurvives":  {postponedSplitSurvives, oneShard(nil)},
 	"SplitsFollowTheLoad":     {splitsFollowTheLoad, oneShard(nil)},
 	"AddedNodeEndsPostponing": {addedNodeEndsPostponing, oneShard(withMembers(4, 3))},
-	"JoinedAfterFinalize": {joinedAfterFinalize, oneShard(func(cfg *Config) {
-		cfg.Binaries = []clusterversion.Version{clusterversion.V13}
-	})},
 })
 
 func TestCrossingScenarios(t *testing.T) {
@@ -219,16 +215,4 @@ func addedNodeEndsPostponing(s *Script) {
 	})
 	l.transactUntilQuartered()
 	l.requireNoChange("transactions on four nodes", func() { l.transactFor(6 * time.Second) })
-}
-
-// joinedAfterFinalize splits as the last release does until the upgrade is finalized.
-func joinedAfterFinalize(s *Script) {
-	l := newLedger(s)
-	l.transactUntilQuartered()
-	l.roll(newBinary, l.nodes[1:]...)
-	l.Sleep(3 * time.Second)
-	l.requireNoChange("transactions in a mixed cluster", func() { l.transactFor(5 * time.Second) })
-	l.roll(newBinary, l.nodes[0])
-	l.finalize()
-	l.transactUntilWhole()
 }

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/quarantine"
@@ -25,10 +24,6 @@ var damageScenarios = addScripts(map[string]scripted{
 	"DamageWhileNodeIsDown": {script: damageWhileNodeIsDown, adjust: withDamage(3)},
 	"DamagedLeaderIsLost":   {script: damagedLeaderIsLost, adjust: withDamage(3)},
 	"DamageRecurs":          {script: damageRecurs, adjust: withDamage(3)},
-	"DamageInUpgrade": {script: damageInUpgrade, adjust: func(cfg *Config) {
-		withDamage(3)(cfg)
-		cfg.Binaries = []clusterversion.Version{clusterversion.V8}
-	}},
 })
 
 func TestDamageScenarios(t *testing.T) {
@@ -309,19 +304,5 @@ func damagedLeaderIsLost(s *Script) {
 	x.grow(x.keys + 1)
 	x.holders[0].Start()
 	x.Sleep(3 * time.Second)
-	x.untilRebuilt()
-}
-
-// damageInUpgrade: a quarantine holds before the finalization, and is stored only after it.
-func damageInUpgrade(s *Script) {
-	x := newDamage(s, tenantKey(1))
-	x.roll(clusterversion.V9, x.nodes...)
-	victim := x.otherNode(x.leader())
-	stored := func() bool { record, _ := victim.engine.Quarantine(); return record != nil }
-	x.flip(victim)
-	x.requireWithheld(victim)
-	x.Require(!stored(), "the quarantine is stored before the finalization")
-	x.Require(x.askToFinalize() == nil, "the finalization is refused")
-	x.Until("the quarantine is stored", stored)
 	x.untilRebuilt()
 }

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
@@ -19,10 +18,6 @@ var fullDiskScenarios = addScripts(map[string]scripted{
 	"OneFullDisk":        {script: oneFullDisk, adjust: noLoad},
 	"ReturnToATightDisk": {script: returnToATightDisk, adjust: oneShard(nil)},
 	"FullDiskIsReplaced": {script: fullDiskIsReplaced, adjust: func(cfg *Config) { noLoad(cfg); cfg.Nodes = 4 }},
-	"FullDiskInUpgrade": {script: fullDiskInUpgrade, adjust: func(cfg *Config) {
-		noLoad(cfg)
-		cfg.Binaries = []clusterversion.Version{clusterversion.V7}
-	}},
 })
 
 func TestFullDiskScenarios(t *testing.T) {
@@ -135,18 +130,6 @@ func fullDiskIsReplaced(s *Script) {
 	x.Until("the node has no replicas", func() bool { return len(full.node.Store().Replicas()) == 0 })
 	x.expect("the replicas have moved", true, true)
 	full.disk.free.Store(roomyBytes)
-}
-
-// fullDiskInUpgrade: a full disk refuses all values until the finalization.
-func fullDiskInUpgrade(s *Script) {
-	x := newDiskUser(s)
-	x.roll(newBinary, x.nodes...)
-	x.setFree(reserveBytes)
-	x.expect("before the finalization", false, false)
-	x.finalize()
-	x.setFree(reserveBytes)
-	x.expect("after it", true, true)
-	x.setFree(roomyBytes)
 }
 
 // returnToATightDisk: a shard of mostly old versions, far below split.size, does not fit on the disk of a node that

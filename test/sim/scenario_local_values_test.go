@@ -23,7 +23,7 @@ var localValueScripts = addScripts(map[string]scripted{
 	}},
 	"WatchThroughUpgrade": {watchThroughUpgrade, func(cfg *Config) {
 		largeValues(cfg)
-		cfg.Binaries = []clusterversion.Version{clusterversion.V12}
+		cfg.Binaries = []clusterversion.Version{oldBinary}
 	}},
 })
 
@@ -181,14 +181,13 @@ func laggingWatchFallsBack(s *Script) {
 	}
 }
 
-// A subscription from before the finalization begins to use the replica afterward.
+// A subscription uses the replica before the finalization and after it.
 func watchThroughUpgrade(s *Script) {
 	x := newFollowerWatch(s)
 	x.roll(newBinary, x.nodes...)
 	x.leadAll(x.nodes[0])
 	x.begin()
-	_, localBytes, _ := x.observe(2 * time.Second)
-	x.Require(localBytes == 0, "values are omitted before the finalization")
+	x.requireLocal("before the finalization")
 	x.finalize()
 	x.requireLocal("after the finalization")
 }

@@ -9,23 +9,15 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// sharedLeaseEnds puts keys with one lease, as Kubernetes does with its events. Once the upgrade is finalized a node asks for
+// sharedLeaseEnds puts keys with one lease, as Kubernetes does with its events. A node asks for
 // the lease once, and still learns of its end: from the leader that has ended it, and from that one's successor.
 func sharedLeaseEnds(u upgrade) {
 	const puts = 10
 	s := sharedLease{upgrade: u, id: 1 << 40}
-	u.roll(newBinary, u.nodes[1:]...)
 	u.setPaused("true")
 	u.leadAll(u.nodes[0])
 	s.leadMeta(u.nodes[1])
 	s.change(shard.KindGrant)
-	asked := s.questionsFor(puts)
-	u.Require(asked >= puts, "beside an old node, %d puts have asked %v times", puts, asked)
-
-	u.roll(newBinary, u.nodes[0])
-	u.finalize()
-	u.leadAll(u.nodes[0])
-	s.leadMeta(u.nodes[1])
 	for _, next := range u.nodes[1:] {
 		asked := s.questionsFor(puts)
 		u.Require(asked <= 2, "%d puts have asked %v times", puts, asked)

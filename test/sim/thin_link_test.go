@@ -25,7 +25,7 @@ var thinLinkCases = map[string]thinLinkCase{
 	"OneNode":      {narrowed: 1, found: true},
 	"AllNodes":     {narrowed: 3},
 	"CatchUp":      {narrowed: 1, absent: true},
-	"MixedCluster": {narrowed: 1, binary: clusterversion.V13},
+	"MixedCluster": {narrowed: 1, binary: clusterversion.Oldest, found: true},
 }
 
 const (

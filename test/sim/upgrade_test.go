@@ -20,9 +20,9 @@ import (
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
-// The binaries of the scenarios differ in the format of operations, in a command, and in how puts are applied.
+// The binaries of the scenarios differ in a command, and in how puts are applied.
 const (
-	oldBinary = clusterversion.V1
+	oldBinary = clusterversion.Oldest
 	newBinary = clusterversion.ForTests
 )
 
@@ -42,25 +42,25 @@ var upgradeScenarios = map[string]upgradeScenario{
 		cfg.Workload.ValueBytes, cfg.Workload.Keys, cfg.Workload.Transactions, cfg.Workload.LeaseInterval = 2<<10, 24, 20, 100*time.Millisecond
 	}},
 	"CheckpointsAndQuietWatches": {checkpointsAndQuietWatches, func(cfg *Config) {
-		cfg.Binaries, cfg.GC = []clusterversion.Version{clusterversion.V2}, &GCConfig{Retention: time.Second, VersionsPerSecond: 50_000}
+		cfg.GC = &GCConfig{Retention: time.Second, VersionsPerSecond: 50_000}
 		cfg.UserShards, cfg.Workload.LeaseInterval, cfg.Workload.Watchers = 1, 500*time.Millisecond, 1
 		cfg.Workload.BasicOpsOnly, cfg.Workload.Concurrent = true, 1 // no client asks for a compaction
 	}},
 	"SharedLeaseEnds": {sharedLeaseEnds, func(cfg *Config) {
-		cfg.Binaries, cfg.UserShards, cfg.Workload.Concurrent = []clusterversion.Version{clusterversion.V3}, 1, 0
+		cfg.Binaries, cfg.UserShards, cfg.Workload.Concurrent = []clusterversion.Version{newBinary}, 1, 0
 		cfg.Workload.RawClientInterval = 1000 * time.Hour // scans would find keys that the workload has not written
 	}},
-	"BundlesAfterFinalize": {bundlesAfterFinalize, func(cfg *Config) {
-		cfg.Binaries, cfg.Workload.Keys, cfg.Workload.Transactions, cfg.Workload.Watchers = []clusterversion.Version{clusterversion.V3}, 24, 20, 1
+	"BundlesThroughUpgrade": {bundlesThroughUpgrade, func(cfg *Config) {
+		cfg.Workload.Keys, cfg.Workload.Transactions, cfg.Workload.Watchers = 24, 20, 1
 	}},
-	"UsersAfterFinalize":     {usersAfterFinalize, func(cfg *Config) { cfg.Binaries, cfg.Policy = []clusterversion.Version{clusterversion.V4}, true }},
-	"GoesBackDuringFinalize": {script: goesBackDuringFinalize},
+	"TokensThroughUpgrade":        {tokensThroughUpgrade, withMembers(3, 1)},
+	"RecordFollowsMigratedStores": {script: recordFollowsMigratedStores},
+	"GoesBackDuringFinalize":      {script: goesBackDuringFinalize},
 	"OldNodeJoinsDuringFinalize": {oldNodeJoinsDuringFinalize, func(cfg *Config) {
 		cfg.Nodes, cfg.Bootstrap = 5, new(true)
 	}},
-	"LimitsAfterFinalize": {limitsAfterFinalize, func(cfg *Config) { cfg.Binaries = []clusterversion.Version{clusterversion.V6} }},
-	"LimitsWithoutMeta":   {limitsWithoutMeta, func(cfg *Config) { cfg.Binaries = []clusterversion.Version{newBinary} }},
-	"RecoverKeepsLimits":  {recoverKeepsLimits, func(cfg *Config) { cfg.Binaries = []clusterversion.Version{newBinary} }},
+	"LimitsWithoutMeta":  {limitsWithoutMeta, func(cfg *Config) { cfg.Binaries = []clusterversion.Version{newBinary} }},
+	"RecoverKeepsLimits": {recoverKeepsLimits, func(cfg *Config) { cfg.Binaries = []clusterversion.Version{newBinary} }},
 
 	"LeaderLostBetweenPhases":      {script: leaderLostBetweenPhases},
 	"CrashBeforeRatchet":           {script: crashBeforeRatchet},
@@ -73,19 +73,6 @@ var upgradeScenarios = map[string]upgradeScenario{
 	"RefusedStoreFinalizesNothing": {script: refusedStoreFinalizesNothing},
 	"MixedFounders": {mixedFounders, func(cfg *Config) {
 		cfg.Bootstrap, cfg.FoundedByList, cfg.Binaries = new(true), true, []clusterversion.Version{newBinary, oldBinary, newBinary}
-	}},
-	"LongBatchesAfterFinalize": {longBatchesAfterFinalize, func(cfg *Config) {
-		cfg.Binaries = []clusterversion.Version{clusterversion.V10}
-	}},
-	"TokensAfterFinalize": {tokensAfterFinalize, func(cfg *Config) {
-		withMembers(3, 1)(cfg)
-		cfg.Binaries = []clusterversion.Version{clusterversion.V12}
-	}},
-	"JoinFlagsAfterFinalize": {joinFlagsAfterFinalize, func(cfg *Config) {
-		cfg.Bootstrap, cfg.Binaries = new(true), []clusterversion.Version{clusterversion.V12}
-	}},
-	"VouchersAfterFinalize": {vouchersAfterFinalize, func(cfg *Config) {
-		cfg.Binaries = []clusterversion.Version{clusterversion.V13}
 	}},
 	"TooOldBinaryEnds": {tooOldBinaryEnds, func(cfg *Config) { cfg.Binaries = []clusterversion.Version{clusterversion.Newest} }},
 }
@@ -153,26 +140,8 @@ func oldLeaderNewFollowers(u upgrade) {
 		u.Sleep(2 * time.Second)
 		u.requireFuturePut("upgrade finalize")
 	}
-	u.requireRefusedFinalization("node 1 (n1:7400) runs Kiloraft sim, which supports cluster versions up to 1")
+	u.requireRefusedFinalization("node 1 (n1:7400) runs Kiloraft sim, which supports cluster versions up to 14")
 	u.setPaused("false")
-}
-
-// longBatchesAfterFinalize sends a long batch to a new leader with an old follower, and one after the finalization.
-func longBatchesAfterFinalize(u upgrade) {
-	send := func(want Outcome) {
-		wc := u.run.workload.clients[0]
-		op := wc.runMultiOp(wc.longBatch(), patientTimeout, 0, func() {})
-		u.Until("the batch has ended", func() bool { return op.Outcome != pending })
-		u.Require(op.Outcome == want, "the batch has outcome %d, want %d", op.Outcome, want)
-	}
-	u.roll(newBinary, u.nodes[1:]...)
-	u.setPaused("true")
-	u.leadAll(u.nodes[1])
-	send(refused)
-	u.setPaused("false")
-	u.roll(newBinary, u.nodes[0])
-	u.finalize()
-	send(done)
 }
 
 // snapshotBothWays lets a new node get a snapshot from an old one, and an old node from a new one.
@@ -211,10 +180,10 @@ func (u upgrade) crashWithLog(n *Node, id shard.ID) (last uint64) {
 	return last
 }
 
-// checkpointsAndQuietWatches passes a lease's checkpoint and a snapshot to a node of version 2, and to the same node after the
-// finalization. Only then do the stores have records of version 3, and a watch of a quiet key begins below the GC threshold.
+// checkpointsAndQuietWatches passes a lease's checkpoint and a snapshot to an older node, and to the same node after the
+// finalization. The stores have the records with which a watch of a quiet key begins below the GC threshold.
 func checkpointsAndQuietWatches(u upgrade) {
-	const id, lease, ttl, flagOfVersion3 = shard.MetaID + 1, 1 << 40, time.Hour, 1 << 2
+	const id, lease, ttl, checkpointFlag = shard.MetaID + 1, 1 << 40, time.Hour, 1 << 2
 	late, sender, k := u.nodes[0], u.nodes[1], u.run.workload.clients[0]
 	ask := func(kind shard.Kind) []shard.Lease {
 		var res shard.LeaseResult
@@ -255,18 +224,35 @@ func checkpointsAndQuietWatches(u upgrade) {
 		for _, n := range u.nodes {
 			v := n.engine.NewView()
 			record, _, found, err := v.Get(binary.BigEndian.AppendUint64([]byte("\x01lease/"), lease), shard.MaxRevision)
-			u.Require(found && (record[1]&flagOfVersion3 != 0) == finalized, "%s has the lease's record %x: %v", n.Name, record, err)
+			u.Require(found && record[1]&checkpointFlag != 0, "%s has the lease's record %x: %v", n.Name, record, err)
 			collected, err := n.engine.Collected(id)
-			u.Require(errors.Join(err, v.Close()) == nil && (collected != nil) == finalized, "%s has the summary %+v: %v", n.Name, collected, err)
+			u.Require(errors.Join(err, v.Close()) == nil && collected != nil, "%s has the summary %+v: %v", n.Name, collected, err)
 		}
 		x := k.watch(quiet, func() {})
 		x.requestProgress(u.run.workload.observed.newestRevision())
 		u.Until("the watch is answered", func() bool { return x.ended || x.closed >= x.progress })
-		u.Require(x.ended != finalized, "finalized: %v; the quiet watch has ended: %v", finalized, x.ended)
+		u.Require(!x.ended, "the quiet watch has ended; finalized: %v", finalized)
 	}
 	u.run.checker.writes.leases.revokes[lease]++
 	ask(shard.KindRevoke)
 	u.setPaused("false")
+}
+
+// recordFollowsMigratedStores begins as a cluster does whose stores were migrated: they are at the oldest version, and
+// the meta shard's record is not. A quorum raises the record, which a finalization could not do.
+func recordFollowsMigratedStores(u upgrade) {
+	late := u.nodes[2]
+	late.Crash(true, 0)
+	u.Require(u.versions.record.Active < oldBinary, "the record is at version %d from the start", u.versions.record.Active)
+	for _, n := range u.nodes[:2] {
+		u.restart(n, newBinary)
+	}
+	u.Until("the record has followed", func() bool { return u.versions.record.Active == oldBinary })
+	u.Require(u.versions.record.Minimum == oldBinary, "the minimum has risen to %d", u.versions.record.Minimum)
+	u.restart(late, newBinary)
+	u.awaitLeaders()
+	u.Sleep(time.Second)
+	u.finalize()
 }
 
 func finalizeWithNodeDown(u upgrade) {
@@ -311,7 +297,7 @@ func oldNodeJoinsDuringFinalize(u upgrade) {
 
 	fresh.Start()
 	u.Until("an old binary is refused", func() bool { return fresh.refusal != nil })
-	u.Require(fresh.ID == 0 && strings.Contains(fresh.refusal.Error(), "versions up to 1 (Kiloraft 0.1.0), and the cluster was finalized at version 1000"), "node %d: %v", fresh.ID, fresh.refusal)
+	u.Require(fresh.ID == 0 && strings.Contains(fresh.refusal.Error(), "versions up to 14 (Kiloraft 0.14.0), and the cluster was finalized at version 1000"), "node %d: %v", fresh.ID, fresh.refusal)
 	u.restart(fresh, newBinary)
 	u.Until("the new node has registered", func() bool { return u.versions.registeredAt[fresh.ID] > 0 })
 	releaseSlow()
@@ -390,7 +376,7 @@ func oldDiskImageReturns(u upgrade) {
 	n.Start()
 }
 
-// diskGoesBackAfterFinalize rolls a store back whose running start is from before version 3, and so in no lineage.
+// diskGoesBackAfterFinalize rolls a store back whose running start is from before the finalization.
 func diskGoesBackAfterFinalize(u upgrade) {
 	u.roll(newBinary, u.nodes...)
 	u.finalize()
@@ -445,7 +431,7 @@ func recoverOlderRecord(u upgrade) {
 	u.roll(newBinary, u.nodes...)
 	u.finalize()
 	u.nodes[0].node.Router().Do(shard.Command{Kind: shard.KindDelete, Key: catalog.VersionKey()}, scriptTimeout, func(shard.Result, error) {})
-	u.Until("the record is lost", func() bool { return u.versions.record.Minimum == oldBinary })
+	u.Until("the record is lost", func() bool { return u.versions.record.Minimum < oldBinary })
 	u.requireFuturePut("")
 	u.Until("the record is back", func() bool { return u.versions.record.Active == newBinary })
 }
@@ -469,7 +455,7 @@ func recoveredBesideOldNode(u upgrade) {
 	u.setPaused("false")
 }
 
-// refusedStoreFinalizesNothing starts a raised store whose registration a cluster at version 1 refuses. That
+// refusedStoreFinalizesNothing starts a raised store whose registration an older cluster refuses. That
 // happens when the other stores were restored from images.
 func refusedStoreFinalizesNothing(u upgrade) {
 	n := u.nodes[2]

@@ -60,16 +60,14 @@ func unsupportedLeaderCloses(s *Script) {
 	}
 }
 
-// bundlesAfterFinalize watches all keys through an upgrade. Nodes say nothing of bundles before the finalization. Afterwards they
-// answer for the subscriptions that begin then, beside those that began before.
-func bundlesAfterFinalize(u upgrade) {
+// bundlesThroughUpgrade watches all keys through an upgrade and a split. Nodes answer for their subscriptions together.
+func bundlesThroughUpgrade(u upgrade) {
 	u.run.workload.clients[0].watch(router.WatchOptions{Span: shard.UserSpan()}, func() {}).scheduleProgress()
 	u.roll(newBinary, u.nodes...)
-	u.Sleep(time.Second)
-	u.Require(u.net.bundleResponses == 0, "%d responses speak of bundles before the finalization", u.net.bundleResponses)
 	u.finalize()
 	u.Sleep(time.Second)
 	u.run.nemesis.splitShard()
 	u.leadAll(u.nodes[0])
-	u.Until("nodes answer for bundles", func() bool { return u.net.bundleAnswers >= 10 })
+	before := u.net.bundleAnswers
+	u.Until("nodes answer for bundles", func() bool { return u.net.bundleAnswers >= before+10 })
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -22,9 +21,7 @@ func (w *Workload) scheduleLargeDelete() {
 		if w.stopped {
 			return
 		}
-		// Before version 6 a few are sent, and must be refused.
-		ck := w.cluster.checker
-		if ck.writes.sweeps.deletes < largeDeletesMax && (ck.versions.active >= clusterversion.V6 || l.rand.IntN(4) == 0) {
+		if w.cluster.checker.writes.sweeps.deletes < largeDeletesMax {
 			w.clients[l.rand.IntN(len(w.clients))].runLargeDelete()
 		}
 		w.scheduleLargeDelete()

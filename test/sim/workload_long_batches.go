@@ -10,7 +10,7 @@ import (
 // longBatchSeeds is the number of seeds of which one has long batches.
 const longBatchSeeds = 16
 
-// scheduleLongBatches lets random clients send batches that need cluster version 11, whether that is active or not.
+// scheduleLongBatches lets random clients send batches of more than 1,000 compares and operations.
 func (w *Workload) scheduleLongBatches() {
 	l := w.cluster.loop
 	for range w.cfg.LongBatches {

@@ -27,10 +27,9 @@ type wideLeases struct {
 }
 
 // enableWideLeases is called before the clients start.
-func (w *Workload) enableWideLeases(faults Faults) {
+func (w *Workload) enableWideLeases() {
 	w.wide = wideLeases{extraShards: wideShards - 3, shardsAt: map[shard.Revision][]shard.ID{}}
 	w.cluster.namedLeaseKeysMax *= w.cluster.loop.rand.IntN(2) // most runs name the keys, the others sweep
-	w.cluster.checker.writes.leases.mayEndInPieces = faults.Has(UpgradeNodes)
 }
 
 func (x *wideLeases) noteDelete(id shard.ID, rev shard.Revision) {

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/replica/machine"
 	"github.com/kiloraft/kiloraft/replica/revision"
@@ -107,10 +106,6 @@ func multiOpName(c *shard.Command) string {
 func (ck *Checker) checkOperation(o *observedMachine, position raftgroup.Position, h *machine.Header, c *shard.Command, res *raftgroup.Result) {
 	if res.Found && bytes.Equal(c.Key, revision.RecordKey()) {
 		ck.checkRevisionRecord(position.Index, c.Value)
-		ck.compaction.unmarked = ck.compaction.unmarked || h.ClusterVersion < clusterversion.V3
-	}
-	if res.Found && ck.compaction.unmarked && bytes.Equal(c.Key, revision.CutoffsKey()) {
-		ck.noteUnmarkedCompactions(c.Value)
 	}
 	if o.shard == shard.MetaID && len(c.Key) > 0 {
 		ck.checkVersionWrite(opPosition{position.Index, o.currentOps}, c, res)

@@ -239,7 +239,6 @@ const (
 	SentBeforeGate              Bug = "sent-before-gate: the newest version in headers"
 	ClientPassesGate            Bug = "client-passes-gate: commands are not gated"
 	ApplyReadsGate              Bug = "apply-reads-gate: the node's version is applied"
-	NewestEncoding              Bug = "newest-encoding: not the oldest format that fits"
 	NewDescriptorToClient       Bug = "new-descriptor-to-client: not in format 1"
 	ReportBeforeSync            Bug = "report-before-sync: minimum reported first"
 	ActivateAfterCheck          Bug = "activate-after-check: nobody is waited for"
@@ -418,7 +417,7 @@ func Bugs() []Bug {
 		MajorityFounds, LoneRefounds, IDReused, PromotedEarly, UnlistedEarly, FiveMembersThreeVoters,
 		FounderServesAlone,
 		SharedName, RestoreInsideCopy, ForeignCluster, ExpireToEnd, LeaseSinceListing,
-		SentBeforeGate, ClientPassesGate, ApplyReadsGate, NewestEncoding, NewDescriptorToClient, ReportBeforeSync, ActivateAfterCheck, MembersNotReread, OldPeerKept, RecoveryLowersVersion, JoinerAtNewest, OldStoreAccepted,
+		SentBeforeGate, ClientPassesGate, ApplyReadsGate, NewDescriptorToClient, ReportBeforeSync, ActivateAfterCheck, MembersNotReread, OldPeerKept, RecoveryLowersVersion, JoinerAtNewest, OldStoreAccepted,
 		OldStoreAdmitted,
 		ReadsTrustClock, FeedTrustsClock, OracleTrustsClock, LessorTrustsClock,
 		EarlierCallCounts, LowerRevisionCounts, OtherEpochCounts, ForeignVoucherCounts,
