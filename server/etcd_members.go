@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -164,7 +165,7 @@ func (m etcdMembers) MoveLeader(ctx context.Context, target shard.NodeID) error 
 // memberCallOf returns the call that a request of Cluster.Info carries. A client's certificate makes none.
 func memberCallOf(ctx context.Context, q *pb.InfoRequest) (call join.MemberCall, ok bool) {
 	caller, shown := certs.CallerFromContext(ctx)
-	m := q.CheckedMemberCall
+	m := cmp.Or(q.CheckedMemberCall, q.MemberCall)
 	if m == nil || (shown && caller.Identity.Role != certs.Node) || authn.FromContext(ctx).IsClientOnPeerPort() {
 		return call, false
 	}

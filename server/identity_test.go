@@ -62,6 +62,9 @@ func TestALoneNodeAtAJoinedNodesAddressIsNotCaptured(t *testing.T) {
 	}
 }
 
+// noCallee stands for the call of a cluster below version 13.
+const noCallee = "-"
+
 // newCalledMember returns a member that is not started, and a function that calls it for another cluster.
 func newCalledMember(t *testing.T) (*etcdNode, func(*pb.MemberCall)) {
 	cputest.Long(t)
@@ -72,11 +75,16 @@ func newCalledMember(t *testing.T) (*etcdNode, func(*pb.MemberCall)) {
 	caller := porttest.Reserve(t)
 	return a, func(call *pb.MemberCall) {
 		call.ClusterId, call.Address = []byte("0123456789abcdef"), caller
-		call.CalleeAddress, call.CalleeName = a.cfg.Listen, cmp.Or(call.CalleeName, a.cfg.Member.Name)
+		q := &pb.InfoRequest{MemberCall: call}
+		if call.CalleeName != noCallee {
+			q = &pb.InfoRequest{CheckedMemberCall: call}
+			call.CalleeAddress = a.cfg.Listen
+		}
+		call.CalleeName = cmp.Or(call.CalleeName, a.cfg.Member.Name)
 		clustertest.Eventually(t, "the call arrives", func() error {
 			conn := a.dial("passthrough:///"+a.cfg.Listen, credentials.NewTLS(ca.ClientConfig(own)))
 			defer conn.Close()
-			_, err := pb.NewClusterClient(conn).Info(t.Context(), &pb.InfoRequest{CheckedMemberCall: call})
+			_, err := pb.NewClusterClient(conn).Info(t.Context(), q)
 			select {
 			case <-a.ended: // of the call, before it could respond
 				return nil
@@ -99,6 +107,7 @@ func TestWhichSingleMemberACallEnds(t *testing.T) {
 		restored, ends bool
 	}{
 		"one that may be an accident": {change: func(*etcdNode) {}, ends: true},
+		"one of an older cluster":     {callee: noCallee, ends: true},
 		"one with another name":       {callee: "b"},
 		"a restored one":              {restored: true},
 		"one that once joined":        {change: func(a *etcdNode) { a.cfg.Member.Existing = true }},

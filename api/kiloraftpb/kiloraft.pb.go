@@ -283,9 +283,12 @@ func (*RefreshLimitsResponse) Descriptor() ([]byte, []int) {
 }
 
 type InfoRequest struct {
-	state             protoimpl.MessageState `protogen:"open.v1"`
-	Padding           []byte                 `protobuf:"bytes,2,opt,name=padding,proto3" json:"padding,omitempty"`                                                // by which a node tests whether a path carries large packets
-	CheckedMemberCall *MemberCall            `protobuf:"bytes,3,opt,name=checked_member_call,json=checkedMemberCall,proto3" json:"checked_member_call,omitempty"` // only between nodes
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// From a cluster below version 13, and without a callee. It keeps a member of that cluster that has lost its store from
+	// bootstrapping a second one with this binary.
+	MemberCall        *MemberCall `protobuf:"bytes,1,opt,name=member_call,json=memberCall,proto3" json:"member_call,omitempty"`
+	Padding           []byte      `protobuf:"bytes,2,opt,name=padding,proto3" json:"padding,omitempty"`                                                // by which a node tests whether a path carries large packets
+	CheckedMemberCall *MemberCall `protobuf:"bytes,3,opt,name=checked_member_call,json=checkedMemberCall,proto3" json:"checked_member_call,omitempty"` // only between nodes
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -318,6 +321,13 @@ func (x *InfoRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use InfoRequest.ProtoReflect.Descriptor instead.
 func (*InfoRequest) Descriptor() ([]byte, []int) {
 	return file_api_kiloraft_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *InfoRequest) GetMemberCall() *MemberCall {
+	if x != nil {
+		return x.MemberCall
+	}
+	return nil
 }
 
 func (x *InfoRequest) GetPadding() []byte {
@@ -12375,10 +12385,12 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\"\x17\n" +
 	"\x15RefreshPolicyResponse\"\x16\n" +
 	"\x14RefreshLimitsRequest\"\x17\n" +
-	"\x15RefreshLimitsResponse\"\x83\x01\n" +
-	"\vInfoRequest\x12\x18\n" +
+	"\x15RefreshLimitsResponse\"\xaa\x01\n" +
+	"\vInfoRequest\x128\n" +
+	"\vmember_call\x18\x01 \x01(\v2\x17.kiloraft.v1.MemberCallR\n" +
+	"memberCall\x12\x18\n" +
 	"\apadding\x18\x02 \x01(\fR\apadding\x12G\n" +
-	"\x13checked_member_call\x18\x03 \x01(\v2\x17.kiloraft.v1.MemberCallR\x11checkedMemberCallJ\x04\b\x01\x10\x02R\vmember_call\"\xd9\x01\n" +
+	"\x13checked_member_call\x18\x03 \x01(\v2\x17.kiloraft.v1.MemberCallR\x11checkedMemberCall\"\xd9\x01\n" +
 	"\n" +
 	"MemberCall\x12\x1d\n" +
 	"\n" +
@@ -13689,252 +13701,253 @@ var file_api_kiloraft_proto_goTypes = []any{
 	nil,                                 // 175: kiloraft.v1.NodeReportRequest.SnapshotLimitsEntry
 }
 var file_api_kiloraft_proto_depIdxs = []int32{
-	7,   // 0: kiloraft.v1.InfoRequest.checked_member_call:type_name -> kiloraft.v1.MemberCall
-	17,  // 1: kiloraft.v1.InfoResponse.meta:type_name -> kiloraft.v1.Descriptor
-	10,  // 2: kiloraft.v1.InfoResponse.nodes:type_name -> kiloraft.v1.NodeAddress
-	11,  // 3: kiloraft.v1.InfoResponse.uninitialized:type_name -> kiloraft.v1.Uninitialized
-	16,  // 4: kiloraft.v1.Descriptor.epoch:type_name -> kiloraft.v1.Epoch
-	19,  // 5: kiloraft.v1.Descriptor.replicas:type_name -> kiloraft.v1.Replica
-	18,  // 6: kiloraft.v1.Descriptor.merge:type_name -> kiloraft.v1.Merge
-	16,  // 7: kiloraft.v1.Merge.right_epoch:type_name -> kiloraft.v1.Epoch
-	28,  // 8: kiloraft.v1.StatusResponse.node_infos:type_name -> kiloraft.v1.NodeInfo
-	37,  // 9: kiloraft.v1.StatusResponse.shard_infos:type_name -> kiloraft.v1.ShardInfo
-	171, // 10: kiloraft.v1.StatusResponse.backup:type_name -> kiloraft.v1.BackupStatus
-	67,  // 11: kiloraft.v1.StatusResponse.limits:type_name -> kiloraft.v1.LimitInfo
-	23,  // 12: kiloraft.v1.StatusResponse.may_fail:type_name -> kiloraft.v1.FaultTolerance
-	22,  // 13: kiloraft.v1.StatusResponse.standby:type_name -> kiloraft.v1.StandbyStatus
-	28,  // 14: kiloraft.v1.ListNodesResponse.nodes:type_name -> kiloraft.v1.NodeInfo
-	173, // 15: kiloraft.v1.NodeInfo.counters:type_name -> kiloraft.v1.NodeInfo.CountersEntry
-	174, // 16: kiloraft.v1.NodeInfo.gauges:type_name -> kiloraft.v1.NodeInfo.GaugesEntry
-	34,  // 17: kiloraft.v1.NodeInfo.large_keys:type_name -> kiloraft.v1.LargeKey
-	33,  // 18: kiloraft.v1.NodeInfo.processors:type_name -> kiloraft.v1.Processors
-	9,   // 19: kiloraft.v1.NodeInfo.cluster_versions:type_name -> kiloraft.v1.ClusterVersions
-	32,  // 20: kiloraft.v1.NodeInfo.refused_stores:type_name -> kiloraft.v1.RefusedStore
-	31,  // 21: kiloraft.v1.NodeInfo.broken_links:type_name -> kiloraft.v1.BrokenLink
-	30,  // 22: kiloraft.v1.NodeInfo.recurring_refusals:type_name -> kiloraft.v1.RecurringRefusal
-	105, // 23: kiloraft.v1.NodeInfo.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
-	106, // 24: kiloraft.v1.NodeInfo.slow_peers:type_name -> kiloraft.v1.SlowPeer
-	29,  // 25: kiloraft.v1.NodeInfo.expiring_certificates:type_name -> kiloraft.v1.ExpiringCertificate
-	37,  // 26: kiloraft.v1.ListShardsResponse.shards:type_name -> kiloraft.v1.ShardInfo
-	17,  // 27: kiloraft.v1.ShardInfo.descriptor:type_name -> kiloraft.v1.Descriptor
-	38,  // 28: kiloraft.v1.ShardInfo.replicas:type_name -> kiloraft.v1.ReplicaInfo
-	17,  // 29: kiloraft.v1.ReplicaInfo.descriptor:type_name -> kiloraft.v1.Descriptor
-	46,  // 30: kiloraft.v1.ReplicaInfo.progress:type_name -> kiloraft.v1.MemberProgress
-	44,  // 31: kiloraft.v1.ReplicaInfo.check:type_name -> kiloraft.v1.ReplicaCheck
-	45,  // 32: kiloraft.v1.ReplicaInfo.snapshot_size:type_name -> kiloraft.v1.SnapshotSize
-	43,  // 33: kiloraft.v1.ReplicaInfo.hot_keys:type_name -> kiloraft.v1.HotKey
-	40,  // 34: kiloraft.v1.ReplicaInfo.old_parts:type_name -> kiloraft.v1.OldParts
-	39,  // 35: kiloraft.v1.ReplicaInfo.sweeps:type_name -> kiloraft.v1.Sweep
-	41,  // 36: kiloraft.v1.OldParts.oldest:type_name -> kiloraft.v1.HeldPart
-	42,  // 37: kiloraft.v1.OldParts.keys:type_name -> kiloraft.v1.BlockedKeys
-	50,  // 38: kiloraft.v1.HistoryResponse.timeline:type_name -> kiloraft.v1.Timeline
-	52,  // 39: kiloraft.v1.HistoryResponse.cluster:type_name -> kiloraft.v1.Series
-	49,  // 40: kiloraft.v1.HistoryResponse.events:type_name -> kiloraft.v1.ClusterEvent
-	51,  // 41: kiloraft.v1.Timeline.nodes:type_name -> kiloraft.v1.HistoryNode
-	52,  // 42: kiloraft.v1.HistoryNode.series:type_name -> kiloraft.v1.Series
-	55,  // 43: kiloraft.v1.CallersResponse.callers:type_name -> kiloraft.v1.CallerRow
-	50,  // 44: kiloraft.v1.HeatMapResponse.timeline:type_name -> kiloraft.v1.Timeline
-	58,  // 45: kiloraft.v1.HeatMapResponse.rows:type_name -> kiloraft.v1.HeatRow
-	59,  // 46: kiloraft.v1.HeatMapResponse.events:type_name -> kiloraft.v1.HeatEvent
-	60,  // 47: kiloraft.v1.HeatEvent.event:type_name -> kiloraft.v1.ShardEvent
-	53,  // 48: kiloraft.v1.NodeHistoryRequest.callers:type_name -> kiloraft.v1.CallersRequest
-	63,  // 49: kiloraft.v1.NodeHistoryResponse.steps:type_name -> kiloraft.v1.NodeStep
-	43,  // 50: kiloraft.v1.NodeHistoryResponse.keys:type_name -> kiloraft.v1.HotKey
-	60,  // 51: kiloraft.v1.NodeHistoryResponse.events:type_name -> kiloraft.v1.ShardEvent
-	62,  // 52: kiloraft.v1.NodeHistoryResponse.copies:type_name -> kiloraft.v1.NodeHistoryResponse
-	49,  // 53: kiloraft.v1.NodeHistoryResponse.cluster_events:type_name -> kiloraft.v1.ClusterEvent
-	54,  // 54: kiloraft.v1.NodeHistoryResponse.callers:type_name -> kiloraft.v1.CallersResponse
-	65,  // 55: kiloraft.v1.NodeStep.reads:type_name -> kiloraft.v1.Latencies
-	65,  // 56: kiloraft.v1.NodeStep.writes:type_name -> kiloraft.v1.Latencies
-	64,  // 57: kiloraft.v1.NodeStep.keys:type_name -> kiloraft.v1.StepKeys
-	65,  // 58: kiloraft.v1.NodeStep.client_reads:type_name -> kiloraft.v1.Latencies
-	65,  // 59: kiloraft.v1.NodeStep.client_writes:type_name -> kiloraft.v1.Latencies
-	66,  // 60: kiloraft.v1.LimitInfo.limit:type_name -> kiloraft.v1.Limit
-	68,  // 61: kiloraft.v1.LimitInfo.quota:type_name -> kiloraft.v1.QuotaUse
-	71,  // 62: kiloraft.v1.LimitInfo.rate:type_name -> kiloraft.v1.RateUse
-	67,  // 63: kiloraft.v1.ListLimitsResponse.limits:type_name -> kiloraft.v1.LimitInfo
-	66,  // 64: kiloraft.v1.SetLimitResponse.limit:type_name -> kiloraft.v1.Limit
-	66,  // 65: kiloraft.v1.SetLimitResponse.previous:type_name -> kiloraft.v1.Limit
-	66,  // 66: kiloraft.v1.RemoveLimitResponse.removed:type_name -> kiloraft.v1.Limit
-	66,  // 67: kiloraft.v1.ImportLimitsRequest.limits:type_name -> kiloraft.v1.Limit
-	66,  // 68: kiloraft.v1.ImportLimitsResponse.left_out:type_name -> kiloraft.v1.Limit
-	80,  // 69: kiloraft.v1.ListSettingsResponse.settings:type_name -> kiloraft.v1.Setting
-	80,  // 70: kiloraft.v1.SetSettingResponse.setting:type_name -> kiloraft.v1.Setting
-	87,  // 71: kiloraft.v1.UsageResponse.usage:type_name -> kiloraft.v1.PrefixUsage
-	87,  // 72: kiloraft.v1.PrefixUsage.children:type_name -> kiloraft.v1.PrefixUsage
-	91,  // 73: kiloraft.v1.InspectKeyResponse.versions:type_name -> kiloraft.v1.KeyVersion
-	41,  // 74: kiloraft.v1.InspectKeyResponse.parts:type_name -> kiloraft.v1.HeldPart
-	90,  // 75: kiloraft.v1.InspectKeyResponse.decisions:type_name -> kiloraft.v1.KeyDecision
-	94,  // 76: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
-	95,  // 77: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
-	10,  // 78: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
-	101, // 79: kiloraft.v1.NodeReportRequest.quotas:type_name -> kiloraft.v1.QuotaPoll
-	100, // 80: kiloraft.v1.NodeReportRequest.differences:type_name -> kiloraft.v1.Differences
-	99,  // 81: kiloraft.v1.NodeReportRequest.filter:type_name -> kiloraft.v1.ShardFilter
-	175, // 82: kiloraft.v1.NodeReportRequest.snapshot_limits:type_name -> kiloraft.v1.NodeReportRequest.SnapshotLimitsEntry
-	102, // 83: kiloraft.v1.QuotaPoll.segments:type_name -> kiloraft.v1.QuotaSegment
-	28,  // 84: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
-	38,  // 85: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
-	107, // 86: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
-	106, // 87: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
-	103, // 88: kiloraft.v1.NodeReportResponse.quota_tallies:type_name -> kiloraft.v1.QuotaTally
-	67,  // 89: kiloraft.v1.NodeReportResponse.quotas:type_name -> kiloraft.v1.LimitInfo
-	67,  // 90: kiloraft.v1.NodeReportResponse.rates:type_name -> kiloraft.v1.LimitInfo
-	105, // 91: kiloraft.v1.NodeReportResponse.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
-	108, // 92: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
-	109, // 93: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
-	109, // 94: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
-	117, // 95: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
-	94,  // 96: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
-	117, // 97: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
-	117, // 98: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
-	109, // 99: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
-	109, // 100: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
-	17,  // 101: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
-	126, // 102: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
-	17,  // 103: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
-	17,  // 104: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
-	117, // 105: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
-	94,  // 106: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
-	17,  // 107: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
-	17,  // 108: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
-	131, // 109: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
-	16,  // 110: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
-	17,  // 111: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
-	17,  // 112: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
-	140, // 113: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
-	140, // 114: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
-	146, // 115: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
-	145, // 116: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	147, // 117: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	147, // 118: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
-	145, // 119: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
-	145, // 120: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	147, // 121: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	145, // 122: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
-	155, // 123: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
-	154, // 124: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	154, // 125: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	155, // 126: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
-	154, // 127: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	164, // 128: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
-	164, // 129: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
-	164, // 130: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
-	164, // 131: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
-	145, // 132: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
-	154, // 133: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
-	164, // 134: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
-	6,   // 135: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
-	20,  // 136: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
-	26,  // 137: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
-	35,  // 138: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
-	47,  // 139: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
-	56,  // 140: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
-	78,  // 141: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
-	69,  // 142: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
-	88,  // 143: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
-	85,  // 144: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
-	115, // 145: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
-	120, // 146: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
-	53,  // 147: kiloraft.v1.Diagnosis.Callers:input_type -> kiloraft.v1.CallersRequest
-	12,  // 148: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
-	92,  // 149: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
-	81,  // 150: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
-	72,  // 151: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
-	74,  // 152: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
-	110, // 153: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
-	111, // 154: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
-	112, // 155: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
-	113, // 156: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
-	118, // 157: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
-	83,  // 158: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
-	124, // 159: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
-	127, // 160: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
-	129, // 161: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
-	24,  // 162: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
-	14,  // 163: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
-	136, // 164: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
-	141, // 165: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
-	148, // 166: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
-	150, // 167: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
-	152, // 168: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
-	156, // 169: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
-	158, // 170: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
-	160, // 171: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
-	143, // 172: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
-	138, // 173: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
-	76,  // 174: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
-	162, // 175: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
-	165, // 176: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
-	167, // 177: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
-	169, // 178: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
-	96,  // 179: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
-	98,  // 180: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
-	61,  // 181: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
-	122, // 182: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
-	132, // 183: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
-	134, // 184: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
-	2,   // 185: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
-	4,   // 186: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
-	0,   // 187: kiloraft.v1.Debug.Capture:input_type -> kiloraft.v1.CaptureRequest
-	8,   // 188: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
-	21,  // 189: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
-	27,  // 190: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
-	36,  // 191: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
-	48,  // 192: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
-	57,  // 193: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
-	79,  // 194: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
-	70,  // 195: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
-	89,  // 196: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
-	86,  // 197: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
-	116, // 198: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
-	121, // 199: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
-	54,  // 200: kiloraft.v1.Diagnosis.Callers:output_type -> kiloraft.v1.CallersResponse
-	13,  // 201: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
-	93,  // 202: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
-	82,  // 203: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
-	73,  // 204: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
-	75,  // 205: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
-	114, // 206: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
-	114, // 207: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
-	114, // 208: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
-	114, // 209: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
-	119, // 210: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
-	84,  // 211: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
-	125, // 212: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
-	128, // 213: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
-	130, // 214: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
-	25,  // 215: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
-	15,  // 216: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
-	137, // 217: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
-	142, // 218: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
-	149, // 219: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
-	151, // 220: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
-	153, // 221: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
-	157, // 222: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
-	159, // 223: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
-	161, // 224: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
-	144, // 225: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
-	139, // 226: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
-	77,  // 227: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
-	163, // 228: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
-	166, // 229: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
-	168, // 230: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
-	170, // 231: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
-	97,  // 232: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
-	104, // 233: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
-	62,  // 234: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
-	123, // 235: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
-	133, // 236: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
-	135, // 237: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
-	3,   // 238: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
-	5,   // 239: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
-	1,   // 240: kiloraft.v1.Debug.Capture:output_type -> kiloraft.v1.CaptureResponse
-	188, // [188:241] is the sub-list for method output_type
-	135, // [135:188] is the sub-list for method input_type
-	135, // [135:135] is the sub-list for extension type_name
-	135, // [135:135] is the sub-list for extension extendee
-	0,   // [0:135] is the sub-list for field type_name
+	7,   // 0: kiloraft.v1.InfoRequest.member_call:type_name -> kiloraft.v1.MemberCall
+	7,   // 1: kiloraft.v1.InfoRequest.checked_member_call:type_name -> kiloraft.v1.MemberCall
+	17,  // 2: kiloraft.v1.InfoResponse.meta:type_name -> kiloraft.v1.Descriptor
+	10,  // 3: kiloraft.v1.InfoResponse.nodes:type_name -> kiloraft.v1.NodeAddress
+	11,  // 4: kiloraft.v1.InfoResponse.uninitialized:type_name -> kiloraft.v1.Uninitialized
+	16,  // 5: kiloraft.v1.Descriptor.epoch:type_name -> kiloraft.v1.Epoch
+	19,  // 6: kiloraft.v1.Descriptor.replicas:type_name -> kiloraft.v1.Replica
+	18,  // 7: kiloraft.v1.Descriptor.merge:type_name -> kiloraft.v1.Merge
+	16,  // 8: kiloraft.v1.Merge.right_epoch:type_name -> kiloraft.v1.Epoch
+	28,  // 9: kiloraft.v1.StatusResponse.node_infos:type_name -> kiloraft.v1.NodeInfo
+	37,  // 10: kiloraft.v1.StatusResponse.shard_infos:type_name -> kiloraft.v1.ShardInfo
+	171, // 11: kiloraft.v1.StatusResponse.backup:type_name -> kiloraft.v1.BackupStatus
+	67,  // 12: kiloraft.v1.StatusResponse.limits:type_name -> kiloraft.v1.LimitInfo
+	23,  // 13: kiloraft.v1.StatusResponse.may_fail:type_name -> kiloraft.v1.FaultTolerance
+	22,  // 14: kiloraft.v1.StatusResponse.standby:type_name -> kiloraft.v1.StandbyStatus
+	28,  // 15: kiloraft.v1.ListNodesResponse.nodes:type_name -> kiloraft.v1.NodeInfo
+	173, // 16: kiloraft.v1.NodeInfo.counters:type_name -> kiloraft.v1.NodeInfo.CountersEntry
+	174, // 17: kiloraft.v1.NodeInfo.gauges:type_name -> kiloraft.v1.NodeInfo.GaugesEntry
+	34,  // 18: kiloraft.v1.NodeInfo.large_keys:type_name -> kiloraft.v1.LargeKey
+	33,  // 19: kiloraft.v1.NodeInfo.processors:type_name -> kiloraft.v1.Processors
+	9,   // 20: kiloraft.v1.NodeInfo.cluster_versions:type_name -> kiloraft.v1.ClusterVersions
+	32,  // 21: kiloraft.v1.NodeInfo.refused_stores:type_name -> kiloraft.v1.RefusedStore
+	31,  // 22: kiloraft.v1.NodeInfo.broken_links:type_name -> kiloraft.v1.BrokenLink
+	30,  // 23: kiloraft.v1.NodeInfo.recurring_refusals:type_name -> kiloraft.v1.RecurringRefusal
+	105, // 24: kiloraft.v1.NodeInfo.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
+	106, // 25: kiloraft.v1.NodeInfo.slow_peers:type_name -> kiloraft.v1.SlowPeer
+	29,  // 26: kiloraft.v1.NodeInfo.expiring_certificates:type_name -> kiloraft.v1.ExpiringCertificate
+	37,  // 27: kiloraft.v1.ListShardsResponse.shards:type_name -> kiloraft.v1.ShardInfo
+	17,  // 28: kiloraft.v1.ShardInfo.descriptor:type_name -> kiloraft.v1.Descriptor
+	38,  // 29: kiloraft.v1.ShardInfo.replicas:type_name -> kiloraft.v1.ReplicaInfo
+	17,  // 30: kiloraft.v1.ReplicaInfo.descriptor:type_name -> kiloraft.v1.Descriptor
+	46,  // 31: kiloraft.v1.ReplicaInfo.progress:type_name -> kiloraft.v1.MemberProgress
+	44,  // 32: kiloraft.v1.ReplicaInfo.check:type_name -> kiloraft.v1.ReplicaCheck
+	45,  // 33: kiloraft.v1.ReplicaInfo.snapshot_size:type_name -> kiloraft.v1.SnapshotSize
+	43,  // 34: kiloraft.v1.ReplicaInfo.hot_keys:type_name -> kiloraft.v1.HotKey
+	40,  // 35: kiloraft.v1.ReplicaInfo.old_parts:type_name -> kiloraft.v1.OldParts
+	39,  // 36: kiloraft.v1.ReplicaInfo.sweeps:type_name -> kiloraft.v1.Sweep
+	41,  // 37: kiloraft.v1.OldParts.oldest:type_name -> kiloraft.v1.HeldPart
+	42,  // 38: kiloraft.v1.OldParts.keys:type_name -> kiloraft.v1.BlockedKeys
+	50,  // 39: kiloraft.v1.HistoryResponse.timeline:type_name -> kiloraft.v1.Timeline
+	52,  // 40: kiloraft.v1.HistoryResponse.cluster:type_name -> kiloraft.v1.Series
+	49,  // 41: kiloraft.v1.HistoryResponse.events:type_name -> kiloraft.v1.ClusterEvent
+	51,  // 42: kiloraft.v1.Timeline.nodes:type_name -> kiloraft.v1.HistoryNode
+	52,  // 43: kiloraft.v1.HistoryNode.series:type_name -> kiloraft.v1.Series
+	55,  // 44: kiloraft.v1.CallersResponse.callers:type_name -> kiloraft.v1.CallerRow
+	50,  // 45: kiloraft.v1.HeatMapResponse.timeline:type_name -> kiloraft.v1.Timeline
+	58,  // 46: kiloraft.v1.HeatMapResponse.rows:type_name -> kiloraft.v1.HeatRow
+	59,  // 47: kiloraft.v1.HeatMapResponse.events:type_name -> kiloraft.v1.HeatEvent
+	60,  // 48: kiloraft.v1.HeatEvent.event:type_name -> kiloraft.v1.ShardEvent
+	53,  // 49: kiloraft.v1.NodeHistoryRequest.callers:type_name -> kiloraft.v1.CallersRequest
+	63,  // 50: kiloraft.v1.NodeHistoryResponse.steps:type_name -> kiloraft.v1.NodeStep
+	43,  // 51: kiloraft.v1.NodeHistoryResponse.keys:type_name -> kiloraft.v1.HotKey
+	60,  // 52: kiloraft.v1.NodeHistoryResponse.events:type_name -> kiloraft.v1.ShardEvent
+	62,  // 53: kiloraft.v1.NodeHistoryResponse.copies:type_name -> kiloraft.v1.NodeHistoryResponse
+	49,  // 54: kiloraft.v1.NodeHistoryResponse.cluster_events:type_name -> kiloraft.v1.ClusterEvent
+	54,  // 55: kiloraft.v1.NodeHistoryResponse.callers:type_name -> kiloraft.v1.CallersResponse
+	65,  // 56: kiloraft.v1.NodeStep.reads:type_name -> kiloraft.v1.Latencies
+	65,  // 57: kiloraft.v1.NodeStep.writes:type_name -> kiloraft.v1.Latencies
+	64,  // 58: kiloraft.v1.NodeStep.keys:type_name -> kiloraft.v1.StepKeys
+	65,  // 59: kiloraft.v1.NodeStep.client_reads:type_name -> kiloraft.v1.Latencies
+	65,  // 60: kiloraft.v1.NodeStep.client_writes:type_name -> kiloraft.v1.Latencies
+	66,  // 61: kiloraft.v1.LimitInfo.limit:type_name -> kiloraft.v1.Limit
+	68,  // 62: kiloraft.v1.LimitInfo.quota:type_name -> kiloraft.v1.QuotaUse
+	71,  // 63: kiloraft.v1.LimitInfo.rate:type_name -> kiloraft.v1.RateUse
+	67,  // 64: kiloraft.v1.ListLimitsResponse.limits:type_name -> kiloraft.v1.LimitInfo
+	66,  // 65: kiloraft.v1.SetLimitResponse.limit:type_name -> kiloraft.v1.Limit
+	66,  // 66: kiloraft.v1.SetLimitResponse.previous:type_name -> kiloraft.v1.Limit
+	66,  // 67: kiloraft.v1.RemoveLimitResponse.removed:type_name -> kiloraft.v1.Limit
+	66,  // 68: kiloraft.v1.ImportLimitsRequest.limits:type_name -> kiloraft.v1.Limit
+	66,  // 69: kiloraft.v1.ImportLimitsResponse.left_out:type_name -> kiloraft.v1.Limit
+	80,  // 70: kiloraft.v1.ListSettingsResponse.settings:type_name -> kiloraft.v1.Setting
+	80,  // 71: kiloraft.v1.SetSettingResponse.setting:type_name -> kiloraft.v1.Setting
+	87,  // 72: kiloraft.v1.UsageResponse.usage:type_name -> kiloraft.v1.PrefixUsage
+	87,  // 73: kiloraft.v1.PrefixUsage.children:type_name -> kiloraft.v1.PrefixUsage
+	91,  // 74: kiloraft.v1.InspectKeyResponse.versions:type_name -> kiloraft.v1.KeyVersion
+	41,  // 75: kiloraft.v1.InspectKeyResponse.parts:type_name -> kiloraft.v1.HeldPart
+	90,  // 76: kiloraft.v1.InspectKeyResponse.decisions:type_name -> kiloraft.v1.KeyDecision
+	94,  // 77: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
+	95,  // 78: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
+	10,  // 79: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
+	101, // 80: kiloraft.v1.NodeReportRequest.quotas:type_name -> kiloraft.v1.QuotaPoll
+	100, // 81: kiloraft.v1.NodeReportRequest.differences:type_name -> kiloraft.v1.Differences
+	99,  // 82: kiloraft.v1.NodeReportRequest.filter:type_name -> kiloraft.v1.ShardFilter
+	175, // 83: kiloraft.v1.NodeReportRequest.snapshot_limits:type_name -> kiloraft.v1.NodeReportRequest.SnapshotLimitsEntry
+	102, // 84: kiloraft.v1.QuotaPoll.segments:type_name -> kiloraft.v1.QuotaSegment
+	28,  // 85: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
+	38,  // 86: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
+	107, // 87: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
+	106, // 88: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
+	103, // 89: kiloraft.v1.NodeReportResponse.quota_tallies:type_name -> kiloraft.v1.QuotaTally
+	67,  // 90: kiloraft.v1.NodeReportResponse.quotas:type_name -> kiloraft.v1.LimitInfo
+	67,  // 91: kiloraft.v1.NodeReportResponse.rates:type_name -> kiloraft.v1.LimitInfo
+	105, // 92: kiloraft.v1.NodeReportResponse.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
+	108, // 93: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
+	109, // 94: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
+	109, // 95: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
+	117, // 96: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
+	94,  // 97: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
+	117, // 98: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
+	117, // 99: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
+	109, // 100: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
+	109, // 101: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
+	17,  // 102: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
+	126, // 103: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
+	17,  // 104: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
+	17,  // 105: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
+	117, // 106: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
+	94,  // 107: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
+	17,  // 108: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
+	17,  // 109: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
+	131, // 110: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
+	16,  // 111: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
+	17,  // 112: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
+	17,  // 113: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
+	140, // 114: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
+	140, // 115: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
+	146, // 116: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
+	145, // 117: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	147, // 118: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	147, // 119: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
+	145, // 120: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
+	145, // 121: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	147, // 122: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	145, // 123: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
+	155, // 124: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
+	154, // 125: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	154, // 126: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	155, // 127: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
+	154, // 128: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	164, // 129: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
+	164, // 130: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
+	164, // 131: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
+	164, // 132: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
+	145, // 133: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
+	154, // 134: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
+	164, // 135: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
+	6,   // 136: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
+	20,  // 137: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
+	26,  // 138: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
+	35,  // 139: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
+	47,  // 140: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
+	56,  // 141: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
+	78,  // 142: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
+	69,  // 143: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
+	88,  // 144: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
+	85,  // 145: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
+	115, // 146: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
+	120, // 147: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
+	53,  // 148: kiloraft.v1.Diagnosis.Callers:input_type -> kiloraft.v1.CallersRequest
+	12,  // 149: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
+	92,  // 150: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
+	81,  // 151: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
+	72,  // 152: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
+	74,  // 153: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
+	110, // 154: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
+	111, // 155: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
+	112, // 156: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
+	113, // 157: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
+	118, // 158: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
+	83,  // 159: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
+	124, // 160: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
+	127, // 161: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
+	129, // 162: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
+	24,  // 163: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
+	14,  // 164: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
+	136, // 165: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
+	141, // 166: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
+	148, // 167: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
+	150, // 168: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
+	152, // 169: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
+	156, // 170: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
+	158, // 171: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
+	160, // 172: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
+	143, // 173: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
+	138, // 174: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
+	76,  // 175: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
+	162, // 176: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
+	165, // 177: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
+	167, // 178: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
+	169, // 179: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
+	96,  // 180: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
+	98,  // 181: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
+	61,  // 182: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
+	122, // 183: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
+	132, // 184: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
+	134, // 185: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
+	2,   // 186: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
+	4,   // 187: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
+	0,   // 188: kiloraft.v1.Debug.Capture:input_type -> kiloraft.v1.CaptureRequest
+	8,   // 189: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
+	21,  // 190: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
+	27,  // 191: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
+	36,  // 192: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
+	48,  // 193: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
+	57,  // 194: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
+	79,  // 195: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
+	70,  // 196: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
+	89,  // 197: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
+	86,  // 198: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
+	116, // 199: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
+	121, // 200: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
+	54,  // 201: kiloraft.v1.Diagnosis.Callers:output_type -> kiloraft.v1.CallersResponse
+	13,  // 202: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
+	93,  // 203: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
+	82,  // 204: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
+	73,  // 205: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
+	75,  // 206: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
+	114, // 207: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
+	114, // 208: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
+	114, // 209: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
+	114, // 210: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
+	119, // 211: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
+	84,  // 212: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
+	125, // 213: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
+	128, // 214: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
+	130, // 215: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
+	25,  // 216: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
+	15,  // 217: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
+	137, // 218: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
+	142, // 219: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
+	149, // 220: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
+	151, // 221: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
+	153, // 222: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
+	157, // 223: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
+	159, // 224: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
+	161, // 225: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
+	144, // 226: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
+	139, // 227: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
+	77,  // 228: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
+	163, // 229: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
+	166, // 230: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
+	168, // 231: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
+	170, // 232: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
+	97,  // 233: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
+	104, // 234: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
+	62,  // 235: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
+	123, // 236: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
+	133, // 237: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
+	135, // 238: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
+	3,   // 239: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
+	5,   // 240: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
+	1,   // 241: kiloraft.v1.Debug.Capture:output_type -> kiloraft.v1.CaptureResponse
+	189, // [189:242] is the sub-list for method output_type
+	136, // [136:189] is the sub-list for method input_type
+	136, // [136:136] is the sub-list for extension type_name
+	136, // [136:136] is the sub-list for extension extendee
+	0,   // [0:136] is the sub-list for field type_name
 }
 
 func init() { file_api_kiloraft_proto_init() }

@@ -32,7 +32,7 @@ type MemberCall struct {
 	// Certified is set by the callee if the caller has a node's certificate, or needs none. Otherwise anybody may have
 	// sent the call.
 	Certified bool
-	// Callee is the member for which the call is meant.
+	// Callee is the member for which the call is meant. A cluster below version 13 names none.
 	Callee struct {
 		Address     string // as the caller lists it
 		Name        string // "": it has none, as under `kiloraft start`
@@ -60,6 +60,8 @@ func (c *MemberCall) lacksToken(cfg *etcdmember.Config, advertise string) bool {
 // names reports whether the callee has the address and the name of the process.
 func (c *MemberCall) names(cfg *etcdmember.Config, advertise string) bool {
 	switch callee := c.Callee; {
+	case callee.Address == "":
+		return true
 	case callee.Address != advertise:
 		return false
 	case cfg == nil:

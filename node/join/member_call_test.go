@@ -20,7 +20,7 @@ func TestWhomACallIsFor(t *testing.T) {
 		"no token, where there was one": {"a:1", "a", production, flags("a", etcdmember.DefaultToken), false},
 		"a member of kubeadm":           {"a:1", "a", none, flags("a", etcdmember.DefaultToken), true},
 		"the member, of unknown token":  {"a:1", "a", 0, flags("a", "production"), true},
-		"a call that names nobody":      {"", "", 0, nil, false},
+		"anybody, for an older cluster": {"", "", 0, flags("b", "scratch"), true},
 		"a node with --init-alone":      {"a:1", "", 0, nil, true},
 		"another host name":             {"b:1", "a", production, flags("a", "production"), false},
 		"another name":                  {"a:1", "a", production, flags("b", "production"), false},
