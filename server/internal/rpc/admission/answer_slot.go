@@ -56,20 +56,19 @@ func (r *Reservation) ReserveAnswer(bytes int) error {
 	b := r.connection.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	var spare, overdraft int
+	var limit bounds
 	switch collected := r.collected + bytes; {
 	case collected <= tinyAnswerBytes:
-		overdraft = overdraftBytes
+		limit.overdraft = overdraftBytes
 	case collected > smallBytes:
-		spare = b.bytesMax / spareFraction
-		overdraft = -spare
+		limit.spare = b.bytesMax / spareFraction
 	}
-	err := r.reserveLocked(bytes, spare, overdraft)
+	err := r.reserveLocked(bytes, limit)
 	if err == rpctypes.ErrGRPCRequestTooManyRequests {
 		select {
 		case b.slot.taken <- struct{}{}:
 			r.takeSlotLocked()
-			err = r.reserveLocked(bytes, 0, 0)
+			err = r.reserveLocked(bytes, bounds{})
 		default:
 			b.sends.giveUpStalledLocked()
 		}
@@ -108,7 +107,7 @@ func (r *Reservation) AwaitSlot(ctx context.Context) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	r.takeSlotLocked()
-	return r.reserveLocked(0, 0, 0)
+	return r.reserveLocked(0, bounds{})
 }
 
 // AwaitCopy waits for the slot, in which a finished answer has room for further forms of itself. It fails if the answer

@@ -122,16 +122,22 @@ func (r *Reservation) Connection() *Connection { return r.connection }
 func (r *Reservation) Reserve(bytes int) error {
 	r.connection.budget.mu.Lock()
 	defer r.connection.budget.mu.Unlock()
-	return r.reserveLocked(bytes, 0, overdraftBytes)
+	return r.reserveLocked(bytes, bounds{overdraft: overdraftBytes})
 }
 
-// reserveLocked adds bytes if spare bytes more would fit. A modest connection may instead overdraw the budget by
-// overdraft. If that is negative, so much stays free.
-func (r *Reservation) reserveLocked(bytes, spare, overdraft int) error {
+// bounds say how much of the budget a reservation may take. Neither is negative, and at most one is set.
+type bounds struct {
+	spare     int // stays free for other calls
+	overdraft int // by which a modest connection may exceed the budget
+}
+
+// reserveLocked adds bytes if the connection then holds no more than is free, not counting twice the spare bytes. For a
+// modest connection it is enough that the budget stays within the bounds.
+func (r *Reservation) reserveLocked(bytes int, limit bounds) error {
 	c, b := r.connection, r.connection.budget
 	held, free := c.bytes+bytes, b.bytesMax-b.bytes-bytes
 	modest := held <= modestBytes || (r.bytes+bytes <= smallBytes && held-c.largeBytes <= modestBytes)
-	fits := held+2*spare <= free || (modest && free+overdraft >= 0)
+	fits := held+2*limit.spare <= free || (modest && free+limit.overdraft >= limit.spare)
 	if b.slot.holder == r {
 		if r.bytes+bytes > b.slot.bytesMax {
 			return ErrAnswerTooLarge
