@@ -11,13 +11,13 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// newEtcdAPI returns the services of etcd's API for this node.
-func (s *server) newEtcdAPI() *etcdapi.Server {
+// etcdConfig returns what the services of etcd's API need from this node.
+func (s *server) etcdConfig() etcdapi.Config {
 	var limits *member.Limits
 	if s.cfg.Member != nil {
 		limits = s.cfg.Member.Limits
 	}
-	return etcdapi.New(etcdapi.Config{
+	return etcdapi.Config{
 		Client:     client.FromRouter(s.node.Router()),
 		BulkClient: sync.OnceValue(s.openWatchClient),
 		Cluster:    s.identity.Cluster,
@@ -74,7 +74,7 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 
 		MayBeStandby: &s.standby.hint,
 		ReadStandby:  s.standby.read,
-	})
+	}
 }
 
 // spansShards is etcdapi.Config.SpansShards. It asks the cache of the node's router.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,23 +14,18 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/etcd/etcdsnapshot"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
-	"github.com/kiloraft/kiloraft/server/internal/authn"
-	"github.com/kiloraft/kiloraft/shard"
 )
 
-// snapshotMember stands in for the node that serves a snapshot of a real cluster.
+// snapshotMember is a real node's Member with another disk and another retention.
 type snapshotMember struct {
 	etcdapi.Member
-	etcdapi.Policy
 	dir            string
 	room, estimate uint64
 	afterKey       func() // is called after each key that is scanned
@@ -42,7 +36,6 @@ func (m *snapshotMember) CanSpareDisk(bytes uint64) bool { return bytes <= m.roo
 func (m *snapshotMember) ClusterSize(context.Context) (keys, bytes uint64, err error) {
 	return 0, m.estimate, nil
 }
-func (m *snapshotMember) Read(done func(*auth.View, error)) { done(auth.NewView(&auth.Policy{}), nil) }
 
 // Retention has always passed, so each key is read at another revision.
 func (m *snapshotMember) Retention() time.Duration {
@@ -51,15 +44,10 @@ func (m *snapshotMember) Retention() time.Duration {
 }
 
 // save returns the path of a snapshot.
-func (m *snapshotMember) save(t *testing.T, c *client.Client) (string, error) {
-	m.dir = t.TempDir()
-	rpc, l := grpc.NewServer(), succeed(net.Listen("tcp", "127.0.0.1:0"))
-	etcdapi.New(etcdapi.Config{Client: c, Member: m, Policy: m, Log: slog.New(slog.DiscardHandler),
-		Identify:   func(context.Context, string) (authn.Caller, error) { return authn.Trusted, nil },
-		MetaLeader: func() (shard.NodeID, uint64) { return 1, 1 }}).Register(rpc)
-	go func() { _ = rpc.Serve(l) }()
-	defer rpc.Stop()
-	response, err := etcdClient(t, l.Addr().String()).SnapshotWithVersion(t.Context())
+func (m *snapshotMember) save(t *testing.T, cfg etcdapi.Config) (string, error) {
+	m.Member, m.dir = cfg.Member, t.TempDir()
+	cfg.Member = m
+	response, err := serveEtcdAPI(t, cfg).SnapshotWithVersion(t.Context())
 	if err != nil {
 		return "", err
 	}
@@ -69,7 +57,11 @@ func (m *snapshotMember) save(t *testing.T, c *client.Client) (string, error) {
 
 func TestEtcdSnapshot(t *testing.T) {
 	log := &logWatcher{}
-	address := addressOf(startServerWith(t, 2, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(log, nil)) }))
+	var cfg etcdapi.Config
+	address := addressOf(startServerWith(t, 2, func(c *Config) {
+		c.Logger = slog.New(slog.NewTextHandler(log, nil))
+		copyEtcdConfig(c, &cfg)
+	}))
 	etcd, ctx := etcdClient(t, address), t.Context()
 	c := succeed(client.Open(ctx, client.Options{Endpoints: []string{address}}))
 	defer c.Close()
@@ -93,7 +85,7 @@ func TestEtcdSnapshot(t *testing.T) {
 	t.Run("needs room", func(t *testing.T) {
 		for estimate, readsKeys := range map[uint64]bool{1 << 30: false, 0: true} {
 			var read atomic.Bool
-			_, err := (&snapshotMember{room: 1000, estimate: estimate, afterKey: func() { read.Store(true) }}).save(t, c)
+			_, err := (&snapshotMember{room: 1000, estimate: estimate, afterKey: func() { read.Store(true) }}).save(t, cfg)
 			if status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "no room for a snapshot of about 1") || read.Load() != readsKeys {
 				t.Errorf("with an estimate of %d bytes: %v; keys were read: %v", estimate, err, read.Load())
 			}
@@ -108,7 +100,7 @@ func TestEtcdSnapshot(t *testing.T) {
 			succeed(etcd.Put(ctx, key(3*round), fmt.Sprint(round), clientv3.WithLease(lease)))
 			succeed(etcd.Delete(ctx, key(7*round+1)))
 			succeed(etcd.Put(ctx, key(round-1), "just read"))
-		}}).save(t, c))
+		}}).save(t, cfg))
 		r := succeed(etcdsnapshot.Open(ctx, path, etcdsnapshot.Options{}))
 		defer r.Close()
 		want := succeed(etcd.Get(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(r.Revision))).Kvs

@@ -21,7 +21,6 @@ import (
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
-	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
@@ -68,21 +67,31 @@ func (t *streamsTest) watch(n int, keys ...string) etcdserverpb.Watch_WatchClien
 	return s
 }
 
+// copyEtcdConfig makes a node store its etcdapi.Config before it is ready.
+func copyEtcdConfig(c *Config, target *etcdapi.Config) {
+	c.observe = func(_ *grpc.Server, s any) { *target = s.(*server).etcdConfig() }
+}
+
+// serveEtcdAPI serves a changed copy of a node's etcdapi.Config to everybody, on a port of its own.
+func serveEtcdAPI(t *testing.T, cfg etcdapi.Config) *clientv3.Client {
+	cfg.Identify = func(context.Context, string) (authn.Caller, error) { return authn.Trusted, nil }
+	rpc, l := grpc.NewServer(), succeed(net.Listen("tcp", "127.0.0.1:0"))
+	etcdapi.New(cfg).Register(rpc)
+	go func() { _ = rpc.Serve(l) }()
+	t.Cleanup(rpc.Stop)
+	return etcdClient(t, l.Addr().String())
+}
+
 // The bulk client is closed, so a watch that uses it fails.
 func TestOnlyConnectionsWithManyWatchesUseTheBulkClient(t *testing.T) {
-	options := client.Options{Endpoints: startEtcd(t, 1).Endpoints()}
-	own, bulk := succeed(client.Open(t.Context(), options)), succeed(client.Open(t.Context(), options))
-	defer own.Close()
+	var cfg etcdapi.Config
+	address := addressOf(startServerWith(t, 1, func(c *Config) { copyEtcdConfig(c, &cfg) }))
+	bulk := succeed(client.Open(t.Context(), client.Options{Endpoints: []string{address}}))
 	succeed(0, bulk.Close())
-	rpc, l := grpc.NewServer(), succeed(net.Listen("tcp", "127.0.0.1:0"))
-	etcdapi.New(etcdapi.Config{Client: own, BulkClient: func() *client.Client { return bulk },
-		Identify:   func(context.Context, string) (authn.Caller, error) { return authn.Trusted, nil },
-		MetaLeader: func() (shard.NodeID, uint64) { return 1, 1 }}).Register(rpc)
-	go func() { _ = rpc.Serve(l) }()
-	defer rpc.Stop()
+	cfg.BulkClient = func() *client.Client { return bulk }
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	x := &streamsTest{t, ctx, etcdClient(t, l.Addr().String()), own}
+	x := &streamsTest{t, ctx, serveEtcdAPI(t, cfg), cfg.Client}
 	for i := range 16 {
 		succeed(x.watch(1, fmt.Sprint("key", i)).Recv())
 	}

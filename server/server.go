@@ -277,7 +277,7 @@ func (s *server) serve(ctx context.Context) error {
 		s.security.members.Follow(s.identity.Node, s.node.Members().Known)
 	}
 	s.callers = s.newCallRecorder()
-	s.etcd = s.newEtcdAPI()
+	s.etcd = etcdapi.New(s.etcdConfig())
 	if s.etcdPort != nil {
 		s.etcdPort.rpc = s.newEtcdRPC(refuseOtherService, grpc.InTapHandle(s.etcd.Shed))
 	}
@@ -301,7 +301,7 @@ func (s *server) serve(ctx context.Context) error {
 	close(s.dialer.serving)
 	s.health.node.Store(s.node)
 	if s.cfg.observe != nil {
-		s.cfg.observe(cluster, s.node)
+		s.cfg.observe(cluster, s)
 	}
 	all.Go(func() error {
 		s.etcd.Monitor()

@@ -122,8 +122,8 @@ type largeKV struct {
 	pb.UnimplementedKVServer
 }
 
-func newLargeKV() largeKV {
-	s := New(nodeConfig())
+func newLargeKV(t *testing.T) largeKV {
+	s := New(nodeConfig(t))
 	s.budget = admission.NewBudget(2 << 20).WithSlot(8 << 20)
 	return largeKV{Server: s}
 }
@@ -163,7 +163,7 @@ func (a closableAddress) Close() error            { return a.close() }
 
 func TestAClientThatDoesNotReadLosesTheSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, served, l := newLargeKV(), newGRPCServer(), bufconn.Listen(64<<10)
+		s, served, l := newLargeKV(t), newGRPCServer(), bufconn.Listen(64<<10)
 		pb.RegisterKVServer(s.calls.Registrar(served), s)
 		go func() { _ = served.Serve(closableListener{l}) }()
 		defer served.Stop()
@@ -192,7 +192,7 @@ func TestAClientThatDoesNotReadLosesTheSlot(t *testing.T) {
 }
 
 func TestJSONOfALargeAnswer(t *testing.T) {
-	s := newLargeKV()
+	s := newLargeKV(t)
 	g := gateway.New(func(ctx context.Context) gateway.Reservation { return s.NewReservation(ctx) })
 	pb.RegisterKVServer(s.calls.Registrar(g), s)
 	// The first fits the budget, but its JSON does not.

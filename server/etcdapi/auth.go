@@ -65,9 +65,6 @@ func (s *authService) AuthDisable(ctx context.Context, q *pb.AuthDisableRequest)
 
 // authHeader has the newest revision that the node knows without asking.
 func (s *Server) authHeader() *pb.ResponseHeader {
-	if s.cfg.KnownRevision == nil {
-		return s.header(0)
-	}
 	return s.header(s.cfg.KnownRevision())
 }
 

@@ -4,14 +4,12 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/access/limits"
-	"github.com/kiloraft/kiloraft/access/ratelimit"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
@@ -134,13 +132,13 @@ func TestRequestsThatAreNotListedNeedRoot(t *testing.T) {
 }
 
 func TestRightsAndRatesAllocateNothing(t *testing.T) {
-	rights, rates := rightsTo(t, auth.ReadWrite, "b", "d"), ratelimit.New(func() time.Duration { return 0 }, nil)
+	rights, cfg := rightsTo(t, auth.ReadWrite, "b", "d"), nodeConfig(t)
 	set, err := limits.NewSet(limits.Limit{Target: limits.Target{Prefix: "other/"}, Rate: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
-	rates.Set(set)
-	s, c := New(Config{Rates: rates}), &rpc.Call{Caller: authn.Trusted, Method: &rpc.Method{}}
+	cfg.Rates.Set(set)
+	s, c := New(cfg), &rpc.Call{Caller: authn.Trusted, Method: &rpc.Method{}}
 	for _, f := range requestForms([]byte("b"), []byte("c")) {
 		if n := testing.AllocsPerRun(10, func() { _, _ = permits(rights, f.request), s.chargeRequest(c, f.request) }); n > 0 {
 			t.Errorf("%s: %v allocations", f.name, n)

@@ -48,7 +48,7 @@ func (s *Server) identify(ctx context.Context, method string) (authn.Caller, err
 		return caller, nil
 	case s.standby.isClosed(ctx): // the token may be of the cluster that serves
 		return caller, standbyRefusal(ctx, method)
-	case refusesEachWatch(method, err) && s.cfg.Authenticator != nil:
+	case refusesEachWatch(method, err):
 		return s.cfg.Authenticator.Unidentified(ctx), nil
 	}
 	return caller, statusOf(authn.NewContext(ctx, authn.Trusted), err) // its text is meant for the caller
@@ -58,7 +58,7 @@ func (s *Server) identify(ctx context.Context, method string) (authn.Caller, err
 // be meant for the source, by a client that lists both clusters.
 func (s *Server) isMemberCallOnPeerPort(ctx context.Context, method string) bool {
 	return s.cfg.Members != nil && strings.HasPrefix(method, "/etcdserverpb.Cluster/") &&
-		s.cfg.Authenticator != nil && s.cfg.Authenticator.ByCertificate(ctx).PortKind() != authn.EtcdPort
+		s.cfg.Authenticator.ByCertificate(ctx).PortKind() != authn.EtcdPort
 }
 
 // serve gives a call to the monitor, if it waits or needs a leader.

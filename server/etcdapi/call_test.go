@@ -26,8 +26,6 @@ import (
 	"github.com/kiloraft/kiloraft/access/ratelimit"
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/router"
-	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
@@ -63,11 +61,9 @@ func (r *callRig) Watch(stream pb.Watch_WatchServer) error {
 	}
 }
 
-func admitAll(context.Context, string) (authn.Caller, error) { return authn.Trusted, nil }
-
 func startCallRig(t *testing.T) *callRig {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	r := &callRig{Server: New(nodeConfig()), t: t, ctx: ctx}
+	r := &callRig{Server: New(nodeConfig(t)), t: t, ctx: ctx}
 	r.budget = admission.NewBudget(8 << 20)
 	served := newGRPCServer()
 	pb.RegisterKVServer(r.calls.Registrar(served), r)
@@ -271,7 +267,6 @@ func TestTheMonitorEndsStreams(t *testing.T) {
 func TestAPartitionedNodeEndsStreams(t *testing.T) {
 	r := startCallRig(t)
 	r.cfg.Partitioned, r.cfg.Stopping = func() bool { return true }, t.Context().Done()
-	r.client = client.FromRouter(router.New(router.Config{Env: routertest.NewEnv(1)})) // it never answers
 	go r.Monitor()
 	stream := r.ask(clientv3.WithRequireLeader(r.ctx), pb.Watch_Watch_FullMethodName, echoRequest(1))
 	if err := finalStatus(stream); !errors.Is(err, rpctypes.ErrGRPCTimeout) {

@@ -74,7 +74,7 @@ func (a memoryAddress) Unread() time.Duration   { return 0 }
 
 // dialSlowStore serves a slowStore over the path of all calls, as a node does.
 func dialSlowStore(t *testing.T) *grpc.ClientConn {
-	s := New(nodeConfig())
+	s := New(nodeConfig(t))
 	monitor := s.cfg.Overload
 	served := grpc.NewServer(append(api.ServerOptions(), rpc.CodecOption(), grpc.InTapHandle(s.Shed))...)
 	pb.RegisterKVServer(s.calls.Registrar(served), &slowStore{monitor: monitor, serving: make(chan struct{}, 1)})

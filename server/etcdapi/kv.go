@@ -127,7 +127,7 @@ func (s *kvService) Compact(ctx context.Context, r *pb.CompactionRequest) (_ *pb
 			return nil, err
 		}
 		s.noteCompacted(revision)
-		if r.Physical && s.cfg.CompactionSpread != nil {
+		if r.Physical {
 			_ = retry.Sleep(ctx, s.cfg.CompactionSpread()) // the compaction holds, also if its caller has left
 		}
 	}

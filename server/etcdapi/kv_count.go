@@ -107,7 +107,7 @@ func (v *kvView) count(ctx context.Context, keys keySpan, large bool) (int64, er
 // spansShards reports whether a span, which is not empty, is known to lie in more than n shards.
 func (s *kvService) spansShards(keys keySpan, n int) bool {
 	start, end := keys.bounds()
-	return s.cfg.SpansShards != nil && s.cfg.SpansShards(start, end, n)
+	return s.cfg.SpansShards(start, end, n)
 }
 
 // countRest is count for what follows a page of a list. The page begins at start and has a number of rows.

@@ -79,7 +79,7 @@ func (s *kvService) linearizableView(ctx context.Context, r *pb.RangeRequest, ke
 		return v, 0, err
 	}
 	// Most ranges end within their first page of one shard. A near leader serves that faster than it closes a follower.
-	v.unclosed = keys.kind == manyKeys && s.cfg.Closer != nil
+	v.unclosed = keys.kind == manyKeys
 	if v.unclosed && (s.cfg.RoundTrip.IsLong() || s.cfg.ShardMap.HasSeveral(keys.full())) {
 		v.closeReplicas(ctx, keys)
 	}
@@ -96,26 +96,19 @@ type Compactions interface {
 // knownRevisions returns the revisions that the node has heard of. ok is false if these may lack a compaction that its
 // earlier process has acknowledged, or if the cluster may be a standby.
 func (s *kvService) knownRevisions(key []byte) (known client.Revisions, ok bool) {
-	if s.cfg.Closer == nil {
-		return known, false
-	}
 	own := s.cfg.Closer.OwnWrites()
 	ok = own.HasStart() && !s.standby.isPossible() // before Compacted, which is set first
 	return client.Revisions{Newest: s.local(spanOf(key, nil)).Newest, Compacted: s.cfg.Compactions.Compacted()}, ok
 }
 
 func (s *Server) noteCompacted(revision client.Revision) {
-	if s.cfg.Closer != nil {
-		s.cfg.Compactions.AddCompaction(revision)
-	}
+	s.cfg.Compactions.AddCompaction(revision)
 }
 
 // newestRevisions returns the cluster's revisions for a read of the latest state. That needs no compacted revision, so
 // the node can ask the oracle directly. If that does not succeed soon, the client's retries and timeout apply.
 func (s *kvService) newestRevisions(ctx context.Context, keys keySpan) (client.Revisions, error) {
-	direct := s.cfg.NewestRevision != nil && keys.kind != noKeys && !s.standby.isPossible()
-	// A standby's oracle refuses. One of release 0.13.0 does not, and then only the node's replica can tell.
-	if direct && s.local(keySpan{kind: oneKey, start: keys.start}).Complete {
+	if keys.kind != noKeys && !s.standby.isPossible() { // the hint may be late, and then the oracle refuses
 		began := calls.Now()
 		brief, cancel := context.WithTimeout(ctx, majorityWait+s.cfg.RoundTrip.Times(3))
 		newest, err := s.cfg.NewestRevision(brief)
@@ -189,7 +182,7 @@ func (s *kvService) serializableView(ctx context.Context, r *pb.RangeRequest, ke
 	case r.Revision > 0:
 		return kvView{s: s, at: client.Revision(r.Revision), keysOnly: !readsValues(r)}, local.Closed, nil
 	}
-	if !current && s.cfg.Closer != nil && !s.cfg.Closer.OwnWrites().Covers(keys.full(), v.at) {
+	if !current && !s.cfg.Closer.OwnWrites().Covers(keys.full(), v.at) {
 		return kvView{}, 0, errNotLocal
 	}
 	return v, v.at, nil
@@ -216,8 +209,8 @@ func (s *kvService) recentView(ctx context.Context, r *pb.RangeRequest, keys key
 }
 
 func (s *kvService) local(keys keySpan) replica.LocalState {
-	if s.cfg.Closer == nil || keys.kind == noKeys {
-		return replica.LocalState{Complete: keys.kind == oneKey, Behind: true}
+	if keys.kind == noKeys {
+		return replica.LocalState{Behind: true}
 	}
 	return s.cfg.Closer.Local(keys.full())
 }

@@ -80,9 +80,8 @@ func (s leaseService) LeaseGrant(ctx context.Context, q *pb.LeaseGrantRequest) (
 		return nil, &client.InvalidError{Field: "lease", Reason: "has a negative ID; choose a positive one, or 0 to let the cluster choose"}
 	}
 	ttl := time.Duration(max(q.TTL, 0)) * time.Second
-	if s.cfg.ElectionTimeout != nil { // the lessor does this only for the IDs that it chooses
-		ttl = max(ttl, (2 * s.cfg.ElectionTimeout()).Round(time.Second))
-	}
+	// The lessor raises only the TTLs of leases whose IDs it chooses.
+	ttl = max(ttl, (2 * s.cfg.ElectionTimeout()).Round(time.Second))
 	request := shard.LeaseRequest{ID: client.LeaseID(q.ID), TTL: ttl}
 	granted, header, err := s.askLessor(forCaller(ctx), shard.KindGrant, request)
 	if err != nil {
@@ -97,9 +96,7 @@ func (s leaseService) LeaseRevoke(ctx context.Context, q *pb.LeaseRevokeRequest)
 	if err != nil {
 		return nil, leaseRefusal(ctx, pb.Lease_LeaseRevoke_FullMethodName, q, err)
 	}
-	if s.cfg.Closer != nil {
-		s.cfg.Closer.OwnWrites().AddAnyKey(revision)
-	}
+	s.cfg.Closer.OwnWrites().AddAnyKey(revision)
 	return &pb.LeaseRevokeResponse{Header: s.header(revision)}, nil
 }
 

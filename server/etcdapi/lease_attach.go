@@ -27,9 +27,7 @@ func (s *Server) checkAttach(c *rpc.Call, request proto.Message) error {
 		return nil
 	}
 	leases := lessor.NewClient(s.client.Router())
-	if s.cfg.ElectionTimeout != nil {
-		leases.ElectionTimeout = retry.ElectionTimeout(s.cfg.ElectionTimeout())
-	}
+	leases.ElectionTimeout = retry.ElectionTimeout(s.cfg.ElectionTimeout())
 	_, err := await.Result(c, func(done func(struct{}, error)) {
 		leases.MayAttach(rights.User(), ids, func(err error) { done(struct{}{}, err) })
 	})

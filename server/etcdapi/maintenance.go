@@ -63,9 +63,7 @@ func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*
 	r := &pb.StatusResponse{Header: header, Version: Version, DbSize: size, DbSizeInUse: size, Leader: s.memberID(leader),
 		RaftTerm: header.RaftTerm, RaftIndex: uint64(newest), RaftAppliedIndex: uint64(newest), DowngradeInfo: &pb.DowngradeInfo{}}
 	r.StorageVersion, r.IsLearner = MinorVersion+".0", standby || s.isLearner(ctx)
-	if s.cfg.QuotaBytes != nil {
-		r.DbSizeQuota = s.cfg.QuotaBytes()
-	}
+	r.DbSizeQuota = s.cfg.QuotaBytes()
 	if err != nil {
 		r.Leader, r.Errors = 0, []string{rpctypes.ErrNoLeader.Error()}
 	}
@@ -93,7 +91,7 @@ func (s *maintenanceService) Alarm(_ context.Context, q *pb.AlarmRequest) (*pb.A
 // alarms returns those of a type, or all for NONE.
 func (s *maintenanceService) alarms(wanted pb.AlarmType) (alarms []*pb.AlarmMember) {
 	add := func(alarm pb.AlarmType, nodes func() []shard.NodeID) {
-		if nodes == nil || (wanted != pb.AlarmType_NONE && wanted != alarm) {
+		if wanted != pb.AlarmType_NONE && wanted != alarm {
 			return
 		}
 		for _, id := range nodes() {

@@ -45,8 +45,8 @@ const (
 
 // monitor has the calls that wait or need a leader. It is safe for concurrent use.
 type monitor struct {
-	overload        *overload.Monitor    // may be nil
-	electionTimeout func() time.Duration // may be nil
+	overload        *overload.Monitor
+	electionTimeout func() time.Duration
 
 	mu           sync.Mutex
 	calls        map[*rpc.Call]monitored
@@ -135,12 +135,11 @@ func (m *monitor) tick(leaderKnown bool) (ask bool) {
 	if len(m.calls) == 0 && leaderKnown && m.silentTicks == 0 {
 		return false
 	}
-	if m.silentTicks > 0 && m.electionTimeout != nil &&
-		time.Duration(m.patientTicks)*monitorTick < m.electionTimeout()-coveredTimeout {
+	if m.silentTicks > 0 && time.Duration(m.patientTicks)*monitorTick < m.electionTimeout()-coveredTimeout {
 		m.patientTicks++
 		return true
 	}
-	busy := leaderKnown && m.overload != nil && m.overload.WasCongested(busyMemory)
+	busy := leaderKnown && m.overload.WasCongested(busyMemory)
 	if busy && m.silentTicks == cutOffTicks-1 && m.busyTicks < busyTicksMax {
 		m.busyTicks++
 		return true
@@ -204,25 +203,17 @@ func (s *Server) Monitor() {
 			}
 		case <-ticker.C:
 			reported = s.reportMemory(reported)
-			if s.cfg.Partitioned != nil && s.cfg.Partitioned() {
+			if s.cfg.Partitioned() {
 				s.monitor.endWaits()
 			}
 			leader, term := s.cfg.MetaLeader()
 			s.leaders.see(leader, term)
 			if s.monitor.tick(leader != 0) && !asking {
 				asking = true
-				go func() { answers <- s.pollLeader(ctx) }()
+				go func() { answers <- s.cfg.PollLeader(ctx) }()
 			}
 		}
 	}
-}
-
-func (s *Server) pollLeader(ctx context.Context) error {
-	if s.cfg.PollLeader != nil {
-		return s.cfg.PollLeader(ctx)
-	}
-	_, err := s.client.Revision(ctx)
-	return err
 }
 
 // reportMemory calls Config.OnMemory if there is a change, and returns what it knows now.

@@ -67,8 +67,10 @@ func TestOverloadedNodeRejectsBeforeTheHandler(t *testing.T) {
 func TestCallsOutlastALongElectionTimeout(t *testing.T) {
 	for timeout, want := range map[time.Duration]time.Duration{0: 5 * time.Second, time.Second: 5 * time.Second,
 		10 * time.Second: 13 * time.Second} {
-		m := monitor{calls: map[*rpc.Call]monitored{{}: {needsLeader: true}},
-			electionTimeout: func() time.Duration { return timeout }}
+		cfg := nodeConfig(t)
+		cfg.ElectionTimeout = func() time.Duration { return timeout }
+		m := &New(cfg).monitor
+		m.calls[&rpc.Call{}] = monitored{needsLeader: true}
 		for range 2 {
 			var silence time.Duration
 			for m.answered(); !m.cutOff(); silence += monitorTick {
@@ -86,8 +88,10 @@ func TestBusyLeaderIsNotTakenForMissing(t *testing.T) {
 		congested, leaderKnown bool
 		want                   time.Duration
 	}{{false, true, 5 * time.Second}, {true, false, 5 * time.Second}, {true, true, 25 * time.Second}} {
-		m := monitor{calls: map[*rpc.Call]monitored{{}: {needsLeader: true}},
-			overload: &overload.Monitor{Now: func() time.Duration { return time.Hour }}}
+		cfg := nodeConfig(t)
+		cfg.Overload.Now = func() time.Duration { return time.Hour }
+		m := &New(cfg).monitor
+		m.calls[&rpc.Call{}] = monitored{needsLeader: true}
 		if c.congested {
 			m.overload.NoteCongestion()
 		}

@@ -67,6 +67,7 @@ func revokedWhilePlanning(t *testing.T, q *pb.TxnRequest) (later int64, err erro
 	defer c.Close()
 
 	cfg := nodeConfigIn(t, cluster, c)
+	cfg.Authenticator = authenticator
 	cfg.Identify = func(ctx context.Context, _ string) (authn.Caller, error) { return authenticator.Identify(ctx) }
 	s := New(cfg)
 	rpc := grpc.NewServer()

@@ -19,6 +19,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/require"
 	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
@@ -29,7 +30,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// Config is what the services need from their node. Its functions are called concurrently.
+// Config is what the services need from their node. Its functions are called concurrently. All are required, except
+// where a comment says what nil means.
 type Config struct {
 	Client  *client.Client // the node's own
 	Cluster shard.ClusterID
@@ -45,7 +47,7 @@ type Config struct {
 	// BulkClient returns a second client with connections of its own, always the same. It is for the watches of connections that
 	// have many.
 	BulkClient func() *client.Client
-	// WatchClient is like BulkClient, for all other watches. Their events then delay no call. nil: they use Client.
+	// WatchClient is like BulkClient, for all other watches. Their events then delay no call.
 	WatchClient func() *client.Client
 	// MemoryBytes is the node's --memory. The budget of calls and their responses is half of it, and at least 256 MiB. Watches get
 	// a third, or more on a small node. A quarter of that again is for what they share, and another for the
@@ -60,54 +62,52 @@ type Config struct {
 	// Authenticator and Policy serve the Auth service. Snapshots have the policy, too.
 	Authenticator *authn.Authenticator
 	Policy        Policy
-	// Rates has the buckets that calls draw from. If it is nil, nothing is limited.
+	// Rates has the buckets that calls draw from.
 	Rates *ratelimit.Limiter
-	// Calls records the calls. It may be nil.
+	// Calls records the calls.
 	Calls *calls.Recorder
-	// Refusals is told of the calls that a limit refuses. It may be nil.
+	// Refusals is told of the calls that a limit refuses.
 	Refusals *refusals.Log
-	// Overload has the node's evidence of congestion. If it is nil, calls never wait for each other's completion.
+	// Overload has the node's evidence of congestion.
 	Overload *overload.Monitor
-	// RequestedCompaction returns the newest revision up to which a client or an import has asked to compact. If it is nil, they have
-	// asked for every compaction.
+	// RequestedCompaction returns the newest revision up to which a client or an import has asked to compact.
 	RequestedCompaction func(ctx context.Context) (client.Revision, error)
 	// CompactionSpread returns the time after which all nodes refuse native reads of a compacted revision.
-	// It may be nil.
 	CompactionSpread func() time.Duration
-	// Gate is the node's cluster version. If it is nil, no version above 1 is active.
+	// Gate is the node's cluster version.
 	Gate *clusterversion.Gate
 	// MetaLeader returns the node that leads the meta shard (0: unknown), and its term. It does not block.
 	MetaLeader func() (leader shard.NodeID, term uint64)
-	// KnownRevision returns the newest revision that the node knows of. It does not block. If it is nil, bulk reads never yield to writes.
+	// KnownRevision returns the newest revision that the node knows of. It does not block.
 	KnownRevision func() client.Revision
-	// SpansShards reports whether [start, end) is known to lie in more than n shards. A nil end is unbounded. If it is nil, no range does.
+	// SpansShards reports whether [start, end) is known to lie in more than n shards. A nil end is unbounded.
 	SpansShards func(start, end []byte, n int) bool
 	// Compactions lets a serializable read at a revision do without the oracle.
 	Compactions Compactions
 	// ShardMap tells how a transaction or a range is best sent.
 	ShardMap ShardMap
-	// Closer lets the node's own replicas serve reads. If it is nil, serializable ranges and snapshots need a majority.
+	// Closer lets the node's own replicas serve reads.
 	Closer *replica.Closer
-	// RoundTrip is the time to the farthest node. If it is nil, all are near.
+	// RoundTrip is the time to the farthest node.
 	RoundTrip *retry.RoundTrip
-	// NewestRevision is a faster Client.Revision, which a standby refuses too. It may be nil.
+	// NewestRevision is a faster Client.Revision, which a standby refuses too.
 	NewestRevision func(context.Context) (client.Revision, error)
-	// PollLeader fails unless the meta shard has a leader that serves. If it is nil, Client is asked for a revision.
+	// PollLeader fails unless the meta shard has a leader that serves.
 	PollLeader func(context.Context) error
-	// Partitioned, if it is not nil, reports whether the node has no path to leaders that other nodes reach. It does not
+	// Partitioned reports whether the node has no path to leaders that other nodes reach. It does not
 	// block. The services find out by themselves that the meta shard does not answer.
 	Partitioned func() bool
-	// ElectionTimeout, if it is not nil, returns how long a silent leader is kept. Calls wait for it that much longer.
+	// ElectionTimeout returns how long a silent leader is kept. Calls wait for it that much longer.
 	ElectionTimeout func() time.Duration
-	// QuotaBytes, if it is not nil, returns the size up to which the store can grow.
+	// QuotaBytes returns the size up to which the store can grow.
 	QuotaBytes func() int64
-	// Corrupt, if it is not nil, returns the nodes that have the alarm CORRUPT.
+	// Corrupt returns the nodes that have the alarm CORRUPT.
 	Corrupt func() []shard.NodeID
 	// NoSpace is the same for the alarm NOSPACE.
 	NoSpace func() []shard.NodeID
 	// Stopping is closed when clients should leave the node.
 	Stopping <-chan struct{}
-	// While MayBeStandby is true, each call asks ReadStandby whether the cluster serves. Both may be nil.
+	// While MayBeStandby is true, each call asks ReadStandby whether the cluster serves.
 	MayBeStandby *atomic.Bool
 	ReadStandby  func(context.Context) (*standbypb.Record, error)
 }
@@ -132,6 +132,7 @@ type Server struct {
 
 // New returns the services of a node.
 func New(cfg Config) *Server {
+	require.Fields(cfg, "Members", "MemberLimits", "OnMemory")
 	calls, watches := cfg.budgetBytes()
 	answer := cfg.answerBytes()
 	s := &Server{
@@ -146,9 +147,7 @@ func New(cfg Config) *Server {
 		standby:   standbyGate{cfg.MayBeStandby, cfg.ReadStandby},
 	}
 	s.watchWarnings.Interval = time.Minute
-	if cfg.Overload != nil {
-		s.budget.WithWindow(cfg.Overload, cfg.RoundTrip)
-	}
+	s.budget.WithWindow(cfg.Overload, cfg.RoundTrip)
 	s.calls = rpc.NewServer(s.callConfig())
 	return s
 }

@@ -86,13 +86,11 @@ func (s *maintenanceService) readAlone(ctx context.Context, r *snapshotReader) e
 	if r.writer, err = s.newSnapshotWriter(0); err != nil {
 		return err
 	}
-	if s.cfg.Authenticator != nil {
-		view, known := s.cfg.Authenticator.LastView()
-		if !known {
-			return errCannotAnswerAlone(errors.New("it has never read the users"))
-		}
-		r.writer.SetAuth(toSnapshotAuth(view.Policy()))
+	view, known := s.cfg.Authenticator.LastView()
+	if !known {
+		return errCannotAnswerAlone(errors.New("it has never read the users"))
 	}
+	r.writer.SetAuth(toSnapshotAuth(view.Policy()))
 	s.cfg.Log.Warn("etcd snapshot: cannot reach a quorum; reading local replicas, which may lack the latest writes",
 		"revision", local.revisions.Newest)
 	return r.readLocal(ctx, local)

@@ -33,10 +33,10 @@ type standbyGate struct {
 // standbyTimeout is how long a standby without a majority holds a client that has other endpoints.
 const standbyTimeout = time.Second
 
-func (g standbyGate) isPossible() bool { return g.hint != nil && g.hint.Load() }
+func (g standbyGate) isPossible() bool { return g.hint.Load() }
 
 func (g standbyGate) notice(err error) {
-	if g.hint != nil && errors.Is(err, shard.ErrStandby) {
+	if errors.Is(err, shard.ErrStandby) {
 		g.hint.Store(true)
 	}
 }
@@ -116,9 +116,6 @@ func retryableRefusal(ctx context.Context) error {
 
 // revisions returns the ends of a standby's history.
 func (g standbyGate) revisions(ctx context.Context) (client.Revisions, error) {
-	if g.read == nil {
-		return client.Revisions{}, shard.ErrStandby
-	}
 	r, err := g.read(ctx)
 	if err == nil && !isReadable(r) {
 		err = shard.ErrStandby

@@ -40,9 +40,11 @@ func TestOnlyACallThatHasNotBegunGetsTheLearnersError(t *testing.T) {
 func TestEachClientGetsTheRefusalAfterWhichItTriesItsNextEndpoint(t *testing.T) {
 	learner := rpctypes.ErrGRPCNotSupportedForLearner
 	unsent := status.Error(codes.Unavailable, "there is no connection available") // clientv3's isSafeRetryMutableRPC
-	s := &Server{standby: standbyGate{hint: new(atomic.Bool), read: func(context.Context) (*standbypb.Record, error) {
+	cfg := nodeConfig(t)
+	cfg.ReadStandby = func(context.Context) (*standbypb.Record, error) {
 		return &standbypb.Record{State: standbypb.State_FOLLOWING}, nil
-	}}}
+	}
+	s := New(cfg)
 	s.standby.notice(shard.ErrStandby)
 	s.cfg.Identify = func(context.Context, string) (authn.Caller, error) {
 		return authn.Caller{}, rpctypes.ErrGRPCInvalidAuthToken

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/kiloraft/kiloraft/network/certs"
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
 	"github.com/kiloraft/kiloraft/server/internal/httpport"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
@@ -67,7 +68,7 @@ func serveLargeWatchByGRPC(t *testing.T, s *Server, l *bufconn.Listener) watchFu
 func serveLargeWatchByJSON(t *testing.T, s *Server, l *bufconn.Listener) watchFunc {
 	g := gateway.New(func(ctx context.Context) gateway.Reservation { return s.NewReservation(ctx) })
 	pb.RegisterWatchServer(s.calls.Registrar(g), largeWatch{})
-	served := httpport.New(httpport.Config{Handler: g, Log: s.cfg.Log})
+	served := httpport.New(httpport.Config{Handler: g, AuthInfo: certs.ForeignInfo, Log: s.cfg.Log})
 	served.Serve(closableListener{l}, func(err error) { t.Error(err) })
 	t.Cleanup(func() { served.Shutdown(t.Context()) })
 	web := http.Client{Transport: &http.Transport{
@@ -87,7 +88,7 @@ func serveLargeWatchByJSON(t *testing.T, s *Server, l *bufconn.Listener) watchFu
 func TestResponsesOfStreamsWaitForTheBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) })
-		s := New(nodeConfig())
+		s := New(nodeConfig(t))
 		s.budget = admission.NewBudget(16 << 20)
 		byGRPC := serveLargeWatchByGRPC(t, s, bufconn.Listen(64<<10))
 		byJSON := serveLargeWatchByJSON(t, s, bufconn.Listen(64<<10))

@@ -48,7 +48,7 @@ func (s *Server) askCluster(ctx context.Context, ask func(context.Context) error
 	if err == nil || ctx.Err() != nil || (asking.Err() == nil && !s.monitor.cutOff()) {
 		return false, err
 	}
-	return s.cfg.Closer != nil && !needsLeader(ctx), shard.ErrUnavailable
+	return !needsLeader(ctx), shard.ErrUnavailable
 }
 
 // askRevision is askCluster for the newest revision.
@@ -123,8 +123,5 @@ func (l *localState) eachLease(visit func(client.LeaseID, time.Duration) error) 
 
 // localRevision returns the newest revision that all of the node's replicas have, or 0. It does not wait for the disk.
 func (s *Server) localRevision() client.Revision {
-	if s.cfg.Closer == nil {
-		return 0
-	}
 	return s.cfg.Closer.Local(shard.UserSpan()).Closed
 }

@@ -9,7 +9,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -28,7 +27,8 @@ func TestWhenANodeAnswersAlone(t *testing.T) {
 		"the caller demands a leader": {silentTicks: cutOffTicks, takes: time.Hour, hasLeader: "true", fails: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			s := &Server{cfg: Config{Closer: new(replica.Closer)}, monitor: monitor{silentTicks: c.silentTicks}}
+			s := New(nodeConfig(t))
+			s.monitor.silentTicks = c.silentTicks
 			ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(rpctypes.MetadataRequireLeaderKey, c.hasLeader))
 			alone, err := s.askCluster(ctx, func(ctx context.Context) error {
 				select {

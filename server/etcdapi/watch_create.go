@@ -4,10 +4,8 @@ package etcdapi
 // answered before it was counted for the shards that the node knows. See watchStream.refuse for later refusals.
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"log/slog"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -61,7 +59,7 @@ func (s *watchStream) create(q *pb.WatchCreateRequest) {
 func (s *watchStream) noteTooManyWatches() {
 	rpc.NoteRefusal(s.ctx, refusals.TooManyWatches)
 	s.watchWarnings.Do(func() {
-		cmp.Or(s.cfg.Log, slog.Default()).Warn("refusing new watches, because their memory is used up; "+
+		s.cfg.Log.Warn("refusing new watches, because their memory is used up; "+
 			"raise --memory, spread clients over more nodes, or find leaked watches with `kiloraft top`",
 			"client", rpc.DescribeCaller(s.ctx, new(authn.FromContext(s.ctx))).Address,
 			"client_watches", s.connection.Watches.Load(), "budget", words.Size(uint64(s.watchBudget.BytesMax())))
@@ -150,10 +148,7 @@ func (s *Server) clientForWatch(n int64) *client.Client {
 	if n > modestWatches {
 		return s.cfg.BulkClient()
 	}
-	if s.cfg.WatchClient != nil {
-		return s.cfg.WatchClient()
-	}
-	return s.client
+	return s.cfg.WatchClient()
 }
 
 func (s *Server) openBulkWatcher(ctx context.Context, o client.WatchOptions) (clientWatcher, error) {

@@ -19,7 +19,7 @@ import (
 // refreshRequested finds out below which revision the requests' watches are refused. If it reports false, the stream has failed.
 func (s *watchStream) refreshRequested(requests []*pb.WatchRequest) bool {
 	s.requested = s.known.Compacted
-	if s.cfg.RequestedCompaction == nil || !slices.ContainsFunc(requests, func(q *pb.WatchRequest) bool {
+	if !slices.ContainsFunc(requests, func(q *pb.WatchRequest) bool {
 		return s.isBelowCompacted(q.GetCreateRequest().GetStartRevision())
 	}) {
 		return true

@@ -53,7 +53,7 @@ func watchReservation(budgetBytes int) *admission.EvictableReservation {
 
 func newStreamTest(t *testing.T) *streamTest {
 	memory := watchReservation(watchBudgetBytesMax)
-	s, x := New(nodeConfig()), &streamTest{t: t}
+	s, x := New(nodeConfig(t)), &streamTest{t: t}
 	s.watchBudget = memory.Budget()
 	x.watchStream = s.newWatchStream(authn.NewContext(t.Context(), authn.Trusted), memory, x)
 	x.known.Newest = 10

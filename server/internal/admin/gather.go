@@ -51,9 +51,7 @@ func (s *Service) view(ctx context.Context, query node.ReportQuery) (*clusterVie
 	for id, address := range s.cfg.Node.Addresses() {
 		v.nodes[uint64(id)] = &pb.NodeAddress{NodeId: uint64(id), Address: address}
 	}
-	if s.cfg.Roster != nil {
-		v.roster = s.cfg.Roster()
-	}
+	v.roster = s.cfg.Roster()
 	records := make(chan []router.NodeRecord, 1)
 	go func() { records <- s.nodeRecords(ctx) }()
 	asked := maps.Clone(v.nodes)

@@ -9,6 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/access/ratelimit"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/require"
 	"github.com/kiloraft/kiloraft/network/links"
 	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/node"
@@ -22,7 +23,7 @@ import (
 
 // Config is what the service needs from its node. Its functions are called concurrently.
 type Config struct {
-	Rates     *ratelimit.Limiter // that Usage draws from; nil: none
+	Rates     *ratelimit.Limiter // that Usage draws from
 	Identity  storage.Identity
 	Advertise string   // the node's address
 	Join      []string // the addresses at which the node was told to find its cluster
@@ -39,7 +40,7 @@ type Config struct {
 	Info func() *pb.InfoResponse
 	// SupportedBy reports whether another node is heard at present.
 	SupportedBy func(shard.NodeID) bool
-	// Roster returns the node's copy of the members of `kiloraft etcd`. Optional.
+	// Roster returns the node's copy of the members of `kiloraft etcd`.
 	Roster func() catalog.Roster
 	// StoredLocality returns a node's locality according to the local replica of the meta shard, or "".
 	StoredLocality func(shard.NodeID) shard.Locality
@@ -105,6 +106,7 @@ type Service struct {
 
 // New returns the service of a node that has a cluster.
 func New(cfg Config) *Service {
+	require.Fields(cfg)
 	return &Service{cfg: cfg, usageCalls: make(chan struct{}, usageCallsMax)}
 }
 

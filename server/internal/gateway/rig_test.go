@@ -26,6 +26,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kiloraft/kiloraft/network/certs"
 	"github.com/kiloraft/kiloraft/server/internal/httpport"
 )
 
@@ -164,7 +165,8 @@ type rig struct {
 func inRig(t *testing.T, budgetBytes int64, test func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r, l := &rig{T: t, budget: &budget{bytesMax: budgetBytes}}, bufconn.Listen(64<<10)
-		server := httpport.New(httpport.Config{Handler: newTestGateway(r.budget), Log: slog.New(slog.DiscardHandler)})
+		server := httpport.New(httpport.Config{Handler: newTestGateway(r.budget), AuthInfo: certs.ForeignInfo,
+			Log: slog.New(slog.DiscardHandler)})
 		server.Serve(socketListener{l}, func(err error) { t.Error(err) })
 		r.conn, _ = l.Dial()
 		r.reader = bufio.NewReader(r.conn)

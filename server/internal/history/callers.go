@@ -36,7 +36,7 @@ func (s *Service) Callers(ctx context.Context, q *pb.CallersRequest) (*pb.Caller
 }
 
 func (r *Recorder) callers(q *pb.CallersRequest) *pb.CallersResponse {
-	if q == nil || r.cfg.Calls == nil {
+	if q == nil {
 		return nil
 	}
 	return busiest(r.cfg.Calls.Callers(time.Duration(q.Seconds)*time.Second), q.Limit)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"math/rand/v2"
 	"runtime"
@@ -16,6 +17,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/replica/traffic"
+	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -55,6 +57,8 @@ func (c *cluster) start(id int, restarted bool) {
 	c.addresses[shard.NodeID(id)] = fmt.Sprint(id)
 	c.nodes[fmt.Sprint(id)] = NewRecorder(RecorderConfig{Node: shard.NodeID(id), Restarted: restarted, Meter: new(traffic.Meter),
 		Now: func() time.Duration { return c.now + time.Duration(id)*1234567*time.Millisecond }, CPUSeconds: func() float64 { return c.now.Seconds() / 4 },
+		Calls: calls.NewRecorder(calls.Config{Log: slog.New(slog.DiscardHandler),
+			Slow: func() time.Duration { return 0 }}),
 		Syncs:  func() (uint64, time.Duration) { return uint64(c.now / time.Second), c.now / 500 },
 		Gauges: func() Gauges { return Gauges{Leaders: 5, MemoryBytes: 100, Watches: 7} }, Addresses: func() map[shard.NodeID]string { return c.addresses }}, uint64(id))
 	c.services[fmt.Sprint(id)] = c.newService(c.nodes[fmt.Sprint(id)])

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/require"
 	"github.com/kiloraft/kiloraft/replica/splitkey"
 	"github.com/kiloraft/kiloraft/replica/traffic"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
@@ -33,7 +34,7 @@ type RecorderConfig struct {
 	Node      shard.NodeID
 	Restarted bool // the node has run before
 	Meter     *traffic.Meter
-	Calls     *calls.Recorder      // may be nil
+	Calls     *calls.Recorder
 	Now       func() time.Duration // monotonic; the clock of the meter's events
 	// CPUSeconds returns the CPU time of the process so far.
 	CPUSeconds func() float64
@@ -109,6 +110,7 @@ type source struct {
 
 // NewRecorder begins the first slot, and makes the meter sample keys.
 func NewRecorder(cfg RecorderConfig, seed uint64) *Recorder {
+	require.Fields(cfg)
 	r := &Recorder{cfg: cfg, started: cfg.Now(), random: rand.New(rand.NewPCG(seed, 0)), recordedAt: cfg.Now(), cpuSeconds: cfg.CPUSeconds()}
 	r.syncs.count, r.syncs.took = cfg.Syncs()
 	r.reads.requests, r.writes.requests = &cfg.Meter.Reads, &cfg.Meter.Writes
@@ -128,9 +130,7 @@ func (r *Recorder) Record() {
 	s := &slot{start: r.recordedAt, end: now, cpuSeconds: cpuSeconds - r.cpuSeconds, offset: r.random.Float64()}
 	s.errors = r.reads.take(&s.reads, r.random.Float64()) + r.writes.take(&s.writes, r.random.Float64())
 	r.recordedAt, r.cpuSeconds = now, cpuSeconds
-	if r.cfg.Calls != nil {
-		s.clients = r.cfg.Calls.Rotate()
-	}
+	s.clients = r.cfg.Calls.Rotate()
 	count, took := r.cfg.Syncs()
 	s.syncs, r.syncs = syncs{count - r.syncs.count, took - r.syncs.took}, syncs{count, took}
 	lastSeen := r.lastSeen

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/require"
 	"github.com/kiloraft/kiloraft/node/ask"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -64,6 +65,7 @@ type Service struct {
 
 // NewService returns the service of a node.
 func NewService(cfg Config) *Service {
+	require.Fields(cfg)
 	copies := newCopies(cfg.Recorder.cfg.Now(), time.Duration(cfg.WallClock().UnixNano()))
 	return &Service{cfg, make(chan struct{}, heatMapsMax), copies}
 }

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 
+	"github.com/kiloraft/kiloraft/internal/require"
 	"github.com/kiloraft/kiloraft/network/certs"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
@@ -49,6 +50,7 @@ type Server struct {
 
 // New returns a server. The caller ends it with Shutdown.
 func New(cfg Config) *Server {
+	require.Fields(cfg)
 	s := &Server{cfg: cfg, diverted: &queue{conns: make(chan net.Conn), closed: make(chan struct{})}}
 	s.bridged = make(chan net.Conn)
 	s.closed, s.markClosed = context.WithCancel(context.Background())

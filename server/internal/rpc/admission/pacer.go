@@ -56,12 +56,8 @@ type pacedRead struct {
 	granted  chan struct{}
 }
 
-// NewPacer returns a Pacer that learns of writes from newest, the newest revision that the node knows. Both
-// arguments may be nil.
+// NewPacer returns a Pacer that learns of writes from newest, the newest revision that the node knows.
 func NewPacer(newest func() shard.Revision, monitor *overload.Monitor) *Pacer {
-	if newest == nil {
-		newest = func() shard.Revision { return 0 }
-	}
 	return &Pacer{slots: max(runtime.GOMAXPROCS(0)/cpusPerPacerSlot, 1), newest: newest, monitor: monitor}
 }
 
@@ -138,7 +134,7 @@ func (p *Pacer) restFactor() float64 {
 	waiters, written := float64(len(p.waiting))/float64(p.slots), p.seen != newest
 	p.seen = newest
 	p.mu.Unlock()
-	if waiters < 2 || p.monitor == nil {
+	if waiters < 2 {
 		return 0
 	}
 	factor := float64(p.monitor.CallDelay()-harmlessDelay) / float64(delayPerRest)
