@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
@@ -43,34 +42,32 @@ func leasesOfLastNode(t *testing.T, c *clustertest.Cluster) etcdpb.LeaseClient {
 // The responses about a lease have the revision of a write through any node.
 func TestLeaseResponsesHaveTheNewestRevision(t *testing.T) {
 	cputest.Long(t)
-	for _, version := range []clusterversion.Version{clusterversion.V12, clusterversion.Newest} {
-		c := clustertest.Start(t, clustertest.Config{Nodes: 3, Version: version})
-		kvs, leases := kvOfNodes(t, c), leasesOfLastNode(t, c)
-		stream, err := leases.LeaseKeepAlive(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		type response interface{ GetHeader() *etcdpb.ResponseHeader }
-		for i := range int64(12) {
-			for name, call := range []func() (response, error){
-				func() (response, error) {
-					return leases.LeaseGrant(t.Context(), &etcdpb.LeaseGrantRequest{ID: i + 1, TTL: 600})
-				},
-				func() (response, error) {
-					return leases.LeaseTimeToLive(t.Context(), &etcdpb.LeaseTimeToLiveRequest{ID: 1 + 100*(i%2)})
-				},
-				func() (response, error) {
-					_ = stream.Send(&etcdpb.LeaseKeepAliveRequest{ID: 1}) // Recv returns the error
-					return stream.Recv()
-				},
-			} {
-				put, err := kvs[i%3].Put(t.Context(), &etcdpb.PutRequest{Key: []byte("k")})
-				if err != nil {
-					t.Fatal(err)
-				}
-				if got, err := call(); err != nil || got.GetHeader().Revision < put.Header.Revision {
-					t.Fatalf("version %d, call %d after the put at %d: %v, %v", version, name, put.Header.Revision, got, err)
-				}
+	c := clustertest.Start(t, clustertest.Config{Nodes: 3})
+	kvs, leases := kvOfNodes(t, c), leasesOfLastNode(t, c)
+	stream, err := leases.LeaseKeepAlive(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	type response interface{ GetHeader() *etcdpb.ResponseHeader }
+	for i := range int64(12) {
+		for name, call := range []func() (response, error){
+			func() (response, error) {
+				return leases.LeaseGrant(t.Context(), &etcdpb.LeaseGrantRequest{ID: i + 1, TTL: 600})
+			},
+			func() (response, error) {
+				return leases.LeaseTimeToLive(t.Context(), &etcdpb.LeaseTimeToLiveRequest{ID: 1 + 100*(i%2)})
+			},
+			func() (response, error) {
+				_ = stream.Send(&etcdpb.LeaseKeepAliveRequest{ID: 1}) // Recv returns the error
+				return stream.Recv()
+			},
+		} {
+			put, err := kvs[i%3].Put(t.Context(), &etcdpb.PutRequest{Key: []byte("k")})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got, err := call(); err != nil || got.GetHeader().Revision < put.Header.Revision {
+				t.Fatalf("call %d after the put at %d: %v, %v", name, put.Header.Revision, got, err)
 			}
 		}
 	}

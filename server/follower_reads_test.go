@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/shard"
@@ -42,31 +41,29 @@ func allKeys(serializable bool) *etcdpb.RangeRequest {
 // A serializable read has the writes through its node, and a linearizable one those through all.
 func TestReadsHaveEarlierWrites(t *testing.T) {
 	cputest.Long(t)
-	for _, version := range []clusterversion.Version{clusterversion.V7, clusterversion.Newest} {
-		kvs := kvOfNodes(t, clustertest.Start(t, clustertest.Config{Nodes: 3, Shards: 4, Version: version}))
-		for i := range 60 {
-			key, own, other := []byte{byte(i*67 + 1)}, kvs[i%3], kvs[(i+1)%3]
-			put, err := own.Put(t.Context(), &etcdpb.PutRequest{Key: key})
-			if err != nil {
-				t.Fatal(err)
-			}
-			reads := []struct {
-				kv    etcdpb.KVClient
-				r     *etcdpb.RangeRequest
-				count int
-			}{
-				{own, &etcdpb.RangeRequest{Key: key, Serializable: true}, 1},
-				{own, allKeys(true), i + 1},
-				{other, &etcdpb.RangeRequest{Key: key}, 1},
-				{other, &etcdpb.RangeRequest{Key: key, CountOnly: true}, 1},
-				{other, allKeys(false), i + 1},
-			}
-			for j := range reads {
-				x := reads[(i+j)%len(reads)] // each is the first after some put
-				got, err := x.kv.Range(t.Context(), x.r)
-				if err != nil || got.Count != int64(x.count) || got.Header.Revision < put.Header.Revision {
-					t.Fatalf("version %d, %v after the put at %d: %v, %v", version, x.r, put.Header.Revision, got, err)
-				}
+	kvs := kvOfNodes(t, clustertest.Start(t, clustertest.Config{Nodes: 3, Shards: 4}))
+	for i := range 60 {
+		key, own, other := []byte{byte(i*67 + 1)}, kvs[i%3], kvs[(i+1)%3]
+		put, err := own.Put(t.Context(), &etcdpb.PutRequest{Key: key})
+		if err != nil {
+			t.Fatal(err)
+		}
+		reads := []struct {
+			kv    etcdpb.KVClient
+			r     *etcdpb.RangeRequest
+			count int
+		}{
+			{own, &etcdpb.RangeRequest{Key: key, Serializable: true}, 1},
+			{own, allKeys(true), i + 1},
+			{other, &etcdpb.RangeRequest{Key: key}, 1},
+			{other, &etcdpb.RangeRequest{Key: key, CountOnly: true}, 1},
+			{other, allKeys(false), i + 1},
+		}
+		for j := range reads {
+			x := reads[(i+j)%len(reads)] // each is the first after some put
+			got, err := x.kv.Range(t.Context(), x.r)
+			if err != nil || got.Count != int64(x.count) || got.Header.Revision < put.Header.Revision {
+				t.Fatalf("%v after the put at %d: %v, %v", x.r, put.Header.Revision, got, err)
 			}
 		}
 	}

@@ -224,8 +224,8 @@ func useOwnRange(t *testing.T, c *client.Client) {
 	succeed(c.Batch(ctx, client.BatchRequest{Then: []client.BatchOp{client.DeleteAllOp(start, end)}}))
 }
 
-// A client of an earlier release sends no token. Its certificate is all that it has.
-func TestOldClientsUnchanged(t *testing.T) {
+// A client without a user sends no token. Its certificate is all that it has.
+func TestClientsWithOnlyACertificate(t *testing.T) {
 	cputest.Long(t)
 	t.Parallel()
 	n := startSecureServer(t)

@@ -39,7 +39,7 @@ func TestPeerCallsOfAnotherClusterAreRefused(t *testing.T) {
 			t.Errorf("%s: %v", method, err)
 		}
 	}
-	for _, ctx := range []context.Context{from(n.clusterID()), t.Context()} { // the second is of an earlier release
+	for _, ctx := range []context.Context{from(n.clusterID()), t.Context()} { // the second names no cluster
 		must(pb.NewPeerClient(n.conn).NodeReport(ctx, &pb.NodeReportRequest{}))
 	}
 }

@@ -4,7 +4,7 @@ import { errorText } from './api.js';
 import { fromBase64 } from './bytes.js';
 import { command, commandLine } from './command.js';
 import { fill, h } from './dom.js';
-import { count, number, percent, plural, size } from './format.js';
+import { count, number, percent, size } from './format.js';
 import { clip, covers, equalSpans, keySpan, prefixSpan } from './keys-spans.js';
 import { tail } from './keys-tail.js';
 import { about, refine } from './keys-usage.js';
