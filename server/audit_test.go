@@ -49,7 +49,6 @@ func TestAuditLogHasEveryKindOfEventAndNoSecret(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit.log")
 	n, ctx := startSecureServer(t, func(c *Config) { c.AuditLog = path }), t.Context()
 	admin, app := n.connect(certs.Admin), n.connect(certs.Client)
-	finalizeSingleNode(ctx, admin)
 	var wanted []string // beginnings of lines
 	expect := func(line string) { wanted = append(wanted, line) }
 	withToken := func(token string) context.Context { return metadata.AppendToOutgoingContext(ctx, "token", token) }

@@ -76,20 +76,3 @@ func TestBackupHoldsHistoryAndRaisesTheAlarm(t *testing.T) {
 		t.Errorf("after the stop: %v, %v", err, x.status())
 	}
 }
-
-func TestBackupBeforeItsClusterVersion(t *testing.T) {
-	t.Parallel()
-	admin, ctx := pb.NewAdminClient(startServer(t)), t.Context()
-	succeed(admin.ExportPolicy(ctx, &pb.ExportPolicyRequest{}))
-	succeed(admin.ExportLeases(ctx, &pb.ExportLeasesRequest{}))
-	succeed(admin.StopBackup(ctx, &pb.StopBackupRequest{}))
-	_, beginErr := admin.BeginRestore(ctx, beginRequest("a"))
-	_, updateErr := admin.UpdateBackup(ctx, &pb.UpdateBackupRequest{Backup: &pb.Backup{}})
-	_, prefixErr := admin.PutPrefixRestore(ctx, &pb.PutPrefixRestoreRequest{Restore: &pb.PrefixRestore{}})
-	_, holdErr := admin.SetSetting(ctx, &pb.SetSettingRequest{Name: catalog.BackupHold, Value: "2h"})
-	for i, err := range []error{beginErr, updateErr, prefixErr, holdErr} {
-		if err == nil || !strings.Contains(err.Error(), "kiloraft upgrade finalize") {
-			t.Errorf("call %d: %v", i, err)
-		}
-	}
-}

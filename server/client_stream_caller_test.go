@@ -6,11 +6,14 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
@@ -111,4 +114,33 @@ func TestOldClientsAreToldToRebuild(t *testing.T) {
 			t.Errorf("version %q: %v", version, err)
 		}
 	}
+}
+
+func TestCallsOfAnOldClientFailWithoutRetries(t *testing.T) {
+	withoutVersion := func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string,
+		open grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
+		return open(metadata.NewOutgoingContext(ctx, nil), desc, conn, method, options...)
+	}
+	conn, ctx, key := startServer(t), t.Context(), []byte("k")
+	old := succeed(client.Open(ctx, client.Options{Endpoints: []string{addressOf(conn)},
+		Dialer: router.NewGRPCDialer(insecure.NewCredentials(), grpc.WithStreamInterceptor(withoutVersion))}))
+	defer old.Close()
+	expectDenial := func(when string) {
+		t.Helper()
+		w, watchErr := old.Watch(ctx, client.WatchOptions{})
+		if watchErr == nil {
+			defer w.Close()
+			_, watchErr = w.Next()
+		}
+		for call, err := range map[string]error{"get": errorOf(old.Get(ctx, key)),
+			"put": errorOf(old.Put(ctx, key, nil)), "grant": errorOf(old.Grant(ctx, time.Minute)), "watch": watchErr} {
+			if !errors.Is(err, client.ErrDenied) || errors.As(err, new(*client.GaveUpError)) ||
+				!strings.Contains(err.Error(), "rebuild the program") {
+				t.Errorf("%s %s: %v", call, when, err)
+			}
+		}
+	}
+	expectDenial("without authentication")
+	newNativeAdmin(t, conn).enable()
+	expectDenial("of a caller who is no user")
 }

@@ -72,7 +72,7 @@ func TestConsoleInPlaintext(t *testing.T) {
 	stranger.expect("/console/api/Status", "", 403, "--allow-anonymous")
 
 	// gRPC's Status needs no user on the insecure port, but the console does.
-	enableAuthOverJSON(c, conn)
+	enableAuthOverJSON(c)
 	succeed(pb.NewClusterClient(conn).Status(t.Context(), &pb.StatusRequest{}))
 	c.expect("/console/api/Status", "", 400, "user name is empty")
 	c.expect("/console/api/Doctor", "", 400, "user name is empty")

@@ -9,7 +9,6 @@ import (
 
 func TestLongElectionTimeoutRaisesTheTTL(t *testing.T) {
 	conn := startServerWith(t, 1, func(c *Config) { c.Raft.ElectionTimeout = 5 * time.Second })
-	finalizeSingleNode(t.Context(), conn)
 	for _, c := range []struct{ id, ttl, want int64 }{{0, 3, 10}, {7, 3, 10}, {8, 15, 15}} {
 		grant := &etcdpb.LeaseGrantRequest{ID: c.id, TTL: c.ttl}
 		if got := succeed(etcdpb.NewLeaseClient(conn).LeaseGrant(t.Context(), grant)).TTL; got != c.want {

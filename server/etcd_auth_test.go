@@ -57,7 +57,6 @@ func startAuthNode(t *testing.T) *authNode {
 	n.config.EtcdPort = EtcdPortConfig{ListenURLs: []string{"http://" + n.endpoint}, AllowPlaintext: true}
 	createCluster(t, &n.config, 1)
 	n.start()
-	finalizeSingleNode(ctx, n.connect(certs.Admin))
 	n.admin = etcdserverpb.NewAuthClient(n.connect(certs.Admin))
 	return n
 }

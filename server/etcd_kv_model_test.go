@@ -309,11 +309,8 @@ type kvModelCluster struct {
 	lease int64
 }
 
-func startKVModelCluster(t *testing.T, finalized bool) kvModelCluster {
+func startKVModelCluster(t *testing.T) kvModelCluster {
 	h := openWithShards(t, 4)
-	if finalized {
-		finalizeSingleNode(t.Context(), h.conn)
-	}
 	return kvModelCluster{etcdpb.NewKVClient(h.conn), int64(succeed(h.Grant(t.Context(), time.Hour)).ID)}
 }
 
@@ -377,11 +374,7 @@ func (c kvModelCluster) send(t *rapid.T, op *etcdpb.RequestOp) (*etcdpb.TxnRespo
 
 // One request at a time gets the model's response, with the same revisions.
 func TestEtcdKVAgainstAModel(t *testing.T) {
-	t.Run("version 1", func(t *testing.T) { startKVModelCluster(t, false).checkRequests(t) })
-	t.Run("newest version", func(t *testing.T) { startKVModelCluster(t, true).checkRequests(t) })
-}
-
-func (c kvModelCluster) checkRequests(t *testing.T) {
+	c := startKVModelCluster(t)
 	rapid.Check(t, func(t *rapid.T) {
 		m, header := c.reset(t)
 		for range 12 {
@@ -419,7 +412,7 @@ func wrote(r *etcdpb.TxnResponse) bool {
 // Concurrent transactions get the responses that the model gives when it runs them in order of revision.
 func TestConcurrentEtcdTxnsAgainstAModel(t *testing.T) {
 	cputest.Long(t)
-	c := startKVModelCluster(t, true)
+	c := startKVModelCluster(t)
 	rapid.Check(t, func(t *rapid.T) {
 		m, header := c.reset(t)
 		type call struct {

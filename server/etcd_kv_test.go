@@ -83,18 +83,10 @@ func TestEtcdRangesOfManyPages(t *testing.T) {
 }
 
 func TestEtcdDeletesBeyondABatch(t *testing.T) {
-	for _, test := range []struct {
-		shards, keys int
-		atomic       bool
-	}{{2, 1000, true}, {2, 2100, false}, {70, 20, true}, {70, 200, false}} {
+	for _, test := range []struct{ shards, keys int }{{2, 1000}, {2, 2100}, {70, 20}, {70, 200}} {
 		t.Run(fmt.Sprintf("%+v", test), func(t *testing.T) {
 			c, ctx := startEtcd(t, test.shards), t.Context()
 			keys, before := putSpreadKeys(t, c, test.keys, "v")
-			if !test.atomic {
-				if _, err := c.Txn(ctx).Then(clientv3.OpDelete("", clientv3.WithPrefix())).Commit(); status.Code(err) != codes.InvalidArgument {
-					t.Errorf("in a transaction: %v", err)
-				}
-			}
 			r, err := c.Delete(ctx, "", clientv3.WithPrefix(), clientv3.WithPrevKV())
 			if err != nil {
 				t.Fatal(err)
@@ -103,7 +95,7 @@ func TestEtcdDeletesBeyondABatch(t *testing.T) {
 			for _, kv := range r.PrevKvs {
 				deleted = append(deleted, string(kv.Key))
 			}
-			if int(r.Deleted) != test.keys || !slices.Equal(deleted, keys) || test.atomic != (r.Header.Revision == before+1) {
+			if int(r.Deleted) != test.keys || !slices.Equal(deleted, keys) || r.Header.Revision != before+1 {
 				t.Errorf("deleted %d keys with %d old values in %d revisions", r.Deleted, len(deleted), r.Header.Revision-before)
 			}
 			if again, err := c.Delete(ctx, "", clientv3.WithPrefix()); err != nil || again.Deleted != 0 || again.Header.Revision != r.Header.Revision {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"strings"
 	"testing"
 
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -19,7 +18,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-func TestEtcdTxnListsHaveAThousandOperationsBeforeVersion11(t *testing.T) {
+func TestEtcdTxnListsOfAThousandOperations(t *testing.T) {
 	c, ctx := startEtcd(t, 4), t.Context()
 	list := func(n int, op func(key string) clientv3.Op) (ops []clientv3.Op) {
 		for i := range n {
@@ -44,8 +43,8 @@ func TestEtcdTxnListsHaveAThousandOperationsBeforeVersion11(t *testing.T) {
 			t.Fatalf("transaction %d: %v", i, err)
 		}
 	}
-	_, err := c.Txn(ctx).If(compares[0]).Else(list(1000, put)...).Commit()
-	if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "upgrade finalize") {
+	res, err := c.Txn(ctx).If(compares[0]).Else(list(1000, put)...).Commit()
+	if err != nil || res.Succeeded || len(res.Responses) != 1000 {
 		t.Errorf("a compare and 1,000 puts: %v", err)
 	}
 }

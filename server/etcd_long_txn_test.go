@@ -15,11 +15,9 @@ import (
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
-// startForLongTxns starts a node at the newest cluster version.
+// startForLongTxns starts a node with memory for long transactions.
 func startForLongTxns(t testing.TB, shards int) *grpc.ClientConn {
-	conn := startServerWith(t, shards, func(c *Config) { c.MemoryBytes = 256 << 20 })
-	finalizeSingleNode(t.Context(), conn)
-	return conn
+	return startServerWith(t, shards, func(c *Config) { c.MemoryBytes = 256 << 20 })
 }
 
 // overKeys returns an element for each of n keys, which are out of order and spread over all shards.

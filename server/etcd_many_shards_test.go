@@ -13,7 +13,6 @@ func TestEtcdTxnInManyShards(t *testing.T) {
 	cputest.Long(t)
 	const shards = 128
 	conn, ctx := startServerWith(t, shards, func(*Config) {}), t.Context()
-	finalizeSingleNode(ctx, conn)
 	c := etcdClient(t, addressOf(conn))
 	var puts, deletes []clientv3.Op
 	for i := range shards {

@@ -67,7 +67,7 @@ func TestScrapeOfAMemberNeedsNoUser(t *testing.T) {
 	web, conn := startMemberOn(t, nil)
 	succeed(pb.NewAdminClient(conn).SetLimit(t.Context(), &pb.SetLimitRequest{User: "tenant-a", Rate: new(uint64(1))}))
 	web.await("/metrics", "tenant-a")
-	enableAuthOverJSON(web, conn)
+	enableAuthOverJSON(web)
 	web.logIn("root", "secret").await("/metrics", "tenant-a")
 	for _, scraper := range []webClient{web, web.with("Authorization", "Bearer of-another-system")} {
 		if text := scraper.expect("/metrics", "", 200, "\netcd_server_has_leader "); strings.Contains(text, "tenant-a") {

@@ -66,7 +66,6 @@ func startEtcdPortTest(t *testing.T) *etcdPortTest {
 			CertFile: own.CertFile, KeyFile: own.KeyFile, TrustedCAFile: x.foreign.CertFile, ClientCertAuth: true}
 	})
 	admin := x.connect(certs.Admin)
-	finalizeSingleNode(ctx, admin)
 	x.admin = etcdpb.NewAuthClient(admin)
 	succeed(x.admin.UserAdd(ctx, &etcdpb.AuthUserAddRequest{Name: "root", Password: "secret"}))
 	succeed(x.admin.UserGrantRole(ctx, &etcdpb.AuthUserGrantRoleRequest{User: "root", Role: "root"}))

@@ -213,7 +213,6 @@ func keepAlivesInOrder(t *streamsTest) {
 }
 
 func revokeUnderWrites(t *streamsTest) {
-	finalizeSingleNode(t.ctx, t.etcd.ActiveConnection())
 	ctx, stop := context.WithCancel(t.ctx)
 	var writers sync.WaitGroup
 	defer writers.Wait()

@@ -108,7 +108,7 @@ func TestEveryPathIsDenied(t *testing.T) {
 	defer cancel()
 	adminConn, conn := n.connect(certs.Admin), n.connect(certs.Client)
 	kv, leases, users := etcdpb.NewKVClient(adminConn), etcdpb.NewLeaseClient(adminConn), clientv3.NewAuthFromAuthClient(etcdpb.NewAuthClient(adminConn), nil)
-	enableAuthOverJSON(newWebClient(t, n.address, n.tlsConfig("client.admin")), adminConn)
+	enableAuthOverJSON(newWebClient(t, n.address, n.tlsConfig("client.admin")))
 	succeed(users.UserAdd(ctx, "app", "password"))
 	succeed(users.RoleAdd(ctx, "app"))
 	succeed(users.UserGrantRole(ctx, "app", "app"))

@@ -27,7 +27,6 @@ func TestForeignLease(t *testing.T) {
 	cputest.Long(t)
 	t.Parallel()
 	ctx, open := t.Context(), startEtcd(t, 4)
-	finalizeSingleNode(ctx, open.ActiveConnection())
 	ok := func(_ any, err error) {
 		t.Helper()
 		if err != nil {

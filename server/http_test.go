@@ -132,9 +132,8 @@ func (n *secureServer) tlsConfig(name string) *tls.Config {
 	return config
 }
 
-// enableAuthOverJSON adds the user root, with the password secret, and enables authentication. conn is an admin's.
-func enableAuthOverJSON(admin webClient, conn *grpc.ClientConn) {
-	finalizeSingleNode(admin.t.Context(), conn)
+// enableAuthOverJSON adds the user root, with the password secret, and enables authentication.
+func enableAuthOverJSON(admin webClient) {
 	admin.expect("/v3/auth/user/add", `{"name":"root","password":"secret"}`, 200, "header")
 	admin.expect("/v3/auth/role/add", `{"name":"root"}`, 200, "header")
 	admin.expect("/v3/auth/user/grant", `{"user":"root","role":"root"}`, 200, "header")
@@ -152,7 +151,7 @@ func TestJSONCallsAreTheCallers(t *testing.T) {
 		t.Error("the cluster port answers a caller without a certificate")
 	}
 
-	enableAuthOverJSON(admin, n.connect(certs.Admin))
+	enableAuthOverJSON(admin)
 	client.expect("/v3/kv/range", `{"key":"YQ=="}`, 403, "permission denied") // its common name is no user
 	client.with("Grpc-Metadata-kiloraft-role", "node").expect("/v3/kv/range", `{"key":"YQ=="}`, 403, "permission denied")
 	admin.expect("/v3/kv/range", `{"key":"YQ=="}`, 200, "c2VjcmV0")
@@ -225,7 +224,7 @@ func TestJSONInPlaintext(t *testing.T) {
 	stranger.expect("/v3/kv/range", put, 403, "--allow-anonymous")
 	stranger.expect("/metrics", "", 403, "--allow-anonymous")
 	stranger.expect("/debug/pprof/cmdline", "", 404, "")
-	enableAuthOverJSON(c, conn)
+	enableAuthOverJSON(c)
 	if response := stranger.send("/livez", nil); response.StatusCode != 200 || !response.Close {
 		t.Errorf("a stranger's health check: %+v", response)
 	}

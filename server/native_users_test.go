@@ -35,7 +35,6 @@ type nativeAdmin struct {
 }
 
 func newNativeAdmin(t *testing.T, conn *grpc.ClientConn) nativeAdmin {
-	finalizeSingleNode(t.Context(), conn)
 	return nativeAdmin{t, etcdpb.NewAuthClient(conn)}
 }
 

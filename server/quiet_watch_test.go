@@ -9,7 +9,6 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
@@ -29,20 +28,7 @@ func newQuietTest(t *testing.T) *quietTest {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	h := openWithShards(t, 1)
-	x := &quietTest{h, ctx, etcdClient(t, addressOf(h.conn)), pb.NewAdminClient(h.conn)}
-	finalizeSingleNode(ctx, h.conn)
-	return x
-}
-
-// finalizeSingleNode brings a cluster of one node to the newest version.
-func finalizeSingleNode(ctx context.Context, conn *grpc.ClientConn) {
-	for ; ; time.Sleep(20 * time.Millisecond) {
-		_, _ = pb.NewAdminClient(conn).FinalizeUpgrade(ctx, &pb.FinalizeUpgradeRequest{}) // fails until the node has registered
-		versions := succeed(pb.NewClusterClient(conn).Status(ctx, &pb.StatusRequest{})).NodeInfos[0].ClusterVersions
-		if versions.GetActive() > 1 && versions.GetActive() == versions.GetNewest() {
-			return
-		}
-	}
+	return &quietTest{h, ctx, etcdClient(t, addressOf(h.conn)), pb.NewAdminClient(h.conn)}
 }
 
 func (x *quietTest) put(key string) int64 {

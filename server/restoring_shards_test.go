@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 	"sync"
 	"testing"
@@ -16,13 +15,10 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/env/prod"
-	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
@@ -65,18 +61,6 @@ func (c *restoringCluster) end() {
 	}
 }
 
-// oldClient returns a client whose streams name no cluster version.
-func (c *restoringCluster) oldClient() *client.Client {
-	withoutVersion := func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
-		return open(metadata.NewOutgoingContext(ctx, nil), desc, conn, method, options...)
-	}
-	environment := prod.New()
-	r := router.New(router.Config{Env: environment, Dialer: router.NewGRPCDialer(insecure.NewCredentials(), grpc.WithStreamInterceptor(withoutVersion)),
-		Endpoints: c.Endpoints, Logger: slog.New(slog.DiscardHandler)})
-	c.t.Cleanup(func() { r.Close(); environment.Close() })
-	return client.FromRouter(r)
-}
-
 func TestEarlyClientsOfEveryKind(t *testing.T) {
 	cputest.Long(t)
 	t.Parallel()
@@ -88,17 +72,15 @@ func TestEarlyClientsOfEveryKind(t *testing.T) {
 	}
 	c.write(rows)
 
-	for k, want := range map[*client.Client]error{c.client: shard.ErrRestoring, c.oldClient(): shard.ErrBusy} {
-		clustertest.Eventually(t, "a client gives up with the cause", func() error {
-			brief, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
-			defer cancel()
-			_, err := k.Get(brief, key)
-			if gaveUp, ok := errors.AsType[*client.GaveUpError](err); !ok || gaveUp.Last != want {
-				return fmt.Errorf("%v, want %q", err, want)
-			}
-			return nil
-		})
-	}
+	clustertest.Eventually(t, "a client gives up with the cause", func() error {
+		brief, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+		defer cancel()
+		_, err := c.client.Get(brief, key)
+		if gaveUp, ok := errors.AsType[*client.GaveUpError](err); !ok || gaveUp.Last != shard.ErrRestoring {
+			return fmt.Errorf("%v, want %q", err, shard.ErrRestoring)
+		}
+		return nil
+	})
 
 	conn, err := grpc.NewClient("passthrough:///"+c.Endpoints[0], grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {

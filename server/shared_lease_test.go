@@ -17,7 +17,6 @@ import (
 func TestSharedLeaseControlsNoOtherKey(t *testing.T) {
 	t.Parallel()
 	ctx, etcd := t.Context(), startEtcd(t, 4)
-	finalizeSingleNode(ctx, etcd.ActiveConnection())
 	native := succeed(client.Open(ctx, client.Options{Endpoints: etcd.Endpoints()}))
 	defer native.Close()
 	logins := []client.BatchOp{client.PutOp([]byte("ada"), nil), client.PutOp([]byte("bob"), nil)}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/kiloraft/kiloraft/network/certs"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
@@ -43,7 +42,7 @@ func TestWebSocketsAndListsAreTheCallers(t *testing.T) {
 	n := startSecureServer(t)
 	client := newWebClient(t, n.address, n.tlsConfig("client.client"))
 	admin := newWebClient(t, n.address, n.tlsConfig("client.admin"))
-	enableAuthOverJSON(admin, n.connect(certs.Admin))
+	enableAuthOverJSON(admin)
 	client.webSocket("/v3/watch", watchOfA)("permission denied")
 
 	var login struct{ Token string }
@@ -77,7 +76,7 @@ func TestVersionsOfAKeyAreTheCallers(t *testing.T) {
 	n := startSecureServer(t)
 	client := newWebClient(t, n.address, n.tlsConfig("client.client"))
 	admin := newWebClient(t, n.address, n.tlsConfig("client.admin"))
-	enableAuthOverJSON(admin, n.connect(certs.Admin))
+	enableAuthOverJSON(admin)
 	write := func(path, request string) string {
 		var answer struct{ Header struct{ Revision string } }
 		succeed(0, json.Unmarshal(admin.webSocket(path, request)("revision"), &answer))
