@@ -2,7 +2,7 @@
 //
 //	auth        users, roles and permissions
 //	limits      the limits that an operator sets for prefixes and users
-//	quota       enforces the limits on keys and bytes
+//	quota       decides which prefixes have reached their limits on keys and bytes
 //	ratelimit   enforces the limits on rates
 //	refusals    counts the refusals that keep recurring
 //	overload    fair queues and concurrency limits for an overloaded node

@@ -1,4 +1,6 @@
-// Package api defines what Kiloraft's processes send to each other:
+// Package api defines what Kiloraft's processes send to each other.
+//
+// It has:
 //
 //   - the protobuf services (kiloraft.proto, generated into package kiloraftpb)
 //   - raw streams of gRPC, which carry packed operations and snapshots without protobuf
@@ -16,6 +18,12 @@
 //	errors.As(err, &notLeader)            // works as on the server
 //
 // The package contains neither servers nor clients: it never dials, listens or retries.
+//
+// # Packages
+//
+//	kiloraftpb   the generated messages and services of kiloraft.proto
+//	standbypb    the service that `kiloraft standby` calls, and the standby's record
+//	describe     puts the state of a cluster into words, for the CLI, the doctor and the console
 package api
 
 //go:generate go run -C ../tools ./protogen api/kiloraft.proto

@@ -1,5 +1,5 @@
-// Package backup is the process behind `kiloraft backup run`. It is a client of the cluster, and writes to a repository (package
-// repository) in a folder or on S3 (package location).
+// Package backup backs a cluster up, and has the packages that restore it. It is the process behind
+// `kiloraft backup run`, and a client of the cluster.
 //
 //	result, err := backup.Run(ctx, backup.Config{Client: c, Admin: admin, Cluster: cluster, Location: l})
 //
@@ -50,4 +50,10 @@
 //  5. Memory is bounded in bytes: two files of events, eight of ranges, and the buffer of the watch. A larger revision arrives in fragments
 //     and goes into overflow files. A location that fails blocks the writers (retry.go).
 //  6. Each file of events follows users and roles that were read after its last revision was written.
+//
+// # Packages
+//
+//	location     a folder, or a prefix of an S3 bucket
+//	repository   writes, reads, verifies and expires the files in a location
+//	restore      brings a backup back, into a new cluster or into one that serves
 package backup

@@ -22,4 +22,8 @@
 // The package prints nothing, does not repeat measured operations, and counts every error. The
 // exception is a transaction, which the client library repeats after a conflict: that is one operation, and
 // the report says how many attempts it took on average.
+//
+// # Packages
+//
+//	kubernetes   loads a store as kube-apiserver does, and checks its watches
 package bench

@@ -85,4 +85,13 @@
 // The client connects to each node at the address that the node advertises. If that fails, the node behind an endpoint
 // relays the connection, so an endpoint may be a load balancer or a forwarded port. The nodes' certificates must then name
 // the endpoint's host, too.
+//
+// # Packages
+//
+// The packages below this one serve Kiloraft's own programs, and may change in any release.
+//
+//	login        makes gRPC calls as a user with a password
+//	keyhistory   lists the retained versions of a key
+//	leasedkey    tells locks and sessions from data with a time to live
+//	clienttest   a suite of tests of what this package promises
 package client

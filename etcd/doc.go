@@ -3,6 +3,6 @@
 //
 //	member         the configuration of a node that runs as a member, with etcd's flags
 //	datadir        the layout of a member's data directory
-//	etcdsnapshot   etcd's snapshot files and its WAL
+//	etcdsnapshot   etcd's snapshot files, and the database of a member
 //	autocompact    the values of the setting etcd.compaction
 package etcd

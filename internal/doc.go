@@ -1,4 +1,6 @@
-// Package internal holds the libraries that import nothing of the store:
+// Package internal holds the libraries that import nothing of the store.
+//
+// They are:
 //
 //	clusterversion   the cluster version, which determines the formats that a node may write
 //	codec            helpers for binary encodings

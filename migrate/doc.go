@@ -2,5 +2,5 @@
 //
 //	bulkload     loads keys, leases and users into a new cluster; restores and standbys use it too
 //	etcdimport   imports a running etcd, its snapshot or its data directory
-//	takeover     lets the members of `kiloraft etcd` take over etcd's data directories in place
+//	takeover     reads etcd's data directories and their WALs, which the members of `kiloraft etcd` take over in place
 package migrate

@@ -40,4 +40,15 @@
 // # Recovery
 //
 // A shard whose majority is lost for good is recovered by package offline, from the store of one replica that remains.
+//
+// # Packages
+//
+//	join                 gives a store its identity, by founding or joining a cluster
+//	offline              changes a store on which no node runs, as in a recovery
+//	peers                measures how the other nodes answer, and chooses the paths to them
+//	ask                  puts one question to many nodes at the same time
+//	incarnation          counts a store's starts and recoveries
+//	incident             logs the start and the end of each outage
+//	standbykeeper        the nodes' part of a standby
+//	internal/storetest   opens stores for tests
 package node

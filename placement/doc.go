@@ -117,4 +117,13 @@
 //
 // A stopgap is a replacement replica that is closer to the shard's other replicas than the voter it replaces
 // (allocate.go).
+//
+// # Packages
+//
+//	driver          carries out the steps, on the leader of the meta shard
+//	catalog         reads and writes the records of the meta shard
+//	successor       ranks the voters that could lead a shard
+//	exposure        finds the zone or region without which a shard has no majority
+//	crossing        samples of the transactions that cross shard boundaries, and the record of postponed splits
+//	internal/fake   a meta shard in memory, for tests
 package placement

@@ -143,4 +143,10 @@
 //     is in force. A steady group is ticked only at its deadlines (steady.go).
 //   - An orphan is a frozen replica of an absorbed shard that the node's replica of the left shard will never take over
 //     (merge.go).
+//
+// # Packages
+//
+//	transport       carries raft messages and snapshots between nodes
+//	rollcall        confirms a node's leaders without a clock
+//	raftgrouptest   helps the tests of packages that use raft groups
 package raftgroup

@@ -130,4 +130,18 @@
 //
 // A flight is a batch of writes on a leader, from the allocation of its revisions until every write has an outcome
 // (write_pipeline.go).
+//
+// # Packages
+//
+//	machine                the deterministic state machine of a shard
+//	revision               puts every write of the cluster into one order
+//	lessor                 keeps the leases on keys
+//	localvalues            lets a node's watches read their values from its own replicas
+//	splitkey               finds the keys at which a shard should be split
+//	traffic                measures the reads and writes that the replicas serve
+//	usage                  computes the keys and bytes of prefixes
+//	internal/feed          sends events to the clients that watch them
+//	internal/keycount      counts keys without reading them
+//	internal/maintenance   collects garbage, tracks sizes and checks consistency
+//	replicatest            configures a Store for the tests of other packages
 package replica

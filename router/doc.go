@@ -152,4 +152,9 @@
 //   - The frontier is the revision up to which a watch has received all events.
 //   - A loan is buffer space that a busy subscription holds beyond its equal share. The loan of a quiet subscription
 //     can be recalled (watch_loan.go).
+//
+// # Packages
+//
+//	ownwrites    remembers a node's acknowledged writes, so that its clients read their own writes
+//	routertest   drives a router against a simulated cluster
 package router

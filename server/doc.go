@@ -1,6 +1,6 @@
-// Package server runs a node as a process. Run opens the store, gives it an identity,
-// starts the node (package node) on real goroutines, sockets and disks, and serves
-// gRPC and HTTP until its context ends.
+// Package server runs a node as a process. Run opens the store, migrates an older one (migrate_store.go), gives it an
+// identity, starts the node (package node) on real goroutines, sockets and disks, and serves gRPC and HTTP until its
+// context ends.
 //
 // # Ports
 //
@@ -28,7 +28,7 @@
 //
 // # A client's call
 //
-//	network/certs   completes the TLS handshake
+//	network/certs    completes the TLS handshake
 //	gate.go          checks the caller's role
 //	client_stream.go decodes requests, passes them to the replicas, packs the answers
 //
@@ -46,6 +46,29 @@
 //
 // A node that stops hands its leaders over, asks its clients to leave, and then ends (stop.go).
 //
-// Functions of this package may block. Package node and the packages below it consist of
+// Functions of this package may block. Package node and all that it imports consist of
 // steps, which do not block.
+//
+// # Packages
+//
+//	embedded            runs a store inside a Go program or a test; the only stable package here
+//	etcdapi             etcd's v3 API
+//	doctor              finds the problems of a cluster
+//	recovery            the safety rules of `kiloraft debug recover` and `debug restore`
+//	force               etcd's --force-new-cluster
+//	tracing             sends spans to a collector of OpenTelemetry
+//	internal/listener   bounds the connections of a port
+//	internal/socket     reads and writes connections without waking another thread
+//	internal/httpport   serves HTTP, alone or beside gRPC
+//	internal/rpc        the table of RPCs, the path of a call, and admission control
+//	internal/authn      finds out who calls, and follows that caller's rights
+//	internal/audit      the audit log
+//	internal/calls      records each call of a client
+//	internal/admin      the services behind the CLI
+//	internal/gateway    etcd's API as JSON
+//	internal/console    the web console
+//	internal/history    the last hour of a node's traffic
+//	internal/profiles   serves Go's profiles
+//	internal/rejoin     lets a member of `kiloraft etcd` start over with an empty store
+//	internal/await      lets a goroutine wait for a step of the node
 package server

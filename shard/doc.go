@@ -1,4 +1,6 @@
-// Package shard defines the terms that all other packages share, and their encodings:
+// Package shard defines the terms that the other floors share, and their encodings.
+//
+// It has:
 //
 //   - identities, spans, descriptors and epochs (ids.go, span.go, descriptor.go)
 //   - changes of a descriptor: splits and membership changes (split.go, membership.go)
@@ -19,6 +21,16 @@
 //	frame := shard.AppendRequest(shard.BeginRequests(nil), &shard.Request{ID: 1, Target: target, Command: command})
 //
 // The package has no goroutines and no state, and imports no other package of Kiloraft but
-// internal/codec, internal/clusterversion and internal/words. Every decoder refuses malformed input with
+// role, policyseq and libraries of internal. Every decoder refuses malformed input with
 // an error that wraps ErrMalformed. None panics, and none allocates more than a multiple of its input.
+//
+// # Packages
+//
+//	clusterid     makes cluster IDs, and derives etcd's member IDs from them
+//	listing       lists one level of keys, like the entries of a folder
+//	ordered       a map and a set of spans that keep their keys in order
+//	policyseq     the sequence number of the users and roles, which makes revocations independent of clocks
+//	quarantine    the spans that a consistency check has put in doubt
+//	role          whether a cluster serves or is a standby
+//	sharedlease   names the leases that puts with a time to live share
 package shard

@@ -1,5 +1,5 @@
 // Package standby is the process that feeds a standby from its source, which is an etcd or a Kiloraft, and promotes it.
-// It keeps no state: each step is in the standby's record, which package keeper explains.
+// It keeps no state: each step is in the standby's record, which package node/standbykeeper explains.
 //
 // # Following
 //
