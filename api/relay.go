@@ -89,8 +89,7 @@ func serveRelay(server RelayServer, s *RawStream) error {
 	return server.Connect(target, s)
 }
 
-// OpenRelay opens a stream of RelayMethod. A node of a release without relays ends it with the code
-// Unimplemented.
+// OpenRelay opens a stream of RelayMethod.
 func OpenRelay(ctx context.Context, conn grpc.ClientConnInterface, target RelayTarget) (*RawStream, error) {
 	return openRaw(metadata.AppendToOutgoingContext(ctx, relayTargetKey, string(appendRelayTarget(nil, target))), conn, RelayMethod, nil)
 }

@@ -7752,7 +7752,7 @@ type NodeReportRequest struct {
 	Quotas        *QuotaPoll   `protobuf:"bytes,11,opt,name=quotas,proto3" json:"quotas,omitempty"`                                     // the answer has only cluster_id, node.id and quota_tallies
 	Revisions     bool         `protobuf:"varint,12,opt,name=revisions,proto3" json:"revisions,omitempty"`                              // a node with leaders tries whether it gets a revision
 	Differences   *Differences `protobuf:"bytes,13,opt,name=differences,proto3" json:"differences,omitempty"`                           // of the node that asks; the answer has no totals and no metrics
-	Filter        *ShardFilter `protobuf:"bytes,14,opt,name=filter,proto3" json:"filter,omitempty"`                                     // with replicas; a node before 0.11.0 ignores it, and reports more
+	Filter        *ShardFilter `protobuf:"bytes,14,opt,name=filter,proto3" json:"filter,omitempty"`                                     // with replicas
 	// By node, the size above which a shard may be split for that node's disk. They hold until a request has others.
 	// From cluster version 15 on.
 	SnapshotLimits map[uint64]uint64 `protobuf:"bytes,15,rep,name=snapshot_limits,json=snapshotLimits,proto3" json:"snapshot_limits,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
@@ -12138,7 +12138,7 @@ type RemovePrefixRestoreRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        []byte                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
 	All           bool                   `protobuf:"varint,2,opt,name=all,proto3" json:"all,omitempty"`          // instead of target
-	Replaced      *PrefixRestore         `protobuf:"bytes,3,opt,name=replaced,proto3" json:"replaced,omitempty"` // it has replaced all keys, so the cluster counts as restored from its source; 0.7.0 ignores it
+	Replaced      *PrefixRestore         `protobuf:"bytes,3,opt,name=replaced,proto3" json:"replaced,omitempty"` // it has replaced all keys, so the cluster counts as restored from its source
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -3,7 +3,7 @@
 //
 // # Formats
 //
-// A cluster bootstrapped by `kiloraft etcd` starts at cluster version 8 or later. Its members exchange these messages:
+// The members of a cluster that `kiloraft etcd` bootstraps exchange these messages:
 //
 //   - Uninitialized carries the --initial-cluster list, followed by " --standby" if the member has that flag. It also
 //     carries a digest of the token, the public key for receiving the secret, and the state of etcd's files.

@@ -1,7 +1,7 @@
 package catalog
 
-// The URLs of a node's port for etcd's clients have a record of their own, of cluster version 5. Clients of every release decode the
-// nodes' records, and would refuse one with a new field.
+// The URLs of a node's port for etcd's clients have a record of their own, of cluster version 5. Clients
+// decode the nodes' records, and would refuse one with a new field.
 //
 // The record counts only for the incarnation that wrote it. So a node that starts without such a port writes nothing.
 

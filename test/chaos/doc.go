@@ -38,8 +38,8 @@
 //
 //	make chaos-upgrade DURATION=120s SEED=7
 //
-// With --upgrade the cluster is founded by the last commit of an earlier cluster version, which the seed
-// selects. The duration is divided among the stages of upgrade.go. Under faults, the nodes get today's binary one
+// With --upgrade the cluster is founded by the last release.
+// The duration is divided among the stages of upgrade.go. Under faults, the nodes get today's binary one
 // by one, go back after SIGKILL, and get it again; then the upgrade is finalized, and large deletes and merges begin.
 // Each stage ends with healing, and with a check
 // of the nodes' versions and of all replicas. The old commit's client works throughout (old_client.go): on the same

@@ -17,7 +17,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// Standby implements standbypb.StandbyServer on package keeper. It is safe for concurrent use.
+// Standby implements standbypb.StandbyServer on package standbykeeper. It is safe for concurrent use.
 type Standby struct {
 	pb.UnimplementedStandbyServer
 	admin      *Service
