@@ -7,39 +7,28 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// Nodes before cluster version 8 refuse a stale read, and do not report the revision of a get.
 func TestReadsThatReportTheirRevision(t *testing.T) {
-	for _, old := range []bool{false, true} {
-		cluster, c := openCluster(t, 4)
-		var written client.Revision
-		for _, key := range []string{"\x01", "\xf0"} {
-			var err error
-			if written, err = c.Put(t.Context(), []byte(key), []byte("v")); err != nil {
-				t.Fatal(err)
-			}
+	_, c := openCluster(t, 4)
+	var written client.Revision
+	for _, key := range []string{"\x01", "\xf0"} {
+		var err error
+		if written, err = c.Put(t.Context(), []byte(key), []byte("v")); err != nil {
+			t.Fatal(err)
 		}
-		cluster.Change(func() {
-			cluster.Answer = func(_ shard.NodeID, _ *shard.Request, cmd *shard.Command) (shard.Response, bool) {
-				if old {
-					cmd.Stale, cmd.AtNewest = false, false
-				}
-				return shard.Response{}, false
-			}
-		})
-		var at client.Revision
-		for _, options := range [][]client.CallOption{nil, {client.Stale()}} {
-			at = 0
-			kv, err := c.Get(t.Context(), []byte{1}, append(options, client.ReportRevision(&at))...)
-			if err != nil || string(kv.Value) != "v" || at != written {
-				t.Errorf("old %t: %v at %d: %v", old, kv, at, err)
-			}
+	}
+	var at client.Revision
+	for _, options := range [][]client.CallOption{nil, {client.Stale()}} {
+		at = 0
+		kv, err := c.Get(t.Context(), []byte{1}, append(options, client.ReportRevision(&at))...)
+		if err != nil || string(kv.Value) != "v" || at != written {
+			t.Errorf("%v at %d: %v", kv, at, err)
 		}
-		for _, reverse := range []bool{false, true} {
-			at = 0
-			rows, _, err := c.ScanPage(t.Context(), client.ScanOptions{Stale: true, Reverse: reverse, At: &at})
-			if err != nil || len(rows) != 2 || at != written {
-				t.Errorf("old %t: %v at %d: %v", old, rows, at, err)
-			}
+	}
+	for _, reverse := range []bool{false, true} {
+		at = 0
+		rows, _, err := c.ScanPage(t.Context(), client.ScanOptions{Stale: true, Reverse: reverse, At: &at})
+		if err != nil || len(rows) != 2 || at != written {
+			t.Errorf("%v at %d: %v", rows, at, err)
 		}
 	}
 }

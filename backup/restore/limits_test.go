@@ -2,14 +2,12 @@ package restore
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/backup/repository"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
@@ -41,35 +39,20 @@ func TestLimitsAreRestored(t *testing.T) {
 	must(source.admin.RemoveLimit(ctx, &pb.RemoveLimitRequest{User: "gone"}))
 	source.awaitBackup()
 
-	for name, c := range map[string]struct {
-		version       clusterversion.Version
-		restored      int
-		want, warning string
-	}{
-		"a cluster with limits of its own": {0, 1, `prefix "a/" 5 0; user "ann" 0 9; borders a/ a0`, `the limit of user "ann" is left out`},
-		"a cluster that is not finalized":  {clusterversion.V6, 0, "borders", "leaving out 2 limits: a limit needs cluster version 7"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			target := newSite(t, clustertest.Config{Version: c.version})
-			if c.version == 0 {
-				must(target.admin.SetLimit(ctx, &pb.SetLimitRequest{User: "ann", Rate: new(uint64(9))}))
-			}
-			var warnings []string
-			cfg := target.from(source.files, repository.Goal{})
-			cfg.Warn = func(text string) { warnings = append(warnings, text) }
-			if result := must(Everything(ctx, cfg, EverythingOptions{})); result.Limits != c.restored {
-				t.Errorf("%+v", result)
-			}
-			target.expectKeys(source.scan("", 0))
-			// A backup whose watch stalls lists the shards again. Then it has the borders also without the limits.
-			if got := target.limits(); got != c.want && got != c.want+" a/ a0" {
-				t.Errorf("got %s\nwant %s", got, c.want)
-			}
-			if !slices.ContainsFunc(warnings, func(text string) bool { return strings.Contains(text, c.warning) }) {
-				t.Errorf("the warnings are %q", warnings)
-			}
-		})
+	target := newSite(t, clustertest.Config{})
+	must(target.admin.SetLimit(ctx, &pb.SetLimitRequest{User: "ann", Rate: new(uint64(9))}))
+	var warnings []string
+	cfg := target.from(source.files, repository.Goal{})
+	cfg.Warn = func(text string) { warnings = append(warnings, text) }
+	if result := must(Everything(ctx, cfg, EverythingOptions{})); result.Limits != 1 {
+		t.Errorf("%+v", result)
+	}
+	target.expectKeys(source.scan("", 0))
+	if got, want := target.limits(), `prefix "a/" 5 0; user "ann" 0 9; borders a/ a0`; got != want {
+		t.Errorf("got %s\nwant %s", got, want)
+	}
+	if !strings.Contains(strings.Join(warnings, "\n"), `the limit of user "ann" is left out`) {
+		t.Errorf("the warnings are %q", warnings)
 	}
 }
 

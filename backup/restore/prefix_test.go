@@ -14,7 +14,6 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/backup/repository"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
@@ -219,7 +218,7 @@ func TestPrefixOfAnotherCluster(t *testing.T) {
 	source.put("long"+strings.Repeat("g", client.KeyBytesMax-4), "1")
 	source.backUpOnce()
 
-	other := newSite(t, clustertest.Config{Version: clusterversion.V5}) // which has no records of restores
+	other := newSite(t, clustertest.Config{})
 	must(other.root.Grant(ctx, time.Hour, client.WithLease(7)))
 	c := other.from(source.files, repository.Goal{})
 	for _, as := range []string{"longer", ""} {

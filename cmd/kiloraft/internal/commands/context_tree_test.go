@@ -211,7 +211,7 @@ func TestEveryCommandRefusesAnOldNodeAtOnce(t *testing.T) {
 		return All(cc, nil)
 	}
 	for _, path := range runnableCommands(t) {
-		if slices.Contains(offline, path) {
+		if slices.Contains(offline, path) || path == "bench kubernetes" { // which uses only etcd's API
 			continue
 		}
 		t.Run(path, func(t *testing.T) {
