@@ -53,7 +53,7 @@ func startUnreadChanges(t *testing.T) *unreadChanges {
 	started := make(chan *node.Node, 1)
 	x := &unreadChanges{t: t, heard: policyseq.NewHeard(func() {})}
 	x.address = addressOf(startServerWith(t, 2, func(c *Config) {
-		c.observe = func(_ *grpc.Server, n any) { started <- n.(*node.Node) }
+		c.observe = func(_ *grpc.Server, n any) { started <- n.(*server).node }
 	}))
 	x.node, x.conn = <-started, dial(t, x.address, insecure.NewCredentials(), api.DialOptions()...)
 	admin := newNativeAdmin(t, loginConn(t, x.address, "root"))
