@@ -51,7 +51,7 @@ func TestTokensInUseOnEveryProtocol(t *testing.T) {
 	as := func(user string) context.Context { return n.withToken(tokens[user]) }
 	createdWatch(as("watch"), admin, "watch/k")
 	succeed(etcdserverpb.NewLeaseClient(admin).LeaseKeepAlive(as("lease")))
-	succeed(admin.NewStream(as("native"), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, api.OperationsStreamMethod))
+	succeed(api.OpenOperations(as("native"), admin))
 	web := newWebClient(t, n.endpoint, nil)
 	for end := time.Now().Add(ttl + 1500*time.Millisecond); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		succeed(0, rangeOf(as("grpc"), admin, "grpc/k"))
