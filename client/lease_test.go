@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 func TestRevisionOfARevokeIsFoundInTheHistory(t *testing.T) {
@@ -33,6 +34,24 @@ func TestRevisionOfARevokeIsFoundInTheHistory(t *testing.T) {
 	for _, x := range []struct{ from, want client.Revision }{{before, want}, {want, want}} {
 		if got := must(client.LastDetached(c, ctx, revoked, x.from, after)); got != x.want {
 			t.Errorf("after %d: found revision %d, want %d", x.from, got, x.want)
+		}
+	}
+}
+
+func TestAskLessorReturnsTheNewestRevision(t *testing.T) {
+	c, stop := exampleClient()
+	defer stop()
+	ctx := t.Context()
+	alive, ended := must(c.Grant(ctx, time.Hour)).ID, must(c.Grant(ctx, time.Hour)).ID
+	check(c.Revoke(ctx, ended))
+	written, ids := must(c.Put(ctx, []byte("k"), nil)), []client.LeaseID{alive, ended}
+	res := must(c.AskLessor(ctx, shard.KindKeepAlive, shard.LeaseRequest{IDs: ids}))
+	if res.Newest < written {
+		t.Errorf("the newest revision is %d after a write at %d", res.Newest, written)
+	}
+	for _, leases := range [][]client.Lease{res.Leases, must(c.KeepAliveAll(ctx, ids))} {
+		if len(leases) != 2 || leases[0].TTL != time.Hour || leases[1].TTL != 0 {
+			t.Errorf("the leases are %+v", leases)
 		}
 	}
 }

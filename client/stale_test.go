@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/kiloraft/kiloraft/client"
@@ -51,6 +52,30 @@ func TestPageThatAShardHasCutForItsBytes(t *testing.T) {
 	cluster.Change(func() {
 		if err != nil || len(rows) != 1 || resume == nil || requests != 1 {
 			t.Errorf("%d rows in %d requests, resume %q: %v", len(rows), requests, resume, err)
+		}
+	})
+}
+
+func TestOnlyTentativeGetsArePolls(t *testing.T) {
+	cluster, c := openCluster(t, 1)
+	key := []byte("k")
+	must(c.Put(t.Context(), key, nil))
+	var polls []bool
+	cluster.Change(func() {
+		cluster.Answer = func(_ shard.NodeID, _ *shard.Request, cmd *shard.Command) (shard.Response, bool) {
+			if cmd.Kind == shard.KindGet && !cmd.System() {
+				polls = append(polls, cmd.Poll)
+			}
+			return shard.Response{}, false
+		}
+	})
+	for _, options := range [][]client.CallOption{nil, {client.Tentative()}} {
+		must(c.Get(t.Context(), key, options...))
+		must(c.MultiGet(t.Context(), [][]byte{key}, options...))
+	}
+	cluster.Change(func() {
+		if !slices.Equal(polls, []bool{false, false, true, true}) {
+			t.Errorf("polls: %v", polls)
 		}
 	})
 }

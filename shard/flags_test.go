@@ -47,7 +47,8 @@ func TestDecodedFlagsAreEncodedAgain(t *testing.T) {
 		for flags := range 256 {
 			c := Command{Kind: Kind(kind)}
 			valid := c.decodeFlags(byte(flags))
-			if valid != (flags < flagBit7 || c.Kind == KindScan || c.Kind == KindSplit) || int(c.encodeFlags()) != flags {
+			want := flags < flagBit7 || c.Kind == KindScan || c.Kind == KindSplit
+			if valid != want || int(c.encodeFlags()) != flags {
 				t.Fatalf("flags %#x of kind %d: valid is %v, encoded as %#x", flags, kind, valid, c.encodeFlags())
 			}
 		}

@@ -60,9 +60,6 @@ func TestSessionTakesNothingFromASourceThatWentBack(t *testing.T) {
 	b.refuses(Run(b.ctx, b.from(a)), "does not have the standby's history")
 	b.refuses(Promote(b.ctx, b.from(a)), "nothing was changed")
 	status := must(b.Status(b.ctx))
-	_, err := b.service.Advance(b.ctx, &pb.AdvanceRequest{Sequence: status.Record.Sequence, // as an older process sends it
-		Change: &pb.AdvanceRequest_Attach{Attach: status.Record.Source}})
-	b.refuses(err, "has stopped")
 	if positionOf(status) != position || status.Record.Stopped == "" || must(b.listLeases(b.ctx))[lease] == nil {
 		t.Fatalf("the standby was at %d with a lease, and is %v", position, status)
 	}

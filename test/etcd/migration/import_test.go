@@ -118,7 +118,8 @@ func TestImportByPuts(t *testing.T) {
 	source.fill()
 	used.put("gone", "")
 	used.delete("gone")
-	used.importEtcd("--endpoints", source.address, "--once", "-o", "json").exits(0, "written before", `"revisions_kept": false`)
+	used.importEtcd("--endpoints", source.address, "--once", "-o", "json").
+		exits(0, "written before", `"revisions_kept": false`)
 	checkImported(t, source, used)
 	for _, kv := range used.keys("") {
 		if kv.CreateRevision <= 1e9 || kv.Version != 1 {
