@@ -76,7 +76,8 @@ func TestOldClientsAreToldToRebuild(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		hello := shard.ClientHandshake{Cluster: clusterID(t, conn), Session: shard.Session(rand.Uint64()), Stream: 1, Node: 1}
+		hello := shard.ClientHandshake{Cluster: clusterID(t, conn), Session: shard.Session(rand.Uint64()),
+			Stream: 1, Node: 1}
 		if err := s.Send(shard.AppendClientHandshake(nil, hello), nil); err != nil {
 			t.Fatal(err)
 		}

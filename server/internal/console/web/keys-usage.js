@@ -1,4 +1,5 @@
-// Reads the sizes of prefixes. A usage is a PrefixUsage with `exact` for all its figures, and `keysExact` for its number of keys.
+// Reads the sizes of prefixes. A usage is a PrefixUsage with `exact` for all its figures, and `keysExact`
+// for its number of keys.
 
 import { APIError, call } from './api.js';
 import { fromBase64, toBase64 } from './bytes.js';
