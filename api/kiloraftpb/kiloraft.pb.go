@@ -5343,7 +5343,7 @@ type NodeStep struct {
 	Leaders       float32                `protobuf:"fixed32,7,opt,name=leaders,proto3" json:"leaders,omitempty"`
 	RowReads      []float32              `protobuf:"fixed32,8,rep,packed,name=row_reads,json=rowReads,proto3" json:"row_reads,omitempty"` // for each row; empty: all are 0
 	RowWrites     []float32              `protobuf:"fixed32,9,rep,packed,name=row_writes,json=rowWrites,proto3" json:"row_writes,omitempty"`
-	MemoryBytes   float32                `protobuf:"fixed32,10,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"` // 0: the node's release has none of the fields from here on
+	MemoryBytes   float32                `protobuf:"fixed32,10,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
 	Watches       float32                `protobuf:"fixed32,11,opt,name=watches,proto3" json:"watches,omitempty"`
 	Syncs         float32                `protobuf:"fixed32,12,opt,name=syncs,proto3" json:"syncs,omitempty"`
 	SyncSeconds   float32                `protobuf:"fixed32,13,opt,name=sync_seconds,json=syncSeconds,proto3" json:"sync_seconds,omitempty"` // of all syncs together
