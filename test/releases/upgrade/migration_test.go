@@ -170,9 +170,8 @@ func TestMigrationOfASecureStandby(t *testing.T) {
 		}
 		return o.Stdout
 	}
-	ca := []string{"--ca-dir", filepath.Join(dir, "ca")}
 	for _, line := range []string{"cert create-ca", "cert create-node 127.0.0.1", "cert create-client admin --admin"} {
-		mustRun(old, append(strings.Fields(line), ca...)...)
+		mustRun(old, strings.Fields(line)...)
 	}
 	c := newCluster(t, releasetest.NewNode(t), releasetest.NewNode(t), releasetest.NewNode(t))
 	start := func(i int, binary string) {
