@@ -46,8 +46,8 @@ func (c *cluster) signal(s syscall.Signal) {
 }
 
 // expectOneRestartStopsNobody restarts the first of three old nodes with today's binary: first beside the others, and then
-// while they are unreachable. They must go on serving, and the old binary must run on the store again. start starts a
-// node, and write needs a quorum.
+// while they are unreachable. They must go on serving. It ends with a start of the old binary on that store, for which the
+// caller waits. start starts a node, and write needs a quorum.
 func expectOneRestartStopsNobody(c *cluster, old string, start func(i int, binary string), write func()) {
 	t, n, others := c.T, c.Nodes[0], c.through(c.Nodes[1:]...)
 	t.Helper()
@@ -55,9 +55,6 @@ func expectOneRestartStopsNobody(c *cluster, old string, start func(i int, binar
 		t.Helper()
 		n.Process().Wait().ExpectRefusal(t, bothWaysForward...)
 		write()
-		for _, other := range others.Nodes {
-			other.AwaitReady()
-		}
 	}
 	n.Stop()
 	start(0, today)
@@ -70,7 +67,6 @@ func expectOneRestartStopsNobody(c *cluster, old string, start func(i int, binar
 	expectRefusal()
 
 	start(0, old)
-	n.AwaitReady()
 }
 
 func TestMigration(t *testing.T) {
@@ -86,6 +82,7 @@ func testMigration(c *cluster) {
 	t, old := c.T, c.Binary
 	start := func(i int, binary string) { c.Nodes[i].Start(binary) }
 	expectOneRestartStopsNobody(c, old, start, func() { c.MustRun(nil, "kv", "put", "key", "before") })
+	c.Nodes[0].AwaitReady()
 
 	fresh := releasetest.NewNode(t, "--join", c.EndpointList())
 	fresh.Start(today).Process().Wait().ExpectRefusal(t, "upgrade the cluster first")
@@ -143,6 +140,7 @@ func TestMigrationOfMembers(t *testing.T) {
 		clients.finish()
 	}
 	expectOneRestartStopsNobody(c, old, start, write)
+	c.Nodes[0].AwaitReady()
 	c.Stop(syscall.SIGTERM)
 	for i := range c.Nodes {
 		start(i, today)
@@ -188,6 +186,7 @@ func TestMigrationOfASecureStandby(t *testing.T) {
 	reach := []string{"--endpoints", c.EndpointList(), "--timeout", releasetest.Patience.String()}
 	mustRun(old, append(reach, "status", "--wait", "--nodes", "3")...)
 	expectOneRestartStopsNobody(c, old, start, func() { mustRun(old, append(reach, "placement", "resume")...) })
+	mustRun(old, append(reach, "status", "--wait", "--nodes", "3")...)
 	c.Stop(syscall.SIGTERM)
 	for i := range c.Nodes {
 		start(i, today)
