@@ -43,10 +43,6 @@ func flipBit(b []byte, at int) []byte {
 // node starts. Otherwise it must refuse the store at every start, and joins as a new member. A node that starts
 // without a write that it has acknowledged is found out by the others and ends by itself, which fails the run.
 func damageLog(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
-	// Earlier cluster versions do not protect the last syncs.
-	if nem.upgrading {
-		return "", nil, errBusy
-	}
 	return nem.harmStore(rnd, nem.startOrReplace, func(n *node) (string, error) {
 		what, err := damageStore(n.Store, rnd)
 		return fmt.Sprintf("node %d gets SIGKILL, and %s", n.number, what), err
