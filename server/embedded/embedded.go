@@ -52,7 +52,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		err := server.Run(running, server.Config{
 			Store: cfg.Dir, Listen: cmp.Or(cfg.Listen, "127.0.0.1:0"), Insecure: true, Logger: log,
 			MemoryBytes: cmp.Or(cfg.MemoryBytes, defaultMemoryBytes),
-			//lint:ignore SA1019 The node is the whole cluster, so an empty store cannot found a second one.
+			// The node is the whole cluster, so an empty store cannot found a second one.
 			InitialShards: 1,
 			Bound:         func(address string) { n.address = address }, Ready: func(storage.Identity) { close(ready) },
 			StoreFailed: end, Raft: node.RaftConfig{ElectionTimeout: cfg.ElectionTimeout},
