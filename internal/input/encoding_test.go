@@ -113,7 +113,7 @@ func FuzzDecodeText(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if !utf8.Valid(text) {
+		if !utf8.Valid(text) || !bytes.Equal(text, Decode(content)) {
 			t.Fatalf("%q is %q", content, text)
 		}
 		for _, e := range marked {

@@ -1,4 +1,3 @@
-// Package replicatest configures a replica.Store for the tests of other packages.
 package replicatest
 
 import (

@@ -1,0 +1,2 @@
+// Package replicatest configures a replica.Store for the tests of other packages.
+package replicatest
