@@ -18,7 +18,7 @@
 # cluster. Each pod needs a separate Kubernetes node. Before you decrease replicas, decommission the affected nodes
 # (kiloraft node decommission). Afterward, delete their volume claims, because a decommissioned store cannot rejoin.
 #
-# Generated from the chart by `make manifests`. Checksum: c6f27dc4f4f1
+# Generated from the chart by `make manifests`. Checksum: c092ad64d0ed
 apiVersion: v1
 kind: Service
 metadata:
