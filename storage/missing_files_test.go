@@ -41,7 +41,11 @@ func newCleanedStore(t *testing.T, liveCopies bool) *cleanedStore {
 		}
 	}
 	putKey(t, s.Engine, 4, 10)
-	awaitTableStats(t, s.Engine) // their reader would race with a test that removes files
+	// A compaction, or the reader of the statistics, would race with a test that removes files.
+	for s.db.Metrics().Compact.NumInProgress > 0 {
+		time.Sleep(time.Millisecond)
+	}
+	awaitTableStats(t, s.Engine)
 	return s
 }
 
