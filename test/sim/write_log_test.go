@@ -234,7 +234,7 @@ func (*corruptMachine) EndApply(*storage.Batch, raftgroup.Position) {}
 // applied.
 func TestFailedEntryIsNotApplied(t *testing.T) {
 	w := newTestLog().checker
-	w.corruptNode = "n1"
+	w.corruptNode, w.versions.active = "n1", clusterversion.Newest
 	o := &observedMachine{Machine: &corruptMachine{at: 12}, checker: w, host: &Node{binary: clusterversion.Newest}, node: "n1", shard: 2}
 	for i := uint64(11); i <= 12; i++ {
 		op := shard.AppendCommand(machine.AppendHeader(nil, machine.Header{Revision: shard.Revision(i), EpochVersion: 1}),
