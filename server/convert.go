@@ -46,5 +46,7 @@ func explainUnconverted(dir string, err error) error {
 	if !errors.Is(err, storage.ErrOlder) || !format1.Pending(format1.Config{Dir: dir}) {
 		return err
 	}
-	return fmt.Errorf("%w before it is converted; stop all nodes, run `kiloraft start` on this store until it logs \"the store is converted\", stop it, and repeat this command", storage.ErrOlder)
+	return fmt.Errorf("%w before it is converted; stop all nodes, run `kiloraft start` on this store and the others "+
+		"until it logs \"converted the store\", stop it, and repeat this command. The conversion waits for a quorum. If "+
+		"that is lost for good, first run `debug recover` with the binary of Kiloraft 0.1.0 (f564b88)", storage.ErrOlder)
 }

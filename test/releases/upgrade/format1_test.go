@@ -20,9 +20,9 @@ func startFormat1Cluster(t *testing.T) *cluster {
 	return c
 }
 
-// TestFormat1NodeConvertedLate converts no node beside one that runs, and one after the others have taken a write.
-func TestFormat1NodeConvertedLate(t *testing.T) {
-	t.Parallel()
+// startFormat1Voters returns a cluster of f564b88 in which each of three nodes has a voter of every shard.
+func startFormat1Voters(t *testing.T) *cluster {
+	t.Helper()
 	binary, c := releasetest.Binary(t, history.ReleaseF564b88), startFormat1Cluster(t)
 	for range 2 {
 		c.Nodes = append(c.Nodes, releasetest.NewNode(t, "--join", c.Nodes[0].Address).Start(binary))
@@ -39,6 +39,13 @@ func TestFormat1NodeConvertedLate(t *testing.T) {
 		return err
 	})
 	releasetest.Eventually(t, func() error { return c.RunWith(binary, "debug", "check", "--all").Decode(nil) }) // all have applied that
+	return c
+}
+
+// TestFormat1NodeConvertedLate converts no node beside one that runs, and one after the others have taken a write.
+func TestFormat1NodeConvertedLate(t *testing.T) {
+	t.Parallel()
+	c := startFormat1Voters(t)
 	c.Nodes[0].Stop()
 	expectStoreRefused(c.Nodes[0], today, append(bothWaysForward, "format 1", c.Nodes[1].Address)...)
 	c.Nodes[1].Stop()
@@ -57,4 +64,21 @@ func TestFormat1NodeConvertedLate(t *testing.T) {
 	c.AwaitHealthy()
 	c.CompareReplicas()
 	releasetest.ExpectText(t, c.through(missed).Run("kv", "get", "key").Stdout, "after the conversion")
+}
+
+// TestFormat1ClusterWithoutQuorum follows the advice for a survivor, whose start would wait forever to convert it.
+func TestFormat1ClusterWithoutQuorum(t *testing.T) {
+	t.Parallel()
+	c := startFormat1Voters(t)
+	for _, n := range c.Nodes {
+		n.Stop()
+	}
+	survivor := c.Nodes[0]
+	recovery := []string{"debug", "recover", "--store", survivor.Store, "--lost", "2", "--lost", "3", "--yes"}
+	releasetest.Run(t, today, recovery...).ExpectRefusal(t, "`debug recover` with the binary of Kiloraft 0.1.0")
+	if err := releasetest.Run(t, releasetest.Binary(t, history.ReleaseF564b88), recovery...).Decode(nil); err != nil {
+		t.Fatal(err)
+	}
+	survivor.Start(today).AwaitReady()
+	releasetest.ExpectText(t, c.through(survivor).Run("kv", "get", "key").Stdout, "value")
 }
