@@ -4,6 +4,10 @@ package revision
 // (replica.Cutoffs). The first node that finds none creates it, and all that was compacted by then counts as
 // requested.
 //
+// In the store of an early release that is a guess, and a requested compaction hides and erases history which the
+// retention still keeps. So such a store gets the record only with the next compaction. Until then no watch resumes
+// below a GC threshold, and nothing is hidden.
+//
 // Invariant: a requested compaction is in the record before it is answered.
 
 import (
@@ -56,6 +60,8 @@ type CutoffKeeper struct {
 
 	mu    sync.Mutex // orders the changes of known
 	known atomic.Pointer[replica.Cutoffs]
+	// deferred says that the node has found no record, and has left it to the next compaction. known supersedes it.
+	deferred atomic.Bool
 
 	// presumed stands for Restored until the record is read. MaxRevision lets all reads at revisions wait for the first
 	// attempt to read it, and for no further one: they must go on while the meta shard has no leader.
@@ -100,7 +106,7 @@ func (k *CutoffKeeper) Applied(value []byte) {
 
 // Known returns the newest cutoffs that this node has read, or false if it has not read any yet. Then Restored is the
 // revision below which it cannot rule out an import (Presume), and Requested is what its replica of the meta shard
-// says, or MaxRevision.
+// says, or MaxRevision. The same holds while the record is deferred, except that the result is true.
 func (k *CutoffKeeper) Known() (replica.Cutoffs, bool) {
 	requested := shard.Revision(k.applied.Load())
 	if c := k.known.Load(); c != nil {
@@ -109,23 +115,29 @@ func (k *CutoffKeeper) Known() (replica.Cutoffs, bool) {
 	if requested == 0 {
 		requested = shard.MaxRevision
 	}
-	return replica.Cutoffs{Requested: requested, Restored: shard.Revision(k.presumed.Load())}, false
+	return replica.Cutoffs{Requested: requested, Restored: shard.Revision(k.presumed.Load())}, k.deferred.Load()
 }
 
 // Read calls done once, with cutoffs that include all that were answered before the call.
 func (k *CutoffKeeper) Read(done func(replica.Cutoffs, error)) {
-	k.raise(replica.Cutoffs{}, cutoffsAttemptsMax, done)
+	k.raise(replica.Cutoffs{}, 0, cutoffsAttemptsMax, done)
 }
+
+func (k *CutoffKeeper) hasRead() bool { return k.known.Load() != nil || k.deferred.Load() }
 
 // Poll is Read for a periodic caller. Once the node knows cutoffs, which never fall, a poll is enough to raise them.
 func (k *CutoffKeeper) Poll(done func(replica.Cutoffs, error)) {
-	if k.known.Load() == nil {
+	if !k.hasRead() {
 		k.Read(done)
 		return
 	}
 	k.kv.Do(shard.Command{Kind: shard.KindGet, Key: CutoffsKey(), Poll: true}, k.timeout(), func(res shard.Result, err error) {
-		var c replica.Cutoffs
-		if err == nil && res.Found {
+		c, _ := k.Known()
+		switch {
+		case err == nil && !res.Found:
+			done(c, nil)
+			return
+		case err == nil:
 			c, err = DecodeCutoffs(res.Value)
 		}
 		k.finish(c, err, done)
@@ -140,7 +152,7 @@ func (k *CutoffKeeper) Serve(c shard.Command, done func(shard.Revisions, error))
 	case c.Kind != shard.KindCompact || !c.ByRetention:
 		k.serveRequested(c, done)
 	case k.known.Load() == nil: // a record that is created after this compaction would count it as requested
-		k.Read(func(replica.Cutoffs, error) { k.oracle.Serve(c, done) })
+		k.raise(replica.Cutoffs{}, c.Revision, cutoffsAttemptsMax, func(replica.Cutoffs, error) { k.oracle.Serve(c, done) })
 	default:
 		k.oracle.Serve(c, done)
 	}
@@ -157,7 +169,7 @@ func (k *CutoffKeeper) serveRequested(c shard.Command, done func(shard.Revisions
 			done(revisions, refusal)
 			return
 		}
-		k.raise(cutoffs, cutoffsAttemptsMax, func(_ replica.Cutoffs, err error) {
+		k.raise(cutoffs, shard.MaxRevision, cutoffsAttemptsMax, func(_ replica.Cutoffs, err error) {
 			if err != nil && refusal == nil {
 				refusal = shard.ErrUndetermined
 			}
@@ -166,13 +178,22 @@ func (k *CutoffKeeper) serveRequested(c shard.Command, done func(shard.Revisions
 	})
 }
 
-// raise makes the record at least as high as least, and creates it if there is none.
-func (k *CutoffKeeper) raise(least replica.Cutoffs, attempts int, done func(replica.Cutoffs, error)) {
+// raise makes the record at least as high as least. If there is none, it creates one in a new cluster, or if compacting
+// is above the compacted revision.
+func (k *CutoffKeeper) raise(
+	least replica.Cutoffs, compacting shard.Revision, attempts int, done func(replica.Cutoffs, error),
+) {
 	if attempts == 0 {
 		done(replica.Cutoffs{}, fmt.Errorf("%w: the record of compactions keeps changing", shard.ErrBusy))
 		return
 	}
 	k.load(func(current replica.Cutoffs, stored []byte, err error) {
+		if err == nil && stored == nil && current.Requested > shard.InitialRevision && compacting <= current.Requested {
+			k.presumed.Store(0)
+			k.deferred.Store(true)
+			done(current, nil)
+			return
+		}
 		next := higherCutoffs(current, least)
 		if err != nil || stored != nil && next == current {
 			k.finish(current, err, done)
@@ -181,7 +202,7 @@ func (k *CutoffKeeper) raise(least replica.Cutoffs, attempts int, done func(repl
 		swap := shard.Command{Kind: shard.KindCompareAndPut, Key: CutoffsKey(), Expect: stored, ExpectAbsent: stored == nil, Value: EncodeCutoffs(next)}
 		k.kv.Do(swap, k.timeout(), func(res shard.Result, err error) {
 			if err == nil && !res.Found {
-				k.raise(least, attempts-1, done)
+				k.raise(least, compacting, attempts-1, done)
 			} else {
 				k.finish(next, err, done)
 			}
@@ -192,7 +213,7 @@ func (k *CutoffKeeper) raise(least replica.Cutoffs, attempts int, done func(repl
 // timeout bounds a request to the meta shard. Reads at revisions may wait for the first attempt to read the record, so
 // it is not extended until the record is known.
 func (k *CutoffKeeper) timeout() time.Duration {
-	if k.known.Load() == nil {
+	if !k.hasRead() {
 		return defaultTimeout
 	}
 	return k.ElectionTimeout.Extend(defaultTimeout)

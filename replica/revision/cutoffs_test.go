@@ -96,13 +96,45 @@ func (kv *recordKV) Do(c shard.Command, _ time.Duration, done func(shard.Result,
 	return func() {}
 }
 
+// Serve accepts every compaction.
+func (kv *recordKV) Serve(c shard.Command, done func(shard.Revisions, error)) {
+	kv.compacted = max(kv.compacted, c.Revision)
+	done(shard.Revisions{Newest: 1000, Compacted: kv.compacted}, nil)
+}
+
 // A store of an early release has no record, and does not say who has compacted it.
-func TestMissingRecordCountsAllCompactionsAsRequested(t *testing.T) {
-	kv, want := &recordKV{compacted: 300}, replica.Cutoffs{Requested: 300}
-	k := NewCutoffKeeper(nil, kv)
-	k.Poll(func(replica.Cutoffs, error) {})
-	stored, err := DecodeCutoffs(kv.record)
-	if got, known := k.Known(); !known || got != want || stored != want || err != nil {
-		t.Errorf("%+v, known: %v; stored %+v, %v", got, known, stored, err)
+func TestMissingRecordIsCreatedByTheNextCompaction(t *testing.T) {
+	const deferred = shard.MaxRevision
+	for name, c := range map[string]struct {
+		compacted, compacts shard.Revision
+		byRetention         bool
+		want                shard.Revision
+	}{
+		"a new cluster":              {0, 0, true, 0},
+		"the retention is behind":    {300, 300, true, deferred},
+		"the retention passes":       {300, 301, true, 300},
+		"a client asks":              {300, 400, false, 400},
+		"a client asks for the same": {300, 300, false, 300},
+	} {
+		kv := &recordKV{compacted: c.compacted}
+		k, other := NewCutoffKeeper(kv, kv), NewCutoffKeeper(kv, kv)
+		k.Poll(func(replica.Cutoffs, error) {})
+		other.Poll(func(replica.Cutoffs, error) {})
+		compaction := shard.Command{Kind: shard.KindCompact, Revision: c.compacts, ByRetention: c.byRetention}
+		k.Serve(compaction, func(shard.Revisions, error) {})
+		other.Poll(func(replica.Cutoffs, error) {})
+		for _, keeper := range []*CutoffKeeper{k, other} {
+			if got, known := keeper.Known(); !known || got != (replica.Cutoffs{Requested: c.want}) {
+				t.Errorf("%s: %+v, known: %v", name, got, known)
+			}
+		}
+		if (kv.record == nil) != (c.want == deferred) {
+			t.Errorf("%s: the record is %x", name, kv.record)
+		}
+		k.Read(func(got replica.Cutoffs, err error) {
+			if got.Requested != min(c.want, kv.compacted) || err != nil {
+				t.Errorf("%s: read %+v, %v", name, got, err)
+			}
+		})
 	}
 }
