@@ -39,7 +39,7 @@ const (
 )
 
 var (
-	errNotInCluster   = errors.New("the node belongs to no cluster yet")
+	errNotInCluster   = errors.New("the node does not serve a cluster yet")
 	errAddressChanged = errors.New("the node has a new address")
 	errNoHandshake    = errors.New("the node did not complete the handshake in time")
 	errOtherNode      = errors.New("a different node is listening at this address")

@@ -128,7 +128,7 @@ func (s *server) refuseWithoutCluster(_ any, stream grpc.ServerStream) error {
 		return errNotClusterPort
 	}
 	return s.security.hold.refuse(stream,
-		status.Error(codes.Unavailable, "kiloraft: the node belongs to no cluster yet; its log says what it waits for"))
+		status.Error(codes.Unavailable, "kiloraft: the node does not serve a cluster yet; its log says what it waits for"))
 }
 
 // etcdListener returns the gRPC connections of a socket, which l accepts. Those that speak HTTP are served on the way.

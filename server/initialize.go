@@ -47,7 +47,9 @@ func (s *server) initialize(ctx context.Context) (storage.Identity, error) {
 	}
 	s.health.initializer.Store(waiting.Initializer)
 	s.health.waitsSince.Store(new(time.Now()))
-	rpc, control := newWaitingRPC(s.security, func() string { return waiting.Introduce().WaitsFor })
+	rpc, control := newWaitingRPC(s.security, func() error {
+		return api.Status(&shard.NoClusterError{WaitsFor: waiting.Introduce().WaitsFor})
+	})
 	pb.RegisterClusterServer(control, waiting)
 	pb.RegisterAdminServer(control, waiting)
 	listened := make(chan struct{})
@@ -95,8 +97,7 @@ type uninitializedNode struct {
 }
 
 // newWaitingRPC returns a server that refuses all methods which need a cluster.
-func newWaitingRPC(s *security, waitsFor func() string) (*grpc.Server, *rpc.Control) {
-	refusal := func() error { return api.Status(&shard.NoClusterError{WaitsFor: waitsFor()}) }
+func newWaitingRPC(s *security, refusal func() error) (*grpc.Server, *rpc.Control) {
 	refuse := func(_ any, stream grpc.ServerStream) error { return s.hold.refuse(stream, refusal()) }
 	served := grpc.NewServer(append(s.serverOptions(), grpc.UnknownServiceHandler(refuse))...)
 	control := s.gate().control(served, func(ctx context.Context, q any, info *grpc.UnaryServerInfo, serve grpc.UnaryHandler) (any, error) {

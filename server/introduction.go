@@ -7,6 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/etcd/member"
@@ -52,7 +55,8 @@ func toIntroduction(r *pb.InfoResponse) (join.Introduction, error) {
 
 // answerWithoutNode answers probes, and the peers that ask who this node is, until stop is called.
 func (s *server) answerWithoutNode(id storage.Identity, waitsFor string) (stop func()) {
-	served, control := newWaitingRPC(s.security, func() string { return waitsFor })
+	refusal := status.Error(codes.Unavailable, "the node does not serve its cluster yet; it waits for "+waitsFor)
+	served, control := newWaitingRPC(s.security, func() error { return refusal })
 	said := join.Introduction{Cluster: id.Cluster, Node: id.Node, Newest: clusterversion.Newest}
 	pb.RegisterClusterServer(control, undecidedNode{said: said})
 	return serveWithoutNode(s, served, control)

@@ -97,6 +97,7 @@ func testMigration(c *cluster) {
 	quorum.Stop(syscall.SIGKILL)
 	c.Binary, quorum.Binary = today, today
 	quorum.Nodes[0].Start(today).Process().AwaitLog("waiting for a quorum")
+	c.through(quorum.Nodes[0]).Run("status", "--timeout", "2s").ExpectRefusal(t, "does not serve its cluster yet", "a quorum")
 	quorum.Nodes[1].Start(today)
 	releasetest.ExpectText(t, quorum.Run("kv", "get", "key").Stdout, "without the third")
 	quorum.MustRun(nil, "kv", "put", "key", "migrated")

@@ -247,8 +247,8 @@ func (n remainingNodes) ListShards(ctx context.Context, addresses []string) ([]*
 	defer c.Close()
 	list, err := c.ListShards(ctx, &kiloraftpb.ListShardsRequest{})
 	if err != nil {
-		return nil, fmt.Errorf("nothing was done: other nodes are running, "+
-			"but did not report whether the shards have since been split or merged: %w", err)
+		return nil, fmt.Errorf("nothing was done: other nodes are running, but did not report whether the shards have "+
+			"since been split or merged (if they wait to migrate their stores, stop them first): %w", err)
 	}
 	return list.GetShards(), nil
 }
