@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -17,6 +18,8 @@ import (
 	"github.com/kiloraft/kiloraft/backup/location"
 	"github.com/kiloraft/kiloraft/backup/location/locationtest"
 	"github.com/kiloraft/kiloraft/backup/repository"
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 )
@@ -65,16 +68,58 @@ func TestStartIsRefusedWithTheCause(t *testing.T) {
 	}
 }
 
-// The shard's last write is older than the backup, so its latest state may be of an earlier revision.
+// scanWitness is a dialer that reports the scans which pass through it.
+type scanWitness struct {
+	router.Dialer
+	saw func(scan shard.Command)
+}
+
+func (w scanWitness) Open(address string, h router.StreamHandler) router.Stream {
+	return witnessedStream{w.Dialer.Open(address, h), w.saw}
+}
+
+type witnessedStream struct {
+	router.Stream
+	saw func(scan shard.Command)
+}
+
+func (s witnessedStream) Ready(fill func([]byte) []byte) {
+	s.Stream.Ready(func(buffer []byte) []byte {
+		frame := fill(buffer)
+		_ = shard.DecodeRequests(frame, func(q shard.Request) { // fails for the handshake
+			var c shard.Command
+			if shard.DecodeCommand(q.Command, &c) == nil && c.Kind == shard.KindScan && c.Start[0] == shard.UserKeyspace {
+				s.saw(c)
+			}
+		})
+		return frame
+	})
+}
+
+// The shard's last write is older than the backup. On a node that has not heard of the newest revision, its latest
+// state would be of an earlier one. So each scan must name its revision.
 func TestOnceCopiesRangesAtFreshRevisions(t *testing.T) {
 	t.Parallel()
 	h := newHarness(t, clustertest.Config{})
 	h.write(100)
 	must(h.admin.AdvanceRevision(h.ctx, &pb.AdvanceRevisionRequest{Revision: 5000}))
 	want := h.read(0)
-	result, err := Run(h.ctx, h.config(once))
+	var scans, stale atomic.Int32
+	dialer := router.NewGRPCDialer(nil)
+	defer dialer.Close()
+	witness := scanWitness{dialer, func(scan shard.Command) {
+		if scans.Add(1); scan.Revision < want.revision {
+			stale.Add(1)
+		}
+	}}
+	witnessed := must(client.Open(h.ctx, client.Options{Endpoints: h.Endpoints, Dialer: witness}))
+	defer witnessed.Close()
+	result, err := Run(h.ctx, h.config(once, func(cfg *Config) { cfg.Client = witnessed }))
 	if err != nil || result.Revision < want.revision || int(result.Keys) != len(want.keys) {
 		t.Fatalf("%+v, %v; the cluster has %d keys at %d", result, err, len(want.keys), want.revision)
+	}
+	if scans.Load() == 0 || stale.Load() > 0 {
+		t.Errorf("%d of %d scans name no fresh revision", stale.Load(), scans.Load())
 	}
 	if res := must(h.admin.GetBackup(h.ctx, &pb.GetBackupRequest{})); res.Version.GetCounter() != 0 {
 		t.Errorf("the record was written: %v", res)
