@@ -179,7 +179,7 @@ var plantedBugs = []struct {
 	{planted.ReportBeforeSync, 1, "all stores are raised first", "before the store of|opens the store", "", "CrashBeforeRatchet"},
 	{planted.ActivateAfterCheck, 1, "all stores are raised first", "without a report of", "", "GoesBackDuringFinalize"},
 	{planted.MembersNotReread, 5, "all stores are raised first", "without a report of", "", "OldNodeJoinsDuringFinalize"},
-	{planted.OldPeerKept, 3, "older nodes are refused", "excludes the other", "", "GoesBackDuringFinalize"},
+	{planted.OldPeerKept, 3, "older nodes are refused", "excludes the other", "", "OldNodeJoinsDuringFinalize"},
 	{planted.OldStoreAccepted, 1, "older nodes are refused", "the image is raised", "", "OldDiskImageReturns"},
 	{planted.RecoveryLowersVersion, 1, "no version falls", "until the record is back", "", "RecoverOlderRecord"},
 	{planted.JoinerAtNewest, 1, "every node can go back", "is raised to", "", "MixedFounders"},
