@@ -439,6 +439,9 @@ func (r *run) completeChanges() error {
 	if err == nil && !ok {
 		// The network still loses frames and damages snapshots. A quorum that needs a snapshot may never get it.
 		r.cluster.net.faults = NetworkFaults{}
+		if r.nemesis.faults.Has(UpgradeNodes) {
+			r.nemesis.settleUpgrade() // a finalization that was under way may have shut a node out since
+		}
 		ok, err = r.runFor(changesTimeout, enough)
 	}
 	if err == nil && !ok {
