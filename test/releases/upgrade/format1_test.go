@@ -38,7 +38,10 @@ func startFormat1Voters(t *testing.T) *cluster {
 		}
 		return err
 	})
-	releasetest.Eventually(t, func() error { return c.RunWith(binary, "debug", "check", "--all").Decode(nil) }) // all have applied that
+	// A check that passes shows that all have applied that. This release loses a check that meets a transfer of
+	// leadership, and waits for it until the timeout.
+	check := []string{"debug", "check", "--all", "--timeout", "5s"}
+	releasetest.Eventually(t, func() error { return c.RunWith(binary, check...).Decode(nil) })
 	return c
 }
 
