@@ -221,24 +221,26 @@ func (c *Client) batchWithTTL(ctx context.Context, b *BatchRequest, opts []CallO
 }
 
 // batch chooses the form of a batch (batch_large.go).
-func (c *Client) batch(ctx context.Context, b *BatchRequest, o callOptions) (BatchResult, error) {
+func (c *Client) batch(ctx context.Context, b *BatchRequest, o callOptions) (res BatchResult, err error) {
+	isRefused := func(err error) bool { return err != nil && shard.RefusedInput(err) == shard.InputBatch }
 	if b.has(shard.KindDeleteAll) {
-		return c.largeBatch(ctx, b, o)
+		res, err = c.largeBatch(ctx, b, o)
+	} else if res, err = c.smallBatch(ctx, b, o); isRefused(err) {
+		res, err = c.enlarge(ctx, b, o, err)
 	}
-	res, err := c.smallBatch(ctx, b, o)
-	if err != nil && shard.RefusedInput(err) == shard.InputBatch {
-		return c.enlarge(ctx, b, o, err)
+	if isRefused(err) {
+		err = c.keys.batchRefusal(b, err)
 	}
 	return res, err
 }
 
 // smallBatch sends a batch as it is.
 func (c *Client) smallBatch(ctx context.Context, b *BatchRequest, o callOptions) (BatchResult, error) {
-	cmd, err := b.command()
+	cmd, err := b.command(c.keys)
 	if err != nil {
 		return BatchResult{}, err
 	}
-	res, err := c.write(ctx, newCall(nil), cmd, o)
+	res, err := c.write(ctx, newCall(), cmd, o)
 	if err != nil {
 		return BatchResult{}, err
 	}
@@ -255,7 +257,7 @@ func (c *Client) smallBatch(ctx context.Context, b *BatchRequest, o callOptions)
 		r := &res.Results[i]
 		out.Results[i] = OpResult{KeyValue: KeyValue{Key: executed[i].Key, Value: r.Value, Revision: r.Revision, KeyMeta: r.KeyMeta}, More: r.Resume != nil, Deleted: int(r.Count)}
 		for _, row := range r.Rows {
-			out.Results[i].Rows = append(out.Results[i].Rows, keyValue(&row))
+			out.Results[i].Rows = append(out.Results[i].Rows, c.keys.keyValue(&row))
 		}
 	}
 	return out, nil
@@ -267,11 +269,14 @@ func (b *BatchRequest) isLong() bool {
 }
 
 // command returns the command of a batch, with full keys.
-func (b *BatchRequest) command() (*shard.Command, error) {
-	arena := make([]byte, 0, b.keyBytes())
+func (b *BatchRequest) command(keys *namespace) (*shard.Command, error) {
+	arena := make([]byte, 0, b.keyBytes(len(keys.prefix)))
+	var refused error // the first key that is empty or too long
 	fullKey := func(key []byte) []byte {
 		start := len(arena)
-		arena = append(append(arena, shard.UserKeyspace), key...)
+		if refused == nil {
+			arena, refused = keys.appendKey(arena, key)
+		}
 		return arena[start:len(arena):len(arena)]
 	}
 	cmd := &shard.Command{Kind: shard.KindBatch, NoWait: b.noWait, NoScreen: b.noWait, Age: b.age}
@@ -280,7 +285,7 @@ func (b *BatchRequest) command() (*shard.Command, error) {
 		x := &b.Compares[i]
 		compare := shard.Compare{Kind: x.If.kind, Value: x.If.value, Revision: x.If.revision, Predicate: x.If.predicate}
 		if x.isRange {
-			span, err := userSpan(x.Key, x.end)
+			span, err := keys.span(x.Key, x.end)
 			if err != nil {
 				return nil, err
 			}
@@ -299,7 +304,7 @@ func (b *BatchRequest) command() (*shard.Command, error) {
 				if o.Limit < 0 {
 					return nil, &shard.InvalidError{Field: "limit", Reason: "of a scan in a batch is negative"}
 				}
-				span, err := userSpan(o.Key, o.End)
+				span, err := keys.span(o.Key, o.End)
 				if err != nil {
 					return nil, err
 				}
@@ -315,17 +320,17 @@ func (b *BatchRequest) command() (*shard.Command, error) {
 			cmd.Else = list
 		}
 	}
-	return cmd, nil
+	return cmd, refused
 }
 
 // keyBytes returns the size of all full keys, without those of ranges.
-func (b *BatchRequest) keyBytes() (size int) {
+func (b *BatchRequest) keyBytes(prefixBytes int) (size int) {
 	for i := range b.Compares {
-		size += 1 + len(b.Compares[i].Key)
+		size += prefixBytes + len(b.Compares[i].Key)
 	}
 	for _, ops := range [...][]BatchOp{b.Then, b.Else} {
 		for i := range ops {
-			size += 1 + len(ops[i].Key)
+			size += prefixBytes + len(ops[i].Key)
 		}
 	}
 	return size

@@ -41,14 +41,14 @@ func (c *Client) enlarge(ctx context.Context, b *BatchRequest, o callOptions, re
 
 // largeBatch carries out a batch in its large form. If only the answer fails, the result has the revision.
 func (c *Client) largeBatch(ctx context.Context, b *BatchRequest, o callOptions) (BatchResult, error) {
-	cmd, err := b.largeCommand()
+	cmd, err := b.largeCommand(c.keys)
 	if err == nil && !b.noResults {
 		err = c.rehearse(ctx, b)
 	}
 	if err != nil {
 		return BatchResult{}, err
 	}
-	res, err := c.write(ctx, newCall(nil), cmd, o)
+	res, err := c.write(ctx, newCall(), cmd, o)
 	if err != nil {
 		return BatchResult{}, err
 	}
@@ -71,8 +71,8 @@ func (c *Client) largeBatch(ctx context.Context, b *BatchRequest, o callOptions)
 }
 
 // largeCommand returns the command of the large form. The limits of a batch hold for all its operations, also for the reads.
-func (b *BatchRequest) largeCommand() (*shard.Command, error) {
-	cmd, err := b.command()
+func (b *BatchRequest) largeCommand(keys *namespace) (*shard.Command, error) {
+	cmd, err := b.command(keys)
 	if err != nil {
 		return nil, err
 	}

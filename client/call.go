@@ -40,15 +40,17 @@ func (x *call) Complete(*router.Request) {
 	x.wake <- struct{}{}
 }
 
-// newCall returns a call about a user key.
-func newCall(key []byte) *call {
-	x := calls.Get().(*call)
-	x.setKey(key)
-	return x
-}
+// newCall returns a call whose command has its own keys, or none.
+func newCall() *call { return calls.Get().(*call) }
 
-func (x *call) setKey(key []byte) {
-	x.key = append(append(x.key[:0], shard.UserKeyspace), key...)
+// newKeyCall returns a call about one key. It refuses a key that is empty or too long.
+func (c *Client) newKeyCall(key []byte) (x *call, err error) {
+	x = newCall()
+	if x.key, err = c.keys.appendKey(x.key[:0], key); err != nil {
+		x.free()
+		return nil, err
+	}
+	return x, nil
 }
 
 // free makes x available for reuse. Its request is done, and the router does not refer to it any
@@ -99,9 +101,18 @@ func (c *Client) do(ctx context.Context, x *call, cmd *shard.Command, o *router.
 		return shard.Result{}, err
 	}
 	cancelled := c.wait(ctx, x.wake, &x.request)
-	res, err := x.request.Result()
+	res, err := c.result(&x.request)
 	if !cancelled { // else the router's inbox may still refer to the request
 		x.free()
+	}
+	return res, err
+}
+
+// result returns the outcome of a request that is done. It is called once for each.
+func (c *Client) result(q *router.Request) (shard.Result, error) {
+	res, err := q.Result()
+	if err != nil {
+		c.keys.trimError(err)
 	}
 	return res, err
 }

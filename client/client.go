@@ -57,6 +57,13 @@ const defaultDialTimeout = 5 * time.Second
 // return an *OpError or a *LeaseError, which wrap the errors of this package:
 // errors.Is and errors.As find them.
 type Client struct {
+	*shared
+	keys  *namespace
+	owner bool // Open has returned this client, so Close ends the shared state
+}
+
+// shared is what a client has in common with those that are derived from it.
+type shared struct {
 	timeout time.Duration // of Options
 	router  *router.Router
 	// env and dialer are closed by Close; nil in a client of FromRouter.
@@ -74,7 +81,7 @@ type Client struct {
 // router's environment must run steps by itself, as the production one does, and keep running
 // until the router's Close has ended the calls that wait.
 func FromRouter(r *router.Router) *Client {
-	return &Client{router: r, searches: make(chan struct{}, searchesMax)}
+	return &Client{shared: &shared{router: r, searches: make(chan struct{}, searchesMax)}, keys: allKeys}
 }
 
 // Open connects to a cluster. It fails with an UnreachableError if no endpoint answers within
@@ -91,8 +98,10 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	if err := o.setDialer(); err != nil {
 		return nil, err
 	}
-	c := &Client{env: prod.New(), dialer: o.Dialer, timeout: o.Timeout, searches: make(chan struct{}, searchesMax)}
-	c.router = router.New(router.Config{Env: c.env, Dialer: o.Dialer, Endpoints: o.Endpoints, Logger: o.Logger, CacheShards: o.CacheShards, MaxRetries: o.MaxRetries, Timeout: o.Timeout, DeniedIsFinal: true})
+	environment := prod.New()
+	c := FromRouter(router.New(router.Config{Env: environment, Dialer: o.Dialer, Endpoints: o.Endpoints, Logger: o.Logger,
+		CacheShards: o.CacheShards, MaxRetries: o.MaxRetries, Timeout: o.Timeout, DeniedIsFinal: true}))
+	c.owner, c.env, c.dialer, c.timeout = true, environment, o.Dialer, o.Timeout
 	if err := c.waitOpened(ctx, o.DialTimeout); err != nil {
 		_ = c.Close()
 		return nil, err
@@ -116,8 +125,9 @@ func (c *Client) waitOpened(ctx context.Context, timeout time.Duration) error {
 
 // Close ends all calls with ErrClosed, which is also ErrUndetermined for writes that may have been
 // sent, and releases all resources. Sessions end, and their leases expire. Closing twice is harmless.
+// The Close of a client that WithPrefix has returned does nothing.
 func (c *Client) Close() error {
-	if c.env == nil {
+	if !c.owner {
 		return nil
 	}
 	c.sessions.close()
@@ -183,7 +193,10 @@ func (c *Client) Put(ctx context.Context, key, value []byte, opts ...CallOption)
 	}
 	var revision Revision
 	err = c.writeWithTTL(ctx, o, func(o callOptions) error {
-		x := newCall(key)
+		x, err := c.newKeyCall(key)
+		if err != nil {
+			return err
+		}
 		res, err := c.write(ctx, x, &shard.Command{Kind: shard.KindPut, Key: x.key, Value: value}, o)
 		revision = res.Revision
 		return err
@@ -197,10 +210,13 @@ func (c *Client) Put(ctx context.Context, key, value []byte, opts ...CallOption)
 // Delete removes a key, whether it has a value or not, and returns the revision of the write.
 func (c *Client) Delete(ctx context.Context, key []byte, opts ...CallOption) (Revision, error) {
 	o, err := collectOptions(takesWrite, opts)
+	var x *call
+	if err == nil {
+		x, err = c.newKeyCall(key)
+	}
 	if err != nil {
 		return 0, &OpError{Op: "delete", Key: key, Err: err}
 	}
-	x := newCall(key)
 	res, err := c.write(ctx, x, &shard.Command{Kind: shard.KindDelete, Key: x.key}, o)
 	if err != nil {
 		return 0, &OpError{Op: "delete", Key: key, Err: err}

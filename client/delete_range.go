@@ -33,7 +33,7 @@ func (c *Client) deleteRange(ctx context.Context, start, end []byte, opts []Call
 	if err != nil {
 		return done, err
 	}
-	if _, err := userSpan(start, end); err != nil {
+	if _, err := c.keys.span(start, end); err != nil {
 		return done, err
 	}
 	small, err := c.deleteSmallRange(ctx, start, end, o, &done)

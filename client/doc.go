@@ -54,6 +54,10 @@
 // Watch delivers every change of a key or a range once, in order of revision. Session.Lock acquires a fair lock
 // with a fencing token. Session.Campaign wins an election, whose outcome Leader and ObserveLeader report.
 //
+// # Namespaces
+//
+// WithPrefix returns a client whose calls all stay below a prefix, and whose keys lack it.
+//
 // # Errors
 //
 // Methods return an *OpError that wraps the reason, which errors.Is and errors.As find. A call

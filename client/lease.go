@@ -92,7 +92,7 @@ func (c *Client) RevokeWithRevision(ctx context.Context, id LeaseID) (Revision, 
 	if err != nil {
 		return 0, leaseError("revoke", id, err)
 	}
-	res, err := c.do(ctx, newCall(nil), &shard.Command{Kind: shard.KindRevoke, Leases: &shard.LeaseRequest{ID: id, User: auth.UserOf(ctx)}}, &router.Options{})
+	res, err := c.do(ctx, newCall(), &shard.Command{Kind: shard.KindRevoke, Leases: &shard.LeaseRequest{ID: id, User: auth.UserOf(ctx)}}, &router.Options{})
 	if err != nil {
 		return 0, leaseError("revoke", id, err)
 	}
@@ -128,7 +128,8 @@ func (c *Client) lastDetached(ctx context.Context, id LeaseID, after, upTo Revis
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}
-	w, err := c.Watch(ctx, WatchOptions{From: after + 1, Previous: true, BufferBytes: searchBufferBytes, Fragments: true})
+	o := WatchOptions{From: after + 1, Previous: true, BufferBytes: searchBufferBytes, Fragments: true}
+	w, err := c.withoutPrefix().Watch(ctx, o)
 	if err != nil {
 		return 0, err
 	}
@@ -167,7 +168,7 @@ func (c *Client) LeaseKeys(ctx context.Context, id LeaseID) iter.Seq2[[]byte, er
 				return
 			}
 			for _, k := range page.Keys {
-				if !yield(k.Key[1:], nil) {
+				if c.keys.all.Contains(k.Key) && !yield(c.keys.userKey(k.Key), nil) {
 					return
 				}
 			}
@@ -237,10 +238,10 @@ func (c *Client) askLessor(ctx context.Context, kind shard.Kind, q *shard.LeaseR
 		return shard.LeaseResult{}, sharedlease.ErrControl
 	}
 	q.Ownerless = q.Ownerless && kind == shard.KindGrant // before version 15 only a grant may have the mark
-	res, err := c.do(ctx, newCall(nil), &shard.Command{Kind: kind, Leases: q}, &router.Options{})
+	res, err := c.do(ctx, newCall(), &shard.Command{Kind: kind, Leases: q}, &router.Options{})
 	if _, refused := errors.AsType[*InvalidError](err); refused && shared { // so the cluster knows the mark
 		q.Ownerless = true
-		res, err = c.do(ctx, newCall(nil), &shard.Command{Kind: kind, Leases: q}, &router.Options{})
+		res, err = c.do(ctx, newCall(), &shard.Command{Kind: kind, Leases: q}, &router.Options{})
 	}
 	return leaseResultOf(res, err)
 }

@@ -26,9 +26,9 @@ func (c *Client) MultiGet(ctx context.Context, keys [][]byte, opts ...CallOption
 	}
 	found = make([]KeyValue, len(keys))
 	m := multi{client: c, options: &router.Options{},
+		key:  func(i int) []byte { return keys[i] },
 		size: func(i int) int { return len(keys[i]) },
 		command: func(i int, x *call) shard.Command {
-			x.setKey(keys[i])
 			return shard.Command{Kind: shard.KindGet, Key: x.key, Revision: o.readRevision(), KeysOnly: o.keysOnly,
 				AnyReplica: o.anyReplica || o.stale, Stale: o.stale, Poll: o.tentative}
 		},
@@ -72,9 +72,9 @@ func (c *Client) multiPut(ctx context.Context, pairs []KeyValue, o callOptions) 
 	revisions = make([]Revision, len(pairs))
 	routing := o.routerOptions()
 	m := multi{client: c, options: &routing,
+		key:  func(i int) []byte { return pairs[i].Key },
 		size: func(i int) int { return len(pairs[i].Key) + len(pairs[i].Value) },
 		command: func(i int, x *call) shard.Command {
-			x.setKey(pairs[i].Key)
 			return shard.Command{Kind: shard.KindPut, Key: x.key, Value: pairs[i].Value, Lease: o.lease}
 		},
 		report: func(i int, res *shard.Result, e error) {
@@ -97,6 +97,7 @@ func (c *Client) multiPut(ctx context.Context, pairs []KeyValue, o callOptions) 
 type multi struct {
 	client  *Client
 	options *router.Options
+	key     func(i int) []byte                      // of the i-th command
 	size    func(i int) int                         // bytes of the i-th command
 	command func(i int, x *call) shard.Command      // the i-th command, whose key x holds
 	report  func(i int, res *shard.Result, e error) // called for each command, in order
@@ -116,7 +117,7 @@ func (m *multi) run(ctx context.Context, count int) {
 				}
 				keys[key] = true
 			}
-			bytes += m.size(end)
+			bytes += m.client.keys.prefixBytes() + m.size(end)
 			end++
 		}
 		m.runPortion(ctx, start, end)
@@ -130,10 +131,13 @@ func (m *multi) runPortion(ctx context.Context, start, end int) {
 	requests := make([]*router.Request, 0, end-start)
 	errs := make([]error, end-start)
 	for i := range portion {
-		x := calls.Get().(*call)
+		x := newCall()
 		portion[i] = x
-		cmd := m.command(start+i, x)
 		if errs[i] = ctx.Err(); errs[i] == nil {
+			x.key, errs[i] = m.client.keys.appendKey(x.key[:0], m.key(start+i))
+		}
+		if errs[i] == nil {
+			cmd := m.command(start+i, x)
 			errs[i] = m.client.prepare(ctx, x, &cmd, *m.options)
 		}
 		if errs[i] == nil {
@@ -157,7 +161,7 @@ func (m *multi) runPortion(ctx context.Context, start, end int) {
 	for i, x := range portion {
 		var res shard.Result
 		if errs[i] == nil {
-			res, errs[i] = x.request.Result()
+			res, errs[i] = m.client.result(&x.request)
 		}
 		m.report(start+i, &res, errs[i])
 		if !cancelled {

@@ -39,7 +39,7 @@ func (c *Client) Revisions(ctx context.Context) (Revisions, error) {
 // by then. After ErrUndetermined, call Revisions to find out.
 func (c *Client) Compact(ctx context.Context, r Revision) error {
 	cmd := shard.Command{Kind: shard.KindCompact, Revision: min(r, shard.MaxRevision)}
-	if _, err := c.write(ctx, newCall(nil), &cmd, callOptions{}); err != nil {
+	if _, err := c.write(ctx, newCall(), &cmd, callOptions{}); err != nil {
 		return &OpError{Op: "compact", Err: err}
 	}
 	return nil

@@ -45,7 +45,7 @@ func (c *Client) Scan(ctx context.Context, o ScanOptions) iter.Seq2[KeyValue, er
 		if err == nil {
 			err = s.run(ctx, func(rows []shard.Row) bool {
 				for i := range rows {
-					if !yield(keyValue(&rows[i]), nil) {
+					if !yield(c.keys.keyValue(&rows[i]), nil) {
 						return false
 					}
 				}
@@ -74,7 +74,7 @@ func (c *Client) ScanPage(ctx context.Context, o ScanOptions) (rows []KeyValue, 
 		err = s.run(ctx, func(page []shard.Row) bool {
 			rows = slices.Grow(rows, len(page))
 			for i := range page {
-				rows = append(rows, keyValue(&page[i]))
+				rows = append(rows, c.keys.keyValue(&page[i]))
 			}
 			return true
 		})
@@ -86,9 +86,9 @@ func (c *Client) ScanPage(ctx context.Context, o ScanOptions) (rows []KeyValue, 
 	case isEmpty(s.unread):
 		return rows, nil, nil
 	case o.Reverse:
-		return rows, s.unread.End[1:], nil
+		return rows, c.keys.userKey(s.unread.End), nil
 	}
-	return rows, s.unread.Start[1:], nil
+	return rows, c.keys.userKey(s.unread.Start), nil
 }
 
 // scan is the state of one scan.
@@ -115,7 +115,7 @@ type scan struct {
 }
 
 func (c *Client) newScan(o *ScanOptions) (*scan, error) {
-	span, err := userSpan(o.Start, o.End)
+	span, err := c.keys.span(o.Start, o.End)
 	if err != nil {
 		return nil, err
 	}
@@ -160,10 +160,6 @@ func (s *scan) advance(span *shard.Span, resume []byte) {
 	}
 }
 
-func keyValue(r *shard.Row) KeyValue {
-	return KeyValue{Key: r.Key[1:], Value: r.Value, Revision: r.Revision, KeyMeta: r.KeyMeta}
-}
-
 // checkPage refuses a page with rows that are out of order, and one with rows or a Resume outside the
 // scanned span.
 func checkPage(res *shard.Result, span shard.Span, reverse bool) error {
@@ -186,21 +182,3 @@ func checkPage(res *shard.Result, span shard.Span, reverse bool) error {
 // PrefixEnd returns the first key after all keys that begin with prefix: the end of a range that
 // starts with prefix. It is nil, which is no bound, if no byte of prefix is below 0xff.
 func PrefixEnd(prefix []byte) []byte { return listing.PrefixEnd(prefix) }
-
-// userSpan returns the span of full keys for a range of user keys.
-func userSpan(start, end []byte) (shard.Span, error) {
-	span := shard.UserSpan()
-	if len(start) > 0 {
-		span.Start = shard.UserKey(start)
-	}
-	if len(end) > 0 {
-		span.End = shard.UserKey(end)
-	}
-	switch {
-	case bytes.Compare(span.Start, span.End) > 0:
-		return span, &shard.InvalidError{Field: "range", Reason: "is inverted: it ends at \"" + FormatKey(end) + "\", before it starts"}
-	case len(start) > shard.KeyBytesMax+1 || len(end) > shard.KeyBytesMax+1:
-		return span, &shard.InvalidError{Field: "range", Reason: "has a bound that is longer than any key"}
-	}
-	return span, nil
-}

@@ -79,7 +79,7 @@ func (s *scan) readLatest(ctx context.Context, yield func([]shard.Row) bool) (mo
 		// shard: it may be below writes to others that were acknowledged before.
 		onePage := s.rowsLeft <= s.pageRows && s.o.At == nil
 		cmd := s.command(s.unread, min(s.rowsLeft, s.pageRows), min(s.bytesLeft, shard.PageBytesMax))
-		res, err := s.c.do(ctx, newCall(nil), &cmd, &router.Options{OneShard: !onePage})
+		res, err := s.c.do(ctx, newCall(), &cmd, &router.Options{OneShard: !onePage})
 		if err == nil {
 			err = checkPage(&res, s.unread, s.o.Reverse)
 		}
@@ -102,7 +102,7 @@ func (s *scan) readLatest(ctx context.Context, yield func([]shard.Row) bool) (mo
 func (s *scan) readStale(ctx context.Context, yield func([]shard.Row) bool) (more bool, err error) {
 	cmd := s.command(s.unread, min(s.rowsLeft, s.pageRows), min(s.bytesLeft, shard.PageBytesMax))
 	cmd.AnyReplica, cmd.Stale = true, true
-	res, err := s.c.do(ctx, newCall(nil), &cmd, &router.Options{})
+	res, err := s.c.do(ctx, newCall(), &cmd, &router.Options{})
 	if err == nil {
 		err = checkPage(&res, s.unread, s.o.Reverse)
 	}
@@ -234,7 +234,7 @@ func (s *scan) requestPages() error {
 		if p.page != nil || err != nil {
 			continue
 		}
-		p.page, p.rows = newCall(nil), min(s.pageRows, s.rowsLeft)
+		p.page, p.rows = newCall(), min(s.pageRows, s.rowsLeft)
 		p.bytes = min(shard.PageBytesMax, s.bytesLeft)
 		cmd := s.command(p.span, p.rows, min(p.bytes, prefetchBytes/n))
 		err = s.c.router.Prepare(&p.page.request, &cmd, &router.Options{}, p.page)
@@ -257,7 +257,7 @@ func (s *scan) waitPage(ctx context.Context, p *segment) (shard.Result, error) {
 	x := p.page
 	p.page = nil
 	cancelled := s.c.wait(ctx, x.wake, &x.request)
-	res, err := x.request.Result()
+	res, err := s.c.result(&x.request)
 	if !cancelled {
 		x.free()
 	}

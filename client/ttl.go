@@ -144,7 +144,7 @@ func (c *Client) grantShared(ctx context.Context, class *ttlClass) (*sharedLease
 	grant := func(period int64) (Lease, error) {
 		cmd := shard.Command{Kind: shard.KindGrant, Leases: &shard.LeaseRequest{TTL: ttl}}
 		options := router.Options{Operation: Operation{ID: sharedlease.Operation(ttl, period)}}
-		return onlyLease(leaseResultOf(c.do(ctx, newCall(nil), &cmd, &options)))
+		return onlyLease(leaseResultOf(c.do(ctx, newCall(), &cmd, &options)))
 	}
 	l, err := grant(time.Now().UnixNano() / int64(class.step/2))
 	if err != nil {

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/kiloraft/kiloraft/router"
@@ -110,7 +111,7 @@ type watchAnswer struct {
 // With a From of 0, Watch returns when the writes that precede the watch are visible to reads. It waits at most three
 // seconds for a shard that is unavailable, and does not fail because of one.
 func (c *Client) Watch(ctx context.Context, o WatchOptions) (*Watcher, error) {
-	options, err := o.routerOptions()
+	options, err := o.routerOptions(c.keys)
 	if err == nil && o.From == 0 {
 		options.After, err = c.newestRevision(ctx)
 	}
@@ -157,8 +158,8 @@ func (w *Watcher) end(cause error) {
 	}
 }
 
-func (o *WatchOptions) routerOptions() (router.WatchOptions, error) {
-	r := router.WatchOptions{Span: shard.Span{Start: shard.UserKey(o.Start), End: shard.UserSpan().End}, After: o.From - 1, BufferBytes: o.BufferBytes,
+func (o *WatchOptions) routerOptions(keys *namespace) (r router.WatchOptions, err error) {
+	r = router.WatchOptions{After: o.From - 1, BufferBytes: o.BufferBytes,
 		Fragments: o.Fragments, Meter: o.Meter, IdleMeter: o.IdleMeter, Admit: o.Admit}
 	if o.Previous {
 		r.Flags |= shard.WatchPrevious
@@ -173,12 +174,12 @@ func (o *WatchOptions) routerOptions() (router.WatchOptions, error) {
 	case o.Key != nil && len(o.Start)+len(o.End) > 0:
 		return r, &InvalidError{Field: "watch", Reason: "has both a key and a range"}
 	case o.Key != nil:
-		r.Span = shard.Span{Start: shard.UserKey(o.Key), End: append(shard.UserKey(o.Key), 0)}
-		return r, shard.CheckKey(r.Span.Start)
-	case len(o.End) > 0:
-		r.Span.End = shard.UserKey(o.End)
+		r.Span.Start, err = keys.fullKey(o.Key)
+		r.Span.End = append(slices.Clip(r.Span.Start), 0)
+	default:
+		r.Span, err = keys.span(o.Start, o.End)
 	}
-	return r, nil
+	return r, err
 }
 
 // From returns the first revision whose events the watcher delivers.
@@ -225,7 +226,7 @@ func (w *Watcher) responseOf(a watchAnswer) (WatchResponse, error) {
 	}
 	res := WatchResponse{Revision: a.closed, Events: make([]Event, len(a.events))}
 	for i := range a.events {
-		res.Events[i] = eventOf(&a.events[i])
+		res.Events[i] = w.eventOf(&a.events[i])
 	}
 	res.Fragment = len(a.events) > 0 && a.events[len(a.events)-1].Revision > a.closed
 	return res, nil
@@ -256,10 +257,11 @@ func (w *Watcher) await() watchAnswer {
 	}
 }
 
-func eventOf(e *shard.Event) Event {
-	out := Event{KeyValue: KeyValue{Key: e.Key[1:], Value: e.Value, Revision: e.Revision, KeyMeta: e.KeyMeta}, Deleted: e.Deleted()}
+func (w *Watcher) eventOf(e *shard.Event) Event {
+	key := w.client.keys.userKey(e.Key)
+	out := Event{KeyValue: KeyValue{Key: key, Value: e.Value, Revision: e.Revision, KeyMeta: e.KeyMeta}, Deleted: e.Deleted()}
 	if e.Previous != nil {
-		out.Previous = new(eventOf(e.Previous))
+		out.Previous = new(w.eventOf(e.Previous))
 	}
 	return out
 }

@@ -18,7 +18,10 @@ import (
 // Run runs the suite. open returns a client of a cluster with more than one shard, and the suite
 // closes it. The cluster must have no keys that begin with the name of a test of the suite; it
 // may have others.
-func Run(t *testing.T, open func(t *testing.T) *client.Client) {
+func Run(t *testing.T, open func(t *testing.T) *client.Client) { RunInNamespace(t, nil, open) }
+
+// RunInNamespace is Run for the namespace of a prefix.
+func RunInNamespace(t *testing.T, namespace []byte, open func(t *testing.T) *client.Client) {
 	tests := []struct {
 		name string
 		run  func(t *testing.T, s *suite)
@@ -58,15 +61,18 @@ func Run(t *testing.T, open func(t *testing.T) *client.Client) {
 			}()
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 			defer cancel()
-			test.run(t, &suite{Client: c, ctx: ctx, prefix: []byte(test.name + "/")})
+			test.run(t, &suite{Client: c.WithPrefix(namespace), owner: c, ctx: ctx, prefix: []byte(test.name + "/"),
+				keyBytesMax: client.KeyBytesMax - len(namespace)})
 		})
 	}
 }
 
 type suite struct {
 	*client.Client
-	ctx    context.Context
-	prefix []byte
+	owner       *client.Client // of the connections
+	ctx         context.Context
+	prefix      []byte
+	keyBytesMax int
 }
 
 func (s *suite) key(parts ...any) []byte {
@@ -142,7 +148,7 @@ func keysOfEveryByte(t *testing.T, s *suite) {
 }
 
 func limits(t *testing.T, s *suite) {
-	longest := append(s.key(), bytes.Repeat([]byte("k"), shard.KeyBytesMax-len(s.prefix))...)
+	longest := append(s.key(), bytes.Repeat([]byte("k"), s.keyBytesMax-len(s.prefix))...)
 	largest := bytes.Repeat([]byte("v"), shard.ValueBytesMax)
 	s.put(t, longest, largest)
 	if kv, err := s.Get(s.ctx, longest); err != nil || !bytes.Equal(kv.Value, largest) {
@@ -463,7 +469,7 @@ func closed(t *testing.T, s *suite) {
 	if s.Cluster().IsZero() {
 		t.Error("no cluster")
 	}
-	if err := s.Close(); err != nil {
+	if err := s.owner.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := s.Get(s.ctx, key); !errors.Is(err, client.ErrClosed) {
