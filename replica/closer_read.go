@@ -35,11 +35,13 @@ func (rd *read) awaitClosure() {
 	rd.awaitedClosure = true
 	if revision > c.newest() {
 		// A leader believes the revision of a question, so that of a client is checked first. A node that is cut off would
-		// hold the reader for as long as that takes, so the closure is for the next one.
+		// hold the reader for as long as that takes, so the closure is for the next one. The leader may close more than
+		// it is asked for, and so a question that does not wait for the check often saves a round trip.
+		c.queue.Submit(func() { c.ask(r, c.newest()) })
 		r.store.cfg.Revisions.IsAllocated(revision, func(allocated bool, err error) {
 			if err == nil && allocated {
 				r.store.learnRevision(revision)
-				c.queue.Submit(func() { c.ask(r, revision) })
+				c.queue.Submit(func() { c.askIfUnknown(r, revision) })
 			}
 		})
 		rd.fail(r.notLeader())
@@ -50,11 +52,16 @@ func (rd *read) awaitClosure() {
 		if r.closing == nil || r.closing.asked < revision {
 			c.closeAhead(revision)
 		}
-		if r.knownUpTo(r.descriptor.Load().Epoch.Version) < revision && c.ask(r, revision) {
+		if c.askIfUnknown(r, revision) {
 			w.replicas = []*Replica{r}
 		}
 		c.wait(w)
 	})
+}
+
+// askIfUnknown is ask for a replica that may have the revision by now. It returns false then.
+func (c *Closer) askIfUnknown(r *Replica, revision shard.Revision) bool {
+	return r.knownUpTo(r.descriptor.Load().Epoch.Version) < revision && c.ask(r, revision)
 }
 
 // mayKnowSoon reports whether the replica lacks a revision that it has asked for, and has not been refused.

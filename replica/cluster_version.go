@@ -3,6 +3,7 @@ package replica
 import (
 	"fmt"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/replica/machine"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -23,6 +24,17 @@ func (s *Store) checkGate(c *shard.Command) error {
 			needed.Describe(), minimum.Describe())}
 	}
 	return shard.ErrBusy // the finalization is under way
+}
+
+// gateFailedKey leaves shard.Result.FailedKey out of a reply, until the version that has it is active.
+func (s *Store) gateFailedKey(reply func(shard.Response)) func(shard.Response) {
+	if s.gate.IsActive(clusterversion.V15) {
+		return reply
+	}
+	return func(p shard.Response) {
+		p.Result.FailedKey = nil
+		reply(p)
+	}
 }
 
 // appendHeader appends the header of an operation that this node proposes. The active version never

@@ -59,6 +59,9 @@ func (s *Store) execute(q *shard.Request, trusted bool, st *Stream, reply func(s
 		s.refuse(q.ID, &c, err, reply)
 		return
 	}
+	if len(c.Compares) > 0 {
+		reply = s.gateFailedKey(reply)
+	}
 	switch {
 	case c.Kind == shard.KindBatch && !c.MayWrite():
 		if !c.Within(r.descriptor.Load().Span) {

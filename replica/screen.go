@@ -133,7 +133,7 @@ func (w *write) answerAsRead(compares []shard.Compare, otherwise []shard.BatchOp
 		case p.Err != nil:
 			w.finish(shard.Response{Err: p.Err})
 		default:
-			w.finish(shard.Response{Result: failedResult(p.Result.Results, p.Result.Revision)})
+			w.finish(shard.Response{Result: failedResult(p.Result, p.Result.Revision)})
 		}
 	}
 	s.cfg.Revisions.Newest(func(newest shard.Revision, err error) {
@@ -158,6 +158,6 @@ func (w *write) answerAsRead(compares []shard.Compare, otherwise []shard.BatchOp
 
 // failedResult returns the result of a batch that has written nothing, because a compare fails at a revision. That is
 // not below any write that was acknowledged before the batch was sent.
-func failedResult(results []shard.Result, at shard.Revision) shard.Result {
-	return shard.Result{Results: results, ReadAt: at}
+func failedResult(evaluated shard.Result, at shard.Revision) shard.Result {
+	return shard.Result{Results: evaluated.Results, FailedKey: evaluated.FailedKey, ReadAt: at}
 }

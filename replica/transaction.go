@@ -395,10 +395,7 @@ func (t *transaction) decided(res *raftgroup.Result) {
 
 // result merges what all shards have returned. own is that of the chosen list alone.
 func (t *transaction) result(own *shard.Result) shard.Result {
-	if t.large {
-		return largeResult(&t.batch, own.Found, own.Revision)
-	}
-	mine := shard.ShareResult{Share: t.own}
+	mine := shard.ShareResult{Share: t.own, Held: own.Found, FailedKey: own.FailedKey}
 	if own.Found {
 		mine.Results[0] = own.Results
 	} else {
@@ -408,9 +405,12 @@ func (t *transaction) result(own *shard.Result) shard.Result {
 	for i := range t.answers {
 		all = append(all, t.answers[i].result)
 	}
+	if t.large {
+		return largeResult(&t.batch, all, own.Revision)
+	}
 	res := mergeShares(&t.batch, all, own.Found, own.Revision)
 	if t.w.failsAsRead && !own.Found {
-		return failedResult(res.Results, own.Revision)
+		return failedResult(res, own.Revision)
 	}
 	return res
 }
@@ -488,7 +488,7 @@ func (t *transaction) readEarlier(revision shard.Revision) {
 		case err != nil:
 			err = shard.ErrUndetermined // a later attempt may read it
 		case t.large:
-			t.w.finish(shard.Response{Result: largeResult(&t.batch, allHeld(all), revision)})
+			t.w.finish(shard.Response{Result: largeResult(&t.batch, all, revision)})
 			return
 		default:
 			t.w.finish(shard.Response{Result: mergeShares(&t.batch, all, allHeld(all), revision)})

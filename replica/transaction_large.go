@@ -66,12 +66,13 @@ var errSilentShard error = &shard.NotReadyError{Reason: fmt.Sprintf("the delete 
 	"has not answered for %v, and needs a majority of its replicas (see `kiloraft doctor`)", transactionTimeout)}
 
 // largeResult returns the result of a large batch that was decided at a revision.
-func largeResult(batch *shard.Command, held bool, revision shard.Revision) shard.Result {
-	ops := batch.Then
+func largeResult(batch *shard.Command, all []shard.ShareResult, revision shard.Revision) shard.Result {
+	held, ops := allHeld(all), batch.Then
 	if !held {
 		ops = batch.Else
 	}
-	res := shard.Result{Revision: revision, Found: held, Results: make([]shard.Result, len(ops))}
+	res := shard.Result{Revision: revision, Found: held, FailedKey: shard.FailedKey(all),
+		Results: make([]shard.Result, len(ops))}
 	for i := range res.Results {
 		res.Results[i].Revision = revision
 	}

@@ -313,7 +313,7 @@ func (w *write) done(res raftgroup.Result, err error) {
 	case w.guard.plain:
 		w.finish(shard.Response{Result: heldResult(res.Revision)})
 	case w.failsAsRead && !res.Found: // it has lost a race, and has read the state at its own revision
-		w.finish(shard.Response{Result: failedResult(resultOf(&res).Results, w.revision)})
+		w.finish(shard.Response{Result: failedResult(resultOf(&res), w.revision)})
 	default:
 		w.finish(shard.Response{Result: resultOf(&res)})
 	}

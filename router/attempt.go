@@ -2,6 +2,7 @@ package router
 
 import (
 	"bytes"
+	"time"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -19,6 +20,7 @@ type attempt struct {
 	prev, next *Request
 	conn       *connection // while sent
 	id         uint64      // in the frames of conn
+	queuedAt   time.Duration
 
 	target shard.Target
 	// command is the encoded command. For a range, it covers the part in the target's shard.

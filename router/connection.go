@@ -21,14 +21,14 @@ type node struct {
 	address string
 
 	// Owned by the turn:
-	conn          *connection // nil: none is open, nor being opened
-	failures      int         // connections that failed since the last handshake
-	failedAt      time.Duration
-	retryAt       time.Duration
-	connectedAt   time.Duration // when conn was opened
-	handshakeTime time.Duration // the shortest from there to the server handshake; 0: there was none
-	flushPending  bool          // the node is in Router.flushNodes
-	reported      report
+	conn         *connection // nil: none is open, nor being opened
+	failures     int         // connections that failed since the last handshake
+	failedAt     time.Duration
+	retryAt      time.Duration
+	connectedAt  time.Duration // when conn was opened
+	roundTrip    shortestRoundTrip
+	flushPending bool // the node is in Router.flushNodes
+	reported     report
 	pathChoice
 
 	congestedUntil time.Duration // shortly after its last report of congestion; owned by the turn
@@ -59,16 +59,17 @@ type connection struct {
 	bundles map[uint64]*bundle // by the number of their watch
 
 	// Guarded by node.mu:
-	open          bool // false: given up; whatever still arrives is ignored
-	draining      bool // requests stay queued for the next connection
-	handshakeSent bool
-	fillPending   bool           // the stream has not called the last fill yet
-	newest        shard.Revision // of the server handshake
-	outstanding   map[uint64]*Request
-	bytes         int // of outstanding
-	lastID        uint64
-	subscriptions int            // among outstanding
-	controls      []watchControl // wait to be sent
+	open            bool // false: given up; whatever still arrives is ignored
+	draining        bool // requests stay queued for the next connection
+	handshakeSent   bool
+	handshakeSentAt time.Duration
+	fillPending     bool           // the stream has not called the last fill yet
+	newest          shard.Revision // of the server handshake
+	outstanding     map[uint64]*Request
+	bytes           int // of outstanding
+	lastID          uint64
+	subscriptions   int            // among outstanding
+	controls        []watchControl // wait to be sent
 }
 
 const (
@@ -202,12 +203,10 @@ func (r *Router) handshakeReceived(conn *connection, h shard.ServerHandshake) {
 		return
 	}
 	conn.accepted, r.loginError = true, nil
-	if took := max(r.now-n.connectedAt, 1); n.handshakeTime == 0 || took < n.handshakeTime {
-		n.handshakeTime = took
-	}
 	r.pathWorks(conn)
 	n.mu.Lock()
 	conn.newest = h.NewestRevision
+	n.roundTrip.add(r.now - conn.handshakeSentAt)
 	n.mu.Unlock()
 	r.ObserveRevision(h.NewestRevision)
 	r.timers.clear(&conn.handshakeTimer)

@@ -3,6 +3,7 @@ package router
 import (
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -45,4 +46,5 @@ type Info struct {
 	Meta       shard.Descriptor
 	MetaLeader shard.NodeID // 0: not known
 	Nodes      map[shard.NodeID]string
+	Active     clusterversion.Version // the cluster version; 0: the node has named none
 }

@@ -191,7 +191,7 @@ func (r *Router) learnInfo(address string, info Info) {
 		r.setLeader(shard.MetaID, Leader{Replica: m.ID, Node: m.Node}, 0)
 	}
 	r.shared.Lock()
-	r.shared.cluster = r.cluster
+	r.shared.cluster, r.shared.active = r.cluster, max(r.shared.active, info.Active)
 	r.shared.Unlock()
 	if !r.ready {
 		r.ready = true

@@ -159,11 +159,11 @@ func (r *Router) chooseReplica(q *Request, route *Route) (*node, shard.ReplicaID
 	avoid := q.avoid
 	q.avoid = 0
 	if q.anyReplica && q.stale && q.backoffs < nearestBackoffs {
-		if n, replica := r.nearestVoter(route, avoid); n != nil {
+		if n, replica := r.nearestFor(q, route, avoid); n != nil {
 			return n, replica
 		}
 	}
-	if q.anyReplica {
+	if q.anyReplica && !q.preferLeader {
 		r.rotation++
 		if n, replica := r.nextVoter(route, r.rotation, func(m shard.Replica) bool { return m.ID != avoid }); n != nil {
 			return n, replica

@@ -34,6 +34,7 @@
 //
 // A node's router sends a read at a revision to the node's own replica, if that can serve it. A stale read goes to the
 // nearest replica, and needs no directory either (nearest.go). With a revision it waits there until the replica has that.
+// The later reads of a transaction do so only if that replica is much nearer than the leader (Options.PreferLeader).
 //
 // # How a write takes effect once
 //

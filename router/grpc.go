@@ -14,6 +14,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/network/certs"
 	"github.com/kiloraft/kiloraft/network/dialer"
 	"github.com/kiloraft/kiloraft/network/dnscache"
@@ -155,6 +156,7 @@ func (d *GRPCDialer) info(relay Relay, timeout time.Duration) (Info, error) {
 		return Info{}, &shard.NotReadyError{Reason: "the node has not started yet; its log says what it waits for"}
 	}
 	info := Info{Node: shard.NodeID(m.NodeId), MetaLeader: shard.NodeID(m.MetaLeaderNode), Nodes: map[shard.NodeID]string{}}
+	info.Active = clusterversion.Version(m.ActiveClusterVersion)
 	if info.Cluster, err = api.ToClusterID(m.ClusterId); err != nil {
 		return Info{}, err
 	}

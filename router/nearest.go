@@ -61,25 +61,68 @@ const nearestBackoffs = 2
 // otherSite is the least time that a connection to another site takes.
 const otherSite = 5 * time.Millisecond
 
-// nearestVoter returns the usable voter whose node has accepted its connection fastest, or a nil node.
-func (r *Router) nearestVoter(route *Route, avoid shard.ReplicaID) (nearest *node, replica shard.ReplicaID) {
+// otherZone is the least time that a round trip to another zone takes.
+const otherZone = 500 * time.Microsecond
+
+// shortestRoundTrip is the shortest time that a node has taken to answer a handshake or a request.
+type shortestRoundTrip struct {
+	time    time.Duration
+	answers uint64
+}
+
+func (t *shortestRoundTrip) add(took time.Duration) {
+	if t.answers++; t.answers == 1 || took < t.time {
+		t.time = took
+	}
+}
+
+// doubt returns by how much a busy moment may have delayed the answers so far. It halves with each of them.
+func (t *shortestRoundTrip) doubt() time.Duration { return 4 * otherSite >> t.answers }
+
+// nearestFor returns the replica for a stale read, or a nil node if none is usable or the leader should serve it.
+//
+// A follower may have to ask its leader first, so Options.PreferLeader needs one at half the leader's distance. Each
+// node gets the benefit of the doubt, or one slow handshake would keep all reads from it for good.
+func (r *Router) nearestFor(q *Request, route *Route, avoid shard.ReplicaID) (*node, shard.ReplicaID) {
+	leader := r.nodes[route.Leader.Node]
+	if !q.preferLeader || leader == nil {
+		return r.nearestVoter(route, avoid, r.distance)
+	}
+	if r.distance(leader) < otherZone {
+		return nil, 0
+	}
+	atBest := func(n *node) time.Duration {
+		if n == leader || n.roundTrip.answers == 0 {
+			return r.distance(n)
+		}
+		return r.distance(n) - n.roundTrip.doubt()
+	}
+	if n, replica := r.nearestVoter(route, avoid, atBest); n != nil && atBest(n) <= r.distance(leader)/2 {
+		return n, replica
+	}
+	return nil, 0
+}
+
+// nearestVoter returns the usable voter with the least distance, or a nil node.
+func (r *Router) nearestVoter(route *Route, avoid shard.ReplicaID,
+	distance func(*node) time.Duration) (nearest *node, replica shard.ReplicaID) {
 	for _, m := range route.Descriptor.Replicas {
 		if m.Role == shard.Learner || m.ID == avoid {
 			continue
 		}
-		if n := r.usableNode(m.Node); n != nil && (nearest == nil || r.distance(n) < r.distance(nearest)) {
+		if n := r.usableNode(m.Node); n != nil && (nearest == nil || distance(n) < distance(nearest)) {
 			nearest, replica = n, m.ID
 		}
 	}
 	return nearest, replica
 }
 
-// distance returns the shortest time that a node has taken to accept a connection. Until it has, it counts as near if
-// it is an endpoint, and as farther the longer it takes.
+// distance returns the shortest round trip to a node. Until there was one, the node counts as near if it is an
+// endpoint, and as farther the longer its connection takes.
 func (r *Router) distance(n *node) time.Duration {
 	switch {
-	case n.handshakeTime != 0:
-		return n.handshakeTime
+	case n.roundTrip.answers > 0:
+		return n.roundTrip.time
 	case slices.Contains(r.cfg.Endpoints, n.address):
 		return r.now - n.connectedAt
 	}

@@ -29,6 +29,7 @@ type Request struct {
 	oneShard     bool           // see Options.OneShard
 	writesOneKey bool           // key is all that the request may write
 	stale        bool           // see shard.Command.Stale
+	preferLeader bool           // see Options.PreferLeader
 	revision     shard.Revision // of a get or a scan that the own node may serve; else 0
 	onlyRoute    bool           // the request ends when it has a route; see Locate
 	onlyNode     shard.NodeID   // see Options.Node

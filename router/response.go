@@ -49,6 +49,7 @@ func (r *Router) frameReceived(conn *connection, frame []byte) {
 			// It may stand for events that found the node's queue full. The subscription lives on there.
 			conn.controls = append(conn.controls, watchControl{id: p.ID, cancel: true})
 		}
+		n.roundTrip.add(r.now - q.queuedAt)
 		p.Result.Interpret(q.kind)
 		responses = append(responses, response{q, p.Result, p.Err})
 	})

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/router/ownwrites"
@@ -103,8 +104,9 @@ type Router struct {
 		sync.Mutex
 		addresses map[shard.NodeID]string
 		cluster   shard.ClusterID
-		failures  map[string]string // last error of each address, see EndpointAnswers
-		meta      *Route            // of the meta shard; nil: not known
+		active    clusterversion.Version // the highest that a node has named
+		failures  map[string]string      // last error of each address, see EndpointAnswers
+		meta      *Route                 // of the meta shard; nil: not known
 	}
 
 	// Owned by the turn:
@@ -188,6 +190,14 @@ func (r *Router) Cluster() shard.ClusterID {
 	return r.shared.cluster
 }
 
+// IsActive reports whether a node has said that a cluster version is active. The router hears of a finalization only
+// when it next has a reason to ask for the cluster's nodes, so false may be out of date.
+func (r *Router) IsActive(v clusterversion.Version) bool {
+	r.shared.Lock()
+	defer r.shared.Unlock()
+	return v <= r.shared.active
+}
+
 // NewestRevision returns the newest revision that the router has received, or 0. No completed request has a newer one.
 func (r *Router) NewestRevision() shard.Revision { return shard.Revision(r.newest.Load()) }
 
@@ -234,6 +244,8 @@ type Options struct {
 	// OneShard ends a scan whose range is not within one shard with shard.ErrSpansShards,
 	// before anything is read.
 	OneShard bool
+	// PreferLeader sends a stale read at a revision to the nearest replica only if that is much nearer than the leader.
+	PreferLeader bool
 	// Node, if it is not 0, sends a command that changes nothing to that node instead of a shard. Every
 	// refusal ends it. The error is shard.ErrUnavailable if the node cannot be reached now.
 	Node shard.NodeID
@@ -331,7 +343,7 @@ func (r *Router) prepare(q *Request, cmd *shard.Command, options *Options) {
 	if options.Timeout == 0 && r.window.Window == nil && !q.system {
 		q.extensionsLeft = extensionsMax
 	}
-	q.onlyNode, q.stale = options.Node, cmd.Stale
+	q.onlyNode, q.stale, q.preferLeader = options.Node, cmd.Stale, options.PreferLeader
 	if (cmd.Kind == shard.KindGet || cmd.Kind == shard.KindScan) && !q.system && !q.oneShard {
 		q.revision = cmd.Revision
 	}

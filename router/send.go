@@ -21,7 +21,7 @@ const (
 
 // enqueue queues a request, which has a target, at a node.
 func (r *Router) enqueue(n *node, q *Request) {
-	q.node = n
+	q.node, q.queuedAt = n, r.now
 	n.mu.Lock()
 	q.state = stateQueued
 	n.queued.push(q)
@@ -83,7 +83,7 @@ func (conn *connection) fill(buf []byte) []byte {
 	if conn.handshakeSent {
 		buf = conn.packLocked(buf)
 	} else {
-		conn.handshakeSent = true
+		conn.handshakeSent, conn.handshakeSentAt = true, conn.router.clock()
 		buf = shard.AppendClientHandshake(buf, shard.ClientHandshake{Cluster: conn.router.cluster, Session: conn.router.session, Stream: conn.number, Node: n.id})
 	}
 	more := conn.hasWorkLocked()

@@ -23,6 +23,9 @@ import (
 func (s *server) info() *pb.InfoResponse {
 	r := fromIntroduction(s.node.Introduce())
 	r.Incarnation = s.node.Identity().Incarnation
+	if active := s.node.ClusterVersions().Active; active >= clusterversion.V15 {
+		r.ActiveClusterVersion = uint32(active)
+	}
 	if meta, leader, ok := s.node.Meta(); ok {
 		r.Meta = api.FromDescriptor(&meta)
 		r.MetaLeaderNode = uint64(leader)

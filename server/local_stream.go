@@ -65,6 +65,7 @@ func (d *nodeDialer) Info(address string, timeout time.Duration, done func(route
 			n := d.server.node
 			info := router.Info{Cluster: n.Identity().Cluster, Node: n.Identity().Node, Nodes: n.Addresses()}
 			info.Meta, info.MetaLeader, _ = n.Meta()
+			info.Active = n.ClusterVersions().Active
 			done(info, nil)
 		case <-ctx.Done():
 			done(router.Info{}, ctx.Err())

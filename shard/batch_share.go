@@ -122,8 +122,9 @@ func mergeRanges(ranges []KeyRange) []KeyRange {
 // ShareResult is the result of a share: of both lists, or of the one that was executed alone.
 type ShareResult struct {
 	Share
-	Held    bool // its compares hold
-	Results [2][]Result
+	Held      bool   // its compares hold
+	FailedKey []byte // see Result
+	Results   [2][]Result
 }
 
 // NewShareResult divides the results of both lists of a share, as KindPrepare and KindEvaluate return them.
@@ -132,7 +133,18 @@ func NewShareResult(s Share, res Result) (ShareResult, error) {
 	if len(res.Results) != len(s.Then)+len(s.Else) {
 		return ShareResult{}, fmt.Errorf("%w: %d results of lists of %d and %d operations", ErrMalformed, len(res.Results), len(s.Then), len(s.Else))
 	}
-	return ShareResult{Share: s, Held: res.Found, Results: [2][]Result{res.Results[:len(s.Then)], res.Results[len(s.Then):]}}, nil
+	return ShareResult{Share: s, Held: res.Found, FailedKey: res.FailedKey,
+		Results: [2][]Result{res.Results[:len(s.Then)], res.Results[len(s.Then):]}}, nil
+}
+
+// FailedKey returns the first key at which a compare of some shares has failed, or nil.
+func FailedKey(shares []ShareResult) []byte {
+	for i := range shares {
+		if key := shares[i].FailedKey; key != nil {
+			return key
+		}
+	}
+	return nil
 }
 
 // MergeShares returns the result of a batch from those of its shares, which are in order of their spans and
@@ -148,7 +160,7 @@ func (c *Command) MergeShares(shares []ShareResult, held bool, revision Revision
 			parts[place] = append(parts[place], &shares[i].Results[list][k])
 		}
 	}
-	merged := Result{Found: held, Results: make([]Result, len(ops))}
+	merged := Result{Found: held, FailedKey: FailedKey(shares), Results: make([]Result, len(ops))}
 	wrote := false
 	for i := range ops {
 		merged.Results[i] = mergeResults(&ops[i], parts[i])

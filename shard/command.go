@@ -72,6 +72,9 @@ const (
 // uses. It is at least clusterversion.Oldest. A leader refuses the command until that version is active. A golden file
 // has them all.
 func (c *Command) ClusterVersion() clusterversion.Version {
+	if c.Kind == KindScan && c.AtNewest {
+		return clusterversion.V15
+	}
 	return max(kindsSince[c.Kind], clusterversion.Oldest)
 }
 
@@ -177,7 +180,7 @@ type Command struct {
 	// which it can serve. The End of such a scan is not cut to the shard. With a Revision that is too new for a
 	// follower, that asks its leader for a closure, which also serves later reads.
 	Stale bool
-	// AtNewest lets the leader of a get without a Revision ask for the cluster's newest one, and read at it.
+	// AtNewest lets the leader of a get or a scan without a Revision ask for the cluster's newest one, and read at it.
 	AtNewest bool
 	// Poll marks a read that a node will soon repeat, or whose result a write will check. The leader's lease confirms
 	// it, so its result may be outdated. It never enters the log.
@@ -300,6 +303,24 @@ func (c *Command) decodeFlags(flags byte) bool {
 	return c.ignoredFlags&flagBit7 == 0
 }
 
+// newestRevision is encoded as the revision of a scan with AtNewest, because a scan has no flag to spare.
+const newestRevision = uint64(MaxRevision) + 1
+
+func (c *Command) scanRevision() uint64 {
+	if c.AtNewest {
+		return newestRevision
+	}
+	return uint64(c.Revision)
+}
+
+func (r *reader) scanRevision() (revision Revision, atNewest bool) {
+	v := r.Uvarint()
+	if v == newestRevision {
+		return 0, true
+	}
+	return r.checkRevision(v), false
+}
+
 // MarkRetry sets the retry mark of an encoded command.
 func MarkRetry(command []byte) { command[1] |= flagRetry }
 
@@ -335,7 +356,7 @@ func AppendCommand(b []byte, c *Command) []byte {
 		b = codec.AppendBytes(b, c.Expect)
 		b = append(b, c.Key...)
 	case KindScan:
-		b = codec.AppendUvarints(b, c.Limit, c.Bytes, uint64(c.Revision))
+		b = codec.AppendUvarints(b, c.Limit, c.Bytes, c.scanRevision())
 		b = codec.AppendBytes(b, c.Start)
 		b = append(b, c.End...)
 	case KindUsage:
@@ -414,7 +435,7 @@ func DecodeCommand(b []byte, c *Command) error {
 	case KindScan:
 		c.Limit = r.Uvarint()
 		c.Bytes = r.Uvarint()
-		c.Revision = r.revision()
+		c.Revision, c.AtNewest = r.scanRevision()
 		c.Start = r.Bytes()
 		c.End = r.Rest()
 	case KindUsage:

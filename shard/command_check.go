@@ -80,8 +80,8 @@ func (c *Command) checkChosenRevision() error {
 	switch {
 	case c.Stale && (!c.AnyReplica || (!isGet && !isScan)):
 		return &InvalidError{Field: "command", Reason: "is stale, and no read of user keys at any replica"}
-	case c.AtNewest && (!isGet || c.AnyReplica || c.Revision != 0):
-		return &InvalidError{Field: "command", Reason: "is at the newest revision, and no plain get of a user key"}
+	case c.AtNewest && ((!isGet && !isScan) || c.AnyReplica || c.Revision != 0):
+		return &InvalidError{Field: "command", Reason: "is at the newest revision, and no plain read of user keys"}
 	}
 	return nil
 }

@@ -127,6 +127,23 @@ func TestFormatOfLeaseRights(t *testing.T) {
 	s.Check()
 }
 
+func TestFormatOfTransactionsByHand(t *testing.T) {
+	s := goldentest.NewSamples(t, "v15_newest_scan_and_failed_key", *update)
+	c := Command{Kind: KindScan, Start: []byte("\x02a"), End: []byte("\x02b"), AtNewest: true}
+	var got Command
+	err := DecodeCommand(s.Bytes("scan at the newest revision", AppendCommand(nil, &c)), &got)
+	if err != nil || !sameCommand(&got, &c) || got.Check() != nil || got.ClusterVersion() != clusterversion.V15 {
+		t.Errorf("decoded %+v, %v", got, err)
+	}
+	failed := Result{FailedKey: []byte("\x02a"), ReadAt: 300}
+	r := newReader(s.Bytes("result with a failed key", appendResult(nil, &failed)))
+	res := r.result(resultKnown)
+	if res.Interpret(KindBatch); r.Done() != nil || !reflect.DeepEqual(res, failed) {
+		t.Errorf("decoded %+v, %v", res, r.Done())
+	}
+	s.Check()
+}
+
 func TestFormatOfUnreachableNodes(t *testing.T) {
 	s := goldentest.NewSamples(t, "v12_notice", *update)
 	notice := Notice{Nodes: map[NodeID]string{1: "a:7400", 300: "b:7400"}, Unreachable: []NodeID{2, 300}}

@@ -10,8 +10,9 @@ func newReader(b []byte) reader { return reader{codec.NewReader(b)} }
 // copyBytes reads a length-prefixed field into new memory.
 func (r *reader) copyBytes() []byte { return append([]byte{}, r.Bytes()...) }
 
-func (r *reader) revision() Revision {
-	v := r.Uvarint()
+func (r *reader) revision() Revision { return r.checkRevision(r.Uvarint()) }
+
+func (r *reader) checkRevision(v uint64) Revision {
 	if v > uint64(MaxRevision) {
 		r.Fail("revision %d", v)
 		return 0

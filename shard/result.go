@@ -39,14 +39,21 @@ type Result struct {
 	// ReadAt is the revision at which a compare of a batch has failed, if the batch was answered as a read; that of a
 	// get with Stale or AtNewest; or LeaseResult.Newest. It is encoded in the place of Count; see Interpret.
 	ReadAt Revision
+	// FailedKey is the full key at which a compare of a batch has failed: that of the compare, or one that was written
+	// in its range. It is nil below cluster version 15. It is encoded in the place of Resume; see Interpret.
+	FailedKey []byte
 	// Results has one element for each operation of the executed list of a batch, in its order. They
 	// have no Results themselves.
 	Results []Result
 }
 
 // Interpret completes the decoding of the result of a command of some kind. A frame does not name the kind, so
-// DecodeResponses returns as Count what is the ReadAt of gets, batches and commands about leases.
+// DecodeResponses returns as Count what is the ReadAt of gets, batches and commands about leases, and as Resume what
+// is the FailedKey of a batch or a share.
 func (r *Result) Interpret(kind Kind) {
+	if r.Resume != nil && (kind == KindBatch || kind == KindPrepare || kind == KindEvaluate) {
+		r.Resume, r.FailedKey = nil, r.Resume
+	}
 	if r.Count != 0 && (kind == KindGet || kind == KindBatch || kind.IsAboutLeases()) {
 		r.Count, r.ReadAt = 0, Revision(r.Count)
 	}
@@ -123,7 +130,7 @@ func (r *Result) Clone() Result {
 // clone takes the memory for keys and values from arena.
 func (r *Result) clone(arena *[]byte) Result {
 	c := *r
-	c.Value, c.Resume = move(r.Value, arena), bytes.Clone(r.Resume)
+	c.Value, c.Resume, c.FailedKey = move(r.Value, arena), bytes.Clone(r.Resume), bytes.Clone(r.FailedKey)
 	if r.Rows != nil {
 		c.Rows = make([]Row, len(r.Rows))
 	}
@@ -175,7 +182,11 @@ func appendResult(b []byte, res *Result) []byte {
 	if len(res.Rows) > 0 {
 		flags |= resultRows
 	}
-	if res.Resume != nil {
+	resume := res.Resume
+	if res.FailedKey != nil { // no result has both
+		resume = res.FailedKey
+	}
+	if resume != nil {
 		flags |= resultResume
 	}
 	count := cmp.Or(res.Count, uint64(res.ReadAt)) // no result has both
@@ -208,7 +219,7 @@ func appendResult(b []byte, res *Result) []byte {
 		}
 	}
 	if flags&resultResume != 0 {
-		b = codec.AppendBytes(b, res.Resume)
+		b = codec.AppendBytes(b, resume)
 	}
 	if flags&resultCount != 0 {
 		b = codec.AppendUvarints(b, count)

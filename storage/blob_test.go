@@ -177,7 +177,7 @@ func TestWalksFetchNoValue(t *testing.T) {
 	if steps, err := v.RangeCost(span, shard.MaxRevision, 1000); steps != 99 || err != nil {
 		t.Errorf("cost: %d, %v", steps, err)
 	}
-	if written, err := v.WrittenBetween(span, 1, 2); !written || err != nil {
+	if written, err := v.WrittenBetween(span, 1, 2); written == nil || err != nil {
 		t.Errorf("written: %v, %v", written, err)
 	}
 	if h, err := v.ListHistory(span, shard.EventPosition{Revision: 1}, 3, 1<<20); h.Len() != 152 || err != nil {

@@ -6,17 +6,18 @@ package storage
 // (history_recent.go), the walk gets about as much time as the log would take, and then the log takes over.
 
 import (
+	"bytes"
 	"errors"
 	"math"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// WrittenBetween reports whether a key of a span in the user keyspace was written or deleted above one
-// revision and not above another. Markers do not count.
-func (v *View) WrittenBetween(span shard.Span, above, upTo shard.Revision) (bool, error) {
+// WrittenBetween returns any key of a span in the user keyspace that was written or deleted above one revision and
+// not above another, or nil if there is none. Markers do not count. The key belongs to the caller.
+func (v *View) WrittenBetween(span shard.Span, above, upTo shard.Revision) ([]byte, error) {
 	if err := v.prepareSpan(span); err != nil || upTo <= above {
-		return false, err
+		return nil, err
 	}
 	chunks, writes, complete := v.recentWrites(&historyQuery{from: shard.EventPosition{Revision: above + 1}, upTo: upTo})
 	if !complete {
@@ -32,19 +33,22 @@ func (v *View) WrittenBetween(span shard.Span, above, upTo shard.Revision) (bool
 }
 
 // writtenInLog looks up the logged writes. The view may be older than one of them, and the log does not tell markers.
-func (v *View) writtenInLog(span shard.Span, above, upTo shard.Revision, chunks []writeChunk) (bool, error) {
+func (v *View) writtenInLog(span shard.Span, above, upTo shard.Revision, chunks []writeChunk) ([]byte, error) {
 	for i := range chunks {
 		for _, p := range chunks[i].all() {
 			if p.Revision <= above || p.Revision > upTo || !span.Contains(p.Key) {
 				continue
 			}
 			written, err := v.hasChange(p)
-			if written || err != nil {
-				return written, err
+			if err != nil {
+				return nil, err
+			}
+			if written {
+				return bytes.Clone(p.Key), nil
 			}
 		}
 	}
-	return false, nil
+	return nil, nil
 }
 
 // hasChange reports whether the view has a version at a position that is no marker.
@@ -60,22 +64,22 @@ func (v *View) hasChange(p shard.EventPosition) (bool, error) {
 }
 
 // writtenInSpan walks the span. It fails with errHistoryTooLong after stepsMax steps.
-func (v *View) writtenInSpan(span shard.Span, above, upTo shard.Revision, stepsMax int) (bool, error) {
+func (v *View) writtenInSpan(span shard.Span, above, upTo shard.Revision, stepsMax int) ([]byte, error) {
 	w, err := v.newWalk(span, above, false)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	for ok := w.first(); ok; ok = w.next(ok) {
 		if stepsMax--; stepsMax < 0 {
-			return false, errHistoryTooLong
+			return nil, errHistoryTooLong
 		}
 		key, rev, err := parseDataKey(v.it.Key())
 		if err != nil {
-			return false, err
+			return nil, err
 		}
 		if rev <= above {
 			if _, err := w.passVersion(key, rev); err != nil {
-				return false, err
+				return nil, err
 			}
 			ok = v.it.NextPrefix()
 			continue
@@ -86,10 +90,13 @@ func (v *View) writtenInSpan(span shard.Span, above, upTo shard.Revision, stepsM
 			continue
 		}
 		o, err := v.outline(key, rev)
-		if err != nil || !o.marker {
-			return err == nil, err
+		if err != nil {
+			return nil, err
+		}
+		if !o.marker {
+			return bytes.Clone(key), nil
 		}
 		ok = v.it.Next()
 	}
-	return false, v.it.Error()
+	return nil, v.it.Error()
 }

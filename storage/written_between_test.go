@@ -16,7 +16,7 @@ func TestRecentCompareDoesNotPassTheRange(t *testing.T) {
 		q.write(10_000, writesElsewhere, false)
 		cost := q.cost(func(v *View, _ shard.Span, _ shard.Revision) (any, error) {
 			written, err := v.WrittenBetween(shard.Span{Start: jobKey(0), End: jobKey(5000)}, since, shard.MaxRevision)
-			if written {
+			if written != nil {
 				t.Error("the range has changed")
 			}
 			return nil, err
@@ -54,8 +54,17 @@ func TestLogOfWritesComparesLikeAWalk(t *testing.T) {
 				must(err)
 				want, err := v.writtenInSpan(span, above, upTo, math.MaxInt)
 				must(err)
-				if answers[got]++; got != want {
-					t.Fatalf("%v in (%d, %d]: %t", span, above, upTo, got)
+				if answers[got != nil]++; (got == nil) != (want == nil) {
+					t.Fatalf("%v in (%d, %d]: %q, want %q", span, above, upTo, got, want)
+				}
+				for _, key := range [][]byte{got, want} {
+					if key == nil {
+						continue
+					}
+					alone, err := v.writtenInSpan(shard.Span{Start: key, End: keyAfter(key)}, above, upTo, math.MaxInt)
+					if alone == nil || err != nil || !span.Contains(key) {
+						t.Fatalf("%v in (%d, %d]: %q was not written there: %v", span, above, upTo, key, err)
+					}
 				}
 			}
 			must(v.Close())
@@ -76,7 +85,7 @@ func compareAfterIngest(t *testing.T) bool {
 	defer v.Close()
 	written, err := v.WrittenBetween(allJobs, source.revision-1, shard.MaxRevision)
 	must(err)
-	return written
+	return written != nil
 }
 
 func TestCompareFindsWritesOfASnapshot(t *testing.T) {

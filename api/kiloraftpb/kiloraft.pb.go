@@ -439,9 +439,10 @@ type InfoResponse struct {
 	MetaLeaderNode       uint64                 `protobuf:"varint,5,opt,name=meta_leader_node,json=metaLeaderNode,proto3" json:"meta_leader_node,omitempty"`
 	Nodes                []*NodeAddress         `protobuf:"bytes,6,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	Version              string                 `protobuf:"bytes,7,opt,name=version,proto3" json:"version,omitempty"`
-	Uninitialized        *Uninitialized         `protobuf:"bytes,8,opt,name=uninitialized,proto3" json:"uninitialized,omitempty"`                                              // instead of all others, from a node with an empty store
-	NewestClusterVersion uint32                 `protobuf:"varint,9,opt,name=newest_cluster_version,json=newestClusterVersion,proto3" json:"newest_cluster_version,omitempty"` // of the node's binary, also with an empty store; 0: version 1
-	Padding              []byte                 `protobuf:"bytes,10,opt,name=padding,proto3" json:"padding,omitempty"`                                                         // as long as that of the request, up to 10 KiB
+	Uninitialized        *Uninitialized         `protobuf:"bytes,8,opt,name=uninitialized,proto3" json:"uninitialized,omitempty"`                                               // instead of all others, from a node with an empty store
+	NewestClusterVersion uint32                 `protobuf:"varint,9,opt,name=newest_cluster_version,json=newestClusterVersion,proto3" json:"newest_cluster_version,omitempty"`  // of the node's binary, also with an empty store; 0: version 1
+	Padding              []byte                 `protobuf:"bytes,10,opt,name=padding,proto3" json:"padding,omitempty"`                                                          // as long as that of the request, up to 10 KiB
+	ActiveClusterVersion uint32                 `protobuf:"varint,11,opt,name=active_cluster_version,json=activeClusterVersion,proto3" json:"active_cluster_version,omitempty"` // 0 below version 15
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -544,6 +545,13 @@ func (x *InfoResponse) GetPadding() []byte {
 		return x.Padding
 	}
 	return nil
+}
+
+func (x *InfoResponse) GetActiveClusterVersion() uint32 {
+	if x != nil {
+		return x.ActiveClusterVersion
+	}
+	return 0
 }
 
 // ClusterVersions are the cluster versions of a node. 0 stands for version 1.
@@ -12400,7 +12408,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x0ecallee_address\x18\x04 \x01(\tR\rcalleeAddress\x12\x1f\n" +
 	"\vcallee_name\x18\x05 \x01(\tR\n" +
 	"calleeName\x12.\n" +
-	"\x13callee_token_digest\x18\x06 \x01(\x04R\x11calleeTokenDigest\"\x9b\x03\n" +
+	"\x13callee_token_digest\x18\x06 \x01(\x04R\x11calleeTokenDigest\"\xd1\x03\n" +
 	"\fInfoResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x17\n" +
@@ -12413,7 +12421,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\runinitialized\x18\b \x01(\v2\x1a.kiloraft.v1.UninitializedR\runinitialized\x124\n" +
 	"\x16newest_cluster_version\x18\t \x01(\rR\x14newestClusterVersion\x12\x18\n" +
 	"\apadding\x18\n" +
-	" \x01(\fR\apadding\"[\n" +
+	" \x01(\fR\apadding\x124\n" +
+	"\x16active_cluster_version\x18\v \x01(\rR\x14activeClusterVersion\"[\n" +
 	"\x0fClusterVersions\x12\x16\n" +
 	"\x06newest\x18\x01 \x01(\rR\x06newest\x12\x18\n" +
 	"\aminimum\x18\x02 \x01(\rR\aminimum\x12\x16\n" +

@@ -208,11 +208,12 @@ func (it *batchIterator) previous() *version {
 	return nil
 }
 
-// writtenBetween reports whether the turn has written a key of span above one revision and not above
-// another.
-func (x *batchIndex) writtenBetween(span shard.Span, above, upTo shard.Revision) bool {
-	return slices.ContainsFunc(x.within(span), func(i int32) bool {
-		v := &x.versions[i]
-		return above < v.rev && v.rev <= upTo && !v.header.Marker
-	})
+// writtenBetween returns nil, or a key of span that the turn has written above one revision and not above another.
+func (x *batchIndex) writtenBetween(span shard.Span, above, upTo shard.Revision) (key []byte) {
+	for _, i := range x.within(span) {
+		if v := &x.versions[i]; above < v.rev && v.rev <= upTo && !v.header.Marker {
+			return v.key
+		}
+	}
+	return nil
 }

@@ -14,8 +14,9 @@ type effect struct {
 	kind   shard.Kind
 	writes []shard.BatchOp // puts and deletes of different keys, at one revision
 
-	found   bool           // all compares of a batch hold
-	results []shard.Result // one for each operation of the list that is executed
+	found     bool           // all compares of a batch hold
+	failedKey []byte         // where one does not
+	results   []shard.Result // one for each operation of the list that is executed
 
 	count  uint64 // keys that a delete-range deletes
 	resume []byte
@@ -41,9 +42,10 @@ func (m *Machine) evaluate(c *shard.Command, at shard.Revision) (e effect, err e
 // evaluateBatch chooses a list by the compares, which see the state before the batch, and carries it
 // out.
 func (m *Machine) evaluateBatch(e *effect, c *shard.Command, at shard.Revision) (err error) {
-	if e.found, e.refusal, err = m.hold(c.Compares, at); err != nil || e.refusal != nil {
+	if e.failedKey, e.refusal, err = m.compare(c.Compares, at); err != nil || e.refusal != nil {
 		return err
 	}
+	e.found = e.failedKey == nil
 	ops := c.Then
 	if !e.found {
 		ops = c.Else
@@ -56,31 +58,31 @@ func (m *Machine) evaluateBatch(e *effect, c *shard.Command, at shard.Revision) 
 	return nil
 }
 
-// hold reports whether all compares hold.
-func (m *Machine) hold(compares []shard.Compare, at shard.Revision) (all bool, refusal, err error) {
-	all = true
+// compare returns the key at which the first compare fails, or nil if all hold.
+func (m *Machine) compare(compares []shard.Compare, at shard.Revision) (failedKey []byte, refusal, err error) {
 	for i := range compares {
 		x := &compares[i]
-		if x.Kind == shard.CompareUnchanged && x.Revision < m.state.GCThreshold {
-			return false, shard.ErrCompacted, nil // tombstones above the revision may be gone
+		switch {
+		case x.Kind == shard.CompareUnchanged && x.Revision < m.state.GCThreshold:
+			return nil, shard.ErrCompacted, nil // tombstones above the revision may be gone
+		case failedKey != nil: // the loop goes on: the refusal of a later compare must not depend on this one
+		case x.Kind == shard.CompareUnchanged:
+			failedKey, err = m.writtenBetween(shard.Span{Start: x.Key, End: x.End}, x.Revision, at)
+		default:
+			var holds bool
+			if holds, err = m.holds(x, at); !holds {
+				failedKey = bytes.Clone(x.Key)
+			}
 		}
-		// A compare that does not hold does not end the loop: the refusal of a later one must not
-		// depend on it.
-		if !all {
-			continue
-		}
-		if all, err = m.holds(x, at); err != nil {
-			return false, nil, err
+		if err != nil {
+			return nil, nil, err
 		}
 	}
-	return all, nil, nil
+	return failedKey, nil, nil
 }
 
+// holds evaluates the compare of one key.
 func (m *Machine) holds(x *shard.Compare, at shard.Revision) (bool, error) {
-	if x.Kind == shard.CompareUnchanged {
-		written, err := m.writtenBetween(shard.Span{Start: x.Key, End: x.End}, x.Revision, at)
-		return !written, err
-	}
 	if m.Recent != nil && at == shard.MaxRevision && !x.NeedsValue() {
 		if revision, meta, known := m.Recent.Get(x.Key); known {
 			return x.Holds(shard.Row{Revision: revision, KeyMeta: meta}), nil
@@ -129,7 +131,8 @@ func (e *effect) result(rev shard.Revision) raftgroup.Result {
 	if e.kind == shard.KindPut || e.kind == shard.KindDelete {
 		return raftgroup.Result{Revision: rev}
 	}
-	detail := &shard.Result{Revision: rev, Found: e.found, Results: e.results, Count: e.count, Resume: e.resume}
+	detail := &shard.Result{Revision: rev, Found: e.found, Results: e.results, Count: e.count, Resume: e.resume,
+		FailedKey: e.failedKey}
 	detail.SetOwnRevision(rev)
 	return raftgroup.Result{Revision: rev, Found: e.found, Detail: detail}
 }

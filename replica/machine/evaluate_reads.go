@@ -13,7 +13,7 @@ func EvaluateLists(v Reader, gcThreshold shard.Revision, c *shard.Command, at sh
 // EvaluateReads reads from a view what a batch that can only read returns on the state at a revision.
 func EvaluateReads(v Reader, gcThreshold shard.Revision, c *shard.Command, at shard.Revision) (shard.Result, error) {
 	e, err := reader(v, gcThreshold).evaluate(c, at)
-	return shard.Result{Found: e.found, Results: e.results}, failure(e.refusal, err)
+	return shard.Result{Found: e.found, FailedKey: e.failedKey, Results: e.results}, failure(e.refusal, err)
 }
 
 // reader returns a machine that only reads, from a view that its caller closes.

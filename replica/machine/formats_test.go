@@ -143,7 +143,9 @@ func goldenResult(res raftgroup.Result) string {
 		text += fmt.Sprintf(", value %x", res.Data)
 	}
 	if detail, ok := res.Detail.(*shard.Result); ok {
-		text += fmt.Sprintf(", response %x", shard.AppendResponse(nil, &shard.Response{Result: *detail}))
+		response := shard.Response{Result: *detail}
+		response.Result.FailedKey = nil // as the store does below version 15
+		text += fmt.Sprintf(", response %x", shard.AppendResponse(nil, &response))
 	}
 	if res.Child != nil {
 		text += ", child: " + goldenReplicaState(res.Child)

@@ -57,7 +57,7 @@ func (v countingView) FindOpInSpan(span shard.Span, op shard.OpID, above shard.R
 	return v.View.FindOpInSpan(span, op, above)
 }
 
-func (v countingView) WrittenBetween(span shard.Span, above, upTo shard.Revision) (bool, error) {
+func (v countingView) WrittenBetween(span shard.Span, above, upTo shard.Revision) ([]byte, error) {
 	*v.walks++
 	return v.View.WrittenBetween(span, above, upTo)
 }

@@ -26,9 +26,9 @@ type Reader interface {
 	// FindOpInSpan returns the newest revision above another at which op wrote keys of
 	// span, and the number of those keys.
 	FindOpInSpan(span shard.Span, op shard.OpID, above shard.Revision) (rev shard.Revision, keys int, err error)
-	// WrittenBetween reports whether a key of span was written or deleted above one revision and not
+	// WrittenBetween returns nil, or any key of span that was written or deleted above one revision and not
 	// above another. Markers do not count.
-	WrittenBetween(span shard.Span, above, upTo shard.Revision) (bool, error)
+	WrittenBetween(span shard.Span, above, upTo shard.Revision) ([]byte, error)
 	Close() error
 }
 

@@ -114,9 +114,10 @@ func (m *Machine) carriedOut(c *shard.Command) (refusal, err error) {
 // evaluateLists returns what both lists of a batch return on the state at a revision, first those of
 // Then, and whether all compares hold. shard.OwnRevision stands for the revision of the batch.
 func (m *Machine) evaluateLists(c *shard.Command, at shard.Revision) (res shard.Result, refusal, err error) {
-	if res.Found, refusal, err = m.hold(c.Compares, at); err != nil || refusal != nil {
+	if res.FailedKey, refusal, err = m.compare(c.Compares, at); err != nil || refusal != nil {
 		return res, refusal, err
 	}
+	res.Found = res.FailedKey == nil
 	var size shard.BatchSize
 	for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
 		l := batchList{m: m, at: at, size: size}
@@ -149,12 +150,12 @@ func (m *Machine) decide(b *storage.Batch, h *Header, c *shard.Command) (raftgro
 	if max(c.NewestCompared(), t.Since) >= h.Revision {
 		return raftgroup.Result{Err: shard.ErrFutureRevision}, nil
 	}
-	held, refusal, err := m.hold(c.Compares, shard.MaxRevision)
+	failedKey, refusal, err := m.compare(c.Compares, shard.MaxRevision)
 	if err != nil || refusal != nil {
 		return raftgroup.Result{Err: refusal}, err
 	}
-	ops := c.Then
-	if held = held && t.Held; !held {
+	held, ops := failedKey == nil && t.Held, c.Then
+	if !held {
 		ops = c.Else
 	}
 	if h.deadLease(held) {
@@ -180,7 +181,8 @@ func (m *Machine) decide(b *storage.Batch, h *Header, c *shard.Command) (raftgro
 		m.keepDecision(b, &shard.Decision{Attempt: t.Attempt, Revision: h.Revision, Held: held}, t.Parts)
 	}
 	m.state.LastRevision = h.Revision
-	return raftgroup.Result{Revision: h.Revision, Found: held, Detail: &shard.Result{Revision: h.Revision, Found: held, Results: l.results}}, nil
+	detail := &shard.Result{Revision: h.Revision, Found: held, FailedKey: failedKey, Results: l.results}
+	return raftgroup.Result{Revision: h.Revision, Found: held, Detail: detail}, nil
 }
 
 func (m *Machine) keepDecision(b *storage.Batch, d *shard.Decision, parts [][]byte) {

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"bytes"
 	"fmt"
 
 	"github.com/kiloraft/kiloraft/shard"
@@ -156,14 +157,14 @@ func (m *Machine) findOpInSpan(span shard.Span, op shard.OpID, above shard.Revis
 	return r.revision, r.keys, err
 }
 
-// writtenBetween reports whether a key of a span was written or deleted above one revision and not above
+// writtenBetween returns nil, or any key of a span that was written or deleted above one revision and not above
 // another. Markers do not count.
-func (m *Machine) writtenBetween(span shard.Span, above, upTo shard.Revision) (bool, error) {
-	if m.turn.versions.writtenBetween(span, above, upTo) {
-		return true, nil
+func (m *Machine) writtenBetween(span shard.Span, above, upTo shard.Revision) (key []byte, err error) {
+	if key := m.turn.versions.writtenBetween(span, above, upTo); key != nil {
+		return bytes.Clone(key), nil
 	}
 	r, err := m.walk(walkQuery{method: methodWrittenBetween, start: span.Start, end: span.End, above: above, upTo: upTo})
-	return r.found, err
+	return r.written, err
 }
 
 // version is a version that the turn has written, or that was read. It does not own its

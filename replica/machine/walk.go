@@ -39,7 +39,7 @@ type walkResult struct {
 	resume   []byte
 	revision shard.Revision
 	keys     int
-	found    bool
+	written  []byte // a key
 }
 
 // run makes the walk in a view.
@@ -54,7 +54,7 @@ func (q *walkQuery) run(v Reader) (r walkResult, err error) {
 	case methodFindOpInSpan:
 		r.revision, r.keys, err = v.FindOpInSpan(span, q.op, q.above)
 	case methodWrittenBetween:
-		r.found, err = v.WrittenBetween(span, q.above, q.upTo)
+		r.written, err = v.WrittenBetween(span, q.above, q.upTo)
 	}
 	return r, err
 }

@@ -2,11 +2,13 @@ package routertest
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"slices"
 	"sync"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -27,6 +29,8 @@ type Cluster struct {
 	Answer func(node shard.NodeID, q *shard.Request, c *shard.Command) (shard.Response, bool)
 	// NoHints leaves descriptors and leaders out of errors.
 	NoHints bool
+	// Version is the cluster version that the nodes name; 0: the newest.
+	Version clusterversion.Version
 	// GCThreshold of all shards: older versions count as removed.
 	GCThreshold shard.Revision
 	// Lagging nodes have followers that are too far behind to serve reads.
@@ -97,6 +101,7 @@ func (c *Cluster) Info(n shard.NodeID) router.Info {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	info := router.Info{Cluster: c.ID, Node: n, Meta: c.shards[0].Descriptor, Nodes: map[shard.NodeID]string{}}
+	info.Active = cmp.Or(c.Version, clusterversion.Newest)
 	if m, ok := info.Meta.Replica(c.shards[0].Leader); ok {
 		info.MetaLeader = m.Node
 	}

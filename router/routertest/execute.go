@@ -215,14 +215,17 @@ func (c *Cluster) evaluate(cmd *shard.Command, revision shard.Revision) (res sha
 	return res, nil
 }
 
-// writtenBetween reports whether a key of the compare's range was written after its revision, and not after
-// last.
-func (c *Cluster) writtenBetween(x *shard.Compare, last shard.Revision) bool {
+// writtenBetween returns nil, or a key of the compare's range that was written after its revision, and not after last.
+func (c *Cluster) writtenBetween(x *shard.Compare, last shard.Revision) []byte {
 	first, _ := slices.BinarySearch(c.keys, string(x.Key))
 	end, _ := slices.BinarySearch(c.keys, string(x.End))
-	return slices.ContainsFunc(c.keys[first:end], func(key string) bool {
-		return slices.ContainsFunc(c.values[key], func(v version) bool { return v.revision > x.Revision && v.revision <= last && !v.marker })
-	})
+	isBetween := func(v version) bool { return v.revision > x.Revision && v.revision <= last && !v.marker }
+	for _, key := range c.keys[first:end] {
+		if slices.ContainsFunc(c.values[key], isBetween) {
+			return []byte(key)
+		}
+	}
+	return nil
 }
 
 func (c *Cluster) evaluateBatch(cmd *shard.Command, revision shard.Revision) (res shard.Result, writes []write) {
@@ -230,15 +233,19 @@ func (c *Cluster) evaluateBatch(cmd *shard.Command, revision shard.Revision) (re
 	for i := range cmd.Compares {
 		x := &cmd.Compares[i]
 		v, ok := c.read(string(x.Key), revision)
+		key := x.Key
 		switch {
 		case x.Kind == shard.CompareUnchanged:
-			ok = !c.writtenBetween(x, revision)
+			key = c.writtenBetween(x, revision)
+			ok = key == nil
 		case ok:
 			ok = x.Holds(shard.Row{Value: v.bytes, Revision: v.revision})
 		default:
 			ok = x.Holds(shard.Row{})
 		}
-		res.Found = res.Found && ok
+		if res.Found && !ok {
+			res.Found, res.FailedKey = false, bytes.Clone(key)
+		}
 	}
 	executed := cmd.Then
 	if !res.Found {

@@ -18,6 +18,8 @@ type Network struct {
 	Down, Silent map[string]bool
 	// Slow addresses are always sending a large frame.
 	Slow map[string]bool
+	// Distance is how much later the frames of an address arrive.
+	Distance map[string]time.Duration
 	// InfoDelay is how much later the answers to Info arrive.
 	InfoDelay map[string]time.Duration
 	// LosesAnswers are addresses whose nodes execute requests, and whose responses are lost.
@@ -267,7 +269,7 @@ func (s *netStream) handle(frame []byte) {
 		}
 		send = func() { s.handler.Received(answer) }
 	}
-	s.net.Env.After(s.net.Latency, func() {
+	s.net.Env.After(s.net.Latency+s.net.Distance[s.address], func() {
 		if !s.ended {
 			send()
 		}
