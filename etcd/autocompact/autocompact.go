@@ -2,7 +2,6 @@ package autocompact
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -30,8 +29,8 @@ func Parse(text string) (Policy, error) {
 		return Policy{Off: text == "off"}, nil
 	}
 	if count, ok := strings.CutSuffix(text, "revisions"); ok {
-		if n, err := strconv.ParseUint(input.Digits(strings.TrimSpace(count)), 10, 63); err == nil && n > 0 {
-			return Policy{Revisions: n}, nil
+		if n, err := input.ParseCount(count); err == nil && n > 0 {
+			return Policy{Revisions: uint64(n)}, nil
 		}
 	} else if d, err := input.ParseDuration(text); err == nil && d >= PeriodMin && d <= PeriodMax {
 		return Policy{Period: d}, nil

@@ -32,3 +32,26 @@ func FuzzParseCount(f *testing.F) {
 		}
 	})
 }
+
+func TestNumbersAreDecimal(t *testing.T) {
+	for text, want := range map[string]float64{"010": 10, "08": 8, "+5": 5, "-1,000": -1000, "-2k": -2000,
+		"1e+06": 1e6, "2.0": 2, "0.1": 0.1, "010.5": 10.5, ".5": 0.5, "1e-3": 0.001, "1.000k": 1000} {
+		if got, err := ParseNumber(text); got != want || err != nil {
+			t.Errorf("the number %q is %v, %v", text, got, err)
+		}
+		n, err := ParseInteger(text)
+		if whole := want == float64(int64(want)); whole != (err == nil) || (whole && n.Int64() != int64(want)) {
+			t.Errorf("the integer %q is %v, %v", text, n, err)
+		}
+	}
+	for _, text := range []string{"0x10", "0b1", "0o7", "0x1p4", "NaN", "Inf", "1/2", "5.000", "0,5", ".", "-"} {
+		if got, err := ParseNumber(text); err == nil {
+			t.Errorf("%q is read as %v", text, got)
+		}
+	}
+	for text, want := range map[string]int64{"010": 10, "1,024": 1024, "1_024": 1024, "0x1p4": 0, "1,500GB": 0} {
+		if got, err := ParseSize(text); got != want || (err == nil) != (want > 0) {
+			t.Errorf("the size %q is %d, %v", text, got, err)
+		}
+	}
+}

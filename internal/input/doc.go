@@ -3,7 +3,7 @@
 //
 //	Clean          any value: without CR, and without blanks, byte order marks and quotes around it
 //	Split          lists
-//	Digits         whole numbers
+//	ParseInteger   1000000, 1,000,000, 1e6, 1M; always decimal. ParseCount and ParseNumber read the same forms
 //	ParseSize      512MiB, Docker's 512m, Kubernetes' 512Mi and 2G
 //	ParseRate      50MiB/s
 //	ParseDuration  90s, 1d12h, 5 min

@@ -21,13 +21,13 @@ var errSize = errors.New("must be a size, like 512MiB or 2GiB")
 //
 // Docker and systemd read 2G as 2GiB, and Kubernetes as 2GB. The smaller one fits into either limit.
 func ParseSize(text string) (int64, error) {
-	text = Clean(text)
+	text = Digits(text)
 	number := strings.TrimRightFunc(text, unicode.IsLetter)
 	factor, known := sizeFactor(text[len(number):])
-	if !known {
+	number = strings.TrimRightFunc(number, isBlank)
+	if !known || !decimalText.MatchString(number) {
 		return 0, errSize
 	}
-	number = strings.TrimRightFunc(number, isBlank)
 	if n, err := strconv.ParseInt(number, 10, 64); err == nil && n >= 0 && n <= math.MaxInt64/factor {
 		return n * factor, nil // a float64 is exact only up to 2^53
 	}
@@ -70,7 +70,7 @@ func FormatSize(n int64) string {
 
 // ParseRate returns a number of bytes per second: a size, which "/s" may follow. It refuses what reads as bits, like 100Mb/s.
 func ParseRate(text string) (int64, error) {
-	size := perSecond.ReplaceAllString(Clean(text), "")
+	size := TrimPerSecond(text)
 	n, err := ParseSize(size)
 	if err != nil || bitUnit.MatchString(size) {
 		return 0, errors.New("must be bytes per second, like 50MiB or 50MiB/s")
@@ -79,6 +79,7 @@ func ParseRate(text string) (int64, error) {
 }
 
 var (
-	perSecond = regexp.MustCompile(`(?i)\s*/\s*(s|sec|second)$`)
-	bitUnit   = regexp.MustCompile(`[KMGT]i?b$`)
+	decimalText = regexp.MustCompile(`^` + decimalPattern + `$`)
+	perSecond   = regexp.MustCompile(`(?i)\s*/\s*(s|sec|second)$`)
+	bitUnit     = regexp.MustCompile(`[KMGT]i?b$`)
 )

@@ -44,15 +44,15 @@ func Split(text string) []string {
 	return elements
 }
 
-var groupedDigits = regexp.MustCompile(`^[1-9]\d{0,2}(,\d{3})+$`)
+var groupedDigits = regexp.MustCompile(`^[+-]?[1-9]\d{0,2}(,\d{3})+$`)
 
-// Digits returns a whole number as package strconv reads it: clean, and without the commas with which
-// Kiloraft prints 1,000,000.
+// Digits returns a number as package strconv reads it: clean, without underscores, and without the commas with which
+// Kiloraft prints 1,000,000. It is for a number that a unit may follow, where ParseCount would misread 1M.
 func Digits(text string) string {
 	if text = Clean(text); groupedDigits.MatchString(text) {
 		return strings.ReplaceAll(text, ",", "")
 	}
-	return text
+	return strings.ReplaceAll(text, "_", "")
 }
 
 // ParseBool reads true, yes, on, 1, t or y, and their opposites, in any case.

@@ -224,7 +224,7 @@ func (s *Setting) Parse(text string) (int64, error) {
 		d, err = input.ParseDuration(text)
 		v = int64(d)
 	case SettingInteger:
-		v, err = strconv.ParseInt(input.Digits(text), 10, 64)
+		v, err = input.ParseCount(text)
 	case SettingBytes:
 		v, err = input.ParseSize(text)
 	case SettingText:

@@ -111,7 +111,7 @@ func TestSettingValues(t *testing.T) {
 		{SnapshotRate, "MiB", "a number of bytes"}, {SnapshotRate, "1,5GiB", "a number of bytes"}, {SplitSize, "0.25", "a number of bytes"},
 		{KVRetention, "29d30h", "to 30d"}, {KVRetention, "1d-1h", "to 30d"}, {KVRetention, "d", "to 30d"}, {KVRetention, "9999999h9d", "to 30d"},
 		{KVDropRate, "-1", `kv.drop_rate cannot be "-1": it is a whole number from 0 to 10000000`}, {KVDropRate, "10000001", "0 to 10000000"},
-		{KVDropRate, "1e3", "a whole number"}, {KVDropRate, "1.5", "a whole number"}, {KVDropRate, "10s", "a whole number"}, {KVDropRate, "99999999999999999999", "a whole number"},
+		{KVDropRate, "0x10", "a whole number"}, {KVDropRate, "1.5", "a whole number"}, {KVDropRate, "10s", "a whole number"}, {KVDropRate, "99999999999999999999", "a whole number"},
 		{KVDropRate, strings.Repeat("9", 1000), "…"},
 		{SplitLoad, "9", `split.load cannot be "9": it is 0 or a whole number from 10 to 10000000`}, {SplitLoad, "-1", "0 or a whole number"},
 		{SplitSize, "63KiB", `split.size cannot be "63KiB": it is 0 or a number of bytes, like 500KiB, 64MiB or 2GiB, from 64KiB to 1TiB`}, {SplitSize, "-1", "0 or a number"},

@@ -3,13 +3,10 @@ package cli
 import (
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-
-	"github.com/kiloraft/kiloraft/internal/input"
 )
 
 // ValueAnnotation is the annotation of a command whose second argument is a value.
@@ -61,51 +58,4 @@ func looksLikeFlag(flags *pflag.FlagSet, arg string) (isFlag, takesNext bool) {
 		return true, len(arg) == 2
 	}
 	return len(arg) == 2, false // -h, but not -hello
-}
-
-// typedFlag is a flag of package pflag that reads its value as package input does.
-type typedFlag struct{ pflag.Value }
-
-// Set passes the value on in the spelling that pflag knows.
-func (f typedFlag) Set(text string) error {
-	switch kind := f.Type(); {
-	case kind == "bool":
-		on, err := input.ParseBool(text)
-		if err != nil {
-			return err
-		}
-		text = strconv.FormatBool(on)
-	case kind == "duration":
-		d, err := input.ParseDuration(text)
-		if err != nil {
-			return err
-		}
-		text = d.String()
-	case strings.HasSuffix(kind, "Slice"):
-		text = strings.Join(input.Split(text), ",")
-	default:
-		text = input.Digits(text)
-	}
-	return f.Value.Set(text)
-}
-
-// typedKinds matches the types of booleans, durations, numbers and lists. A string may be a key or a value, so it is left
-// alone; see WordFlag and PathFlag.
-var typedKinds = regexp.MustCompile(`^(bool|duration|u?int\d*|float64|\w+Slice)$`)
-
-// readFlagsAsTyped makes a typedFlag of every flag of cmd and its subcommands that has one of the typedKinds.
-func readFlagsAsTyped(cmd *cobra.Command) {
-	wrap := func(f *pflag.Flag) {
-		if typedKinds.MatchString(f.Value.Type()) {
-			f.Value = typedFlag{f.Value}
-			if f.DefValue == "[]" || f.DefValue == "0s" {
-				f.DefValue = "" // else the help shows it
-			}
-		}
-	}
-	cmd.PersistentFlags().VisitAll(wrap)
-	cmd.LocalNonPersistentFlags().VisitAll(wrap)
-	for _, c := range cmd.Commands() {
-		readFlagsAsTyped(c)
-	}
 }

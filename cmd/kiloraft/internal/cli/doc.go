@@ -12,6 +12,9 @@
 //		}
 //	}
 //
+// A flag with one of pflag's numeric types reads the forms of package input by itself. It accepts "/s" if its help says
+// "per second", and "%" if its help says "percent". An argument is read with ParseID or with package input.
+//
 // The flags of all commands are set when RunE begins, not earlier. A command does not print its error: it
 // returns it, and Context.Run prints one line and chooses the exit code. Usagef reports a wrong command line.
 package cli

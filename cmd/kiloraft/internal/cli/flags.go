@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -101,11 +100,11 @@ var NoArguments = ArgumentNames(0)
 // ParseID returns the ID in text, which is never 0. what and list are for the error: what the
 // ID is of, like "a node", and the command that lists such IDs.
 func ParseID(text, what, list string) (uint64, error) {
-	id, err := strconv.ParseUint(input.Digits(text), 10, 64)
+	id, err := input.ParseCount(text)
 	if err != nil || id == 0 {
 		return 0, Usagef("%q is not %s ID; run `kiloraft %s` to see the IDs", text, what, list)
 	}
-	return id, nil
+	return uint64(id), nil
 }
 
 // AddDryRunFlag adds --dry-run and its variable to a command.
@@ -132,7 +131,7 @@ func (cc *Context) AddLogFormatFlag(cmd *cobra.Command) {
 
 // ParseRevision returns the revision in the text of a flag, which is never 0.
 func ParseRevision(text string) (shard.Revision, error) {
-	r, err := strconv.ParseUint(input.Digits(text), 10, 64)
+	r, err := input.ParseCount(text)
 	if err != nil || r == 0 || shard.Revision(r) > shard.MaxRevision {
 		return 0, fmt.Errorf("must be a number from 1 to %d, as writes print it", shard.MaxRevision)
 	}

@@ -43,7 +43,7 @@ func TestWrongUsage(t *testing.T) {
 		{`kv get bad\q`, `a backslash is written \\, a byte \xNN`},
 		{"kv get", "KEY is missing"},
 		{"kv scan --limit -1", "--limit"},
-		{"kv scan --limit x", `"x" for "--limit" flag: must be an integer`},
+		{"kv scan --limit x", `"x" for "--limit" flag: must be a whole number`},
 		{"kv get a --revision 0", `"--revision" flag: must be a number from 1`},
 		{"kv get a --revision -3", `"--revision" flag: must be a number from 1`},
 		{"kv get a --revision=-3", `"--revision" flag: must be a number from 1`},

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/kiloraft/kiloraft/client"
@@ -254,9 +253,11 @@ func newTxnScan(arguments []txnWord) (client.BatchOp, error) {
 			o.KeysOnly = true
 		case options[0].is("limit") && len(options) > 1:
 			options = options[1:]
-			if o.Limit, err = strconv.Atoi(options[0].text); err != nil {
+			limit, err := input.ParseInteger(options[0].text)
+			if err != nil || !limit.IsInt64() {
 				return o, fmt.Errorf("limit %q is not a number", options[0].text)
 			}
+			o.Limit = int(limit.Int64())
 		default:
 			return o, fmt.Errorf("%q is not possible here; write %s", options[0].text, txnOperationForms[3])
 		}

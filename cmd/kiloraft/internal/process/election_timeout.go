@@ -16,7 +16,7 @@ func (f *electionTimeoutFlag) String() string { return time.Duration(*f).String(
 func (f *electionTimeoutFlag) Type() string   { return "timeout" }
 
 func (f *electionTimeoutFlag) Set(text string) error {
-	text = input.Clean(text)
+	text = input.Digits(text)
 	if _, err := strconv.ParseUint(text, 10, 64); err == nil {
 		text += "ms"
 	}
