@@ -11,10 +11,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -171,110 +168,6 @@ func (c *Conn) ListSettings(ctx context.Context) (*kiloraftpb.ListSettingsRespon
 // ExplainPlacement asks about a shard, a node or, if both are 0, all shards that need something.
 func (c *Conn) ExplainPlacement(ctx context.Context, shard, node uint64) (*kiloraftpb.ExplainPlacementResponse, error) {
 	return CallCluster(ctx, c, kiloraftpb.ClusterClient.ExplainPlacement, &kiloraftpb.ExplainPlacementRequest{Shard: shard, Node: node})
-}
-
-// minAttemptTimeout is the least time that an endpoint has to answer before the next is called.
-const minAttemptTimeout = time.Second
-
-// CallAnyEndpoint makes a call at one endpoint after the other until one of them answers, for at
-// most c.Timeout. An error is an answer, unless it says that the endpoint is unavailable or did not answer in time.
-func CallAnyEndpoint[R any](ctx context.Context, c *Conn, call func(context.Context, *grpc.ClientConn) (*R, error)) (*R, error) {
-	if c.Timeout > 0 {
-		limited, cancel := context.WithTimeout(ctx, c.Timeout)
-		defer cancel()
-		ctx = limited
-	}
-	var failures []string
-	var last error
-	var noLeader *shard.NotLeaderError
-	endpoints := c.endpoints
-	if c.follower != nil {
-		endpoints = c.follower.candidates(c)
-	}
-	for i, e := range endpoints {
-		attempt, cancel := AttemptContext(ctx, max(len(c.endpoints)-i, 1))
-		try := func() (*R, error) {
-			if err := c.Expected.verify(attempt, e); err != nil {
-				return nil, err
-			}
-			if c.follower == nil {
-				return call(attempt, e.conn)
-			}
-			if err := c.follower.greet(ctx, e, len(endpoints)-i); err != nil {
-				return nil, err
-			}
-			r, err := call(attempt, e.conn)
-			c.follower.note(e, !isUnserved(err))
-			return r, err
-		}
-		r, err := try()
-		if err != nil && closedAtOnce.MatchString(err.Error()) && awaitReconnect(attempt, e.conn) {
-			r, err = try()
-		}
-		cancel()
-		if err == nil {
-			return r, nil
-		}
-		last = e.watched.Reason(api.Error(err))
-		if ctx.Err() != nil {
-			if grpcConnectionError.MatchString(last.Error()) { // the call has waited for a connection
-				return nil, fmt.Errorf("%w: %w", ctx.Err(), &endpointError{e.address, last})
-			}
-			return nil, ctx.Err()
-		}
-		if !isUnserved(err) {
-			return nil, last
-		}
-		errors.As(last, &noLeader)
-		text := describeCause(last.Error())
-		if errors.Is(last, context.DeadlineExceeded) {
-			text = "did not respond in time"
-		}
-		failures = append(failures, e.address+": "+text)
-	}
-	if noLeader != nil {
-		return nil, noLeader // the endpoint serves; that others do not may be the reason
-	}
-	if len(failures) == 1 {
-		return nil, &endpointError{c.Endpoints[0], last}
-	}
-	return nil, errors.New(noEndpointText + strings.Join(failures, "; "))
-}
-
-// isUnserved reports whether another node may answer a call that has failed.
-func isUnserved(err error) bool {
-	return status.Code(err) == codes.Unavailable || status.Code(err) == codes.DeadlineExceeded
-}
-
-// closedAtOnce matches the errors of a connection that was accepted, and closed before a call could be sent. That
-// is what a load balancer does when the node that it has chosen is down. gRPC passes on the bare error of a write only
-// for its first settings.
-var closedAtOnce = regexp.MustCompile(`error reading server preface: (EOF|.*connection reset)|ended the connection during the TLS handshake|failed to write (client preface|initial settings|window update)` +
-	`|^rpc error: code = Unavailable desc = write tcp \S+: write: (broken pipe|connection reset by peer)$`)
-
-// reconnectTimeout has room for about five of gRPC's attempts to connect.
-const reconnectTimeout = 1500 * time.Millisecond
-
-// awaitReconnect reports whether one of the next attempts to connect succeeds.
-func awaitReconnect(ctx context.Context, conn *grpc.ClientConn) bool {
-	ctx, cancel := context.WithTimeout(ctx, reconnectTimeout)
-	defer cancel()
-	for state := conn.GetState(); state != connectivity.Ready; state = conn.GetState() {
-		if conn.Connect(); !conn.WaitForStateChange(ctx, state) {
-			return false
-		}
-	}
-	return true
-}
-
-// AttemptContext returns a context with an equal share of the time that is left for a number
-// of attempts.
-func AttemptContext(ctx context.Context, attempts int) (context.Context, context.CancelFunc) {
-	deadline, ok := ctx.Deadline()
-	if !ok || attempts == 1 {
-		return context.WithCancel(ctx)
-	}
-	return context.WithTimeout(ctx, max(time.Until(deadline)/time.Duration(attempts), minAttemptTimeout))
 }
 
 // IsLoopback reports whether an address can only lead to this machine.

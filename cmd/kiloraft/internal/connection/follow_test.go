@@ -24,6 +24,18 @@ type fakeNode struct {
 	stop    func()
 	info    atomic.Pointer[pb.InfoResponse]
 	cutOff  atomic.Bool // it answers Info, and nothing else
+	// probes is the number of calls of ListSettings that Status waits for. It then answers with the seconds that its
+	// caller has given it, as the number of shards.
+	probes atomic.Int32
+}
+
+func (n *fakeNode) ListSettings(ctx context.Context, _ *pb.ListSettingsRequest) (*pb.ListSettingsResponse, error) {
+	if n.cutOff.Load() {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	n.probes.Add(-1)
+	return &pb.ListSettingsResponse{}, nil
 }
 
 func (n *fakeNode) Info(context.Context, *pb.InfoRequest) (*pb.InfoResponse, error) {
@@ -35,7 +47,12 @@ func (n *fakeNode) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusR
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	return &pb.StatusResponse{Nodes: n.id}, nil
+	deadline, _ := ctx.Deadline()
+	seconds := uint64(time.Until(deadline).Seconds())
+	for n.probes.Load() > 0 && ctx.Err() == nil {
+		time.Sleep(time.Millisecond)
+	}
+	return &pb.StatusResponse{Nodes: n.id, Shards: seconds}, nil
 }
 
 func startFakeNodes(t *testing.T, count uint64) (nodes []*fakeNode) {
