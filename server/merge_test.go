@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 	"testing"
@@ -61,4 +62,32 @@ func TestOperatorsAndPlacementMerge(t *testing.T) {
 
 	succeed(x.admin.SetSetting(x.ctx, &pb.SetSettingRequest{Name: "merge.after", Value: "1s"}))
 	expect(" c!")
+}
+
+func TestASplitCanBeRepeated(t *testing.T) {
+	t.Parallel()
+	x := newRestoreTarget(t, 1)
+	split := func(id uint64, dryRun bool, keys string) (made string, err error) {
+		q := &pb.SplitShardRequest{Shard: id, DryRun: dryRun, Keys: bytes.Fields([]byte(keys))}
+		r, err := x.admin.SplitShard(x.ctx, q)
+		for _, s := range r.GetSplits() {
+			if s.Parent != nil {
+				made += string(s.Key)
+			}
+		}
+		return made, api.Error(err)
+	}
+	for _, c := range []struct {
+		id         uint64
+		keys, made string
+	}{{2, "g n", "gn"}, {2, "g n", ""}, {0, "g n", ""}, {2, "c g n", "c"}, {0, "c g n t", "t"}} {
+		for _, dryRun := range []bool{true, false} {
+			if made, err := split(c.id, dryRun, c.keys); made != c.made || err != nil {
+				t.Errorf("%+v, dry run %v: split at %q, %v", c, dryRun, made, err)
+			}
+		}
+	}
+	if _, err := split(2, false, "g h"); !strings.Contains(fmt.Sprint(err), `split key "h" lies outside shard 2`) {
+		t.Errorf("a key of another shard: %v", err)
+	}
 }

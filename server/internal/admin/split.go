@@ -23,7 +23,7 @@ const (
 	splitTimeout = 5 * time.Second       // of an attempt, which may create many shards
 )
 
-// SplitShard splits shards at the given keys. It checks all keys first.
+// SplitShard splits shards at the given keys. It checks all keys first. It may be repeated.
 func (s *Service) SplitShard(ctx context.Context, q *pb.SplitShardRequest) (*pb.SplitShardResponse, error) {
 	ctx, cancel := beforeDeadline(ctx)
 	defer cancel()
@@ -35,11 +35,11 @@ func (s *Service) SplitShard(ctx context.Context, q *pb.SplitShardRequest) (*pb.
 	if q.Mergeable {
 		kind = mergeableBorder
 	}
-	v, err := s.view(ctx, allShards)
+	v, err := s.viewOfSpan(ctx, shard.Span{Start: keys[0], End: append(bytes.Clone(keys[len(keys)-1]), 0)})
 	if err != nil {
 		return nil, err
 	}
-	splits, err := s.planSplits(ctx, v, q.Shard, keys, kind)
+	splits, err := s.planSplits(ctx, v, q.Shard, keys)
 	if err == nil && !q.DryRun {
 		splits, err = s.splitAll(ctx, v, keys, kind)
 	}
@@ -71,7 +71,7 @@ func splitKeys(users [][]byte) (keys [][]byte, err error) {
 
 // planSplits returns the result of splits at the keys, or an error if one is not possible. id 0:
 // each key splits the shard that covers it.
-func (s *Service) planSplits(ctx context.Context, v *clusterView, id uint64, keys [][]byte, kind borderKind) ([]*pb.ShardSplit, error) {
+func (s *Service) planSplits(ctx context.Context, v *clusterView, id uint64, keys [][]byte) ([]*pb.ShardSplit, error) {
 	running, err := await.Meta(ctx, s.cfg.Catalog.ListOperations)
 	if err != nil {
 		return nil, err
@@ -83,8 +83,9 @@ func (s *Service) planSplits(ctx context.Context, v *clusterView, id uint64, key
 		if err != nil {
 			return nil, err
 		}
-		if mustKeep(sh, keys[i], kind) {
-			plan[i] = &pb.ShardSplit{Key: keys[i][1:], Child: sh.Descriptor_}
+		// After an earlier run the key is no longer in the shard with the ID.
+		if starting, err := v.shardStartingAt(keys[i]); err == nil {
+			plan[i] = &pb.ShardSplit{Key: keys[i][1:], Child: starting.Descriptor_}
 			continue
 		}
 		d, planned := shards[shard.ID(sh.Descriptor_.Id)]
@@ -95,10 +96,19 @@ func (s *Service) planSplits(ctx context.Context, v *clusterView, id uint64, key
 			if err := checkNoOperation(running, d.ID); err != nil {
 				return nil, err
 			}
-			d.Merge = shard.Merge{} // the split waits for its end
+			d.Merge = shard.Merge{} // the split waits for its end, and for that of a joint configuration
+			d.Replicas = slices.DeleteFunc(d.Replicas, func(r shard.Replica) bool { return r.Role == shard.Outgoing })
+			for i := range d.Replicas {
+				if d.Replicas[i].Role == shard.Incoming {
+					d.Replicas[i].Role = shard.Voter
+				}
+			}
 		}
 		split := shard.Split{Shard: d.ID, Epoch: d.Epoch, Key: keys[i], Child: shard.ID(1) << 62}
 		parent, child, err := split.Apply(&d)
+		if invalid, ok := errors.AsType[*shard.InvalidError](err); ok {
+			return nil, invalidf(invalid.Field, "\"%s\" %s", shard.AbbreviateKey(keys[i]), invalid.Reason)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -187,7 +197,7 @@ func (s *Service) splitRound(ctx context.Context, v *clusterView, keys [][]byte,
 		sh, err := v.shardToSplit(0, key)
 		switch {
 		case err != nil:
-			return err
+			return fmt.Errorf("%v: %w", err, shard.ErrBusy) // a later view has the shard
 		case mustKeep(sh, key, kind):
 			unkept = append(unkept, sh)
 			continue
@@ -239,6 +249,10 @@ func (s *Service) startSplit(sh *pb.ShardInfo, keys [][]byte, kind borderKind, d
 	d, err := api.ToDescriptor(sh.Descriptor_)
 	if err != nil {
 		done(nil, err)
+		return
+	}
+	if d.IsJoint() {
+		done(nil, fmt.Errorf("shard %d is changing its voters: %w", d.ID, shard.ErrBusy))
 		return
 	}
 	s.cfg.Catalog.AllocateShards(len(keys), func(first shard.ID, err error) {

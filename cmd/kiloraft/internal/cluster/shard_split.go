@@ -23,7 +23,7 @@ func shardSplitCommand(cc *cli.Context) *cobra.Command {
 			"specify neither ID nor --key, each key splits the shard that contains it. No data is copied, and " +
 			"reads and writes continue during the split.\n\n" +
 			"The boundaries are marked as kept, which means that placement never merges across them. This also " +
-			"applies if placement had already split a shard at the same key.",
+			"applies if a shard already starts at the key, so you can run the command again.",
 		Example: `  kiloraft shard split --at m
   kiloraft shard split 2 --at g --at n --at t --dry-run`,
 	}
