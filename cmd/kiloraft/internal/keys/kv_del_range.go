@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
-	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -115,24 +113,16 @@ func (f *delRangeFlags) keyRange(args []string) (keyRange, error) {
 	return parseRange(args[0], args[1])
 }
 
-// countKeys returns the number of keys in a range. It counts no further than limit, unless that
-// is 0.
-func countKeys(ctx context.Context, cc *cli.Context, c *client.Client, r keyRange, limit int) (keys uint64, err error) {
-	line, started := output.NewProgressLine(cc.Stderr), time.Now()
-	defer line.End()
-	for _, err := range c.Scan(ctx, client.ScanOptions{Start: r.start, End: r.end, Limit: limit, KeysOnly: true}) {
-		if err != nil {
-			return keys, err
-		}
-		keys++
-		elapsed := time.Since(started)
-		line.Show(elapsed, fmt.Sprintf("%4.0fs  counted %s", elapsed.Seconds(), words.Plural(keys, "key")))
-	}
-	return keys, nil
+// countKeys returns the number of keys in a range.
+func countKeys(ctx context.Context, cc *cli.Context, c *client.Client, r keyRange) (uint64, error) {
+	meter := cc.StartMeter("counting keys")
+	defer meter.Stop()
+	keys, err := c.Count(ctx, r.start, r.end, 0)
+	return uint64(keys), cli.WithoutOperation(err)
 }
 
 func forecastDeleteRange(ctx context.Context, cc *cli.Context, c *client.Client, r keyRange) error {
-	keys, err := countKeys(ctx, cc, c, r, 0)
+	keys, err := countKeys(ctx, cc, c, r)
 	if err != nil {
 		return err
 	}
@@ -144,15 +134,11 @@ func forecastDeleteRange(ctx context.Context, cc *cli.Context, c *client.Client,
 // fails unless they agree.
 func confirmDeleteRange(ctx context.Context, cc *cli.Context, c *client.Client, r keyRange) error {
 	const unasked = 1000 // keys that are deleted without a question
-	keys, err := countKeys(ctx, cc, c, r, unasked+1)
+	keys, err := countKeys(ctx, cc, c, r)
 	if err != nil || keys == 0 || keys <= unasked && len(r.end) > 0 {
 		return err
 	}
-	question := fmt.Sprintf("This deletes %s%s.", words.Plural(keys, "key"), r.text)
-	if keys > unasked {
-		question = fmt.Sprintf("This deletes more than %s%s; --dry-run counts them.", words.Plural(unasked, "key"), r.text)
-	}
-	fmt.Fprintln(cc.Stderr, question)
+	fmt.Fprintf(cc.Stderr, "This deletes %s%s.\n", words.Plural(keys, "key"), r.text)
 	if !cc.Confirmed(ctx, "delete", "to continue") {
 		return errors.New("nothing was deleted: it was not confirmed")
 	}

@@ -76,9 +76,9 @@ func TestKVDelRangeAsks(t *testing.T) {
 		question          string // empty: none
 		deleted           int
 	}{
-		{"confirmed", "--prefix k", "delete\n", true, `This deletes more than 1,000 keys with the prefix "k"; --dry-run counts them.`, keys},
-		{"not confirmed", "--prefix k", "y\n", true, "This deletes more than", 0},
-		{"end of input", "--prefix k", "", true, "This deletes more than", 0},
+		{"confirmed", "--prefix k", "delete\n", true, `This deletes 1,001 keys with the prefix "k".`, keys},
+		{"not confirmed", "--prefix k", "y\n", true, "This deletes 1,001 keys", 0},
+		{"end of input", "--prefix k", "", true, "This deletes 1,001 keys", 0},
 		{"--yes", "--prefix k --yes", "", true, "", keys},
 		{"a script", "--all", "", false, "", keys + 1},
 		{"few keys", "k k0002", "", true, "", 2},
@@ -119,4 +119,16 @@ func TestKVDelRangeSaysWhatAFailureHasDone(t *testing.T) {
 			t.Errorf("%+v", r)
 		}
 	}
+}
+
+func TestKVDelRangeCountsWithoutListing(t *testing.T) {
+	c := clitest.Command{Store: clitest.NewStore()}
+	c.Put("a", "b", "c")
+	c.Intercept(func(cmd *shard.Command) error {
+		if cmd.Kind == shard.KindScan && !cmd.CountOnly {
+			t.Error("the keys were listed")
+		}
+		return nil
+	})
+	c.Run(t, "kv", "del-range", "--all", "--dry-run").Prints(t, "dry run: would delete 3 keys\n")
 }
