@@ -120,8 +120,10 @@ func unprotect(cell string) string {
 // header describes the rows of a file.
 type header struct {
 	names     []string // by nameOf
+	cells     []string // as they are written
 	origin    origin
 	separator rune
+	aligned   bool // see csv_table.go
 	spaced    bool // a blank follows each separator, and is no part of the cell
 	// isExport says that the columns begin with those of exportedHeader, however the file was saved since.
 	isExport bool
@@ -139,12 +141,16 @@ func readCSV(s *source) error {
 	case h == nil:
 		return nil
 	}
-	rows, above := h.newReader(text), s.line
+	filter := &csvFilter{in: text, separator: byte(h.separator)}
+	if h.aligned {
+		filter.padding = new(padding)
+	}
+	rows, above := h.newReader(filter), s.line
 	whole := h.isExport || h.origin == exported // all rows so far have all their cells, as those of an export
 	if h.isExport {
 		s.unfinished++
 	}
-	for {
+	for first := true; ; first = false {
 		row, err := rows.Read()
 		var malformed *csv.ParseError
 		switch {
@@ -155,6 +161,9 @@ func readCSV(s *source) error {
 			return &LineError{above + malformed.StartLine, fmt.Errorf("%w; %s", malformed.Err, rule)}
 		case err != nil:
 			return err
+		case first && h.origin != exported && h.isRule(row):
+			h.aligned, filter.padding = true, new(padding)
+			continue
 		case h.isFiller(row):
 			if h.isExport && h.isRepeated(row) {
 				s.unfinished++
@@ -202,7 +211,9 @@ func findHeader(text *bufio.Reader) (*header, error) {
 func headerOf(line string, separator rune) *header {
 	h := &header{separator: separator}
 	h.spaced = separator != '\t' && strings.Count(line, string(separator)+" ") == strings.Count(line, string(separator))
-	row, err := h.newReader(strings.NewReader(line)).Read()
+	blanks := new(padding)
+	row, err := h.newReader(&csvFilter{in: strings.NewReader(line), separator: byte(separator), padding: blanks}).Read()
+	h.cells, h.aligned = row, blanks.after || (blanks.before && !h.spaced)
 	if err == errTooWide {
 		return nil
 	}
@@ -241,24 +252,29 @@ func (h *header) check() error {
 	return nil
 }
 
-func (h *header) newReader(text io.ByteScanner) *csv.Reader {
-	r := csv.NewReader(&csvFilter{in: text, separator: byte(h.separator)})
+func (h *header) newReader(text *csvFilter) *csv.Reader {
+	r := csv.NewReader(text)
 	r.Comma, r.TrimLeadingSpace, r.FieldsPerRecord, r.ReuseRecord = h.separator, h.spaced, -1, true
 	return r
 }
 
-// isFiller reports whether a row is empty, is the end mark of DOS, or repeats the header.
+// isFiller reports whether a row is empty, is the end mark of DOS, repeats the header, or decorates a table.
 func (h *header) isFiller(row []string) bool {
+	if h.aligned && h.isDecoration(row) {
+		return true
+	}
 	if len(row) == 1 {
 		return strings.Trim(row[0], " \t\x1a") == ""
 	}
 	return h.isRepeated(row) || !slices.ContainsFunc(row, isFilled)
 }
 
-// isRepeated reports whether a row is the header, as in files that were joined. With two columns it could be a record.
+// isRepeated reports whether a row is the header, as in files that were joined. With two columns it could be a record,
+// so it needs another sign: the byte order mark of the next file, padding, or the header's own capital letters.
 func (h *header) isRepeated(row []string) bool {
 	isName := func(cell, name string) bool { return nameOf(cell) == name }
-	return len(row) > 2 && slices.EqualFunc(row, h.names, isName)
+	return slices.EqualFunc(row, h.names, isName) && (len(row) > 2 || strings.HasPrefix(row[0], input.ByteOrderMark) ||
+		h.aligned || (slices.Equal(row, h.cells) && !slices.Equal(row, h.names)))
 }
 
 // cell returns "" for a cell that a row lacks.
@@ -278,6 +294,8 @@ func (h *header) convert(row []string, s *source) (r Record, err error) {
 	case len(row) > len(h.names) && slices.ContainsFunc(row[len(h.names):], isFilled):
 		return r, fmt.Errorf("the row has %d cells, and the header %d; put a cell with %q in quotes",
 			len(row), len(h.names), h.separator)
+	case h.isFramed() && len(row) >= len(h.names) && isFilled(row[len(h.names)-1]):
+		return r, errPastFrame
 	case !slices.Contains(present, valueField) && !slices.Contains(present, base64Field):
 		return r, fmt.Errorf("the row ends before its value; the separator is %q", h.separator)
 	case !utf8.ValidString(key) || !utf8.ValidString(value):

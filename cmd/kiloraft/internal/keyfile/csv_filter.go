@@ -14,10 +14,12 @@ var errTooWide = fmt.Errorf("the row has more than %s cells; put a value with se
 	words.Count(cellsMax))
 
 // csvFilter mends two things for package csv. That needs 40 bytes for each cell, so the filter ends a row at cellsMax.
-// And it drops the CR of every CRLF, so the filter doubles that CR between quotes.
+// And it drops the CR of every CRLF, so the filter doubles that CR between quotes. The filter also removes padding,
+// because the cells of package csv no longer show which blanks stood in quotes.
 type csvFilter struct {
 	in        io.ByteScanner
 	separator byte
+	padding   *padding // nil: blanks are part of their cells
 
 	quoted     bool
 	afterCR    bool
@@ -27,7 +29,7 @@ type csvFilter struct {
 // Read ends with its row, so that source stays on that line.
 func (f *csvFilter) Read(p []byte) (int, error) {
 	for i := range p {
-		b, err := f.in.ReadByte()
+		b, err := f.readByte()
 		if err != nil {
 			return i, err
 		}
@@ -51,4 +53,11 @@ func (f *csvFilter) Read(p []byte) (int, error) {
 		}
 	}
 	return len(p), nil
+}
+
+func (f *csvFilter) readByte() (byte, error) {
+	if f.padding == nil || f.quoted {
+		return f.in.ReadByte()
+	}
+	return f.padding.readByte(f.in, f.separator)
 }

@@ -7,7 +7,7 @@
 //
 // # JSON
 //
-// A record is an object with "key", and "value" or "value_base64". A file has one on each line, or arrays of them, or
+// A record is an object with "key", and "value" or "value_base64", or with Go's "Key" and "Value". A file has one on each line, or arrays of them, or
 // the answers of `etcdctl get -w json`, in which both key and value are base64. Other fields show only who has
 // written the file (origin).
 //
@@ -16,7 +16,7 @@
 // The header names the columns key, value and value_base64, in any order and among others. Its separator is that of the
 // file. A value is in value_base64 if it is not text, or has a CR, which readers of CSV do not keep. A cell that a
 // spreadsheet would run as a formula gets a ' in front. If a formula follows a semicolon, a tab or a line end, a value
-// is in value_base64, and a key has \x3b for its semicolons.
+// is in value_base64, and a key has \x3b for its semicolons. An aligned table loses its padding (csv_table.go).
 //
 // In both formats an export names the lease of a key, and writes keys
 // as on the command line (shard.FormatUserKey). Read undoes that and the ' by

@@ -25,7 +25,7 @@ type object struct {
 	page   page // if it is an answer of etcdctl
 }
 
-var errNoRecord = errors.New(`expected an object like {"key": "a", "value": "b"}`)
+var errNoRecord = errors.New(`expected an object with the fields "key" and "value", like {"key": "a", "value": "b"}`)
 
 func readJSON(s *source) error {
 	// Only the fields that count must be unique and valid text, which readField and object.text check.
@@ -99,7 +99,20 @@ func (r jsonReader) readObject(take func(object) error, outermost bool) error {
 		r.pages.add(o.page)
 		return nil
 	}
-	return take(o)
+	return take(o.withGoNames())
+}
+
+// withGoNames reads an object without "key" as a struct of Go without tags. Go writes a []byte as base64.
+func (o object) withGoNames() object {
+	if !o.has(keyField) && o.has("Key") {
+		o.origin = encoder
+		for _, name := range []string{"Key", "Value", "Lease"} {
+			if o.has(name) {
+				o.fields[strings.ToLower(name)] = o.fields[name]
+			}
+		}
+	}
+	return o
 }
 
 func (r jsonReader) readField(o *object, name string) error {
@@ -110,7 +123,7 @@ func (r jsonReader) readField(o *object, name string) error {
 	switch name {
 	case "revision":
 		o.origin = max(o.origin, exported)
-	case keyField, valueField, base64Field, leaseField:
+	case keyField, valueField, base64Field, leaseField, "Key", "Value", "Lease":
 		if o.fields[name] != nil {
 			return fmt.Errorf("an object has %q twice", name)
 		}

@@ -32,8 +32,8 @@ type Options struct {
 }
 
 var (
-	errMaybeBase64 = errors.New("the text may be base64; pass --base64 values for an export of Consul, " +
-		"--base64 all for keys and values of etcd, or --base64 none to store it as it is")
+	errMaybeBase64 = errors.New("the text may be base64; pass --base64 values for an export of Consul or a []byte of " +
+		"Go, --base64 all for keys and values of etcd, or --base64 none to store it as it is")
 	errNoValue = errors.New("the value is missing, as after --keys-only; pass --empty-values to store an empty one")
 )
 
