@@ -84,13 +84,15 @@ func Unchanged(start, end []byte, since Revision) Compare {
 	return Compare{Key: start, end: end, isRange: true, If: Condition{kind: shard.CompareUnchanged, revision: since}}
 }
 
-// BatchOp is one operation of a batch. PutOp, DeleteOp, GetOp, ScanOp, DeleteRangeOp and DeleteAllOp return one.
+// BatchOp is one operation of a batch. PutOp, AddOp, DeleteOp, GetOp, ScanOp, DeleteRangeOp and DeleteAllOp return
+// one.
 type BatchOp struct {
 	Kind  shard.Kind // set by the function that has returned the operation
 	Key   []byte     // of a range its start
 	End   []byte     // of a range; empty bounds: unbounded
 	Value []byte     // of a put
 	Lease LeaseID    // of a put; see WithLease
+	Delta int64      // of an add
 
 	// For a scan:
 	Limit    int  // of rows; 0: none, and the range has at most 10,000 keys
@@ -158,8 +160,10 @@ type BatchResult struct {
 // OpResult is the result of one operation of a batch.
 type OpResult struct {
 	// KeyValue is what a get has found, and has Revision 0 if the key has no value. After a write it
-	// has the operation's key, and the revision of the batch; 0 if a range had no key.
+	// has the operation's key, and the revision of the batch; 0 if a range had no key. After an add it is
+	// what a get would find.
 	KeyValue
+	Sum     int64      // of an add
 	Rows    []KeyValue // of a scan
 	More    bool       // the range of a scan has more keys than its limit
 	Deleted int        // keys that a delete-range has removed
@@ -251,11 +255,19 @@ func (c *Client) smallBatch(ctx context.Context, b *BatchRequest, o callOptions)
 	if len(res.Results) != len(executed) {
 		return BatchResult{}, fmt.Errorf("%w: %d results of a list of %d operations", shard.ErrMalformed, len(res.Results), len(executed))
 	}
+	if err := addFailure(executed, res.Results); err != nil {
+		return BatchResult{}, err
+	}
 	out := BatchResult{Held: res.Found, Revision: res.Revision, Results: make([]OpResult, len(executed))}
 	out.FailedAt = res.ReadAt
 	for i := range executed {
 		r := &res.Results[i]
 		out.Results[i] = OpResult{KeyValue: KeyValue{Key: executed[i].Key, Value: r.Value, Revision: r.Revision, KeyMeta: r.KeyMeta}, More: r.Resume != nil, Deleted: int(r.Count)}
+		if executed[i].Kind == shard.KindAdd {
+			if out.Results[i].Sum, err = sumOf(r); err != nil {
+				return BatchResult{}, err
+			}
+		}
 		for _, row := range r.Rows {
 			out.Results[i].Rows = append(out.Results[i].Rows, c.keys.keyValue(&row))
 		}
@@ -300,6 +312,7 @@ func (b *BatchRequest) command(keys *namespace) (*shard.Command, error) {
 		for i := range ops {
 			o := &ops[i]
 			op := shard.BatchOp{Kind: o.Kind, Value: o.Value, Lease: o.Lease, Reverse: o.Reverse, KeysOnly: o.KeysOnly}
+			op.Delta = o.Delta
 			if o.Kind == shard.KindScan || o.Kind == shard.KindDeleteRange || o.Kind == shard.KindDeleteAll {
 				if o.Limit < 0 {
 					return nil, &shard.InvalidError{Field: "limit", Reason: "of a scan in a batch is negative"}

@@ -1,8 +1,8 @@
 package client
 
 // A batch that deletes more than one log entry may hold is sent in its large form, in which every deleted range is a
-// shard.KindDeleteAll. The cluster decides such a batch without reading the ranges, so it returns nothing but the revision R and
-// whether the compares held. The client finds the results itself:
+// shard.KindDeleteAll. The cluster decides such a batch without reading the ranges, so it returns nothing but the revision R,
+// whether the compares held, and an add that has failed. The client finds the results itself:
 //
 //	rehearse   read the results of both lists at the newest revision, and drop them
 //	send       the compares and the writes
@@ -53,12 +53,16 @@ func (c *Client) largeBatch(ctx context.Context, b *BatchRequest, o callOptions)
 		return BatchResult{}, err
 	}
 	out := BatchResult{Held: res.Found, Revision: res.Revision}
-	if b.noResults {
-		return out, nil
-	}
 	executed := b.Then
 	if !out.Held {
 		executed = b.Else
+	}
+	if shard.FailedAdd(res.Results) >= 0 {
+		isRead := func(o BatchOp) bool { return o.Kind == shard.KindGet || o.Kind == shard.KindScan }
+		return BatchResult{}, addFailure(slices.DeleteFunc(slices.Clone(executed), isRead), res.Results)
+	}
+	if b.noResults {
+		return out, nil
 	}
 	list := c.newListReader(ctx, res.Revision-1, o.lease)
 	if out.Results, err = list.run(executed); err != nil {
@@ -101,6 +105,9 @@ func (c *Client) rehearse(ctx context.Context, b *BatchRequest) error {
 	for _, ops := range [...][]BatchOp{b.Then, b.Else} {
 		if err == nil {
 			_, err = c.newListReader(ctx, newest, 0).run(ops)
+		}
+		if errors.As(err, new(*CounterError)) {
+			err = nil // only the cluster knows which list is carried out, and on which values
 		}
 	}
 	if errors.Is(err, ErrCompacted) {
@@ -152,8 +159,12 @@ func (l *listReader) run(ops []BatchOp) (results []OpResult, err error) {
 			err = l.deleteRange(o.Key, o.End, res)
 		case shard.KindDeleteIfPresent:
 			err = l.deleteRange(o.Key, append(slices.Clip(o.Key), 0), res)
+		case shard.KindAdd:
+			err = l.add(o, res)
 		default:
-			l.tx.writes.Set(o.Key, *o)
+			write := *o
+			write.Lease = cmp.Or(o.Lease, l.lease)
+			l.tx.writes.Set(o.Key, write)
 			res.Revision, l.wrote = l.revision(), true
 		}
 		if err != nil {
@@ -176,6 +187,21 @@ func (l *listReader) get(o *BatchOp, res *OpResult) (err error) {
 		res.KeyValue, err = l.complete(kv)
 	}
 	return err
+}
+
+// add notes an add as the put of its sum.
+func (l *listReader) add(o *BatchOp, res *OpResult) error {
+	old, err := l.tx.GetSnapshot(o.Key)
+	if err != nil && !errors.Is(err, ErrNotFound) {
+		return err
+	}
+	if res.Sum, err = shard.AddToCounter(o.Key, old.Value, err == nil, o.Delta); err != nil {
+		return err
+	}
+	res.Value, res.Revision, l.wrote = shard.FormatCounter(res.Sum), l.revision(), true
+	res.KeyMeta = old.AfterPut(res.Revision, old.Lease)
+	l.tx.writes.Set(o.Key, BatchOp{Kind: shard.KindPut, Key: o.Key, Value: res.Value, Lease: old.Lease})
+	return nil
 }
 
 func (l *listReader) scan(o *BatchOp, res *OpResult) error {
@@ -211,7 +237,7 @@ func (l *listReader) complete(kv KeyValue) (KeyValue, error) {
 	}
 	kv.Revision = l.revision()
 	put, _ := l.tx.writes.Get(kv.Key)
-	kv.KeyMeta = old.AfterPut(kv.Revision, cmp.Or(put.Lease, l.lease))
+	kv.KeyMeta = old.AfterPut(kv.Revision, put.Lease)
 	return kv, nil
 }
 

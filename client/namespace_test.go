@@ -181,6 +181,13 @@ var namespaceCalls = []struct {
 		r := must(n.Batch(n.ctx, client.BatchRequest{Then: ops})).Results
 		return results{namesOf(r[0].Rows...), r[1].Deleted, n.stored()}
 	}},
+	{"Add", "2 [a b/1 c n] a", func(n *inNamespace) results {
+		sum, _, err := n.Add(n.ctx, []byte("n"), 2)
+		check(err)
+		_, _, err = n.Add(n.ctx, []byte("a"), 1)
+		failure, _ := errors.AsType[*client.CounterError](err)
+		return results{sum, n.stored(), string(failure.Key)}
+	}},
 	{"DeleteRange", "3 []", func(n *inNamespace) results {
 		return results{must(n.DeleteRange(n.ctx, nil, nil)).Deleted, n.stored()}
 	}},

@@ -5,6 +5,7 @@ import (
 	"os"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/child"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/node/join"
@@ -30,8 +31,10 @@ func startNode() (address string, stop func()) {
 	dir := must(os.MkdirTemp("", "kiloraft-client-"))
 	environment, done := prod.New(), make(chan struct{}, 1)
 	signal := func(storage.Identity) { done <- struct{}{} }
-	engine := must(storage.Open(storage.Config{Dir: dir, Env: environment, Logger: quiet(), Fatal: check}))
-	check(join.Bootstrap(engine, environment, address, join.InitOptions{Shards: 2}, signal))
+	engine := must(storage.Open(storage.Config{Dir: dir, Env: environment, Logger: quiet(), Fatal: check,
+		InitialVersion: clusterversion.Newest}))
+	options := join.InitOptions{Shards: 2, Version: clusterversion.Newest}
+	check(join.Bootstrap(engine, environment, address, options, signal))
 	<-done
 	environment.Close()
 	check(engine.Close())

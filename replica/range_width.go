@@ -155,7 +155,7 @@ func (k *widthCheck) plan(c *shard.Command) {
 		// A short list passes few keys that it has deleted, so these do not count.
 		countsDeleted := len(ops) > shard.BatchOpsMax
 		for i := range ops {
-			if o := &ops[i]; countsDeleted && o.IsWrite() && o.Kind != shard.KindPut {
+			if o := &ops[i]; countsDeleted && o.IsWrite() && !o.StoresValue() {
 				k.tasks = append(k.tasks, func() bool {
 					deleted.Add(shard.Span{Start: o.Key, End: shard.MaxKey(o.End, append(slices.Clip(o.Key), 0))})
 					return true

@@ -254,7 +254,8 @@ func (rd *read) blockedIn(v view) bool {
 		if v != nil {
 			row, _, err = v.Row(key, at)
 		}
-		if err == nil && !p.DeletesValue(row.Lease, row.Revision) {
+		// A row does not say when its key was attached, but that was not before its creation.
+		if err == nil && !p.DeletesValue(row.Lease, row.CreateRevision) {
 			return false
 		}
 		rd.holder = p.Attempt()

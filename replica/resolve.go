@@ -214,8 +214,7 @@ func (x *resolver) endParts(d *shard.Decision) {
 		})
 	}
 	for _, key := range d.Parts {
-		r.store.do(&shard.Command{Kind: shard.KindResolve, Key: key, Revision: d.Revision, Transaction: &shard.Transaction{Attempt: d.Attempt, Held: d.Held}},
-			resolveTimeout, func(_ shard.Result, err error) { ended(err) })
+		r.store.do(d.Resolve(key), resolveTimeout, func(_ shard.Result, err error) { ended(err) })
 	}
 }
 
@@ -230,8 +229,7 @@ func (x *resolver) askForOutcome(p *shard.Part, term uint64) {
 					return
 				}
 				addTo(&r.store.stats.PartsRecovered, 1)
-				x.propose(term, &shard.Command{Kind: shard.KindResolve, Key: p.Prepare.RoutingKey(), Revision: res.Revision,
-					Transaction: &shard.Transaction{Attempt: t.Attempt, Held: res.Found}}, t.Attempt)
+				x.propose(term, shard.FencedDecision(t.Attempt, &res).Resolve(p.Prepare.RoutingKey()), t.Attempt)
 			})
 		})
 }

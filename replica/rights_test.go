@@ -106,7 +106,8 @@ func keyPaths() []keyPath {
 			return shard.Command{Kind: shard.KindBatch, Compares: []shard.Compare{{Kind: shard.CompareAbsent, Key: ownKey}, x}, Then: []shard.BatchOp{own}}
 		}})
 	}
-	for kind, access := range map[shard.Kind]auth.Access{shard.KindGet: auth.Read, shard.KindScan: auth.Read, shard.KindPut: auth.Write, shard.KindDelete: auth.Write, shard.KindDeleteRange: auth.Write} {
+	for kind, access := range map[shard.Kind]auth.Access{shard.KindGet: auth.Read, shard.KindScan: auth.Read, shard.KindPut: auth.Write, shard.KindDelete: auth.Write, shard.KindDeleteRange: auth.Write,
+		shard.KindAdd: auth.ReadWrite} {
 		ops := func(start, end []byte) []shard.BatchOp {
 			return []shard.BatchOp{own, {Kind: kind, Key: start, End: end}}
 		}
@@ -141,7 +142,7 @@ func (p *keyPath) check(h *testStore, start, end string, allowed bool, permissio
 func TestEveryKindNeedsItsRight(t *testing.T) {
 	h := newTestStore(t)
 	// These are operations of a batch, with paths of their own.
-	byKeys := map[shard.Kind]bool{shard.KindDeleteAll: true, shard.KindDeleteIfPresent: true}
+	byKeys := map[shard.Kind]bool{shard.KindDeleteAll: true, shard.KindDeleteIfPresent: true, shard.KindAdd: true}
 	for _, p := range keyPaths() {
 		byKeys[p.command(ownKey, nil).Kind] = true
 		rangeEnd := ""

@@ -48,6 +48,13 @@ import (
 //
 // The coordinator itself ends parts without effect only if it knows that there is no decision.
 //
+// # Adds
+//
+// An add may fail, in any shard. The answer to a prepare shows that for both lists, and the part keeps the counter as it
+// is. The transaction is then decided like any other, with the outcome that no shard writes. Ending the parts without a
+// decision would not do: a write could still enter one of their shards below R, and a later attempt, which evaluates the
+// batch at R-1, could see the add succeed.
+//
 // # Exactly once
 //
 // The decision is an ordinary write of the anchor's shard, in the term that the client's attempt is meant for.
@@ -355,6 +362,8 @@ func (t *transaction) decide() {
 		a := &t.answers[i].result
 		all[i] = *a
 		x.Held = x.Held && a.Held
+		x.AddFails.Then = x.AddFails.Then || shard.FailedAdd(a.Results[0]) >= 0
+		x.AddFails.Else = x.AddFails.Else || shard.FailedAdd(a.Results[1]) >= 0
 		share := t.prepareCommand(&a.Share, false)
 		ledHere = ledHere && store.leadsPart(share.RoutingKey(), t.attempt)
 		x.Parts = append(x.Parts, share.RoutingKey())
@@ -431,7 +440,8 @@ func (t *transaction) again() {
 		return
 	}
 	addTo(&s.stats.TransactionConflicts, 1)
-	if t.batch.NoWait && !t.batch.Retry { // else it would not learn what an earlier attempt has done
+	// A marked attempt has to learn what an earlier one has done. And a counter that others add to is no conflict.
+	if t.batch.NoWait && !t.batch.Retry && !t.batch.HasAdd() {
 		t.w.finish(shard.Response{Err: shard.ErrConflict})
 		return
 	}
@@ -479,7 +489,10 @@ func (t *transaction) readEarlier(revision shard.Revision) {
 	t.endParts()
 	e := &evaluation{store: t.w.r.store, batch: &t.batch, at: revision - 1, shardsMax: shardsMax(&t.batch)}
 	if t.large {
-		e.batch, e.shardsMax = &shard.Command{Kind: shard.KindBatch, Compares: t.batch.Compares}, math.MaxInt
+		e.shardsMax = math.MaxInt
+	}
+	if t.large && !t.batch.HasAdd() {
+		e.batch = &shard.Command{Kind: shard.KindBatch, Compares: t.batch.Compares}
 	}
 	e.run(func(all []shard.ShareResult, err error) {
 		switch {

@@ -4,7 +4,7 @@ package replica
 //
 //   - It coordinates also within one shard, and for ranges in any number of shards.
 //   - It decides also if the compares fail. The caller reads its results at the revision before the decision.
-//   - It needs nothing of a share's result but whether the compares hold.
+//   - It needs nothing of a share's result but whether the compares hold, and whether an add fails.
 
 import (
 	"errors"
@@ -65,9 +65,15 @@ func isSilence(err error) bool {
 var errSilentShard error = &shard.NotReadyError{Reason: fmt.Sprintf("the delete is refused whole: one of its shards "+
 	"has not answered for %v, and needs a majority of its replicas (see `kiloraft doctor`)", transactionTimeout)}
 
-// largeResult returns the result of a large batch that was decided at a revision.
+// largeResult returns the result of a large batch that was decided at a revision. It needs the shares' results of
+// operations only if the batch has an add.
 func largeResult(batch *shard.Command, all []shard.ShareResult, revision shard.Revision) shard.Result {
 	held, ops := allHeld(all), batch.Then
+	if batch.HasAdd() {
+		if res := mergeShares(batch, all, held, revision); shard.FailedAdd(res.Results) >= 0 {
+			return res
+		}
+	}
 	if !held {
 		ops = batch.Else
 	}

@@ -41,15 +41,15 @@ func (w *write) checkUpdates(c *shard.Command, fullNode shard.NodeID) {
 // checkPuts checks both lists of a batch: which one is executed is not known before the batch is applied.
 func (w *write) checkPuts(v view, c *shard.Command, fullNode shard.NodeID) error {
 	if c.Kind == shard.KindPut {
-		return w.checkPut(v, c.Key, c.Value, fullNode)
+		return w.checkPut(v, &shard.BatchOp{Kind: c.Kind, Key: c.Key, Value: c.Value}, fullNode)
 	}
 	span := w.r.descriptor.Load().Span
 	for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
 		for _, o := range ops {
-			if o.Kind != shard.KindPut || !span.Contains(o.Key) {
+			if !o.StoresValue() || !span.Contains(o.Key) {
 				continue
 			}
-			if err := w.checkPut(v, o.Key, o.Value, fullNode); err != nil {
+			if err := w.checkPut(v, &o, fullNode); err != nil {
 				return err
 			}
 		}
@@ -57,14 +57,19 @@ func (w *write) checkPuts(v view, c *shard.Command, fullNode shard.NodeID) error
 	return nil
 }
 
-func (w *write) checkPut(v view, key, value []byte, fullNode shard.NodeID) error {
-	s := w.r.store
+// checkPut checks a put, or an add as the put of its sum.
+func (w *write) checkPut(v view, o *shard.BatchOp, fullNode shard.NodeID) error {
+	s, key, value := w.r.store, o.Key, o.Value
 	old, found, err := v.Row(key, shard.MaxRevision)
 	if err != nil {
 		if !errors.Is(err, storage.ErrReplaced) {
 			s.cfg.Logger.Error("failed to read the value that a put replaces", "error", err)
 		}
 		return shard.ErrUnavailable
+	}
+	if o.Kind == shard.KindAdd {
+		sum, _ := shard.AddToCounter(key, old.Value, found, o.Delta) // the log decides whether it fails
+		value = shard.FormatCounter(sum)
 	}
 	if fullNode != 0 && (!found || len(value)-len(old.Value) > quota.GrowthMax) {
 		return &shard.DiskFullError{Node: fullNode}

@@ -46,6 +46,8 @@ func walkList(list []shard.BatchOp, branch auth.Branch, visit func(auth.Operatio
 		o, access := &list[i], auth.Read
 		if o.Kind == shard.KindDeleteAll {
 			access = auth.ReadWrite // its caller counts the keys afterwards, when a refusal would come too late
+		} else if o.Kind == shard.KindAdd {
+			access = auth.ReadWrite // the sum and the failure tell the value
 		} else if o.IsWrite() {
 			access = auth.Write
 		}

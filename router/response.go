@@ -3,6 +3,7 @@ package router
 import (
 	"errors"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/policyseq"
 )
@@ -174,9 +175,22 @@ func (r *Router) failed(q *Request, err error) {
 		if r.answerLost(q, err) {
 			r.tryElsewhere(q)
 		}
+	case errors.Is(err, shard.ErrMalformed):
+		r.finish(q, shard.Result{}, explainMalformed(q.command, err))
 	default:
 		r.finish(q, shard.Result{}, err)
 	}
+}
+
+// explainMalformed returns the error for an encoded command that a node could not decode. If the command is newer than
+// the oldest binary that a cluster may have, the node has such a binary.
+func explainMalformed(command []byte, err error) error {
+	var c shard.Command
+	if shard.DecodeCommand(command, &c) != nil || c.ClusterVersion() <= clusterversion.Oldest {
+		return err
+	}
+	return &shard.InvalidError{Field: "command", Reason: "needs cluster version " + c.ClusterVersion().Describe() +
+		", and a node has an older binary; upgrade all nodes, then run `kiloraft upgrade finalize`"}
 }
 
 // readFaultsMax bounds the retries of a read after errors for which leavesOpen is true.

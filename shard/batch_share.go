@@ -166,6 +166,9 @@ func (c *Command) MergeShares(shares []ShareResult, held bool, revision Revision
 		merged.Results[i] = mergeResults(&ops[i], parts[i])
 		wrote = wrote || ops[i].IsWrite() && merged.Results[i].Revision == OwnRevision
 	}
+	if failed := KeepOnlyFailedAdd(merged.Results); failed {
+		return merged
+	}
 	if wrote {
 		merged.Revision = revision
 	}

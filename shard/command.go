@@ -29,7 +29,7 @@ const (
 	// InAnyRole.
 	KindAllocate Kind = 9
 	// KindDeleteLeased is an operation of a batch that only nodes send. It deletes Key if its value
-	// names Lease and was not written above Revision. Then Count is 1 in its result. Otherwise it does
+	// names Lease and was not attached to it above Revision. Then Count is 1 in its result. Otherwise it does
 	// nothing, and the list goes on.
 	KindDeleteLeased Kind = 24
 	// KindDeleteIfPresent is an operation of a batch. It deletes Key if that has a value; otherwise its result has no
@@ -75,6 +75,9 @@ func (c *Command) ClusterVersion() clusterversion.Version {
 	if c.Kind == KindScan && c.AtNewest {
 		return clusterversion.V15
 	}
+	if c.HasAdd() || (c.Transaction != nil && c.Transaction.AddFails != AddFails{}) {
+		return kindsSince[KindAdd]
+	}
 	return max(kindsSince[c.Kind], clusterversion.Oldest)
 }
 
@@ -84,7 +87,7 @@ func (c *Command) StoresValue() bool {
 	case KindPut, KindRestore:
 		return true
 	case KindBatch, KindPrepare:
-		return c.anyOp(func(o *BatchOp) bool { return o.Kind == KindPut })
+		return c.anyOp((*BatchOp).StoresValue)
 	}
 	return false
 }
@@ -138,7 +141,7 @@ type Command struct {
 	// other sessions may send the same operation.
 	Retry bool
 	// NoWait refuses a batch over several shards with ErrConflict when it meets an older one, instead
-	// of beginning anew. Its caller has to read again what it compares.
+	// of beginning anew. Its caller has to read again what it compares. A batch with an add ignores it.
 	NoWait bool
 	// NoScreen keeps the leader from screening the compares of a batch, because the caller has just read the keys.
 	// It has one bit with NoWait, so Check refuses either without the other.

@@ -36,10 +36,11 @@ type Compare struct {
 
 // BatchOp is one operation of a batch. It sees what the operations before it have done.
 type BatchOp struct {
-	Kind  Kind   // KindPut, KindGet or a kind of delete; for a range KindScan, KindDeleteRange or KindDeleteAll
+	Kind  Kind   // KindPut, KindAdd, KindGet or a kind of delete; for a range KindScan, KindDeleteRange or KindDeleteAll
 	Key   []byte // full key; the start of a range
 	End   []byte // of a range
 	Value []byte // KindPut
+	Delta int64  // KindAdd
 
 	Lease    LeaseID  // KindPut, KindDeleteLeased, KindDeleteAll
 	Revision Revision // KindDeleteLeased, KindDeleteAll
@@ -52,6 +53,9 @@ type BatchOp struct {
 
 // IsWrite reports whether the operation can change a key.
 func (o *BatchOp) IsWrite() bool { return o.Kind != KindGet && o.Kind != KindScan }
+
+// StoresValue reports whether the operation gives its key a value.
+func (o *BatchOp) StoresValue() bool { return o.Kind == KindPut || o.Kind == KindAdd }
 
 // keys returns the keys that the operation is about.
 func (o *BatchOp) keys() KeyRange { return KeyRange{o.Key, o.End} }
@@ -119,6 +123,8 @@ func appendBatchOp(b []byte, o *BatchOp) []byte {
 	switch o.Kind {
 	case KindPut:
 		b = codec.AppendUvarints(codec.AppendBytes(b, o.Value), uint64(o.Lease))
+	case KindAdd:
+		b = codec.AppendUvarints(b, uint64(o.Delta))
 	case KindDeleteLeased:
 		b = codec.AppendUvarints(b, uint64(o.Lease), uint64(o.Revision))
 	case KindDeleteRange:
@@ -182,6 +188,8 @@ func (r *reader) batchOps(n uint64) []BatchOp {
 		switch o.Kind {
 		case KindPut:
 			o.Value, o.Lease = r.Bytes(), r.lease()
+		case KindAdd:
+			o.Delta = int64(r.Uvarint())
 		case KindDeleteLeased:
 			o.Lease, o.Revision = r.lease(), r.revision()
 		case KindDelete, KindDeleteIfPresent, KindGet:
@@ -289,7 +297,7 @@ func (o *BatchOp) check() error {
 		return err
 	}
 	switch o.Kind {
-	case KindPut, KindDelete, KindDeleteLeased, KindDeleteIfPresent, KindGet:
+	case KindPut, KindAdd, KindDelete, KindDeleteLeased, KindDeleteIfPresent, KindGet:
 		if o.End != nil {
 			return InputBatch.Invalidf("has an operation on one key with the end of a range")
 		}
@@ -300,7 +308,7 @@ func (o *BatchOp) check() error {
 		}
 		return checkRange(o.Key, o.End)
 	}
-	return InputBatch.Invalidf("has an operation that is not a put, delete, get or scan")
+	return InputBatch.Invalidf("has an operation that is not a put, add, delete, get or scan")
 }
 
 func checkBatchKey(key, value []byte) error {

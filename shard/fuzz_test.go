@@ -29,7 +29,7 @@ func FuzzDecodeCommand(f *testing.F) {
 	for _, c := range mergeCommands(f) {
 		f.Add(AppendCommand(nil, &c))
 	}
-	for _, c := range standbyCommands() {
+	for _, c := range append(standbyCommands(), addCommands()...) {
 		f.Add(AppendCommand(nil, &c))
 	}
 	f.Add(AppendCommand(nil, sampleLeaseCommand(KindFindLeased)))
@@ -65,6 +65,7 @@ func FuzzDecodePart(f *testing.F) {
 }
 
 func FuzzDecodeDecision(f *testing.F) {
+	f.Add(AppendDecision(nil, &decisionWithFailedAdd))
 	f.Add(AppendDecision(nil, &Decision{Attempt: AttemptID{Counter: 300, Node: 4, Incarnation: 5}, Revision: 300, Held: true, Parts: [][]byte{[]byte("\x02k"), []byte("\x02z")}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		d, err := DecodeDecision(b)

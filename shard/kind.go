@@ -48,6 +48,7 @@ var kinds = [256]struct {
 	KindDeleteLeased:  {"delete-leased", SenderNode, 0}, // only within a batch
 
 	KindDeleteIfPresent: {"delete-if-present", SenderClient, 0}, // only within a batch
+	KindAdd:             {"add", SenderClient, 0},               // only within a batch
 
 	KindSetGCThreshold: {"set-gc-threshold", SenderLeader, logged},
 	KindComputeDigest:  {"compute-digest", SenderLeader, logged},
@@ -108,6 +109,7 @@ var kinds = [256]struct {
 var kindsSince = [256]clusterversion.Version{
 	KindAttaching: clusterversion.V15,
 	KindMayAttach: clusterversion.V15,
+	KindAdd:       clusterversion.V15,
 }
 
 // Name returns the kind's name, such as "delete-range". It is empty for a number that is no kind.

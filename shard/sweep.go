@@ -13,7 +13,7 @@ import (
 // explains the protocol.
 const (
 	// KindDeleteAll is an operation of a batch. It deletes all keys of [Key, End), however many there are, and returns no count.
-	// With a Lease it deletes only the keys whose value names the lease and was not written above Revision; only nodes send that.
+	// With a Lease it deletes only the keys that have the lease and were not attached to it above Revision; only nodes send that.
 	//
 	// Its batch is a transaction even within one shard. It has no gets, scans or delete-ranges, and all its operations of this
 	// kind have the same Lease and Revision.
@@ -116,15 +116,15 @@ func (p *Part) Lease() LeaseID {
 }
 
 // DeletesValue reports whether the part's operations of KindDeleteAll delete a value in their ranges. The value names a lease,
-// or 0, and was written at a revision.
-func (p *Part) DeletesValue(lease LeaseID, written Revision) bool {
+// or 0, since a revision: that of its write, unless it is a sum that has kept the lease.
+func (p *Part) DeletesValue(lease LeaseID, since Revision) bool {
 	switch o := p.Prepare.firstDeleteAll(); {
 	case o == nil:
 		return false
 	case o.Lease == 0:
-		return written <= p.Last
+		return since <= p.Last
 	default:
-		return lease == o.Lease && written <= o.Revision
+		return lease == o.Lease && since <= o.Revision
 	}
 }
 

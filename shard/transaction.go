@@ -61,6 +61,40 @@ type Transaction struct {
 	Held      bool // also for KindResolve: the list that was chosen
 	Since     Revision
 	Elsewhere BatchSize
+	// AddFails is of the parts in KindDecide, and that of the decision in KindResolve.
+	AddFails AddFails
+}
+
+// AddFails names the lists of a transaction in which an add fails. If such a list is chosen, no shard writes anything.
+type AddFails struct{ Then, Else bool }
+
+// In reports whether an add fails in the list that the compares have chosen.
+func (f AddFails) In(held bool) bool { return (held && f.Then) || (!held && f.Else) }
+
+// AddFailsIn returns what says that an add fails in the list that the compares have chosen, if it does.
+func AddFailsIn(held, fails bool) AddFails {
+	return AddFails{Then: fails && held, Else: fails && !held}
+}
+
+// The bits of an outcome, in KindDecide, KindResolve and a decision.
+const (
+	outcomeHeld = 1 << iota
+	outcomeAddFailsInThen
+	outcomeAddFailsInElse
+	outcomeKnown = 1<<iota - 1
+)
+
+func appendOutcome(b []byte, held bool, fails AddFails) []byte {
+	return append(b, bitIf(held, outcomeHeld)|
+		bitIf(fails.Then, outcomeAddFailsInThen)|bitIf(fails.Else, outcomeAddFailsInElse))
+}
+
+func (r *reader) outcome() (held bool, fails AddFails) {
+	bits := r.Byte()
+	if bits&^outcomeKnown != 0 {
+		r.Fail("outcome %#x of a transaction", bits)
+	}
+	return bits&outcomeHeld != 0, AddFails{bits&outcomeAddFailsInThen != 0, bits&outcomeAddFailsInElse != 0}
 }
 
 func appendTransaction(b []byte, c *Command) []byte {
@@ -74,14 +108,14 @@ func appendTransaction(b []byte, c *Command) []byte {
 		b = codec.AppendUvarints(b, uint64(t.Op.Session), t.Op.Sequence, uint64(t.StartRevision))
 		return appendBatch(b, c)
 	case KindDecide:
-		b = appendBool(AppendAttemptID(b, t.Age), t.Held)
+		b = appendOutcome(AppendAttemptID(b, t.Age), t.Held, t.AddFails)
 		b = codec.AppendUvarints(b, uint64(t.Since), t.Elsewhere.Rows, t.Elsewhere.Bytes, t.Elsewhere.Deleted, uint64(len(t.Parts)))
 		for _, key := range t.Parts {
 			b = codec.AppendBytes(b, key)
 		}
 		return appendBatch(b, c)
 	case KindResolve:
-		b = codec.AppendUvarints(appendBool(b, t.Held), uint64(c.Revision))
+		b = codec.AppendUvarints(appendOutcome(b, t.Held, t.AddFails), uint64(c.Revision))
 	}
 	return append(b, c.Key...)
 }
@@ -105,13 +139,16 @@ func (r *reader) transaction(c *Command) {
 		r.batch(c)
 		return
 	case KindDecide:
-		t.Age, t.Held, t.Since = ReadAttemptID(&r.Reader), r.bool(), r.revision()
+		t.Age = ReadAttemptID(&r.Reader)
+		t.Held, t.AddFails = r.outcome()
+		t.Since = r.revision()
 		t.Elsewhere = BatchSize{Rows: r.Uvarint(), Bytes: r.Uvarint(), Deleted: r.Uvarint()}
 		t.Parts = r.partKeys()
 		r.batch(c)
 		return
 	case KindResolve:
-		t.Held, c.Revision = r.bool(), r.revision()
+		t.Held, t.AddFails = r.outcome()
+		c.Revision = r.revision()
 	}
 	c.Key = r.Rest()
 }
@@ -145,11 +182,30 @@ type Decision struct {
 	Revision Revision // of all writes of the transaction
 	Held     bool     // all compares hold
 	Parts    [][]byte // a key in each shard with a part
+	// AddFailed says that an add of the chosen list has failed. The parts end at Revision, and write nothing.
+	AddFailed bool
+}
+
+// Resolve returns the command that ends the part in the shard of a key. A decision without a Revision stands for none.
+func (d *Decision) Resolve(key []byte) *Command {
+	return &Command{Kind: KindResolve, Key: key, Revision: d.Revision,
+		Transaction: &Transaction{Attempt: d.Attempt, Held: d.Held, AddFails: AddFailsIn(d.Held, d.AddFailed)}}
+}
+
+// FenceResult returns the decision as the result of a KindFence. Its Count is 1 if an add has failed.
+func (d *Decision) FenceResult() Result {
+	return Result{Revision: d.Revision, Found: d.Held, Count: uint64(bitIf(d.AddFailed, 1))}
+}
+
+// FencedDecision returns the decision in the result of a KindFence, without its Parts.
+func FencedDecision(attempt AttemptID, res *Result) *Decision {
+	return &Decision{Attempt: attempt, Revision: res.Revision, Held: res.Found, AddFailed: res.Count != 0}
 }
 
 // AppendDecision appends the encoding of d to b.
 func AppendDecision(b []byte, d *Decision) []byte {
-	b = codec.AppendUvarints(appendBool(AppendAttemptID(b, d.Attempt), d.Held), uint64(d.Revision), uint64(len(d.Parts)))
+	b = appendOutcome(AppendAttemptID(b, d.Attempt), d.Held, AddFailsIn(d.Held, d.AddFailed))
+	b = codec.AppendUvarints(b, uint64(d.Revision), uint64(len(d.Parts)))
 	for _, key := range d.Parts {
 		b = codec.AppendBytes(b, key)
 	}
@@ -159,6 +215,11 @@ func AppendDecision(b []byte, d *Decision) []byte {
 // DecodeDecision decodes what AppendDecision appended. The decision shares no memory with b.
 func DecodeDecision(b []byte) (*Decision, error) {
 	r := newReader(bytes.Clone(b))
-	d := &Decision{Attempt: ReadAttemptID(&r.Reader), Held: r.bool(), Revision: r.revision(), Parts: r.partKeys()}
+	attempt := ReadAttemptID(&r.Reader)
+	held, fails := r.outcome()
+	if fails.In(!held) {
+		r.Fail("a decision about the list that was not chosen")
+	}
+	d := &Decision{Attempt: attempt, Held: held, AddFailed: fails.In(held), Revision: r.revision(), Parts: r.partKeys()}
 	return d, r.Done()
 }

@@ -38,7 +38,7 @@ func readKeysOnly(t *testing.T, e *Engine, at shard.Revision, keys int) (fetched
 			t.Fatalf("%d and %d of %d keys: %v, %v", len(want), len(got), keys, err, keysErr)
 		}
 		for i, row := range want {
-			single, _, err := v.row(row.Key, at, true)
+			single, _, _, err := v.row(row.Key, at, true)
 			row.Value, got[i].Value, single.Value = nil, nil, nil
 			if err != nil || !reflect.DeepEqual(got[i], row) || !reflect.DeepEqual(single, row) {
 				t.Fatalf("a scan has %+v and a get %+v, want %+v: %v", got[i], single, row, err)

@@ -138,11 +138,11 @@ func (v *View) readLeaseEntries(p *leasePage, lower []byte, last shard.LeaseID, 
 	return v.it.Error()
 }
 
-// LeaseOf returns the lease that the newest value of a user's key names, and the revision of that value. The lease is 0
-// if there is none, or no value.
+// LeaseOf returns the lease that the newest value of a user's key names, and the revision since which it does. The
+// lease is 0 if there is none, or no value.
 func (v *View) LeaseOf(key []byte) (shard.LeaseID, shard.Revision, error) {
-	row, _, err := v.RowWithoutValue(key)
-	return row.Lease, row.Revision, err
+	row, attached, _, err := v.row(key, shard.MaxRevision, true)
+	return row.Lease, attached, err
 }
 
 // LeasedKeys returns a page of the wanted keys whose newest value names one of some leases, which are in order. The
@@ -245,11 +245,11 @@ func (v *View) stageLeaseSweep(b *Batch, resume []byte) (sweep LeaseSweep, err e
 		return sweep, err
 	}
 	for _, x := range p.entries {
-		lease, rev, err := v.LeaseOf(x.Key)
+		row, _, err := v.RowWithoutValue(x.Key)
 		switch {
 		case err != nil:
 			return sweep, err
-		case lease == x.Lease && rev == x.revision&^importedBit:
+		case row.Lease == x.Lease && row.Revision == x.revision&^importedBit:
 			sweep.Valid = append(sweep.Valid, x.LeasedKey)
 		default:
 			b.delete(x.key())

@@ -306,7 +306,8 @@ func FuzzVersion(f *testing.F) {
 	}, func(_ []byte, v fuzzedVersion) []byte {
 		b := make([]byte, versionHeaderLen(v.h))
 		return append(b[:putVersionHeader(b, v.h)], v.value...)
-	}, golden("version"), golden("version_tombstone"), golden("version_marker"), golden("version_tombstone_marker"))
+	}, golden("version"), golden("version_tombstone"), golden("version_marker"), golden("version_tombstone_marker"),
+		keptLeaseRecord())
 }
 
 func FuzzUnversioned(f *testing.F) {

@@ -86,11 +86,11 @@ func (l *sweepListing) listLeased(span shard.Span) (next []byte, err error) {
 		return nil, err
 	}
 	for _, key := range candidates {
-		lease, written, err := l.view.LeaseOf(key)
+		lease, attached, err := l.view.LeaseOf(key)
 		if err != nil {
 			return nil, err
 		}
-		if l.sweep.DeletesValue(lease, written) {
+		if l.sweep.DeletesValue(lease, attached) {
 			l.add(key)
 		}
 	}

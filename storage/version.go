@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 
@@ -14,7 +15,7 @@ import (
 //
 // where rest depends on the flags:
 //
-//	a value                   version(uvarint) createRevision(uvarint) [lease(uvarint)] value
+//	a value                   version(uvarint) createRevision(uvarint) [lease(uvarint) [attachRevision(uvarint)]] value
 //	a marker above a value    valueRevision(uvarint)
 //	a tombstone               nothing
 //
@@ -40,6 +41,14 @@ type VersionHeader struct {
 
 	// KeyMeta is zero in a marker. A tombstone has only Version: 1 if it deletes a value, else 0.
 	shard.KeyMeta
+	// AttachRevision is set in a value that has kept the lease of the one before. It is the revision of the put that named
+	// the lease.
+	AttachRevision shard.Revision
+}
+
+// AttachedAt returns the revision since which the key of a value has its lease. rev is that of the value.
+func (h *VersionHeader) AttachedAt(rev shard.Revision) shard.Revision {
+	return cmp.Or(h.AttachRevision, rev)
 }
 
 // Changes reports whether the version changes its key: it stores a value, or deletes one.
@@ -50,6 +59,7 @@ const (
 	flagMarker       byte = 1 << 1
 	flagLease        byte = 1 << 2 // of a value: it names a lease
 	flagDeletesValue byte = 1 << 3 // of a tombstone that is not a marker
+	flagKeptLease    byte = 1 << 4 // of a value with flagLease: it has an AttachRevision
 )
 
 // versionHasLease reports whether a version's record names a lease, without decoding it.
@@ -70,7 +80,8 @@ func (h *VersionHeader) keyMetaFits() bool {
 // Tombstones and markers have no value. It panics if the arguments contradict each other.
 func (b *Batch) PutVersion(key []byte, rev shard.Revision, h VersionHeader, value []byte) {
 	if !versioned(key) || rev == 0 || rev > shard.MaxRevision || (h.Tombstone || h.Marker) && len(value) > 0 ||
-		(h.ValueRevision != 0) != (h.Marker && !h.Tombstone) || h.ValueRevision >= rev || !h.keyMetaFits() {
+		(h.ValueRevision != 0) != (h.Marker && !h.Tombstone) || h.ValueRevision >= rev || !h.keyMetaFits() ||
+		(h.AttachRevision != 0 && h.Lease == 0) || h.AttachRevision >= rev {
 		panic(fmt.Sprintf("storage: version %d of a key, header %+v, with %d bytes", rev, h, len(value)))
 	}
 	op := b.setDeferred(dataKeyLen(key)+versionSuffixLen, versionHeaderLen(h)+len(value))
@@ -113,6 +124,9 @@ func versionHeaderLen(h VersionHeader) int {
 	if h.Lease != 0 {
 		n += codec.UvarintLen(uint64(h.Lease))
 	}
+	if h.AttachRevision != 0 {
+		n += codec.UvarintLen(uint64(h.AttachRevision))
+	}
 	return n
 }
 
@@ -139,6 +153,10 @@ func putVersionHeader(b []byte, h VersionHeader) int {
 		b[1] |= flagLease
 		n += binary.PutUvarint(b[n:], uint64(h.Lease))
 	}
+	if h.AttachRevision != 0 {
+		b[1] |= flagKeptLease
+		n += binary.PutUvarint(b[n:], uint64(h.AttachRevision))
+	}
 	return n
 }
 
@@ -152,10 +170,15 @@ func decodeVersion(b []byte) (h VersionHeader, value []byte, err error) {
 	switch flags {
 	case 0:
 		h.Version, h.CreateRevision = r.Uvarint(), r.revision()
-	case flagLease:
+	case flagLease, flagLease | flagKeptLease:
 		h.Version, h.CreateRevision, h.Lease = r.Uvarint(), r.revision(), shard.LeaseID(r.Uvarint())
 		if h.Lease == 0 || h.Lease > shard.MaxLeaseID {
 			r.Fail("a version names lease %d", uint64(h.Lease))
+		}
+		if flags&flagKeptLease != 0 {
+			if h.AttachRevision = r.revision(); h.AttachRevision == 0 {
+				r.Fail("a version was attached to its lease at revision 0")
+			}
 		}
 	case flagMarker:
 		if h.ValueRevision = r.revision(); h.ValueRevision == 0 {

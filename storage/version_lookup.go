@@ -45,7 +45,7 @@ func (v *View) RowWithoutValue(key []byte) (row shard.Row, found bool, err error
 
 // RowWithoutValueAt is RowWithoutValue at a revision.
 func (v *View) RowWithoutValueAt(key []byte, at shard.Revision) (row shard.Row, found bool, err error) {
-	row, found, err = v.row(key, at, true)
+	row, _, found, err = v.row(key, at, true)
 	row.Value = nil
 	return row, found, err
 }

@@ -119,13 +119,15 @@ func (v *View) Get(key []byte, at shard.Revision) (value []byte, rev shard.Revis
 
 // Row is Get with the key's KeyMeta. The row's key is the caller's slice.
 func (v *View) Row(key []byte, at shard.Revision) (row shard.Row, found bool, err error) {
-	return v.row(key, at, false)
+	row, _, found, err = v.row(key, at, false)
+	return row, found, err
 }
 
-// row is Row. With keyOnly the row may lack its value.
-func (v *View) row(key []byte, at shard.Revision, keyOnly bool) (row shard.Row, found bool, err error) {
+// row is Row, with the revision since which the key has its lease. With keyOnly the row may lack its value.
+func (v *View) row(key []byte, at shard.Revision, keyOnly bool) (
+	row shard.Row, attached shard.Revision, found bool, err error) {
 	if err := v.prepareKey(key); err != nil {
-		return row, false, err
+		return row, 0, false, err
 	}
 	// A key without a suffix sorts before all versions, so the seek finds the newest one.
 	if versioned(key) && at < shard.MaxRevision {
@@ -134,11 +136,11 @@ func (v *View) row(key []byte, at shard.Revision, keyOnly bool) (row shard.Row, 
 		v.key = appendDataKey(v.key[:0], key)
 	}
 	if !v.seekKey() {
-		return row, false, v.it.Error()
+		return row, 0, false, v.it.Error()
 	}
 	_, rev, err := parseDataKey(v.it.Key())
 	if err != nil {
-		return row, false, err
+		return row, 0, false, err
 	}
 	h, value, err := v.readRow(key, rev, keyOnly)
 	if err == nil && h.ValueRevision != 0 {
@@ -146,12 +148,12 @@ func (v *View) row(key []byte, at shard.Revision, keyOnly bool) (row shard.Row, 
 		h, value, err = v.markedValue(key, rev, keyOnly)
 	}
 	if err != nil {
-		return row, false, fmt.Errorf("a key at revision %d: %w", rev, err)
+		return row, 0, false, fmt.Errorf("a key at revision %d: %w", rev, err)
 	}
 	if h.Tombstone {
-		return shard.Row{Key: key, Revision: rev}, false, nil
+		return shard.Row{Key: key, Revision: rev}, 0, false, nil
 	}
-	return shard.Row{Key: key, Value: value, Revision: rev, KeyMeta: h.KeyMeta}, true, nil
+	return shard.Row{Key: key, Value: value, Revision: rev, KeyMeta: h.KeyMeta}, h.AttachedAt(rev), true, nil
 }
 
 // read decodes the record at the iterator's position. value aliases it. An unversioned

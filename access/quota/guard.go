@@ -84,7 +84,7 @@ func newGuard(set *limits.Set, refuse func(limits.Limit) refusal) *Guard {
 	return &Guard{refusals}
 }
 
-// Check returns the error that a command gets if all its puts create keys. If it is nil, no put needs CheckPut. Both lists of a
+// Check returns the error that a command gets if all its puts and adds create keys. If it is nil, no put needs CheckPut. Both lists of a
 // batch count. The rows of a restore pass, because a restore is whole or useless. Check does not allocate.
 func (g *Guard) Check(c *shard.Command) error {
 	if g == nil {
@@ -96,7 +96,7 @@ func (g *Guard) Check(c *shard.Command) error {
 	case shard.KindBatch, shard.KindPrepare:
 		for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
 			for i := range ops {
-				if ops[i].Kind != shard.KindPut {
+				if !ops[i].StoresValue() {
 					continue
 				}
 				if err := g.CheckPut(ops[i].Key, false, 0, 0); err != nil {

@@ -56,8 +56,7 @@ func ApplyLogs(e *storage.Engine) error {
 func endParts(e *storage.Engine, s *storage.ReplicaState, decisions map[shard.AttemptID]*shard.Decision) error {
 	for _, p := range s.Parts {
 		if d := decisions[p.Attempt()]; d != nil && !p.IsSweep() {
-			c := shard.Command{Kind: shard.KindResolve, Key: p.Prepare.RoutingKey(), Revision: d.Revision, Transaction: &shard.Transaction{Attempt: d.Attempt, Held: d.Held}}
-			if err := applyAfterLog(e, s, &c); err != nil {
+			if err := applyAfterLog(e, s, d.Resolve(p.Prepare.RoutingKey())); err != nil {
 				return err
 			}
 		}

@@ -18,10 +18,11 @@
 //	1  write "ending" into the record. When that is applied, the lease is dead for puts and keep-alives
 //	2  E = the newest revision. No put that has found the lease alive is above it
 //	3  ask all nodes for the lease's keys, in shards that have all their writes up to E (search.go)
-//	4  delete each key if its newest value still names the lease and is not above E
+//	4  delete each key if its newest value still names the lease, and it was attached up to E
 //	5  if the answers covered all shards and all deletes succeeded, remove the record; else go to 2
 //
 // The condition of step 4 protects keys that have moved to another lease, and those of a later lease with the same ID.
+// Only a put attaches a key. An add keeps the lease, and so does not save its counter from step 4.
 // If a shard does not answer in step 3, step 4 waits for it, so that a small lease ends at one revision. After 8 s the
 // keys in the other shards are deleted, and the lease stays in the state "ending". A shard whose leader reports that it
 // is only slow gets a minute. A long election timeout extends both waits. Step 3 does not wait for transactions that

@@ -15,12 +15,13 @@ type batchList struct {
 	m  *Machine
 	at shard.Revision
 
-	writes  []shard.BatchOp // puts and deletes of different keys
-	results []shard.Result
-	refusal error // ends the list; its results and writes do not count
+	writes    []shard.BatchOp // puts, sums and deletes of different keys
+	results   []shard.Result
+	refusal   error // ends the list; its results and writes do not count
+	addFailed bool  // ends the list; its writes do not count
 
 	places map[string]int // of the first writes, by key; filled by the first look-up after them
-	puts   []int          // the places of all puts in the list, in order of key; filled by the first scan
+	puts   []int          // the places of all puts and adds in the list, in order of key; filled by the first scan
 	size   shard.BatchSize
 }
 
@@ -32,6 +33,8 @@ func (l *batchList) run(ops []shard.BatchOp) (err error) {
 		case shard.KindPut, shard.KindDelete:
 			l.writes = append(slices.Grow(l.writes, len(ops)-i), *o)
 			res.Revision = shard.OwnRevision
+		case shard.KindAdd:
+			err = l.add(o, res)
 		case shard.KindDeleteAll: // a sweep deletes the keys
 			res.Revision = shard.OwnRevision
 		case shard.KindDeleteLeased:
@@ -45,7 +48,7 @@ func (l *batchList) run(ops []shard.BatchOp) (err error) {
 		case shard.KindDeleteRange:
 			err = l.deleteRange(o, res)
 		}
-		if err != nil || l.refusal != nil {
+		if err != nil || l.refusal != nil || l.addFailed {
 			return err
 		}
 	}
@@ -71,7 +74,7 @@ func (l *batchList) written(key []byte) *shard.BatchOp {
 
 func (l *batchList) get(o *shard.BatchOp, res *shard.Result) error {
 	if w := l.written(o.Key); w != nil {
-		if w.Kind != shard.KindPut {
+		if !w.StoresValue() {
 			return nil
 		}
 		meta, err := l.metaAfter(w)
@@ -139,7 +142,7 @@ func (l *batchList) putsBefore(ops []shard.BatchOp, place int) (rows []shard.Row
 	if l.puts == nil {
 		l.puts = []int{}
 		for i := range ops {
-			if ops[i].Kind == shard.KindPut {
+			if ops[i].StoresValue() {
 				l.puts = append(l.puts, i)
 			}
 		}
@@ -160,7 +163,7 @@ func (l *batchList) putsBefore(ops []shard.BatchOp, place int) (rows []shard.Row
 		}
 		row := shard.Row{Key: bytes.Clone(ops[put].Key), Revision: shard.OwnRevision}
 		if !o.KeysOnly {
-			row.Value = ops[put].Value
+			row.Value = l.written(row.Key).Value
 		}
 		rows = append(rows, row)
 	}
@@ -216,7 +219,7 @@ func (l *batchList) deleteLeased(o *shard.BatchOp, res *shard.Result) error {
 	if err != nil || v.rev == 0 {
 		return err
 	}
-	if v.header.Lease == o.Lease && v.rev <= o.Revision {
+	if v.header.Lease == o.Lease && v.attachedAt() <= o.Revision {
 		l.writes = append(l.writes, deleteValue(o.Key, v.rev))
 		*res = shard.Result{Revision: shard.OwnRevision, Count: 1}
 	}

@@ -12,7 +12,7 @@ import (
 // give a later attempt the result of an earlier one.
 type effect struct {
 	kind   shard.Kind
-	writes []shard.BatchOp // puts and deletes of different keys, at one revision
+	writes []shard.BatchOp // puts, sums and deletes of different keys, at one revision
 
 	found     bool           // all compares of a batch hold
 	failedKey []byte         // where one does not
@@ -55,6 +55,9 @@ func (m *Machine) evaluateBatch(e *effect, c *shard.Command, at shard.Revision) 
 		return err
 	}
 	e.writes, e.results, e.refusal = l.writes, l.results, l.refusal
+	if failed := shard.KeepOnlyFailedAdd(e.results); failed {
+		e.writes = nil
+	}
 	return nil
 }
 

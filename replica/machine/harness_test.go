@@ -207,7 +207,7 @@ func deleteRange(start, end string, limit uint64) shard.Command {
 	return shard.Command{Kind: shard.KindDeleteRange, Start: key(start), End: key(end), Limit: limit}
 }
 
-// batch parses a batch. In the lists "k=v" puts, "-k" deletes and "?k" gets; "-k..m" deletes a range,
+// batch parses a batch. In the lists "k=v" puts, "k+5" adds, "-k" deletes and "?k" gets; "-k..m" deletes a range,
 // "?k..m" scans it, "<k..m" does so in reverse, and "?k..m/2" returns at most two rows. In the compares
 // "k=v" is a value, "k@5" a revision, "-k" absence, "+k" presence, and "k..m@5" says that nothing in the
 // range was written since.
@@ -242,6 +242,11 @@ func batchOps(words string) (ops []shard.BatchOp) {
 	for _, word := range strings.Fields(words) {
 		if name, value, ok := strings.Cut(word, "="); ok {
 			ops = append(ops, shard.BatchOp{Kind: shard.KindPut, Key: key(name), Value: []byte(value)})
+			continue
+		}
+		if name, delta, ok := strings.Cut(word, "+"); ok {
+			n, _ := strconv.ParseInt(delta, 10, 64)
+			ops = append(ops, shard.BatchOp{Kind: shard.KindAdd, Key: key(name), Delta: n})
 			continue
 		}
 		o := shard.BatchOp{Kind: shard.KindDelete, Key: key(word[1:])}

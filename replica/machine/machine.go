@@ -356,12 +356,12 @@ func deleteValue(key []byte, found shard.Revision) shard.BatchOp {
 	return shard.BatchOp{Kind: shard.KindDelete, Key: key, Revision: found}
 }
 
-// writeAll writes puts and deletes of different keys. It reads all keys first: a look-up after each write
+// writeAll writes puts, sums and deletes of different keys. It reads all keys first: a look-up after each write
 // would have to sort that write into the turn's index.
 func (m *Machine) writeAll(b *storage.Batch, rev shard.Revision, op shard.OpID, writes []shard.BatchOp) error {
 	previous := make([]shard.KeyMeta, 0, 8)
 	for i := range writes {
-		if writes[i].Revision != 0 { // by deleteValue
+		if writes[i].Kind == shard.KindDelete && writes[i].Revision != 0 { // by deleteValue
 			previous = append(previous, shard.KeyMeta{Version: 1})
 			continue
 		}
@@ -377,7 +377,7 @@ func (m *Machine) writeAll(b *storage.Batch, rev shard.Revision, op shard.OpID, 
 	return nil
 }
 
-// write writes the version of a put or a delete, with the ID of its operation. previous is of the value
+// write writes the version of a put, a sum or a delete, with the ID of its operation. previous is of the value
 // that it replaces, or zero.
 func (m *Machine) write(b *storage.Batch, rev shard.Revision, op shard.OpID, o *shard.BatchOp, previous shard.KeyMeta) {
 	h := storage.VersionHeader{Op: op, Tombstone: o.Kind == shard.KindDelete}
@@ -386,6 +386,7 @@ func (m *Machine) write(b *storage.Batch, rev shard.Revision, op shard.OpID, o *
 		h.Version = min(previous.Version, 1)
 	} else {
 		h.KeyMeta = previous.AfterPut(rev, o.Lease)
+		h.AttachRevision = attachRevision(o)
 		current = shard.Row{Revision: rev, KeyMeta: h.KeyMeta}
 	}
 	m.writeVersion(b, rev, o.Key, h, o.Value)

@@ -108,6 +108,7 @@ func (m *Machine) wasWritten(c *shard.Command, e *effect, rev shard.Revision, ke
 			return false, err
 		}
 		want := storage.VersionHeader{Op: c.Op, Tombstone: o.Kind == shard.KindDelete, KeyMeta: v.header.KeyMeta}
+		want.AttachRevision = attachRevision(o)
 		if !found || v.rev != rev || v.header != want || v.header.Lease != o.Lease || !bytes.Equal(v.value, o.Value) {
 			return false, nil
 		}

@@ -3,6 +3,7 @@ package machine
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/kiloraft/kiloraft/raftgroup"
@@ -38,7 +39,7 @@ func (m *Machine) blocked(c *shard.Command) (refusal, err error) {
 		blocks := p.BlocksByValue(c, func(key []byte) bool {
 			var v version
 			v, err = m.valueVersionAt(key, shard.MaxRevision)
-			byValue = p.DeletesValue(v.header.Lease, v.rev)
+			byValue = p.DeletesValue(v.header.Lease, v.attachedAt())
 			return byValue || err != nil
 		})
 		switch {
@@ -130,7 +131,8 @@ func (m *Machine) evaluateLists(c *shard.Command, at shard.Revision) (res shard.
 }
 
 // decide carries out the share of the shard that has the anchor, and keeps the decision. A transaction
-// that writes nothing is decided, too: only that proves that all parts existed at one time.
+// that writes nothing is decided, too: only that proves that all parts existed at one time. That includes one whose
+// add fails, here or in a part.
 func (m *Machine) decide(b *storage.Batch, h *Header, c *shard.Command) (raftgroup.Result, error) {
 	t := c.Transaction
 	if c.Retry {
@@ -165,6 +167,10 @@ func (m *Machine) decide(b *storage.Batch, h *Header, c *shard.Command) (raftgro
 	if err := l.run(ops); err != nil || l.refusal != nil {
 		return raftgroup.Result{Err: l.refusal}, err
 	}
+	addFailed := l.addFailed || t.AddFails.In(held)
+	if addFailed {
+		ops, l.writes = nil, nil
+	}
 	if err := m.writeAll(b, h.Revision, c.Op, l.writes); err != nil {
 		return raftgroup.Result{}, err
 	}
@@ -178,7 +184,7 @@ func (m *Machine) decide(b *storage.Batch, h *Header, c *shard.Command) (raftgro
 		m.beginSweep(b, &shard.Transaction{Attempt: t.Attempt, Age: t.Age, Anchor: c.RoutingKey(), Op: c.Op, StartRevision: c.StartRevision}, ops, h.Revision)
 	}
 	if len(t.Parts) > 0 || !c.DeletesAll() { // nobody asks for the decision of a large delete within one shard
-		m.keepDecision(b, &shard.Decision{Attempt: t.Attempt, Revision: h.Revision, Held: held}, t.Parts)
+		m.keepDecision(b, &shard.Decision{Attempt: t.Attempt, Revision: h.Revision, Held: held, AddFailed: addFailed}, t.Parts)
 	}
 	m.state.LastRevision = h.Revision
 	detail := &shard.Result{Revision: h.Revision, Found: held, FailedKey: failedKey, Results: l.results}
@@ -212,10 +218,16 @@ func (m *Machine) resolve(b *storage.Batch, c *shard.Command) (raftgroup.Result,
 		if !c.Transaction.Held {
 			ops = p.Prepare.Else
 		}
+		if c.Transaction.AddFails.In(c.Transaction.Held) {
+			ops = nil
+		}
 		writes := slices.DeleteFunc(slices.Clone(ops), func(o shard.BatchOp) bool { return !o.IsWrite() })
 		l := batchList{m: m, at: shard.MaxRevision}
 		if err := l.run(writes); err != nil || l.refusal != nil {
 			return raftgroup.Result{}, errors.Join(err, l.refusal)
+		}
+		if l.addFailed { // the part has blocked the key since the prepare, whose result the decision has seen
+			return raftgroup.Result{}, fmt.Errorf("%w: an add of a decided transaction fails", shard.ErrMalformed)
 		}
 		if err := m.writeAll(b, c.Revision, p.Prepare.Transaction.Op, l.writes); err != nil {
 			return raftgroup.Result{}, err
@@ -228,12 +240,12 @@ func (m *Machine) resolve(b *storage.Batch, c *shard.Command) (raftgroup.Result,
 	return raftgroup.Result{}, nil
 }
 
-// fence returns the decision of an attempt: its revision, and whether all compares held. Revision 0 says
+// fence returns the decision of an attempt: its revision, and what was decided. Revision 0 says
 // that there is none, and never will be.
 func (m *Machine) fence(c *shard.Command) raftgroup.Result {
 	attempt := c.Transaction.Attempt
 	if d := m.state.Decision(attempt); d != nil {
-		return raftgroup.Result{Revision: d.Revision, Found: d.Held, Detail: &shard.Result{Revision: d.Revision, Found: d.Held}}
+		return raftgroup.Result{Revision: d.Revision, Found: d.Held, Detail: new(d.FenceResult())}
 	}
 	if attempt.Compare(m.state.Fence) > 0 {
 		m.state.Fence = attempt

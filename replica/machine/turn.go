@@ -175,6 +175,8 @@ type version struct {
 	header     storage.VersionHeader
 }
 
+func (v *version) attachedAt() shard.Revision { return v.header.AttachedAt(v.rev) }
+
 func (v *version) row() shard.Row {
 	return shard.Row{Value: v.value, Revision: v.rev, KeyMeta: v.header.KeyMeta}
 }

@@ -125,7 +125,7 @@ func (c *Cluster) leaveMarker(cmd *shard.Command) {
 
 // setRevision sets the revision of the writes in a result.
 func setRevision(res *shard.Result, cmd *shard.Command, r shard.Revision, writes int) {
-	if writes == 0 && cmd.MayWrite() && !cmd.DeletesAll() {
+	if (writes == 0 && cmd.MayWrite() && !cmd.DeletesAll()) || shard.FailedAdd(res.Results) >= 0 {
 		return
 	}
 	res.Revision = r
@@ -264,6 +264,9 @@ func (c *Cluster) evaluateBatch(cmd *shard.Command, revision shard.Revision) (re
 		res.Results = append(res.Results, result)
 		writes = append(writes, wrote...)
 	}
+	if failed := shard.KeepOnlyFailedAdd(res.Results); failed {
+		return res, nil
+	}
 	return res, writes
 }
 
@@ -279,6 +282,17 @@ func (c *Cluster) runOperation(o *shard.BatchOp, revision shard.Revision) (res s
 	switch o.Kind {
 	case shard.KindPut, shard.KindDelete:
 		return res, []write{{key: string(o.Key), bytes: bytes.Clone(o.Value), lease: o.Lease, tombstone: o.Kind == shard.KindDelete}}
+	case shard.KindAdd:
+		v, ok := read(string(o.Key))
+		if !ok {
+			v = version{}
+		}
+		sum, err := shard.AddToCounter(o.Key, v.bytes, ok, o.Delta)
+		if err != nil {
+			return shard.Result{Found: true, Value: v.bytes}, nil
+		}
+		res = shard.Result{Found: true, Value: shard.FormatCounter(sum), Revision: ownRevision}
+		return res, []write{{key: string(o.Key), bytes: res.Value, lease: v.lease}}
 	case shard.KindDeleteIfPresent:
 		if _, ok := read(string(o.Key)); ok {
 			res.Revision, writes = ownRevision, []write{{key: string(o.Key), tombstone: true}}

@@ -1,0 +1,69 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// CounterError: an add has failed, and its whole request has written nothing. Its fields are:
+//
+//	Key       []byte  of the add; of the first one in the list, if several fail
+//	Delta     int64   of the add
+//	Overflow  bool    the sum is not an int64; if it is not set, the key's value is not a counter
+//	Counter   int64   the value of the counter, if Overflow is set
+type CounterError = shard.CounterError
+
+// AddOp adds delta to a counter, as Client.Add does. Its OpResult has the Sum. If it fails, the batch writes nothing and
+// returns a CounterError. An add in the list that is not carried out cannot fail.
+func AddOp(key []byte, delta int64) BatchOp {
+	return BatchOp{Kind: shard.KindAdd, Key: key, Delta: delta}
+}
+
+// Add adds delta to a counter atomically, and returns the sum and the revision of the write. It takes effect once, and
+// a retry returns the same sum. Adds do not conflict with each other, so many callers can share one counter. It takes
+// WithRetries and WithOperation, and needs the permissions to read and to write the key.
+//
+// A counter is a decimal int64 as text, which any client can get, put or watch. A missing key counts as 0, and an
+// existing one keeps its lease. A sign, leading zeros and surrounding white space are accepted, within 32 bytes: "+5",
+// "005" and "5\n" are all 5. The sum is stored without them, except for a minus. An empty value is not a counter.
+//
+// If the key has another value, or the sum is not an int64, Add fails with a CounterError and writes nothing.
+func (c *Client) Add(ctx context.Context, key []byte, delta int64, opts ...CallOption) (
+	sum int64, revision Revision, err error) {
+	var res BatchResult
+	o, err := collectOptions(takesRetries|takesOperation, opts)
+	if err == nil {
+		res, err = c.smallBatch(ctx, &BatchRequest{Then: []BatchOp{AddOp(key, delta)}}, o)
+	}
+	if err != nil {
+		return 0, 0, &OpError{Op: "add", Key: key, Err: err}
+	}
+	return res.Results[0].Sum, res.Revision, nil
+}
+
+// addFailure returns the error of a list that was carried out with some results, or nil if none of its adds has failed.
+func addFailure(executed []BatchOp, results []shard.Result) error {
+	place := shard.FailedAdd(results)
+	if place < 0 {
+		return nil
+	}
+	if place < len(executed) && executed[place].Kind == shard.KindAdd {
+		o := &executed[place]
+		if _, err := shard.AddToCounter(o.Key, results[place].Value, true, o.Delta); err != nil {
+			return err
+		}
+	}
+	return fmt.Errorf("%w: operation %d is reported as an add that has failed", shard.ErrMalformed, place)
+}
+
+// sumOf returns the sum in the result of an add that has succeeded.
+func sumOf(res *shard.Result) (int64, error) {
+	sum, err := strconv.ParseInt(string(res.Value), 10, 64)
+	if err != nil {
+		return 0, fmt.Errorf("%w: the sum of an add is not a number", shard.ErrMalformed)
+	}
+	return sum, nil
+}
