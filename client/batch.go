@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -98,6 +99,8 @@ type BatchOp struct {
 	Limit    int  // of rows; 0: none, and the range has at most 10,000 keys
 	Reverse  bool // from End down to Key
 	KeysOnly bool // rows without values
+
+	ttl time.Duration // of a put in a Tx, whose commit gets the lease
 }
 
 // PutOp writes a value.
@@ -139,9 +142,8 @@ type BatchRequest struct {
 	Compares   []Compare
 	Then, Else []BatchOp
 
-	noWait    bool // like age, see shard.Command
-	age       Revision
-	noResults bool // the caller ignores BatchResult.Results
+	age       Revision // see shard.Command
+	noResults bool     // the caller ignores BatchResult.Results
 }
 
 // BatchResult is the result of a batch.
@@ -155,6 +157,9 @@ type BatchResult struct {
 	// FailedAt is a revision at which a compare has failed and Results were read. It is not below any write that
 	// was acknowledged before the call. Only a batch whose Else writes nothing has it, and not always: else it is 0.
 	FailedAt Revision
+	// FailedKey is the key of a compare that has failed, or for Unchanged a key that was written in its range. It is nil
+	// until the cluster is finalized at version 15.
+	FailedKey []byte
 }
 
 // OpResult is the result of one operation of a batch.
@@ -259,7 +264,7 @@ func (c *Client) smallBatch(ctx context.Context, b *BatchRequest, o callOptions)
 		return BatchResult{}, err
 	}
 	out := BatchResult{Held: res.Found, Revision: res.Revision, Results: make([]OpResult, len(executed))}
-	out.FailedAt = res.ReadAt
+	out.FailedAt, out.FailedKey = res.ReadAt, c.failedKey(&res)
 	for i := range executed {
 		r := &res.Results[i]
 		out.Results[i] = OpResult{KeyValue: KeyValue{Key: executed[i].Key, Value: r.Value, Revision: r.Revision, KeyMeta: r.KeyMeta}, More: r.Resume != nil, Deleted: int(r.Count)}
@@ -273,6 +278,13 @@ func (c *Client) smallBatch(ctx context.Context, b *BatchRequest, o callOptions)
 		}
 	}
 	return out, nil
+}
+
+func (c *Client) failedKey(res *shard.Result) []byte {
+	if res.Found || !c.keys.all.Contains(res.FailedKey) {
+		return nil
+	}
+	return c.keys.userKey(res.FailedKey)
 }
 
 // isLong reports whether the batch has more than shard.BatchOpsMax compares and operations.
@@ -291,7 +303,7 @@ func (b *BatchRequest) command(keys *namespace) (*shard.Command, error) {
 		}
 		return arena[start:len(arena):len(arena)]
 	}
-	cmd := &shard.Command{Kind: shard.KindBatch, NoWait: b.noWait, NoScreen: b.noWait, Age: b.age}
+	cmd := &shard.Command{Kind: shard.KindBatch, Age: b.age}
 	cmd.Compares = slices.Grow(cmd.Compares, len(b.Compares))
 	for i := range b.Compares {
 		x := &b.Compares[i]

@@ -52,7 +52,7 @@ func (c *Client) largeBatch(ctx context.Context, b *BatchRequest, o callOptions)
 	if err != nil {
 		return BatchResult{}, err
 	}
-	out := BatchResult{Held: res.Found, Revision: res.Revision}
+	out := BatchResult{Held: res.Found, Revision: res.Revision, FailedKey: c.failedKey(&res)}
 	executed := b.Then
 	if !out.Held {
 		executed = b.Else

@@ -71,7 +71,7 @@ type shared struct {
 	dialer router.Dialer
 
 	questions  revisionQuestions
-	turns      turns // of transactions that are repeated
+	contenders contenders
 	sessions   sessions
 	ttlClasses sync.Map      // has a *ttlClass for the TTL of its leases
 	searches   chan struct{} // has an element for each lastDetached that reads events

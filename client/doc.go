@@ -40,6 +40,8 @@
 //		return tx.Put(key, next(kv.Value))
 //	})
 //
+// Begin, Tx.Commit and Tx.Rollback are the single steps of that loop.
+//
 // A program that must know the outcome of a write after a restart of its own chooses the
 // operation itself (WithOperation).
 //

@@ -50,7 +50,10 @@ var (
 	ErrLockLost = errors.New("the lock is lost")
 	// ErrUnlocked: the lock has ended by its Unlock.
 	ErrUnlocked = errors.New("the lock is released")
-	// ErrTxEnded: a Tx was used after its function had returned. The operation had no effect.
+	// ErrConflict: another write has changed what a transaction had read. The Key of the OpError is such a key; until the
+	// cluster is finalized at version 15 it may be missing. Nothing was written. Begin the transaction again.
+	ErrConflict = errors.New("transaction conflict: the key has changed since it was read; retry the transaction")
+	// ErrTxEnded: a Tx was used after its Commit or Rollback, or after its function had returned. The operation had no effect.
 	ErrTxEnded = errors.New("the transaction has ended")
 )
 

@@ -96,44 +96,6 @@ func ExampleClient_Transact_queue() {
 	// "" <nil>
 }
 
-// A secondary index: users by their city. It always agrees with the rows.
-func ExampleClient_Transact_index() {
-	ctx := context.Background()
-	c, err := client.Open(ctx, exampleOptions())
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer c.Close()
-
-	setCity := func(user, city string) error {
-		_, err := c.Transact(ctx, func(tx *client.Tx) error {
-			row := []byte("user/" + user)
-			old, err := tx.Get(row)
-			switch {
-			case err == nil:
-				tx.Delete([]byte("city/" + string(old.Value) + "/" + user))
-			case !errors.Is(err, client.ErrNotFound):
-				return err
-			}
-			tx.Put(row, []byte(city))
-			return tx.Put([]byte("city/"+city+"/"+user), nil)
-		})
-		return err
-	}
-
-	for _, x := range [][2]string{{"ann", "oslo"}, {"ben", "oslo"}, {"ann", "rome"}} {
-		if err := setCity(x[0], x[1]); err != nil {
-			log.Fatal(err)
-		}
-	}
-	for kv := range c.Scan(ctx, client.ScanOptions{Start: []byte("city/"), End: []byte("city0")}) {
-		fmt.Printf("%s\n", kv.Key)
-	}
-	// Output:
-	// city/oslo/ben
-	// city/rome/ann
-}
-
 // A unique name: only one account can have it.
 func ExampleClient_Transact_uniqueName() {
 	ctx := context.Background()

@@ -16,3 +16,13 @@ var RoundTTL = roundTTL
 
 // CountingOption returns an option that counts how often it is applied.
 func CountingOption(count *int) CallOption { return func(*callOptions) { *count++ } }
+
+// Contenders returns how many transactions of a client are in a queue.
+func Contenders(c *Client) int {
+	c.contenders.mu.Lock()
+	defer c.contenders.mu.Unlock()
+	return len(c.contenders.all)
+}
+
+// CachedBytesMax bounds what a transaction keeps of its reads.
+const CachedBytesMax = cachedBytesMax

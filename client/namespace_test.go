@@ -227,6 +227,14 @@ var namespaceCalls = []struct {
 		}))
 		return results{namesOf(rows...), n.stored()}
 	}},
+	{"Begin", "[a] true a", func(n *inNamespace) results {
+		tx := must(n.Begin(n.ctx))
+		found := must(tx.MultiGet(keys("a", "b")))
+		must(n.Delete(n.ctx, []byte("a")))
+		check(tx.Put([]byte("d"), nil))
+		_, err := tx.Commit()
+		return results{namesOf(*found[0]), found[1] == nil, conflictKey(err)}
+	}},
 	{"WithPrefix Close", "[1] [a b/1 c] <nil> [a c]", func(n *inNamespace) results {
 		inner := n.WithPrefix([]byte("b")).WithPrefix([]byte("/"))
 		r := results{namesOf(all(inner.Scan(n.ctx, client.ScanOptions{}))...),

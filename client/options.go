@@ -67,8 +67,8 @@ func WithLease(id LeaseID) CallOption {
 	return func(o *callOptions) { o.lease = id }
 }
 
-// AtRevision makes Get and MultiGet read the values as they were at a revision: that of a write,
-// one from a result, or one from Client.Revision. The call fails with ErrFutureRevision if the
+// AtRevision makes Get, MultiGet and Begin read the values as they were at a revision: that of a write,
+// one from a result, or one from Client.Revision. The read fails with ErrFutureRevision if the
 // revision was not allocated yet, and with ErrCompacted if it is compacted or older than the retention.
 func AtRevision(r Revision) CallOption {
 	return func(o *callOptions) { o.revision = &r }

@@ -31,6 +31,10 @@ type ScanOptions struct {
 	// At, if not nil, is set to the revision of all rows, before the first row. It is never 0: a
 	// scan at it returns the same rows.
 	At *Revision
+
+	// ofTx makes the scan read the cluster's newest revision if it has none, and else at a replica that is much nearer
+	// than the leader.
+	ofTx bool
 }
 
 const defaultPageRows = 1000
@@ -141,9 +145,10 @@ func isEmpty(span shard.Span) bool { return bytes.Compare(span.Start, span.End) 
 
 // command returns the request for rows of a span.
 func (s *scan) command(span shard.Span, rows, size int) shard.Command {
+	nearest := (s.o.Stale || s.o.ofTx) && s.revision != 0
 	return shard.Command{Kind: shard.KindScan, Start: span.Start, End: span.End, Limit: uint64(rows), Bytes: uint64(size),
 		Reverse: s.o.Reverse, KeysOnly: s.o.KeysOnly, CountOnly: s.countOnly, Revision: s.revision,
-		AnyReplica: (s.o.AnyReplica || s.o.Stale) && s.revision != 0, Stale: s.o.Stale && s.revision != 0}
+		AnyReplica: nearest || (s.o.AnyReplica && s.revision != 0), Stale: nearest}
 }
 
 // advance removes from a span what a page with the given Resume has covered.

@@ -51,8 +51,8 @@ type segment struct {
 func (s *scan) run(ctx context.Context, yield func([]shard.Row) bool) error {
 	if s.revision == 0 {
 		first := s.readLatest
-		if s.o.Stale && !isEmpty(s.unread) {
-			first = s.readStale
+		if (s.o.Stale || s.o.ofTx) && !isEmpty(s.unread) {
+			first = s.readChosen
 		}
 		if more, err := first(ctx, yield); err != nil || !more {
 			return err
@@ -98,10 +98,19 @@ func (s *scan) readLatest(ctx context.Context, yield func([]shard.Row) bool) (mo
 	return true, err
 }
 
-// readStale is readLatest for a stale scan. The replica of the first page chooses the revision.
-func (s *scan) readStale(ctx context.Context, yield func([]shard.Row) bool) (more bool, err error) {
+// readChosen is readLatest for a stale scan, or the first read of a transaction. The replica of the first page chooses
+// the revision.
+func (s *scan) readChosen(ctx context.Context, yield func([]shard.Row) bool) (more bool, err error) {
 	cmd := s.command(s.unread, min(s.rowsLeft, s.pageRows), min(s.bytesLeft, shard.PageBytesMax))
-	cmd.AnyReplica, cmd.Stale = true, true
+	if s.o.ofTx {
+		cmd.AtNewest = true
+	} else {
+		cmd.AnyReplica, cmd.Stale = true, true
+	}
+	if cmd.AtNewest && !s.c.router.IsActive(cmd.ClusterVersion()) {
+		s.revision, err = s.c.newestRevision(ctx)
+		return true, err
+	}
 	res, err := s.c.do(ctx, newCall(), &cmd, &router.Options{})
 	if err == nil {
 		err = checkPage(&res, s.unread, s.o.Reverse)
@@ -237,7 +246,7 @@ func (s *scan) requestPages() error {
 		p.page, p.rows = newCall(), min(s.pageRows, s.rowsLeft)
 		p.bytes = min(shard.PageBytesMax, s.bytesLeft)
 		cmd := s.command(p.span, p.rows, min(p.bytes, prefetchBytes/n))
-		err = s.c.router.Prepare(&p.page.request, &cmd, &router.Options{}, p.page)
+		err = s.c.router.Prepare(&p.page.request, &cmd, &router.Options{PreferLeader: s.o.ofTx && !s.o.Stale}, p.page)
 		added, requests = append(added, p), append(requests, &p.page.request)
 	}
 	if err == nil && len(requests) > 0 {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 	"strconv"
 	"sync"
@@ -106,6 +107,12 @@ func TestConflictsOfTransactions(t *testing.T) {
 		{"no value, and a delete", get("c"), "-c", false},
 		{"another key", get("b"), "d", false},
 		{"a snapshot read", func(tx *client.Tx) { _, _ = tx.GetSnapshot([]byte("b")) }, "b", false},
+		{"a snapshot read, and then a get", func(tx *client.Tx) { _, _ = tx.GetSnapshot([]byte("b")); get("b")(tx) }, "b", true},
+		{"a get, and then a snapshot read", func(tx *client.Tx) { get("b")(tx); _, _ = tx.GetSnapshot([]byte("b")) }, "b", true},
+		{"one of several", func(tx *client.Tx) { _, _ = tx.MultiGet(keys("b", "c", "d")) }, "c", true},
+		{"one of several in a snapshot", func(tx *client.Tx) { _, _ = tx.MultiGetSnapshot(keys("b", "c")) }, "c", false},
+		{"an add", func(tx *client.Tx) { _ = tx.Add([]byte("7"), 1) }, "7", false},
+		{"an add, and then a get", func(tx *client.Tx) { _ = tx.Add([]byte("7"), 1); get("7")(tx) }, "7", true},
 		{"an own write", func(tx *client.Tx) { _ = tx.Put([]byte("b"), nil); _, _ = tx.Get([]byte("b")) }, "b", false},
 		{"a range", scan(between, 0), "w", true},
 		{"before a range", scan(between, 0), "Z", false},
@@ -202,8 +209,8 @@ func TestTransactionsSeeTheirWrites(t *testing.T) {
 		}
 		model := map[string]string{}
 		for _, k := range rapid.SliceOfDistinct(key, rapid.ID).Draw(t, "before") {
-			model[k] = "before"
-			if _, err := c.Put(ctx, []byte(k), []byte("before")); err != nil {
+			model[k] = "100"
+			if _, err := c.Put(ctx, []byte(k), []byte("100")); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -246,7 +253,7 @@ func TestTransactionsSeeTheirWrites(t *testing.T) {
 				slices.Sort(bounds)
 				start, end := []byte(bounds[0]), []byte(bounds[1])
 				var err error
-				switch rapid.IntRange(0, 4).Draw(t, "operation") {
+				switch rapid.IntRange(0, 7).Draw(t, "operation") {
 				case 0:
 					model[k] = fmt.Sprint(i)
 					err = tx.Put([]byte(k), []byte(model[k]))
@@ -270,6 +277,26 @@ func TestTransactionsSeeTheirWrites(t *testing.T) {
 				case 4:
 					check(tx.Scan, client.ScanOptions{Start: start, End: end, Limit: rapid.IntRange(0, 4).Draw(t, "limit"),
 						Reverse: rapid.Bool().Draw(t, "reverse"), KeysOnly: rapid.Bool().Draw(t, "keys only")})
+				case 5:
+					n, _ := strconv.Atoi(model[k])
+					model[k] = strconv.Itoa(n - 1000)
+					err = tx.Add([]byte(k), -1000)
+				case 6:
+					var found []*client.KeyValue
+					wanted := append(bounds, k)
+					found, err = tx.MultiGet(keys(wanted...))
+					for i, kv := range found {
+						value, ok := model[wanted[i]]
+						if (kv != nil) != ok || (ok && string(kv.Key)+string(kv.Value) != wanted[i]+value) {
+							t.Errorf("%q is %+v; want %q", wanted[i], kv, value)
+						}
+						if kv != nil {
+							clear(kv.Value) // it belongs to the caller
+						}
+					}
+				case 7:
+					maps.DeleteFunc(model, func(k, _ string) bool { return bounds[0] <= k && k < bounds[1] })
+					err = tx.ClearRange(start, end)
 				}
 				if err != nil {
 					return err
@@ -326,14 +353,17 @@ func TestTransactionsThatFail(t *testing.T) {
 				}
 			}
 		}, nil},
-		"too many reads":              {func(tx *client.Tx, _ func()) error { return get(tx, 3*shard.BatchListMax+1) }, nil},
-		"a bad key, which is ignored": {func(tx *client.Tx, _ func()) error { _ = tx.Put(nil, nil); return nil }, nil},
-		"a bad get, which is ignored": {func(tx *client.Tx, _ func()) error { _, _ = tx.Get(nil); return nil }, nil},
-		"a large value":               {func(tx *client.Tx, _ func()) error { return tx.Put([]byte("a"), make([]byte, shard.ValueBytesMax+1)) }, nil},
-		"a scan at a revision":        {refused(client.ScanOptions{Revision: 1}), nil},
-		"a scan that reports one":     {refused(client.ScanOptions{At: &at}), nil},
-		"an inverted range":           {refused(client.ScanOptions{Start: []byte("b"), End: []byte("a")}), nil},
-		"read-only after a write":     {func(tx *client.Tx, _ func()) error { tx.ReadOnly(); return nil }, nil},
+		"too many reads":               {func(tx *client.Tx, _ func()) error { return get(tx, 3*shard.BatchListMax+1) }, nil},
+		"a bad key, which is ignored":  {func(tx *client.Tx, _ func()) error { _ = tx.Put(nil, nil); return nil }, nil},
+		"a bad get, which is ignored":  {func(tx *client.Tx, _ func()) error { _, _ = tx.Get(nil); return nil }, nil},
+		"a large value":                {func(tx *client.Tx, _ func()) error { return tx.Put([]byte("a"), make([]byte, shard.ValueBytesMax+1)) }, nil},
+		"a scan at a revision":         {refused(client.ScanOptions{Revision: 1}), nil},
+		"a scan that reports one":      {refused(client.ScanOptions{At: &at}), nil},
+		"an inverted range":            {refused(client.ScanOptions{Start: []byte("b"), End: []byte("a")}), nil},
+		"a commit by hand":             {func(tx *client.Tx, _ func()) error { _, _ = tx.Commit(); return nil }, nil},
+		"a rollback by hand":           {func(tx *client.Tx, _ func()) error { tx.Rollback(); return nil }, nil},
+		"a negative limit of attempts": {func(tx *client.Tx, _ func()) error { tx.SetMaxAttempts(-1); return nil }, nil},
+		"read-only after a write":      {func(tx *client.Tx, _ func()) error { tx.ReadOnly(); return nil }, nil},
 		"a write although read-only": {func(tx *client.Tx, _ func()) error {
 			tx.ReadOnly()
 			return tx.Delete([]byte("a"))

@@ -2,7 +2,6 @@ package client
 
 import (
 	"bytes"
-	"iter"
 	"maps"
 	"slices"
 
@@ -85,10 +84,9 @@ func (tx *Tx) nameDelete(key []byte) {
 	}
 }
 
-// send sends the writes with the compares of a batch. The keys of the deleted spans are named as long as a batch takes
+// send sends a batch, which has the writes of single keys, with the deleted spans. The keys of the deleted spans are named as long as a batch takes
 // that: later writes may cut a span into more pieces than it has keys. But a batch that is not long is preferred.
 func (tx *Tx) send(b *BatchRequest) (BatchResult, error) {
-	b.Then = tx.writesIn(nil, nil)
 	if tx.deleted.IsEmpty() {
 		return tx.c.batch(tx.ctx, b, callOptions{})
 	}
@@ -140,26 +138,4 @@ func (tx *Tx) withDeletedSpans(writes []BatchOp) []BatchOp {
 		}
 	}
 	return writes
-}
-
-// storedRows scans what the deleted spans leave of a range. There may be more rows than the limit.
-func (tx *Tx) storedRows(o ScanOptions) iter.Seq2[KeyValue, error] {
-	if tx.deleted.IsEmpty() {
-		return tx.c.Scan(tx.ctx, o)
-	}
-	span, _ := userSpan(o.Start, o.End) // beginScan has checked it
-	rest := tx.deleted.Gaps(span)
-	if o.Reverse {
-		slices.Reverse(rest)
-	}
-	return func(yield func(KeyValue, error) bool) {
-		for _, s := range rest {
-			o.Start, o.End = s.Start[1:], s.End[1:]
-			for kv, err := range tx.c.Scan(tx.ctx, o) {
-				if !yield(kv, err) || err != nil {
-					return
-				}
-			}
-		}
-	}
 }

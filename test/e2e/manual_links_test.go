@@ -118,7 +118,8 @@ func TestManualGoExamples(t *testing.T) {
 		for _, m := range quotedExample.FindAllStringSubmatch(p.text, -1) {
 			found++
 			file, code := m[1], m[2]
-			if source := strings.ReplaceAll(readFile(t, path.Join(moduleRoot, file)), "\n\t", "\n"); !strings.Contains(source, code) {
+			source := readFile(t, path.Join(moduleRoot, file))
+			if !strings.Contains(source, code) && !strings.Contains(strings.ReplaceAll(source, "\n\t", "\n"), code) {
 				t.Errorf("%s: %s lacks this code:\n%s", p.path, file, code)
 			}
 		}

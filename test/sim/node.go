@@ -289,7 +289,8 @@ func (n *Node) serverHandshake() shard.ServerHandshake {
 // clientInfo returns what a client needs to start.
 func (n *Node) clientInfo() router.Info {
 	meta, leader, _ := n.node.Meta()
-	return router.Info{Cluster: n.cluster.ID, Node: n.ID, Meta: meta, MetaLeader: leader, Nodes: n.node.Addresses()}
+	return router.Info{Cluster: n.cluster.ID, Node: n.ID, Meta: meta, MetaLeader: leader, Nodes: n.node.Addresses(),
+		Active: n.node.ClusterVersions().Active}
 }
 
 // runStep runs a step, and crashes the node if its store has failed. In production the process

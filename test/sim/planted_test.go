@@ -69,6 +69,7 @@ var plantedBugs = []struct {
 	{planted.UpperBoundNotApplied, 5, "revisions are unique", "two writes have one revision|is also that of|do not follow real time|took effect twice|as a future one", "", "DeposedMetaLeaderAllocates"},
 	{planted.ReadFromViewBelow, 4, "a read at R repeats", "contradicts the logs", "which was never allocated", ""},
 	{planted.ReadAtRevisionSkipsWrites, 10, "a read at R repeats", "contradicts the logs|missed a write", "outlives its lease", "BatchesOverlap"},
+	{planted.ScanAtShardsNewest, 20, "revisions follow real time", "do not follow real time", "", ""},
 	{planted.ReadAtRevisionNotKnown, 3, "a read at R repeats", "which was never allocated", "", "ReadsOfTheFuture"},
 	{planted.ReadIndexBySuccessor, 3, "revisions follow real time", "do not follow real time", "", "DeposedMetaLeaderAllocates"},
 	{planted.GCThresholdIgnoredByReads, 10, "a read at R repeats", "contradicts the logs", "", ""},

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -15,6 +16,9 @@ func (wc *workloadClient) readAtFollower(key []byte, timeout time.Duration, then
 	rest := shard.Span{Start: key, End: shard.UserSpan().End}
 	n := c.nodes[c.loop.rand.IntN(len(c.nodes))]
 	switch kind := c.loop.rand.IntN(10); {
+	case kind == 0 && wc.core.IsActive(clusterversion.V15) && c.loop.rand.IntN(2) == 0:
+		wc.scanAtNewest(rest, timeout, then)
+		return
 	case kind == 0:
 		wc.getAtChosenRevision(shard.Command{Kind: shard.KindGet, Key: key, AtNewest: true}, timeout, then)
 		return
@@ -104,6 +108,25 @@ func (wc *workloadClient) getAtChosenRevision(cmd shard.Command, timeout time.Du
 			}
 		}
 		c.trace.Detail(c.loop.now, wc.env.name, "%v: %v", s, err)
+		then()
+	})
+}
+
+// scanAtNewest reads the first page of a transaction, which brings its revision.
+func (wc *workloadClient) scanAtNewest(span shard.Span, timeout time.Duration, then func()) {
+	w := wc.workload
+	cmd := shard.Command{Kind: shard.KindScan, Start: span.Start, End: span.End, AtNewest: true}
+	call, began, known := w.history.tick(), w.cluster.loop.now, w.observed.newestRevision()
+	wc.do(cmd, router.Options{Timeout: timeout}, 0, func(res shard.Result, err error) {
+		if err == nil {
+			page := cmd
+			page.Revision = res.Revision
+			wc.recordPage(&page, &res, call, began)
+			if res.Revision == 0 || res.Revision < known {
+				w.cluster.checker.Fail("revisions do not follow real time: a scan at %d began after revision %d",
+					res.Revision, known)
+			}
+		}
 		then()
 	})
 }

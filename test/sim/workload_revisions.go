@@ -130,7 +130,7 @@ func (wc *workloadClient) getAtRevision(key []byte, rev shard.Revision, anyRepli
 func (wc *workloadClient) getAndCheck(cmd shard.Command, timeout time.Duration, then func()) {
 	cluster, call := wc.workload.cluster, wc.workload.history.tick()
 	began, key, rev := cluster.loop.now, cmd.Key, cmd.Revision
-	wc.do(cmd, router.Options{Timeout: timeout}, 0, func(res shard.Result, err error) {
+	wc.do(cmd, router.Options{Timeout: timeout, PreferLeader: cmd.Stale && call%2 == 0}, 0, func(res shard.Result, err error) {
 		s := &RevisionRead{Revision: rev, Shard: cluster.shardOf(key), Key: string(key), Found: res.Found, Value: string(res.Value), FoundRevision: res.Revision, RevisionChosen: true, Client: wc.id, Call: call, Time: began}
 		if !s.Found {
 			s.Value, s.FoundRevision = "", 0

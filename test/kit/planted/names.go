@@ -337,6 +337,20 @@ const (
 	RefusedAfterEffect  Bug = "standby-refused-after-effect: a call that has begun gets the learner's error"
 )
 
+// Bugs of the Go client's transactions.
+const (
+	HighestSnapshot     Bug = "tx-highest-snapshot: keys that were read earlier are taken for a later revision"
+	MissingNotReread    Bug = "tx-missing-not-reread: a key that is missing after the snapshot counts as missing at it"
+	CachedReadUnchecked Bug = "tx-cached-read-unchecked: a get after a snapshot read cannot conflict"
+	AddHidesValue       Bug = "tx-add-hides-value: a read after an add ignores the stored value"
+	OneQueue            Bug = "tx-one-queue: transactions wait for those on other keys"
+	WaitToDeadline      Bug = "tx-wait-to-deadline: the wait leaves no time for an attempt"
+	OutdatedHandover    Bug = "tx-outdated-handover: an attempt begins below its last conflict"
+	EndlessHandovers    Bug = "tx-endless-handovers: other clients get no time to commit"
+	FailedKeyBeforeGate Bug = "tx-failed-key-before-gate: sent at version 14"
+	ScanAtShardsNewest  Bug = "tx-scan-at-shards-newest: a first scan brings the revision of its shard"
+)
+
 // Bugs of roll calls.
 const (
 	ReadsTrustClock          Bug = "clock: reads trust the clock"
@@ -426,6 +440,8 @@ func Bugs() []Bug {
 		ArrivalPartInNewTerm, ArrivalBeforeLastCall, ArrivalOfFirstWrite, ArrivalVouchedByClient,
 		CutUnclosed, ClockReadFirst, RangeAtLatest, GapSkipped, RecoveryUnnoticed, ResumeAtHighest,
 		EndedEarly, UndoOverwrites,
+		HighestSnapshot, MissingNotReread, CachedReadUnchecked, AddHidesValue, OneQueue, WaitToDeadline,
+		OutdatedHandover, EndlessHandovers, FailedKeyBeforeGate, ScanAtShardsNewest,
 		EmptyServes, StagedBlindly, OpenRevisionApplied, PieceOvertakes, ChildForgetsRole, MergedWhileFollowing,
 		NewestFromShard, PromotedMidPiece, NoJump, ReadInGap, PartialCopyRead, OldRoleReturns, LaterFenceLifted,
 		StagedOnFullDisk, StandbyNamesNewest,

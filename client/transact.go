@@ -1,0 +1,137 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/network/retry"
+)
+
+// Transact calls f with a transaction, and commits that when f returns nil. It returns the revision of the commit, or 0
+// if f wrote nothing. Tx.Commit has the limits.
+//
+// After ErrConflict or ErrCompacted it calls f again with a new transaction, until ctx ends or the limit of
+// Tx.SetMaxAttempts is reached. So f should have no effects but those through tx, or look at Tx.Attempt. Conflicts are
+// found when f returns: keep f short, and read no more than it needs.
+//
+// An error that f returns is returned as it is. After an error, or a panic of f, nothing is written. The
+// exception is ErrUndetermined from the commit itself: it may have taken effect, and f is not called again.
+func (c *Client) Transact(ctx context.Context, f func(tx *Tx) error) (Revision, error) {
+	repeats := repetition{contenders: &c.contenders}
+	defer repeats.leave()
+	tx := &Tx{c: c, ctx: ctx, attempt: 1, managed: true}
+	for {
+		began := time.Now()
+		revision, conflict, err := tx.run(f)
+		switch {
+		case conflict == nil:
+			repeats.committed(tx, revision)
+			return revision, err
+		case tx.maxAttempts > 0 && tx.attempt >= tx.maxAttempts:
+			last := fmt.Errorf("%w (%s)", conflict.cause, words.Plural(tx.attempt, "attempt"))
+			return 0, &OpError{Op: "transact", Key: conflict.key, Err: last}
+		}
+		next := &Tx{c: c, ctx: ctx, attempt: tx.attempt + 1, managed: true, maxAttempts: tx.maxAttempts,
+			age: cmp.Or(tx.age, tx.snapshot)}
+		repeats.wait(next, conflict, time.Since(began))
+		if ctx.Err() != nil {
+			gaveUp := &GaveUpError{Cause: ctx.Err(), Attempts: tx.attempt, Last: conflict.cause}
+			return 0, &OpError{Op: "transact", Key: conflict.key, Err: gaveUp}
+		}
+		tx = next
+	}
+}
+
+// SetMaxAttempts makes Transact call its function at most n times; 0: until its context ends. If the last attempt
+// conflicts too, the error is ErrConflict. A transaction of Begin has one attempt anyway.
+func (tx *Tx) SetMaxAttempts(n int) {
+	switch {
+	case tx.ended.Load(): // too late
+	case n < 0:
+		_ = tx.fail(&OpError{Op: "transact", Err: &InvalidError{Field: "limit of attempts", Reason: "is negative"}})
+	default:
+		tx.maxAttempts = n
+	}
+}
+
+// run calls the function and commits. The conflict is nil unless another attempt may succeed.
+func (tx *Tx) run(f func(*Tx) error) (revision Revision, x *conflict, err error) {
+	failure := tx.call(f)
+	if failure == nil {
+		revision, x, err = tx.commit("transact")
+	} else {
+		err = tx.err
+	}
+	if errors.Is(err, ErrCompacted) && !errors.Is(err, ErrUndetermined) {
+		x = &conflict{cause: ErrCompacted}
+	}
+	return revision, x, cmp.Or(failure, err)
+}
+
+func (tx *Tx) call(f func(*Tx) error) error {
+	defer tx.ended.Store(true) // also if f panics
+	return f(tx)
+}
+
+const (
+	// queueWaitMax bounds the wait behind other transactions, which may be slow. After it the transaction tries once
+	// more, and keeps its place.
+	queueWaitMax = time.Second
+	// The bound of the pause between two attempts doubles from min to max.
+	conflictPauseMin = time.Millisecond
+	conflictPauseMax = 64 * conflictPauseMin
+)
+
+// repetition decides when the attempts of one transaction begin.
+//
+// If many transactions want the same keys, each that is repeated at once makes the others fail. So those of one client
+// queue up (contenders.go). The first of a queue, and a transaction that has none, can only lose to transactions that
+// do not wait for it. It spreads its attempts by random pauses.
+type repetition struct {
+	contenders *contenders
+	place      *contender // nil: the transaction is in no queue
+	losses     int        // attempts in a row that have failed although no transaction was ahead
+}
+
+// wait returns when the next attempt should begin, or its context has ended. took is the time of the last attempt.
+func (r *repetition) wait(next *Tx, x *conflict, took time.Duration) {
+	if r.place != nil && !r.place.overlaps(x.contended) {
+		r.leave()
+	}
+	if r.place == nil && !isEmpty(x.contended) {
+		r.place = r.contenders.join(x.contended)
+	}
+	waitMax := queueWaitMax
+	if deadline, ok := next.ctx.Deadline(); ok { // leaves time for an attempt, also for a slower one
+		waitMax = min(waitMax, (time.Until(deadline)-took)/2)
+	}
+	if r.place != nil && !r.place.leads {
+		r.losses = 0
+		r.place.await(next, x, waitMax)
+		return
+	}
+	r.losses++
+	if r.losses > 1 {
+		bound := retry.Backoff{Min: conflictPauseMin, Max: conflictPauseMax}.Pause(r.losses)
+		_ = retry.Sleep(next.ctx, min(rand.N(bound), waitMax)) // the caller looks at the context
+	}
+}
+
+// committed lets the next transaction of the queue begin with what tx has written. revision is 0 if that is nothing.
+func (r *repetition) committed(tx *Tx, revision Revision) {
+	if r.place != nil && revision != 0 {
+		r.place.bequeath(tx, revision)
+	}
+}
+
+func (r *repetition) leave() {
+	if r.place != nil {
+		r.contenders.leave(r.place)
+		r.place = nil
+	}
+}

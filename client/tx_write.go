@@ -1,0 +1,129 @@
+package client
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// Put writes a value when the transaction commits. It keeps neither slice. It takes WithTTL, whose time begins with the
+// commit, or WithLease; the commit checks that the lease is alive.
+func (tx *Tx) Put(key, value []byte, opts ...CallOption) error {
+	if err := tx.check("put", key); err != nil {
+		return err
+	}
+	o, err := collectOptions(takesLease|takesTTL, opts)
+	if err != nil {
+		return tx.fail(&OpError{Op: "put", Key: key, Err: err})
+	}
+	w := BatchOp{Kind: shard.KindPut, Key: key, Value: value, Lease: o.lease}
+	if o.ttl != nil {
+		w.ttl = *o.ttl
+	}
+	return tx.write("put", w)
+}
+
+// Delete removes a key when the transaction commits, whether it has a value or not. It does not keep the slice.
+func (tx *Tx) Delete(key []byte) error { return tx.write("delete", DeleteOp(key)) }
+
+// Add adds delta to a counter when the transaction commits; see Client.Add. It does not keep the slice.
+//
+// It reads nothing, so other writes of the counter are no conflict. A later read of the key sees delta added to the
+// value at the snapshot. It conflicts like any read, unless it is a snapshot read. If the key is not a counter, or the
+// sum is not an int64, that read or the commit fails with a CounterError.
+func (tx *Tx) Add(key []byte, delta int64) error {
+	if err := tx.check("add", key); err != nil {
+		return err
+	}
+	w, err := tx.withEarlierWrite(AddOp(key, delta))
+	if err != nil {
+		return tx.fail(&OpError{Op: "add", Key: key, Err: err})
+	}
+	return tx.write("add", w)
+}
+
+// withEarlierWrite returns the one write that does what the transaction has done to a key so far, and then an add.
+func (tx *Tx) withEarlierWrite(add BatchOp) (w BatchOp, err error) {
+	w, written := tx.writes.Get(add.Key)
+	switch {
+	case w.Kind == shard.KindAdd:
+		w.Delta, err = shard.AddToCounter(add.Key, shard.FormatCounter(w.Delta), true, add.Delta)
+		return w, err
+	case w.Kind == shard.KindPut: // it keeps its lease
+		sum, err := shard.AddToCounter(add.Key, w.Value, true, add.Delta)
+		w.Value = shard.FormatCounter(sum)
+		return w, err
+	case written || tx.isDeleted(add.Key):
+		return PutOp(add.Key, shard.FormatCounter(add.Delta)), nil
+	}
+	return add, nil
+}
+
+// afterWrite returns what a write makes of a key, with the write's slice as its key. nil stands for no value.
+func afterWrite(before *KeyValue, w *BatchOp) (*KeyValue, error) {
+	switch {
+	case w.Kind == shard.KindDelete:
+		return nil, nil
+	case w.Kind == shard.KindPut:
+		return &KeyValue{Key: w.Key, Value: bytes.Clone(w.Value)}, nil
+	case before == nil:
+		return &KeyValue{Key: w.Key, Value: shard.FormatCounter(w.Delta)}, nil
+	}
+	sum, err := shard.AddToCounter(w.Key, before.Value, true, w.Delta)
+	return &KeyValue{Key: w.Key, Value: shard.FormatCounter(sum)}, err
+}
+
+func (tx *Tx) write(op string, w BatchOp) error {
+	if err := tx.check(op, w.Key); err != nil {
+		return err
+	}
+	if err := tx.buffer(w); err != nil {
+		return tx.fail(&OpError{Op: op, Key: w.Key, Err: err})
+	}
+	return nil
+}
+
+// buffer copies a write. It refuses what the commit could not write, so that a function that never ends
+// needs no more memory than a batch may have.
+func (tx *Tx) buffer(w BatchOp) error {
+	if tx.readOnly {
+		return errReadOnly
+	}
+	fullKey, err := tx.c.keys.fullKey(w.Key)
+	if err != nil {
+		return err
+	}
+	if err := shard.CheckValue(w.Value); err != nil {
+		return err
+	}
+	w.Key, w.Value = tx.c.keys.userKey(fullKey), bytes.Clone(w.Value)
+	replaced, _ := tx.writes.Get(w.Key)
+	tx.valueBytes += len(w.Value) - len(replaced.Value)
+	tx.writes.Set(w.Key, w)
+	tooMany := func(limit int, unit string) error {
+		return &InvalidError{Field: "transaction", Reason: fmt.Sprintf("writes more than %s %s", words.Count(limit), unit)}
+	}
+	switch {
+	case tx.writes.Len() > shard.BatchListMax:
+		return tooMany(shard.BatchListMax, "keys")
+	case tx.valueBytes > shard.RequestBytesMax:
+		return tooMany(shard.RequestBytesMax, "bytes")
+	}
+	return nil
+}
+
+// writesIn returns the writes to [start, end), in order; empty bounds: unbounded.
+func (tx *Tx) writesIn(start, end []byte) []BatchOp {
+	return slices.Collect(tx.writes.Range(start, end))
+}
+
+func (tx *Tx) hasWritten() bool { return tx.writes.Len() > 0 || !tx.deleted.IsEmpty() }
+
+// isReplaced reports whether the transaction has made the stored value of a key irrelevant.
+func (tx *Tx) isReplaced(key []byte) bool {
+	own, written := tx.writes.Get(key)
+	return (written && own.Kind != shard.KindAdd) || tx.isDeleted(key)
+}
