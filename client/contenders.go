@@ -79,6 +79,19 @@ func (q *contenders) leave(c *contender) {
 	}
 }
 
+// haveKeyOf reports whether a queue begins at a key that tx has read and written.
+func (q *contenders) haveKeyOf(tx *Tx) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return slices.ContainsFunc(q.all, func(c *contender) bool {
+		if c.ahead > 0 || !tx.c.keys.all.Contains(c.keys.Start) {
+			return false
+		}
+		key := tx.c.keys.userKey(c.keys.Start)
+		return tx.reads[string(key)].conflicts && tx.isReplaced(key)
+	})
+}
+
 func (c *contender) overlaps(keys shard.Span) bool { return !isEmpty(keys) && c.keys.Overlaps(keys) }
 
 // await waits until c is first, at most for waitMax. It gives the next attempt the handover, unless that is older than

@@ -81,3 +81,23 @@ func TestOutdatedHandoverIsIgnored(t *testing.T) {
 		}
 	}
 }
+
+func TestFirstAttemptGivesWayToAQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const took = 10 * time.Millisecond
+		var all contenders
+		all.join(contended("a", "a\x00").contended)
+		for _, x := range []struct {
+			read, written string
+			want          time.Duration
+		}{{"a", "a", took}, {"a", "b", 0}, {"b", "a", 0}, {"b", "b", 0}} {
+			tx, began := &Tx{c: &Client{keys: allKeys}, ctx: t.Context()}, time.Now()
+			tx.noteRead([]byte(x.read), KeyValue{}, true)
+			_ = tx.Put([]byte(x.written), nil)
+			(&repetition{contenders: &all}).giveWay(tx, took)
+			if time.Since(began) != x.want {
+				t.Errorf("%+v: the commit has waited for %v", x, time.Since(began))
+			}
+		}
+	})
+}

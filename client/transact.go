@@ -27,7 +27,7 @@ func (c *Client) Transact(ctx context.Context, f func(tx *Tx) error) (Revision, 
 	tx := &Tx{c: c, ctx: ctx, attempt: 1, managed: true}
 	for {
 		began := time.Now()
-		revision, conflict, err := tx.run(f)
+		revision, conflict, err := tx.run(f, func() { repeats.giveWay(tx, time.Since(began)) })
 		switch {
 		case conflict == nil:
 			repeats.committed(tx, revision)
@@ -60,9 +60,10 @@ func (tx *Tx) SetMaxAttempts(n int) {
 }
 
 // run calls the function and commits. The conflict is nil unless another attempt may succeed.
-func (tx *Tx) run(f func(*Tx) error) (revision Revision, x *conflict, err error) {
+func (tx *Tx) run(f func(*Tx) error, beforeCommit func()) (revision Revision, x *conflict, err error) {
 	failure := tx.call(f)
 	if failure == nil {
+		beforeCommit()
 		revision, x, err = tx.commit("transact")
 	} else {
 		err = tx.err
@@ -106,10 +107,7 @@ func (r *repetition) wait(next *Tx, x *conflict, took time.Duration) {
 	if r.place == nil && !isEmpty(x.contended) {
 		r.place = r.contenders.join(x.contended)
 	}
-	waitMax := queueWaitMax
-	if deadline, ok := next.ctx.Deadline(); ok { // leaves time for an attempt, also for a slower one
-		waitMax = min(waitMax, (time.Until(deadline)-took)/2)
-	}
+	waitMax := spareTime(next.ctx, took)
 	if r.place != nil && !r.place.leads {
 		r.losses = 0
 		r.place.await(next, x, waitMax)
@@ -119,6 +117,22 @@ func (r *repetition) wait(next *Tx, x *conflict, took time.Duration) {
 	if r.losses > 1 {
 		bound := retry.Backoff{Min: conflictPauseMin, Max: conflictPauseMax}.Pause(r.losses)
 		_ = retry.Sleep(next.ctx, min(rand.N(bound), waitMax)) // the caller looks at the context
+	}
+}
+
+// spareTime returns how long a transaction may wait. That leaves time for an attempt, also for a slower one.
+func spareTime(ctx context.Context, took time.Duration) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return min(queueWaitMax, (time.Until(deadline)-took)/2)
+	}
+	return queueWaitMax
+}
+
+// giveWay delays the commit of a transaction that would overtake a queue, by as long as its function took. Otherwise a
+// caller that updates one key in a loop could win every time, because a loser learns of its conflict later.
+func (r *repetition) giveWay(tx *Tx, took time.Duration) {
+	if r.place == nil && tx.err == nil && tx.hasWritten() && r.contenders.haveKeyOf(tx) {
+		_ = retry.Sleep(tx.ctx, min(took, spareTime(tx.ctx, took))) // the commit looks at the context
 	}
 }
 
