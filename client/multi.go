@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"slices"
 
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
@@ -12,8 +11,6 @@ import (
 const (
 	multiOpsMax   = 4096
 	multiBytesMax = 32 << 20
-	// largePairBytes is a size below which a busy shard does not reorder puts by their size.
-	largePairBytes = 4 << 10
 )
 
 // MultiGet reads many keys at the same time. Each value is the latest; they are not of one
@@ -51,6 +48,9 @@ func (c *Client) MultiGet(ctx context.Context, keys [][]byte, opts ...CallOption
 // MultiPut writes many pairs at the same time. It is not atomic: revisions[i] and errs[i] belong
 // to pairs[i], and errs is nil if every pair was written. WithRetries, WithLease and WithTTL apply to each pair.
 // If an option is refused, no pair is written.
+//
+// If several pairs have one key, each is written, and the value of the last one stays: it is sent when the others
+// have ended. Those others may be written in any order.
 func (c *Client) MultiPut(ctx context.Context, pairs []KeyValue, opts ...CallOption) (revisions []Revision, errs []error) {
 	o, err := collectOptions(takesRetries|takesLease|takesTTL, opts)
 	for i := 0; err == nil && i < len(pairs); i++ {
@@ -62,10 +62,12 @@ func (c *Client) MultiPut(ctx context.Context, pairs []KeyValue, opts ...CallOpt
 		}
 		return make([]Revision, len(pairs)), errs
 	}
-	if o.ttl != nil {
-		return c.multiPutWithTTL(ctx, pairs, o)
-	}
-	return c.multiPut(ctx, pairs, o)
+	return putInOrder(pairs, func(pairs []KeyValue) ([]Revision, []error) {
+		if o.ttl != nil {
+			return c.multiPutWithTTL(ctx, pairs, o)
+		}
+		return c.multiPut(ctx, pairs, o)
+	})
 }
 
 func (c *Client) multiPut(ctx context.Context, pairs []KeyValue, o callOptions) (revisions []Revision, errs []error) {
@@ -86,9 +88,6 @@ func (c *Client) multiPut(ctx context.Context, pairs []KeyValue, o callOptions) 
 				errs[i] = &OpError{Op: "put", Key: pairs[i].Key, Err: e}
 			}
 		}}
-	if slices.ContainsFunc(pairs, func(p KeyValue) bool { return len(p.Key)+len(p.Value) >= largePairBytes }) {
-		m.orderedKey = func(i int) []byte { return pairs[i].Key }
-	}
 	m.run(ctx, len(pairs))
 	return revisions, errs
 }
@@ -101,22 +100,13 @@ type multi struct {
 	size    func(i int) int                         // bytes of the i-th command
 	command func(i int, x *call) shard.Command      // the i-th command, whose key x holds
 	report  func(i int, res *shard.Result, e error) // called for each command, in order
-	// orderedKey, unless it is nil, keeps commands with the same key in separate portions.
-	orderedKey func(i int) []byte
 }
 
 // run carries out count commands, in portions that keep the bounds.
 func (m *multi) run(ctx context.Context, count int) {
 	for start := 0; start < count; {
-		end, bytes, keys := start, 0, map[string]bool{}
+		end, bytes := start, 0
 		for end < count && end-start < multiOpsMax && bytes < multiBytesMax {
-			if m.orderedKey != nil {
-				key := string(m.orderedKey(end))
-				if keys[key] {
-					break
-				}
-				keys[key] = true
-			}
 			bytes += m.client.keys.prefixBytes() + m.size(end)
 			end++
 		}

@@ -80,7 +80,24 @@ func countVoters(d *shard.Descriptor) (n int) {
 	return n
 }
 
-// startCall spares a write the arrivalQueue, because it waits a round trip for something else anyway.
+// joinBatch hands the write to the allocator, after its roll call if it needs one. Later writes may overtake it.
+func (w *write) joinBatch() {
+	if !w.needsCall {
+		w.r.allocator.add(w)
+		return
+	}
+	w.state, w.needsCall = writeConfirming, false
+	w.r.store.cfg.Revisions.Confirm(func(err error) {
+		if err != nil {
+			w.finish(shard.Response{Err: err})
+			return
+		}
+		w.state, w.confirmedAt = writeArrived, w.r.store.slow.now()
+		w.enter() // a part may have come to block it meanwhile
+	})
+}
+
+// startCall spares a write the wait in joinBatch, because it waits a round trip for something else anyway.
 func (w *write) startCall() {
 	if w.needsCall {
 		w.needsCall = false

@@ -180,30 +180,14 @@ func TestNewLeaderIsInformedBeforeItAcceptsAVoucher(t *testing.T) {
 	expect("with another descriptor", false)
 }
 
-func TestWritesOfAStreamLeaveTheArrivalQueueInOrder(t *testing.T) {
+func TestWriteThatWaitsForARollCallDelaysNoOther(t *testing.T) {
 	h := newArrivalTest(t, betweenZones, 3)
 	h.revisions.held = true
-	var writes []*answer
-	for _, node := range []shard.NodeID{0, 0, 2} {
-		writes = append(writes, h.sendVouched(h.peer, node, put("\x02c", "v")))
-	}
+	waiting := h.sendVouched(h.peer, 0, put("\x02c", "v"))
 	h.revisions.held = false
-	h.answerHeld(1)
-	h.expect(nil, "roll call", "roll call")
-
-	other, err := h.store.OpenStream(3, 1, true)
-	if err != nil {
-		t.Fatal(err)
-	}
-	h.expect([]*answer{h.sendVouched(other, 3, put("\x02d", "v"))}, "1, voucher of 3")
-
+	h.expect([]*answer{h.sendVouched(h.peer, 2, put("\x02d", "v"))}, "roll call", "1, voucher of 2")
 	h.answerHeld(0)
-	h.expect(writes, "1, call 1", "2, voucher of 2, call 2")
-	for i, a := range writes {
-		if got, want := a.Result.Revision, shard.Revision(102+i); got != want {
-			t.Errorf("write %d has revision %d, want %d", i, got, want)
-		}
-	}
+	h.expect([]*answer{waiting}, "1, call 1")
 	h.checkIdle()
 }
 

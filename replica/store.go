@@ -29,7 +29,6 @@ type Store struct {
 	compacted     atomic.Uint64 // see AddCompaction
 	written       atomic.Bool   // a replica has had a write
 	takeOvers     takeOvers
-	ownArrivals   arrivalQueue // of the writes that belong to no stream
 	closer        Closer
 	sessions      sessions
 	reads         readQueue

@@ -29,8 +29,6 @@ type Stream struct {
 	watches *feed.Stream
 	recheck policyseq.Caller // the caller, if its rights follow the policy
 
-	arrivals arrivalQueue
-
 	// For backlogs (backlog.go):
 	serial             uint64 // unique in the store
 	peer               overload.Peer

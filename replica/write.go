@@ -206,10 +206,7 @@ func (w *write) enter() {
 	case shard.KindPrepare, shard.KindResolve, shard.KindFence:
 		w.proposeWithoutRevision()
 	default:
-		queued := w.arrivalQueue().add(w)
-		if !queued {
-			w.r.allocator.add(w)
-		}
+		w.joinBatch()
 	}
 }
 

@@ -25,7 +25,7 @@ package replica
 //	    v                  |
 //	write.enter <----------+
 //	    |       <----> writeBlocked     a part of a transaction holds one of its keys (blocked.go)
-//	    |       <----> writeConfirming  the oracle is on this node, and no voucher confirms it (arrival_queue.go)
+//	    |       <----> writeConfirming  the oracle is on this node, and no voucher confirms it (arrival.go)
 //	    v
 //	writeWaiting <---> writePostponed   it is guarded, and an earlier write without an outcome has its key (guard.go)
 //	    |        ----> writeReading     a compare fails; back to write.enter if it holds after all
