@@ -335,7 +335,7 @@ func TestCarriesALongBatchWhole(t *testing.T) {
 	h.awaitRestorable()
 	var puts []client.BatchOp
 	for i := range shard.BatchListMax {
-		puts = append(puts, client.PutOp(key(i), make([]byte, 500)))
+		puts = append(puts, client.PutOp(key(i), make([]byte, 350)))
 	}
 	revision := must(h.client.Batch(h.ctx, client.BatchRequest{Then: puts})).Revision
 	h.write(1)

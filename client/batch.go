@@ -135,9 +135,10 @@ func DeleteAllOp(start, end []byte) BatchOp {
 // Compares see the state before the batch. Each operation sees what those before it have done. All
 // writes have one revision. Compares and one of the lists may be empty.
 //
-// Each list has at most 10,000 operations, and there are at most 30,000 compares. No list writes a key twice. A batch
-// reads at most 10,000 rows of ranges and 4 MiB; over several shards both lists count. Its keys may lie in any number
-// of shards, but in at most 64 if it has a scan and deletes no range.
+// Each list has at most 20,000 operations, and there are at most 60,000 compares; half as many before cluster version
+// 15. A batch has at most 8 MiB, and each compare or operation counts 32 bytes besides its key and value. No list
+// writes a key twice. A batch reads at most 10,000 rows of ranges and 4 MiB; over several shards both lists count. Its
+// keys may lie in any number of shards, but in at most 64 if it has a scan and deletes no range.
 type BatchRequest struct {
 	Compares   []Compare
 	Then, Else []BatchOp

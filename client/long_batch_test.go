@@ -2,11 +2,15 @@ package client_test
 
 import (
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
@@ -53,4 +57,53 @@ func TestLongBatches(t *testing.T) {
 		}
 		return err
 	})), n, n+1)
+}
+
+func TestLongestTransactionIsOneRevision(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
+	const n = shard.BatchListMax
+	c, ctx := allKeys(t, 16), t.Context()
+	for _, shards := range []int{1, 16} {
+		key := func(i int) []byte { return fmt.Appendf([]byte{byte(i%shards*16 + 8)}, "/%d/%05d", shards, i) }
+		watcher := must(c.Watch(ctx, client.WatchOptions{}))
+		revision := must(c.Transact(ctx, func(tx *client.Tx) error {
+			for i := range n {
+				if _, err := tx.Get(key(i)); !errors.Is(err, client.ErrNotFound) {
+					return fmt.Errorf("key %d is not absent: %w", i, err)
+				}
+				if err := tx.Put(key(i), make([]byte, 300)); err != nil {
+					return err
+				}
+			}
+			return nil
+		}))
+		events := must(watcher.Next()).Events
+		if len(events) != n || events[0].Revision != revision || events[n-1].Revision != revision {
+			t.Errorf("in %d shards: the watch has %d events", shards, len(events))
+		}
+		watcher.Close()
+	}
+}
+
+func TestLongestBatchesNeedFinalization(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
+	const n = 10_000
+	cluster := clustertest.Start(t, clustertest.Config{Shards: 2, Version: clusterversion.V14})
+	r, ctx := largeRange{Client: cluster.Client(), t: t}, t.Context()
+	_, err := r.Batch(ctx, r.longBatch(n+1))
+	if shard.RefusedInput(err) != shard.InputBatch || !strings.Contains(err.Error(), "kiloraft upgrade finalize") {
+		t.Errorf("one operation too many: %v", err)
+	}
+	r.expect(must(r.Batch(ctx, r.longBatch(n))).Revision, 0, n)
+
+	// The commit names the deleted keys at first, and deletes their range when that is refused.
+	r.expect(must(r.Transact(ctx, func(tx *client.Tx) error {
+		_, err := tx.DeleteRange(r.key(0), r.key(n))
+		for i := n; i < n+2*shard.BatchOpsMax && err == nil; i++ {
+			err = tx.Put(r.key(i), nil)
+		}
+		return err
+	})), n, 2*shard.BatchOpsMax)
 }

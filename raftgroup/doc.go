@@ -45,8 +45,8 @@
 //   - Proposals (propose.go): all operations that wait in a group share the next entry, or
 //     the next few if they exceed 1 MiB. These are proposed together, and the next ones only
 //     when they are committed. Large entries are compressed (entry.go).
-//   - Dry runs (dry_run.go): an entry that reads a range is first applied to a copy of the machine, on a pool. Later
-//     entries wait for that, but the group takes its turns.
+//   - Dry runs (dry_run.go): an entry that reads a range or many keys is first applied to a copy of the machine, on a
+//     pool. Later entries wait for that, but the group takes its turns.
 //   - Leases: nodes support each other (support.go), so replicas can promise to vote for nobody
 //     but their leader (promise.go), and a leader knows when no other can be elected (lease.go).
 //     The lease is much shorter than the support (renewal.go). So a node that is gone loses its support early

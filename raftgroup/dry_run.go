@@ -10,20 +10,20 @@ import (
 
 // Most operations read a few keys, so a worker applies them in microseconds. One that walks a range may have to pass
 // millions of deleted keys. Its leader cannot bound that: each replica collects garbage for itself, and remembers other
-// runs of deleted keys. Nor can a replica give up, because all must reach the same result. So the walks are made
-// beforehand, in a dry run:
+// runs of deleted keys. Nor can a replica give up, because all must reach the same result. A long batch
+// reads single keys, but tens of thousands of them. So such slow operations are executed beforehand, in a dry run:
 //
 //	worker                                     pool
-//	apply up to an entry that walks
+//	apply up to a slow entry
 //	let the others wait, start a dry run  ->   apply them to a copy of the machine, and to a batch
-//	step raft, and run other groups            that is thrown away; keep what the walks have found
-//	apply them with these results         <-
+//	step raft, and run other groups            that is thrown away; keep the outcomes of the slow operations
+//	apply them with these outcomes        <-
 //
 // The group takes its turns meanwhile. It appends, acknowledges, votes and sends heartbeats, so its shard keeps its
 // leader, and a slow follower delays no commit.
 //
 // Invariants:
-//   - A worker applies an entry that walks only after a dry run of that entry.
+//   - A worker applies an entry with a slow operation only after a dry run of that entry.
 //   - A group applies no entry during its dry run. So the dry run reads the state that the next turn begins with,
 //     unless a snapshot is installed. The machine refuses the results then.
 
@@ -45,7 +45,7 @@ const dryRunsPerWorker = 4
 // errNeedsDryRun ends the entries of a turn before one of which nothing is applied yet.
 var errNeedsDryRun = errors.New("the entry needs a dry run")
 
-// needsDryRun reports whether an entry has an operation that walks, and no dry run has covered it.
+// needsDryRun reports whether an entry has a slow operation, and no dry run has covered it.
 func (g *Group) needsDryRun(index uint64, ops entryReader) bool {
 	if index <= g.committed.dryRunUpTo {
 		return false
@@ -55,7 +55,7 @@ func (g *Group) needsDryRun(index uint64, ops entryReader) bool {
 		if err != nil {
 			return false // applyEntry reports it
 		}
-		if g.machine.Walks(op) {
+		if g.machine.NeedsDryRun(op) {
 			return true
 		}
 	}

@@ -58,9 +58,9 @@ type Machine interface {
 	// together with later ones.
 	MayWait(op []byte) bool
 
-	// Walks reports whether applying an operation next may take long, because it reads a range or the history of a
-	// key. The group makes a dry run of its entry first (dry_run.go).
-	Walks(op []byte) bool
+	// NeedsDryRun reports whether applying an operation next may take long, because it reads a range, the history of a
+	// key, or many keys. The group makes a dry run of its entry first (dry_run.go).
+	NeedsDryRun(op []byte) bool
 
 	// NewDryRun returns a dry run that begins with the published state.
 	NewDryRun() DryRun

@@ -1,8 +1,6 @@
 package replica
 
 import (
-	"fmt"
-
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/replica/machine"
 	"github.com/kiloraft/kiloraft/shard"
@@ -20,8 +18,7 @@ func (s *Store) checkGate(c *shard.Command) error {
 		return nil
 	}
 	if minimum := s.gate.State().Minimum; needed > minimum {
-		return &shard.InvalidError{Field: "command", Reason: fmt.Sprintf("needs cluster version %s, and the cluster is at version %s; upgrade all nodes, then run `kiloraft upgrade finalize`",
-			needed.Describe(), minimum.Describe())}
+		return c.VersionRefusal(needed, "the cluster is at version "+minimum.Describe())
 	}
 	return shard.ErrBusy // the finalization is under way
 }

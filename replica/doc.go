@@ -123,7 +123,7 @@
 //   - Reserved spans overlap neither each other nor another shard's replica
 //     (span_reservation.go).
 //   - No range of keys is read on a group's turn. The leader checks the ranges of a write on a pool (range_width.go),
-//     and every replica walks them in a dry run (package machine).
+//     and every replica walks them in a dry run (package machine). Long batches are executed there, too.
 //   - No step waits for another one, and no request is kept past its reply.
 //
 // # Terms

@@ -74,10 +74,10 @@ func (m stateMachine) MayWait(op []byte) bool {
 	return kind != shard.KindSplit && kind != shard.KindSweep && !kind.IsAboutMerge()
 }
 
-// Walks reports whether an operation needs a dry run.
-func (m stateMachine) Walks(op []byte) bool { return m.machine.Walks(op) }
+// NeedsDryRun reports whether an operation may walk, or is long.
+func (m stateMachine) NeedsDryRun(op []byte) bool { return m.machine.NeedsDryRun(op) }
 
-// NewDryRun copies the machine. Nothing else of the replica takes part in a dry run.
+// NewDryRun copies the machine. A dry run also reads the cache of recent keys, and nothing else of the replica.
 func (m stateMachine) NewDryRun() raftgroup.DryRun { return m.machine.NewDryRun() }
 
 // beginDescriptorChange begins a write of the seqlock before the batch that changes the

@@ -205,7 +205,16 @@ func (t *transaction) begin() {
 			return
 		}
 	}
-	t.recheck(func() { s.cfg.Shards.Locate(outside(t.batch.Keys(), d.Span), transactionTimeout, t.prepare) })
+	t.recheck(func() { s.cfg.Shards.Locate(outside(t.batch.Keys(), d.Span), transactionTimeout, t.located) })
+}
+
+// located runs on the router's turn, which must not wait until a long batch is divided, encoded and checked.
+func (t *transaction) located(spans []shard.Span, err error) {
+	if !t.w.long {
+		t.prepare(spans, err)
+		return
+	}
+	t.w.r.store.cfg.DiskPool.Submit(func() { t.prepare(spans, err) })
 }
 
 // ageOf returns the age of a transaction by its first attempt. A caller who tries for the second time brings the
@@ -383,7 +392,7 @@ func (t *transaction) decide() {
 	t.w.enter()
 }
 
-// decided is called with the outcome of the decision, on the group's turn.
+// decided is called with the outcome of the decision; if that is a refusal, on the group's turn.
 func (t *transaction) decided(res *raftgroup.Result) {
 	var carriedOut *shard.CarriedOutError
 	switch {

@@ -43,6 +43,7 @@ type writeAttempt struct {
 	epochVersion uint64         // of the epoch that the attempt is meant for
 	term         uint64         // that the attempt is meant for
 	checked      checkedUnder
+	long         bool // see machine.IsLong
 
 	arrival     rollcall.Arrival // arrival.go
 	needsCall   bool             // before it joins a batch
@@ -156,7 +157,7 @@ func (s *Store) acceptWrite(r *Replica, q *shard.Request, c *shard.Command, repl
 	w := s.writePool.Get().(*write)
 	w.writeAttempt = writeAttempt{r: r, id: q.ID, reply: reply, command: q.Command, op: c.Op, leases: s.newPutLeases(c),
 		seen: c.StartRevision, budgetBytes: bytes, cost: overload.CommandCost(c, len(q.Command)),
-		epochVersion: q.Target.EpochVersion, term: q.Target.Term}
+		epochVersion: q.Target.EpochVersion, term: q.Target.Term, long: machine.IsLong(c)}
 	if c.Kind == shard.KindPut || c.Kind == shard.KindDelete {
 		w.key = c.Key
 	}
@@ -303,16 +304,27 @@ func (w *write) done(res raftgroup.Result, err error) {
 		}
 		w.allocations = 0
 		w.repeat(w.enter)
+	case w.long && res.Err == nil: // to merge and encode its results would hold up the worker's other groups
+		outcome := res
+		w.r.store.cfg.DiskPool.Submit(func() { w.answer(&outcome) })
+	default:
+		w.answer(&res)
+	}
+}
+
+// answer ends an attempt that the machine has carried out or refused. After a refusal it runs on the group's turn.
+func (w *write) answer(res *raftgroup.Result) {
+	switch {
 	case w.transaction != nil:
-		w.transaction.decided(&res)
+		w.transaction.decided(res)
 	case res.Err != nil:
 		w.finish(shard.Response{Err: w.redirect(res.Err)})
 	case w.guard.plain:
 		w.finish(shard.Response{Result: heldResult(res.Revision)})
 	case w.failsAsRead && !res.Found: // it has lost a race, and has read the state at its own revision
-		w.finish(shard.Response{Result: failedResult(resultOf(&res), w.revision)})
+		w.finish(shard.Response{Result: failedResult(resultOf(res), w.revision)})
 	default:
-		w.finish(shard.Response{Result: resultOf(&res)})
+		w.finish(shard.Response{Result: resultOf(res)})
 	}
 }
 

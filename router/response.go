@@ -189,8 +189,7 @@ func explainMalformed(command []byte, err error) error {
 	if shard.DecodeCommand(command, &c) != nil || c.ClusterVersion() <= clusterversion.Oldest {
 		return err
 	}
-	return &shard.InvalidError{Field: "command", Reason: "needs cluster version " + c.ClusterVersion().Describe() +
-		", and a node has an older binary; upgrade all nodes, then run `kiloraft upgrade finalize`"}
+	return c.VersionRefusal(c.ClusterVersion(), "a node has an older binary")
 }
 
 // readFaultsMax bounds the retries of a read after errors for which leavesOpen is true.

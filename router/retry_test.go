@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -276,6 +278,22 @@ func TestARefusalAfterALostAnswer(t *testing.T) {
 				t.Errorf("attempts %+v", *seen)
 			}
 		})
+	}
+}
+
+// A node with an older binary cannot decode the command, so it cannot say which version that needs.
+func TestCommandThatAnOlderNodeCannotDecodeSaysToFinalize(t *testing.T) {
+	for gets, want := range map[int]string{10_000: "malformed", 10_001: "kiloraft upgrade finalize"} {
+		w := newWarmHarness(t, 1)
+		w.recordAttempts(func(shard.NodeID, *shard.Command) (shard.Response, bool) {
+			return shard.Response{Err: shard.ErrMalformed}, true
+		})
+		ops := slices.Repeat([]shard.BatchOp{{Kind: shard.KindGet, Key: put("a", "").Key}}, gets)
+		p := w.do(shard.Command{Kind: shard.KindBatch, Then: ops}, 0)
+		p.wait()
+		if !strings.Contains(fmt.Sprint(p.err), want) {
+			t.Errorf("%d operations: %v", gets, p.err)
+		}
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
+	"github.com/kiloraft/kiloraft/etcd/member"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
@@ -96,7 +97,7 @@ func longTxns(n int) []longTxn {
 
 func TestLongTxnsReachAWatchWhole(t *testing.T) {
 	cputest.Long(t)
-	const n = shard.BatchListMax
+	const n = member.TxnOpsMax
 	for _, shards := range []int{1, 100} {
 		conn, ctx := startForLongTxns(t, shards), t.Context()
 		kv := etcdpb.NewKVClient(conn)
@@ -140,7 +141,7 @@ func TestLongTxnsReachAWatchWhole(t *testing.T) {
 }
 
 func TestRefusedLongTxnsWriteNothing(t *testing.T) {
-	const n = shard.BatchListMax
+	const n = member.TxnOpsMax
 	kv, ctx, puts := etcdpb.NewKVClient(startForLongTxns(t, 2)), t.Context(), overKeys(n+1, putOfKey)
 	for name, test := range map[string]struct {
 		request *etcdpb.TxnRequest

@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/access/refusals"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/etcd/member"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -21,7 +22,7 @@ func TestStatusHasTheRefusalsThatRecur(t *testing.T) {
 	for range 5 {
 		_, _ = c.Txn(ctx).Then(slices.Repeat(get, 30)...).Commit()
 		_, _ = c.Put(ctx, strings.Repeat("k", client.KeyBytesMax+1), "")
-		_, _ = c.Txn(ctx).Then(slices.Repeat(get, shard.BatchListMax+1)...).Commit()
+		_, _ = c.Txn(ctx).Then(slices.Repeat(get, member.TxnOpsMax+1)...).Commit()
 		_, _ = c.Get(ctx, "k", clientv3.WithRev(1<<40)) // no limit
 	}
 	var got []refusals.Kind

@@ -91,7 +91,7 @@ func (r KeyRange) cut(s Span) (KeyRange, bool) {
 
 // Keys returns all keys that a batch names, in order, and without overlaps.
 func (c *Command) Keys() []KeyRange {
-	all := make([]KeyRange, 0, c.elements())
+	all := make([]KeyRange, 0, c.Elements())
 	for i := range c.Compares {
 		all = append(all, c.Compares[i].keys())
 	}

@@ -2,10 +2,12 @@ package shard
 
 import (
 	"encoding/binary"
+	"fmt"
 	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard/role"
 )
 
@@ -72,13 +74,26 @@ const (
 // uses. It is at least clusterversion.Oldest. A leader refuses the command until that version is active. A golden file
 // has them all.
 func (c *Command) ClusterVersion() clusterversion.Version {
-	if c.Kind == KindScan && c.AtNewest {
+	if (c.Kind == KindScan && c.AtNewest) || c.exceedsListsBeforeV15() {
 		return clusterversion.V15
 	}
 	if c.HasAdd() || (c.Transaction != nil && c.Transaction.AddFails != AddFails{}) {
 		return kindsSince[KindAdd]
 	}
 	return max(kindsSince[c.Kind], clusterversion.Oldest)
+}
+
+// VersionRefusal returns the InvalidError for a command that needs a later cluster version. obstacle is a clause that
+// says what the cluster has instead. A batch that is too long is refused as InputBatch, as at any other limit, because
+// its sender may have a shorter form.
+func (c *Command) VersionRefusal(needed clusterversion.Version, obstacle string) error {
+	reason := fmt.Sprintf("needs cluster version %s, and %s; upgrade all nodes, then run `kiloraft upgrade finalize`",
+		needed.Describe(), obstacle)
+	if c.exceedsListsBeforeV15() {
+		return InputBatch.Invalidf("has more than %s operations in one list or %s compares, which %s",
+			words.Count(batchListMaxBeforeV15), words.Count(batchComparesMaxBeforeV15), reason)
+	}
+	return &InvalidError{Field: "command", Reason: reason}
 }
 
 // StoresValue reports whether the command may store a value. Others only delete or read.

@@ -221,11 +221,15 @@ func (c *Command) NewestCompared() (newest Revision) {
 	return newest
 }
 
-// elements returns the number of compares and operations.
-func (c *Command) elements() int { return len(c.Compares) + len(c.Then) + len(c.Else) }
+// Elements returns the number of compares and operations.
+func (c *Command) Elements() int { return len(c.Compares) + len(c.Then) + len(c.Else) }
+
+func (c *Command) exceedsListsBeforeV15() bool {
+	return max(len(c.Then), len(c.Else)) > batchListMaxBeforeV15 || len(c.Compares) > batchComparesMaxBeforeV15
+}
 
 // isLong reports whether a batch has so many elements that its shares need a bound.
-func (c *Command) isLong() bool { return c.elements() > BatchOpsMax }
+func (c *Command) isLong() bool { return c.Elements() > BatchOpsMax }
 
 // checkBatch refuses a batch without operations, one that is too large, and one whose outcome
 // would depend on the order of its writes.

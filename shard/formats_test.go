@@ -409,6 +409,8 @@ func TestLimitsOfFormats(t *testing.T) {
 	l.Add("%d bytes of a page", PageBytesMax)
 	l.Add("%d rows of a page", PageRowsMax)
 	l.Add("%d compares and operations of a batch", BatchOpsMax)
+	l.Add("%d operations in each list of a batch", batchListMaxBeforeV15)
+	l.Add("%d compares of a batch", batchComparesMaxBeforeV15)
 	l.Add("%d operations in each list of a batch", BatchListMax)
 	l.Add("%d compares of a batch", batchComparesMax)
 	l.Add("%d shards of a transaction", TransactionShardsMax)

@@ -15,15 +15,19 @@ const (
 	PageBytesMax           = 4 << 20 // keys and values in one page of a scan
 	PageRowsMax            = 10_000  // rows in one page of a scan
 	BatchOpsMax            = 1000    // compares and operations of a batch that does not count as long
-	BatchListMax           = 10_000  // operations in each list of a batch
+	BatchListMax           = 20_000  // operations in each list of a batch
 	TransactionShardsMax   = 64      // shards of a batch that scans
 	DeleteRangeMax         = 1000    // keys that one KindDeleteRange deletes
 	DeleteRangeVersionsMax = 50_000  // keys with values in the ranges of one write; a retry adds newer versions
 	AllocateMax            = 1 << 20 // revisions in one allocation
 
-	// batchComparesMax leaves room for what etcd's API adds to the BatchListMax compares of a transaction: up to two
-	// for each write.
+	// batchComparesMax leaves room for the keys that a transaction only reads, and for the compares that etcd's API
+	// adds: up to two for each write.
 	batchComparesMax = 3 * BatchListMax
+
+	// Binaries before cluster version 15 decode no longer lists than these.
+	batchListMaxBeforeV15     = 10_000
+	batchComparesMaxBeforeV15 = 30_000
 
 	// StartKeyBytesMax bounds the full key at which a shard may start. It is less than
 	// KeyBytesMax, because the directory's record of the shard has a longer key, which contains

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
@@ -14,8 +15,8 @@ func numberedKey(n int) []byte { return fmt.Appendf(nil, "\x02%05d", n) }
 func TestLengthsOfBatches(t *testing.T) {
 	compare, get := []Compare{{Kind: CompareAbsent, Key: numberedKey(0)}}, []BatchOp{{Kind: KindGet, Key: numberedKey(0)}}
 	for lengths, refused := range map[[3]int]bool{
-		{400, 300, 301}: false, {30_000, 10_000, 10_000}: false,
-		{30_001, 1, 1}: true, {0, 10_001, 0}: true, {0, 0, 10_001}: true,
+		{400, 300, 301}: false, {60_000, 20_000, 20_000}: false,
+		{60_001, 1, 1}: true, {0, 20_001, 0}: true, {0, 0, 20_001}: true,
 	} {
 		c := Command{Kind: KindBatch, Compares: slices.Repeat(compare, lengths[0]),
 			Then: slices.Repeat(get, lengths[1]), Else: slices.Repeat(get, lengths[2])}
@@ -78,6 +79,26 @@ func TestIndexOfAPartAgreesWithItsLists(t *testing.T) {
 				if got := p.mayBlock(o.keys(), o.IsWrite()); got != want {
 					t.Fatalf("%+v with cursor %q is blocked: %v, want %v", o, p.Cursor, got, want)
 				}
+			}
+		}
+	}
+}
+
+func TestLongestListsNeedClusterVersion15(t *testing.T) {
+	for _, kind := range []Kind{KindBatch, KindEvaluate, KindPrepare, KindDecide} {
+		for _, x := range []struct {
+			compares, then, otherwise int
+			want                      clusterversion.Version
+		}{
+			{30_000, 10_000, 10_000, clusterversion.Oldest},
+			{30_001, 1, 0, clusterversion.V15},
+			{0, 10_001, 0, clusterversion.V15},
+			{0, 0, 10_001, clusterversion.V15},
+		} {
+			c := Command{Kind: kind, Compares: make([]Compare, x.compares), Then: make([]BatchOp, x.then),
+				Else: make([]BatchOp, x.otherwise)}
+			if got := c.ClusterVersion(); got != x.want {
+				t.Errorf("kind %d with %+v needs version %d", kind, x, got)
 			}
 		}
 	}

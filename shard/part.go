@@ -161,7 +161,7 @@ func DecodePart(b []byte) (*Part, error) {
 			return nil, err
 		}
 	}
-	if p.Prepare.elements() > unindexedElementsMax {
+	if p.Prepare.Elements() > unindexedElementsMax {
 		p.index = &partIndex{named: p.Prepare.Keys(), written: p.Prepare.WrittenKeys()}
 	}
 	return p, nil

@@ -250,7 +250,7 @@ func TestFollowsALongBatchWhole(t *testing.T) {
 	b.await(a.put("first", ""))
 	var puts []client.BatchOp
 	for i := range shard.BatchListMax {
-		puts = append(puts, client.PutOp(fmt.Append([]byte{byte(i)}, i), make([]byte, 500)))
+		puts = append(puts, client.PutOp(fmt.Append([]byte{byte(i)}, i), make([]byte, 350)))
 	}
 	revision := must(a.keys.Batch(a.ctx, client.BatchRequest{Then: puts})).Revision
 	b.await(revision)

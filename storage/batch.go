@@ -3,6 +3,7 @@ package storage
 import (
 	"bytes"
 	"encoding/binary"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/batchrepr"
@@ -36,13 +37,14 @@ func (b *Batch) Bytes() int { return b.pebble.Len() + len(b.shared.record) }
 
 // Savepoint is a place in a batch to which the batch can be rolled back.
 type Savepoint struct {
-	bytes int
-	count uint32
+	bytes        int
+	count        uint32
+	leaseEntries uint64
 }
 
 // Savepoint returns the end of what was written to b so far.
 func (b *Batch) Savepoint() Savepoint {
-	return Savepoint{bytes: b.pebble.Len(), count: b.pebble.Count()}
+	return Savepoint{bytes: b.pebble.Len(), count: b.pebble.Count(), leaseEntries: b.leaseEntries}
 }
 
 // RollBack discards the writes since s, which is a savepoint of b. It panics if b has log
@@ -54,11 +56,34 @@ func (b *Batch) RollBack(s Savepoint) {
 	if b.pebble.Len() == s.bytes {
 		return
 	}
-	// A batch's representation begins with 8 bytes of sequence number and 4 bytes with the
-	// count of its records.
 	kept := bytes.Clone(b.pebble.Repr()[:s.bytes])
-	binary.LittleEndian.PutUint32(kept[8:], s.count)
+	batchrepr.SetCount(kept, s.count)
 	must(b.pebble.SetRepr(kept))
+}
+
+// Writes is a copy of some writes of a batch. It is never modified.
+type Writes struct {
+	repr         []byte // of a Pebble batch
+	leaseEntries uint64
+}
+
+// Bytes returns the size of w.
+func (w Writes) Bytes() int { return len(w.repr) }
+
+// WritesSince copies the writes since s, a savepoint of b. They include no log entries, and nothing for a journal.
+func (b *Batch) WritesSince(s Savepoint) Writes {
+	repr := slices.Concat(make([]byte, batchrepr.HeaderLen), b.pebble.Repr()[s.bytes:])
+	batchrepr.SetCount(repr, b.pebble.Count()-s.count)
+	return Writes{repr: repr, leaseEntries: b.leaseEntries - s.leaseEntries}
+}
+
+// Append stages writes that were copied from another batch of the same engine.
+func (b *Batch) Append(w Writes) {
+	var source pebble.Batch
+	must(source.SetRepr(w.repr))
+	b.reserve(len(w.repr))
+	must(b.pebble.Apply(&source, nil))
+	b.leaseEntries += w.leaseEntries
 }
 
 // VersionsSince calls each for every version written since s, a savepoint of b, in the

@@ -290,7 +290,7 @@ func batches(t *testing.T, s *suite) {
 
 func badBatches(t *testing.T, s *suite) {
 	a := s.key("a")
-	many := make([]client.BatchOp, 10_001)
+	many := make([]client.BatchOp, shard.BatchListMax+1)
 	for i := range many {
 		many[i] = client.PutOp(s.key("many", i), nil)
 	}
@@ -300,7 +300,7 @@ func badBatches(t *testing.T, s *suite) {
 		"empty":               {},
 		"compares alone":      {Compares: []client.Compare{{Key: a, If: client.IfAbsent()}}},
 		"a key twice":         {Then: []client.BatchOp{client.PutOp(a, nil), client.DeleteOp(a)}},
-		"10,001 operations":   {Then: many},
+		"too many operations": {Then: many},
 		"no key":              {Then: []client.BatchOp{client.PutOp(nil, nil)}},
 		"no condition":        {Compares: []client.Compare{{Key: a}}, Then: []client.BatchOp{client.PutOp(a, nil)}},
 		"not an operation":    {Then: []client.BatchOp{{Kind: shard.KindAllocate, Key: a}}},

@@ -193,3 +193,7 @@ func IsLocal(peerURL string) bool {
 // UnlimitedBytes is the room that a node reports for a file system without a size. etcd's alerts divide the size of the
 // store by its quota, so 0 would make them fire.
 const UnlimitedBytes = 1 << 50
+
+// TxnOpsMax bounds each list of a transaction in etcd's API, whatever Limits.TxnOps says. A batch of this length is
+// valid at every cluster version.
+const TxnOpsMax = 10_000

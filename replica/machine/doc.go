@@ -38,12 +38,12 @@
 // which leases are alive. Both are in the Header, and so in the log: all replicas use the same facts.
 // The Header also has the leader's active cluster version, by which all replicas apply the operation.
 //
-// # Walks
+// # Walks and long batches
 //
-// A range may hold any number of deleted keys, and a key any number of versions. A read that passes them is a walk, and
-// goes through Machine.walk. Machine.Walks announces each operation that may take one. The caller then makes a dry run
-// outside the group's turn, and the turn takes the results from that (dry_run.go). So a turn reads only single keys
-// from the store. Without a dry run the outcome is the same, and only takes longer.
+// A range may hold any number of deleted keys, and a key any number of versions. A read that passes them is a walk.
+// Machine.NeedsDryRun announces each operation that may take one, and each long batch. The caller then makes a dry run
+// outside the group's turn, and the turn takes the outcomes from that (dry_run.go). So a turn reads only a few single
+// keys for an operation. Without a dry run the outcome is the same, and only takes longer.
 //
 // # Restores
 //

@@ -1,6 +1,8 @@
 package machine
 
 import (
+	"fmt"
+	"reflect"
 	"testing"
 
 	"github.com/kiloraft/kiloraft/raftgroup"
@@ -81,7 +83,7 @@ func TestDryRunServesOnlyTheStateThatItHasRead(t *testing.T) {
 	}
 }
 
-func TestDryRunServesOnlyTheWalksThatItHasMade(t *testing.T) {
+func TestDryRunServesOnlyTheOperationsThatItHasApplied(t *testing.T) {
 	b := newFixtureWithKeys(t)
 	d, _ := b.dryRun(versioned(7, 3, batch("c..h@5", "k=yes", "")))
 	d.Adopt()
@@ -118,8 +120,8 @@ func TestDryRunIsBounded(t *testing.T) {
 	for _, op := range ops {
 		d.Apply(scratch, raftgroup.Position{Index: b.index + 1, Term: 1}, op)
 	}
-	if len(d.results) > len(ops)/2 {
-		t.Errorf("it has kept %d of %d results of one entry", len(d.results), len(ops))
+	if len(d.outcomes) > len(ops)/2 {
+		t.Errorf("it has kept %d of %d results of one entry", len(d.outcomes), len(ops))
 	}
 }
 
@@ -138,4 +140,73 @@ func TestDryRunSurvivesNewerData(t *testing.T) {
 	if d.Apply(scratch, position, leavesMarker) || d.Adopt() {
 		t.Error("the dry run goes on, or is adopted")
 	}
+}
+
+// longBatch puts keys that are absent, or deletes them if they are not.
+func longBatch(prefix string) (c shard.Command) {
+	c.Kind = shard.KindBatch
+	for i := range shortElementsMax {
+		k := key(fmt.Sprint(prefix, i))
+		c.Compares = append(c.Compares, shard.Compare{Kind: shard.CompareAbsent, Key: k})
+		c.Then = append(c.Then, shard.BatchOp{Kind: shard.KindPut, Key: k, Value: k, Lease: 9})
+		c.Else = append(c.Else, shard.BatchOp{Kind: shard.KindDelete, Key: k})
+	}
+	return c
+}
+
+func TestTurnAfterADryRunReadsNothingForLongBatches(t *testing.T) {
+	ops := [][]byte{
+		versioned(7, 3, longBatch("h")),
+		versioned(8, 4, longBatch("h")), // sees the puts before it
+		versioned(0, 5, prepare(1, longBatch("i"))),
+		versioned(9, 6, longBatch("i")), // is blocked
+		versioned(0, 7, resolve(1, 10, true)),
+		versioned(11, 8, decide(2, true, longBatch("j"))),
+		versioned(12, 3, retry(longBatch("h"), 6)),
+	}
+	plain, b := newFixtureWithKeys(t), newFixtureWithKeys(t)
+	wantCache, cache := mapCache{}, mapCache{}
+	plain.m.Recent, b.m.Recent = wantCache, cache
+	d, covered := b.dryRun(ops...)
+	if covered != len(ops) || len(cache) != 0 || !d.Adopt() {
+		t.Fatalf("a dry run of %d operations has left %d keys in the cache", covered, len(cache))
+	}
+	for i, op := range ops {
+		if got, want := describe(b.must(op)), describe(plain.must(op)); got != want || b.m.turn.view != nil {
+			t.Errorf("operation %d: %.50s, want %.50s; it has a view: %t", i, got, want, b.m.turn.view != nil)
+		}
+	}
+	b.end()
+	plain.end()
+	if !reflect.DeepEqual(cache, wantCache) || !reflect.DeepEqual(b.m.State(), plain.m.State()) ||
+		b.content() != plain.content() || b.engine.LeaseEntriesAdded() != plain.engine.LeaseEntriesAdded() {
+		t.Errorf("the cache, the state or the store differs from that without a dry run:\n%s", b.dump())
+	}
+}
+
+func TestDryRunPrefersItsOwnWritesToTheCache(t *testing.T) {
+	b := newFixtureWithKeys(t)
+	b.m.Recent = mapCache{}
+	b.must(versioned(7, 3, put("k", "1")))
+	b.end()
+	change, compare := versioned(8, 4, put("k", "2")), versioned(9, 5, batch("k@8", "?c..d", ""))
+	d, _ := b.dryRun(change, compare)
+	d.Adopt()
+	b.must(change)
+	if res := b.must(compare); !res.Found {
+		t.Errorf("the compare has not seen the put before it: %s", describe(res))
+	}
+	b.end()
+}
+
+// The first resolve finds no part. It equals the last one, and must not take the outcome of that.
+func TestOutcomeOfADryRunBelongsToOnePlace(t *testing.T) {
+	b, end := newFixtureWithKeys(t), versioned(0, 7, resolve(1, 10, true))
+	d, _ := b.dryRun(end, versioned(0, 5, prepare(1, longBatch("i"))), end)
+	d.outcomes = d.outcomes[1:] // as if the prepare were short
+	d.Adopt()
+	if b.must(end); b.m.State().LastRevision != 6 {
+		t.Errorf("the last revision is %d", b.m.State().LastRevision)
+	}
+	b.end()
 }

@@ -32,7 +32,8 @@ type Reader interface {
 	Close() error
 }
 
-// KeyCache remembers what a machine has written, and may forget any of it.
+// KeyCache remembers what a machine has written, and may forget any of it. A dry run calls Get outside the
+// group's turn.
 type KeyCache interface {
 	// Get returns what the last Set of key has passed, if that is still known.
 	Get(key []byte) (revision shard.Revision, meta shard.KeyMeta, known bool)
@@ -48,7 +49,7 @@ type Machine struct {
 	Recent KeyCache
 
 	openView func() Reader
-	dryRun   *DryRun // whose copy this is; nil for the machine of a replica
+	isDryRun bool // this is the copy of a DryRun
 
 	initialized bool
 	// state includes what this turn has applied. It may be ahead of the disk until
@@ -73,6 +74,20 @@ type savedState struct {
 	fence                     shard.AttemptID
 	restore                   shard.Restore
 	role                      role.Role
+}
+
+func (m *Machine) save() savedState {
+	s := &m.state
+	return savedState{s.LastRevision, s.GCThreshold, s.Versions, s.Bytes, s.Descriptor,
+		s.Parts, s.Decisions, s.Fence, s.Restore, s.Role}
+}
+
+func (m *Machine) load(saved *savedState) {
+	m.state.LastRevision, m.state.GCThreshold = saved.lastRevision, saved.gcThreshold
+	m.state.Versions, m.state.Bytes = saved.versions, saved.bytes
+	m.state.Descriptor, m.state.Restore = saved.descriptor, saved.restore
+	m.state.Parts, m.state.Decisions, m.state.Fence = saved.parts, saved.decisions, saved.fence
+	m.state.Role = saved.role
 }
 
 // New returns a machine in the given state, which it copies. A nil state means that the replica
@@ -116,6 +131,10 @@ func (m *Machine) Apply(b *storage.Batch, position raftgroup.Position, op []byte
 		return raftgroup.Result{}, err
 	}
 	m.turn.versions.begin(b)
+	m.turn.operations++
+	if o := m.turn.takeRecorded(op); o != nil {
+		return m.replayOutcome(b, o), nil
+	}
 	res, err := m.apply(b, op)
 	if err != nil {
 		m.rollBackEntry()
@@ -135,9 +154,7 @@ func (m *Machine) beginEntry(position raftgroup.Position) error {
 			position.Index, position.Term, m.position.Index, m.position.Term, m.state.Applied)
 	}
 	if position.Index != m.position.Index {
-		s := &m.state
-		m.saved = savedState{s.LastRevision, s.GCThreshold, s.Versions, s.Bytes, s.Descriptor,
-			s.Parts, s.Decisions, s.Fence, s.Restore, s.Role}
+		m.saved = m.save()
 		m.turn.beginEntry()
 	}
 	m.position = position
@@ -148,11 +165,8 @@ func (m *Machine) beginEntry(position raftgroup.Position) error {
 // program may be able to read the entry. It must not refuse its first operations because of
 // their revisions.
 func (m *Machine) rollBackEntry() {
-	m.state.LastRevision, m.state.GCThreshold = m.saved.lastRevision, m.saved.gcThreshold
-	m.state.Versions, m.state.Bytes = m.saved.versions, m.saved.bytes
-	m.state.Descriptor, m.state.Restore = m.saved.descriptor, m.saved.restore
-	m.state.Parts, m.state.Decisions, m.state.Fence = m.saved.parts, m.saved.decisions, m.saved.fence
-	m.state.Role = m.saved.role
+	m.load(&m.saved)
+	m.turn.recorded = nil
 	m.turn.rollBackEntry()
 	m.clearRecent()
 	m.checks = slices.DeleteFunc(m.checks, func(c Check) bool { return c.Position == m.position })
@@ -381,17 +395,24 @@ func (m *Machine) writeAll(b *storage.Batch, rev shard.Revision, op shard.OpID, 
 // that it replaces, or zero.
 func (m *Machine) write(b *storage.Batch, rev shard.Revision, op shard.OpID, o *shard.BatchOp, previous shard.KeyMeta) {
 	h := storage.VersionHeader{Op: op, Tombstone: o.Kind == shard.KindDelete}
-	var current shard.Row
 	if h.Tombstone {
 		h.Version = min(previous.Version, 1)
 	} else {
 		h.KeyMeta = previous.AfterPut(rev, o.Lease)
 		h.AttachRevision = attachRevision(o)
-		current = shard.Row{Revision: rev, KeyMeta: h.KeyMeta}
 	}
 	m.writeVersion(b, rev, o.Key, h, o.Value)
-	if m.Recent != nil {
-		m.Recent.Set(o.Key, current.Revision, current.KeyMeta)
+	m.setRecent(o.Key, rev, &h)
+}
+
+// setRecent passes a version that was written to Recent.
+func (m *Machine) setRecent(key []byte, rev shard.Revision, h *storage.VersionHeader) {
+	switch {
+	case m.Recent == nil || h.Marker: // a marker leaves the key as it is
+	case h.Tombstone:
+		m.Recent.Set(key, 0, shard.KeyMeta{})
+	default:
+		m.Recent.Set(key, rev, h.KeyMeta)
 	}
 }
 

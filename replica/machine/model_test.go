@@ -275,6 +275,10 @@ func commandsAgainstAModel(t *rapid.T) {
 		}
 		want := m.apply(rev, op, c)
 		entry := versioned(rev, op, c)
+		if cut.batch == nil {
+			d, _ := cut.dryRun(entry)
+			d.Adopt()
+		}
 		for i, b := range []*fixture{one, cut} {
 			b.turn()
 			apply := b.apply

@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
 // rowOptions select the rows of an iterator.
@@ -100,12 +101,12 @@ func (it *rowIterator) fill() error {
 		default:
 			span.Start = it.resume
 		}
-		r, err := it.m.walk(walkQuery{method: methodScan, start: span.Start, end: span.End, upTo: it.at,
-			reverse: it.reverse, keysOnly: it.keysOnly, rowsMax: int(min(it.expected, shard.PageRowsMax))})
+		page, resume, err := it.m.rangeView().Scan(storage.ScanOptions{Span: span, At: it.at, Reverse: it.reverse,
+			KeysOnly: it.keysOnly, RowsMax: int(min(it.expected, shard.PageRowsMax))})
 		if err != nil {
 			return err
 		}
-		it.page, it.resume = r.rows, r.resume
+		it.page, it.resume = page, resume
 		it.paged = true
 	}
 	return nil

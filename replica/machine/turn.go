@@ -17,7 +17,9 @@ type turn struct {
 	versions batchIndex                  // of versioned keys
 	values   map[string]unversionedValue // of unversioned keys
 	undo     []undoRecord                // what the current entry has replaced in values
-	recorded []walkResult                // by a dry run of the turn; those that it has yet to ask for
+
+	operations int          // applied so far
+	recorded   []dryOutcome // by a dry run of the turn; of the operations that are yet to come
 
 	beganRestore bool
 }
@@ -74,7 +76,7 @@ func (t *turn) closeView() {
 
 func (t *turn) reset() {
 	t.closeView()
-	t.versions, t.beganRestore = batchIndex{}, false
+	t.versions, t.beganRestore, t.operations = batchIndex{}, false, 0
 	t.recorded = nil
 	clear(t.values)
 	t.beginEntry()
@@ -86,6 +88,15 @@ func (m *Machine) committed() Reader {
 		m.turn.view = m.openView()
 	}
 	return m.turn.view
+}
+
+// rangeView is committed for the walk of a range. A dry run takes a new view: only that jumps over the deleted keys
+// which earlier walks have passed.
+func (m *Machine) rangeView() Reader {
+	if m.isDryRun {
+		m.turn.closeView()
+	}
+	return m.committed()
 }
 
 // getUnversioned returns the value of an unversioned key after the operations applied so
@@ -142,8 +153,8 @@ func (m *Machine) findOp(key []byte, op shard.OpID, above shard.Revision) (shard
 	if rev := m.turn.versions.findOp(key, op, above); rev != 0 {
 		return rev, nil
 	}
-	r, err := m.walk(walkQuery{method: methodFindOp, start: key, op: op, above: above})
-	return r.revision, err
+	rev, _, err := m.committed().FindOp(key, op, above)
+	return rev, err
 }
 
 // findOpInSpan returns the newest revision above another at which op wrote keys of a span,
@@ -153,8 +164,7 @@ func (m *Machine) findOpInSpan(span shard.Span, op shard.OpID, above shard.Revis
 	if rev, keys = m.turn.versions.findOpInSpan(span, op, above); keys > 0 {
 		return rev, keys, nil
 	}
-	r, err := m.walk(walkQuery{method: methodFindOpInSpan, start: span.Start, end: span.End, op: op, above: above})
-	return r.revision, r.keys, err
+	return m.rangeView().FindOpInSpan(span, op, above)
 }
 
 // writtenBetween returns nil, or any key of a span that was written or deleted above one revision and not above
@@ -163,8 +173,7 @@ func (m *Machine) writtenBetween(span shard.Span, above, upTo shard.Revision) (k
 	if key := m.turn.versions.writtenBetween(span, above, upTo); key != nil {
 		return bytes.Clone(key), nil
 	}
-	r, err := m.walk(walkQuery{method: methodWrittenBetween, start: span.Start, end: span.End, above: above, upTo: upTo})
-	return r.written, err
+	return m.rangeView().WrittenBetween(span, above, upTo)
 }
 
 // version is a version that the turn has written, or that was read. It does not own its

@@ -18,18 +18,27 @@ type step struct {
 }
 
 // runSteps runs the steps in one turn, in a turn each, and in a turn each with a restart
-// after it. What a command sees must not depend on it.
+// after it, and in one turn after a dry run. What a command sees must not depend on it.
 func runSteps(t *testing.T, steps []step, check func(t *testing.T, b *fixture)) {
 	t.Helper()
-	for _, turns := range []string{"one turn", "a turn each", "a restart after each"} {
+	for _, turns := range []string{"one turn", "a turn each", "a restart after each", "one turn after a dry run"} {
 		t.Run(turns, func(t *testing.T) {
 			b := newFixture(t, userState())
 			defer func() { b.close() }()
+			if turns == "one turn after a dry run" {
+				var ops [][]byte
+				for _, s := range steps {
+					ops = append(ops, versioned(s.rev, s.op, s.c))
+				}
+				b.m.Recent = mapCache{}
+				d, _ := b.dryRun(ops...)
+				d.Adopt()
+			}
 			for i, s := range steps {
 				if got := describe(b.must(versioned(s.rev, s.op, s.c))); got != s.want {
 					t.Errorf("step %d: %s; want %s", i, got, s.want)
 				}
-				if turns != "one turn" {
+				if !strings.HasPrefix(turns, "one turn") {
 					b.end()
 				}
 				if turns == "a restart after each" {

@@ -11,12 +11,12 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/etcd/member"
 )
 
 const (
 	// txnListMax bounds each list of a transaction. A nested one has what the longest list around it leaves.
-	txnListMax = shard.BatchListMax
+	txnListMax = member.TxnOpsMax
 	// txnElementsMax bounds all compares and operations of a request.
 	txnElementsMax = 4 * txnListMax
 )

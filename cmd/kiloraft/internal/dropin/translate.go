@@ -135,7 +135,7 @@ func (f *Flags) limits(n *Node) (err error) {
 	if f.Given("max-request-bytes") || f.Given("max-txn-ops") {
 		n.Config.Member.Limits = &member.Limits{
 			RequestBytes: limit("max-request-bytes", shard.ValueBytesMax),
-			TxnOps:       limit("max-txn-ops", shard.BatchListMax),
+			TxnOps:       limit("max-txn-ops", member.TxnOpsMax),
 		}
 	}
 	return err

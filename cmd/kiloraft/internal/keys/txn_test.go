@@ -134,7 +134,7 @@ func TestParseTxnRefusals(t *testing.T) {
 		{"then\nscan \"\" .. b", "line 2: the start of the range is empty; leave it out"},
 		{"then\nscan a \"\"", "line 2: the end of the range is empty; leave it out"},
 		{"then\nput a " + strings.Repeat("x ", 1000), "line 2: it has more words"},
-		{"then" + strings.Repeat("\nget a", shard.BatchListMax+1), `line 10002: a batch has at most 10,000 entries in "then"`},
+		{"then" + strings.Repeat("\nget a", shard.BatchListMax+1), `line 20002: a batch has at most 20,000 entries in "then"`},
 		{strings.Repeat("#", txnBytesMax+1), "the input has more than 33,554,432 bytes"},
 
 		{`{}`, "the batch has no operations"},
@@ -272,7 +272,7 @@ func TestLongListOfJSONIsNotKept(t *testing.T) {
 	text := []byte(`{"then":[` + strings.Repeat(`{"kind":"get","key":"a"},`, elements) + `1]}`)
 	var err error
 	allocations := testing.AllocsPerRun(1, func() { _, err = parseTxn(text) })
-	if err == nil || !strings.Contains(err.Error(), "at most 10,000") || allocations >= elements {
+	if err == nil || !strings.Contains(err.Error(), "at most 20,000") || allocations >= elements {
 		t.Errorf("%v after %v allocations", err, allocations)
 	}
 }
