@@ -71,6 +71,7 @@ func TestLimitsOnThreeNodes(t *testing.T) {
 	t.Run("etcd's puts are refused", x.etcdPutsAreRefused)
 	t.Run("all else goes on", x.allElseGoesOn)
 	t.Run("updates go on", x.updatesGoOn)
+	t.Run("adds are puts", x.addsArePuts)
 	t.Run("splits and merges change no use", x.splitsAndMerges)
 	t.Run("deletes and a higher limit free it", x.freed)
 	t.Run("a request is charged once", x.requestsAreChargedOnce)
@@ -276,6 +277,34 @@ func (x *limitsTest) updatesGoOn(t *testing.T) {
 		failure(c.Txn(x.ctx).Then(clientv3.OpPut("b", "v"), clientv3.OpPut("full/0", "v")).Commit()),
 		failure(c.Txn(x.ctx).Then(clientv3.OpPut("full/1", "v"), clientv3.OpPut("z", "v")).Commit()))
 	if err != nil {
+		t.Error(err)
+	}
+}
+
+// addsArePuts adds in the full prefix, beside a watch of etcd's API. It leaves the values as they were.
+func (x *limitsTest) addsArePuts(t *testing.T) {
+	put, err := x.etcd.Put(x.ctx, "full/0", "9")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(x.ctx)
+	defer cancel()
+	events := x.etcd.Watch(ctx, "full/0", clientv3.WithPrevKV(), clientv3.WithRev(put.Header.Revision+1))
+	sum, revision, err := x.native.Add(x.ctx, []byte("full/0"), 1)
+	if err != nil || sum != 10 {
+		t.Fatalf("an existing counter: %d, %v", sum, err)
+	}
+	if got := (<-events).Events; len(got) != 1 || !got[0].IsModify() || got[0].Kv.ModRevision != int64(revision) ||
+		string(got[0].Kv.Value) != "10" || string(got[0].PrevKv.GetValue()) != "9" {
+		t.Errorf("the watch gets %v", got)
+	}
+	create := client.AddOp([]byte("full/new"), 1)
+	for _, ops := range [][]client.BatchOp{{create}, {client.AddOp([]byte("a/n"), 1), create}} {
+		if _, err := x.native.Batch(x.ctx, client.BatchRequest{Then: ops}); !errors.As(err, new(*client.QuotaError)) {
+			t.Errorf("a new counter in a batch of %d: %v", len(ops), err)
+		}
+	}
+	if err := x.put("full/0", "v"); err != nil {
 		t.Error(err)
 	}
 }
